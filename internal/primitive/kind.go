@@ -2,8 +2,8 @@
 // limits that clients and nodes share. Whoever needs a list of all kinds takes it from here, so that
 // a new primitive is added in one place.
 //
-// The package knows nothing about how a primitive works: the packages lock, election, channel, latch
-// and table do.
+// The package knows nothing about how a primitive works: the packages lock, election, channel, latch,
+// limiter and table do.
 package primitive
 
 import (
@@ -24,6 +24,7 @@ const (
 	Cond
 	Map
 	Channel
+	Limiter
 
 	end // one above the last kind
 )
@@ -61,6 +62,8 @@ func (k Kind) String() string {
 		return "map"
 	case Channel:
 		return "channel"
+	case Limiter:
+		return "limiter"
 	default:
 		return fmt.Sprintf("kind %d", uint8(k))
 	}

@@ -12,6 +12,9 @@ const (
 	MinTTL       = 500 * time.Millisecond // of a session
 	MaxTTL       = 24 * time.Hour
 	MaxLockDelay = 24 * time.Hour
+	MaxMinHold   = 24 * time.Hour         // for which a lock is held at least
+	MaxDelay     = 366 * 24 * time.Hour   // of an element or a reservation
+	MaxKeep      = 3_660 * 24 * time.Hour // of the result of a once
 
 	MaxName     = 256     // bytes in the name of an object
 	MaxMetadata = 4 << 10 // bytes in the name and the metadata of a session
@@ -27,7 +30,15 @@ const (
 	MaxValue     = 64 << 10 // bytes in a value of a map
 	MaxResult    = 64 << 10 // bytes in the result of a once
 	MaxCodec     = 64       // bytes in the name of a codec
+	MaxSlots     = 4_096    // numbered permits of one hold
+	MaxTokens    = 1 << 40  // that one call takes from a limiter
+	MaxReason    = 1_024    // bytes in the reason for which an attempt at an element failed
+	MaxRedrive   = 4_096    // dead letters that one call sends back
 )
+
+// VersionOfJobs is the version of the state machine that has limiters, slots, groups, minimum holds,
+// results of onces that expire, delayed elements and retry policies.
+const VersionOfJobs = 6
 
 // ValidName reports whether an object may have that name: 1 to MaxName bytes of UTF-8 without
 // control characters.

@@ -182,6 +182,8 @@ const (
 	Kind_KIND_COND        Kind = 6
 	Kind_KIND_MAP         Kind = 7
 	Kind_KIND_CHAN        Kind = 8
+	// Needs version 6, see RequireVersion.
+	Kind_KIND_LIMITER Kind = 9
 )
 
 // Enum value maps for Kind.
@@ -196,6 +198,7 @@ var (
 		6: "KIND_COND",
 		7: "KIND_MAP",
 		8: "KIND_CHAN",
+		9: "KIND_LIMITER",
 	}
 	Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED": 0,
@@ -207,6 +210,7 @@ var (
 		"KIND_COND":        6,
 		"KIND_MAP":         7,
 		"KIND_CHAN":        8,
+		"KIND_LIMITER":     9,
 	}
 )
 
@@ -347,6 +351,69 @@ func (Commit) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{3}
 }
 
+// LimiterVerb is the operation of a LimiterOp.
+type LimiterVerb int32
+
+const (
+	LimiterVerb_LIMITER_VERB_UNSPECIFIED LimiterVerb = 0
+	// Reserve tokens behind all waiting calls. The answer is DONE. Its value is the delay in nanoseconds,
+	// and its data name the reservation unless the delay is 0. The answer is INVALID with the burst if the
+	// tokens exceed it, and TIMED_OUT if the delay would exceed 366 days.
+	LimiterVerb_LIMITER_VERB_RESERVE LimiterVerb = 1
+	// Cancel a reservation. The answer is DONE with the tokens that this frees: 0 if its time has come.
+	LimiterVerb_LIMITER_VERB_CANCEL LimiterVerb = 2
+	// Take more tokens at once, even if that leaves a debt. A negative number returns tokens.
+	LimiterVerb_LIMITER_VERB_ADJUST LimiterVerb = 3
+	// Change the rate or the burst. From then on calls may name any bucket, and the limiter stays until
+	// it is deleted.
+	LimiterVerb_LIMITER_VERB_SET LimiterVerb = 4
+)
+
+// Enum value maps for LimiterVerb.
+var (
+	LimiterVerb_name = map[int32]string{
+		0: "LIMITER_VERB_UNSPECIFIED",
+		1: "LIMITER_VERB_RESERVE",
+		2: "LIMITER_VERB_CANCEL",
+		3: "LIMITER_VERB_ADJUST",
+		4: "LIMITER_VERB_SET",
+	}
+	LimiterVerb_value = map[string]int32{
+		"LIMITER_VERB_UNSPECIFIED": 0,
+		"LIMITER_VERB_RESERVE":     1,
+		"LIMITER_VERB_CANCEL":      2,
+		"LIMITER_VERB_ADJUST":      3,
+		"LIMITER_VERB_SET":         4,
+	}
+)
+
+func (x LimiterVerb) Enum() *LimiterVerb {
+	p := new(LimiterVerb)
+	*p = x
+	return p
+}
+
+func (x LimiterVerb) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LimiterVerb) Descriptor() protoreflect.EnumDescriptor {
+	return file_coord_v1_session_proto_enumTypes[4].Descriptor()
+}
+
+func (LimiterVerb) Type() protoreflect.EnumType {
+	return &file_coord_v1_session_proto_enumTypes[4]
+}
+
+func (x LimiterVerb) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LimiterVerb.Descriptor instead.
+func (LimiterVerb) EnumDescriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{4}
+}
+
 // OnceEnd says how the function of a once ended. An Outcome contains it as value.
 type OnceEnd int32
 
@@ -382,11 +449,11 @@ func (x OnceEnd) String() string {
 }
 
 func (OnceEnd) Descriptor() protoreflect.EnumDescriptor {
-	return file_coord_v1_session_proto_enumTypes[4].Descriptor()
+	return file_coord_v1_session_proto_enumTypes[5].Descriptor()
 }
 
 func (OnceEnd) Type() protoreflect.EnumType {
-	return &file_coord_v1_session_proto_enumTypes[4]
+	return &file_coord_v1_session_proto_enumTypes[5]
 }
 
 func (x OnceEnd) Number() protoreflect.EnumNumber {
@@ -395,7 +462,58 @@ func (x OnceEnd) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OnceEnd.Descriptor instead.
 func (OnceEnd) EnumDescriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{4}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{5}
+}
+
+// NackResult says what becomes of an element after a Nack.
+type NackResult int32
+
+const (
+	NackResult_NACK_RESULT_UNSPECIFIED NackResult = 0
+	NackResult_NACK_RESULT_RETRY       NackResult = 1
+	// It moves to the dead-letter channel, or waits aside until that has room.
+	NackResult_NACK_RESULT_DEAD NackResult = 2
+)
+
+// Enum value maps for NackResult.
+var (
+	NackResult_name = map[int32]string{
+		0: "NACK_RESULT_UNSPECIFIED",
+		1: "NACK_RESULT_RETRY",
+		2: "NACK_RESULT_DEAD",
+	}
+	NackResult_value = map[string]int32{
+		"NACK_RESULT_UNSPECIFIED": 0,
+		"NACK_RESULT_RETRY":       1,
+		"NACK_RESULT_DEAD":        2,
+	}
+)
+
+func (x NackResult) Enum() *NackResult {
+	p := new(NackResult)
+	*p = x
+	return p
+}
+
+func (x NackResult) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NackResult) Descriptor() protoreflect.EnumDescriptor {
+	return file_coord_v1_session_proto_enumTypes[6].Descriptor()
+}
+
+func (NackResult) Type() protoreflect.EnumType {
+	return &file_coord_v1_session_proto_enumTypes[6]
+}
+
+func (x NackResult) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NackResult.Descriptor instead.
+func (NackResult) EnumDescriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{6}
 }
 
 // MapVerb is the operation of a MapOp. The answer is DONE. Its value is 1 if the map had the key,
@@ -459,11 +577,11 @@ func (x MapVerb) String() string {
 }
 
 func (MapVerb) Descriptor() protoreflect.EnumDescriptor {
-	return file_coord_v1_session_proto_enumTypes[5].Descriptor()
+	return file_coord_v1_session_proto_enumTypes[7].Descriptor()
 }
 
 func (MapVerb) Type() protoreflect.EnumType {
-	return &file_coord_v1_session_proto_enumTypes[5]
+	return &file_coord_v1_session_proto_enumTypes[7]
 }
 
 func (x MapVerb) Number() protoreflect.EnumNumber {
@@ -472,7 +590,7 @@ func (x MapVerb) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MapVerb.Descriptor instead.
 func (MapVerb) EnumDescriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{5}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{7}
 }
 
 // Code says how a call ended.
@@ -573,11 +691,11 @@ func (x Code) String() string {
 }
 
 func (Code) Descriptor() protoreflect.EnumDescriptor {
-	return file_coord_v1_session_proto_enumTypes[6].Descriptor()
+	return file_coord_v1_session_proto_enumTypes[8].Descriptor()
 }
 
 func (Code) Type() protoreflect.EnumType {
-	return &file_coord_v1_session_proto_enumTypes[6]
+	return &file_coord_v1_session_proto_enumTypes[8]
 }
 
 func (x Code) Number() protoreflect.EnumNumber {
@@ -586,7 +704,7 @@ func (x Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Code.Descriptor instead.
 func (Code) EnumDescriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{6}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{8}
 }
 
 // ObjectState is a lasting state of an object.
@@ -629,11 +747,11 @@ func (x ObjectState) String() string {
 }
 
 func (ObjectState) Descriptor() protoreflect.EnumDescriptor {
-	return file_coord_v1_session_proto_enumTypes[7].Descriptor()
+	return file_coord_v1_session_proto_enumTypes[9].Descriptor()
 }
 
 func (ObjectState) Type() protoreflect.EnumType {
-	return &file_coord_v1_session_proto_enumTypes[7]
+	return &file_coord_v1_session_proto_enumTypes[9]
 }
 
 func (x ObjectState) Number() protoreflect.EnumNumber {
@@ -642,7 +760,7 @@ func (x ObjectState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ObjectState.Descriptor instead.
 func (ObjectState) EnumDescriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
 // Renewal is the result for one lease.
@@ -685,11 +803,11 @@ func (x Renewal) String() string {
 }
 
 func (Renewal) Descriptor() protoreflect.EnumDescriptor {
-	return file_coord_v1_session_proto_enumTypes[8].Descriptor()
+	return file_coord_v1_session_proto_enumTypes[10].Descriptor()
 }
 
 func (Renewal) Type() protoreflect.EnumType {
-	return &file_coord_v1_session_proto_enumTypes[8]
+	return &file_coord_v1_session_proto_enumTypes[10]
 }
 
 func (x Renewal) Number() protoreflect.EnumNumber {
@@ -698,7 +816,7 @@ func (x Renewal) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Renewal.Descriptor instead.
 func (Renewal) EnumDescriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
 type AttachManyRequest struct {
@@ -1259,6 +1377,12 @@ type Op struct {
 	//	*Op_MapOp
 	//	*Op_Delete
 	//	*Op_ResizeChannel
+	//	*Op_RequireVersion
+	//	*Op_LimiterOp
+	//	*Op_ReleaseSlots
+	//	*Op_Nack
+	//	*Op_SetRetryPolicy
+	//	*Op_Redrive
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1470,6 +1594,60 @@ func (x *Op) GetResizeChannel() *ResizeChannel {
 	return nil
 }
 
+func (x *Op) GetRequireVersion() *RequireVersion {
+	if x != nil {
+		if x, ok := x.Op.(*Op_RequireVersion); ok {
+			return x.RequireVersion
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetLimiterOp() *LimiterOp {
+	if x != nil {
+		if x, ok := x.Op.(*Op_LimiterOp); ok {
+			return x.LimiterOp
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetReleaseSlots() *ReleaseSlots {
+	if x != nil {
+		if x, ok := x.Op.(*Op_ReleaseSlots); ok {
+			return x.ReleaseSlots
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetNack() *Nack {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Nack); ok {
+			return x.Nack
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetSetRetryPolicy() *SetRetryPolicy {
+	if x != nil {
+		if x, ok := x.Op.(*Op_SetRetryPolicy); ok {
+			return x.SetRetryPolicy
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetRedrive() *Redrive {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Redrive); ok {
+			return x.Redrive
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -1546,6 +1724,30 @@ type Op_ResizeChannel struct {
 	ResizeChannel *ResizeChannel `protobuf:"bytes,19,opt,name=resize_channel,json=resizeChannel,proto3,oneof"`
 }
 
+type Op_RequireVersion struct {
+	RequireVersion *RequireVersion `protobuf:"bytes,20,opt,name=require_version,json=requireVersion,proto3,oneof"`
+}
+
+type Op_LimiterOp struct {
+	LimiterOp *LimiterOp `protobuf:"bytes,21,opt,name=limiter_op,json=limiterOp,proto3,oneof"`
+}
+
+type Op_ReleaseSlots struct {
+	ReleaseSlots *ReleaseSlots `protobuf:"bytes,22,opt,name=release_slots,json=releaseSlots,proto3,oneof"`
+}
+
+type Op_Nack struct {
+	Nack *Nack `protobuf:"bytes,23,opt,name=nack,proto3,oneof"`
+}
+
+type Op_SetRetryPolicy struct {
+	SetRetryPolicy *SetRetryPolicy `protobuf:"bytes,24,opt,name=set_retry_policy,json=setRetryPolicy,proto3,oneof"`
+}
+
+type Op_Redrive struct {
+	Redrive *Redrive `protobuf:"bytes,25,opt,name=redrive,proto3,oneof"`
+}
+
 func (*Op_Wait) isOp_Op() {}
 
 func (*Op_End) isOp_Op() {}
@@ -1582,6 +1784,18 @@ func (*Op_Delete) isOp_Op() {}
 
 func (*Op_ResizeChannel) isOp_Op() {}
 
+func (*Op_RequireVersion) isOp_Op() {}
+
+func (*Op_LimiterOp) isOp_Op() {}
+
+func (*Op_ReleaseSlots) isOp_Op() {}
+
+func (*Op_Nack) isOp_Op() {}
+
+func (*Op_SetRetryPolicy) isOp_Op() {}
+
+func (*Op_Redrive) isOp_Op() {}
+
 // Arm is one object that a call waits for.
 type Arm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1590,7 +1804,7 @@ type Arm struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// A read lock. Only for locks.
 	Shared bool `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`
-	// The number of permits, at least 1. Only for semaphores.
+	// The permits of a semaphore or the tokens of a limiter, at least 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	// The limit of a semaphore, or 0 for the stored one. The capacity of a channel, 0 to 65,536, or
 	// -1 for any.
@@ -1609,7 +1823,12 @@ type Arm struct {
 	// Then the cluster sends the GRANTED outcome again, without delegated, and the client ends the hold
 	// as soon as its program does not use it. Only for an exclusive lock that is the only arm of an op
 	// without lock_delay. A node that does not know the field grants the lock without it.
-	Delegated     bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
+	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
+	// The rate and the burst of a limiter. If it is not set, the limiter must exist.
+	Bucket *TokenBucket `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// For a send: how long the element is in the channel before it can be received, up to 366 days.
+	// The capacity must be 1 or more. Needs version 6.
+	Delay         *durationpb.Duration `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1721,6 +1940,76 @@ func (x *Arm) GetDelegated() bool {
 	return false
 }
 
+func (x *Arm) GetBucket() *TokenBucket {
+	if x != nil {
+		return x.Bucket
+	}
+	return nil
+}
+
+func (x *Arm) GetDelay() *durationpb.Duration {
+	if x != nil {
+		return x.Delay
+	}
+	return nil
+}
+
+// TokenBucket has the settings of a limiter. The first call stores them. Later calls must name the
+// same ones or none, until they are changed with LIMITER_VERB_SET.
+type TokenBucket struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Tokens a second, 0 or more. The largest finite double and infinity allow everything.
+	Rate float64 `protobuf:"fixed64,1,opt,name=rate,proto3" json:"rate,omitempty"`
+	// The most tokens that the bucket holds, 0 or more.
+	Burst         int64 `protobuf:"varint,2,opt,name=burst,proto3" json:"burst,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenBucket) Reset() {
+	*x = TokenBucket{}
+	mi := &file_coord_v1_session_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenBucket) ProtoMessage() {}
+
+func (x *TokenBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenBucket.ProtoReflect.Descriptor instead.
+func (*TokenBucket) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *TokenBucket) GetRate() float64 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *TokenBucket) GetBurst() int64 {
+	if x != nil {
+		return x.Burst
+	}
+	return 0
+}
+
 // Wait waits for its arms and takes them. Its seq names the hold.
 type Wait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1745,14 +2034,23 @@ type Wait struct {
 	Lineage []*NamedHold `protobuf:"bytes,9,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	// The place in the program as file:line, with at most 256 bytes. The description of a deadlock
 	// shows it.
-	Site          string `protobuf:"bytes,10,opt,name=site,proto3" json:"site,omitempty"`
+	Site string `protobuf:"bytes,10,opt,name=site,proto3" json:"site,omitempty"`
+	// The group of the caller, such as a tenant, with at most 256 bytes. A semaphore serves groups in
+	// turn. Only for a single arm of a semaphore. Needs version 6.
+	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
+	// The hold lasts at least this long, up to 24 h, even if it is released or its session ends. Only
+	// if all arms are locks and none is delegated. Needs version 6.
+	MinHold *durationpb.Duration `protobuf:"bytes,12,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	// Answer TIMED_OUT at once if the expected wait exceeds wait_limit. Only for a single arm of a
+	// limiter.
+	FailFast      bool `protobuf:"varint,13,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_coord_v1_session_proto_msgTypes[10]
+	mi := &file_coord_v1_session_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +2062,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[10]
+	mi := &file_coord_v1_session_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +2075,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Wait) GetArms() []*Arm {
@@ -1850,6 +2148,27 @@ func (x *Wait) GetSite() string {
 	return ""
 }
 
+func (x *Wait) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Wait) GetMinHold() *durationpb.Duration {
+	if x != nil {
+		return x.MinHold
+	}
+	return nil
+}
+
+func (x *Wait) GetFailFast() bool {
+	if x != nil {
+		return x.FailFast
+	}
+	return false
+}
+
 // NamedHold is a hold that the caller of a Wait keeps.
 type NamedHold struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1864,7 +2183,7 @@ type NamedHold struct {
 
 func (x *NamedHold) Reset() {
 	*x = NamedHold{}
-	mi := &file_coord_v1_session_proto_msgTypes[11]
+	mi := &file_coord_v1_session_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2195,7 @@ func (x *NamedHold) String() string {
 func (*NamedHold) ProtoMessage() {}
 
 func (x *NamedHold) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[11]
+	mi := &file_coord_v1_session_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2208,7 @@ func (x *NamedHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedHold.ProtoReflect.Descriptor instead.
 func (*NamedHold) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NamedHold) GetSessionId() uint64 {
@@ -1916,15 +2235,18 @@ func (x *NamedHold) GetSite() string {
 // End cancels a waiting call, or releases its hold. The answer is DONE. If the call had an outcome,
 // it was sent before this answer.
 type End struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
+	// The program has not seen a grant of the target. If there was one, it does not count as an attempt
+	// at an element, and min_hold does not apply. Clusters before version 6 ignore the field.
+	Unused        bool `protobuf:"varint,2,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_coord_v1_session_proto_msgTypes[12]
+	mi := &file_coord_v1_session_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1936,7 +2258,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[12]
+	mi := &file_coord_v1_session_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1949,7 +2271,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *End) GetTarget() uint64 {
@@ -1959,7 +2281,14 @@ func (x *End) GetTarget() uint64 {
 	return 0
 }
 
-// Release returns some permits of a hold.
+func (x *End) GetUnused() bool {
+	if x != nil {
+		return x.Unused
+	}
+	return false
+}
+
+// Release returns some permits of a hold: those with the highest slots.
 type Release struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -1970,7 +2299,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_coord_v1_session_proto_msgTypes[13]
+	mi := &file_coord_v1_session_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2311,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[13]
+	mi := &file_coord_v1_session_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2324,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Release) GetTarget() uint64 {
@@ -2012,6 +2341,267 @@ func (x *Release) GetCount() int64 {
 	return 0
 }
 
+// ReleaseSlots returns the permits of a hold that have these slots. The answer is INVALID if the hold
+// lacks one of them, or if one is named twice. Needs version 6.
+type ReleaseSlots struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
+	Slots         []int64                `protobuf:"varint,2,rep,packed,name=slots,proto3" json:"slots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseSlots) Reset() {
+	*x = ReleaseSlots{}
+	mi := &file_coord_v1_session_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseSlots) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseSlots) ProtoMessage() {}
+
+func (x *ReleaseSlots) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseSlots.ProtoReflect.Descriptor instead.
+func (*ReleaseSlots) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ReleaseSlots) GetTarget() uint64 {
+	if x != nil {
+		return x.Target
+	}
+	return 0
+}
+
+func (x *ReleaseSlots) GetSlots() []int64 {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+// SlotRange contains count consecutive slots of a semaphore. A slot is the number of a permit, which no
+// other hold has. A hold has at most 4,096 slots; an arm that would exceed this has none.
+type SlotRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	First int64                  `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	Count int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// For COMMIT_ALL the number of the semaphore's arm; otherwise 0.
+	Arm           uint32 `protobuf:"varint,3,opt,name=arm,proto3" json:"arm,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotRange) Reset() {
+	*x = SlotRange{}
+	mi := &file_coord_v1_session_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotRange) ProtoMessage() {}
+
+func (x *SlotRange) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotRange.ProtoReflect.Descriptor instead.
+func (*SlotRange) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *SlotRange) GetFirst() int64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *SlotRange) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *SlotRange) GetArm() uint32 {
+	if x != nil {
+		return x.Arm
+	}
+	return 0
+}
+
+// RequireVersion asks whether the cluster uses a version of the state machine or a later one, which
+// it does once all its nodes know that version. The answer is DONE or INVALID. Ask before you use a
+// field that needs a version, because older nodes ignore fields that they do not know.
+type RequireVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequireVersion) Reset() {
+	*x = RequireVersion{}
+	mi := &file_coord_v1_session_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequireVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequireVersion) ProtoMessage() {}
+
+func (x *RequireVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequireVersion.ProtoReflect.Descriptor instead.
+func (*RequireVersion) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RequireVersion) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// LimiterOp is an operation on a limiter that never waits. Needs version 6.
+type LimiterOp struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Verb  LimiterVerb            `protobuf:"varint,2,opt,name=verb,proto3,enum=coord.v1.LimiterVerb" json:"verb,omitempty"`
+	// As in Arm. SET uses it only to create the limiter, and CANCEL ignores it.
+	Bucket *TokenBucket `protobuf:"bytes,3,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// For RESERVE and ADJUST.
+	Tokens int64 `protobuf:"zigzag64,4,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	// For CANCEL: the data of the answer to RESERVE.
+	Reservation []byte `protobuf:"bytes,5,opt,name=reservation,proto3" json:"reservation,omitempty"`
+	// For SET: one of them or both.
+	NewRate       *float64 `protobuf:"fixed64,6,opt,name=new_rate,json=newRate,proto3,oneof" json:"new_rate,omitempty"`
+	NewBurst      *int64   `protobuf:"varint,7,opt,name=new_burst,json=newBurst,proto3,oneof" json:"new_burst,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimiterOp) Reset() {
+	*x = LimiterOp{}
+	mi := &file_coord_v1_session_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimiterOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimiterOp) ProtoMessage() {}
+
+func (x *LimiterOp) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimiterOp.ProtoReflect.Descriptor instead.
+func (*LimiterOp) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *LimiterOp) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LimiterOp) GetVerb() LimiterVerb {
+	if x != nil {
+		return x.Verb
+	}
+	return LimiterVerb_LIMITER_VERB_UNSPECIFIED
+}
+
+func (x *LimiterOp) GetBucket() *TokenBucket {
+	if x != nil {
+		return x.Bucket
+	}
+	return nil
+}
+
+func (x *LimiterOp) GetTokens() int64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
+func (x *LimiterOp) GetReservation() []byte {
+	if x != nil {
+		return x.Reservation
+	}
+	return nil
+}
+
+func (x *LimiterOp) GetNewRate() float64 {
+	if x != nil && x.NewRate != nil {
+		return *x.NewRate
+	}
+	return 0
+}
+
+func (x *LimiterOp) GetNewBurst() int64 {
+	if x != nil && x.NewBurst != nil {
+		return *x.NewBurst
+	}
+	return 0
+}
+
 // Resize changes the limit of a semaphore.
 type Resize struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2023,7 +2613,7 @@ type Resize struct {
 
 func (x *Resize) Reset() {
 	*x = Resize{}
-	mi := &file_coord_v1_session_proto_msgTypes[14]
+	mi := &file_coord_v1_session_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2625,7 @@ func (x *Resize) String() string {
 func (*Resize) ProtoMessage() {}
 
 func (x *Resize) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[14]
+	mi := &file_coord_v1_session_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2638,7 @@ func (x *Resize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resize.ProtoReflect.Descriptor instead.
 func (*Resize) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Resize) GetName() string {
@@ -2078,7 +2668,7 @@ type ResizeChannel struct {
 
 func (x *ResizeChannel) Reset() {
 	*x = ResizeChannel{}
-	mi := &file_coord_v1_session_proto_msgTypes[15]
+	mi := &file_coord_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2680,7 @@ func (x *ResizeChannel) String() string {
 func (*ResizeChannel) ProtoMessage() {}
 
 func (x *ResizeChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[15]
+	mi := &file_coord_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2693,7 @@ func (x *ResizeChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeChannel.ProtoReflect.Descriptor instead.
 func (*ResizeChannel) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ResizeChannel) GetName() string {
@@ -2131,7 +2721,7 @@ type Proclaim struct {
 
 func (x *Proclaim) Reset() {
 	*x = Proclaim{}
-	mi := &file_coord_v1_session_proto_msgTypes[16]
+	mi := &file_coord_v1_session_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2143,7 +2733,7 @@ func (x *Proclaim) String() string {
 func (*Proclaim) ProtoMessage() {}
 
 func (x *Proclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[16]
+	mi := &file_coord_v1_session_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2156,7 +2746,7 @@ func (x *Proclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proclaim.ProtoReflect.Descriptor instead.
 func (*Proclaim) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Proclaim) GetTarget() uint64 {
@@ -2185,7 +2775,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_coord_v1_session_proto_msgTypes[17]
+	mi := &file_coord_v1_session_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2787,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[17]
+	mi := &file_coord_v1_session_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2800,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Transfer) GetTarget() uint64 {
@@ -2240,7 +2830,7 @@ type Add struct {
 
 func (x *Add) Reset() {
 	*x = Add{}
-	mi := &file_coord_v1_session_proto_msgTypes[18]
+	mi := &file_coord_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2252,7 +2842,7 @@ func (x *Add) String() string {
 func (*Add) ProtoMessage() {}
 
 func (x *Add) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[18]
+	mi := &file_coord_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2265,7 +2855,7 @@ func (x *Add) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Add.ProtoReflect.Descriptor instead.
 func (*Add) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Add) GetName() string {
@@ -2288,15 +2878,18 @@ type Complete struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
 	// At most 64 KiB.
-	Result        []byte  `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
-	End           OnceEnd `protobuf:"varint,3,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
+	Result []byte  `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	End    OnceEnd `protobuf:"varint,3,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
+	// How long the cluster keeps the result, up to 3,660 days. 0 is until the once is deleted. Needs
+	// version 6.
+	Keep          *durationpb.Duration `protobuf:"bytes,4,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_coord_v1_session_proto_msgTypes[19]
+	mi := &file_coord_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2901,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[19]
+	mi := &file_coord_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2914,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{19}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Complete) GetTarget() uint64 {
@@ -2345,6 +2938,13 @@ func (x *Complete) GetEnd() OnceEnd {
 	return OnceEnd_ONCE_END_UNSPECIFIED
 }
 
+func (x *Complete) GetKeep() *durationpb.Duration {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
+}
+
 // Acknowledge removes the element that the target holds, for good.
 type Acknowledge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2355,7 +2955,7 @@ type Acknowledge struct {
 
 func (x *Acknowledge) Reset() {
 	*x = Acknowledge{}
-	mi := &file_coord_v1_session_proto_msgTypes[20]
+	mi := &file_coord_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2967,7 @@ func (x *Acknowledge) String() string {
 func (*Acknowledge) ProtoMessage() {}
 
 func (x *Acknowledge) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[20]
+	mi := &file_coord_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2980,7 @@ func (x *Acknowledge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledge.ProtoReflect.Descriptor instead.
 func (*Acknowledge) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Acknowledge) GetTarget() uint64 {
@@ -2388,6 +2988,344 @@ func (x *Acknowledge) GetTarget() uint64 {
 		return x.Target
 	}
 	return 0
+}
+
+// Nack ends the attempt at the element that the target holds, as End does, and says why it failed.
+// The answer is DONE with a NackResult as value, or NOT_FOUND. Needs version 6.
+type Nack struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
+	// At most 1,024 bytes.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Give up the element although it has attempts left. The answer is INVALID, and the target keeps the
+	// element, if the channel has no dead-letter channel.
+	Permanent     bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Nack) Reset() {
+	*x = Nack{}
+	mi := &file_coord_v1_session_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Nack) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Nack) ProtoMessage() {}
+
+func (x *Nack) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Nack.ProtoReflect.Descriptor instead.
+func (*Nack) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Nack) GetTarget() uint64 {
+	if x != nil {
+		return x.Target
+	}
+	return 0
+}
+
+func (x *Nack) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Nack) GetPermanent() bool {
+	if x != nil {
+		return x.Permanent
+	}
+	return false
+}
+
+// RetryPolicy says what becomes of an element whose hold ends without an acknowledgement.
+type RetryPolicy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of attempts after which it moves to dead_letter. 0 is no limit.
+	MaxAttempts int64 `protobuf:"varint,1,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	// The pause after the first attempt, up to 366 days. It doubles with each further one.
+	Backoff *durationpb.Duration `protobuf:"bytes,2,opt,name=backoff,proto3" json:"backoff,omitempty"`
+	// The longest pause, at least backoff. 0 is 366 days.
+	MaxBackoff *durationpb.Duration `protobuf:"bytes,3,opt,name=max_backoff,json=maxBackoff,proto3" json:"max_backoff,omitempty"`
+	// The name of another channel, required with max_attempts. If it does not exist, it is created with the
+	// same codec and room for 65,536 elements, and accepts calls that name any capacity except 0.
+	DeadLetter    string `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryPolicy) Reset() {
+	*x = RetryPolicy{}
+	mi := &file_coord_v1_session_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryPolicy) ProtoMessage() {}
+
+func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
+func (*RetryPolicy) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *RetryPolicy) GetMaxAttempts() int64 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *RetryPolicy) GetBackoff() *durationpb.Duration {
+	if x != nil {
+		return x.Backoff
+	}
+	return nil
+}
+
+func (x *RetryPolicy) GetMaxBackoff() *durationpb.Duration {
+	if x != nil {
+		return x.MaxBackoff
+	}
+	return nil
+}
+
+func (x *RetryPolicy) GetDeadLetter() string {
+	if x != nil {
+		return x.DeadLetter
+	}
+	return ""
+}
+
+// SetRetryPolicy replaces the policy of a channel; an empty one removes it. It creates the channel
+// first if there is none and a capacity is given. The answer is MISMATCH with value -3 if the
+// dead-letter channel is closed, has capacity 0 or has another codec. Needs version 6.
+type SetRetryPolicy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// 1 to 65,536, or -1 for any.
+	Capacity      int64        `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	Codec         string       `protobuf:"bytes,3,opt,name=codec,proto3" json:"codec,omitempty"`
+	Policy        *RetryPolicy `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRetryPolicy) Reset() {
+	*x = SetRetryPolicy{}
+	mi := &file_coord_v1_session_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRetryPolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRetryPolicy) ProtoMessage() {}
+
+func (x *SetRetryPolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRetryPolicy.ProtoReflect.Descriptor instead.
+func (*SetRetryPolicy) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *SetRetryPolicy) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetRetryPolicy) GetCapacity() int64 {
+	if x != nil {
+		return x.Capacity
+	}
+	return 0
+}
+
+func (x *SetRetryPolicy) GetCodec() string {
+	if x != nil {
+		return x.Codec
+	}
+	return ""
+}
+
+func (x *SetRetryPolicy) GetPolicy() *RetryPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+// Redrive returns the dead letters of a channel to it, with all their attempts before them: those in
+// dead_letter as far as there is room, then those that wait aside. The answer is DONE with their number,
+// or BUSY if the channel has room for none of them. Needs version 6.
+type Redrive struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	DeadLetter string                 `protobuf:"bytes,2,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	// The most elements to move, 1 to 4,096.
+	Count         int64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Redrive) Reset() {
+	*x = Redrive{}
+	mi := &file_coord_v1_session_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Redrive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Redrive) ProtoMessage() {}
+
+func (x *Redrive) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
+func (*Redrive) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Redrive) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Redrive) GetDeadLetter() string {
+	if x != nil {
+		return x.DeadLetter
+	}
+	return ""
+}
+
+func (x *Redrive) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+// DeadLetter says why an element is in a dead-letter channel.
+type DeadLetter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The channel that gave it up.
+	Channel  string `protobuf:"bytes,1,opt,name=channel,proto3" json:"channel,omitempty"`
+	Attempts int64  `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	// Why the last attempt failed.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadLetter) Reset() {
+	*x = DeadLetter{}
+	mi := &file_coord_v1_session_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadLetter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadLetter) ProtoMessage() {}
+
+func (x *DeadLetter) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
+func (*DeadLetter) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *DeadLetter) GetChannel() string {
+	if x != nil {
+		return x.Channel
+	}
+	return ""
+}
+
+func (x *DeadLetter) GetAttempts() int64 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *DeadLetter) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
 }
 
 // CloseChannel closes a channel. It creates the channel first if there is none and a capacity is
@@ -2404,7 +3342,7 @@ type CloseChannel struct {
 
 func (x *CloseChannel) Reset() {
 	*x = CloseChannel{}
-	mi := &file_coord_v1_session_proto_msgTypes[21]
+	mi := &file_coord_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +3354,7 @@ func (x *CloseChannel) String() string {
 func (*CloseChannel) ProtoMessage() {}
 
 func (x *CloseChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[21]
+	mi := &file_coord_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +3367,7 @@ func (x *CloseChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseChannel.ProtoReflect.Descriptor instead.
 func (*CloseChannel) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CloseChannel) GetName() string {
@@ -2473,7 +3411,7 @@ type CondWait struct {
 
 func (x *CondWait) Reset() {
 	*x = CondWait{}
-	mi := &file_coord_v1_session_proto_msgTypes[22]
+	mi := &file_coord_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2485,7 +3423,7 @@ func (x *CondWait) String() string {
 func (*CondWait) ProtoMessage() {}
 
 func (x *CondWait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[22]
+	mi := &file_coord_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2498,7 +3436,7 @@ func (x *CondWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CondWait.ProtoReflect.Descriptor instead.
 func (*CondWait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CondWait) GetTarget() uint64 {
@@ -2569,7 +3507,7 @@ type Signal struct {
 
 func (x *Signal) Reset() {
 	*x = Signal{}
-	mi := &file_coord_v1_session_proto_msgTypes[23]
+	mi := &file_coord_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2581,7 +3519,7 @@ func (x *Signal) String() string {
 func (*Signal) ProtoMessage() {}
 
 func (x *Signal) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[23]
+	mi := &file_coord_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2594,7 +3532,7 @@ func (x *Signal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signal.ProtoReflect.Descriptor instead.
 func (*Signal) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Signal) GetName() string {
@@ -2631,7 +3569,7 @@ type MapOp struct {
 
 func (x *MapOp) Reset() {
 	*x = MapOp{}
-	mi := &file_coord_v1_session_proto_msgTypes[24]
+	mi := &file_coord_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +3581,7 @@ func (x *MapOp) String() string {
 func (*MapOp) ProtoMessage() {}
 
 func (x *MapOp) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[24]
+	mi := &file_coord_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +3594,7 @@ func (x *MapOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapOp.ProtoReflect.Descriptor instead.
 func (*MapOp) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MapOp) GetName() string {
@@ -2713,7 +3651,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_coord_v1_session_proto_msgTypes[25]
+	mi := &file_coord_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2725,7 +3663,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[25]
+	mi := &file_coord_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2738,7 +3676,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Delete) GetKind() Kind {
@@ -2766,7 +3704,7 @@ type Describe struct {
 
 func (x *Describe) Reset() {
 	*x = Describe{}
-	mi := &file_coord_v1_session_proto_msgTypes[26]
+	mi := &file_coord_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2778,7 +3716,7 @@ func (x *Describe) String() string {
 func (*Describe) ProtoMessage() {}
 
 func (x *Describe) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[26]
+	mi := &file_coord_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2791,7 +3729,7 @@ func (x *Describe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Describe.ProtoReflect.Descriptor instead.
 func (*Describe) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Describe) GetKind() Kind {
@@ -2817,7 +3755,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_coord_v1_session_proto_msgTypes[27]
+	mi := &file_coord_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +3767,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[27]
+	mi := &file_coord_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2842,7 +3780,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 // Leave ends the session and releases everything that it holds.
@@ -2854,7 +3792,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_coord_v1_session_proto_msgTypes[28]
+	mi := &file_coord_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +3804,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[28]
+	mi := &file_coord_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +3817,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 // AttachResponse is a message from the server on a session's stream.
@@ -2896,7 +3834,7 @@ type AttachResponse struct {
 
 func (x *AttachResponse) Reset() {
 	*x = AttachResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[29]
+	mi := &file_coord_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +3846,7 @@ func (x *AttachResponse) String() string {
 func (*AttachResponse) ProtoMessage() {}
 
 func (x *AttachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[29]
+	mi := &file_coord_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3859,7 @@ func (x *AttachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachResponse.ProtoReflect.Descriptor instead.
 func (*AttachResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AttachResponse) GetFrame() isAttachResponse_Frame {
@@ -2980,14 +3918,16 @@ type Attached struct {
 	Replaced     []*Outcome `protobuf:"bytes,4,rep,name=replaced,proto3" json:"replaced,omitempty"`
 	ReplacedGone bool       `protobuf:"varint,5,opt,name=replaced_gone,json=replacedGone,proto3" json:"replaced_gone,omitempty"`
 	// The node that answers, for people.
-	Node          string `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
+	Node string `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
+	// The version of the state machine that the cluster uses, or 0 if the node does not tell.
+	Version       uint64 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_coord_v1_session_proto_msgTypes[30]
+	mi := &file_coord_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2999,7 +3939,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[30]
+	mi := &file_coord_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3012,7 +3952,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Attached) GetSessionId() uint64 {
@@ -3057,6 +3997,13 @@ func (x *Attached) GetNode() string {
 	return ""
 }
 
+func (x *Attached) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // Outcomes contains outcomes in the order of the log.
 type Outcomes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3067,7 +4014,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_coord_v1_session_proto_msgTypes[31]
+	mi := &file_coord_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3079,7 +4026,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[31]
+	mi := &file_coord_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3092,7 +4039,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -3113,7 +4060,7 @@ type Outcome struct {
 	Arm uint32 `protobuf:"varint,4,opt,name=arm,proto3" json:"arm,omitempty"`
 	// For MISMATCH the limit of the object, or -2 if the codec differs. For INVALID and LIMIT the
 	// limit that was exceeded. For a received element how often it was received, from 1. For a once
-	// its OnceEnd. Other ops describe it.
+	// its OnceEnd. For tokens of a limiter the cluster's clock in nanoseconds. Other ops describe it.
 	Value int64 `protobuf:"varint,5,opt,name=value,proto3" json:"value,omitempty"`
 	// For BUSY the first object that was not free. For Describe the answer.
 	Description *Description `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
@@ -3126,14 +4073,21 @@ type Outcome struct {
 	// For DEADLOCK: each call waits for the next one, and the last for the first, which is this call.
 	Cycle []*CycleWait `protobuf:"bytes,10,rep,name=cycle,proto3" json:"cycle,omitempty"`
 	// For GRANTED: the lock is delegated, see Arm.
-	Delegated     bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
+	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
+	// For GRANTED: the slots of the permits, ascending for each arm. A hold from before version 6 gets
+	// them with another GRANTED when the cluster begins to use that version.
+	Slots []*SlotRange `protobuf:"bytes,12,rep,name=slots,proto3" json:"slots,omitempty"`
+	// For GRANTED: the element comes from another channel, which gave it up.
+	DeadLetter *DeadLetter `protobuf:"bytes,13,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	// For the result of a once: how much longer the cluster keeps it. Not set if it stays.
+	ExpiresIn     *durationpb.Duration `protobuf:"bytes,14,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_coord_v1_session_proto_msgTypes[32]
+	mi := &file_coord_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3145,7 +4099,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[32]
+	mi := &file_coord_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3158,7 +4112,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Outcome) GetSeq() uint64 {
@@ -3238,6 +4192,27 @@ func (x *Outcome) GetDelegated() bool {
 	return false
 }
 
+func (x *Outcome) GetSlots() []*SlotRange {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *Outcome) GetDeadLetter() *DeadLetter {
+	if x != nil {
+		return x.DeadLetter
+	}
+	return nil
+}
+
+func (x *Outcome) GetExpiresIn() *durationpb.Duration {
+	if x != nil {
+		return x.ExpiresIn
+	}
+	return nil
+}
+
 // MapEntries contains entries of a map at one revision.
 type MapEntries struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3251,7 +4226,7 @@ type MapEntries struct {
 
 func (x *MapEntries) Reset() {
 	*x = MapEntries{}
-	mi := &file_coord_v1_session_proto_msgTypes[33]
+	mi := &file_coord_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3263,7 +4238,7 @@ func (x *MapEntries) String() string {
 func (*MapEntries) ProtoMessage() {}
 
 func (x *MapEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[33]
+	mi := &file_coord_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,7 +4251,7 @@ func (x *MapEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntries.ProtoReflect.Descriptor instead.
 func (*MapEntries) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *MapEntries) GetRevision() uint64 {
@@ -3305,7 +4280,7 @@ type MapEntry struct {
 
 func (x *MapEntry) Reset() {
 	*x = MapEntry{}
-	mi := &file_coord_v1_session_proto_msgTypes[34]
+	mi := &file_coord_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3317,7 +4292,7 @@ func (x *MapEntry) String() string {
 func (*MapEntry) ProtoMessage() {}
 
 func (x *MapEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[34]
+	mi := &file_coord_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3330,7 +4305,7 @@ func (x *MapEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntry.ProtoReflect.Descriptor instead.
 func (*MapEntry) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MapEntry) GetKey() []byte {
@@ -3371,7 +4346,7 @@ type CycleWait struct {
 
 func (x *CycleWait) Reset() {
 	*x = CycleWait{}
-	mi := &file_coord_v1_session_proto_msgTypes[35]
+	mi := &file_coord_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +4358,7 @@ func (x *CycleWait) String() string {
 func (*CycleWait) ProtoMessage() {}
 
 func (x *CycleWait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[35]
+	mi := &file_coord_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +4371,7 @@ func (x *CycleWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleWait.ProtoReflect.Descriptor instead.
 func (*CycleWait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CycleWait) GetSessionId() uint64 {
@@ -3454,7 +4429,7 @@ type Ref struct {
 
 func (x *Ref) Reset() {
 	*x = Ref{}
-	mi := &file_coord_v1_session_proto_msgTypes[36]
+	mi := &file_coord_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +4441,7 @@ func (x *Ref) String() string {
 func (*Ref) ProtoMessage() {}
 
 func (x *Ref) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[36]
+	mi := &file_coord_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +4454,7 @@ func (x *Ref) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ref.ProtoReflect.Descriptor instead.
 func (*Ref) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Ref) GetKind() Kind {
@@ -3528,14 +4503,27 @@ type Description struct {
 	Codec string      `protobuf:"bytes,12,opt,name=codec,proto3" json:"codec,omitempty"`
 	State ObjectState `protobuf:"varint,13,opt,name=state,proto3,enum=coord.v1.ObjectState" json:"state,omitempty"`
 	// The object has stored something, apart from holders and waiting calls.
-	Stored        bool `protobuf:"varint,14,opt,name=stored,proto3" json:"stored,omitempty"`
+	Stored bool `protobuf:"varint,14,opt,name=stored,proto3" json:"stored,omitempty"`
+	// For a limiter its settings, and its tokens less those that calls wait for or have reserved.
+	Bucket *TokenBucket `protobuf:"bytes,15,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Tokens float64      `protobuf:"fixed64,16,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	// For a limiter the reserved tokens whose time has not come.
+	Reserved int64 `protobuf:"varint,17,opt,name=reserved,proto3" json:"reserved,omitempty"`
+	// For a channel. Delayed elements, and dead letters that wait aside, are included in held.
+	RetryPolicy *RetryPolicy `protobuf:"bytes,18,opt,name=retry_policy,json=retryPolicy,proto3" json:"retry_policy,omitempty"`
+	Delayed     int64        `protobuf:"varint,19,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	SetAside    int64        `protobuf:"varint,20,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
+	// For a channel the dead letters among its first 10 buffered elements.
+	DeadLetters []*DeadLetter `protobuf:"bytes,21,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	// The time until the result of a once expires, or the next delayed element can be received.
+	DueIn         *durationpb.Duration `protobuf:"bytes,22,opt,name=due_in,json=dueIn,proto3" json:"due_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Description) Reset() {
 	*x = Description{}
-	mi := &file_coord_v1_session_proto_msgTypes[37]
+	mi := &file_coord_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +4535,7 @@ func (x *Description) String() string {
 func (*Description) ProtoMessage() {}
 
 func (x *Description) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[37]
+	mi := &file_coord_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +4548,7 @@ func (x *Description) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Description.ProtoReflect.Descriptor instead.
 func (*Description) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Description) GetKind() Kind {
@@ -3661,6 +4649,62 @@ func (x *Description) GetStored() bool {
 	return false
 }
 
+func (x *Description) GetBucket() *TokenBucket {
+	if x != nil {
+		return x.Bucket
+	}
+	return nil
+}
+
+func (x *Description) GetTokens() float64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
+func (x *Description) GetReserved() int64 {
+	if x != nil {
+		return x.Reserved
+	}
+	return 0
+}
+
+func (x *Description) GetRetryPolicy() *RetryPolicy {
+	if x != nil {
+		return x.RetryPolicy
+	}
+	return nil
+}
+
+func (x *Description) GetDelayed() int64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
+func (x *Description) GetSetAside() int64 {
+	if x != nil {
+		return x.SetAside
+	}
+	return 0
+}
+
+func (x *Description) GetDeadLetters() []*DeadLetter {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return nil
+}
+
+func (x *Description) GetDueIn() *durationpb.Duration {
+	if x != nil {
+		return x.DueIn
+	}
+	return nil
+}
+
 // Party is a holder or a waiting call.
 type Party struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -3672,7 +4716,7 @@ type Party struct {
 	Count     int64                  `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
 	// How long it has held or waited, on the cluster's clock.
 	For *durationpb.Duration `protobuf:"bytes,7,opt,name=for,proto3" json:"for,omitempty"`
-	// The rest of the lock delay, if the session has failed.
+	// How much longer the hold stays without its holder, because of lock_delay or min_hold.
 	Delayed *durationpb.Duration `protobuf:"bytes,8,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// The value of a leader or a candidate.
 	Value string `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
@@ -3687,14 +4731,17 @@ type Party struct {
 	// listed twice.
 	Side Side `protobuf:"varint,14,opt,name=side,proto3,enum=coord.v1.Side" json:"side,omitempty"`
 	// The holder may have kept the lock after its program has unlocked it.
-	Delegated     bool `protobuf:"varint,15,opt,name=delegated,proto3" json:"delegated,omitempty"`
+	Delegated bool `protobuf:"varint,15,opt,name=delegated,proto3" json:"delegated,omitempty"`
+	// For a semaphore: the group of the call, and the slots of a holder.
+	Group         string       `protobuf:"bytes,16,opt,name=group,proto3" json:"group,omitempty"`
+	Slots         []*SlotRange `protobuf:"bytes,17,rep,name=slots,proto3" json:"slots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_coord_v1_session_proto_msgTypes[38]
+	mi := &file_coord_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +4753,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[38]
+	mi := &file_coord_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +4766,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Party) GetSessionId() uint64 {
@@ -3827,6 +4874,20 @@ func (x *Party) GetDelegated() bool {
 	return false
 }
 
+func (x *Party) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *Party) GetSlots() []*SlotRange {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
 // RenewRequest lists up to 10,000 sessions to renew.
 type RenewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3837,7 +4898,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[39]
+	mi := &file_coord_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +4910,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[39]
+	mi := &file_coord_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +4923,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RenewRequest) GetLeases() []*Lease {
@@ -3883,7 +4944,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_coord_v1_session_proto_msgTypes[40]
+	mi := &file_coord_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3895,7 +4956,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[40]
+	mi := &file_coord_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3908,7 +4969,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Lease) GetSessionId() uint64 {
@@ -3935,7 +4996,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[41]
+	mi := &file_coord_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3947,7 +5008,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[41]
+	mi := &file_coord_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3960,7 +5021,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RenewResponse) GetRenewals() []Renewal {
@@ -3981,7 +5042,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[42]
+	mi := &file_coord_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +5054,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[42]
+	mi := &file_coord_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +5067,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -4034,7 +5095,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[43]
+	mi := &file_coord_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4046,7 +5107,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[43]
+	mi := &file_coord_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4059,7 +5120,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *OpenSessionResponse) GetLease() *Lease {
@@ -4085,7 +5146,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[44]
+	mi := &file_coord_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4097,7 +5158,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[44]
+	mi := &file_coord_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4110,7 +5171,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CloseSessionRequest) GetLease() *Lease {
@@ -4128,7 +5189,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[45]
+	mi := &file_coord_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +5201,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[45]
+	mi := &file_coord_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +5214,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 type CancelCallRequest struct {
@@ -4167,7 +5228,7 @@ type CancelCallRequest struct {
 
 func (x *CancelCallRequest) Reset() {
 	*x = CancelCallRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[46]
+	mi := &file_coord_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4179,7 +5240,7 @@ func (x *CancelCallRequest) String() string {
 func (*CancelCallRequest) ProtoMessage() {}
 
 func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[46]
+	mi := &file_coord_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4192,7 +5253,7 @@ func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallRequest.ProtoReflect.Descriptor instead.
 func (*CancelCallRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CancelCallRequest) GetLease() *Lease {
@@ -4217,7 +5278,7 @@ type CancelCallResponse struct {
 
 func (x *CancelCallResponse) Reset() {
 	*x = CancelCallResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[47]
+	mi := &file_coord_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4229,7 +5290,7 @@ func (x *CancelCallResponse) String() string {
 func (*CancelCallResponse) ProtoMessage() {}
 
 func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[47]
+	mi := &file_coord_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4242,7 +5303,7 @@ func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallResponse.ProtoReflect.Descriptor instead.
 func (*CancelCallResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 type ListSessionsRequest struct {
@@ -4258,7 +5319,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[48]
+	mi := &file_coord_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4270,7 +5331,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[48]
+	mi := &file_coord_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4283,7 +5344,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListSessionsRequest) GetPageSize() int32 {
@@ -4313,7 +5374,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[49]
+	mi := &file_coord_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4325,7 +5386,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[49]
+	mi := &file_coord_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4338,7 +5399,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListSessionsResponse) GetIndex() uint64 {
@@ -4379,7 +5440,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_coord_v1_session_proto_msgTypes[50]
+	mi := &file_coord_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4391,7 +5452,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[50]
+	mi := &file_coord_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4404,7 +5465,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Session) GetSessionId() uint64 {
@@ -4466,7 +5527,7 @@ type RevokeSessionRequest struct {
 
 func (x *RevokeSessionRequest) Reset() {
 	*x = RevokeSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[51]
+	mi := &file_coord_v1_session_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4478,7 +5539,7 @@ func (x *RevokeSessionRequest) String() string {
 func (*RevokeSessionRequest) ProtoMessage() {}
 
 func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[51]
+	mi := &file_coord_v1_session_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4491,7 +5552,7 @@ func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *RevokeSessionRequest) GetSessionId() uint64 {
@@ -4516,7 +5577,7 @@ type RevokeSessionResponse struct {
 
 func (x *RevokeSessionResponse) Reset() {
 	*x = RevokeSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[52]
+	mi := &file_coord_v1_session_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4528,7 +5589,7 @@ func (x *RevokeSessionResponse) String() string {
 func (*RevokeSessionResponse) ProtoMessage() {}
 
 func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[52]
+	mi := &file_coord_v1_session_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4541,7 +5602,7 @@ func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{62}
 }
 
 var File_coord_v1_session_proto protoreflect.FileDescriptor
@@ -4588,7 +5649,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"]\n" +
 	"\x03Ops\x12\x1e\n" +
 	"\x03ops\x18\x01 \x03(\v2\f.coord.v1.OpR\x03ops\x126\n" +
-	"\facknowledged\x18\x02 \x03(\v2\x12.coord.v1.SeqRangeR\facknowledged\"\xeb\x06\n" +
+	"\facknowledged\x18\x02 \x03(\v2\x12.coord.v1.SeqRangeR\facknowledged\"\xc0\t\n" +
 	"\x02Op\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12$\n" +
 	"\x04wait\x18\x02 \x01(\v2\x0e.coord.v1.WaitH\x00R\x04wait\x12!\n" +
@@ -4609,8 +5670,15 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x06signal\x18\x10 \x01(\v2\x10.coord.v1.SignalH\x00R\x06signal\x12(\n" +
 	"\x06map_op\x18\x11 \x01(\v2\x0f.coord.v1.MapOpH\x00R\x05mapOp\x12*\n" +
 	"\x06delete\x18\x12 \x01(\v2\x10.coord.v1.DeleteH\x00R\x06delete\x12@\n" +
-	"\x0eresize_channel\x18\x13 \x01(\v2\x17.coord.v1.ResizeChannelH\x00R\rresizeChannelB\x04\n" +
-	"\x02op\"\xab\x02\n" +
+	"\x0eresize_channel\x18\x13 \x01(\v2\x17.coord.v1.ResizeChannelH\x00R\rresizeChannel\x12C\n" +
+	"\x0frequire_version\x18\x14 \x01(\v2\x18.coord.v1.RequireVersionH\x00R\x0erequireVersion\x124\n" +
+	"\n" +
+	"limiter_op\x18\x15 \x01(\v2\x13.coord.v1.LimiterOpH\x00R\tlimiterOp\x12=\n" +
+	"\rrelease_slots\x18\x16 \x01(\v2\x16.coord.v1.ReleaseSlotsH\x00R\freleaseSlots\x12$\n" +
+	"\x04nack\x18\x17 \x01(\v2\x0e.coord.v1.NackH\x00R\x04nack\x12D\n" +
+	"\x10set_retry_policy\x18\x18 \x01(\v2\x18.coord.v1.SetRetryPolicyH\x00R\x0esetRetryPolicy\x12-\n" +
+	"\aredrive\x18\x19 \x01(\v2\x11.coord.v1.RedriveH\x00R\aredriveB\x04\n" +
+	"\x02op\"\x8b\x03\n" +
 	"\x03Arm\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -4623,7 +5691,12 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\aelement\x18\t \x01(\fR\aelement\x12\x14\n" +
 	"\x05codec\x18\n" +
 	" \x01(\tR\x05codec\x12\x1c\n" +
-	"\tdelegated\x18\v \x01(\bR\tdelegated\"\xe2\x02\n" +
+	"\tdelegated\x18\v \x01(\bR\tdelegated\x12-\n" +
+	"\x06bucket\x18\f \x01(\v2\x15.coord.v1.TokenBucketR\x06bucket\x12/\n" +
+	"\x05delay\x18\r \x01(\v2\x19.google.protobuf.DurationR\x05delay\"7\n" +
+	"\vTokenBucket\x12\x12\n" +
+	"\x04rate\x18\x01 \x01(\x01R\x04rate\x12\x14\n" +
+	"\x05burst\x18\x02 \x01(\x03R\x05burst\"\xcb\x03\n" +
 	"\x04Wait\x12!\n" +
 	"\x04arms\x18\x01 \x03(\v2\r.coord.v1.ArmR\x04arms\x12(\n" +
 	"\x06commit\x18\x02 \x01(\x0e2\x10.coord.v1.CommitR\x06commit\x12\x10\n" +
@@ -4637,17 +5710,41 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x05trace\x18\b \x01(\fR\x05trace\x12-\n" +
 	"\alineage\x18\t \x03(\v2\x13.coord.v1.NamedHoldR\alineage\x12\x12\n" +
 	"\x04site\x18\n" +
-	" \x01(\tR\x04site\"P\n" +
+	" \x01(\tR\x04site\x12\x14\n" +
+	"\x05group\x18\v \x01(\tR\x05group\x124\n" +
+	"\bmin_hold\x18\f \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x1b\n" +
+	"\tfail_fast\x18\r \x01(\bR\bfailFast\"P\n" +
 	"\tNamedHold\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x12\n" +
-	"\x04site\x18\x03 \x01(\tR\x04site\"\x1d\n" +
+	"\x04site\x18\x03 \x01(\tR\x04site\"5\n" +
 	"\x03End\x12\x16\n" +
-	"\x06target\x18\x01 \x01(\x04R\x06target\"7\n" +
+	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x16\n" +
+	"\x06unused\x18\x02 \x01(\bR\x06unused\"7\n" +
 	"\aRelease\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x03R\x05count\"2\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\"<\n" +
+	"\fReleaseSlots\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x14\n" +
+	"\x05slots\x18\x02 \x03(\x03R\x05slots\"I\n" +
+	"\tSlotRange\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x03R\x05first\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x10\n" +
+	"\x03arm\x18\x03 \x01(\rR\x03arm\"*\n" +
+	"\x0eRequireVersion\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"\x90\x02\n" +
+	"\tLimiterOp\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
+	"\x04verb\x18\x02 \x01(\x0e2\x15.coord.v1.LimiterVerbR\x04verb\x12-\n" +
+	"\x06bucket\x18\x03 \x01(\v2\x15.coord.v1.TokenBucketR\x06bucket\x12\x16\n" +
+	"\x06tokens\x18\x04 \x01(\x12R\x06tokens\x12 \n" +
+	"\vreservation\x18\x05 \x01(\fR\vreservation\x12\x1e\n" +
+	"\bnew_rate\x18\x06 \x01(\x01H\x00R\anewRate\x88\x01\x01\x12 \n" +
+	"\tnew_burst\x18\a \x01(\x03H\x01R\bnewBurst\x88\x01\x01B\v\n" +
+	"\t_new_rateB\f\n" +
+	"\n" +
+	"_new_burst\"2\n" +
 	"\x06Resize\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\"?\n" +
@@ -4662,13 +5759,40 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\rto_session_id\x18\x02 \x01(\x04R\vtoSessionId\"/\n" +
 	"\x03Add\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05delta\x18\x02 \x01(\x12R\x05delta\"_\n" +
+	"\x05delta\x18\x02 \x01(\x12R\x05delta\"\x8e\x01\n" +
 	"\bComplete\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x16\n" +
 	"\x06result\x18\x02 \x01(\fR\x06result\x12#\n" +
-	"\x03end\x18\x03 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\"%\n" +
+	"\x03end\x18\x03 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\x12-\n" +
+	"\x04keep\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"%\n" +
 	"\vAcknowledge\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\x04R\x06target\"T\n" +
+	"\x04Nack\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\x04R\x06target\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
+	"\tpermanent\x18\x03 \x01(\bR\tpermanent\"\xc2\x01\n" +
+	"\vRetryPolicy\x12!\n" +
+	"\fmax_attempts\x18\x01 \x01(\x03R\vmaxAttempts\x123\n" +
+	"\abackoff\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\abackoff\x12:\n" +
+	"\vmax_backoff\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"maxBackoff\x12\x1f\n" +
+	"\vdead_letter\x18\x04 \x01(\tR\n" +
+	"deadLetter\"\x85\x01\n" +
+	"\x0eSetRetryPolicy\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bcapacity\x18\x02 \x01(\x03R\bcapacity\x12\x14\n" +
+	"\x05codec\x18\x03 \x01(\tR\x05codec\x12-\n" +
+	"\x06policy\x18\x04 \x01(\v2\x15.coord.v1.RetryPolicyR\x06policy\"T\n" +
+	"\aRedrive\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
+	"\vdead_letter\x18\x02 \x01(\tR\n" +
+	"deadLetter\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x03R\x05count\"Z\n" +
+	"\n" +
+	"DeadLetter\x12\x18\n" +
+	"\achannel\x18\x01 \x01(\tR\achannel\x12\x1a\n" +
+	"\battempts\x18\x02 \x01(\x03R\battempts\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"T\n" +
 	"\fCloseChannel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bcapacity\x18\x02 \x01(\x03R\bcapacity\x12\x14\n" +
@@ -4704,7 +5828,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x0eAttachResponse\x120\n" +
 	"\battached\x18\x01 \x01(\v2\x12.coord.v1.AttachedH\x00R\battached\x120\n" +
 	"\boutcomes\x18\x02 \x01(\v2\x12.coord.v1.OutcomesH\x00R\boutcomesB\a\n" +
-	"\x05frame\"\xd8\x01\n" +
+	"\x05frame\"\xf2\x01\n" +
 	"\bAttached\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x19\n" +
@@ -4712,9 +5836,10 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x11replaced_last_seq\x18\x03 \x01(\x04R\x0freplacedLastSeq\x12-\n" +
 	"\breplaced\x18\x04 \x03(\v2\x11.coord.v1.OutcomeR\breplaced\x12#\n" +
 	"\rreplaced_gone\x18\x05 \x01(\bR\freplacedGone\x12\x12\n" +
-	"\x04node\x18\x06 \x01(\tR\x04node\"9\n" +
+	"\x04node\x18\x06 \x01(\tR\x04node\x12\x18\n" +
+	"\aversion\x18\a \x01(\x04R\aversion\"9\n" +
 	"\bOutcomes\x12-\n" +
-	"\boutcomes\x18\x01 \x03(\v2\x11.coord.v1.OutcomeR\boutcomes\"\xe2\x02\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x11.coord.v1.OutcomeR\boutcomes\"\xfe\x03\n" +
 	"\aOutcome\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\"\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x0e.coord.v1.CodeR\x04code\x12\x14\n" +
@@ -4728,7 +5853,12 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\aentries\x18\t \x01(\v2\x14.coord.v1.MapEntriesR\aentries\x12)\n" +
 	"\x05cycle\x18\n" +
 	" \x03(\v2\x13.coord.v1.CycleWaitR\x05cycle\x12\x1c\n" +
-	"\tdelegated\x18\v \x01(\bR\tdelegated\"V\n" +
+	"\tdelegated\x18\v \x01(\bR\tdelegated\x12)\n" +
+	"\x05slots\x18\f \x03(\v2\x13.coord.v1.SlotRangeR\x05slots\x125\n" +
+	"\vdead_letter\x18\r \x01(\v2\x14.coord.v1.DeadLetterR\n" +
+	"deadLetter\x128\n" +
+	"\n" +
+	"expires_in\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"V\n" +
 	"\n" +
 	"MapEntries\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +
@@ -4748,7 +5878,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x03Ref\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04site\x18\x03 \x01(\tR\x04site\"\xaa\x03\n" +
+	"\x04site\x18\x03 \x01(\tR\x04site\"\xe9\x05\n" +
 	"\vDescription\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -4764,7 +5894,15 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x05bytes\x18\v \x01(\x03R\x05bytes\x12\x14\n" +
 	"\x05codec\x18\f \x01(\tR\x05codec\x12+\n" +
 	"\x05state\x18\r \x01(\x0e2\x15.coord.v1.ObjectStateR\x05state\x12\x16\n" +
-	"\x06stored\x18\x0e \x01(\bR\x06stored\"\xf2\x03\n" +
+	"\x06stored\x18\x0e \x01(\bR\x06stored\x12-\n" +
+	"\x06bucket\x18\x0f \x01(\v2\x15.coord.v1.TokenBucketR\x06bucket\x12\x16\n" +
+	"\x06tokens\x18\x10 \x01(\x01R\x06tokens\x12\x1a\n" +
+	"\breserved\x18\x11 \x01(\x03R\breserved\x128\n" +
+	"\fretry_policy\x18\x12 \x01(\v2\x15.coord.v1.RetryPolicyR\vretryPolicy\x12\x18\n" +
+	"\adelayed\x18\x13 \x01(\x03R\adelayed\x12\x1b\n" +
+	"\tset_aside\x18\x14 \x01(\x03R\bsetAside\x127\n" +
+	"\fdead_letters\x18\x15 \x03(\v2\x14.coord.v1.DeadLetterR\vdeadLetters\x120\n" +
+	"\x06due_in\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05dueIn\"\xb3\x04\n" +
 	"\x05Party\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1f\n" +
@@ -4782,7 +5920,9 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x03ttl\x18\f \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
 	"\btrace_id\x18\r \x01(\tR\atraceId\x12\"\n" +
 	"\x04side\x18\x0e \x01(\x0e2\x0e.coord.v1.SideR\x04side\x12\x1c\n" +
-	"\tdelegated\x18\x0f \x01(\bR\tdelegated\"7\n" +
+	"\tdelegated\x18\x0f \x01(\bR\tdelegated\x12\x14\n" +
+	"\x05group\x18\x10 \x01(\tR\x05group\x12)\n" +
+	"\x05slots\x18\x11 \x03(\v2\x13.coord.v1.SlotRangeR\x05slots\"7\n" +
 	"\fRenewRequest\x12'\n" +
 	"\x06leases\x18\x01 \x03(\v2\x0f.coord.v1.LeaseR\x06leases\">\n" +
 	"\x05Lease\x12\x1d\n" +
@@ -4853,7 +5993,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x10REASON_FORBIDDEN\x10\x14\x12\x13\n" +
 	"\x0fREASON_RESTORED\x10\x15\x12\x10\n" +
 	"\fREASON_UNFIT\x10\x16\x12\x18\n" +
-	"\x14REASON_WRONG_CLUSTER\x10\x17*\xa2\x01\n" +
+	"\x14REASON_WRONG_CLUSTER\x10\x17*\xb4\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tKIND_LOCK\x10\x01\x12\x12\n" +
@@ -4863,7 +6003,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\tKIND_ONCE\x10\x05\x12\r\n" +
 	"\tKIND_COND\x10\x06\x12\f\n" +
 	"\bKIND_MAP\x10\a\x12\r\n" +
-	"\tKIND_CHAN\x10\b*=\n" +
+	"\tKIND_CHAN\x10\b\x12\x10\n" +
+	"\fKIND_LIMITER\x10\t*=\n" +
 	"\x04Side\x12\x14\n" +
 	"\x10SIDE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tSIDE_SEND\x10\x01\x12\x10\n" +
@@ -4874,11 +6015,22 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"COMMIT_ANY\x10\x01\x12\x10\n" +
 	"\fCOMMIT_FIRST\x10\x02\x12\x0e\n" +
 	"\n" +
-	"COMMIT_ALL\x10\x03*Q\n" +
+	"COMMIT_ALL\x10\x03*\x8d\x01\n" +
+	"\vLimiterVerb\x12\x1c\n" +
+	"\x18LIMITER_VERB_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14LIMITER_VERB_RESERVE\x10\x01\x12\x17\n" +
+	"\x13LIMITER_VERB_CANCEL\x10\x02\x12\x17\n" +
+	"\x13LIMITER_VERB_ADJUST\x10\x03\x12\x14\n" +
+	"\x10LIMITER_VERB_SET\x10\x04*Q\n" +
 	"\aOnceEnd\x12\x18\n" +
 	"\x14ONCE_END_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11ONCE_END_RETURNED\x10\x01\x12\x15\n" +
-	"\x11ONCE_END_PANICKED\x10\x02*\x94\x02\n" +
+	"\x11ONCE_END_PANICKED\x10\x02*V\n" +
+	"\n" +
+	"NackResult\x12\x1b\n" +
+	"\x17NACK_RESULT_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11NACK_RESULT_RETRY\x10\x01\x12\x14\n" +
+	"\x10NACK_RESULT_DEAD\x10\x02*\x94\x02\n" +
 	"\aMapVerb\x12\x18\n" +
 	"\x14MAP_VERB_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rMAP_VERB_LOAD\x10\x01\x12\x12\n" +
@@ -4949,172 +6101,207 @@ func file_coord_v1_session_proto_rawDescGZIP() []byte {
 	return file_coord_v1_session_proto_rawDescData
 }
 
-var file_coord_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_coord_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_coord_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_coord_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_coord_v1_session_proto_goTypes = []any{
 	(Reason)(0),                   // 0: coord.v1.Reason
 	(Kind)(0),                     // 1: coord.v1.Kind
 	(Side)(0),                     // 2: coord.v1.Side
 	(Commit)(0),                   // 3: coord.v1.Commit
-	(OnceEnd)(0),                  // 4: coord.v1.OnceEnd
-	(MapVerb)(0),                  // 5: coord.v1.MapVerb
-	(Code)(0),                     // 6: coord.v1.Code
-	(ObjectState)(0),              // 7: coord.v1.ObjectState
-	(Renewal)(0),                  // 8: coord.v1.Renewal
-	(*AttachManyRequest)(nil),     // 9: coord.v1.AttachManyRequest
-	(*AttachManyResponse)(nil),    // 10: coord.v1.AttachManyResponse
-	(*StreamPart)(nil),            // 11: coord.v1.StreamPart
-	(*AttachRequest)(nil),         // 12: coord.v1.AttachRequest
-	(*Attach)(nil),                // 13: coord.v1.Attach
-	(*Who)(nil),                   // 14: coord.v1.Who
-	(*SeqRange)(nil),              // 15: coord.v1.SeqRange
-	(*Ops)(nil),                   // 16: coord.v1.Ops
-	(*Op)(nil),                    // 17: coord.v1.Op
-	(*Arm)(nil),                   // 18: coord.v1.Arm
-	(*Wait)(nil),                  // 19: coord.v1.Wait
-	(*NamedHold)(nil),             // 20: coord.v1.NamedHold
-	(*End)(nil),                   // 21: coord.v1.End
-	(*Release)(nil),               // 22: coord.v1.Release
-	(*Resize)(nil),                // 23: coord.v1.Resize
-	(*ResizeChannel)(nil),         // 24: coord.v1.ResizeChannel
-	(*Proclaim)(nil),              // 25: coord.v1.Proclaim
-	(*Transfer)(nil),              // 26: coord.v1.Transfer
-	(*Add)(nil),                   // 27: coord.v1.Add
-	(*Complete)(nil),              // 28: coord.v1.Complete
-	(*Acknowledge)(nil),           // 29: coord.v1.Acknowledge
-	(*CloseChannel)(nil),          // 30: coord.v1.CloseChannel
-	(*CondWait)(nil),              // 31: coord.v1.CondWait
-	(*Signal)(nil),                // 32: coord.v1.Signal
-	(*MapOp)(nil),                 // 33: coord.v1.MapOp
-	(*Delete)(nil),                // 34: coord.v1.Delete
-	(*Describe)(nil),              // 35: coord.v1.Describe
-	(*Noop)(nil),                  // 36: coord.v1.Noop
-	(*Leave)(nil),                 // 37: coord.v1.Leave
-	(*AttachResponse)(nil),        // 38: coord.v1.AttachResponse
-	(*Attached)(nil),              // 39: coord.v1.Attached
-	(*Outcomes)(nil),              // 40: coord.v1.Outcomes
-	(*Outcome)(nil),               // 41: coord.v1.Outcome
-	(*MapEntries)(nil),            // 42: coord.v1.MapEntries
-	(*MapEntry)(nil),              // 43: coord.v1.MapEntry
-	(*CycleWait)(nil),             // 44: coord.v1.CycleWait
-	(*Ref)(nil),                   // 45: coord.v1.Ref
-	(*Description)(nil),           // 46: coord.v1.Description
-	(*Party)(nil),                 // 47: coord.v1.Party
-	(*RenewRequest)(nil),          // 48: coord.v1.RenewRequest
-	(*Lease)(nil),                 // 49: coord.v1.Lease
-	(*RenewResponse)(nil),         // 50: coord.v1.RenewResponse
-	(*OpenSessionRequest)(nil),    // 51: coord.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),   // 52: coord.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),   // 53: coord.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),  // 54: coord.v1.CloseSessionResponse
-	(*CancelCallRequest)(nil),     // 55: coord.v1.CancelCallRequest
-	(*CancelCallResponse)(nil),    // 56: coord.v1.CancelCallResponse
-	(*ListSessionsRequest)(nil),   // 57: coord.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),  // 58: coord.v1.ListSessionsResponse
-	(*Session)(nil),               // 59: coord.v1.Session
-	(*RevokeSessionRequest)(nil),  // 60: coord.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil), // 61: coord.v1.RevokeSessionResponse
-	nil,                           // 62: coord.v1.Who.MetadataEntry
-	(*durationpb.Duration)(nil),   // 63: google.protobuf.Duration
+	(LimiterVerb)(0),              // 4: coord.v1.LimiterVerb
+	(OnceEnd)(0),                  // 5: coord.v1.OnceEnd
+	(NackResult)(0),               // 6: coord.v1.NackResult
+	(MapVerb)(0),                  // 7: coord.v1.MapVerb
+	(Code)(0),                     // 8: coord.v1.Code
+	(ObjectState)(0),              // 9: coord.v1.ObjectState
+	(Renewal)(0),                  // 10: coord.v1.Renewal
+	(*AttachManyRequest)(nil),     // 11: coord.v1.AttachManyRequest
+	(*AttachManyResponse)(nil),    // 12: coord.v1.AttachManyResponse
+	(*StreamPart)(nil),            // 13: coord.v1.StreamPart
+	(*AttachRequest)(nil),         // 14: coord.v1.AttachRequest
+	(*Attach)(nil),                // 15: coord.v1.Attach
+	(*Who)(nil),                   // 16: coord.v1.Who
+	(*SeqRange)(nil),              // 17: coord.v1.SeqRange
+	(*Ops)(nil),                   // 18: coord.v1.Ops
+	(*Op)(nil),                    // 19: coord.v1.Op
+	(*Arm)(nil),                   // 20: coord.v1.Arm
+	(*TokenBucket)(nil),           // 21: coord.v1.TokenBucket
+	(*Wait)(nil),                  // 22: coord.v1.Wait
+	(*NamedHold)(nil),             // 23: coord.v1.NamedHold
+	(*End)(nil),                   // 24: coord.v1.End
+	(*Release)(nil),               // 25: coord.v1.Release
+	(*ReleaseSlots)(nil),          // 26: coord.v1.ReleaseSlots
+	(*SlotRange)(nil),             // 27: coord.v1.SlotRange
+	(*RequireVersion)(nil),        // 28: coord.v1.RequireVersion
+	(*LimiterOp)(nil),             // 29: coord.v1.LimiterOp
+	(*Resize)(nil),                // 30: coord.v1.Resize
+	(*ResizeChannel)(nil),         // 31: coord.v1.ResizeChannel
+	(*Proclaim)(nil),              // 32: coord.v1.Proclaim
+	(*Transfer)(nil),              // 33: coord.v1.Transfer
+	(*Add)(nil),                   // 34: coord.v1.Add
+	(*Complete)(nil),              // 35: coord.v1.Complete
+	(*Acknowledge)(nil),           // 36: coord.v1.Acknowledge
+	(*Nack)(nil),                  // 37: coord.v1.Nack
+	(*RetryPolicy)(nil),           // 38: coord.v1.RetryPolicy
+	(*SetRetryPolicy)(nil),        // 39: coord.v1.SetRetryPolicy
+	(*Redrive)(nil),               // 40: coord.v1.Redrive
+	(*DeadLetter)(nil),            // 41: coord.v1.DeadLetter
+	(*CloseChannel)(nil),          // 42: coord.v1.CloseChannel
+	(*CondWait)(nil),              // 43: coord.v1.CondWait
+	(*Signal)(nil),                // 44: coord.v1.Signal
+	(*MapOp)(nil),                 // 45: coord.v1.MapOp
+	(*Delete)(nil),                // 46: coord.v1.Delete
+	(*Describe)(nil),              // 47: coord.v1.Describe
+	(*Noop)(nil),                  // 48: coord.v1.Noop
+	(*Leave)(nil),                 // 49: coord.v1.Leave
+	(*AttachResponse)(nil),        // 50: coord.v1.AttachResponse
+	(*Attached)(nil),              // 51: coord.v1.Attached
+	(*Outcomes)(nil),              // 52: coord.v1.Outcomes
+	(*Outcome)(nil),               // 53: coord.v1.Outcome
+	(*MapEntries)(nil),            // 54: coord.v1.MapEntries
+	(*MapEntry)(nil),              // 55: coord.v1.MapEntry
+	(*CycleWait)(nil),             // 56: coord.v1.CycleWait
+	(*Ref)(nil),                   // 57: coord.v1.Ref
+	(*Description)(nil),           // 58: coord.v1.Description
+	(*Party)(nil),                 // 59: coord.v1.Party
+	(*RenewRequest)(nil),          // 60: coord.v1.RenewRequest
+	(*Lease)(nil),                 // 61: coord.v1.Lease
+	(*RenewResponse)(nil),         // 62: coord.v1.RenewResponse
+	(*OpenSessionRequest)(nil),    // 63: coord.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),   // 64: coord.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),   // 65: coord.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),  // 66: coord.v1.CloseSessionResponse
+	(*CancelCallRequest)(nil),     // 67: coord.v1.CancelCallRequest
+	(*CancelCallResponse)(nil),    // 68: coord.v1.CancelCallResponse
+	(*ListSessionsRequest)(nil),   // 69: coord.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),  // 70: coord.v1.ListSessionsResponse
+	(*Session)(nil),               // 71: coord.v1.Session
+	(*RevokeSessionRequest)(nil),  // 72: coord.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil), // 73: coord.v1.RevokeSessionResponse
+	nil,                           // 74: coord.v1.Who.MetadataEntry
+	(*durationpb.Duration)(nil),   // 75: google.protobuf.Duration
 }
 var file_coord_v1_session_proto_depIdxs = []int32{
-	11, // 0: coord.v1.AttachManyRequest.parts:type_name -> coord.v1.StreamPart
-	11, // 1: coord.v1.AttachManyResponse.parts:type_name -> coord.v1.StreamPart
-	13, // 2: coord.v1.AttachRequest.attach:type_name -> coord.v1.Attach
-	16, // 3: coord.v1.AttachRequest.ops:type_name -> coord.v1.Ops
-	15, // 4: coord.v1.Attach.wanted:type_name -> coord.v1.SeqRange
-	63, // 5: coord.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	14, // 6: coord.v1.Attach.who:type_name -> coord.v1.Who
-	62, // 7: coord.v1.Who.metadata:type_name -> coord.v1.Who.MetadataEntry
-	17, // 8: coord.v1.Ops.ops:type_name -> coord.v1.Op
-	15, // 9: coord.v1.Ops.acknowledged:type_name -> coord.v1.SeqRange
-	19, // 10: coord.v1.Op.wait:type_name -> coord.v1.Wait
-	21, // 11: coord.v1.Op.end:type_name -> coord.v1.End
-	22, // 12: coord.v1.Op.release:type_name -> coord.v1.Release
-	23, // 13: coord.v1.Op.resize:type_name -> coord.v1.Resize
-	35, // 14: coord.v1.Op.describe:type_name -> coord.v1.Describe
-	36, // 15: coord.v1.Op.noop:type_name -> coord.v1.Noop
-	37, // 16: coord.v1.Op.leave:type_name -> coord.v1.Leave
-	25, // 17: coord.v1.Op.proclaim:type_name -> coord.v1.Proclaim
-	26, // 18: coord.v1.Op.transfer:type_name -> coord.v1.Transfer
-	27, // 19: coord.v1.Op.add:type_name -> coord.v1.Add
-	28, // 20: coord.v1.Op.complete:type_name -> coord.v1.Complete
-	29, // 21: coord.v1.Op.acknowledge:type_name -> coord.v1.Acknowledge
-	30, // 22: coord.v1.Op.close_channel:type_name -> coord.v1.CloseChannel
-	31, // 23: coord.v1.Op.cond_wait:type_name -> coord.v1.CondWait
-	32, // 24: coord.v1.Op.signal:type_name -> coord.v1.Signal
-	33, // 25: coord.v1.Op.map_op:type_name -> coord.v1.MapOp
-	34, // 26: coord.v1.Op.delete:type_name -> coord.v1.Delete
-	24, // 27: coord.v1.Op.resize_channel:type_name -> coord.v1.ResizeChannel
-	1,  // 28: coord.v1.Arm.kind:type_name -> coord.v1.Kind
-	2,  // 29: coord.v1.Arm.side:type_name -> coord.v1.Side
-	18, // 30: coord.v1.Wait.arms:type_name -> coord.v1.Arm
-	3,  // 31: coord.v1.Wait.commit:type_name -> coord.v1.Commit
-	63, // 32: coord.v1.Wait.lock_delay:type_name -> google.protobuf.Duration
-	63, // 33: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
-	20, // 34: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
-	4,  // 35: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
-	63, // 36: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
-	20, // 37: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
-	5,  // 38: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
-	1,  // 39: coord.v1.Delete.kind:type_name -> coord.v1.Kind
-	1,  // 40: coord.v1.Describe.kind:type_name -> coord.v1.Kind
-	39, // 41: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
-	40, // 42: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
-	41, // 43: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
-	41, // 44: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
-	6,  // 45: coord.v1.Outcome.code:type_name -> coord.v1.Code
-	46, // 46: coord.v1.Outcome.description:type_name -> coord.v1.Description
-	42, // 47: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
-	44, // 48: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
-	43, // 49: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
-	14, // 50: coord.v1.CycleWait.who:type_name -> coord.v1.Who
-	45, // 51: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
-	45, // 52: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
-	1,  // 53: coord.v1.Ref.kind:type_name -> coord.v1.Kind
-	1,  // 54: coord.v1.Description.kind:type_name -> coord.v1.Kind
-	47, // 55: coord.v1.Description.holders:type_name -> coord.v1.Party
-	47, // 56: coord.v1.Description.waiters:type_name -> coord.v1.Party
-	7,  // 57: coord.v1.Description.state:type_name -> coord.v1.ObjectState
-	14, // 58: coord.v1.Party.who:type_name -> coord.v1.Who
-	63, // 59: coord.v1.Party.for:type_name -> google.protobuf.Duration
-	63, // 60: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
-	63, // 61: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
-	63, // 62: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
-	2,  // 63: coord.v1.Party.side:type_name -> coord.v1.Side
-	49, // 64: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
-	8,  // 65: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
-	63, // 66: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	14, // 67: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
-	49, // 68: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
-	63, // 69: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
-	49, // 70: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
-	49, // 71: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
-	59, // 72: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
-	14, // 73: coord.v1.Session.who:type_name -> coord.v1.Who
-	63, // 74: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
-	63, // 75: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
-	12, // 76: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
-	9,  // 77: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
-	48, // 78: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
-	51, // 79: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
-	53, // 80: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
-	55, // 81: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
-	57, // 82: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
-	60, // 83: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
-	38, // 84: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
-	10, // 85: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
-	50, // 86: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
-	52, // 87: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
-	54, // 88: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
-	56, // 89: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
-	58, // 90: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
-	61, // 91: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
-	84, // [84:92] is the sub-list for method output_type
-	76, // [76:84] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	13,  // 0: coord.v1.AttachManyRequest.parts:type_name -> coord.v1.StreamPart
+	13,  // 1: coord.v1.AttachManyResponse.parts:type_name -> coord.v1.StreamPart
+	15,  // 2: coord.v1.AttachRequest.attach:type_name -> coord.v1.Attach
+	18,  // 3: coord.v1.AttachRequest.ops:type_name -> coord.v1.Ops
+	17,  // 4: coord.v1.Attach.wanted:type_name -> coord.v1.SeqRange
+	75,  // 5: coord.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	16,  // 6: coord.v1.Attach.who:type_name -> coord.v1.Who
+	74,  // 7: coord.v1.Who.metadata:type_name -> coord.v1.Who.MetadataEntry
+	19,  // 8: coord.v1.Ops.ops:type_name -> coord.v1.Op
+	17,  // 9: coord.v1.Ops.acknowledged:type_name -> coord.v1.SeqRange
+	22,  // 10: coord.v1.Op.wait:type_name -> coord.v1.Wait
+	24,  // 11: coord.v1.Op.end:type_name -> coord.v1.End
+	25,  // 12: coord.v1.Op.release:type_name -> coord.v1.Release
+	30,  // 13: coord.v1.Op.resize:type_name -> coord.v1.Resize
+	47,  // 14: coord.v1.Op.describe:type_name -> coord.v1.Describe
+	48,  // 15: coord.v1.Op.noop:type_name -> coord.v1.Noop
+	49,  // 16: coord.v1.Op.leave:type_name -> coord.v1.Leave
+	32,  // 17: coord.v1.Op.proclaim:type_name -> coord.v1.Proclaim
+	33,  // 18: coord.v1.Op.transfer:type_name -> coord.v1.Transfer
+	34,  // 19: coord.v1.Op.add:type_name -> coord.v1.Add
+	35,  // 20: coord.v1.Op.complete:type_name -> coord.v1.Complete
+	36,  // 21: coord.v1.Op.acknowledge:type_name -> coord.v1.Acknowledge
+	42,  // 22: coord.v1.Op.close_channel:type_name -> coord.v1.CloseChannel
+	43,  // 23: coord.v1.Op.cond_wait:type_name -> coord.v1.CondWait
+	44,  // 24: coord.v1.Op.signal:type_name -> coord.v1.Signal
+	45,  // 25: coord.v1.Op.map_op:type_name -> coord.v1.MapOp
+	46,  // 26: coord.v1.Op.delete:type_name -> coord.v1.Delete
+	31,  // 27: coord.v1.Op.resize_channel:type_name -> coord.v1.ResizeChannel
+	28,  // 28: coord.v1.Op.require_version:type_name -> coord.v1.RequireVersion
+	29,  // 29: coord.v1.Op.limiter_op:type_name -> coord.v1.LimiterOp
+	26,  // 30: coord.v1.Op.release_slots:type_name -> coord.v1.ReleaseSlots
+	37,  // 31: coord.v1.Op.nack:type_name -> coord.v1.Nack
+	39,  // 32: coord.v1.Op.set_retry_policy:type_name -> coord.v1.SetRetryPolicy
+	40,  // 33: coord.v1.Op.redrive:type_name -> coord.v1.Redrive
+	1,   // 34: coord.v1.Arm.kind:type_name -> coord.v1.Kind
+	2,   // 35: coord.v1.Arm.side:type_name -> coord.v1.Side
+	21,  // 36: coord.v1.Arm.bucket:type_name -> coord.v1.TokenBucket
+	75,  // 37: coord.v1.Arm.delay:type_name -> google.protobuf.Duration
+	20,  // 38: coord.v1.Wait.arms:type_name -> coord.v1.Arm
+	3,   // 39: coord.v1.Wait.commit:type_name -> coord.v1.Commit
+	75,  // 40: coord.v1.Wait.lock_delay:type_name -> google.protobuf.Duration
+	75,  // 41: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
+	23,  // 42: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
+	75,  // 43: coord.v1.Wait.min_hold:type_name -> google.protobuf.Duration
+	4,   // 44: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
+	21,  // 45: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
+	5,   // 46: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
+	75,  // 47: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
+	75,  // 48: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
+	75,  // 49: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	38,  // 50: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
+	75,  // 51: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
+	23,  // 52: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
+	7,   // 53: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
+	1,   // 54: coord.v1.Delete.kind:type_name -> coord.v1.Kind
+	1,   // 55: coord.v1.Describe.kind:type_name -> coord.v1.Kind
+	51,  // 56: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
+	52,  // 57: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
+	53,  // 58: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
+	53,  // 59: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
+	8,   // 60: coord.v1.Outcome.code:type_name -> coord.v1.Code
+	58,  // 61: coord.v1.Outcome.description:type_name -> coord.v1.Description
+	54,  // 62: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
+	56,  // 63: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
+	27,  // 64: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
+	41,  // 65: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
+	75,  // 66: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
+	55,  // 67: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
+	16,  // 68: coord.v1.CycleWait.who:type_name -> coord.v1.Who
+	57,  // 69: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
+	57,  // 70: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
+	1,   // 71: coord.v1.Ref.kind:type_name -> coord.v1.Kind
+	1,   // 72: coord.v1.Description.kind:type_name -> coord.v1.Kind
+	59,  // 73: coord.v1.Description.holders:type_name -> coord.v1.Party
+	59,  // 74: coord.v1.Description.waiters:type_name -> coord.v1.Party
+	9,   // 75: coord.v1.Description.state:type_name -> coord.v1.ObjectState
+	21,  // 76: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
+	38,  // 77: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
+	41,  // 78: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
+	75,  // 79: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
+	16,  // 80: coord.v1.Party.who:type_name -> coord.v1.Who
+	75,  // 81: coord.v1.Party.for:type_name -> google.protobuf.Duration
+	75,  // 82: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
+	75,  // 83: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
+	75,  // 84: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
+	2,   // 85: coord.v1.Party.side:type_name -> coord.v1.Side
+	27,  // 86: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
+	61,  // 87: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
+	10,  // 88: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
+	75,  // 89: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	16,  // 90: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
+	61,  // 91: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
+	75,  // 92: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
+	61,  // 93: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
+	61,  // 94: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
+	71,  // 95: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
+	16,  // 96: coord.v1.Session.who:type_name -> coord.v1.Who
+	75,  // 97: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
+	75,  // 98: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
+	14,  // 99: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
+	11,  // 100: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
+	60,  // 101: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
+	63,  // 102: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
+	65,  // 103: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
+	67,  // 104: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
+	69,  // 105: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
+	72,  // 106: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
+	50,  // 107: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
+	12,  // 108: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
+	62,  // 109: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
+	64,  // 110: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
+	66,  // 111: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
+	68,  // 112: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
+	70,  // 113: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
+	73,  // 114: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
+	107, // [107:115] is the sub-list for method output_type
+	99,  // [99:107] is the sub-list for method input_type
+	99,  // [99:99] is the sub-list for extension type_name
+	99,  // [99:99] is the sub-list for extension extendee
+	0,   // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_session_proto_init() }
@@ -5145,8 +6332,15 @@ func file_coord_v1_session_proto_init() {
 		(*Op_MapOp)(nil),
 		(*Op_Delete)(nil),
 		(*Op_ResizeChannel)(nil),
+		(*Op_RequireVersion)(nil),
+		(*Op_LimiterOp)(nil),
+		(*Op_ReleaseSlots)(nil),
+		(*Op_Nack)(nil),
+		(*Op_SetRetryPolicy)(nil),
+		(*Op_Redrive)(nil),
 	}
-	file_coord_v1_session_proto_msgTypes[29].OneofWrappers = []any{
+	file_coord_v1_session_proto_msgTypes[18].OneofWrappers = []any{}
+	file_coord_v1_session_proto_msgTypes[39].OneofWrappers = []any{
 		(*AttachResponse_Attached)(nil),
 		(*AttachResponse_Outcomes)(nil),
 	}
@@ -5155,8 +6349,8 @@ func file_coord_v1_session_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_session_proto_rawDesc), len(file_coord_v1_session_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   54,
+			NumEnums:      11,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
