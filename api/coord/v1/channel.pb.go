@@ -42,7 +42,10 @@ type SendRequest struct {
 	// Higher values are served first, also from the buffer.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
 	// The reason for the call, shown to others, with at most 4 KiB.
-	Note          string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
+	// How long the element is in the channel before it can be received, up to 366 days. It counts
+	// towards the capacity, which must be 1 or more.
+	Delay         *durationpb.Duration `protobuf:"bytes,11,opt,name=delay,proto3" json:"delay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -145,6 +148,13 @@ func (x *SendRequest) GetNote() string {
 		return x.Note
 	}
 	return ""
+}
+
+func (x *SendRequest) GetDelay() *durationpb.Duration {
+	if x != nil {
+		return x.Delay
+	}
+	return nil
 }
 
 type SendResponse struct {
@@ -313,7 +323,9 @@ type ReceiveResponse struct {
 	// The fencing token of this delivery, if the element must be acknowledged; otherwise 0.
 	Token uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	// How often the element was received, from 1, if it must be acknowledged.
-	Attempt       int64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Attempt int64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// Set if another channel gave the element up, and the element must be acknowledged.
+	DeadLetter    *DeadLetter `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -367,6 +379,13 @@ func (x *ReceiveResponse) GetAttempt() int64 {
 		return x.Attempt
 	}
 	return 0
+}
+
+func (x *ReceiveResponse) GetDeadLetter() *DeadLetter {
+	if x != nil {
+		return x.DeadLetter
+	}
+	return nil
 }
 
 type AcknowledgeRequest struct {
@@ -775,11 +794,381 @@ func (*ResizeChannelResponse) Descriptor() ([]byte, []int) {
 	return file_coord_v1_channel_proto_rawDescGZIP(), []int{11}
 }
 
+type NackRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	// The request id of the Receive.
+	Delivery string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
+	// The name of this call.
+	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Why the attempt failed, with at most 1,024 bytes.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Give up the element although it has attempts left. If the channel has no dead-letter channel, the
+	// error is INVALID, and the caller keeps the element.
+	Permanent     bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NackRequest) Reset() {
+	*x = NackRequest{}
+	mi := &file_coord_v1_channel_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NackRequest) ProtoMessage() {}
+
+func (x *NackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_channel_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NackRequest.ProtoReflect.Descriptor instead.
+func (*NackRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *NackRequest) GetLease() *Lease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *NackRequest) GetDelivery() string {
+	if x != nil {
+		return x.Delivery
+	}
+	return ""
+}
+
+func (x *NackRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *NackRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *NackRequest) GetPermanent() bool {
+	if x != nil {
+		return x.Permanent
+	}
+	return false
+}
+
+type NackResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Result        NackResult             `protobuf:"varint,1,opt,name=result,proto3,enum=coord.v1.NackResult" json:"result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NackResponse) Reset() {
+	*x = NackResponse{}
+	mi := &file_coord_v1_channel_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NackResponse) ProtoMessage() {}
+
+func (x *NackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_channel_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NackResponse.ProtoReflect.Descriptor instead.
+func (*NackResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *NackResponse) GetResult() NackResult {
+	if x != nil {
+		return x.Result
+	}
+	return NackResult_NACK_RESULT_UNSPECIFIED
+}
+
+type SetRetryPolicyRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// 1 to 65,536. If it is not set and there is no such channel, the error is NOT_FOUND.
+	Capacity *int64 `protobuf:"varint,4,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
+	// As in SendRequest.
+	Codec         string       `protobuf:"bytes,5,opt,name=codec,proto3" json:"codec,omitempty"`
+	Policy        *RetryPolicy `protobuf:"bytes,6,opt,name=policy,proto3" json:"policy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRetryPolicyRequest) Reset() {
+	*x = SetRetryPolicyRequest{}
+	mi := &file_coord_v1_channel_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRetryPolicyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRetryPolicyRequest) ProtoMessage() {}
+
+func (x *SetRetryPolicyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_channel_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRetryPolicyRequest.ProtoReflect.Descriptor instead.
+func (*SetRetryPolicyRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *SetRetryPolicyRequest) GetLease() *Lease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *SetRetryPolicyRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *SetRetryPolicyRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetRetryPolicyRequest) GetCapacity() int64 {
+	if x != nil && x.Capacity != nil {
+		return *x.Capacity
+	}
+	return 0
+}
+
+func (x *SetRetryPolicyRequest) GetCodec() string {
+	if x != nil {
+		return x.Codec
+	}
+	return ""
+}
+
+func (x *SetRetryPolicyRequest) GetPolicy() *RetryPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+type SetRetryPolicyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRetryPolicyResponse) Reset() {
+	*x = SetRetryPolicyResponse{}
+	mi := &file_coord_v1_channel_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRetryPolicyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRetryPolicyResponse) ProtoMessage() {}
+
+func (x *SetRetryPolicyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_channel_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRetryPolicyResponse.ProtoReflect.Descriptor instead.
+func (*SetRetryPolicyResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{15}
+}
+
+type RedriveRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The channel that gets its elements back.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// The channel in which they are now. Its other elements stay there.
+	DeadLetter string `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	// The most elements to move, up to 4,096. If it is not set, 4,096.
+	Count         int64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveRequest) Reset() {
+	*x = RedriveRequest{}
+	mi := &file_coord_v1_channel_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveRequest) ProtoMessage() {}
+
+func (x *RedriveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_channel_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveRequest.ProtoReflect.Descriptor instead.
+func (*RedriveRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RedriveRequest) GetLease() *Lease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *RedriveRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *RedriveRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RedriveRequest) GetDeadLetter() string {
+	if x != nil {
+		return x.DeadLetter
+	}
+	return ""
+}
+
+func (x *RedriveRequest) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type RedriveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Moved         int64                  `protobuf:"varint,1,opt,name=moved,proto3" json:"moved,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedriveResponse) Reset() {
+	*x = RedriveResponse{}
+	mi := &file_coord_v1_channel_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedriveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedriveResponse) ProtoMessage() {}
+
+func (x *RedriveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_channel_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedriveResponse.ProtoReflect.Descriptor instead.
+func (*RedriveResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_channel_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RedriveResponse) GetMoved() int64 {
+	if x != nil {
+		return x.Moved
+	}
+	return 0
+}
+
 var File_coord_v1_channel_proto protoreflect.FileDescriptor
 
 const file_coord_v1_channel_proto_rawDesc = "" +
 	"\n" +
-	"\x16coord/v1/channel.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xc1\x02\n" +
+	"\x16coord/v1/channel.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xf2\x02\n" +
 	"\vSendRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -793,7 +1182,8 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"wait_limit\x18\b \x01(\v2\x19.google.protobuf.DurationR\twaitLimit\x12\x1a\n" +
 	"\bpriority\x18\t \x01(\x11R\bpriority\x12\x12\n" +
 	"\x04note\x18\n" +
-	" \x01(\tR\x04noteB\v\n" +
+	" \x01(\tR\x04note\x12/\n" +
+	"\x05delay\x18\v \x01(\v2\x19.google.protobuf.DurationR\x05delayB\v\n" +
 	"\t_capacity\"\x0e\n" +
 	"\fSendResponse\"\xcc\x02\n" +
 	"\x0eReceiveRequest\x12%\n" +
@@ -810,11 +1200,13 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"\bpriority\x18\t \x01(\x11R\bpriority\x12\x12\n" +
 	"\x04note\x18\n" +
 	" \x01(\tR\x04noteB\v\n" +
-	"\t_capacity\"[\n" +
+	"\t_capacity\"\x92\x01\n" +
 	"\x0fReceiveResponse\x12\x18\n" +
 	"\aelement\x18\x01 \x01(\fR\aelement\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
-	"\aattempt\x18\x03 \x01(\x03R\aattempt\"v\n" +
+	"\aattempt\x18\x03 \x01(\x03R\aattempt\x125\n" +
+	"\vdead_letter\x18\x04 \x01(\v2\x14.coord.v1.DeadLetterR\n" +
+	"deadLetter\"v\n" +
 	"\x12AcknowledgeRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1a\n" +
 	"\bdelivery\x18\x02 \x01(\tR\bdelivery\x12\x1d\n" +
@@ -840,14 +1232,46 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1a\n" +
 	"\bcapacity\x18\x04 \x01(\x03R\bcapacity\"\x17\n" +
-	"\x15ResizeChannelResponse2\xd5\x03\n" +
+	"\x15ResizeChannelResponse\"\xa5\x01\n" +
+	"\vNackRequest\x12%\n" +
+	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1a\n" +
+	"\bdelivery\x18\x02 \x01(\tR\bdelivery\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1c\n" +
+	"\tpermanent\x18\x05 \x01(\bR\tpermanent\"<\n" +
+	"\fNackResponse\x12,\n" +
+	"\x06result\x18\x01 \x01(\x0e2\x14.coord.v1.NackResultR\x06result\"\xe4\x01\n" +
+	"\x15SetRetryPolicyRequest\x12%\n" +
+	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1f\n" +
+	"\bcapacity\x18\x04 \x01(\x03H\x00R\bcapacity\x88\x01\x01\x12\x14\n" +
+	"\x05codec\x18\x05 \x01(\tR\x05codec\x12-\n" +
+	"\x06policy\x18\x06 \x01(\v2\x15.coord.v1.RetryPolicyR\x06policyB\v\n" +
+	"\t_capacity\"\x18\n" +
+	"\x16SetRetryPolicyResponse\"\xa1\x01\n" +
+	"\x0eRedriveRequest\x12%\n" +
+	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x02 \x01(\tR\trequestId\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1f\n" +
+	"\vdead_letter\x18\x04 \x01(\tR\n" +
+	"deadLetter\x12\x14\n" +
+	"\x05count\x18\x05 \x01(\x03R\x05count\"'\n" +
+	"\x0fRedriveResponse\x12\x14\n" +
+	"\x05moved\x18\x01 \x01(\x03R\x05moved2\xb0\x05\n" +
 	"\x0eChannelService\x12:\n" +
 	"\x04Send\x12\x15.coord.v1.SendRequest\x1a\x16.coord.v1.SendResponse\"\x03\x90\x02\x02\x12C\n" +
 	"\aReceive\x12\x18.coord.v1.ReceiveRequest\x1a\x19.coord.v1.ReceiveResponse\"\x03\x90\x02\x02\x12O\n" +
 	"\vAcknowledge\x12\x1c.coord.v1.AcknowledgeRequest\x1a\x1d.coord.v1.AcknowledgeResponse\"\x03\x90\x02\x02\x12F\n" +
 	"\bGiveBack\x12\x19.coord.v1.GiveBackRequest\x1a\x1a.coord.v1.GiveBackResponse\"\x03\x90\x02\x02\x12R\n" +
 	"\fCloseChannel\x12\x1d.coord.v1.CloseChannelRequest\x1a\x1e.coord.v1.CloseChannelResponse\"\x03\x90\x02\x02\x12U\n" +
-	"\rResizeChannel\x12\x1e.coord.v1.ResizeChannelRequest\x1a\x1f.coord.v1.ResizeChannelResponse\"\x03\x90\x02\x02B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
+	"\rResizeChannel\x12\x1e.coord.v1.ResizeChannelRequest\x1a\x1f.coord.v1.ResizeChannelResponse\"\x03\x90\x02\x02\x12:\n" +
+	"\x04Nack\x12\x15.coord.v1.NackRequest\x1a\x16.coord.v1.NackResponse\"\x03\x90\x02\x02\x12X\n" +
+	"\x0eSetRetryPolicy\x12\x1f.coord.v1.SetRetryPolicyRequest\x1a .coord.v1.SetRetryPolicyResponse\"\x03\x90\x02\x02\x12C\n" +
+	"\aRedrive\x12\x18.coord.v1.RedriveRequest\x1a\x19.coord.v1.RedriveResponse\"\x03\x90\x02\x02B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
 
 var (
 	file_coord_v1_channel_proto_rawDescOnce sync.Once
@@ -861,49 +1285,71 @@ func file_coord_v1_channel_proto_rawDescGZIP() []byte {
 	return file_coord_v1_channel_proto_rawDescData
 }
 
-var file_coord_v1_channel_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_coord_v1_channel_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_coord_v1_channel_proto_goTypes = []any{
-	(*SendRequest)(nil),           // 0: coord.v1.SendRequest
-	(*SendResponse)(nil),          // 1: coord.v1.SendResponse
-	(*ReceiveRequest)(nil),        // 2: coord.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),       // 3: coord.v1.ReceiveResponse
-	(*AcknowledgeRequest)(nil),    // 4: coord.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),   // 5: coord.v1.AcknowledgeResponse
-	(*GiveBackRequest)(nil),       // 6: coord.v1.GiveBackRequest
-	(*GiveBackResponse)(nil),      // 7: coord.v1.GiveBackResponse
-	(*CloseChannelRequest)(nil),   // 8: coord.v1.CloseChannelRequest
-	(*CloseChannelResponse)(nil),  // 9: coord.v1.CloseChannelResponse
-	(*ResizeChannelRequest)(nil),  // 10: coord.v1.ResizeChannelRequest
-	(*ResizeChannelResponse)(nil), // 11: coord.v1.ResizeChannelResponse
-	(*Lease)(nil),                 // 12: coord.v1.Lease
-	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
+	(*SendRequest)(nil),            // 0: coord.v1.SendRequest
+	(*SendResponse)(nil),           // 1: coord.v1.SendResponse
+	(*ReceiveRequest)(nil),         // 2: coord.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),        // 3: coord.v1.ReceiveResponse
+	(*AcknowledgeRequest)(nil),     // 4: coord.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),    // 5: coord.v1.AcknowledgeResponse
+	(*GiveBackRequest)(nil),        // 6: coord.v1.GiveBackRequest
+	(*GiveBackResponse)(nil),       // 7: coord.v1.GiveBackResponse
+	(*CloseChannelRequest)(nil),    // 8: coord.v1.CloseChannelRequest
+	(*CloseChannelResponse)(nil),   // 9: coord.v1.CloseChannelResponse
+	(*ResizeChannelRequest)(nil),   // 10: coord.v1.ResizeChannelRequest
+	(*ResizeChannelResponse)(nil),  // 11: coord.v1.ResizeChannelResponse
+	(*NackRequest)(nil),            // 12: coord.v1.NackRequest
+	(*NackResponse)(nil),           // 13: coord.v1.NackResponse
+	(*SetRetryPolicyRequest)(nil),  // 14: coord.v1.SetRetryPolicyRequest
+	(*SetRetryPolicyResponse)(nil), // 15: coord.v1.SetRetryPolicyResponse
+	(*RedriveRequest)(nil),         // 16: coord.v1.RedriveRequest
+	(*RedriveResponse)(nil),        // 17: coord.v1.RedriveResponse
+	(*Lease)(nil),                  // 18: coord.v1.Lease
+	(*durationpb.Duration)(nil),    // 19: google.protobuf.Duration
+	(*DeadLetter)(nil),             // 20: coord.v1.DeadLetter
+	(NackResult)(0),                // 21: coord.v1.NackResult
+	(*RetryPolicy)(nil),            // 22: coord.v1.RetryPolicy
 }
 var file_coord_v1_channel_proto_depIdxs = []int32{
-	12, // 0: coord.v1.SendRequest.lease:type_name -> coord.v1.Lease
-	13, // 1: coord.v1.SendRequest.wait_limit:type_name -> google.protobuf.Duration
-	12, // 2: coord.v1.ReceiveRequest.lease:type_name -> coord.v1.Lease
-	13, // 3: coord.v1.ReceiveRequest.wait_limit:type_name -> google.protobuf.Duration
-	12, // 4: coord.v1.AcknowledgeRequest.lease:type_name -> coord.v1.Lease
-	12, // 5: coord.v1.GiveBackRequest.lease:type_name -> coord.v1.Lease
-	12, // 6: coord.v1.CloseChannelRequest.lease:type_name -> coord.v1.Lease
-	12, // 7: coord.v1.ResizeChannelRequest.lease:type_name -> coord.v1.Lease
-	0,  // 8: coord.v1.ChannelService.Send:input_type -> coord.v1.SendRequest
-	2,  // 9: coord.v1.ChannelService.Receive:input_type -> coord.v1.ReceiveRequest
-	4,  // 10: coord.v1.ChannelService.Acknowledge:input_type -> coord.v1.AcknowledgeRequest
-	6,  // 11: coord.v1.ChannelService.GiveBack:input_type -> coord.v1.GiveBackRequest
-	8,  // 12: coord.v1.ChannelService.CloseChannel:input_type -> coord.v1.CloseChannelRequest
-	10, // 13: coord.v1.ChannelService.ResizeChannel:input_type -> coord.v1.ResizeChannelRequest
-	1,  // 14: coord.v1.ChannelService.Send:output_type -> coord.v1.SendResponse
-	3,  // 15: coord.v1.ChannelService.Receive:output_type -> coord.v1.ReceiveResponse
-	5,  // 16: coord.v1.ChannelService.Acknowledge:output_type -> coord.v1.AcknowledgeResponse
-	7,  // 17: coord.v1.ChannelService.GiveBack:output_type -> coord.v1.GiveBackResponse
-	9,  // 18: coord.v1.ChannelService.CloseChannel:output_type -> coord.v1.CloseChannelResponse
-	11, // 19: coord.v1.ChannelService.ResizeChannel:output_type -> coord.v1.ResizeChannelResponse
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	18, // 0: coord.v1.SendRequest.lease:type_name -> coord.v1.Lease
+	19, // 1: coord.v1.SendRequest.wait_limit:type_name -> google.protobuf.Duration
+	19, // 2: coord.v1.SendRequest.delay:type_name -> google.protobuf.Duration
+	18, // 3: coord.v1.ReceiveRequest.lease:type_name -> coord.v1.Lease
+	19, // 4: coord.v1.ReceiveRequest.wait_limit:type_name -> google.protobuf.Duration
+	20, // 5: coord.v1.ReceiveResponse.dead_letter:type_name -> coord.v1.DeadLetter
+	18, // 6: coord.v1.AcknowledgeRequest.lease:type_name -> coord.v1.Lease
+	18, // 7: coord.v1.GiveBackRequest.lease:type_name -> coord.v1.Lease
+	18, // 8: coord.v1.CloseChannelRequest.lease:type_name -> coord.v1.Lease
+	18, // 9: coord.v1.ResizeChannelRequest.lease:type_name -> coord.v1.Lease
+	18, // 10: coord.v1.NackRequest.lease:type_name -> coord.v1.Lease
+	21, // 11: coord.v1.NackResponse.result:type_name -> coord.v1.NackResult
+	18, // 12: coord.v1.SetRetryPolicyRequest.lease:type_name -> coord.v1.Lease
+	22, // 13: coord.v1.SetRetryPolicyRequest.policy:type_name -> coord.v1.RetryPolicy
+	18, // 14: coord.v1.RedriveRequest.lease:type_name -> coord.v1.Lease
+	0,  // 15: coord.v1.ChannelService.Send:input_type -> coord.v1.SendRequest
+	2,  // 16: coord.v1.ChannelService.Receive:input_type -> coord.v1.ReceiveRequest
+	4,  // 17: coord.v1.ChannelService.Acknowledge:input_type -> coord.v1.AcknowledgeRequest
+	6,  // 18: coord.v1.ChannelService.GiveBack:input_type -> coord.v1.GiveBackRequest
+	8,  // 19: coord.v1.ChannelService.CloseChannel:input_type -> coord.v1.CloseChannelRequest
+	10, // 20: coord.v1.ChannelService.ResizeChannel:input_type -> coord.v1.ResizeChannelRequest
+	12, // 21: coord.v1.ChannelService.Nack:input_type -> coord.v1.NackRequest
+	14, // 22: coord.v1.ChannelService.SetRetryPolicy:input_type -> coord.v1.SetRetryPolicyRequest
+	16, // 23: coord.v1.ChannelService.Redrive:input_type -> coord.v1.RedriveRequest
+	1,  // 24: coord.v1.ChannelService.Send:output_type -> coord.v1.SendResponse
+	3,  // 25: coord.v1.ChannelService.Receive:output_type -> coord.v1.ReceiveResponse
+	5,  // 26: coord.v1.ChannelService.Acknowledge:output_type -> coord.v1.AcknowledgeResponse
+	7,  // 27: coord.v1.ChannelService.GiveBack:output_type -> coord.v1.GiveBackResponse
+	9,  // 28: coord.v1.ChannelService.CloseChannel:output_type -> coord.v1.CloseChannelResponse
+	11, // 29: coord.v1.ChannelService.ResizeChannel:output_type -> coord.v1.ResizeChannelResponse
+	13, // 30: coord.v1.ChannelService.Nack:output_type -> coord.v1.NackResponse
+	15, // 31: coord.v1.ChannelService.SetRetryPolicy:output_type -> coord.v1.SetRetryPolicyResponse
+	17, // 32: coord.v1.ChannelService.Redrive:output_type -> coord.v1.RedriveResponse
+	24, // [24:33] is the sub-list for method output_type
+	15, // [15:24] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_channel_proto_init() }
@@ -915,13 +1361,14 @@ func file_coord_v1_channel_proto_init() {
 	file_coord_v1_channel_proto_msgTypes[0].OneofWrappers = []any{}
 	file_coord_v1_channel_proto_msgTypes[2].OneofWrappers = []any{}
 	file_coord_v1_channel_proto_msgTypes[8].OneofWrappers = []any{}
+	file_coord_v1_channel_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_channel_proto_rawDesc), len(file_coord_v1_channel_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,12 +19,15 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	ChannelService_Send_FullMethodName          = "/coord.v1.ChannelService/Send"
-	ChannelService_Receive_FullMethodName       = "/coord.v1.ChannelService/Receive"
-	ChannelService_Acknowledge_FullMethodName   = "/coord.v1.ChannelService/Acknowledge"
-	ChannelService_GiveBack_FullMethodName      = "/coord.v1.ChannelService/GiveBack"
-	ChannelService_CloseChannel_FullMethodName  = "/coord.v1.ChannelService/CloseChannel"
-	ChannelService_ResizeChannel_FullMethodName = "/coord.v1.ChannelService/ResizeChannel"
+	ChannelService_Send_FullMethodName           = "/coord.v1.ChannelService/Send"
+	ChannelService_Receive_FullMethodName        = "/coord.v1.ChannelService/Receive"
+	ChannelService_Acknowledge_FullMethodName    = "/coord.v1.ChannelService/Acknowledge"
+	ChannelService_GiveBack_FullMethodName       = "/coord.v1.ChannelService/GiveBack"
+	ChannelService_CloseChannel_FullMethodName   = "/coord.v1.ChannelService/CloseChannel"
+	ChannelService_ResizeChannel_FullMethodName  = "/coord.v1.ChannelService/ResizeChannel"
+	ChannelService_Nack_FullMethodName           = "/coord.v1.ChannelService/Nack"
+	ChannelService_SetRetryPolicy_FullMethodName = "/coord.v1.ChannelService/SetRetryPolicy"
+	ChannelService_Redrive_FullMethodName        = "/coord.v1.ChannelService/Redrive"
 )
 
 // ChannelServiceClient is the client API for ChannelService service.
@@ -52,7 +55,7 @@ type ChannelServiceClient interface {
 	// GiveBack returns an element that was not acknowledged. The first time, the element keeps its
 	// place. Later it goes behind everything in the buffer, whatever its priority. GiveBack is a
 	// CancelCall, so it also cancels a Receive that still waits, and can be repeated. The end of a
-	// session gives back all its elements.
+	// session gives back all its elements. For a retry policy, both count as a failed attempt.
 	GiveBack(ctx context.Context, in *GiveBackRequest, opts ...grpc.CallOption) (*GiveBackResponse, error)
 	// CloseChannel closes a channel. Waiting sends are refused, and receives get what is left. It
 	// creates the channel if there is none and a capacity is given. The error is CLOSED if the
@@ -64,6 +67,16 @@ type ChannelServiceClient interface {
 	// The error is NOT_FOUND if there is no such channel, MISMATCH if its capacity is 0, and UNFIT
 	// while a node of the cluster runs a version without this call.
 	ResizeChannel(ctx context.Context, in *ResizeChannelRequest, opts ...grpc.CallOption) (*ResizeChannelResponse, error)
+	// Nack ends the attempt at a received element, as GiveBack does, and says why it failed. NOT_FOUND
+	// means that the call no longer has the element.
+	Nack(ctx context.Context, in *NackRequest, opts ...grpc.CallOption) (*NackResponse, error)
+	// SetRetryPolicy replaces the retry policy of a channel; an empty policy removes it. It creates the
+	// channel if there is none and a capacity is given. A channel with a policy stays until it is deleted.
+	// The error is MISMATCH if the dead-letter channel is closed, has capacity 0 or has another codec.
+	SetRetryPolicy(ctx context.Context, in *SetRetryPolicyRequest, opts ...grpc.CallOption) (*SetRetryPolicyResponse, error)
+	// Redrive returns dead letters to the channel that gave them up, where they start again with their
+	// first attempt. The error is BUSY if the channel has room for none of them, and CLOSED if it is closed.
+	Redrive(ctx context.Context, in *RedriveRequest, opts ...grpc.CallOption) (*RedriveResponse, error)
 }
 
 type channelServiceClient struct {
@@ -134,6 +147,36 @@ func (c *channelServiceClient) ResizeChannel(ctx context.Context, in *ResizeChan
 	return out, nil
 }
 
+func (c *channelServiceClient) Nack(ctx context.Context, in *NackRequest, opts ...grpc.CallOption) (*NackResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NackResponse)
+	err := c.cc.Invoke(ctx, ChannelService_Nack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *channelServiceClient) SetRetryPolicy(ctx context.Context, in *SetRetryPolicyRequest, opts ...grpc.CallOption) (*SetRetryPolicyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetRetryPolicyResponse)
+	err := c.cc.Invoke(ctx, ChannelService_SetRetryPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *channelServiceClient) Redrive(ctx context.Context, in *RedriveRequest, opts ...grpc.CallOption) (*RedriveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RedriveResponse)
+	err := c.cc.Invoke(ctx, ChannelService_Redrive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ChannelServiceServer is the server API for ChannelService service.
 // All implementations must embed UnimplementedChannelServiceServer
 // for forward compatibility.
@@ -159,7 +202,7 @@ type ChannelServiceServer interface {
 	// GiveBack returns an element that was not acknowledged. The first time, the element keeps its
 	// place. Later it goes behind everything in the buffer, whatever its priority. GiveBack is a
 	// CancelCall, so it also cancels a Receive that still waits, and can be repeated. The end of a
-	// session gives back all its elements.
+	// session gives back all its elements. For a retry policy, both count as a failed attempt.
 	GiveBack(context.Context, *GiveBackRequest) (*GiveBackResponse, error)
 	// CloseChannel closes a channel. Waiting sends are refused, and receives get what is left. It
 	// creates the channel if there is none and a capacity is given. The error is CLOSED if the
@@ -171,6 +214,16 @@ type ChannelServiceServer interface {
 	// The error is NOT_FOUND if there is no such channel, MISMATCH if its capacity is 0, and UNFIT
 	// while a node of the cluster runs a version without this call.
 	ResizeChannel(context.Context, *ResizeChannelRequest) (*ResizeChannelResponse, error)
+	// Nack ends the attempt at a received element, as GiveBack does, and says why it failed. NOT_FOUND
+	// means that the call no longer has the element.
+	Nack(context.Context, *NackRequest) (*NackResponse, error)
+	// SetRetryPolicy replaces the retry policy of a channel; an empty policy removes it. It creates the
+	// channel if there is none and a capacity is given. A channel with a policy stays until it is deleted.
+	// The error is MISMATCH if the dead-letter channel is closed, has capacity 0 or has another codec.
+	SetRetryPolicy(context.Context, *SetRetryPolicyRequest) (*SetRetryPolicyResponse, error)
+	// Redrive returns dead letters to the channel that gave them up, where they start again with their
+	// first attempt. The error is BUSY if the channel has room for none of them, and CLOSED if it is closed.
+	Redrive(context.Context, *RedriveRequest) (*RedriveResponse, error)
 	mustEmbedUnimplementedChannelServiceServer()
 }
 
@@ -198,6 +251,15 @@ func (UnimplementedChannelServiceServer) CloseChannel(context.Context, *CloseCha
 }
 func (UnimplementedChannelServiceServer) ResizeChannel(context.Context, *ResizeChannelRequest) (*ResizeChannelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResizeChannel not implemented")
+}
+func (UnimplementedChannelServiceServer) Nack(context.Context, *NackRequest) (*NackResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Nack not implemented")
+}
+func (UnimplementedChannelServiceServer) SetRetryPolicy(context.Context, *SetRetryPolicyRequest) (*SetRetryPolicyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRetryPolicy not implemented")
+}
+func (UnimplementedChannelServiceServer) Redrive(context.Context, *RedriveRequest) (*RedriveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Redrive not implemented")
 }
 func (UnimplementedChannelServiceServer) mustEmbedUnimplementedChannelServiceServer() {}
 func (UnimplementedChannelServiceServer) testEmbeddedByValue()                        {}
@@ -328,6 +390,60 @@ func _ChannelService_ResizeChannel_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ChannelService_Nack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NackRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChannelServiceServer).Nack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ChannelService_Nack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChannelServiceServer).Nack(ctx, req.(*NackRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ChannelService_SetRetryPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetRetryPolicyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChannelServiceServer).SetRetryPolicy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ChannelService_SetRetryPolicy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChannelServiceServer).SetRetryPolicy(ctx, req.(*SetRetryPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ChannelService_Redrive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RedriveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChannelServiceServer).Redrive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ChannelService_Redrive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChannelServiceServer).Redrive(ctx, req.(*RedriveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ChannelService_ServiceDesc is the grpc.ServiceDesc for ChannelService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -358,6 +474,18 @@ var ChannelService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResizeChannel",
 			Handler:    _ChannelService_ResizeChannel_Handler,
+		},
+		{
+			MethodName: "Nack",
+			Handler:    _ChannelService_Nack_Handler,
+		},
+		{
+			MethodName: "SetRetryPolicy",
+			Handler:    _ChannelService_SetRetryPolicy_Handler,
+		},
+		{
+			MethodName: "Redrive",
+			Handler:    _ChannelService_Redrive_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -30,6 +30,15 @@ http:
     - {selector: coord.v1.ChannelService.GiveBack, post: "/v1/channels:giveback", body: "*"}
     - {selector: coord.v1.ChannelService.CloseChannel, post: "/v1/channels:close", body: "*"}
     - {selector: coord.v1.ChannelService.ResizeChannel, post: "/v1/channels:resize", body: "*"}
+    - {selector: coord.v1.ChannelService.Nack, post: "/v1/channels:nack", body: "*"}
+    - {selector: coord.v1.ChannelService.SetRetryPolicy, post: "/v1/channels:setretrypolicy", body: "*"}
+    - {selector: coord.v1.ChannelService.Redrive, post: "/v1/channels:redrive", body: "*"}
+
+    - {selector: coord.v1.LimiterService.TakeTokens, post: "/v1/limiters:take", body: "*"}
+    - {selector: coord.v1.LimiterService.ReserveTokens, post: "/v1/limiters:reserve", body: "*"}
+    - {selector: coord.v1.LimiterService.CancelReservation, post: "/v1/limiters:cancel", body: "*"}
+    - {selector: coord.v1.LimiterService.AdjustTokens, post: "/v1/limiters:adjust", body: "*"}
+    - {selector: coord.v1.LimiterService.SetLimiter, post: "/v1/limiters:set", body: "*"}
 
     - {selector: coord.v1.WaitGroupService.Add, post: "/v1/waitgroups:add", body: "*"}
     - {selector: coord.v1.WaitGroupService.Wait, post: "/v1/waitgroups:wait", body: "*"}

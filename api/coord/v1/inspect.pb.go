@@ -40,7 +40,7 @@ const (
 	EndReason_END_REASON_LEFT EndReason = 5
 	// The leader handed over to another candidate.
 	EndReason_END_REASON_TRANSFERRED EndReason = 6
-	// Its session had failed earlier, and the lock delay has passed.
+	// It had outlasted its holder, and lock_delay or min_hold has passed.
 	EndReason_END_REASON_DELAY_OVER EndReason = 7
 	// The element was acknowledged.
 	EndReason_END_REASON_ACKNOWLEDGED EndReason = 8
@@ -168,11 +168,11 @@ const (
 	ChangeType_CHANGE_TYPE_GRANTED ChangeType = 1
 	// A hold, or some of its permits, was released.
 	ChangeType_CHANGE_TYPE_ENDED ChangeType = 2
-	// The session of a holder failed, and the lock delay began.
+	// A hold stays without its holder, because of lock_delay or min_hold.
 	ChangeType_CHANGE_TYPE_DELAYED ChangeType = 3
 	// A leader has a new value.
 	ChangeType_CHANGE_TYPE_PROCLAIMED ChangeType = 4
-	// A semaphore has a new limit.
+	// A semaphore has a new limit, or a limiter has new settings; count is the limit or the burst.
 	ChangeType_CHANGE_TYPE_RESIZED ChangeType = 5
 	// An entry of a map was stored.
 	ChangeType_CHANGE_TYPE_STORED ChangeType = 6
@@ -182,7 +182,7 @@ const (
 	ChangeType_CHANGE_TYPE_CLOSED ChangeType = 8
 	// A wait group was cut short, because a session ended before its Done.
 	ChangeType_CHANGE_TYPE_CUT ChangeType = 9
-	// The stored data of an object were deleted.
+	// The stored data of an object were deleted, or the result of a once expired.
 	ChangeType_CHANGE_TYPE_REMOVED ChangeType = 10
 )
 
@@ -392,7 +392,12 @@ type ObjectSummary struct {
 	Held  int64       `protobuf:"varint,7,opt,name=held,proto3" json:"held,omitempty"`
 	State ObjectState `protobuf:"varint,8,opt,name=state,proto3,enum=coord.v1.ObjectState" json:"state,omitempty"`
 	// As in Description. For a channel it means that the channel exists, with the capacity in limit.
-	Stored        bool `protobuf:"varint,9,opt,name=stored,proto3" json:"stored,omitempty"`
+	Stored bool `protobuf:"varint,9,opt,name=stored,proto3" json:"stored,omitempty"`
+	// As in Description.
+	Bucket        *TokenBucket `protobuf:"bytes,10,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Tokens        float64      `protobuf:"fixed64,11,opt,name=tokens,proto3" json:"tokens,omitempty"`
+	Delayed       int64        `protobuf:"varint,12,opt,name=delayed,proto3" json:"delayed,omitempty"`
+	SetAside      int64        `protobuf:"varint,13,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -488,6 +493,34 @@ func (x *ObjectSummary) GetStored() bool {
 		return x.Stored
 	}
 	return false
+}
+
+func (x *ObjectSummary) GetBucket() *TokenBucket {
+	if x != nil {
+		return x.Bucket
+	}
+	return nil
+}
+
+func (x *ObjectSummary) GetTokens() float64 {
+	if x != nil {
+		return x.Tokens
+	}
+	return 0
+}
+
+func (x *ObjectSummary) GetDelayed() int64 {
+	if x != nil {
+		return x.Delayed
+	}
+	return 0
+}
+
+func (x *ObjectSummary) GetSetAside() int64 {
+	if x != nil {
+		return x.SetAside
+	}
+	return 0
 }
 
 type DescribeObjectRequest struct {
@@ -653,7 +686,8 @@ type ExplainObjectResponse struct {
 	// How long recent holds lasted. It is not set if none are remembered.
 	HoldTimes *HoldTimes `protobuf:"bytes,2,opt,name=hold_times,json=holdTimes,proto3" json:"hold_times,omitempty"`
 	// The estimated remaining wait of each of description.waiters, and the wait of a new call. Both
-	// are set only with hold_times, and only for locks, semaphores and elections.
+	// are set for locks, semaphores and elections that have hold_times, and for limiters with a rate
+	// above 0, where the new call takes one token.
 	ExpectedWaits      []*durationpb.Duration `protobuf:"bytes,3,rep,name=expected_waits,json=expectedWaits,proto3" json:"expected_waits,omitempty"`
 	ExpectedWaitOfNext *durationpb.Duration   `protobuf:"bytes,4,opt,name=expected_wait_of_next,json=expectedWaitOfNext,proto3" json:"expected_wait_of_next,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1645,7 +1679,7 @@ const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\x13ListObjectsResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x121\n" +
 	"\aobjects\x18\x02 \x03(\v2\x17.coord.v1.ObjectSummaryR\aobjects\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x93\x02\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x91\x03\n" +
 	"\rObjectSummary\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12'\n" +
@@ -1655,7 +1689,12 @@ const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\x03R\x05limit\x12\x12\n" +
 	"\x04held\x18\a \x01(\x03R\x04held\x12+\n" +
 	"\x05state\x18\b \x01(\x0e2\x15.coord.v1.ObjectStateR\x05state\x12\x16\n" +
-	"\x06stored\x18\t \x01(\bR\x06stored\"e\n" +
+	"\x06stored\x18\t \x01(\bR\x06stored\x12-\n" +
+	"\x06bucket\x18\n" +
+	" \x01(\v2\x15.coord.v1.TokenBucketR\x06bucket\x12\x16\n" +
+	"\x06tokens\x18\v \x01(\x01R\x06tokens\x12\x18\n" +
+	"\adelayed\x18\f \x01(\x03R\adelayed\x12\x1b\n" +
+	"\tset_aside\x18\r \x01(\x03R\bsetAside\"e\n" +
 	"\x15DescribeObjectRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -1829,11 +1868,12 @@ var file_coord_v1_inspect_proto_goTypes = []any{
 	(Kind)(0),                      // 21: coord.v1.Kind
 	(*Party)(nil),                  // 22: coord.v1.Party
 	(ObjectState)(0),               // 23: coord.v1.ObjectState
-	(*Description)(nil),            // 24: coord.v1.Description
-	(*durationpb.Duration)(nil),    // 25: google.protobuf.Duration
-	(*Who)(nil),                    // 26: coord.v1.Who
-	(*timestamppb.Timestamp)(nil),  // 27: google.protobuf.Timestamp
-	(*Ref)(nil),                    // 28: coord.v1.Ref
+	(*TokenBucket)(nil),            // 24: coord.v1.TokenBucket
+	(*Description)(nil),            // 25: coord.v1.Description
+	(*durationpb.Duration)(nil),    // 26: google.protobuf.Duration
+	(*Who)(nil),                    // 27: coord.v1.Who
+	(*timestamppb.Timestamp)(nil),  // 28: google.protobuf.Timestamp
+	(*Ref)(nil),                    // 29: coord.v1.Ref
 }
 var file_coord_v1_inspect_proto_depIdxs = []int32{
 	21, // 0: coord.v1.ListObjectsRequest.kind:type_name -> coord.v1.Kind
@@ -1841,55 +1881,56 @@ var file_coord_v1_inspect_proto_depIdxs = []int32{
 	21, // 2: coord.v1.ObjectSummary.kind:type_name -> coord.v1.Kind
 	22, // 3: coord.v1.ObjectSummary.holder:type_name -> coord.v1.Party
 	23, // 4: coord.v1.ObjectSummary.state:type_name -> coord.v1.ObjectState
-	21, // 5: coord.v1.DescribeObjectRequest.kind:type_name -> coord.v1.Kind
-	24, // 6: coord.v1.DescribeObjectResponse.description:type_name -> coord.v1.Description
-	21, // 7: coord.v1.ExplainObjectRequest.kind:type_name -> coord.v1.Kind
-	24, // 8: coord.v1.ExplainObjectResponse.description:type_name -> coord.v1.Description
-	10, // 9: coord.v1.ExplainObjectResponse.hold_times:type_name -> coord.v1.HoldTimes
-	25, // 10: coord.v1.ExplainObjectResponse.expected_waits:type_name -> google.protobuf.Duration
-	25, // 11: coord.v1.ExplainObjectResponse.expected_wait_of_next:type_name -> google.protobuf.Duration
-	25, // 12: coord.v1.HoldTimes.median:type_name -> google.protobuf.Duration
-	25, // 13: coord.v1.HoldTimes.p90:type_name -> google.protobuf.Duration
-	25, // 14: coord.v1.HoldTimes.longest:type_name -> google.protobuf.Duration
-	21, // 15: coord.v1.GetHistoryRequest.kind:type_name -> coord.v1.Kind
-	13, // 16: coord.v1.GetHistoryResponse.holds:type_name -> coord.v1.PastHold
-	26, // 17: coord.v1.PastHold.who:type_name -> coord.v1.Who
-	25, // 18: coord.v1.PastHold.held:type_name -> google.protobuf.Duration
-	0,  // 19: coord.v1.PastHold.end_reason:type_name -> coord.v1.EndReason
-	27, // 20: coord.v1.PastHold.ended:type_name -> google.protobuf.Timestamp
-	21, // 21: coord.v1.GetWaitGraphRequest.kind:type_name -> coord.v1.Kind
-	16, // 22: coord.v1.GetWaitGraphResponse.calls:type_name -> coord.v1.WaitGraphCall
-	17, // 23: coord.v1.GetWaitGraphResponse.edges:type_name -> coord.v1.WaitGraphEdge
-	22, // 24: coord.v1.WaitGraphCall.party:type_name -> coord.v1.Party
-	28, // 25: coord.v1.WaitGraphCall.objects:type_name -> coord.v1.Ref
-	1,  // 26: coord.v1.WaitGraphEdge.type:type_name -> coord.v1.WaitGraphEdgeType
-	28, // 27: coord.v1.WaitGraphEdge.on:type_name -> coord.v1.Ref
-	21, // 28: coord.v1.WatchRequest.kind:type_name -> coord.v1.Kind
-	20, // 29: coord.v1.WatchResponse.changes:type_name -> coord.v1.ObjectChange
-	24, // 30: coord.v1.WatchResponse.present:type_name -> coord.v1.Description
-	2,  // 31: coord.v1.ObjectChange.type:type_name -> coord.v1.ChangeType
-	21, // 32: coord.v1.ObjectChange.kind:type_name -> coord.v1.Kind
-	26, // 33: coord.v1.ObjectChange.who:type_name -> coord.v1.Who
-	25, // 34: coord.v1.ObjectChange.waited:type_name -> google.protobuf.Duration
-	25, // 35: coord.v1.ObjectChange.held:type_name -> google.protobuf.Duration
-	0,  // 36: coord.v1.ObjectChange.end_reason:type_name -> coord.v1.EndReason
-	3,  // 37: coord.v1.InspectService.ListObjects:input_type -> coord.v1.ListObjectsRequest
-	6,  // 38: coord.v1.InspectService.DescribeObject:input_type -> coord.v1.DescribeObjectRequest
-	8,  // 39: coord.v1.InspectService.ExplainObject:input_type -> coord.v1.ExplainObjectRequest
-	11, // 40: coord.v1.InspectService.GetHistory:input_type -> coord.v1.GetHistoryRequest
-	14, // 41: coord.v1.InspectService.GetWaitGraph:input_type -> coord.v1.GetWaitGraphRequest
-	18, // 42: coord.v1.InspectService.Watch:input_type -> coord.v1.WatchRequest
-	4,  // 43: coord.v1.InspectService.ListObjects:output_type -> coord.v1.ListObjectsResponse
-	7,  // 44: coord.v1.InspectService.DescribeObject:output_type -> coord.v1.DescribeObjectResponse
-	9,  // 45: coord.v1.InspectService.ExplainObject:output_type -> coord.v1.ExplainObjectResponse
-	12, // 46: coord.v1.InspectService.GetHistory:output_type -> coord.v1.GetHistoryResponse
-	15, // 47: coord.v1.InspectService.GetWaitGraph:output_type -> coord.v1.GetWaitGraphResponse
-	19, // 48: coord.v1.InspectService.Watch:output_type -> coord.v1.WatchResponse
-	43, // [43:49] is the sub-list for method output_type
-	37, // [37:43] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	24, // 5: coord.v1.ObjectSummary.bucket:type_name -> coord.v1.TokenBucket
+	21, // 6: coord.v1.DescribeObjectRequest.kind:type_name -> coord.v1.Kind
+	25, // 7: coord.v1.DescribeObjectResponse.description:type_name -> coord.v1.Description
+	21, // 8: coord.v1.ExplainObjectRequest.kind:type_name -> coord.v1.Kind
+	25, // 9: coord.v1.ExplainObjectResponse.description:type_name -> coord.v1.Description
+	10, // 10: coord.v1.ExplainObjectResponse.hold_times:type_name -> coord.v1.HoldTimes
+	26, // 11: coord.v1.ExplainObjectResponse.expected_waits:type_name -> google.protobuf.Duration
+	26, // 12: coord.v1.ExplainObjectResponse.expected_wait_of_next:type_name -> google.protobuf.Duration
+	26, // 13: coord.v1.HoldTimes.median:type_name -> google.protobuf.Duration
+	26, // 14: coord.v1.HoldTimes.p90:type_name -> google.protobuf.Duration
+	26, // 15: coord.v1.HoldTimes.longest:type_name -> google.protobuf.Duration
+	21, // 16: coord.v1.GetHistoryRequest.kind:type_name -> coord.v1.Kind
+	13, // 17: coord.v1.GetHistoryResponse.holds:type_name -> coord.v1.PastHold
+	27, // 18: coord.v1.PastHold.who:type_name -> coord.v1.Who
+	26, // 19: coord.v1.PastHold.held:type_name -> google.protobuf.Duration
+	0,  // 20: coord.v1.PastHold.end_reason:type_name -> coord.v1.EndReason
+	28, // 21: coord.v1.PastHold.ended:type_name -> google.protobuf.Timestamp
+	21, // 22: coord.v1.GetWaitGraphRequest.kind:type_name -> coord.v1.Kind
+	16, // 23: coord.v1.GetWaitGraphResponse.calls:type_name -> coord.v1.WaitGraphCall
+	17, // 24: coord.v1.GetWaitGraphResponse.edges:type_name -> coord.v1.WaitGraphEdge
+	22, // 25: coord.v1.WaitGraphCall.party:type_name -> coord.v1.Party
+	29, // 26: coord.v1.WaitGraphCall.objects:type_name -> coord.v1.Ref
+	1,  // 27: coord.v1.WaitGraphEdge.type:type_name -> coord.v1.WaitGraphEdgeType
+	29, // 28: coord.v1.WaitGraphEdge.on:type_name -> coord.v1.Ref
+	21, // 29: coord.v1.WatchRequest.kind:type_name -> coord.v1.Kind
+	20, // 30: coord.v1.WatchResponse.changes:type_name -> coord.v1.ObjectChange
+	25, // 31: coord.v1.WatchResponse.present:type_name -> coord.v1.Description
+	2,  // 32: coord.v1.ObjectChange.type:type_name -> coord.v1.ChangeType
+	21, // 33: coord.v1.ObjectChange.kind:type_name -> coord.v1.Kind
+	27, // 34: coord.v1.ObjectChange.who:type_name -> coord.v1.Who
+	26, // 35: coord.v1.ObjectChange.waited:type_name -> google.protobuf.Duration
+	26, // 36: coord.v1.ObjectChange.held:type_name -> google.protobuf.Duration
+	0,  // 37: coord.v1.ObjectChange.end_reason:type_name -> coord.v1.EndReason
+	3,  // 38: coord.v1.InspectService.ListObjects:input_type -> coord.v1.ListObjectsRequest
+	6,  // 39: coord.v1.InspectService.DescribeObject:input_type -> coord.v1.DescribeObjectRequest
+	8,  // 40: coord.v1.InspectService.ExplainObject:input_type -> coord.v1.ExplainObjectRequest
+	11, // 41: coord.v1.InspectService.GetHistory:input_type -> coord.v1.GetHistoryRequest
+	14, // 42: coord.v1.InspectService.GetWaitGraph:input_type -> coord.v1.GetWaitGraphRequest
+	18, // 43: coord.v1.InspectService.Watch:input_type -> coord.v1.WatchRequest
+	4,  // 44: coord.v1.InspectService.ListObjects:output_type -> coord.v1.ListObjectsResponse
+	7,  // 45: coord.v1.InspectService.DescribeObject:output_type -> coord.v1.DescribeObjectResponse
+	9,  // 46: coord.v1.InspectService.ExplainObject:output_type -> coord.v1.ExplainObjectResponse
+	12, // 47: coord.v1.InspectService.GetHistory:output_type -> coord.v1.GetHistoryResponse
+	15, // 48: coord.v1.InspectService.GetWaitGraph:output_type -> coord.v1.GetWaitGraphResponse
+	19, // 49: coord.v1.InspectService.Watch:output_type -> coord.v1.WatchResponse
+	44, // [44:50] is the sub-list for method output_type
+	38, // [38:44] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_inspect_proto_init() }

@@ -40,7 +40,10 @@ type LockRequest struct {
 	// How long the lock stays locked after its holder has failed. A release frees it at once.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// The reason for the call, shown to others, with at most 4 KiB.
-	Note          string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	// The lock stays locked at least this long, up to 24 h, even after a release or the end of the
+	// session.
+	MinHold       *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -136,6 +139,13 @@ func (x *LockRequest) GetNote() string {
 		return x.Note
 	}
 	return ""
+}
+
+func (x *LockRequest) GetMinHold() *durationpb.Duration {
+	if x != nil {
+		return x.MinHold
+	}
+	return nil
 }
 
 type LockResponse struct {
@@ -276,7 +286,7 @@ var File_coord_v1_lock_proto protoreflect.FileDescriptor
 
 const file_coord_v1_lock_proto_rawDesc = "" +
 	"\n" +
-	"\x13coord/v1/lock.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xb7\x02\n" +
+	"\x13coord/v1/lock.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xed\x02\n" +
 	"\vLockRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -289,7 +299,9 @@ const file_coord_v1_lock_proto_rawDesc = "" +
 	"\bpriority\x18\a \x01(\x11R\bpriority\x128\n" +
 	"\n" +
 	"lock_delay\x18\b \x01(\v2\x19.google.protobuf.DurationR\tlockDelay\x12\x12\n" +
-	"\x04note\x18\t \x01(\tR\x04note\"$\n" +
+	"\x04note\x18\t \x01(\tR\x04note\x124\n" +
+	"\bmin_hold\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\aminHold\"$\n" +
 	"\fLockResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\"U\n" +
 	"\rUnlockRequest\x12%\n" +
@@ -326,16 +338,17 @@ var file_coord_v1_lock_proto_depIdxs = []int32{
 	4, // 0: coord.v1.LockRequest.lease:type_name -> coord.v1.Lease
 	5, // 1: coord.v1.LockRequest.wait_limit:type_name -> google.protobuf.Duration
 	5, // 2: coord.v1.LockRequest.lock_delay:type_name -> google.protobuf.Duration
-	4, // 3: coord.v1.UnlockRequest.lease:type_name -> coord.v1.Lease
-	0, // 4: coord.v1.LockService.Lock:input_type -> coord.v1.LockRequest
-	2, // 5: coord.v1.LockService.Unlock:input_type -> coord.v1.UnlockRequest
-	1, // 6: coord.v1.LockService.Lock:output_type -> coord.v1.LockResponse
-	3, // 7: coord.v1.LockService.Unlock:output_type -> coord.v1.UnlockResponse
-	6, // [6:8] is the sub-list for method output_type
-	4, // [4:6] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 3: coord.v1.LockRequest.min_hold:type_name -> google.protobuf.Duration
+	4, // 4: coord.v1.UnlockRequest.lease:type_name -> coord.v1.Lease
+	0, // 5: coord.v1.LockService.Lock:input_type -> coord.v1.LockRequest
+	2, // 6: coord.v1.LockService.Unlock:input_type -> coord.v1.UnlockRequest
+	1, // 7: coord.v1.LockService.Lock:output_type -> coord.v1.LockResponse
+	3, // 8: coord.v1.LockService.Unlock:output_type -> coord.v1.UnlockResponse
+	7, // [7:9] is the sub-list for method output_type
+	5, // [5:7] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_lock_proto_init() }

@@ -39,6 +39,9 @@ const (
 // STOPPING and OVERLOADED, and if the node itself refuses a request with INVALID or LIMIT. A call
 // continues to wait when its RPC ends, until its wait limit has passed or its session ends. Repeat
 // it with the same id, or cancel it.
+//
+// During an upgrade, a call that needs something new fails with UNFIT until every node has it. Older
+// nodes ignore fields that they do not know, so use new fields only after the upgrade.
 type LockServiceClient interface {
 	// Lock takes one lock, or several in one step. BUSY and TIMED_OUT are errors (ABORTED).
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
@@ -91,6 +94,9 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // STOPPING and OVERLOADED, and if the node itself refuses a request with INVALID or LIMIT. A call
 // continues to wait when its RPC ends, until its wait limit has passed or its session ends. Repeat
 // it with the same id, or cancel it.
+//
+// During an upgrade, a call that needs something new fails with UNFIT until every node has it. Older
+// nodes ignore fields that they do not know, so use new fields only after the upgrade.
 type LockServiceServer interface {
 	// Lock takes one lock, or several in one step. BUSY and TIMED_OUT are errors (ABORTED).
 	Lock(context.Context, *LockRequest) (*LockResponse, error)

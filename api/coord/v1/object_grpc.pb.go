@@ -30,8 +30,8 @@ const (
 // describes request ids, and InspectService lists objects.
 type ObjectServiceClient interface {
 	// DeleteObject deletes what an object has stored: the result of a once, a channel with its
-	// elements, a map with its entries, the limit of a semaphore, or a wait group that was cut short.
-	// The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
+	// elements, a map with its entries, the limit of a semaphore, a limiter, or a wait group that was
+	// cut short. The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
 	DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (*DeleteObjectResponse, error)
 }
 
@@ -61,8 +61,8 @@ func (c *objectServiceClient) DeleteObject(ctx context.Context, in *DeleteObject
 // describes request ids, and InspectService lists objects.
 type ObjectServiceServer interface {
 	// DeleteObject deletes what an object has stored: the result of a once, a channel with its
-	// elements, a map with its entries, the limit of a semaphore, or a wait group that was cut short.
-	// The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
+	// elements, a map with its entries, the limit of a semaphore, a limiter, or a wait group that was
+	// cut short. The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
 	DeleteObject(context.Context, *DeleteObjectRequest) (*DeleteObjectResponse, error)
 	mustEmbedUnimplementedObjectServiceServer()
 }

@@ -133,8 +133,10 @@ type BeginResponse struct {
 	// The fencing token of the run, if the caller must run the function; otherwise 0.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	// How the function ended, and its result, if it has ended.
-	End           OnceEnd `protobuf:"varint,2,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
-	Result        []byte  `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	End    OnceEnd `protobuf:"varint,2,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
+	Result []byte  `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	// How much longer the cluster keeps the result. Not set if it stays.
+	ExpiresIn     *durationpb.Duration `protobuf:"bytes,4,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -190,6 +192,13 @@ func (x *BeginResponse) GetResult() []byte {
 	return nil
 }
 
+func (x *BeginResponse) GetExpiresIn() *durationpb.Duration {
+	if x != nil {
+		return x.ExpiresIn
+	}
+	return nil
+}
+
 type CompleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -200,7 +209,10 @@ type CompleteRequest struct {
 	// At most 64 KiB.
 	Result []byte `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
 	// If it is not set, RETURNED.
-	End           OnceEnd `protobuf:"varint,5,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
+	End OnceEnd `protobuf:"varint,5,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
+	// How long the cluster keeps the result, up to 3,660 days. After that the next caller runs the
+	// function again. If it is not set, the result stays until the once is deleted.
+	Keep          *durationpb.Duration `protobuf:"bytes,6,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -268,6 +280,13 @@ func (x *CompleteRequest) GetEnd() OnceEnd {
 		return x.End
 	}
 	return OnceEnd_ONCE_END_UNSPECIFIED
+}
+
+func (x *CompleteRequest) GetKeep() *durationpb.Duration {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
 }
 
 type CompleteResponse struct {
@@ -411,18 +430,21 @@ const file_coord_v1_once_proto_rawDesc = "" +
 	"\n" +
 	"wait_limit\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\twaitLimit\x12\x1a\n" +
 	"\bpriority\x18\a \x01(\x11R\bpriority\x12\x12\n" +
-	"\x04note\x18\b \x01(\tR\x04note\"b\n" +
+	"\x04note\x18\b \x01(\tR\x04note\"\x9c\x01\n" +
 	"\rBeginResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12#\n" +
 	"\x03end\x18\x02 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\x12\x16\n" +
-	"\x06result\x18\x03 \x01(\fR\x06result\"\xa6\x01\n" +
+	"\x06result\x18\x03 \x01(\fR\x06result\x128\n" +
+	"\n" +
+	"expires_in\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xd5\x01\n" +
 	"\x0fCompleteRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12#\n" +
-	"\x03end\x18\x05 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\"\x12\n" +
+	"\x03end\x18\x05 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\x12-\n" +
+	"\x04keep\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"\x12\n" +
 	"\x10CompleteResponse\"I\n" +
 	"\x0eAbandonRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x10\n" +
@@ -458,23 +480,25 @@ var file_coord_v1_once_proto_goTypes = []any{
 	(OnceEnd)(0),                // 8: coord.v1.OnceEnd
 }
 var file_coord_v1_once_proto_depIdxs = []int32{
-	6, // 0: coord.v1.BeginRequest.lease:type_name -> coord.v1.Lease
-	7, // 1: coord.v1.BeginRequest.wait_limit:type_name -> google.protobuf.Duration
-	8, // 2: coord.v1.BeginResponse.end:type_name -> coord.v1.OnceEnd
-	6, // 3: coord.v1.CompleteRequest.lease:type_name -> coord.v1.Lease
-	8, // 4: coord.v1.CompleteRequest.end:type_name -> coord.v1.OnceEnd
-	6, // 5: coord.v1.AbandonRequest.lease:type_name -> coord.v1.Lease
-	0, // 6: coord.v1.OnceService.Begin:input_type -> coord.v1.BeginRequest
-	2, // 7: coord.v1.OnceService.Complete:input_type -> coord.v1.CompleteRequest
-	4, // 8: coord.v1.OnceService.Abandon:input_type -> coord.v1.AbandonRequest
-	1, // 9: coord.v1.OnceService.Begin:output_type -> coord.v1.BeginResponse
-	3, // 10: coord.v1.OnceService.Complete:output_type -> coord.v1.CompleteResponse
-	5, // 11: coord.v1.OnceService.Abandon:output_type -> coord.v1.AbandonResponse
-	9, // [9:12] is the sub-list for method output_type
-	6, // [6:9] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	6,  // 0: coord.v1.BeginRequest.lease:type_name -> coord.v1.Lease
+	7,  // 1: coord.v1.BeginRequest.wait_limit:type_name -> google.protobuf.Duration
+	8,  // 2: coord.v1.BeginResponse.end:type_name -> coord.v1.OnceEnd
+	7,  // 3: coord.v1.BeginResponse.expires_in:type_name -> google.protobuf.Duration
+	6,  // 4: coord.v1.CompleteRequest.lease:type_name -> coord.v1.Lease
+	8,  // 5: coord.v1.CompleteRequest.end:type_name -> coord.v1.OnceEnd
+	7,  // 6: coord.v1.CompleteRequest.keep:type_name -> google.protobuf.Duration
+	6,  // 7: coord.v1.AbandonRequest.lease:type_name -> coord.v1.Lease
+	0,  // 8: coord.v1.OnceService.Begin:input_type -> coord.v1.BeginRequest
+	2,  // 9: coord.v1.OnceService.Complete:input_type -> coord.v1.CompleteRequest
+	4,  // 10: coord.v1.OnceService.Abandon:input_type -> coord.v1.AbandonRequest
+	1,  // 11: coord.v1.OnceService.Begin:output_type -> coord.v1.BeginResponse
+	3,  // 12: coord.v1.OnceService.Complete:output_type -> coord.v1.CompleteResponse
+	5,  // 13: coord.v1.OnceService.Abandon:output_type -> coord.v1.AbandonResponse
+	11, // [11:14] is the sub-list for method output_type
+	8,  // [8:11] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_once_proto_init() }

@@ -41,7 +41,12 @@ type SelectRequest struct {
 	// once.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// The reason for the call, shown to others, with at most 4 KiB.
-	Note          string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	// The lock stays locked at least this long, up to 24 h, even after a release or the end of the
+	// session. Only if all arms are locks.
+	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	// As in AcquireRequest. Only for a single arm of a semaphore.
+	Group         string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,6 +144,20 @@ func (x *SelectRequest) GetNote() string {
 	return ""
 }
 
+func (x *SelectRequest) GetMinHold() *durationpb.Duration {
+	if x != nil {
+		return x.MinHold
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 type SelectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the chosen arm, from 0.
@@ -150,7 +169,15 @@ type SelectResponse struct {
 	// How often the element was received, from 1, if it must be acknowledged.
 	Attempt int64 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// How the function of a finished once ended.
-	End           OnceEnd `protobuf:"varint,5,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
+	End OnceEnd `protobuf:"varint,5,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
+	// For a semaphore, as in AcquireResponse.
+	Slots []int64 `protobuf:"varint,6,rep,packed,name=slots,proto3" json:"slots,omitempty"`
+	// For a received element, as in ReceiveResponse.
+	DeadLetter *DeadLetter `protobuf:"bytes,7,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	// For a limiter, as in TakeTokensResponse.
+	Clock *durationpb.Duration `protobuf:"bytes,8,opt,name=clock,proto3" json:"clock,omitempty"`
+	// How much longer the cluster keeps the result of a once. Not set if it stays.
+	ExpiresIn     *durationpb.Duration `protobuf:"bytes,9,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -220,6 +247,34 @@ func (x *SelectResponse) GetEnd() OnceEnd {
 	return OnceEnd_ONCE_END_UNSPECIFIED
 }
 
+func (x *SelectResponse) GetSlots() []int64 {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *SelectResponse) GetDeadLetter() *DeadLetter {
+	if x != nil {
+		return x.DeadLetter
+	}
+	return nil
+}
+
+func (x *SelectResponse) GetClock() *durationpb.Duration {
+	if x != nil {
+		return x.Clock
+	}
+	return nil
+}
+
+func (x *SelectResponse) GetExpiresIn() *durationpb.Duration {
+	if x != nil {
+		return x.ExpiresIn
+	}
+	return nil
+}
+
 type LockAllRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -236,7 +291,12 @@ type LockAllRequest struct {
 	// How long everything stays taken after the holder has failed. A release frees it at once.
 	LockDelay *durationpb.Duration `protobuf:"bytes,7,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// The reason for the call, shown to others, with at most 4 KiB.
-	Note          string `protobuf:"bytes,8,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,8,opt,name=note,proto3" json:"note,omitempty"`
+	// The locks stay locked at least this long, up to 24 h, even after a release or the end of the
+	// session. Only if all arms are locks.
+	MinHold *durationpb.Duration `protobuf:"bytes,9,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	// As in AcquireRequest. Only for a single arm of a semaphore.
+	Group         string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -327,10 +387,27 @@ func (x *LockAllRequest) GetNote() string {
 	return ""
 }
 
+func (x *LockAllRequest) GetMinHold() *durationpb.Duration {
+	if x != nil {
+		return x.MinHold
+	}
+	return nil
+}
+
+func (x *LockAllRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 type LockAllResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token of everything that is held exclusively, or 0.
-	Token         uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The semaphores among the arms, in the order of their names. A hold has at most 4,096 slots; a
+	// semaphore that would exceed this is left out.
+	Semaphores    []*SemaphoreSlots `protobuf:"bytes,2,rep,name=semaphores,proto3" json:"semaphores,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -372,11 +449,72 @@ func (x *LockAllResponse) GetToken() uint64 {
 	return 0
 }
 
+func (x *LockAllResponse) GetSemaphores() []*SemaphoreSlots {
+	if x != nil {
+		return x.Semaphores
+	}
+	return nil
+}
+
+// SemaphoreSlots lists the slots that a hold has in one semaphore.
+type SemaphoreSlots struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// As in AcquireResponse.
+	Slots         []int64 `protobuf:"varint,2,rep,packed,name=slots,proto3" json:"slots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SemaphoreSlots) Reset() {
+	*x = SemaphoreSlots{}
+	mi := &file_coord_v1_select_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SemaphoreSlots) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SemaphoreSlots) ProtoMessage() {}
+
+func (x *SemaphoreSlots) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_select_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SemaphoreSlots.ProtoReflect.Descriptor instead.
+func (*SemaphoreSlots) Descriptor() ([]byte, []int) {
+	return file_coord_v1_select_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SemaphoreSlots) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SemaphoreSlots) GetSlots() []int64 {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
 var File_coord_v1_select_proto protoreflect.FileDescriptor
 
 const file_coord_v1_select_proto_rawDesc = "" +
 	"\n" +
-	"\x15coord/v1/select.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xc9\x02\n" +
+	"\x15coord/v1/select.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\x95\x03\n" +
 	"\rSelectRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -389,13 +527,22 @@ const file_coord_v1_select_proto_rawDesc = "" +
 	"\bpriority\x18\a \x01(\x11R\bpriority\x128\n" +
 	"\n" +
 	"lock_delay\x18\b \x01(\v2\x19.google.protobuf.DurationR\tlockDelay\x12\x12\n" +
-	"\x04note\x18\t \x01(\tR\x04note\"\x8b\x01\n" +
+	"\x04note\x18\t \x01(\tR\x04note\x124\n" +
+	"\bmin_hold\x18\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x14\n" +
+	"\x05group\x18\v \x01(\tR\x05group\"\xc3\x02\n" +
 	"\x0eSelectResponse\x12\x10\n" +
 	"\x03arm\x18\x01 \x01(\rR\x03arm\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\x03R\aattempt\x12#\n" +
-	"\x03end\x18\x05 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\"\xaf\x02\n" +
+	"\x03end\x18\x05 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\x12\x14\n" +
+	"\x05slots\x18\x06 \x03(\x03R\x05slots\x125\n" +
+	"\vdead_letter\x18\a \x01(\v2\x14.coord.v1.DeadLetterR\n" +
+	"deadLetter\x12/\n" +
+	"\x05clock\x18\b \x01(\v2\x19.google.protobuf.DurationR\x05clock\x128\n" +
+	"\n" +
+	"expires_in\x18\t \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xfb\x02\n" +
 	"\x0eLockAllRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -407,9 +554,18 @@ const file_coord_v1_select_proto_rawDesc = "" +
 	"\bpriority\x18\x06 \x01(\x11R\bpriority\x128\n" +
 	"\n" +
 	"lock_delay\x18\a \x01(\v2\x19.google.protobuf.DurationR\tlockDelay\x12\x12\n" +
-	"\x04note\x18\b \x01(\tR\x04note\"'\n" +
+	"\x04note\x18\b \x01(\tR\x04note\x124\n" +
+	"\bmin_hold\x18\t \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x14\n" +
+	"\x05group\x18\n" +
+	" \x01(\tR\x05group\"a\n" +
 	"\x0fLockAllResponse\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\x04R\x05token2\x96\x01\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\x128\n" +
+	"\n" +
+	"semaphores\x18\x02 \x03(\v2\x18.coord.v1.SemaphoreSlotsR\n" +
+	"semaphores\":\n" +
+	"\x0eSemaphoreSlots\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05slots\x18\x02 \x03(\x03R\x05slots2\x96\x01\n" +
 	"\rSelectService\x12@\n" +
 	"\x06Select\x12\x17.coord.v1.SelectRequest\x1a\x18.coord.v1.SelectResponse\"\x03\x90\x02\x02\x12C\n" +
 	"\aLockAll\x12\x18.coord.v1.LockAllRequest\x1a\x19.coord.v1.LockAllResponse\"\x03\x90\x02\x02B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
@@ -426,36 +582,44 @@ func file_coord_v1_select_proto_rawDescGZIP() []byte {
 	return file_coord_v1_select_proto_rawDescData
 }
 
-var file_coord_v1_select_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_coord_v1_select_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_coord_v1_select_proto_goTypes = []any{
 	(*SelectRequest)(nil),       // 0: coord.v1.SelectRequest
 	(*SelectResponse)(nil),      // 1: coord.v1.SelectResponse
 	(*LockAllRequest)(nil),      // 2: coord.v1.LockAllRequest
 	(*LockAllResponse)(nil),     // 3: coord.v1.LockAllResponse
-	(*Lease)(nil),               // 4: coord.v1.Lease
-	(*Arm)(nil),                 // 5: coord.v1.Arm
-	(*durationpb.Duration)(nil), // 6: google.protobuf.Duration
-	(OnceEnd)(0),                // 7: coord.v1.OnceEnd
+	(*SemaphoreSlots)(nil),      // 4: coord.v1.SemaphoreSlots
+	(*Lease)(nil),               // 5: coord.v1.Lease
+	(*Arm)(nil),                 // 6: coord.v1.Arm
+	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
+	(OnceEnd)(0),                // 8: coord.v1.OnceEnd
+	(*DeadLetter)(nil),          // 9: coord.v1.DeadLetter
 }
 var file_coord_v1_select_proto_depIdxs = []int32{
-	4,  // 0: coord.v1.SelectRequest.lease:type_name -> coord.v1.Lease
-	5,  // 1: coord.v1.SelectRequest.arms:type_name -> coord.v1.Arm
-	6,  // 2: coord.v1.SelectRequest.wait_limit:type_name -> google.protobuf.Duration
-	6,  // 3: coord.v1.SelectRequest.lock_delay:type_name -> google.protobuf.Duration
-	7,  // 4: coord.v1.SelectResponse.end:type_name -> coord.v1.OnceEnd
-	4,  // 5: coord.v1.LockAllRequest.lease:type_name -> coord.v1.Lease
-	5,  // 6: coord.v1.LockAllRequest.arms:type_name -> coord.v1.Arm
-	6,  // 7: coord.v1.LockAllRequest.wait_limit:type_name -> google.protobuf.Duration
-	6,  // 8: coord.v1.LockAllRequest.lock_delay:type_name -> google.protobuf.Duration
-	0,  // 9: coord.v1.SelectService.Select:input_type -> coord.v1.SelectRequest
-	2,  // 10: coord.v1.SelectService.LockAll:input_type -> coord.v1.LockAllRequest
-	1,  // 11: coord.v1.SelectService.Select:output_type -> coord.v1.SelectResponse
-	3,  // 12: coord.v1.SelectService.LockAll:output_type -> coord.v1.LockAllResponse
-	11, // [11:13] is the sub-list for method output_type
-	9,  // [9:11] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	5,  // 0: coord.v1.SelectRequest.lease:type_name -> coord.v1.Lease
+	6,  // 1: coord.v1.SelectRequest.arms:type_name -> coord.v1.Arm
+	7,  // 2: coord.v1.SelectRequest.wait_limit:type_name -> google.protobuf.Duration
+	7,  // 3: coord.v1.SelectRequest.lock_delay:type_name -> google.protobuf.Duration
+	7,  // 4: coord.v1.SelectRequest.min_hold:type_name -> google.protobuf.Duration
+	8,  // 5: coord.v1.SelectResponse.end:type_name -> coord.v1.OnceEnd
+	9,  // 6: coord.v1.SelectResponse.dead_letter:type_name -> coord.v1.DeadLetter
+	7,  // 7: coord.v1.SelectResponse.clock:type_name -> google.protobuf.Duration
+	7,  // 8: coord.v1.SelectResponse.expires_in:type_name -> google.protobuf.Duration
+	5,  // 9: coord.v1.LockAllRequest.lease:type_name -> coord.v1.Lease
+	6,  // 10: coord.v1.LockAllRequest.arms:type_name -> coord.v1.Arm
+	7,  // 11: coord.v1.LockAllRequest.wait_limit:type_name -> google.protobuf.Duration
+	7,  // 12: coord.v1.LockAllRequest.lock_delay:type_name -> google.protobuf.Duration
+	7,  // 13: coord.v1.LockAllRequest.min_hold:type_name -> google.protobuf.Duration
+	4,  // 14: coord.v1.LockAllResponse.semaphores:type_name -> coord.v1.SemaphoreSlots
+	0,  // 15: coord.v1.SelectService.Select:input_type -> coord.v1.SelectRequest
+	2,  // 16: coord.v1.SelectService.LockAll:input_type -> coord.v1.LockAllRequest
+	1,  // 17: coord.v1.SelectService.Select:output_type -> coord.v1.SelectResponse
+	3,  // 18: coord.v1.SelectService.LockAll:output_type -> coord.v1.LockAllResponse
+	17, // [17:19] is the sub-list for method output_type
+	15, // [15:17] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_select_proto_init() }
@@ -470,7 +634,7 @@ func file_coord_v1_select_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_select_proto_rawDesc), len(file_coord_v1_select_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -40,7 +40,10 @@ type AcquireRequest struct {
 	// Higher values are served first.
 	Priority int32 `protobuf:"zigzag32,8,opt,name=priority,proto3" json:"priority,omitempty"`
 	// The reason for the call, shown to others, with at most 4 KiB.
-	Note          string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	// The group of the caller, such as a tenant, with at most 256 bytes. Groups are served in turn, and
+	// the calls of a group in order. Calls without a group form one group.
+	Group         string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,8 +141,18 @@ func (x *AcquireRequest) GetNote() string {
 	return ""
 }
 
+func (x *AcquireRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
 type AcquireResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The numbers of the permits, ascending, which no other hold has. They are below the limit. A hold
+	// of more than 4,096 permits has none, nor has any hold while a node runs a version without slots.
+	Slots         []int64 `protobuf:"varint,1,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,15 +187,24 @@ func (*AcquireResponse) Descriptor() ([]byte, []int) {
 	return file_coord_v1_semaphore_proto_rawDescGZIP(), []int{1}
 }
 
+func (x *AcquireResponse) GetSlots() []int64 {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
 type ReleaseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	// The request id of the Acquire.
 	Hold string `protobuf:"bytes,2,opt,name=hold,proto3" json:"hold,omitempty"`
-	// The number of permits to return. If it is not set, all.
+	// The number of permits to return: those with the highest slots. Without count and slots, all.
 	Count int64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	// The name of this call. It is required if count is set.
-	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The name of this call. It is required if count or slots is set.
+	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The slots to return, instead of count.
+	Slots         []int64 `protobuf:"varint,5,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -243,6 +265,13 @@ func (x *ReleaseRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *ReleaseRequest) GetSlots() []int64 {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
 }
 
 type ReleaseResponse struct {
@@ -389,7 +418,7 @@ var File_coord_v1_semaphore_proto protoreflect.FileDescriptor
 
 const file_coord_v1_semaphore_proto_rawDesc = "" +
 	"\n" +
-	"\x18coord/v1/semaphore.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\x92\x02\n" +
+	"\x18coord/v1/semaphore.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xa8\x02\n" +
 	"\x0eAcquireRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -401,14 +430,18 @@ const file_coord_v1_semaphore_proto_rawDesc = "" +
 	"\n" +
 	"wait_limit\x18\a \x01(\v2\x19.google.protobuf.DurationR\twaitLimit\x12\x1a\n" +
 	"\bpriority\x18\b \x01(\x11R\bpriority\x12\x12\n" +
-	"\x04note\x18\t \x01(\tR\x04note\"\x11\n" +
-	"\x0fAcquireResponse\"\x80\x01\n" +
+	"\x04note\x18\t \x01(\tR\x04note\x12\x14\n" +
+	"\x05group\x18\n" +
+	" \x01(\tR\x05group\"'\n" +
+	"\x0fAcquireResponse\x12\x14\n" +
+	"\x05slots\x18\x01 \x03(\x03R\x05slots\"\x96\x01\n" +
 	"\x0eReleaseRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x12\n" +
 	"\x04hold\x18\x02 \x01(\tR\x04hold\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x03R\x05count\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"\x11\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x14\n" +
+	"\x05slots\x18\x05 \x03(\x03R\x05slots\"\x11\n" +
 	"\x0fReleaseResponse\"\x7f\n" +
 	"\rResizeRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
