@@ -52,8 +52,7 @@
 //
 // # Where to find the code
 //
-// Each command has a file with its name: lock.go also has sem, and send.go has close. These files are
-// shared:
+// Each command has a file with its name; send.go also has close. These files are shared:
 //
 //	main.go, usage.go, flags.go   command tree, wrong command lines, flags
 //	failure.go, output.go         errors and exit codes; tables, JSON and the format of values
