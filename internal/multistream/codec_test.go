@@ -161,6 +161,8 @@ func valueOf(k protoreflect.Kind, n uint64, text string) protoreflect.Value {
 		return protoreflect.ValueOfUint32(uint32(n))
 	case protoreflect.Uint64Kind:
 		return protoreflect.ValueOfUint64(n)
+	case protoreflect.DoubleKind:
+		return protoreflect.ValueOfFloat64(float64(n))
 	case protoreflect.StringKind:
 		return protoreflect.ValueOfString(text)
 	case protoreflect.BytesKind:

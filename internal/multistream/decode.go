@@ -69,10 +69,14 @@ func decodeEnd(r reader, seq uint64) *coordv1.Op {
 	})
 	m.op.Seq, m.op.Op, m.body.End = seq, &m.body, &m.end
 	for r.more() {
-		if r.key() != endTarget {
+		switch r.key() {
+		case endTarget:
+			m.end.Target = r.uint()
+		case endUnused:
+			m.end.Unused = r.uint() != 0
+		default:
 			return nil
 		}
-		m.end.Target = r.uint()
 	}
 	if r.failed {
 		return nil

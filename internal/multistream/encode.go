@@ -27,6 +27,7 @@ const (
 	opEnd  = 3<<3 | nested
 
 	endTarget = 1<<3 | varint
+	endUnused = 2<<3 | varint
 
 	waitArms   = 1<<3 | nested
 	waitCommit = 2<<3 | varint
@@ -73,6 +74,7 @@ func appendOp(b []byte, op *coordv1.Op) ([]byte, bool) {
 	case *coordv1.Op_End:
 		b, body := begin(b, opEnd)
 		b = appendUint(b, endTarget, op.End.GetTarget())
+		b = appendBool(b, endUnused, op.End.GetUnused())
 		return end(end(b, body), start), true
 	case *coordv1.Op_Wait:
 		b, body := begin(b, opWait)
@@ -84,12 +86,14 @@ func appendOp(b []byte, op *coordv1.Op) ([]byte, bool) {
 
 func appendWait(b []byte, w *coordv1.Wait) ([]byte, bool) {
 	if len(w.GetArms()) != 1 || w.GetPriority() != 0 || w.GetLockDelay() != nil || w.GetWaitLimit() != nil ||
-		w.GetNote() != "" || len(w.GetTrace()) > 0 || len(w.GetLineage()) > 0 || w.GetSite() != "" {
+		w.GetNote() != "" || len(w.GetTrace()) > 0 || len(w.GetLineage()) > 0 || w.GetSite() != "" ||
+		w.GetGroup() != "" || w.GetMinHold() != nil || w.GetFailFast() {
 		return b, false
 	}
 	arm := w.GetArms()[0]
 	if arm.GetCount() != 0 || arm.GetLimit() != 0 || arm.GetValue() != "" || arm.GetSide() != 0 || arm.GetAcknowledge() ||
-		len(arm.GetElement()) > 0 || arm.GetCodec() != "" || !utf8.ValidString(arm.GetName()) {
+		len(arm.GetElement()) > 0 || arm.GetCodec() != "" || arm.GetBucket() != nil || arm.GetDelay() != nil ||
+		!utf8.ValidString(arm.GetName()) {
 		return b, false
 	}
 	b, start := begin(b, waitArms)
@@ -110,7 +114,8 @@ func MarshalResponse(m *coordv1.AttachResponse) ([]byte, error) {
 		known := true
 		for _, o := range outcomes.GetOutcomes() {
 			if known = o.GetDescription() == nil && len(o.GetWaitedFor()) == 0 && len(o.GetData()) == 0 &&
-				o.GetEntries() == nil && len(o.GetCycle()) == 0; !known {
+				o.GetEntries() == nil && len(o.GetCycle()) == 0 && len(o.GetSlots()) == 0 &&
+				o.GetDeadLetter() == nil && o.GetExpiresIn() == nil; !known {
 				break
 			}
 			var element int
