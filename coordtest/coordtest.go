@@ -87,7 +87,22 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 		n.start()
 	}
 	c.Leader()
+	c.awaitLatestVersion()
 	return c
+}
+
+// awaitLatestVersion waits until the cluster uses all features. That needs an answer from every node, so it
+// has to happen before the test can kill one.
+func (c *Cluster) awaitLatestVersion() {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+	defer cancel()
+	if !c.anyNode(ctx, func(ctx context.Context, p *process) bool {
+		latest := p.replica.Progress().Version
+		return p.replica.AwaitVersion(ctx, latest) == latest
+	}) {
+		c.t.Fatalf("coordtest: the nodes did not agree on a version within %v", waitTimeout)
+	}
 }
 
 func (c *Cluster) members() (all []raftstore.Member) {

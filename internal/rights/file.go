@@ -287,7 +287,7 @@ func (p *parser) rule(path string, in *ruleJSON) (_ rule, ok bool) {
 	out := rule{deny: in.Deny}
 	before := len(p.errs) + p.unreported
 	if out.kind, ok = parseKind(in.Kind); !ok {
-		p.errorf(path+".kind", "%q is not a kind; use lock, semaphore, election, waitgroup, once, cond, map, channel, session, cluster or *", in.Kind)
+		p.errorf(path+".kind", "%q is not a kind; use lock, semaphore, election, waitgroup, once, cond, map, channel, limiter, session, cluster or *", in.Kind)
 	}
 	if out.name, out.prefix = strings.CutSuffix(in.Name, "*"); !out.prefix || out.name != "" {
 		if fault := nameFault(out.name); fault != "" {

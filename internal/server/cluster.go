@@ -50,6 +50,7 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 			Waiters:  state.Counts.Waiters,
 		},
 		EngineClusterId: c.cfg.EngineClusterID,
+		MachineVersion:  state.Version,
 	}
 	stats := engine.Stats()
 	out.Log = &coordv1.Log{

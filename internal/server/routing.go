@@ -36,6 +36,7 @@ func (s *Server) route(ctx context.Context, action string) (leader string, err e
 		founded := s.cfg.Replica.Founded()
 		switch {
 		case l.Leading && s.cfg.Replica.ClusterID() != "":
+			s.awaitFirstUpgrade(ctx)
 			return "", nil
 		case l.LeaderID != "" && l.LeaderID != s.cfg.NodeID:
 			return l.LeaderID, nil

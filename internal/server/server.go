@@ -179,6 +179,8 @@ type Server struct {
 	saves      chan struct{} // has a token for each backup in progress
 	debugs     chan struct{} // has a token for each CollectDebug in progress
 
+	upgradeDeadline func() time.Time // of awaitFirstUpgrade; its first call sets it
+
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // goroutines of the server
 	stopping chan struct{}  // closed when Stop begins
@@ -202,6 +204,8 @@ func New(cfg Config) (*Server, error) {
 		debugs:   make(chan struct{}, maxDebugCalls),
 		stopping: make(chan struct{}),
 		draining: make(chan struct{}),
+
+		upgradeDeadline: sync.OnceValue(func() time.Time { return time.Now().Add(firstUpgradeWait) }),
 	}
 	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate)
 	s.admission = admission.New(admission.Config{

@@ -93,6 +93,9 @@ type StatusResponse struct {
 	EngineClusterId string `protobuf:"bytes,20,opt,name=engine_cluster_id,json=engineClusterId,proto3" json:"engine_cluster_id,omitempty"`
 	// The time until sessions open, after the cluster was restored from a backup.
 	SessionsOpenIn *durationpb.Duration `protobuf:"bytes,21,opt,name=sessions_open_in,json=sessionsOpenIn,proto3" json:"sessions_open_in,omitempty"`
+	// The version of the state machine that the cluster uses, or 0 if the node is too old to tell. It
+	// rises when the last node is upgraded.
+	MachineVersion uint64 `protobuf:"varint,22,opt,name=machine_version,json=machineVersion,proto3" json:"machine_version,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -272,6 +275,13 @@ func (x *StatusResponse) GetSessionsOpenIn() *durationpb.Duration {
 		return x.SessionsOpenIn
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetMachineVersion() uint64 {
+	if x != nil {
+		return x.MachineVersion
+	}
+	return 0
 }
 
 // Log describes the replicated log as the node knows it, which may be some seconds old. Unknown
@@ -1178,7 +1188,7 @@ var File_coord_v1_cluster_proto protoreflect.FileDescriptor
 const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x16coord/v1/cluster.proto\x12\bcoord.v1\x1a\x1egoogle/protobuf/duration.proto\"\x0f\n" +
-	"\rStatusRequest\"\xea\x05\n" +
+	"\rStatusRequest\"\x93\x06\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1204,7 +1214,8 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"process_id\x18\x13 \x01(\tR\tprocessId\x12*\n" +
 	"\x11engine_cluster_id\x18\x14 \x01(\tR\x0fengineClusterId\x12C\n" +
-	"\x10sessions_open_in\x18\x15 \x01(\v2\x19.google.protobuf.DurationR\x0esessionsOpenIn\"\xa3\x01\n" +
+	"\x10sessions_open_in\x18\x15 \x01(\v2\x19.google.protobuf.DurationR\x0esessionsOpenIn\x12'\n" +
+	"\x0fmachine_version\x18\x16 \x01(\x04R\x0emachineVersion\"\xa3\x01\n" +
 	"\x03Log\x12\x1f\n" +
 	"\vfirst_index\x18\x01 \x01(\x04R\n" +
 	"firstIndex\x12\x1d\n" +

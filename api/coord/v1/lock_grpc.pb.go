@@ -41,7 +41,8 @@ const (
 // it with the same id, or cancel it.
 //
 // During an upgrade, a call that needs something new fails with UNFIT until every node has it. Older
-// nodes ignore fields that they do not know, so use new fields only after the upgrade.
+// nodes ignore fields that they do not know, so check machine_version of Status before you use
+// new fields. group, slots, min_hold, keep and delay need version 6.
 type LockServiceClient interface {
 	// Lock takes one lock, or several in one step. BUSY and TIMED_OUT are errors (ABORTED).
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
@@ -96,7 +97,8 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // it with the same id, or cancel it.
 //
 // During an upgrade, a call that needs something new fails with UNFIT until every node has it. Older
-// nodes ignore fields that they do not know, so use new fields only after the upgrade.
+// nodes ignore fields that they do not know, so check machine_version of Status before you use
+// new fields. group, slots, min_hold, keep and delay need version 6.
 type LockServiceServer interface {
 	// Lock takes one lock, or several in one step. BUSY and TIMED_OUT are errors (ABORTED).
 	Lock(context.Context, *LockRequest) (*LockResponse, error)

@@ -123,7 +123,7 @@ func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
 		t.compared = time.Now()
 		t.compareStates(ctx, members)
 	}
-	return settled
+	return settled && t.cfg.Replica.State().Version >= machine.Version // else the last old member may restart soon
 }
 
 // reconcileMember takes the next step for one member.
