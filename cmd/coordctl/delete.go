@@ -13,13 +13,15 @@ func (a *app) deleteCommand() *cobra.Command {
 		Use:   "delete KIND NAME",
 		Short: "Delete an object that nobody uses",
 		Long: `Delete an object that the cluster keeps although nobody uses it: a channel with its
-elements, a map with its entries, the result of a once, a wait group that was cut short,
-or the limit of a semaphore. An object that is held or waited for is not deleted.
+elements and its retry policy, a map with its entries, the result of a once, a wait group
+that was cut short, the limit of a semaphore, or a limiter, which is full at its next use.
+An object that is held or waited for is not deleted.
 
 Exit codes: 0 deleted, 3 there is no such object, 4 it is held or waited for.`,
 		Example: `  coordctl delete channel jobs
   coordctl delete map config
-  coordctl delete semaphore build`,
+  coordctl delete semaphore build
+  coordctl delete limiter api`,
 		DisableFlagsInUseLine: true,
 		Args:                  kindAndNameArgs(kindChannel),
 		RunE: func(cmd *cobra.Command, args []string) error {

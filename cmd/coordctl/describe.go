@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,9 +25,11 @@ func (a *app) describeCommand() *cobra.Command {
 		Use:   "describe KIND NAME [-w] [--stale] [-o table|wide|json]",
 		Short: "Show who holds an object, who waits for it, and who had it",
 		Long: `Show who holds an object, who waits for it in which order, and how its last holds ended.
-For a channel, this includes its elements, senders and receivers; for a waitgroup the
-count, for a once who runs it, and for a map the number of entries. At most 100 holders
-and 100 waiters are shown. Empty columns are left out.
+For a semaphore, this includes slots and groups; for a limiter its rate and tokens; for a
+channel its elements, senders, receivers, retry policy, and the reasons of its first ten
+dead letters; for a waitgroup the count; for a once who runs it, or when it expires; and
+for a map the number of entries. At most 100 holders and 100 waiters are shown. Empty
+columns are left out.
 
 With --stale, show the state of one node, which may be old, with its log index. This
 works without a leader, and shows no past holds.
@@ -165,10 +168,11 @@ func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
 	if d.stale {
 		fmt.Fprintf(b, "state of one node, at log index %d\n", desc.GetIndex())
 	}
+	d.writeRetries(b, desc)
 	semaphore := desc.GetKind() == coordv1.Kind_KIND_SEMAPHORE
 	if len(desc.GetHolders()) > 0 {
 		t := &pagedTable{w: b}
-		t.row("HOLDER", "HELD", "TOKEN", "MODE", "PERMITS", "RENEWED", "LEASE LEFT", "LOCK-DELAY", "VALUE", "NOTE", "SESSION", "TRACE")
+		t.row("HOLDER", "HELD", "TOKEN", "MODE", "PERMITS", "SLOTS", "GROUP", "RENEWED", "LEASE LEFT", "LOCK-DELAY", "VALUE", "NOTE", "SESSION", "TRACE")
 		for _, p := range desc.GetHolders() {
 			t.row(d.holderRow(p, semaphore)...)
 		}
@@ -176,9 +180,9 @@ func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
 	}
 	if len(desc.GetWaiters()) > 0 {
 		t := &pagedTable{w: b}
-		t.row("PLACE", "WAITER", "WAITS TO", "WAITED", "PRIORITY", "MODE", "PERMITS", "LEASE LEFT", "VALUE", "NOTE", "SESSION", "TRACE")
+		t.row("PLACE", "WAITER", "WAITS TO", "WAITED", "PRIORITY", "MODE", "PERMITS", "TOKENS", "GROUP", "LEASE LEFT", "VALUE", "NOTE", "SESSION", "TRACE")
 		for i, p := range desc.GetWaiters() {
-			t.row(d.waiterRow(i, p, semaphore)...)
+			t.row(d.waiterRow(i, p, desc.GetKind())...)
 		}
 		d.writeTable(b, t)
 	}
@@ -205,19 +209,20 @@ func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
 	}
 	return []string{
 		d.shortenText(partyName(p)), formatDuration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
-		permitCount(p.GetCount(), semaphore), renewed, left, delay,
+		countCell(p.GetCount(), semaphore), d.shortenText(slotsText(p.GetSlots())), d.shortenText(p.GetGroup()), renewed, left, delay,
 		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), formatSessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
 	}
 }
 
-func (d *describer) waiterRow(i int, p *coordv1.Party, semaphore bool) []string {
+func (d *describer) waiterRow(i int, p *coordv1.Party, kind coordv1.Kind) []string {
 	priority := "-"
 	if n := p.GetPriority(); n != 0 {
 		priority = strconv.Itoa(int(n))
 	}
 	return []string{
 		strconv.Itoa(i + 1), d.shortenText(partyName(p)), sideName(p.GetSide()), formatDuration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
-		permitCount(p.GetCount(), semaphore), formatDuration(leaseLeft(p)),
+		countCell(p.GetCount(), kind == coordv1.Kind_KIND_SEMAPHORE), countCell(p.GetCount(), kind == coordv1.Kind_KIND_LIMITER),
+		d.shortenText(p.GetGroup()), formatDuration(leaseLeft(p)),
 		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), formatSessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
 	}
 }
@@ -241,8 +246,21 @@ func modeName(shared bool) string {
 	return "-"
 }
 
-func permitCount(n int64, semaphore bool) string {
-	if !semaphore {
+// slotsText returns slots as a list such as "0-3,7".
+func slotsText(slots []*coordv1.SlotRange) string {
+	all := make([]string, len(slots))
+	for i, r := range slots {
+		all[i] = strconv.FormatInt(r.GetFirst(), 10)
+		if r.GetCount() > 1 {
+			all[i] += "-" + strconv.FormatInt(r.GetFirst()+r.GetCount()-1, 10)
+		}
+	}
+	return strings.Join(all, ",")
+}
+
+// countCell returns n for a column that applies only to some kinds.
+func countCell(n int64, applies bool) string {
+	if !applies {
 		return "-"
 	}
 	return strconv.FormatInt(n, 10)
@@ -266,130 +284,9 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 		}
 		t.row(clockTime(p.GetEnded().AsTime()), d.shortenText(clientName(p.GetSessionId(), p.GetWho(), p.GetNote())),
 			formatDuration(p.GetHeld().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), modeName(p.GetShared()),
-			permitCount(p.GetCount(), d.resource.kind == coordv1.Kind_KIND_SEMAPHORE), end, d.shortenText(p.GetValue()), d.shortenText(p.GetNote()))
+			countCell(p.GetCount(), d.resource.kind == coordv1.Kind_KIND_SEMAPHORE), end, d.shortenText(p.GetValue()), d.shortenText(p.GetNote()))
 	}
 	d.writeTable(b, t)
-}
-
-// descriptionJSON is an object in JSON. Here and in the other JSON types, ids, tokens, indexes and
-// revisions are strings, so that no program rounds them. Durations have the format of Go.
-type descriptionJSON struct {
-	Kind     string         `json:"kind"`
-	Name     string         `json:"name"`
-	Index    string         `json:"index"`
-	Revision string         `json:"revision"`
-	Limit    int64          `json:"limit,omitempty"` // limit of a semaphore, capacity of a channel
-	Held     int64          `json:"held,omitempty"`  // number of permits, elements or entries; count of a wait group
-	Unacked  int64          `json:"unacknowledged,omitempty"`
-	Bytes    int64          `json:"bytes,omitempty"`
-	Codec    string         `json:"codec,omitempty"`
-	State    string         `json:"state,omitempty"`
-	Holders  []*partyJSON   `json:"holders"`
-	Waiters  []*partyJSON   `json:"waiters"` // in order, at most 100
-	Waiting  int64          `json:"waiting"` // number of all waiters
-	Past     []pastHoldJSON `json:"past,omitempty"`
-}
-
-type pastHoldJSON struct {
-	Session  string            `json:"session_id"`
-	Name     string            `json:"name,omitempty"`
-	Metadata map[string]string `json:"metadata,omitempty"`
-	Note     string            `json:"note,omitempty"`
-	Value    string            `json:"value,omitempty"`
-	Token    string            `json:"token,omitempty"`
-	Shared   bool              `json:"shared,omitempty"`
-	Count    int64             `json:"count"`
-	Held     string            `json:"held"`
-	Reason   string            `json:"reason"`
-	Ended    time.Time         `json:"ended"`
-	Revision string            `json:"revision"`
-}
-
-func newDescriptionJSON(d *coordv1.Description, past []*coordv1.PastHold) descriptionJSON {
-	v := descriptionJSON{
-		Kind: kindName(d.GetKind()), Name: d.GetName(),
-		Index:    strconv.FormatUint(d.GetIndex(), 10),
-		Revision: strconv.FormatUint(d.GetRevision(), 10),
-		Limit:    d.GetLimit(), Held: d.GetHeld(), Unacked: d.GetUnacknowledged(),
-		Bytes: d.GetBytes(), Codec: d.GetCodec(), State: stateName(d.GetState()),
-		Holders: newPartyJSONs(d.GetHolders()), Waiters: newPartyJSONs(d.GetWaiters()), Waiting: d.GetWaiting(),
-	}
-	for _, p := range past {
-		v.Past = append(v.Past, pastHoldJSON{
-			Session:  formatSessionID(p.GetSessionId()),
-			Name:     p.GetWho().GetName(),
-			Metadata: p.GetWho().GetMetadata(),
-			Note:     p.GetNote(),
-			Value:    p.GetValue(),
-			Token:    formatNonZero(p.GetToken()),
-			Shared:   p.GetShared(),
-			Count:    p.GetCount(),
-			Held:     formatMillis(p.GetHeld().AsDuration()),
-			Reason:   enumName(p.GetEndReason().String(), "END_REASON_"),
-			Ended:    p.GetEnded().AsTime(),
-			Revision: strconv.FormatUint(p.GetRevision(), 10),
-		})
-	}
-	return v
-}
-
-// partyJSON is a holder or a waiter.
-type partyJSON struct {
-	Session  string            `json:"session_id"`
-	Name     string            `json:"name,omitempty"`
-	Metadata map[string]string `json:"metadata,omitempty"`
-	Note     string            `json:"note,omitempty"`
-	Value    string            `json:"value,omitempty"`
-	Token    string            `json:"token,omitempty"`
-	Shared   bool              `json:"shared,omitempty"`
-
-	Delegated bool `json:"delegated,omitempty"` // perhaps unlocked, see client.WithDelegation
-
-	Count    int64  `json:"count"`
-	For      string `json:"for"`
-	Priority int32  `json:"priority,omitempty"`
-	Renewed  string `json:"renewed_ago"`
-	TTL      string `json:"ttl"`
-	Left     string `json:"lease_left"`
-	Delayed  string `json:"lock_delay_left,omitempty"` // only after the session has ended
-	TraceID  string `json:"trace_id,omitempty"`
-}
-
-func newPartyJSON(p *coordv1.Party) *partyJSON {
-	if p == nil {
-		return nil
-	}
-	v := &partyJSON{
-		Session:  formatSessionID(p.GetSessionId()),
-		Name:     p.GetWho().GetName(),
-		Metadata: p.GetWho().GetMetadata(),
-		Note:     p.GetNote(),
-		Value:    p.GetValue(),
-		Token:    formatNonZero(p.GetToken()),
-		Shared:   p.GetShared(),
-
-		Delegated: p.GetDelegated(),
-
-		Count:    p.GetCount(),
-		For:      formatMillis(p.GetFor().AsDuration()),
-		Priority: p.GetPriority(),
-		Renewed:  formatMillis(p.GetRenewed().AsDuration()),
-		TTL:      p.GetTtl().AsDuration().String(),
-		Left:     formatMillis(leaseLeft(p)),
-		TraceID:  p.GetTraceId(),
-	}
-	if p.GetDelayed() != nil {
-		v.Delayed, v.Left = formatMillis(p.GetDelayed().AsDuration()), "0s"
-	}
-	return v
-}
-
-func newPartyJSONs(parties []*coordv1.Party) []*partyJSON {
-	out := make([]*partyJSON, len(parties))
-	for i, p := range parties {
-		out[i] = newPartyJSON(p)
-	}
-	return out
 }
 
 // leaseLeft returns when the lease of a party ends, unless it is renewed.

@@ -81,12 +81,12 @@ func TestExplainSentences(t *testing.T) {
 				r.HoldTimes, r.ExpectedWaits, r.ExpectedWaitOfNext = past, []*durationpb.Duration{seconds(4)}, seconds(34)
 			},
 			want: []string{
-				"Lock deploy is not held, but nobody can have it during its lock-delay.",
-				"The session of host-0 pid 812 (billing) has ended (session 0000000000000001). The lock-delay lasts another 4s.",
+				"Lock deploy is not held, but nobody can have it during its lock-delay or minimum hold.",
+				"The last holder was host-0 pid 812 (billing) (session 0000000000000001). It stays locked for another 4s.",
 				"1 client is waiting: host-1 pid 812 (billing), which has waited 1m59s.",
 				"The last 12 holds took 30s (median), 90% of them at most 1m, and the longest 5m.",
 				"At this rate, the first waiter gets it in about 4s, a new waiter gets it in about 34s.",
-				"Wait 4s: a lock-delay cannot be shortened.",
+				"Wait 4s: this time cannot be shortened.",
 			},
 		},
 		{

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -22,6 +21,10 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string) *e
 	}
 	if w := r.GetExpectedWaitOfNext(); w != nil {
 		x.Next = formatMillis(w.AsDuration())
+	}
+	if d.GetKind() == coordv1.Kind_KIND_LIMITER {
+		x.explainLimiter(r)
+		return x
 	}
 	if !grantedInTurn(d.GetKind()) {
 		e.explainContents(x, r)
@@ -62,7 +65,7 @@ func holderSentence(d *coordv1.Description) string {
 		verb = "led"
 	}
 	if p.GetDelayed() != nil {
-		return capitalize(object) + " is not held, but nobody can have it during its lock-delay."
+		return capitalize(object) + " is not held, but nobody can have it during its lock-delay or minimum hold."
 	}
 	s := capitalize(object) + " is " + verb
 	if p.GetShared() {
@@ -75,6 +78,22 @@ func holderSentence(d *coordv1.Description) string {
 	return s + sinceText(p) + "."
 }
 
+// permitsText returns the slots and the group of a holder, if it has any.
+func permitsText(p *coordv1.Party) string {
+	s := ""
+	switch slots := slotsText(p.GetSlots()); {
+	case slots == "":
+	case p.GetCount() == 1:
+		s = " with slot " + slots
+	default:
+		s = " with slots " + slots
+	}
+	if p.GetGroup() != "" {
+		s += " for group " + quote(p.GetGroup())
+	}
+	return s
+}
+
 // sinceText returns when a hold began, and how long ago that was.
 func sinceText(p *coordv1.Party) string {
 	held := p.GetFor().AsDuration()
@@ -85,11 +104,11 @@ func sinceText(p *coordv1.Party) string {
 func (x *explanation) addHolder(p *coordv1.Party, past *coordv1.HoldTimes, several bool) {
 	session := "session " + formatSessionID(p.GetSessionId())
 	if p.GetDelayed() != nil {
-		x.addf("The session of %s has ended (%s). The lock-delay lasts another %s.", partyName(p), session, formatDuration(p.GetDelayed().AsDuration()))
+		x.addf("The last holder was %s (%s). It stays locked for another %s.", partyName(p), session, formatDuration(p.GetDelayed().AsDuration()))
 		return
 	}
 	if several {
-		x.addf("%s holds it%s.", partyName(p), sinceText(p))
+		x.addf("%s holds it%s%s.", partyName(p), permitsText(p), sinceText(p))
 	}
 	if note := p.GetNote(); note != "" {
 		x.addf("The holder's note says: %s.", strings.TrimSuffix(sanitize(note), "."))
@@ -147,13 +166,43 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	}
 	first := d.GetWaiters()[0]
 	what := ""
-	if d.GetKind() == coordv1.Kind_KIND_SEMAPHORE {
+	switch d.GetKind() {
+	case coordv1.Kind_KIND_SEMAPHORE:
 		what = " for " + plural(int(first.GetCount()), "permit")
+	case coordv1.Kind_KIND_LIMITER:
+		what = " for " + plural(int(first.GetCount()), "token")
+	default:
 	}
 	x.addFirstWaiter(int(n), "", first, what)
-	if len(d.GetHolders()) == 0 {
+	x.addGroups(d)
+	if len(d.GetHolders()) == 0 && hasHolds(d.GetKind()) {
 		x.addf("The first one also waits for another object, as LockAll does.")
 	}
+}
+
+// maxGroupsExplained is how many groups explain names.
+const maxGroupsExplained = 5
+
+// addGroups says how many waiters each group has, if several groups take turns.
+func (x *explanation) addGroups(d *coordv1.Description) {
+	var groups, counts []string
+	waiters := map[string]int{}
+	for _, p := range d.GetWaiters() {
+		if waiters[p.GetGroup()]++; waiters[p.GetGroup()] == 1 {
+			groups = append(groups, p.GetGroup())
+		}
+	}
+	if len(groups) < 2 {
+		return
+	}
+	for _, g := range groups[:min(len(groups), maxGroupsExplained)] {
+		name := "without a group"
+		if g != "" {
+			name = "of " + quote(g)
+		}
+		counts = append(counts, fmt.Sprintf("%d %s", waiters[g], name))
+	}
+	x.addf("%d groups take turns. Among the next %d waiters are %s.", len(groups), len(d.GetWaiters()), strings.Join(counts, ", "))
 }
 
 // addFirstWaiter says how many clients wait to do something, and names the first.
@@ -174,20 +223,26 @@ func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {
 		return
 	}
 	x.addHoldTimes(r.GetHoldTimes())
+	waits := expectedWaitsText(r, "gets it")
+	if overdue(r) {
+		x.addf("The present hold should have ended by now. Once it ends, %s.", waits)
+		return
+	}
+	x.addf("At this rate, %s.", waits)
+}
+
+// expectedWaitsText says when the first waiter, the last one and a new one will do what verb says.
+func expectedWaitsText(r *coordv1.ExplainObjectResponse, verb string) string {
 	var all []string
 	waits := r.GetExpectedWaits()
 	if len(waits) > 0 {
-		all = append(all, "the first waiter gets it in "+approximately(waits[0].AsDuration()))
+		all = append(all, "the first waiter "+verb+" in "+approximately(waits[0].AsDuration()))
 	}
 	if n := len(waits); n > 1 {
 		all = append(all, fmt.Sprintf("waiter %d in %s", n, approximately(waits[n-1].AsDuration())))
 	}
-	all = append(all, "a new waiter gets it in "+approximately(r.GetExpectedWaitOfNext().AsDuration()))
-	if overdue(r) {
-		x.addf("The present hold should have ended by now. Once it ends, %s.", strings.Join(all, ", "))
-		return
-	}
-	x.addf("At this rate, %s.", strings.Join(all, ", "))
+	all = append(all, "a new waiter "+verb+" in "+approximately(r.GetExpectedWaitOfNext().AsDuration()))
+	return strings.Join(all, ", ")
 }
 
 func (x *explanation) addHoldTimes(t *coordv1.HoldTimes) {
@@ -220,7 +275,7 @@ func (e *explainer) addAdvice(x *explanation, d *coordv1.Description) {
 	p := d.GetHolders()[0]
 	switch {
 	case p.GetDelayed() != nil:
-		x.addf("Wait %s: a lock-delay cannot be shortened.", formatDuration(p.GetDelayed().AsDuration()))
+		x.addf("Wait %s: this time cannot be shortened.", formatDuration(p.GetDelayed().AsDuration()))
 		return
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && d.GetHeld() < d.GetLimit() && d.GetWaiting() == 0:
 		x.addf("You can have %s at once.", plural(int(d.GetLimit()-d.GetHeld()), "permit"))
@@ -235,6 +290,7 @@ func (e *explainer) addAdvice(x *explanation, d *coordv1.Description) {
 func (e *explainer) explainContents(x *explanation, r *coordv1.ExplainObjectResponse) {
 	d := r.GetDescription()
 	x.addf("%s %s: %s.", capitalize(kindName(d.GetKind())), quoteFull(d.GetName()), conditionText(d))
+	x.addRetries(d)
 	for i, p := range d.GetHolders() {
 		if i == maxHoldersExplained {
 			x.addMoreHolders(len(d.GetHolders()) - i)
@@ -299,65 +355,9 @@ func (e *explainer) addContentsAdvice(x *explanation, d *coordv1.Description) {
 		x.addf("Waiters go on when the count is 0.")
 	case d.GetKind() == coordv1.Kind_KIND_COND && d.GetWaiting() > 0:
 		x.addf("Waiters go on after a program has signalled the condition, when they have the lock again.")
+	case d.GetKind() == coordv1.Kind_KIND_ONCE && d.GetDueIn() != nil:
+		x.addf("It can run again when it has expired, or after you delete it: coordctl delete once %s", name)
 	case d.GetWaiting() == 0 && d.GetStored():
 		x.addf("It stays until you delete it: coordctl delete %s %s", kind, name)
 	}
-}
-
-// maxChain is how many waits waitChain follows.
-const maxChain = 8
-
-// waitChain explains why an object with waiters is not released yet: its holder waits for another
-// object, whose holder may wait in turn. It returns nothing if the node does not answer.
-func (e *explainer) waitChain(ctx context.Context, d *coordv1.Description) (sentences []string) {
-	if d.GetWaiting() == 0 || !grantedInTurn(d.GetKind()) {
-		return nil
-	}
-	r, err := e.nodes.fetchWaitGraph(ctx, e.action, &coordv1.GetWaitGraphRequest{Kind: d.GetKind(), Name: d.GetName(), Limit: maxGraphEdges})
-	if err != nil || len(r.GetCalls()) == 0 {
-		return nil
-	}
-	g := newWaitGraph(r)
-	seen := map[callID]bool{}
-	for at := callIDOf(r.GetCalls()[0]); len(seen) < maxChain; {
-		hold, next := g.blockedHold(at)
-		if next == nil || seen[callIDOf(next)] {
-			break
-		}
-		at = callIDOf(next)
-		seen[at] = true
-		s := fmt.Sprintf("%s stays held until %s gets %s, for which it has waited %s", capitalize(objectsText(hold.GetObjects())),
-			partyName(next.GetParty()), objectsText(next.GetObjects()), formatDuration(next.GetParty().GetFor().AsDuration()))
-		if holder := g.holderOf(at); holder != nil {
-			s += "; that is held by " + partyName(holder.GetParty())
-		}
-		sentences = append(sentences, s+".")
-	}
-	for _, note := range graphNotes(r) {
-		sentences = append(sentences, capitalize(note)+".")
-	}
-	return sentences
-}
-
-// blockedHold returns the first hold for which a call waits and whose holder waits too, with the wait
-// of that holder. It returns nil if there is none.
-func (g waitGraph) blockedHold(wait callID) (hold, next *coordv1.WaitGraphCall) {
-	for _, e := range g.from[wait] {
-		for _, kept := range g.from[toOf(e)] {
-			if kept.GetType() == coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_KEPT {
-				return g.calls[toOf(e)], g.calls[toOf(kept)]
-			}
-		}
-	}
-	return nil, nil
-}
-
-// holderOf returns the first hold for which a call waits, or nil if there is none.
-func (g waitGraph) holderOf(wait callID) *coordv1.WaitGraphCall {
-	for _, e := range g.from[wait] {
-		if e.GetType() == coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_HELD {
-			return g.calls[toOf(e)]
-		}
-	}
-	return nil
 }

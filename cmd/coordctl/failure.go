@@ -50,6 +50,7 @@ type failure struct {
 	action, reason, hint string
 	code                 int
 	maybeDone            bool  // a node may have carried out the call, although it did not answer
+	unknownKind          bool  // the node is older than the kind of the object
 	mismatch             error // the client's error if the object has another limit, capacity or codec, or nil
 }
 
@@ -95,6 +96,7 @@ func asFailure(err error) *failure {
 // Hints that several failures share.
 const (
 	askAdminHint       = "ask the administrator of the credentials file for this right"
+	upgradeHint        = "upgrade all nodes; coordctl status shows their versions"
 	outcomeUnknownHint = "it may have happened or not: check before you repeat it"
 )
 
@@ -159,7 +161,7 @@ func callError(action, targets string, err error) *failure {
 		coordv1.Reason_REASON_CLOSED, coordv1.Reason_REASON_DEADLOCK, coordv1.Reason_REASON_UNAUTHENTICATED,
 		coordv1.Reason_REASON_FORBIDDEN, coordv1.Reason_REASON_UNFIT, coordv1.Reason_REASON_WRONG_CLUSTER:
 		f.code = exitRefused
-		return f
+		return withUnknownKind(f)
 	case coordv1.Reason_REASON_BUSY:
 		f.code = exitHeld
 		return f
@@ -195,6 +197,15 @@ func callError(action, targets string, err error) *failure {
 		if errors.Is(err, context.Canceled) || s.Code() == codes.Canceled {
 			f.reason = "cancelled"
 		}
+	}
+	return f
+}
+
+// withUnknownKind recognizes the refusal of a node that has no limiters. Such nodes tell it from other
+// invalid calls only by their text.
+func withUnknownKind(f *failure) *failure {
+	if strings.Contains(f.reason, fmt.Sprintf("kind %d is not known", coordv1.Kind_KIND_LIMITER)) {
+		f.unknownKind, f.reason, f.hint = true, "the cluster is too old for limiters", upgradeHint
 	}
 	return f
 }

@@ -24,8 +24,8 @@ func (a *app) getCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get KINDS [NAME|PREFIX*] [-w] [-o table|wide|json]\n  coordctl get --graph [KIND NAME] [-o table|dot|json]",
 		Short: "List objects, sessions or members, or show who waits for whom",
-		Long: `List locks, semaphores, elections, channels, waitgroups, onces, conds and maps that are
-held, waited for or stored; or sessions; or members. KINDS is one of these words,
+		Long: `List locks, semaphores, elections, channels, waitgroups, onces, conds, maps and limiters
+that are held, waited for or stored; or sessions; or members. KINDS is one of these words,
 several kinds of objects with commas between them, or all for all objects. Short forms
 such as sem, chan and wg work too.
 
@@ -34,10 +34,10 @@ show different moments. Tables cut long names; -o wide and -o json do not.
 
 With -w, print the present objects and then each change, until you interrupt it. A
 change is a grant, the end of a hold, or another limit or value; clients that begin or
-stop to wait, and elements that are sent or received, are not reported. If changes were
-missed, for example during an outage, standard error says so, and the present objects
-are printed again. With -o json each line is an object; those of present objects have
-the type "present".
+stop to wait, tokens that are taken, and elements that are sent or received, are not
+reported. If changes were missed, for example during an outage, standard error says so,
+and the present objects are printed again. With -o json each line is an object; those of
+present objects have the type "present".
 
 With --graph, show who waits for whom. A client that holds one lock while it waits for
 another keeps the first until it gets the second, and the graph shows that too. -o dot
@@ -164,6 +164,9 @@ func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectS
 		}
 		for {
 			page, err := g.nodes.listObjects(ctx, g.action, req)
+			if isUnknownKind(err) && len(g.resources) > 1 {
+				break
+			}
 			if err != nil {
 				return err
 			}
@@ -226,6 +229,12 @@ func isNotFound(err error) bool {
 	return ok && f.code == exitNotFound
 }
 
+// isUnknownKind reports whether a node is too old for a kind. Its cluster has no such objects.
+func isUnknownKind(err error) bool {
+	f, ok := errors.AsType[*failure](err)
+	return ok && f.unknownKind
+}
+
 // searchPrefix returns the start of a name, which notFoundFailure takes to be typed correctly.
 func searchPrefix(name string) string {
 	runes := []rune(name)
@@ -241,13 +250,18 @@ type objectJSON struct {
 	Limit   int64      `json:"limit,omitempty"`
 	Held    int64      `json:"held,omitempty"`
 	State   string     `json:"state,omitempty"`
+
+	Bucket   *bucketJSON `json:"bucket,omitempty"`
+	Delayed  int64       `json:"delayed,omitempty"`
+	SetAside int64       `json:"set_aside,omitempty"`
 }
 
 func newObjectJSON(o *coordv1.ObjectSummary) *objectJSON {
 	return &objectJSON{
 		Kind: kindName(o.GetKind()), Name: o.GetName(), Holder: newPartyJSON(o.GetHolder()),
 		Holders: o.GetHolders(), Waiting: o.GetWaiting(), Limit: o.GetLimit(), Held: o.GetHeld(),
-		State: stateName(o.GetState()),
+		State: stateName(o.GetState()), Bucket: newBucketJSON(o.GetBucket(), o.GetTokens()),
+		Delayed: o.GetDelayed(), SetAside: o.GetSetAside(),
 	}
 }
 

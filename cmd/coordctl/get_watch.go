@@ -87,6 +87,7 @@ func summaryOf(d *coordv1.Description) *coordv1.ObjectSummary {
 	summary := &coordv1.ObjectSummary{
 		Kind: d.GetKind(), Name: d.GetName(), Holders: int64(len(d.GetHolders())),
 		Waiting: d.GetWaiting(), Limit: d.GetLimit(), Held: d.GetHeld(), State: d.GetState(),
+		Bucket: d.GetBucket(), Tokens: d.GetTokens(), Delayed: d.GetDelayed(), SetAside: d.GetSetAside(),
 	}
 	if summary.Holders > 0 {
 		summary.Holder = d.GetHolders()[0]
@@ -173,18 +174,11 @@ func (a *app) changeText(c *coordv1.ObjectChange) string {
 		if reason != "" {
 			s += ": " + reason
 		}
-		if c.GetType() == coordv1.ChangeType_CHANGE_TYPE_DELAYED {
-			s += "; its lock-delay begins"
-		}
-		return s
+		return s + delayText(c)
 	case coordv1.ChangeType_CHANGE_TYPE_PROCLAIMED:
 		return "value set to " + quote(c.GetValue()) + " by " + by
 	case coordv1.ChangeType_CHANGE_TYPE_RESIZED:
-		property := "limit"
-		if c.GetKind() == coordv1.Kind_KIND_CHAN {
-			property = "capacity"
-		}
-		return property + " set to " + strconv.FormatInt(c.GetCount(), 10)
+		return resizeText(c)
 	case coordv1.ChangeType_CHANGE_TYPE_STORED:
 		return a.keyText(c.GetKey()) + " set to " + a.shortenText(newBytesJSON(c.GetData()).text())
 	case coordv1.ChangeType_CHANGE_TYPE_DELETED:
@@ -194,9 +188,35 @@ func (a *app) changeText(c *coordv1.ObjectChange) string {
 	case coordv1.ChangeType_CHANGE_TYPE_CLOSED:
 		return "closed"
 	case coordv1.ChangeType_CHANGE_TYPE_REMOVED:
+		if c.GetKind() == coordv1.Kind_KIND_ONCE {
+			return "deleted or expired"
+		}
 		return "deleted"
 	default:
 		return enumName(c.GetType().String(), "CHANGE_TYPE_") + " by " + by
+	}
+}
+
+// delayText says why an object is not free although its holder has gone, or nothing if it is free.
+func delayText(c *coordv1.ObjectChange) string {
+	switch r := c.GetEndReason(); {
+	case c.GetType() != coordv1.ChangeType_CHANGE_TYPE_DELAYED:
+		return ""
+	case r == coordv1.EndReason_END_REASON_RELEASED, r == coordv1.EndReason_END_REASON_LEFT:
+		return "; it stays locked until its minimum hold is over"
+	}
+	return "; its lock-delay begins, or its minimum hold goes on"
+}
+
+func resizeText(c *coordv1.ObjectChange) string {
+	n := strconv.FormatInt(c.GetCount(), 10)
+	switch c.GetKind() {
+	case coordv1.Kind_KIND_CHAN:
+		return "capacity set to " + n
+	case coordv1.Kind_KIND_LIMITER:
+		return "settings changed; the burst is " + n
+	default:
+		return "limit set to " + n
 	}
 }
 
@@ -259,7 +279,7 @@ func endText(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	case coordv1.EndReason_END_REASON_TRANSFERRED:
 		return "handed over", ""
 	case coordv1.EndReason_END_REASON_DELAY_OVER:
-		return "lost", "its session failed, and its lock-delay is over"
+		return "freed", "its lock-delay or minimum hold is over"
 	default:
 		return "ended", "reason " + enumName(r.String(), "END_REASON_")
 	}

@@ -31,6 +31,7 @@ func resources() []resource {
 		{name: "once", plural: "onces", kind: coordv1.Kind_KIND_ONCE},
 		{name: "cond", plural: "conds", kind: coordv1.Kind_KIND_COND},
 		{name: "map", plural: "maps", kind: coordv1.Kind_KIND_MAP},
+		{name: kindLimiter, plural: "limiters", aliases: []string{"limit", "limits"}, kind: coordv1.Kind_KIND_LIMITER},
 		{name: "session", plural: "sessions", aliases: []string{"sess"}},
 		{name: "member", plural: "members", aliases: []string{"mem", "node", "nodes"}},
 	}
@@ -123,7 +124,7 @@ func (p namePattern) matches(name string) bool {
 // hasHolds reports whether objects of a kind can be held.
 func hasHolds(k coordv1.Kind) bool {
 	switch k {
-	case coordv1.Kind_KIND_WAIT_GROUP, coordv1.Kind_KIND_COND, coordv1.Kind_KIND_MAP:
+	case coordv1.Kind_KIND_WAIT_GROUP, coordv1.Kind_KIND_COND, coordv1.Kind_KIND_MAP, coordv1.Kind_KIND_LIMITER:
 		return false
 	default:
 		return true
@@ -182,6 +183,8 @@ func conditionText(d *coordv1.Description) string {
 		return fmt.Sprintf("%d of %s held", d.GetHeld(), plural(int(d.GetLimit()), "permit"))
 	case coordv1.Kind_KIND_CHAN:
 		return channelText(d)
+	case coordv1.Kind_KIND_LIMITER:
+		return limiterText(d)
 	case coordv1.Kind_KIND_WAIT_GROUP:
 		if d.GetState() == coordv1.ObjectState_OBJECT_STATE_GROUP_CUT {
 			return fmt.Sprintf("cut short, count %d", d.GetHeld())
@@ -197,7 +200,7 @@ func conditionText(d *coordv1.Description) string {
 	}
 	switch n := len(d.GetHolders()); {
 	case n == 1 && d.GetHolders()[0].GetDelayed() != nil:
-		return "not held, but still in its lock-delay"
+		return "not held, but still in its lock-delay or minimum hold"
 	case n == 1:
 		return "held"
 	case n > 1:
@@ -232,15 +235,19 @@ func channelText(d *coordv1.Description) string {
 	if n := d.GetUnacknowledged(); n > 0 {
 		s += fmt.Sprintf(", %d of them not acknowledged yet", n)
 	}
-	return s + sizeText(d)
+	return s + unreadyText(d.GetDelayed(), d.GetSetAside()) + sizeText(d)
 }
 
 func onceText(d *coordv1.Description) string {
+	result := sizeText(d)
+	if d.GetDueIn() != nil {
+		result += ", expires in " + formatDuration(d.GetDueIn().AsDuration())
+	}
 	switch {
 	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_ONCE_DONE:
-		return "done" + sizeText(d)
+		return "done" + result
 	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_ONCE_PANICKED:
-		return "its function panicked" + sizeText(d)
+		return "its function panicked" + result
 	case len(d.GetHolders()) > 0:
 		return "its function runs"
 	}
@@ -257,6 +264,10 @@ func contentText(o *coordv1.ObjectSummary) string {
 		s = strconv.FormatInt(o.GetHeld(), 10)
 	case coordv1.Kind_KIND_MAP:
 		return entryCount(o.GetHeld())
+	case coordv1.Kind_KIND_LIMITER:
+		if b := o.GetBucket(); b != nil {
+			return bucketText(b.GetRate(), b.GetBurst(), o.GetTokens())
+		}
 	default:
 	}
 	switch o.GetState() {
@@ -270,7 +281,7 @@ func contentText(o *coordv1.ObjectSummary) string {
 		s = "panicked"
 	default:
 	}
-	return cmp.Or(strings.TrimSpace(s), "-")
+	return cmp.Or(strings.TrimSpace(s), "-") + unreadyText(o.GetDelayed(), o.GetSetAside())
 }
 
 // sizeText returns the size and the codec of an object's content.

@@ -31,6 +31,7 @@ type claim struct {
 const (
 	kindLock      = "lock"
 	kindSemaphore = "semaphore"
+	kindLimiter   = "limiter"
 	kindElection  = "election"
 	kindChannel   = "channel"
 	kindWaitGroup = "waitgroup"

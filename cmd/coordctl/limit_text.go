@@ -1,0 +1,68 @@
+package main
+
+import (
+	"fmt"
+	"math"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+// This file has what get, describe, explain and limit say about a limiter.
+
+// bucketJSON is the state of a limiter.
+type bucketJSON struct {
+	Rate      string  `json:"rate"` // as --rate takes it
+	PerSecond float64 `json:"per_second"`
+	Burst     int64   `json:"burst"`
+	Tokens    float64 `json:"tokens"` // less those that are waited for or reserved, so it may be negative
+}
+
+func newBucketJSON(b *coordv1.TokenBucket, tokens float64) *bucketJSON {
+	if b == nil {
+		return nil
+	}
+	// JSON has no infinity.
+	return &bucketJSON{rateText(b.GetRate()), min(b.GetRate(), float64(unlimited)), b.GetBurst(), tokens}
+}
+
+// bucketText returns the settings of a limiter, and its tokens.
+func bucketText(rate float64, burst int64, tokens float64) string {
+	if rate >= float64(unlimited) {
+		return "rate unlimited"
+	}
+	s := fmt.Sprintf("rate %s, burst %d, ", rateText(rate), burst)
+	if tokens < 0 {
+		return s + plural(int(math.Ceil(-tokens)), "token") + " short"
+	}
+	return s + plural(int(tokens), "token") + " left"
+}
+
+func limiterText(d *coordv1.Description) string {
+	if d.GetBucket() == nil { // a watched limiter may have been forgotten
+		return "does not exist yet"
+	}
+	s := bucketText(d.GetBucket().GetRate(), d.GetBucket().GetBurst(), d.GetTokens())
+	if n := d.GetReserved(); n > 0 {
+		s += fmt.Sprintf(", %d reserved", n)
+	}
+	return s
+}
+
+// explainLimiter says who waits for tokens, for how long, and what the user can do.
+func (x *explanation) explainLimiter(r *coordv1.ExplainObjectResponse) {
+	d := r.GetDescription()
+	name, rate := quoteFull(d.GetName()), d.GetBucket().GetRate()
+	x.addf("Limiter %s: %s.", name, limiterText(d))
+	x.addQueue(d)
+	switch {
+	case rate >= float64(unlimited), d.GetTokens() >= 1 && d.GetWaiting() == 0:
+		x.addf("You can have a token at once.")
+	case d.GetBucket().GetBurst() == 0:
+		x.addf("It refuses all calls until you raise its burst: coordctl limit --set --burst N %s", name)
+	case rate == 0:
+		x.addf("It gets no new tokens until you raise its rate: coordctl limit --set --rate RATE %s", name)
+	default:
+		x.addf("At this rate, %s.", expectedWaitsText(r, "goes on"))
+		x.addf("Wait, or raise the rate: coordctl limit --set --rate RATE %s", name)
+	}
+}

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+// This file has what describe and explain say about retry policies and dead letters.
+
+type retryPolicyJSON struct {
+	MaxAttempts int64  `json:"max_attempts"` // 0: no limit
+	Backoff     string `json:"backoff"`
+	MaxBackoff  string `json:"max_backoff"` // 0s: no limit
+	DeadLetter  string `json:"dead_letter,omitempty"`
+}
+
+func newRetryPolicyJSON(p *coordv1.RetryPolicy) *retryPolicyJSON {
+	if p == nil {
+		return nil
+	}
+	return &retryPolicyJSON{p.GetMaxAttempts(), p.GetBackoff().AsDuration().String(), p.GetMaxBackoff().AsDuration().String(), p.GetDeadLetter()}
+}
+
+type deadLetterJSON struct {
+	Channel  string `json:"channel"` // that gave the element up
+	Attempts int64  `json:"attempts"`
+	Reason   string `json:"reason"`
+}
+
+// retryPolicyText says what becomes of an element after a failed attempt.
+func retryPolicyText(p *coordv1.RetryPolicy) string {
+	s := "any number of attempts"
+	if n := p.GetMaxAttempts(); n > 0 {
+		s = "at most " + plural(int(n), "attempt")
+	}
+	switch first, most := p.GetBackoff().AsDuration(), p.GetMaxBackoff().AsDuration(); {
+	case p.GetMaxAttempts() == 1:
+	case first == 0:
+		s += ", without a pause"
+	case most == first:
+		s += ", with pauses of " + formatDuration(first)
+	default:
+		s += ", with pauses that double from " + formatDuration(first)
+		if most > 0 {
+			s += " up to " + formatDuration(most)
+		}
+	}
+	if dead := p.GetDeadLetter(); dead != "" {
+		s += "; dead letters go to " + quoteFull(dead)
+	}
+	return s
+}
+
+// unreadyText counts the elements of a channel that nobody has, and that cannot be received either.
+func unreadyText(delayed, setAside int64) string {
+	s := ""
+	if delayed > 0 {
+		s += fmt.Sprintf(", %d delayed", delayed)
+	}
+	if setAside > 0 {
+		s += fmt.Sprintf(", %d set aside", setAside)
+	}
+	return s
+}
+
+// writeRetries writes the retry policy of a channel, and a table of its first dead letters.
+func (d *describer) writeRetries(b *bytes.Buffer, desc *coordv1.Description) {
+	if p := desc.GetRetryPolicy(); p != nil {
+		fmt.Fprintf(b, "retry policy: %s\n", retryPolicyText(p))
+	}
+	if desc.GetDelayed() > 0 {
+		fmt.Fprintf(b, "the next delayed element is due in %s\n", formatDuration(desc.GetDueIn().AsDuration()))
+	}
+	if len(desc.GetDeadLetters()) == 0 {
+		return
+	}
+	t := &pagedTable{w: b}
+	t.row("DEAD LETTER OF", "ATTEMPTS", "REASON")
+	for _, l := range desc.GetDeadLetters() {
+		t.row(d.shortenName(l.GetChannel()), strconv.FormatInt(l.GetAttempts(), 10), d.shortenText(l.GetReason()))
+	}
+	d.writeTable(b, t)
+}
+
+// addRetries explains the retry policy of a channel, and its delayed and dead elements.
+func (x *explanation) addRetries(d *coordv1.Description) {
+	name := quoteFull(d.GetName())
+	if p := d.GetRetryPolicy(); p != nil {
+		x.addf("Its retry policy allows %s.", retryPolicyText(p))
+	}
+	if d.GetDelayed() > 0 {
+		x.addf("The next delayed element can be received in %s.", formatDuration(d.GetDueIn().AsDuration()))
+	}
+	if n := int(d.GetSetAside()); n > 0 {
+		x.addf("%s %s set aside, because the dead-letter channel is full or cannot be used. Make room there, or try again: coordctl redrive %s",
+			plural(n, "dead letter"), isAre(n), name)
+	}
+	if len(d.GetDeadLetters()) == 0 {
+		return
+	}
+	first := d.GetDeadLetters()[0]
+	from := quoteFull(first.GetChannel())
+	x.addf("Its first dead letter comes from channel %s, after %s: %s.", from, plural(int(first.GetAttempts()), "attempt"), reasonText(first.GetReason()))
+	x.addf("When the cause is fixed, send the dead letters back: coordctl redrive --dead %s %s", name, from)
+}
+
+// reasonText returns why the last attempt at a dead letter failed, in a form that cannot act on the terminal.
+func reasonText(reason string) string {
+	if reason == "" {
+		return "no reason was given"
+	}
+	return sanitize(reason)
+}
