@@ -23,6 +23,7 @@ var lightModules = []string{
 	"golang.org/x/net",                          // of grpc
 	"golang.org/x/sys",                          // of grpc
 	"golang.org/x/text",                         // of grpc
+	"golang.org/x/time",                         // client.Limit is its rate.Limit
 	"google.golang.org/genproto/googleapis/rpc", // ErrorInfo
 	"google.golang.org/grpc",
 	"google.golang.org/protobuf",
