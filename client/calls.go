@@ -21,22 +21,27 @@ func (s *session) invoke(ctx context.Context, op string, class clientsession.Cla
 // invokeWithLease is like invoke, and also returns the lease of the session in which the call was
 // applied, or nil if that session is lost.
 func (s *session) invokeWithLease(ctx context.Context, op string, class clientsession.Class, body *coordv1.Op) (*coordv1.Outcome, *lease, error) {
-	if ctx.Err() != nil {
-		return nil, nil, contextEnded(ctx, op, nil)
-	}
-	c := &call{done: make(chan clientsession.Event, 1)}
-	if err := s.startCall(class, body, c); err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", op, err)
-	}
-	e, err := s.awaitEvent(ctx, op, class, c, s.draining)
+	e, in, err := s.invokeForEvent(ctx, op, class, body)
 	if err != nil {
 		return nil, nil, err
 	}
 	out, err := resultOf(op, e)
-	if e.InLostSession {
-		return out, nil, err
+	return out, in, err
+}
+
+// invokeForEvent is like invokeWithLease, but returns the final event, also if that is a refusal.
+func (s *session) invokeForEvent(ctx context.Context, op string, class clientsession.Class, body *coordv1.Op) (e clientsession.Event, in *lease, err error) {
+	if ctx.Err() != nil {
+		return e, nil, contextEnded(ctx, op, nil)
 	}
-	return out, c.lease, err
+	c := &call{done: make(chan clientsession.Event, 1)}
+	if err := s.startCall(class, body, c); err != nil {
+		return e, nil, fmt.Errorf("%s: %w", op, err)
+	}
+	if e, err = s.awaitEvent(ctx, op, class, c, s.draining); err != nil || e.InLostSession {
+		return e, nil, err
+	}
+	return e, c.lease, nil
 }
 
 // invokeInSession makes a change that has a meaning in one session only, and waits for its result.
@@ -81,14 +86,20 @@ func (h *Hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 	if err != nil {
 		return err
 	}
-	_, err = resultOf(op, e)
+	_, err = h.resultOf(op, e)
+	return err
+}
+
+// resultOf returns what the user gets for the final event of a change about h.
+func (h *Hold) resultOf(op string, e clientsession.Event) (*coordv1.Outcome, error) {
+	out, err := resultOf(op, e)
 	if ended := h.endError(); err != nil && ended != nil {
 		if !errors.Is(err, ErrUnknown) || e.Status == clientsession.Lost {
-			return fmt.Errorf("%s: %w", op, ended) // the change failed because h has ended
+			return nil, fmt.Errorf("%s: %w", op, ended) // the change failed because h has ended
 		}
-		return errors.Join(err, ended)
+		return nil, errors.Join(err, ended)
 	}
-	return err
+	return out, err
 }
 
 // startOnHold sends a change about h, see change. The result comes on c.done.
@@ -136,10 +147,8 @@ func (s *session) awaitEvent(ctx context.Context, op string, class clientsession
 	case <-ctx.Done():
 	case <-closed:
 	}
-	select {
-	case e := <-c.done:
+	if e, ok := s.pollEvent(c); ok {
 		return e, nil
-	default:
 	}
 	if ctx.Err() == nil {
 		return clientsession.Event{}, fmt.Errorf("%s: %w", op, errors.Join(ErrClientClosed, s.abandonCall(class, c)))
@@ -151,6 +160,39 @@ func (s *session) awaitEvent(ctx context.Context, op string, class clientsession
 		details = err
 	}
 	return clientsession.Event{}, contextEnded(ctx, op, details)
+}
+
+// awaitHandBack waits for the result of a call that gives back h or a part of it. As with Unlock, the
+// call goes on if ctx ends first; the error is then also ErrUnknown.
+func (h *Hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.Outcome, error) {
+	var e clientsession.Event
+	answered := true
+	select {
+	case e = <-c.done:
+	case <-ctx.Done():
+		if e, answered = h.session.pollEvent(c); !answered {
+			return nil, contextEnded(ctx, op, ErrUnknown)
+		}
+	case <-h.session.closed:
+		e, answered = h.session.pollEvent(c)
+	}
+	if !answered {
+		return nil, fmt.Errorf("%s: %w: %w", op, ErrClientClosed, ErrUnknown)
+	}
+	return h.resultOf(op, e)
+}
+
+// pollEvent returns the event of c if it has come. It takes mu because one answer can first end the
+// context of a hold, which wakes the caller, and then complete c.
+func (s *session) pollEvent(c *call) (e clientsession.Event, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case e = <-c.done:
+		return e, true
+	default:
+		return e, false
+	}
 }
 
 // abandonCall cancels a call. It returns ErrUnknown if the call may have changed something, and

@@ -152,7 +152,7 @@ type delegation struct {
 
 // newDelegation returns nil if the holds of a handle are never delegated.
 func newDelegation(name string, cfg handleConfig) *delegation {
-	if cfg.delay > 0 {
+	if cfg.delay > 0 || cfg.minHold > 0 {
 		return nil
 	}
 	d := &delegation{

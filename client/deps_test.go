@@ -32,6 +32,7 @@ var light = []string{
 	"golang.org/x/net/",
 	"golang.org/x/sys/",
 	"golang.org/x/text/",
+	"golang.org/x/time/rate", // the type of a rate
 	"github.com/golang/protobuf/",
 }
 

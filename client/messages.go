@@ -57,7 +57,7 @@ func seqRanges(rs []clientsession.Range) []*coordv1.SeqRange {
 func answersFrom(answers []clientsession.Answer, outcomes []*coordv1.Outcome) []clientsession.Answer {
 	for _, o := range outcomes {
 		answers = append(answers, clientsession.Answer{
-			Seq: o.GetSeq(), Status: statusOf(o.GetCode()), Delegated: o.GetDelegated(), Body: o,
+			Seq: o.GetSeq(), Status: statusOf(o.GetCode()), Delegated: o.GetDelegated(), HasSlots: len(o.GetSlots()) > 0, Body: o,
 		})
 	}
 	return answers
@@ -106,7 +106,7 @@ func frameMessages(f clientsession.Frame) []*coordv1.AttachRequest {
 		if f.Ops[i].Type == clientsession.OpEnd {
 			e := &ends[0]
 			ends = ends[1:]
-			e.end.Target = f.Ops[i].Target
+			e.end.Target, e.end.Unused = f.Ops[i].Target, f.Ops[i].Unused
 			e.body.End = &e.end
 			e.op.Op = &e.body
 			op = &e.op
@@ -150,6 +150,10 @@ func opMessage(op *clientsession.Op) *coordv1.Op {
 	switch call := out.GetOp().(type) { // calls about a hold name it
 	case *coordv1.Op_Release:
 		call.Release.Target = op.Target
+	case *coordv1.Op_ReleaseSlots:
+		call.ReleaseSlots.Target = op.Target
+	case *coordv1.Op_Nack:
+		call.Nack.Target = op.Target
 	case *coordv1.Op_Proclaim:
 		call.Proclaim.Target = op.Target
 	case *coordv1.Op_Transfer:

@@ -25,7 +25,8 @@ import (
 const (
 	maxSelect = 512 << 10 // bytes in the elements that one Select offers
 
-	codecDiffers = -2 // the value in a CODE_MISMATCH answer if the codecs differ
+	codecDiffers    = -2 // the value in a CODE_MISMATCH answer if the codecs differ
+	deadLetterUnfit = -3 // the same if a channel cannot take the dead letters of another one
 )
 
 // An Option configures a [Client]. Pass it to [Dial] or [Client.NewSession].
@@ -67,6 +68,9 @@ type handleConfig struct {
 	delay    time.Duration
 	priority int
 	codec    Codec // nil is JSON
+	group    string
+	minHold  time.Duration
+	keep     time.Duration
 }
 
 type option func(*config)
@@ -178,6 +182,58 @@ func WithPriority(p int) HandleOption {
 // clients must use the same codec for one object, or they get [ErrMismatch].
 func WithCodec(c Codec) HandleOption {
 	return handleOption(func(h *handleConfig) { h.codec = c })
+}
+
+// WithGroup names the group, such as a tenant, for which a [Semaphore] acquires. The semaphore serves
+// groups in turn, and the calls of each group in the order in which they came, so a group with many
+// calls does not hold up the others. All calls without a group count as one group.
+//
+// The name may have up to 256 bytes. A [Select] can combine such a semaphore with [After] and [Default]
+// only.
+func WithGroup(name string) HandleOption {
+	return handleOption(func(c *handleConfig) { c.group = name })
+}
+
+// WithMinHold keeps a [Mutex] or an [RWMutex] locked until d after the grant, even if the holder unlocks
+// it or dies earlier. Use it with TryLock if hosts with different clocks start the same short job. Unlock
+// does not wait for d, but the next Lock does, also that of the same Mutex. The maximum is 24 h.
+//
+// Such a lock is never delegated ([WithDelegation]) and cannot be the lock of a [Cond]. A [Select] can
+// combine it with [After], [Default] and locks with the same d only.
+func WithMinHold(d time.Duration) HandleOption {
+	return handleOption(func(c *handleConfig) { c.minHold = d })
+}
+
+// WithKeep makes the cluster forget that a [Once] is done when d has passed since its function returned.
+// The next caller then runs its function. What counts is the option of the handle that ran the function.
+// The maximum is 3,660 days, and the default of 0 keeps the once until [Client.Delete].
+func WithKeep(d time.Duration) HandleOption {
+	return handleOption(func(c *handleConfig) { c.keep = d })
+}
+
+// checkJobOptions returns an error if WithGroup, WithMinHold or WithKeep is invalid for a kind.
+func (h handleConfig) checkJobOptions(kind Kind) error {
+	switch {
+	case h.group != "" && kind != KindSemaphore:
+		return fmt.Errorf("%w: WithGroup is only for a semaphore", ErrInvalid)
+	case h.minHold != 0 && kind != KindLock:
+		return fmt.Errorf("%w: WithMinHold is only for a lock", ErrInvalid)
+	case h.keep != 0 && kind != KindOnce:
+		return fmt.Errorf("%w: WithKeep is only for a once", ErrInvalid)
+	case len(h.group) > primitive.MaxName:
+		return fmt.Errorf("%w: the group has %d bytes, more than %d", ErrInvalid, len(h.group), primitive.MaxName)
+	case !utf8.ValidString(h.group):
+		return fmt.Errorf("%w: the group is not UTF-8", ErrInvalid)
+	}
+	return errors.Join(checkDuration("minimum hold", h.minHold, primitive.MaxMinHold), checkDuration("keep", h.keep, primitive.MaxKeep))
+}
+
+// checkDuration returns an error if d is negative or more than most.
+func checkDuration(what string, d, most time.Duration) error {
+	if d < 0 || d > most {
+		return fmt.Errorf("%w: %s %v is not within 0s to %s", ErrInvalid, what, d, formatDuration(most))
+	}
+	return nil
 }
 
 func defaults() config {

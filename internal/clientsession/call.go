@@ -21,6 +21,8 @@ type call struct {
 	endSeq uint64 // of the End; 0 if it was not sent in the current session
 
 	ending       bool   // the user called End
+	used         bool   // the user was told Granted, and has not called EndUnused
+	hasSlots     bool   // the user was told the slots of the hold
 	delegated    bool   // the user may keep the hold idle
 	recalled     bool   // the user was told Recalled
 	overOnServer bool   // the server said that the hold is over; an outstanding call may have ended it
@@ -203,6 +205,16 @@ func (s *Session) End(id CallID) {
 		c.ending = true
 		s.queue.push(c)
 	}
+}
+
+// EndUnused is End for a call whose grant the program has not seen, even if the user was told Granted.
+// The cluster then does not count the hold, for example as an attempt at an element. End does the same
+// for a call that was not told Granted.
+func (s *Session) EndUnused(id CallID) {
+	if c := s.calls[id]; c != nil && !c.ending {
+		c.used = false
+	}
+	s.End(id)
 }
 
 // neverArrived reports whether c was sent on an earlier stream and did not reach the cluster. It

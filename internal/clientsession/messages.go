@@ -30,6 +30,7 @@ const (
 	Lost                        // the hold is lost; of a change about a hold: it had no effect, because the hold was lost first
 	Unknown                     // the change may have taken effect or not; final
 	Withdrawn                   // only in an Event: another client waits for the hold, which is not delegated any more
+	Numbered                    // only in an Event: a hold that was granted without slots has them now
 )
 
 // A Reason says why a session or a hold was lost.
@@ -60,6 +61,7 @@ type Answer struct {
 	Seq       uint64
 	Status    Status
 	Delegated bool // of Granted
+	HasSlots  bool // of Granted: the body has the slots of the permits
 	Body      any
 }
 
@@ -101,6 +103,7 @@ type Attached struct {
 type Op struct {
 	Seq    uint64
 	Type   OpType
+	Unused bool   // of OpEnd: the program has not seen a grant of Target
 	Target uint64 // seq of the call to end, or of the hold that the call is about
 	Body   any    // of OpCall: what the user passed to a Start method
 }

@@ -1,10 +1,6 @@
 package clientsession
 
-import (
-	"cmp"
-	"slices"
-	"time"
-)
+import "time"
 
 // A stream carries the ops of the current session. Only the one of the latest Connect counts.
 type stream struct {
@@ -268,7 +264,7 @@ func (s *Session) op(seq uint64) Op {
 	case c == s.closeCall:
 		return Op{Seq: seq, Type: OpLeave}
 	case c.endSeq == seq:
-		return Op{Seq: seq, Type: OpEnd, Target: c.seq}
+		return Op{Seq: seq, Type: OpEnd, Target: c.seq, Unused: !c.used}
 	case c.hold != nil:
 		return Op{Seq: seq, Type: OpCall, Target: c.hold.seq, Body: c.body}
 	}
@@ -305,12 +301,16 @@ func (s *Session) Receive(now time.Duration, epoch uint64, answers []Answer) {
 func isFinal(status Status) bool { return status == Done || status == NoResult || status == Refused }
 
 // receiveForHold handles news of a hold. After an Attach the server repeats Granted, which is only
-// news if the hold was delegated and is not any more (rule F3).
+// news if the hold was delegated and is not any more (rule F3), or if it has slots for the first time.
+// Later slots are ignored, because they may include some that the user is releasing.
 func (s *Session) receiveForHold(c *call, a Answer) {
 	switch {
 	case a.Status == Granted && c.delegated && !a.Delegated:
 		c.delegated = false
 		s.events = append(s.events, Event{Call: c.id, Status: Withdrawn})
+	case a.Status == Granted && a.HasSlots && !c.hasSlots && !c.ending:
+		c.hasSlots = true
+		s.events = append(s.events, Event{Call: c.id, Status: Numbered, Body: a.Body})
 	case a.Status == Recalled:
 		s.recall(c, a.Body)
 	case a.Status == Lost:
@@ -358,41 +358,11 @@ func (s *Session) receiveForCall(c *call, a Answer) {
 func (s *Session) grant(c *call, a Answer) {
 	s.endHoldOf(c)
 	c.phase, c.delegated = held, a.Delegated
+	c.used, c.hasSlots = true, a.HasSlots
 	c.body, c.relockBody, c.hold, c.endsHold = nil, nil, nil, false
 	s.current.numHeld++
 	s.events = append(s.events, Event{Call: c.id, Status: Granted, Delegated: a.Delegated, Body: a.Body})
 	if s.current.revoked {
 		s.recall(c, nil)
 	}
-}
-
-// acks collects the seqs of results that the next frame acknowledges.
-type acks struct {
-	seqs ranges
-	n    int
-}
-
-func (a *acks) add(seq uint64) {
-	a.n++
-	if k := len(a.seqs); k > 0 && a.seqs[k-1].Last+1 == seq {
-		a.seqs[k-1].Last = seq
-		return
-	}
-	a.seqs = append(a.seqs, Range{seq, seq})
-}
-
-type ranges []Range
-
-// merge sorts r in place and joins ranges that touch.
-func (r ranges) merge() []Range {
-	slices.SortFunc(r, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
-	out := r[:0]
-	for _, x := range r {
-		if k := len(out); k > 0 && x.First <= out[k-1].Last+1 {
-			out[k-1].Last = max(out[k-1].Last, x.Last)
-			continue
-		}
-		out = append(out, x)
-	}
-	return out
 }

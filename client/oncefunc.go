@@ -1,0 +1,211 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"sync/atomic"
+)
+
+// OnceFunc returns a function that calls f once in all processes that use the name. Like
+// [sync.OnceFunc], it panics in each call if f panicked. [OnceValue] and [OnceValues] also return
+// the results of f.
+//
+// The cluster stores the results as JSON, of at most 64 KiB, and a panic as text. A result of type
+// error keeps its text, but not its identity. After the first call the result is known to this
+// process, and further calls need no network. They return copies of pointers, slices and maps.
+//
+// These functions promise the same result in each call. They therefore panic with [ErrMismatch] if a
+// [Once] with [WithKeep] has stored a result that expires under the name.
+func OnceFunc(c *Client, name string, f func()) func() {
+	o := c.lastingOnce(name)
+	var dropped sync.Once
+	return func() {
+		defer o.dropWhenDone(&dropped, func() { f = nil })
+		r := o.mustRun(func(context.Context, Token) ([]byte, error) {
+			f()
+			return nil, nil
+		})
+		r.repanic()
+	}
+}
+
+// OnceValue is like [OnceFunc] for a function with a result.
+func OnceValue[T any](c *Client, name string, f func() T) func() T {
+	o := c.lastingOnce(name)
+	var cache resultCache[T]
+	var dropped sync.Once
+	return func() T {
+		if v := cache.Load(); v != nil {
+			return *v
+		}
+		defer o.dropWhenDone(&dropped, func() { f = nil })
+		r := o.mustRun(func(context.Context, Token) ([]byte, error) { return marshal(f()) })
+		r.repanic()
+		var v T
+		panicOnError(o.ref, unmarshal(r.data, &v))
+		cache.store(v)
+		return v
+	}
+}
+
+// OnceValues is like [OnceFunc] for a function with two results. If the second one is an error it
+// is stored too, and f does not run again.
+func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T1, T2) {
+	o := c.lastingOnce(name)
+	var cache1 resultCache[T1]
+	var cache2 resultCache[T2]
+	var dropped sync.Once
+	return func() (T1, T2) {
+		if v1, v2 := cache1.Load(), cache2.Load(); v1 != nil && v2 != nil {
+			return *v1, *v2
+		}
+		defer o.dropWhenDone(&dropped, func() { f = nil })
+		r := o.mustRun(func(context.Context, Token) ([]byte, error) {
+			v1, v2 := f()
+			b1, err1 := marshal(v1)
+			b2, err2 := marshal(v2)
+			if err := errors.Join(err1, err2); err != nil {
+				return nil, err
+			}
+			return json.Marshal([]json.RawMessage{b1, b2})
+		})
+		r.repanic()
+		var pair []json.RawMessage
+		var v1 T1
+		var v2 T2
+		if err := json.Unmarshal(r.data, &pair); err != nil || len(pair) != 2 {
+			panicOnError(o.ref, fmt.Errorf("%w: the stored result does not have two values: %w", ErrMismatch, err))
+		}
+		panicOnError(o.ref, errors.Join(unmarshal(pair[0], &v1), unmarshal(pair[1], &v2)))
+		cache1.store(v1)
+		cache2.store(v2)
+		return v1, v2
+	}
+}
+
+// OnceValueContext is like [OnceValue], but stores the result only if f succeeds. If f returns an
+// error, that call returns it and the next one runs f again. So does the first call after a result has
+// expired ([WithKeep]).
+func OnceValueContext[T any](c *Client, name string, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
+	o := c.Once(name)
+	return func(ctx context.Context) (v T, err error) {
+		r, err := o.run(ctx, func(ctx context.Context, t Token) ([]byte, error) {
+			v, err := f(ctx, t)
+			if err != nil {
+				return nil, err
+			}
+			return marshal(v)
+		}, onceOptions{})
+		switch {
+		case err != nil:
+			return v, err
+		case r.panicked:
+			return v, fmt.Errorf("%s: its function panicked: %s", o.ref, r.data)
+		}
+		if err := unmarshal(r.data, &v); err != nil {
+			return v, fmt.Errorf("%s: %w", o.ref, err)
+		}
+		return v, nil
+	}
+}
+
+// lastingOnce returns a Once that refuses a result that expires.
+func (c *Client) lastingOnce(name string) *Once {
+	o := c.Once(name)
+	o.lasting = true
+	return o
+}
+
+// dropWhenDone calls drop when the once is done, so that the memory that its function refers to can
+// be freed, as in sync. This does not race with run, which reads the result before it calls the
+// function.
+func (o *Once) dropWhenDone(dropped *sync.Once, drop func()) {
+	if o.result.Load() != nil {
+		dropped.Do(drop)
+	}
+}
+
+// repanic panics if the function did, in this process or another.
+func (r *onceResult) repanic() {
+	if r.panicked {
+		panic(string(r.data))
+	}
+}
+
+func panicOnError(ref Ref, err error) {
+	if err != nil {
+		panic(fmt.Errorf("client: %s: %w", ref, err))
+	}
+}
+
+// A resultCache keeps a decoded result, so that further calls do not allocate. It stays empty for
+// types with pointers, slices or maps, which callers must not share.
+type resultCache[T any] struct{ atomic.Pointer[T] }
+
+func (c *resultCache[T]) store(v T) {
+	if isError[T]() || immutable(reflect.TypeFor[T]()) {
+		c.Store(&v)
+	}
+}
+
+// immutable reports whether callers can change their copies of a value independently.
+func immutable(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Map, reflect.Slice, reflect.Interface, reflect.Chan, reflect.Func, reflect.UnsafePointer:
+		return false
+	case reflect.Array:
+		return immutable(t.Elem())
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if !immutable(f.Type) {
+				return false
+			}
+		}
+	default: // a number, a string or a bool
+	}
+	return true
+}
+
+// marshal encodes a result as JSON, and an error as its text.
+func marshal[T any](v T) ([]byte, error) {
+	var b []byte
+	var err error
+	if isError[T]() {
+		var text *string
+		if e, ok := any(v).(error); ok && e != nil {
+			s := e.Error()
+			text = &s
+		}
+		b, err = json.Marshal(text)
+	} else {
+		b, err = json.Marshal(v)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	return b, nil
+}
+
+// unmarshal is the inverse of marshal.
+func unmarshal[T any](data []byte, v *T) error {
+	if !isError[T]() {
+		if err := json.Unmarshal(data, v); err != nil {
+			return fmt.Errorf("%w: %w", ErrMismatch, err)
+		}
+		return nil
+	}
+	var text *string
+	if err := json.Unmarshal(data, &text); err != nil {
+		return fmt.Errorf("%w: %w", ErrMismatch, err)
+	}
+	if text != nil {
+		*v, _ = any(errors.New(*text)).(T)
+	}
+	return nil
+}
+
+func isError[T any]() bool { return reflect.TypeFor[T]() == reflect.TypeFor[error]() }

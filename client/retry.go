@@ -1,0 +1,168 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/primitive"
+)
+
+// A RetryPolicy says what becomes of an element after a failed attempt. Each [Delivery] that ends without
+// Ack is such an attempt, also if its process dies. With the zero value, the element is received again at
+// once, any number of times.
+type RetryPolicy struct {
+	// MaxAttempts is the number of attempts after which the element moves to DeadLetter. 0 is no limit.
+	MaxAttempts int
+
+	// Backoff is the pause after the first attempt. It doubles with each further one, up to MaxBackoff.
+	// Both are at most 366 days, which is also what a MaxBackoff of 0 means.
+	Backoff, MaxBackoff time.Duration
+
+	// DeadLetter names the channel for the elements that are given up. MaxAttempts and [Delivery.Reject]
+	// need it. If it does not exist, it is created with the same codec and room for 65,536 elements. While
+	// it is full, dead letters wait aside in their own channel, and take up room there. Receivers need the
+	// right to acquire both channels.
+	DeadLetter string
+}
+
+// A DeadLetter says why an element is in a dead-letter channel.
+type DeadLetter struct {
+	Channel  string // that gave the element up
+	Attempts int    // that were made there
+	Reason   string // why the last one failed
+}
+
+// SetRetryPolicy stores p with the channel, where it replaces the policy for all receivers. The capacity
+// must be 1 or more. A channel with a policy stays until [Client.Delete]; the zero policy removes it.
+//
+// The error is [ErrMismatch] if the dead-letter channel is closed, has capacity 0 or has another codec, and
+// [ErrNotFound] if the channel does not exist and ch has [AnyCapacity].
+func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
+	op := "set the retry policy of " + ch.ref.String()
+	if err := errors.Join(ch.validate(), p.validate(&ch.untypedChan)); err != nil {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	if err := ch.session.requireJobs(ctx, op, waitTimers{}); err != nil {
+		return err
+	}
+	_, err := ch.session.invoke(ctx, op, clientsession.ClassChange, &coordv1.Op{Op: &coordv1.Op_SetRetryPolicy{
+		SetRetryPolicy: &coordv1.SetRetryPolicy{
+			Name: ch.ref.Name, Capacity: int64(ch.capacity), Codec: ch.codec.Name(),
+			Policy: &coordv1.RetryPolicy{
+				MaxAttempts: int64(p.MaxAttempts), DeadLetter: p.DeadLetter,
+				Backoff: optionalDuration(p.Backoff), MaxBackoff: optionalDuration(p.MaxBackoff),
+			},
+		},
+	}})
+	switch m, differs := errors.AsType[*MismatchError](err); {
+	case differs && m.Limit == deadLetterUnfit:
+		return fmt.Errorf("%s: %w: the dead-letter channel %s is closed, has capacity 0 or has another codec; delete it, or name another one",
+			op, ErrMismatch, p.DeadLetter)
+	case differs:
+		m.Kind, m.Resizable = KindChan, !m.Codec && m.Limit != 0
+		return fmt.Errorf("%s: %w", op, m)
+	case errors.Is(err, ErrNotFound):
+		return fmt.Errorf("%w: name a capacity to create the channel", err)
+	}
+	return err
+}
+
+func (p RetryPolicy) validate(ch *untypedChan) error {
+	errs := []error{
+		checkDuration("Backoff", p.Backoff, primitive.MaxDelay),
+		checkDuration("MaxBackoff", p.MaxBackoff, primitive.MaxDelay),
+	}
+	if ch.capacity == 0 {
+		errs = append(errs, fmt.Errorf("%w: a retry policy takes a capacity of 1 or more", ErrInvalid))
+	}
+	if p.MaxAttempts < 0 {
+		errs = append(errs, fmt.Errorf("%w: MaxAttempts %d is negative", ErrInvalid, p.MaxAttempts))
+	}
+	if p.MaxBackoff > 0 && p.MaxBackoff < p.Backoff {
+		errs = append(errs, fmt.Errorf("%w: MaxBackoff %v is less than Backoff %v", ErrInvalid, p.MaxBackoff, p.Backoff))
+	}
+	switch err := checkName(p.DeadLetter); {
+	case p.DeadLetter == "" && p.MaxAttempts > 0:
+		errs = append(errs, fmt.Errorf("%w: MaxAttempts needs a DeadLetter channel", ErrInvalid))
+	case p.DeadLetter == "":
+	case p.DeadLetter == ch.ref.Name:
+		errs = append(errs, fmt.Errorf("%w: DeadLetter must name another channel", ErrInvalid))
+	case err != nil:
+		errs = append(errs, fmt.Errorf("DeadLetter: %w", err))
+	}
+	return errors.Join(errs...)
+}
+
+// Redrive moves up to limit dead letters of ch back into it, where they begin again at attempt 1. Call it
+// on the channel that has the [RetryPolicy], after you have removed the cause of the failures. With limit
+// 0 it moves all that are dead now, so it ends even if they fail again.
+//
+// It returns how many it has moved, also with an error. The error is [ErrBusy] if ch fills up first,
+// [ErrClosed] if ch is closed, and [ErrNotFound] if ch has no dead-letter channel. After [ErrUnknown], more
+// may have moved.
+func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error) {
+	op := "redrive " + ch.ref.String()
+	if limit < 0 {
+		return 0, fmt.Errorf("%s: %w: limit %d is negative", op, ErrInvalid, limit)
+	}
+	from, most, err := ch.findDeadLetters(ctx, op)
+	if err != nil {
+		return 0, err
+	}
+	if limit > 0 {
+		most = min(most, limit)
+	}
+	for moved < most {
+		out, err := ch.session.invoke(ctx, op, clientsession.ClassChange, &coordv1.Op{Op: &coordv1.Op_Redrive{
+			Redrive: &coordv1.Redrive{Name: ch.ref.Name, DeadLetter: from, Count: int64(min(most-moved, primitive.MaxRedrive))},
+		}})
+		if errors.Is(err, ErrBusy) {
+			return moved, fmt.Errorf("%s: %w: the channel is full; try again when elements have been received", op, ErrBusy)
+		}
+		if err != nil || out.GetValue() <= 0 {
+			return moved, err
+		}
+		moved += int(out.GetValue())
+	}
+	return moved, nil
+}
+
+// findDeadLetters returns the dead-letter channel of ch, and how many dead letters ch has at most. It has
+// fewer if other channels use the same dead-letter channel.
+func (ch *untypedChan) findDeadLetters(ctx context.Context, op string) (name string, most int, err error) {
+	if err := ch.session.requireJobs(ctx, op, waitTimers{}); err != nil {
+		return "", 0, err
+	}
+	d, err := ch.session.describe(ctx, op, KindChan, ch.ref.Name)
+	switch name = d.GetRetryPolicy().GetDeadLetter(); {
+	case err != nil:
+		return "", 0, err
+	case name == "":
+		return "", 0, fmt.Errorf("%s: %w: it has no dead-letter channel; name the channel that gave the elements up", op, ErrNotFound)
+	case State(d.GetState()) == StateClosed:
+		return "", 0, fmt.Errorf("%s: %w", op, ErrClosed)
+	}
+	dead, err := ch.session.describe(ctx, op, KindChan, name)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return "", 0, err
+	}
+	return name, int(d.GetSetAside() + dead.GetHeld() - dead.GetUnacknowledged()), nil
+}
+
+func retryPolicyFrom(p *coordv1.RetryPolicy) RetryPolicy {
+	return RetryPolicy{
+		MaxAttempts: int(p.GetMaxAttempts()), DeadLetter: p.GetDeadLetter(),
+		Backoff: p.GetBackoff().AsDuration(), MaxBackoff: p.GetMaxBackoff().AsDuration(),
+	}
+}
+
+func deadLetterFrom(d *coordv1.DeadLetter) *DeadLetter {
+	if d == nil {
+		return nil
+	}
+	return &DeadLetter{Channel: d.GetChannel(), Attempts: int(d.GetAttempts()), Reason: d.GetReason()}
+}

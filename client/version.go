@@ -1,0 +1,37 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/primitive"
+)
+
+// requireJobs returns nil if the cluster uses primitive.VersionOfJobs. Call it before you send anything
+// of that version, because an older node ignores the fields that it does not know. The session does not
+// remember a refusal: the upgrade may be complete at the next call.
+func (s *session) requireJobs(ctx context.Context, op string, timers waitTimers) error {
+	if s.knowsJobs.Load() {
+		return nil
+	}
+	c := &call{done: make(chan clientsession.Event, 1)}
+	body := &coordv1.Op{Op: &coordv1.Op_RequireVersion{RequireVersion: &coordv1.RequireVersion{Version: primitive.VersionOfJobs}}}
+	if err := s.startCall(clientsession.ClassRead, body, c); err != nil {
+		return fmt.Errorf("%s: %w", op, err)
+	}
+	e, err := s.awaitUntil(ctx, op, c, timers)
+	if err != nil {
+		s.endCall(c)
+		return err
+	}
+	switch _, err = resultOf(op, e); {
+	case errors.Is(err, ErrInvalid):
+		return fmt.Errorf("%s: %w: the cluster has a node that is too old for this; upgrade all nodes", op, errors.ErrUnsupported)
+	case err == nil:
+		s.knowsJobs.Store(true)
+	}
+	return err
+}
