@@ -12,12 +12,13 @@
 // proceed; the machine tries both. It also refuses the waiters that do not fit a channel that was
 // created after they came (Misfit).
 //
-// The package does not see the queues, the sessions or the time.
+// The package does not see the queues or the sessions. The machine tells it the time with SetClock, and
+// calls EndDelay at the time that DueAt returns.
 //
 // # Invariants
 //
-//   - Each element is in one place: buffered, or held by one call. It counts towards the capacity
-//     and towards MaxBytes until it is received for good.
+//   - Each element is in one place: buffered, delayed, held by one call, or aside. It counts towards
+//     the capacity and towards MaxBytes until it is received for good.
 //   - Buffered elements are received in the order of their priority, the highest first, and within
 //     a priority in the order of their send numbers.
 //   - A channel of capacity 0 has no elements. A sender and a receiver proceed together, and the
@@ -31,7 +32,7 @@
 //   - The first request that names a capacity, 0 to 65,536, creates the channel with this capacity
 //     and its codec. Later requests must name the same values or none. A request that names no
 //     capacity waits until there is a channel. It is refused then if it does not fit.
-//   - The elements of a channel, buffered or unacknowledged, have at most 64 MiB together. A sender
+//   - The elements of a channel have at most 64 MiB together. A sender
 //     waits while its element would exceed this.
 //   - A send that has returned took effect once: the element is in the buffer or with a receiver.
 //   - A receive without acknowledgement removes the element at once. The session stores the element
@@ -47,8 +48,26 @@
 //     side. If there are more elements than the new capacity, they stay, and senders wait until
 //     there is space.
 //   - After a channel was closed, each send is refused. A receive is refused only when no element
-//     is left, neither buffered nor unacknowledged. These refusals change nothing, so no result is
-//     stored for them.
-//   - An open channel without elements vanishes when nobody waits for it, unless it was resized.
-//     All others stay until they are deleted.
+//     is left, neither buffered, delayed nor unacknowledged. These refusals change nothing, so no
+//     result is stored for them.
+//   - An open channel without elements vanishes when nobody waits for it, unless it was resized, has
+//     a retry policy, or was named by one. All others stay until they are deleted.
+//
+// E11. Delays, retries and dead letters.
+//
+//   - A send may have a delay, which begins when the element enters the channel. When the delay is over,
+//     the element goes behind the buffered elements of its priority. It needs a capacity of 1 or more.
+//   - Each hold that ends without an acknowledgement is a failed attempt, also if its session ends.
+//     Only a hold that the client declares unused does not count; its element gets its old place.
+//   - If the retry policy of the channel has a backoff, the element is delayed after a failed attempt.
+//     The delay doubles with each attempt, up to the policy's maximum.
+//   - After its last attempt, or a permanent failure, the element moves to the dead-letter channel in the
+//     same entry, with its priority, the name of its channel, its attempts and the reason. There its
+//     attempts begin anew.
+//   - If the dead-letter channel is full or closed, or has another codec, the element waits aside in its
+//     own channel, and moves in the entry that makes this possible. Waiting senders go first.
+//   - A dead-letter channel that does not exist is created with the highest capacity. Requests may name
+//     any capacity for it, as after Resize.
+//   - Redrive returns the dead letters of a channel to it as new elements. Those that wait aside need no
+//     room, so Redrive also helps if both channels are full.
 package channel

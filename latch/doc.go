@@ -23,7 +23,7 @@
 //
 //   - A once has a runner, which is an exclusive hold, or a result, and never both. Onces knows no
 //     others.
-//   - A result never changes. It stays until the once is deleted.
+//   - A result never changes. It stays until it expires or the once is deleted.
 //
 // # Rules
 //
@@ -54,5 +54,7 @@
 //     is stored once, in Onces, and not for each caller.
 //   - A panic of the function is its result if the caller used a form without a context. With a
 //     context, a panic or an error leaves the once undone, and the next caller runs the function.
-//   - A client that knows the result does not ask the cluster again.
+//   - The runner may say how long to keep the result, counted from its completion. After that the next
+//     caller runs the function again.
+//   - A client that knows the result does not ask the cluster again until the result expires.
 package latch

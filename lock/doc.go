@@ -39,6 +39,9 @@
 //     hold stays for that time, and nobody else gets the lock, not even the new session. Unlock, a
 //     cancelled call, closing the client and an immediate revocation release the lock without the
 //     delay.
+//   - A hold may have a minimum time. If it is released or its session ends before it is that old, it
+//     stays until then, as in a lock-delay. An immediate revocation releases it at once, and so does a
+//     client whose program never saw the grant. It cannot be delegated or used with a condition.
 //
 // E2. Semaphores.
 //
@@ -49,6 +52,11 @@
 //   - Resize changes the limit. From then on requests may name any limit, and the changed one
 //     counts. Waiting calls that ask for more permits than the new limit are refused.
 //   - A request for more permits than the limit is refused at once.
+//   - Each permit of a hold has a number, its slot, which no other hold has. A grant takes the lowest
+//     free slots. These are below the limit, also after it was lowered; older holds keep theirs.
+//   - A release of some permits names their slots, or frees the highest.
+//   - A hold has at most 4,096 slots. An arm that would exceed this has none: such permits are weights,
+//     such as bytes, and their numbers would break up into ever more ranges.
 //
 // E6. Conditions.
 //

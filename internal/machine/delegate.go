@@ -13,7 +13,7 @@ func (m *Machine) mayDelegate(id waitqueue.ID, op *Wait) bool {
 		return true
 	}
 	return len(op.Arms) == 1 && op.Commit != waitqueue.CommitAll && isDelegable(op.Arms[0]) &&
-		op.LockDelay == 0 && !m.sessions.Unary(id.Session)
+		op.LockDelay == 0 && op.MinHold == 0 && !m.sessions.Unary(id.Session)
 }
 
 // isDelegable reports whether the hold of an arm can be delegated.

@@ -14,10 +14,12 @@ import (
 // Limits of the answers about objects, so that they stay far below the maximum size of a message, 1
 // MiB.
 const (
-	maxParties   = 100       // holders and waiters of a Description, each
-	busyParties  = 8         // holders that a Busy answer names
-	maxListed    = 1_000     // objects of a List
-	maxTextBytes = 256 << 10 // metadata, notes and values; exceeded by one party at most
+	maxParties     = 100       // holders and waiters of a Description, each
+	busyParties    = 8         // holders that a Busy answer names
+	maxDeadLetters = 10        // elements of a channel that a Description looks at
+	slotRangeBytes = 16        // what a range of slots counts towards maxTextBytes
+	maxListed      = 1_000     // objects of a List
+	maxTextBytes   = 256 << 10 // metadata, notes and values; exceeded by one party at most
 )
 
 // A Description shows an object after an entry of the log.
@@ -30,6 +32,9 @@ type Description struct {
 	Revision uint64  // of the last change of any object
 	Stored   bool    // the object exists apart from its holders and waiters; Traits describes it
 	waitqueue.Traits
+
+	DueIn       int64                  // nanoseconds until the result of a once expires, or a delayed element is due; else 0
+	DeadLetters []waitqueue.DeadLetter // among the first buffered elements of a channel
 }
 
 // A Party is a holder of an object or a waiter for it.
@@ -48,7 +53,9 @@ type Party struct {
 	Age           int64          // since the hold or the wait began, in nanoseconds of the cluster clock
 	SinceRenewal  int64          // since the last renewal of the session, in nanoseconds
 	TTL           int64          // of the session; it ends TTL-Renewed from now unless it is renewed
-	LockDelayLeft int64          // remaining lock-delay in nanoseconds; 0 if the session lives
+	LockDelayLeft int64          // nanoseconds for which the hold stays without its client; else 0
+	Group         string
+	Slots         []SlotRange // of a holder
 }
 
 // SessionList is the result of a Sessions command.
@@ -87,7 +94,9 @@ type Summary struct {
 
 // Describe returns the holders, the waiters and the properties of an object.
 func (m *Machine) Describe(on waitqueue.Object) *Description {
-	return m.describe(on, maxParties, maxParties)
+	d := m.describe(on, maxParties, maxParties)
+	d.DeadLetters = m.channels.DeadLetters(on, maxDeadLetters)
+	return d
 }
 
 // answerDescribe answers a call that describes an object. The answer is NotFound if the object does
@@ -109,6 +118,11 @@ func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Descripti
 	d := &Description{On: on, Index: m.index, Waiting: m.queues.NumArmsOn(on), Revision: m.revision}
 	room := m.objects(on.Kind)
 	d.Traits, d.Stored = room.Traits(on)
+	if on.Kind == primitive.Limiter {
+		d.Tokens -= float64(m.queues.Demand(on))
+	} else {
+		d.DueIn = m.dueIn(on)
+	}
 	textBytes := 0
 	for id := range room.Holders(on) {
 		if len(d.Holders) == holders || textBytes > maxTextBytes {
@@ -118,6 +132,7 @@ func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Descripti
 		p := m.newParty(id, h.Options, h.Since)
 		a := h.Arms[armOn(h.Arms, on)]
 		p.Token, p.Shared, p.Delegated, p.N = h.Token, a.Shared, a.Delegated, a.N
+		p.Slots = m.slotsOf(id, a)
 		if on.Kind == primitive.Election {
 			p.Value = a.Value
 		}
@@ -163,11 +178,13 @@ func (m *Machine) newParty(id waitqueue.ID, options *waitqueue.Options, since wa
 	o := options.Get()
 	return Party{
 		Session: id.Session, Metadata: l.Metadata, Note: o.Note, Trace: o.Trace, Age: int64(m.clock - since),
-		SinceRenewal: int64(m.clock - st.RenewedAt), TTL: l.TTL,
+		SinceRenewal: int64(m.clock - st.RenewedAt), TTL: l.TTL, Group: o.Group,
 	}
 }
 
-func (p *Party) size() int { return len(p.Metadata) + len(p.Note) + len(p.Value) }
+func (p *Party) size() int {
+	return len(p.Metadata) + len(p.Note) + len(p.Value) + len(p.Group) + slotRangeBytes*len(p.Slots)
+}
 
 // holdersOf yields the calls that hold an object, ordered by ID, and the arm of each hold that is
 // on the object.
@@ -225,7 +242,7 @@ func (m *Machine) ListObjects(l *List) ObjectList {
 			}
 			s := m.summarize(on)
 			if s.Holder != nil {
-				textBytes += len(s.Holder.Metadata) + len(s.Holder.Note) + len(s.Holder.Value)
+				textBytes += s.Holder.size()
 			}
 			out.Objects = append(out.Objects, s)
 			from = on.Next()

@@ -14,7 +14,8 @@
 //
 //	clock          adds 40 ms to the cluster clock, say 61.24 s before and 61.28 s now
 //	renew          renews sessions 7 and 8 at 61.28 s
-//	expire         ends what has run out by 61.28 s: leases, time limits of waits, lock-delays
+//	expire         ends what has run out by 61.28 s: leases, time limits of waits, lock-delays;
+//	               then it fires the timers of objects
 //	execute        releases the hold of call 7/3, and marks the first waiter of lock "a": call 8/1
 //	serveRunnable  tries call 8/1, takes it out of its queue, and grants it the lock
 //
@@ -27,16 +28,19 @@
 //	ops.go                  the calls of sessions: execute has one case for each op, and objectTable
 //	                        is what each package of primitives implements
 //	wait.go, grant.go       a call that waits, and how it gets what it waits for
+//	release.go              how a hold ends
+//	timers.go               objects that change because time passes
 //	sessions.go, unary.go   sessions with and without a stream
 //	kinds.go, channels.go,  ops that exist for some kinds of objects only
-//	maps.go
+//	maps.go, limiters.go,
+//	semaphores.go, retries.go
 //	delegate.go             locks that a client keeps while nobody else wants them
 //	deadlock.go, graph.go   the search for deadlocks
 //	snapshot.go, load.go    snapshots; restore.go puts one from a backup into a new cluster
 //
 // Package session stores leases, holds, results and timers. Package waitqueue stores the waiters.
-// Packages lock, election, latch, table and channel know the rules of their objects, and store what
-// is not in the holds. All of them use tables that are copied on write.
+// Packages lock, election, latch, table, channel and limiter know the rules of their objects, and
+// store what is not in the holds. All of them use tables that are copied on write.
 //
 // # Invariants
 //
@@ -79,6 +83,11 @@
 // the loss of the leader's machine (4.5 s with coordctl); 500 ms does not survive a change of the
 // leader.
 //
+// A8. Some objects change because time passes: a limiter refills, a delayed element falls due, the
+// result of a once expires. Each of them has one timer. Timers fire after sessions and waits have run
+// out and before anything is granted, by time and then by object. At most MaxTimersPerEntry fire in one
+// entry. A restore keeps the time that each had left when the backup was taken.
+//
 // # Rules: fencing tokens
 //
 // C1. Tokens come from one counter for the whole cluster. Bootstrap and RestoreFinish carry a
@@ -100,11 +109,11 @@
 // # Rules: waiting
 //
 // D1. A waiter has one ticket, and is in the queues of all its arms or in none. Queues are sorted
-// by priority, the highest first, and then by ticket. When the first arm can proceed, the waiter
-// gets it and leaves all queues in the same entry. Every call that can block is such a waiter, and
-// most have one arm.
+// by priority, the highest first, then by round (rule D6), and then by ticket. When the first arm can
+// proceed, the waiter gets it and leaves all queues in the same entry. Every call that can block is
+// such a waiter, and most have one arm.
 //
-// D2. A new call first tries to proceed, as if it stood at the end of its queues. It never
+// D2. A new call first tries to proceed, as if it stood at its place in its queues. It never
 // overtakes a waiter, except for the one that it meets at a rendezvous. Its own arms do not block
 // or meet each other, so a select may contain the same channel twice, also to send and to receive.
 //
@@ -120,12 +129,21 @@
 // proceed, the one with the highest priority and lowest ticket is tried first, until none can
 // proceed. First in, first out refers to the order of the log.
 //
+// D6. A semaphore serves groups in turn. Only a wait with one arm can name a group; all waits that name
+// none are one more group. Each priority counts its own rounds. A new waiter gets the round after the
+// later of two: the last round of its group, and the highest round that was served since the queue was
+// last empty. Waits that are cancelled leave gaps in the rounds of their group, and a group whose waits
+// keep timing out would never be served. So when a waiter has left, the first one of its group moves up
+// to the round after the highest served one, unless that might be a deadlock.
+//
 // # Rules: objects without users
 //
 // E9. Locks, elections, the queues of semaphores, empty open channels and wait groups at zero
 // vanish when nothing holds them or waits for them. These stay until they are deleted: the result
-// of a once, a channel that is closed, resized or not empty, a wait group that was cut short, a
-// map, and the limit of a semaphore. An object cannot be deleted while it is held or waited for.
+// of a once, a channel that is closed, resized, not empty or part of a retry policy, a wait group that
+// was cut short, a map, the limit of a semaphore, and a limiter whose settings were changed. Results
+// may also expire, and other limiters vanish when idle.
+// An object cannot be deleted while it is held or waited for.
 // The entries of a map are deleted before it, with one change each.
 //
 // # Rules: delegation
@@ -175,12 +193,12 @@
 // # Rules: what Check verifies
 //
 // J1. Each hold, waiter and unacknowledged element belongs to a live session, or to an ended one in
-// its lock-delay.
+// its lock-delay or minimum time.
 //
 // J2. The holds of an object are compatible. The permits of a semaphore are within its limit,
-// unless the limit was lowered.
+// unless the limit was lowered. No slot is held twice.
 //
-// J3. No waiter could proceed.
+// J3. No waiter could proceed, unless the timer of its object had to wait for the next entry.
 //
 // J4. A waiter is in exactly the queues of its arms, and has a ticket of its own. Queues are
 // sorted.
@@ -188,7 +206,8 @@
 // J5. Tokens are unique and at most the last token of the machine.
 //
 // J6. The elements of a channel are within its capacity, unless it was lowered, and in the order in
-// which they were sent. No call waits to send to a closed channel.
+// which they were sent. No call waits to send to a closed channel. No element waits aside that its
+// dead-letter channel could take.
 //
 // J7. Each seq of a session is in one state: it waits, holds, has a stored result, or is over.
 // Counts and sizes are correct.
@@ -201,4 +220,6 @@
 // J10. Timers, indexes, counters and hashes that are derived from records equal a new computation.
 // Nothing remains that could be forgotten. The changes of the last entry have consecutive revisions
 // up to the machine's revision.
+//
+// J11. No limiter has more tokens than its burst. Its reservations are in the order of their times.
 package machine

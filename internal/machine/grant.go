@@ -59,9 +59,27 @@ func (m *Machine) markWaiter(id waitqueue.ID) {
 }
 
 // serveRunnable grants everything that can be granted to marked waiters, in the order of their
-// ranks (rule D5). Then it removes objects that are no longer needed.
+// ranks (rule D5). Then it looks at the changed objects: it removes those that are no longer needed,
+// moves dead letters into those that have room, and sets their timers.
 func (m *Machine) serveRunnable() {
-	for m.runnable.Len() > 0 {
+	m.grantRunnable()
+	for i := 0; i < len(m.changed); i++ { // the loop may add more
+		on := m.changed[i]
+		if m.queues.NumArmsOn(on) == 0 {
+			m.objects(on.Kind).Tidy(on)
+		}
+		if on.Kind == primitive.Channel {
+			m.moveDeadLetters(on)
+			m.grantRunnable()
+		}
+		m.updateTimer(on)
+	}
+	m.changed = m.changed[:0]
+}
+
+// grantRunnable tries the marked waiters until none is left.
+func (m *Machine) grantRunnable() {
+	for m.closeGaps(); m.runnable.Len() > 0; m.closeGaps() {
 		first, id, _ := m.runnable.First(rank{priority: math.MaxInt32})
 		m.runnable.Delete(first)
 		w, ok := m.queues.Get(id)
@@ -79,19 +97,13 @@ func (m *Machine) serveRunnable() {
 		m.unpark(id) // marks the waiters behind it, which are tried after the commit
 		m.commit(id, &w, arm, true)
 	}
-	for _, on := range m.collectable {
-		if m.queues.NumArmsOn(on) == 0 {
-			m.objects(on.Kind).Tidy(on)
-		}
-	}
-	m.collectable = m.collectable[:0]
 }
 
-// markForCollection notes that an object may no longer be needed. Only channels need this: the
-// other objects that may vanish do so with their last hold.
-func (m *Machine) markForCollection(on waitqueue.Object) {
-	if on.Kind == primitive.Channel {
-		m.collectable = append(m.collectable, on)
+// markChanged notes that a channel or a limiter, or one of its queues, has changed. Other objects do
+// not need this: those that may vanish do so with their last hold.
+func (m *Machine) markChanged(on waitqueue.Object) {
+	if on.Kind == primitive.Channel || on.Kind == primitive.Limiter {
+		m.changed = append(m.changed, on)
 	}
 }
 
@@ -133,8 +145,8 @@ func (m *Machine) commit(id waitqueue.ID, w *waitqueue.Waiter, arm int, parked b
 	}
 	m.deliver(id, w, arm, m.objects(a.On.Kind).Commit(id, a, w.Priority, nil), parked)
 	if onChannel {
-		m.markAllRunnable(a.On)   // there is an element or a free slot for another waiter
-		m.markForCollection(a.On) // this may have been the last element
+		m.markAllRunnable(a.On) // there is an element or a free slot for another waiter
+		m.markChanged(a.On)     // this may have been the last element
 	}
 }
 
@@ -148,6 +160,9 @@ func (m *Machine) deliver(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitq
 		m.grant(id, w, arm, r, parked)
 	case r.Code == waitqueue.Done && w.Arms[arm].On.Kind != primitive.Once:
 		m.answerAndStore(id, stored)
+	case r.Code == waitqueue.Done:
+		m.answerResult(id, stored)
+		m.events[len(m.events)-1].ExpiresIn = m.dueIn(w.Arms[arm].On)
 	default:
 		m.answerResult(id, stored)
 	}
@@ -168,6 +183,12 @@ func (m *Machine) grant(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitque
 	}
 	for _, a := range h.Arms {
 		m.addHoldChange(ChangeGranted, id, a, &h).Waited = int64(m.clock - w.Since)
+		if isSemaphore(a) {
+			m.queues.Serve(w, a.On)
+		}
+	}
+	if m.version >= VersionOfJobs {
+		m.assignSlots(id, h.Arms)
 	}
 	m.sessions.AddHold(id, h)
 	m.sessions.AddHeldBytes(id, m.elementBytes(id, &h))
@@ -206,7 +227,7 @@ func (m *Machine) emitGrant(id waitqueue.ID, h session.Hold, r waitqueue.Result,
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
 		Code: waitqueue.Granted, Token: h.Token, Delegated: h.Arms[0].Delegated, Arm: int(h.ArmIndex),
-		Value: r.Value, Data: r.Data, WaitedFor: waitedFor,
+		Value: r.Value, Data: r.Data, WaitedFor: waitedFor, Slots: m.slotsOf(id, h.Arms...), DeadLetter: r.DeadLetter,
 	})
 }
 
@@ -221,46 +242,8 @@ func (m *Machine) elementBytes(id waitqueue.ID, h *session.Hold) int {
 	if h.Arms[0].On.Kind != primitive.Channel { // a LockAll has no channels
 		return 0
 	}
-	return len(m.channels.Held(id, h.Arms[0]).Data)
-}
-
-// release gives back everything that a call holds, for the given reason. It returns false if the
-// call holds nothing.
-func (m *Machine) release(id waitqueue.ID, why Ending) bool {
-	h, ok := m.sessions.RemoveHold(id)
-	if !ok {
-		return false
-	}
-	if h.DelayedUntil != 0 {
-		m.sessions.StopTimer(h.DelayedUntil, id)
-	}
-	m.sessions.AddHeldBytes(id, -m.elementBytes(id, &h))
-	for _, a := range h.Arms {
-		switch {
-		case why == EndAcked:
-			m.channels.Ack(id, a.On)
-		case why == EndCompleted: // the once has released it already
-		case a.On.Kind == primitive.Channel:
-			m.returnElement(id, a)
-		default:
-			m.objects(a.On.Kind).Release(id, a, a.N)
-		}
-		m.afterRelease(id, a, &h, why)
-	}
-	m.recordEnd(id, session.StoredResult{Code: waitqueue.Over})
-	return true
-}
-
-// afterRelease records that an arm of a hold, or some of its permits, were given back, and marks
-// the waiters of the object.
-func (m *Machine) afterRelease(id waitqueue.ID, a waitqueue.Arm, h *session.Hold, why Ending) {
-	c := m.addHoldChange(ChangeEnded, id, a, h)
-	c.Held, c.Ending = int64(m.clock-h.Since), why
-	if m.queues.NumArmsOn(a.On) > 0 {
-		m.recordRelease(a.On, h.Options.Get().Trace)
-		m.markAllRunnable(a.On)
-	}
-	m.markForCollection(a.On)
+	r := m.channels.Held(id, h.Arms[0])
+	return len(r.Data) + r.DeadLetter.Size()
 }
 
 // addChange records a change that concerns an arm of a call. The caller fills in the rest at once.
@@ -279,40 +262,4 @@ func (m *Machine) addHoldChange(t ChangeType, id waitqueue.ID, a waitqueue.Arm, 
 	options := h.Options.Get()
 	c.Token, c.Note, c.Trace = h.Token, options.Note, options.Trace
 	return c
-}
-
-// A releaseInfo describes the last release of an object in this entry. It tells a new holder for
-// which hold it waited.
-type releaseInfo struct {
-	trace    string // of the hold
-	revision uint64 // of the change
-	ticket   uint64 // last ticket at that time; waiters with later tickets did not wait for the hold
-}
-
-// recordRelease remembers a release for traceWaitedFor. A hold without a trace only replaces the
-// one before.
-func (m *Machine) recordRelease(on waitqueue.Object, trace string) {
-	if trace == "" {
-		delete(m.releases, on)
-		return
-	}
-	if m.releases == nil {
-		m.releases = map[waitqueue.Object]releaseInfo{}
-	}
-	m.releases[on] = releaseInfo{trace, m.revision, m.queues.LastTicket()}
-}
-
-// traceWaitedFor returns the trace of the hold for which a waiter waited: of those that ended in
-// this entry, the last one. It returns "" if there is none.
-func (m *Machine) traceWaitedFor(w *waitqueue.Waiter, arms []waitqueue.Arm) string {
-	if len(m.releases) == 0 {
-		return ""
-	}
-	var last releaseInfo
-	for _, a := range arms {
-		if r := m.releases[a.On]; r.ticket >= w.Ticket && r.revision > last.revision {
-			last = r
-		}
-	}
-	return last.trace
 }

@@ -28,6 +28,17 @@ func (m *Machine) resize(id waitqueue.ID, on waitqueue.Object, limit int64) {
 	if m.version >= versionOfAnyLimit {
 		m.locks.AcceptAnyLimit(on)
 	}
+	m.refuseTooLarge(on, limit)
+	if limit < was.Limit {
+		m.refuseStuckAfterResize(on)
+	}
+	m.addChange(ChangeResized, id, waitqueue.Arm{On: on, N: limit})
+	m.markRunnable(on, waitqueue.SideNone)
+	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done, Value: value})
+}
+
+// refuseTooLarge refuses the waiters that ask an object for more permits or tokens than limit.
+func (m *Machine) refuseTooLarge(on waitqueue.Object, limit int64) {
 	var tooLarge []waitqueue.ID
 	for waiter, w := range m.queues.OfObject(on) {
 		for _, a := range w.Arms {
@@ -41,12 +52,6 @@ func (m *Machine) resize(id waitqueue.ID, on waitqueue.Object, limit int64) {
 		m.cancelWait(waiter)
 		m.answer(waiter, waitqueue.Invalid, limit)
 	}
-	if limit < was.Limit {
-		m.refuseStuckAfterResize(on)
-	}
-	m.addChange(ChangeResized, id, waitqueue.Arm{On: on, N: limit})
-	m.markRunnable(on, waitqueue.SideNone)
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done, Value: value})
 }
 
 // addToWaitGroup adds delta to the counter of a wait group. A negative delta releases something, so
@@ -79,13 +84,13 @@ func (m *Machine) returnBalances(s waitqueue.SessionID) {
 }
 
 // completeOnce stores the result of a once, which only the call that runs it can do. The result is
-// also sent to all calls that wait for the once.
-func (m *Machine) completeOnce(id waitqueue.ID, to waitqueue.Seq, result string, how int64) {
+// also sent to all calls that wait for the once. It expires after keep nanoseconds, unless keep is 0.
+func (m *Machine) completeOnce(id waitqueue.ID, to waitqueue.Seq, result string, how, keep int64) {
 	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
 		return
 	}
 	target := waitqueue.ID{Session: id.Session, Seq: to}
-	h, ok := m.sessions.Hold(target)
+	h, ok := m.activeHold(target)
 	switch {
 	case !ok:
 		m.answer(id, waitqueue.NotFound, 0)
@@ -93,10 +98,17 @@ func (m *Machine) completeOnce(id waitqueue.ID, to waitqueue.Seq, result string,
 	case h.Arms[0].On.Kind != primitive.Once:
 		m.answer(id, waitqueue.Invalid, 0)
 		return
+	case keep < 0 || keep > int64(primitive.MaxKeep):
+		m.answer(id, waitqueue.Invalid, int64(primitive.MaxKeep))
+		return
 	}
 	if code, value := m.onces.Complete(target, h.Arms[0].On, result, how); code != waitqueue.Done {
 		m.answer(id, code, value)
 		return
+	}
+	if keep > 0 {
+		m.onces.ExpireAt(h.Arms[0].On, m.clock+waitqueue.Clock(keep))
+		m.updateTimer(h.Arms[0].On)
 	}
 	m.release(target, EndCompleted)
 	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
@@ -108,7 +120,7 @@ func (m *Machine) electionHold(id waitqueue.ID, to waitqueue.Seq) (session.Hold,
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return session.Hold{}, false
 	}
-	h, ok := m.sessions.Hold(waitqueue.ID{Session: id.Session, Seq: to})
+	h, ok := m.activeHold(waitqueue.ID{Session: id.Session, Seq: to})
 	switch {
 	case !ok:
 		m.answer(id, waitqueue.NotFound, 0)
@@ -177,12 +189,12 @@ func (m *Machine) firstCandidate(on waitqueue.Object, of waitqueue.SessionID) (i
 // call waits for the lock, so its result is a hold of the lock.
 func (m *Machine) condWait(id waitqueue.ID, to waitqueue.Seq, op *Wait) {
 	target := waitqueue.ID{Session: id.Session, Seq: to}
-	h, ok := m.sessions.Hold(target)
+	h, ok := m.activeHold(target)
 	switch {
 	case !ok:
 		m.answer(id, waitqueue.NotFound, 0)
 		return
-	case op.Try || len(op.Arms) != 1 || !isCond(op.Arms[0]),
+	case op.Try || len(op.Arms) != 1 || !isCond(op.Arms[0]) || h.Options.Get().MinHold > 0,
 		len(h.Arms) != 1 || !lock.Exclusive(h.Arms[0]) || h.Arms[0].On != lock.Woken(op.Arms[0]).On:
 		m.answer(id, waitqueue.Invalid, 0)
 		return

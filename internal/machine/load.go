@@ -32,7 +32,7 @@ func restore(r *bufio.Reader) (*Machine, error) {
 	if err := in.readFull(head); err != nil {
 		return nil, err
 	}
-	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6}, string(head)) + 1
+	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6, magic7}, string(head)) + 1
 	if version == 0 {
 		return nil, cmp.Or(CheckFormat(head), errors.New("the first line is not that of a snapshot"))
 	}
@@ -113,6 +113,9 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 			return fmt.Errorf("sources: %w", err)
 		}
 	}
+	if err := m.loadJobs(take, version); err != nil {
+		return err
+	}
 	if err := m.restoreHolders(); err != nil {
 		return err
 	}
@@ -121,6 +124,8 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 			m.sessions.SetTimer(w.Deadline, id)
 		}
 	}
+	m.shareClock()
+	m.timers = m.computeTimers()
 	return m.verifyHash(take)
 }
 
@@ -241,6 +246,29 @@ func (m *Machine) loadSources(take func() (*wire.Decoder, error)) error {
 	}
 	if m.version < versionOfSources || slices.ContainsFunc(m.sources, func(id string) bool { return id == "" || len(id) > primitive.MaxName }) {
 		return errors.New("invalid cluster id")
+	}
+	return nil
+}
+
+// loadJobs reads what saveJobs emitted.
+func (m *Machine) loadJobs(take func() (*wire.Decoder, error), format int) error {
+	switch {
+	case (format >= 7) != (m.version >= VersionOfJobs):
+		return fmt.Errorf("version %d of the machine does not have format %d", m.version, format)
+	case format < 7:
+		return nil
+	}
+	if err := m.limiters.Restore(take); err != nil {
+		return fmt.Errorf("limiters: %w", err)
+	}
+	if err := m.locks.RestoreSlots(take); err != nil {
+		return fmt.Errorf("slots: %w", err)
+	}
+	if err := m.queues.RestoreRounds(take); err != nil {
+		return fmt.Errorf("rounds: %w", err)
+	}
+	if err := m.channels.RestoreWithheld(take); err != nil {
+		return fmt.Errorf("withheld elements: %w", err)
 	}
 	return nil
 }

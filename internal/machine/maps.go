@@ -114,6 +114,8 @@ func (m *Machine) deleteObject(id waitqueue.ID, on waitqueue.Object) {
 		m.answer(id, code, value)
 		return
 	}
+	m.updateTimer(on)
+	m.markChanged(on)
 	m.addChange(ChangeRemoved, id, waitqueue.Arm{On: on})
 	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
 }

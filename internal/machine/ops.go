@@ -3,6 +3,7 @@ package machine
 import (
 	"iter"
 
+	"coordd.dev/channel"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/session"
 	"coordd.dev/internal/waitqueue"
@@ -61,13 +62,19 @@ func (m *Machine) cutStream(f *Frame, r Refusal) {
 // execute executes one op. The seq of the call is already marked as used.
 func (m *Machine) execute(id waitqueue.ID, op *Op) {
 	m.opCount++
+	if op.Version() > m.version {
+		m.answer(id, waitqueue.Invalid, 0)
+		return
+	}
 	switch op.Type {
 	case OpWait:
 		m.wait(id, &op.Wait)
 	case OpEnd:
-		m.endCall(id, op.Target)
+		m.endCall(id, op.Target, op.Unused)
 	case OpRelease:
-		m.releasePart(id, op.Target, op.N)
+		m.releasePart(id, op.Target, op.N, nil)
+	case OpReleaseSlots:
+		m.releasePart(id, op.Target, int64(len(op.Slots)), op.Slots)
 	case OpResize:
 		m.resize(id, op.On, op.N)
 	case OpDescribe:
@@ -84,9 +91,17 @@ func (m *Machine) execute(id waitqueue.ID, op *Op) {
 	case OpAdd:
 		m.addToWaitGroup(id, op.On, op.N)
 	case OpComplete:
-		m.completeOnce(id, op.Target, op.Value, op.N)
+		m.completeOnce(id, op.Target, op.Value, op.N, op.Keep)
 	case OpAck:
 		m.ack(id, op.Target)
+	case OpNack:
+		m.nack(id, op.Target, attempt{reason: op.Value, permanent: op.Permanent})
+	case OpSetPolicy:
+		m.setPolicy(id, op)
+	case OpRedrive:
+		m.redrive(id, op.On, channel.Named(op.Value), op.N)
+	case OpLimiter:
+		m.applyLimiterOp(id, op.On, op.LimiterOp)
 	case OpClose:
 		m.closeChannel(id, op.On, op.N, op.Codec)
 	case OpCondWait:
@@ -113,7 +128,7 @@ func (m *Machine) answerRetry(id waitqueue.ID) {
 	if _, waits := m.queues.Get(id); waits {
 		return // the answer to the first try comes later
 	}
-	if h, ok := m.sessions.Hold(id); ok {
+	if h, ok := m.activeHold(id); ok {
 		m.emitHold(id, h)
 		return
 	}
@@ -126,44 +141,16 @@ func (m *Machine) answerRetry(id waitqueue.ID) {
 
 // endCall cancels a wait or releases a hold (rule B4). A stored result stays until it is
 // acknowledged. If the call got anything, the client was told so before.
-func (m *Machine) endCall(id waitqueue.ID, to waitqueue.Seq) {
+func (m *Machine) endCall(id waitqueue.ID, to waitqueue.Seq, unused bool) {
 	if to == 0 || to >= id.Seq {
 		m.answer(id, waitqueue.Invalid, 0)
 		return
 	}
 	target := waitqueue.ID{Session: id.Session, Seq: to}
 	if !m.cancelWait(target) {
-		m.release(target, EndReleased)
+		m.giveUp(target, unused)
 	}
 	m.answer(id, waitqueue.Done, 0)
-}
-
-// releasePart gives back some permits of a hold. The result is stored, because a retry must not
-// give back more permits.
-func (m *Machine) releasePart(id waitqueue.ID, to waitqueue.Seq, n int64) {
-	target := waitqueue.ID{Session: id.Session, Seq: to}
-	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
-		return
-	}
-	h, ok := m.sessions.Hold(target)
-	switch {
-	case !ok:
-		m.answer(id, waitqueue.NotFound, 0)
-		return
-	case len(h.Arms) != 1 || h.Arms[0].On.Kind != primitive.Semaphore || n < 1 || n > h.Arms[0].N:
-		m.answer(id, waitqueue.Invalid, h.Arms[0].N)
-		return
-	case n == h.Arms[0].N:
-		m.release(target, EndReleased)
-	default:
-		a, part := h.Arms[0], h.Arms[0]
-		a.N, part.N = a.N-n, n
-		h.Arms = []waitqueue.Arm{a}
-		m.sessions.UpdateHold(target, h)
-		m.objects(a.On.Kind).Release(target, a, n)
-		m.afterRelease(target, part, &h, EndReleased)
-	}
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
 }
 
 // tooManyCalls refuses a call if its session has reached a limit of open calls, and reports whether
@@ -216,7 +203,7 @@ func (m *Machine) recordEnd(id waitqueue.ID, k session.StoredResult) {
 func (m *Machine) emit(e Event) { m.events = append(m.events, e) }
 
 // An objectTable has the objects of one or several kinds and knows their rules. It does not see
-// queues, sessions or time. Packages lock, election, latch, table and channel implement it.
+// queues or sessions. Packages lock, election, latch, table, channel and limiter implement it.
 type objectTable interface {
 	// Admit checks whether a call may ask for an arm. It returns 0, or why not, together with the
 	// limit that the arm breaks or the stored value that it contradicts. The first admitted arm of
@@ -272,17 +259,19 @@ func (m *Machine) objects(k primitive.Kind) objectTable {
 		return &m.maps
 	case primitive.Channel:
 		return &m.channels
+	case primitive.Limiter:
+		return &m.limiters
 	default:
 		return unknownKind{}
 	}
 }
 
 // lastKind is the last of the kinds of objects.
-const lastKind = primitive.Channel
+const lastKind = primitive.Kind(primitive.NumKinds)
 
 // objectTables returns all tables, each one once.
 func (m *Machine) objectTables() []objectTable {
-	return []objectTable{&m.locks, &m.elections, &m.waitGroups, &m.onces, &m.maps, &m.channels}
+	return []objectTable{&m.locks, &m.elections, &m.waitGroups, &m.onces, &m.maps, &m.channels, &m.limiters}
 }
 
 // unknownKind stands for the objects of kinds that this version does not know. It admits no arm.

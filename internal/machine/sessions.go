@@ -137,7 +137,7 @@ func (m *Machine) releaseUnlisted(s waitqueue.SessionID, ranges []Range) {
 		m.cancelWait(id)
 	}
 	for _, id := range unlisted(m.sessions.HoldsOf(s), ranges) {
-		m.release(id, EndReleased)
+		m.giveUp(id, false)
 	}
 	for _, id := range unlisted(m.sessions.ResultsOf(s), ranges) {
 		m.sessions.Ack(s, id.Seq, id.Seq)
@@ -221,17 +221,19 @@ func (m *Machine) overQuota(s waitqueue.SessionID) bool {
 	return m.version >= versionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
 }
 
-// endSession ends a live session. Its waits end. Its holds are released or, if the client failed,
-// their lock-delays begin. Waiters that can proceed then are marked, but not granted anything yet.
+// endSession ends a live session. Its waits end. Its holds are released, or stay as keptUntil
+// says. Waiters that can proceed then are marked, but not granted anything yet.
 func (m *Machine) endSession(s waitqueue.SessionID, why Ending) {
 	for _, id := range unlisted(m.queues.OfSession(s), nil) {
 		m.cancelWait(id)
 	}
 	m.returnBalances(s)
 	for _, id := range unlisted(m.sessions.HoldsOf(s), nil) {
-		if h, _ := m.sessions.Hold(id); h.Options.Get().Delay > 0 && (why == EndExpired || why == EndReplaced) {
+		switch h, active := m.activeHold(id); {
+		case !active && why != EndRevoked: // it stays for its minimum time
+		case m.keptUntil(&h, why) > m.clock:
 			m.startLockDelay(id, h, why)
-		} else {
+		default:
 			m.release(id, why)
 		}
 	}
@@ -245,19 +247,8 @@ func (m *Machine) endSession(s waitqueue.SessionID, why Ending) {
 		m.sessions.Revoke(s)
 	}
 	m.sessions.End(s, m.clock)
-	if why == EndLeft {
+	if why == EndLeft && count(m.sessions.HoldsOf(s)) == 0 {
 		m.sessions.Forget(s)
-	}
-}
-
-// startLockDelay begins the lock-delay of a hold whose session has ended.
-func (m *Machine) startLockDelay(id waitqueue.ID, h session.Hold, why Ending) {
-	h.DelayedUntil = m.clock + waitqueue.Clock(h.Options.Get().Delay)
-	m.sessions.UpdateHold(id, h)
-	m.sessions.SetTimer(h.DelayedUntil, id)
-	for _, a := range h.Arms {
-		c := m.addHoldChange(ChangeDelayed, id, a, &h)
-		c.Held, c.Ending = int64(m.clock-h.Since), why
 	}
 }
 
@@ -277,7 +268,9 @@ func (m *Machine) revoke(r *Revoke) waitqueue.Code {
 
 // recallHolds asks the client of a session to give back all its holds.
 func (m *Machine) recallHolds(s waitqueue.SessionID) {
-	for id := range m.sessions.HoldsOf(s) {
-		m.answer(id, waitqueue.Recalled, 0)
+	for id, h := range m.sessions.HoldsOf(s) {
+		if h.DelayedUntil == 0 {
+			m.answer(id, waitqueue.Recalled, 0)
+		}
 	}
 }

@@ -108,13 +108,13 @@ func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 		m.answer(id, waitqueue.Over, 0)
 		return
 	}
-	m.release(id, EndReleased)
+	m.giveUp(id, c.Op.Unused && m.version >= VersionOfJobs)
 }
 
 // answerRequestRetry answers a retry with what the request has become. While the request waits, the
 // retry waits with it.
 func (m *Machine) answerRequestRetry(id waitqueue.ID, was session.RequestRecord) {
-	if h, ok := m.sessions.Hold(id); ok {
+	if h, ok := m.activeHold(id); ok {
 		m.emitHold(id, h)
 		return
 	}

@@ -43,6 +43,12 @@ func Kinds() iter.Seq[Kind] {
 // Valid reports whether k is one of the kinds. A message of a later version may have others.
 func (k Kind) Valid() bool { return k >= Lock && k < end }
 
+// HasRounds reports whether the queue of such an object serves groups in turn.
+func (k Kind) HasRounds() bool { return k == Semaphore }
+
+// HasTokens reports whether the waiters of such an object use up what they get, at a known rate.
+func (k Kind) HasTokens() bool { return k == Limiter }
+
 // String returns the name of the kind in commands, rights and metrics, such as "waitgroup".
 func (k Kind) String() string {
 	switch k {

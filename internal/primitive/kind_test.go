@@ -27,7 +27,7 @@ func TestKindsAreThoseOfTheProtocol(t *testing.T) {
 	if Kind(0).Valid() || Kind(NumKinds+1).Valid() {
 		t.Error("kinds outside of the list are valid")
 	}
-	if got := Kind(NumKinds + 1).String(); got != "kind 9" {
+	if got := Kind(NumKinds + 1).String(); got != "kind 10" {
 		t.Errorf("a kind of a later version is %q", got)
 	}
 	if first := slices.Collect(Kinds())[0]; first != Lock {

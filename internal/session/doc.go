@@ -19,7 +19,8 @@
 //     calls that release something may go to twice as many, because they are never refused for
 //     load.
 //   - An ended session keeps its results for GracePeriod, and longer while one of its holds is in
-//     its lock-delay. A session that its client closed leaves nothing behind.
+//     its lock-delay. A session that its client closed leaves nothing behind, unless it has a
+//     minimum hold that is not over.
 //   - There is one timer for each session, and at most one for each call. The timer of a lease may
 //     be early, because most renewals do not move it. All other timers are exact.
 //   - Only live sessions without a stream have requests. Each call that waits or holds has one, and

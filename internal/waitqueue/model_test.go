@@ -277,7 +277,7 @@ func compareQueue(t *rapid.T, queues *waitqueue.Queues, model *modelQueues, q qu
 	}
 	prio, ticket := int32(rapid.IntRange(-1, 1).Draw(t, "prio")), rapid.Uint64Range(1, model.last+1).Draw(t, "ticket")
 	compareNeighbours(t, queues, model, q, prio, ticket)
-	if got, want := queues.AnyAhead(q.on, q.side, prio, ticket, peer), model.ahead(q, prio, ticket, peer); got != want {
+	if got, want := queues.AnyAhead(q.on, q.side, waitqueue.Place{Priority: prio, Ticket: ticket}, peer), model.ahead(q, prio, ticket, peer); got != want {
 		t.Fatalf("AnyAhead of (%d, %d) on %v, except %v: %v, should be %v", prio, ticket, q, peer, got, want)
 	}
 }
@@ -294,11 +294,11 @@ func compareNeighbours(t *rapid.T, queues *waitqueue.Queues, model *modelQueues,
 			behind = id
 		}
 	}
-	got, ok := queues.NextAhead(q.on, q.side, prio, ticket)
+	got, ok := queues.NextAhead(q.on, q.side, waitqueue.Place{Priority: prio, Ticket: ticket})
 	if ok != (before != waitqueue.ID{}) || ok && got != before {
 		t.Fatalf("NextAhead of (%d, %d) on %v is %v %v, should be %v", prio, ticket, q, got, ok, before)
 	}
-	got, ok = queues.NextBehind(q.on, q.side, prio, ticket)
+	got, ok = queues.NextBehind(q.on, q.side, waitqueue.Place{Priority: prio, Ticket: ticket})
 	if ok != (behind != waitqueue.ID{}) || ok && got != behind {
 		t.Fatalf("NextBehind of (%d, %d) on %v is %v %v, should be %v", prio, ticket, q, got, ok, behind)
 	}

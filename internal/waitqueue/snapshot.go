@@ -3,19 +3,36 @@ package waitqueue
 import (
 	"errors"
 	"fmt"
+	"maps"
 
 	"coordd.dev/internal/wire"
+)
+
+// These flags are added to the encoded Commit of a waiter.
+const (
+	flagRounds     Commit = 4 << iota // a round for each arm follows
+	flagJobOptions                    // a group and a minimum hold follow
 )
 
 // Append appends the encoding of the waiter.
 func (w Waiter) Append(b []byte) []byte {
 	b = AppendArms(b, w.Arms)
-	b = wire.AppendUint(b, w.Commit)
+	t, flags := w.Options.Get(), w.Commit
+	if w.Rounds != nil {
+		flags |= flagRounds
+	}
+	if t.Group != "" || t.MinHold != 0 {
+		flags |= flagJobOptions
+	}
+	b = wire.AppendUint(b, flags)
+	for _, r := range w.Rounds {
+		b = r.Append(b)
+	}
+	b = AppendJobOptions(b, t.Group, t.MinHold)
 	b = wire.AppendInt(b, w.Priority)
 	b = wire.AppendUint(b, w.Ticket)
 	b = wire.AppendInt(b, w.Since)
 	b = wire.AppendInt(b, w.Deadline)
-	t := w.Options.Get()
 	b = wire.AppendInt(b, t.Delay)
 	b = wire.AppendString(b, t.Note)
 	if t.Lineage.Empty() {
@@ -25,21 +42,28 @@ func (w Waiter) Append(b []byte) []byte {
 }
 
 func decodeWaiter(d *wire.Decoder) Waiter {
-	return Waiter{
-		Arms:     DecodeArms(d),
-		Commit:   Commit(d.Uint(uint64(CommitAll))),
-		Priority: d.Int32(),
-		Ticket:   d.Uint(maxUint),
-		Since:    Clock(d.Int()),
-		Deadline: Clock(d.Int()),
-		Options:  decodeOptions(d),
+	w := Waiter{Arms: DecodeArms(d)}
+	flags := Commit(d.Uint(uint64(CommitAll | flagRounds | flagJobOptions)))
+	w.Commit = flags &^ (flagRounds | flagJobOptions)
+	if flags&flagRounds != 0 {
+		w.Rounds = make([]Round, len(w.Arms))
+		for i := range w.Rounds {
+			w.Rounds[i] = Round(d.Uint(maxUint))
+		}
 	}
+	var t Options
+	if flags&flagJobOptions != 0 {
+		t.Group, t.MinHold = DecodeJobOptions(d)
+	}
+	w.Priority, w.Ticket, w.Since, w.Deadline = d.Int32(), d.Uint(maxUint), Clock(d.Int()), Clock(d.Int())
+	w.Options = decodeOptions(d, t)
+	return w
 }
 
-// decodeOptions decodes the end of a waiter. Records of the first versions may end after the note.
+// decodeOptions decodes the end of a waiter into t. Records of the first versions may end after the note.
 // A trace may follow, and then a lineage.
-func decodeOptions(d *wire.Decoder) *Options {
-	t := Options{Delay: d.Int(), Note: d.String()}
+func decodeOptions(d *wire.Decoder, t Options) *Options {
+	t.Delay, t.Note = d.Int(), d.String()
 	if !d.More() {
 		return NewOptions(t)
 	}
@@ -127,8 +151,23 @@ func (q *Queues) Check() error {
 	if q.valueBytes != bytes {
 		return fmt.Errorf("the arms have values of %d bytes, counted as %d", bytes, q.valueBytes)
 	}
+	return errors.Join(q.checkRounds(), q.checkDemand())
+}
+
+func (q *Queues) checkDemand() error {
+	demand := map[Object]int64{}
+	for _, w := range q.waiters.All() {
+		for _, a := range w.Arms {
+			if a.On.Kind.HasTokens() {
+				demand[a.On] += a.N
+			}
+		}
+	}
+	if counted := maps.Collect(q.demand.All()); !maps.Equal(counted, demand) {
+		return fmt.Errorf("arms wait for the tokens %v, counted as %v", demand, counted)
+	}
 	return nil
 }
 
 // CheckSum compares the running hash of the waiters with a new computation.
-func (q *Queues) CheckSum() error { return q.waiters.Check() }
+func (q *Queues) CheckSum() error { return errors.Join(q.waiters.Check(), q.served.Check()) }

@@ -6,11 +6,9 @@ import (
 	"strings"
 
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/wire"
 )
 
-// This file has the types that the packages of the primitives share with the machine, and their
-// encodings.
+// This file has the types that the packages of the primitives share with the machine.
 
 // A SessionID identifies a session. Session ids come from a counter and are never used twice. 0
 // stands for no session.
@@ -41,6 +39,9 @@ type Token uint64
 
 // A Clock is a time on the cluster clock, in nanoseconds since the cluster began (rule A1).
 type Clock int64
+
+// Never is later than any time on the cluster clock.
+const Never Clock = 1<<63 - 1
 
 // An Object is a named object of the cluster, such as a lock.
 type Object struct {
@@ -95,8 +96,10 @@ type Arm struct {
 	// Only an exclusive arm of a lock can be delegated.
 	Delegated bool
 
-	N     int64  // permits of a semaphore; 1 for all other kinds
-	Limit int64  // limit of a semaphore, 0 for the stored one; capacity of a channel
+	N     int64  // permits of a semaphore, tokens of a limiter; 1 for all other kinds
+	Limit int64  // limit of a semaphore, 0 for the stored one; capacity of a channel; burst of a limiter
+	Rate  Rate   // of a limiter
+	After int64  // nanoseconds after which the element of a send can be received
 	Codec string // codec of a channel's elements
 
 	// Value is the value of a candidate or leader, or the element to send. For a wait on a cond it
@@ -104,7 +107,8 @@ type Arm struct {
 	Value string
 }
 
-// AnyCapacity is the Limit of an arm that accepts a channel of any capacity.
+// AnyCapacity is the Limit of an arm that accepts a channel of any capacity, or a limiter with any
+// settings.
 const AnyCapacity = -1
 
 // ValueBytes returns the total length of the values of arms.
@@ -148,17 +152,50 @@ type Result struct {
 	Code  Code   // Granted: a hold. Done: an effect, but no hold. Any other code is a refusal.
 	Value int64  // delivery attempt of a received element; for a once, how its function ended
 	Data  string // received element, or result of a once
+
+	DeadLetter *DeadLetter // of an element that is held until it is acknowledged; mostly nil
+}
+
+// A DeadLetter says why a channel has given up an element. It is never changed in place.
+type DeadLetter struct {
+	Channel  string
+	Attempts int64
+	Reason   string // why the last attempt failed
+}
+
+// Size returns the length of the texts in bytes, or 0 if d is nil.
+func (d *DeadLetter) Size() int {
+	if d == nil {
+		return 0
+	}
+	return len(d.Channel) + len(d.Reason)
+}
+
+// A RetryPolicy says what a channel does with an element after a failed attempt (rule E11).
+type RetryPolicy struct {
+	MaxAttempts int64  // 0 for no limit
+	Backoff     int64  // pause after the first attempt, in nanoseconds; it doubles with each further one
+	MaxBackoff  int64  // longest pause, in nanoseconds; 0 for primitive.MaxDelay
+	DeadLetter  string // name of the channel for elements that are given up
 }
 
 // Traits describe an object, apart from its holders and waiters.
 type Traits struct {
-	Limit   int64  // limit of a semaphore that is in force; capacity of a channel
-	Held    int64  // permits; elements buffered or unacknowledged; count of a wait group; entries of a map
+	Limit   int64  // limit of a semaphore that is in force; capacity of a channel; burst of a limiter
+	Held    int64  // permits; all elements of a channel; count of a wait group; entries of a map
 	Unacked int64  // elements that were received but not acknowledged
 	Bytes   int64  // size of the elements, entries or result
 	Codec   string // codec of the elements or values
-	Resized bool   // the capacity of a channel was changed
+	Resized bool   // arms may name any capacity of the channel, or any settings of the limiter
 	State   State
+
+	Policy  RetryPolicy
+	Delayed int64 // elements whose time has not come
+	Aside   int64 // dead letters for which the dead-letter channel has no room
+
+	Rate     Rate
+	Tokens   float64 // of a limiter, less the reserved ones
+	Reserved int64
 }
 
 // A State is a lasting condition of an object. Messages contain the values: never reorder them.
@@ -174,141 +211,5 @@ const (
 // CodecDiffers is the Value of a Mismatch result if the codec is what differs.
 const CodecDiffers = -2
 
-const maxUint = 1<<64 - 1
-
-// Append appends the encoding of the ID.
-func (a ID) Append(b []byte) []byte {
-	return wire.AppendUint(wire.AppendUint(b, a.Session), a.Seq)
-}
-
-// DecodeID decodes an ID.
-func DecodeID(d *wire.Decoder) ID {
-	return ID{SessionID(d.Uint(maxUint)), Seq(d.Uint(maxUint))}
-}
-
-// Append appends the encoding of the object.
-func (a Object) Append(b []byte) []byte {
-	return wire.AppendString(wire.AppendUint(b, a.Kind), a.Name)
-}
-
-// DecodeObject decodes an object. It accepts any kind and name.
-func DecodeObject(d *wire.Decoder) Object {
-	return Object{primitive.Kind(d.Uint(255)), d.String()}
-}
-
-// AppendArms appends the encoding of a list of arms.
-func AppendArms(b []byte, arms []Arm) []byte {
-	b = wire.AppendUint(b, uint64(len(arms)))
-	for _, a := range arms {
-		b = a.On.Append(b)
-		b = wire.AppendUint(b, a.flags())
-		b = wire.AppendInt(b, a.N)
-		b = wire.AppendInt(b, a.Limit)
-		if a.Value != "" {
-			b = wire.AppendString(b, a.Value)
-		}
-		if a.Codec != "" {
-			b = wire.AppendString(b, a.Codec)
-		}
-	}
-	return b
-}
-
-// The flags of an encoded arm.
-const (
-	flagShared = 1 << iota
-	flagValue  // a value follows
-	flagSend
-	flagRecv
-	flagAck
-	flagCodec // a codec follows
-	flagDelegated
-	allFlags = flagShared | flagValue | flagSend | flagRecv | flagAck | flagCodec | flagDelegated
-)
-
-func (a Arm) flags() (f uint8) {
-	if a.Shared {
-		f |= flagShared
-	}
-	if a.Value != "" {
-		f |= flagValue
-	}
-	switch a.Side {
-	case SideSend:
-		f |= flagSend
-	case SideRecv:
-		f |= flagRecv
-	case SideNone:
-	}
-	if a.Ack {
-		f |= flagAck
-	}
-	if a.Codec != "" {
-		f |= flagCodec
-	}
-	if a.Delegated {
-		f |= flagDelegated
-	}
-	return f
-}
-
-func decodeArm(d *wire.Decoder) Arm {
-	a := Arm{On: DecodeObject(d)}
-	f := d.Uint(allFlags)
-	a.Shared, a.Ack, a.Delegated = f&flagShared != 0, f&flagAck != 0, f&flagDelegated != 0
-	switch f & (flagSend | flagRecv) {
-	case flagSend:
-		a.Side = SideSend
-	case flagRecv:
-		a.Side = SideRecv
-	case flagSend | flagRecv:
-		d.Fail("an arm on two sides")
-	}
-	a.N, a.Limit = d.Int(), d.Int()
-	if f&flagValue != 0 {
-		a.Value = d.Text()
-	}
-	if f&flagCodec != 0 {
-		a.Codec = d.Text()
-	}
-	return a
-}
-
-// DecodeArms decodes a list of arms.
-func DecodeArms(d *wire.Decoder) []Arm {
-	n := d.Len()
-	if n == 0 {
-		return nil
-	}
-	arms := make([]Arm, 0, min(n, 64))
-	for i := 0; i < n && !d.Failed(); i++ {
-		arms = append(arms, decodeArm(d))
-	}
-	return arms
-}
-
-// AppendLineage appends the encoding of a lineage, which must not be empty.
-func AppendLineage(b []byte, l *Lineage) []byte {
-	b = wire.AppendString(b, l.Site)
-	b = wire.AppendUint(b, uint64(len(l.Holds)))
-	for _, n := range l.Holds {
-		b = wire.AppendString(n.ID.Append(b), n.Site)
-	}
-	return b
-}
-
-// DecodeLineage decodes a lineage.
-func DecodeLineage(d *wire.Decoder) *Lineage {
-	l := &Lineage{Site: d.String()}
-	n := d.Len()
-	if n > 0 {
-		l.Holds = make([]NamedHold, 0, min(n, primitive.MaxLineage))
-	}
-	for i := 0; i < n && !d.Failed(); i++ {
-		l.Holds = append(l.Holds, NamedHold{DecodeID(d), d.String()})
-	}
-	if l.Empty() {
-		d.Fail("an empty lineage")
-	}
-	return l
-}
+// DeadLetterUnfit is the Value of a Mismatch result if a channel cannot take the dead letters of another.
+const DeadLetterUnfit = -3

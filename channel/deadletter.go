@@ -1,0 +1,169 @@
+package channel
+
+import (
+	"cmp"
+	"strings"
+
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/waitqueue"
+)
+
+// The way of a dead letter: Fail sets it aside in its own channel, MoveDeadLetters moves it to the
+// dead-letter channel when that has room, which is mostly in the same entry, and Redrive sends it back.
+
+// A backlog says that elements of a channel wait aside for a dead-letter channel.
+type backlog struct{ deadLetter, source string }
+
+func (a backlog) Compare(b backlog) int {
+	return cmp.Or(strings.Compare(a.deadLetter, b.deadLetter), strings.Compare(a.source, b.source))
+}
+
+// putWithBacklog stores a channel whose elements that wait aside may have changed.
+func (r *Room) putWithBacklog(obj waitqueue.Object, c channel) {
+	r.channels.Put(obj, c)
+	if key := (backlog{c.policy.DeadLetter, obj.Name}); c.aside > 0 {
+		r.backlogs.Put(key, struct{}{})
+	} else {
+		r.backlogs.Delete(key)
+	}
+}
+
+// setAside makes a delivered element a dead letter.
+func (r *Room) setAside(obj waitqueue.Object, c channel, d delivery, reason string) {
+	e := element{value: d.value, dead: &waitqueue.DeadLetter{Channel: obj.Name, Attempts: d.attempts, Reason: reason}}
+	r.count(&c, d.element, -1)
+	r.count(&c, e, 1)
+	c.lastSend++
+	c.aside++
+	r.withheld.Put(withheldKey{c.number, waitqueue.Never, c.lastSend}, withheldElement{d.priority, e})
+	r.putWithBacklog(obj, c)
+}
+
+// takeAside removes the first element that waits aside. The caller stores the channel.
+func (r *Room) takeAside(c *channel) withheldElement {
+	w := r.takeWithheld(*c, waitqueue.Never)
+	c.aside--
+	r.count(c, w.element, -1)
+	return w
+}
+
+// reviveAside puts the first element that waits aside into the buffer, like a new one.
+func (r *Room) reviveAside(c *channel) {
+	w := r.takeAside(c)
+	r.add(c, w.priority, element{value: w.value})
+}
+
+// openDeadLetter returns a dead-letter channel, and whether it can take elements of a codec. If there
+// is none, it creates one, even beyond MaxChannels. The channel stays, like one that was resized.
+func (r *Room) openDeadLetter(obj waitqueue.Object, codec string) (c channel, fits bool) {
+	c, exists := r.channels.Get(obj)
+	if !exists {
+		r.lastNumber++
+		c = channel{number: r.lastNumber, capacity: MaxCapacity, codec: codec}
+	}
+	if !c.mayStore() || c.codec != codec {
+		return c, false
+	}
+	c.resized = true
+	r.channels.Put(obj, c)
+	return c, true
+}
+
+// MoveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
+// It creates the channel if it was deleted, and returns the channels from which it has taken elements.
+func (r *Room) MoveDeadLetters(to waitqueue.Object) (sources []waitqueue.Object) {
+	for key := range r.backlogs.From(backlog{deadLetter: to.Name}) { // From allows changes of the index
+		if key.deadLetter != to.Name {
+			break
+		}
+		c, _ := r.channels.Get(Named(key.source))
+		dead, fits := r.openDeadLetter(to, c.codec)
+		if !dead.mayStore() || !dead.hasRoom("") {
+			break
+		}
+		aside := c.aside
+		for fits && c.aside > 0 && dead.hasRoom(r.firstAside(c).value) {
+			w := r.takeAside(&c)
+			r.add(&dead, w.priority, w.element)
+		}
+		if c.aside < aside {
+			r.channels.Put(to, dead)
+			r.putWithBacklog(Named(key.source), c)
+			sources = append(sources, Named(key.source))
+		}
+	}
+	return sources
+}
+
+func (r *Room) firstAside(c channel) withheldElement {
+	key, _ := r.withheld.First(withheldKey{channel: c.number, until: waitqueue.Never})
+	w, _ := r.withheld.Get(key)
+	return w
+}
+
+// Redrive returns up to n dead letters of a channel to it, like new elements: those that are buffered
+// in the channel from, as far as there is room, and then those that wait aside. It returns Done and
+// their number, Busy if there is room for none of them, or Invalid, NotFound, Closed or Mismatch.
+func (r *Room) Redrive(obj, from waitqueue.Object, n int64) (waitqueue.Code, int64) {
+	c, exists := r.channels.Get(obj)
+	dead, hasDead := r.channels.Get(from)
+	switch {
+	case !primitive.ValidName(obj.Name) || !primitive.ValidName(from.Name):
+		return waitqueue.Invalid, primitive.MaxName
+	case n < 1 || n > primitive.MaxRedrive || obj == from:
+		return waitqueue.Invalid, primitive.MaxRedrive
+	case !exists:
+		return waitqueue.NotFound, 0
+	case c.closed:
+		return waitqueue.Closed, 0
+	case dead.buffered > 0 && dead.codec != c.codec:
+		return waitqueue.Mismatch, waitqueue.CodecDiffers
+	}
+	moved, full := r.takeBack(obj, &c, &dead, n)
+	for ; moved < n && c.aside > 0; moved++ {
+		r.reviveAside(&c)
+	}
+	if moved == 0 && full {
+		return waitqueue.Busy, 0
+	}
+	if hasDead {
+		r.channels.Put(from, dead)
+	}
+	r.putWithBacklog(obj, c)
+	return waitqueue.Done, moved
+}
+
+// takeBack moves up to n dead letters of c from the buffer of dead to that of c. full says that one
+// did not fit. The caller stores both channels.
+func (r *Room) takeBack(obj waitqueue.Object, c, dead *channel, n int64) (moved int64, full bool) {
+	for at, e := range r.buffered.From(firstPosition(dead.number)) { // From allows changes of the table
+		switch {
+		case at.channel != dead.number || moved == n:
+			return moved, false
+		case e.dead == nil || e.dead.Channel != obj.Name:
+			continue
+		case !c.hasRoom(e.value):
+			return moved, true
+		}
+		r.buffered.Delete(at)
+		dead.buffered--
+		r.count(dead, e, -1)
+		r.add(c, at.priority, element{value: e.value})
+		moved++
+	}
+	return moved, false
+}
+
+// DeadLetters returns the dead letters among the first n buffered elements of a channel.
+func (r *Room) DeadLetters(obj waitqueue.Object, n int) (letters []waitqueue.DeadLetter) {
+	c, _ := r.channels.Get(obj)
+	for at, e := range r.buffered.From(firstPosition(c.number)) {
+		if n--; n < 0 || at.channel != c.number {
+			break
+		}
+		if e.dead != nil {
+			letters = append(letters, *e.dead)
+		}
+	}
+	return letters
+}

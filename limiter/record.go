@@ -1,0 +1,93 @@
+package limiter
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/wire"
+)
+
+// Append appends the encoding of the bucket to out.
+func (b bucket) Append(out []byte) []byte {
+	out = wire.AppendBool(wire.AppendInt(wire.AppendUint(out, b.rate), b.burst), b.changed)
+	out = wire.AppendUint(out, math.Float64bits(b.tokens))
+	return wire.AppendInt(wire.AppendInt(out, b.at), b.reserved)
+}
+
+func decodeBucket(d *wire.Decoder) (waitqueue.Object, bucket) {
+	obj, b := waitqueue.DecodeObject(d), bucket{
+		rate: waitqueue.Rate(d.Uint(uint64(waitqueue.InfiniteRate))), burst: d.Int(), changed: d.Bool(),
+		tokens: math.Float64frombits(d.Uint(math.MaxUint64)), at: waitqueue.Clock(d.Int()), reserved: d.Int(),
+	}
+	if math.IsNaN(b.tokens) || math.IsInf(b.tokens, 0) {
+		d.Fail("the tokens of a limiter are not a number")
+	}
+	return obj, b
+}
+
+// Append appends the encoding of the key to b.
+func (a reservationKey) Append(b []byte) []byte { return wire.AppendUint(a.object.Append(b), a.ticket) }
+
+// Append appends the encoding of the reservation to b.
+func (a reservation) Append(b []byte) []byte {
+	return wire.AppendInt(wire.AppendInt(b, a.tokens), a.at)
+}
+
+// Copy returns an independent copy in O(1): the tables are copied on write.
+func (r *Room) Copy() Room { return Room{r.buckets.Copy(), r.reservations.Copy(), r.now} }
+
+// Sum returns a hash of all limiters, by which replicas notice that they differ.
+func (r *Room) Sum() uint64 { return r.buckets.Sum() + 3*r.reservations.Sum() }
+
+// Save passes the records of all limiters to emit.
+func (r *Room) Save(emit func([]byte) error) error {
+	return errors.Join(r.buckets.Save(emit), r.reservations.Save(emit))
+}
+
+// Restore reads what Save wrote into a new Room. The caller then calls SetClock.
+func (r *Room) Restore(take func() (*wire.Decoder, error)) error {
+	if err := r.buckets.Restore(take, decodeBucket); err != nil {
+		return err
+	}
+	return r.reservations.Restore(take, func(d *wire.Decoder) (reservationKey, reservation) {
+		return reservationKey{waitqueue.DecodeObject(d), d.Uint(math.MaxUint64)}, reservation{d.Int(), waitqueue.Clock(d.Int())}
+	})
+}
+
+// Rebase moves the limiters of a backup from its clock to that of another cluster. Reservations take
+// their tokens at once, because their tickets mean nothing there.
+func (r *Room) Rebase(from, to waitqueue.Clock) {
+	old := r.buckets.Copy()
+	for obj, b := range old.All() {
+		b.refill(from)
+		r.settleAll(obj, &b)
+		b.at = to
+		r.buckets.Put(obj, b)
+	}
+}
+
+// Check returns an error for each invariant that the limiters violate (J10 and J11).
+func (r *Room) Check() (faults []error) {
+	reserved, last := map[waitqueue.Object]int64{}, map[waitqueue.Object]waitqueue.Clock{}
+	for key, res := range r.reservations.All() {
+		if _, ok := r.buckets.Get(key.object); !ok || res.tokens < 1 || res.at < last[key.object] {
+			faults = append(faults, fmt.Errorf("J11: reservation %v is empty, out of order or without a limiter: %+v", key, res))
+		}
+		reserved[key.object] += res.tokens
+		last[key.object] = res.at
+	}
+	for obj, b := range r.buckets.All() {
+		if !(b.tokens <= float64(b.burst)) || b.at > r.now {
+			faults = append(faults, fmt.Errorf("J11: %v with burst %d has %v tokens at %d", obj, b.burst, b.tokens, b.at))
+		}
+		if b.reserved != reserved[obj] {
+			faults = append(faults, fmt.Errorf("J10: %v has %d reserved tokens, counted as %d", obj, reserved[obj], b.reserved))
+		}
+	}
+	return faults
+}
+
+// CheckSum returns an error if a running hash differs from the hash of all records.
+func (r *Room) CheckSum() error { return errors.Join(r.buckets.Check(), r.reservations.Check()) }

@@ -1,0 +1,241 @@
+package lock
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"coordd.dev/internal/cow"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/wire"
+)
+
+// MaxSlotRanges is the number of ranges of slots in a Room at which DropSlots refuses to split more.
+const MaxSlotRanges = 1 << 22
+
+// A SlotRange is N consecutive slots of a semaphore.
+type SlotRange struct{ First, N int64 }
+
+func (s SlotRange) end() int64 { return s.First + s.N }
+
+// A slotSet has ascending ranges with gaps between them. It is never changed in place.
+type slotSet []SlotRange
+
+// newSlotSet returns the set of ascending numbers.
+func newSlotSet(numbers []int64) (set slotSet) {
+	for _, n := range numbers {
+		if last := len(set) - 1; last >= 0 && set[last].end() == n {
+			set[last].N++
+		} else {
+			set = append(set, SlotRange{n, 1})
+		}
+	}
+	return set
+}
+
+func (set slotSet) numbers() (numbers []int64) {
+	for _, s := range set {
+		for n := s.First; n < s.end(); n++ {
+			numbers = append(numbers, n)
+		}
+	}
+	return numbers
+}
+
+// A slotTable says which hold has which slots.
+type slotTable struct {
+	held cow.Table[holderKey, slotSet]
+
+	// These are derived from held. taken joins neighbouring ranges of all holds, so that finding the
+	// lowest free slot takes O(log n). It maps the first slot of a run to the slot after its last.
+	taken     cow.Index[slotKey, int64]
+	numRanges int
+}
+
+type slotKey struct {
+	object waitqueue.Object
+	slot   int64
+}
+
+func (a slotKey) Compare(b slotKey) int {
+	return cmp.Or(a.object.Compare(b.object), cmp.Compare(a.slot, b.slot))
+}
+
+func newSlotTable() slotTable {
+	return slotTable{held: cow.NewTable[holderKey, slotSet](), taken: cow.NewIndex[slotKey, int64]()}
+}
+
+func (t *slotTable) copy() slotTable { return slotTable{t.held.Copy(), t.taken.Copy(), t.numRanges} }
+
+// AssignSlots gives the holder of an arm, which has no slots yet, the lowest free ones. They are
+// below the limit if all permits together are within it.
+func (r *Room) AssignSlots(id waitqueue.ID, a waitqueue.Arm) {
+	var set slotSet
+	next, missing := int64(0), a.N
+	for run, end := range r.slots.taken.From(slotKey{object: a.On}) {
+		if run.object != a.On || run.slot-next >= missing {
+			break
+		}
+		if gap := run.slot - next; gap > 0 {
+			set = append(set, SlotRange{next, gap})
+			missing -= gap
+		}
+		next = end
+	}
+	r.slots.replace(holderKey{a.On, id}, append(set, SlotRange{next, missing}))
+}
+
+// Slots returns the slots that a call holds of a semaphore, ascending. The caller must not change them.
+func (r *Room) Slots(id waitqueue.ID, obj waitqueue.Object) []SlotRange {
+	set, _ := r.slots.held.Get(holderKey{obj, id})
+	return set
+}
+
+// DropSlots frees some slots of a hold and returns 0; the caller then calls Release for as many
+// permits. It returns Invalid if the hold lacks a slot or one is named twice, or Limit and MaxSlotRanges.
+func (r *Room) DropSlots(id waitqueue.ID, obj waitqueue.Object, slots []int64) (waitqueue.Code, int64) {
+	set := slotSet(r.Slots(id, obj))
+	held, named := set.numbers(), slices.Sorted(slices.Values(slots))
+	kept := slices.DeleteFunc(held, func(n int64) bool {
+		_, found := slices.BinarySearch(named, n)
+		return found
+	})
+	if len(kept) != len(held)-len(named) {
+		return waitqueue.Invalid, 0
+	}
+	rest := newSlotSet(kept)
+	if len(rest) > len(set) && r.slots.numRanges >= MaxSlotRanges {
+		return waitqueue.Limit, MaxSlotRanges
+	}
+	r.slots.replace(holderKey{obj, id}, rest)
+	return 0, 0
+}
+
+// trim frees all slots of a hold except its n lowest.
+func (t *slotTable) trim(key holderKey, n int64) {
+	set, _ := t.held.Get(key)
+	var kept slotSet
+	for i := 0; i < len(set) && n > 0; i++ {
+		kept = append(kept, SlotRange{set[i].First, min(set[i].N, n)})
+		n -= set[i].N
+	}
+	t.replace(key, kept)
+}
+
+// replace replaces the slots of a hold.
+func (t *slotTable) replace(key holderKey, set slotSet) {
+	old, _ := t.held.Delete(key)
+	for _, s := range old {
+		t.markFree(key.object, s)
+	}
+	for _, s := range set {
+		if !t.markTaken(key.object, s) {
+			panic("lock: a slot is held already")
+		}
+	}
+	if len(set) > 0 {
+		t.held.Put(key, set)
+	}
+}
+
+// markTaken adds a range to the derived fields. It returns false if one of its slots is taken.
+func (t *slotTable) markTaken(obj waitqueue.Object, s SlotRange) bool {
+	first, end := s.First, s.end()
+	if run, runEnd, ok := t.taken.Last(slotKey{obj, end - 1}); ok && run.object == obj && runEnd >= first {
+		if runEnd > first {
+			return false
+		}
+		first = run.slot
+	}
+	if runEnd, ok := t.taken.Delete(slotKey{obj, end}); ok {
+		end = runEnd
+	}
+	t.taken.Put(slotKey{obj, first}, end)
+	t.numRanges++
+	return true
+}
+
+// markFree removes a range from the derived fields.
+func (t *slotTable) markFree(obj waitqueue.Object, s SlotRange) {
+	run, runEnd, _ := t.taken.Last(slotKey{obj, s.First})
+	if run.slot < s.First {
+		t.taken.Put(run, s.First)
+	} else {
+		t.taken.Delete(run)
+	}
+	if s.end() < runEnd {
+		t.taken.Put(slotKey{obj, s.end()}, runEnd)
+	}
+	t.numRanges--
+}
+
+// derive computes the derived fields.
+func (t *slotTable) derive() error {
+	t.taken, t.numRanges = cow.NewIndex[slotKey, int64](), 0
+	for key, set := range t.held.All() {
+		for _, s := range set {
+			if !t.markTaken(key.object, s) {
+				return fmt.Errorf("a slot from %d to %d of %v is held twice", s.First, s.end()-1, key.object)
+			}
+		}
+	}
+	return nil
+}
+
+// Append appends the encoding of the key to b.
+func (a holderKey) Append(b []byte) []byte { return a.id.Append(a.object.Append(b)) }
+
+// Append appends the encoding of the set to b. It must be the last field of its record.
+func (set slotSet) Append(b []byte) []byte {
+	for _, s := range set {
+		b = wire.AppendInt(wire.AppendInt(b, s.First), s.N)
+	}
+	return b
+}
+
+// SaveSlots passes the records of the slots to emit.
+func (r *Room) SaveSlots(emit func([]byte) error) error { return r.slots.held.Save(emit) }
+
+// RestoreSlots reads what SaveSlots wrote.
+func (r *Room) RestoreSlots(take func() (*wire.Decoder, error)) error {
+	err := r.slots.held.Restore(take, func(d *wire.Decoder) (key holderKey, set slotSet) {
+		key = holderKey{waitqueue.DecodeObject(d), waitqueue.DecodeID(d)}
+		for end, left := int64(-1), int64(primitive.MaxSlots); d.More(); {
+			s := SlotRange{d.Int(), d.Int()}
+			if s.First <= end || s.N < 1 || s.N > left || s.First > math.MaxInt64-s.N {
+				d.Fail("invalid slots")
+			}
+			set, end, left = append(set, s), s.end(), left-s.N
+		}
+		return key, set
+	})
+	if err != nil {
+		return err
+	}
+	return r.slots.derive()
+}
+
+// checkSlots verifies that no slot is held twice, and that a hold with slots has one for each permit.
+func (r *Room) checkSlots() (faults []error) {
+	for key, set := range r.slots.held.All() {
+		if share, _ := r.holders.Get(key); share.N != int64(len(set.numbers())) {
+			faults = append(faults, fmt.Errorf("J2: %v holds %d permits of %v, but the slots %v", key.id, share.N, key.object, set))
+		}
+	}
+	want := slotTable{held: r.slots.held}
+	if err := want.derive(); err != nil {
+		return append(faults, fmt.Errorf("J2: %w", err))
+	}
+	same := want.taken.Len() == r.slots.taken.Len() && want.numRanges == r.slots.numRanges
+	for run, end := range want.taken.All() {
+		got, _ := r.slots.taken.Get(run)
+		same = same && got == end
+	}
+	if !same {
+		faults = append(faults, errors.New("J10: the index of the slots differs from the holds"))
+	}
+	return faults
+}
