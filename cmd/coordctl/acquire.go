@@ -142,9 +142,9 @@ func (r *runner) waitForHold(ctx context.Context, cancel context.CancelCauseFunc
 }
 
 // acquireError returns the failure to acquire r.claim. status says who holds it. nil stays nil, and
-// errDrained is for runForElements.
+// errDrained and errOnceDone are for the caller.
 func (r *runner) acquireError(err error, status string) error {
-	if err == nil || errors.Is(err, errDrained) {
+	if err == nil || errors.Is(err, errDrained) || errors.Is(err, errOnceDone) {
 		return err
 	}
 	return r.refusal(err, status)
@@ -162,6 +162,8 @@ func (r *runner) request(ctx context.Context, c *client.Client) (heldObject, err
 		return electionHold{l}, nil
 	case kindChannel:
 		return r.receiveElement(ctx, c)
+	case kindOnce:
+		return r.requestOnce(ctx, c)
 	case kindWaitGroup:
 		return r.addToGroup(ctx, c)
 	}
@@ -180,13 +182,13 @@ func (r *runner) requestHold(ctx context.Context, c *client.Client) (*client.Hol
 	case w.kind == kindSemaphore:
 		return c.Semaphore(w.name, w.limit).AcquireHold(ctx, w.count)
 	case w.shared && r.nonblock:
-		return c.RWMutex(w.name).TryRLockContext(ctx)
+		return c.RWMutex(w.name, client.WithMinHold(w.minHold)).TryRLockContext(ctx)
 	case w.shared:
-		return c.RWMutex(w.name).RLockContext(ctx)
+		return c.RWMutex(w.name, client.WithMinHold(w.minHold)).RLockContext(ctx)
 	case r.nonblock:
-		return c.Mutex(w.name).TryLockContext(ctx)
+		return c.Mutex(w.name, client.WithMinHold(w.minHold)).TryLockContext(ctx)
 	default:
-		return c.Mutex(w.name).LockContext(ctx)
+		return c.Mutex(w.name, client.WithMinHold(w.minHold)).LockContext(ctx)
 	}
 }
 
@@ -230,7 +232,7 @@ func (p *waitProgress) run(ctx context.Context) {
 		defer cancel()
 	}
 	next := newTimer(quietPeriod)
-	if p.follow { // it is normal for a worker to wait for elements
+	if p.quiet || p.follow { // it is normal for a worker to wait for elements
 		next = newTimer(0)
 	}
 	defer next.Stop()
@@ -307,7 +309,7 @@ func (a *app) timeoutHint(limited bool) string {
 func clientKinds() map[string]client.Kind {
 	return map[string]client.Kind{
 		kindLock: client.KindLock, kindSemaphore: client.KindSemaphore, kindElection: client.KindElection,
-		kindChannel: client.KindChan, kindWaitGroup: client.KindWaitGroup,
+		kindChannel: client.KindChan, kindWaitGroup: client.KindWaitGroup, kindOnce: client.KindOnce,
 	}
 }
 

@@ -128,12 +128,17 @@ func (c *child) runningGroup() []process {
 
 // forward passes a signal of coordctl on to the command.
 func (c *child) forward(sig syscall.Signal) error {
-	c.askedToEnd = c.askedToEnd || sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 && sig != syscall.SIGWINCH
+	c.askedToEnd = c.askedToEnd || asksToEnd(sig)
 	fromTerminal := sig == syscall.SIGINT || sig == syscall.SIGQUIT || sig == syscall.SIGWINCH
 	if fromTerminal && !c.ownGroup && inForeground() {
 		return nil // the terminal has sent it to the command too, and many programs take a second ^C for "at once"
 	}
 	return c.signal(sig)
+}
+
+// asksToEnd reports whether one of the signals that coordctl catches is meant to end a process.
+func asksToEnd(sig os.Signal) bool {
+	return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 && sig != syscall.SIGWINCH
 }
 
 // outcome returns what happened to a command that was to be stopped.

@@ -37,7 +37,7 @@ func argumentSources() map[string][]nameSource {
 	lock, semaphore, election := objectsOf(coordv1.Kind_KIND_LOCK), objectsOf(coordv1.Kind_KIND_SEMAPHORE), objectsOf(coordv1.Kind_KIND_ELECTION)
 	channel, group, table := objectsOf(coordv1.Kind_KIND_CHAN), objectsOf(coordv1.Kind_KIND_WAIT_GROUP), objectsOf(coordv1.Kind_KIND_MAP)
 	return map[string][]nameSource{
-		"lock": {lock}, "sem": {semaphore}, "elect": {election},
+		"lock": {lock}, "sem": {semaphore}, "elect": {election}, "once": {objectsOf(coordv1.Kind_KIND_ONCE)}, "cron": {},
 		"send": {channel}, "recv": {channel}, "close": {channel},
 		"waitgroup run": {group}, "waitgroup add": {group}, "waitgroup done": {group}, "waitgroup wait": {group},
 		"map get": {table, mapKeys}, "map put": {table, mapKeys}, "map delete": {table, mapKeys}, "map list": {table}, "map watch": {table},

@@ -59,6 +59,7 @@
 //	connection.go, nodes.go       endpoints, TLS and token; calls to the nodes
 //	calls.go                      sessions for commands that run no other command
 //	child.go, process_*.go        the command's process, and those that it starts
+//	tick.go                       schedules and ticks of once and cron
 //	lineage.go                    what outer coordctl processes hold
 //	complete*.go                  what shells offer when the user presses TAB
 //	kinds.go, watch.go            names and states of objects; streams of changes

@@ -72,6 +72,8 @@ type runOptions struct {
 	verb          string // the command of coordctl, for messages
 	claim         claim
 	argv          []string
+	env           []string // further variables for the command
+	quiet         bool     // do not report a wait
 	nonblock      bool
 	wait          time.Duration // 0: without limit
 	conflictCode  int           // exit code if the claim is not acquired
@@ -97,7 +99,7 @@ environment has these variables:
 
   COORD_FENCING_TOKEN  fencing token, unless others can hold the same at the same time
   COORD_LOCK_NAME      the name
-  COORD_LOCK_KIND      lock, semaphore, election, channel or waitgroup
+  COORD_LOCK_KIND      lock, semaphore, election, once, channel or waitgroup
   COORD_SESSION_ID     session, for coordctl explain and coordctl session revoke
   COORD_LINEAGE        lets a coordctl inside COMMAND detect deadlocks
 
@@ -173,6 +175,11 @@ func (a *app) parseRunOptions(cmd *cobra.Command, f *runFlags, args []string, c 
 		return nil, usageError(cmd, err.Error())
 	}
 	c.name = name
+	return a.checkRunFlags(cmd, f, c, argv)
+}
+
+// checkRunFlags returns the options with which argv runs while c is held.
+func (a *app) checkRunFlags(cmd *cobra.Command, f *runFlags, c claim, argv []string) (*runOptions, error) {
 	o := &runOptions{
 		verb: cmd.Name(), claim: c, argv: argv,
 		nonblock: f.nonblock, wait: time.Duration(f.wait), conflictCode: f.conflictCode,

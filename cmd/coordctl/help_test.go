@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	needsInterrupt = regexp.MustCompile(`(get|describe|explain|status) .*-w|--observe|map watch|waitgroup add`)
+	needsInterrupt = regexp.MustCompile(`(get|describe|explain|status) .*-w|--observe|map watch|waitgroup add|coordctl cron .* -- `)
 	otherCluster   = regexp.MustCompile(`--endpoints`)
 )
 
@@ -90,6 +90,9 @@ func runExample(t *testing.T, line string) (code int, stderr string) {
 	shell, piped := "exec "+line, strings.Contains(line, " | ")
 	if piped {
 		shell = line // it ends with the pipe
+	}
+	if strings.HasPrefix(line, "coordctl cron") {
+		shell = "exec 2>&1; " + shell // it may be hours until the first tick
 	}
 	cmd := exec.Command("sh", "-c", shell)
 	var errs strings.Builder

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/primitive"
@@ -22,10 +23,12 @@ type claim struct {
 
 	// These fields are not part of a lineage.
 
-	limit    int64        // of a semaphore; for a channel, its capacity
-	codec    client.Codec // of a channel
-	value    string       // of a candidate
-	priority int          // of a candidate
+	limit    int64         // of a semaphore; for a channel, its capacity
+	codec    client.Codec  // of a channel
+	value    string        // of a candidate
+	minHold  time.Duration // of a lock
+	keep     time.Duration // of a once
+	priority int           // of a candidate
 }
 
 const (
@@ -35,6 +38,7 @@ const (
 	kindElection  = "election"
 	kindChannel   = "channel"
 	kindWaitGroup = "waitgroup"
+	kindOnce      = "once"
 )
 
 // A lineage is what the coordctl processes hold inside which this one runs, the outermost first. It is
@@ -47,7 +51,7 @@ const (
 //
 // The text is a list of entries with spaces between them:
 //
-//	lock:x:NAME  lock:s:NAME  semaphore:COUNT:NAME  election:x:NAME  channel:x:NAME
+//	lock:x:NAME  lock:s:NAME  semaphore:COUNT:NAME  election:x:NAME  channel:x:NAME  once:x:NAME
 //
 // x is an exclusive lock, s a shared one. NAME is escaped as in the path of a URL. A comma and the id
 // of the hold may follow.
@@ -85,7 +89,7 @@ func parseClaim(entry string) (claim, error) {
 		if !c.shared && parts[1] != "x" {
 			return claim{}, errors.New("the mode must be x or s")
 		}
-	case kindElection, kindChannel:
+	case kindElection, kindChannel, kindOnce:
 		if parts[1] != "x" {
 			return claim{}, errors.New("the mode must be x")
 		}

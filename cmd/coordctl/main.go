@@ -72,7 +72,7 @@ func (a *app) rootCommand() *cobra.Command {
 of an election in a coordd cluster. It also uses the channels, wait groups and maps of
 the cluster, and shows who holds what and who waits.
 
-Exit codes of lock, sem, elect, recv --ack and waitgroup run are those of the command
+Exit codes of lock, sem, elect, once, recv --ack and waitgroup run are those of the command
 that they run, and these:
 
    75  not acquired            125  coordctl failed
@@ -124,7 +124,7 @@ Exit codes of all other commands:
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err) })
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
-	root.AddCommand(a.lockCommand(), a.semCommand(), a.electCommand(),
+	root.AddCommand(a.lockCommand(), a.semCommand(), a.electCommand(), a.onceCommand(), a.cronCommand(),
 		a.sendCommand(), a.recvCommand(), a.closeCommand(), a.waitGroupCommand(), a.mapCommand(), a.deleteCommand(),
 		a.getCommand(), a.describeCommand(), a.explainCommand(), a.statusCommand(), a.debugCommand(), a.benchCommand(), a.sessionCommand(),
 		a.memberCommand(), a.snapshotCommand(), a.certCommand(), a.tokenCommand(), a.versionCommand(), a.manCommand())

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,12 +17,13 @@ import (
 	"coordd.dev/internal/primitive"
 )
 
-// A runner carries out one lock, sem, elect, recv --ack or waitgroup run: it acquires what the command
-// line asks for, runs the command, and releases it.
+// A runner carries out a command of coordctl that runs another one: it acquires what the command line asks
+// for, runs the command, and releases it.
 type runner struct {
 	*app
 	*runOptions
 	targets   []string
+	subject   string         // what messages are about, if not the name of the claim
 	ancestors lineage        // what the coordctl processes hold inside which this one runs
 	signals   chan os.Signal // for the command; before it runs, a signal ends the wait
 }
@@ -33,9 +35,13 @@ const (
 	statusTimeout  = time.Second      // for the answer who holds it; -w may last longer by this
 )
 
-// runWithHold runs the command of o while it holds o.claim. It checks the arguments first, then the
-// command, and asks the cluster last.
+// runWithHold runs the command of o while it holds o.claim.
 func (a *app) runWithHold(ctx context.Context, o *runOptions) error {
+	return a.withRunner(ctx, o, (*runner).acquireAndRun)
+}
+
+// withRunner checks the arguments first, then the command, and then calls run, which asks the cluster.
+func (a *app) withRunner(ctx context.Context, o *runOptions, run func(*runner, context.Context, *exec.Cmd) error) error {
 	targets, err := a.targets()
 	if err != nil {
 		return &failure{action: err.Error(), hint: "write host:port[,host:port...]", code: exitCoordctl}
@@ -62,7 +68,12 @@ func (a *app) runWithHold(ctx context.Context, o *runOptions) error {
 	r.catchSignals()
 	defer signal.Stop(r.signals)
 	adoptOrphans()
-	if o.claim.kind == kindChannel {
+	return run(r, ctx, cmd)
+}
+
+// acquireAndRun acquires r.claim, runs the command, and releases the claim.
+func (r *runner) acquireAndRun(ctx context.Context, cmd *exec.Cmd) error {
+	if r.claim.kind == kindChannel {
 		return r.runForElements(ctx, cmd)
 	}
 	c, hold, err := r.acquire(ctx, nil)
@@ -98,6 +109,7 @@ func (r *runner) runCommand(c *client.Client, hold heldObject, cmd *exec.Cmd) (*
 		held.id = ids[0]
 	}
 	cmd.Env = childEnv(r.environ, held, hold.Token(), c.Session().ID, r.ancestors)
+	cmd.Env = append(cmd.Env, r.env...)
 	if d, ok := hold.(elementHold); ok {
 		d.passTo(cmd)
 	}
@@ -105,10 +117,14 @@ func (r *runner) runCommand(c *client.Client, hold heldObject, cmd *exec.Cmd) (*
 	if err != nil {
 		return nil, startFailure(r.argv[0], err)
 	}
-	// SIGWINCH is passed on, but must not end a wait before. Only the command line knows what it means
+	// SIGWINCH is passed on, but must not end a wait. Only the command line knows what it means
 	// to the command: it stops Apache's httpd.
-	signal.Notify(r.signals, syscall.SIGWINCH)
-	reason, err := r.supervisor(hold).supervise(child)
+	resizes := make(chan os.Signal, 1)
+	signal.Notify(resizes, syscall.SIGWINCH)
+	defer signal.Stop(resizes)
+	g := r.supervisor(hold)
+	g.resizes = resizes
+	reason, err := g.supervise(child)
 	switch reason {
 	case holdLost:
 		return child, r.lostError(hold, child.outcome())
@@ -180,12 +196,12 @@ func (r *runner) release(ctx context.Context, c *client.Client, hold heldObject)
 	}
 	if err != nil && !known {
 		r.warnf("%s: the cluster has not confirmed the release; %s in %s at the latest",
-			r.title(), r.claim.wordFor("it is free", "another candidate can lead"), formatDuration(r.ttl))
+			r.title(), r.claim.wordFor("it is free", "another candidate can lead"), formatDuration(max(r.ttl, r.claim.minHold)))
 	}
 }
 
 // title returns what the user asked for, such as "lock deploy".
-func (r *runner) title() string { return r.verb + " " + quote(r.claim.name) }
+func (r *runner) title() string { return r.verb + " " + cmp.Or(r.subject, quote(r.claim.name)) }
 
 // warnf writes a line to stderr.
 func (r *runner) warnf(format string, args ...any) {
@@ -250,6 +266,8 @@ func (c claim) exposure(token client.Token) string {
 		rival = "another client may lead"
 	case kindChannel:
 		rival = "another client may get the element"
+	case kindOnce:
+		rival = "another client may run its command"
 	default:
 		rival = "another client may get the lock"
 	}

@@ -14,11 +14,12 @@ import (
 // is lost or the command runs too long.
 type supervisor struct {
 	signals     <-chan os.Signal
-	lost        <-chan struct{} // closed when the hold is lost
-	holdErr     func() error    // nil as long as the hold is valid by the clock
-	killAfter   time.Duration   // from TERM to KILL
-	killTimeout time.Duration   // from KILL until processes that still run are reported
-	maxRun      time.Duration   // 0: without limit
+	resizes     <-chan os.Signal // SIGWINCH
+	lost        <-chan struct{}  // closed when the hold is lost
+	holdErr     func() error     // nil as long as the hold is valid by the clock
+	killAfter   time.Duration    // from TERM to KILL
+	killTimeout time.Duration    // from KILL until processes that still run are reported
+	maxRun      time.Duration    // 0: without limit
 
 	onSurvivors  func(why stopReason, s remainingProcesses) // called for processes that could not be stopped
 	onLostSignal func(sig syscall.Signal, err error)        // called for a signal that could not be passed on
@@ -60,11 +61,9 @@ func (g supervisor) supervise(c *child) (stopReason, error) {
 			}
 			s.nextCheck.Reset(0)
 		case sig := <-g.signals:
-			if sig, ok := sig.(syscall.Signal); ok {
-				if err := c.forward(sig); err != nil {
-					g.onLostSignal(sig, err)
-				}
-			}
+			g.forward(c, sig)
+		case sig := <-g.resizes:
+			g.forward(c, sig)
 		case <-lost:
 			lost = nil
 			s.start(holdLost, g.lostAt())
@@ -76,6 +75,14 @@ func (g supervisor) supervise(c *child) (stopReason, error) {
 			if s.check(done == nil) {
 				return s.reason, result
 			}
+		}
+	}
+}
+
+func (g supervisor) forward(c *child, sig os.Signal) {
+	if sig, ok := sig.(syscall.Signal); ok {
+		if err := c.forward(sig); err != nil {
+			g.onLostSignal(sig, err)
 		}
 	}
 }

@@ -37,6 +37,7 @@ func commandSynonyms() map[string][]string {
 		"coordctl lock":           {"flock", "mutex", "acquire", "run", "exec"},
 		"coordctl sem":            {"semaphore"},
 		"coordctl elect":          {"election", "leader", "campaign"},
+		"coordctl cron":           {"crontab", "schedule", "timer"},
 		"coordctl send":           {"publish", "push", "enqueue"},
 		"coordctl recv":           {"receive", "consume", "pop", "dequeue"},
 		"coordctl waitgroup":      {"wg"},

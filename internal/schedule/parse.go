@@ -1,0 +1,154 @@
+package schedule
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	_ "time/tzdata" // containers often have no database of time zones
+
+	"github.com/robfig/cron/v3"
+)
+
+// Zone returns the time zone with an IANA name. It refuses the zone of the host, on which hosts may differ.
+func Zone(name string) (*time.Location, error) {
+	zone, err := time.LoadLocation(name)
+	if err != nil || name == "" || name == "Local" || name == "localtime" {
+		return nil, errors.New("not the name of a time zone: write one such as UTC or Europe/Berlin")
+	}
+	return zone, nil
+}
+
+// Every returns the schedule whose ticks are the multiples of d since the start of 1970 in UTC.
+func Every(d time.Duration) (*Schedule, error) {
+	if d < time.Second || d > 366*24*time.Hour || d%time.Second != 0 {
+		return nil, errors.New("an interval must be whole seconds, from 1s to 366d")
+	}
+	return &Schedule{interval: int64(d / time.Second), zone: time.UTC, layout: time.RFC3339}, nil
+}
+
+// Parse reads a schedule of the calendar: the five fields of a crontab, six fields that begin with the
+// second, a shorthand such as @daily, or a unit such as day. The ticks of the units day, week, month and
+// year are named by their date.
+func Parse(spec string, zone *time.Location) (*Schedule, error) {
+	s := &Schedule{zone: zone, layout: time.RFC3339}
+	spec = strings.ToLower(strings.TrimSpace(spec))
+	if slices.Contains([]string{"day", "week", "month", "year"}, spec) {
+		s.layout = time.DateOnly
+	}
+	fields := strings.Fields(expand(spec))
+	switch {
+	case strings.Contains(spec, "tz="): // the library would take it, or panic
+		return nil, errors.New("the time zone is not part of the schedule: give it with --tz")
+	case spec == "@reboot":
+		return nil, errors.New("hosts do not boot at the same time: use coordctl once without a schedule")
+	case len(fields) == 5:
+		fields = slices.Insert(fields, 0, "0")
+	case len(fields) != 6:
+		return nil, errors.New("not a schedule: write five fields such as '30 3 * * *', a unit such as hour or day, or an interval such as 10m")
+	}
+	var err error
+	if s.fields, err = parseFields(fields); err != nil {
+		return nil, err
+	}
+	if _, ok := firstMatch(s.fields, 0); !ok {
+		return nil, errors.New("no year has such a date")
+	}
+	return s, nil
+}
+
+// expand returns the fields for which a word stands, or else spec.
+func expand(spec string) string {
+	switch spec {
+	case "second":
+		return "* * * * * *"
+	case "minute":
+		return "* * * * *"
+	case "hour", "@hourly":
+		return "0 * * * *"
+	case "day", "@daily", "@midnight":
+		return "0 0 * * *"
+	case "week":
+		return "0 0 * * mon"
+	case "@weekly":
+		return "0 0 * * sun"
+	case "month", "@monthly":
+		return "0 0 1 * *"
+	case "year", "@yearly", "@annually":
+		return "0 0 1 1 *"
+	}
+	return spec
+}
+
+// fieldSyntax is stricter than the library, which takes "," for no value at all and "*-5" for all.
+var fieldSyntax = regexp.MustCompile(`^((\*|\?|\w+(-\w+)?)(/\d{1,2})?,)+$`)
+
+// parseFields parses six fields. It checks each by itself first, so that an error can name the field.
+func parseFields(fields []string) (*cron.SpecSchedule, error) {
+	const dayOfMonth, dayOfWeek = 3, 5
+	texts := slices.Clone(fields)
+	texts[dayOfWeek] = sundayAsZero(texts[dayOfWeek])
+	var all cron.ParseOption
+	for i, f := range []struct {
+		option       cron.ParseOption
+		name, values string
+	}{
+		{cron.Second, "second", "0-59"},
+		{cron.Minute, "minute", "0-59"},
+		{cron.Hour, "hour", "0-23"},
+		{cron.Dom, "day of the month", "1-31"},
+		{cron.Month, "month", "1-12 or jan-dec"},
+		{cron.Dow, "day of the week", "0-7 or sun-sat"},
+	} {
+		if _, err := cron.NewParser(f.option).Parse(texts[i]); err != nil || !fieldSyntax.MatchString(fields[i]+",") {
+			return nil, fmt.Errorf("the %s is %q: write *, or values, rising ranges and steps within %s", f.name, fields[i], f.values)
+		}
+		all |= f.option
+	}
+	parsed, err := cron.NewParser(all).Parse(strings.Join(texts, " "))
+	spec, ok := parsed.(*cron.SpecSchedule)
+	if !ok {
+		return nil, fmt.Errorf("parse fields: %w", err)
+	}
+	spec.Location = time.UTC
+	// In a crontab, a day must match both fields if one begins with a star. The library marks a star with
+	// the highest bit, but not if a step follows.
+	if fields[dayOfMonth][0] == '*' || fields[dayOfWeek][0] == '*' {
+		spec.Dom |= 1 << 63
+	}
+	return spec, nil
+}
+
+// untilSunday matches a range of days that ends with Sunday, with its first day and its step.
+var untilSunday = regexp.MustCompile(`^(\w+)-(?:0?7|sun)(?:/([1-9]\d?))?$`)
+
+// sundayAsZero rewrites days of the week for the library, which does not know Sunday as day 7.
+func sundayAsZero(field string) string {
+	items := strings.Split(field, ",")
+	for i, item := range items {
+		if item == "7" || item == "07" {
+			items[i] = "0"
+		}
+		m := untilSunday.FindStringSubmatch(item)
+		if m == nil {
+			continue
+		}
+		first, err := strconv.Atoi(m[1])
+		if err != nil {
+			first = slices.Index([]string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}, m[1])
+		}
+		if first < 0 || first > 7 || first == 0 && strings.Contains(item, "-sun") {
+			continue
+		}
+		step, _ := strconv.Atoi(m[2]) // 0 if there is none
+		var days []string
+		for day := first; day <= 7; day += max(step, 1) {
+			days = append(days, strconv.Itoa(day%7))
+		}
+		items[i] = strings.Join(days, ",")
+	}
+	return strings.Join(items, ",")
+}
