@@ -116,7 +116,11 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 func (r *runner) dial(ctx context.Context, limit time.Duration) (*client.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return client.Dial(ctx, strings.Join(r.targets, ","), r.dialOptions(filepath.Base(r.argv[0]),
+	name := "coordctl " + r.verb
+	if len(r.argv) > 0 {
+		name = filepath.Base(r.argv[0])
+	}
+	return client.Dial(ctx, strings.Join(r.targets, ","), r.dialOptions(name,
 		client.WithTTL(r.ttl), client.WithEndEarly(r.killAfter))...)
 }
 
@@ -147,6 +151,9 @@ func (r *runner) acquireError(err error, status string) error {
 	if err == nil || errors.Is(err, errDrained) || errors.Is(err, errOnceDone) {
 		return err
 	}
+	if f, ok := errors.AsType[*failure](err); ok {
+		return f
+	}
 	return r.refusal(err, status)
 }
 
@@ -164,6 +171,8 @@ func (r *runner) request(ctx context.Context, c *client.Client) (heldObject, err
 		return r.receiveElement(ctx, c)
 	case kindOnce:
 		return r.requestOnce(ctx, c)
+	case kindLimiter: // nothing is held afterwards
+		return nil, r.takeTokens(ctx, c)
 	case kindWaitGroup:
 		return r.addToGroup(ctx, c)
 	}
@@ -178,9 +187,9 @@ func (r *runner) requestHold(ctx context.Context, c *client.Client) (*client.Hol
 	w := r.claim
 	switch {
 	case w.kind == kindSemaphore && r.nonblock:
-		return c.Semaphore(w.name, w.limit).TryAcquireHold(ctx, w.count)
+		return c.Semaphore(w.name, w.limit, client.WithGroup(w.group)).TryAcquireHold(ctx, w.count)
 	case w.kind == kindSemaphore:
-		return c.Semaphore(w.name, w.limit).AcquireHold(ctx, w.count)
+		return c.Semaphore(w.name, w.limit, client.WithGroup(w.group)).AcquireHold(ctx, w.count)
 	case w.shared && r.nonblock:
 		return c.RWMutex(w.name, client.WithMinHold(w.minHold)).TryRLockContext(ctx)
 	case w.shared:
@@ -192,124 +201,12 @@ func (r *runner) requestHold(ctx context.Context, c *client.Client) (*client.Hol
 	}
 }
 
-// A waitProgress tells the user what coordctl waits for, after a second. On a terminal it keeps the
-// line up to date. Elsewhere it prints one line, and a second one if the cluster did not answer at
-// first.
-//
-// It also ends the wait after -w. Just before, it asks who holds the object, because the answer then
-// contains coordctl's own place in the queue.
-type waitProgress struct {
-	*runner
-	client *client.Client
-	giveUp context.CancelCauseFunc
-	cancel context.CancelFunc
-	done   chan struct{}
-	status string // at the end of -w; may be read once done is closed
-}
-
-func (r *runner) reportProgress(ctx context.Context, giveUp context.CancelCauseFunc, c *client.Client) *waitProgress {
-	ctx, cancel := context.WithCancel(ctx)
-	p := &waitProgress{runner: r, client: c, giveUp: giveUp, cancel: cancel, done: make(chan struct{})}
-	go p.run(ctx)
-	return p
-}
-
-// stop ends the reports. If the wait was given up, it returns the status at that time.
-func (p *waitProgress) stop() string {
-	p.cancel()
-	<-p.done
-	return p.status
-}
-
-func (p *waitProgress) run(ctx context.Context) {
-	defer close(p.done)
-	limit := newTimer(p.wait)
-	defer limit.Stop()
-	waiting := ctx
-	if p.wait > 0 {
-		var cancel context.CancelFunc
-		waiting, cancel = context.WithTimeout(ctx, p.wait) // ends when limit fires
-		defer cancel()
-	}
-	next := newTimer(quietPeriod)
-	if p.quiet || p.follow { // it is normal for a worker to wait for elements
-		next = newTimer(0)
-	}
-	defer next.Stop()
-	rewrite, printed := isTerminal(p.stderr), false
-	for {
-		select {
-		case <-ctx.Done():
-		case <-limit.C:
-			p.status = p.fetchStatus(ctx)
-			p.giveUp(errWaitOver)
-		case <-next.C:
-			status := p.fetchStatus(waiting)
-			if waiting.Err() == nil && (status != "" || rewrite || !printed) {
-				p.print(status, rewrite)
-				printed = true
-			}
-			if status == "" || rewrite {
-				next.Reset(quietPeriod)
-			}
-			continue
-		}
-		if rewrite && printed {
-			fmt.Fprint(p.stderr, "\r\x1b[K")
-		}
-		return
-	}
-}
-
-func (p *waitProgress) print(status string, rewrite bool) {
-	if status == "" {
-		status = "no answer from the cluster"
-	}
-	line := "coordctl: waiting for " + quote(p.claim.name) + ": " + status + p.timeoutHint(p.wait > 0)
-	if rewrite {
-		fmt.Fprint(p.stderr, "\r"+line+"\x1b[K")
-		return
-	}
-	fmt.Fprintln(p.stderr, line)
-}
-
-// fetchStatus returns who holds the object and how many waiters are ahead of coordctl, or "" if the
-// cluster does not answer.
-func (p *waitProgress) fetchStatus(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, min(statusTimeout, p.answerLimit(statusTimeout)))
-	defer cancel()
-	d, err := p.client.Describe(ctx, clientKinds()[p.claim.kind], p.claim.name)
-	if err != nil {
-		return ""
-	}
-	ahead := d.Waiting // if coordctl does not wait yet
-	if ahead > len(d.Waiters) {
-		ahead-- // it waits behind those that are listed
-	}
-	me := p.client.Session().ID
-	for i, w := range d.Waiters {
-		if w.Session == me {
-			ahead = i
-			break
-		}
-	}
-	return p.claim.holderText(d.Holders, ahead)
-}
-
-// timeoutHint returns a hint for users who gave --timeout and meant -w, because flock(1) calls it so.
-func (a *app) timeoutHint(limited bool) string {
-	if !a.timeoutSet || limited {
-		return ""
-	}
-	d := formatDuration(time.Duration(a.timeout))
-	return "; --timeout " + d + " limits only the answers of the cluster: to give up after " + d + ", use -w " + d
-}
-
 // clientKinds returns the client's kind for each kind of claim.
 func clientKinds() map[string]client.Kind {
 	return map[string]client.Kind{
 		kindLock: client.KindLock, kindSemaphore: client.KindSemaphore, kindElection: client.KindElection,
 		kindChannel: client.KindChan, kindWaitGroup: client.KindWaitGroup, kindOnce: client.KindOnce,
+		kindLimiter: client.KindLimiter,
 	}
 }
 
@@ -325,7 +222,7 @@ func (r *runner) refusal(err error, status string) *failure {
 	if errors.Is(err, errWaitOver) { // if the cluster refused it at the same time, that counts
 		if status == "" {
 			status = "the cluster did not say who " + r.claim.wordFor("holds", "leads") + " it"
-			if r.claim.kind == kindChannel {
+			if r.claim.kind == kindChannel || r.claim.kind == kindLimiter {
 				status = "the cluster did not say what is in it"
 			}
 		}
@@ -340,6 +237,9 @@ func (r *runner) refusal(err error, status string) *failure {
 		if r.claim.kind == kindChannel {
 			hint = mismatchHint(err, kindChannel, r.claim.name)
 		}
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		reason, hint = notUpgraded, upgradeHint
 	}
 	if errors.Is(err, client.ErrForbidden) {
 		hint = askAdminHint
@@ -387,6 +287,8 @@ func (c claim) holderText(holders []client.Holder, ahead int) string {
 	switch {
 	case c.kind == kindChannel:
 		s = emptyChannelText(len(holders))
+	case c.kind == kindLimiter:
+		s = "not enough tokens"
 	case len(holders) == 0:
 		s = c.wordFor("held", "led") + " by nobody now"
 	default:

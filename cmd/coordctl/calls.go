@@ -72,6 +72,9 @@ func sessionError(action string, err error) error {
 	if err == nil {
 		return nil
 	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		return &failure{action: action, reason: notUpgraded, hint: upgradeHint, code: exitRefused}
+	}
 	f := &failure{action: action, code: exitFailed}
 	for _, known := range []struct {
 		is   error

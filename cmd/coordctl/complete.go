@@ -38,7 +38,8 @@ func argumentSources() map[string][]nameSource {
 	channel, group, table := objectsOf(coordv1.Kind_KIND_CHAN), objectsOf(coordv1.Kind_KIND_WAIT_GROUP), objectsOf(coordv1.Kind_KIND_MAP)
 	return map[string][]nameSource{
 		"lock": {lock}, "sem": {semaphore}, "elect": {election}, "once": {objectsOf(coordv1.Kind_KIND_ONCE)}, "cron": {},
-		"send": {channel}, "recv": {channel}, "close": {channel},
+		"send": {channel}, "recv": {channel}, "close": {channel}, "retry-policy": {channel}, "redrive": {channel},
+		"limit":         {objectsOf(coordv1.Kind_KIND_LIMITER)},
 		"waitgroup run": {group}, "waitgroup add": {group}, "waitgroup done": {group}, "waitgroup wait": {group},
 		"map get": {table, mapKeys}, "map put": {table, mapKeys}, "map delete": {table, mapKeys}, "map list": {table}, "map watch": {table},
 		"get":      {kindPlurals, namesOfKind},
@@ -57,7 +58,7 @@ func (a *app) registerCompletions(root *cobra.Command) {
 			cmd.ValidArgsFunction = a.completeArgument(sources)
 		}
 	}
-	registerFlagCompletions(root)
+	a.registerFlagCompletions(root)
 	completion.ImproveScripts(root, "commands, flags, files, and the\nnames of locks, channels and so on that the cluster has now")
 }
 

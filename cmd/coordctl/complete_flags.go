@@ -5,11 +5,13 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	coordv1 "coordd.dev/api/coord/v1"
 )
 
 // registerFlagCompletions tells cobra what to offer for the values of flags. The placeholder in the help
-// text says what a value is: a file, or something that only the user knows.
-func registerFlagCompletions(cmd *cobra.Command) {
+// text says what a value is: a file, a channel, or something that only the user knows.
+func (a *app) registerFlagCompletions(cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if _, exists := cmd.GetFlagCompletionFunc(f.Name); exists {
 			return
@@ -19,13 +21,17 @@ func registerFlagCompletions(cmd *cobra.Command) {
 		switch strings.ToLower(placeholder) {
 		case "file", "directory", "dir":
 			return // the shell completes files
+		case "channel":
+			complete = func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
+				return a.completeArgument([]nameSource{objectsOf(coordv1.Kind_KIND_CHAN)})(cmd, nil, prefix)
+			}
 		case "format":
 			complete = completeFormat
 		}
 		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails only for an unknown flag, or the second time
 	})
 	for _, sub := range cmd.Commands() {
-		registerFlagCompletions(sub)
+		a.registerFlagCompletions(sub)
 	}
 }
 

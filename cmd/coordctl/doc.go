@@ -33,6 +33,8 @@
 //     that. Only an element of a channel must be acknowledged: if the cluster does not confirm that,
 //     the run has failed.
 //
+// limit shares the path up to acquire. Its command holds nothing, so only --max-run stops it.
+//
 // As process 1 of a container, coordctl also does the work of an init process: it waits for orphans,
 // passes signals on, and ends when its command ends.
 //
@@ -57,6 +59,7 @@
 //	main.go, usage.go, flags.go   command tree, wrong command lines, flags
 //	failure.go, output.go         errors and exit codes; tables, JSON and the format of values
 //	connection.go, nodes.go       endpoints, TLS and token; calls to the nodes
+//	progress.go                   what a user reads during a wait
 //	calls.go                      sessions for commands that run no other command
 //	child.go, process_*.go        the command's process, and those that it starts
 //	tick.go                       schedules and ticks of once and cron

@@ -124,7 +124,7 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 	for _, t := range e.resources {
 		r, err := e.fetch(ctx, t)
 		switch {
-		case isNotFound(err), isUnknownKind(err) && len(e.resources) > 1:
+		case isNotFound(err), maySkip(t, e.resources, err):
 		case err != nil:
 			return nil, err
 		default:
@@ -171,7 +171,7 @@ func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanati
 	var kind resource
 	for _, r := range e.resources {
 		past, err := e.nodes.fetchHistory(ctx, e.action, r, e.name, 1)
-		if err != nil && !isUnknownKind(err) {
+		if err != nil && !maySkip(r, e.resources, err) {
 			return nil, err
 		}
 		if len(past) > 0 && past[0].GetRevision() > last.GetRevision() {

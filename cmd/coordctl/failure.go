@@ -50,7 +50,6 @@ type failure struct {
 	action, reason, hint string
 	code                 int
 	maybeDone            bool  // a node may have carried out the call, although it did not answer
-	unknownKind          bool  // the node is older than the kind of the object
 	mismatch             error // the client's error if the object has another limit, capacity or codec, or nil
 }
 
@@ -99,6 +98,9 @@ const (
 	upgradeHint        = "upgrade all nodes; coordctl status shows their versions"
 	outcomeUnknownHint = "it may have happened or not: check before you repeat it"
 )
+
+// notUpgraded is why a cluster refuses what a later release has added.
+const notUpgraded = "the cluster has a node that is too old for this"
 
 // dialError returns the failure to open a session. If client.Dial had the time to find out, its error
 // names the nodes that it asked and what was wrong with each.
@@ -205,7 +207,7 @@ func callError(action, targets string, err error) *failure {
 // invalid calls only by their text.
 func withUnknownKind(f *failure) *failure {
 	if strings.Contains(f.reason, fmt.Sprintf("kind %d is not known", coordv1.Kind_KIND_LIMITER)) {
-		f.unknownKind, f.reason, f.hint = true, "the cluster is too old for limiters", upgradeHint
+		f.reason, f.hint = notUpgraded, upgradeHint
 	}
 	return f
 }

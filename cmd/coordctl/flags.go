@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/client"
 	"coordd.dev/internal/primitive"
 )
 
@@ -82,7 +83,8 @@ type runOptions struct {
 	maxRun        time.Duration // 0: without limit
 	answerTimeout time.Duration // --timeout; 0: it is not set, and each call has its own limit
 
-	follow bool // recv --ack: run the command for each element, until the channel is closed
+	follow bool                // recv --ack: run the command for each element, until the channel is closed
+	policy *client.RetryPolicy // recv --ack: to store with the channel, or nil
 }
 
 // runFlags are the flags of the commands that run another command, before they are checked.

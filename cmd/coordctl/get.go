@@ -164,7 +164,7 @@ func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectS
 		}
 		for {
 			page, err := g.nodes.listObjects(ctx, g.action, req)
-			if isUnknownKind(err) && len(g.resources) > 1 {
+			if maySkip(t, g.resources, err) {
 				break
 			}
 			if err != nil {
@@ -229,10 +229,11 @@ func isNotFound(err error) bool {
 	return ok && f.code == exitNotFound
 }
 
-// isUnknownKind reports whether a node is too old for a kind. Its cluster has no such objects.
-func isUnknownKind(err error) bool {
+// maySkip reports whether a search in all kinds goes on although the cluster has refused the kind t. Nodes
+// and credentials files that are older than limiters refuse those.
+func maySkip(t resource, searched []resource, err error) bool {
 	f, ok := errors.AsType[*failure](err)
-	return ok && f.unknownKind
+	return ok && f.code == exitRefused && t.name == kindLimiter && len(searched) == len(objectResources())
 }
 
 // searchPrefix returns the start of a name, which notFoundFailure takes to be typed correctly.

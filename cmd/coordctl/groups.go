@@ -12,8 +12,8 @@ func groupCommands(root *cobra.Command) {
 		title    string
 		commands []string
 	}{
-		{"Run a command when it is its turn:", []string{"lock", "sem", "elect", "once", "cron"}},
-		{"Share work and data:", []string{"send", "recv", "close", "waitgroup", "map"}},
+		{"Run a command when it is its turn:", []string{"lock", "sem", "limit", "elect", "once", "cron"}},
+		{"Share work and data:", []string{"send", "recv", "close", "retry-policy", "redrive", "waitgroup", "map"}},
 		{"See who holds what, and who waits:", []string{"get", "describe", "explain"}},
 		{"Operate a cluster:", []string{"status", "debug", "member", "session", "delete", "snapshot", "cert", "token", "bench"}},
 	} {

@@ -18,12 +18,14 @@ type claim struct {
 	kind   string
 	name   string
 	shared bool          // only for a lock
-	count  int64         // permits of a semaphore, at least 1
+	count  int64         // permits of a semaphore or tokens of a limiter, at least 1
 	id     client.HoldID // of the hold, once there is one; "" if it is not known
 
 	// These fields are not part of a lineage.
 
-	limit    int64         // of a semaphore; for a channel, its capacity
+	limit    int64         // of a semaphore; for a channel, its capacity; for a limiter, its burst
+	rate     tokenRate     // of a limiter
+	group    string        // for a semaphore
 	codec    client.Codec  // of a channel
 	value    string        // of a candidate
 	minHold  time.Duration // of a lock

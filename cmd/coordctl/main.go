@@ -69,11 +69,11 @@ func (a *app) rootCommand() *cobra.Command {
 		Use:   "coordctl",
 		Short: "Run commands under locks that many machines share",
 		Long: `coordctl runs a command while it holds a lock, permits of a semaphore, or the leadership
-of an election in a coordd cluster. It also uses the channels, wait groups and maps of
-the cluster, and shows who holds what and who waits.
+of an election in a coordd cluster. It also uses the rate limiters, channels, wait groups
+and maps of the cluster, and shows who holds what and who waits.
 
-Exit codes of lock, sem, elect, once, recv --ack and waitgroup run are those of the command
-that they run, and these:
+Exit codes of lock, sem, limit, elect, once, recv --ack and waitgroup run are those of
+the command that they run, and these:
 
    75  not acquired            125  coordctl failed
    79  the lock was lost       126  the command cannot be run
@@ -88,6 +88,7 @@ Exit codes of all other commands:
 		Example: `  coordctl lock deploy -- echo "deploying"
   coordctl lock -w 1s deploy -- echo "deploying"
   coordctl sem --limit 4 build -- echo "building"
+  coordctl limit --rate 100/m --burst 10 api -- echo "calling"
   coordctl elect primary -- echo "leading"
   coordctl elect --observe primary
   coordctl send --capacity 100 jobs one two
@@ -124,8 +125,9 @@ Exit codes of all other commands:
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err) })
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
-	root.AddCommand(a.lockCommand(), a.semCommand(), a.electCommand(), a.onceCommand(), a.cronCommand(),
-		a.sendCommand(), a.recvCommand(), a.closeCommand(), a.waitGroupCommand(), a.mapCommand(), a.deleteCommand(),
+	root.AddCommand(a.lockCommand(), a.semCommand(), a.limitCommand(), a.electCommand(), a.onceCommand(), a.cronCommand(),
+		a.sendCommand(), a.recvCommand(), a.closeCommand(), a.retryPolicyCommand(), a.redriveCommand(),
+		a.waitGroupCommand(), a.mapCommand(), a.deleteCommand(),
 		a.getCommand(), a.describeCommand(), a.explainCommand(), a.statusCommand(), a.debugCommand(), a.benchCommand(), a.sessionCommand(),
 		a.memberCommand(), a.snapshotCommand(), a.certCommand(), a.tokenCommand(), a.versionCommand(), a.manCommand())
 	addSynonyms(root)

@@ -1,15 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
-	"strconv"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,31 +14,36 @@ import (
 // recvFlags are the flags of recv. Those of runFlags need --ack, except for -n and -w.
 type recvFlags struct {
 	runFlags
+	retry            retryFlags
+	reasons          bool
 	ack, follow, raw bool
 	capacity         int
 	codec            string
 	count            int
 }
 
-func (a *app) recvCommand() *cobra.Command {
-	var f recvFlags
-	cmd := &cobra.Command{
-		Use:   "recv [flags] CHANNEL\n  coordctl recv --ack [flags] CHANNEL -- COMMAND [ARG...]",
-		Short: "Receive from a channel, or run a command for each element",
-		Long: `Receive an element from the channel and print it. --count receives several, and --follow
+const recvHelp = `Receive an element from the channel and print it. --count receives several, and --follow
 all until the channel is closed and empty. An element is removed when it is received, so
-it is lost if coordctl fails to print it (at most once).
+it is lost if coordctl fails to print it (at most once). --reasons is for dead-letter
+channels: it also prints why each element was given up, after a tab or as JSON, and
+removes the element only after that.
 
 With --ack, run COMMAND for an element, and remove the element only if COMMAND exits
 with 0 (at least once). Otherwise, also if this machine dies, the element is delivered
 again: the first time at its old place, later behind all others. With --follow, COMMAND
-runs for one element after the other; after a failure, coordctl reports it, pauses and
-goes on. A signal ends coordctl together with the running COMMAND. The channel needs a
-capacity of 1 or more.
+runs for one element after the other; after a failure, coordctl reports it and goes on.
+A signal ends coordctl together with the running COMMAND. The channel needs a capacity
+of 1 or more.
+
+` + retryHelp + ` Without them, recv leaves the policy as it is.
+coordctl retry-policy --remove removes it, and coordctl redrive sends dead letters back.
+If there is no policy, attempts have no limit, the worker itself pauses after a failure,
+and --max-run also ends the worker.
 
 COMMAND finds the element on its standard input and in COORD_ELEMENT, unless it contains
 a NUL byte. COORD_ATTEMPT counts its deliveries. COORD_FENCING_TOKEN is higher in each
-attempt.
+attempt. For a dead letter, COORD_DEAD_CHANNEL, COORD_DEAD_ATTEMPTS and COORD_DEAD_REASON
+say where, when and why it was given up.
 
 Exit codes without --ack:
 
@@ -56,18 +56,29 @@ Exit codes without --ack:
 With --ack, the exit codes are those at the end. There, 75 also means that the channel is
 closed and empty; with --follow, that is 0.
 
-` + runHelp,
+` + runHelp
+
+func (a *app) recvCommand() *cobra.Command {
+	var f recvFlags
+	cmd := &cobra.Command{
+		Use:   "recv [flags] CHANNEL\n  coordctl recv --ack [flags] CHANNEL -- COMMAND [ARG...]",
+		Short: "Receive from a channel, or run a command for each element",
+		Long:  recvHelp,
 		Example: `  coordctl send --capacity 100 jobs one two three
   coordctl recv jobs
   coordctl recv -w 10 --count 2 jobs
   coordctl recv --follow -o json jobs
   coordctl recv --ack jobs -- sh -c 'echo "working on $COORD_ELEMENT"'
-  coordctl recv --ack --follow --capacity 100 jobs -- cat`,
+  coordctl recv --ack --follow --capacity 100 jobs -- cat
+  coordctl recv --ack --follow --max-attempts 5 --dead jobs.dead jobs -- cat
+  coordctl recv -n --reasons jobs.dead`,
 		Annotations: map[string]string{},
 	}
 	a.registerAcquireFlags(cmd, &f.runFlags)
 	registerNonblock(cmd, &f.runFlags)
+	f.retry.register(cmd)
 	flags := cmd.Flags()
+	flags.BoolVar(&f.reasons, "reasons", false, "also print why a dead letter was given up")
 	flags.BoolVar(&f.ack, "ack", false, "run a command, and acknowledge the element if the command succeeds")
 	flags.BoolVar(&f.follow, "follow", false, "go on until the channel is closed and empty")
 	flags.BoolVar(&f.raw, "raw", false, "print no newline after an element")
@@ -94,7 +105,7 @@ closed and empty; with --follow, that is 0.
 
 // recvPrintCommand carries out recv without --ack.
 func (a *app) recvPrintCommand(cmd *cobra.Command, f *recvFlags, args []string) error {
-	for _, name := range []string{"conflict-exit-code", "ttl", "kill-after", "max-run"} {
+	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run") {
 		if cmd.Flags().Changed(name) {
 			return usageError(cmd, "--"+name+" needs --ack: without it, recv runs no command")
 		}
@@ -108,6 +119,8 @@ func (a *app) recvPrintCommand(cmd *cobra.Command, f *recvFlags, args []string) 
 		return usageError(cmd, "a COMMAND needs --ack")
 	case len(args) != 1 || args[0] == "":
 		return usageError(cmd, "expected one CHANNEL")
+	case f.raw && f.reasons:
+		return usageError(cmd, "--raw and --reasons cannot be combined")
 	case f.count < 1:
 		return usageError(cmd, "--count must be at least 1")
 	case f.follow && cmd.Flags().Changed("count"):
@@ -131,13 +144,16 @@ type receiver struct {
 func (r *receiver) run(ctx context.Context, c *client.Client) error {
 	ch := client.NewChan[[]byte](c, r.name, r.capacity, client.WithCodec(newRawCodec(r.codec)))
 	obstacle := func(ctx context.Context) string { return recvBlockedText(ctx, c, r.name) }
+	next := r.printNext
+	if r.reasons {
+		next = r.printNextWithReason
+	}
 	for received := 0; r.follow || received < r.count; received++ {
-		element := ch.OnRecv()
-		ok, err := r.selectCase(ctx, r.app, element, obstacle, r.action)
-		if !ok || err != nil {
+		ok, err := next(ctx, ch, obstacle)
+		if err != nil {
 			return withMismatchHint(err, "channel", r.name)
 		}
-		if !element.OK {
+		if !ok {
 			if r.follow {
 				return nil
 			}
@@ -147,11 +163,44 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 			}
 			return &failure{action: r.action, reason: reason, code: exitFailed}
 		}
-		if err := r.print(element.Value); err != nil {
-			return err
-		}
 	}
 	return nil
+}
+
+// printNext receives an element and prints it. It returns false if the channel is closed and empty.
+func (r *receiver) printNext(ctx context.Context, ch *client.Chan[[]byte], obstacle func(context.Context) string) (bool, error) {
+	element := ch.OnRecv()
+	if _, err := r.selectCase(ctx, r.app, element, obstacle, r.action); err != nil || !element.OK {
+		return false, err
+	}
+	return true, r.print(element.Value)
+}
+
+// printNextWithReason is printNext for --reasons. Only a receiver that acknowledges gets the reason.
+func (r *receiver) printNextWithReason(ctx context.Context, ch *client.Chan[[]byte], obstacle func(context.Context) string) (bool, error) {
+	element := ch.OnRecvAck()
+	if _, err := r.selectCase(ctx, r.app, element, obstacle, r.action); err != nil || element.Delivery == nil {
+		return false, err
+	}
+	if err := r.printDeadLetter(element.Delivery.Value, element.Delivery.DeadLetter); err != nil {
+		return false, err
+	}
+	ctx, cancel := r.withAnswerTimeout(context.WithoutCancel(ctx))
+	defer cancel()
+	return true, sessionError(r.action, element.Delivery.Ack(ctx))
+}
+
+func (r *receiver) printDeadLetter(element []byte, l *client.DeadLetter) error {
+	switch {
+	case l == nil:
+		return r.print(element)
+	case r.output == formatJSON:
+		return r.printJSONLine(struct {
+			bytesJSON
+			DeadLetter deadLetterJSON `json:"dead_letter"`
+		}{newBytesJSON(element), deadLetterJSON{l.Channel, int64(l.Attempts), l.Reason}})
+	}
+	return r.printText(fmt.Sprintf("%s\tfrom %s after %s: %s\n", element, quoteFull(l.Channel), plural(l.Attempts, "attempt"), reasonText(l.Reason)))
 }
 
 func (r *receiver) print(element []byte) error {
@@ -173,6 +222,14 @@ func recvBlockedText(ctx context.Context, c *client.Client, name string) string 
 	case err != nil:
 		return ""
 	}
+	return nothingReadyText(d)
+}
+
+// nothingReadyText says why a channel has nothing to receive.
+func nothingReadyText(d *client.Description) string {
+	if n := int(d.Delayed); n > 0 {
+		return plural(n, "element") + " " + isAre(n) + " delayed, and the next is due in " + formatDuration(d.DueIn)
+	}
 	return emptyChannelText(int(d.Unacked))
 }
 
@@ -182,144 +239,4 @@ func emptyChannelText(unacked int) string {
 		return "the channel is empty"
 	}
 	return "the channel is empty, but " + plural(unacked, "element") + " " + isAre(unacked) + " not acknowledged yet"
-}
-
-// recvAckCommand carries out recv --ack.
-func (a *app) recvAckCommand(cmd *cobra.Command, f *recvFlags, args []string) error {
-	for _, name := range []string{"raw", "count"} {
-		if cmd.Flags().Changed(name) {
-			return usageError(cmd, "--"+name+" cannot be combined with --ack, which prints nothing")
-		}
-	}
-	if f.capacity == 0 {
-		return usageError(cmd, "--ack needs a capacity of 1 or more")
-	}
-	o, err := a.parseRunOptions(cmd, &f.runFlags, args, claim{kind: kindChannel, limit: int64(f.capacity), codec: newRawCodec(f.codec)})
-	if err != nil {
-		return err
-	}
-	o.follow = f.follow
-	return a.runWithHold(cmd.Context(), o)
-}
-
-// Limits of the pause after a command failed. It doubles with each failure, because the next element is
-// probably the one that was given back.
-const (
-	minRetryPause = 100 * time.Millisecond
-	maxRetryPause = 10 * time.Second
-)
-
-// unreadStdinLimit is how long os/exec goes on to write the element to the standard input, if the
-// command has ended but left another process behind.
-const unreadStdinLimit = time.Second
-
-// errDrained is returned when the channel will deliver no more elements.
-var errDrained = errors.New("the channel is closed, and all of its elements are acknowledged")
-
-// An elementHold is an element that a command works on. Unlock gives it back.
-type elementHold struct{ *client.Delivery[[]byte] }
-
-func (h elementHold) Unlock(ctx context.Context) error { return h.Nack(ctx) }
-
-// passTo puts the element into the standard input and, if possible, the environment of the command.
-func (h elementHold) passTo(cmd *exec.Cmd) {
-	cmd.Stdin, cmd.WaitDelay = bytes.NewReader(h.Value), unreadStdinLimit
-	cmd.Env = append(cmd.Env, envAttempt+"="+strconv.Itoa(h.Attempt))
-	if !bytes.ContainsRune(h.Value, 0) {
-		cmd.Env = append(cmd.Env, envElement+"="+string(h.Value))
-	}
-}
-
-// runForElements runs the command for one element. With --follow it does so until the channel is closed
-// and empty.
-func (r *runner) runForElements(ctx context.Context, cmd *exec.Cmd) error {
-	var c *client.Client
-	var hold heldObject // what to give back at the end
-	defer func() {
-		if c != nil {
-			r.release(ctx, c, hold)
-		}
-	}()
-	for pause := minRetryPause; ; {
-		var err error
-		c, hold, err = r.acquire(ctx, c)
-		element, ok := hold.(elementHold)
-		switch {
-		case errors.Is(err, errDrained) && r.follow:
-			return nil
-		case errors.Is(err, errDrained):
-			return r.failure("nothing received: "+err.Error(), "", r.conflictCode)
-		case err != nil || !ok:
-			return err
-		}
-		child, err := r.runCommand(c, element, cmd)
-		if err == nil {
-			hold, pause = nil, minRetryPause
-			err = r.acknowledge(ctx, element)
-		}
-		exit, commandFailed := errors.AsType[exitCode](err)
-		switch {
-		case !r.follow, err != nil && !commandFailed, child.askedToEnd:
-			return err
-		case commandFailed:
-			r.warnf("%s: %s exited with %d in attempt %d; the element will be delivered again", r.title(), quote(r.argv[0]), int(exit), element.Attempt)
-			if err := r.returnElement(ctx, element, pause); err != nil {
-				return err
-			}
-			hold, pause = nil, min(2*pause, maxRetryPause)
-		}
-		var fail *failure
-		if cmd, fail = r.lookUpCommand(r.argv); fail != nil {
-			return fail
-		}
-	}
-}
-
-// receiveElement receives an element that has to be acknowledged.
-func (r *runner) receiveElement(ctx context.Context, c *client.Client) (heldObject, error) {
-	ch := client.NewChan[[]byte](c, r.claim.name, int(r.claim.limit), client.WithCodec(r.claim.codec))
-	element := ch.OnRecvAck()
-	cases := []client.Case{element}
-	if r.nonblock {
-		cases = append(cases, client.Default())
-	}
-	selected, err := client.Select(ctx, cases...)
-	switch {
-	case err != nil:
-		return nil, err
-	case selected != client.Case(element):
-		return nil, &client.BusyError{Kind: client.KindChan, Name: r.claim.name}
-	case element.Delivery == nil:
-		return nil, errDrained
-	}
-	return elementHold{element.Delivery}, nil
-}
-
-// acknowledge removes the element from the channel, because the command has succeeded.
-func (r *runner) acknowledge(ctx context.Context, d elementHold) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.answerLimit(dialTimeout))
-	defer cancel()
-	err := d.Ack(ctx)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, client.ErrUnknown):
-		return r.failure(quote(r.argv[0])+" succeeded, but the cluster has not confirmed the acknowledgement", "the element may be delivered again", exitCoordctl)
-	}
-	return r.failure(quote(r.argv[0])+" succeeded, but the element was lost before it was acknowledged", "it will be delivered again", exitLost)
-}
-
-// returnElement gives an element back and pauses, unless a signal comes.
-func (r *runner) returnElement(ctx context.Context, d elementHold, pause time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pause)
-	defer cancel()
-	_ = d.Nack(ctx) // if there is no answer in time, the client goes on in the background
-	select {
-	case sig := <-r.signals:
-		if s, ok := sig.(syscall.Signal); ok {
-			return exitCode(exitSignal + int(s))
-		}
-	case <-ctx.Done():
-	}
-	return nil
 }

@@ -104,7 +104,7 @@ func (x *explanation) addRetries(d *coordv1.Description) {
 	first := d.GetDeadLetters()[0]
 	from := quoteFull(first.GetChannel())
 	x.addf("Its first dead letter comes from channel %s, after %s: %s.", from, plural(int(first.GetAttempts()), "attempt"), reasonText(first.GetReason()))
-	x.addf("When the cause is fixed, send the dead letters back: coordctl redrive --dead %s %s", name, from)
+	x.addf("When the cause is fixed, send the dead letters back: coordctl redrive %s", from)
 }
 
 // reasonText returns why the last attempt at a dead letter failed, in a form that cannot act on the terminal.

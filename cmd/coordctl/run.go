@@ -26,6 +26,8 @@ type runner struct {
 	subject   string         // what messages are about, if not the name of the claim
 	ancestors lineage        // what the coordctl processes hold inside which this one runs
 	signals   chan os.Signal // for the command; before it runs, a signal ends the wait
+
+	policyStored bool // the channel has got the policy of runOptions
 }
 
 const (
@@ -113,6 +115,7 @@ func (r *runner) runCommand(c *client.Client, hold heldObject, cmd *exec.Cmd) (*
 	if d, ok := hold.(elementHold); ok {
 		d.passTo(cmd)
 	}
+	cmd.Env = append(cmd.Env, slotEnv(hold)...)
 	child, err := startChild(cmd, r.reaper)
 	if err != nil {
 		return nil, startFailure(r.argv[0], err)
@@ -147,8 +150,13 @@ const (
 	envLineage   = "COORD_LINEAGE"
 	envElement   = "COORD_ELEMENT"
 	envAttempt   = "COORD_ATTEMPT"
+	envSlot      = "COORD_SLOT"
 	envEndpoints = endpoint.EnvEndpoints
 	envTokenFile = endpoint.EnvTokenFile
+
+	envDeadChannel  = "COORD_DEAD_CHANNEL"
+	envDeadAttempts = "COORD_DEAD_ATTEMPTS"
+	envDeadReason   = "COORD_DEAD_REASON"
 )
 
 // childEnv returns the environment of the command. It leaves out the variables of an outer coordctl, so
@@ -157,7 +165,8 @@ func childEnv(environ []string, held claim, token client.Token, session client.S
 	env := make([]string, 0, len(environ)+7)
 	for _, kv := range environ {
 		switch key, _, _ := strings.Cut(kv, "="); key {
-		case envToken, envName, envKind, envSession, envLineage, envElement, envAttempt:
+		case envToken, envName, envKind, envSession, envLineage, envElement, envAttempt,
+			envSlot, envDeadChannel, envDeadAttempts, envDeadReason:
 		default:
 			env = append(env, kv)
 		}

@@ -8,6 +8,7 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,16 +21,12 @@ type sendFlags struct {
 	waitFlags
 	lines              bool
 	capacity, priority int
+	after              duration
 	resize             int
 	codec              string
 }
 
-func (a *app) sendCommand() *cobra.Command {
-	var f sendFlags
-	cmd := &cobra.Command{
-		Use:   "send [flags] CHANNEL VALUE...\n  coordctl send [flags] CHANNEL --lines\n  coordctl send --resize N CHANNEL",
-		Short: "Send to a channel",
-		Long: `Send each VALUE to the channel, in order. With --lines, or if the only VALUE is -, send
+const sendHelp = `Send each VALUE to the channel, in order. With --lines, or if the only VALUE is -, send
 each line of the standard input. A value has at most 64 KiB. If the buffer of the
 channel is full, send waits. If the channel has no buffer, because its capacity is 0,
 send waits for a receiver.
@@ -37,6 +34,9 @@ send waits for a receiver.
 The first command that gives --capacity creates the channel; all others must give the
 same capacity or none. Without --capacity, send waits until the channel exists. The
 cluster forgets a channel that is open, empty and not waited for.
+
+With --after, send returns as usual, but nobody can receive the values until that time
+has passed. They count towards the capacity, which must be 1 or more.
 
 --resize changes the capacity, and sends nothing. Elements in the channel stay, even if
 they are more than the new capacity. After it, any capacity but 0 is accepted, so that
@@ -50,10 +50,18 @@ Exit codes:
     5  the channel is closed, or has another capacity or codec
   124  --wait is over
 
-Standard error says how many values were sent before a failure.`,
+Standard error says how many values were sent before a failure.`
+
+func (a *app) sendCommand() *cobra.Command {
+	var f sendFlags
+	cmd := &cobra.Command{
+		Use:   "send [flags] CHANNEL VALUE...\n  coordctl send [flags] CHANNEL --lines\n  coordctl send --resize N CHANNEL",
+		Short: "Send to a channel",
+		Long:  sendHelp,
 		Example: `  coordctl send --capacity 100 jobs one two
   ls | coordctl send --capacity 100 jobs --lines
   coordctl send -n --priority 1 jobs urgent
+  coordctl send --capacity 100 --after 10m jobs reminder
   coordctl send --resize 500 jobs`,
 		DisableFlagsInUseLine: true,
 		Args:                  argRange(1, math.MaxInt),
@@ -63,6 +71,7 @@ Standard error says how many values were sent before a failure.`,
 	flags.BoolVar(&f.lines, "lines", false, "send each line of the standard input")
 	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
 	flags.IntVar(&f.priority, "priority", 0, "elements with a higher priority are received first")
+	flags.Var(&f.after, "after", "the values can be received only after `DUR`, at most 366d")
 	flags.IntVar(&f.resize, "resize", 0, "set the capacity to `N`, 1 to 65536, and send nothing")
 	flags.StringVar(&f.codec, "codec", "raw", codecHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -77,6 +86,10 @@ Standard error says how many values were sent before a failure.`,
 		switch {
 		case args[0] == "":
 			return usageError(cmd, "CHANNEL is empty")
+		case time.Duration(f.after) > primitive.MaxDelay:
+			return usageError(cmd, "--after must be at most 366d")
+		case f.after > 0 && f.capacity == 0:
+			return usageError(cmd, "--after needs a capacity of 1 or more")
 		case f.lines && len(values) > 0 && values[0] != "-":
 			return usageError(cmd, "VALUE and --lines cannot be combined")
 		case !f.lines && len(values) == 0:
@@ -97,7 +110,7 @@ const capacityHelp = "capacity of the channel, 0 to 65536; -1 accepts any"
 
 // resizeChannel carries out send --resize.
 func (a *app) resizeChannel(cmd *cobra.Command, args []string, capacity int) error {
-	for _, name := range []string{"lines", "capacity", "priority", "codec", "nonblock", "wait"} {
+	for _, name := range []string{"lines", "after", "capacity", "priority", "codec", "nonblock", "wait"} {
 		if cmd.Flags().Changed(name) {
 			return usageError(cmd, "--"+name+" cannot be combined with --resize, which sends nothing")
 		}
@@ -161,7 +174,7 @@ func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
 
 func (s *sender) send(ctx context.Context, c *client.Client, v []byte) error {
 	ch := client.NewChan[[]byte](c, s.name, s.capacity, client.WithCodec(newRawCodec(s.codec)), client.WithPriority(s.priority))
-	ok, err := s.selectCase(ctx, s.app, ch.OnSend(v), func(ctx context.Context) string { return sendBlockedText(ctx, c, s.name) }, s.action)
+	ok, err := s.selectCase(ctx, s.app, ch.OnSendAfter(v, time.Duration(s.after)), func(ctx context.Context) string { return sendBlockedText(ctx, c, s.name) }, s.action)
 	if ok && err == nil {
 		s.sent++
 	}
@@ -191,7 +204,7 @@ func sendBlockedText(ctx context.Context, c *client.Client, name string) string 
 	if d.Unacked > 0 {
 		s += fmt.Sprintf(", %d of them not acknowledged yet", d.Unacked)
 	}
-	return s
+	return s + unreadyText(d.Delayed, d.SetAside)
 }
 
 func (a *app) closeCommand() *cobra.Command {
@@ -200,7 +213,7 @@ func (a *app) closeCommand() *cobra.Command {
 		Use:   "close [--capacity N] CHANNEL",
 		Short: "Close a channel",
 		Long: `Close a channel. Nobody can send to it any more; receivers get the elements that are
-left. It stays closed until you delete it with coordctl delete.
+left, also the delayed ones. It stays closed until you delete it with coordctl delete.
 
 The cluster forgets an open channel when it is empty. If all elements may have been
 received already, give --capacity: it creates the channel if necessary.

@@ -36,6 +36,9 @@ func commandSynonyms() map[string][]string {
 	return map[string][]string{
 		"coordctl lock":           {"flock", "mutex", "acquire", "run", "exec"},
 		"coordctl sem":            {"semaphore"},
+		"coordctl limit":          {"limiter", "rate", "ratelimit", "rate-limit", "throttle"},
+		"coordctl redrive":        {"requeue", "retry", "replay", "dlq"},
+		"coordctl retry-policy":   {"policy"},
 		"coordctl elect":          {"election", "leader", "campaign"},
 		"coordctl cron":           {"crontab", "schedule", "timer"},
 		"coordctl send":           {"publish", "push", "enqueue"},

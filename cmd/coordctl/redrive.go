@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+)
+
+func (a *app) redriveCommand() *cobra.Command {
+	var count int
+	cmd := &cobra.Command{
+		Use:   "redrive [--count N] CHANNEL",
+		Short: "Send the dead letters of a channel back to it",
+		Long: `Send the elements that CHANNEL has given up back to it, and print their number. They
+begin again with their first attempt. Name the channel of the workers: its retry policy
+says where the dead letters are. Other elements of the dead-letter channel stay there.
+
+Exit codes:
+
+  0  done, also if there were no dead letters
+  3  there is no such channel, or it has no dead-letter channel
+  4  the channel is full; standard error says how many were sent back
+  5  the channel is closed`,
+		Example: `  coordctl redrive jobs
+  coordctl redrive --count 1 jobs      # try one first`,
+		DisableFlagsInUseLine: true,
+		Args:                  argRange(1, 1),
+	}
+	cmd.Flags().IntVar(&count, "count", 0, "send at most `N` back (default all)")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case args[0] == "":
+			return usageError(cmd, "CHANNEL is empty")
+		case cmd.Flags().Changed("count") && count < 1:
+			return usageError(cmd, "--count must be at least 1")
+		}
+		action := "redrive " + quote(args[0])
+		return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
+			return a.redrive(ctx, c, action, args[0], count)
+		})
+	}
+	return cmd
+}
+
+func (a *app) redrive(ctx context.Context, c *client.Client, action, name string, count int) error {
+	ctx, cancel := a.withAnswerTimeout(ctx)
+	defer cancel()
+	moved, err := client.NewChan[[]byte](c, name, client.AnyCapacity).Redrive(ctx, count)
+	f, failed := errors.AsType[*failure](sessionError(action, err))
+	switch {
+	case !failed:
+		return a.printResult(map[string]int{"moved": moved}, func(t *table) {
+			t.row(plural(moved, "dead letter") + " sent back to " + quoteFull(name))
+		})
+	case errors.Is(err, client.ErrBusy):
+		f.reason, f.hint = "the channel is full", "try again later, or enlarge it with coordctl send --resize N "+quote(name)
+	case errors.Is(err, client.ErrClosed):
+		f.reason, f.hint = "the channel is closed", "receive from its dead-letter channel instead"
+	case errors.Is(err, client.ErrNotFound):
+		f.reason, f.hint = "it has no retry policy with a dead-letter channel", "name the channel that gave the elements up, or see coordctl retry-policy --help"
+		if d, err := c.Describe(ctx, client.KindChan, name); err == nil && len(d.DeadLetters) > 0 {
+			f.hint = "did you mean coordctl redrive " + quote(d.DeadLetters[0].Channel) + "?"
+		}
+	}
+	if moved > 0 {
+		f.reason += fmt.Sprintf(" (%d sent back before that)", moved)
+	}
+	return f
+}

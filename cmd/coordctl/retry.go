@@ -1,0 +1,137 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/primitive"
+)
+
+// Defaults of a retry policy.
+const (
+	defaultMaxAttempts = 5
+	defaultBackoff     = time.Second
+	defaultMaxBackoff  = 10 * time.Minute
+	deadSuffix         = ".dead"
+)
+
+const retryHelp = `A retry policy is stored with the channel, and applies to all its receivers. After a
+failed attempt, which includes a crash of the worker, the element pauses for --backoff,
+twice as long after the next one, and so on up to --max-backoff. After --max-attempts it
+moves to the channel --dead, with the reason. Any of these four flags replaces the whole
+policy; the others then have their defaults.`
+
+// retryFlags are the flags for a retry policy, of recv --ack and retry-policy.
+type retryFlags struct {
+	maxAttempts         int
+	backoff, maxBackoff duration
+	dead                string
+}
+
+func retryFlagNames() []string { return []string{"max-attempts", "backoff", "max-backoff", "dead"} }
+
+func (f *retryFlags) register(cmd *cobra.Command) {
+	f.backoff, f.maxBackoff = duration(defaultBackoff), duration(defaultMaxBackoff)
+	flags := cmd.Flags()
+	flags.IntVar(&f.maxAttempts, "max-attempts", defaultMaxAttempts, "retry policy: give an element up after `N` attempts; 0 is never")
+	flags.Var(&f.backoff, "backoff", "retry policy: pause of an element after its first attempt")
+	flags.Var(&f.maxBackoff, "max-backoff", "retry policy: longest pause")
+	flags.StringVar(&f.dead, "dead", "", "retry policy: `channel` for elements that are given up (default CHANNEL"+deadSuffix+")")
+}
+
+// given reports whether the command line asks for a policy.
+func (f *retryFlags) given(cmd *cobra.Command) bool {
+	return slices.ContainsFunc(retryFlagNames(), cmd.Flags().Changed)
+}
+
+// policy checks the flags, and returns the policy for a channel.
+func (f *retryFlags) policy(cmd *cobra.Command, channel string) (client.RetryPolicy, error) {
+	p := client.RetryPolicy{MaxAttempts: f.maxAttempts, Backoff: time.Duration(f.backoff), MaxBackoff: time.Duration(f.maxBackoff), DeadLetter: f.dead}
+	changed := cmd.Flags().Changed
+	if !changed("max-backoff") {
+		p.MaxBackoff = max(p.MaxBackoff, p.Backoff)
+	}
+	if !changed("backoff") {
+		p.Backoff = min(p.Backoff, p.MaxBackoff)
+	}
+	if !changed("dead") && p.MaxAttempts > 0 {
+		p.DeadLetter = channel + deadSuffix
+	}
+	switch {
+	case p.MaxAttempts < 0:
+		return p, usageError(cmd, "--max-attempts must not be negative")
+	case p.MaxBackoff < p.Backoff:
+		return p, usageError(cmd, fmt.Sprintf("--max-backoff %s is less than --backoff %s", formatDuration(p.MaxBackoff), formatDuration(p.Backoff)))
+	case p.MaxBackoff > primitive.MaxDelay:
+		return p, usageError(cmd, "--backoff and --max-backoff must be at most 366d")
+	case p.DeadLetter == channel:
+		return p, usageError(cmd, "--dead must be another channel than "+quote(channel))
+	case (changed("dead") || p.MaxAttempts > 0) && !primitive.ValidName(p.DeadLetter):
+		return p, usageError(cmd, "--dead "+quote(p.DeadLetter)+" is no valid name: give 1 to 256 bytes without control characters")
+	}
+	return p, nil
+}
+
+func (a *app) retryPolicyCommand() *cobra.Command {
+	var f retryFlags
+	capacity, codec, remove := client.AnyCapacity, "raw", false
+	cmd := &cobra.Command{
+		Use:   "retry-policy [flags] CHANNEL\n  coordctl retry-policy --remove CHANNEL",
+		Short: "Set or remove the retry policy of a channel",
+		Long: `Set or remove the retry policy of a channel. coordctl describe channel shows it, and
+coordctl recv --ack can set it too. A channel with a policy stays until you delete it.
+
+` + retryHelp + `
+
+Exit codes: 0 done, 3 there is no such channel, 5 refused by the cluster.`,
+		Example: `  coordctl retry-policy --capacity 100 --max-attempts 10 --backoff 30s jobs
+  coordctl retry-policy --remove jobs`,
+		DisableFlagsInUseLine: true,
+		Args:                  argRange(1, 1),
+	}
+	f.register(cmd)
+	cmd.Flags().BoolVar(&remove, "remove", false, "remove the policy: elements are delivered again at once, any number of times")
+	cmd.Flags().IntVar(&capacity, "capacity", capacity, "capacity of the channel, 1 to 65536, which creates it if necessary; -1 accepts any")
+	cmd.Flags().StringVar(&codec, "codec", codec, codecHelp)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		var p client.RetryPolicy
+		switch {
+		case args[0] == "":
+			return usageError(cmd, "CHANNEL is empty")
+		case remove == f.given(cmd):
+			return usageError(cmd, "give either a policy, such as --max-attempts 5, or --remove")
+		case !remove:
+			if p, err = f.policy(cmd, args[0]); err != nil {
+				return err
+			}
+		}
+		action := "retry-policy " + quote(args[0])
+		return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
+			ctx, cancel := a.withAnswerTimeout(ctx)
+			defer cancel()
+			err := client.NewChan[[]byte](c, args[0], capacity, client.WithCodec(newRawCodec(codec))).SetRetryPolicy(ctx, p)
+			if errors.Is(err, client.ErrNotFound) && !remove {
+				return &failure{action: action, reason: noSuchChannel, hint: "--capacity N creates it", code: exitNotFound}
+			}
+			return policyError(action, args[0], p, err)
+		})
+	}
+	return cmd
+}
+
+// policyError returns the failure to set the policy p for a channel, or nil if err is nil.
+func policyError(action, channel string, p client.RetryPolicy, err error) error {
+	if _, own := errors.AsType[*client.MismatchError](err); !own && errors.Is(err, client.ErrMismatch) {
+		return &failure{
+			action: action, reason: "the dead-letter channel " + quote(p.DeadLetter) + " is closed, has capacity 0 or has another codec",
+			hint: "delete it, or name another one with --dead", code: exitRefused,
+		}
+	}
+	return withMismatchHint(sessionError(action, err), kindChannel, channel)
+}
