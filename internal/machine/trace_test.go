@@ -4,10 +4,12 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
 var update = flag.Bool("update", false, "write the answers and golden files of testdata instead of comparing them")
@@ -24,7 +26,7 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //
 //	open NAME [ttl=10s] [who=W] [instance=N] [epoch=N] [replaces=NAME [secret=NAME] wanted=1-3,5]
 //	attach NAME [epoch=N] [wanted=1-3,5] [secret=NAME] [instance=N]
-//	renew NAME...      revoke NAME [now]      sessions      bootstrap CLUSTER FLOOR
+//	renew NAME...      revoke NAME [now]      sessions      bootstrap CLUSTER FLOOR      upgrade VERSION
 //	NAME[@EPOCH] [acks=1-3,5] OP, OP, ...      a frame of a session's stream
 //	caller NAME [ttl=10s] [who=W]              opens a session without a stream
 //	call NAME ID OP      call NAME ID end      call NAME leave      [secret=NAME]
@@ -35,16 +37,21 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //
 //	lock X      rlock X      acquire S N[/LIMIT]      lead E [value=V]
 //	wait G      do O         result O (of whoever does it)
-//	send C[/CAPACITY] VALUE  recv C[/CAPACITY]  recvack C[/CAPACITY]      [codec=C]
+//	send C[/CAPACITY] VALUE  recv C[/CAPACITY]  recvack C[/CAPACITY]      [codec=C] [after=1s]
+//	take L[/RATE/BURST] N
 //	any|first|all lock X | rlock Y | ...
 //	await CALL cond C X      signal C      broadcast C      delete KIND X
 //	map M load|store|loadorstore|loadanddelete|delete|swap|cas|cad|clear|range [KEY [OLD] [VALUE]] [codec=C]
-//	end CALL    release CALL N      resize S N      describe KIND X      noop      leave
+//	end CALL [unused]    release CALL N      resize S N      describe KIND X      noop      leave
 //	proclaim CALL VALUE      transfer CALL NAME
 //	ack CALL    close C[/CAPACITY]
-//	add G N     complete CALL VALUE [panic]
+//	add G N     complete CALL VALUE [panic] [keep=1s]
+//	releaseslots CALL SLOT...      nack CALL [permanent] [REASON]      redrive C FROM N
+//	policy C[/CAPACITY] [codec=C] [attempts=N] [backoff=1s] [max=1s] [dead=C]
+//	reserve|adjust L[/RATE/BURST] N      cancel L RESERVATION      set L[/RATE/BURST] [rate=R] [burst=N]
 //
-// the waits with the options try, prio=N, delay=1s, limit=1s, note=W, trace=T, and for their
+// the waits with the options try, prio=N, delay=1s, limit=1s, note=W, trace=T, group=G,
+// min=1s (a minimum hold), fast (time out at once if the limit is too short), and for their
 // lineage site=S and holds=NAME/SEQ@S,NAME/SEQ,... with S where that was; CALL is the
 // seq or the id of another. NAME*N stands for N sessions, NAME1 to NAMEN, and ID*N for N
 // calls. Other lines are no entries:
@@ -54,6 +61,7 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	> counts    how many sessions live, hold and wait
 //	> due       when the next thing falls due
 //	> hash      the state hash
+//	> restore at 1h    continues with a backup in a new cluster, whose clock shows that time
 func TestTraces(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
@@ -77,6 +85,15 @@ func TestTraces(t *testing.T) {
 			}
 		})
 	}
+}
+
+// difference describes how two values differ. It tries reflect first, because cmp needs seconds for
+// thousands of events.
+func difference(a, b any) string {
+	if reflect.DeepEqual(a, b) {
+		return ""
+	}
+	return cmp.Diff(a, b, cmpopts.EquateEmpty())
 }
 
 // replay runs the entries of a trace and returns it with the answers they had.

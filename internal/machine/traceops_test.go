@@ -47,7 +47,7 @@ func (tr *trace) call(w *parser) machine.Command {
 		c.Request = ""
 	}
 	if w.flag("end") {
-		c.Op.Type = machine.OpEnd
+		c.Op.Type, c.Op.Unused = machine.OpEnd, w.flag("unused")
 		return c
 	}
 	c.Op = tr.op(w, func() waitqueue.Seq {
@@ -61,7 +61,7 @@ func kinds() map[string]primitive.Kind {
 	return map[string]primitive.Kind{
 		"lock": primitive.Lock, "semaphore": primitive.Semaphore, "election": primitive.Election,
 		"waitgroup": primitive.WaitGroup, "once": primitive.Once,
-		"cond": primitive.Cond, "map": primitive.Map, "chan": primitive.Channel,
+		"cond": primitive.Cond, "map": primitive.Map, "chan": primitive.Channel, "limiter": primitive.Limiter,
 	}
 }
 
@@ -111,7 +111,7 @@ func (tr *trace) formatCalled(c *machine.Call, r machine.CallResult) string {
 }
 
 func kindName(k primitive.Kind) string {
-	return [...]string{"", "lock", "semaphore", "election", "waitgroup", "once", "cond", "map", "chan"}[k]
+	return [...]string{"", "lock", "semaphore", "election", "waitgroup", "once", "cond", "map", "chan", "limiter"}[k]
 }
 
 func (tr *trace) formatDescribed(c *machine.Describe, d *machine.Description) string {
@@ -128,9 +128,12 @@ func (tr *trace) formatListed(l machine.ObjectList) (out []string) {
 			line += ", first " + tr.formatParty(*s.Holder)
 		}
 		line += fmt.Sprintf("; %d wait", s.Waiting)
-		if s.On.Kind == primitive.Channel {
+		switch {
+		case s.On.Kind == primitive.Channel:
 			line += "; " + chanText(s.Traits)
-		} else if s.Traits.Limit != 0 {
+		case s.On.Kind == primitive.Limiter:
+			line += "; " + limiterText(s.Traits)
+		case s.Traits.Limit != 0:
 			line += fmt.Sprintf("; %d of %d permits", s.Traits.Held, s.Traits.Limit)
 		}
 		if isLatch(s.On.Kind) {
@@ -152,6 +155,10 @@ func (tr *trace) formatChanges() string {
 	var b strings.Builder
 	for _, c := range tr.changes {
 		fmt.Fprintf(&b, "  %d at %v: %s %s", c.Revision, time.Duration(c.Clock), kindName(c.On.Kind), c.On.Name)
+		if c.Type == machine.ChangeRemoved && c.ID.Session == 0 {
+			b.WriteString(" expired\n")
+			continue
+		}
 		if c.Type == machine.ChangeResized {
 			fmt.Fprintf(&b, " resized to %d by %s/%d (%s)\n", c.N, tr.name(c.ID.Session), c.ID.Seq, c.Metadata)
 			continue
@@ -211,6 +218,15 @@ func (w *parser) chanOp(verb string, target func() waitqueue.Seq) (op machine.Op
 	case "close":
 		op.Type, op.Codec = machine.OpClose, w.option("codec", "")
 		op.On, op.N = w.channel()
+	case "nack":
+		op.Type, op.Target, op.Permanent = machine.OpNack, target(), w.flag("permanent")
+		op.Value = strings.Join(w.rest, " ")
+	case "policy":
+		op.Type, op.Codec, op.Policy = machine.OpSetPolicy, w.option("codec", ""), w.policy()
+		op.On, op.N = w.channel()
+	case "redrive":
+		op.On, _ = w.channel()
+		op.Type, op.Value, op.N = machine.OpRedrive, w.next(), w.number(w.next())
 	case "resizechan":
 		op.Type = machine.OpResize
 		op.On, op.N = w.channel()
@@ -232,7 +248,7 @@ func (w *parser) chanArm(verb string) (a waitqueue.Arm, ok bool) {
 	default:
 		return a, false
 	}
-	a.Codec = w.option("codec", "")
+	a.Codec, a.After = w.option("codec", ""), w.duration(w.option("after", "0s"))
 	if a.On, a.Limit = w.channel(); a.Side == waitqueue.SideSend {
 		a.Value = w.next()
 	}
@@ -241,7 +257,8 @@ func (w *parser) chanArm(verb string) (a waitqueue.Arm, ok bool) {
 
 // chanText formats the properties of a channel.
 func chanText(t waitqueue.Traits) string {
-	text := fmt.Sprintf("capacity %d, %d buffered, %d unacknowledged, %d bytes", t.Limit, t.Held-t.Unacked, t.Unacked, t.Bytes)
+	text := fmt.Sprintf("capacity %d, %d buffered, %d unacknowledged, %d bytes", t.Limit, t.Held-t.Unacked-t.Delayed-t.Aside, t.Unacked, t.Bytes)
+	text += retryText(t)
 	if t.Codec != "" {
 		text += ", codec " + t.Codec
 	}
@@ -265,7 +282,7 @@ func (w *parser) latchOp(verb string, target func() waitqueue.Seq) (op machine.O
 		if w.flag("panic") {
 			op.N = 2
 		}
-		op.Value = w.next()
+		op.Keep, op.Value = w.duration(w.option("keep", "0s")), w.next()
 	default:
 		return op, false
 	}
@@ -301,7 +318,7 @@ func latchText(on waitqueue.Object, t waitqueue.Traits) string {
 	return "is not done"
 }
 
-// otherOp parses an op on a cond or a map, or a deletion.
+// otherOp parses an op on a cond, a map, a limiter or slots, or a deletion.
 func (tr *trace) otherOp(w *parser, verb string, target func() waitqueue.Seq) (op machine.Op) {
 	cond := func() waitqueue.Object { return waitqueue.Object{Kind: primitive.Cond, Name: w.next()} }
 	switch verb {
@@ -312,6 +329,13 @@ func (tr *trace) otherOp(w *parser, verb string, target func() waitqueue.Seq) (o
 		op.Type, op.On, op.N = machine.OpSignal, cond(), 1
 	case "broadcast":
 		op.Type, op.On, op.N = machine.OpSignal, cond(), 1<<40
+	case "reserve", "cancel", "adjust", "set":
+		return w.limiterOp(verb)
+	case "releaseslots":
+		op.Type, op.Target = machine.OpReleaseSlots, target()
+		for _, s := range w.rest {
+			op.Slots = append(op.Slots, w.number(s))
+		}
 	case "delete":
 		op.Type, op.On = machine.OpDelete, w.object()
 	case "map":
