@@ -12,8 +12,8 @@
 //	restored.json  the objects as the release described them after it had restored the backup
 //
 // `go test` opens the data. `make compat` also compares the present source with that of each
-// release, which it takes from the git history, and tests a cluster with nodes of both under
-// faults.
+// release, which it takes from the git history, upgrades a cluster node by node while clients hold
+// locks, and tests a cluster with nodes of both under faults.
 //
 // To add a release, run
 //

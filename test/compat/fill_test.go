@@ -34,6 +34,8 @@ type api struct {
 	maps       coordv1.MapServiceClient
 	selects    coordv1.SelectServiceClient
 	inspect    coordv1.InspectServiceClient
+	limiters   coordv1.LimiterServiceClient
+	cluster    coordv1.ClusterServiceClient
 }
 
 func dial(t *testing.T, address string) *api {
@@ -49,7 +51,8 @@ func dial(t *testing.T, address string) *api {
 		t, ctx, coordv1.NewSessionServiceClient(cc), coordv1.NewLockServiceClient(cc), coordv1.NewSemaphoreServiceClient(cc),
 		coordv1.NewElectionServiceClient(cc), coordv1.NewChannelServiceClient(cc), coordv1.NewWaitGroupServiceClient(cc),
 		coordv1.NewOnceServiceClient(cc), coordv1.NewCondServiceClient(cc), coordv1.NewMapServiceClient(cc),
-		coordv1.NewSelectServiceClient(cc), coordv1.NewInspectServiceClient(cc),
+		coordv1.NewSelectServiceClient(cc), coordv1.NewInspectServiceClient(cc), coordv1.NewLimiterServiceClient(cc),
+		coordv1.NewClusterServiceClient(cc),
 	}
 }
 
