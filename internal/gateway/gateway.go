@@ -54,6 +54,7 @@ func New() (*Gateway, error) {
 		coordv1.RegisterOnceServiceHandlerClient(ctx, mux, v1.NewOnceServiceClient(g.conns)),
 		coordv1.RegisterCondServiceHandlerClient(ctx, mux, v1.NewCondServiceClient(g.conns)),
 		coordv1.RegisterMapServiceHandlerClient(ctx, mux, v1.NewMapServiceClient(g.conns)),
+		coordv1.RegisterLimiterServiceHandlerClient(ctx, mux, v1.NewLimiterServiceClient(g.conns)),
 		coordv1.RegisterSelectServiceHandlerClient(ctx, mux, v1.NewSelectServiceClient(g.conns)),
 		coordv1.RegisterObjectServiceHandlerClient(ctx, mux, v1.NewObjectServiceClient(g.conns)),
 		coordv1.RegisterInspectServiceHandlerClient(ctx, mux, v1.NewInspectServiceClient(g.conns)),

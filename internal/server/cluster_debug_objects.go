@@ -32,6 +32,10 @@ type kindCounts struct {
 	Held    int   `json:"held"`
 	Waited  int   `json:"waited_for"`
 	Waiters int64 `json:"waiters"`
+
+	// Elements of channels.
+	Delayed  int64 `json:"delayed,omitempty"`
+	SetAside int64 `json:"set_aside,omitempty"`
 }
 
 // A longWait is an object with the call that has waited longest for it.
@@ -84,7 +88,9 @@ func (s *objectSummary) count(o *machine.Summary, r *redact.Redactor) {
 	if o.Waiting > 0 {
 		kind.Waited++
 	}
-	r.AddNames(o.On.Name)
+	kind.Delayed += o.Traits.Delayed
+	kind.SetAside += o.Traits.Aside
+	r.AddNames(o.On.Name, o.Traits.Policy.DeadLetter)
 	if o.Holder != nil {
 		kind.Held++
 		addClient(r, o.Holder)
@@ -94,7 +100,7 @@ func (s *objectSummary) count(o *machine.Summary, r *redact.Redactor) {
 // addClient gives the names of a client to r, and returns what to call it.
 func addClient(r *redact.Redactor, p *machine.Party) string {
 	who := protocol.DecodeWho(p.Metadata)
-	r.AddNames(who.GetName(), p.Note, p.Value)
+	r.AddNames(who.GetName(), p.Note, p.Value, p.Group)
 	r.AddNames(slices.Collect(maps.Values(who.GetMetadata()))...)
 	return "session " + p.Session.String() + " of " + r.Name(who.GetName())
 }

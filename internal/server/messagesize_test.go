@@ -136,7 +136,7 @@ func largestAnswers(tb testing.TB) map[string][]proto.Message {
 	for i := range members {
 		members[i] = &coordv1.Member{Id: longName(i), PeerAddress: longName(i), ClientAddress: longName(i)}
 	}
-	attached := protocol.EncodeAttached(attachedWithMostResults(tb), longName(0))
+	attached := protocol.EncodeAttached(attachedWithMostResults(tb), longName(0), machine.Version)
 	encoded, err := proto.Marshal(attached)
 	if err != nil {
 		tb.Fatal(err)
@@ -243,7 +243,7 @@ func hasList(m protoreflect.MessageDescriptor, seen map[protoreflect.FullName]bo
 // without a result had no effect.
 func TestReplacedSessionKeepsResults(t *testing.T) {
 	e := attachedWithMostResults(t)
-	answer := protocol.EncodeAttached(e, "n").GetAttached()
+	answer := protocol.EncodeAttached(e, "n", machine.Version).GetAttached()
 	outcomes := make(map[uint64]*coordv1.Outcome)
 	for _, o := range answer.GetReplaced() {
 		outcomes[o.GetSeq()] = o
@@ -273,7 +273,7 @@ func TestReplacedSessionWithTooManyResults(t *testing.T) {
 			Code: waitqueue.Done, Data: strings.Repeat("v", latch.MaxResult),
 		}})
 	}
-	out := protocol.EncodeAttached(e, "n")
+	out := protocol.EncodeAttached(e, "n", machine.Version)
 	if size := proto.Size(out); size > clientLimit {
 		t.Errorf("the message has %d bytes, more than clients accept", size)
 	}

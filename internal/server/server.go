@@ -210,7 +210,7 @@ func New(cfg Config) (*Server, error) {
 	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate)
 	s.admission = admission.New(admission.Config{
 		Rights: cfg.Rights, Audit: cfg.Audit, Quota: cfg.PerClient, Logger: s.cfg.Logger, Refusals: telemetry.NewRefusals(s.cfg.MeterProvider),
-		MachineVersion: func() uint64 { return cfg.Replica.State().Version },
+		MachineVersion: func() uint64 { return cfg.Replica.State().Version }, Traits: cfg.Replica.Traits,
 	})
 	s.hub = stream.NewHub(s.admission.Waits)
 	cfg.Replica.Subscribe(s.hub)
@@ -235,6 +235,7 @@ func New(cfg Config) (*Server, error) {
 	coordv1.RegisterOnceServiceServer(s.grpc, &onces{Server: s})
 	coordv1.RegisterCondServiceServer(s.grpc, &conds{Server: s})
 	coordv1.RegisterMapServiceServer(s.grpc, &tables{Server: s})
+	coordv1.RegisterLimiterServiceServer(s.grpc, &limiters{Server: s})
 	coordv1.RegisterSelectServiceServer(s.grpc, &selects{Server: s})
 	coordv1.RegisterObjectServiceServer(s.grpc, &objects{Server: s})
 	coordv1.RegisterInspectServiceServer(s.grpc, &inspect{Server: s})

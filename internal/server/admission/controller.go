@@ -36,7 +36,8 @@ type Config struct {
 	Audit          *audit.Log     // nil records nothing
 	Quota          Quota          // of each client
 	Logger         *slog.Logger
-	MachineVersion func() uint64 // that the cluster uses now
+	MachineVersion func() uint64                           // that the cluster uses now
+	Traits         func(waitqueue.Object) waitqueue.Traits // of an object in the state of this node
 	Refusals       *telemetry.Refusals
 }
 
@@ -92,6 +93,9 @@ func (c *Controller) permit(ctx context.Context, method string, rule MethodRule,
 		if permissions = rule.permissionsFor(req); len(permissions) == 0 {
 			permissions = []Permission{{rights.Admin, rights.Resource{Kind: noResource}}}
 		}
+	}
+	if c.cfg.Rights != nil || c.cfg.Audit != nil {
+		permissions = c.appendDeadLettersOfRequest(permissions, req)
 	}
 	caller := CallerOf(ctx)
 	if n, why := c.missingPermission(caller, permissions); why != "" {

@@ -43,7 +43,7 @@ func neverLimited() MethodRule { return MethodRule{neverLimited: true} }
 // isExempt reports whether a request does not count for the quota of calls. protocol.OpUrgency does
 // the same for the ops of streams.
 func isExempt(row MethodRule, req any) bool {
-	add, ok := req.(*coordv1.AddRequest)
+	add, ok := req.(interface{ GetDelta() int64 }) // Add and AdjustTokens
 	return row.neverLimited || ok && add.GetDelta() <= 0
 }
 
@@ -170,12 +170,21 @@ func objectMethods() map[string]MethodRule {
 		coordv1.ElectionService_TransferLeadership_FullMethodName: neverLimited(),
 		coordv1.ElectionService_GetLeader_FullMethodName:          namedObject(rights.Read, primitive.Election),
 
-		coordv1.ChannelService_Send_FullMethodName:          acquire(primitive.Channel),
-		coordv1.ChannelService_Receive_FullMethodName:       acquire(primitive.Channel),
-		coordv1.ChannelService_Acknowledge_FullMethodName:   neverLimited(),
-		coordv1.ChannelService_GiveBack_FullMethodName:      neverLimited(),
-		coordv1.ChannelService_CloseChannel_FullMethodName:  {permissionsFor: acquire(primitive.Channel).permissionsFor, neverLimited: true},
-		coordv1.ChannelService_ResizeChannel_FullMethodName: namedObject(rights.Admin, primitive.Channel),
+		coordv1.ChannelService_Send_FullMethodName:           acquire(primitive.Channel),
+		coordv1.ChannelService_Receive_FullMethodName:        acquire(primitive.Channel),
+		coordv1.ChannelService_Acknowledge_FullMethodName:    neverLimited(),
+		coordv1.ChannelService_GiveBack_FullMethodName:       neverLimited(),
+		coordv1.ChannelService_CloseChannel_FullMethodName:   {permissionsFor: acquire(primitive.Channel).permissionsFor, neverLimited: true},
+		coordv1.ChannelService_ResizeChannel_FullMethodName:  namedObject(rights.Admin, primitive.Channel),
+		coordv1.ChannelService_Nack_FullMethodName:           neverLimited(),
+		coordv1.ChannelService_SetRetryPolicy_FullMethodName: fromRequest(retryPolicyPermissions),
+		coordv1.ChannelService_Redrive_FullMethodName:        fromRequest(redrivePermissions),
+
+		coordv1.LimiterService_TakeTokens_FullMethodName:        acquire(primitive.Limiter),
+		coordv1.LimiterService_ReserveTokens_FullMethodName:     acquire(primitive.Limiter),
+		coordv1.LimiterService_CancelReservation_FullMethodName: {permissionsFor: acquire(primitive.Limiter).permissionsFor, neverLimited: true},
+		coordv1.LimiterService_AdjustTokens_FullMethodName:      acquire(primitive.Limiter),
+		coordv1.LimiterService_SetLimiter_FullMethodName:        namedObject(rights.Admin, primitive.Limiter),
 
 		coordv1.WaitGroupService_Add_FullMethodName:  acquire(primitive.WaitGroup),
 		coordv1.WaitGroupService_Wait_FullMethodName: acquire(primitive.WaitGroup),
@@ -264,7 +273,7 @@ func opPermissions(to []Permission, op *machine.Op) []Permission {
 	}
 	switch op.Type {
 	case machine.OpEnd, machine.OpRelease, machine.OpProclaim, machine.OpTransfer, machine.OpComplete, machine.OpAck,
-		machine.OpNoop, machine.OpLeave, machine.OpRefuse:
+		machine.OpReleaseSlots, machine.OpNack, machine.OpNoop, machine.OpLeave, machine.OpRefuse:
 		return to // these concern the session's own calls only
 	case machine.OpWait, machine.OpCondWait:
 		for i := range op.Wait.Arms {
@@ -276,6 +285,15 @@ func opPermissions(to []Permission, op *machine.Op) []Permission {
 		return to
 	case machine.OpAdd, machine.OpClose, machine.OpSignal:
 		return on(rights.Acquire, op.On)
+	case machine.OpLimiter:
+		if op.LimiterOp.Verb == machine.LimiterSet {
+			return on(rights.Admin, op.On)
+		}
+		return on(rights.Acquire, op.On)
+	case machine.OpSetPolicy:
+		return appendChannel(on(rights.Acquire, op.On), op.Policy.DeadLetter)
+	case machine.OpRedrive:
+		return appendChannel(on(rights.Acquire, op.On), op.Value)
 	case machine.OpMap:
 		return on(mapVerb(coordv1.MapVerb(op.MapOp.Verb)), op.On)
 	case machine.OpDescribe:

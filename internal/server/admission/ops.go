@@ -228,7 +228,7 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame) (allowed []Perm
 	var room [4]Permission
 	for i := range f.Ops {
 		op := &f.Ops[i]
-		permissions := opPermissions(room[:0], op)
+		permissions := c.appendDeadLettersOfOp(opPermissions(room[:0], op), op)
 		if n, why := c.missingPermission(caller, permissions); why != "" {
 			c.record(caller, coordv1.SessionService_Attach_FullMethodName, *n, audit.Refused, why, 0)
 			*op = c.refusedOp(op.Seq)

@@ -20,6 +20,7 @@ const (
 	maxErrorBytes   = 6 << 10 // of the encoded message and details; gRPC and proxies add other trailers
 	maxMessageBytes = 1 << 10 // of the encoded message, which the details repeat
 	maxNodesBytes   = 1 << 10 // of addresses in an ErrorInfo
+	slotRangeBytes  = 8       // of a typical encoded SlotRange
 )
 
 // trailerSize returns how long the message and the details of an error are in trailers.
@@ -79,13 +80,18 @@ func withDetails(st *status.Status, details []protoadapt.MessageV1) *status.Stat
 	}
 }
 
-// shortenTexts cuts the texts that clients chose to limit bytes each.
+// shortenTexts cuts the texts that clients chose to limit bytes each, and leaves out longer lists of
+// slots.
 func shortenTexts(detail any, limit int) {
 	switch d := detail.(type) {
 	case *coordv1.Description:
 		for _, p := range slices.Concat(d.GetHolders(), d.GetWaiters()) {
 			p.Note, p.Value = Shorten(p.GetNote(), limit), Shorten(p.GetValue(), limit)
+			p.Group = Shorten(p.GetGroup(), limit)
 			shortenWho(p.GetWho(), limit)
+			if len(p.GetSlots())*slotRangeBytes > limit {
+				p.Slots = nil // some of them would look like all
+			}
 		}
 	case *coordv1.CycleWait:
 		d.Note = Shorten(d.GetNote(), limit)

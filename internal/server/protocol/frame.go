@@ -2,23 +2,17 @@ package protocol
 
 import (
 	"crypto/sha256"
-	"math"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/channel"
-	"coordd.dev/election"
 	"coordd.dev/internal/machine"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/waitqueue"
-	"coordd.dev/latch"
 	"coordd.dev/raftstore"
-	"coordd.dev/table"
 )
 
 // Limits of a call or frame as a whole. The machine enforces the limits of each op.
@@ -131,7 +125,7 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 }
 
 // ParseFrame converts the ops of a session's stream. It returns an error only if the frame makes no
-// sense as a whole.
+// sense as a whole. Call RestrictFrame before the frame is proposed.
 func ParseFrame(session waitqueue.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
 	if n := len(in.GetOps()); n > maxOps {
 		return nil, apierror.Invalid("frame: it has %d ops, more than the allowed %d; send the rest in another frame", n, maxOps)
@@ -152,16 +146,6 @@ func ParseFrame(session waitqueue.SessionID, epoch uint64, in *coordv1.Ops) (*ma
 	return out, nil
 }
 
-// DropDelegation makes all arms of a frame ordinary ones, because older nodes cannot read delegated
-// arms (rule F12).
-func DropDelegation(f *machine.Frame) {
-	for i := range f.Ops {
-		for k := range f.Ops[i].Wait.Arms {
-			f.Ops[i].Wait.Arms[k].Delegated = false
-		}
-	}
-}
-
 func countArms(ops []*coordv1.Op) int {
 	n := 0
 	for _, op := range ops {
@@ -171,184 +155,6 @@ func countArms(ops []*coordv1.Op) int {
 		}
 	}
 	return n
-}
-
-// parseOp fills out from in. It appends the arms of a wait to arms, and returns arms.
-func parseOp(out *machine.Op, in *coordv1.Op, arms []waitqueue.Arm) []waitqueue.Arm {
-	out.Seq = waitqueue.Seq(in.GetSeq())
-	switch op := in.GetOp().(type) {
-	case *coordv1.Op_Wait:
-		out.Type = machine.OpWait
-		start := len(arms)
-		arms = appendArms(arms, op.Wait.GetArms())
-		parseWaitOptions(&out.Wait, op.Wait)
-		out.Wait.Arms = arms[start:len(arms):len(arms)]
-	case *coordv1.Op_End:
-		out.Type, out.Target = machine.OpEnd, waitqueue.Seq(op.End.GetTarget())
-	case *coordv1.Op_Release:
-		out.Type, out.Target, out.N = machine.OpRelease, waitqueue.Seq(op.Release.GetTarget()), op.Release.GetCount()
-	case *coordv1.Op_Resize:
-		out.Type, out.N = machine.OpResize, op.Resize.GetLimit()
-		out.On = Object(primitive.Semaphore, op.Resize.GetName())
-	case *coordv1.Op_ResizeChannel:
-		out.Type, out.N = machine.OpResize, op.ResizeChannel.GetCapacity()
-		out.On = Object(primitive.Channel, op.ResizeChannel.GetName())
-	case *coordv1.Op_Describe:
-		out.Type, out.On = machine.OpDescribe, Object(ParseKind(op.Describe.GetKind()), op.Describe.GetName())
-	case *coordv1.Op_Proclaim:
-		out.Type, out.Target = machine.OpProclaim, waitqueue.Seq(op.Proclaim.GetTarget())
-		out.Value = Clip(op.Proclaim.GetValue(), election.MaxValue)
-	case *coordv1.Op_Transfer:
-		out.Type, out.Target = machine.OpTransfer, waitqueue.Seq(op.Transfer.GetTarget())
-		out.NewLeader = waitqueue.SessionID(op.Transfer.GetToSessionId())
-	case *coordv1.Op_Add:
-		out.Type, out.N = machine.OpAdd, op.Add.GetDelta()
-		out.On = Object(primitive.WaitGroup, op.Add.GetName())
-	case *coordv1.Op_Complete:
-		out.Type, out.Target = machine.OpComplete, waitqueue.Seq(op.Complete.GetTarget())
-		out.Value, out.N = clipBytes(op.Complete.GetResult(), latch.MaxResult), int64(op.Complete.GetEnd())
-	case *coordv1.Op_Acknowledge:
-		out.Type, out.Target = machine.OpAck, waitqueue.Seq(op.Acknowledge.GetTarget())
-	case *coordv1.Op_CloseChannel:
-		out.Type, out.N = machine.OpClose, op.CloseChannel.GetCapacity()
-		out.On = Object(primitive.Channel, op.CloseChannel.GetName())
-		out.Codec = Clip(op.CloseChannel.GetCodec(), channel.MaxCodec)
-	case *coordv1.Op_CondWait:
-		arms = parseCondWait(out, op.CondWait, arms)
-	case *coordv1.Op_Signal:
-		out.Type, out.N = machine.OpSignal, 1
-		if op.Signal.GetAll() {
-			out.N = math.MaxInt64
-		}
-		out.On = Object(primitive.Cond, op.Signal.GetName())
-	case *coordv1.Op_MapOp:
-		out.Type, out.On = machine.OpMap, Object(primitive.Map, op.MapOp.GetName())
-		out.MapOp = ParseMapOp(op.MapOp)
-	case *coordv1.Op_Delete:
-		out.Type, out.On = machine.OpDelete, Object(ParseKind(op.Delete.GetKind()), op.Delete.GetName())
-	case *coordv1.Op_Noop:
-		out.Type = machine.OpNoop
-	case *coordv1.Op_Leave:
-		out.Type = machine.OpLeave
-	default:
-		// The op is missing or of a later version. The machine answers this resize with INVALID and
-		// uses up the seq.
-		out.Type = machine.OpResize
-	}
-	return arms
-}
-
-// Object returns the object with a kind and a name. A name that is too long is cut, and still too
-// long.
-func Object(kind primitive.Kind, name string) waitqueue.Object {
-	return waitqueue.Object{Kind: kind, Name: Clip(name, primitive.MaxName)}
-}
-
-// parseCondWait converts the wait for a condition. The value of its arm is the name of the lock.
-func parseCondWait(out *machine.Op, in *coordv1.CondWait, arms []waitqueue.Arm) []waitqueue.Arm {
-	out.Type, out.Target = machine.OpCondWait, waitqueue.Seq(in.GetTarget())
-	arms = append(arms, waitqueue.Arm{
-		On: Object(primitive.Cond, in.GetName()), N: 1, Value: Clip(in.GetLock(), primitive.MaxName),
-	})
-	out.Wait = machine.Wait{
-		Arms: arms[len(arms)-1 : len(arms) : len(arms)], Commit: waitqueue.CommitAny,
-		TimeLimit: Nanos(in.GetWaitLimit()), Note: Clip(in.GetNote(), primitive.MaxNote), Trace: parseTrace(in.GetTrace()),
-		Lineage: parseLineage(in.GetLineage(), in.GetSite()),
-	}
-	return arms
-}
-
-// ParseMapOp converts an op on a map.
-func ParseMapOp(in *coordv1.MapOp) *table.Op {
-	verb := in.GetVerb()
-	if verb < 0 || verb > math.MaxUint8 {
-		verb = coordv1.MapVerb_MAP_VERB_UNSPECIFIED
-	}
-	return &table.Op{
-		Verb: table.Verb(verb), Key: clipBytes(in.GetKey(), table.MaxKey), Value: clipBytes(in.GetValue(), table.MaxValue),
-		Old: clipBytes(in.GetOld(), table.MaxValue), Codec: Clip(in.GetCodec(), table.MaxCodec),
-	}
-}
-
-func parseWaitOptions(out *machine.Wait, in *coordv1.Wait) {
-	out.Commit = parseCommit(in.GetCommit())
-	out.Try = in.GetTry()
-	out.Priority = in.GetPriority()
-	out.LockDelay = Nanos(in.GetLockDelay())
-	out.TimeLimit = Nanos(in.GetWaitLimit())
-	out.Note = Clip(in.GetNote(), primitive.MaxNote)
-	out.Trace = parseTrace(in.GetTrace())
-	out.Lineage = parseLineage(in.GetLineage(), in.GetSite())
-}
-
-// parseLineage converts the holds that the caller keeps while it waits, or returns nil if there are
-// none.
-func parseLineage(holds []*coordv1.NamedHold, site string) *waitqueue.Lineage {
-	if len(holds) == 0 {
-		return nil
-	}
-	out := &waitqueue.Lineage{Site: clipSite(site), Holds: make([]waitqueue.NamedHold, 0, min(len(holds), primitive.MaxLineage+1))}
-	for _, h := range holds[:min(len(holds), primitive.MaxLineage+1)] {
-		out.Holds = append(out.Holds, waitqueue.NamedHold{
-			ID:   waitqueue.ID{Session: waitqueue.SessionID(h.GetSessionId()), Seq: waitqueue.Seq(h.GetSeq())},
-			Site: clipSite(h.GetSite()),
-		})
-	}
-	return out
-}
-
-// clipSite returns the end of a place in a program, which says more than its beginning.
-func clipSite(site string) string {
-	return strings.ToValidUTF8(site[len(site)-min(len(site), waitqueue.MaxSite):], "")
-}
-
-// parseTrace returns the trace context, or "" if it is malformed: a missing trace is no reason to
-// refuse an op.
-func parseTrace(trace []byte) string {
-	if len(trace) != traceSize {
-		return ""
-	}
-	return string(trace)
-}
-
-func appendArms(arms []waitqueue.Arm, in []*coordv1.Arm) []waitqueue.Arm {
-	for _, arm := range in[:min(len(in), primitive.MaxArms+1)] {
-		n := arm.GetCount()
-		kind := ParseKind(arm.GetKind())
-		if kind != primitive.Semaphore && n == 0 {
-			n = 1 // locks and elections have no count in the API
-		}
-		value := Clip(arm.GetValue(), election.MaxValue) // of a candidate
-		if kind == primitive.Channel {
-			value = clipBytes(arm.GetElement(), channel.MaxElement)
-		}
-		arms = append(arms, waitqueue.Arm{
-			On:     Object(kind, arm.GetName()),
-			Side:   parseSide(arm.GetSide()),
-			Shared: arm.GetShared(),
-			Ack:    arm.GetAcknowledge(),
-			N:      n,
-			Limit:  arm.GetLimit(),
-			Value:  value,
-			Codec:  Clip(arm.GetCodec(), channel.MaxCodec),
-
-			Delegated: arm.GetDelegated(),
-		})
-	}
-	return arms
-}
-
-func parseSide(s coordv1.Side) waitqueue.Side {
-	switch s {
-	case coordv1.Side_SIDE_UNSPECIFIED:
-		return waitqueue.SideNone
-	case coordv1.Side_SIDE_SEND:
-		return waitqueue.SideSend
-	case coordv1.Side_SIDE_RECEIVE:
-		return waitqueue.SideRecv
-	default:
-		return unknownSide
-	}
 }
 
 // FrameUrgency returns Urgent if all ops of a frame are urgent.
@@ -365,8 +171,13 @@ func FrameUrgency(f *machine.Frame) raftstore.Urgency {
 // them because of load (rule H1).
 func OpUrgency(op *machine.Op) raftstore.Urgency {
 	switch op.Type {
-	case machine.OpEnd, machine.OpRelease, machine.OpNoop, machine.OpLeave, machine.OpAck, machine.OpClose:
+	case machine.OpEnd, machine.OpRelease, machine.OpNoop, machine.OpLeave, machine.OpAck, machine.OpClose,
+		machine.OpReleaseSlots, machine.OpNack:
 		return raftstore.Urgent
+	case machine.OpLimiter:
+		if l := op.LimiterOp; l.Verb == machine.LimiterCancel || l.Verb == machine.LimiterAdjust && l.Tokens <= 0 {
+			return raftstore.Urgent
+		}
 	case machine.OpAdd:
 		if op.N <= 0 {
 			return raftstore.Urgent
@@ -378,7 +189,7 @@ func OpUrgency(op *machine.Op) raftstore.Urgency {
 
 // ParseKind returns UnknownKind for a kind that this version does not know.
 func ParseKind(k coordv1.Kind) primitive.Kind {
-	if k <= coordv1.Kind_KIND_UNSPECIFIED || k > coordv1.Kind_KIND_CHAN {
+	if k <= coordv1.Kind_KIND_UNSPECIFIED || k > coordv1.Kind(primitive.NumKinds) {
 		return UnknownKind
 	}
 	return primitive.Kind(k) // both have the same values
@@ -418,12 +229,13 @@ func Nanos(d *durationpb.Duration) int64 {
 // CommandSize estimates the encoded size of a command, so that its buffer neither grows nor wastes
 // memory while the log keeps it.
 func CommandSize(c machine.Command) int {
-	const head, op, arm, rng = 64, 16, 16, 8
+	const head, op, arm, rng, slot = 64, 16, 16, 8, 3
 	switch c := c.(type) {
 	case *machine.Frame:
 		n := head + len(c.Acked)*rng + len(c.Ops)*op
 		for i := range c.Ops {
-			n += len(c.Ops[i].On.Name) + len(c.Ops[i].Wait.Note)
+			n += len(c.Ops[i].On.Name) + len(c.Ops[i].Wait.Note) + len(c.Ops[i].Wait.Group) +
+				len(c.Ops[i].Value) + len(c.Ops[i].Slots)*slot
 			for j := range c.Ops[i].Wait.Arms {
 				n += arm + len(c.Ops[i].Wait.Arms[j].On.Name)
 			}

@@ -21,13 +21,14 @@ const (
 
 // Estimated sizes in an outbox and in a message.
 const (
-	OutcomeBytes = 48
-	partyBytes   = 96
-	entryBytes   = 32
+	OutcomeBytes   = 48
+	SlotRangeBytes = 24
+	partyBytes     = 96
+	entryBytes     = 32
 )
 
 // An Outcome is a machine.Event of a call without the fields that only other events have. It takes
-// a quarter of the space, because an outbox may have many.
+// much less space, because an outbox may have many.
 type Outcome struct {
 	Seq         waitqueue.Seq
 	Token       waitqueue.Token
@@ -35,6 +36,9 @@ type Outcome struct {
 	Description *machine.Description
 	Entries     *machine.Entries
 	Cycle       []machine.CycleWait
+	Slots       []machine.SlotRange
+	DeadLetter  *waitqueue.DeadLetter
+	ExpiresIn   int64
 	WaitedFor   string
 	Data        string
 	Arm         uint32
@@ -48,12 +52,13 @@ func NewOutcome(e *machine.Event) Outcome {
 		Seq: e.Seq, Code: e.Code, Token: e.Token,
 		Arm: uint32(e.Arm), Value: e.Value, Description: e.Description, WaitedFor: e.WaitedFor,
 		Data: e.Data, Entries: e.Entries, Cycle: e.Cycle, Delegated: e.Delegated,
+		Slots: e.Slots, DeadLetter: e.DeadLetter, ExpiresIn: e.ExpiresIn,
 	}
 }
 
 // Size estimates the size of the outcome in bytes.
 func (o *Outcome) Size() int {
-	n := OutcomeBytes + len(o.Data)
+	n := OutcomeBytes + len(o.Data) + len(o.Slots)*SlotRangeBytes + o.DeadLetter.Size()
 	for i := range o.Cycle {
 		n += partyBytes*(1+len(o.Cycle[i].Holds)) + len(o.Cycle[i].Metadata) + len(o.Cycle[i].Note)
 	}
@@ -63,7 +68,10 @@ func (o *Outcome) Size() int {
 		}
 	}
 	if d := o.Description; d != nil {
-		n += partiesSize(d.Holders) + partiesSize(d.Waiters)
+		n += partiesSize(d.Holders) + partiesSize(d.Waiters) + len(d.On.Name) + len(d.Codec) + len(d.Policy.DeadLetter)
+		for i := range d.DeadLetters {
+			n += entryBytes + d.DeadLetters[i].Size()
+		}
 	}
 	return n
 }
@@ -71,7 +79,8 @@ func (o *Outcome) Size() int {
 func partiesSize(parties []machine.Party) int {
 	n := 0
 	for i := range parties {
-		n += partyBytes + len(parties[i].Metadata) + len(parties[i].Note) + len(parties[i].Value)
+		p := &parties[i]
+		n += partyBytes + len(p.Metadata) + len(p.Note) + len(p.Value) + len(p.Group) + len(p.Slots)*SlotRangeBytes
 	}
 	return n
 }
@@ -94,6 +103,7 @@ func EncodeOutcomes(batch []Outcome) (*coordv1.AttachResponse, []Outcome) {
 			to.Description = EncodeDescription(from.Description)
 		}
 		to.WaitedFor, to.Data = Bytes(from.WaitedFor), Bytes(from.Data)
+		to.Slots, to.DeadLetter, to.ExpiresIn = encodeSlotRanges(from.Slots), EncodeDeadLetter(from.DeadLetter), OptionalDuration(from.ExpiresIn)
 		for i := range from.Cycle {
 			to.Cycle = append(to.Cycle, encodeCycleWait(&from.Cycle[i]))
 		}
@@ -141,7 +151,7 @@ func EncodeEntries(e *machine.Entries) *coordv1.MapEntries {
 
 // EncodeDescription converts the description of an object.
 func EncodeDescription(d *machine.Description) *coordv1.Description {
-	return &coordv1.Description{
+	out := &coordv1.Description{
 		Kind:    coordv1.Kind(d.On.Kind),
 		Name:    d.On.Name,
 		Index:   d.Index,
@@ -157,7 +167,19 @@ func EncodeDescription(d *machine.Description) *coordv1.Description {
 		Codec:          d.Codec,
 		State:          coordv1.ObjectState(d.State),
 		Stored:         d.Stored,
+
+		Bucket:      EncodeBucket(d.On.Kind, d.Stored, &d.Traits),
+		Tokens:      d.Tokens,
+		Reserved:    d.Reserved,
+		RetryPolicy: encodeRetryPolicy(d.Policy),
+		Delayed:     d.Delayed,
+		SetAside:    d.Aside,
+		DueIn:       OptionalDuration(d.DueIn),
 	}
+	for i := range d.DeadLetters {
+		out.DeadLetters = append(out.DeadLetters, EncodeDeadLetter(&d.DeadLetters[i]))
+	}
+	return out
 }
 
 func encodeParties(in []machine.Party) []*coordv1.Party {
@@ -170,7 +192,7 @@ func encodeParties(in []machine.Party) []*coordv1.Party {
 
 // EncodeParty converts a holder or a waiter.
 func EncodeParty(p *machine.Party) *coordv1.Party {
-	out := &coordv1.Party{
+	return &coordv1.Party{
 		SessionId: uint64(p.Session),
 		Who:       DecodeWho(p.Metadata),
 		Note:      p.Note,
@@ -185,11 +207,10 @@ func EncodeParty(p *machine.Party) *coordv1.Party {
 		Ttl:       Duration(p.TTL),
 		TraceId:   traceID(p.Trace),
 		Side:      coordv1.Side(p.Side),
+		Delayed:   OptionalDuration(p.LockDelayLeft),
+		Group:     p.Group,
+		Slots:     encodeSlotRanges(p.Slots),
 	}
-	if p.LockDelayLeft != 0 {
-		out.Delayed = Duration(p.LockDelayLeft)
-	}
-	return out
 }
 
 // traceID returns the id in a trace context as hexadecimal text, or "".
@@ -216,9 +237,17 @@ func DecodeWho(who string) *coordv1.Who {
 // Duration converts nanoseconds.
 func Duration(nanos int64) *durationpb.Duration { return durationpb.New(time.Duration(nanos)) }
 
+// OptionalDuration converts nanoseconds for a field that is not set if they are 0.
+func OptionalDuration(nanos int64) *durationpb.Duration {
+	if nanos == 0 {
+		return nil
+	}
+	return Duration(nanos)
+}
+
 // EncodeAttached converts the answer to an Attach. If the session replaces another, the answer has
 // all results of that one, because clients settle their calls by the first message.
-func EncodeAttached(e *machine.Event, node string) *coordv1.AttachResponse {
+func EncodeAttached(e *machine.Event, node string, version uint64) *coordv1.AttachResponse {
 	out := &coordv1.Attached{
 		SessionId:       uint64(e.Session),
 		LastSeq:         uint64(e.Last),
@@ -226,6 +255,7 @@ func EncodeAttached(e *machine.Event, node string) *coordv1.AttachResponse {
 		Replaced:        make([]*coordv1.Outcome, 0, len(e.Replaced)),
 		ReplacedGone:    e.ReplacedGone,
 		Node:            node,
+		Version:         version,
 	}
 	for i := range e.Replaced {
 		out.Replaced = append(out.Replaced, encodeReplaced(&e.Replaced[i]))

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,9 +17,6 @@ import (
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/waitqueue"
-	"coordd.dev/latch"
-	"coordd.dev/lock"
-	"coordd.dev/table"
 )
 
 // This file explains why the machine refused a call with a request id, by its code and its op.
@@ -104,6 +102,8 @@ func explainBusy(op *machine.Op, o *Outcome) explanation {
 	switch d := o.Description; {
 	case op.Type == machine.OpDelete:
 		u.text = fmt.Sprintf("it is in use: %d calls hold it, wait for it or have an element of it; end them, then ask again", o.Value)
+	case op.Type == machine.OpRedrive:
+		u.text = "the channel is full; receive some of its elements, then ask again"
 	case d != nil:
 		u.text = "would wait" + obstacles(d) + "; ask again, or without try"
 		u.details = []proto.Message{EncodeDescription(d)}
@@ -132,6 +132,8 @@ func obstacles(d *machine.Description) string {
 	switch d.On.Kind {
 	case primitive.Channel:
 		return ": " + channelState(d)
+	case primitive.Limiter:
+		return ": " + limiterState(d)
 	case primitive.WaitGroup:
 		return fmt.Sprintf(": it counts %d", d.Held)
 	default:
@@ -147,7 +149,7 @@ func obstacles(d *machine.Description) string {
 			fmt.Fprintf(&b, " and %d more", len(d.Holders)-i)
 		}
 		if h.LockDelayLeft != 0 && i < maxHoldersNamed {
-			fmt.Fprintf(&b, ", whose session has ended: its lock-delay lasts %s more", ShortDuration(h.LockDelayLeft))
+			fmt.Fprintf(&b, ", who has left it: its lock-delay or minimum hold lasts %s more", ShortDuration(h.LockDelayLeft))
 		}
 	}
 	if d.Waiting > 0 {
@@ -163,6 +165,8 @@ func channelState(d *machine.Description) string {
 		return "there is no channel with this name yet"
 	case d.Limit == 0:
 		return "no call waits at its other side"
+	case d.Delayed+d.Aside > 0:
+		return fmt.Sprintf("it has %d of %d elements, %d of them unacknowledged, %d delayed and %d set aside", d.Held, d.Limit, d.Unacked, d.Delayed, d.Aside)
 	default:
 		return fmt.Sprintf("it has %d of %d elements, %d of them unacknowledged", d.Held, d.Limit, d.Unacked)
 	}
@@ -198,7 +202,12 @@ func ShortDuration(nanos int64) string {
 }
 
 func timedOutText(op *machine.Op) string {
-	if op.Type == machine.OpCondWait {
+	switch {
+	case op.Type == machine.OpLimiter:
+		return "the limiter would not have the tokens within 366 days; raise its rate, or ask for fewer"
+	case len(op.Wait.Arms) == 1 && op.Wait.Arms[0].On.Kind == primitive.Limiter:
+		return "the limiter does not have the tokens within the wait limit, and none were taken; ask again"
+	case op.Type == machine.OpCondWait:
 		return "no signal came within the wait limit, or the lock was not free after it, so the lock is not held; lock it, and check the condition again"
 	}
 	return "it was not free within the wait limit; ask again"
@@ -221,7 +230,16 @@ func closedText(op *machine.Op, arm uint32) string {
 // changed or be gone by now; then only the value from the outcome is known.
 func explainMismatch(op *machine.Op, value int64, stored func(waitqueue.Object) waitqueue.Traits) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_MISMATCH, metadata: map[string]string{}}
-	if value == waitqueue.CodecDiffers {
+	switch {
+	case value == waitqueue.DeadLetterUnfit:
+		u.metadata[apierror.MetaValue] = strconv.FormatInt(value, 10)
+		u.text = "the dead-letter channel is closed, has capacity 0 or has another codec; name another one"
+		return u
+	case op.Type == machine.OpRedrive:
+		u.metadata[apierror.MetaCodec] = stored(channel.Named(op.Value)).Codec
+		u.text = "the two channels have different codecs; check name and dead_letter, then ask again"
+		return u
+	case value == waitqueue.CodecDiffers:
 		which, codec := "it", ""
 		for _, a := range armsOf(op) {
 			if t := stored(a.On); a.Codec != "" && a.Codec != t.Codec {
@@ -234,27 +252,46 @@ func explainMismatch(op *machine.Op, value int64, stored func(waitqueue.Object) 
 		return u
 	}
 	u.metadata[apierror.MetaValue] = strconv.FormatInt(value, 10)
+	u.text = sizeMismatchText(op, value, stored)
+	return u
+}
+
+// sizeMismatchText says which object has value as its capacity, limit or burst.
+func sizeMismatchText(op *machine.Op, value int64, stored func(waitqueue.Object) waitqueue.Traits) string {
 	if op.Type == machine.OpResize {
-		u.text = "the channel was made with capacity 0, which cannot be changed; choose another name"
-		return u
+		return "the channel was made with capacity 0, which cannot be changed; choose another name"
 	}
-	for _, a := range armsOf(op) {
-		if a.On.Kind == primitive.Channel && a.Limit != waitqueue.AnyCapacity && a.Limit != value {
-			u.text = fmt.Sprintf("channel %s has capacity %d; use that capacity, or leave the capacity out", a.On.Name, value)
-			if a.Limit != 0 && value != 0 {
-				u.text += ", or change it with ResizeChannel"
-			}
-			return u
+	arms := armsOf(op)
+	for _, a := range arms {
+		if text := bucketMismatchText(a, value, stored); text != "" {
+			return text
 		}
 	}
-	u.text = fmt.Sprintf("its limit is %d; use that limit, or 0 for any limit", value)
-	return u
+	for _, a := range arms {
+		if a.On.Kind == primitive.Channel && a.Limit != waitqueue.AnyCapacity && a.Limit != value {
+			text := fmt.Sprintf("channel %s has capacity %d; use that capacity, or leave the capacity out", a.On.Name, value)
+			if a.Limit != 0 && value != 0 {
+				text += ", or change it with ResizeChannel"
+			}
+			return text
+		}
+	}
+	if hasKind(arms, primitive.Limiter) && !hasKind(arms, primitive.Semaphore) {
+		return fmt.Sprintf("the limiter had another bucket, with burst %d; leave the bucket out", value)
+	}
+	return fmt.Sprintf("its limit is %d; use that limit, or 0 for any limit", value)
+}
+
+func hasKind(arms []waitqueue.Arm, k primitive.Kind) bool {
+	return slices.ContainsFunc(arms, func(a waitqueue.Arm) bool { return a.On.Kind == k })
 }
 
 // armsOf returns the objects that an op would create, with their properties, as arms.
 func armsOf(op *machine.Op) []waitqueue.Arm {
 	switch {
-	case op.Type == machine.OpClose:
+	case op.Type == machine.OpLimiter && op.LimiterOp != nil:
+		return []waitqueue.Arm{{On: op.On, Limit: op.LimiterOp.Burst, Rate: op.LimiterOp.Rate}}
+	case op.Type == machine.OpClose, op.Type == machine.OpSetPolicy:
 		return []waitqueue.Arm{{On: op.On, Limit: op.N, Codec: op.Codec}}
 	case op.Type == machine.OpMap && op.MapOp != nil:
 		return []waitqueue.Arm{{On: op.On, Codec: op.MapOp.Codec}}
@@ -268,12 +305,13 @@ func armsOf(op *machine.Op) []waitqueue.Arm {
 func invalidText(op *machine.Op, value int64) string {
 	switch op.Type {
 	case machine.OpWait:
-		for _, a := range op.Wait.Arms {
-			if a.Ack && value == 1 {
-				return "a channel with capacity 0 has no elements to acknowledge; receive without acknowledge"
-			}
-		}
-		return fmt.Sprintf("the call asks for more than the limit, %d; raise the limit, or ask for less", value)
+		return invalidWaitText(op.Wait.Arms, value)
+	case machine.OpLimiter:
+		return fmt.Sprintf(aboveBurst, value)
+	case machine.OpSetPolicy:
+		return policyWithoutBuffer
+	case machine.OpReleaseSlots:
+		return "hold does not name a call that holds a single semaphore and has all these slots; correct hold or slots"
 	case machine.OpRelease:
 		return fmt.Sprintf("count is more than the %d permits that the call holds; correct hold or count", value)
 	case machine.OpProclaim, machine.OpTransfer:
@@ -285,7 +323,10 @@ func invalidText(op *machine.Op, value int64) string {
 		return fmt.Sprintf("the counter is %d and would become negative; subtract at most that much", value)
 	case machine.OpComplete:
 		return "run does not name a call that runs the function; give the request_id of a Begin"
-	case machine.OpAck:
+	case machine.OpAck, machine.OpNack:
+		if op.Permanent {
+			return "permanent needs the delivery of a channel that has a dead-letter channel; call SetRetryPolicy first, or leave permanent out"
+		}
 		return "delivery does not name a call that has an element; give the request_id of a Receive with acknowledge"
 	case machine.OpCondWait:
 		return "hold does not name a call that holds this lock exclusively; give the request_id of its Lock"
@@ -296,11 +337,35 @@ func invalidText(op *machine.Op, value int64) string {
 	}
 }
 
+func invalidWaitText(arms []waitqueue.Arm, value int64) string {
+	for _, a := range arms {
+		switch {
+		case a.On.Kind == primitive.Limiter && a.N > value:
+			return fmt.Sprintf(aboveBurst, value)
+		case a.Ack && value == 1:
+			return "a channel with capacity 0 has no elements to acknowledge; receive without acknowledge"
+		case a.After != 0 && value == 1:
+			return delayWithoutBuffer
+		}
+	}
+	return fmt.Sprintf("the call asks for more than the limit, %d; raise the limit, or ask for less", value)
+}
+
 func notFoundText(op *machine.Op) string {
 	switch op.Type {
 	case machine.OpWait:
-		return "there is no semaphore with this name, and the call has no limit to create one; give a limit"
-	case machine.OpClose:
+		switch {
+		case !hasKind(op.Wait.Arms, primitive.Limiter):
+			return "there is no semaphore with this name, and the call has no limit to create one; give a limit"
+		case hasKind(op.Wait.Arms, primitive.Semaphore):
+			return "a semaphore or a limiter does not exist; give each its limit or bucket"
+		}
+		return unknownLimiter
+	case machine.OpLimiter:
+		return unknownLimiter
+	case machine.OpRedrive:
+		return "there is no channel with this name; create it with SetRetryPolicy, then ask again"
+	case machine.OpClose, machine.OpSetPolicy:
 		return "there is no channel with this name, and the call has no capacity to create one; give a capacity"
 	case machine.OpResize:
 		return "there is no channel with this name; create it with a Send that has the capacity"
@@ -308,7 +373,7 @@ func notFoundText(op *machine.Op) string {
 		return "there is nothing with this name to delete; check the name with ListObjects"
 	case machine.OpTransfer:
 		return "the call that leadership names does not lead, or the session in to_session_id has no candidate that waits; check both with DescribeObject, then ask again"
-	case machine.OpAck:
+	case machine.OpAck, machine.OpNack:
 		return "the call that delivery names has no unacknowledged element any more; leave the element to its next receiver"
 	case machine.OpComplete:
 		return "the call that run names does not run the function any more; call Begin again to run it or to get its result"
@@ -316,77 +381,6 @@ func notFoundText(op *machine.Op) string {
 		return "the call that this one refers to holds nothing: it waits, has ended or never existed; repeat that call with its own request_id to learn its result, then ask again"
 	}
 }
-
-// explainLimit says which limit the op met, and whether it belongs to an object, a session or the
-// cluster.
-func explainLimit(op *machine.Op, value int64) explanation {
-	where, why := "cluster", ""
-	switch op.Type {
-	case machine.OpMap:
-		where, why = mapLimit(value)
-	case machine.OpAdd:
-		where = apierror.LimitBalances
-		if why = "wait groups count the unfinished work of %d sessions, the most allowed; retry later"; value == latch.MaxShares {
-			where, why = "session", "the session has unfinished work in %d wait groups, the most allowed; finish some, then ask again"
-		}
-	case machine.OpComplete:
-		why = "the results of all onces together may have at most %d bytes; delete some, then ask again"
-	case machine.OpResize:
-		why = noSemaphores
-	case machine.OpClose:
-		why = noChannels
-	default:
-		where, why = waitLimit(op.Wait.Arms, value)
-	}
-	return explanation{coordv1.Reason_REASON_LIMIT, fmt.Sprintf(why, value), map[string]string{
-		apierror.MetaValue: strconv.FormatInt(value, 10), apierror.MetaLimit: where,
-	}, nil}
-}
-
-func mapLimit(value int64) (where, why string) {
-	switch value {
-	case table.MaxEntries:
-		return "object", "the map has %d entries, the most that one may have; delete some, then ask again"
-	case table.MaxBytes:
-		return "object", "a map may have at most %d bytes; delete entries, then ask again"
-	case table.MaxMaps:
-		return "cluster", "there are %d maps, the most allowed; delete some, then ask again"
-	default:
-		return "cluster", "all maps together may have at most %d bytes; delete entries, then ask again"
-	}
-}
-
-// waitLimit returns the limit that a wait met. Some limits have the same value; then it is that of
-// the first arm that can have met it.
-func waitLimit(arms []waitqueue.Arm, value int64) (where, why string) {
-	switch value {
-	case machine.MaxWaiters:
-		return apierror.LimitWaiters, "%d calls wait for this object, the most allowed; retry later"
-	case machine.MaxWaitingBytes:
-		return apierror.LimitWaits, "the elements that wait to be sent have %d bytes, the most allowed; retry later"
-	}
-	for _, a := range arms {
-		switch {
-		case a.On.Kind == primitive.Channel && a.Side == waitqueue.SideSend && value == channel.MaxStored:
-			return apierror.LimitElements, "the elements of all channels together may have at most %d bytes; receive some, then ask again"
-		case a.On.Kind == primitive.Once && value == latch.MaxStored:
-			return "cluster", "the results of all onces together may have at most %d bytes; delete some, then ask again"
-		case a.On.Kind == primitive.Once && value == latch.MaxOnces:
-			return "cluster", "there are %d onces, the most allowed; delete some, then ask again"
-		case a.On.Kind == primitive.Channel && a.Limit != waitqueue.AnyCapacity && value == channel.MaxChannels:
-			return "cluster", noChannels
-		case a.On.Kind == primitive.Semaphore && a.Limit != 0 && value == lock.MaxSemaphores:
-			return "cluster", noSemaphores
-		}
-	}
-	return apierror.LimitWaits, "the cluster has %d calls that wait, the most allowed; retry later"
-}
-
-// These objects stay until somebody deletes them, so it does not help to wait.
-const (
-	noSemaphores = "there are %d semaphores, the most allowed; delete some, then ask again"
-	noChannels   = "there are %d channels, the most allowed; delete some, then ask again"
-)
 
 // ReadRefused returns the error of a read that the map refused.
 func ReadRefused(action string, r *machine.Read, result machine.ReadResult, stored func(waitqueue.Object) waitqueue.Traits) error {

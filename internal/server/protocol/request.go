@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -73,18 +74,21 @@ func CheckRequestID(action, field, id string) error {
 }
 
 // CheckName checks the name of an object.
-func CheckName(action, name string) error {
+func CheckName(action, name string) error { return checkNameIn(action, "name", name) }
+
+// checkNameIn checks a name that the request has in a field.
+func checkNameIn(action, field, name string) error {
 	if primitive.ValidName(name) {
 		return nil
 	}
 	const rule = "a name has 1 to 256 bytes of UTF-8 and no control characters; correct it"
 	switch {
 	case name == "":
-		return apierror.Invalid("%s: name is empty; %s", action, rule)
+		return apierror.Invalid("%s: %s is empty; %s", action, field, rule)
 	case len(name) > primitive.MaxName:
-		return apierror.Invalid("%s: name has %d bytes; %s", action, len(name), rule)
+		return apierror.Invalid("%s: %s has %d bytes; %s", action, field, len(name), rule)
 	default:
-		return apierror.Invalid("%s: name is %q; %s", action, name, rule)
+		return apierror.Invalid("%s: %s is %q; %s", action, field, name, rule)
 	}
 }
 
@@ -104,8 +108,8 @@ func CheckCount(action, field string, n int64) error {
 	return nil
 }
 
-// parseDuration converts a duration between 0 and limit.
-func parseDuration(action, field string, d *durationpb.Duration, limit int64) (int64, error) {
+// ParseDuration converts a duration between 0 and limit.
+func ParseDuration(action, field string, d *durationpb.Duration, limit int64) (int64, error) {
 	n := Nanos(d)
 	if n < 0 || n > limit {
 		return 0, apierror.Invalid("%s: %s is %v; choose 0 to %v", action, field, d.AsDuration(), time.Duration(limit))
@@ -140,19 +144,43 @@ func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durat
 		w.Commit = waitqueue.CommitAny
 	}
 	var err error
-	if w.TimeLimit, err = parseDuration(action, "wait_limit", req.GetWaitLimit(), machine.MaxTimeLimit); err != nil {
+	if w.TimeLimit, err = ParseDuration(action, "wait_limit", req.GetWaitLimit(), machine.MaxTimeLimit); err != nil {
 		return machine.Op{}, err
 	}
 	if w.TimeLimit == 0 {
 		w.TimeLimit = int64(defaultWaitLimit)
 	}
-	if w.LockDelay, err = parseDuration(action, "lock_delay", delay, machine.MaxLockDelay); err != nil {
+	if w.LockDelay, err = ParseDuration(action, "lock_delay", delay, machine.MaxLockDelay); err != nil {
 		return machine.Op{}, err
 	}
 	if err := CheckSize(action, "note", len(w.Note), primitive.MaxNote); err != nil {
 		return machine.Op{}, err
 	}
+	if err := parseHoldOptions(action, req, &w); err != nil {
+		return machine.Op{}, err
+	}
 	return machine.Op{Type: machine.OpWait, Wait: w}, nil
+}
+
+// parseHoldOptions converts the group and the minimum hold, which only some requests have.
+func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err error) {
+	if r, ok := req.(interface{ GetMinHold() *durationpb.Duration }); ok {
+		if w.MinHold, err = ParseDuration(action, "min_hold", r.GetMinHold(), int64(primitive.MaxMinHold)); err != nil {
+			return err
+		}
+	}
+	if r, ok := req.(interface{ GetGroup() string }); ok {
+		w.Group = r.GetGroup()
+	}
+	switch {
+	case w.MinHold != 0 && slices.ContainsFunc(w.Arms, func(a waitqueue.Arm) bool { return a.On.Kind != primitive.Lock }):
+		return apierror.Invalid("%s: min_hold applies only if all arms are locks; leave it out", action)
+	case w.Group == "":
+		return nil
+	case len(w.Arms) != 1 || w.Arms[0].On.Kind != primitive.Semaphore:
+		return apierror.Invalid("%s: group applies only to a single arm of a semaphore; leave it out", action)
+	}
+	return checkNameIn(action, "group", w.Group)
 }
 
 // ParseLocks returns arms for locks, sorted by name. Each name may appear once.
@@ -222,6 +250,7 @@ func checkArm(action string, i int, in *coordv1.Arm, a *waitqueue.Arm) error {
 		return err
 	}
 	only := waitqueue.Arm{On: a.On, N: 1} // with the fields that an arm of this kind may have
+	misplaced := in.GetBucket() != nil    // a field that the conversion has dropped
 	var err error
 	switch a.On.Kind {
 	case primitive.Lock:
@@ -240,11 +269,17 @@ func checkArm(action string, i int, in *coordv1.Arm, a *waitqueue.Arm) error {
 		}
 	case primitive.Channel:
 		only.Side, only.Ack, only.Value, only.Limit, only.Codec = a.Side, a.Ack, a.Value, a.Limit, a.Codec
-		err = CheckChannelArm(action, in.GetElement(), a)
+		err = cmp.Or(CheckChannelArm(action, in.GetElement(), a), ParseDelay(action, in.GetDelay(), a))
+		only.After = a.After
+	case primitive.Limiter:
+		a.N = max(a.N, 1)
+		only.N, only.Limit, only.Rate = a.N, a.Limit, a.Rate
+		misplaced = in.GetLimit() != 0
+		err = checkTokens(action, in.GetCount(), in.GetBucket())
 	default:
 		err = apierror.Invalid("%s: arm %d is of kind %v, which cannot be an arm; choose another kind", action, i, in.GetKind())
 	}
-	if err == nil && *a != only {
+	if err == nil && (*a != only || misplaced) {
 		err = apierror.Invalid("%s: arm %d has a field that does not apply to a %s; leave it out", action, i, a.On.Kind.String())
 	}
 	return err

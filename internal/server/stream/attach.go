@@ -170,7 +170,7 @@ func (a *attachment) sendMessage() error {
 	if e := a.unsent.attached; e != nil {
 		a.unsent.attached = nil
 		failpoint.Here(failpoint.AttachUnanswered)
-		return a.grpc.Send(protocol.EncodeAttached(e, a.server.cfg.NodeName))
+		return a.grpc.Send(protocol.EncodeAttached(e, a.server.cfg.NodeName, a.server.cfg.Replica.State().Version))
 	}
 	if len(a.unsent.outcomes) == 0 {
 		return nil
@@ -305,11 +305,9 @@ func (a *attachment) readFrame() error {
 	if err != nil {
 		return err
 	}
-	if a.server.cfg.Replica.State().Version < machine.VersionOfDelegation {
-		protocol.DropDelegation(frame)
-	}
 	caller := admission.CallerOf(a.grpc.Context())
 	allowed := a.server.cfg.Admission.PermitOps(caller, frame)
+	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // after PermitOps, which would forbid its replacements
 	counted := a.server.cfg.Admission.LimitWaits(caller, frame)
 	a.server.cfg.Renewals.Flush()
 	a.submit(frame, protocol.FrameUrgency(frame), func(index uint64) {

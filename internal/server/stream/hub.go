@@ -273,8 +273,9 @@ func refused(session waitqueue.SessionID, r machine.Refusal) func() error {
 
 // maxOutboxBytes limits the outcomes that wait for a slow client, by estimate. The handler may be
 // sending as much again. The limit is above what a session can get at once after an Attach: an
-// outcome for each seq that it wants and, if it was revoked, one for each call that holds.
-const maxOutboxBytes = (machine.MaxWanted+session.MaxOpenCalls)*protocol.OutcomeBytes + 1<<20
+// outcome for each seq that it wants and, if it was revoked, one for each call that holds. It has
+// room for one range of slots in each hold.
+const maxOutboxBytes = (machine.MaxWanted+session.MaxOpenCalls)*protocol.OutcomeBytes + session.MaxOpenCalls*protocol.SlotRangeBytes + 1<<20
 
 // maxBacklogBytes limits all outboxes of a node together. Beyond it, streams that use more than an
 // equal share are cut. Otherwise many clients that do not read could fill the memory, each within

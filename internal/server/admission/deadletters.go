@@ -1,0 +1,69 @@
+package admission
+
+import (
+	"slices"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/rights"
+	"coordd.dev/internal/server/protocol"
+)
+
+// A receiver that acknowledges can move elements into the dead-letter channel, by failing. So it needs the
+// right to acquire that channel too, and so does a caller that replaces the policy. The name comes from the
+// policy at the time of the call; like a change of the rights, a later policy does not affect the call.
+
+// appendDeadLetter appends the permission for the dead-letter channel of a channel, if it has one.
+func (c *Controller) appendDeadLetter(to []Permission, channel string) []Permission {
+	return appendChannel(to, c.cfg.Traits(protocol.Object(primitive.Channel, channel)).Policy.DeadLetter)
+}
+
+// appendChannel appends the permission to acquire a channel, unless the name is empty.
+func appendChannel(to []Permission, name string) []Permission {
+	p := Permission{rights.Acquire, resource(primitive.Channel, name)}
+	if name == "" || slices.Contains(to, p) {
+		return to
+	}
+	return append(to, p)
+}
+
+// appendDeadLettersOfOp appends what an op needs because of stored retry policies.
+func (c *Controller) appendDeadLettersOfOp(to []Permission, op *machine.Op) []Permission {
+	if op.Type == machine.OpSetPolicy {
+		return c.appendDeadLetter(to, op.On.Name)
+	}
+	for i := range op.Wait.Arms {
+		if a := &op.Wait.Arms[i]; a.Ack && a.On.Kind == primitive.Channel {
+			to = c.appendDeadLetter(to, a.On.Name)
+		}
+	}
+	return to
+}
+
+// appendDeadLettersOfRequest appends what a unary call needs because of stored retry policies.
+func (c *Controller) appendDeadLettersOfRequest(to []Permission, req any) []Permission {
+	switch r := req.(type) {
+	case *coordv1.SetRetryPolicyRequest:
+		to = c.appendDeadLetter(to, r.GetName())
+	case *coordv1.ReceiveRequest:
+		if r.GetAcknowledge() {
+			to = c.appendDeadLetter(to, r.GetName())
+		}
+	case *coordv1.SelectRequest:
+		for _, a := range r.GetArms()[:min(len(r.GetArms()), primitive.MaxArms)] { // Select refuses more
+			if a.GetAcknowledge() && a.GetKind() == coordv1.Kind_KIND_CHAN {
+				to = c.appendDeadLetter(to, a.GetName())
+			}
+		}
+	}
+	return to
+}
+
+func retryPolicyPermissions(r *coordv1.SetRetryPolicyRequest) []Permission {
+	return appendChannel([]Permission{{rights.Acquire, resource(primitive.Channel, r.GetName())}}, r.GetPolicy().GetDeadLetter())
+}
+
+func redrivePermissions(r *coordv1.RedriveRequest) []Permission {
+	return appendChannel([]Permission{{rights.Acquire, resource(primitive.Channel, r.GetName())}}, r.GetDeadLetter())
+}

@@ -1,0 +1,118 @@
+package protocol
+
+import (
+	"fmt"
+	"math"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/waitqueue"
+)
+
+// This file converts and checks the calls of limiters, and explains their refusals.
+
+// parseBucket converts the settings that a call names. Without any, it accepts the stored ones.
+func parseBucket(b *coordv1.TokenBucket) (rate waitqueue.Rate, burst int64) {
+	switch {
+	case b == nil:
+		return 0, waitqueue.AnyCapacity
+	case b.GetBurst() < 0:
+		return 0, waitqueue.AnyCapacity - 1 // the machine refuses it
+	}
+	return waitqueue.NewRate(b.GetRate()), b.GetBurst()
+}
+
+// ParseLimiterOp converts an op on a limiter.
+func ParseLimiterOp(out *machine.Op, in *coordv1.LimiterOp) {
+	op := &machine.LimiterOp{Tokens: in.GetTokens(), Reservation: clipBytes(in.GetReservation(), machine.ReservationSize)}
+	if verb := in.GetVerb(); verb > 0 && verb <= coordv1.LimiterVerb_LIMITER_VERB_SET {
+		op.Verb = machine.LimiterVerb(verb) // both have the same values
+	}
+	op.Rate, op.Burst = parseBucket(in.GetBucket())
+	if op.Verb == machine.LimiterSet {
+		if op.NewBurst = in.NewBurst; in.NewRate != nil {
+			op.NewRate = new(waitqueue.NewRate(in.GetNewRate()))
+		}
+	}
+	out.Type, out.On, out.LimiterOp = machine.OpLimiter, Object(primitive.Limiter, in.GetName()), op
+}
+
+// CheckLimiterOp checks an op on a limiter that comes from a call without a stream.
+func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
+	if err := CheckName(action, in.GetName()); err != nil {
+		return err
+	}
+	switch n := in.GetTokens(); in.GetVerb() {
+	case coordv1.LimiterVerb_LIMITER_VERB_RESERVE:
+		return checkTokens(action, n, in.GetBucket())
+	case coordv1.LimiterVerb_LIMITER_VERB_CANCEL:
+		if len(in.GetReservation()) != machine.ReservationSize {
+			return apierror.Invalid("%s: reservation is malformed; give the one that ReserveTokens returned", action)
+		}
+		return nil
+	case coordv1.LimiterVerb_LIMITER_VERB_ADJUST:
+		if n < -primitive.MaxTokens || n > primitive.MaxTokens {
+			return apierror.Invalid("%s: delta is %d; choose -%[3]d to %[3]d", action, n, int64(primitive.MaxTokens))
+		}
+		return checkBucket(action, in.GetBucket())
+	default:
+		if in.NewRate == nil && in.NewBurst == nil {
+			return apierror.Invalid("%s: the call changes nothing; give a rate, a burst or both", action)
+		}
+		return checkBucket(action, &coordv1.TokenBucket{Rate: in.GetNewRate(), Burst: in.GetNewBurst()})
+	}
+}
+
+// checkTokens checks a request for tokens. A count of 0 stands for 1.
+func checkTokens(action string, count int64, b *coordv1.TokenBucket) error {
+	if count < 0 || count > primitive.MaxTokens {
+		return apierror.Invalid("%s: count is %d; choose 1 to %d", action, count, int64(primitive.MaxTokens))
+	}
+	return checkBucket(action, b)
+}
+
+func checkBucket(action string, b *coordv1.TokenBucket) error {
+	if !waitqueue.NewRate(b.GetRate()).Valid() {
+		return apierror.Invalid("%s: rate is %v; choose 0 or more tokens a second", action, b.GetRate())
+	}
+	return CheckCount(action, "burst", b.GetBurst())
+}
+
+// EncodeBucket returns the settings of a limiter, or nil for another kind or if nothing is stored.
+func EncodeBucket(kind primitive.Kind, stored bool, t *waitqueue.Traits) *coordv1.TokenBucket {
+	if kind != primitive.Limiter || !stored {
+		return nil
+	}
+	return &coordv1.TokenBucket{Rate: t.Rate.PerSecond(), Burst: t.Limit}
+}
+
+// limiterState says why nobody can take tokens now.
+func limiterState(d *machine.Description) string {
+	text := fmt.Sprintf("it has %.0f of %d tokens and gains %g a second", math.Floor(d.Tokens), d.Limit, d.Rate.PerSecond())
+	if d.Waiting > 0 {
+		text += fmt.Sprintf(", %d ahead", d.Waiting)
+	}
+	return text
+}
+
+// bucketMismatchText returns what is wrong with the bucket of an arm, or "" if it does not contradict a
+// limiter that has this burst.
+func bucketMismatchText(a waitqueue.Arm, burst int64, stored func(waitqueue.Object) waitqueue.Traits) string {
+	if a.On.Kind != primitive.Limiter || a.Limit == waitqueue.AnyCapacity {
+		return ""
+	}
+	t := stored(a.On)
+	if t.Resized || t.Limit != burst || t.Limit == a.Limit && t.Rate == a.Rate {
+		return ""
+	}
+	return fmt.Sprintf("limiter %s has rate %g and burst %d; use that bucket, or leave the bucket out, or change it with SetLimiter",
+		a.On.Name, t.Rate.PerSecond(), burst)
+}
+
+const (
+	aboveBurst     = "the call asks for more tokens than the burst, %d; raise the burst, or ask for fewer"
+	unknownLimiter = "there is no limiter with this name, and the call has no bucket to create one; give a rate and a burst"
+	noLimiters     = "there are %d limiters, the most allowed; delete some, or retry later"
+)

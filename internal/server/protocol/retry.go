@@ -1,0 +1,90 @@
+package protocol
+
+import (
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/waitqueue"
+)
+
+// This file converts and checks retry policies, delays and dead letters.
+
+// ParseRetryPolicy converts a policy. No policy is the same as an empty one.
+func ParseRetryPolicy(p *coordv1.RetryPolicy) *waitqueue.RetryPolicy {
+	return &waitqueue.RetryPolicy{
+		MaxAttempts: p.GetMaxAttempts(), Backoff: Nanos(p.GetBackoff()), MaxBackoff: Nanos(p.GetMaxBackoff()),
+		DeadLetter: Clip(p.GetDeadLetter(), primitive.MaxName),
+	}
+}
+
+// CheckRetryPolicy checks the policy for the channel of an arm.
+func CheckRetryPolicy(action string, a *waitqueue.Arm, p *coordv1.RetryPolicy) error {
+	first, err := ParseDuration(action, "backoff", p.GetBackoff(), int64(primitive.MaxDelay))
+	if err != nil {
+		return err
+	}
+	longest, err := ParseDuration(action, "max_backoff", p.GetMaxBackoff(), int64(primitive.MaxDelay))
+	switch {
+	case err != nil:
+		return err
+	case a.Limit == 0:
+		return apierror.Invalid("%s: %s", action, policyWithoutBuffer)
+	case longest != 0 && longest < first:
+		return apierror.Invalid("%s: max_backoff is shorter than backoff; raise it, or leave it out", action)
+	case p.GetMaxAttempts() < 0:
+		return CheckCount(action, "max_attempts", p.GetMaxAttempts())
+	case p.GetMaxAttempts() > 0 || p.GetDeadLetter() != "":
+		return CheckDeadLetter(action, a.On.Name, p.GetDeadLetter())
+	}
+	return nil
+}
+
+// CheckDeadLetter checks the name of the dead-letter channel for the channel with a name.
+func CheckDeadLetter(action, name, deadLetter string) error {
+	switch deadLetter {
+	case "":
+		return apierror.Invalid("%s: dead_letter is empty; name the channel for the elements that are given up", action)
+	case name:
+		return apierror.Invalid("%s: dead_letter is the channel itself; name another channel", action)
+	}
+	return checkNameIn(action, "dead_letter", deadLetter)
+}
+
+// ParseDelay checks the delay of an arm of a channel, and stores it in the arm.
+func ParseDelay(action string, delay *durationpb.Duration, a *waitqueue.Arm) (err error) {
+	switch a.After, err = ParseDuration(action, "delay", delay, int64(primitive.MaxDelay)); {
+	case a.After == 0:
+		return err
+	case a.Side != waitqueue.SideSend:
+		return apierror.Invalid("%s: a receive has a delay, which only a send can have; leave it out", action)
+	case a.Limit == 0:
+		return apierror.Invalid("%s: %s", action, delayWithoutBuffer)
+	}
+	return nil
+}
+
+// Refusals that the server gives if the call names the capacity, and otherwise the machine.
+const (
+	delayWithoutBuffer  = "a channel with capacity 0 cannot keep a delayed element; send without delay"
+	policyWithoutBuffer = "a channel with capacity 0 has no elements to retry; use a channel with a capacity of 1 or more"
+)
+
+func encodeRetryPolicy(p waitqueue.RetryPolicy) *coordv1.RetryPolicy {
+	if p == (waitqueue.RetryPolicy{}) {
+		return nil
+	}
+	return &coordv1.RetryPolicy{
+		MaxAttempts: p.MaxAttempts, Backoff: OptionalDuration(p.Backoff), MaxBackoff: OptionalDuration(p.MaxBackoff),
+		DeadLetter: p.DeadLetter,
+	}
+}
+
+// EncodeDeadLetter converts a dead letter, which may be nil.
+func EncodeDeadLetter(d *waitqueue.DeadLetter) *coordv1.DeadLetter {
+	if d == nil {
+		return nil
+	}
+	return &coordv1.DeadLetter{Channel: d.Channel, Attempts: d.Attempts, Reason: d.Reason}
+}

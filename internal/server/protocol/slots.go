@@ -1,0 +1,61 @@
+package protocol
+
+import (
+	"slices"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/waitqueue"
+)
+
+// CheckSlots checks the slots that a call releases.
+func CheckSlots(action string, slots []int64) error {
+	if len(slots) > primitive.MaxSlots {
+		return apierror.Invalid("%s: the call names %d slots, and a hold has at most %d; name fewer", action, len(slots), primitive.MaxSlots)
+	}
+	sorted := slices.Sorted(slices.Values(slots))
+	for i, slot := range sorted {
+		if err := CheckCount(action, "a slot", slot); err != nil {
+			return err
+		}
+		if i > 0 && sorted[i-1] == slot {
+			return apierror.Invalid("%s: slot %d is named twice; name each slot once", action, slot)
+		}
+	}
+	return nil
+}
+
+func encodeSlotRanges(ranges []machine.SlotRange) (out []*coordv1.SlotRange) {
+	for _, r := range ranges {
+		out = append(out, &coordv1.SlotRange{First: r.First, Count: r.N, Arm: uint32(r.Arm)}) //nolint:gosec // below primitive.MaxArms
+	}
+	return out
+}
+
+// ListSlots returns each slot in the ranges.
+func ListSlots(ranges ...machine.SlotRange) (slots []int64) {
+	for _, r := range ranges {
+		for i := range r.N {
+			slots = append(slots, r.First+i)
+		}
+	}
+	return slots
+}
+
+// SlotsBySemaphore returns the slots of a LockAll with the names from its arms. A retry may have other
+// arms than the first call; slots whose arm is missing are then left out.
+func SlotsBySemaphore(ranges []machine.SlotRange, arms []waitqueue.Arm) (out []*coordv1.SemaphoreSlots) {
+	for i, r := range ranges {
+		if r.Arm >= len(arms) || arms[r.Arm].On.Kind != primitive.Semaphore {
+			continue
+		}
+		if i == 0 || ranges[i-1].Arm != r.Arm {
+			out = append(out, &coordv1.SemaphoreSlots{Name: arms[r.Arm].On.Name})
+		}
+		last := out[len(out)-1]
+		last.Slots = append(last.Slots, ListSlots(r)...)
+	}
+	return out
+}

@@ -1,0 +1,57 @@
+package protocol
+
+import (
+	"fmt"
+	"math"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/waitqueue"
+)
+
+// RestrictFrame removes from a frame what the cluster's version of the machine does not have, because an
+// older node would stop at it (rule H2). It drops delegation (rule F12) and End.unused, without which a
+// call is still correct, and replaces other new ops by one that every version answers with INVALID.
+func RestrictFrame(f *machine.Frame, version uint64) {
+	for i := range f.Ops {
+		op := &f.Ops[i]
+		if version < machine.VersionOfDelegation {
+			for k := range op.Wait.Arms {
+				op.Wait.Arms[k].Delegated = false
+			}
+		}
+		if version < machine.VersionOfJobs {
+			op.Unused = false
+		}
+		if neededVersion(op) > version {
+			*op = invalidOp(op.Seq)
+		}
+	}
+}
+
+// parseRequireVersion converts a RequireVersion to an OpNoop whose N is the version. Only RestrictFrame
+// reads it; the log does not have it.
+func parseRequireVersion(out *machine.Op, in *coordv1.RequireVersion) {
+	out.Type, out.N = machine.OpNoop, int64(min(in.GetVersion(), math.MaxInt64))
+}
+
+func neededVersion(op *machine.Op) uint64 {
+	if op.Type == machine.OpNoop && op.N > 0 {
+		return uint64(op.N)
+	}
+	return op.Version()
+}
+
+// invalidOp returns an op that uses up its seq and is answered with INVALID: the resize of no object.
+func invalidOp(seq waitqueue.Seq) machine.Op { return machine.Op{Seq: seq, Type: machine.OpResize} }
+
+// CheckVersion refuses a call without a stream if the cluster's version of the machine does not have it.
+func CheckVersion(action string, op *machine.Op, version uint64) error {
+	if op.Version() <= version {
+		return nil
+	}
+	return apierror.New(coordv1.Reason_REASON_UNFIT, fmt.Sprintf(
+		"%s: the call needs version %d of the state machine, and the cluster uses %d; upgrade and start all members, then ask again",
+		action, op.Version(), version), nil)
+}
