@@ -301,7 +301,7 @@ type ledger struct {
 	holds    map[heldObject]*machine.Change // the grant of each hold, with its later changes
 	terms    []term
 	pairs    map[entryKey]string
-	expected []expectedChange // the changes of stored data that this entry must still have
+	expected []expectedChange // the changes of stored data that this step must still have
 }
 
 // An expectedChange is a change of stored data that must follow from an event.
@@ -317,12 +317,12 @@ type heldObject struct {
 	on waitqueue.Object
 }
 
-// expect records the next change of stored data that this entry must have.
+// expect records the next change of stored data that this step must have.
 func (l *ledger) expect(what machine.ChangeType, on waitqueue.Object, key, text string) {
 	l.expected = append(l.expected, expectedChange{what, on, key, text})
 }
 
-// apply applies the changes of an entry.
+// apply applies the changes of a step.
 func (l *ledger) apply(w *world, changes []machine.Change) {
 	for i := range changes {
 		c := &changes[i]
@@ -362,7 +362,7 @@ func (l *ledger) apply(w *world, changes []machine.Change) {
 		}
 	}
 	if len(l.expected) > 0 {
-		w.failf("changes: the entry lacks %+v", l.expected[0])
+		w.failf("changes: the step lacks %+v", l.expected[0])
 	}
 }
 

@@ -14,7 +14,8 @@ import (
 // askDelegated asks for a lock as delegated if that is possible (rule F2).
 func (g generator) askDelegated(r *request) {
 	w := &r.wait
-	if len(w.Arms) == 1 && w.Commit != waitqueue.CommitAll && w.Arms[0].On.Kind == primitive.Lock && !w.Arms[0].Shared && w.LockDelay == 0 {
+	if len(w.Arms) == 1 && w.Commit != waitqueue.CommitAll && w.Arms[0].On.Kind == primitive.Lock && !w.Arms[0].Shared &&
+		w.LockDelay == 0 && w.MinHold == 0 {
 		w.Arms[0].Delegated = chance(g.r, 2)
 	}
 }

@@ -19,7 +19,7 @@
 //	node.go, serve.go         a node: its replica and its server
 //	stream.go                 the network below a stream
 //	client.go                 a client that has a stream
-//	user.go, generate.go      programs that make random calls
+//	user.go, generate*.go     programs that make random calls
 //	delegation.go             programs that use a delegated lock again and again
 //	caller.go, unarycall.go   clients without a stream, such as scripts
 //
@@ -29,9 +29,13 @@
 //     snapshot. Machine.Check finds no fault (node.go).
 //   - Clients never believe to have conflicting holds, tokens rise, and each call has one result that
 //     fits what it did (holds.go, user.go).
-//   - The answers follow from the log. A second, simple model reads it (model*.go): waiters are served in
-//     order, no call waits although it could proceed, no deadlock remains and none is reported falsely,
+//   - The answers follow from the log. A second, simple model reads it op by op (steps.go, model*.go): waiters are
+//     served in order, no call waits although it could proceed, no deadlock remains and none is reported falsely,
 //     and each kind of object behaves as documented.
+//   - A limiter gives no more than its burst and rate allow on the cluster clock (modellimiter.go). No slot has
+//     two holders (slots.go), and groups take turns (modelturns.go). No element is lost or doubled on its way through
+//     delays, attempts and the dead-letter channel (modelretries.go). Timers are neither early nor late, also after
+//     a restore (modeltime.go). Half of the cases use these features, a third of those after an upgrade in mid-run.
 //   - The changes lead to the same state as the events. A watcher that moves from node to node sees each
 //     change once (changes.go).
 //   - After the faults every call ends, and after all sessions only data that must stay are left.

@@ -34,6 +34,31 @@ func (w *world) scheduleFaults() {
 			w.repeat(k.mean, k.f)
 		}
 	}
+	if w.Upgrade > 0 {
+		w.at(w.Upgrade, w.upgrade)
+	}
+}
+
+// commonVersion returns the latest version of the machine that all nodes know now.
+func (w *world) commonVersion() uint64 {
+	switch early := w.now < w.Upgrade; {
+	case w.Seed%4 == 0 && (early || !w.Jobs):
+		return 1
+	case early:
+		return machine.VersionOfJobs - 1
+	default:
+		return machine.Version
+	}
+}
+
+// upgrade lets the leader propose the common version. If that fails, the next leader does it.
+func (w *world) upgrade() {
+	w.tracef("-- all nodes know version %d", w.commonVersion())
+	if n := w.log.leader; n != nil {
+		n.run(func() {
+			n.enqueue(command{data: machine.AppendCommand(nil, &machine.Upgrade{Version: w.commonVersion()})})
+		})
+	}
 }
 
 // repeat calls f once in mean, on average, until all faults end.
@@ -193,6 +218,8 @@ type backup struct {
 	takenAt  int64 // in Unix milliseconds
 	objects  map[waitqueue.Object]*objectState
 	sessions map[waitqueue.SessionID]bool
+
+	minHoldLeft waitqueue.Clock // the longest rest of a minimum hold
 }
 
 func (w *world) unixMilli() int64 { return wallClock + w.now.Milliseconds() }
@@ -205,9 +232,9 @@ func (w *world) loseCluster() {
 		return
 	}
 	n.takeSnapshot()
-	b := &backup{data: n.snapshot, takenAt: w.unixMilli(), objects: map[waitqueue.Object]*objectState{}, sessions: map[waitqueue.SessionID]bool{}}
-	for on, x := range w.model.objects {
-		b.objects[on] = x.afterRestore(&w.model)
+	b := &backup{data: n.snapshot, takenAt: w.unixMilli(), objects: w.model.objectsAfterRestore(w), sessions: map[waitqueue.SessionID]bool{}}
+	for _, h := range w.model.holds {
+		b.minHoldLeft = max(b.minHoldLeft, h.minUntil-w.model.clock)
 	}
 	for id, s := range w.model.sessions {
 		if !s.over {

@@ -48,6 +48,13 @@ func (g generator) request() *request {
 		if chance(g.r, 24) {
 			return &request{opType: machine.OpClose, on: o.on, n: o.limit}
 		}
+		if r := g.retryOp(o); r != nil {
+			return r
+		}
+	case primitive.Limiter:
+		if chance(g.r, 3) {
+			return g.limiterOp(o)
+		}
 	case primitive.Cond:
 		n := int64(1)
 		if chance(g.r, 4) {
@@ -97,6 +104,9 @@ func (g generator) wait(o *object) *request {
 	if chance(g.r, 6) {
 		w.Priority = int32(g.r.IntN(3)) - 1 //nolint:gosec // small
 	}
+	if g.w.usesJobs() {
+		g.addJobOptions(&w)
+	}
 	return &request{opType: machine.OpWait, wait: w}
 }
 
@@ -116,7 +126,7 @@ func (g generator) arm(o *object) waitqueue.Arm {
 			a.Side = waitqueue.SideRecv
 		}
 	case primitive.Channel:
-		if a.Limit = o.limit; chance(g.r, 6) {
+		if a.Limit = o.limit; chance(g.r, 6) && o.on.Name != deadLetterName {
 			a.Limit = waitqueue.AnyCapacity
 		}
 		if a.Side = waitqueue.SideRecv; chance(g.r, 2) {
@@ -125,6 +135,11 @@ func (g generator) arm(o *object) waitqueue.Arm {
 		} else {
 			a.Ack = o.limit > 0 && chance(g.r, 2)
 		}
+		if g.w.usesJobs() {
+			g.adaptChannelArm(o, &a)
+		}
+	case primitive.Limiter:
+		return g.limiterArm(o)
 	default:
 	}
 	return a
@@ -179,7 +194,12 @@ func (g generator) mapOp(o *object) *request {
 }
 
 // change returns a change of a hold of n permits of an arm, or nil if there is none.
-func (g generator) change(a waitqueue.Arm, n int64) *request {
+func (g generator) change(a waitqueue.Arm, n int64, slots []slot) *request {
+	if g.w.usesJobs() && !chance(g.r, 3) {
+		if r := g.jobChange(a, slots); r != nil {
+			return r
+		}
+	}
 	switch a.On.Kind {
 	case primitive.Semaphore:
 		if n > 1 {
@@ -230,7 +250,7 @@ func (g generator) condWait(lock waitqueue.Object) *request {
 // endsHold reports whether a change of a hold ends it.
 func endsHold(do machine.OpType) bool {
 	switch do {
-	case machine.OpTransfer, machine.OpAck, machine.OpComplete, machine.OpCondWait:
+	case machine.OpTransfer, machine.OpAck, machine.OpNack, machine.OpComplete, machine.OpCondWait:
 		return true
 	default:
 		return false

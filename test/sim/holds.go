@@ -18,7 +18,7 @@ func newObjects(n int, of kinds, r *rand.Rand) (out []*object) {
 		of |= 1 // a wait for a condition needs a lock
 	}
 	for i, name := range kindNames() {
-		kind := primitive.Lock + primitive.Kind(i) //nolint:gosec // there are eight
+		kind := primitive.Lock + primitive.Kind(i) //nolint:gosec // there are few
 		if !of.has(kind) {
 			continue
 		}
@@ -33,6 +33,8 @@ func newObjects(n int, of kinds, r *rand.Rand) (out []*object) {
 				o.limit = 1 + r.Int64N(4)
 			case primitive.Channel:
 				o.limit = max(0, r.Int64N(5)-1)
+			case primitive.Limiter:
+				o.limit, o.rate = 1+r.Int64N(4), waitqueue.NewRate(float64(20+r.IntN(130))/3)
 			default:
 			}
 			o.highestLimit = o.limit
@@ -45,8 +47,9 @@ func newObjects(n int, of kinds, r *rand.Rand) (out []*object) {
 // An object is a lock or another named object, with the holds that clients believe to have.
 type object struct {
 	on           waitqueue.Object
-	limit        int64 // the limit of a semaphore, or the capacity of a channel, in the requests of all calls
-	highestLimit int64 // the highest limit that a semaphore ever had
+	limit        int64          // the limit of a semaphore, capacity of a channel or burst of a limiter that all calls name
+	rate         waitqueue.Rate // of a limiter, likewise
+	highestLimit int64          // the highest limit that a semaphore ever had
 	holds        []believedHold
 	highestToken waitqueue.Token // of all grants that have reached a client
 }
@@ -73,6 +76,9 @@ type believedHold interface {
 	// permits returns how many permits the client believes to have, if there is only one arm. sure is
 	// false while a change of the hold has no answer.
 	permits() (n int64, sure bool)
+
+	// believedSlots returns the slots that the client was told and has not released.
+	believedSlots() []slot
 
 	String() string
 }
@@ -124,6 +130,7 @@ func (o *object) recordGrant(w *world, x believedHold, a waitqueue.Arm, token wa
 		return // the session was revoked, or its lease has ended, while the answer was under way
 	}
 	o.dropStaleHolds()
+	o.checkSlotsDiffer(w, x)
 	held := a.N
 	for _, other := range o.holds {
 		b := other.share(o.on)
@@ -206,10 +213,15 @@ func (s *streamCall) granted(e clientsession.Event) {
 	s.state = stateHolding
 	s.session, _ = c.session.Current()
 	s.arms = s.request.heldArms(r)
-	s.numPermits = s.arms[0].N
+	s.numPermits, s.slots = s.arms[0].N, slotsOf(s.arms, r.slots)
 	for _, a := range s.arms {
 		c.w.object(a.On).recordGrant(c.w, s, a, r.token)
 	}
+	if c.w.Jobs && chance(c.rand, 12) {
+		s.end() // the program has given up just before the grant reaches it
+		return
+	}
+	s.used = true
 	if e.Delegated && !chance(c.rand, 4) {
 		s.useDelegated()
 		return
@@ -286,7 +298,7 @@ func (s *streamCall) changeHold() {
 	if s.state != stateHolding || s.endRequested || s.endsByChange || s.inner != nil {
 		return
 	}
-	body := generator{c.w, c.rand, c.ttl}.change(s.arms[0], s.numPermits)
+	body := generator{c.w, c.rand, c.ttl}.change(s.arms[0], s.numPermits, s.slots)
 	if body == nil {
 		return
 	}
@@ -296,8 +308,9 @@ func (s *streamCall) changeHold() {
 	case endsHold(body.opType):
 		s.endsByChange = true
 		s.dropHold()
-	case body.opType == machine.OpRelease:
+	case body.opType == machine.OpRelease, body.opType == machine.OpReleaseSlots:
 		s.numPermits--
+		s.slots = keptSlots(s.slots, s.numPermits, body.slots)
 	}
 	if body.opType == machine.OpCondWait {
 		s.replaceBy(r)

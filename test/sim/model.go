@@ -13,35 +13,32 @@ import (
 // A logModel is a second, much simpler model of the state machine. It reads the commands of each entry to
 // learn which calls came, and the events to learn how the machine answered them. It checks that the
 // answers follow the rules.
-//
-// A step is a command of an entry, or an op of a frame. The events do not name the step that caused
-// them, so the model knows the order of steps and events within an entry only in part.
 type logModel struct {
-	entry     int
-	step      int // the step that is being read
-	stepsDone int // the last step of this entry that certainly came before the present event; -1 for none
-	clock     waitqueue.Clock
-	version   uint64 // of the machine
-	numSends  int    // number of elements sent, in all entries
+	replica  *machine.Machine // divides entries into steps
+	step     int              // numbers the steps
+	clock    waitqueue.Clock
+	version  uint64 // of the machine
+	numSends int    // numbers the places of elements
 
 	sessions    map[waitqueue.SessionID]*sessionState
 	waits       map[waitqueue.ID]*waiter
 	holds       map[waitqueue.ID]*holdState
 	objects     map[waitqueue.Object]*objectState
-	openOps     map[waitqueue.ID]openOp      // ops other than waits that have no answer yet
+	openOps     map[waitqueue.ID]*machine.Op // ops other than waits that have no answer yet
 	results     map[waitqueue.ID]opResult    // of all ops that were done
 	endedAtOnce map[waitqueue.SessionID]bool // sessions that an operator has ended
 
 	lastOldSession waitqueue.SessionID   // the last session of the cluster before the last restore
 	lostClusters   []waitqueue.SessionID // the last session of each lost cluster
+	minHoldLeft    waitqueue.Clock       // the longest rest of a minimum hold in the restored backup
 
-	// These fields are about the present entry.
-	resized      []*objectState // semaphores with a new limit
-	firstHalf    rendezvousHalf // a send or receive whose peer is in the next event
-	waitAdded    bool
-	entryChanges []machine.Change
-	transfers    map[waitqueue.ID]int        // the entry in which each leadership was last transferred
-	newLeaders   map[waitqueue.SessionID]int // the entry in which each session was last chosen by a transfer
+	// These fields are about the present step.
+	resized   []*objectState // semaphores with a new limit
+	firstHalf rendezvousHalf // a send or receive whose peer is in the next event
+	newWait   *waiter
+	transfer  *machine.Op
+	attempt   attemptEnd
+	shortened []waiterGroup // that have lost a waiter
 
 	ledger
 }
@@ -52,7 +49,6 @@ type sessionState struct {
 	lastSeq waitqueue.Seq
 	leaving bool // the client has closed the session
 	over    bool
-	endStep int // the step of this entry that ends the session; -1 for none
 
 	requests         map[string]*requestState // of a session without a stream, by request id
 	numEndedRequests int
@@ -70,14 +66,13 @@ type requestState struct {
 	endNumber int // numEndedRequests when it ended
 }
 
-// A waiter is a call that waits. leftEntry is 0 while it waits.
+// A waiter is a call that waits.
 type waiter struct {
-	id                  waitqueue.ID
-	wait                *machine.Wait
-	cameEntry, cameStep int
-	leftEntry, leftStep int
-	unlisted            bool             // it ends because an Attach did not list it
-	signalledBy         waitqueue.Object // the cond whose signal it got; if it ends without its lock, another waiter gets the signal
+	id          waitqueue.ID
+	wait        *machine.Wait
+	cameStep    int
+	ending      bool             // its client ends it in this step
+	signalledBy waitqueue.Object // the cond whose signal it got; if it ends without its lock, another waiter gets the signal
 }
 
 // A holdState is the state of a hold.
@@ -87,8 +82,9 @@ type holdState struct {
 	arms         []waitqueue.Arm
 	token        waitqueue.Token
 	delay        int64
-	delayedUntil waitqueue.Clock // the end of the lock-delay, after the session has ended
-	endedEntry   int             // the entry in which it was released; 0 if it was not
+	slots        []slot
+	minUntil     waitqueue.Clock // the end of its minimum time; 0 if it has none
+	delayedUntil waitqueue.Clock // until when it stays without its client; 0 while the client has it
 }
 
 // An objectState has the waiters and holds of an object, and the data that are stored for it.
@@ -98,20 +94,19 @@ type objectState struct {
 	holds  []*holdState
 	token  waitqueue.Token
 
-	// These fields belong to a semaphore. Within an entry all limits from lowestLimit to highestLimit may
+	// These fields belong to a semaphore. Within a step all limits from lowestLimit to highestLimit may
 	// have applied. They are 0 until a call has named a limit.
 	limit, lowestLimit, highestLimit int64
+
+	turns        map[*waiter]*turn
+	servedRounds map[int32]int // the highest, by priority
 
 	channelState
 	groupState
 	onceResult *onceResult       // nil until the once is done
+	expiresAt  waitqueue.Clock   // of onceResult; 0 if it stays
+	bucket     *bucket           // of a limiter
 	pairs      map[string]string // the entries of a map; nil if the map does not exist
-}
-
-// An openOp is an op other than a wait, with its step.
-type openOp struct {
-	*machine.Op
-	step int
 }
 
 // An opResult is the answer to an op that was done. All answers to its retries must be the same.
@@ -124,10 +119,10 @@ type opResult struct {
 func (m *logModel) init() {
 	*m = logModel{
 		sessions: map[waitqueue.SessionID]*sessionState{}, waits: map[waitqueue.ID]*waiter{}, objects: map[waitqueue.Object]*objectState{},
-		holds: map[waitqueue.ID]*holdState{}, openOps: map[waitqueue.ID]openOp{}, results: map[waitqueue.ID]opResult{},
+		holds: map[waitqueue.ID]*holdState{}, openOps: map[waitqueue.ID]*machine.Op{}, results: map[waitqueue.ID]opResult{},
 		endedAtOnce: map[waitqueue.SessionID]bool{},
-		transfers:   map[waitqueue.ID]int{}, newLeaders: map[waitqueue.SessionID]int{},
-		ledger: ledger{holds: map[heldObject]*machine.Change{}, pairs: map[entryKey]string{}},
+		replica:     machine.New(),
+		ledger:      ledger{holds: map[heldObject]*machine.Change{}, pairs: map[entryKey]string{}},
 	}
 }
 
@@ -140,55 +135,45 @@ func (m *logModel) state(on waitqueue.Object) *objectState {
 	return x
 }
 
-// checkEntry reads entry i and checks its events.
-func (m *logModel) checkEntry(
-	w *world, replica *machine.Machine, i int, commands []machine.Command, results []any, events []machine.Event, changes []machine.Change,
-) {
-	m.entry, m.clock, m.entryChanges, m.step, m.stepsDone = i+1, replica.Clock(), changes, 0, -1
-	m.version = replica.Version()
-	for _, h := range m.holds {
-		if h.delayedUntil != 0 && h.delayedUntil <= m.clock {
-			m.removeHold(h)
-		}
+// checkStep reads a step and checks its events and changes.
+func (m *logModel) checkStep(w *world, s step) {
+	m.step++
+	m.clock, m.newWait, m.transfer, m.attempt = m.replica.Clock(), nil, nil, attemptEnd{}
+	m.readCommand(w, s)
+	m.endAttempts(w, s.changes)
+	var expired []*objectState
+	if s.command == nil {
+		expired = m.passTime(w)
 	}
-	for k, c := range commands {
-		m.step++
-		switch c := c.(type) {
-		case *machine.Attach:
-			m.readAttach(w, c, events)
-		case *machine.Frame:
-			m.readFrame(w, c)
-		case *machine.Open:
-			if r, _ := results[k].(machine.OpenResult); r.Session != 0 {
-				m.addSession(w, r.Session, &sessionState{ttl: waitqueue.Clock(c.TTL), requests: map[string]*requestState{}})
-			}
-		case *machine.Call:
-			if r, _ := results[k].(machine.CallResult); r.Refusal == 0 {
-				m.readCall(w, c)
-			}
-		case *machine.RestoreFinish:
-			r, _ := results[k].(machine.RestoreResult)
-			m.checkRestored(w, replica, r)
-		case *machine.Revoke:
-			if results[k] == waitqueue.Done {
-				m.readRevoke(w, c)
-			}
-		}
+	m.readEvents(w, s.events)
+	for _, on := range expired {
+		m.expect(machine.ChangeRemoved, on.on, "", "")
 	}
-	m.readEvents(w, events)
+	m.finishStep(w)
+	m.ledger.apply(w, slices.Clone(s.changes))
+	m.ledger.compareHolds(w, m.holds)
+	m.checkNobodyCouldProceed(w)
+	if m.newWait != nil || len(s.events) > 0 {
+		m.checkNoDeadlock(w)
+	}
+}
+
+// finishStep handles what follows the last event of a step.
+func (m *logModel) finishStep(w *world) {
 	for id, s := range m.sessions {
 		if s.revoked && !s.over && m.clock > s.endsBy {
 			w.failf("order: session %v was revoked, but still exists after %v", id, time.Duration(s.endsBy))
 		}
 	}
-	m.removeEnded()
-	m.ledger.apply(w, slices.Clone(changes))
-	m.ledger.compareHolds(w, m.holds)
-	if m.waitAdded || len(events) > 0 {
-		m.waitAdded = false
-		m.checkNobodyCouldProceed(w)
-		m.checkNoDeadlock(w)
+	for _, x := range m.resized {
+		x.lowestLimit, x.highestLimit = x.limit, x.limit
 	}
+	m.resized = m.resized[:0]
+	if x := m.newWait; x != nil && x.wait.FailFast && m.waits[x.id] == x {
+		m.checkFailFast(w, x, false)
+	}
+	m.closeGaps(w)
+	m.moveDeadLetters(w)
 }
 
 func (m *logModel) readEvents(w *world, events []machine.Event) {
@@ -201,7 +186,7 @@ func (m *logModel) readEvents(w *world, events []machine.Event) {
 		case machine.EventAttached:
 			m.dropUnlistedWaits(e.Session)
 		case machine.EventEnded:
-			m.endSession(w, e.Session, e.Ending)
+			m.endSession(w, e.Session)
 			ends++
 		default:
 		}
@@ -216,8 +201,7 @@ func (m *logModel) readEvents(w *world, events []machine.Event) {
 
 // dropUnlistedWaits removes the waits that an Attach did not list.
 func (m *logModel) dropUnlistedWaits(s waitqueue.SessionID) {
-	for _, x := range m.waitsOf(s, func(x *waiter) bool { return x.unlisted }) {
-		m.stepsDone = max(m.stepsDone, x.leftStep)
+	for _, x := range m.waitsOf(s, func(x *waiter) bool { return x.ending }) {
 		m.failWait(x)
 	}
 }
@@ -234,13 +218,9 @@ func (m *logModel) waitsOf(s waitqueue.SessionID, matches func(*waiter) bool) (x
 }
 
 // endSession ends the waits of a session. It releases its holds, or begins their lock-delays.
-func (m *logModel) endSession(w *world, id waitqueue.SessionID, how machine.Ending) {
+func (m *logModel) endSession(w *world, id waitqueue.SessionID) {
 	s := m.sessions[id]
 	s.over = true
-	if how != machine.EndExpired { // sessions expire before the commands of an entry
-		m.stepsDone = max(m.stepsDone, s.endStep)
-	}
-	clean := m.endedAtOnce[id] || s.leaving
 	for _, x := range m.waitsOf(id, func(*waiter) bool { return true }) {
 		if m.failWait(x) {
 			w.coverage.hit(reachedSignalPassed)
@@ -249,12 +229,15 @@ func (m *logModel) endSession(w *world, id waitqueue.SessionID, how machine.Endi
 	m.cutGroupsShort(w, id)
 	for _, h := range m.holds {
 		switch {
-		case h.key.Session != id || h.endedEntry != 0 && !m.hasDelayChange(h.id):
+		case h.key.Session != id:
 			continue
-		case h.delay == 0 || clean:
-			h.endedEntry = m.entry
+		case m.endedAtOnce[id]:
+			m.removeHold(h)
+		case h.delay == 0 || s.leaving || h.delayedUntil != 0:
+			w.coverage.hitIf(h.minUntil > m.clock, reachedMinHoldOfDead)
+			m.release(w, h)
 		default:
-			h.endedEntry, h.delayedUntil = 0, m.clock+waitqueue.Clock(h.delay)
+			h.delayedUntil = max(h.minUntil, m.clock+waitqueue.Clock(h.delay))
 			w.coverage.hit(reachedLockDelay)
 		}
 		switch h.arms[0].On.Kind {
@@ -267,12 +250,17 @@ func (m *logModel) endSession(w *world, id waitqueue.SessionID, how machine.Endi
 	}
 }
 
-// hasDelayChange reports whether a lock-delay of the hold began in this entry. If the client released the
-// hold in the same entry, only this change tells that the session ended first.
-func (m *logModel) hasDelayChange(id waitqueue.ID) bool {
-	return slices.ContainsFunc(m.entryChanges, func(c machine.Change) bool {
-		return c.ID == id && c.Type == machine.ChangeDelayed
-	})
+// release removes a hold that its client gives up, or keeps it for its minimum time (rule E1).
+func (m *logModel) release(w *world, h *holdState) {
+	switch {
+	case h.delayedUntil != 0:
+	case h.minUntil > m.clock && !m.attempt.unused:
+		h.delayedUntil = h.minUntil
+		w.coverage.hit(reachedMinHold)
+	default:
+		w.coverage.hitIf(h.minUntil > m.clock, reachedUnusedMinHold)
+		m.removeHold(h)
+	}
 }
 
 // failWait removes a wait that ends without success. It reports whether another waiter got its signal.
@@ -294,6 +282,9 @@ func (m *logModel) removeWait(x *waiter) {
 		q := &m.state(a.On).queues[a.Side]
 		if i := slices.Index(*q, x); i >= 0 {
 			*q = slices.Delete(*q, i, i+1)
+			if a.On.Kind == primitive.Semaphore {
+				m.endTurn(m.state(a.On), x)
+			}
 		}
 	}
 }
@@ -304,28 +295,7 @@ func (m *logModel) removeHold(h *holdState) {
 	for _, a := range h.arms {
 		x := m.state(a.On)
 		x.holds = slices.DeleteFunc(x.holds, func(other *holdState) bool { return other == h })
-		if a.On.Kind == primitive.Channel {
-			x.giveBackOf(m, h.key)
-		}
 	}
-}
-
-// removeEnded removes the waits and holds that have ended in this entry.
-func (m *logModel) removeEnded() {
-	for _, x := range m.waits {
-		if x.leftEntry != 0 {
-			m.removeWait(x)
-		}
-	}
-	for _, h := range m.holds {
-		if h.endedEntry != 0 {
-			m.removeHold(h)
-		}
-	}
-	for _, x := range m.resized {
-		x.lowestLimit, x.highestLimit = x.limit, x.limit
-	}
-	m.resized = m.resized[:0]
 }
 
 // isHeld reports whether a call has a hold that is not in its lock-delay.
@@ -346,5 +316,7 @@ func (m *logModel) checkBelieved(w *world, x believedHold) {
 		w.failf("believed: the client may still use a hold that the log does not have: %v", x)
 	case len(h.arms) == 1 && known && h.arms[0].N != n:
 		w.failf("believed: the client believes to have %d permits, but the log says %d: %v", n, h.arms[0].N, x)
+	case known && len(x.believedSlots()) > 0 && !slices.Equal(x.believedSlots(), h.slots):
+		w.failf("believed: the client believes to have the slots %v, but the log says %v: %v", x.believedSlots(), h.slots, x)
 	}
 }

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"maps"
 	"slices"
+	"time"
 
 	"coordd.dev/internal/machine"
 	"coordd.dev/internal/primitive"
@@ -13,22 +13,40 @@ import (
 // The functions in this file read the commands of an entry: which calls came, and which calls end. Whether
 // they were done becomes known from the events.
 
+func (m *logModel) readCommand(w *world, s step) {
+	switch c := s.command.(type) {
+	case *machine.Attach:
+		m.readAttach(w, c, s.events)
+	case *machine.Frame:
+		m.readFrame(w, c)
+	case *machine.Open:
+		if r, _ := s.result.(machine.OpenResult); r.Session != 0 {
+			m.addSession(w, r.Session, &sessionState{ttl: waitqueue.Clock(c.TTL), requests: map[string]*requestState{}})
+		}
+	case *machine.Call:
+		if r, _ := s.result.(machine.CallResult); r.Refusal == 0 {
+			m.readCall(w, c)
+		}
+	case *machine.Upgrade:
+		m.readUpgrade(w, c.Version, s.events)
+	case *machine.RestoreFinish:
+		r, _ := s.result.(machine.RestoreResult)
+		m.checkRestored(w, r)
+	case *machine.Revoke:
+		if s.result == waitqueue.Done {
+			m.readRevoke(w, c)
+		}
+	}
+}
+
 func (m *logModel) readRevoke(w *world, r *machine.Revoke) {
 	s := m.sessions[r.Session]
 	if r.Now {
 		m.endedAtOnce[r.Session] = true
-		m.markEnded(s)
 		w.coverage.hit(reachedRevokedNow)
 	}
 	if !s.revoked {
 		s.revoked, s.endsBy = true, m.clock+s.ttl
-	}
-}
-
-// markEnded records the first command that ends a session.
-func (m *logModel) markEnded(s *sessionState) {
-	if s.endStep < 0 {
-		s.endStep = m.step
 	}
 }
 
@@ -40,13 +58,7 @@ func (m *logModel) readAttach(w *world, a *machine.Attach, events []machine.Even
 			continue
 		}
 		if a.Session == 0 {
-			if m.sessions[e.Session] != nil {
-				continue // the entry has the Attach twice, and this is the session that the other one opened
-			}
 			m.addSession(w, e.Session, &sessionState{epoch: a.Epoch, ttl: waitqueue.Clock(a.TTL)})
-			if old := m.sessions[a.Replaces]; old != nil && !old.over {
-				m.markEnded(old)
-			}
 			continue
 		}
 		s := m.sessions[a.Session]
@@ -55,13 +67,13 @@ func (m *logModel) readAttach(w *world, a *machine.Attach, events []machine.Even
 		}
 		s.epoch = a.Epoch
 		for id, x := range m.waits {
-			if id.Session == a.Session && x.leftEntry == 0 && !listed(a.Wanted, id.Seq) {
-				x.leftEntry, x.leftStep, x.unlisted = m.entry, m.step, true
+			if id.Session == a.Session && !listed(a.Wanted, id.Seq) {
+				x.ending = true
 			}
 		}
 		for id, h := range m.holds {
 			if id.Session == a.Session && !listed(a.Wanted, id.Seq) {
-				h.endedEntry = m.entry
+				m.release(w, h)
 			}
 		}
 	}
@@ -88,61 +100,80 @@ func (m *logModel) readFrame(w *world, f *machine.Frame) {
 		if op.Seq <= s.lastSeq {
 			continue
 		}
-		m.step++
 		s.lastSeq = op.Seq
-		m.readOp(waitqueue.ID{Session: f.Session, Seq: op.Seq}, op)
+		m.readOp(w, waitqueue.ID{Session: f.Session, Seq: op.Seq}, op)
 		if op.Type == machine.OpLeave {
 			s.leaving = true
-			m.markEnded(s)
 		}
 	}
 }
 
-func (m *logModel) readOp(id waitqueue.ID, op *machine.Op) {
+func (m *logModel) readOp(w *world, id waitqueue.ID, op *machine.Op) {
+	if m.isTooNew(op) {
+		m.openOps[id] = op
+		return
+	}
 	target := waitqueue.ID{Session: id.Session, Seq: op.Target}
 	switch op.Type {
 	case machine.OpCondWait:
-		if h := m.holds[target]; h != nil {
-			h.endedEntry = m.entry
+		if h := m.holds[target]; h != nil && h.minUntil == 0 { // otherwise the wait is refused
+			m.removeHold(h)
 		}
 		fallthrough
 	case machine.OpWait:
-		x := &waiter{id: id, wait: &op.Wait, cameEntry: m.entry, cameStep: m.step}
-		m.waits[id], m.waitAdded = x, true
-		for _, a := range op.Wait.Arms {
-			on := m.state(a.On)
-			if a.On.Kind == primitive.Channel {
-				on.capacity = max(on.capacity, a.Limit)
-			}
-			q := &on.queues[a.Side]
-			if n := len(*q); n == 0 || (*q)[n-1] != x {
-				*q = append(*q, x)
-			}
-		}
+		m.addWait(&waiter{id: id, wait: &op.Wait, cameStep: m.step})
 		return
 	case machine.OpEnd:
-		m.endCall(target)
+		m.endCall(w, target, op.Unused)
 	case machine.OpResize: // the events first refuse waits that can never proceed, and then answer this op
 		on := m.state(op.On)
 		on.lowestLimit = min(on.lowestLimit, op.N)
 		m.resized = append(m.resized, on)
-	case machine.OpClose:
-		on := m.state(op.On)
-		on.capacity = max(on.capacity, op.N)
+	case machine.OpClose, machine.OpSetPolicy:
+		m.state(op.On).nameCapacity(op.N)
 	case machine.OpTransfer:
-		m.transfers[target] = m.entry
-		m.newLeaders[op.NewLeader] = m.entry
+		m.transfer = op
+	case machine.OpNack:
+		m.attempt = attemptEnd{permanent: op.Permanent, reason: op.Value}
+	case machine.OpLimiter:
+		m.readLimiterOp(w, m.state(op.On), op.LimiterOp)
 	default:
 	}
-	m.openOps[id] = openOp{op, m.step}
+	m.openOps[id] = op
 }
 
-func (m *logModel) endCall(target waitqueue.ID) {
-	if x := m.waits[target]; x != nil && x.leftEntry == 0 {
-		x.leftEntry, x.leftStep = m.entry, m.step
+// isTooNew reports whether an op uses a limiter before the upgrade.
+func (m *logModel) isTooNew(op *machine.Op) bool {
+	return m.version < machine.VersionOfJobs && (op.On.Kind == primitive.Limiter ||
+		slices.ContainsFunc(op.Wait.Arms, func(a waitqueue.Arm) bool { return a.On.Kind == primitive.Limiter }))
+}
+
+func (m *logModel) addWait(x *waiter) {
+	m.waits[x.id], m.newWait = x, x
+	for _, a := range x.wait.Arms {
+		on := m.state(a.On)
+		queued := slices.Contains(on.queues[a.Side], x)
+		switch kind := a.On.Kind; {
+		case kind == primitive.Channel:
+			on.nameCapacity(a.Limit)
+		case kind == primitive.Limiter:
+			on.openBucket(a.Rate, a.Limit, m.clock)
+		case kind == primitive.Semaphore && !queued:
+			m.assignTurn(on, x)
+		}
+		if !queued {
+			on.queues[a.Side] = append(on.queues[a.Side], x)
+		}
+	}
+}
+
+func (m *logModel) endCall(w *world, target waitqueue.ID, unused bool) {
+	m.attempt.unused = unused && m.version >= machine.VersionOfJobs
+	if x := m.waits[target]; x != nil {
+		x.ending = true
 	}
 	if h := m.holds[target]; h != nil {
-		h.endedEntry = m.entry
+		m.release(w, h)
 	}
 }
 
@@ -152,7 +183,6 @@ func (m *logModel) readCall(w *world, c *machine.Call) {
 	s := m.sessions[c.Session]
 	if c.Op.Type == machine.OpLeave {
 		s.leaving = true
-		m.markEnded(s)
 		return
 	}
 	q := s.requests[c.Request]
@@ -168,7 +198,7 @@ func (m *logModel) readCall(w *world, c *machine.Call) {
 		if m.holds[q.key] != nil || first {
 			s.endRequest(q)
 		}
-		m.endCall(q.key)
+		m.endCall(w, q.key, c.Op.Unused)
 		return
 	}
 	op := c.Op
@@ -177,7 +207,7 @@ func (m *logModel) readCall(w *world, c *machine.Call) {
 	}
 	switch {
 	case first:
-		m.readOp(q.key, &op)
+		m.readOp(w, q.key, &op)
 	case q.ended && q.op == nil:
 		w.coverage.hit(reachedTooLate)
 	case q.ended:
@@ -209,7 +239,7 @@ func (m *logModel) requestKey(w *world, e *machine.Event) waitqueue.ID {
 	case e.Code == waitqueue.Granted:
 		if forgotten := q.ended && s.numEndedRequests-q.endNumber >= session.MaxEndedRequests*3/4; forgotten && m.waits[q.key] == nil {
 			q.ended = false
-			m.waits[q.key] = &waiter{id: q.key, wait: &q.op.Wait, cameEntry: m.entry, cameStep: m.step}
+			m.addWait(&waiter{id: q.key, wait: &q.op.Wait, cameStep: m.step})
 		}
 	case e.Code != waitqueue.Recalled:
 		s.endRequest(q)
@@ -227,16 +257,6 @@ func (m *logModel) keyOf(s waitqueue.SessionID, name string) waitqueue.ID {
 	return waitqueue.ID{}
 }
 
-// afterRestore returns the object as it will be after a restore, when all sessions have ended.
-func (o *objectState) afterRestore(m *logModel) *objectState {
-	return &objectState{
-		on: o.on, token: o.token, limit: o.limit, lowestLimit: o.limit, highestLimit: o.limit,
-		onceResult: o.onceResult, pairs: maps.Clone(o.pairs),
-		channelState: o.channelAfterRestore(m),
-		groupState:   groupState{cut: o.cut || len(o.balances) > 0},
-	}
-}
-
 // rebuild replaces the state by that of a backup. It keeps the results and the numbers of the old cluster.
 func (m *logModel) rebuild(b *backup) {
 	for id, s := range m.sessions {
@@ -247,8 +267,7 @@ func (m *logModel) rebuild(b *backup) {
 	clear(m.waits)
 	clear(m.holds)
 	clear(m.openOps)
-	clear(m.transfers)
-	clear(m.newLeaders)
+	m.replica, m.minHoldLeft = machine.New(), b.minHoldLeft
 	for on, x := range m.objects {
 		now := b.objects[on]
 		if now == nil {
@@ -274,10 +293,18 @@ func (m *logModel) clusterOf(s waitqueue.SessionID) (n int) {
 	return n
 }
 
-// checkRestored checks that the restored cluster continues above all revisions of the old one.
-func (m *logModel) checkRestored(w *world, replica *machine.Machine, r machine.RestoreResult) {
-	if r.Code != machine.RestoreDone || r.Revision <= m.revision || replica.Revision() != r.Revision {
+// checkRestored checks that the restored cluster continues above all revisions of the old one, and waits
+// for its minimum holds.
+func (m *logModel) checkRestored(w *world, r machine.RestoreResult) {
+	if r.Code != machine.RestoreDone || r.Revision <= m.revision || m.replica.Revision() != r.Revision {
 		w.failf("restore: the result is %+v, but the old cluster had revision %d", r, m.revision)
+	}
+	if r.OpensIn < int64(m.minHoldLeft) {
+		w.failf("restore: sessions open in %v, but a minimum hold has %v left", time.Duration(r.OpensIn), time.Duration(m.minHoldLeft))
+	}
+	for _, on := range m.objects {
+		w.coverage.hitIf(on.dueAt() != waitqueue.Never, reachedRestoredTimer)
+		w.coverage.hitIf(on.bucket != nil, reachedRestoredLimiter)
 	}
 	m.revision = r.Revision
 }
@@ -290,6 +317,5 @@ func (m *logModel) addSession(w *world, id waitqueue.SessionID, s *sessionState)
 	if m.lastOldSession != 0 {
 		w.coverage.hit(reachedRestoredUsed)
 	}
-	s.endStep = -1
 	m.sessions[id] = s
 }

@@ -21,32 +21,58 @@ func (m *logModel) readOutcome(w *world, e *machine.Event) {
 		}
 		return
 	}
-	c, changes := m.openOps[id]
-	if changes {
+	if op := m.openOps[id]; op != nil {
 		delete(m.openOps, id)
-		m.stepsDone = max(m.stepsDone, c.step)
+		m.readOpOutcome(w, id, op, e)
+		return
 	}
+	m.readWaitOutcome(w, id, x, e)
+}
+
+// readOpOutcome handles the first answer to an op other than a wait.
+func (m *logModel) readOpOutcome(w *world, id waitqueue.ID, op *machine.Op, e *machine.Event) {
+	if e.Code == waitqueue.Done {
+		m.results[id] = opResult{effect: hasEffect(op), value: e.Value, data: e.Data}
+	}
+	switch {
+	case m.isTooNew(op):
+		if e.Code != waitqueue.Invalid {
+			w.failf("version: call %v uses a limiter before the upgrade, and gets the answer %q", id, codeText(e.Code))
+		}
+		w.coverage.hit(reachedTooNew)
+	case op.Type == machine.OpLimiter:
+		m.checkLimiterOp(w, m.state(op.On), op.LimiterOp, e)
+	case op.Type == machine.OpNack:
+		m.checkNack(w, m.holds[waitqueue.ID{Session: id.Session, Seq: op.Target}], e)
+	case op.Type == machine.OpSetPolicy:
+		m.checkSetPolicy(w, m.state(op.On), *op.Policy, e)
+	case op.Type == machine.OpRedrive:
+		m.checkRedrive(w, m.state(op.On), op.N, e)
+	case e.Code == waitqueue.Done:
+		m.checkOpDone(w, id, op, e)
+	default:
+		m.checkOpRefused(w, id, op, e)
+	}
+}
+
+// readWaitOutcome handles the answer to a wait or, if x is nil, to a retry.
+func (m *logModel) readWaitOutcome(w *world, id waitqueue.ID, x *waiter, e *machine.Event) {
 	switch e.Code {
 	case waitqueue.Granted:
 		m.readGrant(w, id, x, e)
 	case waitqueue.Done:
 		if x != nil {
 			m.checkWaitDone(w, x, e)
-		} else if changes {
-			m.checkOpDone(w, id, c.Op, e)
 		}
 	case waitqueue.Closed, waitqueue.CutShort:
 		if x != nil {
 			m.checkWaitRefused(w, x, e)
 		}
 	case waitqueue.Over:
-		if x != nil && x.leftEntry == 0 {
+		if x != nil && !x.ending {
 			w.failf("order: call %v is over, but neither its client nor its session has ended it", id)
 		}
-		if x != nil {
-			m.stepsDone = max(m.stepsDone, x.leftStep)
-			m.failWait(x)
-		}
+		m.failWait(x)
 	case waitqueue.Recalled:
 	case waitqueue.Full:
 		w.coverage.hit(reachedFull)
@@ -54,8 +80,8 @@ func (m *logModel) readOutcome(w *world, e *machine.Event) {
 	case waitqueue.Deadlock:
 		m.checkDeadlock(w, x, e)
 	default:
-		if changes {
-			m.checkOpRefused(w, id, c.Op, e)
+		if x != nil && len(x.wait.Arms) == 1 && x.wait.Arms[0].On.Kind == primitive.Limiter {
+			m.checkTokensRefused(w, x, e)
 		}
 		if m.failWait(x) {
 			w.coverage.hit(reachedSignalPassed)
@@ -64,10 +90,11 @@ func (m *logModel) readOutcome(w *world, e *machine.Event) {
 }
 
 func (m *logModel) readGrant(w *world, id waitqueue.ID, x *waiter, e *machine.Event) {
-	if h := m.holds[id]; h != nil && (h.endedEntry == 0 || h.token == e.Token) { // the answer to a retry
+	if h := m.holds[id]; h != nil && h.delayedUntil == 0 { // the answer to a retry
 		if h.token != e.Token {
 			w.failf("order: the hold of call %v had token %d, but has %d in a later answer", id, h.token, e.Token)
 		}
+		h.checkSlots(w, e)
 		w.coverage.hit(reachedGrantedAgain)
 		return
 	}
@@ -75,6 +102,8 @@ func (m *logModel) readGrant(w *world, id waitqueue.ID, x *waiter, e *machine.Ev
 		w.failf("order: call %v is granted, but does not wait", id)
 		return
 	}
+	m.closeGaps(w)
+	m.moveDeadLettersFor(w, x.wait.Arms[e.Arm])
 	m.checkGrant(w, x, e)
 }
 
@@ -83,6 +112,10 @@ func (m *logModel) checkWaitDone(w *world, x *waiter, e *machine.Event) {
 	a := x.wait.Arms[e.Arm]
 	on := m.state(a.On)
 	r := opResult{value: e.Value, data: e.Data}
+	if m.firstHalf.x == nil {
+		m.closeGaps(w)
+	}
+	m.moveDeadLettersFor(w, a)
 	m.checkFirstReady(w, x, e.Arm)
 	switch a.On.Kind {
 	case primitive.Channel:
@@ -94,6 +127,10 @@ func (m *logModel) checkWaitDone(w *world, x *waiter, e *machine.Event) {
 	case primitive.Once:
 		m.checkQueueOrder(w, x, a, nil)
 		on.checkOnceResult(w, x, e)
+	case primitive.Limiter:
+		r.effect = true
+		m.checkQueueOrder(w, x, a, nil)
+		m.checkTokensTaken(w, on.bucket, x, e)
 	default:
 		w.failf("order: call %v gets no hold of %s", x.id, a.On.Name)
 	}
@@ -105,6 +142,7 @@ func (m *logModel) checkWaitDone(w *world, x *waiter, e *machine.Event) {
 // short.
 func (m *logModel) checkWaitRefused(w *world, x *waiter, e *machine.Event) {
 	a := x.wait.Arms[e.Arm]
+	m.closeGaps(w)
 	m.checkFirstReady(w, x, e.Arm)
 	m.checkQueueOrder(w, x, a, nil)
 	if e.Code == waitqueue.Closed {
@@ -117,7 +155,6 @@ func (m *logModel) checkWaitRefused(w *world, x *waiter, e *machine.Event) {
 
 // checkOpDone handles the first answer that says that an op is done.
 func (m *logModel) checkOpDone(w *world, id waitqueue.ID, op *machine.Op, e *machine.Event) {
-	m.results[id] = opResult{effect: hasEffect(op), value: e.Value, data: e.Data}
 	target := waitqueue.ID{Session: id.Session, Seq: op.Target}
 	on := m.state(op.On)
 	switch op.Type {
@@ -126,7 +163,11 @@ func (m *logModel) checkOpDone(w *world, id waitqueue.ID, op *machine.Op, e *mac
 			w.coverage.hit(reachedSignalPassed)
 		}
 	case machine.OpResize:
-		on.setLimit(op.N)
+		if op.On.Kind == primitive.Channel {
+			on.capacity, on.resized = op.N, true
+		} else {
+			on.setLimit(op.N)
+		}
 		m.expect(machine.ChangeResized, op.On, "", "")
 	case machine.OpAdd:
 		m.checkAdd(w, on, id.Session, op.N, e)
@@ -139,7 +180,7 @@ func (m *logModel) checkOpDone(w *world, id waitqueue.ID, op *machine.Op, e *mac
 		m.expect(machine.ChangeClosed, op.On, "", "")
 	case machine.OpDelete:
 		m.checkDeleted(w, on, id)
-	case machine.OpRelease, machine.OpProclaim, machine.OpTransfer, machine.OpComplete, machine.OpAck:
+	case machine.OpRelease, machine.OpReleaseSlots, machine.OpProclaim, machine.OpTransfer, machine.OpComplete, machine.OpAck:
 		m.checkHoldChanged(w, id, target, op)
 	default:
 	}
@@ -166,15 +207,17 @@ func (m *logModel) checkHoldChanged(w *world, id, target waitqueue.ID, op *machi
 	case op.Type == machine.OpProclaim:
 		h.arms[0].Value = op.Value
 	case op.Type == machine.OpTransfer:
-		h.endedEntry = m.entry
+		m.removeHold(h)
 	case op.Type == machine.OpComplete:
 		m.state(h.arms[0].On).setOnceResult(w, h, op)
 		m.removeHold(h)
 	case op.Type == machine.OpAck:
-		m.state(h.arms[0].On).ack(w, target)
+		m.state(h.arms[0].On).ack(w, h.id)
 		m.removeHold(h)
 	default:
-		if h.arms[0].N -= op.N; h.arms[0].N <= 0 {
+		w.coverage.hitIf(len(op.Slots) > 0, reachedSlotReleased)
+		h.arms[0].N -= op.N + int64(len(op.Slots))
+		if h.slots = keptSlots(h.slots, h.arms[0].N, op.Slots); h.arms[0].N <= 0 {
 			m.removeHold(h)
 		}
 	}
@@ -187,6 +230,8 @@ func (m *logModel) checkOpRefused(w *world, id waitqueue.ID, op *machine.Op, e *
 		w.coverage.hit(reachedTransferRefused)
 	case op.Type == machine.OpAdd && e.Code == waitqueue.Invalid:
 		m.state(op.On).checkBelowZero(w, id, op.N, e)
+	case op.Type == machine.OpReleaseSlots && e.Code != waitqueue.NotFound:
+		w.failf("slots: call %v cannot release the slots %v of its hold: %s", id, op.Slots, codeText(e.Code))
 	case op.Type == machine.OpDelete:
 		m.checkNotDeleted(w, m.state(op.On), id, e)
 	}
@@ -196,26 +241,22 @@ func (m *logModel) checkOpRefused(w *world, id waitqueue.ID, op *machine.Op, e *
 func (m *logModel) checkDeleted(w *world, on *objectState, id waitqueue.ID) {
 	for _, q := range on.queues {
 		for _, x := range q {
-			if x.leftEntry == 0 && (x.cameEntry < m.entry || x.cameStep < m.stepsDone) && len(x.wait.Arms) > 0 && !x.wait.Try {
-				w.failf("delete: call %v deletes %s, but call %v waits for it", id, on.on.Name, x.id)
-			}
+			w.failf("delete: call %v deletes %s, but call %v waits for it", id, on.on.Name, x.id)
 		}
 	}
 	for _, h := range on.holds {
-		if h.endedEntry == 0 {
-			w.failf("delete: call %v deletes %s, but call %v holds it", id, on.on.Name, h.key)
-		}
+		w.failf("delete: call %v deletes %s, but call %v holds it", id, on.on.Name, h.key)
 	}
 	if n := on.count(); n > 0 {
 		w.failf("delete: call %v deletes %s, but its counter is %d", id, on.on.Name, n)
 	}
-	if !on.mustStay() && on.on.Kind != primitive.Semaphore { // the model learns its limit only from the first grant
+	if !on.mustStay() && on.bucket == nil && on.on.Kind != primitive.Semaphore { // the model learns its limit only from the first grant
 		w.failf("delete: call %v deletes %s, which does not exist", id, on.on.Name)
 	}
 	m.deleteAllPairs(on)
 	m.expect(machine.ChangeRemoved, on.on, "", "")
-	on.channelState, on.groupState, on.onceResult, on.pairs = channelState{capacity: on.capacity}, groupState{}, nil, nil
-	on.limit, on.lowestLimit, on.highestLimit = 0, 0, 0
+	on.channelState, on.groupState, on.onceResult, on.pairs = channelState{}, groupState{}, nil, nil
+	on.limit, on.lowestLimit, on.highestLimit, on.bucket = 0, 0, 0, nil
 	w.coverage.hit(reachedRemoved)
 }
 
@@ -231,7 +272,9 @@ func (o *objectState) mustStay() bool {
 	case primitive.Map:
 		return o.pairs != nil
 	case primitive.Channel:
-		return o.closed || len(o.elements) > 0
+		return o.closed || len(o.elements) > 0 || o.resized || o.hasPolicy()
+	case primitive.Limiter:
+		return o.bucket != nil && o.bucket.changed
 	default:
 		return false
 	}
@@ -250,8 +293,9 @@ func (m *logModel) checkNotDeleted(w *world, on *objectState, id waitqueue.ID, e
 // checkLeftovers checks that after all sessions have ended, each object has what must stay, and nothing
 // else (rule E9).
 func (w *world) checkLeftovers() {
+	w.model.skipAhead(w)
 	for on, x := range w.model.objects {
-		d := w.log.leader.machine.Describe(on)
+		d := w.model.replica.Describe(on)
 		if on.Kind == primitive.Semaphore && x.limit == 0 {
 			continue // the call that named a limit may have been refused
 		}
@@ -262,10 +306,13 @@ func (w *world) checkLeftovers() {
 		want := waitqueue.Traits{Limit: x.limit, Held: int64(len(x.elements) + len(x.pairs))}
 		switch {
 		case on.Kind == primitive.Channel && x.mustStay():
-			want.Limit = x.capacity
+			want.Limit, want.Resized, want.Policy, want.Aside = x.capacity, x.resized, x.policy, int64(len(x.waitingAside()))
 			if x.closed {
 				want.State = waitqueue.ChannelClosed
 			}
+		case x.bucket != nil && x.mustStay():
+			x.bucket.compare(w, on, d.Traits)
+			continue
 		case x.cut:
 			want.State = waitqueue.WaitGroupCutShort
 		case x.onceResult != nil:

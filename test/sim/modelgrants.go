@@ -12,7 +12,10 @@ import (
 // and that the token is higher than all before.
 func (m *logModel) checkGrant(w *world, x *waiter, e *machine.Event) {
 	h := &holdState{
-		key: x.id, id: waitqueue.ID{Session: e.Session, Seq: e.Seq}, arms: x.wait.Arms, token: e.Token, delay: x.wait.LockDelay, endedEntry: x.leftEntry,
+		key: x.id, id: waitqueue.ID{Session: e.Session, Seq: e.Seq}, arms: x.wait.Arms, token: e.Token, delay: x.wait.LockDelay,
+	}
+	if x.wait.MinHold > 0 {
+		h.minUntil = m.clock + waitqueue.Clock(x.wait.MinHold)
 	}
 	if x.wait.Commit != waitqueue.CommitAll {
 		m.checkFirstReady(w, x, e.Arm)
@@ -24,46 +27,58 @@ func (m *logModel) checkGrant(w *world, x *waiter, e *machine.Event) {
 		}
 	}
 	for _, a := range h.arms {
+		m.checkArmGranted(w, x, a, e)
 		on := m.state(a.On)
-		m.checkQueueOrder(w, x, a, nil)
-		switch a.On.Kind {
-		case primitive.Channel:
-			on.deliver(w, m, x, e)
-		case primitive.Once:
-			on.checkMayRun(w, x, a)
-			m.checkNoConflict(w, x.id, a)
-		case primitive.Cond:
-			w.failf("cond: call %v is granted %s itself, not the lock after a signal", x.id, a.On.Name)
-		default:
-			m.checkNoConflict(w, x.id, a)
-		}
-		if hasToken(a) {
-			if e.Token <= on.token {
-				w.failf("order: the token of %s goes from %d to %d", a.On.Name, on.token, e.Token)
-			}
-			on.token = e.Token
-		}
 		on.holds = append(on.holds, h)
 	}
+	if m.version >= machine.VersionOfJobs {
+		m.assignSlots(h)
+	}
+	h.checkSlots(w, e)
 	m.removeWait(x)
 	m.holds[x.id] = h
 }
 
-// checkQueueOrder checks that no waiter was ahead of x in its queue. Waiters of a higher priority
-// are ahead if they came in an earlier entry, and those of the same priority if they came before x.
+func (m *logModel) checkArmGranted(w *world, x *waiter, a waitqueue.Arm, e *machine.Event) {
+	on := m.state(a.On)
+	m.checkQueueOrder(w, x, a, nil)
+	switch a.On.Kind {
+	case primitive.Channel:
+		on.deliver(w, x, e)
+	case primitive.Once:
+		on.checkMayRun(w, x, a)
+		m.checkNoConflict(w, x.id, a)
+	case primitive.Cond:
+		w.failf("cond: call %v is granted %s itself, not the lock after a signal", x.id, a.On.Name)
+	case primitive.Semaphore:
+		on.serveTurn(w, x)
+		m.checkNoConflict(w, x.id, a)
+	default:
+		m.checkNoConflict(w, x.id, a)
+	}
+	if hasToken(a) {
+		if e.Token <= on.token {
+			w.failf("order: the token of %s goes from %d to %d", a.On.Name, on.token, e.Token)
+		}
+		on.token = e.Token
+	}
+}
+
+// checkQueueOrder checks that no waiter was ahead of x in its queue.
 // The peer of a rendezvous does not count. A transfer may choose any candidate.
 func (m *logModel) checkQueueOrder(w *world, x *waiter, a waitqueue.Arm, peer *waiter) {
-	if a.On.Kind == primitive.Election && m.newLeaders[x.id.Session] == m.entry {
+	if a.On.Kind == primitive.Election && m.transfer != nil && m.transfer.NewLeader == x.id.Session {
 		return
 	}
 	q := m.state(a.On).queues[a.Side]
 	at := slices.Index(q, x)
 	for i, other := range q {
 		switch {
-		case other == x || other == peer || other.leftEntry != 0:
-		case other.wait.Priority > x.wait.Priority && other.cameEntry < m.entry,
-			other.wait.Priority == x.wait.Priority && i < at:
+		case other == x || other == peer:
+		case m.state(a.On).isAhead(other, x, i < at):
 			w.failf("order: call %v is granted %s, but call %v is ahead of it", x.id, a.On.Name, other.id)
+		case i < at && other.wait.Priority == x.wait.Priority:
+			w.coverage.hit(reachedTurn)
 		case i < at:
 			w.coverage.hit(reachedPriority)
 		}
@@ -71,14 +86,14 @@ func (m *logModel) checkQueueOrder(w *world, x *waiter, a waitqueue.Arm, peer *w
 }
 
 // checkFirstReady checks that a SelectOrdered got the first of its arms that could proceed. It
-// accepts a later arm if the earlier one may have become ready only later in this entry.
+// accepts a later arm if the earlier one is on a channel that may not have existed before this step.
 func (m *logModel) checkFirstReady(w *world, x *waiter, arm int) {
 	if x.wait.Commit != waitqueue.CommitFirst {
 		return
 	}
 	for _, a := range x.wait.Arms[:arm] {
 		if on := m.state(a.On); a.On.Kind == primitive.Channel && !on.closed &&
-			(on.capacity == 0 || len(on.elements) == 0 && !on.channelExistedAt(m.entry-1)) {
+			(on.capacity == 0 || len(on.elements) == 0 && !on.channelExistedAt(m.step-1)) {
 			continue
 		}
 		if m.armCouldProceed(x, a) {
@@ -94,7 +109,7 @@ func (m *logModel) checkFirstReady(w *world, x *waiter, arm int) {
 func (m *logModel) checkNoConflict(w *world, id waitqueue.ID, a waitqueue.Arm) {
 	held, on := a.N, m.state(a.On)
 	for _, h := range on.holds {
-		if h.endedEntry != 0 || m.transfers[h.key] == m.entry {
+		if m.transfer != nil && a.On.Kind == primitive.Election && h.key.Seq == m.transfer.Target {
 			continue
 		}
 		b := armOn(h.arms, h.arms[0].N, a.On)
@@ -114,7 +129,7 @@ func (m *logModel) checkNoConflict(w *world, id waitqueue.ID, a waitqueue.Arm) {
 	}
 }
 
-// setLimit handles a new limit of a semaphore. In its entry the old limit may still apply.
+// setLimit handles a new limit of a semaphore. In its step the old limit may still apply.
 func (o *objectState) setLimit(n int64) {
 	o.limit, o.highestLimit = n, max(o.highestLimit, n)
 }
@@ -128,7 +143,7 @@ func (m *logModel) checkNobodyCouldProceed(w *world) {
 	}
 }
 
-// couldProceed reports whether a wait could proceed after an entry.
+// couldProceed reports whether a wait could proceed after a step.
 func (m *logModel) couldProceed(x *waiter) bool {
 	every := x.wait.Commit == waitqueue.CommitAll
 	for _, a := range x.wait.Arms {
@@ -146,6 +161,10 @@ func (m *logModel) armCouldProceed(x *waiter, a waitqueue.Arm) bool {
 	case primitive.Channel:
 		var ready bool
 		if ready, peer = on.channelReady(x, a); !ready {
+			return false
+		}
+	case primitive.Limiter:
+		if b := on.bucket; b == nil || !b.surelyHas(a.N) || b.reservedBefore(x) {
 			return false
 		}
 	case primitive.WaitGroup:
@@ -181,7 +200,7 @@ func (o *objectState) anyAhead(x *waiter, a waitqueue.Arm, peer *waiter) bool {
 		case other == x:
 			before = false
 		case other == peer:
-		case other.wait.Priority > x.wait.Priority, before && other.wait.Priority == x.wait.Priority:
+		case o.isAhead(other, x, before):
 			return true
 		}
 	}
@@ -198,8 +217,7 @@ func (o *objectState) firstExcept(side waitqueue.Side, except *waiter) (first *w
 	return first
 }
 
-// checkDeadlock checks that a wait that was refused because of a deadlock was in one. Waits that ended in
-// this entry may have been in its cycle.
+// checkDeadlock checks that a wait that was refused because of a deadlock was in one.
 func (m *logModel) checkDeadlock(w *world, x *waiter, e *machine.Event) {
 	if x == nil {
 		if e.Request == "" { // otherwise it may be the answer to a retry of a unary call
@@ -208,7 +226,7 @@ func (m *logModel) checkDeadlock(w *world, x *waiter, e *machine.Event) {
 		return
 	}
 	w.coverage.hit(reachedDeadlock)
-	if x.cameEntry < m.entry || x.signalledBy.Name != "" {
+	if x.cameStep < m.step || x.signalledBy.Name != "" {
 		w.coverage.hit(reachedDeadlockLater)
 	}
 	if len(e.Cycle) > 1 {
@@ -219,7 +237,7 @@ func (m *logModel) checkDeadlock(w *world, x *waiter, e *machine.Event) {
 			m.removeWait(x) // the signal may have woken others before it, which becomes known from its answer
 			return
 		}
-		m.moveToLock(x, m.step)
+		m.moveToLock(x)
 	}
 	if !m.stuckWaits()[x] {
 		w.failf("deadlock: call %v is refused, but is in no deadlock: %s", x.id, waitText(x.wait))
@@ -294,8 +312,7 @@ func (m *logModel) armStuck(x *waiter, a waitqueue.Arm, stuck map[*waiter]bool) 
 	before := true
 	for _, other := range on.queues[a.Side] {
 		before = before && other != x
-		ahead := other.wait.Priority > x.wait.Priority || before && other.wait.Priority == x.wait.Priority
-		if other != x && ahead && stuck[other] {
+		if other != x && on.isAhead(other, x, before) && stuck[other] {
 			return true
 		}
 	}
@@ -322,7 +339,7 @@ func isKept(id waitqueue.ID, stuck map[*waiter]bool) bool {
 	return false
 }
 
-// checkNoDeadlock checks that no deadlock is left after an entry.
+// checkNoDeadlock checks that no deadlock is left after a step.
 func (m *logModel) checkNoDeadlock(w *world) {
 	names := 0
 	for _, x := range m.waits {

@@ -34,7 +34,7 @@ func (m *logModel) wake(cond waitqueue.Object, n int64) (woken int64) {
 		if x == nil {
 			break
 		}
-		m.moveToLock(x, m.stepsDone)
+		m.moveToLock(x)
 		if n == 1 {
 			x.signalledBy = cond
 		}
@@ -42,33 +42,25 @@ func (m *logModel) wake(cond waitqueue.Object, n int64) (woken int64) {
 	return woken
 }
 
-// firstWaiter returns the waiter of a condition that was first at the present event. Within this entry,
-// waiters that came after the last step done do not count yet, and those that left after it still do.
+// firstWaiter returns the first waiter of a condition that does not end in this step.
 func (m *logModel) firstWaiter(cond waitqueue.Object) (first *waiter) {
 	for _, x := range m.state(cond).queues[waitqueue.SideNone] {
-		later := x.cameEntry == m.entry && x.cameStep > m.stepsDone
-		gone := x.leftEntry == m.entry && x.leftStep <= m.stepsDone
-		if !later && !gone && (first == nil || x.wait.Priority > first.wait.Priority) {
+		if !x.ending && (first == nil || x.wait.Priority > first.wait.Priority) {
 			first = x
 		}
 	}
 	return first
 }
 
-// moveToLock moves a waiter from its condition to the queue of its lock, behind the waiters that came there
-// up to a step of this entry.
-func (m *logModel) moveToLock(x *waiter, at int) {
+// moveToLock moves a waiter from its condition to the end of the queue of its lock.
+func (m *logModel) moveToLock(x *waiter) {
 	from := &m.state(x.wait.Arms[0].On).queues[waitqueue.SideNone]
 	*from = slices.DeleteFunc(*from, func(other *waiter) bool { return other == x })
 	wait := *x.wait
 	wait.Arms = []waitqueue.Arm{{On: waitqueue.Object{Kind: primitive.Lock, Name: x.wait.Arms[0].Value}, N: 1}}
-	x.wait, x.cameEntry, x.cameStep = &wait, m.entry, at
+	x.wait, x.cameStep = &wait, m.step
 	q := &m.state(wait.Arms[0].On).queues[waitqueue.SideNone]
-	i := len(*q)
-	for i > 0 && (*q)[i-1].cameEntry == m.entry && (*q)[i-1].cameStep > at {
-		i--
-	}
-	*q = slices.Insert(*q, i, x)
+	*q = append(*q, x)
 }
 
 // A groupState is the state of a wait group (rule E4).
@@ -184,7 +176,10 @@ func (o *objectState) setOnceResult(w *world, by *holdState, op *machine.Op) {
 	if o.onceResult != nil || by.delayedUntil != 0 {
 		w.failf("once: call %v completes %s, which is done or whose runner has lost its session: %v", by.key, o.on.Name, o.onceResult)
 	}
-	o.onceResult = &onceResult{op.N, op.Value}
+	o.onceResult, o.expiresAt = &onceResult{op.N, op.Value}, 0
+	if op.Keep > 0 {
+		o.expiresAt = w.model.clock + waitqueue.Clock(op.Keep)
+	}
 	if len(o.queues[waitqueue.SideNone])+len(o.queues[waitqueue.SideRecv]) > 0 {
 		w.coverage.hit(reachedCompletedForWaiters)
 	}
@@ -194,6 +189,9 @@ func (o *objectState) setOnceResult(w *world, by *holdState, op *machine.Op) {
 func (o *objectState) checkOnceResult(w *world, x *waiter, e *machine.Event) {
 	if o.onceResult == nil || *o.onceResult != (onceResult{e.Value, e.Data}) {
 		w.failf("once: call %v gets the result %d %q of %s, want %v", x.id, e.Value, e.Data, o.on.Name, o.onceResult)
+	}
+	if want := int64(max(o.expiresAt-w.model.clock, 0)); e.ExpiresIn != want {
+		w.failf("once: call %v is told that the result of %s expires in %d ns, want %d", x.id, o.on.Name, e.ExpiresIn, want)
 	}
 	w.coverage.hit(reachedResultRead)
 }

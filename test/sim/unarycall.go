@@ -29,6 +29,7 @@ type unaryCall struct {
 	// These fields belong to the hold of the call, as in streamCall.
 	arms           []waitqueue.Arm
 	token          waitqueue.Token
+	slots          []slot
 	numPermits     int64
 	pendingChanges int
 	endsByChange   bool
@@ -113,7 +114,7 @@ func (u *unaryCall) granted(r unaryReply) {
 		u.changedHold.end() // the cluster has released this hold already
 	}
 	u.state, u.token, u.arms = stateHolding, r.token, u.request.heldArms(&reply{arm: r.arm, data: r.data})
-	u.numPermits = u.arms[0].N
+	u.numPermits, u.slots = u.arms[0].N, slotsOf(u.arms, r.slots)
 	for _, arm := range u.arms {
 		c.w.object(arm.On).recordGrant(c.w, u, arm, r.token)
 	}
@@ -132,7 +133,7 @@ func (u *unaryCall) changeHold() {
 	if !u.isBelieved() {
 		return
 	}
-	body := generator{u.caller.w, u.caller.rand, u.caller.ttl}.change(u.arms[0], u.numPermits)
+	body := generator{u.caller.w, u.caller.rand, u.caller.ttl}.change(u.arms[0], u.numPermits, u.slots)
 	if body == nil {
 		return
 	}
@@ -141,8 +142,9 @@ func (u *unaryCall) changeHold() {
 	case endsHold(body.opType):
 		u.endsByChange = true
 		u.dropHold()
-	case body.opType == machine.OpRelease:
+	case body.opType == machine.OpRelease, body.opType == machine.OpReleaseSlots:
 		u.numPermits--
+		u.slots = keptSlots(u.slots, u.numPermits, body.slots)
 	}
 	u.caller.start(&unaryCall{request: body, changedHold: u})
 }
@@ -219,11 +221,11 @@ func (u *unaryCall) whyImpossible(r unaryReply) string {
 		return fmt.Sprintf("the first answer was %+v", logged)
 	case r.code == waitqueue.Over && !notStored:
 		return "the caller did not end the call"
-	case r.code == waitqueue.Busy && !u.request.wait.Try && u.request.opType != machine.OpDelete:
+	case r.code == waitqueue.Busy && !u.request.mayBeBusy():
 		return "the call is willing to wait"
 	case r.code == waitqueue.NotFound && u.changedHold != nil && u.request.opType != machine.OpTransfer && !u.changedHold.endRequested && !u.changedHold.endsByChange:
 		return "the hold that the call changes exists"
-	case r.code == waitqueue.TimedOut && int64(u.caller.w.now-u.startedAt)*106/100 < u.request.wait.TimeLimit:
+	case r.code == waitqueue.TimedOut && !u.request.wait.FailFast && int64(u.caller.w.now-u.startedAt)*106/100 < u.request.wait.TimeLimit:
 		return "the time limit has not passed"
 	}
 	return ""
@@ -259,6 +261,7 @@ func (u *unaryCall) sendEnd() {
 		return
 	}
 	call := &machine.Call{Session: u.session, Secret: u.secret, Request: u.requestID, Op: machine.Op{Type: machine.OpEnd}}
+	call.Op.Unused = u.state == stateWaiting && u.caller.w.usesJobs()
 	u.caller.send(call, func(r unaryReply) {
 		switch {
 		case !u.inCurrentSession() || u.state == stateOver:

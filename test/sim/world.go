@@ -8,6 +8,9 @@ import (
 	"runtime/debug"
 	"slices"
 	"time"
+
+	"coordd.dev/channel"
+	"coordd.dev/internal/primitive"
 )
 
 // A world is one run of the simulation. Everything happens on one thread, in virtual time.
@@ -67,6 +70,9 @@ func (w *world) start() {
 		}[r.IntN(4)])
 	}
 	w.objects = newObjects(w.Objects, w.Kinds, r)
+	if w.Jobs && w.Kinds.has(primitive.Channel) {
+		w.objects = append(w.objects, &object{on: channel.Named(deadLetterName), limit: 1 + r.Int64N(2)})
+	}
 	w.model.init()
 	w.log.w = w
 	for i := range w.Nodes {
@@ -150,11 +156,13 @@ func (w *world) heal() {
 	for _, n := range w.nodes {
 		n.check()
 	}
-	w.checkLeftovers()
 	if !w.runUntil(w.now+10*time.Second, w.watcher.caughtUp) && w.err == nil {
 		w.failf("liveness: the watcher stays at revision %d of %d", w.watcher.revision, w.model.revision)
 	}
 	w.watcher.check()
+	if w.err == nil {
+		w.checkLeftovers()
+	}
 }
 
 // allCallsEnded reports whether no user waits or holds.

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"coordd.dev/channel"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/waitqueue"
+)
+
+// The functions in this file generate what needs machine.VersionOfJobs. They look at the model, because random
+// calls would seldom get as far as a full dead-letter channel.
+
+// usesJobs reports whether programs use that version now. Only limiters are called before, and must be refused.
+func (w *world) usesJobs() bool { return w.Jobs && w.model.version >= machine.VersionOfJobs }
+
+// duration returns a positive number of nanoseconds up to d.
+func (g generator) duration(d time.Duration) int64 { return int64(upTo(g.r, d)) + 1 }
+
+// addJobOptions adds a group, a minimum hold or fail-fast to some of the waits that may have them.
+func (g generator) addJobOptions(w *machine.Wait) {
+	switch kind := w.Arms[0].On.Kind; {
+	case len(w.Arms) == 1 && kind == primitive.Semaphore:
+		w.Group = []string{"", "a", "a", "a", "b", "c"}[g.r.IntN(6)]
+	case len(w.Arms) == 1 && kind == primitive.Limiter:
+		w.FailFast = w.TimeLimit > 0 && chance(g.r, 2)
+	case !slices.ContainsFunc(w.Arms, func(a waitqueue.Arm) bool { return a.On.Kind != primitive.Lock }) && chance(g.r, 3):
+		w.MinHold = g.duration(g.ttl / 2)
+		if chance(g.r, 8) {
+			w.MinHold *= 4 // it may outlast the session
+		}
+	}
+}
+
+// limiterArm returns an arm that mostly fits the limiter.
+func (g generator) limiterArm(o *object) waitqueue.Arm {
+	a := waitqueue.Arm{On: o.on, N: 1 + g.r.Int64N(o.limit), Limit: o.limit, Rate: o.rate}
+	if chance(g.r, 16) {
+		a.N++
+	}
+	if chance(g.r, 6) {
+		a.Limit, a.Rate = waitqueue.AnyCapacity, 0
+	}
+	return a
+}
+
+func (g generator) limiterOp(o *object) *request {
+	op := &machine.LimiterOp{Rate: o.rate, Burst: o.limit}
+	switch b := g.w.model.state(o.on).bucket; {
+	case b != nil && len(b.reservations) > 0 && chance(g.r, 3):
+		op.Verb, op.Reservation = machine.LimiterCancel, b.reservations[g.r.IntN(len(b.reservations))].name
+	case chance(g.r, 4):
+		op.Verb, op.Tokens = machine.LimiterAdjust, g.r.Int64N(7)-3
+	case chance(g.r, 4):
+		if op.Verb = machine.LimiterSet; chance(g.r, 2) {
+			op.NewRate = new(waitqueue.NewRate([]float64{0, 7, 10, 33.3, 100, math.Inf(1)}[g.r.IntN(6)]))
+		}
+		if op.NewRate == nil || chance(g.r, 3) {
+			op.NewBurst = new(g.r.Int64N(6))
+		}
+	default:
+		a := g.limiterArm(o)
+		op.Verb, op.Tokens, op.Rate, op.Burst = machine.LimiterReserve, a.N, a.Rate, a.Limit
+	}
+	return &request{opType: machine.OpLimiter, on: o.on, limiterOp: op}
+}
+
+// retryOp returns an op that is about the retries of a buffered channel, or nil.
+func (g generator) retryOp(o *object) *request {
+	switch on := g.w.model.state(o.on); {
+	case !g.w.usesJobs() || o.limit == 0:
+	case o.on.Name == deadLetterName:
+		if on.capacity == channel.MaxCapacity || chance(g.r, 12) {
+			return &request{opType: machine.OpResize, on: o.on, n: 1 + g.r.Int64N(2)}
+		}
+	case !on.hasPolicy() && chance(g.r, 2), chance(g.r, 16):
+		return &request{opType: machine.OpSetPolicy, on: o.on, n: o.limit, policy: g.policy()}
+	case chance(g.r, 8):
+		return &request{opType: machine.OpRedrive, on: o.on, n: 1 + g.r.Int64N(3), value: deadLetterName}
+	}
+	return nil
+}
+
+func (g generator) policy() *waitqueue.RetryPolicy {
+	p := &waitqueue.RetryPolicy{}
+	if !chance(g.r, 4) {
+		p.DeadLetter, p.MaxAttempts = deadLetterName, []int64{0, 1, 1, 2, 3}[g.r.IntN(5)]
+	}
+	if chance(g.r, 2) {
+		p.Backoff = g.duration(50 * time.Millisecond)
+		p.MaxBackoff = p.Backoff * g.r.Int64N(4)
+	}
+	return p
+}
+
+// adaptChannelArm delays some sends, and makes more receives acknowledge.
+func (g generator) adaptChannelArm(o *object, a *waitqueue.Arm) {
+	switch {
+	case a.Side == waitqueue.SideRecv:
+		a.Ack = o.limit > 0 && !chance(g.r, 6)
+	case o.limit > 0 && chance(g.r, 4):
+		a.After = g.duration(g.ttl / 2)
+	}
+}
+
+// jobChange is like change. It returns nil if the hold has no change of this version.
+func (g generator) jobChange(a waitqueue.Arm, slots []slot) *request {
+	switch {
+	case len(slots) > 1:
+		return &request{opType: machine.OpReleaseSlots, slots: []int64{slots[g.r.IntN(len(slots))].number}}
+	case a.On.Kind == primitive.Channel:
+		return &request{opType: machine.OpNack, value: g.value(), permanent: chance(g.r, 3)}
+	case a.On.Kind == primitive.Once:
+		return &request{opType: machine.OpComplete, value: g.value(), n: 1 + g.r.Int64N(2), keep: g.duration(g.ttl)}
+	}
+	return nil
+}
