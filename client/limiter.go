@@ -29,12 +29,10 @@ const (
 	// tokenSettleTimeout is the settleTimeout of WaitN. It is short because tokens that nobody uses do less
 	// harm than a call that outlasts its context.
 	tokenSettleTimeout = 100 * time.Millisecond
-
-	maxWaitLimit = 24 * time.Hour // that the cluster accepts
 )
 
 var (
-	errOverBurst   = errors.New("more than the burst")
+	errTooMany     = errors.New("too many tokens")
 	errTooLate     = errors.New("the tokens would come too late")
 	errZeroLimiter = fmt.Errorf("%w: the zero Limiter has no tokens and no cluster; get one from Client.Limiter", ErrInvalid)
 )
@@ -48,8 +46,8 @@ var (
 // leader's timer can be late, so choose a burst of at least 10 ms worth of tokens to reach a high rate.
 // While the cluster has no leader, the bucket does not refill and nobody gets tokens.
 //
-// A call for 0 tokens succeeds without asking the cluster, and a negative number is [ErrInvalid]. The
-// zero Limiter refuses all other calls.
+// A call for 0 tokens succeeds without asking the cluster, and a number below 0 or above 2^40 is
+// [ErrInvalid]. The zero Limiter gives no tokens, and cannot be changed.
 type Limiter struct {
 	_       noCopy
 	session *session // nil in the zero Limiter
@@ -114,7 +112,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 		return ctx.Err()
 	}
 	c := l.OnWait(n)
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= maxWaitLimit {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= primitive.MaxDelay {
 		wait := c.event.request.wait
 		wait.WaitLimit, wait.FailFast = optionalDuration(max(1, time.Until(deadline))), true
 	}
@@ -251,7 +249,7 @@ func (l *Limiter) validateTake(n int) error {
 	case n < 1:
 		return fmt.Errorf("%w: %d tokens", ErrInvalid, n)
 	case int64(n) > primitive.MaxTokens:
-		return fmt.Errorf("%w: %d tokens are %w can be, which is %d", ErrInvalid, n, errOverBurst, int64(primitive.MaxTokens))
+		return fmt.Errorf("%w: %w: one call can take at most %d", ErrInvalid, errTooMany, int64(primitive.MaxTokens))
 	}
 	return l.validate()
 }
@@ -260,8 +258,8 @@ func checkBucket(r float64, burst int64) error {
 	switch {
 	case r < 0 || math.IsNaN(r):
 		return fmt.Errorf("%w: rate %v is not 0 or more", ErrInvalid, r)
-	case burst < 0 || burst > primitive.MaxTokens:
-		return fmt.Errorf("%w: burst %d is not within 0 to %d", ErrInvalid, burst, int64(primitive.MaxTokens))
+	case burst < 0:
+		return fmt.Errorf("%w: burst %d is negative", ErrInvalid, burst)
 	}
 	return nil
 }
@@ -269,7 +267,7 @@ func checkBucket(r float64, burst int64) error {
 // isOutOfReach reports whether err says that the limiter cannot give that many tokens in time. As in
 // x/time/rate, this is an answer and no reason for a panic.
 func isOutOfReach(err error) bool {
-	return errors.Is(err, errOverBurst) || errors.Is(err, errTooLate) || errors.Is(err, errZeroLimiter)
+	return errors.Is(err, errTooMany) || errors.Is(err, errTooLate) || errors.Is(err, errZeroLimiter)
 }
 
 // limiterError returns the error for a call about n tokens whose final event is not Done.
@@ -279,7 +277,7 @@ func limiterError(op string, n int64, e clientsession.Event) error {
 	case code == coordv1.Code_CODE_BUSY:
 		return outcomeError(out) // its text names the limiter already
 	case code == coordv1.Code_CODE_INVALID && n > out.GetValue():
-		return fmt.Errorf("%s: %w: %d tokens are %w of %d", op, ErrInvalid, n, errOverBurst, out.GetValue())
+		return fmt.Errorf("%s: %w: %w: %d is more than the burst of %d", op, ErrInvalid, errTooMany, n, out.GetValue())
 	case code == coordv1.Code_CODE_TIMED_OUT:
 		return fmt.Errorf("%s: %w", op, errTooLate)
 	case code == coordv1.Code_CODE_MISMATCH:

@@ -17,7 +17,7 @@ import (
 // test writes the output into the files instead of comparing it: read the diff then.
 //
 //	new [ttl=10s] [endearly=1s]
-//	start wait|read|change NAME      starton|give HOLD NAME      await HOLD NAME AGAIN      end NAME      leave NAME
+//	start wait|read|change NAME      starton|give HOLD NAME      await HOLD NAME AGAIN      end NAME [unused]      leave NAME
 //	connect TIME      attached TIME SESSION last=N [epoch=N] [oldlast=N] [gone] [SEQ=STATUS...]
 //	disconnect [epoch=N]      frame [max=N]      receive TIME [epoch=N] SEQ=STATUS...
 //	renew TIME      renewed TIME start=TIME [session=N] ok|over|revoked
@@ -133,19 +133,20 @@ func (in *input) flag(key string) bool {
 	return false
 }
 
-// answers reads all remaining words as SEQ=STATUS.
+// answers reads all remaining words as SEQ=STATUS. The status "granted+slots" is a grant with slots.
 func (in *input) answers() []Answer {
 	var as []Answer
 	for _, w := range in.words {
 		seq, verdict, _ := strings.Cut(w, "=")
-		as = append(as, Answer{Seq: in.parse(seq), Status: parse[Status](in.t, statuses(), verdict), Body: "body" + seq})
+		verdict, slots := strings.CutSuffix(verdict, "+slots")
+		as = append(as, Answer{Seq: in.parse(seq), Status: parse[Status](in.t, statuses(), verdict), HasSlots: slots, Body: "body" + seq})
 	}
 	in.words = nil
 	return as
 }
 
 func statuses() []string {
-	return []string{"none", "granted", "done", "refused", "over", "ended", "recalled", "lost", "unknown", "withdrawn"}
+	return []string{"none", "granted", "done", "refused", "over", "ended", "recalled", "lost", "unknown", "withdrawn", "numbered"}
 }
 
 func reasons() []string {
@@ -211,7 +212,11 @@ func (h *history) call(verb string, in *input) {
 		h.calls[body], h.names[c] = c, body
 		return
 	case "end":
-		h.session.End(h.calls[in.next()])
+		end := h.session.End
+		if in.flag("unused") {
+			end = h.session.EndUnused
+		}
+		end(h.calls[in.next()])
 		return
 	case "leave":
 		c = h.session.Close()
@@ -335,6 +340,9 @@ func frameText(f Frame) string {
 		}
 		if op.Target != 0 {
 			fmt.Fprintf(&b, " -> %d", op.Target)
+		}
+		if op.Unused {
+			b.WriteString(" unused")
 		}
 		b.WriteString("\n")
 	}

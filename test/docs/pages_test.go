@@ -123,7 +123,7 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-// docs/sync.md has one row for each exported name of the packages sync and golang.org/x/sync. It names the
+// docs/sync.md has one row for each exported name of the packages sync, x/sync and x/time/rate. It names the
 // counterpart in coordd, and says how that differs.
 func TestSyncTableIsComplete(t *testing.T) {
 	row := regexp.MustCompile("(?m)^\\| `([^`]+)` \\| (.*) \\| (\\w+) \\| (.*) \\|$")
@@ -151,6 +151,7 @@ func TestSyncTableIsComplete(t *testing.T) {
 	imports := importer.ForCompiler(token.NewFileSet(), "source", nil)
 	for _, path := range []string{
 		"sync", "golang.org/x/sync/semaphore", "golang.org/x/sync/errgroup", "golang.org/x/sync/singleflight",
+		"golang.org/x/time/rate",
 	} {
 		p, err := imports.Import(path)
 		if err != nil {
