@@ -1,0 +1,148 @@
+package limiter_test
+
+import (
+	"errors"
+	"math"
+	"testing"
+	"time"
+
+	"golang.org/x/time/rate"
+	"pgregory.net/rapid"
+
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/waitqueue"
+	"coordd.dev/limiter"
+)
+
+const second = waitqueue.Clock(time.Second)
+
+var api = waitqueue.Object{Kind: primitive.Limiter, Name: "api"}
+
+func tokens(n int64, perSecond float64, burst int64) waitqueue.Arm {
+	return waitqueue.Arm{On: api, N: n, Rate: waitqueue.NewRate(perSecond), Limit: burst}
+}
+
+func TestAdmit(t *testing.T) {
+	for name, c := range map[string]struct {
+		arm   waitqueue.Arm
+		code  waitqueue.Code
+		value int64
+	}{
+		"the whole burst":     {tokens(5, 1, 5), 0, 0},
+		"more than the burst": {tokens(6, 1, 5), waitqueue.Invalid, 5},
+		"infinite rate":       {tokens(6, math.Inf(1), 0), 0, 0},
+		"no tokens":           {tokens(0, 1, 5), waitqueue.Invalid, primitive.MaxTokens},
+		"negative rate":       {tokens(1, -1, 5), waitqueue.Invalid, 0},
+		"not a number":        {tokens(1, math.NaN(), 5), waitqueue.Invalid, 0},
+		"negative burst":      {tokens(1, 1, -2), waitqueue.Invalid, 0},
+		"no settings":         {tokens(1, 0, waitqueue.AnyCapacity), waitqueue.NotFound, 0},
+	} {
+		r := limiter.NewRoom()
+		code, value := r.Admit(c.arm)
+		if _, stored := r.Traits(api); code != c.code || value != c.value || stored != (code == 0) {
+			t.Errorf("%s: code %d, value %d, stored %v; want %d, %d", name, code, value, stored, c.code, c.value)
+		}
+	}
+}
+
+// Rates at both ends of float64 must neither overflow the clock nor produce tokens that are no number.
+func TestExtremeRates(t *testing.T) {
+	for _, perSecond := range []float64{0, math.SmallestNonzeroFloat64, 1e-12, 1e300, math.MaxFloat64} {
+		r, a := limiter.NewRoom(), tokens(primitive.MaxTokens, perSecond, primitive.MaxTokens)
+		for _, now := range []waitqueue.Clock{0, 1 << 62} {
+			r.SetClock(now)
+			r.Adjust(a)
+			want := now
+			if perSecond < 1 {
+				want = waitqueue.Never
+			}
+			if got := r.ReadyAt(a); got != want || r.Check() != nil {
+				t.Errorf("rate %v: ready at %d, want %d; %v", perSecond, got, want, r.Check())
+			}
+		}
+	}
+}
+
+// Times are rounded to nanoseconds, but the errors must not add up.
+func TestNoDrift(t *testing.T) {
+	r, a := limiter.NewRoom(), tokens(1, 3, 2)
+	r.Admit(a)
+	var now waitqueue.Clock
+	for range 30_000 + 2 {
+		now = r.ReadyAt(a)
+		r.SetClock(now)
+		r.Commit(waitqueue.ID{}, a, 0, nil)
+	}
+	if now != 10_000*second {
+		t.Errorf("30,000 tokens at 3 a second took %v", time.Duration(now))
+	}
+}
+
+// A reservation keeps its time if earlier ones are cancelled, so a new one must not get the same time.
+func TestReserveAfterCancel(t *testing.T) {
+	r, a := limiter.NewRoom(), tokens(1, 1, 1)
+	for ticket := range uint64(3) { // at 0 s, 1 s and 2 s
+		r.Reserve(a, ticket+1, 0)
+	}
+	if first, again := r.Cancel(api, 2), r.Cancel(api, 2); first != 1 || again != 0 {
+		t.Errorf("Cancel freed %d tokens, and then %d", first, again)
+	}
+	if _, delay := r.Reserve(a, 4, 0); delay != int64(3*second) {
+		t.Errorf("the delay is %v, want 3s", time.Duration(delay))
+	}
+}
+
+// golang.org/x/time/rate is the model. Rates and times are powers of two, so that nothing is rounded.
+func TestAgainstRate(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		rates := rapid.SampledFrom([]float64{0.5, 1, 4, 8})
+		perSecond, burst := rates.Draw(t, "rate"), rapid.Int64Range(1, 6).Draw(t, "burst")
+		r, model := limiter.NewRoom(), rate.NewLimiter(rate.Limit(perSecond), int(burst))
+		r.Admit(tokens(1, perSecond, burst))
+		now, ticket := time.Unix(0, 0), uint64(0)
+		draw := func(t *rapid.T) waitqueue.Arm {
+			ticket++
+			return tokens(rapid.Int64Range(1, 7).Draw(t, "n"), perSecond, burst)
+		}
+		t.Repeat(map[string]func(*rapid.T){
+			"time passes": func(t *rapid.T) {
+				now = now.Add(time.Duration(rapid.IntRange(1, 40).Draw(t, "eighths")) * time.Second / 8)
+				r.SetClock(waitqueue.Clock(now.UnixNano()))
+				for r.Settle(api) {
+				}
+			},
+			"allow": func(t *rapid.T) {
+				a := draw(t)
+				code, _ := r.Admit(a)
+				got := code == 0 && r.Ready(a) == waitqueue.Ready && !r.ReservedAhead(api, ticket)
+				if got != model.AllowN(now, int(a.N)) {
+					t.Fatalf("allowed: %v", got)
+				}
+				if got {
+					r.Commit(waitqueue.ID{}, a, 0, nil)
+				}
+			},
+			"reserve": func(t *rapid.T) {
+				a := draw(t)
+				code, delay := r.Reserve(a, ticket, 0)
+				want := model.ReserveN(now, int(a.N))
+				if want.OK() != (code == waitqueue.Done) || want.OK() && delay != int64(want.DelayFrom(now)) {
+					t.Fatalf("code %d, delay %d; want %v, %d", code, delay, want.OK(), want.DelayFrom(now))
+				}
+			},
+			"set the rate": func(t *rapid.T) {
+				to := rates.Draw(t, "rate")
+				r.Set(draw(t), new(waitqueue.NewRate(to)), nil)
+				model.SetLimitAt(now, rate.Limit(to))
+			},
+			"": func(t *rapid.T) {
+				if got, _ := r.Traits(api); got.Tokens != model.TokensAt(now) {
+					t.Fatalf("%v tokens, want %v", got.Tokens, model.TokensAt(now))
+				}
+				if err := errors.Join(append(r.Check(), r.CheckSum())...); err != nil {
+					t.Fatal(err)
+				}
+			},
+		})
+	})
+}

@@ -1,0 +1,72 @@
+package lock_test
+
+import (
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"coordd.dev/internal/waitqueue"
+	"coordd.dev/lock"
+)
+
+// The model is an array with the holder of each slot.
+func TestSlotsAgainstModel(t *testing.T) {
+	const maxLimit, calls = 24, 8
+	rapid.Check(t, func(t *rapid.T) {
+		r, s := lock.NewRoom(), semaphore("s")
+		r.Resize(s, maxLimit)
+		holders := make([]int, maxLimit)
+		slotsOf := func(call int) (slots []int64) {
+			for n, holder := range holders {
+				if holder == call {
+					slots = append(slots, int64(n))
+				}
+			}
+			return slots
+		}
+		for range 100 {
+			call := rapid.IntRange(1, calls).Draw(t, "call")
+			a, held := permits("s", rapid.Int64Range(1, 6).Draw(t, "n"), 0), slotsOf(call)
+			switch {
+			case len(held) > 0:
+				n, named := min(int(a.N), len(held)), rapid.Bool().Draw(t, "named")
+				freed := held[len(held)-n:]
+				if named {
+					freed = rapid.Permutation(held).Draw(t, "slots")[:n]
+					for _, wrong := range []int64{freed[0], maxLimit, -1} {
+						if code, _ := r.DropSlots(id(call), s, append([]int64{wrong}, freed...)); code != waitqueue.Invalid {
+							t.Fatalf("dropping %d and %v of %v: code %d", wrong, freed, held, code)
+						}
+					}
+					r.DropSlots(id(call), s, freed)
+				}
+				r.Release(id(call), a, int64(n))
+				for _, n := range freed {
+					holders[n] = 0
+				}
+			case r.Ready(a) == waitqueue.Ready:
+				r.Commit(id(call), a, 0, nil)
+				r.AssignSlots(id(call), a)
+				for _, n := range slotsOf(0)[:a.N] {
+					holders[n] = call
+					if state, _ := r.Semaphore(s); n >= state.Limit {
+						t.Fatalf("slot %d is not below the limit %d", n, state.Limit)
+					}
+				}
+			default:
+				r.Resize(s, rapid.Int64Range(1, maxLimit).Draw(t, "limit"))
+			}
+			var got []int64
+			for _, run := range r.Slots(id(call), s) {
+				for i := range run.N {
+					got = append(got, run.First+i)
+				}
+			}
+			holds := func(id waitqueue.ID, _ waitqueue.Object, n int64) bool { return len(slotsOf(int(id.Seq))) == int(n) }
+			if faults := r.Check(holds, len(slices.Collect(r.Holders(s)))); faults != nil || !slices.Equal(got, slotsOf(call)) {
+				t.Fatalf("call %d has the slots %v, want %v; %v", call, got, slotsOf(call), faults)
+			}
+		}
+	})
+}
