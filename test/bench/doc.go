@@ -14,6 +14,7 @@
 //   - delegation: what client.WithDelegation gains, and what it costs others.
 //   - hot: one lock that eight processes want all the time.
 //   - failover: how long no lock is granted after the leader was lost, and where that time goes.
+//   - queue: how much one job that always fails delays the other jobs of a work queue.
 //
 // With -scale, it measures one node instead:
 //

@@ -50,6 +50,7 @@ func parts() []part {
 		{"delegation", (*bench).measureDelegation},
 		{"hot", (*bench).measureHotLock},
 		{"failover", (*bench).measureFailover},
+		{"queue", (*bench).measureQueue},
 	}
 }
 
@@ -102,7 +103,7 @@ func parse(args []string) (settings, error) {
 	var s settings
 	var names, only string
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	f.StringVar(&names, "parts", "pairs,delegation,hot,failover", "what to measure, separated by commas")
+	f.StringVar(&names, "parts", "pairs,delegation,hot,failover,queue", "what to measure, separated by commas")
 	f.StringVar(&only, "only", "", "measure only pairs whose system and workload match this regular expression, such as 'raft.*own'")
 	f.IntVar(&s.rounds, "rounds", 3, "number of rounds in which the systems take turns; the tables have the medians")
 	f.DurationVar(&s.warm, "warm", 300*time.Millisecond, "time before a measurement")
@@ -123,7 +124,7 @@ func parse(args []string) (settings, error) {
 			}
 		}
 		if !known {
-			return s, fmt.Errorf("unknown part %q; there are pairs, delegation, hot and failover", name)
+			return s, fmt.Errorf("unknown part %q; there are pairs, delegation, hot, failover and queue", name)
 		}
 	}
 	if s.rounds < 1 || s.kills < 1 || s.measure <= 0 {

@@ -24,6 +24,7 @@ type report struct {
 	Delegation *delegationReport `json:"delegation,omitempty"`
 	HotLock    []hotLockResult   `json:"hot_lock,omitempty"`
 	Failover   *failoverReport   `json:"failover,omitempty"`
+	Queue      *queueReport      `json:"queue,omitempty"`
 	Scale      *scaleReport      `json:"scale,omitempty"`
 }
 
