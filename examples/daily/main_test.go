@@ -1,0 +1,22 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"coordd.dev/examples/internal/demo/demotest"
+)
+
+func TestMain(m *testing.M) { demotest.Main(m, main) }
+
+func TestExample(t *testing.T) {
+	out := demotest.Run(t)
+	for text, want := range map[string]int{
+		"begins the report":     2,
+		"the report is written": 2,
+	} {
+		if got := strings.Count(out, text); got != want {
+			t.Errorf("%q is printed %d times, want %d:\n%s", text, got, want, out)
+		}
+	}
+}

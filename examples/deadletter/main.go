@@ -1,0 +1,106 @@
+// Deadletter shows a work queue that survives a job which kills each worker that takes it.
+//
+//	go run ./examples/deadletter
+//
+// Two workers die of job 1, by SIGKILL. The cluster counts both deaths as attempts, and moves the job
+// to the dead-letter channel. A third worker does the other jobs meanwhile; one of them fails once, and
+// is retried after a pause. Then job 1 is sent back, as if its bug had been fixed.
+//
+// The code to copy is in queue.go.
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/examples/internal/demo"
+)
+
+const (
+	numJobs = 5
+	ttl     = 3 * time.Second
+)
+
+func main() {
+	os.Exit(demo.Run(demo.Program{
+		Name:     "deadletter",
+		Scenario: scenario,
+		Roles:    map[string]demo.Role{"worker": workerRole},
+		Cleanup:  []client.Ref{{Kind: client.KindChan, Name: "jobs"}, {Kind: client.KindChan, Name: "jobs.dead"}},
+	}))
+}
+
+// workerRole is the main function of a worker. With the argument "hang", it never finishes a job.
+func workerRole(ctx context.Context, p demo.Env) error {
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(ttl))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	jobs, err := openQueue(ctx, c, p)
+	if err != nil {
+		return err
+	}
+	return work(ctx, jobs, p, func(d *client.Delivery[int]) error {
+		switch {
+		case slices.Contains(p.Args, "hang"):
+			return demo.Work(ctx, time.Hour)
+		case d.Value == 3 && d.Attempt == 1:
+			return errors.New("the mail server is busy")
+		}
+		return nil
+	})
+}
+
+func scenario(ctx context.Context, s *demo.Runner) error {
+	c, err := s.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	jobs, err := openQueue(ctx, c, s.Env)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(jobs.SendContext(ctx, 1), crash(ctx, s, "w1"), crash(ctx, s, "w2")); err != nil {
+		return err
+	}
+	w, err := s.Start(ctx, "worker", "w3")
+	if err != nil {
+		return err
+	}
+	for id := 2; id <= numJobs; id++ {
+		if err := jobs.SendContext(ctx, id); err != nil {
+			return err
+		}
+	}
+	if err := showDeadLetter(ctx, c, s.Env); err != nil {
+		return err
+	}
+	n, err := jobs.Redrive(ctx, 0)
+	if err != nil {
+		return err
+	}
+	s.Say("%d job was sent back", n)
+	if err := jobs.CloseContext(ctx); err != nil {
+		return err
+	}
+	return w.Wait()
+}
+
+// crash starts a worker, and kills it when it has begun job 1.
+func crash(ctx context.Context, s *demo.Runner, name string) error {
+	w, err := s.Start(ctx, "worker", name, "hang")
+	if err != nil {
+		return err
+	}
+	if _, err := w.Await(ctx, "begins job 1,"); err != nil {
+		return err
+	}
+	s.Say("%s is killed; its lease of %v runs out", name, ttl)
+	return w.Kill()
+}
