@@ -87,7 +87,7 @@ func runExamples(ctx context.Context, examples []example, env ...string) ([]stri
 	return outputs, nil
 }
 
-// The shell commands in docs/api.md and docs/recipes.md work with a real coordd.
+// The shell commands in docs/api.md, docs/cron.md and docs/recipes.md work with a real coordd.
 func TestCommands(t *testing.T) {
 	requireProgram(t, "curl")
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
@@ -106,7 +106,12 @@ func TestCommands(t *testing.T) {
 		}
 	}()
 	t.Run("api", func(t *testing.T) { testAPI(ctx, t, c.Nodes()[0]) })
-	t.Run("recipes", func(t *testing.T) { testRecipes(ctx, t, c.Nodes()[0].Client) })
+	dir := t.TempDir()
+	if _, err := daemons.Build(ctx, "coordd.dev/cmd/coordctl", dir); err != nil {
+		t.Fatal(err)
+	}
+	t.Run("cron", func(t *testing.T) { testCron(ctx, t, dir, c.Nodes()[0].Client) })
+	t.Run("recipes", func(t *testing.T) { testRecipes(ctx, t, dir, c.Nodes()[0].Client) })
 }
 
 // testAPI checks that the examples in docs/api.md print the output that the page shows.

@@ -1,6 +1,6 @@
 // Package docs contains only tests, which compare the documents with the product:
 //
-//   - The commands in docs/api.md and docs/recipes.md run against a real coordd, and the Go code of the recipes
+//   - The commands in docs/api.md, docs/cron.md and docs/recipes.md run against a real coordd, and the Go code of the recipes
 //     in tests.
 //   - docs/patterns.md describes all example programs, docs/sync.md all names of package sync, and docs/moving.md
 //     those of the packages whose users it addresses.

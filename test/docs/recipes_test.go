@@ -16,29 +16,25 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/daemons"
 )
 
 // The programs that the shell commands of docs/recipes.md run. Each test program prints its name, its
 // arguments and the lock that it has.
 var recipePrograms = []string{"migrate", "terraform", "report-server", "sync-payments.sh", "deploy.sh"}
 
-// testRecipes checks that the shell commands in docs/recipes.md run their programs under the lock.
-func testRecipes(ctx context.Context, t *testing.T, endpoint string) {
+// testRecipes checks that the shell commands in docs/recipes.md run their programs under the lock. dir has
+// coordctl.
+func testRecipes(ctx context.Context, t *testing.T, dir, endpoint string) {
 	t.Helper()
 	examples, err := parseExamples(read(t, "docs/recipes.md"))
 	if err != nil || len(examples) != len(recipePrograms) {
 		t.Fatalf("docs/recipes.md has %d commands, error %v; want one for each of %q", len(examples), err, recipePrograms)
 	}
-	dir := t.TempDir()
 	for _, name := range recipePrograms {
 		script := "#!/bin/sh\necho \"$(basename \"$0\") $* has $COORD_LOCK_KIND $COORD_LOCK_NAME\"\n"
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
 			t.Fatal(err)
 		}
-	}
-	if _, err := daemons.Build(ctx, "coordd.dev/cmd/coordctl", dir); err != nil {
-		t.Fatal(err)
 	}
 	t.Chdir(dir)
 	outputs, err := runExamples(ctx, examples, "PATH="+dir+":"+os.Getenv("PATH"), "COORD_ENDPOINTS="+endpoint, "DATABASE_URL=postgres://db")
