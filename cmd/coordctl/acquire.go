@@ -295,6 +295,8 @@ func (c claim) holderText(holders []client.Holder, ahead int) string {
 		s = c.wordFor("held for ", "led for ") + formatDuration(holders[0].For) + " by " + sanitize(holders[0].String())
 		if more := len(holders) - 1; more > 0 {
 			s += fmt.Sprintf(" and %d more", more)
+		} else if left := holders[0].Delayed; left > 0 {
+			s += ", whose hold stays for another " + formatDuration(left)
 		}
 	}
 	if ahead > 0 {
