@@ -131,7 +131,8 @@ func TestRedrive(t *testing.T) {
 			noErr(t, d.Ack(ctx))
 		}
 		failures := begin(func() (n int) {
-			for range jobs.Deliveries(ctx) {
+			for _, err := range jobs.Deliveries(ctx) {
+				noErr(t, err)
 				n++
 			}
 			return n
