@@ -28,7 +28,7 @@ func (s *session) requireJobs(ctx context.Context, op string, timers waitTimers)
 		return err
 	}
 	switch _, err = resultOf(op, e); {
-	case errors.Is(err, ErrInvalid):
+	case errors.Is(err, ErrInvalid), errors.Is(err, ErrForbidden): // an old node that checks rights forbids unknown ops
 		return fmt.Errorf("%s: %w: the cluster has a node that is too old for this; upgrade all nodes", op, errors.ErrUnsupported)
 	case err == nil:
 		s.knowsJobs.Store(true)
