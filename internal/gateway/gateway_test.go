@@ -117,6 +117,14 @@ var paths = map[string]string{
 	"ChannelService/GiveBack":            "POST /v1/channels:giveback",
 	"ChannelService/CloseChannel":        "POST /v1/channels:close",
 	"ChannelService/ResizeChannel":       "POST /v1/channels:resize",
+	"ChannelService/Nack":                "POST /v1/channels:nack",
+	"ChannelService/SetRetryPolicy":      "POST /v1/channels:setretrypolicy",
+	"ChannelService/Redrive":             "POST /v1/channels:redrive",
+	"LimiterService/TakeTokens":          "POST /v1/limiters:take",
+	"LimiterService/ReserveTokens":       "POST /v1/limiters:reserve",
+	"LimiterService/CancelReservation":   "POST /v1/limiters:cancel",
+	"LimiterService/AdjustTokens":        "POST /v1/limiters:adjust",
+	"LimiterService/SetLimiter":          "POST /v1/limiters:set",
 	"WaitGroupService/Add":               "POST /v1/waitgroups:add",
 	"WaitGroupService/Wait":              "POST /v1/waitgroups:wait",
 	"OnceService/Begin":                  "POST /v1/onces:begin",
@@ -150,7 +158,7 @@ func TestPaths(t *testing.T) {
 		coordv1.File_coord_v1_session_proto, coordv1.File_coord_v1_lock_proto, coordv1.File_coord_v1_semaphore_proto,
 		coordv1.File_coord_v1_election_proto, coordv1.File_coord_v1_channel_proto, coordv1.File_coord_v1_waitgroup_proto,
 		coordv1.File_coord_v1_once_proto, coordv1.File_coord_v1_cond_proto, coordv1.File_coord_v1_map_proto,
-		coordv1.File_coord_v1_select_proto, coordv1.File_coord_v1_object_proto,
+		coordv1.File_coord_v1_select_proto, coordv1.File_coord_v1_object_proto, coordv1.File_coord_v1_limiter_proto,
 		coordv1.File_coord_v1_inspect_proto, coordv1.File_coord_v1_cluster_proto,
 	} {
 		service := file.Services().Get(0)
@@ -282,7 +290,8 @@ func TestRequestIsTranslated(t *testing.T) {
 	for _, kind := range []string{"lock", "Lock", "KIND_LOCK", "1"} {
 		wantBody(t, request(t, g, http.MethodGet, "/v1/objects:describe?kind="+kind+"&name=a%2Fb", ""),
 			`{"description":{"kind":"KIND_LOCK","name":"a/b","index":"0","holders":[],"waiters":[],"waiting":"0","limit":"0","held":"0","revision":"1152921504606846976",`+
-				`"unacknowledged":"0","bytes":"0","codec":"","state":"OBJECT_STATE_UNSPECIFIED","stored":false}}`)
+				`"unacknowledged":"0","bytes":"0","codec":"","state":"OBJECT_STATE_UNSPECIFIED","stored":false,`+
+				`"tokens":0,"reserved":"0","delayed":"0","set_aside":"0","dead_letters":[]}}`)
 	}
 }
 

@@ -131,7 +131,7 @@ func TestJSONOfServices(t *testing.T) {
 			request: &coordv1.SelectRequest{InOrder: true, Arms: []*coordv1.Arm{
 				{Kind: coordv1.Kind_KIND_CHAN, Name: "jobs", Side: coordv1.Side_SIDE_RECEIVE, Limit: -1}, {Kind: coordv1.Kind_KIND_LOCK, Name: "x"},
 			}},
-			response: &coordv1.SelectResponse{Arm: 1, Token: 5}, responseJSON: `{"arm":1,"token":"5","data":"","attempt":"0","end":"ONCE_END_UNSPECIFIED"}`,
+			response: &coordv1.SelectResponse{Arm: 1, Token: 5}, responseJSON: `{"arm":1,"token":"5","data":"","attempt":"0","end":"ONCE_END_UNSPECIFIED","slots":[]}`,
 		},
 		"delete": {
 			target: "/v1/objects:delete", body: `{"request_id": "1", "kind": "KIND_MAP", "name": "config"}`,

@@ -22,7 +22,7 @@ func unaryMethods() (methods []protoreflect.MethodDescriptor) {
 		coordv1.File_coord_v1_session_proto, coordv1.File_coord_v1_lock_proto, coordv1.File_coord_v1_semaphore_proto,
 		coordv1.File_coord_v1_election_proto, coordv1.File_coord_v1_channel_proto, coordv1.File_coord_v1_waitgroup_proto,
 		coordv1.File_coord_v1_once_proto, coordv1.File_coord_v1_cond_proto, coordv1.File_coord_v1_map_proto,
-		coordv1.File_coord_v1_select_proto, coordv1.File_coord_v1_object_proto,
+		coordv1.File_coord_v1_select_proto, coordv1.File_coord_v1_object_proto, coordv1.File_coord_v1_limiter_proto,
 	} {
 		all := file.Services().Get(0).Methods()
 		for i := range all.Len() {
@@ -303,4 +303,50 @@ func updateWith(change func(*coordv1.MapOp)) func(*unaryClient) error {
 		_, err := p.maps.Update(p.t.Context(), &coordv1.UpdateRequest{Lease: p.lease, RequestId: "1", Op: op})
 		return err
 	}
+}
+
+// The message names the field that is wrong, and the call does not reach the log.
+func TestInvalidArgumentsOfJobs(t *testing.T) {
+	runScript(t, func(n *node, s *script) {
+		entries := n.engine.numEntries()
+		for _, test := range [][2]string{
+			{`TakeTokens name:"l" count:-1`, "count is -1"},
+			{`TakeTokens name:"l" bucket{rate:nan}`, "rate is NaN"},
+			{`TakeTokens name:"l" bucket{burst:-1}`, "burst is -1"},
+			{`ReserveTokens name:"l" count:2000000000000`, "count is"},
+			{`ReserveTokens name:""`, "name is empty"},
+			{`CancelReservation name:"l" reservation:"x"`, "reservation is malformed"},
+			{`AdjustTokens name:"l" delta:-2000000000000`, "choose -1099511627776 to 1099511627776"},
+			{`SetLimiter name:"l"`, "changes nothing"},
+			{`SetLimiter name:"l" rate:-1`, "rate is -1"},
+			{`LockAll arms{kind:KIND_LIMITER name:"l"}`, "is a limiter"},
+			{`Select arms{kind:KIND_LIMITER name:"l" limit:3}`, "does not apply to a limiter"},
+			{`Select arms{kind:KIND_LOCK name:"x" bucket{burst:1}}`, "does not apply to a lock"},
+			{`Select arms{kind:KIND_LOCK name:"x" delay{seconds:1}}`, "does not apply to a lock"},
+			{`Select arms{kind:KIND_LOCK name:"x"} group:"g"`, "group applies only"},
+			{`Select arms{kind:KIND_ONCE name:"o"} min_hold{seconds:1}`, "min_hold applies only"},
+			{`Select arms{kind:KIND_CHAN name:"c" limit:1 side:SIDE_RECEIVE delay{seconds:1}}`, "a receive has a delay"},
+			{`Acquire name:"s" group:"a\nb"`, `group is "a\nb"`},
+			{`Release hold:"h" count:1 slots:1`, "both set"},
+			{`Release hold:"h" slots:[1,2,1]`, "slot 1 is named twice"},
+			{`Release hold:"h" slots:-1`, "a slot is -1"},
+			{`Release hold:"h" ` + strings.Repeat("slots:1 ", 4097), "at most 4096"},
+			{`Lock names:"x" min_hold{seconds:90000}`, "min_hold is 25h"},
+			{`Complete run:"r" keep{seconds:-1}`, "keep is -1s"},
+			{`Send name:"c" delay{seconds:-1}`, "delay is -1s"},
+			{`Send name:"c" capacity:0 delay{seconds:1}`, "capacity 0"},
+			{`Nack delivery:"d" reason:"` + strings.Repeat("r", 1025) + `"`, "reason has 1025 bytes"},
+			{`SetRetryPolicy name:"c" capacity:0`, "capacity 0"},
+			{`SetRetryPolicy name:"c" policy{max_attempts:-1}`, "max_attempts is -1"},
+			{`SetRetryPolicy name:"c" policy{max_attempts:1}`, "dead_letter is empty"},
+			{`SetRetryPolicy name:"c" policy{dead_letter:"c"}`, "the channel itself"},
+			{`SetRetryPolicy name:"c" policy{backoff{seconds:2} max_backoff{seconds:1}}`, "shorter than backoff"},
+			{`Redrive name:"c" dead_letter:"d" count:4097`, "count is 4097"},
+		} {
+			s.refused(test[0], "INVALID", test[1])
+		}
+		if more := n.engine.numEntries() - entries; more != 0 {
+			s.t.Errorf("the calls made %d log entries", more)
+		}
+	})
 }

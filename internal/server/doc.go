@@ -47,6 +47,7 @@
 //	GetHistory                        1 MiB     fewer holds than requested
 //	Watch                             0.3 MiB   256 KiB of texts, then another message
 //	Range                             0.6 MiB   limits of a map
+//	Acquire, Select, LockAll          0.3 MiB   4,096 slots of a hold
 //	an error, as HTTP/2 trailers      6 KiB     apierror.New
 //
 // A request may have 2 MiB:

@@ -141,3 +141,28 @@ func TestWaitLimit(t *testing.T) {
 		b.mustLock("2", "x")
 	})
 }
+
+// A lock with a minimum hold outlasts its release. Watches show both steps; the history and the metrics
+// have one hold.
+func TestMinHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startSecured(t, principalJSON("p", allRights()))
+		n.inspect = coordv1.NewInspectServiceClient(n.as("p"))
+		s := newScript(t, n.as("p"))
+		s.do(`Lock request_id:"held" names:"x" min_hold{seconds:60}`)
+		time.Sleep(20 * time.Second)
+		for range 2 {
+			s.do(`Unlock request_id:"held"`)
+		}
+		s.refused(`Lock names:"x" try:true`, "BUSY", "minimum hold lasts 40s more")
+		wantChanges(t, n.watch(&coordv1.WatchRequest{After: new(uint64(1))}), "2 x delayed released of 1", "3 x ended delay_over of 1")
+		past, err := n.inspect.GetHistory(t.Context(), &coordv1.GetHistoryRequest{Kind: coordv1.Kind_KIND_LOCK, Name: "x"})
+		if err != nil || len(past.GetHolds()) != 1 || past.GetHolds()[0].GetHeld().AsDuration() != time.Minute {
+			t.Errorf("the history is %v, %v, want one hold of a minute", past, err)
+		}
+		if got := metricValues(t, n.metrics)["coord.lock.hold.duration"]; got != 1 {
+			t.Errorf("the metrics have %d holds, want 1", got)
+		}
+		s.do(`Lock names:"x" try:true`)
+	})
+}

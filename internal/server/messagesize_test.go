@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,6 +22,7 @@ import (
 	"coordd.dev/internal/session"
 	"coordd.dev/internal/waitqueue"
 	"coordd.dev/latch"
+	"coordd.dev/lock"
 	"coordd.dev/table"
 )
 
@@ -162,6 +164,20 @@ func largestAnswers(tb testing.TB) map[string][]proto.Message {
 	}
 }
 
+// addLargestSlots adds the answers with as many slots as a hold can have.
+func addLargestSlots(to map[string][]proto.Message) {
+	arms := slices.Repeat([]waitqueue.Arm{{On: protocol.Object(primitive.Semaphore, longName(0))}}, primitive.MaxArms)
+	ranges := make([]machine.SlotRange, primitive.MaxSlots)
+	for i := range ranges {
+		ranges[i] = machine.SlotRange{Arm: i * len(arms) / len(ranges), SlotRange: lock.SlotRange{First: lock.MaxPermits - 1, N: 1}}
+	}
+	frame, _ := protocol.EncodeOutcomes(slices.Repeat([]protocol.Outcome{{Slots: ranges}}, 100))
+	to["SessionService.Attach"] = append(to["SessionService.Attach"], frame)
+	to["SemaphoreService.Acquire"] = []proto.Message{&coordv1.AcquireResponse{Slots: protocol.ListSlots(ranges...)}}
+	to["SelectService.Select"] = []proto.Message{selectedOf(&protocol.Outcome{Slots: ranges}, arms)}
+	to["SelectService.LockAll"] = []proto.Message{&coordv1.LockAllResponse{Semaphores: protocol.SlotsBySemaphore(ranges, arms)}}
+}
+
 // manySessions returns as many sessions as a cluster can have, with the largest numbers.
 func manySessions(tb testing.TB) machine.SessionList {
 	list := machine.SessionList{Index: math.MaxUint64, Sessions: make([]machine.SessionInfo, machine.MaxSessions)}
@@ -201,6 +217,7 @@ func attachedWithMostResults(tb testing.TB) *machine.Event {
 // Clients accept the largest answer of each method.
 func TestAnswersFit(t *testing.T) {
 	messages := largestAnswers(t)
+	addLargestSlots(messages)
 	protoregistry.GlobalFiles.RangeFilesByPackage("coord.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
 			methods := file.Services().Get(i).Methods()

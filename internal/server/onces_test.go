@@ -3,6 +3,7 @@ package server_test
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
 )
@@ -90,5 +91,18 @@ func TestOnceThatPanicked(t *testing.T) {
 		if err != nil || r.GetEnd() != coordv1.OnceEnd_ONCE_END_PANICKED || string(r.GetResult()) != "boom" {
 			t.Errorf("Begin returned %v, %v, want the panic boom", r, err)
 		}
+	})
+}
+
+// A result that expires is removed by no session, and the next caller runs the function again.
+func TestOnceIsKept(t *testing.T) {
+	runScript(t, func(n *node, s *script) {
+		s.do(`Begin request_id:"run" name:"o"`)
+		s.do(`Complete run:"run" result:"r" keep{seconds:60}`)
+		time.Sleep(20 * time.Second)
+		s.want(`Begin name:"o"`, `end:ONCE_END_RETURNED result:"r" expires_in{seconds:40}`)
+		s.want(`Select arms{kind:KIND_ONCE name:"o"}`, `end:ONCE_END_RETURNED data:"r" expires_in{seconds:40}`)
+		wantChanges(s.t, n.watch(&coordv1.WatchRequest{After: new(uint64(1))}), "2 o ended completed of 1", "3 o removed of 0")
+		s.want(`Begin name:"o"`, ``)
 	})
 }

@@ -26,15 +26,17 @@ func methodsByPermission() map[string]string {
 		"principal": "grpc.reflection.v1.ServerReflection/ServerReflectionInfo " +
 			"SessionService/Attach SessionService/AttachMany SessionService/Renew SessionService/OpenSession SessionService/CloseSession SessionService/CancelCall " +
 			"LockService/Unlock SemaphoreService/Release ElectionService/Proclaim ElectionService/Resign ElectionService/TransferLeadership " +
-			"ChannelService/Acknowledge ChannelService/GiveBack OnceService/Complete OnceService/Abandon ClusterService/Status",
+			"ChannelService/Acknowledge ChannelService/GiveBack ChannelService/Nack OnceService/Complete OnceService/Abandon ClusterService/Status",
 		"read": "ElectionService/GetLeader MapService/Load MapService/Range InspectService/ListObjects InspectService/DescribeObject " +
 			"InspectService/ExplainObject InspectService/GetHistory InspectService/Watch",
 		"read all": "InspectService/GetWaitGraph",
 		"sessions": "SessionService/ListSessions",
 		"acquire": "LockService/Lock SemaphoreService/Acquire ElectionService/Campaign ChannelService/Send ChannelService/Receive " +
 			"ChannelService/CloseChannel WaitGroupService/Add WaitGroupService/Wait OnceService/Begin CondService/AwaitSignal " +
-			"CondService/Signal CondService/Broadcast MapService/Update SelectService/Select SelectService/LockAll",
-		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject",
+			"CondService/Signal CondService/Broadcast MapService/Update SelectService/Select SelectService/LockAll " +
+			"ChannelService/SetRetryPolicy ChannelService/Redrive LimiterService/TakeTokens LimiterService/ReserveTokens " +
+			"LimiterService/CancelReservation LimiterService/AdjustTokens",
+		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject LimiterService/SetLimiter",
 		"admin cluster": "SessionService/RevokeSession ClusterService/AddMember ClusterService/RemoveMember ClusterService/TransferLeader " +
 			"ClusterService/SaveSnapshot ClusterService/RestoreSnapshot ClusterService/SkipRestoreWait ClusterService/CollectDebug",
 	}

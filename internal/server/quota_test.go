@@ -128,6 +128,11 @@ func TestCallQuota(t *testing.T) {
 		}
 		_, err = p.add("done", -1)
 		wantReason(t, err, coordv1.Reason_REASON_INVALID) // served, but the counter is zero
+		s := &script{t: t, conn: n.as("busy"), lease: p.lease}
+		s.do(`CancelReservation name:"l"`)
+		s.do(`AdjustTokens name:"l" delta:-1 bucket{}`)
+		s.refused(`Nack delivery:"none"`, "NOT_FOUND", "no unacknowledged element")
+		s.refused(`AdjustTokens name:"l" delta:1`, "LIMIT", "calls under way")
 		p.cancel("1")
 		synctest.Wait()
 		p.mustLock("3", "z")

@@ -107,3 +107,38 @@ func TestSemaphoreLimit(t *testing.T) {
 		wantLimit(<-blocked, coordv1.Reason_REASON_INVALID, "4") // it waits for more than the new limit
 	})
 }
+
+func TestSlots(t *testing.T) {
+	runScript(t, func(n *node, s *script) {
+		const acquire = `Acquire request_id:"a" name:"s" limit:9 count:4`
+		s.want(acquire, `slots:[0,1,2,3]`)
+		s.do(`Release hold:"a" slots:1`)
+		s.do(`Release hold:"a" count:1`)
+		s.refused(`Release hold:"a" slots:[0,1]`, "INVALID", "has all these slots")
+		s.want(acquire, `slots:[0,2]`)
+		wantText(s.t, &coordv1.Party{Slots: n.firstListed(coordv1.Kind_KIND_SEMAPHORE).GetHolder().GetSlots()}, `slots{count:1} slots{first:2 count:1}`)
+		s.want(`LockAll request_id:"all" arms{kind:KIND_SEMAPHORE name:"t" limit:1} arms{kind:KIND_SEMAPHORE name:"s" count:2} arms{kind:KIND_LOCK name:"x"}`,
+			`semaphores{name:"s" slots:[1,3]} semaphores{name:"t" slots:0}`)
+		s.want(`LockAll request_id:"all" arms{kind:KIND_LOCK name:"x"}`, ``) // a retry with other arms
+		s.want(`Select arms{kind:KIND_LOCK name:"x"} arms{kind:KIND_SEMAPHORE name:"s"}`, `arm:1 slots:4`)
+		s.want(`Acquire name:"bytes" limit:1000000 count:5000`, ``)
+	})
+}
+
+func TestGroupsTakeTurns(t *testing.T) {
+	runScript(t, func(n *node, s *script) {
+		s.do(`Acquire name:"s" limit:1`)
+		for range 3 {
+			s.park(`Acquire name:"s" group:"a"`)
+		}
+		s.park(`Select arms{kind:KIND_SEMAPHORE name:"s"} group:"b"`)
+		s.park(`LockAll arms{kind:KIND_SEMAPHORE name:"s"} group:"c"`)
+		order := ""
+		for _, w := range n.explain(coordv1.Kind_KIND_SEMAPHORE, "s").GetDescription().GetWaiters() {
+			order += w.GetGroup()
+		}
+		if order != "abcaa" {
+			s.t.Errorf("the groups wait in the order %s, want abcaa", order)
+		}
+	})
+}

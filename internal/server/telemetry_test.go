@@ -296,7 +296,9 @@ func metricValues(t *testing.T, r sdkmetric.Reader) map[string]int64 {
 			case metricdata.Sum[int64]:
 				values[m.Name] = d.DataPoints[0].Value
 			case metricdata.Histogram[float64]:
-				values[m.Name] = int64(d.DataPoints[0].Count) //nolint:gosec // a few
+				for _, p := range d.DataPoints {
+					values[m.Name] += int64(p.Count) //nolint:gosec // a few
+				}
 			}
 		}
 	}

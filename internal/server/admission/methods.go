@@ -43,8 +43,13 @@ func neverLimited() MethodRule { return MethodRule{neverLimited: true} }
 // isExempt reports whether a request does not count for the quota of calls. protocol.OpUrgency does
 // the same for the ops of streams.
 func isExempt(row MethodRule, req any) bool {
-	add, ok := req.(interface{ GetDelta() int64 }) // Add and AdjustTokens
-	return row.neverLimited || ok && add.GetDelta() <= 0
+	switch r := req.(type) {
+	case *coordv1.AddRequest:
+		return r.GetDelta() <= 0
+	case *coordv1.AdjustTokensRequest:
+		return r.GetDelta() <= 0
+	}
+	return row.neverLimited
 }
 
 // namedObject is the rule of methods about the object of kind k that the request names.

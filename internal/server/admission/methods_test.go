@@ -39,6 +39,7 @@ func TestAllMethodsHaveRules(t *testing.T) {
 func TestPermissionsOfOps(t *testing.T) {
 	for typ := machine.OpType(1); typ < 255; typ++ {
 		op := machine.Op{Type: typ, MapOp: &table.Op{}, Wait: machine.Wait{Arms: []waitqueue.Arm{{Value: "lock"}}}}
+		op.LimiterOp, op.Policy = new(machine.LimiterOp), new(waitqueue.RetryPolicy)
 		permissions := opPermissions(nil, &op)
 		nobody := len(permissions) == 1 && permissions[0].on.Kind == noResource
 		if known := canEncode(&op); known == nobody {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -32,8 +33,13 @@ func TestEnumsMatch(t *testing.T) {
 	wantSameEnum(t, coordv1.Kind_name, map[string]primitive.Kind{
 		"KIND_LOCK": primitive.Lock, "KIND_SEMAPHORE": primitive.Semaphore, "KIND_ELECTION": primitive.Election,
 		"KIND_WAIT_GROUP": primitive.WaitGroup, "KIND_ONCE": primitive.Once, "KIND_COND": primitive.Cond,
-		"KIND_MAP": primitive.Map, "KIND_CHAN": primitive.Channel,
+		"KIND_MAP": primitive.Map, "KIND_CHAN": primitive.Channel, "KIND_LIMITER": primitive.Limiter,
 	})
+	wantSameEnum(t, coordv1.LimiterVerb_name, map[string]machine.LimiterVerb{
+		"LIMITER_VERB_RESERVE": machine.LimiterReserve, "LIMITER_VERB_CANCEL": machine.LimiterCancel,
+		"LIMITER_VERB_ADJUST": machine.LimiterAdjust, "LIMITER_VERB_SET": machine.LimiterSet,
+	})
+	wantSameEnum(t, coordv1.NackResult_name, map[string]uint8{"NACK_RESULT_RETRY": machine.NackRetry, "NACK_RESULT_DEAD": machine.NackDead})
 	wantSameEnum(t, coordv1.EndReason_name, map[string]machine.Ending{
 		"END_REASON_RELEASED": machine.EndReleased, "END_REASON_EXPIRED": machine.EndExpired,
 		"END_REASON_REPLACED": machine.EndReplaced, "END_REASON_REVOKED": machine.EndRevoked,
@@ -66,12 +72,12 @@ func TestEnumsMatch(t *testing.T) {
 		"RENEWAL_RENEWED": machine.Renewed, "RENEWAL_OVER": machine.RenewalOver,
 		"RENEWAL_REVOKED": machine.RenewalRevoked,
 	})
-	for kind := coordv1.Kind_KIND_LOCK; kind <= coordv1.Kind_KIND_CHAN; kind++ {
+	for kind := coordv1.Kind_KIND_LOCK; kind <= coordv1.Kind_KIND_LIMITER; kind++ {
 		if coordv1.Kind(ParseKind(kind)) != kind {
 			t.Errorf("ParseKind(%v) returned %v", kind, ParseKind(kind))
 		}
 	}
-	if ParseKind(-1) != UnknownKind || ParseKind(coordv1.Kind_KIND_CHAN+1) != UnknownKind || ParseKind(1<<8+1) != UnknownKind {
+	if ParseKind(-1) != UnknownKind || ParseKind(coordv1.Kind_KIND_LIMITER+1) != UnknownKind || ParseKind(1<<8+1) != UnknownKind {
 		t.Error("ParseKind accepts unknown kinds")
 	}
 	for _, c := range []coordv1.Commit{coordv1.Commit_COMMIT_ANY, coordv1.Commit_COMMIT_FIRST, coordv1.Commit_COMMIT_ALL} {
@@ -142,6 +148,9 @@ func TestParseFrame(t *testing.T) {
 // Frames that only release something are urgent.
 func TestFrameUrgency(t *testing.T) {
 	op := func(typ machine.OpType) machine.Op { return machine.Op{Type: typ} }
+	tokens := func(verb machine.LimiterVerb, n int64) machine.Op {
+		return machine.Op{Type: machine.OpLimiter, LimiterOp: &machine.LimiterOp{Verb: verb, Tokens: n}}
+	}
 	tests := map[string]struct {
 		ops  []machine.Op
 		want bool
@@ -153,6 +162,9 @@ func TestFrameUrgency(t *testing.T) {
 		"end, then wait":  {[]machine.Op{op(machine.OpEnd), op(machine.OpWait)}, false},
 		"read":            {[]machine.Op{op(machine.OpDescribe)}, false},
 		"resize":          {[]machine.Op{op(machine.OpResize)}, false},
+		"slots and nack":  {[]machine.Op{op(machine.OpReleaseSlots), op(machine.OpNack)}, true},
+		"return tokens":   {[]machine.Op{tokens(machine.LimiterCancel, 0), tokens(machine.LimiterAdjust, -1)}, true},
+		"take tokens":     {[]machine.Op{tokens(machine.LimiterAdjust, 1)}, false},
 		"noop":            {[]machine.Op{op(machine.OpNoop)}, true},
 	}
 	for name, test := range tests {
@@ -163,11 +175,30 @@ func TestFrameUrgency(t *testing.T) {
 	}
 }
 
+// jobOps has the ops of version 6, many of them with wrong arguments.
+const jobOps = `ops{
+	ops{wait{arms{kind:KIND_SEMAPHORE name:"s" count:3 limit:3} group:"g"}}
+	ops{release_slots{target:1 slots:[1,-1]}} ops{release_slots{target:1}} ops{release_slots{target:1 slots:1}}
+	ops{wait{arms{kind:KIND_LOCK name:"x" bucket{rate:1} delay{seconds:1}} min_hold{seconds:1}}}
+	ops{wait{arms{kind:KIND_LIMITER name:"l" count:1 bucket{rate:nan burst:1}} fail_fast:true}}
+	ops{limiter_op{name:"l" verb:LIMITER_VERB_SET bucket{} new_rate:inf new_burst:9223372036854775807}}
+	ops{limiter_op{name:"m" verb:LIMITER_VERB_RESERVE tokens:1 bucket{rate:1e-300 burst:1}}}
+	ops{limiter_op{verb:300 reservation:"far too long"}} ops{limiter_op{}}
+	ops{set_retry_policy{name:"c" capacity:1 policy{max_attempts:1 dead_letter:"d"}}} ops{set_retry_policy{}}
+	ops{wait{arms{kind:KIND_CHAN name:"c" limit:1 side:SIDE_SEND delay{seconds:1}}}}
+	ops{nack{target:1 reason:"why"}} ops{redrive{name:"c" dead_letter:"d" count:1}}
+	ops{complete{keep{seconds:-1}}} ops{end{target:1 unused:true}} ops{require_version{version:7}}
+}`
+
 // FuzzFrame checks that no request causes a panic, and that the proposed command can be decoded again.
 // Otherwise every node would stop at its entry.
 func FuzzFrame(f *testing.F) {
+	jobs := new(coordv1.AttachRequest)
+	if err := prototext.Unmarshal([]byte(jobOps), jobs); err != nil {
+		f.Fatal(err)
+	}
 	seeds := []*coordv1.AttachRequest{
-		{},
+		{}, jobs,
 		{Frame: &coordv1.AttachRequest_Attach{Attach: &coordv1.Attach{
 			Secret: make([]byte, 16), Instance: 1, Epoch: 1, Ttl: durationpb.New(1e10), Who: &coordv1.Who{Name: "n"},
 			Wanted: []*coordv1.SeqRange{{First: 1, Last: math.MaxUint64}},
@@ -232,7 +263,7 @@ func wantDecodable(t *testing.T, c machine.Command) {
 // anything with an argument above its limit.
 func wantAnswered(t *testing.T, f *machine.Frame) {
 	m := machine.New()
-	m.Apply(1, 0, []machine.Command{&machine.Bootstrap{Cluster: "c"}})
+	m.Apply(1, 0, []machine.Command{&machine.Bootstrap{Cluster: "c"}, &machine.Upgrade{Version: machine.Version}})
 	m.Apply(2, 0, []machine.Command{&machine.Attach{Instance: 1, Epoch: 1, TTL: machine.MaxTTL}})
 	f.Session = 1
 	f.Acked = nil
@@ -240,6 +271,9 @@ func wantAnswered(t *testing.T, f *machine.Frame) {
 		f.Ops[i].Seq = waitqueue.Seq(i) + 1 //nolint:gosec // small
 	}
 	_, events := m.Apply(3, 0, []machine.Command{f})
+	if err := m.Check(); err != nil {
+		t.Error(err)
+	}
 	for _, e := range events {
 		if e.Type == machine.EventCut && e.Refusal != machine.RefusedOver {
 			t.Errorf("the machine refused the frame with %v", e.Refusal)

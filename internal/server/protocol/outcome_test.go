@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -9,6 +10,9 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/waitqueue"
+	"coordd.dev/lock"
 )
 
 // Outcomes are split into frames by their number and their size.
@@ -44,4 +48,22 @@ func largeBatch(n int, d *machine.Description) []Outcome {
 		batch[i].Description = d
 	}
 	return batch
+}
+
+// Frames and outboxes are limited by the estimate, so it has to count slots and dead letters.
+func TestSizeOfOutcomes(t *testing.T) {
+	slots := slices.Repeat([]machine.SlotRange{{Arm: 1000, SlotRange: lock.SlotRange{First: lock.MaxPermits, N: 1}}}, primitive.MaxSlots)
+	letter := waitqueue.DeadLetter{Channel: strings.Repeat("c", primitive.MaxName), Reason: strings.Repeat("r", primitive.MaxReason)}
+	for i, o := range []Outcome{
+		{Slots: slots},
+		{DeadLetter: &letter},
+		{Description: &machine.Description{Holders: []machine.Party{{Slots: slots}}}},
+		{Description: &machine.Description{Waiters: []machine.Party{{Group: letter.Channel}}}},
+		{Description: &machine.Description{DeadLetters: []waitqueue.DeadLetter{letter, letter}}},
+	} {
+		frame, _ := EncodeOutcomes([]Outcome{o})
+		if size := proto.Size(frame); size > o.Size() || size < o.Size()/2 {
+			t.Errorf("outcome %d has %d bytes, and the estimate is %d", i, size, o.Size())
+		}
+	}
 }

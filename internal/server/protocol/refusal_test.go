@@ -15,6 +15,7 @@ import (
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/waitqueue"
+	"coordd.dev/lock"
 )
 
 // describedParty returns a holder with a long description and a note of the given number of bytes.
@@ -118,7 +119,7 @@ func TestReasonsOfOutcomes(t *testing.T) {
 	}
 	noTraits := func(waitqueue.Object) waitqueue.Traits { return waitqueue.Traits{} }
 	for code := waitqueue.Granted; code <= waitqueue.Forbidden; code++ {
-		for op := machine.OpWait; op <= machine.OpRefuse; op++ {
+		for op := machine.OpWait; op <= machine.OpRedrive; op++ {
 			err := RefusalError("call", &machine.Call{Op: machine.Op{Type: op}}, &Outcome{Code: code, Value: 5}, noTraits)
 			if got := apierror.ReasonOf(err); got != want[code] {
 				t.Errorf("code %d of op %d has the reason %v, want %v", code, op, got, want[code])
@@ -128,6 +129,22 @@ func TestReasonsOfOutcomes(t *testing.T) {
 			if _, ok := want[code]; ok && strings.HasSuffix(message, ", under another request_id") == final {
 				t.Errorf("code %d of op %d has the message %q", code, op, message)
 			}
+		}
+	}
+}
+
+// A holder with more ranges of slots than an error can carry is described without them.
+func TestScatteredSlotsInTrailers(t *testing.T) {
+	for ranges, want := range map[int]int{3: 3, primitive.MaxSlots: 0} {
+		p := describedParty(10)
+		for i := range ranges {
+			p.Slots = append(p.Slots, machine.SlotRange{SlotRange: lock.SlotRange{First: int64(2 * i), N: 1}})
+		}
+		o := &Outcome{Code: waitqueue.Busy, Description: &machine.Description{Holders: []machine.Party{p}}}
+		st := status.Convert(RefusalError("acquire", &machine.Call{}, o, nil))
+		d, _ := st.Details()[len(st.Details())-1].(*coordv1.Description)
+		if len(d.GetHolders()) != 1 || len(d.GetHolders()[0].GetSlots()) != want || trailerSize(st) > 6<<10 {
+			t.Errorf("%d ranges: the error has %d bytes and describes %v, want the holder with %d ranges", ranges, trailerSize(st), d, want)
 		}
 	}
 }
