@@ -2460,7 +2460,8 @@ func (x *SlotRange) GetArm() uint32 {
 
 // RequireVersion asks whether the cluster uses a version of the state machine or a later one, which
 // it does once all its nodes know that version. The answer is DONE or INVALID. Ask before you use a
-// field that needs a version, because older nodes ignore fields that they do not know.
+// field that needs a version, because older nodes ignore fields that they do not know. They
+// answer this op with INVALID, or with FORBIDDEN if they check rights.
 type RequireVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
