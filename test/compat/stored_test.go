@@ -27,7 +27,7 @@ type state struct {
 	Maps          map[string][]*coordv1.MapEntry
 }
 
-// observe reads all objects. It leaves out log indexes, revisions and times, because these also
+// observe reads all objects. It leaves out log indexes, revisions, times and slots, because these also
 // change without a call.
 func (a *api) observe() state {
 	s := state{Maps: map[string][]*coordv1.MapEntry{}}
@@ -35,7 +35,7 @@ func (a *api) observe() state {
 		d := must(a, a.inspect.DescribeObject, &coordv1.DescribeObjectRequest{Kind: o.GetKind(), Name: o.GetName()}).GetDescription()
 		d.Index, d.Revision = 0, 0
 		for _, p := range slices.Concat(d.GetHolders(), d.GetWaiters()) {
-			p.For, p.Renewed = nil, nil
+			p.For, p.Renewed, p.Slots = nil, nil, nil
 		}
 		s.Objects = append(s.Objects, d)
 		if o.GetKind() == coordv1.Kind_KIND_MAP {
@@ -188,6 +188,10 @@ func (a *api) useSessions(first, second *coordv1.Lease) {
 	next := must(a, a.locks.Lock, &coordv1.LockRequest{Lease: second, RequestId: "next", Names: []string{"held"}}).GetToken()
 	if held == 0 || next <= held {
 		a.t.Errorf("token %d comes after %d", next, held)
+	}
+	slots := must(a, a.semaphores.Acquire, &coordv1.AcquireRequest{Lease: first, RequestId: "permits", Name: "permits"}).GetSlots()
+	if !slices.Equal(slots, []int64{0, 1}) {
+		a.t.Errorf("the stored hold of two permits has the slots %v, want 0 and 1", slots)
 	}
 	must(a, a.channels.Acknowledge, &coordv1.AcknowledgeRequest{Lease: second, Delivery: "unacknowledged", RequestId: "done"})
 	for _, want := range []string{"job3", "job0", "job2"} {
