@@ -129,7 +129,7 @@ func (g generator) arm(o *object) waitqueue.Arm {
 		if a.Limit = o.limit; chance(g.r, 6) && o.on.Name != deadLetterName {
 			a.Limit = waitqueue.AnyCapacity
 		}
-		if a.Side = waitqueue.SideRecv; chance(g.r, 2) {
+		if a.Side = waitqueue.SideRecv; g.sends(o) {
 			g.w.sentElements++
 			a.Side, a.Value = waitqueue.SideSend, fmt.Sprint("e", g.w.sentElements)
 		} else {

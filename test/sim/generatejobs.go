@@ -70,6 +70,7 @@ func (g generator) limiterOp(o *object) *request {
 
 // retryOp returns an op that is about the retries of a buffered channel, or nil.
 func (g generator) retryOp(o *object) *request {
+	dead := g.w.model.state(channel.Named(deadLetterName))
 	switch on := g.w.model.state(o.on); {
 	case !g.w.usesJobs() || o.limit == 0:
 	case o.on.Name == deadLetterName:
@@ -78,7 +79,7 @@ func (g generator) retryOp(o *object) *request {
 		}
 	case !on.hasPolicy() && chance(g.r, 2), chance(g.r, 16):
 		return &request{opType: machine.OpSetPolicy, on: o.on, n: o.limit, policy: g.policy()}
-	case chance(g.r, 8):
+	case chance(g.r, 24), chance(g.r, 3) && slices.ContainsFunc(dead.elements, func(el *element) bool { return el.dead.Channel != "" }):
 		return &request{opType: machine.OpRedrive, on: o.on, n: 1 + g.r.Int64N(3), value: deadLetterName}
 	}
 	return nil
@@ -94,6 +95,14 @@ func (g generator) policy() *waitqueue.RetryPolicy {
 		p.MaxBackoff = p.Backoff * g.r.Int64N(4)
 	}
 	return p
+}
+
+// sends chooses the side of an arm. With retries it prefers the one that keeps elements moving.
+func (g generator) sends(o *object) bool {
+	if !g.w.usesJobs() || o.limit == 0 || chance(g.r, 3) {
+		return chance(g.r, 2)
+	}
+	return len(g.w.model.state(o.on).buffer()) == 0 && o.on.Name != deadLetterName
 }
 
 // adaptChannelArm delays some sends, and makes more receives acknowledge.

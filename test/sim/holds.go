@@ -230,7 +230,7 @@ func (s *streamCall) granted(e clientsession.Event) {
 	if chance(c.rand, 8) {
 		hold *= 4
 	}
-	if c.w.healed {
+	if c.w.healed || c.w.Jobs && s.arms[0].On.Kind == primitive.Channel && chance(c.rand, 2) { // so that elements have more attempts
 		hold /= 8
 	}
 	switch {

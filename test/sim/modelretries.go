@@ -37,7 +37,7 @@ func (m *logModel) endAttempt(w *world, on *objectState, id waitqueue.ID, why ma
 		el.dead = waitqueue.DeadLetter{Channel: on.on.Name, Attempts: el.attempts, Reason: cmp.Or(m.attempt.reason, reasonOf(why))}
 		el.aside, el.attempts, el.number, m.attempt.dead = true, 0, m.nextSend(), true
 		w.coverage.hitIf(m.attempt.permanent, reachedRejected)
-		w.coverage.hitIf(why == machine.EndExpired, reachedDeadByCrash)
+		w.coverage.hitIf(why != machine.EndReleased, reachedDeadByCrash)
 	case policy.Backoff > 0:
 		pause := min(policy.Backoff<<min(el.attempts-1, 30), cmp.Or(policy.MaxBackoff, int64(primitive.MaxDelay)))
 		el.delayedUntil, el.number = m.clock+waitqueue.Clock(pause), m.nextSend()
