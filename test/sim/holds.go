@@ -218,7 +218,7 @@ func (s *streamCall) granted(e clientsession.Event) {
 		c.w.object(a.On).recordGrant(c.w, s, a, r.token)
 	}
 	if c.w.Jobs && chance(c.rand, 12) {
-		s.end() // the program has given up just before the grant reaches it
+		c.later(0, s.end) // the program has given up just before the grant reaches it
 		return
 	}
 	s.used = true
