@@ -48,6 +48,10 @@ func TestCompletion(t *testing.T) {
 	config.Store("mode", "fast")
 	config.Store("two words", "")
 	c.WaitGroup("build").Add(1)
+	if err := c.Limiter("api", 0, 1).Wait(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	client.NewChan[string](c, "jobs", 1).Send("job")
 	var adding sync.WaitGroup
 	for i := range maxCompletions + 1 {
 		adding.Go(func() { c.WaitGroup(fmt.Sprint("many/", i)).Add(1) })
@@ -63,6 +67,9 @@ func TestCompletion(t *testing.T) {
 		"lock deploy/a |":               {noFiles},
 		"lock deploy/a -- |":            {files},
 		"lock deploy/a -- sh -c |":      {files},
+		"limit |":                       {"api", noFiles},
+		"redrive |":                     {"jobs", noFiles},
+		"recv --ack work --dead |":      {"jobs", noFiles},
 		"sem |":                         {noFiles},
 		"waitgroup wait b|":             {"build", noFiles},
 		"waitgroup wait many/|":         {noFiles},
@@ -76,7 +83,7 @@ func TestCompletion(t *testing.T) {
 		"delete waitgroup bu|":          {"build", noFiles},
 		"explain d|":                    {"deploy/a", "deploy/b", noFiles},
 		"explain ma|":                   {"map", noFiles},
-		"get |":                         {"all", "locks", "semaphores", "elections", "channels", "waitgroups", "onces", "conds", "maps", "sessions", "members", noFiles},
+		"get |":                         {"all", "locks", "semaphores", "elections", "channels", "waitgroups", "onces", "conds", "maps", "limiters", "sessions", "members", noFiles},
 		"get all dep|":                  {"deploy/a", "deploy/b", noFiles},
 		"get locks -o |":                {"table", "json", "wide", "dot", noFiles},
 		"status -o |":                   {"table", "json", noFiles},

@@ -32,13 +32,13 @@ func TestParseResources(t *testing.T) {
 	for list, want := range map[string]string{
 		"locks":                "lock",
 		"sem,lock,sem":         "semaphore lock",
-		"all":                  "lock semaphore election channel waitgroup once cond map",
+		"all":                  "lock semaphore election channel waitgroup once cond map limiter",
 		"node":                 "member",
 		"sessions,locks":       "! sessions and members cannot be combined with other kinds",
 		"members,members":      "! sessions and members cannot be combined with other kinds",
-		"barrels":              "! unknown kind barrels: use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, sessions or members",
-		"":                     `! unknown kind "": use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, sessions or members`,
-		"locks,":               `! unknown kind "": use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, sessions or members`,
+		"barrels":              "! unknown kind barrels: use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, limiters, sessions or members",
+		"":                     `! unknown kind "": use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, limiters, sessions or members`,
+		"locks,":               `! unknown kind "": use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, limiters, sessions or members`,
 		"mutex,elect,election": "lock election",
 	} {
 		resources, err := parseResources(list)

@@ -20,7 +20,7 @@ import (
 
 // The programs that the shell commands of docs/recipes.md run. Each test program prints its name, its
 // arguments and the lock that it has.
-var recipePrograms = []string{"migrate", "terraform", "report-server", "sync-payments.sh", "deploy.sh"}
+var recipePrograms = []string{"migrate", "terraform", "report-server", "sync-payments.sh", "geocode.sh", "train.sh", "resize.sh", "deploy.sh"}
 
 // testRecipes checks that the shell commands in docs/recipes.md run their programs under the lock. dir has
 // coordctl.
@@ -45,6 +45,9 @@ func testRecipes(ctx context.Context, t *testing.T, dir, endpoint string) {
 		"migrate -path migrations -database postgres://db up has lock migrate/orders",
 		"report-server  has election reports",
 		"sync-payments.sh  has semaphore payments-api",
+		"geocode.sh  has", // nothing
+		"train.sh --gpus 0,1 has semaphore gpu/host-a",
+		"resize.sh  has channel images",
 		"deploy.sh  has lock deploy/production",
 		"terraform apply -lock=false has lock terraform/network",
 	} {
@@ -103,6 +106,12 @@ func TestRecipesInGo(t *testing.T) {
 			err := c.Semaphore("payments-api", 5).Do(ctx, 1, func(ctx context.Context) error {
 				return syncPayments(ctx)
 			})
+			if err != nil {
+				t.Error(err)
+			}
+		}()
+		func() {
+			err := c.Limiter("geo-api", 100.0/60, 10).Wait(ctx)
 			if err != nil {
 				t.Error(err)
 			}
