@@ -156,7 +156,7 @@ func decodeOp(d *wire.Decoder, op *Op) {
 		op.On, op.LimiterOp = waitqueue.DecodeObject(d), decodeLimiterOp(d)
 	case OpReleaseSlots:
 		op.Target = waitqueue.Seq(d.Uint(maxUint))
-		for range d.Len() {
+		for n := d.Len(); n > 0 && !d.Failed(); n-- {
 			op.Slots = append(op.Slots, d.Int())
 		}
 	case OpNack:
