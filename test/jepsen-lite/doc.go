@@ -17,7 +17,9 @@
 //
 // This package has the faults (faults_*.go), their schedule, and the course of a run. It builds coordd
 // as users have it, with two additions: failpoints, and clocks that can be set. The nodes start with
-// an older version of the state machine and are upgraded during the run.
+// an older version of the state machine and are upgraded early in the run; the workloads that need the
+// present version begin then. If -faults leaves out the upgrade, nodes start with the present version,
+// or keep the one that -release names.
 //
 // # Schedule
 //

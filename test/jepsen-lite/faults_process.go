@@ -12,6 +12,8 @@ import (
 
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/test/daemons"
+	"coordd.dev/test/jepsen-lite/history"
+	"coordd.dev/test/jepsen-lite/load"
 )
 
 // clientPaused is the fault that makes writes late. Without fencing, updates are lost because of it.
@@ -131,6 +133,7 @@ func rollingUpgrade(ctx context.Context, h *harness, r *rand.Rand) (string, endF
 	}
 	h.binaries.older = h.binaries.coordd // from now on the cluster uses features that older nodes do not know
 	target, end, err := rollingRestart(ctx, h, r)
+	h.upgraded = history.Now()
 	return target + ", to the newest version", end, err
 }
 
@@ -219,10 +222,10 @@ func clockFaults() []fault {
 	return []fault{
 		clockFault("node's clock jumps ahead", node, jump(1)),
 		clockFault("node's clock jumps back", node, jump(-1)),
-		clockFault("node's clock runs 5% off", node, rate(0.95, 1.05)),
+		clockFault("node's clock runs 5% off", node, rate(0.95, load.FastestClock)),
 		clockFault("client's clock jumps ahead", client, jump(1)),
 		clockFault("client's clock jumps back", client, jump(-1)),
-		clockFault("client's clock runs 5% off", client, rate(0.95, 1.05)),
+		clockFault("client's clock runs 5% off", client, rate(0.95, load.FastestClock)),
 		skewed,
 	}
 }

@@ -30,6 +30,7 @@ type harness struct {
 	out      io.Writer
 	rand     *rand.Rand
 	began    int64 // when the clients began; before that, when the setup began
+	upgraded int64 // since when all nodes run the present version; 0 if they do not
 
 	network    *rig.Network
 	cluster    *daemons.Cluster

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -89,11 +90,10 @@ func (h *harness) startNodes(ctx context.Context) error {
 		}
 		flags = append(flags, "--etcd-endpoints", endpoints)
 	}
-	binary := h.binaries.older
-	if upgraded, _ := matches(h.faultPatterns, upgrade); h.delegation && !upgraded {
-		binary = h.binaries.coordd // no node would ever delegate a lock
+	if upgrades, _ := matches(h.faultPatterns, upgrade); !upgrades && (h.delegation || h.release == "") {
+		h.binaries.older, h.upgraded = h.binaries.coordd, history.Now() // otherwise the newest features would never be used
 	}
-	h.cluster = daemons.NewFromConfigs(binary, filepath.Join(h.dir, "log"), hosts, flags...)
+	h.cluster = daemons.NewFromConfigs(h.binaries.older, filepath.Join(h.dir, "log"), hosts, flags...)
 	if h.release != "" {
 		h.cluster.Nodes()[0].Binary = h.binaries.coordd // so that both versions run side by side from the beginning
 	}
@@ -122,6 +122,8 @@ func (h *harness) startClients() error {
 	for i := range h.numClients {
 		names = append(names, fmt.Sprintf("c%d", i+1))
 	}
+	// A client of the release ignores the workloads that it does not know, and would exit if none were left.
+	mixed := h.release != "" && slices.ContainsFunc(h.selectedWorkloads(), func(l load.Workload) bool { return !l.NeedsUpgrade })
 	for _, name := range names {
 		var c workerConfig
 		for _, l := range h.selectedWorkloads() {
@@ -136,7 +138,7 @@ func (h *harness) startClients() error {
 		if err != nil {
 			return err
 		}
-		if h.release != "" && len(h.clients)%2 == 1 {
+		if mixed && len(h.clients)%2 == 1 {
 			client.Binary = h.binaries.released
 		}
 		h.clients = append(h.clients, client)

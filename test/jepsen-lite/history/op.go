@@ -50,6 +50,7 @@ type Op struct {
 	Arms    []Arm  `json:"arms,omitempty"`  // the cases of a select, or the locks of LockAll
 	Arm     int    `json:"arm,omitempty"`   // the case that select chose, counted from 1
 	Entries []Pair `json:"entries,omitempty"`
+	Slots   []int  `json:"slots,omitempty"` // the numbers of permits
 }
 
 // String names the operation in messages, for example "lock c1.7".

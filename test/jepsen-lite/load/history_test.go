@@ -64,6 +64,7 @@ func violated(object string, verdicts []Verdict) string {
 //	busy, closed, cut_short     a Value, with Found false
 //	stale                       the error of a server that refused the fencing token
 //	arms=VERB,VERB:OBJECT       Arms
+//	slots=N,N                   Slots
 //	+KEY=VALUE@N                an entry
 func parseHistory(t *testing.T, object, text string) []*history.Op {
 	t.Helper()
@@ -122,6 +123,10 @@ func parseField(t *testing.T, o *history.Op, field string) {
 		o.Old = value
 	case "arm":
 		o.Arm = int(parseNumber(t, value))
+	case "slots":
+		for slot := range strings.SplitSeq(value, ",") {
+			o.Slots = append(o.Slots, int(parseNumber(t, slot)))
+		}
 	case "arms":
 		for arm := range strings.SplitSeq(value, ",") {
 			verb, object, _ := strings.Cut(arm, ":")

@@ -170,8 +170,7 @@ func semaphoreWorkload() Workload {
 	}.withObjects(client.KindSemaphore, []string{"semaphore/hot", "semaphore/a"}, func(ctx context.Context, w *Worker, object string) {
 		s := w.Client.Semaphore(object, initialPermits)
 		if w.Rand.IntN(50) == 0 {
-			n := 3 + w.Rand.Int64N(4)
-			_, _ = w.recordCautiously(history.Op{Object: object, Verb: "resize", N: n}, func(*history.Op) error { return s.Resize(ctx, n) })
+			w.resize(ctx, object)
 			return
 		}
 		n := 1 + w.Rand.Int64N(3)
@@ -185,6 +184,13 @@ func semaphoreWorkload() Workload {
 		w.acquireAndUnlock(ctx, history.Op{Object: object, Verb: verb, N: n}, giveUp, func(ctx context.Context) (*client.Hold, error) {
 			return acquire(ctx, n)
 		})
+	})
+}
+
+// resize gives a semaphore a limit that is enough for each single request.
+func (w *Worker) resize(ctx context.Context, object string) {
+	_, _ = w.recordCautiously(history.Op{Object: object, Verb: "resize", N: 3 + w.Rand.Int64N(4)}, func(o *history.Op) error {
+		return w.Client.Semaphore(object, initialPermits).Resize(ctx, o.N)
 	})
 }
 

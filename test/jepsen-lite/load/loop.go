@@ -192,7 +192,7 @@ func checkPasses(ops []*history.Op) []Verdict {
 				}
 			}
 		}
-		v.checkDisjoint(all)
+		v.checkDisjoint(object, all)
 		verdicts = append(verdicts, v)
 	}
 	return verdicts
@@ -204,13 +204,13 @@ type ownedPass struct {
 	op *history.Op
 }
 
-func (v *Verdict) checkDisjoint(all []ownedPass) {
+func (v *Verdict) checkDisjoint(name string, all []ownedPass) {
 	slices.SortFunc(all, func(a, b ownedPass) int { return byBeginning(a.pass, b.pass) })
 	var last ownedPass // of those so far, the one that ended last
 	for _, p := range all {
 		if p.from < last.to {
 			v.violationf("Two goroutines had %s at the same time: one in %s from %d to %d, the other in %s from %d to %d.",
-				v.Object, last.op, last.from, last.to, p.op, p.from, p.to)
+				name, last.op, last.from, last.to, p.op, p.from, p.to)
 		}
 		if p.to > last.to {
 			last = p

@@ -90,21 +90,26 @@ func checkOnces(ops []*history.Op) []Verdict {
 	v := Verdict{Checker: "one result", Object: "once"}
 	objects := byObject(ops)
 	for _, object := range slices.Sorted(maps.Keys(objects)) {
-		var runs, calls []*history.Op
-		for _, o := range objects[object] {
-			switch {
-			case o.Verb == "run":
-				runs = append(runs, o)
-			case o.Outcome == history.OK:
-				calls = append(calls, o)
-			}
-		}
+		runs, calls := runsAndResults(objects[object])
 		v.Checked += len(runs) + len(calls)
 		v.count("repeated runs", max(0, len(runs)-1))
 		v.checkRuns(object, runs)
 		v.checkOnceResult(object, runs, calls)
 	}
 	return withCoverage("once", ops, []Verdict{v}, "completed", "repeated runs")
+}
+
+// runsAndResults returns the runs of a function, and the calls that got a result.
+func runsAndResults(ops []*history.Op) (runs, calls []*history.Op) {
+	for _, o := range ops {
+		switch {
+		case o.Verb == "run":
+			runs = append(runs, o)
+		case o.Outcome == history.OK:
+			calls = append(calls, o)
+		}
+	}
+	return runs, calls
 }
 
 // checkRuns checks that the runs of a function follow each other in the order of their tokens, and that none

@@ -21,6 +21,10 @@ type Workload struct {
 	// UnlockPanics has Unlock panic if a lock was lost. Otherwise the client ignores that.
 	UnlockPanics bool
 
+	// NeedsUpgrade says that older nodes and clients may lack the primitive. The workload records nothing
+	// until all nodes have it.
+	NeedsUpgrade bool
+
 	// Run is the work of one worker. It returns when ctx ends.
 	Run func(ctx context.Context, w *Worker)
 
@@ -52,6 +56,11 @@ func Workloads() []Workload {
 		watchWorkload(),
 		condWorkload(),
 		selectWorkload(),
+		limiterWorkload(),
+		slotsWorkload(),
+		minHoldWorkload(),
+		expiryWorkload(),
+		queueWorkload(),
 	}
 }
 
@@ -134,6 +143,22 @@ func byObject(ops []*history.Op) map[string][]*history.Op {
 	}
 	return groups
 }
+
+// byParent groups operations by their Parent, and keeps their order.
+func byParent(ops []*history.Op) map[history.ID][]*history.Op {
+	groups := map[history.ID][]*history.Op{}
+	for _, o := range ops {
+		groups[o.Parent] = append(groups[o.Parent], o)
+	}
+	return groups
+}
+
+// FastestClock is the highest rate of the clock of a node or a client that the checkers allow for. They
+// assume no lowest rate of the cluster clock, because it stops while there is no leader.
+const FastestClock = 1.05
+
+// earliestEnd returns the first time in a history at which d can have passed on the cluster clock since begin.
+func earliestEnd(begin int64, d time.Duration) int64 { return begin + int64(float64(d)/FastestClock) }
 
 // workloadOf returns the name of the workload that the operations belong to.
 func workloadOf(ops []*history.Op) string {
