@@ -77,7 +77,7 @@ func runTests(m *testing.M) (code int, err error) {
 func play(role string) error {
 	roles := map[string]func(context.Context) error{
 		"attack": attack, "campaign": campaign, "consume": consume, "exclude": exclude,
-		"hold traced": holdTraced, "lock both": lockBoth, "lose": lose,
+		"hold traced": holdTraced, "lock both": lockBoth, "lose": lose, "take tokens": takeTokens,
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
