@@ -20,8 +20,8 @@ const (
 
 // expiryWorkload calls functions whose results expire.
 //
-//	do     Value is the ID of its own run, if the cluster has certainly stored that result
-//	run    see onceWorkload
+//	dokept   Value is the ID of its own run, if the cluster has certainly stored that result
+//	run      see onceWorkload
 func expiryWorkload() Workload {
 	return Workload{
 		Name: "expiry", Threads: 1,
@@ -52,7 +52,7 @@ func (e *expiringOnce) do(ctx context.Context, object string) *history.Op {
 	if e.object != object {
 		e.object, e.once = object, w.Client.Once(object, client.WithKeep(onceKeep))
 	}
-	done, _ := w.record(history.Op{Object: object, Verb: "do", Session: w.sessionID(ctx)}, func(o *history.Op) error {
+	done, _ := w.record(history.Op{Object: object, Verb: "dokept", Session: w.sessionID(ctx)}, func(o *history.Op) error {
 		err := e.once.DoContext(ctx, func(ctx context.Context, t client.Token) (err error) {
 			o.Value, err = w.runOnce(ctx, history.Op{Object: object, Verb: "run", Parent: o.ID, Token: uint64(t)}, w.Rand.IntN(4) == 0)
 			return err

@@ -82,16 +82,16 @@ func TestMinHoldHistories(t *testing.T) {
 
 // A result is kept for 150 ms.
 func TestExpiryHistories(t *testing.T) {
-	const first = "a do 0-101 value=r; r run 1-100 token=1 sure=99; "
+	const first = "a dokept 0-101 value=r; r run 1-100 token=1 sure=99; "
 	checkHistories(t, "expiry/x", inMillis(checkExpiry), []historyCase{
-		{"a clock that is 5% fast", first + "b do 200-201; c do 240-251 value=s; s run 243-250 token=2", ""},
+		{"a clock that is 5% fast", first + "b dokept 200-201; c dokept 240-251 value=s; s run 243-250 token=2", ""},
 		{"the time counts from the beginning of the run", first + "s run 160-170 token=2", "expiry"},
-		{"a result that was never stored", "r run 1-100 token=1 sure=99; b do 2-111 value=s; s run 101-110 token=2", ""},
-		{"a handle keeps its result too long", first + "s run 250-260 token=2; b do 251-252", "expiry"},
-		{"a late answer", first + "s run 250-260 token=2; b do 200-900", ""},
-		{"the result of a failed run", "a do 0-3; r run 1-2 token=1 fail", "expiry"},
-		{"a result before the end of its run", first + "b do 5-6", "expiry"},
-		{"a result without a run", "a do 0-3", "expiry"},
+		{"a result that was never stored", "r run 1-100 token=1 sure=99; b dokept 2-111 value=s; s run 101-110 token=2", ""},
+		{"a handle keeps its result too long", first + "s run 250-260 token=2; b dokept 251-252", "expiry"},
+		{"a late answer", first + "s run 250-260 token=2; b dokept 200-900", ""},
+		{"the result of a failed run", "a dokept 0-3; r run 1-2 token=1 fail", "expiry"},
+		{"a result before the end of its run", first + "b dokept 5-6", "expiry"},
+		{"a result without a run", "a dokept 0-3", "expiry"},
 		{"two runs at a time", "r run 1-100 token=1 sure=99; s run 50-60 token=2", "expiry"},
 	})
 }
