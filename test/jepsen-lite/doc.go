@@ -18,8 +18,8 @@
 // This package has the faults (faults_*.go), their schedule, and the course of a run. It builds coordd
 // as users have it, with two additions: failpoints, and clocks that can be set. The nodes start with
 // an older version of the state machine and are upgraded early in the run; the workloads that need the
-// present version begin then. If -faults leaves out the upgrade, nodes start with the present version,
-// or keep the one that -release names.
+// present version begin then. Without -release, the nodes start with the present version if -faults
+// leaves out the upgrade, or if -workloads names only workloads that need it.
 //
 // # Schedule
 //

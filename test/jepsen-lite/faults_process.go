@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,7 +134,7 @@ func rollingUpgrade(ctx context.Context, h *harness, r *rand.Rand) (string, endF
 	}
 	h.binaries.older = h.binaries.coordd // from now on the cluster uses features that older nodes do not know
 	target, end, err := rollingRestart(ctx, h, r)
-	h.upgraded = history.Now()
+	h.upgraded = cmp.Or(h.upgraded, history.Now())
 	return target + ", to the newest version", end, err
 }
 

@@ -90,8 +90,8 @@ func (h *harness) startNodes(ctx context.Context) error {
 		}
 		flags = append(flags, "--etcd-endpoints", endpoints)
 	}
-	if upgrades, _ := matches(h.faultPatterns, upgrade); !upgrades && (h.delegation || h.release == "") {
-		h.binaries.older, h.upgraded = h.binaries.coordd, history.Now() // otherwise the newest features would never be used
+	if h.startsUpgraded() {
+		h.binaries.older, h.upgraded = h.binaries.coordd, history.Now()
 	}
 	h.cluster = daemons.NewFromConfigs(h.binaries.older, filepath.Join(h.dir, "log"), hosts, flags...)
 	if h.release != "" {
@@ -113,6 +113,20 @@ func (h *harness) startNodes(ctx context.Context) error {
 	return err
 }
 
+// startsUpgraded reports whether the nodes start with the present version. They do if the run would otherwise
+// never use its features, or would have nothing to do until the upgrade.
+func (h *harness) startsUpgraded() bool {
+	upgrades, _ := matches(h.faultPatterns, upgrade)
+	if h.release != "" {
+		return h.delegation && !upgrades
+	}
+	return !upgrades || !h.hasWorkBeforeUpgrade()
+}
+
+func (h *harness) hasWorkBeforeUpgrade() bool {
+	return slices.ContainsFunc(h.selectedWorkloads(), func(l load.Workload) bool { return !l.NeedsUpgrade })
+}
+
 // skewedClient is the name of a client whose clock may run at any rate. Only fencing protects data from
 // such a client, so it runs only the workloads that update the register.
 const skewedClient = "skewed"
@@ -123,7 +137,7 @@ func (h *harness) startClients() error {
 		names = append(names, fmt.Sprintf("c%d", i+1))
 	}
 	// A client of the release ignores the workloads that it does not know, and would exit if none were left.
-	mixed := h.release != "" && slices.ContainsFunc(h.selectedWorkloads(), func(l load.Workload) bool { return !l.NeedsUpgrade })
+	mixed := h.release != "" && h.hasWorkBeforeUpgrade()
 	for _, name := range names {
 		var c workerConfig
 		for _, l := range h.selectedWorkloads() {
