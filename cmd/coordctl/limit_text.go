@@ -32,9 +32,17 @@ func bucketText(rate float64, burst int64, tokens float64) string {
 	}
 	s := fmt.Sprintf("rate %s, burst %d, ", rateText(rate), burst)
 	if tokens < 0 {
-		return s + plural(int(math.Ceil(-tokens)), "token") + " short"
+		return s + tokenCount(math.Ceil(-tokens)) + " short"
 	}
-	return s + plural(int(tokens), "token") + " left"
+	return s + tokenCount(math.Floor(tokens)) + " left"
+}
+
+// tokenCount counts whole tokens, which may be more than an int holds.
+func tokenCount(n float64) string {
+	if n < 2 {
+		return plural(int(n), "token")
+	}
+	return fmt.Sprintf("%.0f tokens", n)
 }
 
 func limiterText(d *coordv1.Description) string {

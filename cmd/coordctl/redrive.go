@@ -61,7 +61,7 @@ func (a *app) redrive(ctx context.Context, c *client.Client, action, name string
 	case errors.Is(err, client.ErrClosed):
 		f.reason, f.hint = "the channel is closed", "receive from its dead-letter channel instead"
 	case errors.Is(err, client.ErrNotFound):
-		f.reason, f.hint = "it has no retry policy with a dead-letter channel", "name the channel that gave the elements up, or see coordctl retry-policy --help"
+		f.reason, f.hint = "no channel of that name has a dead-letter channel", "name the channel of the workers; coordctl retry-policy restores a removed policy"
 		if d, err := c.Describe(ctx, client.KindChan, name); err == nil && len(d.DeadLetters) > 0 {
 			f.hint = "did you mean coordctl redrive " + quote(d.DeadLetters[0].Channel) + "?"
 		}

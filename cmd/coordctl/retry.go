@@ -116,7 +116,10 @@ Exit codes: 0 done, 3 there is no such channel, 5 refused by the cluster.`,
 			ctx, cancel := a.withAnswerTimeout(ctx)
 			defer cancel()
 			err := client.NewChan[[]byte](c, args[0], capacity, client.WithCodec(newRawCodec(codec))).SetRetryPolicy(ctx, p)
-			if errors.Is(err, client.ErrNotFound) && !remove {
+			switch missing := errors.Is(err, client.ErrNotFound); {
+			case missing && remove:
+				return &failure{action: action, reason: "there is no such channel", hint: "see coordctl get channels", code: exitNotFound}
+			case missing:
 				return &failure{action: action, reason: noSuchChannel, hint: "--capacity N creates it", code: exitNotFound}
 			}
 			return policyError(action, args[0], p, err)

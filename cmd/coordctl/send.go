@@ -178,6 +178,13 @@ func (s *sender) send(ctx context.Context, c *client.Client, v []byte) error {
 	if ok && err == nil {
 		s.sent++
 	}
+	if f, failed := errors.AsType[*failure](err); failed && f.code == exitRefused && s.after > 0 {
+		ctx, cancel := s.withAnswerTimeout(ctx)
+		defer cancel()
+		if d, err := c.Describe(ctx, client.KindChan, s.name); err == nil && d.Limit == 0 && f.hint == "" {
+			f.reason = "--after needs a capacity of 1 or more, and the channel has no buffer"
+		}
+	}
 	return withMismatchHint(err, "channel", s.name)
 }
 

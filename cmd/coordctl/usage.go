@@ -106,6 +106,10 @@ func flagError(cmd *cobra.Command, err error) *failure {
 		switch flag {
 		case "c", "command":
 			f.hint = "coordctl runs the command without a shell: write -- sh -c 'COMMAND'"
+		case "count", "tokens", "cost":
+			if cmd.Flags().Lookup("weight") != nil {
+				f.hint = "write --weight N"
+			}
 		case "k":
 			f.hint = "write --kill-after DUR"
 		case "u", "unlock":
