@@ -56,6 +56,19 @@ func TestCronRules(t *testing.T) {
 	}
 }
 
+func TestCronWaitEndsWithTermOnly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for sig, want := range map[os.Signal]error{syscall.SIGUSR1: nil, syscall.SIGTERM: context.Canceled} {
+			r := &cronReplica{runner: &runner{signals: make(chan os.Signal, 1)}}
+			r.signals <- sig
+			err := r.untilSignal(t.Context(), 0, func(ctx context.Context) error { return pauseFor(ctx, time.Hour) })
+			if !errors.Is(err, want) || r.stopping != (want != nil) || len(r.signals) > 0 {
+				t.Errorf("%v: the wait returned %v, want %v; stopping: %v", sig, err, want, r.stopping)
+			}
+		}
+	})
+}
+
 // beginTick returns a replica that has begun the tick that is due, or has begun it again.
 func beginTick(t *testing.T, c *client.Client, token client.Token) (*cronReplica, cronRecord, *bytes.Buffer) {
 	t.Helper()
