@@ -106,6 +106,16 @@ func (m *model) expireResults() {
 	}
 }
 
+// timeLeft returns what the retry of a request learns about the expiry of a once.
+func (m *model) timeLeft(r *modelRequest, arms []waitqueue.Arm) int64 {
+	for i, a := range arms {
+		if i == r.arm && a.On.Kind == primitive.Once && r.code == waitqueue.Done && m.version >= 6 {
+			return m.until(cmp.Or(m.result(a.On), &modelDone{expires: m.clock + 1}).expires)
+		}
+	}
+	return 0
+}
+
 // until returns how long it is until a time, or 0 if that never comes.
 func (m *model) until(at int64) int64 {
 	if at >= never {

@@ -57,7 +57,7 @@ func (m *Machine) applyCall(c *Call) CallResult {
 		return CallResult{Code: waitqueue.Done}
 	}
 	if known {
-		m.answerRequestRetry(waitqueue.ID{Session: c.Session, Seq: was.Seq}, was)
+		m.answerRequestRetry(waitqueue.ID{Session: c.Session, Seq: was.Seq}, was, c.Op.Wait.Arms)
 		return CallResult{}
 	}
 	target, known := m.sessions.Request(c.Session, c.Target)
@@ -113,7 +113,7 @@ func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 
 // answerRequestRetry answers a retry with what the request has become. While the request waits, the
 // retry waits with it.
-func (m *Machine) answerRequestRetry(id waitqueue.ID, was session.RequestRecord) {
+func (m *Machine) answerRequestRetry(id waitqueue.ID, was session.RequestRecord, arms []waitqueue.Arm) {
 	if h, ok := m.activeHold(id); ok {
 		m.emitHold(id, h)
 		return
@@ -122,6 +122,23 @@ func (m *Machine) answerRequestRetry(id waitqueue.ID, was session.RequestRecord)
 		m.emit(Event{
 			Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
 			Code: was.Code, Value: was.Value, Arm: int(was.ArmIndex), Data: was.Data,
+			ExpiresIn: m.expiryOfRetry(was.StoredResult, arms),
 		})
+	}
+}
+
+// expiryOfRetry returns Event.ExpiresIn for a stored result. That does not name its once, but the arms
+// of the retry do. If the once has no result any more, the time is the shortest, because 0 is for ever.
+func (m *Machine) expiryOfRetry(r session.StoredResult, arms []waitqueue.Arm) int64 {
+	if m.version < VersionOfJobs || r.Code != waitqueue.Done || int(r.ArmIndex) >= len(arms) {
+		return 0
+	}
+	switch on := arms[r.ArmIndex].On; {
+	case on.Kind != primitive.Once:
+		return 0
+	case m.Traits(on).State == 0:
+		return 1
+	default:
+		return m.dueIn(on)
 	}
 }
