@@ -21,6 +21,12 @@ type bucket struct {
 	reserved int64           // tokens of its reservations, which are still to be taken
 }
 
+// hasSettings reports whether a request names the settings of the bucket. Rates may differ by a millionth,
+// because 7 a minute and one every minute/7 are not the same float64.
+func (b *bucket) hasSettings(rate waitqueue.Rate, burst int64) bool {
+	return burst == b.burst && math.Abs(rate.PerSecond()-b.rate.PerSecond()) <= b.rate.PerSecond()/1e6
+}
+
 // allows reports whether one request may ask for n tokens.
 func (b *bucket) allows(n int64) bool { return n <= b.burst || b.rate == waitqueue.InfiniteRate }
 

@@ -21,7 +21,8 @@
 // E10. Limiters.
 //
 //   - The first request that names a rate and a burst stores them. Later requests must name the same
-//     values or none. After Set they may name any, and the stored ones count.
+//     values, the rate to within a millionth, or none. After Set they may name any, and the stored ones
+//     count.
 //   - A waiter takes its tokens when it is the first in its queue and the bucket has them. So in any
 //     time t on the cluster clock, waiters get at most burst + rate × t tokens. The time at which the
 //     bucket has them is rounded to a nanosecond.

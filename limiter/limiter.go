@@ -69,7 +69,7 @@ func (r *Room) open(a waitqueue.Arm) (bucket, waitqueue.Code, int64) {
 	case a.On.Kind != primitive.Limiter, a != waitqueue.Arm{On: a.On, N: a.N, Limit: a.Limit, Rate: a.Rate},
 		a.Limit < waitqueue.AnyCapacity, !a.Rate.Valid():
 		return b, waitqueue.Invalid, 0
-	case exists && named && !b.changed && (a.Rate != b.rate || a.Limit != b.burst):
+	case exists && named && !b.changed && !b.hasSettings(a.Rate, a.Limit):
 		return b, waitqueue.Mismatch, b.burst
 	case exists:
 		return b, 0, 0

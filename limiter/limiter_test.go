@@ -45,6 +45,18 @@ func TestAdmit(t *testing.T) {
 	}
 }
 
+func TestRatesMatchDespiteRounding(t *testing.T) {
+	r := limiter.NewRoom()
+	r.Admit(tokens(1, 7.0/60, 1))
+	for perSecond, want := range map[rate.Limit]waitqueue.Code{
+		rate.Every(time.Minute / 7): 0, 7.001 / 60: waitqueue.Mismatch, 0: waitqueue.Mismatch, rate.Inf: waitqueue.Mismatch,
+	} {
+		if code, _ := r.Admit(tokens(1, float64(perSecond), 1)); code != want {
+			t.Errorf("rate %v: code %d, want %d", perSecond, code, want)
+		}
+	}
+}
+
 // Rates at both ends of float64 must neither overflow the clock nor produce tokens that are no number.
 func TestExtremeRates(t *testing.T) {
 	for _, perSecond := range []float64{0, math.SmallestNonzeroFloat64, 1e-12, 1e300, math.MaxFloat64} {
