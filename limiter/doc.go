@@ -31,6 +31,8 @@
 //   - A reservation has a ticket like a waiter, but a fixed time: when the bucket will have served all
 //     waiters and reservations before it. It takes its tokens then, even if that leaves a debt. Until
 //     then it can be cancelled, and waiters with later tickets wait. It does not end with its session.
+//   - Since its time is fixed, a reservation goes before an earlier waiter that is not served by then. That
+//     happens if an entry comes late, after Adjust, or if a cancelled call has left tokens unused.
 //   - When the rate changes, all reservations take their tokens at once, so that a time that was
 //     computed from the old rate does not hold up the queue.
 //   - Adjust takes or returns tokens at once, whoever waits.

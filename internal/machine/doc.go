@@ -166,8 +166,8 @@
 // client.ContextWithoutLineage takes the promise back. A process that works for another one can
 // promise in its name, with client.LineageFrom and client.ContextWithLineage, or COORD_LINEAGE for
 // coordctl. A wait can name at most 64 holds of any session. If a hold ends all the same, its
-// promise ends with it. If all clients keep their promises, the search is exact; without promises,
-// nothing is called a deadlock.
+// promise ends with it. If all clients keep their promises, the search is exact for the present
+// order of the queues (see rule D6); without promises, nothing is called a deadlock.
 //
 // G2. A wait that could never end is refused. Its client is told the shortest cycle of waits, and
 // keeps its holds. The search runs when a call begins to wait, and when a signal moves a waiter to
