@@ -106,3 +106,28 @@ func TestCollectDebugOnce(t *testing.T) {
 		}
 	})
 }
+
+// CollectDebug counts limiters and delayed elements, and hides groups like other names.
+func TestCollectDebugOfJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeaderWith(t, func(c *server.Config, _ *raftstore.Config) {
+			c.Debug = func(_ context.Context, r *redact.Redactor, add func(string, []byte) error) error {
+				return add("log.txt", []byte(r.Text("about acme-tenant and acme-api")))
+			}
+		})
+		n.useLatestVersion()
+		s := newScript(t, n.conn)
+		s.do(`Acquire name:"gpus" limit:1 group:"acme-tenant"`)
+		s.do(`TakeTokens name:"acme-api" bucket{burst:1}`)
+		s.do(`Send name:"jobs" capacity:1 delay{seconds:3600}`)
+		files, err := collectDebug(t.Context(), n, &coordv1.CollectDebugRequest{})
+		if objects := files["objects.json"]; err != nil || !strings.Contains(objects, `"limiter"`) || !strings.Contains(objects, `"delayed": 1`) {
+			t.Errorf("the objects are %s, %v, want a limiter and a delayed element", objects, err)
+		}
+		for name, text := range files {
+			if strings.Contains(text, "acme") {
+				t.Errorf("%s has a name: %s", name, text)
+			}
+		}
+	})
+}
