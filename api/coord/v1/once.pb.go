@@ -135,8 +135,7 @@ type BeginResponse struct {
 	// How the function ended, and its result, if it has ended.
 	End    OnceEnd `protobuf:"varint,2,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
 	Result []byte  `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
-	// How much longer the cluster keeps the result. Not set if it stays, nor in the
-	// answer to a repeated call.
+	// How much longer the cluster keeps the result. Not set if it stays.
 	ExpiresIn     *durationpb.Duration `protobuf:"bytes,4,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

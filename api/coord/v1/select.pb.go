@@ -176,8 +176,7 @@ type SelectResponse struct {
 	DeadLetter *DeadLetter `protobuf:"bytes,7,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	// For a limiter, as in TakeTokensResponse.
 	Clock *durationpb.Duration `protobuf:"bytes,8,opt,name=clock,proto3" json:"clock,omitempty"`
-	// How much longer the cluster keeps the result of a once. Not set if it stays, nor in the
-	// answer to a repeated call.
+	// How much longer the cluster keeps the result of a once. Not set if it stays.
 	ExpiresIn     *durationpb.Duration `protobuf:"bytes,9,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
