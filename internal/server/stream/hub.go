@@ -273,9 +273,9 @@ func refused(session waitqueue.SessionID, r machine.Refusal) func() error {
 
 // maxOutboxBytes limits the outcomes that wait for a slow client, by estimate. The handler may be
 // sending as much again. The limit is above what a session can get at once after an Attach: an
-// outcome for each seq that it wants and, if it was revoked, one for each call that holds. It has
-// room for one range of slots in each hold.
-const maxOutboxBytes = (machine.MaxWanted+session.MaxOpenCalls)*protocol.OutcomeBytes + session.MaxOpenCalls*protocol.SlotRangeBytes + 1<<20
+// outcome for each seq that it wants and, if it was revoked, one for each call that holds. Slots count only
+// towards maxBacklogBytes, because the holds of one session can have hundreds of thousands of ranges.
+const maxOutboxBytes = (machine.MaxWanted+session.MaxOpenCalls)*protocol.OutcomeBytes + 1<<20
 
 // maxBacklogBytes limits all outboxes of a node together. Beyond it, streams that use more than an
 // equal share are cut. Otherwise many clients that do not read could fill the memory, each within
@@ -305,6 +305,7 @@ type outbox struct {
 	attached *machine.Event // is sent first
 	queue    []protocol.Outcome
 	bytes    int          // of queue and attached
+	slots    int          // the part of bytes that slots take
 	sending  int          // of what the handler is sending
 	end      func() error // makes the error for the client; nil until the stream is cut
 }
@@ -352,10 +353,11 @@ func (o *outbox) push(events []machine.Event, streams int) bool {
 	for i := range events {
 		out := protocol.NewOutcome(&events[i])
 		bytes += out.Size()
+		o.slots += len(out.Slots) * protocol.SlotRangeBytes
 		o.queue = append(o.queue, out)
 	}
 	o.count(bytes, o.sending)
-	return o.bytes <= maxOutboxBytes && !o.all.over(o.bytes+o.sending, streams)
+	return o.bytes-o.slots <= maxOutboxBytes && !o.all.over(o.bytes+o.sending, streams)
 }
 
 // cut ends the stream once its outbox is sent. The handler calls why for the error, which is nil if
@@ -394,7 +396,7 @@ func (o *outbox) drain(spare []protocol.Outcome) contents {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := contents{attached: o.attached, outcomes: o.queue, end: o.end}
-	o.attached, o.queue = nil, spare[:0]
+	o.attached, o.queue, o.slots = nil, spare[:0], 0
 	o.count(0, o.bytes) // the handler has sent what it took before
 	return out
 }

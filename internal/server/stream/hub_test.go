@@ -157,3 +157,18 @@ func TestBacklog(t *testing.T) {
 		t.Errorf("%d bytes count after the last outbox was discarded", held)
 	}
 }
+
+// A session must be able to attach again, however scattered the slots of its holds are.
+func TestOutboxTakesScatteredSlots(t *testing.T) {
+	o := newOutbox(new(backlog))
+	grant := []machine.Event{{Type: machine.EventOutcome, Slots: make([]machine.SlotRange, 1_000)}}
+	for i := range 2_000 {
+		if !o.push(grant, 1) {
+			t.Fatalf("hold %d does not fit", i)
+		}
+	}
+	o.drain(nil)
+	if o.push([]machine.Event{{Type: machine.EventOutcome, Data: string(make([]byte, maxOutboxBytes))}}, 1) {
+		t.Error("slots that were sent still raise the limit")
+	}
+}
