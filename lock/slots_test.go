@@ -1,6 +1,8 @@
 package lock_test
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -69,4 +71,31 @@ func TestSlotsAgainstModel(t *testing.T) {
 			}
 		}
 	})
+}
+
+// BenchmarkSlots measures a grant and a release of a semaphore that is always full. Holds of different
+// sizes scatter the slots, and each range costs time.
+func BenchmarkSlots(b *testing.B) {
+	for _, c := range []struct{ limit, most int64 }{{1_000, 1}, {1_000, 20}, {65_536, 2_000}} {
+		b.Run(fmt.Sprintf("limit=%d,permits=1-%d", c.limit, c.most), func(b *testing.B) {
+			r, random := lock.NewRoom(), rand.New(rand.NewPCG(1, 2))
+			r.Resize(semaphore("s"), c.limit)
+			type hold struct {
+				id  waitqueue.ID
+				arm waitqueue.Arm
+			}
+			var holds []hold
+			for call := 1; b.Loop(); call++ {
+				next := hold{id(call), permits("s", 1+random.Int64N(c.most), 0)}
+				for r.Ready(next.arm) != waitqueue.Ready {
+					i, last := random.IntN(len(holds)), len(holds)-1
+					r.Release(holds[i].id, holds[i].arm, holds[i].arm.N)
+					holds[i], holds = holds[last], holds[:last]
+				}
+				r.Commit(next.id, next.arm, 0, nil)
+				r.AssignSlots(next.id, next.arm)
+				holds = append(holds, next)
+			}
+		})
+	}
 }
