@@ -108,20 +108,7 @@ Exit codes of all other commands:
 	a.tls.register(flags)
 	flags.BoolVar(&a.insecure, "insecure-allow-remote", false, "connect to other machines without TLS; only for networks that you trust")
 	flags.StringVar(&a.tokenFile, "token-file", "", "`file` with the token that authenticates you (default $COORD_TOKEN_FILE)")
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if isCompletion(cmd) {
-			return nil // it reads the flags of the line that is being typed
-		}
-		_, wide := cmd.Annotations[supportsWide]
-		_, graph := cmd.Annotations[supportsDot]
-		switch {
-		case a.output == formatTable, a.output == formatJSON, wide && a.output == formatWide, graph && a.output == formatDot:
-			return a.prepareConnection(cmd)
-		case wide:
-			return usageError(cmd, "unknown format -o "+quote(a.output)+": use table, wide or json")
-		}
-		return usageError(cmd, "unknown format -o "+quote(a.output)+": use table or json")
-	}
+	root.PersistentPreRunE = a.prepare
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err) })
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
@@ -135,6 +122,22 @@ Exit codes of all other commands:
 	checkHelpTopic(root)
 	a.registerCompletions(root)
 	return root
+}
+
+// prepare checks the global flags before a command runs.
+func (a *app) prepare(cmd *cobra.Command, _ []string) error {
+	if isCompletion(cmd) {
+		return nil // it reads the flags of the line that is being typed
+	}
+	_, wide := cmd.Annotations[supportsWide]
+	_, graph := cmd.Annotations[supportsDot]
+	switch {
+	case a.output == formatTable, a.output == formatJSON, wide && a.output == formatWide, graph && a.output == formatDot:
+		return a.prepareConnection(cmd)
+	case wide:
+		return usageError(cmd, "unknown format -o "+quote(a.output)+": use table, wide or json")
+	}
+	return usageError(cmd, "unknown format -o "+quote(a.output)+": use table or json")
 }
 
 // prepareConnection reads the certificates and checks the token file, unless the command needs no
