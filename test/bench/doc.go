@@ -2,7 +2,7 @@
 // compares it with other lock services. They take turns in one run, and only one of them runs at a time,
 // because on a shared machine only the ratios within a run are meaningful.
 //
-//	go run ./test/bench -out results               # everything, in six minutes
+//	go run ./test/bench -out results               # everything, in seven minutes
 //	go run ./test/bench -parts pairs -only 'coordd,|etcd'
 //	go run ./test/bench -scale                     # about six minutes, 6 GB of memory and 1 GB of disk
 //
