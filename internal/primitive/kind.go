@@ -43,6 +43,10 @@ func Kinds() iter.Seq[Kind] {
 // Valid reports whether k is one of the kinds. A message of a later version may have others.
 func (k Kind) Valid() bool { return k >= Lock && k < end }
 
+// Optional reports whether calls about all kinds need no right to this one. Credentials files may name
+// each kind of the first release, and cannot know later ones.
+func (k Kind) Optional() bool { return k > Channel }
+
 // HasRounds reports whether the queue of such an object serves groups in turn.
 func (k Kind) HasRounds() bool { return k == Semaphore }
 

@@ -218,7 +218,7 @@ func (r *ruleSet) decideName(v Verb, k Kind, name string) (allowed, denied bool)
 }
 
 // decidePrefix returns whether the rules allow a verb for all names that begin with prefix, and
-// whether they deny it for some of them. AnyKind stands for all kinds of objects.
+// whether they deny it for some of them. AnyKind stands for all kinds of objects that are not optional.
 //
 // It looks at all rules, because such calls are rare. It may refuse too much, but never allows too
 // much: a rule for all kinds counts as taking a verb away even where a rule for the kind takes
@@ -227,6 +227,9 @@ func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed, denied b
 	if k == AnyKind {
 		allowed = true
 		for each := range primitive.Kinds() {
+			if each.Optional() {
+				continue // the server leaves them out of the answer instead
+			}
 			a, d := r.decidePrefix(v, Kind(each), prefix)
 			allowed, denied = allowed && a, denied || d
 		}

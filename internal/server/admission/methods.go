@@ -215,7 +215,7 @@ func objectMethods() map[string]MethodRule {
 		coordv1.InspectService_DescribeObject_FullMethodName: objectOfKind(rights.Read),
 		coordv1.InspectService_ExplainObject_FullMethodName:  objectOfKind(rights.Read),
 		coordv1.InspectService_GetHistory_FullMethodName:     objectOfKind(rights.Read),
-		coordv1.InspectService_GetWaitGraph_FullMethodName:   {permissions: []Permission{{rights.Read, rights.All(rights.AnyKind)}}},
+		coordv1.InspectService_GetWaitGraph_FullMethodName:   fromRequest(waitGraphPermissions),
 		coordv1.InspectService_Watch_FullMethodName:          fromRequest(watchPermissions),
 	}
 }
@@ -265,6 +265,14 @@ func watchPermissions(r *coordv1.WatchRequest) []Permission {
 		return []Permission{{rights.Read, withPrefix(r.GetKind(), "")}}
 	}
 	return []Permission{{rights.Read, resource(protocol.ParseKind(r.GetKind()), r.GetName())}}
+}
+
+func waitGraphPermissions(r *coordv1.GetWaitGraphRequest) []Permission {
+	all := []Permission{{rights.Read, rights.All(rights.AnyKind)}}
+	if k := protocol.ParseKind(r.GetKind()); k.Optional() {
+		return append(all, Permission{rights.Read, rights.All(rights.Kind(k))})
+	}
+	return all
 }
 
 // noResource is a kind of resource to which no rule of the credentials file applies.

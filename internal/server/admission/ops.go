@@ -9,6 +9,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/audit"
 	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/telemetry"
@@ -268,6 +269,24 @@ func (c *Controller) isHidden(caller *Caller, on waitqueue.Object) bool {
 		}
 	}
 	return true
+}
+
+// HiddenKinds returns the kinds that an answer about all objects with a prefix must leave out: the optional
+// ones of which the caller may not read all such objects.
+func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []primitive.Kind) {
+	caller := CallerOf(ctx)
+	if c.cfg.Rights == nil || caller == nil {
+		return nil
+	}
+	for k := range primitive.Kinds() {
+		if !k.Optional() {
+			continue
+		}
+		if ok, _ := c.cfg.Rights.Authorize(caller.identity.Principal, rights.Read, withPrefix(coordv1.Kind(k), prefix)); !ok {
+			hidden = append(hidden, k)
+		}
+	}
+	return hidden
 }
 
 // Redact returns the cycle of a deadlock as the caller may see it. Objects that are hidden from the

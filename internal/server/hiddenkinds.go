@@ -1,0 +1,45 @@
+package server
+
+import (
+	"slices"
+
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/waitqueue"
+)
+
+// A call about all kinds needs no right to the optional ones, so that older credentials files stay valid.
+// These functions take the kinds that the caller may not read out of the answer.
+
+// hideInList ends a list at its first hidden object, since optional kinds come last. Skipping the object
+// would not do: the token for the next page could tell its name.
+func hideInList(list *machine.ObjectList, hidden []primitive.Kind) {
+	if i := slices.IndexFunc(list.Objects, func(s machine.Summary) bool { return slices.Contains(hidden, s.On.Kind) }); i >= 0 {
+		list.Objects, list.More = list.Objects[:i], false
+	}
+}
+
+// hideInChanges returns the changes of the objects that are not hidden.
+func hideInChanges(changes []machine.Change, hidden []primitive.Kind) []machine.Change {
+	if len(hidden) == 0 {
+		return changes
+	}
+	return slices.DeleteFunc(slices.Clone(changes), func(c machine.Change) bool { return slices.Contains(hidden, c.On.Kind) })
+}
+
+// hideInGraph removes the names of hidden objects and the notes of their waiters, as in a deadlock.
+func hideInGraph(g *machine.WaitGraph, hidden []primitive.Kind) {
+	for i := range g.Calls {
+		c := &g.Calls[i]
+		for k := range c.Objects {
+			if slices.Contains(hidden, c.Objects[k].On.Kind) {
+				c.Objects[k], c.Note = machine.ObjectRef{}, ""
+			}
+		}
+	}
+	for i := range g.Edges {
+		if slices.Contains(hidden, g.Edges[i].On.Kind) {
+			g.Edges[i].On = waitqueue.Object{}
+		}
+	}
+}
