@@ -142,14 +142,14 @@ func TestJobsNeedTheirVersion(t *testing.T) {
 	}
 }
 
-// An End without a stream cannot be refused, so before version 6 it ignores Unused.
-func TestUnusedNeedsItsVersion(t *testing.T) {
-	for version, counts := range map[string]bool{"upgrade 5": false, "upgrade 6": true} {
+// Without a retry policy, each delivery counts as an attempt, in all versions.
+func TestUnusedNeedsAPolicy(t *testing.T) {
+	for setup, counts := range map[string]bool{"upgrade 5": false, "upgrade 6": false, "upgrade 6; call u p policy q/1 backoff=1s": true} {
 		after := func(end string) uint64 {
-			return machineOf(t, version, "caller u", "call u s send q/1 v; call u r recvack q", end).Hash()
+			return machineOf(t, "caller u", setup, "call u s send q/1 v; call u r recvack q", end).Hash()
 		}
 		if got := after("call u r end") != after("call u r end unused"); got != counts {
-			t.Errorf("after %s Unused has an effect: %v", version, got)
+			t.Errorf("after %s Unused has an effect: %v", setup, got)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (m *Machine) returnElement(id waitqueue.ID, a waitqueue.Arm, why Ending, ho
 	switch {
 	case m.version < VersionOfChannels:
 		m.channels.Release(id, a, a.N)
-	case how.unused:
+	case how.unused && m.Traits(a.On).Policy != waitqueue.RetryPolicy{}:
 		m.channels.Undeliver(id, a.On)
 	case m.channels.Fail(id, a.On, cmp.Or(how.reason, defaultReason(why)), how.permanent):
 		m.markChanged(channel.Named(m.Traits(a.On).Policy.DeadLetter))

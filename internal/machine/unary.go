@@ -108,7 +108,7 @@ func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 		m.answer(id, waitqueue.Over, 0)
 		return
 	}
-	m.giveUp(id, c.Op.Unused && m.version >= VersionOfJobs)
+	m.giveUp(id, c.Op.Unused)
 }
 
 // answerRequestRetry answers a retry with what the request has become. While the request waits, the

@@ -77,7 +77,7 @@ func retryBugs() []bug {
 			"channel/retry.go", "d.attempts >= p.MaxAttempts", "d.attempts > p.MaxAttempts",
 		}}},
 		{"retry-crash-is-free", "a worker's crash does not count as an attempt", catcher, []edit{{
-			"internal/machine/retries.go", "case how.unused:", "case how.unused || why == EndExpired:",
+			"internal/machine/retries.go", "case how.unused &&", "case (how.unused || why == EndExpired) &&",
 		}}},
 		{"retry-unused-counts", "the client lets an attempt count although its program never saw the element", catcher, []edit{{
 			"internal/clientsession/call.go", "\t\tc.used = false\n", "",

@@ -30,7 +30,7 @@ func (m *logModel) endAttempt(w *world, on *objectState, id waitqueue.ID, why ma
 	el, policy := on.elementOf(w, id), on.policy
 	el.heldBy = waitqueue.ID{}
 	switch {
-	case m.attempt.unused:
+	case m.attempt.unused && policy != waitqueue.RetryPolicy{}:
 		el.attempts--
 		w.coverage.hit(reachedUnusedElement)
 	case m.attempt.permanent || policy.MaxAttempts > 0 && el.attempts >= policy.MaxAttempts:

@@ -2238,7 +2238,7 @@ type End struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
 	// The program has not seen a grant of the target. If there was one, it does not count as an attempt
-	// at an element, and min_hold does not apply. Clusters before version 6 ignore the field.
+	// under a retry policy, and min_hold does not apply. Clusters before version 6 ignore the field.
 	Unused        bool `protobuf:"varint,2,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
