@@ -52,9 +52,10 @@ run: build ## start a development cluster of three nodes
 
 # The end-to-end tests mostly wait, so they start first, together with one more package for each
 # processor. -ldflags=-s leaves out debug information, which saves a third of the time for linking, and
-# -vet=off a check that is part of `make lint`.
+# -vet=off a check that is part of `make lint`. GOGC=200, the default of coordd, saves the compiler and the
+# tests time too.
 test: ## run all tests; takes about five minutes
-	$(GO) test -vet=off -ldflags=-s -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 15m ./test/e2e ./...
+	GOGC=200 $(GO) test -vet=off -ldflags=-s -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 15m ./test/e2e ./...
 	$(GO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./...
 
 # -count=1, here and above: Go's cache of test results does not notice that the programs have changed.

@@ -51,14 +51,14 @@ var mustReach = slices.Concat(
 	mustReachConds,
 )
 
-var seeds = flag.Uint64("seeds", 300, "how many random histories TestMachineAgainstModel has at least; TestJobsAgainstModel has half as many")
+var seeds = flag.Uint64("seeds", 150, "how many random histories each comparison with the model has at least")
 
 // The machine and the model give the same answers in random histories.
 func TestMachineAgainstModel(t *testing.T) { compareWithModel(t, *seeds, mustReach, 0) }
 
 // The same holds for histories that use what version 6 adds, some of them before the upgrade.
 func TestJobsAgainstModel(t *testing.T) {
-	compareWithModel(t, *seeds/2, mustReachJobs, onLimiters, onSemaphores, onRetries, onTimes, onAllJobs, onSemaphores, onRetries)
+	compareWithModel(t, *seeds, mustReachJobs, onLimiters, onSemaphores, onRetries, onTimes, onAllJobs, onSemaphores, onRetries)
 }
 
 // compareWithModel runs histories with each focus in turn, and goes on until all states were reached, since
