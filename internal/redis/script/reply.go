@@ -1,0 +1,24 @@
+package script
+
+// A Reply is the answer of a script. It is the same in RESP2 and RESP3, except for the encoding of Nil:
+// Redis answers Nil for Lua's false and nil, and the integer 1 for true, in both.
+type Reply struct {
+	Kind  Kind
+	Int   int64   // for Integer
+	Text  string  // for Status and Bulk
+	Items []Reply // for Array
+}
+
+// A Kind is the type of a Reply in the Redis protocol.
+type Kind uint8
+
+const (
+	Nil     Kind = iota + 1 // "$-1" in RESP2, "_" in RESP3
+	Integer                 // ":1"
+	Status                  // "+OK"
+	Bulk                    // "$5", then five bytes
+	Array                   // "*2", then two replies
+)
+
+func null() Reply           { return Reply{Kind: Nil} }
+func integer(n int64) Reply { return Reply{Kind: Integer, Int: n} }
