@@ -35,6 +35,8 @@
 //     later. Whenever that is not certain, the error is ErrUnknown.
 //  6. Each entry has a version and a checksum. A node that cannot decode an entry stops before it
 //     applies it.
+//  7. A call of [Log.Confirm] succeeds only by a round that began after the call (confirm.go). Reads that
+//     are confirmed in this way are linearizable without an entry, and depend on no clock.
 //
 // # An entry that fails within a term
 //

@@ -67,7 +67,7 @@ type Snapshot interface {
 
 // An Engine replicates opaque entries. Package hraft implements it on hashicorp/raft and package
 // etcdlog on etcd. Package enginetest has the tests that every engine must pass. All methods may be
-// called by several goroutines.
+// called by several goroutines. An engine should also be a [Confirmer].
 type Engine interface {
 	// Append replicates data, which AppendEntry made, as one entry. It returns once this node has
 	// applied the entry, with the results of Machine.Apply. The engine keeps data.

@@ -23,7 +23,7 @@ type Config struct {
 	MaxUncommittedBytes int
 
 	// AppendTimeout limits the time to replicate an entry; default 10 s. After it the outcome of the
-	// entry is unknown and the leadership ends.
+	// entry is unknown and the leadership ends. It also limits a round of Confirm.
 	AppendTimeout time.Duration
 
 	// TracerProvider and MeterProvider default to the global ones of OpenTelemetry.
@@ -74,6 +74,9 @@ type Log struct {
 	ahead            queue // commands with the urgency Ahead
 	queue            fairQueue
 	uncommittedBytes int // of all commands that were accepted and not answered yet
+
+	rounds      *roundQueue  // of Confirm; nil between two leaderships
+	entryWaiter chan<- error // gets the outcome of the next entry; may be nil
 }
 
 // A phase decides whether the log accepts commands.

@@ -32,6 +32,8 @@ type proposer struct {
 
 	batch    []command // the commands of the entry in flight
 	commands [][]byte  // their data
+
+	entryWaiter chan<- error // Log.entryWaiter for the entry in flight
 }
 
 // run leads whenever the engine does, until ctx ends.
@@ -69,6 +71,8 @@ func (p *proposer) lead(ctx context.Context, state State, changed <-chan struct{
 	if !p.startLeading() {
 		return nil // the log was closed
 	}
+	stopRounds := p.log.startRounds(ctx, term)
+	defer stopRounds()
 	p.publish(state, true)
 	// Callers often submit the next command as soon as the last one is answered. If an entry did not wait
 	// for these commands, the callers would split into two groups, each of which also waits for the
@@ -118,6 +122,7 @@ func (p *proposer) fillBatch(atLeast int) bool {
 		return false
 	}
 	l.tickRequested, l.asleep = false, false
+	p.entryWaiter, l.entryWaiter = l.entryWaiter, nil
 	p.batch = l.ahead.take(p.batch, 0, p.cfg.MaxEntryBytes)
 	if l.ahead.len() == 0 {
 		p.batch = l.queue.take(p.batch, p.cfg.MaxEntryBytes)
@@ -130,6 +135,9 @@ func (p *proposer) fillBatch(atLeast int) bool {
 func (p *proposer) commitBatch(ctx context.Context, term uint64) (time.Duration, error) {
 	entry, results, err := p.appendEntry(ctx, term)
 	failpoint.Here(failpoint.EntryApplied)
+	if p.entryWaiter != nil {
+		p.entryWaiter <- err // it has room for one value
+	}
 	size := 0
 	for i := range p.batch {
 		size += p.batch[i].size()

@@ -9,6 +9,7 @@
 //     was applied once or never.
 //  3. When a node reports that it leads, its machine has all commands that succeeded before.
 //  4. The sum of all time increments is never more than the time that passed.
+//  5. Log.Confirm succeeds only on a leader that reaches a majority after the call began.
 //
 // To test an engine, implement [Cluster] for it and call [Suite.Run].
 package enginetest

@@ -24,6 +24,8 @@ type node struct {
 	machine *history
 	engine  raftstore.Engine
 	log     *raftstore.Log
+
+	delaying *delayingEngine // between log and engine; nil if the engine is no Confirmer
 }
 
 // A harness runs one test. It records what the callers were told.
@@ -93,6 +95,10 @@ func (h *harness) start(i int) *node {
 		h.t.Fatalf("start node %d: %v", i, err)
 	}
 	n.engine = engine
+	if c, ok := engine.(raftstore.Confirmer); ok {
+		n.delaying = &delayingEngine{Engine: engine, confirmer: c}
+		engine = n.delaying
+	}
 	n.log = raftstore.NewLog(engine, raftstore.Config{})
 	h.setNode(i, n)
 	return n

@@ -32,6 +32,7 @@
 //  5. A follower reads everything at one revision and watches the keys from the next revision on. Each entry
 //     must have the index after the last one. If it has not, or if etcd has compacted the revisions
 //     that the follower needs, the follower reads everything again.
+//  6. The leader confirms its term for a read (Engine.Confirm) by a linearizable read of the key leader.
 //
 // # Invariants
 //

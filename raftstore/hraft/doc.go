@@ -78,6 +78,9 @@
 //	    loop: terms go back, a node votes twice   voteStore               TestVotesKeepOrder (2)
 //	14  for the same reason a deposed leader      checkedTransport        TestFault14DeposedLeaderWrites
 //	    writes an entry in its successor's term
+//	15  VerifyLeader counts answers to            Engine.Confirm sends    TestFault15LateAnswers
+//	    heartbeats from before the call, and      its own heartbeats      TestConfirmNeedsVoters (2)
+//	    answers of nodes without a vote
 //	 -  a follower waits for minutes for the      acceptedConn            TestLeaderLostWithinSnapshot
 //	    rest of a snapshot whose leader is gone
 //	 -  a crash after a snapshot was installed    deleteStaleLog          TestCrashWithinInstall

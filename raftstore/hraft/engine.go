@@ -65,6 +65,8 @@ type Engine struct {
 	draining     bool          // new calls of raft are refused
 	pendingCalls int           // calls of raft without an answer
 	drained      chan struct{} // closed when draining is true and pendingCalls is 0
+
+	confirmsInFlight map[raft.Server]chan struct{} // see askVoter; guarded by mu
 }
 
 var _ raftstore.Engine = (*Engine)(nil)

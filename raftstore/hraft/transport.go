@@ -20,7 +20,7 @@ const (
 	// disk. It is also how long a node keeps using a connection whose other end is gone.
 	rpcTimeout = 3 * time.Second
 
-	// poolSize is the number of connections kept to each node: for heartbeats, entries and votes.
+	// poolSize is the number of connections kept to each node: for heartbeats, entries, and votes or Confirm.
 	poolSize = 3
 )
 

@@ -1,0 +1,27 @@
+package etcdlog
+
+import (
+	"context"
+	"fmt"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"coordd.dev/raftstore"
+)
+
+var _ raftstore.Confirmer = (*Engine)(nil)
+
+// Confirm is part of raftstore.Confirmer. It reads the key leader. etcd treats a transaction without writes as a
+// linearizable read, for which it logs nothing. Confirm does not use the goroutine of run, so that it does not
+// wait for an append.
+func (e *Engine) Confirm(ctx context.Context, term uint64) error {
+	res, err := e.commit(ctx, txn{then: []clientv3.Op{clientv3.OpGet(keyLeader)}})
+	if err != nil {
+		return fmt.Errorf("read the key %s: %w", keyLeader, err)
+	}
+	leader := res.Responses[0].GetResponseRange().Kvs
+	if len(leader) == 0 || uint64(leader[0].CreateRevision) != term {
+		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errDeposed)
+	}
+	return nil
+}

@@ -1,0 +1,116 @@
+package hraft
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"coordd.dev/raftstore"
+)
+
+// confirmRetryDelay is the pause after a heartbeat of Confirm has failed. Without it, each call would dial a
+// node that is down.
+const confirmRetryDelay = 10 * time.Millisecond
+
+var _ raftstore.Confirmer = (*Engine)(nil)
+
+// Confirm is part of raftstore.Confirmer. It sends a heartbeat to each other voter, and waits until a majority
+// is known to be still in the term. A later leader needs the vote of one of these nodes.
+//
+// raft's VerifyLeader cannot be used: it also counts answers to heartbeats that were sent before the call. A
+// leader that was suspended finds such answers in its connections, although another node has led since.
+func (e *Engine) Confirm(ctx context.Context, term uint64) error {
+	servers := e.raft.GetConfiguration().Configuration().Servers
+	if !e.leadsIn(term) { // checked afterwards, so that the configuration is one of this term
+		return raftstore.ErrNotLeader
+	}
+	var others []raft.Server
+	voters := 0
+	for _, s := range servers {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if string(s.ID) != e.cfg.LocalID {
+			others = append(others, s)
+		}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers, err := e.askVoters(ctx, term, others)
+	if err != nil {
+		return err
+	}
+	// This node counts unless it is removing itself from the voters.
+	for inTerm := voters - len(others); inTerm <= voters/2; inTerm++ {
+		select {
+		case ok := <-answers:
+			if !ok {
+				return raftstore.ErrNotLeader
+			}
+		case <-ctx.Done():
+			return fmt.Errorf("wait for a majority: %w", context.Cause(ctx))
+		}
+	}
+	return nil
+}
+
+// leadsIn reports whether raft leads in a term that it has entered before. See readState for the order of the
+// reads.
+func (e *Engine) leadsIn(term uint64) bool {
+	return e.raft.State() == raft.Leader && e.raft.CurrentTerm() == term
+}
+
+// askVoters calls askVoter for each of the voters, and returns a channel that gets the results.
+func (e *Engine) askVoters(ctx context.Context, term uint64, voters []raft.Server) (<-chan bool, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.draining { // Close may be waiting for background already
+		return nil, fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errClosed)
+	}
+	answers := make(chan bool, len(voters))
+	inFlight := make(map[raft.Server]chan struct{}, len(voters)) // without the voters that were removed
+	for _, s := range voters {
+		busy := e.confirmsInFlight[s]
+		if busy == nil {
+			busy = make(chan struct{}, 1)
+		}
+		inFlight[s] = busy
+		e.background.Go(func() { answers <- e.askVoter(ctx, term, s, busy) })
+	}
+	e.confirmsInFlight = inFlight
+	return answers, nil
+}
+
+// askVoter sends heartbeats to a voter until one is answered, and reports whether the voter is in the term. It
+// returns false if this node stops leading or ctx ends, at most rpcTimeout later.
+//
+// busy holds a value while a heartbeat to the voter is in flight. Confirm does not wait for a minority, so that
+// requests and connections to a slow voter would otherwise pile up.
+func (e *Engine) askVoter(ctx context.Context, term uint64, voter raft.Server, busy chan struct{}) bool {
+	select {
+	case busy <- struct{}{}:
+		defer func() { <-busy }()
+	case <-ctx.Done():
+		return false
+	}
+	self := e.transport.EncodePeer(raft.ServerID(e.cfg.LocalID), e.transport.LocalAddr())
+	heartbeat := &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.cfg.LocalID), Addr: self},
+		Term:      term,
+	}
+	for ctx.Err() == nil && e.leadsIn(term) {
+		var r raft.AppendEntriesResponse
+		if e.transport.AppendEntries(voter.ID, voter.Address, heartbeat, &r) == nil {
+			return r.Success && r.Term == term
+		}
+		select {
+		case <-time.After(confirmRetryDelay):
+		case <-e.closeStarted:
+			return false
+		}
+	}
+	return false
+}
