@@ -20,5 +20,8 @@ const (
 	Array                   // "*2", then two replies
 )
 
-func null() Reply           { return Reply{Kind: Nil} }
-func integer(n int64) Reply { return Reply{Kind: Integer, Int: n} }
+func null() Reply                { return Reply{Kind: Nil} }
+func integer(n int64) Reply      { return Reply{Kind: Integer, Int: n} }
+func okay() Reply                { return Reply{Kind: Status, Text: "OK"} }
+func bulk(text string) Reply     { return Reply{Kind: Bulk, Text: text} }
+func array(items ...Reply) Reply { return Reply{Kind: Array, Items: items} }

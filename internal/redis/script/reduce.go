@@ -1,0 +1,275 @@
+package script
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Limits of the reduction. The longest known script has about 1,100 bytes, and a depth below 10.
+const (
+	maxReducedText = 8 << 10
+	maxDepth       = 40 // of blocks and expressions in each other
+)
+
+// reduce returns the form of a text (rule S2): its tokens, with one space between them, and with _1, _2 and so
+// on for its local variables. The form is a script that does what the text does, apart from the names and
+// line numbers in Lua's error messages. reduce refuses a text if it cannot be sure of that.
+func reduce(text string) (form string, ok bool) {
+	if len(text) > maxReducedText {
+		return "", false
+	}
+	tokens, ok := tokenize(text)
+	if !ok {
+		return "", false
+	}
+	r := renamer{rest: tokens}
+	if r.block(); r.failed || len(r.rest) > 0 {
+		return "", false
+	}
+	words := make([]string, len(tokens))
+	for i, t := range tokens {
+		words[i] = t.text
+	}
+	return strings.Join(words, " "), true
+}
+
+// A renamer gives the local variables their new names, in place. It follows Lua's grammar, because only that
+// tells a variable from a field, and shows where the scope of a variable begins and ends. It refuses repeat,
+// and function statements that are not local. It may accept a text that Lua refuses, but then Lua refuses the
+// form too.
+type renamer struct {
+	rest     []token    // what it has not read yet
+	scope    []variable // the visible local variables; the innermost is the last
+	declared int
+	depth    int
+	failed   bool
+}
+
+type variable struct{ name, newName string }
+
+// fail also drops the remaining tokens, which ends all loops.
+func (r *renamer) fail() { r.failed, r.rest = true, nil }
+
+func (r *renamer) atKind(kind tokenKind) bool { return len(r.rest) > 0 && r.rest[0].kind == kind }
+
+// at reports whether the next token is one of these keywords or signs.
+func (r *renamer) at(texts ...string) bool {
+	return r.atKind(fixed) && slices.Contains(texts, r.rest[0].text)
+}
+
+func (r *renamer) accept(texts ...string) bool {
+	ok := r.at(texts...)
+	if ok {
+		r.rest = r.rest[1:]
+	}
+	return ok
+}
+
+func (r *renamer) expect(texts ...string) {
+	if !r.accept(texts...) {
+		r.fail()
+	}
+}
+
+// name reads a name, and returns its token so that the caller can change it.
+func (r *renamer) name() *token {
+	if !r.atKind(name) {
+		r.fail()
+		return &token{}
+	}
+	t := &r.rest[0]
+	r.rest = r.rest[1:]
+	return t
+}
+
+// declaration reads the names of new variables. The caller adds them to the scope where Lua does.
+func (r *renamer) declaration() (variables []variable) {
+	for more := true; more; more = r.accept(",") {
+		t := r.name()
+		r.declared++
+		v := variable{name: t.text, newName: "_" + strconv.Itoa(r.declared)}
+		t.text, variables = v.newName, append(variables, v)
+	}
+	return variables
+}
+
+// variable reads the use of a variable. A global one keeps its name, which must differ from all new names.
+func (r *renamer) variable() {
+	t := r.name()
+	for _, v := range slices.Backward(r.scope) {
+		if v.name == t.text {
+			t.text = v.newName
+			return
+		}
+	}
+	if strings.HasPrefix(t.text, "_") {
+		r.fail()
+	}
+}
+
+// nest counts one more level until the caller calls leave.
+func (r *renamer) nest() (leave func()) {
+	if r.depth++; r.depth > maxDepth {
+		r.fail()
+	}
+	return func() { r.depth-- }
+}
+
+// block reads statements, in whose scope the given variables are.
+func (r *renamer) block(variables ...variable) {
+	defer r.nest()()
+	outer := len(r.scope)
+	r.scope = append(r.scope, variables...)
+	for !r.atEndOfBlock() {
+		r.statement()
+		r.accept(";")
+	}
+	r.scope = r.scope[:outer]
+}
+
+func (r *renamer) atEndOfBlock() bool { return len(r.rest) == 0 || r.at("end", "else", "elseif") }
+
+func (r *renamer) statement() {
+	switch {
+	case r.accept("local"):
+		r.local()
+	case r.accept("if"):
+		for more := true; more; more = r.accept("elseif") {
+			r.expression()
+			r.expect("then")
+			r.block()
+		}
+		if r.accept("else") {
+			r.block()
+		}
+		r.expect("end")
+	case r.accept("for"):
+		variables := r.declaration()
+		r.expect("=", "in")
+		r.expressions()
+		r.doBlock(variables...)
+	case r.accept("while"):
+		r.expression()
+		r.doBlock()
+	case r.at("do"):
+		r.doBlock()
+	case r.accept("return"):
+		if !r.atEndOfBlock() && !r.at(";") {
+			r.expressions()
+		}
+	case r.accept("break"):
+	default: // a call or an assignment
+		for more := true; more; more = r.accept(",") {
+			r.chain()
+		}
+		if r.accept("=") {
+			r.expressions()
+		}
+	}
+}
+
+func (r *renamer) doBlock(variables ...variable) {
+	r.expect("do")
+	r.block(variables...)
+	r.expect("end")
+}
+
+// local reads what follows "local". A function is visible in its own body, but other variables are not
+// visible in the expressions that initialize them.
+func (r *renamer) local() {
+	if r.accept("function") {
+		r.scope = append(r.scope, r.declaration()...)
+		r.function()
+		return
+	}
+	variables := r.declaration()
+	if r.accept("=") {
+		r.expressions()
+	}
+	r.scope = append(r.scope, variables...)
+}
+
+// function reads the parameters and the body of a function.
+func (r *renamer) function() {
+	var parameters []variable
+	if r.expect("("); !r.at(")") {
+		parameters = r.declaration()
+	}
+	r.expect(")")
+	r.block(parameters...)
+	r.expect("end")
+}
+
+func (r *renamer) expressions() {
+	for more := true; more; more = r.accept(",") {
+		r.expression()
+	}
+}
+
+// expression reads operands with operators between them. Their precedence does not matter for names.
+func (r *renamer) expression() {
+	defer r.nest()()
+	for more := true; more; more = r.accept("+", "-", "*", "/", "%", "^", "..", "==", "~=", "<", "<=", ">", ">=", "and", "or") {
+		for r.at("not", "-", "#") {
+			r.rest = r.rest[1:]
+		}
+		switch {
+		case r.atKind(literal), r.at("nil", "true", "false"):
+			r.rest = r.rest[1:]
+		case r.accept("function"):
+			r.function()
+		case r.accept("{"):
+			r.table()
+		default:
+			r.chain()
+		}
+	}
+}
+
+// chain reads a variable or an expression in parentheses, with the fields, indexes and calls that follow it.
+func (r *renamer) chain() {
+	if r.accept("(") {
+		r.expression()
+		r.expect(")")
+	} else {
+		r.variable()
+	}
+	for {
+		switch {
+		case r.accept(".", ":"):
+			r.name()
+		case r.accept("["):
+			r.expression()
+			r.expect("]")
+		case r.at("(") && r.rest[0].startsLine: // Lua 5.1 refuses this call, but would accept its form
+			r.fail()
+		case r.accept("("):
+			if !r.at(")") {
+				r.expressions()
+			}
+			r.expect(")")
+		case r.accept("{"): // the only argument of a call
+			r.table()
+		case r.atKind(literal): // likewise
+			r.rest = r.rest[1:]
+		default:
+			return
+		}
+	}
+}
+
+// table reads what follows "{".
+func (r *renamer) table() {
+	for more := true; more && !r.at("}"); more = r.accept(",", ";") {
+		if r.accept("[") {
+			r.expression()
+			r.expect("]")
+			r.expect("=")
+		} else if r.atKind(name) && len(r.rest) > 1 && r.rest[1].text == "=" {
+			r.rest = r.rest[2:] // a field
+		}
+		r.expression()
+	}
+	r.expect("}")
+}
