@@ -56,6 +56,8 @@ type Party struct {
 	LockDelayLeft int64          // nanoseconds for which the hold stays without its client; else 0
 	Group         string
 	Slots         []SlotRange // of a holder
+	Key           bool        // the session is a key session; its TTL is 0 if it does not end by itself
+	Place         bool        // the key session is a place
 }
 
 // SessionList is the result of a Sessions command.
@@ -179,6 +181,7 @@ func (m *Machine) newParty(id waitqueue.ID, options *waitqueue.Options, since wa
 	return Party{
 		Session: id.Session, Metadata: l.Metadata, Note: o.Note, Trace: o.Trace, Age: int64(m.clock - since),
 		SinceRenewal: int64(m.clock - st.RenewedAt), TTL: l.TTL, Group: o.Group,
+		Key: l.Key != nil, Place: l.Key != nil && l.Key.Place,
 	}
 }
 
@@ -279,11 +282,11 @@ func (m *Machine) summarize(on waitqueue.Object) Summary {
 	return s
 }
 
-// listSessions returns all live sessions.
+// listSessions returns all live sessions except key sessions, of which there may be a million.
 func (m *Machine) listSessions() SessionList {
 	list := SessionList{Index: m.index}
 	for s, st := range m.sessions.Sessions() {
-		if st.Ended {
+		if st.Ended || st.IsKey() {
 			continue
 		}
 		l, _ := m.sessions.Lease(s)

@@ -34,6 +34,7 @@
 //	kinds.go, channels.go,  ops that exist for some kinds of objects only
 //	maps.go, limiters.go,
 //	semaphores.go, retries.go
+//	keyplan.go, keys.go     locks of Redis clients: what an op would do, and how it is done
 //	delegate.go             locks that a client keeps while nobody else wants them
 //	deadlock.go, graph.go   the search for deadlocks
 //	snapshot.go, load.go    snapshots; restore.go puts one from a backup into a new cluster
@@ -177,6 +178,38 @@
 // the wait, and then looks only at the wait and its own holds. Waits that this leaves open are
 // allowed and counted.
 //
+// # Rules: keys of Redis clients
+//
+// Package keyop describes the ops. Packages internal/server/keys and internal/redis have the other rules
+// of R.
+//
+// R2. What a Redis client takes is an exclusive hold of a key session, which begins and ends with that
+// hold. So expiry, grants, tokens, changes and revocation work as for every hold. Nobody can attach to a
+// key session, renew it or make a call in it, it has no events, and lists of sessions leave it out.
+//
+// R3. OpKey takes, extends, reads or frees up to 100 keys in one step. It is a call of an ordinary
+// session, whose stored result makes it take effect once. Unlike other leases, that of a key may be
+// shortened, because only the client that counts by it does so. A revoked key cannot be extended.
+//
+// R4. A TTL counts on the cluster clock from the entry, which is after the client has sent its command.
+// So a client that counts from sending stops in time, and without a leader a key lasts longer.
+//
+// R8. A Take succeeds only if nobody waits for the lock, whatever the priority of the waiter.
+//
+// R9. A refused Take with Queue gets a place: a key session that waits for the lock like any other
+// waiter. There is one for each lock, owner and value. Once it is granted the lock, the next Take with
+// this owner and value turns it into a key. Until then no op matches it, and it ends after
+// keyop.PlaceTTL. A place that waits has no lease, because renewals would make the log grow with every
+// try. The leader proposes EndPlaces when its client has stopped trying.
+//
+// R10. No op matches the hold of a native client. A refused Take withdraws its delegation (rule F3).
+//
+// R16. Key sessions count towards the limit of holds and towards keyop.MaxKeysPerClient, and not towards
+// MaxSessions.
+//
+// R17. A restore brings the keys of the backup back, with new sessions, their old tokens and their whole
+// TTL. They do not prolong the wait of rule C1. Places are lost.
+//
 // # Rules: limits, versions and hashes
 //
 // H1. Limits that Apply checks are constants of the machine's version and not flags. Nothing that
@@ -222,4 +255,6 @@
 // up to the machine's revision.
 //
 // J11. No limiter has more tokens than its burst. Its reservations are in the order of their times.
+//
+// J12. A key session is live and has one call, which holds its lock or, for a place, waits for it.
 package machine

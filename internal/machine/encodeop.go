@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"coordd.dev/internal/keyop"
 	"coordd.dev/internal/waitqueue"
 	"coordd.dev/internal/wire"
 	"coordd.dev/table"
@@ -59,6 +60,8 @@ func appendOp(b []byte, op *Op) []byte {
 		return op.Policy.Append(wire.AppendString(wire.AppendInt(op.On.Append(b), op.N), op.Codec))
 	case OpRedrive:
 		return wire.AppendInt(wire.AppendString(op.On.Append(b), op.Value), op.N)
+	case OpKey:
+		return op.KeyOp.Append(b)
 	case OpNoop, OpLeave:
 		return b
 	}
@@ -165,6 +168,8 @@ func decodeOp(d *wire.Decoder, op *Op) {
 		op.On, op.N, op.Codec, op.Policy = waitqueue.DecodeObject(d), d.Int(), d.String(), new(waitqueue.DecodeRetryPolicy(d))
 	case OpRedrive:
 		op.On, op.Value, op.N = waitqueue.DecodeObject(d), d.String(), d.Int()
+	case OpKey:
+		op.KeyOp = keyop.DecodeOp(d)
 	case OpNoop, OpLeave:
 	default:
 		d.Fail("unknown op")

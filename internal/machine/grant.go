@@ -192,6 +192,12 @@ func (m *Machine) grant(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitque
 	}
 	m.sessions.AddHold(id, h)
 	m.sessions.AddHeldBytes(id, m.elementBytes(id, &h))
+	if key := m.sessions.Key(id.Session); key != nil { // no client listens to a key session
+		if key.Place {
+			m.startTurn(id.Session)
+		}
+		return
+	}
 	waitedFor := ""
 	if parked {
 		waitedFor = m.traceWaitedFor(w, h.Arms)

@@ -32,7 +32,7 @@ func restore(r *bufio.Reader) (*Machine, error) {
 	if err := in.readFull(head); err != nil {
 		return nil, err
 	}
-	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6, magic7}, string(head)) + 1
+	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6, magic7, magic8}, string(head)) + 1
 	if version == 0 {
 		return nil, cmp.Or(CheckFormat(head), errors.New("the first line is not that of a snapshot"))
 	}
@@ -252,8 +252,9 @@ func (m *Machine) loadSources(take func() (*wire.Decoder, error)) error {
 
 // loadJobs reads what saveJobs emitted.
 func (m *Machine) loadJobs(take func() (*wire.Decoder, error), format int) error {
+	keys, _ := m.sessions.NumKeys()
 	switch {
-	case (format >= 7) != (m.version >= VersionOfJobs):
+	case (format >= 7) != (m.version >= VersionOfJobs), (format >= 8) != (m.version >= VersionOfKeys), format < 8 && keys > 0:
 		return fmt.Errorf("version %d of the machine does not have format %d", m.version, format)
 	case format < 7:
 		return nil

@@ -110,6 +110,8 @@ func (m *Machine) execute(id waitqueue.ID, op *Op) {
 		m.signal(id, op.On, op.N)
 	case OpMap:
 		m.applyMapOp(id, op.On, op.MapOp)
+	case OpKey:
+		m.applyKeyOp(id, op.KeyOp)
 	case OpDelete:
 		m.deleteObject(id, op.On)
 	case OpRefuse:

@@ -237,6 +237,10 @@ func (m *Machine) endSession(s waitqueue.SessionID, why Ending) {
 			m.release(id, why)
 		}
 	}
+	if m.sessions.Key(s) != nil { // no client listens to it
+		m.sessions.End(s, m.clock)
+		return
+	}
 	st, _ := m.sessions.State(s)
 	e := Event{Type: EventEnded, Session: s, Refusal: RefusedOver, Ending: why}
 	if why == EndRevoked || st.Revoked {
@@ -257,12 +261,15 @@ func (m *Machine) revoke(r *Revoke) waitqueue.Code {
 	if _, live := m.sessions.Live(r.Session); !live {
 		return waitqueue.NotFound
 	}
-	if r.Now {
+	key := m.sessions.Key(r.Session)
+	if r.Now || key != nil && key.Place {
 		m.endSession(r.Session, EndRevoked)
 		return waitqueue.Done
 	}
 	m.sessions.Revoke(r.Session)
-	m.recallHolds(r.Session)
+	if key == nil { // a Redis client learns of it when it tries to extend its key
+		m.recallHolds(r.Session)
+	}
 	return waitqueue.Done
 }
 

@@ -79,7 +79,7 @@ func (m *Machine) checkCall(c *Call) Refusal {
 		return RefusedOver
 	}
 	switch l, _ := m.sessions.Lease(c.Session); {
-	case st.Epoch != 0 || l.Secret != c.Secret:
+	case !m.sessions.Unary(c.Session) || l.Secret != c.Secret:
 		return RefusedNotYours
 	case c.Op.Type != OpLeave && c.Request == "" || len(c.Request) > session.MaxRequestID:
 		return RefusedInvalid

@@ -10,6 +10,8 @@
 //	 └────────┴────► result is stored ───────┘
 //
 // A session has two records: its [Lease] never changes, and its [State] changes with every call.
+// A key session stands for one lock of a Redis client. Its lease has a [Key] and may be replaced, it has
+// exactly one call, and it leaves nothing behind when it ends.
 //
 // The package keeps these invariants:
 //

@@ -41,7 +41,8 @@ type Table struct {
 	requests requests // of the sessions without a stream
 
 	// These are derived from the records. Snapshots leave them out, and Restore builds them again.
-	numLive int64 // sessions that have not ended
+	numLive int64 // sessions that have not ended, without key sessions
+	keys    keyIndex
 	timers  cow.Index[timer, struct{}]
 }
 
@@ -62,6 +63,7 @@ func NewTable() Table {
 		holds:   cow.NewTable[waitqueue.ID, Hold](),
 		results: cow.NewTable[waitqueue.ID, StoredResult](),
 		timers:  cow.NewIndex[timer, struct{}](),
+		keys:    newKeyIndex(),
 		cache:   make([]cachedState, cacheSize),
 
 		requests: newRequests(),
@@ -76,9 +78,18 @@ func (t *Table) Open(l Lease, epoch uint64, clock waitqueue.Clock) waitqueue.Ses
 	c := t.slot(t.lastID)
 	t.write(c)
 	*c = cachedState{session: t.lastID, state: State{Epoch: epoch, RenewedAt: clock, lease: &l}, dirty: true}
-	t.numLive++
-	t.setLeaseTimer(t.lastID, clock+waitqueue.Clock(l.TTL))
+	t.count(t.lastID, &l)
+	t.setLeaseTimer(t.lastID, t.dueAt(t.lastID))
 	return t.lastID
+}
+
+// count counts a live session.
+func (t *Table) count(s waitqueue.SessionID, l *Lease) {
+	if l.Key != nil {
+		t.keys.add(s, l.Key)
+	} else {
+		t.numLive++
+	}
 }
 
 // LastID returns the id of the session that was opened last.
@@ -120,11 +131,11 @@ func (t *Table) Live(s waitqueue.SessionID) (State, bool) {
 	return st, ok && !st.Ended
 }
 
-// Unary reports whether a session has no stream, so that its calls have request ids. The session
-// may have ended.
+// Unary reports whether the client of a session makes calls without a stream, so that they have
+// request ids. The session may have ended.
 func (t *Table) Unary(s waitqueue.SessionID) bool {
 	c := t.load(s)
-	return c != nil && c.state.Epoch == 0
+	return c != nil && c.state.Epoch == 0 && c.state.lease.Key == nil
 }
 
 // RequestID returns the request id of a call, or "" if the session has a stream.
@@ -167,8 +178,13 @@ func (t *Table) Revoke(s waitqueue.SessionID) { t.modify(s).Revoked = true }
 // remaining holds are in their lock-delay. The session is forgotten after GracePeriod and after its
 // last lock-delay, so that a description of an object can say whose hold delays it. The time is
 // stored and not derived from the remaining holds, because a node that restores a snapshot in
-// between must come to the same time.
+// between must come to the same time. A key session is forgotten at once.
 func (t *Table) End(s waitqueue.SessionID, clock waitqueue.Clock) {
+	if k := t.Key(s); k != nil {
+		t.keys.remove(k)
+		t.Forget(s)
+		return
+	}
 	forget := clock + waitqueue.Clock(GracePeriod)
 	for _, h := range t.HoldsOf(s) {
 		forget = max(forget, h.DelayedUntil+1) // the timer of the hold fires first
@@ -288,7 +304,7 @@ func (t *Table) Sessions() iter.Seq2[waitqueue.SessionID, State] {
 	}
 }
 
-// Len returns the number of live sessions and the number of holds.
+// Len returns the number of live sessions, without key sessions, and the number of holds.
 func (t *Table) Len() (sessions, holds int64) { return t.numLive, int64(t.holds.Len()) }
 
 // slot returns the only slot in which the state of a session can be.
@@ -395,7 +411,7 @@ func (t *Table) stopLeaseTimer(s waitqueue.SessionID) {
 // NextDue returns when the next timer fires. A lease may end later than its timer says.
 func (t *Table) NextDue() (waitqueue.Clock, bool) {
 	a, _, ok := t.timers.First(timer{at: -1 << 63})
-	return a.at, ok
+	return a.at, ok && a.at != waitqueue.Never
 }
 
 // Due returns the first session or call whose time has come by clock. The caller must deal with it,
@@ -425,8 +441,11 @@ func (t *Table) dueAt(s waitqueue.SessionID) waitqueue.Clock {
 	if !ok {
 		panic("session: a timer of an unknown session")
 	}
-	if st.Ended {
+	switch {
+	case st.Ended:
 		return st.ForgetAt
+	case st.lease.TTL == 0:
+		return waitqueue.Never
 	}
 	return st.RenewedAt + waitqueue.Clock(st.lease.TTL)
 }
