@@ -17,7 +17,8 @@ import (
 const keySeq = 1
 
 // applyKeyOp executes an op of a Redis client. The answer is Done, and its data is the encoded result.
-// The result is stored if the op has changed a key, because the op must not be executed again then.
+// If the op has changed a key, the value of the answer is the index of the entry, and the answer is stored,
+// because the op must not be executed again.
 func (m *Machine) applyKeyOp(id waitqueue.ID, op *keyop.Op) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
@@ -37,6 +38,7 @@ func (m *Machine) applyKeyOp(id waitqueue.ID, op *keyop.Op) {
 	}
 	answer := session.StoredResult{Code: waitqueue.Done, Data: string(r.Append(nil))}
 	if changed {
+		answer.Value = int64(m.index) //nolint:gosec // a log has fewer than 2^63 entries
 		m.answerAndStore(id, answer)
 	} else {
 		m.answerResult(id, answer)
