@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/primitive"
 	"coordd.dev/test/daemons"
 )
 
@@ -89,23 +90,32 @@ func park[Request, Response any](a *api, kind coordv1.Kind, name string, n int64
 // fill makes an object of every kind, in every state that is stored, with two sessions. It waits
 // for a snapshot before it makes the last objects, so that the data have both a snapshot and a log.
 func (a *api) fill(n *daemons.Node) (first, second *coordv1.Lease) {
+	a.awaitStatus(n, "version of the machine with limiters", func(st *coordv1.StatusResponse) bool {
+		return st.GetMachineVersion() >= primitive.VersionOfJobs
+	})
 	first, second = a.open("first"), a.open("second")
 	a.fillLocks(first, second)
 	a.fillLatches(first, second)
 	a.fillChannels(first, second)
+	a.fillJobs(first, second)
+	a.awaitStatus(n, "snapshot", func(st *coordv1.StatusResponse) bool { return st.GetLog().GetSnapshotIndex() > 0 })
+	a.fillMap(first)
+	return first, second
+}
+
+// awaitStatus waits until the status of a node shows that it has something.
+func (a *api) awaitStatus(n *daemons.Node, what string, has func(*coordv1.StatusResponse) bool) {
 	for {
 		st, err := n.Status(a.ctx)
-		if st.GetLog().GetSnapshotIndex() > 0 {
-			break
+		if has(st) {
+			return
 		}
 		select {
 		case <-a.ctx.Done():
-			a.t.Fatalf("there is no snapshot: %v, %v", st, err)
+			a.t.Fatalf("there is no %s: %v, %v", what, st, err)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
-	a.fillMap(first)
-	return first, second
 }
 
 func (a *api) open(name string) *coordv1.Lease {

@@ -7,14 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/test/daemons"
@@ -28,14 +31,17 @@ type state struct {
 }
 
 // observe reads all objects. It leaves out log indexes, revisions, times and slots, because these also
-// change without a call.
+// change without a call. For the same reason it rounds tokens to whole numbers, and the time that is left of a delay
+// to hours.
 func (a *api) observe() state {
 	s := state{Maps: map[string][]*coordv1.MapEntry{}}
 	for _, o := range must(a, a.inspect.ListObjects, &coordv1.ListObjectsRequest{PageSize: 1000}).GetObjects() {
 		d := must(a, a.inspect.DescribeObject, &coordv1.DescribeObjectRequest{Kind: o.GetKind(), Name: o.GetName()}).GetDescription()
 		d.Index, d.Revision = 0, 0
+		d.Tokens, d.DueIn = math.Round(d.GetTokens()), wholeHours(d.GetDueIn())
 		for _, p := range slices.Concat(d.GetHolders(), d.GetWaiters()) {
 			p.For, p.Renewed, p.Slots = nil, nil, nil
+			p.Delayed = wholeHours(p.GetDelayed())
 		}
 		s.Objects = append(s.Objects, d)
 		if o.GetKind() == coordv1.Kind_KIND_MAP {
@@ -46,6 +52,14 @@ func (a *api) observe() state {
 		}
 	}
 	return s
+}
+
+// wholeHours rounds a duration to hours, and keeps nil.
+func wholeHours(d *durationpb.Duration) *durationpb.Duration {
+	if d == nil {
+		return nil
+	}
+	return durationpb.New(d.AsDuration().Round(time.Hour))
 }
 
 // fields returns the state as decoded JSON, because the text of protojson has random spaces.
@@ -167,8 +181,12 @@ func TestStoredData(t *testing.T) {
 				data := t.TempDir()
 				unpack(t, filepath.Join("testdata", release, engine+".tar.gz"), data)
 				_, a := start(t, coordd, data, flags...)
-				first, second := a.observe().expect(t, filepath.Join("testdata", release, engine+".json"))
+				s := a.observe()
+				first, second := s.expect(t, filepath.Join("testdata", release, engine+".json"))
 				a.useSessions(first, second)
+				if s.hasJobs() {
+					a.useJobs(first, second)
+				}
 			})
 		}
 		t.Run(release+"/backup", func(t *testing.T) {
