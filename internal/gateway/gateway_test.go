@@ -168,6 +168,8 @@ func TestPaths(t *testing.T) {
 			switch method {
 			case "SessionService/Attach", "SessionService/AttachMany", "ClusterService/SaveSnapshot", "ClusterService/RestoreSnapshot", "ClusterService/CollectDebug":
 				continue // client streams and streams of bytes have no path
+			case "SessionService/CheckKeys":
+				continue // only nodes may call it
 			}
 			if !ok {
 				t.Errorf("%s has no path", method)

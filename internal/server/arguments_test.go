@@ -64,6 +64,9 @@ func TestEmptyRequests(t *testing.T) {
 		methods := unaryMethods()
 		for _, m := range methods {
 			err := n.invoke(m, dynamicpb.NewMessage(m.Input()))
+			if m.Name() == "CheckKeys" {
+				continue // only nodes may call it
+			}
 			if !valid[m.Name()] {
 				wantInvalid(t, string(m.Name()), err)
 			} else if err != nil {

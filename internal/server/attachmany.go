@@ -50,13 +50,14 @@ func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequ
 
 // serveAttach serves one stream of AttachMany.
 func (s *sessions) serveAttach(ctx context.Context, part *multistream.Stream) error {
-	return s.admission.ServeSubstream(ctx, attachStream{part, ctx}, coordv1.SessionService_Attach_FullMethodName, func(ss grpc.ServerStream) error {
+	return s.admission.ServeSubstream(ctx, attachStream{part: part, ctx: ctx}, coordv1.SessionService_Attach_FullMethodName, func(ss grpc.ServerStream) error {
 		return s.streams.Attach(&grpc.GenericServerStream[coordv1.AttachRequest, coordv1.AttachResponse]{ServerStream: ss}, part)
 	})
 }
 
 // An attachStream makes a part of AttachMany look like a stream of Attach.
 type attachStream struct {
+	withoutHeaders
 	part *multistream.Stream
 	ctx  context.Context //nolint:containedctx // gRPC's streams have one
 }
@@ -85,11 +86,14 @@ func (a attachStream) RecvMsg(request any) error {
 	return nil
 }
 
-// SetHeader implements grpc.ServerStream. The streams have no headers of their own.
-func (attachStream) SetHeader(metadata.MD) error { return nil }
+// withoutHeaders is the rest of grpc.ServerStream for streams that have no headers of their own.
+type withoutHeaders struct{}
+
+// SetHeader implements grpc.ServerStream.
+func (withoutHeaders) SetHeader(metadata.MD) error { return nil }
 
 // SendHeader implements grpc.ServerStream.
-func (attachStream) SendHeader(metadata.MD) error { return nil }
+func (withoutHeaders) SendHeader(metadata.MD) error { return nil }
 
 // SetTrailer implements grpc.ServerStream.
-func (attachStream) SetTrailer(metadata.MD) {}
+func (withoutHeaders) SetTrailer(metadata.MD) {}

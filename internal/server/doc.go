@@ -4,6 +4,7 @@
 // of the packages below it. Imports point down only:
 //
 //	server        services, routing, forwarding, run loop
+//	  keys        commands of Redis clients, on their way to the leader
 //	  stream      session streams, and callers that wait for an outcome
 //	  membership  maintenance of the members, on the leader
 //	  replica     this node's copy of the state, changes for watches, renewals
@@ -21,7 +22,8 @@
 //  1. Every node applies the log, and only the leader serves. Another node forwards a call to the leader, at
 //     most once. Only Status and stale reads are always answered by the node itself.
 //  2. The log decides everything about sessions and objects. A definite answer comes from an applied entry,
-//     never from the present state of a node that may have lost its leadership.
+//     never from the present state of a node that may have lost its leadership. The leader refuses a Redis
+//     client from its state only after a majority has confirmed its leadership.
 //  3. Nothing is proposed before the cluster is founded, so that no fencing token is too low (rule C1).
 //  4. The server never repeats a command by itself. Calls are idempotent, so clients can.
 //  5. Arguments of a unary call are checked here, before the machine knows the request id.
@@ -48,6 +50,7 @@
 //	Watch                             0.3 MiB   256 KiB of texts, then another message
 //	Range                             0.6 MiB   limits of a map
 //	Acquire, Select, LockAll          0.3 MiB   4,096 slots of a hold
+//	CheckKeys                         2.1 MiB   1 MiB of refusals, and one more
 //	an error, as HTTP/2 trailers      6 KiB     apierror.New
 //
 // A request may have 2 MiB:

@@ -14,9 +14,11 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
+	"coordd.dev/internal/keyop"
 	"coordd.dev/internal/machine"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/session"
@@ -150,6 +152,7 @@ func largestAnswers(tb testing.TB) map[string][]proto.Message {
 		},
 		// A message as large as this has no other parts.
 		"SessionService.AttachMany":     {&coordv1.AttachManyResponse{Parts: []*coordv1.StreamPart{{Stream: math.MaxUint32, Message: encoded}}}},
+		"SessionService.CheckKeys":      {largestKeyChecks()},
 		"SessionService.Renew":          {&coordv1.RenewResponse{Renewals: make([]coordv1.Renewal, 10_000)}},
 		"SessionService.ListSessions":   {sessionPage{}.of(manySessions(tb)), sessionPage{size: maxSessionPage}.of(manySessions(tb))},
 		"InspectService.ListObjects":    {objectsOf(listed[0].(machine.ObjectList))},
@@ -212,6 +215,20 @@ func attachedWithMostResults(tb testing.TB) *machine.Event {
 	}
 	e := m.openSession(&machine.Attach{Replaces: s, Wanted: []machine.Range{{First: 1, Last: m.seqs[s]}}})
 	return &e
+}
+
+// largestKeyChecks returns the answer to as many ops as a request can have, of which the first ones have the
+// largest refusals.
+func largestKeyChecks() *coordv1.CheckKeysResponse {
+	largest := keyop.Key{Value: strings.Repeat("v", keyop.MaxValue), Twin: strings.Repeat("w", primitive.MaxMetadata)}
+	checks := make([]keys.Check, (2<<20)/len(new(keyop.Op).Append(nil)))
+	for i := range checks {
+		checks[i].Queue = true
+	}
+	for i := range 10 {
+		checks[i] = keys.Check{Refused: true, Result: keyop.Result{Keys: slices.Repeat([]keyop.Key{largest}, keyop.MaxKeys)}}
+	}
+	return keys.EncodeChecks(checks)
 }
 
 // Clients accept the largest answer of each method.

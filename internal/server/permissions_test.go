@@ -23,6 +23,7 @@ import (
 func methodsByPermission() map[string]string {
 	return map[string]string{
 		"none": "grpc.health.v1.Health/Check grpc.health.v1.Health/List grpc.health.v1.Health/Watch",
+		"node": "SessionService/CheckKeys", // no client has this permission
 		"principal": "grpc.reflection.v1.ServerReflection/ServerReflectionInfo " +
 			"SessionService/Attach SessionService/AttachMany SessionService/Renew SessionService/OpenSession SessionService/CloseSession SessionService/CancelCall " +
 			"LockService/Unlock SemaphoreService/Release ElectionService/Proclaim ElectionService/Resign ElectionService/TransferLeadership " +

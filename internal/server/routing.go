@@ -221,6 +221,8 @@ func (s *Server) isAllowedWhileClosed(method string) bool {
 	switch method {
 	case coordv1.InspectService_Watch_FullMethodName, coordv1.SessionService_RevokeSession_FullMethodName:
 		return true
+	case coordv1.SessionService_CheckKeys_FullMethodName: // it only reads, but is the first step of a change
+		return false
 	}
 	m, err := methodOf(method)
 	return err == nil && m.reads

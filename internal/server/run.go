@@ -70,18 +70,18 @@ func (s *Server) run(ctx context.Context) error {
 
 // leaderTasks are the goroutines that run began for the present leadership.
 type leaderTasks struct {
-	leadership       raftstore.Leadership
-	cancelLookup     context.CancelFunc // stops the lookup of the leader's address
-	cancelReconciler context.CancelFunc // stops the reconciler of the members; only on the leader
+	leadership    raftstore.Leadership
+	cancelLookup  context.CancelFunc // stops the lookup of the leader's address
+	cancelLeading context.CancelFunc // stops the goroutines that only a leader has
 }
 
 func (c *leaderTasks) end() {
-	for _, cancel := range []context.CancelFunc{c.cancelLookup, c.cancelReconciler} {
+	for _, cancel := range []context.CancelFunc{c.cancelLookup, c.cancelLeading} {
 		if cancel != nil {
 			cancel()
 		}
 	}
-	c.cancelLookup, c.cancelReconciler = nil, nil
+	c.cancelLookup, c.cancelLeading = nil, nil
 }
 
 // follow adapts the node to a new leadership.
@@ -98,14 +98,17 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 		return apierror.Deposed("stream", s.leadership.LeaderAddress(), s.leadership.Addresses())
 	})
 	s.hub.ReleaseCallers(term, s.callMoved)
-	if c.cancelReconciler != nil {
-		c.cancelReconciler() // of the previous term
-		c.cancelReconciler = nil
+	if c.cancelLeading != nil {
+		c.cancelLeading() // of the previous term
+		c.cancelLeading = nil
 	}
-	if to.Leading && s.cfg.Ask != nil {
-		var tending context.Context
-		tending, c.cancelReconciler = context.WithCancel(ctx)
-		s.running.Go(func() { s.members.Run(tending) })
+	if to.Leading {
+		var leading context.Context
+		leading, c.cancelLeading = context.WithCancel(ctx)
+		s.running.Go(func() { s.keyChecker.EndSilentPlaces(leading) })
+		if s.cfg.Ask != nil {
+			s.running.Go(func() { s.members.Run(leading) })
+		}
 	}
 	if !moved {
 		return

@@ -33,6 +33,7 @@ import (
 	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/server/stream"
@@ -93,6 +94,9 @@ type Config struct {
 
 	// PerClient limits how much of the node one client may use.
 	PerClient admission.Quota
+
+	// Keys has the options for Redis clients; see Server.Keys.
+	Keys keys.Options
 
 	// Locate returns the client address of a member. For this node it does not block.
 	Locate func(ctx context.Context, nodeID string) (clientAddr string, err error)
@@ -175,6 +179,8 @@ type Server struct {
 	hub        *stream.Hub
 	streams    *stream.Server
 	members    *membership.Reconciler
+	keys       *keys.Service
+	keyChecker *keys.Checker
 	founding   atomic.Bool   // a Bootstrap was proposed and has no result yet
 	saves      chan struct{} // has a token for each backup in progress
 	debugs     chan struct{} // has a token for each CollectDebug in progress
@@ -225,7 +231,25 @@ func New(cfg Config) (*Server, error) {
 	})
 	s.forward = newForwarder(s.cfg)
 	s.telemetry = telemetry.NewServer(s.cfg.TracerProvider, s.cfg.MeterProvider, s.gauges)
+	s.keyChecker = keys.NewChecker(cfg.Log, cfg.Replica, s.leadership)
+	s.keys = keys.New(keys.Config{
+		Options: cfg.Keys, NodeID: cfg.NodeID, NodeName: s.cfg.NodeName, Leader: leaderLink{s}, Checker: s.keyChecker,
+		Log: cfg.Log, Replica: cfg.Replica, Admission: s.admission, Refusals: s.telemetry.Refusals, Logger: s.cfg.Logger,
+	})
 	s.grpc = grpc.NewServer(s.options()...)
+	s.registerServices()
+
+	ctx, cancel := context.WithCancel(context.Background())
+	s.cancel = cancel
+	s.running.Go(func() {
+		if err := s.run(ctx); err != nil {
+			s.fail(err)
+		}
+	})
+	return s, nil
+}
+
+func (s *Server) registerServices() {
 	coordv1.RegisterSessionServiceServer(s.grpc, &sessions{Server: s})
 	coordv1.RegisterLockServiceServer(s.grpc, &locks{Server: s})
 	coordv1.RegisterSemaphoreServiceServer(s.grpc, &semaphores{Server: s})
@@ -243,15 +267,6 @@ func New(cfg Config) (*Server, error) {
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.health.services = servicesOf(s.grpc)
-
-	ctx, cancel := context.WithCancel(context.Background())
-	s.cancel = cancel
-	s.running.Go(func() {
-		if err := s.run(ctx); err != nil {
-			s.fail(err)
-		}
-	})
-	return s, nil
 }
 
 func (s *Server) options() []grpc.ServerOption {
@@ -357,8 +372,9 @@ func (s *Server) Stop(ctx context.Context) error {
 		s.streams.Wait()
 		return nil
 	}
-	close(s.stopping)
 	s.health.Shutdown()
+	s.keys.Close(ctx) // its last calls need the routing
+	close(s.stopping)
 	s.handOver(ctx)
 	failpoint.Here(failpoint.StopHandedOver)
 	close(s.draining)

@@ -819,6 +819,151 @@ func (Renewal) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
+// CheckKeysRequest has commands of Redis clients, encoded as in the log.
+type CheckKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ops           [][]byte               `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckKeysRequest) Reset() {
+	*x = CheckKeysRequest{}
+	mi := &file_coord_v1_session_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckKeysRequest) ProtoMessage() {}
+
+func (x *CheckKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckKeysRequest.ProtoReflect.Descriptor instead.
+func (*CheckKeysRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *CheckKeysRequest) GetOps() [][]byte {
+	if x != nil {
+		return x.Ops
+	}
+	return nil
+}
+
+// CheckKeysResponse has an answer for each op, in the same order.
+type CheckKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Checks        []*KeyCheck            `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckKeysResponse) Reset() {
+	*x = CheckKeysResponse{}
+	mi := &file_coord_v1_session_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckKeysResponse) ProtoMessage() {}
+
+func (x *CheckKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckKeysResponse.ProtoReflect.Descriptor instead.
+func (*CheckKeysResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CheckKeysResponse) GetChecks() []*KeyCheck {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
+// KeyCheck is the leader's answer for one command of a Redis client.
+type KeyCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The encoded result if the op is refused. Empty if the op must go through the log.
+	Refusal []byte `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// The client polls, so the op may ask for a place in the queue.
+	Queue         bool `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyCheck) Reset() {
+	*x = KeyCheck{}
+	mi := &file_coord_v1_session_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyCheck) ProtoMessage() {}
+
+func (x *KeyCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_session_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyCheck.ProtoReflect.Descriptor instead.
+func (*KeyCheck) Descriptor() ([]byte, []int) {
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *KeyCheck) GetRefusal() []byte {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
+func (x *KeyCheck) GetQueue() bool {
+	if x != nil {
+		return x.Queue
+	}
+	return false
+}
+
 type AttachManyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Parts         []*StreamPart          `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
@@ -828,7 +973,7 @@ type AttachManyRequest struct {
 
 func (x *AttachManyRequest) Reset() {
 	*x = AttachManyRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[0]
+	mi := &file_coord_v1_session_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +985,7 @@ func (x *AttachManyRequest) String() string {
 func (*AttachManyRequest) ProtoMessage() {}
 
 func (x *AttachManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[0]
+	mi := &file_coord_v1_session_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +998,7 @@ func (x *AttachManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachManyRequest.ProtoReflect.Descriptor instead.
 func (*AttachManyRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{0}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AttachManyRequest) GetParts() []*StreamPart {
@@ -872,7 +1017,7 @@ type AttachManyResponse struct {
 
 func (x *AttachManyResponse) Reset() {
 	*x = AttachManyResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[1]
+	mi := &file_coord_v1_session_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1029,7 @@ func (x *AttachManyResponse) String() string {
 func (*AttachManyResponse) ProtoMessage() {}
 
 func (x *AttachManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[1]
+	mi := &file_coord_v1_session_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1042,7 @@ func (x *AttachManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachManyResponse.ProtoReflect.Descriptor instead.
 func (*AttachManyResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{1}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AttachManyResponse) GetParts() []*StreamPart {
@@ -928,7 +1073,7 @@ type StreamPart struct {
 
 func (x *StreamPart) Reset() {
 	*x = StreamPart{}
-	mi := &file_coord_v1_session_proto_msgTypes[2]
+	mi := &file_coord_v1_session_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -940,7 +1085,7 @@ func (x *StreamPart) String() string {
 func (*StreamPart) ProtoMessage() {}
 
 func (x *StreamPart) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[2]
+	mi := &file_coord_v1_session_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -953,7 +1098,7 @@ func (x *StreamPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamPart.ProtoReflect.Descriptor instead.
 func (*StreamPart) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{2}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StreamPart) GetStream() uint32 {
@@ -1005,7 +1150,7 @@ type AttachRequest struct {
 
 func (x *AttachRequest) Reset() {
 	*x = AttachRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[3]
+	mi := &file_coord_v1_session_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1162,7 @@ func (x *AttachRequest) String() string {
 func (*AttachRequest) ProtoMessage() {}
 
 func (x *AttachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[3]
+	mi := &file_coord_v1_session_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1175,7 @@ func (x *AttachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachRequest.ProtoReflect.Descriptor instead.
 func (*AttachRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{3}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AttachRequest) GetFrame() isAttachRequest_Frame {
@@ -1102,7 +1247,7 @@ type Attach struct {
 
 func (x *Attach) Reset() {
 	*x = Attach{}
-	mi := &file_coord_v1_session_proto_msgTypes[4]
+	mi := &file_coord_v1_session_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1259,7 @@ func (x *Attach) String() string {
 func (*Attach) ProtoMessage() {}
 
 func (x *Attach) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[4]
+	mi := &file_coord_v1_session_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1272,7 @@ func (x *Attach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attach.ProtoReflect.Descriptor instead.
 func (*Attach) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{4}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Attach) GetSessionId() uint64 {
@@ -1204,7 +1349,7 @@ type Who struct {
 
 func (x *Who) Reset() {
 	*x = Who{}
-	mi := &file_coord_v1_session_proto_msgTypes[5]
+	mi := &file_coord_v1_session_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1361,7 @@ func (x *Who) String() string {
 func (*Who) ProtoMessage() {}
 
 func (x *Who) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[5]
+	mi := &file_coord_v1_session_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1374,7 @@ func (x *Who) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Who.ProtoReflect.Descriptor instead.
 func (*Who) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{5}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Who) GetName() string {
@@ -1257,7 +1402,7 @@ type SeqRange struct {
 
 func (x *SeqRange) Reset() {
 	*x = SeqRange{}
-	mi := &file_coord_v1_session_proto_msgTypes[6]
+	mi := &file_coord_v1_session_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1414,7 @@ func (x *SeqRange) String() string {
 func (*SeqRange) ProtoMessage() {}
 
 func (x *SeqRange) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[6]
+	mi := &file_coord_v1_session_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1427,7 @@ func (x *SeqRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeqRange.ProtoReflect.Descriptor instead.
 func (*SeqRange) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{6}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SeqRange) GetFirst() uint64 {
@@ -1311,7 +1456,7 @@ type Ops struct {
 
 func (x *Ops) Reset() {
 	*x = Ops{}
-	mi := &file_coord_v1_session_proto_msgTypes[7]
+	mi := &file_coord_v1_session_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1468,7 @@ func (x *Ops) String() string {
 func (*Ops) ProtoMessage() {}
 
 func (x *Ops) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[7]
+	mi := &file_coord_v1_session_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1481,7 @@ func (x *Ops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ops.ProtoReflect.Descriptor instead.
 func (*Ops) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Ops) GetOps() []*Op {
@@ -1383,6 +1528,7 @@ type Op struct {
 	//	*Op_Nack
 	//	*Op_SetRetryPolicy
 	//	*Op_Redrive
+	//	*Op_Key
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1390,7 +1536,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_coord_v1_session_proto_msgTypes[8]
+	mi := &file_coord_v1_session_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1402,7 +1548,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[8]
+	mi := &file_coord_v1_session_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1415,7 +1561,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Op) GetSeq() uint64 {
@@ -1648,6 +1794,15 @@ func (x *Op) GetRedrive() *Redrive {
 	return nil
 }
 
+func (x *Op) GetKey() []byte {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Key); ok {
+			return x.Key
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -1748,6 +1903,11 @@ type Op_Redrive struct {
 	Redrive *Redrive `protobuf:"bytes,25,opt,name=redrive,proto3,oneof"`
 }
 
+type Op_Key struct {
+	// A command of a Redis client, encoded as in the log. Only the nodes of the cluster may send it.
+	Key []byte `protobuf:"bytes,26,opt,name=key,proto3,oneof"`
+}
+
 func (*Op_Wait) isOp_Op() {}
 
 func (*Op_End) isOp_Op() {}
@@ -1796,6 +1956,8 @@ func (*Op_SetRetryPolicy) isOp_Op() {}
 
 func (*Op_Redrive) isOp_Op() {}
 
+func (*Op_Key) isOp_Op() {}
+
 // Arm is one object that a call waits for.
 type Arm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1835,7 +1997,7 @@ type Arm struct {
 
 func (x *Arm) Reset() {
 	*x = Arm{}
-	mi := &file_coord_v1_session_proto_msgTypes[9]
+	mi := &file_coord_v1_session_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +2009,7 @@ func (x *Arm) String() string {
 func (*Arm) ProtoMessage() {}
 
 func (x *Arm) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[9]
+	mi := &file_coord_v1_session_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +2022,7 @@ func (x *Arm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Arm.ProtoReflect.Descriptor instead.
 func (*Arm) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{9}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Arm) GetKind() Kind {
@@ -1968,7 +2130,7 @@ type TokenBucket struct {
 
 func (x *TokenBucket) Reset() {
 	*x = TokenBucket{}
-	mi := &file_coord_v1_session_proto_msgTypes[10]
+	mi := &file_coord_v1_session_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2142,7 @@ func (x *TokenBucket) String() string {
 func (*TokenBucket) ProtoMessage() {}
 
 func (x *TokenBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[10]
+	mi := &file_coord_v1_session_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2155,7 @@ func (x *TokenBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenBucket.ProtoReflect.Descriptor instead.
 func (*TokenBucket) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TokenBucket) GetRate() float64 {
@@ -2050,7 +2212,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_coord_v1_session_proto_msgTypes[11]
+	mi := &file_coord_v1_session_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2224,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[11]
+	mi := &file_coord_v1_session_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2237,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Wait) GetArms() []*Arm {
@@ -2183,7 +2345,7 @@ type NamedHold struct {
 
 func (x *NamedHold) Reset() {
 	*x = NamedHold{}
-	mi := &file_coord_v1_session_proto_msgTypes[12]
+	mi := &file_coord_v1_session_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +2357,7 @@ func (x *NamedHold) String() string {
 func (*NamedHold) ProtoMessage() {}
 
 func (x *NamedHold) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[12]
+	mi := &file_coord_v1_session_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +2370,7 @@ func (x *NamedHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedHold.ProtoReflect.Descriptor instead.
 func (*NamedHold) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NamedHold) GetSessionId() uint64 {
@@ -2246,7 +2408,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_coord_v1_session_proto_msgTypes[13]
+	mi := &file_coord_v1_session_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +2420,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[13]
+	mi := &file_coord_v1_session_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +2433,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *End) GetTarget() uint64 {
@@ -2299,7 +2461,7 @@ type Release struct {
 
 func (x *Release) Reset() {
 	*x = Release{}
-	mi := &file_coord_v1_session_proto_msgTypes[14]
+	mi := &file_coord_v1_session_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2473,7 @@ func (x *Release) String() string {
 func (*Release) ProtoMessage() {}
 
 func (x *Release) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[14]
+	mi := &file_coord_v1_session_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2486,7 @@ func (x *Release) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Release.ProtoReflect.Descriptor instead.
 func (*Release) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Release) GetTarget() uint64 {
@@ -2353,7 +2515,7 @@ type ReleaseSlots struct {
 
 func (x *ReleaseSlots) Reset() {
 	*x = ReleaseSlots{}
-	mi := &file_coord_v1_session_proto_msgTypes[15]
+	mi := &file_coord_v1_session_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2365,7 +2527,7 @@ func (x *ReleaseSlots) String() string {
 func (*ReleaseSlots) ProtoMessage() {}
 
 func (x *ReleaseSlots) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[15]
+	mi := &file_coord_v1_session_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2378,7 +2540,7 @@ func (x *ReleaseSlots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSlots.ProtoReflect.Descriptor instead.
 func (*ReleaseSlots) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReleaseSlots) GetTarget() uint64 {
@@ -2409,7 +2571,7 @@ type SlotRange struct {
 
 func (x *SlotRange) Reset() {
 	*x = SlotRange{}
-	mi := &file_coord_v1_session_proto_msgTypes[16]
+	mi := &file_coord_v1_session_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2583,7 @@ func (x *SlotRange) String() string {
 func (*SlotRange) ProtoMessage() {}
 
 func (x *SlotRange) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[16]
+	mi := &file_coord_v1_session_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2596,7 @@ func (x *SlotRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotRange.ProtoReflect.Descriptor instead.
 func (*SlotRange) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SlotRange) GetFirst() int64 {
@@ -2471,7 +2633,7 @@ type RequireVersion struct {
 
 func (x *RequireVersion) Reset() {
 	*x = RequireVersion{}
-	mi := &file_coord_v1_session_proto_msgTypes[17]
+	mi := &file_coord_v1_session_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2645,7 @@ func (x *RequireVersion) String() string {
 func (*RequireVersion) ProtoMessage() {}
 
 func (x *RequireVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[17]
+	mi := &file_coord_v1_session_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2658,7 @@ func (x *RequireVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireVersion.ProtoReflect.Descriptor instead.
 func (*RequireVersion) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{17}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RequireVersion) GetVersion() uint64 {
@@ -2526,7 +2688,7 @@ type LimiterOp struct {
 
 func (x *LimiterOp) Reset() {
 	*x = LimiterOp{}
-	mi := &file_coord_v1_session_proto_msgTypes[18]
+	mi := &file_coord_v1_session_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2700,7 @@ func (x *LimiterOp) String() string {
 func (*LimiterOp) ProtoMessage() {}
 
 func (x *LimiterOp) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[18]
+	mi := &file_coord_v1_session_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2713,7 @@ func (x *LimiterOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimiterOp.ProtoReflect.Descriptor instead.
 func (*LimiterOp) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{18}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LimiterOp) GetName() string {
@@ -2614,7 +2776,7 @@ type Resize struct {
 
 func (x *Resize) Reset() {
 	*x = Resize{}
-	mi := &file_coord_v1_session_proto_msgTypes[19]
+	mi := &file_coord_v1_session_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2626,7 +2788,7 @@ func (x *Resize) String() string {
 func (*Resize) ProtoMessage() {}
 
 func (x *Resize) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[19]
+	mi := &file_coord_v1_session_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2639,7 +2801,7 @@ func (x *Resize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resize.ProtoReflect.Descriptor instead.
 func (*Resize) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{19}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Resize) GetName() string {
@@ -2669,7 +2831,7 @@ type ResizeChannel struct {
 
 func (x *ResizeChannel) Reset() {
 	*x = ResizeChannel{}
-	mi := &file_coord_v1_session_proto_msgTypes[20]
+	mi := &file_coord_v1_session_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2681,7 +2843,7 @@ func (x *ResizeChannel) String() string {
 func (*ResizeChannel) ProtoMessage() {}
 
 func (x *ResizeChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[20]
+	mi := &file_coord_v1_session_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2694,7 +2856,7 @@ func (x *ResizeChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeChannel.ProtoReflect.Descriptor instead.
 func (*ResizeChannel) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{20}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ResizeChannel) GetName() string {
@@ -2722,7 +2884,7 @@ type Proclaim struct {
 
 func (x *Proclaim) Reset() {
 	*x = Proclaim{}
-	mi := &file_coord_v1_session_proto_msgTypes[21]
+	mi := &file_coord_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +2896,7 @@ func (x *Proclaim) String() string {
 func (*Proclaim) ProtoMessage() {}
 
 func (x *Proclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[21]
+	mi := &file_coord_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +2909,7 @@ func (x *Proclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proclaim.ProtoReflect.Descriptor instead.
 func (*Proclaim) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Proclaim) GetTarget() uint64 {
@@ -2776,7 +2938,7 @@ type Transfer struct {
 
 func (x *Transfer) Reset() {
 	*x = Transfer{}
-	mi := &file_coord_v1_session_proto_msgTypes[22]
+	mi := &file_coord_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +2950,7 @@ func (x *Transfer) String() string {
 func (*Transfer) ProtoMessage() {}
 
 func (x *Transfer) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[22]
+	mi := &file_coord_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +2963,7 @@ func (x *Transfer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transfer.ProtoReflect.Descriptor instead.
 func (*Transfer) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Transfer) GetTarget() uint64 {
@@ -2831,7 +2993,7 @@ type Add struct {
 
 func (x *Add) Reset() {
 	*x = Add{}
-	mi := &file_coord_v1_session_proto_msgTypes[23]
+	mi := &file_coord_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +3005,7 @@ func (x *Add) String() string {
 func (*Add) ProtoMessage() {}
 
 func (x *Add) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[23]
+	mi := &file_coord_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +3018,7 @@ func (x *Add) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Add.ProtoReflect.Descriptor instead.
 func (*Add) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Add) GetName() string {
@@ -2890,7 +3052,7 @@ type Complete struct {
 
 func (x *Complete) Reset() {
 	*x = Complete{}
-	mi := &file_coord_v1_session_proto_msgTypes[24]
+	mi := &file_coord_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +3064,7 @@ func (x *Complete) String() string {
 func (*Complete) ProtoMessage() {}
 
 func (x *Complete) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[24]
+	mi := &file_coord_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +3077,7 @@ func (x *Complete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Complete.ProtoReflect.Descriptor instead.
 func (*Complete) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Complete) GetTarget() uint64 {
@@ -2956,7 +3118,7 @@ type Acknowledge struct {
 
 func (x *Acknowledge) Reset() {
 	*x = Acknowledge{}
-	mi := &file_coord_v1_session_proto_msgTypes[25]
+	mi := &file_coord_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2968,7 +3130,7 @@ func (x *Acknowledge) String() string {
 func (*Acknowledge) ProtoMessage() {}
 
 func (x *Acknowledge) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[25]
+	mi := &file_coord_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2981,7 +3143,7 @@ func (x *Acknowledge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledge.ProtoReflect.Descriptor instead.
 func (*Acknowledge) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Acknowledge) GetTarget() uint64 {
@@ -3007,7 +3169,7 @@ type Nack struct {
 
 func (x *Nack) Reset() {
 	*x = Nack{}
-	mi := &file_coord_v1_session_proto_msgTypes[26]
+	mi := &file_coord_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3181,7 @@ func (x *Nack) String() string {
 func (*Nack) ProtoMessage() {}
 
 func (x *Nack) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[26]
+	mi := &file_coord_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3194,7 @@ func (x *Nack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nack.ProtoReflect.Descriptor instead.
 func (*Nack) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Nack) GetTarget() uint64 {
@@ -3074,7 +3236,7 @@ type RetryPolicy struct {
 
 func (x *RetryPolicy) Reset() {
 	*x = RetryPolicy{}
-	mi := &file_coord_v1_session_proto_msgTypes[27]
+	mi := &file_coord_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3086,7 +3248,7 @@ func (x *RetryPolicy) String() string {
 func (*RetryPolicy) ProtoMessage() {}
 
 func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[27]
+	mi := &file_coord_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3099,7 +3261,7 @@ func (x *RetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryPolicy.ProtoReflect.Descriptor instead.
 func (*RetryPolicy) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RetryPolicy) GetMaxAttempts() int64 {
@@ -3146,7 +3308,7 @@ type SetRetryPolicy struct {
 
 func (x *SetRetryPolicy) Reset() {
 	*x = SetRetryPolicy{}
-	mi := &file_coord_v1_session_proto_msgTypes[28]
+	mi := &file_coord_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3158,7 +3320,7 @@ func (x *SetRetryPolicy) String() string {
 func (*SetRetryPolicy) ProtoMessage() {}
 
 func (x *SetRetryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[28]
+	mi := &file_coord_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3171,7 +3333,7 @@ func (x *SetRetryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetryPolicy.ProtoReflect.Descriptor instead.
 func (*SetRetryPolicy) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetRetryPolicy) GetName() string {
@@ -3217,7 +3379,7 @@ type Redrive struct {
 
 func (x *Redrive) Reset() {
 	*x = Redrive{}
-	mi := &file_coord_v1_session_proto_msgTypes[29]
+	mi := &file_coord_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3229,7 +3391,7 @@ func (x *Redrive) String() string {
 func (*Redrive) ProtoMessage() {}
 
 func (x *Redrive) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[29]
+	mi := &file_coord_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3242,7 +3404,7 @@ func (x *Redrive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redrive.ProtoReflect.Descriptor instead.
 func (*Redrive) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Redrive) GetName() string {
@@ -3280,7 +3442,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_coord_v1_session_proto_msgTypes[30]
+	mi := &file_coord_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3292,7 +3454,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[30]
+	mi := &file_coord_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3305,7 +3467,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeadLetter) GetChannel() string {
@@ -3343,7 +3505,7 @@ type CloseChannel struct {
 
 func (x *CloseChannel) Reset() {
 	*x = CloseChannel{}
-	mi := &file_coord_v1_session_proto_msgTypes[31]
+	mi := &file_coord_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3355,7 +3517,7 @@ func (x *CloseChannel) String() string {
 func (*CloseChannel) ProtoMessage() {}
 
 func (x *CloseChannel) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[31]
+	mi := &file_coord_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3368,7 +3530,7 @@ func (x *CloseChannel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseChannel.ProtoReflect.Descriptor instead.
 func (*CloseChannel) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CloseChannel) GetName() string {
@@ -3412,7 +3574,7 @@ type CondWait struct {
 
 func (x *CondWait) Reset() {
 	*x = CondWait{}
-	mi := &file_coord_v1_session_proto_msgTypes[32]
+	mi := &file_coord_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3424,7 +3586,7 @@ func (x *CondWait) String() string {
 func (*CondWait) ProtoMessage() {}
 
 func (x *CondWait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[32]
+	mi := &file_coord_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3437,7 +3599,7 @@ func (x *CondWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CondWait.ProtoReflect.Descriptor instead.
 func (*CondWait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CondWait) GetTarget() uint64 {
@@ -3508,7 +3670,7 @@ type Signal struct {
 
 func (x *Signal) Reset() {
 	*x = Signal{}
-	mi := &file_coord_v1_session_proto_msgTypes[33]
+	mi := &file_coord_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3520,7 +3682,7 @@ func (x *Signal) String() string {
 func (*Signal) ProtoMessage() {}
 
 func (x *Signal) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[33]
+	mi := &file_coord_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3533,7 +3695,7 @@ func (x *Signal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Signal.ProtoReflect.Descriptor instead.
 func (*Signal) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Signal) GetName() string {
@@ -3570,7 +3732,7 @@ type MapOp struct {
 
 func (x *MapOp) Reset() {
 	*x = MapOp{}
-	mi := &file_coord_v1_session_proto_msgTypes[34]
+	mi := &file_coord_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3744,7 @@ func (x *MapOp) String() string {
 func (*MapOp) ProtoMessage() {}
 
 func (x *MapOp) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[34]
+	mi := &file_coord_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3757,7 @@ func (x *MapOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapOp.ProtoReflect.Descriptor instead.
 func (*MapOp) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MapOp) GetName() string {
@@ -3652,7 +3814,7 @@ type Delete struct {
 
 func (x *Delete) Reset() {
 	*x = Delete{}
-	mi := &file_coord_v1_session_proto_msgTypes[35]
+	mi := &file_coord_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3664,7 +3826,7 @@ func (x *Delete) String() string {
 func (*Delete) ProtoMessage() {}
 
 func (x *Delete) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[35]
+	mi := &file_coord_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3677,7 +3839,7 @@ func (x *Delete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delete.ProtoReflect.Descriptor instead.
 func (*Delete) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Delete) GetKind() Kind {
@@ -3705,7 +3867,7 @@ type Describe struct {
 
 func (x *Describe) Reset() {
 	*x = Describe{}
-	mi := &file_coord_v1_session_proto_msgTypes[36]
+	mi := &file_coord_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3717,7 +3879,7 @@ func (x *Describe) String() string {
 func (*Describe) ProtoMessage() {}
 
 func (x *Describe) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[36]
+	mi := &file_coord_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3730,7 +3892,7 @@ func (x *Describe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Describe.ProtoReflect.Descriptor instead.
 func (*Describe) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Describe) GetKind() Kind {
@@ -3756,7 +3918,7 @@ type Noop struct {
 
 func (x *Noop) Reset() {
 	*x = Noop{}
-	mi := &file_coord_v1_session_proto_msgTypes[37]
+	mi := &file_coord_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3768,7 +3930,7 @@ func (x *Noop) String() string {
 func (*Noop) ProtoMessage() {}
 
 func (x *Noop) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[37]
+	mi := &file_coord_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3781,7 +3943,7 @@ func (x *Noop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Noop.ProtoReflect.Descriptor instead.
 func (*Noop) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 // Leave ends the session and releases everything that it holds.
@@ -3793,7 +3955,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_coord_v1_session_proto_msgTypes[38]
+	mi := &file_coord_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3805,7 +3967,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[38]
+	mi := &file_coord_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3818,7 +3980,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 // AttachResponse is a message from the server on a session's stream.
@@ -3835,7 +3997,7 @@ type AttachResponse struct {
 
 func (x *AttachResponse) Reset() {
 	*x = AttachResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[39]
+	mi := &file_coord_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3847,7 +4009,7 @@ func (x *AttachResponse) String() string {
 func (*AttachResponse) ProtoMessage() {}
 
 func (x *AttachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[39]
+	mi := &file_coord_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3860,7 +4022,7 @@ func (x *AttachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachResponse.ProtoReflect.Descriptor instead.
 func (*AttachResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AttachResponse) GetFrame() isAttachResponse_Frame {
@@ -3928,7 +4090,7 @@ type Attached struct {
 
 func (x *Attached) Reset() {
 	*x = Attached{}
-	mi := &file_coord_v1_session_proto_msgTypes[40]
+	mi := &file_coord_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3940,7 +4102,7 @@ func (x *Attached) String() string {
 func (*Attached) ProtoMessage() {}
 
 func (x *Attached) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[40]
+	mi := &file_coord_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3953,7 +4115,7 @@ func (x *Attached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attached.ProtoReflect.Descriptor instead.
 func (*Attached) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Attached) GetSessionId() uint64 {
@@ -4015,7 +4177,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_coord_v1_session_proto_msgTypes[41]
+	mi := &file_coord_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4189,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[41]
+	mi := &file_coord_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4202,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -4088,7 +4250,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_coord_v1_session_proto_msgTypes[42]
+	mi := &file_coord_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4100,7 +4262,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[42]
+	mi := &file_coord_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4113,7 +4275,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Outcome) GetSeq() uint64 {
@@ -4227,7 +4389,7 @@ type MapEntries struct {
 
 func (x *MapEntries) Reset() {
 	*x = MapEntries{}
-	mi := &file_coord_v1_session_proto_msgTypes[43]
+	mi := &file_coord_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4239,7 +4401,7 @@ func (x *MapEntries) String() string {
 func (*MapEntries) ProtoMessage() {}
 
 func (x *MapEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[43]
+	mi := &file_coord_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4252,7 +4414,7 @@ func (x *MapEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntries.ProtoReflect.Descriptor instead.
 func (*MapEntries) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MapEntries) GetRevision() uint64 {
@@ -4281,7 +4443,7 @@ type MapEntry struct {
 
 func (x *MapEntry) Reset() {
 	*x = MapEntry{}
-	mi := &file_coord_v1_session_proto_msgTypes[44]
+	mi := &file_coord_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4455,7 @@ func (x *MapEntry) String() string {
 func (*MapEntry) ProtoMessage() {}
 
 func (x *MapEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[44]
+	mi := &file_coord_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4468,7 @@ func (x *MapEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapEntry.ProtoReflect.Descriptor instead.
 func (*MapEntry) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *MapEntry) GetKey() []byte {
@@ -4347,7 +4509,7 @@ type CycleWait struct {
 
 func (x *CycleWait) Reset() {
 	*x = CycleWait{}
-	mi := &file_coord_v1_session_proto_msgTypes[45]
+	mi := &file_coord_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4359,7 +4521,7 @@ func (x *CycleWait) String() string {
 func (*CycleWait) ProtoMessage() {}
 
 func (x *CycleWait) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[45]
+	mi := &file_coord_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4372,7 +4534,7 @@ func (x *CycleWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CycleWait.ProtoReflect.Descriptor instead.
 func (*CycleWait) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CycleWait) GetSessionId() uint64 {
@@ -4430,7 +4592,7 @@ type Ref struct {
 
 func (x *Ref) Reset() {
 	*x = Ref{}
-	mi := &file_coord_v1_session_proto_msgTypes[46]
+	mi := &file_coord_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4442,7 +4604,7 @@ func (x *Ref) String() string {
 func (*Ref) ProtoMessage() {}
 
 func (x *Ref) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[46]
+	mi := &file_coord_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4455,7 +4617,7 @@ func (x *Ref) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ref.ProtoReflect.Descriptor instead.
 func (*Ref) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Ref) GetKind() Kind {
@@ -4524,7 +4686,7 @@ type Description struct {
 
 func (x *Description) Reset() {
 	*x = Description{}
-	mi := &file_coord_v1_session_proto_msgTypes[47]
+	mi := &file_coord_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4536,7 +4698,7 @@ func (x *Description) String() string {
 func (*Description) ProtoMessage() {}
 
 func (x *Description) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[47]
+	mi := &file_coord_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4549,7 +4711,7 @@ func (x *Description) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Description.ProtoReflect.Descriptor instead.
 func (*Description) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Description) GetKind() Kind {
@@ -4734,15 +4896,19 @@ type Party struct {
 	// The holder may have kept the lock after its program has unlocked it.
 	Delegated bool `protobuf:"varint,15,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// For a semaphore: the group of the call, and the slots of a holder.
-	Group         string       `protobuf:"bytes,16,opt,name=group,proto3" json:"group,omitempty"`
-	Slots         []*SlotRange `protobuf:"bytes,17,rep,name=slots,proto3" json:"slots,omitempty"`
+	Group string       `protobuf:"bytes,16,opt,name=group,proto3" json:"group,omitempty"`
+	Slots []*SlotRange `protobuf:"bytes,17,rep,name=slots,proto3" json:"slots,omitempty"`
+	// The party is a Redis client. Its session stands for this one lock, and does not end by itself if ttl is 0.
+	Redis bool `protobuf:"varint,18,opt,name=redis,proto3" json:"redis,omitempty"`
+	// The Redis client polls for the lock. As a holder, it gets the lock with its next try.
+	Polling       bool `protobuf:"varint,19,opt,name=polling,proto3" json:"polling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_coord_v1_session_proto_msgTypes[48]
+	mi := &file_coord_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4754,7 +4920,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[48]
+	mi := &file_coord_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4767,7 +4933,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Party) GetSessionId() uint64 {
@@ -4889,6 +5055,20 @@ func (x *Party) GetSlots() []*SlotRange {
 	return nil
 }
 
+func (x *Party) GetRedis() bool {
+	if x != nil {
+		return x.Redis
+	}
+	return false
+}
+
+func (x *Party) GetPolling() bool {
+	if x != nil {
+		return x.Polling
+	}
+	return false
+}
+
 // RenewRequest lists up to 10,000 sessions to renew.
 type RenewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4899,7 +5079,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[49]
+	mi := &file_coord_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +5091,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[49]
+	mi := &file_coord_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +5104,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RenewRequest) GetLeases() []*Lease {
@@ -4945,7 +5125,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_coord_v1_session_proto_msgTypes[50]
+	mi := &file_coord_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4957,7 +5137,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[50]
+	mi := &file_coord_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4970,7 +5150,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Lease) GetSessionId() uint64 {
@@ -4997,7 +5177,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[51]
+	mi := &file_coord_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5009,7 +5189,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[51]
+	mi := &file_coord_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5022,7 +5202,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RenewResponse) GetRenewals() []Renewal {
@@ -5043,7 +5223,7 @@ type OpenSessionRequest struct {
 
 func (x *OpenSessionRequest) Reset() {
 	*x = OpenSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[52]
+	mi := &file_coord_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5055,7 +5235,7 @@ func (x *OpenSessionRequest) String() string {
 func (*OpenSessionRequest) ProtoMessage() {}
 
 func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[52]
+	mi := &file_coord_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5068,7 +5248,7 @@ func (x *OpenSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionRequest.ProtoReflect.Descriptor instead.
 func (*OpenSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *OpenSessionRequest) GetTtl() *durationpb.Duration {
@@ -5096,7 +5276,7 @@ type OpenSessionResponse struct {
 
 func (x *OpenSessionResponse) Reset() {
 	*x = OpenSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[53]
+	mi := &file_coord_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5288,7 @@ func (x *OpenSessionResponse) String() string {
 func (*OpenSessionResponse) ProtoMessage() {}
 
 func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[53]
+	mi := &file_coord_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5301,7 @@ func (x *OpenSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSessionResponse.ProtoReflect.Descriptor instead.
 func (*OpenSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *OpenSessionResponse) GetLease() *Lease {
@@ -5147,7 +5327,7 @@ type CloseSessionRequest struct {
 
 func (x *CloseSessionRequest) Reset() {
 	*x = CloseSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[54]
+	mi := &file_coord_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5339,7 @@ func (x *CloseSessionRequest) String() string {
 func (*CloseSessionRequest) ProtoMessage() {}
 
 func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[54]
+	mi := &file_coord_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5352,7 @@ func (x *CloseSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionRequest.ProtoReflect.Descriptor instead.
 func (*CloseSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CloseSessionRequest) GetLease() *Lease {
@@ -5190,7 +5370,7 @@ type CloseSessionResponse struct {
 
 func (x *CloseSessionResponse) Reset() {
 	*x = CloseSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[55]
+	mi := &file_coord_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5382,7 @@ func (x *CloseSessionResponse) String() string {
 func (*CloseSessionResponse) ProtoMessage() {}
 
 func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[55]
+	mi := &file_coord_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5395,7 @@ func (x *CloseSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSessionResponse.ProtoReflect.Descriptor instead.
 func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 type CancelCallRequest struct {
@@ -5229,7 +5409,7 @@ type CancelCallRequest struct {
 
 func (x *CancelCallRequest) Reset() {
 	*x = CancelCallRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[56]
+	mi := &file_coord_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5241,7 +5421,7 @@ func (x *CancelCallRequest) String() string {
 func (*CancelCallRequest) ProtoMessage() {}
 
 func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[56]
+	mi := &file_coord_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5254,7 +5434,7 @@ func (x *CancelCallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallRequest.ProtoReflect.Descriptor instead.
 func (*CancelCallRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CancelCallRequest) GetLease() *Lease {
@@ -5279,7 +5459,7 @@ type CancelCallResponse struct {
 
 func (x *CancelCallResponse) Reset() {
 	*x = CancelCallResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[57]
+	mi := &file_coord_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5291,7 +5471,7 @@ func (x *CancelCallResponse) String() string {
 func (*CancelCallResponse) ProtoMessage() {}
 
 func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[57]
+	mi := &file_coord_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5304,7 +5484,7 @@ func (x *CancelCallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCallResponse.ProtoReflect.Descriptor instead.
 func (*CancelCallResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 type ListSessionsRequest struct {
@@ -5320,7 +5500,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[58]
+	mi := &file_coord_v1_session_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5512,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[58]
+	mi := &file_coord_v1_session_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5525,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{58}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListSessionsRequest) GetPageSize() int32 {
@@ -5375,7 +5555,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[59]
+	mi := &file_coord_v1_session_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5387,7 +5567,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[59]
+	mi := &file_coord_v1_session_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5400,7 +5580,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{59}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListSessionsResponse) GetIndex() uint64 {
@@ -5441,7 +5621,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_coord_v1_session_proto_msgTypes[60]
+	mi := &file_coord_v1_session_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5453,7 +5633,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[60]
+	mi := &file_coord_v1_session_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5466,7 +5646,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{60}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Session) GetSessionId() uint64 {
@@ -5528,7 +5708,7 @@ type RevokeSessionRequest struct {
 
 func (x *RevokeSessionRequest) Reset() {
 	*x = RevokeSessionRequest{}
-	mi := &file_coord_v1_session_proto_msgTypes[61]
+	mi := &file_coord_v1_session_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5540,7 +5720,7 @@ func (x *RevokeSessionRequest) String() string {
 func (*RevokeSessionRequest) ProtoMessage() {}
 
 func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[61]
+	mi := &file_coord_v1_session_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5553,7 +5733,7 @@ func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{61}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RevokeSessionRequest) GetSessionId() uint64 {
@@ -5578,7 +5758,7 @@ type RevokeSessionResponse struct {
 
 func (x *RevokeSessionResponse) Reset() {
 	*x = RevokeSessionResponse{}
-	mi := &file_coord_v1_session_proto_msgTypes[62]
+	mi := &file_coord_v1_session_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5770,7 @@ func (x *RevokeSessionResponse) String() string {
 func (*RevokeSessionResponse) ProtoMessage() {}
 
 func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_session_proto_msgTypes[62]
+	mi := &file_coord_v1_session_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,14 +5783,21 @@ func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_session_proto_rawDescGZIP(), []int{62}
+	return file_coord_v1_session_proto_rawDescGZIP(), []int{65}
 }
 
 var File_coord_v1_session_proto protoreflect.FileDescriptor
 
 const file_coord_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x16coord/v1/session.proto\x12\bcoord.v1\x1a\x1egoogle/protobuf/duration.proto\"?\n" +
+	"\x16coord/v1/session.proto\x12\bcoord.v1\x1a\x1egoogle/protobuf/duration.proto\"$\n" +
+	"\x10CheckKeysRequest\x12\x10\n" +
+	"\x03ops\x18\x01 \x03(\fR\x03ops\"?\n" +
+	"\x11CheckKeysResponse\x12*\n" +
+	"\x06checks\x18\x01 \x03(\v2\x12.coord.v1.KeyCheckR\x06checks\":\n" +
+	"\bKeyCheck\x12\x18\n" +
+	"\arefusal\x18\x01 \x01(\fR\arefusal\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\bR\x05queue\"?\n" +
 	"\x11AttachManyRequest\x12*\n" +
 	"\x05parts\x18\x01 \x03(\v2\x14.coord.v1.StreamPartR\x05parts\"@\n" +
 	"\x12AttachManyResponse\x12*\n" +
@@ -5650,7 +5837,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"]\n" +
 	"\x03Ops\x12\x1e\n" +
 	"\x03ops\x18\x01 \x03(\v2\f.coord.v1.OpR\x03ops\x126\n" +
-	"\facknowledged\x18\x02 \x03(\v2\x12.coord.v1.SeqRangeR\facknowledged\"\xc0\t\n" +
+	"\facknowledged\x18\x02 \x03(\v2\x12.coord.v1.SeqRangeR\facknowledged\"\xd4\t\n" +
 	"\x02Op\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12$\n" +
 	"\x04wait\x18\x02 \x01(\v2\x0e.coord.v1.WaitH\x00R\x04wait\x12!\n" +
@@ -5678,7 +5865,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\rrelease_slots\x18\x16 \x01(\v2\x16.coord.v1.ReleaseSlotsH\x00R\freleaseSlots\x12$\n" +
 	"\x04nack\x18\x17 \x01(\v2\x0e.coord.v1.NackH\x00R\x04nack\x12D\n" +
 	"\x10set_retry_policy\x18\x18 \x01(\v2\x18.coord.v1.SetRetryPolicyH\x00R\x0esetRetryPolicy\x12-\n" +
-	"\aredrive\x18\x19 \x01(\v2\x11.coord.v1.RedriveH\x00R\aredriveB\x04\n" +
+	"\aredrive\x18\x19 \x01(\v2\x11.coord.v1.RedriveH\x00R\aredrive\x12\x12\n" +
+	"\x03key\x18\x1a \x01(\fH\x00R\x03keyB\x04\n" +
 	"\x02op\"\x8b\x03\n" +
 	"\x03Arm\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
@@ -5903,7 +6091,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\adelayed\x18\x13 \x01(\x03R\adelayed\x12\x1b\n" +
 	"\tset_aside\x18\x14 \x01(\x03R\bsetAside\x127\n" +
 	"\fdead_letters\x18\x15 \x03(\v2\x14.coord.v1.DeadLetterR\vdeadLetters\x120\n" +
-	"\x06due_in\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05dueIn\"\xb3\x04\n" +
+	"\x06due_in\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05dueIn\"\xe3\x04\n" +
 	"\x05Party\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1f\n" +
@@ -5923,7 +6111,9 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x04side\x18\x0e \x01(\x0e2\x0e.coord.v1.SideR\x04side\x12\x1c\n" +
 	"\tdelegated\x18\x0f \x01(\bR\tdelegated\x12\x14\n" +
 	"\x05group\x18\x10 \x01(\tR\x05group\x12)\n" +
-	"\x05slots\x18\x11 \x03(\v2\x13.coord.v1.SlotRangeR\x05slots\"7\n" +
+	"\x05slots\x18\x11 \x03(\v2\x13.coord.v1.SlotRangeR\x05slots\x12\x14\n" +
+	"\x05redis\x18\x12 \x01(\bR\x05redis\x12\x18\n" +
+	"\apolling\x18\x13 \x01(\bR\apolling\"7\n" +
 	"\fRenewRequest\x12'\n" +
 	"\x06leases\x18\x01 \x03(\v2\x0f.coord.v1.LeaseR\x06leases\">\n" +
 	"\x05Lease\x12\x1d\n" +
@@ -6077,7 +6267,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x13RENEWAL_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fRENEWAL_RENEWED\x10\x01\x12\x10\n" +
 	"\fRENEWAL_OVER\x10\x02\x12\x13\n" +
-	"\x0fRENEWAL_REVOKED\x10\x032\xec\x04\n" +
+	"\x0fRENEWAL_REVOKED\x10\x032\xb7\x05\n" +
 	"\x0eSessionService\x12?\n" +
 	"\x06Attach\x12\x17.coord.v1.AttachRequest\x1a\x18.coord.v1.AttachResponse(\x010\x01\x12K\n" +
 	"\n" +
@@ -6088,7 +6278,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"CancelCall\x12\x1b.coord.v1.CancelCallRequest\x1a\x1c.coord.v1.CancelCallResponse\"\x03\x90\x02\x02\x12R\n" +
 	"\fListSessions\x12\x1d.coord.v1.ListSessionsRequest\x1a\x1e.coord.v1.ListSessionsResponse\"\x03\x90\x02\x01\x12P\n" +
-	"\rRevokeSession\x12\x1e.coord.v1.RevokeSessionRequest\x1a\x1f.coord.v1.RevokeSessionResponseB!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
+	"\rRevokeSession\x12\x1e.coord.v1.RevokeSessionRequest\x1a\x1f.coord.v1.RevokeSessionResponse\x12I\n" +
+	"\tCheckKeys\x12\x1a.coord.v1.CheckKeysRequest\x1a\x1b.coord.v1.CheckKeysResponse\"\x03\x90\x02\x01B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
 
 var (
 	file_coord_v1_session_proto_rawDescOnce sync.Once
@@ -6103,7 +6294,7 @@ func file_coord_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_coord_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_coord_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_coord_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_coord_v1_session_proto_goTypes = []any{
 	(Reason)(0),                   // 0: coord.v1.Reason
 	(Kind)(0),                     // 1: coord.v1.Kind
@@ -6116,193 +6307,199 @@ var file_coord_v1_session_proto_goTypes = []any{
 	(Code)(0),                     // 8: coord.v1.Code
 	(ObjectState)(0),              // 9: coord.v1.ObjectState
 	(Renewal)(0),                  // 10: coord.v1.Renewal
-	(*AttachManyRequest)(nil),     // 11: coord.v1.AttachManyRequest
-	(*AttachManyResponse)(nil),    // 12: coord.v1.AttachManyResponse
-	(*StreamPart)(nil),            // 13: coord.v1.StreamPart
-	(*AttachRequest)(nil),         // 14: coord.v1.AttachRequest
-	(*Attach)(nil),                // 15: coord.v1.Attach
-	(*Who)(nil),                   // 16: coord.v1.Who
-	(*SeqRange)(nil),              // 17: coord.v1.SeqRange
-	(*Ops)(nil),                   // 18: coord.v1.Ops
-	(*Op)(nil),                    // 19: coord.v1.Op
-	(*Arm)(nil),                   // 20: coord.v1.Arm
-	(*TokenBucket)(nil),           // 21: coord.v1.TokenBucket
-	(*Wait)(nil),                  // 22: coord.v1.Wait
-	(*NamedHold)(nil),             // 23: coord.v1.NamedHold
-	(*End)(nil),                   // 24: coord.v1.End
-	(*Release)(nil),               // 25: coord.v1.Release
-	(*ReleaseSlots)(nil),          // 26: coord.v1.ReleaseSlots
-	(*SlotRange)(nil),             // 27: coord.v1.SlotRange
-	(*RequireVersion)(nil),        // 28: coord.v1.RequireVersion
-	(*LimiterOp)(nil),             // 29: coord.v1.LimiterOp
-	(*Resize)(nil),                // 30: coord.v1.Resize
-	(*ResizeChannel)(nil),         // 31: coord.v1.ResizeChannel
-	(*Proclaim)(nil),              // 32: coord.v1.Proclaim
-	(*Transfer)(nil),              // 33: coord.v1.Transfer
-	(*Add)(nil),                   // 34: coord.v1.Add
-	(*Complete)(nil),              // 35: coord.v1.Complete
-	(*Acknowledge)(nil),           // 36: coord.v1.Acknowledge
-	(*Nack)(nil),                  // 37: coord.v1.Nack
-	(*RetryPolicy)(nil),           // 38: coord.v1.RetryPolicy
-	(*SetRetryPolicy)(nil),        // 39: coord.v1.SetRetryPolicy
-	(*Redrive)(nil),               // 40: coord.v1.Redrive
-	(*DeadLetter)(nil),            // 41: coord.v1.DeadLetter
-	(*CloseChannel)(nil),          // 42: coord.v1.CloseChannel
-	(*CondWait)(nil),              // 43: coord.v1.CondWait
-	(*Signal)(nil),                // 44: coord.v1.Signal
-	(*MapOp)(nil),                 // 45: coord.v1.MapOp
-	(*Delete)(nil),                // 46: coord.v1.Delete
-	(*Describe)(nil),              // 47: coord.v1.Describe
-	(*Noop)(nil),                  // 48: coord.v1.Noop
-	(*Leave)(nil),                 // 49: coord.v1.Leave
-	(*AttachResponse)(nil),        // 50: coord.v1.AttachResponse
-	(*Attached)(nil),              // 51: coord.v1.Attached
-	(*Outcomes)(nil),              // 52: coord.v1.Outcomes
-	(*Outcome)(nil),               // 53: coord.v1.Outcome
-	(*MapEntries)(nil),            // 54: coord.v1.MapEntries
-	(*MapEntry)(nil),              // 55: coord.v1.MapEntry
-	(*CycleWait)(nil),             // 56: coord.v1.CycleWait
-	(*Ref)(nil),                   // 57: coord.v1.Ref
-	(*Description)(nil),           // 58: coord.v1.Description
-	(*Party)(nil),                 // 59: coord.v1.Party
-	(*RenewRequest)(nil),          // 60: coord.v1.RenewRequest
-	(*Lease)(nil),                 // 61: coord.v1.Lease
-	(*RenewResponse)(nil),         // 62: coord.v1.RenewResponse
-	(*OpenSessionRequest)(nil),    // 63: coord.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),   // 64: coord.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),   // 65: coord.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),  // 66: coord.v1.CloseSessionResponse
-	(*CancelCallRequest)(nil),     // 67: coord.v1.CancelCallRequest
-	(*CancelCallResponse)(nil),    // 68: coord.v1.CancelCallResponse
-	(*ListSessionsRequest)(nil),   // 69: coord.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),  // 70: coord.v1.ListSessionsResponse
-	(*Session)(nil),               // 71: coord.v1.Session
-	(*RevokeSessionRequest)(nil),  // 72: coord.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil), // 73: coord.v1.RevokeSessionResponse
-	nil,                           // 74: coord.v1.Who.MetadataEntry
-	(*durationpb.Duration)(nil),   // 75: google.protobuf.Duration
+	(*CheckKeysRequest)(nil),      // 11: coord.v1.CheckKeysRequest
+	(*CheckKeysResponse)(nil),     // 12: coord.v1.CheckKeysResponse
+	(*KeyCheck)(nil),              // 13: coord.v1.KeyCheck
+	(*AttachManyRequest)(nil),     // 14: coord.v1.AttachManyRequest
+	(*AttachManyResponse)(nil),    // 15: coord.v1.AttachManyResponse
+	(*StreamPart)(nil),            // 16: coord.v1.StreamPart
+	(*AttachRequest)(nil),         // 17: coord.v1.AttachRequest
+	(*Attach)(nil),                // 18: coord.v1.Attach
+	(*Who)(nil),                   // 19: coord.v1.Who
+	(*SeqRange)(nil),              // 20: coord.v1.SeqRange
+	(*Ops)(nil),                   // 21: coord.v1.Ops
+	(*Op)(nil),                    // 22: coord.v1.Op
+	(*Arm)(nil),                   // 23: coord.v1.Arm
+	(*TokenBucket)(nil),           // 24: coord.v1.TokenBucket
+	(*Wait)(nil),                  // 25: coord.v1.Wait
+	(*NamedHold)(nil),             // 26: coord.v1.NamedHold
+	(*End)(nil),                   // 27: coord.v1.End
+	(*Release)(nil),               // 28: coord.v1.Release
+	(*ReleaseSlots)(nil),          // 29: coord.v1.ReleaseSlots
+	(*SlotRange)(nil),             // 30: coord.v1.SlotRange
+	(*RequireVersion)(nil),        // 31: coord.v1.RequireVersion
+	(*LimiterOp)(nil),             // 32: coord.v1.LimiterOp
+	(*Resize)(nil),                // 33: coord.v1.Resize
+	(*ResizeChannel)(nil),         // 34: coord.v1.ResizeChannel
+	(*Proclaim)(nil),              // 35: coord.v1.Proclaim
+	(*Transfer)(nil),              // 36: coord.v1.Transfer
+	(*Add)(nil),                   // 37: coord.v1.Add
+	(*Complete)(nil),              // 38: coord.v1.Complete
+	(*Acknowledge)(nil),           // 39: coord.v1.Acknowledge
+	(*Nack)(nil),                  // 40: coord.v1.Nack
+	(*RetryPolicy)(nil),           // 41: coord.v1.RetryPolicy
+	(*SetRetryPolicy)(nil),        // 42: coord.v1.SetRetryPolicy
+	(*Redrive)(nil),               // 43: coord.v1.Redrive
+	(*DeadLetter)(nil),            // 44: coord.v1.DeadLetter
+	(*CloseChannel)(nil),          // 45: coord.v1.CloseChannel
+	(*CondWait)(nil),              // 46: coord.v1.CondWait
+	(*Signal)(nil),                // 47: coord.v1.Signal
+	(*MapOp)(nil),                 // 48: coord.v1.MapOp
+	(*Delete)(nil),                // 49: coord.v1.Delete
+	(*Describe)(nil),              // 50: coord.v1.Describe
+	(*Noop)(nil),                  // 51: coord.v1.Noop
+	(*Leave)(nil),                 // 52: coord.v1.Leave
+	(*AttachResponse)(nil),        // 53: coord.v1.AttachResponse
+	(*Attached)(nil),              // 54: coord.v1.Attached
+	(*Outcomes)(nil),              // 55: coord.v1.Outcomes
+	(*Outcome)(nil),               // 56: coord.v1.Outcome
+	(*MapEntries)(nil),            // 57: coord.v1.MapEntries
+	(*MapEntry)(nil),              // 58: coord.v1.MapEntry
+	(*CycleWait)(nil),             // 59: coord.v1.CycleWait
+	(*Ref)(nil),                   // 60: coord.v1.Ref
+	(*Description)(nil),           // 61: coord.v1.Description
+	(*Party)(nil),                 // 62: coord.v1.Party
+	(*RenewRequest)(nil),          // 63: coord.v1.RenewRequest
+	(*Lease)(nil),                 // 64: coord.v1.Lease
+	(*RenewResponse)(nil),         // 65: coord.v1.RenewResponse
+	(*OpenSessionRequest)(nil),    // 66: coord.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),   // 67: coord.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),   // 68: coord.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),  // 69: coord.v1.CloseSessionResponse
+	(*CancelCallRequest)(nil),     // 70: coord.v1.CancelCallRequest
+	(*CancelCallResponse)(nil),    // 71: coord.v1.CancelCallResponse
+	(*ListSessionsRequest)(nil),   // 72: coord.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),  // 73: coord.v1.ListSessionsResponse
+	(*Session)(nil),               // 74: coord.v1.Session
+	(*RevokeSessionRequest)(nil),  // 75: coord.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil), // 76: coord.v1.RevokeSessionResponse
+	nil,                           // 77: coord.v1.Who.MetadataEntry
+	(*durationpb.Duration)(nil),   // 78: google.protobuf.Duration
 }
 var file_coord_v1_session_proto_depIdxs = []int32{
-	13,  // 0: coord.v1.AttachManyRequest.parts:type_name -> coord.v1.StreamPart
-	13,  // 1: coord.v1.AttachManyResponse.parts:type_name -> coord.v1.StreamPart
-	15,  // 2: coord.v1.AttachRequest.attach:type_name -> coord.v1.Attach
-	18,  // 3: coord.v1.AttachRequest.ops:type_name -> coord.v1.Ops
-	17,  // 4: coord.v1.Attach.wanted:type_name -> coord.v1.SeqRange
-	75,  // 5: coord.v1.Attach.ttl:type_name -> google.protobuf.Duration
-	16,  // 6: coord.v1.Attach.who:type_name -> coord.v1.Who
-	74,  // 7: coord.v1.Who.metadata:type_name -> coord.v1.Who.MetadataEntry
-	19,  // 8: coord.v1.Ops.ops:type_name -> coord.v1.Op
-	17,  // 9: coord.v1.Ops.acknowledged:type_name -> coord.v1.SeqRange
-	22,  // 10: coord.v1.Op.wait:type_name -> coord.v1.Wait
-	24,  // 11: coord.v1.Op.end:type_name -> coord.v1.End
-	25,  // 12: coord.v1.Op.release:type_name -> coord.v1.Release
-	30,  // 13: coord.v1.Op.resize:type_name -> coord.v1.Resize
-	47,  // 14: coord.v1.Op.describe:type_name -> coord.v1.Describe
-	48,  // 15: coord.v1.Op.noop:type_name -> coord.v1.Noop
-	49,  // 16: coord.v1.Op.leave:type_name -> coord.v1.Leave
-	32,  // 17: coord.v1.Op.proclaim:type_name -> coord.v1.Proclaim
-	33,  // 18: coord.v1.Op.transfer:type_name -> coord.v1.Transfer
-	34,  // 19: coord.v1.Op.add:type_name -> coord.v1.Add
-	35,  // 20: coord.v1.Op.complete:type_name -> coord.v1.Complete
-	36,  // 21: coord.v1.Op.acknowledge:type_name -> coord.v1.Acknowledge
-	42,  // 22: coord.v1.Op.close_channel:type_name -> coord.v1.CloseChannel
-	43,  // 23: coord.v1.Op.cond_wait:type_name -> coord.v1.CondWait
-	44,  // 24: coord.v1.Op.signal:type_name -> coord.v1.Signal
-	45,  // 25: coord.v1.Op.map_op:type_name -> coord.v1.MapOp
-	46,  // 26: coord.v1.Op.delete:type_name -> coord.v1.Delete
-	31,  // 27: coord.v1.Op.resize_channel:type_name -> coord.v1.ResizeChannel
-	28,  // 28: coord.v1.Op.require_version:type_name -> coord.v1.RequireVersion
-	29,  // 29: coord.v1.Op.limiter_op:type_name -> coord.v1.LimiterOp
-	26,  // 30: coord.v1.Op.release_slots:type_name -> coord.v1.ReleaseSlots
-	37,  // 31: coord.v1.Op.nack:type_name -> coord.v1.Nack
-	39,  // 32: coord.v1.Op.set_retry_policy:type_name -> coord.v1.SetRetryPolicy
-	40,  // 33: coord.v1.Op.redrive:type_name -> coord.v1.Redrive
-	1,   // 34: coord.v1.Arm.kind:type_name -> coord.v1.Kind
-	2,   // 35: coord.v1.Arm.side:type_name -> coord.v1.Side
-	21,  // 36: coord.v1.Arm.bucket:type_name -> coord.v1.TokenBucket
-	75,  // 37: coord.v1.Arm.delay:type_name -> google.protobuf.Duration
-	20,  // 38: coord.v1.Wait.arms:type_name -> coord.v1.Arm
-	3,   // 39: coord.v1.Wait.commit:type_name -> coord.v1.Commit
-	75,  // 40: coord.v1.Wait.lock_delay:type_name -> google.protobuf.Duration
-	75,  // 41: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
-	23,  // 42: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
-	75,  // 43: coord.v1.Wait.min_hold:type_name -> google.protobuf.Duration
-	4,   // 44: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
-	21,  // 45: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
-	5,   // 46: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
-	75,  // 47: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
-	75,  // 48: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
-	75,  // 49: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	38,  // 50: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
-	75,  // 51: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
-	23,  // 52: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
-	7,   // 53: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
-	1,   // 54: coord.v1.Delete.kind:type_name -> coord.v1.Kind
-	1,   // 55: coord.v1.Describe.kind:type_name -> coord.v1.Kind
-	51,  // 56: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
-	52,  // 57: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
-	53,  // 58: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
-	53,  // 59: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
-	8,   // 60: coord.v1.Outcome.code:type_name -> coord.v1.Code
-	58,  // 61: coord.v1.Outcome.description:type_name -> coord.v1.Description
-	54,  // 62: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
-	56,  // 63: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
-	27,  // 64: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
-	41,  // 65: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
-	75,  // 66: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
-	55,  // 67: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
-	16,  // 68: coord.v1.CycleWait.who:type_name -> coord.v1.Who
-	57,  // 69: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
-	57,  // 70: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
-	1,   // 71: coord.v1.Ref.kind:type_name -> coord.v1.Kind
-	1,   // 72: coord.v1.Description.kind:type_name -> coord.v1.Kind
-	59,  // 73: coord.v1.Description.holders:type_name -> coord.v1.Party
-	59,  // 74: coord.v1.Description.waiters:type_name -> coord.v1.Party
-	9,   // 75: coord.v1.Description.state:type_name -> coord.v1.ObjectState
-	21,  // 76: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
-	38,  // 77: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
-	41,  // 78: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
-	75,  // 79: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
-	16,  // 80: coord.v1.Party.who:type_name -> coord.v1.Who
-	75,  // 81: coord.v1.Party.for:type_name -> google.protobuf.Duration
-	75,  // 82: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
-	75,  // 83: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
-	75,  // 84: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
-	2,   // 85: coord.v1.Party.side:type_name -> coord.v1.Side
-	27,  // 86: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
-	61,  // 87: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
-	10,  // 88: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
-	75,  // 89: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	16,  // 90: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
-	61,  // 91: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
-	75,  // 92: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
-	61,  // 93: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
-	61,  // 94: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
-	71,  // 95: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
-	16,  // 96: coord.v1.Session.who:type_name -> coord.v1.Who
-	75,  // 97: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
-	75,  // 98: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
-	14,  // 99: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
-	11,  // 100: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
-	60,  // 101: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
-	63,  // 102: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
-	65,  // 103: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
-	67,  // 104: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
-	69,  // 105: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
-	72,  // 106: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
-	50,  // 107: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
-	12,  // 108: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
-	62,  // 109: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
-	64,  // 110: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
-	66,  // 111: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
-	68,  // 112: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
-	70,  // 113: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
-	73,  // 114: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
-	107, // [107:115] is the sub-list for method output_type
-	99,  // [99:107] is the sub-list for method input_type
-	99,  // [99:99] is the sub-list for extension type_name
-	99,  // [99:99] is the sub-list for extension extendee
-	0,   // [0:99] is the sub-list for field type_name
+	13,  // 0: coord.v1.CheckKeysResponse.checks:type_name -> coord.v1.KeyCheck
+	16,  // 1: coord.v1.AttachManyRequest.parts:type_name -> coord.v1.StreamPart
+	16,  // 2: coord.v1.AttachManyResponse.parts:type_name -> coord.v1.StreamPart
+	18,  // 3: coord.v1.AttachRequest.attach:type_name -> coord.v1.Attach
+	21,  // 4: coord.v1.AttachRequest.ops:type_name -> coord.v1.Ops
+	20,  // 5: coord.v1.Attach.wanted:type_name -> coord.v1.SeqRange
+	78,  // 6: coord.v1.Attach.ttl:type_name -> google.protobuf.Duration
+	19,  // 7: coord.v1.Attach.who:type_name -> coord.v1.Who
+	77,  // 8: coord.v1.Who.metadata:type_name -> coord.v1.Who.MetadataEntry
+	22,  // 9: coord.v1.Ops.ops:type_name -> coord.v1.Op
+	20,  // 10: coord.v1.Ops.acknowledged:type_name -> coord.v1.SeqRange
+	25,  // 11: coord.v1.Op.wait:type_name -> coord.v1.Wait
+	27,  // 12: coord.v1.Op.end:type_name -> coord.v1.End
+	28,  // 13: coord.v1.Op.release:type_name -> coord.v1.Release
+	33,  // 14: coord.v1.Op.resize:type_name -> coord.v1.Resize
+	50,  // 15: coord.v1.Op.describe:type_name -> coord.v1.Describe
+	51,  // 16: coord.v1.Op.noop:type_name -> coord.v1.Noop
+	52,  // 17: coord.v1.Op.leave:type_name -> coord.v1.Leave
+	35,  // 18: coord.v1.Op.proclaim:type_name -> coord.v1.Proclaim
+	36,  // 19: coord.v1.Op.transfer:type_name -> coord.v1.Transfer
+	37,  // 20: coord.v1.Op.add:type_name -> coord.v1.Add
+	38,  // 21: coord.v1.Op.complete:type_name -> coord.v1.Complete
+	39,  // 22: coord.v1.Op.acknowledge:type_name -> coord.v1.Acknowledge
+	45,  // 23: coord.v1.Op.close_channel:type_name -> coord.v1.CloseChannel
+	46,  // 24: coord.v1.Op.cond_wait:type_name -> coord.v1.CondWait
+	47,  // 25: coord.v1.Op.signal:type_name -> coord.v1.Signal
+	48,  // 26: coord.v1.Op.map_op:type_name -> coord.v1.MapOp
+	49,  // 27: coord.v1.Op.delete:type_name -> coord.v1.Delete
+	34,  // 28: coord.v1.Op.resize_channel:type_name -> coord.v1.ResizeChannel
+	31,  // 29: coord.v1.Op.require_version:type_name -> coord.v1.RequireVersion
+	32,  // 30: coord.v1.Op.limiter_op:type_name -> coord.v1.LimiterOp
+	29,  // 31: coord.v1.Op.release_slots:type_name -> coord.v1.ReleaseSlots
+	40,  // 32: coord.v1.Op.nack:type_name -> coord.v1.Nack
+	42,  // 33: coord.v1.Op.set_retry_policy:type_name -> coord.v1.SetRetryPolicy
+	43,  // 34: coord.v1.Op.redrive:type_name -> coord.v1.Redrive
+	1,   // 35: coord.v1.Arm.kind:type_name -> coord.v1.Kind
+	2,   // 36: coord.v1.Arm.side:type_name -> coord.v1.Side
+	24,  // 37: coord.v1.Arm.bucket:type_name -> coord.v1.TokenBucket
+	78,  // 38: coord.v1.Arm.delay:type_name -> google.protobuf.Duration
+	23,  // 39: coord.v1.Wait.arms:type_name -> coord.v1.Arm
+	3,   // 40: coord.v1.Wait.commit:type_name -> coord.v1.Commit
+	78,  // 41: coord.v1.Wait.lock_delay:type_name -> google.protobuf.Duration
+	78,  // 42: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
+	26,  // 43: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
+	78,  // 44: coord.v1.Wait.min_hold:type_name -> google.protobuf.Duration
+	4,   // 45: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
+	24,  // 46: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
+	5,   // 47: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
+	78,  // 48: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
+	78,  // 49: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
+	78,  // 50: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	41,  // 51: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
+	78,  // 52: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
+	26,  // 53: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
+	7,   // 54: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
+	1,   // 55: coord.v1.Delete.kind:type_name -> coord.v1.Kind
+	1,   // 56: coord.v1.Describe.kind:type_name -> coord.v1.Kind
+	54,  // 57: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
+	55,  // 58: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
+	56,  // 59: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
+	56,  // 60: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
+	8,   // 61: coord.v1.Outcome.code:type_name -> coord.v1.Code
+	61,  // 62: coord.v1.Outcome.description:type_name -> coord.v1.Description
+	57,  // 63: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
+	59,  // 64: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
+	30,  // 65: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
+	44,  // 66: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
+	78,  // 67: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
+	58,  // 68: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
+	19,  // 69: coord.v1.CycleWait.who:type_name -> coord.v1.Who
+	60,  // 70: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
+	60,  // 71: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
+	1,   // 72: coord.v1.Ref.kind:type_name -> coord.v1.Kind
+	1,   // 73: coord.v1.Description.kind:type_name -> coord.v1.Kind
+	62,  // 74: coord.v1.Description.holders:type_name -> coord.v1.Party
+	62,  // 75: coord.v1.Description.waiters:type_name -> coord.v1.Party
+	9,   // 76: coord.v1.Description.state:type_name -> coord.v1.ObjectState
+	24,  // 77: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
+	41,  // 78: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
+	44,  // 79: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
+	78,  // 80: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
+	19,  // 81: coord.v1.Party.who:type_name -> coord.v1.Who
+	78,  // 82: coord.v1.Party.for:type_name -> google.protobuf.Duration
+	78,  // 83: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
+	78,  // 84: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
+	78,  // 85: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
+	2,   // 86: coord.v1.Party.side:type_name -> coord.v1.Side
+	30,  // 87: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
+	64,  // 88: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
+	10,  // 89: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
+	78,  // 90: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	19,  // 91: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
+	64,  // 92: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
+	78,  // 93: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
+	64,  // 94: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
+	64,  // 95: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
+	74,  // 96: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
+	19,  // 97: coord.v1.Session.who:type_name -> coord.v1.Who
+	78,  // 98: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
+	78,  // 99: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
+	17,  // 100: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
+	14,  // 101: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
+	63,  // 102: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
+	66,  // 103: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
+	68,  // 104: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
+	70,  // 105: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
+	72,  // 106: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
+	75,  // 107: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
+	11,  // 108: coord.v1.SessionService.CheckKeys:input_type -> coord.v1.CheckKeysRequest
+	53,  // 109: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
+	15,  // 110: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
+	65,  // 111: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
+	67,  // 112: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
+	69,  // 113: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
+	71,  // 114: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
+	73,  // 115: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
+	76,  // 116: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
+	12,  // 117: coord.v1.SessionService.CheckKeys:output_type -> coord.v1.CheckKeysResponse
+	109, // [109:118] is the sub-list for method output_type
+	100, // [100:109] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_session_proto_init() }
@@ -6310,11 +6507,11 @@ func file_coord_v1_session_proto_init() {
 	if File_coord_v1_session_proto != nil {
 		return
 	}
-	file_coord_v1_session_proto_msgTypes[3].OneofWrappers = []any{
+	file_coord_v1_session_proto_msgTypes[6].OneofWrappers = []any{
 		(*AttachRequest_Attach)(nil),
 		(*AttachRequest_Ops)(nil),
 	}
-	file_coord_v1_session_proto_msgTypes[8].OneofWrappers = []any{
+	file_coord_v1_session_proto_msgTypes[11].OneofWrappers = []any{
 		(*Op_Wait)(nil),
 		(*Op_End)(nil),
 		(*Op_Release)(nil),
@@ -6339,9 +6536,10 @@ func file_coord_v1_session_proto_init() {
 		(*Op_Nack)(nil),
 		(*Op_SetRetryPolicy)(nil),
 		(*Op_Redrive)(nil),
+		(*Op_Key)(nil),
 	}
-	file_coord_v1_session_proto_msgTypes[18].OneofWrappers = []any{}
-	file_coord_v1_session_proto_msgTypes[39].OneofWrappers = []any{
+	file_coord_v1_session_proto_msgTypes[21].OneofWrappers = []any{}
+	file_coord_v1_session_proto_msgTypes[42].OneofWrappers = []any{
 		(*AttachResponse_Attached)(nil),
 		(*AttachResponse_Outcomes)(nil),
 	}
@@ -6351,7 +6549,7 @@ func file_coord_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_session_proto_rawDesc), len(file_coord_v1_session_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   64,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

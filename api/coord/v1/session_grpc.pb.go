@@ -27,6 +27,7 @@ const (
 	SessionService_CancelCall_FullMethodName    = "/coord.v1.SessionService/CancelCall"
 	SessionService_ListSessions_FullMethodName  = "/coord.v1.SessionService/ListSessions"
 	SessionService_RevokeSession_FullMethodName = "/coord.v1.SessionService/RevokeSession"
+	SessionService_CheckKeys_FullMethodName     = "/coord.v1.SessionService/CheckKeys"
 )
 
 // SessionServiceClient is the client API for SessionService service.
@@ -62,12 +63,15 @@ type SessionServiceClient interface {
 	// CancelCall cancels a waiting call, or releases what the call holds. If it arrives before the
 	// call, the call has no effect. It can be repeated.
 	CancelCall(ctx context.Context, in *CancelCallRequest, opts ...grpc.CallOption) (*CancelCallResponse, error)
-	// ListSessions lists all open sessions.
+	// ListSessions lists all open sessions, except those that stand for a lock of a Redis client.
 	ListSessions(ctx context.Context, in *ListSessionsRequest, opts ...grpc.CallOption) (*ListSessionsResponse, error)
 	// RevokeSession ends a session for its client. The client learns of it at once, and can no longer
 	// renew the session. With now, the session ends immediately, while its client may still be
 	// working; only fencing tokens protect the data then.
 	RevokeSession(ctx context.Context, in *RevokeSessionRequest, opts ...grpc.CallOption) (*RevokeSessionResponse, error)
+	// CheckKeys asks the leader which commands of Redis clients it refuses without a log entry. Only
+	// the nodes of the cluster may call it.
+	CheckKeys(ctx context.Context, in *CheckKeysRequest, opts ...grpc.CallOption) (*CheckKeysResponse, error)
 }
 
 type sessionServiceClient struct {
@@ -164,6 +168,16 @@ func (c *sessionServiceClient) RevokeSession(ctx context.Context, in *RevokeSess
 	return out, nil
 }
 
+func (c *sessionServiceClient) CheckKeys(ctx context.Context, in *CheckKeysRequest, opts ...grpc.CallOption) (*CheckKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckKeysResponse)
+	err := c.cc.Invoke(ctx, SessionService_CheckKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SessionServiceServer is the server API for SessionService service.
 // All implementations must embed UnimplementedSessionServiceServer
 // for forward compatibility.
@@ -197,12 +211,15 @@ type SessionServiceServer interface {
 	// CancelCall cancels a waiting call, or releases what the call holds. If it arrives before the
 	// call, the call has no effect. It can be repeated.
 	CancelCall(context.Context, *CancelCallRequest) (*CancelCallResponse, error)
-	// ListSessions lists all open sessions.
+	// ListSessions lists all open sessions, except those that stand for a lock of a Redis client.
 	ListSessions(context.Context, *ListSessionsRequest) (*ListSessionsResponse, error)
 	// RevokeSession ends a session for its client. The client learns of it at once, and can no longer
 	// renew the session. With now, the session ends immediately, while its client may still be
 	// working; only fencing tokens protect the data then.
 	RevokeSession(context.Context, *RevokeSessionRequest) (*RevokeSessionResponse, error)
+	// CheckKeys asks the leader which commands of Redis clients it refuses without a log entry. Only
+	// the nodes of the cluster may call it.
+	CheckKeys(context.Context, *CheckKeysRequest) (*CheckKeysResponse, error)
 	mustEmbedUnimplementedSessionServiceServer()
 }
 
@@ -236,6 +253,9 @@ func (UnimplementedSessionServiceServer) ListSessions(context.Context, *ListSess
 }
 func (UnimplementedSessionServiceServer) RevokeSession(context.Context, *RevokeSessionRequest) (*RevokeSessionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeSession not implemented")
+}
+func (UnimplementedSessionServiceServer) CheckKeys(context.Context, *CheckKeysRequest) (*CheckKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckKeys not implemented")
 }
 func (UnimplementedSessionServiceServer) mustEmbedUnimplementedSessionServiceServer() {}
 func (UnimplementedSessionServiceServer) testEmbeddedByValue()                        {}
@@ -380,6 +400,24 @@ func _SessionService_RevokeSession_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SessionService_CheckKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SessionServiceServer).CheckKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SessionService_CheckKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SessionServiceServer).CheckKeys(ctx, req.(*CheckKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SessionService_ServiceDesc is the grpc.ServiceDesc for SessionService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -410,6 +448,10 @@ var SessionService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeSession",
 			Handler:    _SessionService_RevokeSession_Handler,
+		},
+		{
+			MethodName: "CheckKeys",
+			Handler:    _SessionService_CheckKeys_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -74,6 +74,8 @@ func (c *Controller) Admit(ctx context.Context, method string) (context.Context,
 		return ctx, rule, c.unauthenticated(caller, method, err.Error())
 	case !known && c.cfg.Rights != nil:
 		return ctx, rule, c.unauthenticated(caller, method, "no credentials")
+	case rule.nodesOnly && !caller.isNode:
+		return ctx, rule, errNodesOnly(path.Base(method))
 	}
 	return ctx, rule, nil
 }
@@ -99,11 +101,15 @@ func (c *Controller) permit(ctx context.Context, method string, rule MethodRule,
 	}
 	caller := CallerOf(ctx)
 	if n, why := c.missingPermission(caller, permissions); why != "" {
-		c.record(caller, method, *n, audit.Refused, why, 0)
-		return permissions, apierror.New(coordv1.Reason_REASON_FORBIDDEN,
-			path.Base(method)+": "+why+"; ask whoever keeps the credentials file", nil)
+		return permissions, c.forbidden(caller, method, *n, why)
 	}
 	return permissions, nil
+}
+
+// forbidden records and returns the refusal of a caller that lacks a permission.
+func (c *Controller) forbidden(caller *Caller, method string, n Permission, why string) error {
+	c.record(caller, method, n, audit.Refused, why, 0)
+	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, path.Base(method)+": "+why+"; ask whoever keeps the credentials file", nil)
 }
 
 // missingPermission returns the first permission that the caller lacks, and the reason. The reason
@@ -190,11 +196,12 @@ func (c *Controller) record(caller *Caller, method string, n Permission, d audit
 // chose.
 const maxReasonBytes = 1024
 
-// Keys of metadata. The first three are accepted from other nodes only, the next two from the gateway only.
+// Keys of metadata. The first four are accepted from other nodes only, the next two from the gateway only.
 const (
 	principalKey     = "coordd-principal"   // of the client whose call another node forwards
 	addressKey       = "coordd-address"     // of that client
 	nodeKey          = "coordd-node"        // the node that forwards the call
+	ownCallKey       = "coordd-own-call"    // set if that node makes the call itself, for its Redis clients
 	certificateKey   = "coordd-certificate" // the name in the verified certificate of an HTTP client
 	forwardedForKey  = "x-forwarded-for"
 	authorizationKey = "authorization"
@@ -205,6 +212,7 @@ type Caller struct {
 	identity rights.Identity
 	address  string
 	via      string // the node that forwarded the call, or ""
+	isNode   bool   // see WithNodeCaller
 
 	index atomic.Uint64 // of the log entry that the call made; 0 if none
 }
@@ -295,6 +303,7 @@ func (c *Controller) identifyForwarded(ctx context.Context, caller *Caller) erro
 		return text
 	}
 	caller.via, caller.identity.Principal = value(nodeKey), value(principalKey)
+	caller.isNode = value(ownCallKey) != ""
 	if from := value(addressKey); from != "" {
 		caller.address = from
 	}
@@ -336,13 +345,16 @@ func certificateName(ctx context.Context, p *peer.Peer, shared bool) (string, er
 // what the client may have sent under these keys. The token stays here, because the other node does
 // not need it.
 func ForwardIdentity(ctx context.Context, out metadata.MD, nodeID string) {
-	for _, key := range []string{principalKey, addressKey, nodeKey, certificateKey, forwardedForKey, authorizationKey} {
+	for _, key := range []string{principalKey, addressKey, nodeKey, ownCallKey, certificateKey, forwardedForKey, authorizationKey} {
 		out.Delete(key)
 	}
 	if caller := CallerOf(ctx); caller != nil {
 		out.Set(principalKey, url.PathEscape(caller.identity.Principal))
 		out.Set(addressKey, url.PathEscape(caller.address))
 		out.Set(nodeKey, url.PathEscape(nodeID))
+		if caller.isNode {
+			out.Set(ownCallKey, "true")
+		}
 	}
 }
 

@@ -12,7 +12,8 @@
 //
 //   - A method without a rule is refused, and so is an op that the package does not know.
 //   - The node to which the client is connected identifies the caller. The node that serves the call
-//     checks the rights. Only another node may say whose call it is.
+//     checks the rights. Only another node may say whose call it is. For a Redis client, the node to which
+//     it is connected does both (redis.go), and only nodes may send ops on keys.
 //   - Releases, renewals and cancellations are never refused because of a quota.
 //   - An op on a stream that is refused still goes into the log, as an op that only uses up its seq.
 //

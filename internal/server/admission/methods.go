@@ -27,6 +27,7 @@ type Permission struct {
 // A MethodRule says who may call a method.
 type MethodRule struct {
 	public         bool                       // needs no principal
+	nodesOnly      bool                       // needs a caller from WithNodeCaller
 	permissions    []Permission               // of every request
 	permissionsFor func(req any) []Permission // of one request; if it returns none, nobody may make the call
 	opensSession   bool                       // the audit log records the session
@@ -146,6 +147,7 @@ func otherMethods() map[string]MethodRule {
 		coordv1.SessionService_CancelCall_FullMethodName:    neverLimited(),
 		coordv1.SessionService_ListSessions_FullMethodName:  {permissions: []Permission{{rights.Read, rights.All(rights.Session)}}},
 		coordv1.SessionService_RevokeSession_FullMethodName: fromRequest(revokePermissions),
+		coordv1.SessionService_CheckKeys_FullMethodName:     {nodesOnly: true},
 
 		coordv1.ClusterService_Status_FullMethodName:          neverLimited(),
 		coordv1.ClusterService_AddMember_FullMethodName:       clusterAdmin(),
@@ -288,6 +290,8 @@ func opPermissions(to []Permission, op *machine.Op) []Permission {
 	case machine.OpEnd, machine.OpRelease, machine.OpProclaim, machine.OpTransfer, machine.OpComplete, machine.OpAck,
 		machine.OpReleaseSlots, machine.OpNack, machine.OpNoop, machine.OpLeave, machine.OpRefuse:
 		return to // these concern the session's own calls only
+	case machine.OpKey:
+		return to // only a node may send it, which has checked the rights of its Redis client
 	case machine.OpWait, machine.OpCondWait:
 		for i := range op.Wait.Arms {
 			to = on(rights.Acquire, op.Wait.Arms[i].On)

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"coordd.dev/internal/keyop"
 	"coordd.dev/internal/machine"
 	"coordd.dev/internal/waitqueue"
 	"coordd.dev/table"
@@ -39,7 +40,7 @@ func TestAllMethodsHaveRules(t *testing.T) {
 func TestPermissionsOfOps(t *testing.T) {
 	for typ := machine.OpType(1); typ < 255; typ++ {
 		op := machine.Op{Type: typ, MapOp: &table.Op{}, Wait: machine.Wait{Arms: []waitqueue.Arm{{Value: "lock"}}}}
-		op.LimiterOp, op.Policy = new(machine.LimiterOp), new(waitqueue.RetryPolicy)
+		op.LimiterOp, op.Policy, op.KeyOp = new(machine.LimiterOp), new(waitqueue.RetryPolicy), new(keyop.Op)
 		permissions := opPermissions(nil, &op)
 		nobody := len(permissions) == 1 && permissions[0].on.Kind == noResource
 		if known := canEncode(&op); known == nobody {

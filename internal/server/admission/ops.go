@@ -223,6 +223,11 @@ func (c *Controller) ForgetWaits(session waitqueue.SessionID, counted []waitqueu
 // is a retry, the machine still answers with the first result. PermitOps returns the permissions to
 // record once the frame has a log index.
 func (c *Controller) PermitOps(caller *Caller, f *machine.Frame) (allowed []Permission) {
+	for i := range f.Ops {
+		if op := &f.Ops[i]; op.Type == machine.OpKey && (caller == nil || !caller.isNode) {
+			*op = c.refusedOp(op.Seq)
+		}
+	}
 	if c.cfg.Rights == nil && c.cfg.Audit == nil {
 		return nil
 	}

@@ -194,6 +194,11 @@ func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRu
 	if rule.opensSession && !c.quotas.openSession(client) {
 		return nil, c.errOpensTooFast(method, client)
 	}
+	return c.countCall(method, client)
+}
+
+// countCall counts a call of a client until leave is called, or refuses it.
+func (c *Controller) countCall(method string, client Client) (leave func(), err error) {
 	if !c.quotas.acquire(client, usageCalls, c.quotas.quota.Calls) {
 		return nil, errQuota(method, client, c.quotas.quota.Calls, "calls under way")
 	}

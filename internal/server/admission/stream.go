@@ -2,13 +2,10 @@ package admission
 
 import (
 	"context"
-	"path"
 
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/audit"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/telemetry"
 )
 
@@ -165,8 +162,7 @@ func (s *Stream) SendMsg(m any) error {
 		return err
 	}
 	if n, why := s.controller.missingPermission(CallerOf(s.ctx), s.permissions); why != "" {
-		s.controller.record(CallerOf(s.ctx), s.method, *n, audit.Refused, why, 0)
-		return apierror.New(coordv1.Reason_REASON_FORBIDDEN, path.Base(s.method)+": "+why+"; ask whoever keeps the credentials file", nil)
+		return s.controller.forbidden(CallerOf(s.ctx), s.method, *n, why)
 	}
 	return s.ServerStream.SendMsg(m)
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/keyop"
 	"coordd.dev/internal/machine"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
@@ -178,6 +179,10 @@ func OpUrgency(op *machine.Op) raftstore.Urgency {
 		if l := op.LimiterOp; l.Verb == machine.LimiterCancel || l.Verb == machine.LimiterAdjust && l.Tokens <= 0 {
 			return raftstore.Urgent
 		}
+	case machine.OpKey: // an extension is the renewal of a key
+		if v := op.KeyOp.Verb; v != keyop.Take && v != keyop.Read {
+			return raftstore.Urgent
+		}
 	case machine.OpAdd:
 		if op.N <= 0 {
 			return raftstore.Urgent
@@ -236,6 +241,9 @@ func CommandSize(c machine.Command) int {
 		for i := range c.Ops {
 			n += len(c.Ops[i].On.Name) + len(c.Ops[i].Wait.Note) + len(c.Ops[i].Wait.Group) +
 				len(c.Ops[i].Value) + len(c.Ops[i].Slots)*slot
+			if k := c.Ops[i].KeyOp; k != nil {
+				n += head + len(k.Names)*head + len(k.Compare) + len(k.Value) + len(k.Metadata)
+			}
 			for j := range c.Ops[i].Wait.Arms {
 				n += arm + len(c.Ops[i].Wait.Arms[j].On.Name)
 			}

@@ -32,6 +32,11 @@ func parseOp(out *machine.Op, in *coordv1.Op, arms []waitqueue.Arm) []waitqueue.
 		out.Type = machine.OpNoop
 	case *coordv1.Op_Leave:
 		out.Type = machine.OpLeave
+	case *coordv1.Op_Key:
+		key, err := ParseKeyOp(op.Key)
+		if out.Type, out.KeyOp = machine.OpKey, key; err != nil {
+			*out = invalidOp(out.Seq)
+		}
 	case *coordv1.Op_RequireVersion:
 		parseRequireVersion(out, op.RequireVersion)
 	default:

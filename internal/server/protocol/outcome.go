@@ -210,6 +210,8 @@ func EncodeParty(p *machine.Party) *coordv1.Party {
 		Delayed:   OptionalDuration(p.LockDelayLeft),
 		Group:     p.Group,
 		Slots:     encodeSlotRanges(p.Slots),
+		Redis:     p.Key,
+		Polling:   p.Place,
 	}
 }
 

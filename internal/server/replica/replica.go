@@ -57,6 +57,7 @@ type Replica struct {
 	applied      time.Time           // local time of the last entry
 	announcedDue waitqueue.Clock     // what NextDue last returned; wake if something is due earlier
 	changed      chan struct{}       // closed at the next entry; nil while nobody waits for one
+	firstPlace   chan struct{}       // closed and replaced when a place of a Redis client is the only one
 	stateHashes  []StateHash         // the latest, oldest first
 	verdict      *machine.HashReport // of the last comparison, until TakeVerdict
 	clockOrigins clockOrigins        // to date past changes
@@ -68,6 +69,7 @@ func New() *Replica {
 		Journal:      newJournal(maxChanges, maxTextBytes),
 		wake:         make(chan struct{}, 1),
 		founded:      make(chan struct{}),
+		firstPlace:   make(chan struct{}),
 		machine:      machine.New(),
 		announcedDue: math.MinInt64,
 	}
@@ -163,6 +165,10 @@ func (r *Replica) publish() {
 	if due, ok := r.machine.NextDue(); ok && due < r.announcedDue {
 		r.announcedDue = math.MinInt64 // once
 		r.wakeLoop()
+	}
+	if before.Counts.Places == 0 && r.state.Load().Counts.Places > 0 {
+		close(r.firstPlace)
+		r.firstPlace = make(chan struct{})
 	}
 	if r.changed != nil {
 		close(r.changed)

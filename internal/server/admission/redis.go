@@ -1,0 +1,142 @@
+package admission
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/audit"
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/rights"
+	"coordd.dev/internal/server/apierror"
+)
+
+// This file admits the commands of Redis clients (rule R12). The node to which such a client is connected
+// checks its rights too, because it sends the commands of many clients to the leader in one session.
+
+// defaultUser is the user of a Redis client that names none.
+const defaultUser = "default"
+
+// HasRights reports whether the node has a credentials file.
+func (c *Controller) HasRights() bool { return c.cfg.Rights != nil }
+
+// Principal returns the principal of the caller, or "" if it has none.
+func (a *Caller) Principal() string { return a.identity.Principal }
+
+// IdentifyConnection returns the caller of a new Redis connection. It has a principal if the credentials file
+// knows its certificate. state is nil without TLS.
+func (c *Controller) IdentifyConnection(address string, state *tls.ConnectionState) *Caller {
+	caller := &Caller{address: address}
+	if name, err := certs.Principal(state); err == nil && c.cfg.Rights != nil {
+		caller.identity, _ = c.cfg.Rights.AuthenticateCertificate(name) // otherwise the client may still send a token
+	}
+	return caller
+}
+
+// Login returns the caller with the principal of a token. ok is false if the token is not valid or belongs to
+// another user. The node must have rights.
+func (c *Controller) Login(caller *Caller, method, user, token string) (_ *Caller, ok bool) {
+	id, err := c.cfg.Rights.AuthenticateToken(token)
+	if err == nil && user != "" && user != defaultUser && user != id.Principal {
+		err = fmt.Errorf("the token of %s was sent with the name of another user", id.Principal)
+	}
+	if err != nil {
+		c.record(caller, method, Permission{}, audit.Unauthenticated, err.Error(), 0)
+		return nil, false
+	}
+	return &Caller{identity: id, address: caller.address}, true
+}
+
+// CheckLogin refuses a Redis client that needs a principal and has none, or whose credentials are not valid
+// any more.
+func (c *Controller) CheckLogin(caller *Caller, method string) error {
+	switch {
+	case c.cfg.Rights == nil:
+		return nil
+	case caller.identity.Principal == "":
+		return c.unauthenticated(caller, method, "no credentials")
+	}
+	if err := c.cfg.Rights.Revalidate(caller.identity); err != nil {
+		return c.unauthenticated(caller, method, err.Error())
+	}
+	return nil
+}
+
+// AdmitKeyOp checks the rights and the quota of a Redis client, and counts the op until leave is called. It
+// fills in the owner and the client of op, and lets an administrator match the keys of other owners.
+func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op) (leave func(), err error) {
+	if c.cfg.Rights != nil {
+		if n, why := c.missingPermission(caller, keyPermissions(keyVerb(op), op.Names)); why != "" {
+			return nil, c.forbidden(caller, method, *n, why)
+		}
+		if op.Match == keyop.MatchOwner && op.Verb != keyop.Read {
+			if _, why := c.missingPermission(caller, keyPermissions(rights.Admin, op.Names)); why == "" {
+				op.Match = keyop.MatchAnyOwner
+			}
+		}
+	}
+	op.Owner = caller.identity.Principal
+	client := c.clientOf(caller)
+	if client == (Client{}) {
+		return func() {}, nil
+	}
+	op.Client = client.String()
+	if op.Verb != keyop.Take && op.Verb != keyop.Read { // rule H1
+		return func() {}, nil
+	}
+	return c.countCall(method, client)
+}
+
+// RecordKeyOp records an op that was admitted, with its result. It returns an error if the op was refused
+// because a key belongs to another principal. index is that of the entry that has changed keys, or 0.
+func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r keyop.Result, index uint64) error {
+	if r.Status == keyop.Forbidden {
+		n := Permission{verb: rights.Admin}
+		if len(op.Names) == 1 {
+			n.on = resource(primitive.Lock, op.Names[0])
+		}
+		return c.forbidden(caller, method, n, "the key belongs to another principal, and to change it "+op.Owner+" needs the right admin")
+	}
+	if c.cfg.Audit == nil {
+		return nil
+	}
+	permissions := keyPermissions(keyVerb(op), op.Names)
+	for i, k := range r.Keys {
+		if k.Applied && k.Holder == keyop.HolderOther && op.Match == keyop.MatchAnyOwner {
+			permissions[i].verb = rights.Admin
+		}
+	}
+	c.RecordAllowed(caller, method, permissions, "", index)
+	return nil
+}
+
+// keyVerb returns the right that an op needs. A client that may take a lock also learns who holds it, so it
+// may ask whether it is the holder itself.
+func keyVerb(op *keyop.Op) rights.Verb {
+	if op.Verb == keyop.Read && op.Match != keyop.MatchValue && op.Match != keyop.MatchPrefix {
+		return rights.Read
+	}
+	return rights.Acquire
+}
+
+func keyPermissions(v rights.Verb, names []string) []Permission {
+	permissions := make([]Permission, len(names))
+	for i, name := range names {
+		permissions[i] = Permission{v, resource(primitive.Lock, name)}
+	}
+	return permissions
+}
+
+// WithNodeCaller returns a context for the calls that this node makes itself, for its Redis clients with this
+// principal. Only such calls may have ops on keys.
+func WithNodeCaller(ctx context.Context, principal, nodeID string) context.Context {
+	return context.WithValue(ctx, callerKey{}, &Caller{identity: rights.Identity{Principal: principal}, via: nodeID, isNode: true})
+}
+
+// errNodesOnly refuses a method that is not for clients.
+func errNodesOnly(method string) error {
+	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, method+": only the nodes of the cluster may call it; use LockService or the Redis port", nil)
+}

@@ -1,0 +1,83 @@
+package server
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/server/keys"
+)
+
+// Keys returns the service for the Redis port of this node. Close the port before you call Stop.
+func (s *Server) Keys() *keys.Service { return s.keys }
+
+// CheckKeys implements coordv1.SessionServiceServer.
+func (s *sessions) CheckKeys(ctx context.Context, req *coordv1.CheckKeysRequest) (*coordv1.CheckKeysResponse, error) {
+	return s.keyChecker.Serve(ctx, req)
+}
+
+// A leaderLink implements keys.Leader. It routes the calls of this node as those of a client are routed: it
+// serves them here or forwards them.
+type leaderLink struct{ *Server }
+
+// IsLocal implements keys.Leader.
+func (l leaderLink) IsLocal() bool { return l.leadership.ServingTerm() != 0 && l.closed() == nil }
+
+// CheckKeys implements keys.Leader.
+func (l leaderLink) CheckKeys(ctx context.Context, req *coordv1.CheckKeysRequest) (*coordv1.CheckKeysResponse, error) {
+	return callLeader(ctx, l.Server, coordv1.SessionService_CheckKeys_FullMethodName, req, l.keyChecker.Serve)
+}
+
+// Renew implements keys.Leader.
+func (l leaderLink) Renew(ctx context.Context, req *coordv1.RenewRequest) (*coordv1.RenewResponse, error) {
+	return callLeader(ctx, l.Server, coordv1.SessionService_Renew_FullMethodName, req, (&sessions{Server: l.Server}).Renew)
+}
+
+// callLeader makes a unary call: with serve if this node leads, and otherwise at the leader.
+func callLeader[Request, Response any](ctx context.Context, s *Server, method string, req *Request,
+	serve func(context.Context, *Request) (*Response, error)) (*Response, error) {
+	leader, err := s.target(ctx, method)
+	if err != nil {
+		return nil, err
+	}
+	if leader == "" {
+		return serve(ctx, req)
+	}
+	answer, err := s.forward.unary(ctx, leader, method, req)
+	response, _ := answer.(*Response)
+	return response, err
+}
+
+// Attach implements keys.Leader.
+func (l leaderLink) Attach(stream keys.Stream) error {
+	const method = coordv1.SessionService_Attach_FullMethodName
+	leader, err := l.target(stream.Context(), method)
+	if err != nil {
+		return err
+	}
+	ss := nodeStream{Stream: stream}
+	if leader == "" {
+		return l.streams.Attach(ss, nil)
+	}
+	return l.forward.stream(ss, leader, &grpc.StreamServerInfo{FullMethod: method, IsClientStream: true, IsServerStream: true})
+}
+
+// A nodeStream makes a stream of this node look like one that a client has opened.
+type nodeStream struct {
+	keys.Stream
+	withoutHeaders
+}
+
+// SendMsg implements grpc.ServerStream.
+func (n nodeStream) SendMsg(response any) error { return n.Send(response.(*coordv1.AttachResponse)) }
+
+// RecvMsg implements grpc.ServerStream.
+func (n nodeStream) RecvMsg(request any) error {
+	next, err := n.Recv()
+	if err == nil {
+		proto.Merge(request.(*coordv1.AttachRequest), next)
+	}
+	return err
+}

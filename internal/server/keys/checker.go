@@ -1,0 +1,96 @@
+package keys
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore"
+)
+
+// maxRefusalBytes limits the refusals in one answer. The remaining ops go through the log.
+const maxRefusalBytes = 1 << 20
+
+// A Check is the leader's answer to the question what to do with an op.
+type Check struct {
+	Refused bool // Result is the answer; otherwise the op must go through the log
+	Result  keyop.Result
+	Queue   bool // the op may ask for a place
+}
+
+// A Checker refuses ops of Redis clients without a log entry while its node leads (rule R7), and ends the
+// places of clients that have stopped polling (rule R9). Several goroutines may use it at once.
+type Checker struct {
+	log     *raftstore.Log
+	replica *replica.Replica
+	leader  *replica.Leadership
+	tries   tries
+}
+
+// NewChecker returns the Checker of a node.
+func NewChecker(log *raftstore.Log, r *replica.Replica, leader *replica.Leadership) *Checker {
+	return &Checker{log: log, replica: r, leader: leader, tries: newTries()}
+}
+
+// Serve answers the CheckKeys call of a node.
+func (c *Checker) Serve(ctx context.Context, req *coordv1.CheckKeysRequest) (*coordv1.CheckKeysResponse, error) {
+	ops := make([]*keyop.Op, len(req.GetOps()))
+	for i, data := range req.GetOps() {
+		var err error
+		if ops[i], err = protocol.ParseKeyOp(data); err != nil {
+			return nil, apierror.Invalid("check keys: %v", err)
+		}
+	}
+	checks, err := c.check(ctx, ops...)
+	if err != nil {
+		return nil, err
+	}
+	return EncodeChecks(checks), nil
+}
+
+// EncodeChecks converts the answer to CheckKeys.
+func EncodeChecks(checks []Check) *coordv1.CheckKeysResponse {
+	out, size := new(coordv1.CheckKeysResponse), 0
+	for _, k := range checks {
+		answer := &coordv1.KeyCheck{Queue: k.Queue}
+		if k.Refused && size < maxRefusalBytes {
+			answer.Refusal = k.Result.Append(nil)
+			size += len(answer.Refusal)
+		}
+		out.Checks = append(out.Checks, answer)
+	}
+	return out
+}
+
+// check checks ops against the state of this node. If it refuses any, it makes sure that no other node had
+// become the leader when it read the state.
+func (c *Checker) check(ctx context.Context, ops ...*keyop.Op) ([]Check, error) {
+	const action = "check keys"
+	term := c.leader.ServingTerm()
+	if term == 0 {
+		return nil, apierror.NoLeader(action, c.leader.LeaderAddress())
+	}
+	checks := make([]Check, len(ops))
+	for i, op := range ops {
+		k := c.replica.CheckKeyOp(op)
+		switch {
+		case k.Place != 0:
+			c.tries.notePlace(k.Place, time.Now())
+		case k.MayQueue && c.tries.noteRefusal(op, time.Now()):
+			checks[i].Queue = true
+			continue
+		}
+		checks[i].Refused, checks[i].Result = k.Refused, k.Result
+	}
+	if slices.ContainsFunc(checks, func(k Check) bool { return k.Refused }) {
+		if err := c.log.Confirm(ctx, term); err != nil {
+			return nil, apierror.NoLeader(action, c.leader.LeaderAddress())
+		}
+	}
+	return checks, nil
+}

@@ -1,0 +1,243 @@
+package keys
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/telemetry"
+)
+
+const (
+	// methodPrefix makes the name of a command a method for the audit log.
+	methodPrefix = "/redis/"
+
+	// maxDescription limits each text by which a client describes itself, in bytes.
+	maxDescription = 128
+
+	// minRandomValue is the length from which a value is taken to be random and not a constant.
+	minRandomValue = 16
+
+	whoNode = "node" // the key of the node's name in the description of a client
+)
+
+// A Client is one connection of a Redis client. One goroutine at a time may use it.
+type Client struct {
+	service *Service
+	address string
+	caller  *admission.Caller
+	link    *link  // of its principal; nil until it is needed
+	who     string // encoded description of the client
+}
+
+// Connect returns the Client of a new connection. state is nil without TLS.
+func (s *Service) Connect(address string, state *tls.ConnectionState) *Client {
+	c := &Client{service: s, address: address, caller: s.cfg.Admission.IdentifyConnection(address, state)}
+	c.Describe("", "")
+	return c
+}
+
+// Describe sets the name and the library of the client, which people see with its keys. Either may be empty.
+func (c *Client) Describe(name, library string) {
+	clean := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxDescription)], "") }
+	who := &coordv1.Who{
+		Name:     cmp.Or(clean(name), "redis client "+clean(c.address)),
+		Metadata: map[string]string{"address": clean(c.address), whoNode: clean(c.service.cfg.NodeName)},
+	}
+	if library != "" {
+		who.Metadata["library"] = clean(library)
+	}
+	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(who) // fails only for invalid UTF-8
+	c.who = string(data)
+}
+
+// Authenticate gives the client the principal of a token. user is that principal, "default" or empty. After
+// ErrNoPasswords or ErrWrongPassword the client keeps the principal that it had.
+func (c *Client) Authenticate(user, password string) error {
+	gate := c.service.cfg.Admission
+	if !gate.HasRights() {
+		return ErrNoPasswords
+	}
+	caller, ok := gate.Login(c.caller, methodPrefix+"AUTH", user, password)
+	if !ok {
+		return ErrWrongPassword
+	}
+	c.caller, c.link = caller, nil
+	return nil
+}
+
+// CheckAuthenticated returns ErrUnauthenticated if the client needs credentials and has none that are valid now.
+func (c *Client) CheckAuthenticated(command string) error {
+	return refusalOf(c.service.cfg.Admission.CheckLogin(c.caller, methodPrefix+command))
+}
+
+// Principal returns the principal of the client, or "" if it has none.
+func (c *Client) Principal() string { return c.caller.Principal() }
+
+// Do executes op and calls answer with its result, whose status is OK. command names it in errors and in the
+// audit log. Do fills in the fields of op that concern the client and the Options.
+//
+// ctx must end as soon as the connection ends. If the result has created keys, answer must write the reply to
+// the connection and return the error of that. If ctx ends first or answer fails, Do frees these keys (rule R6).
+// Other ops than a take are executed even if ctx has ended.
+//
+// After ErrUnauthenticated, ErrForbidden, ErrUnavailable, ErrLimit and ErrInvalid, op has had no effect. After
+// any other error the caller must close the connection without a reply.
+func (c *Client) Do(ctx context.Context, command string, op keyop.Op, answer func(keyop.Result) error) error {
+	if err := c.CheckAuthenticated(command); err != nil {
+		return err
+	}
+	if !op.Valid() || op.Verb == keyop.Undo {
+		return errInvalid()
+	}
+	s, method := c.service, methodPrefix+command
+	leave, err := s.cfg.Admission.AdmitKeyOp(c.caller, method, &op)
+	if err != nil {
+		return refusalOf(err)
+	}
+	defer leave()
+	if c.link == nil {
+		c.link = s.linkOf(c.Principal())
+	}
+	finish := func(o outcome) error {
+		if err := c.checkResult(method, &op, o); err != nil {
+			return err
+		}
+		return answer(o.Result)
+	}
+	if op.Verb == keyop.Take {
+		return c.take(ctx, &op, finish)
+	}
+	ctx = context.WithoutCancel(ctx)
+	sending, cancel := context.WithTimeout(ctx, sendLimit)
+	defer cancel()
+	check, err := c.link.check(sending, &op)
+	switch {
+	case err != nil:
+		return err
+	case check.Refused:
+		return finish(outcome{Result: check.Result})
+	}
+	call, err := c.link.send(sending, &op)
+	if err != nil {
+		return err
+	}
+	o, err := call.await(ctx, sending)
+	if err != nil {
+		return err
+	}
+	return finish(o)
+}
+
+// take is Do for a take, which must be undone unless finish succeeds.
+func (c *Client) take(ctx context.Context, op *keyop.Op, finish func(outcome) error) error {
+	s := c.service
+	op.Queue = s.cfg.Queue && len(op.Names) == 1
+	if s.cfg.UniqueValues && op.Match == keyop.MatchNothing {
+		op.Match, op.Compare = keyop.MatchValue, op.Value
+	}
+	sending, cancel := context.WithTimeout(ctx, sendLimit)
+	defer cancel()
+	s.takes.awaitEqual(sending, op)
+	check, err := c.link.check(sending, op)
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err != nil:
+		return err
+	case check.Refused:
+		return finish(outcome{Result: check.Result})
+	}
+	op.Queue, op.Metadata = check.Queue, c.who
+	settle := s.takes.add(op)
+	call, err := c.link.send(sending, op)
+	if err != nil {
+		settle()
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	o, err := call.await(ctx, sending)
+	if err = cmp.Or(context.Cause(ctx), err); err == nil {
+		err = finish(o)
+	}
+	link := c.link
+	if err == nil || !s.start(func() { defer settle(); link.undo(call) }) {
+		settle()
+	}
+	return err
+}
+
+// checkResult records an op in the audit log, and returns an error unless it was executed.
+func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
+	s := c.service
+	if err := s.cfg.Admission.RecordKeyOp(c.caller, method, op, o.Result, o.index); err != nil {
+		return refusalOf(err)
+	}
+	switch o.Status {
+	case keyop.OK:
+		s.warnOfTwins(c.address, op, o.Keys)
+		return nil
+	case keyop.OverQuota:
+		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
+		return refuse(ErrLimit, "%s has %d keys, the most that one client may have; free some, or give them a TTL", op.Client, keyop.MaxKeysPerClient)
+	case keyop.ClusterIsFull:
+		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
+		return refuse(ErrLimit, "the cluster has as many locks as it may have; free some, or try again later")
+	default:
+		return errInvalid()
+	}
+}
+
+func errInvalid() error {
+	return refuse(ErrInvalid, "a command may have %d keys, each 1 to %d bytes of UTF-8 without control characters, a value of %d bytes, and a TTL of %d days",
+		keyop.MaxKeys, primitive.MaxName, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
+}
+
+// warnOfTwins logs a warning if a take seems to come from a Redlock client with the addresses of several nodes
+// (rule R15).
+func (s *Service) warnOfTwins(address string, op *keyop.Op, keys []keyop.Key) {
+	if keys[0].Twin == "" || len(op.Value) < minRandomValue {
+		return
+	}
+	other := protocol.DecodeWho(keys[0].Twin).GetMetadata()[whoNode]
+	if other != s.cfg.NodeName && s.warnings.Allow() {
+		s.cfg.Logger.Warn("a Redis client asks several nodes for one lock with the same value. The nodes of a cluster are one Redis server, "+
+			"so a Redlock client never gets its quorum from them: give it one address", "lock", op.Names[0], "client", address, "other_node", other)
+	}
+}
+
+// checkUsable returns an error while the cluster has no keys to offer. It waits for the upgrade that a new
+// cluster begins with.
+func (s *Service) checkUsable(ctx context.Context) error {
+	state := s.cfg.Replica.State()
+	if state.Version < machine.VersionOfKeys && s.cfg.Replica.AwaitVersion(ctx, machine.VersionOfKeys) < machine.VersionOfKeys {
+		if l, _ := s.cfg.Log.Leadership(); l.LeaderID == "" {
+			return ErrUnavailable
+		}
+		return refuse(ErrUnavailable, "Redis clients need version %d of the state machine, which the cluster does not use yet; "+
+			"upgrade and start all members", machine.VersionOfKeys)
+	}
+	if err := state.RestoreWait(); err != nil {
+		return refuse(ErrUnavailable, "%v", err)
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return ErrUnavailable
+	}
+	return nil
+}
+
+// ForeignValue returns what GET shows of a lock whose holder is keyop.HolderOther: "coordd:", its session and
+// its name (rule R10). The op must have had Reveal.
+func ForeignValue(k keyop.Key) string {
+	return "coordd:" + k.Session.String() + ":" + protocol.DecodeWho(k.Metadata).GetName()
+}

@@ -1,0 +1,59 @@
+package keys
+
+import (
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/server/apierror"
+)
+
+// After these errors a command has had no effect. The errors that wrap them have a text for the client.
+var (
+	ErrNoPasswords     = errors.New("this node has no credentials file, so it needs no password")
+	ErrWrongPassword   = errors.New("the password is no valid token of this user")
+	ErrUnauthenticated = errors.New("no valid credentials")
+	ErrForbidden       = errors.New("forbidden")
+	ErrUnavailable     = errors.New("no leader; try again")
+	ErrLimit           = errors.New("a limit is reached")
+	ErrInvalid         = errors.New("invalid")
+)
+
+// ErrUnknown means that a command may have taken effect.
+var ErrUnknown = errors.New("outcome unknown")
+
+// A refusal is one of the errors above with another text.
+type refusal struct {
+	kind error
+	text string
+}
+
+func refuse(kind error, format string, args ...any) error {
+	return &refusal{kind, fmt.Sprintf(format, args...)}
+}
+
+func (r *refusal) Error() string { return r.text }
+
+func (r *refusal) Unwrap() error { return r.kind }
+
+// refusalOf converts an error of the API. It returns nil if there is none, or if it may help to try again at once.
+func refusalOf(err error) error {
+	if err == nil {
+		return nil
+	}
+	text := status.Convert(err).Message()
+	switch apierror.ReasonOf(err) {
+	case coordv1.Reason_REASON_UNAUTHENTICATED:
+		return &refusal{ErrUnauthenticated, text}
+	case coordv1.Reason_REASON_FORBIDDEN:
+		return &refusal{ErrForbidden, text}
+	case coordv1.Reason_REASON_LIMIT:
+		return &refusal{ErrLimit, text}
+	case coordv1.Reason_REASON_RESTORED:
+		return &refusal{ErrUnavailable, text}
+	default:
+		return nil
+	}
+}

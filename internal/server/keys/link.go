@@ -1,0 +1,187 @@
+package keys
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/protocol"
+)
+
+const (
+	// maxOpenOps limits the ops of a session that have no outcome yet. All their results must fit into the one
+	// message that answers an Attach.
+	maxOpenOps = 1_024
+
+	// maxBatchBytes is the size from which a batch of checks takes no further op.
+	maxBatchBytes = 512 << 10
+)
+
+// A link carries the ops of all Redis clients with one principal to the leader.
+type link struct {
+	service   *Service
+	principal string
+	window    chan struct{} // has a token for each op without an outcome
+
+	mu       sync.Mutex
+	session  *session      // nil before the first op; may have retired
+	waiting  []*checkEntry // for the next batch
+	checking bool          // a goroutine sends batches
+}
+
+// A checkEntry is an op in a batch of checks. Its results are valid once done is closed.
+type checkEntry struct {
+	op        []byte
+	abandoned <-chan struct{} // closed when nobody waits for the entry any more
+	done      chan struct{}
+	check     Check
+	err       error
+}
+
+// context returns the context for calls at the leader.
+func (l *link) context() context.Context {
+	return admission.WithNodeCaller(l.service.ctx, l.principal, l.service.cfg.NodeID)
+}
+
+// check asks the leader whether it refuses op (rule R7). It tries until ctx ends.
+func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
+	s := l.service
+	if err := s.checkUsable(ctx); err != nil || op.Verb == keyop.Read {
+		return Check{}, err
+	}
+	for {
+		c, err := l.checkOnce(ctx, op)
+		if err == nil {
+			return c, nil
+		}
+		if refusal := refusalOf(err); refusal != nil {
+			return Check{}, refusal
+		}
+		if !pause(ctx, retryPause) {
+			return Check{}, ErrUnavailable
+		}
+	}
+}
+
+func (l *link) checkOnce(ctx context.Context, op *keyop.Op) (Check, error) {
+	s := l.service
+	if s.cfg.Leader.IsLocal() {
+		checks, err := s.cfg.Checker.check(ctx, op)
+		if err != nil {
+			return Check{}, err
+		}
+		return checks[0], nil
+	}
+	e := &checkEntry{op: op.Append(nil), abandoned: ctx.Done(), done: make(chan struct{})}
+	l.mu.Lock()
+	l.waiting = append(l.waiting, e)
+	l.checking = l.checking || s.start(l.sendChecks)
+	l.mu.Unlock()
+	select {
+	case <-e.done:
+		return e.check, e.err
+	case <-ctx.Done():
+		return Check{}, context.Cause(ctx)
+	}
+}
+
+// sendChecks sends one batch after the other until no op waits. The ops that come meanwhile share the next
+// batch, so a thousand clients that poll cost the leader few calls.
+func (l *link) sendChecks() {
+	for batch := l.nextBatch(); len(batch) > 0; batch = l.nextBatch() {
+		req := new(coordv1.CheckKeysRequest)
+		for _, e := range batch {
+			req.Ops = append(req.Ops, e.op)
+		}
+		ctx, cancel := context.WithTimeout(l.context(), sendLimit)
+		response, err := l.service.cfg.Leader.CheckKeys(ctx, req)
+		cancel()
+		if n := len(response.GetChecks()); err == nil && n != len(batch) {
+			err = fmt.Errorf("check keys: %d answers for %d ops", n, len(batch))
+		}
+		for i, e := range batch {
+			if e.err = err; err == nil {
+				e.check, e.err = parseCheck(response.GetChecks()[i])
+			}
+			close(e.done)
+		}
+	}
+}
+
+// nextBatch takes the ops for the next call. If there are none, the caller must end.
+func (l *link) nextBatch() []*checkEntry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.waiting = slices.DeleteFunc(l.waiting, func(e *checkEntry) bool { return isClosed(e.abandoned) })
+	n := 0
+	for size := 0; n < len(l.waiting) && size < maxBatchBytes; n++ {
+		size += len(l.waiting[n].op)
+	}
+	batch := slices.Clone(l.waiting[:n])
+	l.waiting, l.checking = slices.Delete(l.waiting, 0, n), n > 0
+	return batch
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+func parseCheck(in *coordv1.KeyCheck) (c Check, err error) {
+	c.Queue, c.Refused = in.GetQueue(), len(in.GetRefusal()) > 0
+	if c.Refused {
+		c.Result, err = protocol.ParseKeyResult(in.GetRefusal())
+	}
+	return c, err
+}
+
+// send gives an op to the session, which it opens if there is none. It waits until ctx ends if too many ops
+// have no outcome yet.
+func (l *link) send(ctx context.Context, op *keyop.Op) (*call, error) {
+	select {
+	case l.window <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ErrUnavailable
+	}
+	class := clientsession.ClassChange
+	if op.Verb == keyop.Read || op.Verb == keyop.Undo { // it does no harm to execute these twice
+		class = clientsession.ClassRead
+	}
+	body := op.Append(nil)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.session != nil {
+		if c := l.session.start(class, body); c != nil {
+			return c, nil
+		}
+	}
+	l.session = newSession(l)
+	c := l.session.start(class, body)
+	if !l.service.start(l.session.run) {
+		l.session.abort()
+	}
+	return c, nil
+}
+
+// undo frees the keys that a take has created, once its outcome is known. It returns when they are free, or
+// when the service closes.
+func (l *link) undo(take *call) {
+	<-take.done
+	o, err := take.outcome()
+	created := o.Created()
+	if err != nil || len(created) == 0 {
+		return
+	}
+	if c, err := l.send(l.service.ctx, &keyop.Op{Verb: keyop.Undo, Sessions: created}); err == nil {
+		<-c.done
+	}
+}

@@ -1,0 +1,238 @@
+package keys
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"sync"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/server/apierror"
+)
+
+const (
+	// sessionTTL is the lease of the sessions of a node. No --max-ttl is lower.
+	sessionTTL = 10 * time.Second
+
+	idleLimit    = 10 * time.Second // after which a session without calls is closed
+	attachLimit  = 3 * time.Second  // for the answer to an Attach
+	tickInterval = time.Second      // at which a session looks whether something is due
+
+	maxRetryPause = 500 * time.Millisecond // between two streams that are refused for a lasting reason
+)
+
+// A session is the session in which a link sends its ops. Package clientsession decides what is sent and sent
+// again, and opens another session in the cluster if one is lost. The session holds nothing: it only makes
+// each op take effect once.
+type session struct {
+	link     *link
+	began    time.Time
+	instance uint64
+
+	mu       sync.Mutex
+	state    *clientsession.Session
+	calls    map[clientsession.CallID]*call // without a final event
+	lastUsed time.Time
+	stream   *stream // the latest; nil before the first
+	refusal  error   // why the latest stream was refused, if waiting does not help
+
+	retired   bool                 // it takes no more calls
+	closeCall clientsession.CallID // 0 before it retires
+	closed    chan struct{}        // closed at the event of closeCall
+}
+
+func newSession(l *link) *session {
+	var instance [8]byte
+	_, _ = rand.Read(instance[:]) // never fails
+	return &session{
+		link: l, began: time.Now(), instance: binary.LittleEndian.Uint64(instance[:]) | 1,
+		state: clientsession.New(clientsession.Config{TTL: sessionTTL}),
+		calls: make(map[clientsession.CallID]*call), closed: make(chan struct{}),
+	}
+}
+
+func (s *session) now() time.Duration { return time.Since(s.began) }
+
+// start begins a call, for which the caller has put a token into the window of the link. It returns nil if
+// the session has retired.
+func (s *session) start(class clientsession.Class, op []byte) *call {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.retired {
+		return nil
+	}
+	c := &call{session: s, id: s.state.Start(class, op), done: make(chan struct{})}
+	s.calls[c.id], s.lastUsed = c, time.Now()
+	s.wakeStream()
+	return c
+}
+
+// withdraw keeps a call from being sent, or sent again. If it has had no effect, its event is Ended.
+func (s *session) withdraw(c *call) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state.End(c.id)
+	s.dispatch()
+}
+
+// whyUnavailable returns the error for a call that could not be sent.
+func (s *session) whyUnavailable() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.refusal != nil {
+		return s.refusal
+	}
+	return ErrUnavailable
+}
+
+// dispatch acts on a change of state: it finishes calls, and wakes or ends the stream. It requires mu.
+func (s *session) dispatch() {
+	for _, e := range s.state.TakeEvents() {
+		if c := s.calls[e.Call]; c != nil {
+			s.finish(c, e)
+		} else if e.Call == s.closeCall {
+			close(s.closed)
+		}
+	}
+	if id, _ := s.state.Current(); s.stream != nil && s.stream.session != 0 && s.stream.session != id {
+		s.stream.cancel() // its session is lost
+	}
+	s.wakeStream()
+}
+
+// finish gives a call its final event. It requires mu.
+func (s *session) finish(c *call, e clientsession.Event) {
+	delete(s.calls, c.id)
+	c.event = e
+	close(c.done)
+	<-s.link.window
+}
+
+// wakeStream tells the stream that there may be a frame to send. It requires mu.
+func (s *session) wakeStream() {
+	if s.stream == nil {
+		return
+	}
+	select {
+	case s.stream.wake <- struct{}{}:
+	default:
+	}
+}
+
+// abort retires the session at once. The outcomes of its calls are unknown.
+func (s *session) abort() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retired = true
+	for _, c := range s.calls {
+		s.finish(c, clientsession.Event{Status: clientsession.Unknown})
+	}
+}
+
+// run keeps the session attached and renewed until it is idle or the service closes.
+func (s *session) run() {
+	ctx, cancel := context.WithCancel(s.link.context())
+	var attaching sync.WaitGroup
+	attaching.Go(func() { s.keepAttached(ctx) })
+	defer s.abort()
+	defer attaching.Wait()
+	defer cancel()
+	ticker := time.NewTicker(tickInterval)
+	defer ticker.Stop()
+	closing := s.link.service.closing
+	for {
+		select {
+		case <-ticker.C:
+			s.retire(false)
+			s.renew(ctx)
+		case <-closing:
+			closing = nil
+			s.retire(true)
+		case <-s.closed:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// retire closes the session in the cluster if it is idle, or if force is set.
+func (s *session) retire(force bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.retired && (force || len(s.calls) == 0 && time.Since(s.lastUsed) >= idleLimit) {
+		s.retired, s.closeCall = true, s.state.Close()
+		s.dispatch()
+	}
+}
+
+// renew renews the lease if that is due.
+func (s *session) renew(ctx context.Context) {
+	s.mu.Lock()
+	lease, due := s.state.Renew(s.now())
+	s.dispatch()
+	s.mu.Unlock()
+	if !due {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, sendLimit)
+	defer cancel()
+	response, err := s.link.service.cfg.Leader.Renew(ctx, &coordv1.RenewRequest{
+		Leases: []*coordv1.Lease{{SessionId: lease.Session, Secret: lease.Secret[:]}},
+	})
+	if err != nil || len(response.GetRenewals()) != 1 {
+		return // the next tick tries again
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state.Renewed(s.now(), lease, clientsession.Renewal(response.GetRenewals()[0])) //nolint:gosec // both have the same values
+	s.dispatch()
+}
+
+// keepAttached runs one stream after the other until ctx ends.
+func (s *session) keepAttached(ctx context.Context) {
+	for {
+		wait := retryPause
+		if st := s.connect(ctx); st != nil {
+			err := s.link.service.cfg.Leader.Attach(st)
+			if s.disconnect(st, err) {
+				wait = maxRetryPause
+			}
+		}
+		if !pause(ctx, wait) {
+			return
+		}
+	}
+}
+
+// connect returns the next stream, or nil if the session needs none.
+func (s *session) connect(ctx context.Context) *stream {
+	var secret clientsession.Secret
+	_, _ = rand.Read(secret[:]) // never fails
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer s.dispatch()
+	attach, ok := s.state.Connect(s.now(), secret)
+	if !ok {
+		return nil
+	}
+	s.stream = newStream(ctx, s, attach)
+	return s.stream
+}
+
+// disconnect handles the end of a stream. It reports whether the stream was refused for a lasting reason.
+func (s *session) disconnect(st *stream, err error) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st.cancel()
+	st.unanswered.Stop()
+	s.state.Disconnect(st.attach.Epoch)
+	if reason := apierror.ReasonOf(err); reason == coordv1.Reason_REASON_SESSION_OVER || reason == coordv1.Reason_REASON_NOT_YOURS {
+		s.state.SessionEnded(s.now(), max(st.session, st.attach.Session), clientsession.ReasonEnded)
+	}
+	s.refusal = refusalOf(err)
+	s.dispatch()
+	return s.refusal != nil
+}

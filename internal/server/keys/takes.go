@@ -1,0 +1,68 @@
+package keys
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"coordd.dev/internal/keyop"
+)
+
+// pendingTakes are the takes that may have created keys, and were neither answered nor undone yet (rule R6).
+// The zero value has none.
+type pendingTakes struct {
+	mu    sync.Mutex
+	takes map[takeID][]chan struct{} // each is closed when its take is settled
+}
+
+// A takeID is equal for a take and its repetition, and for rivals with a constant value.
+type takeID struct{ owner, name, value string }
+
+func idOf(op *keyop.Op) takeID { return takeID{op.Owner, op.Names[0], op.Value} }
+
+// add makes a take pending until settle is called.
+func (p *pendingTakes) add(op *keyop.Op) (settle func()) {
+	id, settled := idOf(op), make(chan struct{})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.takes == nil {
+		p.takes = make(map[takeID][]chan struct{})
+	}
+	p.takes[id] = append(p.takes[id], settled)
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		close(settled)
+		if p.takes[id] = slices.DeleteFunc(p.takes[id], func(c chan struct{}) bool { return c == settled }); len(p.takes[id]) == 0 {
+			delete(p.takes, id)
+		}
+	}
+}
+
+// awaitEqual waits for the pending takes that op may be a repetition of, or until ctx ends. It also waits for
+// those whose connection seems alive, because the node may not have noticed its end yet.
+func (p *pendingTakes) awaitEqual(ctx context.Context, op *keyop.Op) {
+	p.mu.Lock()
+	earlier := slices.Clone(p.takes[idOf(op)])
+	p.mu.Unlock()
+	awaitClosed(ctx, earlier)
+}
+
+// awaitAll waits for all takes that are pending now, or until ctx ends.
+func (p *pendingTakes) awaitAll(ctx context.Context) {
+	p.mu.Lock()
+	all := slices.Concat(slices.Collect(maps.Values(p.takes))...)
+	p.mu.Unlock()
+	awaitClosed(ctx, all)
+}
+
+func awaitClosed(ctx context.Context, channels []chan struct{}) {
+	for _, c := range channels {
+		select {
+		case <-c:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

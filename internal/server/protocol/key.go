@@ -1,0 +1,28 @@
+package protocol
+
+import (
+	"fmt"
+
+	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/wire"
+)
+
+// ParseKeyOp decodes the op of a Redis client that another node has sent.
+func ParseKeyOp(data []byte) (*keyop.Op, error) {
+	d := wire.NewDecoder(data)
+	op := keyop.DecodeOp(d)
+	if err := d.Close(); err != nil {
+		return nil, fmt.Errorf("decode key op: %w", err)
+	}
+	return op, nil
+}
+
+// ParseKeyResult decodes the result of such an op.
+func ParseKeyResult(data []byte) (keyop.Result, error) {
+	d := wire.NewDecoder(data)
+	r := keyop.DecodeResult(d)
+	if err := d.Close(); err != nil {
+		return keyop.Result{}, fmt.Errorf("decode key result: %w", err)
+	}
+	return r, nil
+}
