@@ -4,7 +4,7 @@
 //
 // A [Log] records what the replicated log does, and a [Server] what the server of a node does. A
 // [Node] reports the state of a node from the start of its process, and [Refusals] count what a limit
-// refuses. None of them starts a goroutine.
+// refuses. A [Redis] records what the port for Redis clients does. None of them starts a goroutine.
 //
 // Invariants:
 //

@@ -52,6 +52,7 @@ func recordAll(t *testing.T) metricdata.ResourceMetrics {
 	s.RecordWait(primitive.Lock, Exclusive, Granted, 0)
 	s.RecordHold(primitive.Lock, Exclusive, Released, 0)
 	s.RecordApply(0)
+	NewRedis(mp).RecordCommand(RedisCommandNamed("set"), RedisOK, 0)
 	NewNode(mp, func() NodeState { return NodeState{Expiry: map[Port]time.Time{ClientPort: time.Now()}} })
 	var all metricdata.ResourceMetrics
 	if err := reader.Collect(t.Context(), &all); err != nil {
@@ -86,7 +87,7 @@ func metricRow(m metricdata.Metrics) string {
 
 // attributeOrder returns the position of an attribute in a documented row.
 func attributeOrder(key string) int {
-	return slices.Index([]string{string(keyKind), string(keyMode), string(keyOutcome), string(keyEnd), string(keyLimit), string(keyPort)}, key)
+	return slices.Index([]string{string(keyKind), string(keyMode), string(keyOutcome), string(keyEnd), string(keyLimit), string(keyPort), string(keyCommand), string(keyResult)}, key)
 }
 
 func TestDocumentedMetrics(t *testing.T) {
@@ -112,7 +113,7 @@ func TestDocumentedAttributes(t *testing.T) {
 	}
 	for key, want := range map[attribute.Key][]string{
 		keyKind: names(numKinds), keyMode: names(modes), keyOutcome: names(outcomes), keyEnd: names(ends),
-		keyLimit: names(limits), keyPort: names(ports),
+		keyLimit: names(limits), keyPort: names(ports), keyCommand: names(redisCommands), keyResult: names(redisResults),
 	} {
 		_, row, _ := strings.Cut(string(data), "\n| `"+string(key)+"` |")
 		row, _, _ = strings.Cut(row, "\n")

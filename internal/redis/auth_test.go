@@ -1,0 +1,201 @@
+package redis
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"coordd.dev/internal/certs"
+)
+
+const (
+	noAuth    = "-NOAUTH Authentication required."
+	wrongPass = "-WRONGPASS invalid username-password pair or user is disabled."
+)
+
+func TestAuth(t *testing.T) {
+	inBubble(t, options{credentials: true}, func(t *testing.T, n *node) {
+		c := n.dial()
+		for _, cmd := range n.port.commands.all {
+			if cmd.access != anybody {
+				c.do(cmd.name+strings.Repeat(" 1", max(cmd.arity, -cmd.arity)-1), noAuth)
+			}
+		}
+		c.do("GET "+tieBreakerKey, noAuth)
+		c.do("HELLO 3", noAuth)
+		c.do("AUTH wrong-secret", wrongPass)
+		c.do("AUTH alice bob-secret", wrongPass)
+		c.do("HELLO 3 AUTH default wrong-secret", wrongPass)
+		c.do("PING", noAuth)
+
+		c.do("AUTH bob bob-secret", "+OK")
+		c.do("GET job/1", "$-1") // the failed HELLO has not changed the protocol
+		c.do("GET "+tieBreakerKey, "$-1")
+		c.do("AUTH default reader-secret", "+OK")
+		c.do("SET job/1 v NX", "-NOPERM ...")
+		n.dial().do("HELLO 3 AUTH bob bob-secret", "%7")
+		if log := n.log.String(); strings.Contains(log, "-secret") {
+			t.Errorf("the logs have a password:\n%s", log)
+		}
+	})
+}
+
+func TestRights(t *testing.T) {
+	inBubble(t, options{credentials: true}, func(_ *testing.T, n *node) {
+		alice, bob, reader, root := n.login("alice"), n.login("bob"), n.login("reader"), n.login("root")
+		alice.do("SET job/1 v NX EX 60", "+OK")
+		alice.do("SET other v NX", "-NOPERM ...")
+		alice.do("MGET job/1 other", "-NOPERM ...")
+		reader.do("EXISTS job/1", ":1")
+		reader.do("PEXPIRE job/1 1", "-NOPERM ...")
+
+		// To another principal the value never matches, and is not shown.
+		bob.do("GET job/1", "$...", "coordd:...")
+		bob.do("SET job/1 v NX GET", "$...", "coordd:...")
+		bob.do("SET job/1 v XX", "$-1")
+		bob.do("DELIFEQ job/1 v", ":0")
+		bob.do("COORD.TOKEN job/1 v", "$-1")
+		bob.do("DEL job/1", "-NOPERM ...")
+
+		// Rules see the name of the lock, with the prefix of the database.
+		alice.do("SELECT 1", "+OK")
+		alice.do("SET job/1 v NX", "-NOPERM ...")
+
+		root.do("DEL job/1", ":1")
+	})
+}
+
+func TestAuditLog(t *testing.T) {
+	inBubble(t, options{credentials: true}, func(t *testing.T, n *node) {
+		c := n.dial()
+		for _, step := range []struct {
+			command, reply string
+			audited        []string
+		}{
+			{"GET job/1", noAuth, []string{"GET"}},
+			{"AUTH wrong-secret", wrongPass, []string{"AUTH"}},
+			{"AUTH bob-secret", "+OK", nil},
+			{"SET other v NX", "-NOPERM ...", []string{"SET", `"bob"`, "other"}},
+		} {
+			before := n.log.String()
+			c.do(step.command, step.reply)
+			added := strings.TrimPrefix(n.log.String(), before)
+			for _, want := range step.audited {
+				if !strings.Contains(added, want) {
+					t.Errorf("after %s the audit log lacks %s: %s", step.command, want, added)
+				}
+			}
+		}
+	})
+}
+
+func TestTokenExpiresOnOpenConnection(t *testing.T) {
+	inBubble(t, options{credentials: true}, func(_ *testing.T, n *node) {
+		c := n.login("alice")
+		time.Sleep(59 * time.Minute)
+		c.do("SET job/1 v NX", "+OK")
+		time.Sleep(2 * time.Minute)
+		c.do("DEL job/1", noAuth)
+		c.do("PING", noAuth)
+		c.do("AUTH alice-secret", wrongPass)
+		c.do("AUTH bob-secret", "+OK")
+		c.do("EXISTS job/1", ":1")
+	})
+}
+
+func TestLimitsBeforeAuth(t *testing.T) {
+	inBubble(t, options{credentials: true}, func(t *testing.T, n *node) {
+		start, large := time.Now(), "SET job/1 "+strings.Repeat("v", maxGreeting)+" NX"
+		stranger, known := n.dial(), n.dial()
+		known.send("AUTH bob-secret", large)
+		known.want("+OK", "+OK")
+
+		stranger.do("AUTH "+strings.Repeat("p", maxGreeting), noAuth)
+		time.Sleep(authTimeout / 2)
+		stranger.do("AUTH wrong-secret", wrongPass) // does not give it more time
+		stranger.wantEnd()
+		if took := time.Since(start); took != authTimeout {
+			t.Errorf("the connection was closed after %v, want %v", took, authTimeout)
+		}
+		time.Sleep(authTimeout)
+		known.do("PING", "+PONG")
+	})
+}
+
+// With a wrong password go-redis opens a new connection for each try. None of them stays open.
+func TestGoRedisWithWrongPassword(t *testing.T) {
+	inBubble(t, options{credentials: true}, func(t *testing.T, n *node) {
+		connect := func(password string) *goredis.Client {
+			return goredis.NewClient(&goredis.Options{
+				Addr: "127.0.0.1:7603", Password: password,
+				Dialer: func(context.Context, string, string) (net.Conn, error) { return n.dialDuplex(), nil },
+			})
+		}
+		wrong, right := connect("wrong-secret"), connect("bob-secret")
+		defer wrong.Close()
+		defer right.Close()
+		for range 50 {
+			if err := wrong.SetNX(t.Context(), "job/1", "v", time.Minute).Err(); !goredis.IsAuthError(err) {
+				t.Fatalf("with a wrong password: %v", err)
+			}
+		}
+		n.wantConnections(0)
+		if taken, err := right.SetNX(t.Context(), "job/1", "v", time.Minute).Result(); !taken || err != nil {
+			t.Errorf("with the right password: %v, %v", taken, err)
+		}
+		if err := right.Get(t.Context(), "other").Err(); !goredis.IsPermissionError(err) {
+			t.Errorf("without the right: %v", err)
+		}
+	})
+}
+
+func TestTLS(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, to := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+		ca, err := certs.NewAuthority("ca", from, to)
+		must(t, err)
+		issue := func(name string, hosts ...string) []tls.Certificate {
+			pair, err := ca.Issue(certs.Subject{Name: name, Hosts: hosts, NotBefore: from, NotAfter: to})
+			must(t, err)
+			cert, err := tls.X509KeyPair(pair.Cert, pair.Key)
+			must(t, err)
+			return []tls.Certificate{cert}
+		}
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(ca.Cert)
+		n := startNode(t, options{credentials: true, tls: &tls.Config{
+			Certificates: issue("node", "n1"), ClientCAs: roots, ClientAuth: tls.VerifyClientCertIfGiven, SessionTicketsDisabled: true,
+		}})
+		dial := func(certificates []tls.Certificate) *client {
+			return newClient(t, tls.Client(n.dialDuplex(), &tls.Config{RootCAs: roots, ServerName: "n1", Certificates: certificates}))
+		}
+
+		bob := dial(issue("bob"))
+		bob.do("SET job/1 v NX", "+OK")
+		bob.do("SET other v NX", "-NOPERM ...")
+		dial(issue("stranger")).do("PING", noAuth)
+		anonymous := dial(nil)
+		anonymous.do("PING", noAuth)
+		anonymous.do("AUTH bob-secret", "+OK")
+		anonymous.do("GET job/1", "$1", "v")
+
+		plain := n.dial()
+		plain.do("PING", "-"+string(errNeedsTLS))
+		plain.wantEnd()
+
+		start := time.Now()
+		n.dial().wantEnd()
+		if took := time.Since(start); took != handshakeTimeout {
+			t.Errorf("a silent client was closed after %v, want %v", took, handshakeTimeout)
+		}
+		time.Sleep(authTimeout)
+		bob.do("DELIFEQ job/1 v", ":1") // a certificate needs no AUTH
+	})
+}

@@ -1,0 +1,106 @@
+package redis
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"coordd.dev/internal/telemetry"
+)
+
+// A handler executes a command and writes its reply, or returns an error and writes nothing. args does not have
+// the name of the command. ctx ends with the connection.
+type handler func(c *conn, ctx context.Context, args []string) error
+
+// An access says who may send a command, and what COMMAND tells clients about its keys.
+type access uint8
+
+const (
+	anybody    access = iota + 1 // also before AUTH
+	noKeys                       // it names no key
+	readsKey                     // its first argument
+	readsKeys                    // all its arguments
+	writesKey                    // its first argument
+	writesKeys                   // all its arguments
+	runsScript                   // an argument says how many keys follow
+)
+
+// A command is a row of the table of commands.
+type command struct {
+	name    string // in capitals
+	arity   int    // number of arguments including the name; -n for at least n
+	access  access
+	run     handler // nil for the row that stands for all unknown commands
+	summary string  // for help in redis-cli
+	metric  telemetry.RedisCommand
+}
+
+// A commandTable has all commands that the port serves.
+type commandTable struct {
+	all     []*command
+	byName  map[string]*command // in capitals and in lower case
+	unknown *command
+}
+
+func newCommandTable() commandTable {
+	t := commandTable{byName: make(map[string]*command), unknown: &command{metric: telemetry.RedisCommandNamed("")}}
+	add := func(name string, arity int, a access, run handler, summary string) {
+		lower := strings.ToLower(name)
+		cmd := &command{name: name, arity: arity, access: a, run: run, summary: summary, metric: telemetry.RedisCommandNamed(lower)}
+		t.all, t.byName[name], t.byName[lower] = append(t.all, cmd), cmd, cmd
+	}
+	add("SET", -3, writesKey, (*conn).set, "Takes a lock with NX, or extends it with XX or IFEQ.")
+	add("SETNX", 3, writesKey, (*conn).setNX, "Takes a lock without a TTL.")
+	add("GET", 2, readsKey, (*conn).get, "Returns the value of a lock's holder.")
+	add("MGET", -2, readsKeys, (*conn).mget, "Returns the values of the holders of several locks.")
+	add("EXISTS", -2, readsKeys, (*conn).exists, "Counts the locks that are held.")
+	add("TTL", 2, readsKey, remaining(time.Second), "Returns the seconds until a lock expires.")
+	add("PTTL", 2, readsKey, remaining(time.Millisecond), "Returns the milliseconds until a lock expires.")
+	add("EXPIRE", -3, writesKey, expire(inSeconds), "Sets the TTL of a lock in seconds.")
+	add("PEXPIRE", -3, writesKey, expire(inMilliseconds), "Sets the TTL of a lock in milliseconds.")
+	add("EXPIREAT", -3, writesKey, expire(atSecond), "Sets the end of a lock as Unix time.")
+	add("PEXPIREAT", -3, writesKey, expire(atMillisecond), "Sets the end of a lock as Unix time in milliseconds.")
+	add("PERSIST", 2, writesKey, (*conn).persist, "Removes the TTL of a lock.")
+	add("DEL", -2, writesKeys, (*conn).del, "Frees locks, whatever their values are.")
+	add("UNLINK", -2, writesKeys, (*conn).del, "Frees locks, whatever their values are.")
+	add("DELEX", -2, writesKey, (*conn).delEx, "Frees a lock; with IFEQ only if it has this value.")
+	add("DELIFEQ", 3, writesKey, (*conn).delIfEq, "Frees a lock if it has this value.")
+	add("COORD.TOKEN", 3, readsKey, (*conn).token, "Returns the fencing token of a lock if it has this value.")
+	add("EVAL", -3, runsScript, (*conn).eval, "Does what a known script of a lock library does.")
+	add("EVALSHA", -3, runsScript, (*conn).evalSHA, "Does what the known script with this SHA1 does.")
+	add("SCRIPT", -2, noKeys, (*conn).script, "Checks whether scripts are known: LOAD, EXISTS.")
+	add("HELLO", -1, anybody, (*conn).hello, "Chooses the version of the protocol, and authenticates.")
+	add("AUTH", -2, anybody, (*conn).auth, "Authenticates with a token.")
+	add("QUIT", -1, anybody, (*conn).quit, "Closes the connection.")
+	add("PING", -1, noKeys, (*conn).ping, "Returns PONG, or its argument.")
+	add("ECHO", 2, noKeys, (*conn).echo, "Returns its argument.")
+	add("SELECT", 2, noKeys, (*conn).selectDatabase, "Chooses a database; key k of database N is the lock dbN:k.")
+	add("CLIENT", -2, noKeys, (*conn).clientCommand, "Describes the connection: ID, INFO, GETNAME, SETNAME, SETINFO.")
+	add("INFO", -1, noKeys, (*conn).info, "Describes the node.")
+	add("COMMAND", -1, noKeys, (*conn).describeCommands, "Describes the commands: COUNT, DOCS, INFO, LIST.")
+	add("WAIT", 3, noKeys, (*conn).wait, "Returns how many other nodes have each change before it is answered.")
+	add("CLUSTER", -2, noKeys, (*conn).cluster, "Returns an error: the nodes are one Redis, not a Redis Cluster.")
+	add("SUBSCRIBE", -2, noKeys, (*conn).subscribe, "Accepts only the channel that StackExchange.Redis needs to connect.")
+	return t
+}
+
+// find returns the command with this name in any case, or the row for unknown commands.
+func (t *commandTable) find(name string) *command {
+	if cmd := t.byName[name]; cmd != nil {
+		return cmd
+	}
+	if cmd := t.byName[upper(name)]; cmd != nil {
+		return cmd
+	}
+	return t.unknown
+}
+
+// upper returns a command or an option in capitals. Unlike strings.ToUpper, it changes only ASCII, as Redis does.
+func upper(word string) string {
+	return strings.Map(func(r rune) rune {
+		if 'a' <= r && r <= 'z' {
+			return r - 'a' + 'A'
+		}
+		return r
+	}, word)
+}

@@ -1,0 +1,94 @@
+package redis
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"coordd.dev/internal/server/keys"
+	"coordd.dev/internal/telemetry"
+)
+
+// An errorReply is an error that is sent to the client as it is. It begins with its code.
+type errorReply string
+
+func (e errorReply) Error() string { return string(e) }
+
+// Clients recognize errors by their text, so these are the words of Redis.
+const (
+	errSyntax        errorReply = "ERR syntax error"
+	errNotInteger    errorReply = "ERR value is not an integer or out of range"
+	errNoAuth        errorReply = "NOAUTH Authentication required."
+	errWrongPassword errorReply = "WRONGPASS invalid username-password pair or user is disabled."
+	errNoScript      errorReply = "NOSCRIPT No matching script. Please use EVAL."
+	errNoCluster     errorReply = "ERR This instance has cluster support disabled"
+)
+
+// Errors that only coordd has. Some begin with the words after which clients try another way.
+const (
+	errNoPasswords errorReply = "ERR AUTH <password> called without any password configured for the default user. " +
+		"Remove the password from the client, or start coordd with --credentials-file"
+	errPlainSet    errorReply = errSyntax + ": SET needs NX, XX or IFEQ; coordd stores locks, not data; see docs/redis.md"
+	errTooLarge    errorReply = "ERR the command is larger than 64 KiB; a key may have 256 bytes, and a value 4096"
+	errLongValue   errorReply = "ERR the value is longer than 4096 bytes; use a short random value"
+	errTooManyKeys errorReply = "ERR a command may have at most 100 keys"
+	errNeedsTLS    errorReply = "ERR this port needs TLS: use rediss://, or redis-cli --tls"
+)
+
+const (
+	maxQuoted    = 128   // bytes of a client's text in an error
+	maxErrorText = 1_024 // bytes of an error from another package
+)
+
+func errorf(format string, args ...any) errorReply { return errorReply(fmt.Sprintf(format, args...)) }
+
+// shorten returns at most n bytes of s, as valid UTF-8: some clients fail on an error that is not.
+func shorten(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "?") }
+
+func unknownCommand(name string) errorReply {
+	return errorf("ERR unknown command '%s': coordd speaks the lock subset of Redis; see docs/redis.md", shorten(name, maxQuoted))
+}
+
+func unknownSubcommand(name string) errorReply {
+	return errorf("ERR unknown subcommand '%s': coordd speaks the lock subset of Redis; see docs/redis.md", shorten(name, maxQuoted))
+}
+
+func wrongArity(command string) errorReply {
+	return errorf("ERR wrong number of arguments for '%s' command", strings.ToLower(command))
+}
+
+func invalidExpiry(command string) errorReply {
+	return errorf("ERR invalid expire time in '%s' command", strings.ToLower(command))
+}
+
+// answerError writes the reply for the error of a command. It returns the error if the command may have had an
+// effect: the connection must then be closed without a reply.
+func (c *conn) answerError(err error) (telemetry.RedisResult, error) {
+	reply, isReply := errors.AsType[errorReply](err)
+	withCode := func(code string) errorReply { return errorReply(code + " " + shorten(err.Error(), maxErrorText)) }
+	result := telemetry.RedisError
+	switch {
+	case isReply:
+	case errors.Is(err, errQuit):
+		return telemetry.RedisOK, err
+	case errors.Is(err, keys.ErrUnauthenticated):
+		reply, result = errNoAuth, telemetry.RedisDenied
+	case errors.Is(err, keys.ErrWrongPassword):
+		reply, result = errWrongPassword, telemetry.RedisDenied
+	case errors.Is(err, keys.ErrForbidden):
+		reply, result = withCode("NOPERM"), telemetry.RedisDenied
+	case errors.Is(err, keys.ErrNoPasswords):
+		reply = errNoPasswords
+	case errors.Is(err, keys.ErrUnavailable):
+		reply, result = withCode("LOADING"), telemetry.RedisUnavailable
+	case errors.Is(err, keys.ErrLimit):
+		reply = withCode("OOM")
+	case errors.Is(err, keys.ErrInvalid):
+		reply = withCode("ERR")
+	default:
+		c.port.cfg.Logger.Debug("closed the connection of a Redis client without a reply", "client", c.raw.RemoteAddr(), "command", c.command.name, "err", err)
+		return telemetry.RedisUnanswered, err
+	}
+	c.out.Error(string(reply))
+	return result, nil
+}

@@ -1,0 +1,164 @@
+package redis
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.opentelemetry.io/otel/metric"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/server/keys"
+	"coordd.dev/internal/telemetry"
+)
+
+const (
+	handshakeTimeout = 5 * time.Second
+	acceptPause      = 50 * time.Millisecond // after a failure, such as a lack of file descriptors
+	stopGrace        = time.Second           // in which a command that is under way may still be answered
+	warnInterval     = time.Minute           // between warnings about HTTP requests
+)
+
+// Config configures a Port.
+type Config struct {
+	Keys *keys.Service
+
+	// Credentials says that Keys serves only authenticated clients. Until a connection is authenticated, the
+	// port then gives it little memory and time.
+	Credentials bool
+
+	TLS     *tls.Config // nil: plain text
+	Version string      // of coordd, for INFO
+
+	Logger        *slog.Logger         // default slog.Default
+	MeterProvider metric.MeterProvider // default OpenTelemetry's global one
+}
+
+// A Port serves Redis clients.
+type Port struct {
+	cfg      Config
+	commands commandTable
+	scripts  scriptCache
+	metrics  *telemetry.Redis
+	started  time.Time
+
+	lastID      atomic.Int64 // of a connection
+	connections atomic.Int64 // that are open
+	warned      atomic.Int64 // Unix time of the last warning about an HTTP request
+
+	stopping context.Context //nolint:containedctx // ends when Stop begins; connections register with it
+	closing  context.Context //nolint:containedctx // likewise, when commands have had their time
+	stop     context.CancelFunc
+	closeAll context.CancelFunc
+
+	mu      sync.Mutex // orders the start of Serve and of Stop
+	serving sync.WaitGroup
+}
+
+// New returns a Port. Call Serve to accept connections, and Stop to end them.
+func New(cfg Config) *Port {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.Default()
+	}
+	p := &Port{cfg: cfg, commands: newCommandTable(), metrics: telemetry.NewRedis(cfg.MeterProvider), started: time.Now()}
+	p.stopping, p.stop = context.WithCancel(context.Background())
+	p.closing, p.closeAll = context.WithCancel(context.Background())
+	return p
+}
+
+// Serve serves the connections that l accepts, until Stop is called or l is closed. It closes l, and returns when
+// all its connections have ended. Idle connections stay open, so l should turn on TCP keep-alive, as net.Listen does.
+func (p *Port) Serve(l net.Listener) {
+	defer l.Close()
+	p.mu.Lock()
+	if p.stopping.Err() != nil {
+		p.mu.Unlock()
+		return
+	}
+	p.serving.Add(1)
+	p.mu.Unlock()
+	defer p.serving.Done()
+
+	var conns sync.WaitGroup
+	defer conns.Wait()
+	defer context.AfterFunc(p.stopping, func() { _ = l.Close() })()
+	for p.stopping.Err() == nil {
+		raw, err := l.Accept()
+		switch {
+		case err == nil:
+			conns.Go(func() { p.serveConn(raw) })
+		case errors.Is(err, net.ErrClosed):
+			return
+		default:
+			time.Sleep(acceptPause)
+		}
+	}
+}
+
+// Stop closes the listeners and all connections. A command that is under way has a second to be answered. Stop
+// then waits until ctx ends for commands that still wait for the cluster. They end at the latest with the server.
+func (p *Port) Stop(ctx context.Context) error {
+	p.mu.Lock()
+	p.stop()
+	p.mu.Unlock()
+	defer p.closeAll()
+	defer time.AfterFunc(stopGrace, p.closeAll).Stop()
+	done := make(chan struct{})
+	go func() { // ends with the last call of Serve
+		p.serving.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for commands of Redis clients: %w", context.Cause(ctx))
+	}
+}
+
+func (p *Port) serveConn(raw net.Conn) {
+	p.connections.Add(1)
+	p.metrics.AddConnections(1)
+	defer p.metrics.AddConnections(-1)
+	defer p.connections.Add(-1)
+	defer raw.Close()
+	if p.cfg.TLS == nil {
+		newConn(p, raw, raw, nil).serve()
+		return
+	}
+	secured := tls.Server(raw, p.cfg.TLS)
+	ctx, cancel := context.WithTimeout(p.stopping, handshakeTimeout)
+	err := secured.HandshakeContext(ctx)
+	cancel()
+	if err != nil {
+		p.refuseHandshake(raw, err)
+		return
+	}
+	state := secured.ConnectionState()
+	newConn(p, raw, secured, &state).serve()
+}
+
+// refuseHandshake lets a client learn why its handshake failed.
+func (p *Port) refuseHandshake(raw net.Conn, err error) {
+	p.cfg.Logger.Debug("the TLS handshake of a Redis client failed", "client", raw.RemoteAddr(), "err", err)
+	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
+		_ = raw.SetWriteDeadline(time.Now().Add(handshakeTimeout))
+		_, _ = raw.Write([]byte("-" + errNeedsTLS + "\r\n")) // the connection is closed in any case
+	}
+	certs.Linger(raw)
+}
+
+// warnOfHTTP logs that a client has sent an HTTP request, unless that was logged a short time ago.
+func (p *Port) warnOfHTTP(client net.Addr) {
+	now, last := time.Now(), p.warned.Load()
+	if now.Sub(time.Unix(last, 0)) >= warnInterval && p.warned.CompareAndSwap(last, now.Unix()) {
+		p.cfg.Logger.Warn("closed a connection to the Redis port that sent an HTTP request: it may come from a web page, "+
+			"or from a program that should use the admin port", "client", client)
+	}
+}
