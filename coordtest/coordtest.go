@@ -30,6 +30,7 @@ const (
 const (
 	clientPort = ":7600"
 	peerPort   = ":7601"
+	redisPort  = ":7603"
 	maxNodes   = 7
 )
 

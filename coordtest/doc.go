@@ -15,6 +15,8 @@
 // the session of a client. Such a fault is in force when the method returns. Data that is sent over
 // an interrupted connection is delayed, not lost, as with TCP.
 //
+// [Node.DialRedis] connects a Redis client to a node.
+//
 // If a method cannot do what it is asked for, it fails the test.
 //
 // With package coordtest/onetcd, the nodes keep their log in etcd. Such a cluster cannot run inside

@@ -11,6 +11,7 @@ import (
 
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/keys"
 )
 
 // The values of --engine.
@@ -30,6 +31,9 @@ type Config struct {
 	ListenClient string // host:port; port 0 takes a free one
 	ListenPeer   string
 	ListenAdmin  string
+	ListenRedis  string // empty: no port for Redis clients
+
+	Redis keys.Options
 
 	AdvertiseClient string // host:port; empty: the listen address
 	AdvertisePeer   string
@@ -49,8 +53,8 @@ type Config struct {
 	LogFormat string // "text" or "json"
 	LogLevel  slog.Level
 
-	// Files for TLS on the client and admin ports, and on the peer port. If they are empty, the
-	// ports are plain text.
+	// Files for TLS on the client, admin and Redis ports, and on the peer port. If they are empty,
+	// the ports are plain text.
 	CertFile, KeyFile, TrustedCAFile             string
 	ClientCertAuth                               bool
 	PeerCertFile, PeerKeyFile, PeerTrustedCAFile string
@@ -142,6 +146,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	c.Engine, c.LogFormat = engineRaft, "text"
 	f.Var((*lowercaseFlag)(&c.Engine), "engine", "what replicates the log: `raft|etcd`")
 	c.etcdFlags(f)
+	c.redisFlags(f)
 	f.String("config", "", "JSON `file` with settings")
 	f.Var((*lowercaseFlag)(&c.LogFormat), "log-format", "format of the log: `text|json`")
 	f.Var(&levelFlag{&c.LogLevel}, "log-level", "lowest level that is logged: `debug|info|warn|error`")
@@ -156,7 +161,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 }
 
 func (c *Config) tlsFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.CertFile, "cert-file", "", "PEM `file` with the certificate for the client and admin ports. coordd reads this and all other certificate files again when they change")
+	f.StringVar(&c.CertFile, "cert-file", "", "PEM `file` with the certificate for the client, admin and Redis ports. coordd reads this and all other certificate files again when they change")
 	f.StringVar(&c.KeyFile, "key-file", "", "PEM `file` with the key for --cert-file")
 	f.StringVar(&c.TrustedCAFile, "trusted-ca-file", "", "PEM `file` with the CAs that sign the certificates of clients")
 	f.BoolVar(&c.ClientCertAuth, "client-cert-auth", false, "refuse clients without a certificate")
@@ -176,6 +181,12 @@ func (c *Config) etcdFlags(f *pflag.FlagSet) {
 	f.StringVar(&e.CertFile, "etcd-cert-file", "", "PEM `file` with the certificate that coordd shows to the existing etcd")
 	f.StringVar(&e.KeyFile, "etcd-key-file", "", "PEM `file` with the key for --etcd-cert-file")
 	f.StringVar(&e.TrustedCAFile, "etcd-trusted-ca-file", "", "PEM `file` with the CAs that sign the certificate of the existing etcd")
+}
+
+func (c *Config) redisFlags(f *pflag.FlagSet) {
+	f.StringVar(&c.ListenRedis, "listen-redis", "", "`address` for programs that lock with a Redis client, such as 127.0.0.1:7603 (default: none)")
+	f.BoolVar(&c.Redis.UniqueValues, "redis-unique-values", false, "promise that Redis clients use a new value for each acquisition. A SET NX that is repeated after a lost reply then succeeds. If two clients do use one value, both get the lock")
+	f.BoolVar(&c.Redis.Queue, "redis-queue", false, "give Redis clients that poll a lock a place in its queue. That is fair, but leaves the lock idle until their next try")
 }
 
 // A lowercaseFlag is a flag with a few possible values. It accepts them in capitals too.

@@ -163,6 +163,9 @@ func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []*
 		join = append(join, configs[i].ListenPeer)
 	}
 	for i, c := range configs {
+		if c.ListenRedis, err = devOpenRedis(ports[i]); err != nil {
+			return nil, err
+		}
 		c.Name = fmt.Sprintf("n%d", i+1)
 		c.DataDir = filepath.Join(dir, c.Name)
 		c.Join, c.BootstrapExpect = join, cfg.nodes
@@ -196,6 +199,22 @@ func devOpenPorts(ports *[]*listeners, port, tries int) (Config, int, error) {
 	}
 }
 
+// devOpenRedis adds a port for Redis clients to those of a node, and returns its address. That is the
+// port after the admin port, or else any free one: the data do not contain it, and it must not keep
+// the cluster from starting.
+func devOpenRedis(ports *listeners) (address string, err error) {
+	next := 0
+	if admin, ok := ports.admin.Addr().(*net.TCPAddr); ok {
+		next = admin.Port + 1
+	}
+	for _, port := range []int{next, 0} {
+		if ports.redis, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err == nil {
+			return ports.redis.Addr().String(), nil
+		}
+	}
+	return "", fmt.Errorf("open port for Redis clients: %w", err)
+}
+
 // awaitAllReady waits until all nodes are ready. It returns false if ctx ends first.
 func awaitAllReady(ctx context.Context, nodes []*node) bool {
 	for _, n := range nodes {
@@ -212,10 +231,10 @@ func awaitAllReady(ctx context.Context, nodes []*node) bool {
 func devPrintHelp(w io.Writer, cfg devConfig, nodes []*node, dir string, keep bool) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\ncoordd dev: %d node(s) in one process, without TLS. FOR DEVELOPMENT ONLY: a crash ends all of them.\n\n", len(nodes))
-	fmt.Fprintf(&b, "  %-6s%-18s%-18s%s\n", "node", "clients", "peers", "admin")
+	fmt.Fprintf(&b, "  %-6s%-18s%-18s%-25s%s\n", "node", "clients", "peers", "admin", "Redis clients")
 	var endpoints []string
 	for _, n := range nodes {
-		fmt.Fprintf(&b, "  %-6s%-18s%-18shttp://%s\n", n.cfg.Name, n.clientAddress, n.peerAddress, n.cfg.ListenAdmin)
+		fmt.Fprintf(&b, "  %-6s%-18s%-18shttp://%-18s%s\n", n.cfg.Name, n.clientAddress, n.peerAddress, n.cfg.ListenAdmin, n.cfg.ListenRedis)
 		endpoints = append(endpoints, n.clientAddress)
 	}
 	fate := "deleted at exit"
@@ -231,7 +250,9 @@ func devPrintHelp(w io.Writer, cfg devConfig, nodes []*node, dir string, keep bo
 	fmt.Fprintf(&b, "In a second terminal, take a lock for 30 seconds:\n\n%s\n", export)
 	fmt.Fprintf(&b, "  %s lock demo -- sh -c 'printenv COORD_FENCING_TOKEN; sleep 30'\n\n", coordctl)
 	fmt.Fprintf(&b, "Meanwhile, in a third terminal, try to take it too. The answer names the holder:\n\n%s\n", export)
-	fmt.Fprintf(&b, "  %s lock -w 1s demo -- true\n\nCtrl-C stops the cluster.\n", coordctl)
+	fmt.Fprintf(&b, "  %s lock -w 1s demo -- true\n\n", coordctl)
+	fmt.Fprintf(&b, "Redis clients share the same locks. This answers nil while the lock is held, and otherwise OK:\n\n")
+	fmt.Fprintf(&b, "  redis-cli -u redis://%s SET demo me NX EX 30\n\nCtrl-C stops the cluster.\n", nodes[0].cfg.ListenRedis)
 	if _, err := io.WriteString(w, b.String()); err != nil {
 		return fmt.Errorf("print addresses: %w", err)
 	}

@@ -38,6 +38,10 @@ func testDev(t *testing.T, engine string) {
 	if strings.Contains(text, fmt.Sprintf("127.0.0.1:%d,", port)) {
 		t.Errorf("the output has port %d, which another process uses:\n%s", port, text)
 	}
+	_, redis, _ := strings.Cut(text, "redis-cli -u redis://")
+	redis, command, _ := strings.Cut(redis, " ")
+	command, _, _ = strings.Cut(command, "\n")
+	awaitRedis(t, redis, nil, command, "+OK")
 	_, dir, _ := strings.Cut(text, "data: ")
 	dir, _, _ = strings.Cut(dir, " ")
 	if _, err := os.Stat(filepath.Join(dir, "n3", "node.json")); err != nil {

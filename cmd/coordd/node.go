@@ -135,7 +135,8 @@ func waitStopped(stopped <-chan error, timeout time.Duration) error {
 // runParts starts the parts of the node from top to bottom, and serves clients. Then the deferred
 // calls stop the parts in the reverse order:
 //
-//   - The server first: it hands over its leadership, for which it needs all other parts.
+//   - The Redis port and the server first. The server hands over its leadership, for which it needs
+//     all other parts.
 //   - The log fails the commands that still wait, the engine stops writing, and its files are
 //     closed.
 //   - The peer port closes, which raft needed until here, and then the admin port, which reported
@@ -153,9 +154,7 @@ func (n *node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	defer closing("identity", n.identity.Close)
-	n.logger.Info("coordd starts", "version", version, "name", n.cfg.Name, "node", n.identity.NodeID(),
-		"data", n.cfg.DataDir, "client", n.clientAddress, "peer", n.peerAddress, "admin", n.ports.admin.Addr(),
-		"tls", n.tls.client != nil, "peer_tls", n.tls.peer != nil)
+	n.logStart()
 
 	telemetry, err := openTelemetry(ctx, n.identity.NodeID(), n.logger)
 	if err != nil {
@@ -175,8 +174,9 @@ func (n *node) runParts(ctx context.Context) (err error) {
 	defer closing("gateway", api.Close)
 	admin := n.openAdmin(adminHandler(n.health, telemetry.metrics, api, n.cfg.Pprof))
 	defer closing("admin port", admin.close)
-	acceptClients := refuseConnections(n.ports.client)
+	acceptClients, acceptRedis := refuseConnections(n.ports.client), refuseConnections(n.ports.redis)
 	defer acceptClients()
+	defer acceptRedis()
 
 	n.replica = replica.New()
 	n.openPeerPort(access.audit)
@@ -202,10 +202,24 @@ func (n *node) runParts(ctx context.Context) (err error) {
 	n.server.Store(srv)
 	n.health.setServer(srv.Ready)
 	acceptClients()
-	return n.serve(ctx, srv, log, []net.Listener{
+	acceptRedis()
+	redis := n.openRedis(srv, telemetry)
+	defer redis.wait()
+	return n.serve(ctx, srv, redis, log, []net.Listener{
 		admission.LimitConnections(n.ports.client, admission.ConnectionLimits{Logger: n.logger, Refusals: telemetry.refusals}),
 		admission.FromGateway(api.Listener()), admission.FromNodes(n.mux.Calls()),
 	})
+}
+
+func (n *node) logStart() {
+	facts := []any{
+		"version", version, "name", n.cfg.Name, "node", n.identity.NodeID(),
+		"data", n.cfg.DataDir, "client", n.clientAddress, "peer", n.peerAddress, "admin", n.ports.admin.Addr(),
+	}
+	if n.ports.redis != nil {
+		facts = append(facts, "redis", n.ports.redis.Addr())
+	}
+	n.logger.Info("coordd starts", append(facts, "tls", n.tls.client != nil, "peer_tls", n.tls.peer != nil)...)
 }
 
 func (n *node) serverConfig(log *raftstore.Log, access *access, telemetry *exporter) server.Config {
@@ -214,7 +228,7 @@ func (n *node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 		EngineClusterID: n.etcdClusterID,
 		Replica:         n.replica, Log: log,
 		Rights: access.rights, Audit: access.audit, TLS: n.tls.client,
-		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL,
+		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
 		PerClient: admission.Quota{Streams: n.cfg.MaxStreamsPerClient, Calls: n.cfg.MaxCallsPerClient},
 		Locate:    n.mux.ClientAddress, Dial: n.mux.DialCalls, Ask: n.askPeer, Heard: n.mux.ReportedAddress, Contact: n.contact,
 		TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters, Propagator: telemetry.propagator,
@@ -223,7 +237,7 @@ func (n *node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 }
 
 // serve runs the server until ctx ends or a part of the node fails, and then stops the server.
-func (n *node) serve(ctx context.Context, srv *server.Server, log *raftstore.Log, listeners []net.Listener) error {
+func (n *node) serve(ctx context.Context, srv *server.Server, redis *redisPort, log *raftstore.Log, listeners []net.Listener) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	watching, stopWatching := context.WithCancel(ctx)
@@ -258,7 +272,7 @@ func (n *node) serve(ctx context.Context, srv *server.Server, log *raftstore.Log
 		n.logger.Error("stopping", "err", failure)
 		cancel() // a node that has failed cannot hand over anything
 	}
-	if err := srv.Stop(drain); err != nil && failure == nil {
+	if err := errors.Join(redis.stop(drain), srv.Stop(drain)); err != nil && failure == nil {
 		n.logger.Warn("some calls were cut off", "err", err)
 	}
 	failpoint.Here(failpoint.StopServed)

@@ -16,9 +16,10 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// A listeners has the three open ports of a node, before TLS.
+// A listeners has the open ports of a node, before TLS.
 type listeners struct {
 	client, peer, admin net.Listener
+	redis               net.Listener // nil without --listen-redis
 }
 
 // listen opens the ports. That is the first thing that a node does, so that a port in use is
@@ -37,7 +38,11 @@ func (c *Config) listen() (_ *listeners, err error) {
 		{&l.client, "--listen-client", c.ListenClient},
 		{&l.peer, "--listen-peer", c.ListenPeer},
 		{&l.admin, "--listen-admin", c.ListenAdmin},
+		{&l.redis, "--listen-redis", c.ListenRedis},
 	} {
+		if p.listener == &l.redis && p.address == "" {
+			continue
+		}
 		opened, err := net.Listen("tcp", p.address)
 		if errors.Is(err, syscall.EADDRINUSE) {
 			return nil, fmt.Errorf("%s %s: the port is in use: stop the other coordd if one is running, or choose another port: %w", p.flag, p.address, err)
@@ -53,7 +58,7 @@ func (c *Config) listen() (_ *listeners, err error) {
 // close closes the ports that are still open.
 func (l *listeners) close() error {
 	var errs []error
-	for _, p := range []net.Listener{l.client, l.peer, l.admin} {
+	for _, p := range []net.Listener{l.client, l.peer, l.admin, l.redis} {
 		if p == nil {
 			continue
 		}
@@ -69,6 +74,9 @@ func (l *listeners) logFailures(logger *slog.Logger) {
 	l.client = &loggedListener{Listener: l.client, name: "client", logger: logger}
 	l.peer = &loggedListener{Listener: l.peer, name: "peer", logger: logger}
 	l.admin = &loggedListener{Listener: l.admin, name: "admin", logger: logger}
+	if l.redis != nil {
+		l.redis = &loggedListener{Listener: l.redis, name: "Redis", logger: logger}
+	}
 }
 
 // acceptLogInterval bounds how often a port logs that it cannot accept connections. Servers try
@@ -125,7 +133,7 @@ func (l *loggedListener) SetDeadline(t time.Time) error {
 func refuseConnections(l net.Listener) (stop func()) {
 	d, ok := l.(interface{ SetDeadline(time.Time) error })
 	if !ok {
-		return func() {} // Accept could not be interrupted
+		return func() {} // l is nil, or Accept could not be interrupted
 	}
 	var refusing sync.WaitGroup
 	refusing.Go(func() {
@@ -167,8 +175,8 @@ func advertisedAddress(port, advertise, listen string, l net.Listener) (string, 
 
 // A portTLS has the TLS configurations of a node's ports. A port without one is plain text.
 type portTLS struct {
-	client, admin *tls.Config
-	peer          *peer.TLS
+	client, admin, redis *tls.Config
+	peer                 *peer.TLS
 
 	certificates map[telemetry.Port]*certs.Source
 }
@@ -184,7 +192,7 @@ func (c *Config) openTLS(clientAddress, peerAddress string, logger *slog.Logger)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("--cert-file: %w", err))
 		} else {
-			t.client, t.admin = c.clientTLS(source)
+			t.client, t.admin, t.redis = c.clientTLS(source)
 			t.certificates[telemetry.ClientPort], t.certificates[telemetry.AdminPort] = source, source
 			if err := source.Check(); err != nil {
 				logger.Warn("clients will not accept the certificate of this node at its advertised address: issue a certificate for that host, "+
@@ -207,9 +215,9 @@ func (c *Config) openTLS(clientAddress, peerAddress string, logger *slog.Logger)
 	return t, errors.Join(errs...)
 }
 
-// clientTLS returns the configurations of the client port and the admin port. The admin port never
+// clientTLS returns the configurations of the client, admin and Redis ports. The admin port never
 // requires a certificate in the handshake, because health checks have none: see requireCertificate.
-func (c *Config) clientTLS(source *certs.Source) (client, admin *tls.Config) {
+func (c *Config) clientTLS(source *certs.Source) (client, admin, redis *tls.Config) {
 	clientAuth, adminAuth := tls.NoClientCert, tls.NoClientCert
 	if c.TrustedCAFile != "" {
 		clientAuth, adminAuth = tls.VerifyClientCertIfGiven, tls.VerifyClientCertIfGiven
@@ -217,7 +225,7 @@ func (c *Config) clientTLS(source *certs.Source) (client, admin *tls.Config) {
 	if c.ClientCertAuth {
 		clientAuth = tls.RequireAndVerifyClientCert
 	}
-	return source.ServerConfig(clientAuth, "h2"), source.ServerConfig(adminAuth, "http/1.1")
+	return source.ServerConfig(clientAuth, "h2"), source.ServerConfig(adminAuth, "http/1.1"), source.ServerConfig(clientAuth)
 }
 
 func hostOf(address string) string {

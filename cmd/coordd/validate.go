@@ -81,9 +81,11 @@ func (c *Config) listenErrors() (errs []error) {
 		{"--listen-client", c.ListenClient, c.CertFile, certAndKey},
 		{"--listen-peer", c.ListenPeer, c.PeerCertFile, "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file"},
 		{"--listen-admin", c.ListenAdmin, c.CertFile, certAndKey},
+		{"--listen-redis", c.ListenRedis, c.CertFile, certAndKey},
 	} {
 		host, _, err := net.SplitHostPort(l.address)
 		switch {
+		case l.flag == "--listen-redis" && l.address == "": // this port is optional
 		case err != nil:
 			errs = append(errs, fmt.Errorf("%s: address %q is not host:port", l.flag, l.address))
 		case !isLoopback(host) && l.cert == "" && !c.InsecureAllowRemote:

@@ -19,7 +19,7 @@ import (
 // purePackages lists the packages whose output depends only on their input.
 var purePackages = []string{
 	"./internal/primitive", "./internal/cow", "./internal/waitqueue", "./internal/session", "./internal/machine",
-	"./internal/clientsession", "./internal/keyop", "./internal/wire", "./lock", "./election", "./latch", "./table", "./channel", "./limiter",
+	"./internal/clientsession", "./internal/keyop", "./internal/redis/resp", "./internal/wire", "./lock", "./election", "./latch", "./table", "./channel", "./limiter",
 }
 
 // pureImports lists what a pure package may import from outside this module. None of these packages reads a

@@ -39,6 +39,7 @@ type NodeConfig struct {
 	Data string // data directory; "" is one below that of the cluster
 
 	Client, Peer, Admin string // addresses on which the node listens
+	Redis               string // the same for Redis clients; "" for none, which old releases need
 
 	// These are the addresses that the node tells others, if they differ.
 	AdvertiseClient, AdvertisePeer string
@@ -102,6 +103,9 @@ func (c *Cluster) newNode(config NodeConfig) *Node {
 	if config.AdvertisePeer != "" {
 		n.Args = append(n.Args, "--advertise-peer", config.AdvertisePeer)
 	}
+	if config.Redis != "" {
+		n.listenRedis(config.Redis)
+	}
 	n.Args = append(n.Args, config.Flags...)
 	return n
 }
@@ -124,6 +128,37 @@ func Start(ctx context.Context, binary, dir string, n int, flags ...string) (*Cl
 		return nil, err
 	}
 	return c, nil
+}
+
+// StartWithRedis is Start with a port for Redis clients on each node: see Node.Redis.
+func StartWithRedis(ctx context.Context, binary, dir string, n int, flags ...string) (*Cluster, error) {
+	c, err := New(binary, dir, n, flags...)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.ListenRedis(); err != nil {
+		return nil, errors.Join(err, c.Stop())
+	}
+	if err := c.Start(ctx); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// ListenRedis gives each node that has no port for Redis clients one on loopback, from its next start
+// on. Releases without the flag --listen-redis cannot be started then.
+func (c *Cluster) ListenRedis() error {
+	block, err := ports.Reserve(len(c.nodes))
+	if err != nil {
+		return fmt.Errorf("add Redis ports: %w", err)
+	}
+	c.ports = append(c.ports, block)
+	for i, n := range c.nodes {
+		if n.Redis == "" {
+			n.listenRedis(block.Addresses()[i])
+		}
+	}
+	return nil
 }
 
 // Add makes a node that asks to join the cluster, without starting it. Somebody has to add it as a

@@ -22,10 +22,16 @@ type Node struct {
 	Client string // host:port for clients
 	Admin  string // host:port of the admin port
 	Peer   string // host:port for other nodes
+	Redis  string // host:port for Redis clients; empty unless the node has that port
 	Data   string // data directory
 
 	listenClient string // Client as this machine reaches it
 	tls          *tls.Config
+}
+
+// listenRedis gives the node a port for Redis clients, from its next start on.
+func (n *Node) listenRedis(address string) {
+	n.Redis, n.Args = address, append(n.Args, "--listen-redis", address)
 }
 
 // AwaitReady waits until the node is ready.
