@@ -19,13 +19,13 @@ import (
 // purePackages lists the packages whose output depends only on their input.
 var purePackages = []string{
 	"./internal/primitive", "./internal/cow", "./internal/waitqueue", "./internal/session", "./internal/machine",
-	"./internal/clientsession", "./internal/keyop", "./internal/redis/resp", "./internal/wire", "./lock", "./election", "./latch", "./table", "./channel", "./limiter",
+	"./internal/clientsession", "./internal/keyop", "./internal/redis/resp", "./internal/redis/script", "./internal/wire", "./lock", "./election", "./latch", "./table", "./channel", "./limiter",
 }
 
 // pureImports lists what a pure package may import from outside this module. None of these packages reads a
 // clock, the state of the process, or files.
 var pureImports = []string{
-	"bufio", "bytes", "cmp", "crypto/sha256", "encoding/binary", "encoding/hex", "errors", "fmt", "hash", "hash/crc32",
+	"bufio", "bytes", "cmp", "crypto/sha1", "crypto/sha256", "encoding/binary", "encoding/hex", "errors", "fmt", "hash", "hash/crc32",
 	"io", "iter", "maps", "math", "math/bits", "slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
 	"github.com/cespare/xxhash/v2", // the hash of the state: it has no seed, unlike hash/maphash
 	"github.com/tidwall/btree",     // behind internal/cow

@@ -102,11 +102,15 @@ func splitScriptArguments(args []string) (keys, argv []string, err error) {
 }
 
 func (c *conn) runScript(ctx context.Context, s *script.Script, keys, argv []string) error {
-	op, err := s.Op(keys, argv, time.Now())
+	op, err := s.Op(keys, argv, time.Now().UnixMilli())
 	if err != nil {
 		return errorf("ERR %s", shorten(err.Error(), maxErrorText))
 	}
-	return c.execute(ctx, op, func(results []keyop.Key) { c.writeScriptReply(s.Reply(argv, results)) })
+	if n, selects := s.Database(argv); selects {
+		defer func(database int64) { c.database = database }(c.database)
+		c.database = n
+	}
+	return c.execute(ctx, op, func(results []keyop.Key) { c.writeScriptReply(s.Reply(results)) })
 }
 
 func (c *conn) writeScriptReply(r script.Reply) {

@@ -18,3 +18,15 @@ func TestScriptCacheIsBounded(t *testing.T) {
 		t.Errorf("the cache has %d scripts, want all %d but the first", len(cache.bySum), len(sums))
 	}
 }
+
+// The scripts of @sesamecare-oss/redlock select the database that their first argument names.
+func TestScriptSelectsDatabase(t *testing.T) {
+	inBubble(t, options{}, func(_ *testing.T, n *node) {
+		c := n.dial()
+		c.do("SELECT 2", "+OK")
+		c.do("EVALSHA 1b77b94aa78451d55dfa97e18819bfbfc596cb5b 1 k 5 v 30000", ":1")
+		c.do("EXISTS k", ":0")
+		c.do("SELECT 5", "+OK")
+		c.do("EXISTS k", ":1")
+	})
+}

@@ -15,6 +15,7 @@ var (
 	errTooMany    = fmt.Errorf("too many keys: a script may have %d", keyop.MaxKeys)
 	errNotInteger = errors.New("value is not an integer or out of range")
 	errTTL        = fmt.Errorf("invalid expire time in script: a TTL is 1 ms to %d days", keyop.MaxTTL/(24*time.Hour))
+	errDatabase   = errors.New("DB index is out of range")
 	errPrefix     = errors.New("the token of this script must not be empty")
 )
 

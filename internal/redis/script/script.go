@@ -3,7 +3,7 @@ package script
 import (
 	"crypto/sha1"
 	"encoding/hex"
-	"time"
+	"math"
 
 	"coordd.dev/internal/keyop"
 )
@@ -42,18 +42,19 @@ func hash(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Op returns what the script does with these KEYS and ARGV. now is the wall clock, for scripts that name
-// the time at which a key ends. Op.Names are the keys that are locks, as given: perhaps not all of keys, and
-// perhaps with duplicates. They are in the database of the connection, unless Database names another.
+// Op returns what the script does with these KEYS and ARGV. now is the Unix time in milliseconds, for scripts
+// that name the time at which a key ends. Op.Names are the keys that are locks, as given: perhaps not all of
+// keys, and perhaps with duplicates. They are in the database of the connection, unless Database names another.
 //
 // The text of an error is meant for the client, after "ERR ". Unlike Redis, Op checks all arguments,
 // whatever the state of the keys.
-func (s *Script) Op(keys, args []string, now time.Time) (keyop.Op, error) {
-	c := &call{keys: keys, args: args, now: now.UnixMilli()}
+func (s *Script) Op(keys, args []string, now int64) (keyop.Op, error) {
+	c := &call{keys: keys, args: args, now: now}
 	if s.selects {
-		if c.integer(1); c.err == nil {
-			c.args = args[1:]
+		if n := c.integer(1); n < 0 || n > math.MaxInt32 {
+			c.fail(errDatabase)
 		}
+		c.args = args[min(1, len(args)):]
 	}
 	op := s.op(c)
 	if c.err != nil {
@@ -72,6 +73,5 @@ func (s *Script) Database(args []string) (n int64, selects bool) {
 }
 
 // Reply returns the answer of the script. keys has one element for each of the names that Op has returned,
-// also for duplicates. For a keyop.HolderOther, Key.Value must be what GET shows. No known script needs
-// its arguments for the answer.
-func (s *Script) Reply(_ []string, keys []keyop.Key) Reply { return s.answer(keys) }
+// also for duplicates. For a keyop.HolderOther, Key.Value must be what GET shows.
+func (s *Script) Reply(keys []keyop.Key) Reply { return s.answer(keys) }

@@ -13,7 +13,7 @@ import (
 	"coordd.dev/internal/keyop"
 )
 
-var now = time.UnixMilli(1_000_000)
+const now = 1_000_000
 
 // withPrefix returns the script whose SHA1 begins with these digits.
 func withPrefix(t testing.TB, prefix string) *Script {
@@ -142,7 +142,7 @@ func TestMeanings(t *testing.T) {
 		}
 		var answers []string
 		for _, value := range []string{"", "v", "w"} {
-			answers = append(answers, describeReply(s.Reply(args, outcome(op, value))))
+			answers = append(answers, describeReply(s.Reply(outcome(op, value))))
 		}
 		if got := strings.Join(answers, " "); got != c.answers {
 			t.Errorf("%s %s: answers %q, want %q", c.sum, c.args, got, c.answers)
@@ -176,7 +176,7 @@ func TestAnswersAboutUnequalKeys(t *testing.T) {
 		{"78d2ca48", []keyop.Key{native}, "[$coordd:7:web,1000]"},
 		{"e950836e", []keyop.Key{native}, "0"},
 	} {
-		if got := describeReply(withPrefix(t, c.sum).Reply(nil, c.keys)); got != c.want {
+		if got := describeReply(withPrefix(t, c.sum).Reply(c.keys)); got != c.want {
 			t.Errorf("%s of %+v: %s, want %s", c.sum, c.keys, got, c.want)
 		}
 	}
@@ -216,6 +216,7 @@ func TestWrongArguments(t *testing.T) {
 		{"80a1b5f2", "k", "v 0 500", errPrefix},
 		{"1b77b94a", "k", "", errTooFew},
 		{"1b77b94a", "k", "x v 500", errNotInteger},
+		{"1b77b94a", "k", "-1 v 500", errDatabase},
 	} {
 		if _, err := withPrefix(t, c.sum).Op(strings.Fields(c.keys), strings.Fields(c.args), now); !errors.Is(err, c.want) {
 			t.Errorf("%s %s: %v, want %v", c.sum, c.args, err, c.want)
