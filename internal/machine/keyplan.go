@@ -37,7 +37,7 @@ func (m *Machine) CheckKeyOp(op *keyop.Op, elapsed int64) KeyCheck {
 	r := m.planKeyOp(op, elapsed)
 	for i := range r.Keys {
 		k := &r.Keys[i]
-		expired := k.Remaining != 0 && int64(k.Remaining) <= elapsed
+		expired := k.Remaining == overdue
 		if k.Applied || expired || m.confirms(op, k) || op.Verb == keyop.Take && m.isDelegated(op.Names[i]) {
 			return KeyCheck{}
 		}
@@ -120,7 +120,7 @@ func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, 
 	}
 	l, _ := m.sessions.Lease(id.Session)
 	st, _ := m.sessions.State(id.Session)
-	k := keyop.Key{Holder: keyop.HolderOther, Session: id.Session, Token: h.Token, Remaining: m.remaining(l, st, &h)}
+	k := keyop.Key{Holder: keyop.HolderOther, Session: id.Session, Token: h.Token, Remaining: holdRemaining(l, st, &h, m.clock+waitqueue.Clock(elapsed))}
 	if op.Reveal {
 		k.Metadata = l.Metadata
 	}
@@ -168,16 +168,18 @@ func (m *Machine) planFreeLock(op *keyop.Op, name string) keyop.Key {
 	return k
 }
 
-// remaining returns when a hold ends unless its session is renewed, or 0 if it never does. A hold that
-// has to wait for the next entry to end has a nanosecond left.
-func (m *Machine) remaining(l session.Lease, st session.State, h *session.Hold) time.Duration {
+// overdue is what remains of a hold that has to wait for the next entry to end.
+const overdue = time.Nanosecond
+
+// holdRemaining returns how long after now a hold ends unless its session is renewed, or 0 if it never does.
+func holdRemaining(l session.Lease, st session.State, h *session.Hold, now waitqueue.Clock) time.Duration {
 	switch {
 	case h.DelayedUntil != 0:
-		return time.Duration(max(h.DelayedUntil-m.clock, 1))
+		return max(time.Duration(h.DelayedUntil-now), overdue)
 	case l.TTL == 0:
 		return 0
 	}
-	return time.Duration(max(leaseRemaining(l, st, m.clock), 1))
+	return max(time.Duration(leaseRemaining(l, st, now)), overdue)
 }
 
 // fulfills reports whether a key with this remaining time fulfills the conditions of an op.
