@@ -20,7 +20,7 @@ const keySeq = 1
 // If the op has changed a key, the value of the answer is the index of the entry, and the answer is stored,
 // because the op must not be executed again.
 func (m *Machine) applyKeyOp(id waitqueue.ID, op *keyop.Op) {
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.refuseKeyOpForLoad(id, op.Verb) {
 		return
 	}
 	r := m.planKeyOp(op, 0)
@@ -43,6 +43,21 @@ func (m *Machine) applyKeyOp(id waitqueue.ID, op *keyop.Op) {
 	} else {
 		m.answerResult(id, answer)
 	}
+}
+
+// refuseKeyOpForLoad refuses an op because its session has too many stored results, and reports whether it
+// did. Ops that extend or free keys have more room than a Take (rule H1).
+func (m *Machine) refuseKeyOpForLoad(id waitqueue.ID, verb keyop.Verb) bool {
+	switch {
+	case verb == keyop.Read, verb == keyop.Undo: // their results are not stored
+		return false
+	case verb != keyop.Take:
+		return m.tooManyCalls(id, 2*session.MaxOpenCalls)
+	case m.overQuota(id.Session):
+		m.answer(id, waitqueue.Full, session.MaxDataBytes)
+		return true
+	}
+	return m.tooManyCalls(id, session.MaxOpenCalls)
 }
 
 // changeKey does to one lock what the plan k says. For a new key it adds session and token to k.
