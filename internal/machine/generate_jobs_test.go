@@ -22,6 +22,7 @@ const (
 	onRetries
 	onTimes // minimum holds, and results that expire
 	onAllJobs
+	onKeys // needs version 7
 )
 
 // oneOf returns one of the values.
@@ -45,6 +46,8 @@ func (h *history) drawJobOp(s waitqueue.SessionID) machine.Op {
 	switch {
 	case h.intn(7) == 0:
 		return machine.Op{Type: machine.OpEnd, Target: h.drawOwnCall(s, oneOf(h, parked, held), 0).seq, Unused: h.intn(4) == 0}
+	case f == onKeys:
+		return h.drawKeyCall(s)
 	case f == onLimiters:
 		return h.drawLimiterOp(s)
 	case f == onSemaphores:

@@ -61,6 +61,9 @@ func TestJobsAgainstModel(t *testing.T) {
 	compareWithModel(t, *seeds, mustReachJobs, onLimiters, onSemaphores, onRetries, onTimes, onAllJobs, onSemaphores, onRetries)
 }
 
+// The same holds for histories with the keys of Redis clients.
+func TestKeysAgainstModel(t *testing.T) { compareWithModel(t, *seeds/2, mustReachKeys, onKeys) }
+
 // compareWithModel runs histories with each focus in turn, and goes on until all states were reached, since
 // some are rare.
 func compareWithModel(t *testing.T, atLeast uint64, states []string, focuses ...focus) {
@@ -87,7 +90,7 @@ func compareWithModel(t *testing.T, atLeast uint64, states []string, focuses ...
 
 func FuzzApply(f *testing.F) {
 	f.Add([]byte("a history is the choices it makes"))
-	for on := range byte(onAllJobs) {
+	for on := range byte(onKeys) {
 		choices := make([]byte, 4_000)
 		_, _ = rand.NewChaCha8([32]byte{on}).Read(choices) // never fails
 		f.Add(append([]byte{1, on + 1}, choices...))
@@ -106,7 +109,7 @@ func FuzzApply(f *testing.F) {
 			return v % n
 		}
 		h := newHistory(t, intn, map[string]int{})
-		h.focus = focus(intn(int(onAllJobs) + 1))
+		h.focus = focus(intn(int(onKeys) + 1))
 		h.run(0)
 		for range 150 {
 			if len(choices) == 0 {

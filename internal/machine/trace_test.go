@@ -32,6 +32,7 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	call NAME ID OP      call NAME ID end      call NAME leave      [secret=NAME]
 //	read M load|range [KEY]
 //	describe KIND X      list [KIND] [prefix=P] [after=KIND:X] [max=100]
+//	endplaces NAME...
 //
 // where an op of a frame is its seq and one of these, and one of a call one of these
 //
@@ -49,12 +50,15 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	releaseslots CALL SLOT...      nack CALL [permanent] [REASON]      redrive C FROM N
 //	policy C[/CAPACITY] [codec=C] [attempts=N] [backoff=1s] [max=1s] [dead=C]
 //	reserve|adjust L[/RATE/BURST] N      cancel L RESERVATION      set L[/RATE/BURST] [rate=R] [burst=N]
+//	key take|extendto|extendby|read|free X... [match=value:V|prefix:P|owner|any] [value=V] [ttl=1s]
+//	    [if=nottl,ttl,longer,shorter] [all] [reveal] [queue] [owner=O] [client=C] [who=W]
+//	key undo NAME...
 //
 // the waits with the options try, prio=N, delay=1s, limit=1s, note=W, trace=T, group=G,
 // min=1s (a minimum hold), fast (time out at once if the limit is too short), and for their
 // lineage site=S and holds=NAME/SEQ@S,NAME/SEQ,... with S where that was; CALL is the
 // seq or the id of another. NAME*N stands for N sessions, NAME1 to NAMEN, and ID*N for N
-// calls. Other lines are no entries:
+// calls. Key sessions are called k1, k2 and so on. Other lines are no entries:
 //
 //	> new       begins anew: clock 0, floor of tokens 0
 //	> changes   those of the last entry
@@ -62,6 +66,7 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	> due       when the next thing falls due
 //	> hash      the state hash
 //	> restore at 1h    continues with a backup in a new cluster, whose clock shows that time
+//	> check take X ... [after=1s]    what the leader says about a key op, so long after the last entry
 func TestTraces(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {

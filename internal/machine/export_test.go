@@ -1,0 +1,16 @@
+package machine
+
+import "coordd.dev/internal/waitqueue"
+
+// FillLocks gives a lock n holders that belong to no session, much faster than calls could. No lock may be
+// held before, and Check fails afterwards.
+func (m *Machine) FillLocks(n int) bool {
+	return m.locks.Rehold(n, func(yield func(waitqueue.ID, waitqueue.Arm) bool) {
+		id, arm := waitqueue.ID{Session: 1 << 60}, waitqueue.Arm{On: lockNamed("filled"), N: 1, Shared: true}
+		for range n {
+			if id.Seq++; !yield(id, arm) {
+				return
+			}
+		}
+	})
+}
