@@ -142,6 +142,22 @@ const (
 	reachedRedrivenAside
 	reachedRestoredTimer
 	reachedRestoredLimiter
+	reachedKeyTooNew
+	reachedRefusedByLeader
+	reachedSeveralKeys
+	reachedRivalRefused
+	reachedTakeBehindWaiter
+	reachedOwnKeyFound
+	reachedKeyShortened
+	reachedKeyExpired
+	reachedKeyRevoked
+	reachedUndone
+	reachedUndoTooLate
+	reachedPlaceCollected
+	reachedTurnMissed
+	reachedPlaceEnded
+	reachedEndPlacesLate
+	reachedKeyRestored
 	numSituations
 )
 
@@ -274,6 +290,22 @@ var situationNames = [numSituations]string{ //nolint:gochecknoglobals // a table
 	reachedRedrivenAside:        "element sent back while it waited aside",
 	reachedRestoredTimer:        "delay or expiry restored from a backup",
 	reachedRestoredLimiter:      "limiter restored from a backup",
+	reachedKeyTooNew:            "key op refused before the upgrade",
+	reachedRefusedByLeader:      "key op refused without the log",
+	reachedSeveralKeys:          "several keys in one op",
+	reachedRivalRefused:         "Take refused by a key with its own value",
+	reachedTakeBehindWaiter:     "Take of a free lock refused for a waiter",
+	reachedOwnKeyFound:          "own key found after a lost answer",
+	reachedKeyShortened:         "key shortened",
+	reachedKeyExpired:           "key expired",
+	reachedKeyRevoked:           "key revoked",
+	reachedUndone:               "Take undone",
+	reachedUndoTooLate:          "Undo of a confirmed key",
+	reachedPlaceCollected:       "place collected",
+	reachedTurnMissed:           "place missed its turn",
+	reachedPlaceEnded:           "silent place ended",
+	reachedEndPlacesLate:        "EndPlaces after the place was collected",
+	reachedKeyRestored:          "key restored from a backup",
 }
 
 func (c *coverage) hit(k situation) { c[k]++ }

@@ -22,6 +22,7 @@
 //	user.go, generate*.go     programs that make random calls
 //	delegation.go             programs that use a delegated lock again and again
 //	caller.go, unarycall.go   clients without a stream, such as scripts
+//	redis.go, redisport.go    Redis clients on the same locks, and the nodes that make their ops
 //
 // # What is checked
 //
@@ -36,6 +37,8 @@
 //     two holders (slots.go), and groups take turns (modelturns.go). No element is lost or doubled on its way through
 //     delays, attempts and the dead-letter channel (modelretries.go). Timers are neither early nor late, also after
 //     a restore (modeltime.go). Half of the cases use these features, a third of those after an upgrade in mid-run.
+//   - A key lasts as long as its Redis client counts on it, and no op touches the key of another value or owner, or
+//     overtakes a waiter (modelkeys.go). Half of the cases with locks have Redis clients.
 //   - The changes lead to the same state as the events. A watcher that moves from node to node sees each
 //     change once (changes.go).
 //   - After the faults every call ends, and after all sessions only data that must stay are left.

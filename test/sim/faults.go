@@ -42,7 +42,7 @@ func (w *world) scheduleFaults() {
 // commonVersion returns the latest version of the machine that all nodes know now.
 func (w *world) commonVersion() uint64 {
 	switch early := w.now < w.Upgrade; {
-	case w.Seed%4 == 0 && (early || !w.Jobs):
+	case w.Seed%4 == 0 && (early || !w.Jobs && w.Redis == 0):
 		return 1
 	case early:
 		return machine.VersionOfJobs - 1
@@ -200,6 +200,9 @@ func (w *world) revokeSession() {
 	if len(w.callers) > 0 && chance(w.faultRand, 3) {
 		id = uint64(w.callers[w.faultRand.IntN(len(w.callers))].session)
 	}
+	if keys := w.model.keys; len(keys) > 0 && chance(w.faultRand, 2) {
+		id = uint64(keys[w.faultRand.IntN(len(keys))].id.Session)
+	}
 	if n == nil || n.paused || id == 0 {
 		return
 	}
@@ -218,6 +221,7 @@ type backup struct {
 	takenAt  int64 // in Unix milliseconds
 	objects  map[waitqueue.Object]*objectState
 	sessions map[waitqueue.SessionID]bool
+	keys     []keyState
 
 	minHoldLeft waitqueue.Clock // the longest rest of a minimum hold
 }
@@ -241,6 +245,10 @@ func (w *world) loseCluster() {
 			b.sessions[id] = true
 		}
 	}
+	b.keys = w.model.savedKeys()
+	for _, k := range b.keys {
+		b.sessions[k.id.Session] = true
+	}
 	w.clusterWillBeLost = true
 	w.after(10*time.Millisecond+upTo(w.faultRand, 500*time.Millisecond), func() {
 		if w.clusterWillBeLost = false; !w.healed {
@@ -262,10 +270,10 @@ func (w *world) rebuild(b *backup) {
 		n.follow()
 		n.machine, n.applied, n.snapshot, n.recentChanges, n.lastDropped = machine.New(), 0, nil, nil, 0
 	}
-	w.model.rebuild(b)
 	for _, o := range w.objects {
 		o.dropHoldsMissingIn(b)
 	}
+	w.model.rebuild(b)
 	w.log.term++
 	w.log.append(entry{term: w.log.term, commands: b.commands(w.unixMilli())})
 	w.log.elect(w.randomNode())

@@ -28,6 +28,10 @@ type logModel struct {
 	results     map[waitqueue.ID]opResult    // of all ops that were done
 	endedAtOnce map[waitqueue.SessionID]bool // sessions that an operator has ended
 
+	keys          []*keyState              // key sessions, in the order in which they were opened
+	keysToRestore []keyState               // of the backup
+	protected     map[waitqueue.Token]bool // the keys that must last as long as their clients rely on them
+
 	lastOldSession waitqueue.SessionID   // the last session of the cluster before the last restore
 	lostClusters   []waitqueue.SessionID // the last session of each lost cluster
 	minHoldLeft    waitqueue.Clock       // the longest rest of a minimum hold in the restored backup
@@ -120,9 +124,9 @@ func (m *logModel) init() {
 	*m = logModel{
 		sessions: map[waitqueue.SessionID]*sessionState{}, waits: map[waitqueue.ID]*waiter{}, objects: map[waitqueue.Object]*objectState{},
 		holds: map[waitqueue.ID]*holdState{}, openOps: map[waitqueue.ID]*machine.Op{}, results: map[waitqueue.ID]opResult{},
-		endedAtOnce: map[waitqueue.SessionID]bool{},
-		replica:     machine.New(),
-		ledger:      ledger{holds: map[heldObject]*machine.Change{}, pairs: map[entryKey]string{}},
+		endedAtOnce: map[waitqueue.SessionID]bool{}, protected: map[waitqueue.Token]bool{},
+		replica: machine.New(),
+		ledger:  ledger{holds: map[heldObject]*machine.Change{}, pairs: map[entryKey]string{}},
 	}
 }
 
@@ -146,6 +150,7 @@ func (m *logModel) checkStep(w *world, s step) {
 		expired = m.passTime(w)
 	}
 	m.readEvents(w, s.events)
+	m.grantPlaces(w, s.changes)
 	for _, on := range expired {
 		m.expect(machine.ChangeRemoved, on.on, "", "")
 	}

@@ -33,9 +33,13 @@ func (m *logModel) readCommand(w *world, s step) {
 		r, _ := s.result.(machine.RestoreResult)
 		m.checkRestored(w, r)
 	case *machine.Revoke:
-		if s.result == waitqueue.Done {
+		if k := m.key(c.Session); k != nil {
+			m.revokeKey(w, k, c.Now)
+		} else if s.result == waitqueue.Done {
 			m.readRevoke(w, c)
 		}
+	case *machine.EndPlaces:
+		m.endPlaces(w, c)
 	}
 }
 
@@ -142,8 +146,11 @@ func (m *logModel) readOp(w *world, id waitqueue.ID, op *machine.Op) {
 	m.openOps[id] = op
 }
 
-// isTooNew reports whether an op uses a limiter before the upgrade.
+// isTooNew reports whether an op uses a limiter or a key before the upgrade.
 func (m *logModel) isTooNew(op *machine.Op) bool {
+	if op.Type == machine.OpKey {
+		return m.version < machine.VersionOfKeys
+	}
 	return m.version < machine.VersionOfJobs && (op.On.Kind == primitive.Limiter ||
 		slices.ContainsFunc(op.Wait.Arms, func(a waitqueue.Arm) bool { return a.On.Kind == primitive.Limiter }))
 }
@@ -264,6 +271,7 @@ func (m *logModel) rebuild(b *backup) {
 		m.lastOldSession = max(m.lastOldSession, id)
 	}
 	m.lostClusters = append(m.lostClusters, m.lastOldSession)
+	m.loseKeys(b.keys)
 	clear(m.waits)
 	clear(m.holds)
 	clear(m.openOps)
@@ -307,6 +315,7 @@ func (m *logModel) checkRestored(w *world, r machine.RestoreResult) {
 		w.coverage.hitIf(on.bucket != nil, reachedRestoredLimiter)
 	}
 	m.revision = r.Revision
+	m.restoreKeys(w)
 }
 
 // addSession records a new session, whose id no earlier cluster may have used.

@@ -37,9 +37,12 @@ func (m *logModel) readOpOutcome(w *world, id waitqueue.ID, op *machine.Op, e *m
 	switch {
 	case m.isTooNew(op):
 		if e.Code != waitqueue.Invalid {
-			w.failf("version: call %v uses a limiter before the upgrade, and gets the answer %q", id, codeText(e.Code))
+			w.failf("version: call %v comes before the upgrade that it needs, and gets the answer %q", id, codeText(e.Code))
 		}
-		w.coverage.hit(reachedTooNew)
+		w.coverage.hitIf(op.Type != machine.OpKey, reachedTooNew)
+		w.coverage.hitIf(op.Type == machine.OpKey, reachedKeyTooNew)
+	case op.Type == machine.OpKey:
+		m.checkKeyOp(w, id, op.KeyOp, e)
 	case op.Type == machine.OpLimiter:
 		m.checkLimiterOp(w, m.state(op.On), op.LimiterOp, e)
 	case op.Type == machine.OpNack:

@@ -16,6 +16,7 @@ import (
 // passTime brings all holds and objects to the present clock. It returns the onces whose results have expired,
 // in the order of their times.
 func (m *logModel) passTime(w *world) (expired []*objectState) {
+	m.expireKeys(w)
 	for _, h := range m.holds {
 		if h.delayedUntil != 0 && h.delayedUntil <= m.clock {
 			m.removeHold(h)
@@ -61,6 +62,7 @@ func (m *logModel) checkTimedObjects(w *world) {
 	if !ok {
 		next = waitqueue.Never
 	}
+	m.checkKeySessions(w, next)
 	for _, o := range w.objects {
 		on := m.state(o.on)
 		if at := on.dueAt(); at < next-clockTolerance {

@@ -85,6 +85,12 @@ func (w *world) start() {
 	for i := range w.Callers {
 		w.callers = append(w.callers, newCaller(w, i))
 	}
+	for i := range w.Redis {
+		startRedisClient(w, i)
+	}
+	if w.Redis > 0 {
+		w.sweepKeys()
+	}
 	w.watcher = newWatcher(w)
 	w.scheduleFaults()
 }
