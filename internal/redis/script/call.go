@@ -55,6 +55,13 @@ func (c *call) allKeys() []string {
 	return nil
 }
 
+// distinctKeys returns KEYS without duplicates, for scripts to which these make no difference.
+func (c *call) distinctKeys() []string {
+	names := c.allKeys()
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
 func (c *call) arg(i int) string {
 	if i > len(c.args) {
 		c.fail(errTooFew)

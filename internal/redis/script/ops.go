@@ -1,7 +1,6 @@
 package script
 
 import (
-	"slices"
 	"time"
 
 	"coordd.dev/internal/keyop"
@@ -82,7 +81,7 @@ func takeOrReplace(c *call) keyop.Op {
 // and refuses where Redis would replace them all.
 func takeAllOrReplace(c *call) keyop.Op {
 	op := takeOrReplace(c)
-	if op.Names = c.allKeys(); len(op.Names) > 1 {
+	if op.Names = c.distinctKeys(); len(op.Names) > 1 {
 		op.Match, op.Compare = keyop.MatchNothing, ""
 	}
 	return op
@@ -93,7 +92,7 @@ func extendUntil(c *call) keyop.Op { return expire(c.firstKey(), c.arg(1), c.rem
 func extendIfTTL(c *call) keyop.Op { return onlyWithTTL(extend(c)) }
 
 func extendAll(c *call) keyop.Op {
-	return allOrNone(expire(c.allKeys(), c.arg(1), c.remaining(2, ms)))
+	return allOrNone(expire(c.distinctKeys(), c.arg(1), c.remaining(2, ms)))
 }
 
 // extendKeyInArgument has the key in ARGV[1], and the other arguments after it.
@@ -131,14 +130,10 @@ func renew(c *call) keyop.Op    { return expire(c.firstKey(), c.arg(1), c.ttl(2,
 func renewAll(c *call) keyop.Op { return allOrNone(expire(c.allKeys(), c.arg(1), c.ttl(2, ms))) }
 
 func free(c *call) keyop.Op    { return ifEqual(keyop.Free, c.firstKey(), c.arg(1)) }
-func freeAll(c *call) keyop.Op { return allOrNone(ifEqual(keyop.Free, c.allKeys(), c.arg(1))) }
+func freeAll(c *call) keyop.Op { return allOrNone(ifEqual(keyop.Free, c.distinctKeys(), c.arg(1))) }
 
 // freeEach frees those keys that have the value. A key that is named twice is freed, and counted, once.
-func freeEach(c *call) keyop.Op {
-	names := c.allKeys()
-	slices.Sort(names)
-	return ifEqual(keyop.Free, slices.Compact(names), c.arg(1))
-}
+func freeEach(c *call) keyop.Op { return ifEqual(keyop.Free, c.distinctKeys(), c.arg(1)) }
 
 // freeKeyInArgument has the key in ARGV[1], and the value in ARGV[2].
 func freeKeyInArgument(c *call) keyop.Op { return ifEqual(keyop.Free, []string{c.arg(1)}, c.arg(2)) }

@@ -186,7 +186,9 @@ func TestKeysOfAnOp(t *testing.T) {
 	for _, c := range []struct{ sum, keys, args, want string }{
 		{"e4612211", "b a b", "v", "free a,b if v"},
 		{"96da70f7", "b a b", "v 500", "take b,a,b=v 500ms"},
-		{"eb0c00d9", "a", "vmeta 1 500", "take a=vmeta 500ms if v*"},
+		{"9470c810", "a a", "v", "free a if v all"},
+		{"5a22d7e8", "a a", "v 0", "free a if v all"},
+		{"eb0c00d9", "a a", "vmeta 1 500", "take a=vmeta 500ms if v*"},
 	} {
 		keys := strings.Fields(c.keys)
 		op, err := withPrefix(t, c.sum).Op(keys, strings.Fields(c.args), now)
