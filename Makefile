@@ -35,7 +35,7 @@ ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build packages run test test-packages test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint generate bench bench-quick bench-scale check clean
+.PHONY: help build packages run test test-packages test-redis test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint generate bench bench-quick bench-scale check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -61,6 +61,11 @@ test: ## run all tests; takes about five minutes
 # -count=1, here and above: Go's cache of test results does not notice that the programs have changed.
 test-packages: ## install the packages in small machines, and run the nodes of the manifests; needs root
 	$(GO) test -C deploy -count=1 -v -p 1 -parallel 6 -timeout 20m ./install ./kubernetes -args -full
+
+# Without npm, the tests of the libraries for Node.js say that they are missing.
+test-redis: ## let Redis client libraries use a cluster whose leader is killed
+	if command -v npm >/dev/null; then cd test/redis/testdata/clients && npm ci --ignore-scripts --no-audit --no-fund; fi
+	$(GO) test ./test/redis -run TestClients -count=1 -v -vet=off -timeout 10m -args -full
 
 # -count=1: Go's cache of test results does not notice a change of COORDD_ENGINE.
 test-etcd: ## run the tests with real processes or real time on etcd

@@ -1,0 +1,153 @@
+package redis_test
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// This file has the lockers that are other programs.
+
+const programs = "testdata/clients"
+
+// need skips the test, or fails it if CI is set, unless the command succeeds.
+func need(t *testing.T, advice string, command ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	cmd.Dir = programs
+	if err := cmd.Run(); err != nil {
+		text := fmt.Sprintf("%s: %v; run %s", strings.Join(command, " "), err, advice)
+		if os.Getenv("CI") != "" {
+			t.Fatal(text)
+		}
+		t.Skip(text)
+	}
+}
+
+func needPython(t *testing.T) {
+	need(t, "apt-get install python3-redis", "/usr/bin/python3", "-c", "import redis")
+}
+func needPHP(t *testing.T)  { need(t, "apt-get install php-cli php-redis", "php", "--ri", "redis") }
+func needRuby(t *testing.T) { need(t, "apt-get install ruby ruby-redis", "ruby", "-rredis", "-e", "") }
+func needCLI(t *testing.T)  { need(t, "apt-get install redis-tools", "redis-cli", "--version") }
+func needNode(t *testing.T) {
+	need(t, "make test-redis, with Node.js 20 and npm", "node", "-r", "ioredis", "-r", "redlock", "-e", "0")
+}
+
+// A child is a process that reads and writes lines.
+type child struct {
+	cmd *exec.Cmd
+	in  io.WriteCloser
+	out *bufio.Scanner
+}
+
+// startChild starts a process, which is killed when ctx ends.
+func startChild(ctx context.Context, command ...string) (*child, error) {
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Dir, cmd.Stderr = programs, os.Stderr
+	in, errIn := cmd.StdinPipe()
+	out, errOut := cmd.StdoutPipe()
+	if err := errors.Join(errIn, errOut); err != nil {
+		return nil, err
+	}
+	return &child{cmd: cmd, in: in, out: bufio.NewScanner(out)}, cmd.Start()
+}
+
+func (c *child) readLine() (string, error) {
+	if !c.out.Scan() {
+		return "", fmt.Errorf("%s has ended", c.cmd.Path)
+	}
+	return c.out.Text(), nil
+}
+
+// stop closes the input of the process, and waits for its end.
+func (c *child) stop() error { return errors.Join(c.in.Close(), c.cmd.Wait()) }
+
+// program returns a way to start one of the programs in testdata/clients. After the command they get the host,
+// the port, the name of the lock, and the TTL in milliseconds. They read a step from each line of their input,
+// and write a line with the answer or with "error: " and a reason.
+func program(command ...string) func(*testing.T, target) locker {
+	return func(t *testing.T, to target) locker {
+		host, port, _ := net.SplitHostPort(to.node.Redis)
+		c, err := startChild(to.ctx, append(command[:len(command):len(command)], host, port, to.name, to.milliseconds())...)
+		check(t, err)
+		t.Cleanup(func() { _ = c.stop() }) // it may have been killed
+		return func(_ context.Context, s step) (string, error) {
+			if _, err := fmt.Fprintln(c.in, s); err != nil {
+				return "", err
+			}
+			answer, err := c.readLine()
+			if reason, failed := strings.CutPrefix(answer, "error: "); failed {
+				return "", errors.New(reason)
+			}
+			return answer, err
+		}
+	}
+}
+
+// withCLI runs redis-cli for each step, as a shell script would.
+func withCLI(_ *testing.T, to target) locker {
+	var value string
+	return func(ctx context.Context, s step) (string, error) {
+		if s == take {
+			value = rand.Text()
+		}
+		args := map[step][]string{
+			take:    {"SET", to.name, value, "NX", "PX", to.milliseconds()},
+			token:   {"COORD.TOKEN", to.name, value},
+			extend:  {"SET", to.name, value, "IFEQ", value, "PX", to.milliseconds()},
+			release: {"DELEX", to.name, "IFEQ", value},
+		}[s]
+		out, err := exec.CommandContext(ctx, "redis-cli", append([]string{"-e", "-u", "redis://" + to.node.Redis}, args...)...).CombinedOutput()
+		switch answer := strings.TrimSpace(string(out)); {
+		case err != nil:
+			return "", fmt.Errorf("%w: %s", err, answer)
+		case answer == "", answer == "0":
+			return no, nil
+		case s != token && (answer == "OK" || answer == "1"):
+			return yes, nil
+		default:
+			return answer, nil
+		}
+	}
+}
+
+// withCoordctl runs `coordctl lock` with a command that prints the token and waits for the end of its input.
+// coordctl renews the lease by itself.
+func withCoordctl(t *testing.T, to target) locker {
+	var holder *child
+	var printed string
+	t.Cleanup(func() {
+		if holder != nil {
+			_ = holder.stop() // it may have been killed
+		}
+	})
+	return func(_ context.Context, s step) (answer string, err error) {
+		switch s {
+		case take:
+			holder, err = startChild(to.ctx, to.coordctl, "lock", "--endpoints", to.cluster.Target(), to.name,
+				"--", "sh", "-c", "echo $COORD_FENCING_TOKEN; cat")
+			if err != nil {
+				holder = nil
+			} else if printed, err = holder.readLine(); err != nil {
+				holder, err = nil, errors.Join(err, holder.stop())
+			}
+		case token:
+			return printed, nil
+		case release:
+			holder, err = nil, holder.stop()
+		}
+		return yes, err
+	}
+}
+
+func (to target) milliseconds() string { return strconv.FormatInt(to.ttl.Milliseconds(), 10) }
