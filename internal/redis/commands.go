@@ -31,7 +31,8 @@ type command struct {
 	arity   int    // number of arguments including the name; -n for at least n
 	access  access
 	run     handler // nil for the row that stands for all unknown commands
-	summary string  // for help in redis-cli
+	usage   string  // the arguments, for help in redis-cli
+	summary string  // likewise
 	metric  telemetry.RedisCommand
 }
 
@@ -44,43 +45,44 @@ type commandTable struct {
 
 func newCommandTable() commandTable {
 	t := commandTable{byName: make(map[string]*command), unknown: &command{metric: telemetry.RedisCommandNamed("")}}
-	add := func(name string, arity int, a access, run handler, summary string) {
+	add := func(synopsis string, arity int, a access, run handler, summary string) {
+		name, usage, _ := strings.Cut(synopsis, " ")
 		lower := strings.ToLower(name)
-		cmd := &command{name: name, arity: arity, access: a, run: run, summary: summary, metric: telemetry.RedisCommandNamed(lower)}
+		cmd := &command{name: name, arity: arity, access: a, run: run, usage: usage, summary: summary, metric: telemetry.RedisCommandNamed(lower)}
 		t.all, t.byName[name], t.byName[lower] = append(t.all, cmd), cmd, cmd
 	}
-	add("SET", -3, writesKey, (*conn).set, "Takes a lock with NX, or extends it with XX or IFEQ.")
-	add("SETNX", 3, writesKey, (*conn).setNX, "Takes a lock without a TTL.")
-	add("GET", 2, readsKey, (*conn).get, "Returns the value of a lock's holder.")
-	add("MGET", -2, readsKeys, (*conn).mget, "Returns the values of the holders of several locks.")
-	add("EXISTS", -2, readsKeys, (*conn).exists, "Counts the locks that are held.")
-	add("TTL", 2, readsKey, remaining(time.Second), "Returns the seconds until a lock expires.")
-	add("PTTL", 2, readsKey, remaining(time.Millisecond), "Returns the milliseconds until a lock expires.")
-	add("EXPIRE", -3, writesKey, expire(inSeconds), "Sets the TTL of a lock in seconds.")
-	add("PEXPIRE", -3, writesKey, expire(inMilliseconds), "Sets the TTL of a lock in milliseconds.")
-	add("EXPIREAT", -3, writesKey, expire(atSecond), "Sets the end of a lock as Unix time.")
-	add("PEXPIREAT", -3, writesKey, expire(atMillisecond), "Sets the end of a lock as Unix time in milliseconds.")
-	add("PERSIST", 2, writesKey, (*conn).persist, "Removes the TTL of a lock.")
-	add("DEL", -2, writesKeys, (*conn).del, "Frees locks, whatever their values are.")
-	add("UNLINK", -2, writesKeys, (*conn).del, "Frees locks, whatever their values are.")
-	add("DELEX", -2, writesKey, (*conn).delEx, "Frees a lock; with IFEQ only if it has this value.")
-	add("DELIFEQ", 3, writesKey, (*conn).delIfEq, "Frees a lock if it has this value.")
-	add("COORD.TOKEN", 3, readsKey, (*conn).token, "Returns the fencing token of a lock if it has this value.")
-	add("EVAL", -3, runsScript, (*conn).eval, "Does what a known script of a lock library does.")
-	add("EVALSHA", -3, runsScript, (*conn).evalSHA, "Does what the known script with this SHA1 does.")
-	add("SCRIPT", -2, noKeys, (*conn).script, "Checks whether scripts are known: LOAD, EXISTS.")
-	add("HELLO", -1, anybody, (*conn).hello, "Chooses the version of the protocol, and authenticates.")
-	add("AUTH", -2, anybody, (*conn).auth, "Authenticates with a token.")
+	add("SET key value NX|XX|IFEQ old [GET] [EX s|PX ms|EXAT s|PXAT ms|KEEPTTL]", -3, writesKey, (*conn).set, "Takes a lock with NX, or extends it with XX or IFEQ.")
+	add("SETNX key value", 3, writesKey, (*conn).setNX, "Takes a lock without a TTL.")
+	add("GET key", 2, readsKey, (*conn).get, "Returns the value of a lock's holder.")
+	add("MGET key...", -2, readsKeys, (*conn).mget, "Returns the values of the holders of several locks.")
+	add("EXISTS key...", -2, readsKeys, (*conn).exists, "Counts the locks that are held.")
+	add("TTL key", 2, readsKey, remaining(time.Second), "Returns the seconds until a lock expires.")
+	add("PTTL key", 2, readsKey, remaining(time.Millisecond), "Returns the milliseconds until a lock expires.")
+	add("EXPIRE key s [NX|XX|GT|LT]", -3, writesKey, expire(inSeconds), "Sets the TTL of a lock in seconds.")
+	add("PEXPIRE key ms [NX|XX|GT|LT]", -3, writesKey, expire(inMilliseconds), "Sets the TTL of a lock in milliseconds.")
+	add("EXPIREAT key s [NX|XX|GT|LT]", -3, writesKey, expire(atSecond), "Sets the end of a lock as Unix time.")
+	add("PEXPIREAT key ms [NX|XX|GT|LT]", -3, writesKey, expire(atMillisecond), "Sets the end of a lock as Unix time in milliseconds.")
+	add("PERSIST key", 2, writesKey, (*conn).persist, "Removes the TTL of a lock.")
+	add("DEL key...", -2, writesKeys, (*conn).del, "Frees locks, whatever their values are.")
+	add("UNLINK key...", -2, writesKeys, (*conn).del, "Frees locks, whatever their values are.")
+	add("DELEX key [IFEQ value]", -2, writesKey, (*conn).delEx, "Frees a lock; with IFEQ only if it has this value.")
+	add("DELIFEQ key value", 3, writesKey, (*conn).delIfEq, "Frees a lock if it has this value.")
+	add("COORD.TOKEN key value", 3, readsKey, (*conn).token, "Returns the fencing token of a lock if it has this value.")
+	add("EVAL text numkeys key... arg...", -3, runsScript, (*conn).eval, "Does what a known script of a lock library does.")
+	add("EVALSHA sha1 numkeys key... arg...", -3, runsScript, (*conn).evalSHA, "Does what the known script with this SHA1 does.")
+	add("SCRIPT LOAD text|EXISTS sha1...|FLUSH", -2, noKeys, (*conn).script, "Checks whether scripts are known.")
+	add("HELLO [2|3 [AUTH user token] [SETNAME name]]", -1, anybody, (*conn).hello, "Chooses the version of the protocol, and authenticates.")
+	add("AUTH [user] token", -2, anybody, (*conn).auth, "Authenticates with a token.")
 	add("QUIT", -1, anybody, (*conn).quit, "Closes the connection.")
-	add("PING", -1, noKeys, (*conn).ping, "Returns PONG, or its argument.")
-	add("ECHO", 2, noKeys, (*conn).echo, "Returns its argument.")
-	add("SELECT", 2, noKeys, (*conn).selectDatabase, "Chooses a database; key k of database N is the lock dbN:k.")
-	add("CLIENT", -2, noKeys, (*conn).clientCommand, "Describes the connection: ID, INFO, GETNAME, SETNAME, SETINFO.")
-	add("INFO", -1, noKeys, (*conn).info, "Describes the node.")
-	add("COMMAND", -1, noKeys, (*conn).describeCommands, "Describes the commands: COUNT, DOCS, INFO, LIST.")
-	add("WAIT", 3, noKeys, (*conn).wait, "Returns how many other nodes have each change before it is answered.")
-	add("CLUSTER", -2, noKeys, (*conn).cluster, "Returns an error: the nodes are one Redis, not a Redis Cluster.")
-	add("SUBSCRIBE", -2, noKeys, (*conn).subscribe, "Accepts only the channel that StackExchange.Redis needs to connect.")
+	add("PING [message]", -1, noKeys, (*conn).ping, "Returns PONG, or its argument.")
+	add("ECHO message", 2, noKeys, (*conn).echo, "Returns its argument.")
+	add("SELECT n", 2, noKeys, (*conn).selectDatabase, "Chooses a database; key k of database n is the lock dbN:k.")
+	add("CLIENT ID|INFO|GETNAME|SETNAME name|SETINFO field value", -2, noKeys, (*conn).clientCommand, "Describes the connection.")
+	add("INFO [section...]", -1, noKeys, (*conn).info, "Describes the node.")
+	add("COMMAND [COUNT|LIST|INFO name...|DOCS name...]", -1, noKeys, (*conn).describeCommands, "Describes the commands.")
+	add("WAIT replicas timeout", 3, noKeys, (*conn).wait, "Returns how many other nodes have each change before it is answered.")
+	add("CLUSTER subcommand", -2, noKeys, (*conn).cluster, "Returns an error: the nodes are one Redis, not a Redis Cluster.")
+	add("SUBSCRIBE channel", -2, noKeys, (*conn).subscribe, "Accepts only the channel that StackExchange.Redis needs to connect.")
 	return t
 }
 

@@ -129,8 +129,17 @@ func (c *conn) writeCommandDocs(cmd *command) {
 		group = "connection"
 	}
 	c.out.Bulk(strings.ToLower(cmd.name))
+	c.out.Map(3)
+	for _, s := range []string{"summary", cmd.summary, "group", group, "arguments"} {
+		c.out.Bulk(s)
+	}
+	if cmd.usage == "" {
+		c.out.Array(0)
+		return
+	}
+	c.out.Array(1) // one argument whose name is the whole usage; redis-cli only prints it
 	c.out.Map(2)
-	for _, s := range []string{"summary", cmd.summary, "group", group} {
+	for _, s := range []string{"name", cmd.usage, "type", "string"} {
 		c.out.Bulk(s)
 	}
 }
