@@ -14,14 +14,15 @@ import (
 
 // A Redis client reaches a node through its function for dialing.
 func ExampleNode_DialRedis() {
-	var t *testing.T // of your test
-	node := coordtest.New(t).Node(0)
-	rdb := redis.NewClient(&redis.Options{
-		Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) { return node.DialRedis(ctx) },
-	})
-	defer rdb.Close()
-	if taken, err := rdb.SetNX(t.Context(), "disk", "me", time.Minute).Result(); !taken {
-		t.Fatal("the lock was not taken:", err)
+	_ = func(t *testing.T) { // your test
+		node := coordtest.New(t).Node(0)
+		rdb := redis.NewClient(&redis.Options{
+			Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) { return node.DialRedis(ctx) },
+		})
+		defer rdb.Close()
+		if taken, err := rdb.SetNX(t.Context(), "disk", "me", time.Minute).Result(); !taken {
+			t.Fatal("the lock was not taken:", err)
+		}
 	}
 }
 

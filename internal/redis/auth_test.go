@@ -13,6 +13,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/server/admission"
 )
 
 const (
@@ -50,6 +51,7 @@ func TestAuth(t *testing.T) {
 func TestRights(t *testing.T) {
 	inBubble(t, options{credentials: true}, func(_ *testing.T, n *node) {
 		alice, bob, reader, root := n.login("alice"), n.login("bob"), n.login("reader"), n.login("root")
+		alice.do("CLIENT SETNAME billing", "+OK")
 		alice.do("SET job/1 v NX EX 60", "+OK")
 		alice.do("SET other v NX", "-NOPERM ...")
 		alice.do("MGET job/1 other", "-NOPERM ...")
@@ -57,7 +59,7 @@ func TestRights(t *testing.T) {
 		reader.do("PEXPIRE job/1 1", "-NOPERM ...")
 
 		// To another principal the value never matches, and is not shown.
-		bob.do("GET job/1", "$...", "coordd:...")
+		bob.do("GET job/1", "$...", "coordd:...:billing")
 		bob.do("SET job/1 v NX GET", "$...", "coordd:...")
 		bob.do("SET job/1 v XX", "$-1")
 		bob.do("DELIFEQ job/1 v", ":0")
@@ -69,6 +71,19 @@ func TestRights(t *testing.T) {
 		alice.do("SET job/1 v NX", "-NOPERM ...")
 
 		root.do("DEL job/1", ":1")
+	})
+}
+
+func TestLimitOfCalls(t *testing.T) {
+	inBubble(t, options{credentials: true, perClient: admission.Quota{Calls: 1}}, func(_ *testing.T, n *node) {
+		first, second := n.login("bob"), n.login("bob")
+		n.engine.hold()
+		first.send("SET job/1 v NX")
+		synctest.Wait()
+		second.do("SET job/2 v NX", "-OOM ...")
+		n.engine.release()
+		first.want("+OK")
+		second.do("SET job/2 v NX", "+OK")
 	})
 }
 

@@ -228,6 +228,17 @@ func TestUnknownOutcomeClosesConnection(t *testing.T) {
 	})
 }
 
+// Rule R5: an op that could not be sent has had no effect, and the client can try again.
+func TestUnavailable(t *testing.T) {
+	inBubble(t, options{}, func(_ *testing.T, n *node) {
+		c := n.dial()
+		n.engine.hold() // the node cannot even open its session
+		c.do("SET k v NX", "-LOADING no leader; try again")
+		n.engine.release()
+		c.do("SET k w NX", "+OK")
+	})
+}
+
 func TestCommandMetrics(t *testing.T) {
 	inBubble(t, options{credentials: true}, func(t *testing.T, n *node) {
 		c := n.login("bob")

@@ -26,6 +26,7 @@ import (
 	"coordd.dev/internal/redis/resp"
 	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server"
+	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
@@ -47,6 +48,7 @@ type node struct {
 type options struct {
 	credentials bool // see writeCredentials
 	tls         *tls.Config
+	perClient   admission.Quota
 }
 
 func inBubble(t *testing.T, o options, test func(*testing.T, *node)) {
@@ -59,7 +61,7 @@ func startNode(t *testing.T, o options) *node {
 	logger := slog.New(slog.NewTextHandler(&n.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	meters := sdkmetric.NewMeterProvider(sdkmetric.WithReader(n.metrics))
 	cfg := server.Config{
-		Replica: replica.New(), NodeID: "n1", ClusterID: "test", Logger: logger, MeterProvider: meters,
+		Replica: replica.New(), NodeID: "n1", ClusterID: "test", Logger: logger, MeterProvider: meters, PerClient: o.perClient,
 		Locate: func(context.Context, string) (string, error) { return "n1:7600", nil },
 		Dial:   func(context.Context, string) (net.Conn, error) { return nil, errors.New("there is no other node") },
 	}
@@ -246,14 +248,14 @@ func (c *client) closeWrite() {
 	must(c.t, c.Conn.(interface{ CloseWrite() error }).CloseWrite())
 }
 
-// want reads a line for each of lines. One that ends in "..." is the beginning of the line.
+// want reads a line for each of lines. "..." stands for any text.
 func (c *client) want(lines ...string) {
 	c.t.Helper()
 	_ = c.SetReadDeadline(time.Now().Add(time.Minute)) // if it fails, so does the read
 	for _, want := range lines {
 		got, err := c.in.ReadString('\n')
-		prefix, open := strings.CutSuffix(want, "...")
-		if err != nil || got != want+"\r\n" && (!open || !strings.HasPrefix(got, prefix)) {
+		prefix, suffix, open := strings.Cut(want+"\r\n", "...")
+		if err != nil || got != prefix && (!open || !strings.HasPrefix(got, prefix) || !strings.HasSuffix(got, suffix)) {
 			c.t.Fatalf("got %.200q, %v; want %.200q", got, err, want)
 		}
 	}
