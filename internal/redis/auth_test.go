@@ -83,6 +83,7 @@ func TestLimitOfCalls(t *testing.T) {
 		second.do("SET job/2 v NX", "-OOM ...")
 		n.engine.release()
 		first.want("+OK")
+		synctest.Wait() // a call counts until its reply has been written
 		second.do("SET job/2 v NX", "+OK")
 	})
 }
