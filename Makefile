@@ -50,13 +50,19 @@ packages: ## build everything that people install into dist/
 run: build ## start a development cluster of three nodes
 	bin/coordd dev $(RUNFLAGS)
 
-# The end-to-end tests mostly wait, so they start first, together with one more package for each
-# processor. -ldflags=-s leaves out debug information, which saves a third of the time for linking, and
-# -vet=off a check that is part of `make lint`. GOGC=200, the default of coordd, saves the compiler and the
-# tests time too.
-test: ## run all tests; takes about five minutes
-	GOGC=200 $(GO) test -vet=off -ldflags=-s -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 15m ./test/e2e ./...
-	$(GO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./...
+# coordd and coordctl are linked once for all packages (see daemons.Build). The end-to-end tests mostly wait,
+# so they start first, together with one more package for each processor. The examples and other short
+# packages come last, so that no processor is idle at the end. -ldflags=-s leaves out debug information, which
+# saves a third of the time for linking, and -vet=off a check that is part of `make lint`. GOGC=200, the
+# default of coordd, saves the compiler and the tests time too. The other packages of deploy are left to
+# `make test-packages`, because the libraries of Kubernetes take long to compile.
+test: export GOGC = 200
+test: export TEST_BINARIES = $(CURDIR)/bin/test
+test: ## run the tests; takes about five minutes
+	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
+	$(GO) test -vet=off -ldflags=-s -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 15m \
+		./test/e2e ./client/... ./cmd/... ./internal/... ./raftstore/... ./test/... ./...
+	$(GO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
 
 # -count=1, here and above: Go's cache of test results does not notice that the programs have changed.
 test-packages: ## install the packages in small machines, and run the nodes of the manifests; needs root

@@ -16,12 +16,21 @@ const EtcdPackage = "go.etcd.io/etcd/server/v3"
 
 // Build builds a command with the flags of go build and returns the path of the binary, which is in
 // dir.
+//
+// If the environment variable TEST_BINARIES names a directory that has the command, Build begins with a copy
+// of it. go build then links the command only if the copy is out of date.
 func Build(ctx context.Context, pkg, dir string, flags ...string) (string, error) {
 	name := path.Base(pkg)
 	if pkg == EtcdPackage {
 		name = "etcd"
 	}
 	out := filepath.Join(dir, name)
+	if shared := os.Getenv("TEST_BINARIES"); shared != "" && len(flags) == 0 {
+		// If the test opened the file itself, go test would not repeat its result: see statSources.
+		if exec.CommandContext(ctx, "cp", filepath.Join(shared, name), out).Run() != nil {
+			_ = os.Remove(out) // go build makes the binary
+		}
+	}
 	// Without debug information, linking takes two thirds of the time.
 	build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-ldflags=-s", "-o", out}, flags, []string{pkg})...)
 	if b, err := build.CombinedOutput(); err != nil {
