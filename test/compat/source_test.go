@@ -195,11 +195,14 @@ func TestAPIFilters(t *testing.T) {
 
 // TestCommands compares the commands and flags of coordctl and coordd, as their help lists them.
 func TestCommands(t *testing.T) {
+	is := usage{} // of both present programs, read once
 	eachRelease(t, func(t *testing.T, old, now string) {
 		for _, pkg := range []string{"./cmd/coordctl", "./cmd/coordd"} {
-			was, is := usage{}, usage{}
+			was := usage{}
 			was.read(t, build(t, old, pkg))
-			is.read(t, build(t, now, pkg))
+			if is[filepath.Base(pkg)] == "" {
+				is.read(t, build(t, now, pkg))
+			}
 			if len(was) < 10 {
 				t.Fatalf("the test could read only %d commands and flags of %s", len(was), pkg)
 			}
