@@ -35,7 +35,7 @@ func confirmBugs() []bug {
 			hraft, "	var others []raft.Server\n",
 			"	if len(servers) > 0 {\n		return e.await(ctx, e.raft.VerifyLeader)\n	}\n	var others []raft.Server\n",
 		}}},
-		{"confirm-etcd", "the key leader of another term confirms the leadership", onEtcd + "TestConformance", []edit{{
+		{"confirm-etcd", "the key leader of another term confirms the leadership", onEtcd + "TestConfirm", []edit{{
 			etcdlog, "len(leader) == 0 || uint64(leader[0].CreateRevision) != term", "len(leader) == 0",
 		}}},
 	}
