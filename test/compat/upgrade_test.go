@@ -17,7 +17,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/machine"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/test/daemons"
 )
@@ -134,10 +134,9 @@ func (u *upgrade) replace(n *daemons.Node, binary string) {
 	u.check(n.AwaitReady(u.ctx))
 }
 
-// wantRefusals makes a node the leader and tries all new features. Afterwards every node must have
-// applied the whole log.
-func (u *upgrade) wantRefusals(leader *daemons.Node) {
-	a, isOld := dial(u.t, leader.Client), leader.Binary == u.oldCoordd
+// makeLeader transfers the leadership to a node, and returns its services.
+func (u *upgrade) makeLeader(leader *daemons.Node) *api {
+	a := dial(u.t, leader.Client)
 	u.await(leader.Name+" leads", func() bool {
 		st := u.status(leader)
 		if !st.GetLeading() {
@@ -145,6 +144,13 @@ func (u *upgrade) wantRefusals(leader *daemons.Node) {
 		}
 		return st.GetLeading()
 	})
+	return a
+}
+
+// wantRefusals makes a node the leader and tries all new features. Afterwards every node must have
+// applied the whole log.
+func (u *upgrade) wantRefusals(leader *daemons.Node) {
+	a, isOld := u.makeLeader(leader), leader.Binary == u.oldCoordd
 	under := fmt.Sprintf("under %s (old: %t)", leader.Name, isOld)
 	for _, f := range clientFeatures(u.ctx, u.client) {
 		if err := f.use(); !errors.Is(err, errors.ErrUnsupported) {
@@ -209,7 +215,7 @@ func (u *upgrade) awaitSameState() {
 // wantFeatures uses all new features, with the sessions and the request ids that were refused before.
 func (u *upgrade) wantFeatures() {
 	for _, n := range u.cluster.Nodes() {
-		u.await(n.Name+" uses the new version", func() bool { return u.status(n).GetMachineVersion() >= primitive.VersionOfJobs })
+		u.await(n.Name+" uses the new version", func() bool { return u.status(n).GetMachineVersion() == machine.Version })
 	}
 	a := u.leaderAPI()
 	for _, f := range slices.Concat(clientFeatures(u.ctx, u.client), a.newMethods(u.lease), a.newFields(u.lease)) {

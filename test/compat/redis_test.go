@@ -1,0 +1,114 @@
+package compat
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/machine"
+	"coordd.dev/test/daemons"
+	"coordd.dev/test/ports"
+)
+
+// TestRollingUpgradeToRedis replaces the nodes of the last release without the Redis port by nodes that have
+// it. While an old member remains, the new nodes refuse commands under every leader, and no node stops. Then
+// the commands work, and see the holds from before the upgrade.
+func TestRollingUpgradeToRedis(t *testing.T) {
+	if !*full {
+		t.Skip("the test needs the git history: run `make compat`")
+	}
+	coordd, tree := present(t, "coordd.dev/cmd/coordd"), source(t, "eeede3b")
+	oldCoordd, oldCoordctl := build(t, tree, "./cmd/coordd"), build(t, tree, "./cmd/coordctl")
+	for engine, flags := range engines {
+		t.Run(engine, func(t *testing.T) {
+			block, err := ports.Reserve(3)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = block.Close() }) // after the nodes have stopped
+			u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
+			checkHolds := u.takeHolds()
+			nodes, addresses := u.cluster.Nodes(), block.Addresses()
+			for i, n := range nodes {
+				if i > 0 {
+					u.wantLoading(nodes[len(nodes)-1], addresses[:i])
+					u.wantLoading(nodes[i-1], addresses[:i])
+				}
+				n.Args = append(n.Args, "--listen-redis", addresses[i])
+				u.replace(n, coordd)
+			}
+			u.wantRedis(addresses)
+			checkHolds()
+			u.wantListed(oldCoordctl)
+		})
+	}
+}
+
+// wantLoading makes a node the leader, and checks that the Redis ports refuse commands. Afterwards every node
+// must have applied the whole log.
+func (u *upgrade) wantLoading(leader *daemons.Node, addresses []string) {
+	u.makeLeader(leader)
+	var clients sync.WaitGroup // a node waits some seconds for the version before it refuses a command
+	for _, address := range addresses {
+		for _, command := range [][]string{{"SET", "k", "v", "NX"}, {"GET", "k"}, {"DEL", "k"}} {
+			clients.Go(func() {
+				got, err := u.redis(address, command...)
+				if !strings.HasPrefix(got, "-LOADING ") || !strings.Contains(got, "version") {
+					u.t.Errorf("%s under %s: %q, %v, want -LOADING because of the version", command, leader.Name, got, err)
+				}
+			})
+		}
+	}
+	clients.Wait()
+	u.cancelWait() // adds entries behind any that the commands may have added
+	u.awaitSameState()
+}
+
+// wantRedis checks that the Redis ports of all nodes share their locks with each other and with the Go client.
+func (u *upgrade) wantRedis(addresses []string) {
+	for _, n := range u.cluster.Nodes() {
+		u.await(n.Name+" uses the new version", func() bool { return u.status(n).GetMachineVersion() == machine.Version })
+	}
+	want := func(reply, address string, command ...string) {
+		u.t.Helper()
+		if got, err := u.redis(address, command...); got != reply {
+			u.t.Errorf("%s after the upgrade: %q, %v, want %q", command, got, err, reply)
+		}
+	}
+	const ok, refused = "+OK", "$-1"
+	want(ok, addresses[0], "SET", "k", "v", "NX") // so no refused command has had an effect
+	for _, address := range addresses {
+		want(refused, address, "SET", "k", "other", "NX")
+		want(refused, address, "SET", "by client", "v", "NX")
+	}
+	d, err := u.client.Describe(u.ctx, client.KindLock, "k")
+	u.check(err)
+	if len(d.Holders) != 1 {
+		u.t.Errorf("the lock of the key has the holders %v, want one", d.Holders)
+	}
+	u.awaitSameState()
+}
+
+// redis sends a command on a new connection, and returns the first line of the reply.
+func (u *upgrade) redis(address string, command ...string) (string, error) {
+	conn, err := new(net.Dialer).DialContext(u.ctx, "tcp", address)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(u.ctx, func() { _ = conn.Close() })()
+	request := fmt.Appendf(nil, "*%d\r\n", len(command))
+	for _, word := range command {
+		request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(word), word)
+	}
+	if _, err := conn.Write(request); err != nil {
+		return "", err
+	}
+	reply, err := bufio.NewReader(conn).ReadString('\n')
+	return strings.TrimSpace(reply), err
+}
