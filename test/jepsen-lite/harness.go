@@ -38,6 +38,7 @@ type harness struct {
 	disks      map[string]*disk.FS // by node or member of etcd; empty if noDisks gives a reason
 	noDisks    string
 	clocks     map[string]*rig.Clock // by node or client
+	hosts      map[string]*rig.Host  // by node or member of etcd
 	clients    []*clientProcess
 	register   *register
 	spares     int           // number of spare nodes so far

@@ -30,7 +30,8 @@ func newHarness(ctx context.Context, s settings, dir string, out *os.File) (*har
 	h := &harness{
 		settings: s, dir: dir, out: out, began: history.Now(),
 		rand:  rand.New(rand.NewPCG(s.seed, 1)),
-		disks: map[string]*disk.FS{}, clocks: map[string]*rig.Clock{}, exitExpected: map[string]bool{},
+		disks: map[string]*disk.FS{}, clocks: map[string]*rig.Clock{}, hosts: map[string]*rig.Host{},
+		exitExpected: map[string]bool{},
 	}
 	for _, name := range []string{"history", "log", "node", "disk"} {
 		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {
@@ -62,6 +63,7 @@ func (h *harness) newHost(name string) (daemons.NodeConfig, error) {
 	if err != nil {
 		return daemons.NodeConfig{}, err
 	}
+	h.hosts[name] = host
 	at := filepath.Join(h.dir, "node", name)
 	if h.noDisks == "" {
 		if h.disks[name], err = disk.Mount(filepath.Join(h.dir, "disk", name), at, h.seed); err != nil {
@@ -105,12 +107,30 @@ func (h *harness) startNodes(ctx context.Context) error {
 		h.clocks[n.Name] = clock
 		n.Env = append(n.Env, clock.Env())
 	}
+	if h.release == "" || h.upgraded != 0 {
+		h.addRedisPorts()
+	}
 	if err := h.cluster.Start(ctx); err != nil {
 		return err
 	}
 	var err error
 	h.lastLeader, err = h.cluster.Leader(ctx)
 	return err
+}
+
+// addRedisPorts gives the nodes a port for Redis clients from their next start on, unless they have one. A release
+// may not know the flag. The seed decides whether none of the nodes has --redis-queue, or all, or every second one.
+func (h *harness) addRedisPorts() {
+	for i, n := range h.cluster.Nodes() {
+		if slices.Contains(n.Args, "--listen-redis") {
+			continue
+		}
+		listen, _ := h.hosts[n.Name].RedisAddresses()
+		n.Args = append(n.Args, "--listen-redis", listen)
+		if h.seed%3 == 1 || h.seed%3 == 2 && i%2 == 0 {
+			n.Args = append(n.Args, "--redis-queue")
+		}
+	}
 }
 
 // startsUpgraded reports whether the nodes start with the present version. They do if the run would otherwise
@@ -179,6 +199,10 @@ func (h *harness) newClient(name string, c workerConfig) (*clientProcess, error)
 	}
 	h.clocks[name] = clock
 	c.Endpoints, c.Register = strings.Split(h.cluster.Target(), ","), h.register.address
+	for _, n := range h.cluster.Nodes() {
+		_, address := h.hosts[n.Name].RedisAddresses()
+		c.Redis = append(c.Redis, address)
+	}
 	c.Seed, c.Pace, c.Delegation = h.seed, h.pace, h.delegation
 	if !c.Final {
 		c.Sessions = minSessions

@@ -9,6 +9,7 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"os"
 	"os/signal"
 	"slices"
@@ -39,6 +40,7 @@ type workerConfig struct {
 	Process   string   // name of the process in the history
 	History   string   // path of the history file
 	Endpoints []string // of the nodes
+	Redis     []string // addresses of the nodes for Redis clients
 	Register  string   // address of the register
 	Workloads []string
 	Seed      uint64
@@ -89,6 +91,12 @@ func (c workerConfig) dial(ctx context.Context, more ...client.Option) (*client.
 		opts = append(opts, client.WithDelegation())
 	}
 	return client.Dial(ctx, strings.Join(c.Endpoints, ","), append(opts, more...)...)
+}
+
+// dialRedis connects to a random node, as through a load balancer.
+func (c workerConfig) dialRedis(ctx context.Context) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: time.Second}
+	return dialer.DialContext(ctx, "tcp", c.Redis[rand.IntN(len(c.Redis))])
 }
 
 // runWorkloads runs all goroutines of all workloads until ctx ends.
@@ -148,7 +156,7 @@ func (c workerConfig) runThread(ctx context.Context, conn *client.Client, record
 		return fmt.Errorf("open session: %w", err)
 	}
 	w.Client = session
-	w.Dial = c.dial
+	w.Dial, w.DialRedis = c.dial, c.dialRedis
 	if c.Final {
 		err = l.Final(ctx, w)
 	} else {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http/httptest"
 	"path/filepath"
 	"slices"
@@ -98,6 +99,7 @@ func TestLateWrite(t *testing.T) {
 type testRun struct {
 	t        *testing.T
 	cluster  *coordtest.Cluster
+	nodes    int
 	register string // address
 	path     string // of the history
 	history  *history.Recorder
@@ -114,7 +116,7 @@ func newTestRun(t *testing.T, nodes int) *testRun {
 	}
 	return &testRun{
 		t: t, cluster: coordtest.NewCluster(t, nodes, engine.FromEnv(t)), register: register.Listener.Addr().String(),
-		path: path, history: recorder,
+		nodes: nodes, path: path, history: recorder,
 	}
 }
 
@@ -125,6 +127,9 @@ func (r *testRun) newWorker(c *client.Client, w Workload, seed uint64) *Worker {
 		Client: c, TTL: ttlOf(w), Rand: rand.New(rand.NewPCG(seed, 0)), History: r.history,
 		Dial: func(_ context.Context, opts ...client.Option) (*client.Client, error) {
 			return r.cluster.Dial(append([]client.Option{client.WithTTL(ttlOf(w))}, opts...)...), nil
+		},
+		DialRedis: func(ctx context.Context) (net.Conn, error) {
+			return r.cluster.Node(rand.IntN(r.nodes)).DialRedis(ctx)
 		},
 		Register: r.register, Pace: 10 * time.Millisecond,
 	}

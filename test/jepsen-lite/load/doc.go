@@ -17,7 +17,8 @@
 //
 // A client does not always know whether it still has a hold, because its lease may have run out
 // while the process was paused. So the checkers count only the time in which the client knew, from the
-// return of the lock until Err returned nil for the last time.
+// return of the lock until Err returned nil for the last time. A Redis client knows it until the TTL
+// has passed since it sent its command, less a margin for fast clocks.
 //
 // Some checkers search for an order of all operations that a simple model of the object can execute,
 // and that agrees with real time (linearizability). Porcupine does the search.
@@ -25,7 +26,7 @@
 // Invariants:
 //
 //  1. The checkers know what the documentation promises, and nothing about how the product works. The
-//     package imports the client, but no package of the server.
+//     package imports clients, but no package of the server.
 //  2. Run returns soon after its context ends, and copes with a cluster that is down.
 //  3. Every call that may change something is in the history. If its error leaves open whether it had
 //     an effect, the outcome is Unknown.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"net"
 	"time"
 
 	"coordd.dev/client"
@@ -21,6 +22,9 @@ type Worker struct {
 	// Dial opens another client of the same cluster. It uses the options of Client, and then opts.
 	// The caller closes the new client.
 	Dial func(ctx context.Context, opts ...client.Option) (*client.Client, error)
+
+	// DialRedis connects to the Redis port of a random node.
+	DialRedis func(ctx context.Context) (net.Conn, error)
 
 	// Register is the address (host:port) of a server with the handler that [NewRegister] returns.
 	Register string

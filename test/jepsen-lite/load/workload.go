@@ -61,6 +61,7 @@ func Workloads() []Workload {
 		minHoldWorkload(),
 		expiryWorkload(),
 		queueWorkload(),
+		redisWorkload(),
 	}
 }
 

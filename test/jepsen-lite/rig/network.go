@@ -35,7 +35,7 @@ type Network struct {
 // A backend carries the traffic between hosts: packets between namespaces, or TCP connections
 // through proxies on loopback.
 type backend interface {
-	// addHost sets config and thread of a new host.
+	// addHost sets the addresses and the thread of a new host.
 	addHost(*Host) error
 	// unsupported names the parts of a rule that the backend cannot apply.
 	unsupported(Rule) []string
@@ -51,6 +51,8 @@ type Host struct {
 	number int
 	config daemons.NodeConfig
 	thread *thread
+
+	listenRedis, dialRedis string // see RedisAddresses
 
 	mu   sync.Mutex
 	pids []int // processes that Launch started, except those that are known to have ended
@@ -197,6 +199,10 @@ func (h *Host) NodeConfig(dir string) daemons.NodeConfig {
 	return c
 }
 
+// RedisAddresses returns the address on which a node on this host may listen for Redis clients, and the one
+// that they dial.
+func (h *Host) RedisAddresses() (listen, dial string) { return h.listenRedis, h.dialRedis }
+
 // Launch starts a command on the host. The process ends with the network, and with this process.
 func (h *Host) Launch(cmd *exec.Cmd) error {
 	if err := h.thread.start(cmd); err != nil {
@@ -276,6 +282,7 @@ func (b *namespaceBackend) addHost(h *Host) error {
 	b.packetSwitch.attach(byte(h.number), file)
 	at := func(port uint16) string { return netip.AddrPortFrom(addr, port).String() }
 	h.thread = t
+	h.listenRedis, h.dialRedis = at(redisPort), at(redisPort)
 	h.config = daemons.NodeConfig{
 		Client: at(clientPort), Peer: at(peerPort), Admin: at(adminPort),
 		Flags: []string{"--insecure-allow-remote"},

@@ -40,7 +40,7 @@ func newProxyBackend(seed uint64) *proxyBackend {
 }
 
 func (p *proxyBackend) addHost(h *Host) error {
-	block, err := ports.Reserve(5)
+	block, err := ports.Reserve(7)
 	if err != nil {
 		return err
 	}
@@ -49,11 +49,13 @@ func (p *proxyBackend) addHost(h *Host) error {
 		Client: at[0], Peer: at[1], Admin: at[2],
 		AdvertiseClient: at[3], AdvertisePeer: at[4],
 	}
+	h.listenRedis, h.dialRedis = at[5], at[6]
 	p.mu.Lock()
 	p.portBlocks = append(p.portBlocks, block)
 	p.hosts = append(p.hosts, h)
 	p.mu.Unlock()
-	if err := errors.Join(p.startProxy(h, Clients, at[3], at[0]), p.startProxy(h, Peers, at[4], at[1])); err != nil {
+	err = errors.Join(p.startProxy(h, Clients, at[3], at[0]), p.startProxy(h, Peers, at[4], at[1]), p.startProxy(h, Clients, at[6], at[5]))
+	if err != nil {
 		return err
 	}
 	h.thread, err = newThread(false)

@@ -49,11 +49,12 @@ const (
 	clientPort = 7600
 	peerPort   = 7601
 	adminPort  = 7602
+	redisPort  = 7603
 )
 
 func classOf(port uint16) Class {
 	switch port {
-	case clientPort:
+	case clientPort, redisPort:
 		return Clients
 	case peerPort:
 		return Peers
