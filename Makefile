@@ -119,7 +119,7 @@ lint: ## check format, golangci-lint and the .proto files
 generate: ## generate the Go code of the protocol
 	cd api && $(GO) tool -modfile=../tools/go.mod buf generate
 
-bench: ## measure everything in seven minutes, and compare with other systems; results in bench-results/
+bench: ## measure everything in nine minutes, and compare with other systems; results in bench-results/
 	$(GO) run ./test/bench -out bench-results
 
 bench-quick: ## compare only Lock and Unlock with the locks of other systems

@@ -2,7 +2,7 @@
 // compares it with other lock services. They take turns in one run, and only one of them runs at a time,
 // because on a shared machine only the ratios within a run are meaningful.
 //
-//	go run ./test/bench -out results               # everything, in seven minutes
+//	go run ./test/bench -out results               # everything, in nine minutes
 //	go run ./test/bench -parts pairs -only 'coordd,|etcd'
 //	go run ./test/bench -scale                     # about six minutes, 6 GB of memory and 1 GB of disk
 //
@@ -15,6 +15,10 @@
 //   - hot: one lock that eight processes want all the time.
 //   - failover: how long no lock is granted after the leader was lost, and where that time goes.
 //   - queue: how much one job that always fails delays the other jobs of a work queue.
+//   - redis-pairs: how often redsync can Lock and Unlock with the Redis port, and with a redis-server.
+//   - redis-fairness: how Redis clients that poll share a lock with each other and with native waiters,
+//     with and without --redis-queue.
+//   - redis-polling: what 1,000 Redis clients that poll a held lock do to the log and to renewals.
 //
 // With -scale, it measures one node instead:
 //

@@ -51,6 +51,9 @@ func parts() []part {
 		{"hot", (*bench).measureHotLock},
 		{"failover", (*bench).measureFailover},
 		{"queue", (*bench).measureQueue},
+		{"redis-pairs", (*bench).measureRedisPairs},
+		{"redis-fairness", (*bench).measureFairness},
+		{"redis-polling", (*bench).measurePolling},
 	}
 }
 
@@ -102,8 +105,12 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 func parse(args []string) (settings, error) {
 	var s settings
 	var names, only string
+	var all []string
+	for _, p := range parts() {
+		all = append(all, p.name)
+	}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
-	f.StringVar(&names, "parts", "pairs,delegation,hot,failover,queue", "what to measure, separated by commas")
+	f.StringVar(&names, "parts", strings.Join(all, ","), "what to measure, separated by commas")
 	f.StringVar(&only, "only", "", "measure only pairs whose system and workload match this regular expression, such as 'raft.*own'")
 	f.IntVar(&s.rounds, "rounds", 3, "number of rounds in which the systems take turns; the tables have the medians")
 	f.DurationVar(&s.warm, "warm", 300*time.Millisecond, "time before a measurement")
@@ -124,7 +131,7 @@ func parse(args []string) (settings, error) {
 			}
 		}
 		if !known {
-			return s, fmt.Errorf("unknown part %q; there are pairs, delegation, hot, failover and queue", name)
+			return s, fmt.Errorf("unknown part %q; there are %s", name, strings.Join(all, ", "))
 		}
 	}
 	if s.rounds < 1 || s.kills < 1 || s.measure <= 0 {

@@ -44,17 +44,24 @@ func (w workload) String() string {
 // sessions need.
 func (w workload) hasConnections() bool { return w.Goroutines == w.Sessions }
 
-// measureSystems measures pairs of Lock and Unlock with all systems. They take turns: each is started,
-// measured with all workloads, and stopped, in each round.
-func (b *bench) measureSystems(ctx context.Context) error {
+// measureSystems measures pairs of Lock and Unlock with all systems.
+func (b *bench) measureSystems(ctx context.Context) (err error) {
 	all := contenders()
-	var err error
 	if b.report.Baseline, err = measureBaseline(b.dir); err != nil {
 		return err
 	}
+	if b.report.Pairs, err = b.measureInTurn(ctx, all, workloads()); err != nil {
+		return err
+	}
+	b.printPairs(all)
+	return nil
+}
+
+// measureInTurn lets the systems take turns: each is started, measured with all workloads, and stopped, in each round.
+func (b *bench) measureInTurn(ctx context.Context, all []contender, loads []workload) (results []result, err error) {
 	for round := range b.rounds {
 		for _, c := range all {
-			err := b.measureContender(ctx, c, round)
+			measured, err := b.measureContender(ctx, c, loads, round)
 			if missing := (*notInstalledError)(nil); errors.As(err, &missing) {
 				if round == 0 {
 					b.progress("%s is left out: %v", c.name, missing)
@@ -62,44 +69,44 @@ func (b *bench) measureSystems(ctx context.Context) error {
 				continue
 			}
 			if err != nil {
-				return fmt.Errorf("%s: %w", c.name, err)
+				return nil, fmt.Errorf("%s: %w", c.name, err)
 			}
+			results = append(results, measured...)
 		}
 	}
-	b.printPairs(all)
-	return nil
+	return results, nil
 }
 
-// measureContender starts a system and measures it with each workload that it supports.
-func (b *bench) measureContender(ctx context.Context, c contender, round int) (err error) {
+// measureContender starts a system and measures it with each of the workloads that it supports.
+func (b *bench) measureContender(ctx context.Context, c contender, loads []workload, round int) (results []result, err error) {
 	var selected []workload
-	for _, w := range workloads() {
+	for _, w := range loads {
 		if (c.supports == nil || c.supports(w)) && b.only.MatchString(c.name+", "+w.String()) {
 			selected = append(selected, w)
 		}
 	}
 	if len(selected) == 0 {
-		return nil
+		return nil, nil
 	}
 	b.progress("pairs of Lock and Unlock, round %d of %d: %s", round+1, b.rounds, c.name)
 	dir, err := b.newDir("pairs")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	s, err := c.start(ctx, b, dir)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.close(), os.RemoveAll(dir)) }()
 	for _, w := range selected {
 		r, err := s.measurePairs(ctx, w, b.warm, b.measure)
 		if err != nil {
-			return fmt.Errorf("%v: %w", w, err)
+			return nil, fmt.Errorf("%v: %w", w, err)
 		}
 		r.System, r.Workload, r.Round = c.name, w, round
-		b.report.Pairs = append(b.report.Pairs, r)
+		results = append(results, r)
 	}
-	return nil
+	return results, nil
 }
 
 // A criticalSection checks a lock: only one goroutine may be inside at a time, no increment of a plain

@@ -11,11 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-redsync/redsync/v4"
-	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/go-zookeeper/zk"
 	"github.com/jackc/pgx/v5"
-	"github.com/redis/go-redis/v9"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap" //nolint:depguard // etcd's client takes no other logger
@@ -119,8 +116,7 @@ func startRedis(ctx context.Context, _ *bench, dir string) (*system, error) {
 	s.onClose(block.Close)
 	address := block.Addresses()[0]
 	_, port, _ := strings.Cut(address, ":")
-	c := redis.NewClient(&redis.Options{Addr: address, PoolSize: maxSessions})
-	s.onClose(c.Close)
+	c := s.openRedsync(address)
 	err = s.startServers(ctx, map[string]*daemons.Process{address: {
 		Name: "redis-server", Binary: binary, LogFile: filepath.Join(dir, "redis.log"),
 		Args: []string{"--bind", "127.0.0.1", "--port", port, "--dir", dir, "--save", "", "--appendonly", "yes", "--appendfsync", "always"},
@@ -128,20 +124,7 @@ func startRedis(ctx context.Context, _ *bench, dir string) (*system, error) {
 	if err != nil {
 		return nil, errors.Join(err, s.close())
 	}
-	locks := redsync.New(goredis.NewPool(c))
-	s.mutex = func(_ int, lock string) mutex {
-		return redisMutex{locks.NewMutex(lock, redsync.WithExpiry(sessionTTL))}
-	}
 	return s, nil
-}
-
-type redisMutex struct{ mutex *redsync.Mutex }
-
-func (m redisMutex) Lock(ctx context.Context) (uint64, error) { return 0, m.mutex.LockContext(ctx) }
-
-func (m redisMutex) Unlock(ctx context.Context) error {
-	_, err := m.mutex.UnlockContext(ctx)
-	return err
 }
 
 // startPostgres starts a server and opens a connection for each session, because a session-level lock

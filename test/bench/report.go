@@ -26,6 +26,10 @@ type report struct {
 	Failover   *failoverReport   `json:"failover,omitempty"`
 	Queue      *queueReport      `json:"queue,omitempty"`
 	Scale      *scaleReport      `json:"scale,omitempty"`
+
+	RedisPairs    []result         `json:"redis_pairs,omitempty"`
+	RedisFairness []fairnessResult `json:"redis_fairness,omitempty"`
+	RedisPolling  []pollingResult  `json:"redis_polling,omitempty"`
 }
 
 // write writes the report into a directory, and a plot of the pairs if they were measured. With "", it
