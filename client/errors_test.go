@@ -15,6 +15,10 @@ func TestErrorTexts(t *testing.T) {
 		Metadata: map[string]string{"host": "host-a", "pid": "812"},
 	}
 	nobody := client.Holder{Session: "000000000000002b", For: 1500 * time.Millisecond}
+	busyWithKey := func(h client.Holder) error {
+		h.Redis, h.For, h.Metadata = true, 2*time.Second, map[string]string{"address": "10.0.0.5:4711", "library": "redis-py 8.0"}
+		return &client.BusyError{Kind: client.KindLock, Name: "deploy", Holders: []client.Holder{h}}
+	}
 	for _, tc := range []struct {
 		err  error
 		is   error
@@ -31,6 +35,18 @@ func TestErrorTexts(t *testing.T) {
 		{
 			&client.BusyError{Kind: client.KindSemaphore, Name: "pool", Holders: []client.Holder{nobody, nobody, nobody, nobody, nobody}},
 			client.ErrBusy, "semaphore pool: would wait: held 1.5s by session 000000000000002b and 1.5s by session 000000000000002b and 1.5s by session 000000000000002b and 2 more",
+		},
+		{
+			busyWithKey(client.Holder{Name: "billing", TTL: 10 * time.Second, Renewed: 2 * time.Second}),
+			client.ErrBusy, "lock deploy: would wait: held 2s by Redis client 10.0.0.5:4711 (billing, redis-py 8.0), whose key expires in 8s",
+		},
+		{
+			busyWithKey(client.Holder{Name: "redis client 10.0.0.5:4711"}),
+			client.ErrBusy, "lock deploy: would wait: held 2s by Redis client 10.0.0.5:4711 (redis-py 8.0), whose key has no TTL",
+		},
+		{
+			busyWithKey(client.Holder{Polling: true, TTL: time.Second}),
+			client.ErrBusy, "lock deploy: would wait: held 2s by Redis client 10.0.0.5:4711 (redis-py 8.0), which gets it with its next try",
 		},
 		{
 			&client.BusyError{Kind: client.KindLock, Name: "deploy", Waiting: 1},

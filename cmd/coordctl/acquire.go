@@ -297,6 +297,8 @@ func (c claim) holderText(holders []client.Holder, ahead int) string {
 			s += fmt.Sprintf(" and %d more", more)
 		} else if left := holders[0].Delayed; left > 0 {
 			s += ", whose hold stays for another " + formatDuration(left)
+		} else if holders[0].Redis {
+			s += keyText(holders[0])
 		}
 	}
 	if ahead > 0 {

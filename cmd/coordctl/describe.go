@@ -199,13 +199,16 @@ func (d *describer) writeTable(b *bytes.Buffer, t *pagedTable) {
 }
 
 func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
-	renewed, left, delay := formatDuration(p.GetRenewed().AsDuration())+" ago", formatDuration(leaseLeft(p)), "-"
+	renewed, left, delay := renewedCell(p), leaseCell(p, leaseLeft(p)), "-"
 	if p.GetDelayed() != nil {
 		left, delay = "gone", formatDuration(p.GetDelayed().AsDuration())+" left"
 	}
 	mode := modeName(p.GetShared())
-	if p.GetDelegated() {
+	switch {
+	case p.GetDelegated():
 		mode = "delegated"
+	case p.GetPolling():
+		mode = "reserved"
 	}
 	return []string{
 		d.shortenText(partyName(p)), formatDuration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
@@ -222,7 +225,7 @@ func (d *describer) waiterRow(i int, p *coordv1.Party, kind coordv1.Kind) []stri
 	return []string{
 		strconv.Itoa(i + 1), d.shortenText(partyName(p)), sideName(p.GetSide()), formatDuration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
 		countCell(p.GetCount(), kind == coordv1.Kind_KIND_SEMAPHORE), countCell(p.GetCount(), kind == coordv1.Kind_KIND_LIMITER),
-		d.shortenText(p.GetGroup()), formatDuration(leaseLeft(p)),
+		d.shortenText(p.GetGroup()), leaseCell(p, leaseLeft(p)),
 		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), formatSessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
 	}
 }
@@ -295,10 +298,17 @@ func leaseLeft(p *coordv1.Party) time.Duration {
 }
 
 // partyName names a party as the errors of the client do, for example "host-a pid 812 (billing)".
-func partyName(p *coordv1.Party) string { return clientName(p.GetSessionId(), p.GetWho(), p.GetNote()) }
+func partyName(p *coordv1.Party) string {
+	return holderName(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis())
+}
 
+// clientName is partyName for messages that do not say whether the client is one of Redis.
 func clientName(session uint64, w *coordv1.Who, note string) string {
+	return holderName(session, w, note, looksLikeRedis(w))
+}
+
+func holderName(session uint64, w *coordv1.Who, note string, redis bool) string {
 	return sanitize(client.Holder{
-		Session: client.SessionID(formatSessionID(session)), Name: w.GetName(), Metadata: w.GetMetadata(), Note: note,
+		Session: client.SessionID(formatSessionID(session)), Name: w.GetName(), Metadata: w.GetMetadata(), Note: note, Redis: redis,
 	}.String())
 }

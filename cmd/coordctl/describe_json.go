@@ -96,13 +96,15 @@ type partyJSON struct {
 	Shared   bool              `json:"shared,omitempty"`
 
 	Delegated bool `json:"delegated,omitempty"` // perhaps unlocked, see client.WithDelegation
+	Redis     bool `json:"redis,omitempty"`
+	Polling   bool `json:"polling,omitempty"` // a Redis client with a place; as a holder, it gets the lock with its next try
 
 	Count    int64  `json:"count"`
 	For      string `json:"for"`
 	Priority int32  `json:"priority,omitempty"`
 	Renewed  string `json:"renewed_ago"`
-	TTL      string `json:"ttl"`
-	Left     string `json:"lease_left"`
+	TTL      string `json:"ttl,omitempty"` // this and Left are missing for a key without a TTL, and for a place that waits
+	Left     string `json:"lease_left,omitempty"`
 	Delayed  string `json:"lock_delay_left,omitempty"` // also the rest of a minimum hold
 	TraceID  string `json:"trace_id,omitempty"`
 
@@ -124,6 +126,8 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 		Shared:   p.GetShared(),
 
 		Delegated: p.GetDelegated(),
+		Redis:     p.GetRedis(),
+		Polling:   p.GetPolling(),
 
 		Count:    p.GetCount(),
 		For:      formatMillis(p.GetFor().AsDuration()),
@@ -138,6 +142,9 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 		for i := range r.GetCount() {
 			v.Slots = append(v.Slots, r.GetFirst()+i)
 		}
+	}
+	if !hasLease(p) {
+		v.TTL, v.Left = "", ""
 	}
 	if p.GetDelayed() != nil {
 		v.Delayed, v.Left = formatMillis(p.GetDelayed().AsDuration()), "0s"

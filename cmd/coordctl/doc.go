@@ -66,4 +66,5 @@
 //	lineage.go                    what outer coordctl processes hold
 //	complete*.go                  what shells offer when the user presses TAB
 //	kinds.go, watch.go            names and states of objects; streams of changes
+//	redis.go                      how the keys of Redis clients are shown
 package main

@@ -215,7 +215,10 @@ func (e *explainer) explainSessionID(ctx context.Context, id uint64) (*explanati
 			return e.explainSession(s), nil
 		}
 	}
-	return nil, &failure{action: e.action, reason: "there is no such session: it has ended, and everything that it held is free", hint: "see coordctl session ls", code: exitNotFound}
+	return nil, &failure{
+		action: e.action, reason: "there is no such session: it has ended, and everything that it held is free, unless it stands for the key of a Redis client",
+		hint: "see coordctl session ls, and for keys coordctl get locks -o wide", code: exitNotFound,
+	}
 }
 
 // explainSession explains a session.
@@ -227,7 +230,7 @@ func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 	switch {
 	case s.GetRevoked():
 		x.addf("It was revoked and cannot renew its lease: it ends in %s, with all its holds.", formatDuration(left))
-		x.Command = strings.Replace(x.Command, " revoke ", " revoke --now ", 1)
+		x.Command = withNow(x.Command)
 		x.addf("Wait %s, or end it at once: %s", formatDuration(left), x.Command)
 		return x
 	case left < ttl/2:
@@ -247,6 +250,9 @@ func (e *explainer) revokeCommand(session uint64) string {
 	}
 	return s + e.connectionFlags() + "session revoke " + formatSessionID(session)
 }
+
+// withNow adds --now to the result of revokeCommand.
+func withNow(command string) string { return strings.Replace(command, " revoke ", " revoke --now ", 1) }
 
 // An explanation is the result of explain.
 type explanation struct {

@@ -67,6 +67,9 @@ func holderSentence(d *coordv1.Description) string {
 	if p.GetDelayed() != nil {
 		return capitalize(object) + " is not held, but nobody can have it during its lock-delay or minimum hold."
 	}
+	if p.GetPolling() {
+		return capitalize(object) + " is reserved for " + partyName(p) + sinceText(p) + "."
+	}
 	s := capitalize(object) + " is " + verb
 	if p.GetShared() {
 		s += ", shared,"
@@ -110,16 +113,13 @@ func (x *explanation) addHolder(p *coordv1.Party, past *coordv1.HoldTimes, sever
 	if several {
 		x.addf("%s holds it%s%s.", partyName(p), permitsText(p), sinceText(p))
 	}
-	if note := p.GetNote(); note != "" {
-		x.addf("The holder's note says: %s.", strings.TrimSuffix(sanitize(note), "."))
+	if p.GetRedis() {
+		x.addKey(p)
 	} else {
-		x.addf("The holder has left no note that says why.")
+		x.addNote(p)
+		x.addLiveness(p)
 	}
-	if p.GetDelegated() {
-		x.addf("The holder may have unlocked it already: its client keeps the lock for up to 20ms after that, unless others wait (client.WithDelegation).")
-	}
-	x.addLiveness(p)
-	if past == nil {
+	if past == nil || p.GetPolling() {
 		return
 	}
 	held, last := p.GetFor().AsDuration(), "the last hold"
@@ -131,6 +131,18 @@ func (x *explanation) addHolder(p *coordv1.Party, past *coordv1.HoldTimes, sever
 		x.addf("The holder has kept it for longer than %s.", last)
 	case held > past.GetP90().AsDuration():
 		x.addf("The holder has kept it for longer than 90%% of %s.", last)
+	}
+}
+
+// addNote says why a native client holds the object.
+func (x *explanation) addNote(p *coordv1.Party) {
+	if note := p.GetNote(); note != "" {
+		x.addf("The holder's note says: %s.", strings.TrimSuffix(sanitize(note), "."))
+	} else {
+		x.addf("The holder has left no note that says why.")
+	}
+	if p.GetDelegated() {
+		x.addf("The holder may have unlocked it already: its client keeps the lock for up to 20ms after that, unless others wait (client.WithDelegation).")
 	}
 }
 
@@ -157,6 +169,9 @@ func (x *explanation) addLiveness(p *coordv1.Party) {
 func (x *explanation) addQueue(d *coordv1.Description) {
 	n := d.GetWaiting()
 	switch {
+	case n == 0 && len(d.GetHolders()) > 0 && d.GetHolders()[0].GetRedis():
+		x.addf("Nobody waits in its queue. Redis clients that poll have a place there only with coordd --redis-queue.")
+		return
 	case n == 0:
 		x.addf("Nobody waits.")
 		return
@@ -174,6 +189,9 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	default:
 	}
 	x.addFirstWaiter(int(n), "", first, what)
+	if first.GetPolling() {
+		x.addf("That client polls: it keeps its place while it tries at least once a second, and gets the lock with a try in its turn.")
+	}
 	x.addGroups(d)
 	if len(d.GetHolders()) == 0 && hasHolds(d.GetKind()) {
 		x.addf("The first one also waits for another object, as LockAll does.")
@@ -257,7 +275,7 @@ func (x *explanation) addHoldTimes(t *coordv1.HoldTimes) {
 // overdue reports whether all present holds are longer than 90% of the last ones.
 func overdue(r *coordv1.ExplainObjectResponse) bool {
 	for _, p := range r.GetDescription().GetHolders() {
-		if p.GetDelayed() != nil || p.GetFor().AsDuration() <= r.GetHoldTimes().GetP90().AsDuration() {
+		if p.GetDelayed() != nil || p.GetPolling() || p.GetFor().AsDuration() <= r.GetHoldTimes().GetP90().AsDuration() {
 			return false
 		}
 	}
@@ -276,6 +294,9 @@ func (e *explainer) addAdvice(x *explanation, d *coordv1.Description) {
 	switch {
 	case p.GetDelayed() != nil:
 		x.addf("Wait %s: this time cannot be shortened.", formatDuration(p.GetDelayed().AsDuration()))
+		return
+	case p.GetRedis():
+		e.addKeyAdvice(x, p)
 		return
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && d.GetHeld() < d.GetLimit() && d.GetWaiting() == 0:
 		x.addf("You can have %s at once.", plural(int(d.GetLimit()-d.GetHeld()), "permit"))

@@ -325,12 +325,19 @@ func (t *objectTable) addObject(o *coordv1.ObjectSummary) {
 	wide := []string{"-", "-", "-", "-", "-", "-"}
 	if h := o.GetHolder(); h != nil {
 		holder, held = t.app.holderText(h, o.GetHolders()), formatDuration(h.GetFor().AsDuration())
-		if h.GetDelayed() != nil {
+		switch {
+		case h.GetDelayed() != nil:
 			held += ", free in " + formatDuration(h.GetDelayed().AsDuration())
+		case h.GetPolling():
+			held += ", reserved"
+		case !hasLease(h):
+			held += ", no TTL"
+		case h.GetRedis():
+			held += ", expires in " + formatDuration(leaseLeft(h))
 		}
 		wide = []string{
-			formatSessionID(h.GetSessionId()), cmp.Or(formatNonZero(h.GetToken()), "-"), formatDuration(h.GetTtl().AsDuration()),
-			formatDuration(h.GetRenewed().AsDuration()) + " ago", t.app.shortenText(h.GetValue()), t.app.shortenText(h.GetNote()),
+			formatSessionID(h.GetSessionId()), cmp.Or(formatNonZero(h.GetToken()), "-"), leaseCell(h, h.GetTtl().AsDuration()),
+			renewedCell(h), t.app.shortenText(h.GetValue()), t.app.shortenText(h.GetNote()),
 		}
 	}
 	t.addCells(kindName(o.GetKind()), t.app.shortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, contentText(o), wide)

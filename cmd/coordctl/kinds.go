@@ -201,6 +201,8 @@ func conditionText(d *coordv1.Description) string {
 	switch n := len(d.GetHolders()); {
 	case n == 1 && d.GetHolders()[0].GetDelayed() != nil:
 		return "not held, but still in its lock-delay or minimum hold"
+	case n == 1 && d.GetHolders()[0].GetPolling():
+		return "reserved for the next try of a Redis client"
 	case n == 1:
 		return "held"
 	case n > 1:

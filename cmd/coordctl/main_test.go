@@ -83,6 +83,7 @@ func TestCluster(t *testing.T) {
 		ts.Check(err)
 		cluster.AwaitWaiters(clientKinds()[args[0]], args[1], n)
 	}
+	commands["redis"] = redisCommand(t, cluster)
 	testscript.Run(t, testscript.Params{
 		Dir:  "testdata/cluster",
 		Cmds: commands,

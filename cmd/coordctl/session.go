@@ -45,7 +45,11 @@ be running, and only the fencing token protects the data that it writes.
 
 coordctl session ls, describe and COORD_SESSION_ID show the ID, which has 16 hexadecimal
 digits. A number with more or fewer digits is taken as decimal, as the HTTP API shows
-it.`,
+it.
+
+The key of a Redis client has a session of its own, which describe and explain show, but
+not session ls. That client is not told, but cannot extend a revoked key. A key without
+a TTL ends only with --now.`,
 		Example: `  coordctl session revoke 000000000000002a
   coordctl session revoke --now 000000000000002a`,
 		Args:                  argRange(1, 1),
@@ -181,6 +185,7 @@ func metadataText(metadata map[string]string) string {
 
 func (a *app) revokeSession(ctx context.Context, id uint64, now bool) error {
 	action := "session revoke " + formatSessionID(id)
+	redis := !now && a.isUnlisted(ctx, action, id) // before, because a native client may close its session at once
 	err := a.callAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := coordv1.NewSessionServiceClient(conn).RevokeSession(ctx,
 			&coordv1.RevokeSessionRequest{SessionId: id, Now: now})
@@ -188,6 +193,11 @@ func (a *app) revokeSession(ctx context.Context, id uint64, now bool) error {
 	})
 	if err != nil {
 		return withOutcomeHint(err)
+	}
+	if redis {
+		fmt.Fprintf(a.stderr, "coordctl: session %[1]s revoked; its Redis client is not told, but cannot extend the key, which ends with its TTL; "+
+			"to end it at once, or if it has no TTL: coordctl session revoke --now %[1]s\n", formatSessionID(id))
+		return nil
 	}
 	if now {
 		fmt.Fprintf(a.stderr, "coordctl: session %s ended; its client may still run, and only the fencing token protects the data that it writes\n", formatSessionID(id))

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
+)
+
+// This file describes Redis clients. Their session stands for one key, or for one place in a queue. Nobody renews it,
+// and nothing tells its client that it was revoked.
+
+// looksLikeRedis reports whether w has the metadata that nodes give to Redis clients. Past holds and changes have no
+// other sign of them.
+func looksLikeRedis(w *coordv1.Who) bool {
+	m := w.GetMetadata()
+	return m["host"] == "" && m["address"] != "" && m["node"] != ""
+}
+
+// hasLease reports whether a party ends by itself at a known time. A key may have no TTL, and a place that waits stays
+// as long as its client polls.
+func hasLease(p *coordv1.Party) bool { return !p.GetRedis() || p.GetTtl().AsDuration() > 0 }
+
+// leaseCell returns a time of the lease of a party for a table, or why there is none.
+func leaseCell(p *coordv1.Party, d time.Duration) string {
+	switch {
+	case hasLease(p):
+		return formatDuration(d)
+	case p.GetPolling():
+		return "polling"
+	}
+	return "no TTL"
+}
+
+// renewedCell returns the time since the last renewal for a table.
+func renewedCell(p *coordv1.Party) string {
+	if p.GetRedis() {
+		return "-"
+	}
+	return formatDuration(p.GetRenewed().AsDuration()) + " ago"
+}
+
+// keyText continues a sentence that names a Redis client as the holder.
+func keyText(h client.Holder) string {
+	switch {
+	case h.Polling:
+		return ", which gets it with its next try"
+	case h.TTL == 0:
+		return ", whose key has no TTL"
+	}
+	return ", whose key expires in " + formatDuration(h.TTL-h.Renewed)
+}
+
+// addKey says when the hold of a Redis client ends.
+func (x *explanation) addKey(p *coordv1.Party) {
+	about := "session " + formatSessionID(p.GetSessionId())
+	if node := p.GetWho().GetMetadata()["node"]; node != "" {
+		about += ", through node " + quote(node)
+	}
+	left := formatDuration(leaseLeft(p))
+	switch {
+	case p.GetPolling():
+		x.addf("That client polls, and gets the lock with its next try. Without one it loses its turn in %s (%s).", left, about)
+	case !hasLease(p):
+		x.addf("Its key has no TTL: only a Redis client or an operator can end it, even if the holder is dead (%s).", about)
+	default:
+		x.addf("Its key expires in %s unless the client extends it; coordd cannot tell whether the client is alive (%s).", left, about)
+	}
+}
+
+// addKeyAdvice says what the user can do about a Redis client that holds a lock.
+func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
+	switch {
+	case p.GetPolling():
+		x.addf("Wait: the lock is taken or passed on within a second.")
+	case !hasLease(p):
+		x.Command = withNow(e.revokeCommand(p.GetSessionId()))
+		x.addf("Wait until the client frees the key, or end it at once, even if the holder is still writing: %s", x.Command)
+	default:
+		x.Command = e.revokeCommand(p.GetSessionId())
+		x.addf("Wait, or revoke the key: %s", x.Command)
+		x.addf("The client then cannot extend it, and the lock is free when the key expires. --now frees it at once, even if the holder is still writing.")
+	}
+}
+
+// isUnlisted reports whether the list of sessions leaves out a session, as it does those of Redis clients. It returns
+// false if the cluster does not answer within half of --timeout.
+func (a *app) isUnlisted(ctx context.Context, action string, id uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(a.timeout)/2)
+	defer cancel()
+	list, err := a.fetchSessions(ctx, action)
+	return err == nil && !slices.ContainsFunc(list.GetSessions(), func(s *coordv1.Session) bool { return s.GetSessionId() == id })
+}
