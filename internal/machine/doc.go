@@ -189,7 +189,8 @@
 //
 // R3. OpKey takes, extends, reads or frees up to 100 keys in one step. It is a call of an ordinary
 // session, whose stored result makes it take effect once. Unlike other leases, that of a key may be
-// shortened, because only the client that counts by it does so. A revoked key cannot be extended.
+// shortened, because only the client that counts by it does so. A revoked key cannot be extended, and
+// ends with its TTL. If it has none, the operator needs Revoke.Now.
 //
 // R4. A TTL counts on the cluster clock from the entry, which is after the client has sent its command.
 // So a client that counts from sending stops in time, and without a leader a key lasts longer.
@@ -200,7 +201,8 @@
 // waiter. There is one for each lock, owner and value. Once it is granted the lock, the next Take with
 // this owner and value turns it into a key. Until then no op matches it, and it ends after
 // keyop.PlaceTTL. A place that waits has no lease, because renewals would make the log grow with every
-// try. The leader proposes EndPlaces when its client has stopped trying.
+// try. The leader proposes EndPlaces when its client has stopped trying. A Take gets no place if a limit
+// is reached, or if the place would be in a deadlock (rule G2).
 //
 // R10. No op matches the hold of a native client. A refused Take withdraws its delegation (rule F3).
 //
