@@ -75,7 +75,9 @@ func (h *history) drawKeyOp() *keyop.Op {
 		op.Match = oneOf(h, keyop.MatchNothing, keyop.MatchNothing, keyop.MatchValue, keyop.MatchPrefix)
 		op.Queue = len(op.Names) == 1 && h.intn(2) == 0
 	case op.Verb != keyop.Read && h.intn(3) == 0:
-		op.If = keyop.Condition(1<<h.intn(4) | 1<<h.intn(4))
+		for range 2 {
+			op.If |= 1 << h.intn(4)
+		}
 	}
 	if op.Match == keyop.MatchPrefix {
 		op.Compare = op.Compare[:h.intn(len(op.Compare)+1)]

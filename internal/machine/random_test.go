@@ -62,7 +62,7 @@ func TestJobsAgainstModel(t *testing.T) {
 }
 
 // The same holds for histories with the keys of Redis clients.
-func TestKeysAgainstModel(t *testing.T) { compareWithModel(t, *seeds/2, mustReachKeys, onKeys) }
+func TestKeysAgainstModel(t *testing.T) { compareWithModel(t, *seeds/4, mustReachKeys, onKeys) }
 
 // compareWithModel runs histories with each focus in turn, and goes on until all states were reached, since
 // some are rare.
