@@ -29,7 +29,8 @@ type Verb uint8
 
 const (
 	// Take takes all keys or none. Each lock must be free and without waiters, or its key must match. All
-	// keys then have Op.Value and Op.TTL. A key that matches keeps its token.
+	// keys then have Op.Value and Op.TTL. A key that matches keeps its token and, with IfLonger, an end that is
+	// later than Op.TTL. With Op.All, either all keys must be new or all must match.
 	Take Verb = iota + 1
 
 	ExtendTo // matching keys end Op.TTL from now, or never if that is 0
@@ -122,7 +123,7 @@ func (op *Op) Valid() bool {
 		max(len(op.Value), len(op.Compare)) > MaxValue,
 		max(len(op.Owner), len(op.Client), len(op.Metadata)) > primitive.MaxMetadata,
 		op.Verb == Take && op.Match > MatchPrefix,
-		op.If != 0 && (op.Verb == Take || op.Verb == Read),
+		op.Verb == Take && op.If&^IfLonger != 0, op.Verb == Read && op.If != 0,
 		op.Queue && (op.Verb != Take || len(op.Names) > 1):
 		return false
 	}

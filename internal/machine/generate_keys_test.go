@@ -74,6 +74,9 @@ func (h *history) drawKeyOp() *keyop.Op {
 	case op.Verb == keyop.Take:
 		op.Match = oneOf(h, keyop.MatchNothing, keyop.MatchNothing, keyop.MatchValue, keyop.MatchPrefix)
 		op.Queue = len(op.Names) == 1 && h.intn(2) == 0
+		if op.SetValue { // which a Take ignores
+			op.If = keyop.IfLonger
+		}
 	case op.Verb != keyop.Read && h.intn(3) == 0:
 		for range 2 {
 			op.If |= 1 << h.intn(4)

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"coordd.dev/internal/keyop"
@@ -78,7 +79,8 @@ func (m *Machine) planKeyOp(op *keyop.Op, elapsed int64) keyop.Result {
 		r.Keys = append(r.Keys, k)
 	}
 	applied := r.NumApplied()
-	refused := applied == 0 || applied < len(r.Keys) && (op.All || op.Verb == keyop.Take)
+	mixed := slices.ContainsFunc(r.Keys, func(k keyop.Key) bool { return k.Created != r.Keys[0].Created })
+	refused := applied == 0 || applied < len(r.Keys) && (op.All || op.Verb == keyop.Take) || op.All && mixed
 	opened := int64(0)
 	for i := range r.Keys {
 		k := &r.Keys[i]
@@ -145,7 +147,7 @@ func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, 
 		k.Twin = l.Metadata
 	}
 	renews := op.Verb != keyop.Read && op.Verb != keyop.Free
-	k.Applied = op.Matches(key.Owner, key.Value) && fulfills(op, k.Remaining) && !(renews && st.Revoked)
+	k.Applied = op.Matches(key.Owner, key.Value) && (op.Verb == keyop.Take || fulfills(op, k.Remaining)) && !(renews && st.Revoked)
 	if k.Applied && op.Verb == keyop.ExtendBy && extendedTTL(op, k.Remaining) > keyop.MaxTTL {
 		return k, keyop.Invalid
 	}

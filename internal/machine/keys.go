@@ -74,7 +74,11 @@ func (m *Machine) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 	default: // the client has the key already, or it is the turn of its place
 		l := keyLease(op, name)
 		l.Key.Confirmed, l.Key.Client = !k.Created, m.sessions.Key(k.Session).Client
-		m.sessions.RestartKey(k.Session, l, m.clock)
+		if k.Created || fulfills(op, k.Remaining) {
+			m.sessions.RestartKey(k.Session, l, m.clock)
+		} else {
+			m.sessions.UpdateKey(k.Session, *l.Key)
+		}
 	}
 }
 
@@ -126,11 +130,11 @@ func (m *Machine) extendKey(op *keyop.Op, k *keyop.Key) {
 	m.sessions.RestartKey(k.Session, l, m.clock)
 }
 
-// extendedTTL returns what remains of a key after ExtendTo or ExtendBy. 0 stands for no TTL, also in
+// extendedTTL returns what remains of a key after Take, ExtendTo or ExtendBy. 0 stands for no TTL, also in
 // remaining.
 func extendedTTL(op *keyop.Op, remaining time.Duration) time.Duration {
 	switch {
-	case op.Verb == keyop.ExtendTo:
+	case op.Verb != keyop.ExtendBy:
 		return op.TTL
 	case remaining == 0:
 		return 0

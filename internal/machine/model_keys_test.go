@@ -74,7 +74,7 @@ func validKeyOp(op *keyop.Op) bool {
 	}
 	switch op.Verb {
 	case keyop.Take:
-		return ok && op.If == 0 && op.Match != keyop.MatchOwner && op.Match != keyop.MatchAnyOwner && (!op.Queue || len(op.Names) == 1)
+		return ok && (op.If == 0 || op.If == keyop.IfLonger) && op.Match != keyop.MatchOwner && op.Match != keyop.MatchAnyOwner && (!op.Queue || len(op.Names) == 1)
 	case keyop.Read:
 		return ok && op.If == 0 && !op.Queue
 	case keyop.ExtendTo, keyop.ExtendBy, keyop.Free:
@@ -103,6 +103,15 @@ func (m *model) lookAtKeys(op *keyop.Op) (keys []keyop.Key, status keyop.Status)
 		if op.All || op.Verb == keyop.Take {
 			applied = 0
 		}
+	}
+	own := 0
+	for _, k := range keys {
+		if k.Holder == keyop.HolderKey {
+			own++
+		}
+	}
+	if op.Verb == keyop.Take && op.All && own > 0 && own < len(keys) {
+		applied = 0
 	}
 	for i := range keys {
 		k := &keys[i]
@@ -183,7 +192,7 @@ func (m *model) appliesTo(op *keyop.Op, name string, k keyop.Key) (bool, keyop.S
 	switch {
 	case op.Match == keyop.MatchOwner && !own && op.Verb != keyop.Read:
 		return false, keyop.Forbidden
-	case !matches || !m.fulfills(op, k.Remaining):
+	case !matches || op.Verb != keyop.Take && !m.fulfills(op, k.Remaining):
 		return false, keyop.OK
 	case c.s.revoked && op.Verb != keyop.Read && op.Verb != keyop.Free:
 		m.reached["a revoked key not extended"]++
@@ -243,6 +252,8 @@ func (m *model) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 		s.key.value = op.Value
 	}
 	switch {
+	case op.Verb == keyop.Take && !k.Created && !m.fulfills(op, k.Remaining):
+		return
 	case op.Verb == keyop.Take:
 		s.metadata = op.Metadata
 	case op.Verb == keyop.ExtendBy && ttl == 0:

@@ -226,6 +226,10 @@ func TestUniqueValues(t *testing.T) {
 		}
 		time.Sleep(900 * time.Millisecond) // the client counts from the repetition
 		redis.want(false, takeOp("k", "b", time.Second))
+		redis.want(true, keyop.Op{Verb: keyop.ExtendTo, Names: []string{"k"}, Match: keyop.MatchValue, Compare: "a", TTL: time.Minute})
+		redis.want(true, takeOp("k", "a", time.Second)) // a try that was delayed on its way
+		time.Sleep(59 * time.Second)
+		redis.want(false, takeOp("k", "b", time.Second))
 	})
 }
 

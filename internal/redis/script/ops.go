@@ -76,15 +76,11 @@ func takeOrReplace(c *call) keyop.Op {
 	return op
 }
 
-// takeAllOrReplace is takeOrReplace for all keys. Redis refuses if some keys are absent and the others
-// have the token, but a Take that matches would succeed then. So with several keys it matches nothing,
-// and refuses where Redis would replace them all.
+// takeAllOrReplace is takeOrReplace for all keys. It refuses if some are absent and the others have the token.
 func takeAllOrReplace(c *call) keyop.Op {
 	op := takeOrReplace(c)
-	if op.Names = c.distinctKeys(); len(op.Names) > 1 {
-		op.Match, op.Compare = keyop.MatchNothing, ""
-	}
-	return op
+	op.Names = c.distinctKeys()
+	return allOrNone(op)
 }
 
 func extend(c *call) keyop.Op      { return expire(c.firstKey(), c.arg(1), c.remaining(2, ms)) }

@@ -99,7 +99,7 @@ func TestMeanings(t *testing.T) {
 		{"ceb2b206", "v 500 no", "extend a 500ms if v", "nil +OK nil"},
 		{"80a1b5f2", "vmeta 1 500", "take a=vmeta 500ms if v*", "+OK +OK nil"},
 		{"80a1b5f2", "v 2 500", "take a=v 500ms if v", "+OK +OK nil"},
-		{"eb0c00d9", "vmeta 1 500", "take a,b=vmeta 500ms", "+OK nil nil"}, // Redis replaces; see takeAllOrReplace
+		{"eb0c00d9", "vmeta 1 500", "take a,b=vmeta 500ms if v* all", "+OK +OK nil"},
 
 		{"d75bb8b5", "v 500", "extend a 500ms if v", "0 1 0"},
 		{"d75bb8b5", "v 0", "free a if v", "0 1 0"},
@@ -188,7 +188,7 @@ func TestKeysOfAnOp(t *testing.T) {
 		{"96da70f7", "b a b", "v 500", "take b,a,b=v 500ms"},
 		{"9470c810", "a a", "v", "free a if v all"},
 		{"5a22d7e8", "a a", "v 0", "free a if v all"},
-		{"eb0c00d9", "a a", "vmeta 1 500", "take a=vmeta 500ms if v*"},
+		{"eb0c00d9", "a a", "vmeta 1 500", "take a=vmeta 500ms if v* all"},
 	} {
 		keys := strings.Fields(c.keys)
 		op, err := withPrefix(t, c.sum).Op(keys, strings.Fields(c.args), now)

@@ -145,7 +145,8 @@ func (c *Client) take(ctx context.Context, op *keyop.Op, finish func(outcome) er
 	s := c.service
 	op.Queue = s.cfg.Queue && len(op.Names) == 1
 	if s.cfg.UniqueValues && op.Match == keyop.MatchNothing {
-		op.Match, op.Compare = keyop.MatchValue, op.Value
+		// The first try may arrive after its repetition, and must not shorten what the client has extended since.
+		op.Match, op.Compare, op.If = keyop.MatchValue, op.Value, keyop.IfLonger
 	}
 	sending, cancel := context.WithTimeout(ctx, sendLimit)
 	defer cancel()
