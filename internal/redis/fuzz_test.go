@@ -5,6 +5,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -16,17 +17,20 @@ func FuzzConnection(f *testing.F) {
 		"HELLO 3 SETNAME n\nCLIENT SETINFO LIB-NAME l\nCLIENT INFO\nINFO server\nCOMMAND DOCS get x\nCOMMAND INFO set x\n",
 		"SET k v NX GET PX 5\nSET k w IFEQ v EXAT 1\nPEXPIRE k -1 LT\nMGET k k\nDELEX k IFEQ v\nTTL k\nCOORD.TOKEN k v\n",
 		encode("SELECT 1", "EVALSHA "+takeAllSHA1+" 2 k k v 10", "SCRIPT LOAD x", "WAIT 1 0", "SUBSCRIBE "+masterChangedChannel, "PING"),
+		"\"\n",
 	} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, input string) {
 		inBubble(t, options{}, func(t *testing.T, n *node) {
 			conn := n.dialDuplex()
-			go func() {
+			var sending sync.WaitGroup
+			defer sending.Wait()
+			sending.Go(func() {
 				_, _ = io.WriteString(conn, input)
 				time.Sleep(time.Second) // in virtual time, so that all commands are executed
 				_ = conn.CloseWrite()
-			}()
+			})
 			for in := bufio.NewReader(conn); ; skipReply(t, in) {
 				if _, err := in.Peek(1); err != nil {
 					break
