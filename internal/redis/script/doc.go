@@ -13,8 +13,7 @@
 //
 // Rule S4: EVAL and SCRIPT LOAD of an unknown text get an error that names its SHA1.
 //
-// Where Redis would answer according to the state of a key, a script that sets a key with a TTL of 0 always
-// gets an error. takeAllOrReplace describes the only other difference.
+// A script that may set a key gets an error for a TTL of 0. In Redis that depends on the state of the key.
 //
 // The package is pure. It knows neither the encoding of replies nor the state of any lock. It contains
 // hashes of the scripts of other projects, and never their texts.
