@@ -54,19 +54,19 @@ run: build ## start a development cluster of three nodes
 # so they start first, together with one more package for each processor. The examples and other short
 # packages come last, so that no processor is idle at the end. -ldflags=-s leaves out debug information, which
 # saves a third of the time for linking, and -vet=off a check that is part of `make lint`. GOGC=200, the
-# default of coordd, saves the compiler and the tests time too. The other packages of deploy are left to
-# `make test-packages`, because the libraries of Kubernetes take long to compile.
+# default of coordd, saves the compiler and the tests time too. The module deploy is left to
+# `make test-packages`, because its libraries take long to compile.
 test: export GOGC = 200
 test: export TEST_BINARIES = $(CURDIR)/bin/test
 test: ## run the tests; takes about five minutes
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
 	$(GO) test -vet=off -ldflags=-s -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 15m \
 		./test/e2e ./client/... ./cmd/... ./internal/... ./raftstore/... ./test/... ./...
-	$(GO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
 
-# -count=1, here and above: Go's cache of test results does not notice that the programs have changed.
+# -count=1: Go's cache of test results does not notice that the programs have changed.
 test-packages: ## install the packages in small machines, and run the nodes of the manifests; needs root
 	$(GO) test -C deploy -count=1 -v -p 1 -parallel 6 -timeout 20m ./install ./kubernetes -args -full
+	$(GO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
 
 # Without npm, the tests of the libraries for Node.js say that they are missing.
 test-redis: ## let Redis client libraries use a cluster whose leader is killed
@@ -119,7 +119,7 @@ lint: ## check format, golangci-lint and the .proto files
 generate: ## generate the Go code of the protocol
 	cd api && $(GO) tool -modfile=../tools/go.mod buf generate
 
-bench: ## measure everything in nine minutes, and compare with other systems; results in bench-results/
+bench: ## measure everything in about ten minutes, and compare with other systems; results in bench-results/
 	$(GO) run ./test/bench -out bench-results
 
 bench-quick: ## compare only Lock and Unlock with the locks of other systems
