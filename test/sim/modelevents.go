@@ -1,6 +1,7 @@
 package main
 
 import (
+	"coordd.dev/internal/keyop"
 	"coordd.dev/internal/machine"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/waitqueue"
@@ -41,6 +42,7 @@ func (m *logModel) readOpOutcome(w *world, id waitqueue.ID, op *machine.Op, e *m
 		}
 		w.coverage.hitIf(op.Type != machine.OpKey, reachedTooNew)
 		w.coverage.hitIf(op.Type == machine.OpKey, reachedKeyTooNew)
+	case op.Type == machine.OpKey && op.KeyOp.Verb == keyop.Take && e.Code == waitqueue.Full: // rule B3; it has no effect
 	case op.Type == machine.OpKey:
 		m.checkKeyOp(w, id, op.KeyOp, e)
 	case op.Type == machine.OpLimiter:

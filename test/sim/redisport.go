@@ -90,7 +90,7 @@ func (c *client) startKeyOp(op *keyop.Op, done func(keyop.Result)) {
 
 // recordKeyResult hands the result of a key op to the node that made it.
 func (s *streamCall) recordKeyResult(e clientsession.Event) {
-	if r, ok := e.Body.(*reply); ok {
+	if r, ok := e.Body.(*reply); ok && e.Status == clientsession.Done {
 		s.request.onKeyResult(s.user.client.w.decodeKeyResult(r.data))
 	}
 }
