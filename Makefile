@@ -58,7 +58,7 @@ run: build ## start a development cluster of three nodes
 # `make test-packages`, because its libraries take long to compile.
 test: export GOGC = 200
 test: export TEST_BINARIES = $(CURDIR)/bin/test
-test: ## run the tests; takes about five minutes
+test: ## run the tests; takes five to ten minutes
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
 	$(GO) test -vet=off -ldflags=-s -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 15m \
 		./test/e2e ./client/... ./cmd/... ./internal/... ./raftstore/... ./test/... ./...
