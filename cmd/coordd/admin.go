@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/pprof"
 	"slices"
@@ -16,14 +17,14 @@ import (
 	"coordd.dev/internal/gateway"
 )
 
-// An adminServer serves the admin port.
-type adminServer struct {
+// An httpServer serves the admin port, or the HTTP connections of the client port.
+type httpServer struct {
 	http    *http.Server
 	serving sync.WaitGroup
 }
 
 // openAdmin serves the admin port, with TLS if the client port has it.
-func (n *node) openAdmin(handler http.Handler) *adminServer {
+func (n *node) openAdmin(handler http.Handler) *httpServer {
 	l := n.ports.admin
 	if n.tls.admin != nil {
 		l = tls.NewListener(l, n.tls.admin)
@@ -31,19 +32,27 @@ func (n *node) openAdmin(handler http.Handler) *adminServer {
 	if n.cfg.ClientCertAuth {
 		handler = requireCertificate(handler)
 	}
-	a := &adminServer{http: &http.Server{
+	a := n.newHTTPServer(handler)
+	a.start(l)
+	return a
+}
+
+func (n *node) newHTTPServer(handler http.Handler) *httpServer {
+	return &httpServer{http: &http.Server{
 		Handler:           handler,
 		ErrorLog:          slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug), // mistakes of clients
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    16 << 10,
 	}}
+}
+
+func (a *httpServer) start(l net.Listener) {
 	a.serving.Go(func() { _ = a.http.Serve(l) }) // until close
-	return a
 }
 
 // close lets requests finish for up to a second.
-func (a *adminServer) close() error {
+func (a *httpServer) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	err := a.http.Shutdown(ctx)
@@ -52,7 +61,7 @@ func (a *adminServer) close() error {
 	}
 	a.serving.Wait()
 	if err != nil {
-		return fmt.Errorf("close admin port: %w", err)
+		return fmt.Errorf("close HTTP server: %w", err)
 	}
 	return nil
 }

@@ -130,7 +130,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.SortFlags = false
 	f.StringVar(&c.Name, "name", host, "`name` of this node, shown in logs and by coordctl")
 	f.StringVar(&c.DataDir, "data-dir", "coordd-data", "`directory` for the data of this node; each node needs its own")
-	f.StringVar(&c.ListenClient, "listen-client", "127.0.0.1:7600", "`address` for clients (gRPC)")
+	f.StringVar(&c.ListenClient, "listen-client", "127.0.0.1:7600", "`address` for clients: the API as gRPC and as JSON")
 	f.StringVar(&c.ListenPeer, "listen-peer", "127.0.0.1:7601", "`address` for the other nodes")
 	f.StringVar(&c.ListenAdmin, "listen-admin", "127.0.0.1:7602", "`address` for HTTP: /readyz, /livez, /metrics, and the API as JSON")
 	f.StringVar(&c.AdvertiseClient, "advertise-client", "", "`address` at which clients reach this node (default: that of --listen-client)")

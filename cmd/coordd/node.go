@@ -136,7 +136,7 @@ func waitStopped(stopped <-chan error, timeout time.Duration) error {
 // calls stop the parts in the reverse order:
 //
 //   - The Redis port and the server first. The server hands over its leadership, for which it needs
-//     all other parts.
+//     all other parts. The client port then delivers the last answers in JSON.
 //   - The log fails the commands that still wait, the engine stops writing, and its files are
 //     closed.
 //   - The peer port closes, which raft needed until here, and then the admin port, which reported
@@ -167,7 +167,7 @@ func (n *node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	defer closing("audit log", access.close)
-	api, err := gateway.New()
+	api, err := gateway.New(n.describe)
 	if err != nil {
 		return err
 	}
@@ -205,10 +205,9 @@ func (n *node) runParts(ctx context.Context) (err error) {
 	acceptRedis()
 	redis := n.openRedis(srv, telemetry)
 	defer redis.wait()
-	return n.serve(ctx, srv, redis, log, []net.Listener{
-		admission.LimitConnections(n.ports.client, admission.ConnectionLimits{Logger: n.logger, Refusals: telemetry.refusals}),
-		admission.FromGateway(api.Listener()), admission.FromNodes(n.mux.Calls()),
-	})
+	grpcClients, jsonClients := n.openClientPort(api, telemetry.refusals)
+	defer closing("client port", jsonClients.close)
+	return n.serve(ctx, srv, redis, log, []net.Listener{grpcClients, admission.FromGateway(api.Listener()), admission.FromNodes(n.mux.Calls())})
 }
 
 func (n *node) logStart() {

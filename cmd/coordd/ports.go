@@ -225,7 +225,7 @@ func (c *Config) clientTLS(source *certs.Source) (client, admin, redis *tls.Conf
 	if c.ClientCertAuth {
 		clientAuth = tls.RequireAndVerifyClientCert
 	}
-	return source.ServerConfig(clientAuth, "h2"), source.ServerConfig(adminAuth, "http/1.1"), source.ServerConfig(clientAuth)
+	return source.ServerConfig(clientAuth, "h2", "http/1.1"), source.ServerConfig(adminAuth, "http/1.1"), source.ServerConfig(clientAuth)
 }
 
 func hostOf(address string) string {

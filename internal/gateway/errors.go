@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -21,11 +22,15 @@ type errorBody struct {
 	// Code and Status are the code of gRPC and its name, for example 10 and "ABORTED".
 	Code   int    `json:"code"`
 	Status string `json:"status"`
-	// Reason is a coord.v1.Reason without its prefix, or empty.
+	// Reason is a coord.v1.Reason without its prefix, WAITING, or empty.
 	Reason string `json:"reason"`
 	// Message has the form "what failed: why; what to do next".
 	Message  string            `json:"message"`
 	Metadata map[string]string `json:"metadata,omitempty"`
+	// Repeat is set if the client should send the same request again, to this node or another.
+	Repeat bool `json:"repeat,omitempty"`
+	// RetryAfter is the delay that the server asks for, such as "0.2s", or empty.
+	RetryAfter string `json:"retry_after,omitempty"`
 	// Details has further messages, such as a Description, each with its @type.
 	Details []json.RawMessage `json:"details,omitempty"`
 }
@@ -37,6 +42,10 @@ func newErrorBody(st *status.Status) errorBody {
 			body.Reason, body.Metadata = info.GetReason(), info.GetMetadata()
 			continue
 		}
+		if retry, ok := d.(*errdetails.RetryInfo); ok {
+			seconds := float64(retry.GetRetryDelay().AsDuration()) / float64(time.Second)
+			body.RetryAfter = strconv.FormatFloat(seconds, 'f', -1, 64) + "s"
+		}
 		if _, ok := d.(proto.Message); !ok {
 			continue // this version does not know the type of the detail
 		}
@@ -45,10 +54,49 @@ func newErrorBody(st *status.Status) errorBody {
 			body.Details = append(body.Details, text)
 		}
 	}
-	if body.Reason == "" && st.Code() == codes.InvalidArgument {
-		body.Reason = "INVALID" // grpc-gateway could not decode the request, so no server set the reason
+	if body.Reason == "" {
+		body.Reason = defaultReason(st.Code())
 	}
+	body.Repeat = shouldRepeat(st.Code(), body.Reason, body.Metadata["limit"])
 	return body
+}
+
+// defaultReason returns the reason of a request that was refused before it reached the server.
+func defaultReason(code codes.Code) string {
+	switch code {
+	case codes.InvalidArgument:
+		return "INVALID"
+	case codes.Unauthenticated:
+		return "UNAUTHENTICATED"
+	case codes.PermissionDenied:
+		return "FORBIDDEN"
+	default:
+		return ""
+	}
+}
+
+// shouldRepeat reports whether an error is no result of the call, so that the same request can still
+// get one without anybody correcting anything.
+func shouldRepeat(code codes.Code, reason, limit string) bool {
+	switch reason {
+	case "NO_LEADER", "STOPPING", "RESTORED", "OVERLOADED", "UNKNOWN_OUTCOME", reasonWaiting:
+		return true
+	case "LIMIT": // the other limits are those of the state machine, which remembers its refusal
+		return limit == "connection" || limit == "client"
+	case "":
+		return code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.Canceled
+	default:
+		return false
+	}
+}
+
+// newStatus returns an error of the gateway itself that has a reason.
+func newStatus(code codes.Code, reason, message string) *status.Status {
+	st := status.New(code, message)
+	if detailed, err := st.WithDetails(&errdetails.ErrorInfo{Reason: reason}); err == nil {
+		return detailed
+	}
+	return st
 }
 
 // codeName returns the name of a code as the documentation of gRPC writes it, for example NOT_FOUND.

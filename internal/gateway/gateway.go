@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	v1 "coordd.dev/api/coord/v1"
@@ -26,7 +27,7 @@ import (
 // bufferSize is the buffer of a connection in memory, in bytes for each direction.
 const bufferSize = 256 << 10
 
-// A Gateway is an http.Handler for all paths below /v1/. The gRPC server of the node must serve its
+// A Gateway is an http.Handler for the API, whose paths begin with /v1/. The gRPC server of the node must serve its
 // Listener. Stop this server before you call Close.
 type Gateway struct {
 	listener *bufconn.Listener // bufconn is in a test package of grpc, but fit for production
@@ -34,16 +35,23 @@ type Gateway struct {
 	handler  http.Handler
 }
 
-// New returns a new Gateway.
-func New() (*Gateway, error) {
-	g := &Gateway{listener: bufconn.Listen(bufferSize)}
+// A Node is what the node of a gateway knows about its cluster at one moment.
+type Node struct {
+	Cluster   string // as the header Coord-Cluster names it; empty if it is unknown
+	HasLeader bool
+	Leader    string // client address of the leader; empty if it is unknown
+}
+
+// New returns a new Gateway. It calls node for each answer, so node must not block.
+func New(node func() Node) (*Gateway, error) {
+	g := &Gateway{listener: bufconn.Listen(bufferSize), conns: conns{node: node}}
 	for _, conn := range []**grpc.ClientConn{&g.conns.short, &g.conns.long} {
 		var err error
 		if *conn, err = g.connect(); err != nil {
 			return nil, errors.Join(fmt.Errorf("create gateway: %w", err), g.conns.close())
 		}
 	}
-	ctx, mux := context.Background(), newMux()
+	ctx, mux := context.Background(), newMux(node)
 	if err := errors.Join(
 		coordv1.RegisterSessionServiceHandlerClient(ctx, mux, v1.NewSessionServiceClient(g.conns)),
 		coordv1.RegisterLockServiceHandlerClient(ctx, mux, v1.NewLockServiceClient(g.conns)),
@@ -94,14 +102,21 @@ func (g *Gateway) Close() error {
 // conns has two connections to the gRPC server. A connection carries a limited number of calls at a
 // time, and further ones wait until one of them ends. Watches and calls that may wait therefore use
 // the connection long, and can never delay a renewal or a release.
-type conns struct{ short, long *grpc.ClientConn }
+type conns struct {
+	short, long *grpc.ClientConn
+	node        func() Node
+}
 
 // Invoke implements grpc.ClientConnInterface.
 func (c conns) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	if _, mayWait := args.(interface{ GetWaitLimit() *durationpb.Duration }); mayWait {
-		return c.long.Invoke(ctx, method, args, reply, opts...)
+	if _, mayWait := args.(interface{ GetWaitLimit() *durationpb.Duration }); !mayWait {
+		return c.short.Invoke(ctx, method, args, reply, opts...)
 	}
-	return c.short.Invoke(ctx, method, args, reply, opts...)
+	invoke := func(ctx context.Context) error { return c.long.Invoke(ctx, method, args, reply, opts...) }
+	if r, ok := args.(interface{ GetTry() bool }); ok && r.GetTry() {
+		return invoke(ctx)
+	}
+	return c.limitWait(ctx, invoke)
 }
 
 // NewStream implements grpc.ClientConnInterface.
@@ -119,7 +134,7 @@ func (c conns) close() error {
 	return errors.Join(errs...)
 }
 
-func newMux() *runtime.ServeMux {
+func newMux(node func() Node) *runtime.ServeMux {
 	return runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, marshaler{&runtime.JSONPb{
 			// Fields have the names of the .proto files, which error texts use too. Fields with the
@@ -131,10 +146,24 @@ func newMux() *runtime.ServeMux {
 		runtime.WithIncomingHeaderMatcher(forwardedHeader),
 		runtime.WithMetadata(certificateMetadata),
 		runtime.WithOutgoingHeaderMatcher(func(string) (string, bool) { return "", false }),
+		runtime.WithForwardResponseOption(func(_ context.Context, w http.ResponseWriter, _ proto.Message) error {
+			node().setHeaders(w.Header())
+			return nil
+		}),
 		runtime.WithDisablePathLengthFallback(), // the fallback would treat some POST requests as GET
 		runtime.WithErrorHandler(writeRPCError),
 		runtime.WithRoutingErrorHandler(writeRoutingError),
 	)
+}
+
+// setHeaders tells a client which cluster has answered, and where it can reach the leader directly.
+func (n Node) setHeaders(h http.Header) {
+	if n.Cluster != "" {
+		h.Set("Coord-Cluster", n.Cluster)
+	}
+	if n.Leader != "" {
+		h.Set("Coord-Leader", n.Leader)
+	}
 }
 
 // certificateKey is the key of the metadata for certificateMetadata. Package server has the same

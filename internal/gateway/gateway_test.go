@@ -29,7 +29,13 @@ import (
 // returns an error with the name of the method.
 func serve(t *testing.T, register func(*grpc.Server), opts ...grpc.ServerOption) *gateway.Gateway {
 	t.Helper()
-	g, err := gateway.New()
+	return serveAt(t, gateway.Node{Cluster: "c1/e1", HasLeader: true, Leader: "n1:7600"}, register, opts...)
+}
+
+// serveAt is serve for a node that knows the given facts.
+func serveAt(t *testing.T, node gateway.Node, register func(*grpc.Server), opts ...grpc.ServerOption) *gateway.Gateway {
+	t.Helper()
+	g, err := gateway.New(func() gateway.Node { return node })
 	if err != nil {
 		t.Fatal(err)
 	}

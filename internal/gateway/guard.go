@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	v1 "coordd.dev/api/coord/v1"
 )
@@ -47,16 +48,17 @@ func guard(next http.Handler) http.Handler {
 			return
 		}
 		expandKind(r)
-		next.ServeHTTP(w, r)
+		next.ServeHTTP(w, withPreferredWait(r))
 	})
 }
 
 // isRebound reports whether a domain name led the request to a loopback address. A page of that
 // domain would have the same origin as this API, so its requests would pass the check for other
-// origins. This is known as DNS rebinding.
+// origins. This is known as DNS rebinding. With TLS it fails, because the node has no certificate for
+// that domain.
 func isRebound(r *http.Request) bool {
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if !ok || !local.IP.IsLoopback() {
+	if !ok || r.TLS != nil || !local.IP.IsLoopback() {
 		return false
 	}
 	host := r.Host
@@ -87,7 +89,9 @@ func readBody(w http.ResponseWriter, r *http.Request) bool {
 		return false
 	}
 	if err != nil {
-		writeError(w, http.StatusBadRequest, codes.InvalidArgument, "request: its body did not arrive within 10 s; send it again")
+		late := newErrorBody(status.New(codes.InvalidArgument, "request: its body did not arrive within 10 s; send it again"))
+		late.Repeat = true
+		writeBody(w, http.StatusBadRequest, late)
 		return false
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise the deadline would end a call that waits

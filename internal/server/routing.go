@@ -242,6 +242,21 @@ func (s *Server) checkOpen(method string) error {
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(closedDelay)})
 }
 
+// Cluster returns the cluster of this node. Its ID is empty until the node has applied the founding.
+func (s *Server) Cluster() endpoint.Cluster {
+	return endpoint.Cluster{ID: s.cfg.Replica.ClusterID(), Engine: s.cfg.EngineClusterID}
+}
+
+// Leader reports whether this node knows a leader, which may be itself. The client address of the leader
+// is empty until the node has looked it up.
+func (s *Server) Leader() (address string, known bool) {
+	l, _ := s.cfg.Log.Leadership()
+	if l.LeaderID == "" {
+		return "", false
+	}
+	return s.leadership.AddressOf(l.LeaderID), true
+}
+
 // checkCallCluster refuses a call whose metadata names another cluster. A client can reach the
 // wrong node through a load balancer, or if an address has a new owner. A call without this
 // metadata is served. So is a call that arrives before this node knows its cluster; the leader then
@@ -255,7 +270,7 @@ func (s *Server) checkCallCluster(ctx context.Context, method string) error {
 	if err != nil || len(named) > 1 {
 		return apierror.Invalid("%s: the metadata %s is not the id of one cluster; leave it out or correct it", path.Base(method), endpoint.MetadataKey)
 	}
-	own := endpoint.Cluster{ID: s.cfg.Replica.ClusterID(), Engine: s.cfg.EngineClusterID}
+	own := s.Cluster()
 	if want.Matches(own) {
 		return nil
 	}

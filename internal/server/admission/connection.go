@@ -163,6 +163,11 @@ func NewCredentials(conf *tls.Config) credentials.TransportCredentials {
 
 // ServerHandshake implements credentials.TransportCredentials.
 func (d serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if secured, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok { // the listener did the handshake
+		return conn, credentials.TLSInfo{
+			State: secured.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
+		}, nil
+	}
 	marked, ok := conn.(markedConn)
 	if !ok {
 		guest := &handshakeConn{Conn: conn}

@@ -1,0 +1,143 @@
+package clientport
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+
+	"coordd.dev/internal/certs"
+)
+
+const (
+	stepTimeout = 5 * time.Second // of the TLS handshake, and then of the decision
+
+	// maxAhead bounds what is read of an HTTP/2 connection. Before it knows the settings of the server, a
+	// client may send headers and 64 KiB of data.
+	maxAhead = 128 << 10
+
+	// Defaults of HTTP/2, in bytes, which hold until a server announces other values.
+	maxFrameBytes    = 16 << 10
+	headerTableBytes = 4 << 10
+
+	maxHeaderBytes = 32 << 10 // more than either server accepts, so that the server refuses the request
+)
+
+// tlsRequired answers a request in plain text on a port with TLS, in the form of the API's errors.
+const tlsRequired = "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n" +
+	`{"error": {"code": 3, "status": "INVALID_ARGUMENT", "reason": "INVALID", ` +
+	`"message": "request: it is plain text, but this port requires TLS; use https and the CA of the cluster"}}` + "\n"
+
+// classify does the TLS handshake unless conf is nil, and finds out which server the client wants.
+func classify(ctx context.Context, raw net.Conn, conf *tls.Config) (c *conn, isHTTP bool, err error) {
+	c = &conn{Conn: raw}
+	var offered []string
+	if conf != nil {
+		if offered, err = c.handshake(ctx, conf); err != nil {
+			return nil, false, err
+		}
+	}
+	if err := raw.SetDeadline(time.Now().Add(stepTimeout)); err != nil {
+		return nil, false, err
+	}
+	switch h1, h2 := slices.Contains(offered, "http/1.1"), slices.Contains(offered, "h2"); {
+	case h1 && h2:
+		isHTTP, err = c.peekRequest()
+	case h1 || h2:
+		isHTTP = h1
+	default:
+		c.ahead = make([]byte, len("PRI "))
+		_, err = io.ReadFull(c.Conn, c.ahead)
+		isHTTP = beginsHTTP1(c.ahead)
+	}
+	return c, isHTTP, errors.Join(err, raw.SetDeadline(time.Time{}))
+}
+
+// beginsHTTP1 reports whether four or more bytes begin with a method other than that of HTTP/2's preface.
+func beginsHTTP1(first []byte) bool {
+	return first[0] >= 'A' && first[0] <= 'Z' && !bytes.HasPrefix(first, []byte("PRI "))
+}
+
+// handshake puts TLS on the connection, and returns the protocols that the client offers. If it fails,
+// it gives the client time to read why.
+func (c *conn) handshake(ctx context.Context, conf *tls.Config) (offered []string, err error) {
+	raw, recording := c.Conn, conf.Clone()
+	recording.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		offered = hello.SupportedProtos
+		if conf.GetConfigForClient == nil {
+			return conf, nil
+		}
+		return conf.GetConfigForClient(hello)
+	}
+	if err := raw.SetDeadline(time.Now().Add(stepTimeout)); err != nil {
+		return nil, err
+	}
+	secured := tls.Server(raw, recording)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil && beginsHTTP1(plain.RecordHeader[:]) {
+			_, _ = io.WriteString(raw, tlsRequired) // fails if the client has gone
+		}
+		certs.Linger(raw)
+		return nil, err
+	}
+	c.Conn, c.state = secured, new(secured.ConnectionState())
+	return offered, nil
+}
+
+// peekRequest reports whether the first request of an HTTP/2 connection is something other than gRPC.
+// A connection without a request in time is gRPC's: only gRPC clients connect before they have one.
+//
+// Many clients send no request before they have the server's settings, so peekRequest sends an empty
+// SETTINGS frame. It removes the client's acknowledgement, which the HTTP server would take for a
+// protocol error. The gRPC server ignores acknowledgements.
+func (c *conn) peekRequest() (isHTTP bool, err error) {
+	var ahead bytes.Buffer
+	defer func() { c.ahead = ahead.Bytes() }()
+	in := io.TeeReader(io.LimitReader(c.Conn, maxAhead), &ahead)
+	framer := http2.NewFramer(c.Conn, in)
+	framer.SetMaxReadFrameSize(maxFrameBytes)
+	framer.MaxHeaderListSize = maxHeaderBytes
+	framer.ReadMetaHeaders = hpack.NewDecoder(headerTableBytes, nil)
+	if err := framer.WriteSettings(); err != nil {
+		return false, err
+	}
+	if _, err := io.CopyN(io.Discard, in, int64(len(http2.ClientPreface))); err != nil {
+		return false, err
+	}
+	for acknowledged := false; !isHTTP || !acknowledged; {
+		start := ahead.Len()
+		frame, err := framer.ReadFrame()
+		if errors.Is(err, os.ErrDeadlineExceeded) && !isHTTP {
+			return false, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		switch f := frame.(type) {
+		case *http2.SettingsFrame:
+			if f.IsAck() {
+				ahead.Truncate(start)
+				acknowledged = true
+			}
+		case *http2.MetaHeadersFrame:
+			if !isHTTP && slices.ContainsFunc(f.Fields, isGRPCContentType) {
+				return false, nil
+			}
+			isHTTP = true
+		}
+	}
+	return true, nil
+}
+
+func isGRPCContentType(f hpack.HeaderField) bool {
+	return f.Name == "content-type" && strings.HasPrefix(f.Value, "application/grpc")
+}

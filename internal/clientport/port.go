@@ -1,0 +1,126 @@
+package clientport
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync"
+)
+
+// A Port is the listener of the gRPC server. Its method HTTP returns that of the HTTP server.
+type Port struct {
+	listener   net.Listener
+	tls        *tls.Config
+	grpc, http *queue
+	cancel     context.CancelFunc
+	running    sync.WaitGroup
+}
+
+// Split begins to accept the connections of l, which the Port then owns. conf is nil for plain text;
+// otherwise it must offer the protocols h2 and http/1.1, in this order.
+//
+// With TLS, the connections of the gRPC server have the method ConnectionState of a tls.Conn. The HTTP
+// server must be prepared by Configure.
+func Split(l net.Listener, conf *tls.Config) *Port {
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &Port{listener: l, tls: conf, grpc: newQueue(l.Addr()), http: newQueue(l.Addr()), cancel: cancel}
+	p.running.Go(func() { p.accept(ctx) })
+	return p
+}
+
+// Accept returns the next gRPC connection, or the next error of the listener below.
+func (p *Port) Accept() (net.Conn, error) { return p.grpc.Accept() }
+
+// Addr implements net.Listener.
+func (p *Port) Addr() net.Addr { return p.listener.Addr() }
+
+// HTTP returns the listener of the HTTP server. Closing it leaves the port open for gRPC.
+func (p *Port) HTTP() net.Listener { return p.http }
+
+// Close closes the port for both servers. Connections that they have accepted stay open.
+func (p *Port) Close() error {
+	p.cancel()
+	err := errors.Join(p.grpc.Close(), p.http.Close(), p.listener.Close())
+	p.running.Wait()
+	return err
+}
+
+func (p *Port) accept(ctx context.Context) {
+	for {
+		conn, err := p.listener.Accept()
+		if err == nil {
+			p.running.Go(func() { p.dispatch(ctx, conn) })
+			continue
+		}
+		// The gRPC server pauses after a temporary error, and closes the port after any other.
+		if !p.grpc.put(accepted{err: err}) {
+			return
+		}
+	}
+}
+
+// dispatch gives a new connection to its server, or closes it.
+func (p *Port) dispatch(ctx context.Context, raw net.Conn) {
+	keepOpen := context.AfterFunc(ctx, func() { _ = raw.Close() })
+	c, isHTTP, err := classify(ctx, raw, p.tls)
+	if !keepOpen() || err != nil {
+		_ = raw.Close()
+		return
+	}
+	to, conn := p.grpc, net.Conn(c)
+	if isHTTP {
+		to = p.http
+	} else if c.state != nil {
+		conn = securedConn{c}
+	}
+	if !to.put(accepted{conn: conn}) {
+		_ = raw.Close()
+	}
+}
+
+// A queue is a net.Listener whose connections come from put.
+type queue struct {
+	addr   net.Addr
+	next   chan accepted
+	closed chan struct{}
+	once   sync.Once
+}
+
+type accepted struct {
+	conn net.Conn
+	err  error
+}
+
+func newQueue(addr net.Addr) *queue {
+	return &queue{addr: addr, next: make(chan accepted), closed: make(chan struct{})}
+}
+
+// put waits until Accept takes a. It returns false if the queue is closed first.
+func (q *queue) put(a accepted) bool {
+	select {
+	case q.next <- a:
+		return true
+	case <-q.closed:
+		return false
+	}
+}
+
+// Accept implements net.Listener.
+func (q *queue) Accept() (net.Conn, error) {
+	select {
+	case a := <-q.next:
+		return a.conn, a.err
+	case <-q.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// Addr implements net.Listener.
+func (q *queue) Addr() net.Addr { return q.addr }
+
+// Close implements net.Listener.
+func (q *queue) Close() error {
+	q.once.Do(func() { close(q.closed) })
+	return nil
+}
