@@ -98,6 +98,7 @@ func (a *api) fill(n *daemons.Node) (first, second *coordv1.Lease) {
 	a.fillLatches(first, second)
 	a.fillChannels(first, second)
 	a.fillJobs(first, second)
+	a.fillKeys(n)
 	a.awaitStatus(n, "snapshot", func(st *coordv1.StatusResponse) bool { return st.GetLog().GetSnapshotIndex() > 0 })
 	a.fillMap(first)
 	return first, second

@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/machine"
 	"coordd.dev/test/daemons"
@@ -57,7 +59,7 @@ func (u *upgrade) wantLoading(leader *daemons.Node, addresses []string) {
 	for _, address := range addresses {
 		for _, command := range [][]string{{"SET", "k", "v", "NX"}, {"GET", "k"}, {"DEL", "k"}} {
 			clients.Go(func() {
-				got, err := u.redis(address, command...)
+				got, err := redis(u.ctx, address, command...)
 				if !strings.HasPrefix(got, "-LOADING ") || !strings.Contains(got, "version") {
 					u.t.Errorf("%s under %s: %q, %v, want -LOADING because of the version", command, leader.Name, got, err)
 				}
@@ -76,9 +78,7 @@ func (u *upgrade) wantRedis(addresses []string) {
 	}
 	want := func(reply, address string, command ...string) {
 		u.t.Helper()
-		if got, err := u.redis(address, command...); got != reply {
-			u.t.Errorf("%s after the upgrade: %q, %v, want %q", command, got, err, reply)
-		}
+		wantReply(u.ctx, u.t, reply, address, command...)
 	}
 	const ok, refused = "+OK", "$-1"
 	want(ok, addresses[0], "SET", "k", "v", "NX") // so no refused command has had an effect
@@ -94,14 +94,43 @@ func (u *upgrade) wantRedis(addresses []string) {
 	u.awaitSameState()
 }
 
+// fillKeys takes two locks as a Redis client does: one with a TTL, and one without.
+func (a *api) fillKeys(n *daemons.Node) {
+	wantReply(a.ctx, a.t, "+OK", n.Redis, "SET", "key", "owner", "NX", "EX", fmt.Sprint(forever.Seconds()))
+	wantReply(a.ctx, a.t, "+OK", n.Redis, "SET", "lasting key", "owner", "NX")
+}
+
+// hasKeys reports whether the state has the locks of fillKeys.
+func (s state) hasKeys() bool {
+	return slices.ContainsFunc(s.Objects, func(d *coordv1.Description) bool { return d.GetName() == "key" })
+}
+
+// useKeys checks that the keys of fillKeys still exclude other clients, and have their values and TTLs.
+func (a *api) useKeys(n *daemons.Node) {
+	a.t.Helper()
+	wantReply(a.ctx, a.t, ":-1", n.Redis, "TTL", "lasting key")
+	wantReply(a.ctx, a.t, "$-1", n.Redis, "SET", "key", "other", "NX")
+	wantReply(a.ctx, a.t, ":1", n.Redis, "PERSIST", "key") // 0 if it has no TTL
+	wantReply(a.ctx, a.t, "+OK", n.Redis, "SET", "key", "owner", "IFEQ", "owner")
+	wantReply(a.ctx, a.t, ":2", n.Redis, "DEL", "key", "lasting key")
+}
+
+// wantReply checks the first line of the reply to a command.
+func wantReply(ctx context.Context, t *testing.T, reply, address string, command ...string) {
+	t.Helper()
+	if got, err := redis(ctx, address, command...); got != reply {
+		t.Errorf("%s: %q, %v, want %q", command, got, err, reply)
+	}
+}
+
 // redis sends a command on a new connection, and returns the first line of the reply.
-func (u *upgrade) redis(address string, command ...string) (string, error) {
-	conn, err := new(net.Dialer).DialContext(u.ctx, "tcp", address)
+func redis(ctx context.Context, address string, command ...string) (string, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
-	defer context.AfterFunc(u.ctx, func() { _ = conn.Close() })()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	request := fmt.Appendf(nil, "*%d\r\n", len(command))
 	for _, word := range command {
 		request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(word), word)

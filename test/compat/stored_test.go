@@ -42,6 +42,9 @@ func (a *api) observe() state {
 		for _, p := range slices.Concat(d.GetHolders(), d.GetWaiters()) {
 			p.For, p.Renewed, p.Slots = nil, nil, nil
 			p.Delayed = wholeHours(p.GetDelayed())
+			if p.GetRedis() {
+				p.SessionId = 0 // a restore gives each key a new session
+			}
 		}
 		s.Objects = append(s.Objects, d)
 		if o.GetKind() == coordv1.Kind_KIND_MAP {
@@ -142,11 +145,14 @@ func (s state) expect(t *testing.T, file string) (first, second *coordv1.Lease) 
 	return first, second
 }
 
-// start starts a cluster of one node.
+// start starts a cluster of one node, which has a Redis port.
 func start(t *testing.T, binary, data string, flags ...string) (*daemons.Node, *api) {
 	t.Helper()
 	c, err := daemons.New(binary, t.TempDir(), 1, flags...)
 	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.ListenRedis(); err != nil {
 		t.Fatal(err)
 	}
 	n := c.Nodes()[0]
@@ -180,12 +186,15 @@ func TestStoredData(t *testing.T) {
 				t.Parallel()
 				data := t.TempDir()
 				unpack(t, filepath.Join("testdata", release, engine+".tar.gz"), data)
-				_, a := start(t, coordd, data, flags...)
+				n, a := start(t, coordd, data, flags...)
 				s := a.observe()
 				first, second := s.expect(t, filepath.Join("testdata", release, engine+".json"))
 				a.useSessions(first, second)
 				if s.hasJobs() {
 					a.useJobs(first, second)
+				}
+				if s.hasKeys() {
+					a.useKeys(n)
 				}
 			})
 		}
