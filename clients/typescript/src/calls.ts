@@ -1,0 +1,253 @@
+// Runs the calls of a client: their waits (rule K8), their order (rule K9) and their ends (rule K10).
+
+import * as check from "./check.js";
+import { now } from "./deadline.js";
+import { ClientClosedError, isRefusal, messageOf, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
+import type { WaitOptions } from "./hold.js";
+import { Pool } from "./pool.js";
+import { type Description, duration } from "./protocol.js";
+import { type Session, SessionLost } from "./session.js";
+import type { Settings } from "./settings.js";
+import { Transport } from "./transport.js";
+import { Gate, keepAlive, withSignals } from "./waiting.js";
+
+const LONGEST_WAIT = 366 * check.DAY;
+const TIMEOUT_GRACE = 5000;
+const MAX_WAITING = 1000;
+
+/** The refusals that are the result of a call, even if an earlier attempt was in doubt (rule K10). */
+export const RESULTS = ["BUSY", "TIMED_OUT", "CLOSED", "MISMATCH", "NOT_FOUND"];
+
+export interface Call {
+  /** Names the call in errors, such as `lock "a"`. */
+  what: string;
+  path: string;
+  body: object;
+  /** For a call that may wait: identifies its queue in the cluster (rule K9). */
+  queue?: unknown[];
+  /** Infinity for none. With 0 the call only tries. */
+  timeout?: number;
+  signal?: AbortSignal | undefined;
+  /** Keeps a call that only tries in order with the other calls of its queue, instead of letting it go ahead. */
+  ordered?: boolean;
+  /** Called with the id of each session in which the call is sent. */
+  onSession?: (id: string) => void;
+}
+
+/** What a hold is made from. */
+export interface Grant {
+  what: string;
+  pool: Pool;
+  session: Session;
+  requestId: string;
+}
+
+/** A call in progress. */
+interface Run<T> {
+  call: Call;
+  /** The end of the program's timeout, on the monotonic clock. */
+  end: number;
+  /** Aborts when the program or the client gives up. */
+  signal: AbortSignal;
+  /** Makes the hold. A change has no such function. */
+  hold: ((answer: never, grant: Grant) => T) | undefined;
+  /** Set while the session of a call that was given up is being closed. */
+  cleanup?: Promise<void>;
+}
+
+export class Calls {
+  readonly #closed = new AbortController();
+  readonly #transport: Transport;
+  readonly #pool: Pool;
+  readonly #queues = new Map<string, Gate>();
+  readonly #preferredWait: number;
+  #waiting = 0;
+
+  constructor(settings: Settings) {
+    this.#transport = new Transport(settings);
+    this.#pool = new Pool(settings, this.#transport, this.#closed.signal);
+    this.#preferredWait = Math.min(Math.max(settings.ttl / 3, 1000), 10_000);
+  }
+
+  get clientId(): string {
+    return this.#pool.clientId;
+  }
+
+  who(): ReturnType<Pool["who"]> {
+    return this.#pool.who();
+  }
+
+  throwIfClosed(): void {
+    this.#closed.signal.throwIfAborted();
+  }
+
+  /** Runs a call for a hold. If it would have to wait beyond its timeout, it throws a TimeoutError. */
+  acquire<H>(call: Call, hold: (answer: never, grant: Grant) => H): Promise<H> {
+    return this.#run(call, hold);
+  }
+
+  /** Runs a call that holds nothing afterwards. */
+  async change(call: Call): Promise<void> {
+    await this.#run(call, undefined);
+  }
+
+  /** Sends a request that needs no session. It returns undefined for NOT_FOUND. */
+  async ask<T>(path: string, body?: object, signal?: AbortSignal): Promise<T | undefined> {
+    try {
+      return await this.#pending(signal, async ({ signal }) => (await this.#transport.send<T>({ path, body, signal })).body);
+    } catch (error) {
+      if (isRefusal(error, "NOT_FOUND")) return undefined;
+      throw error;
+    }
+  }
+
+  async describe(kind: string, name: string, signal?: AbortSignal): Promise<Description | undefined> {
+    const path = `objects:describe?kind=${kind}&name=${encodeURIComponent(name)}`;
+    return (await this.ask<{ description: Description }>(path, undefined, signal))?.description;
+  }
+
+  async close(): Promise<void> {
+    this.#closed.abort(new ClientClosedError("the client is closed; create a new one"));
+    await this.#pool.close();
+    this.#transport.close();
+  }
+
+  /** Keeps the process alive during the work, and aborts the work with the signal or when the client closes. */
+  #pending<T>(signal: AbortSignal | undefined, work: (controller: AbortController) => Promise<T>): Promise<T> {
+    return withSignals([signal, this.#closed.signal], work).finally(keepAlive());
+  }
+
+  #run<T>(call: Call, hold: Run<T>["hold"]): Promise<T> {
+    const { timeout = Infinity } = call;
+    return this.#pending(call.signal, async (controller) => {
+      controller.signal.throwIfAborted();
+      const run = { call, hold, end: now().monotonic + timeout, signal: controller.signal };
+      const giveUp = (): void =>
+        controller.abort(this.#transport.unavailable(`${call.what}: no answer within ${TIMEOUT_GRACE} ms after the timeout`));
+      const timer = timeout === Infinity ? undefined : setTimeout(giveUp, timeout + TIMEOUT_GRACE);
+      try {
+        return await (call.queue && (timeout > 0 || call.ordered) ? this.#runInTurn(run) : this.#runInSessions(run));
+      } catch (error) {
+        throw isRefusal(error, "BUSY", "TIMED_OUT") ? new Timeout(error.message) : error;
+      } finally {
+        clearTimeout(timer);
+      }
+    });
+  }
+
+  /** Waits in the client until the earlier calls for the same queue have ended, or the timeout has passed (rule K9). */
+  async #runInTurn<T>(run: Run<T>): Promise<T> {
+    const key = JSON.stringify([run.call.path, run.call.queue]);
+    const gate = this.#queues.get(key) ?? new Gate(1);
+    this.#queues.set(key, gate);
+    if (!(await enterInTime(gate, run))) return this.#runInSessions(run);
+    try {
+      return await this.#runInSessions(run);
+    } catch (error) {
+      // Otherwise each of the calls behind this one would wait for the outage limit in turn.
+      const cause = error instanceof OutcomeUnknownError ? error.cause : error;
+      if (cause instanceof UnavailableError && !run.signal.aborted) gate.waiters.rejectAll(cause);
+      throw error;
+    } finally {
+      const leave = (): void => {
+        gate.leave();
+        if (gate.empty) this.#queues.delete(key);
+      };
+      if (run.cleanup) void run.cleanup.then(leave);
+      else leave();
+    }
+  }
+
+  /** Sends the call, again in a new session if that is safe, until it has an end (rule K10). */
+  async #runInSessions<T>(run: Run<T>): Promise<T> {
+    const { call, hold, signal } = run;
+    for (;;) {
+      const session = await this.#pool.take(signal);
+      const requestId = session.nextRequestId();
+      try {
+        call.onSession?.(session.id);
+        const answer = await this.#send(run, session, requestId);
+        if (!hold) {
+          this.#pool.put(session);
+          return answer;
+        }
+        signal.throwIfAborted();
+        if (session.loss()) throw session.signal.reason;
+        return hold(answer, { what: call.what, pool: this.#pool, session, requestId });
+      } catch (error) {
+        // The pool hands out no doubtful session, so any doubt is about this call.
+        const unknown = !hold && session.doubtful && !isRefusal(error, ...RESULTS);
+        if (error instanceof RefusedError && error.reason !== "NOT_YOURS") this.#pool.put(session);
+        else run.cleanup = this.#pool.discard(session);
+        if (unknown) throw outcomeUnknown(call.what, error);
+        const again = error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
+        if (!again) throw error;
+      }
+    }
+  }
+
+  /** Sends the call in one session, with what is left of its timeout (rule K8). */
+  async #send({ call, end, signal }: Run<unknown>, session: Session, requestId: string): Promise<never> {
+    const { path } = call;
+    const body = { ...call.body, request_id: requestId };
+    if (!call.queue) return session.send({ path, body, signal });
+    const left = Math.min(end - now().monotonic, LONGEST_WAIT);
+    if (left <= 0) return session.send({ path, body: { ...body, try: true }, signal });
+    if (this.#waiting >= MAX_WAITING) {
+      const message = `${call.what}: the client already waits for ${MAX_WAITING} objects; wait for fewer at a time`;
+      throw new RefusedError(message, "LIMIT", { limit: "waiting" });
+    }
+    this.#waiting++;
+    try {
+      return await session.send({ path, body: { ...body, wait_limit: duration(left) }, wait: this.#preferredWait, signal });
+    } finally {
+      this.#waiting--;
+    }
+  }
+}
+
+/** The end of a call that would have had to wait longer. Its class tells it from the reason of a signal. */
+export class Timeout extends DOMException {
+  constructor(message: string) {
+    super(message, "TimeoutError");
+  }
+}
+
+/** Enters the gate, or returns false if the timeout of the call passes first. */
+async function enterInTime(gate: Gate, { call, signal }: Run<unknown>): Promise<boolean> {
+  const { timeout = Infinity } = call;
+  if (timeout === 0 || timeout === Infinity) return gate.enter(signal).then(() => true);
+  return withSignals([signal], async (controller) => {
+    const timer = setTimeout(() => controller.abort(), Math.ceil(timeout) + 1);
+    try {
+      await gate.enter(controller.signal);
+      return true;
+    } catch (error) {
+      if (signal.aborted || !controller.signal.aborted) throw error;
+      return false;
+    } finally {
+      clearTimeout(timer);
+    }
+  });
+}
+
+export function outcomeUnknown(what: string, cause: unknown): OutcomeUnknownError {
+  const advice = "it may have taken effect, so repeat it only if doing it twice is harmless";
+  return new OutcomeUnknownError(`${what}: ${advice} (${messageOf(cause)})`, { cause });
+}
+
+/** Checks the options that all waiting calls have, and returns them as fields of a Call. */
+export function waitOf(options: WaitOptions & { ifAvailable?: boolean | undefined }): Pick<Call, "timeout" | "signal"> {
+  const timeout = check.timeout(options.timeout);
+  return { timeout: options.ifAvailable ? 0 : timeout, signal: check.signal(options.signal) };
+}
+
+/** Returns the result of a call, or null if the call only tried and would have had to wait. */
+export async function orNull<T>(ifAvailable: boolean | undefined, result: Promise<T>): Promise<T | null> {
+  try {
+    return await result;
+  } catch (error) {
+    if (ifAvailable && error instanceof Timeout) return null;
+    throw error;
+  }
+}

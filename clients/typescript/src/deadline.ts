@@ -1,0 +1,85 @@
+// The deadline of a session (rule K7). It is in shared memory, so that the program's thread sees every
+// renewal at once, even if its event loop has not run for a long time.
+
+/** A time on both clocks, in ms. All threads of a process have the same monotonic clock. */
+export interface Instant {
+  monotonic: number;
+  wall: number;
+}
+
+export function now(): Instant {
+  return { monotonic: Number(process.hrtime.bigint() / 1000n) / 1000, wall: Date.now() };
+}
+
+/** Why a session is lost. */
+export const LOSSES = {
+  expired: "its lease was not renewed in time",
+  over: "the cluster has ended its session",
+  revoked: "its session was revoked",
+  unrenewed: "the thread that renews the leases has ended",
+  unknown: "the outcome of a change to it is unknown",
+  closed: "the client has closed its session",
+};
+export type Loss = keyof typeof LOSSES;
+
+const LOSS_CODES = [undefined, ...(Object.keys(LOSSES) as Loss[])];
+
+// The cells of the memory: the start of the last renewal on both clocks, and an index into LOSS_CODES.
+const MONOTONIC = 0;
+const WALL = 1;
+const LOSS = 2;
+
+export class Deadline {
+  readonly #cells: BigInt64Array;
+  readonly #lifetime: number;
+
+  constructor(
+    ttl: number,
+    readonly memory: SharedArrayBuffer,
+  ) {
+    this.#cells = new BigInt64Array(memory);
+    this.#lifetime = ttl - Math.max(ttl / 10, 50);
+  }
+
+  /** Returns the deadline of a session that was opened by a request that began at this time. */
+  static after(began: Instant, ttl: number): Deadline {
+    const deadline = new Deadline(ttl, new SharedArrayBuffer(3 * BigInt64Array.BYTES_PER_ELEMENT));
+    deadline.#store(began);
+    return deadline;
+  }
+
+  /** The time since the start of the last renewal, on the clock that has advanced more. */
+  age(): number {
+    const { monotonic, wall } = now();
+    return Math.max(monotonic - this.#load(MONOTONIC), wall - this.#load(WALL));
+  }
+
+  remaining(): number {
+    return this.#lifetime - this.age();
+  }
+
+  /** Looks at the clocks, and returns why the session is lost, if it is. */
+  loss(): Loss | undefined {
+    if (this.remaining() <= 0) this.lose("expired");
+    return LOSS_CODES[this.#load(LOSS)];
+  }
+
+  /** Records a loss. The first one is final, whichever thread records it. */
+  lose(loss: Loss): void {
+    Atomics.compareExchange(this.#cells, LOSS, 0n, BigInt(LOSS_CODES.indexOf(loss)));
+  }
+
+  /** Records a renewal, unless it comes too late or a newer one has overtaken it. */
+  renew(began: Instant): void {
+    if (!this.loss() && began.monotonic > this.#load(MONOTONIC)) this.#store(began);
+  }
+
+  #load(cell: number): number {
+    return Number(Atomics.load(this.#cells, cell));
+  }
+
+  #store({ monotonic, wall }: Instant): void {
+    Atomics.store(this.#cells, MONOTONIC, BigInt(Math.floor(monotonic)));
+    Atomics.store(this.#cells, WALL, BigInt(Math.floor(wall)));
+  }
+}

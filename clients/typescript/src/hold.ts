@@ -1,0 +1,195 @@
+// What locks, permits, leaderships and deliveries have in common: their loss (rule K7) and their release (rules K5 and K10).
+
+import { type Grant, outcomeUnknown, RESULTS } from "./calls.js";
+import { LOSSES } from "./deadline.js";
+import "./dispose.js";
+import { HoldLostError, isRefusal } from "./errors.js";
+import { SessionLost } from "./session.js";
+import { briefly, ignore, keepAlive, onAbort } from "./waiting.js";
+
+/** Options of a call that may wait. */
+export interface WaitOptions {
+  /** Ends the wait, and rejects the call with the signal's reason. It has no effect on a hold. */
+  signal?: AbortSignal | undefined;
+  /** The longest wait in ms, after which the call rejects with a DOMException named `TimeoutError`. Default: none. */
+  timeout?: number | undefined;
+}
+
+/** Options of a call for a hold. */
+export interface AcquireOptions extends WaitOptions {
+  /** Do not wait: the result is null if the hold cannot be granted at once. */
+  ifAvailable?: boolean | undefined;
+}
+
+/** Options with which a call never returns null. */
+export type Waiting<O> = O & { ifAvailable?: false | undefined };
+
+/** One acquisition of an object. It keeps the process alive until it is released or lost. */
+export abstract class Hold {
+  readonly #grant: Grant;
+  readonly #releaseRequest: { path: string; body: object };
+  readonly #ended = new AbortController();
+  readonly #cleanups: (() => void)[];
+  #loss: HoldLostError | undefined;
+  /** Whether a method has thrown the loss at the program. */
+  #lossThrown = false;
+  #released: Promise<void> | undefined;
+  /** The end of the latest change. A session serves one call at a time (rule K4). */
+  #lastChange: Promise<unknown> = Promise.resolve();
+
+  /** @internal `field` is the field in which the request at `path` names the hold that it releases. */
+  constructor(grant: Grant, path: string, field: string) {
+    this.#grant = grant;
+    this.#releaseRequest = { path, body: { [field]: grant.requestId } };
+    this.#cleanups = [keepAlive()];
+    this.#cleanups.push(onAbort(grant.session.signal, () => this.#onLoss()));
+  }
+
+  /** Aborts when the hold ends. After a loss its reason is a HoldLostError. Pass it to the work under the hold. */
+  get signal(): AbortSignal {
+    this.#look();
+    return this.#ended.signal;
+  }
+
+  /** Whether the hold was lost. It reads the clocks, so it is right even just after the event loop was blocked. */
+  get lost(): boolean {
+    return this.#look() !== undefined;
+  }
+
+  /** Reads the clocks, and throws a HoldLostError if the hold was lost or released. */
+  throwIfLost(): void {
+    const loss = this.#look();
+    if (loss) {
+      this.#lossThrown = true;
+      throw loss;
+    }
+    if (this.#released) throw new HoldLostError(`${this.#grant.what}: the hold has already ended`);
+  }
+
+  /**
+   * Ends the hold. Call it after a loss too, when the work has stopped. It rejects only with a HoldLostError, if the
+   * hold was lost before. If the cluster does not answer in two seconds, the release continues in the background.
+   */
+  async release(): Promise<void> {
+    await this.#end(true);
+    if (this.#loss) this.throwIfLost();
+  }
+
+  /** Releases the hold at the end of `await using`. It throws a loss unless another method has thrown it. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await (this.#lossThrown ? this.#end(true) : this.release());
+  }
+
+  /**
+   * @internal Runs a callback, and releases the hold when it has ended. After a loss the result rejects at once,
+   * but the session stays until the callback has ended (rule K7).
+   */
+  run<T>(callback: () => T, signal?: AbortSignal): Promise<Awaited<T>> {
+    const { session } = this.#grant;
+    const work = async (): Promise<Awaited<T>> => {
+      try {
+        signal?.throwIfAborted();
+        this.throwIfLost();
+        return await callback();
+      } finally {
+        await this.release();
+      }
+    };
+    return new Promise((resolve, reject) => {
+      onAbort(this.#ended.signal, () => {
+        // A change with an unknown outcome rejects with an error that says more.
+        if (this.#loss && session.loss() !== "unknown") reject(this.#loss);
+      });
+      session.work = new Promise((ended) => void work().then(resolve, reject).then(ended));
+    });
+  }
+
+  /** @internal Whether the program has ended the hold. */
+  protected get released(): boolean {
+    return this.#released !== undefined;
+  }
+
+  /** @internal Sends a change of the hold, which names the hold in `field` (rule K10). */
+  protected change(path: string, field: string, body: object): Promise<void> {
+    const { session, requestId, what } = this.#grant;
+    const send = async (): Promise<void> => {
+      this.throwIfLost();
+      const doubt = { seen: false };
+      const request = { ...body, [field]: requestId, request_id: session.nextRequestId() };
+      try {
+        await session.send({ path, body: request, onDoubt: () => (doubt.seen = true) });
+      } catch (error) {
+        if (doubt.seen && !isRefusal(error, ...RESULTS)) {
+          session.lose("unknown");
+          this.#lossThrown = true;
+          throw outcomeUnknown(`${path} for ${what}`, error);
+        }
+        if (isRefusal(error, "NOT_FOUND")) session.lose("over");
+        if (error instanceof SessionLost || this.lost) this.throwIfLost();
+        throw error;
+      }
+    };
+    const result = this.#lastChange.then(send);
+    this.#lastChange = result.catch(ignore);
+    return result;
+  }
+
+  /** @internal Sends a change that ends the hold. If the change is refused, the hold continues. */
+  protected async settle(path: string, field: string, body: object): Promise<void> {
+    try {
+      await this.change(path, field, body);
+    } catch (error) {
+      if (this.lost) await this.#end(false);
+      throw error;
+    }
+    await this.#end(false);
+  }
+
+  #look(): HoldLostError | undefined {
+    if (!this.#released) this.#grant.session.loss();
+    return this.#loss;
+  }
+
+  #onLoss(): void {
+    const loss = this.#grant.session.loss() ?? "over";
+    this.#loss = new HoldLostError(`${this.#grant.what} is lost: ${LOSSES[loss]}; stop the work under it`, loss === "revoked");
+    this.#abort(this.#loss);
+  }
+
+  #abort(reason: Error): void {
+    this.#cleanups.forEach((cleanup) => cleanup());
+    this.#ended.abort(reason);
+  }
+
+  /** Ends the hold for the program at once, and then in the cluster. */
+  #end(needsRelease: boolean): Promise<void> {
+    this.#look(); // it may run listeners of the signal, which may end the hold
+    if (!this.#released) {
+      this.#released = briefly(this.#finish(needsRelease));
+      this.#abort(new DOMException(`${this.#grant.what} was released`, "AbortError"));
+    }
+    return this.#released;
+  }
+
+  async #finish(needsRelease: boolean): Promise<void> {
+    const { session, pool } = this.#grant;
+    if (needsRelease) session.stopRenewing();
+    try {
+      await this.#lastChange;
+      if (session.loss()) throw session.signal.reason;
+      if (needsRelease) {
+        await session.send(this.#releaseRequest);
+        session.startRenewing();
+      }
+      session.work = undefined;
+      pool.put(session);
+    } catch {
+      await pool.discard(session);
+    }
+  }
+}
+
+/** @internal Takes apart the arguments `(callback)` or `(options, callback)`. */
+export function splitArguments<O, F>(rest: [F] | [O, F]): [O | undefined, F] {
+  return rest.length > 1 ? (rest as [O, F]) : [undefined, rest[0] as F];
+}

@@ -1,0 +1,136 @@
+// Opens the sessions of a client, keeps some for reuse, and closes them (rules K4 and K5).
+
+import { randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import { Deadline } from "./deadline.js";
+import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
+import { duration, type Lease } from "./protocol.js";
+import { Renewer } from "./renewer.js";
+import { Session } from "./session.js";
+import type { Settings } from "./settings.js";
+import type { Transport } from "./transport.js";
+import { briefly, onAbort, Waiters } from "./waiting.js";
+
+const MAX_IDLE = 16;
+const MAX_OPENING = 8;
+const MAX_SESSIONS = 10_000;
+
+/** After this many sessions in a row were past their deadline on arrival, the TTL is too short for the cluster. */
+const MAX_LATE = 3 * MAX_OPENING;
+
+export class Pool {
+  readonly clientId = randomUUID();
+  /** All sessions that are not lost, by id. */
+  readonly #live = new Map<string, Session>();
+  readonly #idle = new Map<Session, NodeJS.Timeout>();
+  readonly #waiters = new Waiters<Session>();
+  readonly #closing = new Set<Promise<void>>();
+  #renewer: Renewer | undefined;
+  #opening = 0;
+  #late = 0;
+
+  constructor(
+    private readonly settings: Settings,
+    private readonly transport: Transport,
+    private readonly closed: AbortSignal,
+  ) {}
+
+  /** Describes this client to others. */
+  who(): { name: string; metadata: Record<string, string> } {
+    return { name: this.settings.name, metadata: { host: hostname(), pid: String(process.pid), client: this.clientId } };
+  }
+
+  /** Returns a session for the caller alone, who must pass it to put or to discard. */
+  async take(signal: AbortSignal): Promise<Session> {
+    signal.throwIfAborted();
+    const idle = [...this.#idle.keys()].findLast((session) => !session.loss());
+    if (idle) {
+      this.#removeIdle(idle);
+      return idle;
+    }
+    const session = this.#waiters.wait(signal);
+    this.#openMore();
+    return session;
+  }
+
+  /** Takes back a session that holds nothing and has no call. */
+  put(session: Session): void {
+    if (session.doubtful || session.loss()) {
+      void this.discard(session);
+    } else if (!this.#waiters.serve(session)) {
+      if (this.#idle.size >= MAX_IDLE) void this.discard(session);
+      else this.#idle.set(session, setTimeout(() => void this.discard(session), this.settings.ttl).unref());
+    }
+  }
+
+  /** Closes a session, with everything that it holds or waits for. It never rejects, and waits only briefly. */
+  async discard(session: Session): Promise<void> {
+    this.#removeIdle(session);
+    const closing = briefly(session.close(this.settings.ttl));
+    this.#closing.add(closing);
+    await closing;
+    this.#closing.delete(closing);
+  }
+
+  /** Ends all sessions. One under which a callback runs is closed only when that has ended (rule K7). */
+  async close(): Promise<void> {
+    const sessions = [...this.#live.values()];
+    for (const session of sessions) session.lose("closed");
+    const ends = sessions.map((session) => session.work ?? this.discard(session));
+    await briefly(Promise.allSettled([...ends, ...this.#closing]));
+    await this.#renewer?.close();
+  }
+
+  #removeIdle(session: Session): void {
+    clearTimeout(this.#idle.get(session));
+    this.#idle.delete(session);
+  }
+
+  #openMore(): void {
+    while (this.#opening < Math.min(this.#waiters.size, MAX_OPENING)) {
+      if (this.#live.size + this.#opening >= MAX_SESSIONS) {
+        const message = `the client has ${MAX_SESSIONS} holds and calls in the cluster; release some first`;
+        if (this.#opening === 0) this.#waiters.rejectAll(new RefusedError(message, "LIMIT", { limit: "sessions" }));
+        return;
+      }
+      this.#opening++;
+      void this.#open()
+        .catch((error: unknown) => this.#waiters.rejectAll(error))
+        .finally(() => {
+          this.#opening--;
+          this.#openMore();
+        });
+    }
+  }
+
+  async #open(): Promise<void> {
+    // The thread runs before the session opens, because its start could take much of a short lease.
+    const renewer = (this.#renewer ??= this.#startRenewer());
+    await renewer.ready;
+    const { ttl } = this.settings;
+    const request = { path: "sessions:open", body: { ttl: duration(ttl), who: this.who() }, signal: this.closed };
+    const { body, began } = await this.transport.send<{ lease?: Lease }>(request);
+    if (!body.lease) throw new CoorddError("open a session: the answer has no lease; check that the endpoints are nodes of coordd");
+
+    const session = new Session(body.lease, Deadline.after(began, ttl), this.transport, renewer);
+    this.#live.set(session.id, session);
+    onAbort(session.signal, () => {
+      this.#live.delete(session.id);
+      if (this.#idle.has(session)) void this.discard(session);
+    });
+    if (renewer !== this.#renewer || this.closed.aborted) session.lose("unrenewed");
+    this.#late = session.loss() ? this.#late + 1 : 0;
+    this.put(session);
+    if (this.#late >= MAX_LATE) throw new UnavailableError(`opening a session takes longer than the ttl of ${ttl} ms; raise it`);
+  }
+
+  #startRenewer(): Renewer {
+    return new Renewer(this.settings, {
+      lost: (ids) => ids.forEach((id) => this.#live.get(id)?.loss()),
+      ended: () => {
+        this.#renewer = undefined;
+        for (const session of this.#live.values()) session.lose("unrenewed");
+      },
+    });
+  }
+}

@@ -1,0 +1,96 @@
+// LockManager.query: what the cluster knows, and the requests that still wait in this client (rule K9).
+
+import type { Calls } from "./calls.js";
+import * as check from "./check.js";
+import type { LockMode } from "./locks.js";
+import type { Description, ObjectPage, Party } from "./protocol.js";
+
+export interface QueryOptions {
+  /** Only the lock with this name. */
+  name?: string | undefined;
+  /** Only the locks whose names begin with this. */
+  prefix?: string | undefined;
+}
+
+/** Who holds an object, or waits for it. */
+export interface Identity {
+  /** The id of the client, or of the session if its client has none. */
+  clientId: string;
+  /** The name of the program, and metadata such as `host` and `pid`. */
+  who: { name: string; metadata: Record<string, string> };
+}
+
+export interface LockInfo extends Identity {
+  name: string;
+  mode: LockMode;
+  /** The fencing token of an exclusive holder; otherwise 0n. */
+  token: bigint;
+  note: string;
+}
+
+/** The cluster lists at most 100 holders and 100 waiting requests of each lock. */
+export interface LockManagerSnapshot {
+  held: LockInfo[];
+  pending: LockInfo[];
+}
+
+/** @internal A request of this client that has no result yet. */
+export interface LocalRequest {
+  mode: LockMode;
+  note: string;
+  ifAvailable: boolean;
+  /** Set once the request has been sent. */
+  sessionId?: string;
+}
+
+/** How many locks are read at a time. */
+const BATCH = 32;
+
+/** @internal */
+export function identityOf({ who, session_id }: Party): Identity {
+  const metadata = who?.metadata ?? {};
+  return { clientId: metadata.client ?? session_id, who: { name: who?.name ?? "", metadata } };
+}
+
+/** @internal */
+export async function snapshot(calls: Calls, options: QueryOptions, local: Map<string, LocalRequest[]>): Promise<LockManagerSnapshot> {
+  const prefix = check.text("prefix", options.prefix ?? "", 256);
+  const candidates =
+    options.name === undefined ? [...(await listLocks(calls, prefix)), ...local.keys()] : [check.name("name", options.name)];
+  const names = [...new Set(candidates)].filter((name) => name.startsWith(prefix));
+  const locks: LockManagerSnapshot[] = [];
+  for (let i = 0; i < names.length; i += BATCH) {
+    const batch = names.slice(i, i + BATCH);
+    const read = async (name: string): Promise<LockManagerSnapshot> =>
+      merge(calls, name, await calls.describe("lock", name), local.get(name) ?? []);
+    locks.push(...(await Promise.all(batch.map(read))));
+  }
+  return { held: locks.flatMap((lock) => lock.held), pending: locks.flatMap((lock) => lock.pending) };
+}
+
+async function listLocks(calls: Calls, prefix: string): Promise<string[]> {
+  const names: string[] = [];
+  const path = `objects?kind=lock&page_size=1000&prefix=${encodeURIComponent(prefix)}`;
+  let token = "";
+  do {
+    const page = await calls.ask<ObjectPage>(`${path}&page_token=${encodeURIComponent(token)}`);
+    names.push(...(page?.objects ?? []).map(({ name }) => name));
+    token = page?.next_page_token ?? "";
+  } while (token !== "");
+  return names;
+}
+
+function merge(calls: Calls, name: string, lock: Description | undefined, local: LocalRequest[]): LockManagerSnapshot {
+  const { holders = [], waiters = [] } = lock ?? {};
+  const infoOf = (party: Party): LockInfo => {
+    return { name, mode: party.shared ? "shared" : "exclusive", ...identityOf(party), token: BigInt(party.token), note: party.note };
+  };
+  // The cluster may still list a request that this client has aborted.
+  const wanted = new Set(local.map(({ sessionId }) => sessionId));
+  const waiting = waiters.filter((party) => identityOf(party).clientId !== calls.clientId || wanted.has(party.session_id));
+  const listed = new Set<string | undefined>([...holders, ...waiters].map((party) => party.session_id));
+  const unlisted = local
+    .filter(({ ifAvailable, sessionId }) => !ifAvailable && !listed.has(sessionId))
+    .map(({ mode, note }) => ({ name, mode, clientId: calls.clientId, who: calls.who(), token: 0n, note }));
+  return { held: holders.map(infoOf), pending: [...waiting.map(infoOf), ...unlisted] };
+}

@@ -1,0 +1,85 @@
+// The program of the worker thread that renews the sessions of one client (rule K6). renewer.ts starts it.
+
+import { parentPort, workerData } from "node:worker_threads";
+import { Deadline, now } from "./deadline.js";
+import type { Lease } from "./protocol.js";
+import type { Settings } from "./settings.js";
+import { Transport } from "./transport.js";
+
+/** A message to the thread. `node` and `cluster` are what the program's thread knows by rule K2. */
+export type Order =
+  | { type: "start"; lease: Lease; memory: SharedArrayBuffer; node: number; cluster: string | undefined }
+  | { type: "stop"; id: string };
+
+/** A message from the thread: the ids of lost sessions. The first one is empty, and says that the thread runs. */
+export type Report = string[];
+
+/** Bounds the number of unanswered requests if the TTL is long. */
+const LONGEST_REQUEST = 60_000;
+
+const settings = workerData as Settings;
+const interval = settings.ttl / 3;
+const patience = Math.min(settings.ttl / 10, 1000);
+const transport = new Transport(settings);
+const sessions = new Map<string, { lease: Lease; deadline: Deadline }>();
+
+/** The latest request, as long as no request has been answered since it began. */
+let unanswered: { node: number; began: number } | undefined;
+let alarm: { at: number; timer: NodeJS.Timeout } | undefined;
+
+/** Makes sure that tick runs after at most this delay. */
+function wakeWithin(delay: number): void {
+  const at = now().monotonic + delay;
+  if (alarm && alarm.at <= at) return;
+  clearTimeout(alarm?.timer);
+  alarm = { at, timer: setTimeout(tick, Math.max(Math.ceil(delay), 0)) };
+}
+
+/** Reports the lost sessions, and sends a request if one is due. */
+function tick(): void {
+  alarm = undefined;
+  const lost: Report = [];
+  let oldest = 0;
+  for (const [id, { deadline }] of sessions) {
+    if (deadline.loss()) lost.push(id);
+    else oldest = Math.max(oldest, deadline.age());
+  }
+  for (const id of lost) sessions.delete(id);
+  if (lost.length > 0) parentPort?.postMessage(lost);
+  if (sessions.size === 0) return;
+
+  const delay = Math.max(interval - oldest, unanswered ? unanswered.began + patience - now().monotonic : 0);
+  if (delay <= 0) void renew();
+  wakeWithin(delay <= 0 ? patience : delay);
+}
+
+async function renew(): Promise<void> {
+  if (unanswered) transport.leave(unanswered.node);
+  const node = transport.current;
+  unanswered = { node, began: now().monotonic };
+  const batch = [...sessions.values()];
+  const request = { path: "sessions:renew", body: { leases: batch.map(({ lease }) => lease) } };
+  const attempt = await transport.attempt(node, request, Math.min(settings.ttl, LONGEST_REQUEST));
+  if (attempt.kind !== "answer") return;
+  const { renewals } = attempt.body as { renewals?: string[] };
+  if (renewals?.length !== batch.length) return;
+  batch.forEach(({ deadline }, i) => {
+    if (renewals[i] === "RENEWAL_RENEWED") deadline.renew(attempt.began);
+    else deadline.lose(renewals[i] === "RENEWAL_REVOKED" ? "revoked" : "over");
+  });
+  unanswered = undefined;
+  wakeWithin(0);
+}
+
+parentPort?.on("message", (order: Order) => {
+  if (order.type === "stop") {
+    sessions.delete(order.id);
+    return;
+  }
+  const deadline = new Deadline(settings.ttl, order.memory);
+  sessions.set(order.lease.session_id, { lease: order.lease, deadline });
+  transport.cluster ??= order.cluster;
+  if (!unanswered) transport.current = order.node;
+  wakeWithin(interval - deadline.age());
+});
+parentPort?.postMessage([] satisfies Report);

@@ -1,0 +1,40 @@
+// Owns the worker thread of renewal-thread.ts.
+
+import { join } from "node:path";
+import { Worker } from "node:worker_threads";
+import { CoorddError, messageOf } from "./errors.js";
+import type { Order, Report } from "./renewal-thread.js";
+import type { Settings } from "./settings.js";
+
+export class Renewer {
+  /** Resolves when the thread runs, and rejects if it cannot start. */
+  readonly ready: Promise<void>;
+  readonly #worker: Worker;
+
+  constructor(settings: Settings, events: { lost(ids: Report): void; ended(): void }) {
+    // The flags of the program, also those in NODE_OPTIONS, could load code into the thread or keep it from starting.
+    this.#worker = new Worker(join(__dirname, "renewal-thread.js"), { workerData: settings, execArgv: [], env: {} });
+    this.ready = new Promise((resolve, reject) => {
+      let cause: unknown = "it was stopped";
+      this.#worker.on("message", (ids: Report) => {
+        resolve();
+        events.lost(ids);
+      });
+      this.#worker.on("error", (error) => (cause = error));
+      this.#worker.on("exit", () => {
+        const advice = "if you use a bundler, keep the package coordd out of the bundle";
+        reject(new CoorddError(`start the thread that renews leases: ${messageOf(cause)}; ${advice}`, { cause }));
+        events.ended();
+      });
+    });
+    this.#worker.unref();
+  }
+
+  send(order: Order): void {
+    this.#worker.postMessage(order);
+  }
+
+  async close(): Promise<void> {
+    await this.#worker.terminate();
+  }
+}

@@ -1,0 +1,118 @@
+// The options of a client, and their defaults from the environment (rule K1).
+
+import { isIPv4 } from "node:net";
+import { basename, resolve } from "node:path";
+import * as check from "./check.js";
+
+/** Times are milliseconds. If `endpoints` is not set, the environment supplies it and the files. */
+export interface ClientOptions {
+  /** `host:port` of the nodes, as a list or separated by commas. Default: `COORD_ENDPOINTS`, or `127.0.0.1:7600`. */
+  endpoints?: string | readonly string[] | undefined;
+  /** How long holds outlast a process that has failed: 500 ms to 24 h. Default: 10 s. */
+  ttl?: number | undefined;
+  /** The name that others see as the holder. Default: the file name of the program. */
+  name?: string | undefined;
+  /** How long a call goes on while no node answers. It may be Infinity. Default: 30 s. */
+  outageLimit?: number | undefined;
+  /** The PEM file of the authority that signed the nodes' certificates. It turns TLS on. Default: `COORD_CACERT`. */
+  caFile?: string | undefined;
+  /** The PEM file of this client's certificate. It turns TLS on. Default: `COORD_CERT`. */
+  certFile?: string | undefined;
+  /** The PEM file of that certificate's key. Default: `COORD_KEY`. */
+  keyFile?: string | undefined;
+  /** A file with a bearer token. Default: `COORD_TOKEN_FILE`. */
+  tokenFile?: string | undefined;
+  /** Use TLS even without `caFile`, with the authorities that Node trusts. */
+  tls?: boolean | undefined;
+  /** Allow connections to other machines without TLS. */
+  insecure?: boolean | undefined;
+  /** The id of the cluster; nodes of other clusters are not used. Default: `COORD_CLUSTER`. */
+  cluster?: string | undefined;
+}
+
+/** @internal */
+export interface Endpoint {
+  address: string;
+  host: string;
+  port: number;
+}
+
+/** @internal Checked options. They are plain data, because the renewal thread gets a copy. */
+export interface Settings extends Pick<ClientOptions, "caFile" | "certFile" | "keyFile" | "tokenFile" | "cluster"> {
+  endpoints: Endpoint[];
+  ttl: number;
+  name: string;
+  outageLimit: number;
+  tls: boolean;
+}
+
+/** @internal */
+export function settingsOf(given: ClientOptions | undefined): Settings {
+  const options = check.options(given);
+  const inherited = (variable: string): string | undefined =>
+    options.endpoints === undefined ? environment(variable) : undefined;
+  const files = {
+    caFile: pathOf("caFile", options.caFile ?? inherited("COORD_CACERT")),
+    certFile: pathOf("certFile", options.certFile ?? inherited("COORD_CERT")),
+    keyFile: pathOf("keyFile", options.keyFile ?? inherited("COORD_KEY")),
+    tokenFile: pathOf("tokenFile", options.tokenFile ?? inherited("COORD_TOKEN_FILE")),
+  };
+  const settings = {
+    ...files,
+    endpoints: parseEndpoints(options.endpoints ?? inherited("COORD_ENDPOINTS") ?? "127.0.0.1:7600"),
+    ttl: check.number("ttl (ms)", options.ttl ?? 10_000, 500, check.DAY),
+    name: check.text("name", options.name ?? basename(process.argv[1] ?? "node"), 1024),
+    outageLimit: check.number("outageLimit (ms)", options.outageLimit ?? 30_000, 0, Infinity),
+    tls: options.tls === true || files.caFile !== undefined || files.certFile !== undefined,
+    cluster: options.cluster ?? environment("COORD_CLUSTER"),
+  };
+  if ((files.certFile === undefined) !== (files.keyFile === undefined)) {
+    throw new TypeError("set both certFile (COORD_CERT) and keyFile (COORD_KEY), or neither");
+  }
+  if (settings.cluster !== undefined && !/^[!-~]+$/.test(check.text("cluster", settings.cluster, 256))) {
+    throw new TypeError(`cluster ${check.show(settings.cluster)} is not an id; coordctl status shows it`);
+  }
+  if (!settings.tls) checkPlainText(settings, options.insecure === true);
+  return settings;
+}
+
+function environment(variable: string): string | undefined {
+  return process.env[variable] || undefined;
+}
+
+/** Returns an absolute path, because the file is read again later, perhaps from another directory. */
+function pathOf(what: string, path: string | undefined): string | undefined {
+  return path === undefined ? undefined : resolve(check.text(what, path, 4096));
+}
+
+function parseEndpoints(endpoints: unknown): Endpoint[] {
+  const list: unknown = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
+  if (!Array.isArray(list) || list.length === 0) {
+    throw new TypeError(`endpoints must name at least one host:port, not ${check.show(endpoints)}`);
+  }
+  return list.map((item) => {
+    const address = check.text("an endpoint", item, 512).trim();
+    const match = /^(?:\[([\da-f:.]+)\]|([\w.-]+)):(\d+)$/i.exec(address);
+    const host = match?.[1] ?? match?.[2];
+    const port = Number(match?.[3]);
+    if (host === undefined || port < 1 || port > 65_535) {
+      throw new TypeError(`the endpoint ${check.show(address)} must be host:port, such as 127.0.0.1:7600`);
+    }
+    return { address, host, port };
+  });
+}
+
+function checkPlainText(settings: Settings, insecure: boolean): void {
+  const remote = settings.endpoints.find(({ host }) => !isLoopback(host))?.address;
+  if (remote === undefined) return;
+  if (settings.tokenFile !== undefined) {
+    throw new TypeError(`a token is never sent to ${remote} without TLS; set caFile (COORD_CACERT) or tls`);
+  }
+  if (!insecure) {
+    throw new TypeError(`${remote} is not on this machine; set caFile (COORD_CACERT) or tls, or insecure to go without TLS`);
+  }
+}
+
+function isLoopback(host: string): boolean {
+  return host.toLowerCase() === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
+}

@@ -1,0 +1,55 @@
+// The option `steal`. The request waits ahead of all others, and the holders' sessions are revoked without `now`.
+// So each holder is told, and keeps the lock until it has stopped or its lease has ended: there are never two.
+
+import type { Call, Calls } from "./calls.js";
+import { isRefusal } from "./errors.js";
+import { sleep, withSignals } from "./waiting.js";
+
+const HIGHEST_PRIORITY = 2 ** 31 - 1;
+const FIRST_PAUSE = 20;
+const LONGEST_PAUSE = 500;
+
+/** Runs the call for a lock, and revokes whoever holds the lock until the call has ended. */
+export function steal<H>(calls: Calls, name: string, call: Call, acquire: (call: Call) => Promise<H>): Promise<H> {
+  return withSignals([call.signal], async (controller) => {
+    let own: string | undefined;
+    const result = acquire({
+      ...call,
+      body: { ...call.body, priority: HIGHEST_PRIORITY },
+      queue: [name, HIGHEST_PRIORITY],
+      signal: controller.signal,
+      onSession: (id) => {
+        own = id;
+        call.onSession?.(id);
+      },
+    });
+    const revoking = revokeHolders(calls, name, () => own, controller.signal).catch((error: unknown) => controller.abort(error));
+    try {
+      return await result;
+    } finally {
+      controller.abort();
+      await revoking;
+    }
+  });
+}
+
+/** Ends only with an error or with the signal. It looks again and again, because another steal may be served first. */
+async function revokeHolders(calls: Calls, name: string, own: () => string | undefined, signal: AbortSignal): Promise<never> {
+  const revoked = new Set<string>();
+  for (let pause = FIRST_PAUSE; ; pause = Math.min(2 * pause, LONGEST_PAUSE)) {
+    await sleep(pause, signal);
+    if (own() === undefined) continue;
+    const lock = await calls.describe("lock", name, signal);
+    // Until the request is in the queue, a revocation would only pass the lock to the next waiter.
+    if (!lock?.waiters.some((waiter) => waiter.session_id === own())) continue;
+    for (const { session_id } of lock.holders) {
+      if (session_id === own() || revoked.has(session_id)) continue;
+      try {
+        await calls.ask("sessions:revoke", { session_id }, signal);
+        revoked.add(session_id);
+      } catch (error) {
+        if (!isRefusal(error, "UNKNOWN_OUTCOME")) throw error;
+      }
+    }
+  }
+}

@@ -1,0 +1,128 @@
+// Tools for waiting. No socket, thread or other timer of this package keeps the process alive: only
+// keepAlive and `briefly` do.
+
+import { setTimeout as delay } from "node:timers/promises";
+
+/** How long a program waits for a release or a close, which then continues in the background (rule K10). */
+const BRIEF_WAIT = 2000;
+
+export function ignore(): void {}
+
+/** Keeps the process alive until the returned function is called. */
+export function keepAlive(): () => void {
+  const timer = setInterval(ignore, 2 ** 30);
+  return () => clearInterval(timer);
+}
+
+/** Waits until the work has ended in any way, but at most two seconds. */
+export function briefly(work: Promise<unknown>): Promise<void> {
+  return new Promise((resolve) => {
+    const done = (): void => {
+      clearTimeout(timer);
+      resolve();
+    };
+    const timer = setTimeout(done, BRIEF_WAIT);
+    work.then(done, done);
+  });
+}
+
+export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  const timer = new AbortController();
+  const forget = onAbort(signal, () => timer.abort());
+  await delay(ms, undefined, { signal: timer.signal, ref: false }).catch(ignore);
+  forget();
+  signal?.throwIfAborted();
+}
+
+const listeners = new WeakMap<AbortSignal, Set<() => void>>();
+
+/**
+ * Calls the listener when the signal aborts, or now if it has, and returns a function that removes it.
+ * All listeners of a signal share one registration, because Node warns about more than ten.
+ */
+export function onAbort(signal: AbortSignal | undefined, listener: (reason: unknown) => void): () => void {
+  if (signal?.aborted) listener(signal.reason);
+  if (!signal || signal.aborted) return ignore;
+  const all = listeners.get(signal) ?? new Set();
+  if (!listeners.has(signal)) {
+    listeners.set(signal, all);
+    signal.addEventListener("abort", () => all.forEach((call) => call()), { once: true });
+  }
+  const call = (): void => listener(signal.reason);
+  all.add(call);
+  return () => all.delete(call);
+}
+
+/** Runs work with a controller that also aborts when one of the signals does. */
+export async function withSignals<T>(
+  signals: (AbortSignal | undefined)[],
+  work: (controller: AbortController) => Promise<T>,
+): Promise<T> {
+  const controller = new AbortController();
+  const forget = signals.map((signal) => onAbort(signal, (reason) => controller.abort(reason)));
+  try {
+    return await work(controller);
+  } finally {
+    forget.forEach((call) => call());
+  }
+}
+
+/** Callers that wait for a value each, and are served in order. */
+export class Waiters<T> {
+  readonly #waiters = new Set<{ resolve(value: T): void; reject(error: unknown): void; forget(): void }>();
+
+  get size(): number {
+    return this.#waiters.size;
+  }
+
+  /** Waits to be served, or rejects with the reason of the signal. */
+  wait(signal?: AbortSignal): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const waiter = { resolve, reject, forget: ignore };
+      this.#waiters.add(waiter);
+      waiter.forget = onAbort(signal, (reason) => {
+        this.#waiters.delete(waiter);
+        reject(reason);
+      });
+    });
+  }
+
+  /** Serves the first waiter, and reports whether there was one. */
+  serve(value: T): boolean {
+    const [first] = this.#waiters;
+    if (!first) return false;
+    this.#waiters.delete(first);
+    first.forget();
+    first.resolve(value);
+    return true;
+  }
+
+  rejectAll(error: unknown): void {
+    for (const waiter of this.#waiters) {
+      waiter.forget();
+      waiter.reject(error);
+    }
+    this.#waiters.clear();
+  }
+}
+
+/** Lets a limited number of callers in, in order. */
+export class Gate {
+  readonly waiters = new Waiters<undefined>();
+  #inside = 0;
+
+  constructor(private readonly limit: number) {}
+
+  get empty(): boolean {
+    return this.#inside === 0;
+  }
+
+  async enter(signal?: AbortSignal): Promise<void> {
+    if (this.#inside < this.limit) this.#inside++;
+    else await this.waiters.wait(signal);
+  }
+
+  leave(): void {
+    if (!this.waiters.serve(undefined)) this.#inside--;
+  }
+}
