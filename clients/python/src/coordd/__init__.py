@@ -1,0 +1,41 @@
+"""Locks, semaphores, events, conditions, barriers, queues, elections and rate limits across machines.
+
+`Client` has the names and meanings of `threading`, and `AsyncClient` those of `asyncio`:
+
+    with coordd.Client() as client, client.lock("orders/42") as hold:
+        print("my fencing token is", hold.token)
+
+The classes of `AsyncClient` are in `coordd.aio`. `coordd.fence` lets a database refuse late writes.
+"""
+
+from importlib import metadata as _metadata
+
+from .aio import AsyncClient
+from .errors import (
+    ClientClosed,
+    Error,
+    HoldLost,
+    NotAcquired,
+    OutcomeUnknown,
+    QueueClosed,
+    ReentrantUse,
+    Refused,
+    StaleToken,
+    Unavailable,
+)
+from .holder import Holder
+from .sync.client import Client
+from .sync.hold import Delivery, Hold, Leadership
+from .sync.locks import Condition, Lock, Semaphore
+from .sync.objects import Barrier, Election, Event, Limiter, Queue
+
+try:
+    __version__ = _metadata.version("coordd")
+except _metadata.PackageNotFoundError:  # the package runs from its sources
+    __version__ = "0.0.0"
+
+__all__ = [
+    "AsyncClient", "Barrier", "Client", "ClientClosed", "Condition", "Delivery", "Election", "Error", "Event", "Hold",
+    "HoldLost", "Holder", "Leadership", "Limiter", "Lock", "NotAcquired", "OutcomeUnknown", "Queue", "QueueClosed",
+    "ReentrantUse", "Refused", "Semaphore", "StaleToken", "Unavailable",
+]

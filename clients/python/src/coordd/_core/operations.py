@@ -1,0 +1,259 @@
+"""The calls of each primitive. They run in the client's thread."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+from dataclasses import dataclass
+from typing import Any
+
+from ..errors import Error, HoldLost, NotAcquired, QueueClosed, Refused
+from ..holder import Holder
+from .calls import RELEASE_WAIT, Call, Calls, SessionLost
+from .grant import Grant
+from .nodes import Json, format_duration, parse_duration
+from .waiting import Deadline, Stopped, within
+
+_MAX_REQUESTS_IN_DOUBT = 100  # fewer than the cluster remembers of a session
+
+
+def encode(data: bytes) -> str:
+    """Return bytes as the API has them."""
+    return base64.b64encode(data).decode()
+
+
+async def describe(calls: Calls, kind: str, name: str) -> Json:
+    """Return the description of an object, which is empty if there is none."""
+    answer = await calls.read("objects:describe", kind=kind, name=name)
+    return dict(answer["description"]) if answer else {}
+
+
+@dataclass(frozen=True)
+class Holdable:
+    """A lock, a semaphore or an election, and the call that acquires it."""
+
+    kind: str
+    name: str
+    path: str
+    fields: Json
+
+    @property
+    def what(self) -> str:
+        """Name the object in errors."""
+        return f"{self.kind} {self.name}"
+
+    async def acquire(self, calls: Calls, deadline: Deadline) -> Grant | None:
+        """Return the grant, or None at the deadline."""
+        queue = (self.kind, self.name, self.fields.get("group"))
+        return await calls.hold(Call(self.what, self.path, self.fields, deadline, queue))
+
+    async def require(self, calls: Calls, timeout: float | None) -> Grant:
+        """Return the grant, or raise NotAcquired with the holders."""
+        if grant := await self.acquire(calls, Deadline(timeout)):
+            return grant
+        holders = []
+        with contextlib.suppress(Error, Stopped):
+            holders = await within(self.holders(calls), RELEASE_WAIT)
+        held_by = f": held by {', '.join(map(str, holders[:3]))}" if holders else ""
+        held_by += f" and {len(holders) - 3} more" if len(holders) > 3 else ""
+        raise NotAcquired(f"{self.what}: not acquired within {timeout} s{held_by}", holders=holders)
+
+    async def holders(self, calls: Calls) -> list[Holder]:
+        """Return up to 100 holders."""
+        return [_holder(party) for party in (await describe(calls, self.kind, self.name)).get("holders", [])]
+
+    async def is_taken(self, calls: Calls) -> bool:
+        """Report whether a lock has a holder, or a semaphore no free permit."""
+        state = await describe(calls, self.kind, self.name)
+        if self.kind == "semaphore":
+            return bool(state) and int(state["held"]) >= int(state["limit"])
+        return bool(state.get("holders"))
+
+
+def _holder(party: Json) -> Holder:
+    who = party.get("who") or {}
+    metadata = who.get("metadata") or {}
+    pid = metadata.get("pid", "")
+    return Holder(
+        name=who.get("name", ""), host=metadata.get("host", ""), pid=int(pid) if pid.isdecimal() else 0,
+        session_id=int(party.get("session_id", 0)), token=int(party.get("token", 0)), shared=party.get("shared", False),
+        note=party.get("note", ""), value=party.get("value", ""), held_for=parse_duration(party.get("for")),
+    )
+
+
+async def leader(calls: Calls, name: str) -> Holder | None:
+    """Return the leader of an election, or None."""
+    answer = await calls.read("elections:leader", name=name)
+    return _holder({**answer["leader"], "value": answer["value"], "token": answer["term"]}) if answer else None
+
+
+async def await_signal(calls: Calls, name: str, lock: Holdable, held: Grant, deadline: Deadline) -> tuple[Grant, bool]:
+    """Release a lock, wait for a signal and lock again. Return the new grant, and False if the deadline has passed.
+
+    If a signal may have been missed, this returns True without one.
+    """
+    held.check()
+    if not held.end():
+        raise held.error()
+    session, timed_out = held.session, False
+    # A late copy of an old request must not outlast the cluster's memory of it (rule K4).
+    if not session.in_doubt or session.requests < _MAX_REQUESTS_IN_DOUBT:
+        fields = {"name": name, "lock": lock.name, "hold": held.request_id, "note": lock.fields["note"]}
+        call = Call(f"condition {name}", "conds:await", fields, deadline, can_try=False)
+        try:
+            return calls.grant(lock.what, session, *await calls.ask(session, call, changes=False)), True
+        except (SessionLost, Refused) as failure:
+            timed_out = isinstance(failure, Refused) and failure.reason == "TIMED_OUT"
+            if isinstance(failure, Refused) and not timed_out:
+                calls.sessions.drop(session)
+                raise
+        except BaseException:
+            calls.sessions.drop(session)
+            raise
+    calls.sessions.drop(session)
+    return await lock.require(calls, None), not timed_out
+
+
+async def lock_again(calls: Calls, lock: Holdable, held: Grant) -> Grant:
+    """Acquire the lock after `await_signal` was abandoned, whether it had begun or not."""
+    calls.abandon(held)
+    return await lock.require(calls, None)
+
+
+async def signal(calls: Calls, name: str, count: int | None) -> None:
+    """Wake that many waiters of a condition, or all of them."""
+    call = Call(f"condition {name}", "conds:broadcast" if count is None else "conds:signal", {"name": name})
+    for _ in range(1 if count is None else count):
+        answer = await calls.change(call)
+        if not answer or not int(answer["woken"]):
+            break
+
+
+@dataclass(frozen=True)
+class Once:
+    """A result that is stored once, and for which others wait. An event is set while its once has a result."""
+
+    what: str
+    name: str
+
+    async def wait(self, calls: Calls, deadline: Deadline) -> bytes | None:
+        """Return the result, or None at the deadline."""
+        grant = await calls.hold(Call(self.what, "onces:begin", {"name": self.name, "result_only": True}, deadline))
+        return self._result(calls, grant) if grant else None
+
+    async def begin(self, calls: Calls) -> Grant | bytes:
+        """Return the result, or the right to store it."""
+        grant = None
+        while not grant:
+            grant = await calls.hold(Call(self.what, "onces:begin", {"name": self.name}, Deadline(None)))
+        return grant if grant.token else self._result(calls, grant)
+
+    async def complete(self, calls: Calls, run: Grant, result: bytes, keep: float = 0) -> bool:
+        """Store the result for `keep` seconds, or for good. Return False if the right to do so is lost."""
+        fields = {"run": run.request_id, "result": encode(result), "keep": format_duration(keep)}
+        try:
+            await calls.change_hold(run, "onces:complete", fields)
+            calls.finish(run)
+            return True
+        except HoldLost:
+            return False
+        finally:
+            calls.abandon(run)
+
+    async def store(self, calls: Calls, result: bytes, keep: float = 0) -> bytes:
+        """Store the result unless there is one. Return the result that counts."""
+        while isinstance(begun := await self.begin(calls), Grant):
+            if await self.complete(calls, begun, result, keep):
+                return result
+        return begun
+
+    async def is_done(self, calls: Calls) -> bool:
+        """Report whether there is a result."""
+        state = (await describe(calls, "once", self.name)).get("state")
+        return state in ("OBJECT_STATE_ONCE_DONE", "OBJECT_STATE_ONCE_PANICKED")
+
+    async def delete(self, calls: Calls) -> None:
+        """Delete the result. A once that is in use or does not exist has none."""
+        try:
+            await calls.change(Call(self.what, "objects:delete", {"kind": "KIND_ONCE", "name": self.name}))
+        except Refused as refusal:
+            if refusal.reason != "NOT_FOUND":
+                raise
+
+    @staticmethod
+    def _result(calls: Calls, grant: Grant) -> bytes:
+        calls.finish(grant)
+        return base64.b64decode(grant.answer.get("result", ""))
+
+
+@dataclass(frozen=True)
+class Channel:
+    """A channel of JSON elements that are acknowledged."""
+
+    name: str
+    capacity: int
+
+    async def put(self, calls: Calls, element: bytes, delay: float, deadline: Deadline) -> bool:
+        """Send an element. Return False if there is no room by the deadline."""
+        call = self._call("send", deadline, element=encode(element))
+        if delay:
+            call.fields["delay"] = format_duration(delay)
+        try:
+            return await calls.change(call) is not None
+        except Refused as refusal:
+            raise self._error(refusal) from None
+
+    async def get(self, calls: Calls, deadline: Deadline) -> Grant | None:
+        """Receive an element, or None at the deadline."""
+        try:
+            return await calls.hold(self._call("receive", deadline, acknowledge=True))
+        except Refused as refusal:
+            raise self._error(refusal) from None
+
+    async def close(self, calls: Calls) -> None:
+        """Close the channel unless it is closed."""
+        try:
+            await calls.change(self._call("close"))
+        except Refused as refusal:
+            if refusal.reason != "CLOSED":
+                raise
+
+    async def set_retry_policy(self, calls: Calls, policy: Json) -> None:
+        """Replace the retry policy."""
+        await calls.change(self._call("setretrypolicy", policy=policy))
+
+    async def size(self, calls: Calls) -> int:
+        """Return the number of elements that can be received now."""
+        state = await describe(calls, "chan", self.name)
+        unavailable = sum(int(state.get(field, 0)) for field in ("unacknowledged", "delayed", "set_aside"))
+        return int(state.get("held", 0)) - unavailable
+
+    async def is_full(self, calls: Calls) -> bool:
+        """Report whether the elements fill the capacity."""
+        state = await describe(calls, "chan", self.name)
+        return 0 < int(state.get("limit", 0)) <= int(state["held"]) if state else False
+
+    def _call(self, verb: str, deadline: Deadline | None = None, **more: Any) -> Call:
+        fields = {"name": self.name, "capacity": self.capacity, "codec": "json", **more}
+        return Call(f"queue {self.name}", f"channels:{verb}", fields, deadline, ("chan", self.name, verb))
+
+    def _error(self, refusal: Refused) -> Error:
+        return QueueClosed(f"queue {self.name}: it is closed") if refusal.reason == "CLOSED" else refusal
+
+
+async def settle(calls: Calls, delivery: Grant, verb: str, **fields: Any) -> None:
+    """Acknowledge a delivery or reject it. After Refused it is still held, and otherwise it has ended."""
+    try:
+        await calls.change_hold(delivery, f"channels:{verb}", {"delivery": delivery.request_id, **fields})
+    except Refused:
+        raise
+    except BaseException:
+        calls.abandon(delivery)
+        raise
+    calls.finish(delivery)
+
+
+async def take_tokens(calls: Calls, name: str, bucket: Json, count: int, deadline: Deadline) -> bool:
+    """Take tokens of a limiter. Return False if it does not have them by the deadline."""
+    fields = {"name": name, "bucket": bucket, "count": count}
+    return await calls.change(Call(f"limiter {name}", "limiters:take", fields, deadline, ("limiter", name))) is not None

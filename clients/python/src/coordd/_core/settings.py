@@ -1,0 +1,144 @@
+"""The settings of a client, from its arguments and the environment (rule K1)."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+import re
+import ssl
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Generic, TypeVar, Union
+
+T = TypeVar("T")
+File = Union[str, "os.PathLike[str]", None]
+
+_ENDPOINT = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9_.-]+)):([0-9]{1,5})")
+_HEADER_VALUE = re.compile(r"[!-~]{1,4096}")
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """The client port of a node."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        """Return host:port."""
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    def is_loopback(self) -> bool:
+        """Report whether the node is on this machine."""
+        try:
+            return ipaddress.ip_address(self.host).is_loopback
+        except ValueError:
+            return self.host == "localhost"
+
+
+@dataclass(frozen=True)
+class Settings:
+    """Checked settings. Times are seconds. `tls` and `token` return the present content of their files."""
+
+    endpoints: Sequence[Endpoint]
+    ttl: float
+    name: str
+    outage_limit: float
+    cluster: str
+    tls: Callable[[], ssl.SSLContext] | None
+    token: Callable[[], str] | None
+
+
+def parse_endpoints(endpoints: str | Sequence[str]) -> list[Endpoint]:
+    """Parse a list of host:port, or a text with commas between them."""
+    parsed = []
+    for text in endpoints.split(",") if isinstance(endpoints, str) else endpoints:
+        match = _ENDPOINT.fullmatch(text.strip())
+        if not match or not 0 < int(match[3]) < 65536:
+            raise ValueError(f"endpoint {text!r} is not host:port; write it like 127.0.0.1:7600")
+        parsed.append(Endpoint(match[1] or match[2], int(match[3])))
+    if not parsed:
+        raise ValueError("there is no endpoint; name at least one node, like 127.0.0.1:7600")
+    return list(dict.fromkeys(parsed))
+
+
+def check(settings: Settings, insecure: bool) -> Settings:
+    """Return the settings, or raise ValueError."""
+    if not 0.5 <= settings.ttl <= 86_400:
+        raise ValueError(f"ttl is {settings.ttl}; choose 0.5 to 86,400 seconds")
+    if not settings.outage_limit > 0:
+        raise ValueError(f"outage_limit is {settings.outage_limit}; choose more than 0 seconds, or math.inf")
+    if settings.cluster and not _HEADER_VALUE.fullmatch(settings.cluster):
+        raise ValueError(f"cluster {settings.cluster!r} is not the id of a cluster; coordctl status shows the id")
+    for endpoint in settings.endpoints:
+        if settings.tls or endpoint.is_loopback():
+            continue
+        if settings.token:
+            raise ValueError(f"endpoint {endpoint} is on another machine, and a token needs TLS there; set ca_file")
+        if not insecure:
+            raise ValueError(f"endpoint {endpoint} is on another machine, and there is no TLS; "
+                             "set ca_file or COORD_CACERT, or insecure=True in a network that you trust")
+    return settings
+
+
+def tls_source(
+    given: ssl.SSLContext | None, ca_file: File, cert_file: File, key_file: File
+) -> Callable[[], ssl.SSLContext] | None:
+    """Return the source of the TLS context, or None if there is neither a context nor a file."""
+    if given:
+        fixed = given
+        return lambda: fixed
+    if bool(cert_file) != bool(key_file):
+        raise ValueError("a certificate needs its key; set both cert_file and key_file, or COORD_CERT and COORD_KEY")
+
+    def load() -> ssl.SSLContext:
+        context = ssl.create_default_context(cafile=ca_file or None)
+        context.set_alpn_protocols(["http/1.1"])
+        if cert_file:
+            context.load_cert_chain(cert_file, key_file)
+        return context
+
+    files = [Path(file) for file in (ca_file, cert_file, key_file) if file]
+    return _Reloading(files, load).get if files else None
+
+
+def token_from_file(file: File) -> Callable[[], str] | None:
+    """Return the source of the bearer token, or None if no file is named."""
+    if not file:
+        return None
+    path = Path(file).absolute()
+
+    def load() -> str:
+        with path.open(encoding="utf-8-sig") as text:
+            token = text.read(8192).strip()
+        if not _HEADER_VALUE.fullmatch(token):
+            raise ValueError("it does not contain one token; coordctl token new creates one")
+        return token
+
+    return _Reloading([path], load).get
+
+
+class _Reloading(Generic[T]):
+    """A value that is loaded again when its files change. If that fails, the last good value stays."""
+
+    def __init__(self, files: Sequence[Path], load: Callable[[], T]) -> None:
+        self._files = files
+        self._load = load
+        try:
+            self._versions = self._stat()
+            self._value = load()
+        except (OSError, ValueError) as error:
+            raise ValueError(f"read {', '.join(map(str, files))}: {error}") from error
+
+    def get(self) -> T:
+        try:
+            versions = self._stat()
+            if versions != self._versions:
+                self._value, self._versions = self._load(), versions
+        except (OSError, ValueError):
+            pass  # for example, the certificate is replaced already, but its key is not
+        return self._value
+
+    def _stat(self) -> list[tuple[int, int, int]]:
+        return [(status.st_ino, status.st_mtime_ns, status.st_size) for status in map(os.stat, self._files)]

@@ -1,0 +1,72 @@
+"""Interrupts the thread that works under a lost hold, as Ctrl-C interrupts the main thread.
+
+The interpreter raises the exception before the thread's next instruction. A thread has at most one interrupt under
+way, so that the loss of several holds does not interrupt its `finally` blocks too.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import threading
+
+from .._core.grant import Grant
+
+
+class Interrupted(BaseException):
+    """A hold is lost. `except Exception` does not catch this, and the hold's `with` block turns it into HoldLost."""
+
+
+class _ThreadState:
+    def __init__(self) -> None:
+        self.thread = threading.current_thread()
+        self.mutex = threading.RLock()
+        self.guards: list[Guard] = []  # those that may interrupt, the outermost first
+        self.cause: Guard | None = None  # the guard whose interrupt is under way
+
+
+_local = threading.local()
+
+
+class Guard:
+    """Interrupts the thread that made it when a grant is lost."""
+
+    def __init__(self, grant: Grant) -> None:
+        """Prepare the guard of the present thread."""
+        self._grant = grant
+        self._state: _ThreadState = vars(_local).setdefault("state", _ThreadState())
+
+    def arm(self) -> None:
+        """Allow the interrupt."""
+        with self._state.mutex:
+            self._state.guards.append(self)
+        self._grant.listen(self._fire)
+
+    def disarm(self) -> None:
+        """Prevent the interrupt. One that was sent just before may be raised here."""
+        with self._state.mutex:
+            if self in self._state.guards:
+                self._state.guards.remove(self)
+        self._grant.forget(self._fire)
+
+    def leave(self, error: BaseException | None) -> bool:
+        """End the guarded block, which has raised `error`. Report whether an interrupt must go on to an outer block."""
+        try:
+            self.disarm()
+        except Interrupted as late:
+            error = late
+            self.disarm()
+        state = self._state
+        with state.mutex:
+            if state.cause is self:
+                state.cause = next((outer for outer in state.guards if outer._grant.loss()), None)
+                return state.cause is not None
+            return state.cause is not None and isinstance(error, Interrupted)
+
+    def _fire(self) -> None:
+        state = self._state
+        with state.mutex:
+            # The id of a thread that has ended may belong to another one. Only CPython has this function.
+            if self in state.guards and not state.cause and state.thread.is_alive() and hasattr(ctypes, "pythonapi"):
+                state.cause = self
+                thread_id = ctypes.c_ulong(state.thread.ident or 0)
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(thread_id, ctypes.py_object(Interrupted))

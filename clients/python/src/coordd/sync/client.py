@@ -1,0 +1,78 @@
+"""The client for threads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from .._core.shared import BaseClient, lock_target, semaphore_target
+from .hold import Hold
+from .locks import Condition, Lock, Semaphore
+from .objects import Barrier, Election, Event, Limiter, Queue
+
+
+class Client(BaseClient[Hold]):
+    """A client of one cluster. Make one for the whole program; any thread may use it, and so may a forked child.
+
+    Its methods make objects without asking the cluster. A name has 1 to 256 bytes and means the same object in all
+    processes and languages. With `interrupt=False`, the loss of a hold does not interrupt its `with` block.
+    """
+
+    def __enter__(self) -> Client:
+        """Return the client."""
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Close the client."""
+        self.close()
+
+    def close(self) -> None:
+        """Release everything, and stop the client's thread. Holds count as lost. This also happens at exit."""
+        self._runner.close()
+
+    def lock(
+        self, name: str, *, shared: bool = False, timeout: float | None = None, note: str = "", interrupt: bool = True
+    ) -> Lock:
+        """Return a lock. Holders of a `shared` lock exclude only those of an exclusive one.
+
+        `with` waits for `timeout` seconds, or for ever. Others see the `note` while this client holds or waits.
+        """
+        return Lock(self._runner, self._holdings, lock_target(name, shared, note), timeout, interrupt)
+
+    def semaphore(
+        self, name: str, value: int = 1, *, group: str = "", timeout: float | None = None, note: str = "",
+        interrupt: bool = True,
+    ) -> Semaphore:
+        """Return a semaphore with `value` permits. The cluster keeps the first value, and refuses other ones.
+
+        Waiters of different groups, such as tenants, take turns. `timeout` and `note` are as for `lock`.
+        """
+        return Semaphore(self._runner, self._holdings, semaphore_target(name, value, group, note), timeout, interrupt)
+
+    def condition(self, name: str, lock: Lock | None = None) -> Condition:
+        """Return a condition. Its default lock has the same name."""
+        return Condition(self._runner, name, self.lock(name) if lock is None else lock)
+
+    def event(self, name: str) -> Event:
+        """Return an event."""
+        return Event(self._runner, name)
+
+    def barrier(
+        self, name: str, parties: int, action: Callable[[], object] | None = None, timeout: float | None = None
+    ) -> Barrier:
+        """Return a barrier, whose name has at most 231 bytes. The last party to arrive runs its `action`.
+
+        `timeout` is the default of `Barrier.wait`. The cluster keeps the first number of parties, and refuses others.
+        """
+        return Barrier(self._runner, name, parties, action, timeout)
+
+    def queue(self, name: str, maxsize: int = 0, *, interrupt: bool = True) -> Queue:
+        """Return a queue for `maxsize` elements, by default 65,536. All its users must name the same size."""
+        return Queue(self._runner, name, maxsize, interrupt)
+
+    def election(self, name: str, *, interrupt: bool = True) -> Election:
+        """Return an election."""
+        return Election(self._runner, name, interrupt)
+
+    def limiter(self, name: str, rate: float, burst: int = 1) -> Limiter:
+        """Return a limiter that gains `rate` tokens a second, up to `burst`. All its users must name the same ones."""
+        return Limiter(self._runner, name, rate, burst)
