@@ -289,6 +289,17 @@ func (f *forwarder) cutOthers(leader string) {
 	}
 }
 
+// cutWaits ends the unary calls that may wait with the error why. They go on waiting in the cluster.
+func (f *forwarder) cutWaits(why error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for c := range f.calls {
+		if c.to.use == useWait {
+			c.cancel(why)
+		}
+	}
+}
+
 // moved is the error of a call that ends because another node leads.
 func (c *forwardedCall) moved() error {
 	if c.to.use == useStream {

@@ -137,6 +137,36 @@ func TestIsolatedLeaderEndsForwardedStreams(t *testing.T) {
 	})
 }
 
+// A call that waits through a follower ends soon after the follower has lost its leader, and keeps its
+// place in the cluster.
+func TestLostLeaderEndsForwardedWaits(t *testing.T) {
+	runEach(t, map[string]func(c *raftCluster, leader, follower int){
+		"leader hands over": func(c *raftCluster, leader, _ int) { c.stopNode(c.nodes[leader]) },
+		"leader crashes":    func(c *raftCluster, leader, _ int) { c.crash(leader) },
+		"leader is silent":  func(c *raftCluster, leader, _ int) { c.network.Isolate(c.nodes[leader].id) },
+		"no majority is left": func(c *raftCluster, leader, follower int) {
+			c.network.Isolate(c.nodes[leader].id)
+			c.network.Isolate(c.nodes[3-leader-follower].id)
+		},
+	}, func(t *testing.T, fault func(c *raftCluster, leader, follower int)) {
+		c := startCluster(t)
+		leader := c.leader()
+		follower := (leader + 1) % 3
+		a, b := newUnaryClient(t, c.conns[follower]), newUnaryClient(t, c.conns[follower])
+		a.mustLock("1", "x")
+		blocked := b.startLock("1", "x")
+		awaitWaiters(t, c.nodes[follower].replica, lockObject("x"), 1)
+		begin := time.Now()
+		fault(c, leader, follower)
+		err := (<-blocked).err
+		if d := time.Since(begin); d > 3*time.Second || status.Code(err) != codes.Unavailable {
+			t.Errorf("the call ended after %v with %v, want UNAVAILABLE within 3s", d, err)
+		}
+		awaitWaiters(t, c.nodes[follower].replica, lockObject("x"), 1)
+		c.network.Heal()
+	})
+}
+
 func TestStoppedFollowerEndsForwardedStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t)

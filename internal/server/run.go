@@ -71,7 +71,7 @@ func (s *Server) run(ctx context.Context) error {
 // leaderTasks are the goroutines that run began for the present leadership.
 type leaderTasks struct {
 	leadership    raftstore.Leadership
-	cancelLookup  context.CancelFunc // stops the lookup of the leader's address
+	cancelLookup  context.CancelFunc // stops the lookup of the leader's address, or the wait for a leader
 	cancelLeading context.CancelFunc // stops the goroutines that only a leader has
 }
 
@@ -117,12 +117,26 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 		c.cancelLookup()
 		c.cancelLookup = nil
 	}
-	if to.LeaderID != "" {
-		s.telemetry.RecordLeaderChange()
-		s.forward.cutOthers(to.LeaderID)
-		var lookup context.Context
-		lookup, c.cancelLookup = context.WithCancel(ctx)
-		s.running.Go(func() { s.leadership.LookUp(lookup, to.LeaderID) })
+	var lookup context.Context
+	lookup, c.cancelLookup = context.WithCancel(ctx)
+	if to.LeaderID == "" {
+		s.running.Go(func() { s.cutWaitsWithoutLeader(lookup) })
+		return
+	}
+	s.telemetry.RecordLeaderChange()
+	s.forward.cutOthers(to.LeaderID)
+	s.running.Go(func() { s.leadership.LookUp(lookup, to.LeaderID) })
+}
+
+// cutWaitsWithoutLeader ends the forwarded calls that wait, unless ctx ends within leaderWait because
+// there is a leader again. This node may be cut off from the others, and would then not hear of a grant.
+func (s *Server) cutWaitsWithoutLeader(ctx context.Context) {
+	limit := time.NewTimer(leaderWait)
+	defer limit.Stop()
+	select {
+	case <-limit.C:
+		s.forward.cutWaits(apierror.SafeToRetry("forwarded call", "this node has lost contact with the leader"))
+	case <-ctx.Done():
 	}
 }
 
