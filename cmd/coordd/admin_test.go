@@ -27,10 +27,13 @@ func TestAdminPort(t *testing.T) {
 		t.Helper()
 		code, body := ask("/v1/status")
 		var parsed struct {
-			Error struct{ Status, Message string }
+			Error struct {
+				Status, Message string
+				Repeat          bool
+			}
 		}
 		err := json.Unmarshal([]byte(body), &parsed)
-		if e := parsed.Error; err != nil || code != 503 || e.Status != "UNAVAILABLE" || !strings.HasPrefix(e.Message, "node: not ready: "+why+"; ") {
+		if e := parsed.Error; err != nil || code != 503 || !e.Repeat || e.Status != "UNAVAILABLE" || !strings.HasPrefix(e.Message, "node: not ready: "+why+"; ") {
 			t.Errorf("the API answered %d, %v: %s", code, err, body)
 		}
 	}

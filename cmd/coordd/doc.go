@@ -7,6 +7,7 @@
 //	readiness.go      whether the node can be used, for /readyz and the log
 //	singlecluster.go  nodes that formed a cluster by themselves before they were configured
 //	raft.go, etcd.go  the engines that replicate the log
+//	clientport.go     gRPC and JSON on the client port; admin.go has the admin port
 //	redis.go          the port for Redis clients
 //	dev.go            a whole cluster in one process
 //	snapshot.go       a backup from the data of a stopped node

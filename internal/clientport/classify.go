@@ -94,7 +94,8 @@ func (c *conn) handshake(ctx context.Context, conf *tls.Config) (offered []strin
 }
 
 // peekRequest reports whether the first request of an HTTP/2 connection is something other than gRPC.
-// A connection without a request in time is gRPC's: only gRPC clients connect before they have one.
+// If no request comes in time, it tells the client to connect again when it has one: a guess could
+// leave a connection to the wrong server in the client's pool.
 //
 // Many clients send no request before they have the server's settings, so peekRequest sends an empty
 // SETTINGS frame. It removes the client's acknowledgement, which the HTTP server would take for a
@@ -116,8 +117,8 @@ func (c *conn) peekRequest() (isHTTP bool, err error) {
 	for acknowledged := false; !isHTTP || !acknowledged; {
 		start := ahead.Len()
 		frame, err := framer.ReadFrame()
-		if errors.Is(err, os.ErrDeadlineExceeded) && !isHTTP {
-			return false, nil
+		if errors.Is(err, os.ErrDeadlineExceeded) && c.SetDeadline(time.Now().Add(time.Second)) == nil {
+			_ = framer.WriteGoAway(0, http2.ErrCodeNo, nil) // says that no request was processed
 		}
 		if err != nil {
 			return false, err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"sync"
 )
 
 // A conn is a connection whose first bytes were read ahead. Read returns them again.
@@ -45,7 +46,8 @@ func (c securedConn) ConnectionState() tls.ConnectionState { return *c.state }
 type stateKey struct{}
 
 // Configure prepares a server for the listener from Port.HTTP: it serves HTTP/1 and HTTP/2, and its
-// requests have the TLS state of their connection. Set the server's Handler first.
+// requests have the TLS state of their connection. Its Shutdown does not wait for connections that have
+// not sent a request. Set the server's Handler first.
 func Configure(s *http.Server) {
 	s.Protocols = new(http.Protocols)
 	s.Protocols.SetHTTP1(true)
@@ -56,10 +58,29 @@ func Configure(s *http.Server) {
 		}
 		return ctx
 	}
+	closeUnusedAtShutdown(s)
 	next := s.Handler
 	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		withState := *r
 		withState.TLS, _ = r.Context().Value(stateKey{}).(*tls.ConnectionState)
 		next.ServeHTTP(w, &withState)
+	})
+}
+
+// closeUnusedAtShutdown closes connections without a first request when s shuts down. By itself, s
+// closes only those that are idle after a request.
+func closeUnusedAtShutdown(s *http.Server) {
+	var unused sync.Map // of net.Conn
+	s.ConnState = func(c net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			unused.Store(c, nil)
+		} else {
+			unused.Delete(c)
+		}
+	}
+	s.RegisterOnShutdown(func() {
+		for c := range unused.Range {
+			_ = c.(net.Conn).Close()
+		}
 	})
 }

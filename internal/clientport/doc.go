@@ -16,8 +16,8 @@
 //     neither protocol, so that a gRPC client with the wrong TLS settings gets the error that it knows.
 //  2. Each new connection has a goroutine of its own, so that a slow one delays no other. The limits of
 //     the listener below count it from the start.
-//  3. The handshake and the decision each take at most 5 s. At most 128 KiB are read ahead, and the
-//     server then reads them again.
+//  3. The handshake and the decision each take at most 5 s; then the connection is closed. At most
+//     128 KiB are read ahead, and the server then reads them again.
 //  4. Close ends the connections that no server has accepted yet, and waits for their goroutines.
 //
 // The package does not serve requests, and does not know principals or rights.

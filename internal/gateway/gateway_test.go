@@ -66,6 +66,8 @@ type errorResponse struct {
 		Code                    int
 		Status, Reason, Message string
 		Metadata                map[string]string
+		Repeat                  bool
+		RetryAfter              string `json:"retry_after"`
 		Details                 []map[string]any
 	}
 }

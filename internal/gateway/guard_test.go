@@ -49,7 +49,9 @@ func TestSlowBodyIsRefused(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				wantError(t, r, test.code)
+				if e := wantError(t, r, test.code).Error; e.Repeat != (test.code == http.StatusBadRequest) {
+					t.Errorf("error is %+v, want repeat only because the body is late", e)
+				}
 				if d := time.Since(start); d > 10*time.Second {
 					t.Errorf("the response came after %v, want 10s", d)
 				}
@@ -84,7 +86,7 @@ func TestWebPagesAreRefused(t *testing.T) {
 		"browser that sends only Origin": {"Origin", "http://evil.example"},
 	} {
 		e := wantError(t, request(t, g, http.MethodPost, "/v1/locks:lock", `{"names": ["x"]}`, header...), http.StatusForbidden).Error
-		if e.Status != "PERMISSION_DENIED" {
+		if e.Status != "PERMISSION_DENIED" || e.Reason != "FORBIDDEN" {
 			t.Errorf("%s: error is %+v", name, e)
 		}
 	}
@@ -116,6 +118,12 @@ func TestDNSRebindingIsRefused(t *testing.T) {
 				t.Errorf("request for %s on %s: status is %d, want %d: %s", host, local, w.Code, want, w.Body)
 			}
 		}
+	}
+	loopback := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv6loopback})
+	w := httptest.NewRecorder()
+	g.ServeHTTP(w, httptest.NewRequestWithContext(loopback, http.MethodGet, "https://n1.example/v1/objects:describe?kind=lock&name=x", http.NoBody))
+	if w.Code != http.StatusOK {
+		t.Errorf("request for a domain name with TLS: status is %d, want 200: %s", w.Code, w.Body)
 	}
 }
 

@@ -159,6 +159,6 @@ func (p *Port) warnOfHTTP(client net.Addr) {
 	now, last := time.Now(), p.warned.Load()
 	if now.Sub(time.Unix(last, 0)) >= warnInterval && p.warned.CompareAndSwap(last, now.Unix()) {
 		p.cfg.Logger.Warn("closed a connection to the Redis port that sent an HTTP request: it may come from a web page, "+
-			"or from a program that should use the admin port", "client", client)
+			"or from a program that should use the client port", "client", client)
 	}
 }

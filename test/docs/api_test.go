@@ -125,7 +125,7 @@ func testAPI(ctx context.Context, t *testing.T, n *daemons.Node) {
 	if err := linkTool(ctx, "grpcurl", tools); err != nil {
 		t.Fatal(err)
 	}
-	outputs, err := runExamples(ctx, examples, "HTTP=http://"+n.Admin, "GRPC="+n.Client, "PATH="+tools+":"+os.Getenv("PATH"))
+	outputs, err := runExamples(ctx, examples, "HTTP=http://"+n.Client, "GRPC="+n.Client, "PATH="+tools+":"+os.Getenv("PATH"))
 	if err != nil {
 		t.Error(err)
 	}

@@ -98,6 +98,7 @@ func TestMutualTLS(t *testing.T) {
 			t.Errorf("session ls at %s: %v\n%s", n.Name, err, out)
 		}
 	}
+	t.Run("curl", func(t *testing.T) { testCurl(ctx, t, own, c.Nodes()[0].Client) })
 	goClient := dial(ctx, t, c, client.WithTLS(own.open(t, "client-alice").ClientConfig("")))
 	must(t, lock(ctx, t, goClient, "go").Unlock(ctx))
 	killLeader(ctx, t, c)
@@ -139,6 +140,19 @@ func TestMutualTLS(t *testing.T) {
 	for name, want := range map[string]string{"old": "old.pem: it expired on", "soon": "soon.pem: it is not valid before"} {
 		if out, err := coordctl(ctx, c, append(own.clientFlags(name), "status")...); err == nil || !strings.Contains(out, want) {
 			t.Errorf("certificate %s: %v, want %q\n%s", name, err, want, out)
+		}
+	}
+}
+
+// testCurl reads JSON from a client port with TLS, with each set of protocols that curl can offer.
+func testCurl(ctx context.Context, t *testing.T, d certDir, address string) {
+	if _, err := exec.LookPath("curl"); err != nil && os.Getenv("CI") == "" {
+		t.Skip("SKIPPED: curl is not installed; run: apt-get install curl")
+	}
+	for _, protocols := range []string{"--http2", "--http1.1", "--no-alpn"} {
+		args := append(d.clientFlags("client-alice"), protocols, "-sS", "--noproxy", "*", "https://"+address+"/v1/status")
+		if out, err := exec.CommandContext(ctx, "curl", args...).CombinedOutput(); err != nil || !strings.Contains(string(out), `"cluster_id"`) {
+			t.Errorf("curl %s: %v\n%s", protocols, err, out)
 		}
 	}
 }
