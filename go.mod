@@ -2,6 +2,9 @@ module coordd.dev
 
 go 1.26.0
 
+// Some packages from npm contain Go code, which ./... must not match.
+ignore node_modules
+
 require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/bsm/redislock v0.10.0
