@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -18,9 +17,6 @@ import (
 // GOPROXY=file://DIRECTORY. `go help goproxy` describes the files.
 func buildGoproxy(ctx context.Context, r *release) error {
 	top := filepath.Join(r.out, "goproxy")
-	if err := os.RemoveAll(top); err != nil {
-		return fmt.Errorf("remove earlier result: %w", err)
-	}
 	dir := filepath.Join(top, modulePath, "@v")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -46,7 +42,7 @@ func buildGoproxy(ctx context.Context, r *release) error {
 			return err
 		}
 	}
-	sources, err := r.sources(ctx)
+	sources, err := r.sources(ctx, ".") // zip.Create leaves out those of other modules, such as deploy/ and tools/
 	if err != nil {
 		return err
 	}
@@ -58,10 +54,9 @@ func buildGoproxy(ctx context.Context, r *release) error {
 	return errors.Join(err, f.Close())
 }
 
-// sources returns the files that git knows, or would add. zip.Create leaves out those of other modules,
-// such as deploy/ and tools/.
-func (r *release) sources(ctx context.Context) ([]zip.File, error) {
-	names, err := git(ctx, r.root, "-c", "core.quotePath=off", "ls-files", "--cached", "--others", "--exclude-standard")
+// sources returns the files below a directory of the repository that git knows, or would add.
+func (r *release) sources(ctx context.Context, dir string) ([]zip.File, error) {
+	names, err := git(ctx, r.root, "-c", "core.quotePath=off", "ls-files", "--cached", "--others", "--exclude-standard", "--", dir)
 	if err != nil {
 		return nil, err
 	}

@@ -58,11 +58,27 @@ func allParts() []part {
 	}
 }
 
-// partGoproxy is the part that does not depend on a platform.
-const partGoproxy = "goproxy"
+// A library is a part that does not depend on a platform: the client for one language.
+type library struct {
+	name   string
+	output string // pattern of its file or directory, of any version
+	build  func(context.Context, *release) error
+	check  func(context.Context) error // says which tool is missing
+}
+
+func allLibraries() []library {
+	return []library{
+		{"goproxy", "goproxy", buildGoproxy, func(context.Context) error { return nil }},
+		{"wheel", "coordd-*.whl", buildWheel, checkFlit},
+		{"npm", "coordd-*.tgz", buildNPM, checkNPM},
+	}
+}
 
 func partNames() []string {
-	names := []string{partGoproxy}
+	var names []string
+	for _, l := range allLibraries() {
+		names = append(names, l.name)
+	}
 	for _, p := range allParts() {
 		names = append(names, p.name)
 	}
@@ -113,15 +129,23 @@ func choose(what, list string, known []string) ([]string, error) {
 // build builds what the options say, and reports each step.
 func build(ctx context.Context, o options, stdout io.Writer) (err error) {
 	began := time.Now()
+	libraries := slices.DeleteFunc(allLibraries(), func(l library) bool { return !slices.Contains(o.parts, l.name) })
+	if err := checkTools(ctx, libraries, o.parts); err != nil {
+		return err
+	}
 	r, err := newRelease(ctx, o)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(r.work)) }()
 	fmt.Fprintln(stdout, "version", r.version)
-	if slices.Contains(o.parts, partGoproxy) {
-		if err := buildGoproxy(ctx, r); err != nil {
-			return fmt.Errorf("build the Go module: %w", err)
+	for _, l := range libraries {
+		fmt.Fprintln(stdout, "building", l.name)
+		if err := removeMatches(filepath.Join(r.out, l.output)); err != nil {
+			return fmt.Errorf("remove earlier result: %w", err)
+		}
+		if err := l.build(ctx, r); err != nil {
+			return fmt.Errorf("build %s: %w", l.name, err)
 		}
 	}
 	parts := slices.DeleteFunc(allParts(), func(p part) bool { return !slices.Contains(o.parts, p.name) })
@@ -149,6 +173,22 @@ func build(ctx context.Context, o options, stdout io.Writer) (err error) {
 	return nil
 }
 
+// checkTools names all tools that are missing for the libraries, and the parts that can be built without them.
+func checkTools(ctx context.Context, libraries []library, parts []string) error {
+	var errs []error
+	possible := slices.Clone(parts)
+	for _, l := range libraries {
+		if err := l.check(ctx); err != nil {
+			errs = append(errs, fmt.Errorf("cannot build %s: %w", l.name, err))
+			possible = slices.DeleteFunc(possible, func(name string) bool { return name == l.name })
+		}
+	}
+	if len(errs) > 0 && len(possible) > 0 {
+		errs = append(errs, fmt.Errorf("or build the rest with ONLY=%s (flag -only)", strings.Join(possible, ",")))
+	}
+	return errors.Join(errs...)
+}
+
 // buildParts builds the parts for a platform at the same time, because each compresses the programs.
 func (r *release) buildParts(ctx context.Context, target platform, parts []part) error {
 	var running sync.WaitGroup
@@ -172,7 +212,7 @@ func (r *release) buildParts(ctx context.Context, target platform, parts []part)
 func removeMatches(pattern string) error {
 	found, err := filepath.Glob(pattern)
 	for _, path := range found {
-		err = errors.Join(err, os.Remove(path))
+		err = errors.Join(err, os.RemoveAll(path))
 	}
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -123,6 +124,39 @@ func packageVersion(version string) string {
 		return number
 	}
 	return number + "~" + strings.ReplaceAll(pre, "-", ".")
+}
+
+// npmVersion returns the version in the form of npm, which has the same rules as Go.
+func npmVersion(version string) string { return strings.TrimPrefix(version, "v") }
+
+// versionFields splits a version into its number, the phase and count of a pre-release that Python knows, the time and
+// commit of a pseudo-version, and the rest.
+var versionFields = regexp.MustCompile(`^v([\d.]+)(?:-(alpha|beta|rc)\.?(\d+))?(?:[-.](?:0\.)?(\d{14})-([0-9a-f]{12}))?([-.].*)?$`)
+
+// pythonVersion returns the version in the form of PEP 440. Releases, the pre-releases alpha.N, beta.N and rc.N, and
+// the pseudo-versions between them sort as they do for Go. All that PEP 440 has no field for follows a "+".
+func pythonVersion(version string) string {
+	m := versionFields.FindStringSubmatch(strings.ToLower(version))
+	public, phase, count, committed, hash, rest := m[1], m[2], m[3], m[4], m[5], m[6]
+	local := strings.FieldsFunc(rest, func(r rune) bool { return r == '-' || r == '.' })
+	if phase != "" {
+		public += map[string]string{"alpha": "a", "beta": "b", "rc": "rc"}[phase] + count
+	}
+	switch {
+	case committed != "" && phase != "":
+		public += ".post0.dev" + committed // without post0 it would come before the pre-release
+	case committed != "":
+		public += ".dev" + committed
+	case phase == "" && rest != "":
+		public += ".dev0" // pip must not take it for the release
+	}
+	if hash != "" {
+		local = append([]string{"g" + hash}, local...) // Python would drop the leading zeros of a number
+	}
+	if len(local) == 0 {
+		return public
+	}
+	return public + "+" + strings.Join(local, ".")
 }
 
 func firstOf(lines []string, n int) []string {
