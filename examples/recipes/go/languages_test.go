@@ -1,0 +1,136 @@
+package main
+
+import (
+	"flag"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+var full = flag.Bool("full", false, "also check and run the recipes in Python and TypeScript")
+
+const (
+	runMain          = "RUN_RECIPE" // is set if the test binary shall run a recipe instead of the tests
+	python           = "/usr/bin/python3"
+	pythonClient     = "../../../clients/python"
+	typeScriptClient = "../../../clients/typescript"
+)
+
+func TestMain(m *testing.M) {
+	if os.Getenv(runMain) != "" {
+		main()
+		return
+	}
+	os.Exit(m.Run())
+}
+
+var languages = []struct {
+	name    string // as the page marks its code blocks
+	file    string
+	first   string                              // the text with which the first recipe begins
+	prepare func(*testing.T) (command []string) // checks and compiles the recipes
+}{
+	{"go", "recipes.go", "\nfunc ", func(*testing.T) []string { return os.Args[:1] }},
+	{"python", "../python/recipes.py", "\ndef ", preparePython},
+	{"ts", "../typescript/recipes.ts", "\nexport ", prepareTypeScript},
+}
+
+// The page has a section for each check. Each section has one code block in each language, and together these are the
+// file of the language without its imports.
+func TestPage(t *testing.T) {
+	shown := map[string][]string{}
+	var titles []string
+	for _, section := range strings.Split(read(t, "../../../docs/languages.md"), "\n## ")[1:] {
+		title, _, _ := strings.Cut(section, "\n")
+		titles = append(titles, title)
+		blocks := regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```").FindAllStringSubmatch(section, -1)
+		if len(blocks) != len(languages) {
+			t.Errorf("%q has %d code blocks, want one in each language", title, len(blocks))
+		}
+		for _, m := range blocks {
+			shown[m[1]] = append(shown[m[1]], m[2])
+		}
+	}
+	if diff := cmp.Diff(slices.Sorted(maps.Keys(checks)), slices.Sorted(slices.Values(titles))); diff != "" {
+		t.Errorf("the sections differ from the checks (-checks +page):\n%s", diff)
+	}
+	for _, l := range languages {
+		_, recipes, _ := strings.Cut(read(t, l.file), l.first)
+		between := "\n"
+		if l.name == "python" {
+			between = "\n\n"
+		}
+		if diff := cmp.Diff(l.first[1:]+recipes, strings.Join(shown[l.name], between)); diff != "" || len(shown[l.name]) != len(titles) {
+			t.Errorf("the %d blocks of the page differ from %s (-file +page):\n%s", len(shown[l.name]), l.file, diff)
+		}
+	}
+}
+
+func preparePython(t *testing.T) []string {
+	need(t, "the Debian packages python3, mypy and flake8", python, "-c", "import mypy, flake8")
+	t.Run("flake8 and mypy", func(t *testing.T) {
+		t.Parallel()
+		// D103 asks for docstrings, but the page explains the recipes.
+		mustRun(t, python, "-m", "flake8", "--max-line-length=120", "--per-file-ignores=recipes.py:D103", "../python")
+		mustRun(t, "env", "MYPYPATH="+pythonClient+"/src", python, "-m", "mypy", "--strict", "--follow-imports=silent", "--cache-dir="+os.DevNull, "../python")
+	})
+	return []string{python, "-B", "../python/main.py"}
+}
+
+// prepareTypeScript compiles the client and the recipes in a new project.
+func prepareTypeScript(t *testing.T) []string {
+	modules, err := filepath.Abs(typeScriptClient + "/node_modules")
+	if err != nil {
+		t.Fatal(err)
+	}
+	tsc := filepath.Join(modules, "typescript/bin/tsc")
+	need(t, "Node.js, and `npm ci` in clients/typescript", "node", tsc, "--version")
+	dir := t.TempDir()
+	installed := filepath.Join(dir, "node_modules/coordd")
+	if err := os.CopyFS(dir, os.DirFS("../typescript")); err != nil {
+		t.Fatal(err)
+	}
+	// The tests of the client check its types.
+	mustRun(t, "node", tsc, "--project", typeScriptClient, "--noCheck", "--outDir", filepath.Join(installed, "dist"))
+	mustRun(t, "cp", typeScriptClient+"/package.json", installed)
+	mustRun(t, "node", tsc, "--project", dir, "--typeRoots", filepath.Join(modules, "@types"))
+	return []string{"node", filepath.Join(dir, "dist/main.js")}
+}
+
+// need skips the test without -full. If the command fails, it skips the test too, or fails it in CI.
+func need(t *testing.T, what string, command ...string) {
+	t.Helper()
+	if !*full {
+		t.Skip("run the test with -args -full")
+	}
+	if exec.CommandContext(t.Context(), command[0], command[1:]...).Run() == nil {
+		return
+	}
+	if os.Getenv("CI") != "" {
+		t.Fatal("this test needs " + what)
+	}
+	t.Skip("this test needs " + what)
+}
+
+func mustRun(t *testing.T, command ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", strings.Join(command, " "), err, out)
+	}
+}
+
+func read(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}

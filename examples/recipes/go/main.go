@@ -1,0 +1,75 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"coordd.dev/client"
+)
+
+func main() {
+	if err := run(os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run(args []string) error {
+	// Without a deadline, TryLockContext would give a slow node only one second.
+	ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
+	defer cancel()
+	c, err := client.Dial(ctx, "", client.WithName("recipe"))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	var name, argument string
+	if len(args) > 0 {
+		name = args[0]
+	}
+	if len(args) > 1 {
+		argument = args[1]
+	}
+	recipes := map[string]func() error{
+		"run-under-lock": func() error { return runUnderLock(ctx, c) },
+		"skip-if-busy":   func() error { return skipIfBusy(ctx, c) },
+		"wait-with-timeout": func() error {
+			timeout, err := time.ParseDuration(argument + "s")
+			if err != nil {
+				return fmt.Errorf("read the timeout in seconds: %w", err)
+			}
+			return waitWithTimeout(ctx, c, timeout)
+		},
+		"fenced-write":  func() error { return fencedWrite(ctx, c, argument) },
+		"read-catalog":  func() error { return readCatalog(ctx, c) },
+		"write-catalog": func() error { return writeCatalog(ctx, c) },
+		"stop-on-loss":  func() error { return stopOnLoss(ctx, c) },
+		"use-slot":      func() error { return useSlot(ctx, c) },
+		"lead":          func() error { return lead(ctx, c, argument) },
+		"find-leader":   func() error { return findLeader(ctx, c) },
+		"submit-job":    func() error { return submitJob(ctx, c, argument) },
+		"process-jobs":  func() error { return processJobs(ctx, c) },
+		"limit-rate":    func() error { return limitRate(ctx, c, args[1:]) },
+	}
+	if recipes[name] == nil {
+		return fmt.Errorf("name one of the recipes %v", slices.Sorted(maps.Keys(recipes)))
+	}
+	return recipes[name]()
+}
+
+var answers = bufio.NewScanner(os.Stdin) //nolint:gochecknoglobals // a process has one input
+
+// work stands for the work of a real program: see the package documentation.
+func work(ctx context.Context, task string) error {
+	fmt.Println(task)
+	if answers.Scan() && answers.Text() != "" {
+		return errors.New(answers.Text())
+	}
+	return ctx.Err()
+}

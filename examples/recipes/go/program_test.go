@@ -1,0 +1,137 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"coordd.dev/client"
+)
+
+// A fixture has what the check of one recipe in one language needs. The checks of a language share a node.
+type fixture struct {
+	*testing.T
+	ctx      context.Context
+	endpoint string
+	other    *client.Client // competes with the recipe, under the name "other"
+	command  []string       // runs a recipe, whose name follows
+}
+
+func (f *fixture) check(err error) {
+	f.Helper()
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+// lock takes a lock for the other client.
+func (f *fixture) lock(name string) *client.Hold {
+	f.Helper()
+	hold, err := f.other.Mutex(name).LockContext(f.ctx)
+	f.check(err)
+	return hold
+}
+
+func (f *fixture) describe(kind client.Kind, name string) *client.Description {
+	f.Helper()
+	d, err := f.other.Describe(f.ctx, kind, name)
+	f.check(err)
+	return d
+}
+
+// awaitWaiter returns when a call waits for an object that the other client holds.
+func (f *fixture) awaitWaiter(kind client.Kind, name string) {
+	f.Helper()
+	for f.describe(kind, name).Waiting == 0 {
+		time.Sleep(20 * time.Millisecond) // describe fails the test when its time is over
+	}
+}
+
+// wantHolders checks the names of the clients that hold an object, in alphabetical order.
+func (f *fixture) wantHolders(kind client.Kind, name string, want ...string) {
+	f.Helper()
+	var got []string
+	for _, h := range f.describe(kind, name).Holders {
+		got = append(got, h.Name)
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		f.Fatalf("%s has the holders %q, want %q", name, got, want)
+	}
+}
+
+// A program is the process of a recipe.
+type program struct {
+	t      *testing.T
+	cmd    *exec.Cmd
+	stdin  io.Writer
+	stdout *bufio.Reader
+	stderr bytes.Buffer
+}
+
+func (f *fixture) start(args ...string) *program {
+	f.Helper()
+	p := &program{t: f.T, cmd: exec.CommandContext(f.ctx, f.command[0], slices.Concat(f.command[1:], args)...)}
+	p.cmd.Env = append(os.Environ(), "COORD_ENDPOINTS="+f.endpoint, runMain+"=yes", "no_proxy=127.0.0.1",
+		"PYTHONPATH="+pythonClient+"/src", "PYTHONUNBUFFERED=1")
+	p.cmd.Stderr = &p.stderr
+	stdout, err := p.cmd.StdoutPipe()
+	f.check(err)
+	p.stdout = bufio.NewReader(stdout)
+	p.stdin, err = p.cmd.StdinPipe()
+	f.check(err)
+	f.check(p.cmd.Start())
+	f.Cleanup(func() {
+		if p.cmd.ProcessState == nil { // the test has failed
+			_ = p.cmd.Process.Kill()
+			f.Logf("%q ended with %v:\n%s", args, p.cmd.Wait(), &p.stderr)
+		}
+	})
+	return p
+}
+
+// prints checks the next line of the output.
+func (p *program) prints(want string) *program {
+	p.t.Helper()
+	if got, err := p.stdout.ReadString('\n'); got != want+"\n" {
+		p.t.Fatalf("the recipe printed %q, %v, want %q", got, err, want)
+	}
+	return p
+}
+
+// finishWork lets the present work succeed.
+func (p *program) finishWork() *program { return p.failWork("") }
+
+// failWork ends the present work with an error.
+func (p *program) failWork(message string) *program {
+	p.t.Helper()
+	if _, err := fmt.Fprintln(p.stdin, message); err != nil {
+		p.t.Fatal(err)
+	}
+	return p
+}
+
+// succeeds checks that the program ends without further output. It may have written a log.
+func (p *program) succeeds() {
+	p.t.Helper()
+	rest, _ := io.ReadAll(p.stdout)
+	if err := p.cmd.Wait(); err != nil || len(rest) > 0 {
+		p.t.Fatalf("the recipe ended with %v after it printed\n%s%s", err, rest, &p.stderr)
+	}
+}
+
+// fails checks that the program ends with an error that contains the message.
+func (p *program) fails(message string) {
+	p.t.Helper()
+	rest, _ := io.ReadAll(p.stdout)
+	if err := p.cmd.Wait(); err == nil || len(rest) > 0 || !strings.Contains(p.stderr.String(), message) {
+		p.t.Fatalf("the recipe ended with %v, want the error %q; it printed\n%s%s", err, message, rest, &p.stderr)
+	}
+}

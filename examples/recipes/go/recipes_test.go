@@ -1,0 +1,229 @@
+package main
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
+	"coordd.dev/client/fence"
+	"coordd.dev/coordtest"
+	"coordd.dev/test/daemons"
+)
+
+// checks has a check for each section of the page. All languages must pass the same ones.
+var checks = map[string]func(*fixture){
+	"Run under a lock":                  checkRunUnderLock,
+	"Skip the work if the lock is busy": checkSkipIfBusy,
+	"Wait with a timeout":               checkWaitWithTimeout,
+	"Write with a fencing token":        checkFencedWrite,
+	"Share a lock between readers":      checkReadersAndWriter,
+	"Stop when the lock is lost":        checkStopOnLoss,
+	"Run at most two at a time":         checkSlots,
+	"Elect a leader":                    checkLeader,
+	"Process jobs, and retry them":      checkJobs,
+	"Limit the rate of all clients":     checkRate,
+}
+
+func TestRecipes(t *testing.T) {
+	dir := t.TempDir()
+	build := sync.OnceValues(func() (string, error) { return daemons.Build(t.Context(), "coordd.dev/cmd/coordd", dir) })
+	for _, l := range languages {
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			command, endpoint := l.prepare(t), startNode(t, build)
+			other, err := client.Dial(t.Context(), endpoint, client.WithName("other"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer other.Close()
+			var running sync.WaitGroup // the checks mostly wait, and t.Parallel would run only one for each processor
+			for title, check := range checks {
+				running.Go(func() {
+					t.Run(title, func(t *testing.T) {
+						ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+						defer cancel()
+						check(&fixture{t, ctx, endpoint, other, command})
+					})
+				})
+			}
+			running.Wait()
+		})
+	}
+}
+
+// startNode starts a node and returns its endpoint. Only Python and TypeScript need a coordd process, because
+// coordtest does not serve JSON.
+func startNode(t *testing.T, buildCoordd func() (string, error)) string {
+	if !*full {
+		return coordtest.New(t).Target()
+	}
+	coordd, err := buildCoordd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cluster, err := daemons.Start(t.Context(), coordd, t.TempDir(), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := cluster.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+	return cluster.Target()
+}
+
+func checkRunUnderLock(f *fixture) {
+	hold := f.lock("report")
+	p := f.start("run-under-lock")
+	f.awaitWaiter(client.KindLock, "report")
+	f.check(hold.Unlock(f.ctx))
+	p.prints("write the report")
+	f.wantHolders(client.KindLock, "report", "recipe")
+	p.failWork("the disk is full").fails("the disk is full")
+	_, err := f.other.Mutex("report").TryLockContext(f.ctx)
+	f.check(err)
+}
+
+func checkSkipIfBusy(f *fixture) {
+	hold := f.lock("backup")
+	f.lock("another lock")
+	f.start("skip-if-busy").prints("skipped: held by other").succeeds()
+	f.check(hold.Unlock(f.ctx))
+	p := f.start("skip-if-busy").prints("make the backup")
+	f.wantHolders(client.KindLock, "backup", "recipe")
+	p.finishWork().succeeds()
+}
+
+func checkWaitWithTimeout(f *fixture) {
+	hold := f.lock("deploy")
+	f.start("wait-with-timeout", "0.1").prints("gave up").succeeds()
+	p := f.start("wait-with-timeout", "100")
+	f.awaitWaiter(client.KindLock, "deploy")
+	f.check(hold.Unlock(f.ctx))
+	p.prints("deploy")
+	f.wantHolders(client.KindLock, "deploy", "recipe")
+	p.finishWork().succeeds()
+}
+
+func checkFencedWrite(f *fixture) {
+	var guard fence.Guard
+	written := make(chan string, 2)
+	store := httptest.NewServer(fence.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		token, _ := client.TokenFrom(r.Context())
+		if d, err := f.other.Describe(f.ctx, client.KindLock, "orders/42"); err != nil || len(d.Holders) != 1 || d.Holders[0].Token != token {
+			f.Errorf("the write has the token %d, but the lock is %+v, %v", token, d, err)
+		}
+		if err := guard.Check("order", token); err != nil {
+			http.Error(w, err.Error(), http.StatusConflict)
+			return
+		}
+		body, _ := io.ReadAll(r.Body)
+		written <- r.Method + " " + string(body)
+	})))
+	defer store.Close()
+	f.start("fenced-write", store.URL).succeeds()
+	f.check(guard.Check("order", 1<<63)) // as if a later holder had written
+	f.start("fenced-write", store.URL).fails("409")
+	if len(written) != 1 || <-written != "PUT paid" {
+		f.Error("the store has not accepted exactly one PUT of paid")
+	}
+}
+
+func checkReadersAndWriter(f *fixture) {
+	hold, err := f.other.RWMutex("catalog").RLockContext(f.ctx)
+	f.check(err)
+	reader := f.start("read-catalog").prints("read the catalog")
+	writer := f.start("write-catalog")
+	f.awaitWaiter(client.KindLock, "catalog")
+	f.wantHolders(client.KindLock, "catalog", "other", "recipe")
+	f.check(hold.Unlock(f.ctx))
+	reader.finishWork().succeeds()
+	writer.prints("write the catalog")
+	f.wantHolders(client.KindLock, "catalog", "recipe")
+	writer.finishWork().succeeds()
+}
+
+func checkStopOnLoss(f *fixture) {
+	p := f.start("stop-on-loss").prints("fetch mail").finishWork()
+	f.wantHolders(client.KindLock, "mailbox", "recipe")
+	session, err := strconv.ParseUint(string(f.describe(client.KindLock, "mailbox").Holders[0].Session), 16, 64)
+	f.check(err)
+	conn, err := grpc.NewClient("passthrough:///"+f.endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	f.check(err)
+	defer conn.Close()
+	_, err = coordv1.NewSessionServiceClient(conn).RevokeSession(f.ctx, &coordv1.RevokeSessionRequest{SessionId: session, Now: true})
+	f.check(err)
+	p.prints("stopped: the lock is lost").succeeds()
+}
+
+func checkSlots(f *fixture) {
+	gpus := f.other.Semaphore("gpus", 2)
+	_, err := gpus.AcquireHold(f.ctx, 1)
+	f.check(err)
+	second, err := gpus.AcquireHold(f.ctx, 1)
+	f.check(err)
+	p := f.start("use-slot")
+	f.awaitWaiter(client.KindSemaphore, "gpus")
+	f.check(second.Unlock(f.ctx))
+	p.prints("train on GPU 1")
+	f.wantHolders(client.KindSemaphore, "gpus", "other", "recipe")
+	p.finishWork().succeeds()
+	f.wantHolders(client.KindSemaphore, "gpus", "other")
+}
+
+func checkLeader(f *fixture) {
+	first, err := f.other.Election("scheduler").Campaign(f.ctx, "host-a:80")
+	f.check(err)
+	p := f.start("lead", "host-b:80")
+	f.awaitWaiter(client.KindElection, "scheduler")
+	f.check(first.Resign(f.ctx))
+	p.prints("schedule jobs")
+	f.start("find-leader").prints("the leader is at host-b:80").succeeds()
+	p.finishWork().succeeds()
+	f.start("find-leader").succeeds()
+}
+
+func checkJobs(f *fixture) {
+	f.start("submit-job", "cat.png").succeeds()
+	p := f.start("process-jobs")
+	p.prints("resize cat.png, attempt 1").failWork("try again")
+	p.prints("resize cat.png, attempt 2").finishWork()
+
+	images := client.NewChan[string](f.other, "images", 100)
+	f.check(images.SendContext(f.ctx, "notes.txt"))
+	for _, attempt := range []string{"1", "2", "3"} {
+		p.prints("resize notes.txt, attempt " + attempt).failWork("not an image")
+	}
+	dead, err := client.NewChan[string](f.other, "images.dead", client.AnyCapacity).RecvAck(f.ctx)
+	f.check(err)
+	if dead.Value != "notes.txt" || !strings.Contains(dead.DeadLetter.Reason, "not an image") {
+		f.Errorf("the dead letter is %q: %+v", dead.Value, dead.DeadLetter)
+	}
+	f.check(images.CloseContext(f.ctx))
+	p.succeeds()
+}
+
+func checkRate(f *fixture) {
+	p := f.start("limit-rate", "Oslo", "Lima", "Pune").prints("look up Oslo")
+	began := time.Now() // before the second token is taken
+	p.finishWork().prints("look up Lima").finishWork().prints("look up Pune")
+	if took := time.Since(began); took < 150*time.Millisecond {
+		f.Errorf("two calls began within %v, want 200 ms between them", took)
+	}
+	if d := f.describe(client.KindLimiter, "geocoder"); d.Rate != 5 || d.Burst != 1 {
+		f.Errorf("the limiter has the rate %v and the burst %d, want 5 and 1", d.Rate, d.Burst)
+	}
+	p.finishWork().succeeds()
+}

@@ -1,0 +1,89 @@
+"""The Python recipes of docs/languages.md, which explains them."""
+
+import contextlib
+import urllib.request
+
+import coordd
+from work import WorkFailed, work
+
+
+def run_under_lock(client: coordd.Client) -> None:
+    with client.lock("report"):
+        work("write the report")
+
+
+def skip_if_busy(client: coordd.Client) -> None:
+    try:
+        with client.lock("backup", timeout=0):
+            work("make the backup")
+    except coordd.NotAcquired as busy:
+        for holder in busy.holders:
+            print("skipped: held by", holder.name)
+
+
+def wait_with_timeout(client: coordd.Client, seconds: float) -> None:
+    try:
+        with client.lock("deploy", timeout=seconds):
+            work("deploy")
+    except coordd.NotAcquired:
+        print("gave up")
+
+
+def fenced_write(client: coordd.Client, url: str) -> None:
+    with client.lock("orders/42") as hold:
+        request = urllib.request.Request(url, b"paid", {"Fencing-Token": str(hold.token)}, method="PUT")
+        urllib.request.urlopen(request, timeout=30).close()
+
+
+def read_catalog(client: coordd.Client) -> None:
+    with client.lock("catalog", shared=True):
+        work("read the catalog")
+
+
+def write_catalog(client: coordd.Client) -> None:
+    with client.lock("catalog"):
+        work("write the catalog")
+
+
+def stop_on_loss(client: coordd.Client) -> None:
+    try:
+        with client.lock("mailbox") as hold:
+            while True:
+                work("fetch mail")
+                hold.sleep(60)
+    except coordd.HoldLost:
+        print("stopped: the lock is lost")
+
+
+def use_slot(client: coordd.Client) -> None:
+    with client.semaphore("gpus", 2) as hold:
+        work(f"train on GPU {hold.slot}")
+
+
+def lead(client: coordd.Client, address: str) -> None:
+    with client.election("scheduler").campaign(address):
+        work("schedule jobs")
+
+
+def find_leader(client: coordd.Client) -> None:
+    if leader := client.election("scheduler").leader():
+        print("the leader is at", leader.value)
+
+
+def submit_job(client: coordd.Client, file: str) -> None:
+    images = client.queue("images", 100)
+    images.set_retry_policy(max_attempts=3, backoff=0.1, dead_letter="images.dead")
+    images.put(file)
+
+
+def process_jobs(client: coordd.Client) -> None:
+    for job in client.queue("images", 100):
+        with contextlib.suppress(WorkFailed), job:
+            work(f"resize {job.value}, attempt {job.attempt}")
+
+
+def limit_rate(client: coordd.Client, cities: list[str]) -> None:
+    limiter = client.limiter("geocoder", rate=5, burst=1)
+    for city in cities:
+        with limiter:
+            work(f"look up {city}")

@@ -1,0 +1,14 @@
+"""Stands for the work of a real program."""
+
+import sys
+
+
+class WorkFailed(Exception):
+    """The work did not succeed."""
+
+
+def work(task: str) -> None:
+    """Print the task and read a line. Raise WorkFailed with that line unless it is empty."""
+    print(task, flush=True)
+    if answer := sys.stdin.readline().strip():
+        raise WorkFailed(answer)
