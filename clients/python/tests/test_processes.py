@@ -1,0 +1,162 @@
+"""Programs that get a signal, fork, exit or are killed."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+import textwrap
+
+import pytest
+
+from support import PATIENCE, SOURCES, Job, assert_blocked, results, until
+
+# The lease is so long that only the program itself can have released a lock during a test.
+PRELUDE = """
+import asyncio, os, signal, sys, threading, time
+import coordd
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell turns it off for background jobs
+endpoints, name = sys.argv[1:]
+client = coordd.Client(endpoints, ttl=3600, cluster="")
+aclient = coordd.AsyncClient(endpoints, ttl=3600, cluster="")
+"""
+
+
+@pytest.fixture
+def start(coordd_endpoints, name):
+    """Return a function that starts a program with the names of PRELUDE."""
+    with contextlib.ExitStack() as stack:
+        def start(source):
+            process = stack.enter_context(subprocess.Popen(
+                [sys.executable, "-u", "-c", PRELUDE + textwrap.dedent(source), coordd_endpoints, name],
+                env={**os.environ, "PYTHONPATH": str(SOURCES)}, text=True,
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            ))
+            stack.callback(process.kill)
+            return process
+
+        yield start
+
+
+def assert_ends_quietly(process):
+    assert (*process.communicate(timeout=PATIENCE), process.returncode) == ("", "", 0)
+
+
+def test_ctrl_c_ends_a_wait_and_the_program_can_go_on(start, client, operator, name):
+    with client.lock(name):
+        program = start("""
+            try:
+                client.lock(name).acquire()
+            except KeyboardInterrupt:
+                sys.stdin.read()
+            assert client.lock(name).acquire()
+        """)
+        operator.await_waiters("lock", name)
+        program.send_signal(signal.SIGINT)
+        until(lambda: not operator.waiters("lock", name))
+    assert_ends_quietly(program)
+
+
+def test_ctrl_c_in_a_block_releases_the_lock(start, operator, name):
+    program = start("""
+        try:
+            with client.lock(name) as hold:
+                print("holding")
+                hold.sleep(3600)
+        except KeyboardInterrupt:
+            sys.stdin.read()
+    """)
+    assert program.stdout.readline() == "holding\n"
+    program.send_signal(signal.SIGINT)
+    until(lambda: not operator.holders("lock", name))
+    assert_ends_quietly(program)
+
+
+def test_ctrl_c_in_a_wait_for_a_condition_takes_the_lock_again(start, operator, name):
+    program = start("""
+        with client.condition(name) as hold:
+            try:
+                client.condition(name).wait()
+            except KeyboardInterrupt:
+                assert [holder.token for holder in client.lock(name).holders()] == [hold.token]
+    """)
+    operator.await_waiters("cond", name)
+    program.send_signal(signal.SIGINT)
+    assert_ends_quietly(program)
+
+
+def test_ctrl_c_ends_an_event_loop_and_its_holds(start, operator, name):
+    program = start("""
+        async def main():
+            async with aclient.lock(name):
+                await aclient.event(name).wait()
+        try:
+            asyncio.run(main())
+        except KeyboardInterrupt:
+            sys.stdin.read()
+    """)
+    operator.await_waiters("once", name)
+    program.send_signal(signal.SIGINT)
+    until(lambda: not operator.holders("lock", name) and not operator.waiters("once", name))
+    assert_ends_quietly(program)
+
+
+def test_exit_without_close_releases_everything(start, operator, name):
+    assert_ends_quietly(start("""
+        assert client.lock(name).acquire()
+        assert asyncio.run(aclient.semaphore(name).acquire())
+    """))
+    until(lambda: not operator.holders("lock", name) and not operator.holders("semaphore", name))
+
+
+def test_a_forked_child_has_its_own_holds_and_leaves_those_of_its_parent(start, operator, name):
+    assert_ends_quietly(start("""
+        import warnings
+        warnings.simplefilter("ignore", DeprecationWarning)  # Python 3.12 warns of a fork with threads
+        lock = client.lock(name)
+        try:
+            with lock as hold:
+                child = os.fork()
+                if child == 0:
+                    assert hold.lost and not lock.acquire(blocking=False)
+                    assert client.lock(name + "/child").acquire()
+                else:
+                    assert os.waitpid(child, 0)[1] == 0
+                    assert [(holder.pid, holder.token) for holder in lock.holders()] == [(os.getpid(), hold.token)]
+        except coordd.HoldLost as error:
+            assert child == 0 and "parent" in str(error)
+        else:
+            assert child != 0
+    """))
+    until(lambda: not operator.holders("lock", f"{name}/child"))
+
+
+def test_another_party_takes_the_place_of_one_that_was_killed(start, client, operator, name):
+    barrier = client.barrier(name, 3)
+    program = start("client.barrier(name, 3).wait()")
+    until(lambda: barrier.n_waiting == 1)
+    [killed] = operator.holders("semaphore", f"{name}/barrier")
+    jobs = [Job(barrier.wait)]
+    until(lambda: barrier.n_waiting == 2)
+    program.kill()
+    operator.revoke(killed)  # as the end of its lease would
+    until(lambda: barrier.n_waiting == 1)
+
+    jobs.append(Job(barrier.wait))
+    until(lambda: barrier.n_waiting == 2)
+    assert_blocked(*jobs)
+    assert sorted([barrier.wait(), *results(jobs)]) == [0, 1, 2]
+    assert sorted(results([Job(barrier.wait) for _ in range(3)])) == [0, 1, 2]
+
+
+def test_a_party_that_is_killed_in_the_action_does_not_leave_the_others_waiting(start, client, operator, name):
+    barrier = client.barrier(name, 2)
+    job = Job(barrier.wait)
+    until(lambda: barrier.n_waiting == 1)
+    program = start("client.barrier(name, 2, lambda: os.kill(os.getpid(), signal.SIGKILL)).wait()")
+    assert program.wait(PATIENCE) == -signal.SIGKILL
+    for session in operator.request("/v1/sessions")["sessions"]:
+        if session["who"]["metadata"].get("pid") == str(program.pid):
+            operator.revoke(session)  # as the end of its lease would
+    until(lambda: barrier.n_waiting == 1)
+    assert sorted([barrier.wait(), job.result()]) == [0, 1]
