@@ -200,15 +200,22 @@ function rethrow(error: unknown): never {
   throw isRefusal(error, "CLOSED") ? new QueueClosedError(error.message) : error;
 }
 
-/** Encodes an element, and refuses what JSON would silently change or other languages could not read. */
+/** Refuses the parts of an element that JSON would silently change, or that other languages could not read. */
+function checkPart(this: unknown, key: string, part: unknown): unknown {
+  const refuse = (what: string): never => {
+    throw new TypeError(`the element contains ${what}, which JSON cannot encode; convert it first`);
+  };
+  if (typeof part === "number" && !Number.isFinite(part)) refuse(String(part));
+  if (typeof part === "bigint") refuse("a bigint");
+  if (part === undefined && Array.isArray(this)) refuse("undefined in an array");
+  if (part instanceof Map || part instanceof Set) refuse(`a ${part[Symbol.toStringTag]}`);
+  if (typeof part === "string") check.text("the element", part, Infinity);
+  check.text("the element", key, Infinity);
+  return part;
+}
+
 function encode(value: unknown): string {
-  const json = JSON.stringify(value, (key, part: unknown) => {
-    if (typeof part === "number" && !Number.isFinite(part)) throw new TypeError(`the element contains ${part}, which JSON cannot encode`);
-    if (typeof part === "bigint") throw new TypeError("the element contains a bigint, which JSON cannot encode; use a string");
-    if (typeof part === "string") check.text("the element", part, Infinity);
-    check.text("the element", key, Infinity);
-    return part;
-  }) as string | undefined;
+  const json = JSON.stringify(value, checkPart) as string | undefined;
   if (json === undefined) throw new TypeError(`the element must be a JSON value, not ${check.show(value)}`);
   return Buffer.from(check.text("the element", json, MAX_ELEMENT_BYTES)).toString("base64");
 }

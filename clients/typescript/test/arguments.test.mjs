@@ -1,0 +1,71 @@
+// Wrong arguments and settings are refused before anything is sent, so these tests need no node.
+
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { Client } from "coordd";
+
+const directory = mkdtempSync(join(tmpdir(), "coordd-test-"));
+after(() => rmSync(directory, { recursive: true }));
+
+function file(name, content) {
+  writeFileSync(join(directory, name), content);
+  return join(directory, name);
+}
+
+test("wrong settings throw, and name the setting", () => {
+  const wrong = [
+    [{ ttl: NaN }, /ttl \(ms\) must be from 500 to 86400000, not NaN/],
+    [{ ttl: 10 }, /ttl \(ms\) must be from 500/],
+    [{ ttl: "10s" }, /ttl \(ms\) must be a number/],
+    [{ outageLimit: -1 }, /outageLimit/],
+    [{ endpoints: [] }, /at least one host:port/],
+    [{ endpoints: [undefined] }, /an endpoint must be a string/],
+    [{ endpoints: "http://localhost:7600" }, /must be host:port/],
+    [{ endpoints: "localhost:70000" }, /must be host:port/],
+    [{ endpoints: "127.0.0.1.invalid:7600" }, /not on this machine/],
+    [{ endpoints: "node.invalid:7600", insecure: true, tokenFile: file("token", "secret\n") }, /never sent .* without TLS/],
+    [{ tokenFile: file("two-lines", "secret\nmore\n") }, /two-lines: the token must be one line/],
+    [{ tokenFile: join(directory, "missing") }, /missing.*ENOENT/],
+    [{ caFile: file("ca", "text") }, /no PEM certificate/],
+    [{ certFile: file("cert", "text") }, /set both certFile/],
+    [{ cluster: "a\nb" }, /is not an id/],
+  ];
+  for (const [options, message] of wrong) assert.throws(() => new Client({ endpoints: "localhost:7600", ...options }), message);
+  assert.throws(() => new Client("localhost:7600"), /the options must be an object/);
+  assert.doesNotThrow(() => new Client({ endpoints: "localhost:1, [::1]:2,127.0.0.2:3", tokenFile: join(directory, "token") }));
+});
+
+test("wrong arguments throw or reject, and name the argument", async () => {
+  const client = new Client({ endpoints: "localhost:7600" });
+  await client.close(); // a call that passed the checks would fail with another error
+  assert.throws(() => client.semaphore("s"), /limit must be a number, not undefined/);
+  assert.throws(() => client.semaphore("s", 1.5), /limit must be an integer/);
+  assert.throws(() => client.election("\udc00"), /lone surrogate/);
+  assert.throws(() => client.queue("q", { capacity: 0 }), /capacity must be from 1 to 65536/);
+  assert.throws(() => client.limiter("l", { rate: NaN, burst: 1 }), /rate must be from 0/);
+  assert.throws(() => client.limiter("l"), /rate must be a number/);
+
+  const queue = client.queue("q");
+  const wrong = [
+    [() => client.locks.acquire("a", { timeout: NaN }), /timeout \(ms\) must be from 0/],
+    [() => client.locks.acquire("a", { timeout: 2 ** 31 }), /timeout \(ms\) must be from 0/],
+    [() => client.locks.query({ prefix: 1 }), /prefix must be a string/],
+    [() => client.semaphore("s", 1).request({}), /the callback must be a function/],
+    [() => client.semaphore("s", 1).acquire({ group: "g".repeat(257) }), /group has 257 bytes/],
+    [() => client.election("e").campaign(), /value must be a string/],
+    [() => client.limiter("l", { rate: 1, burst: 1 }).acquire({ tokens: 0 }), /tokens must be from 1/],
+    [() => queue.put(undefined), /must be a JSON value, not undefined/],
+    [() => queue.put([1, undefined]), /contains undefined/],
+    [() => queue.put({ price: NaN }), /contains NaN/],
+    [() => queue.put({ token: 1n }), /contains a bigint/],
+    [() => queue.put(new Map([[1, 2]])), /contains a Map/],
+    [() => queue.put({ text: "\ud800" }), /lone surrogate/],
+    [() => queue.put("x".repeat(65_535)), /has 65537 bytes/],
+    [() => queue.put(1, { delay: -1 }), /delay \(ms\)/],
+    [() => queue.setRetryPolicy({ backoff: Infinity }), /backoff \(ms\)/],
+  ];
+  for (const [call, message] of wrong) await assert.rejects(call(), message);
+});
