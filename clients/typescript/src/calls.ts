@@ -176,8 +176,10 @@ export class Calls {
         return hold(answer, { what: call.what, pool: this.#pool, session, requestId });
       } catch (error) {
         // The pool hands out no doubtful session, so any doubt is about this call.
-        const unknown = !hold && session.doubtful && !isRefusal(error, ...RESULTS);
-        if (error instanceof RefusedError && error.reason !== "NOT_YOURS") this.#pool.put(session);
+        const unknown = !hold && session.doubtful && (signal.aborted || !isRefusal(error, ...RESULTS));
+        // Only after a refusal is it certain that the session holds nothing. The reason of a signal can look like one.
+        const refused = error instanceof RefusedError && error.reason !== "NOT_YOURS" && !signal.aborted;
+        if (refused) this.#pool.put(session);
         else run.cleanup = this.#pool.discard(session);
         if (unknown) throw outcomeUnknown(call.what, error);
         const again = error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));

@@ -3,7 +3,7 @@
 import { type Grant, outcomeUnknown, RESULTS } from "./calls.js";
 import { LOSSES } from "./deadline.js";
 import "./dispose.js";
-import { HoldLostError, isRefusal } from "./errors.js";
+import { HoldLostError, isRefusal, type OutcomeUnknownError } from "./errors.js";
 import { SessionLost } from "./session.js";
 import { briefly, ignore, keepAlive, onAbort } from "./waiting.js";
 
@@ -31,6 +31,8 @@ export abstract class Hold {
   readonly #ended = new AbortController();
   readonly #cleanups: (() => void)[];
   #loss: HoldLostError | undefined;
+  /** Set if the hold was lost during a change that may have taken effect. */
+  #unknown: OutcomeUnknownError | undefined;
   /** Whether a method has thrown the loss at the program. */
   #lossThrown = false;
   #released: Promise<void> | undefined;
@@ -71,6 +73,7 @@ export abstract class Hold {
    * hold was lost before. If the cluster does not answer in two seconds, the release continues in the background.
    */
   async release(): Promise<void> {
+    this.#look();
     await this.#end(true);
     if (this.#loss) this.throwIfLost();
   }
@@ -85,7 +88,8 @@ export abstract class Hold {
    * but the session stays until the callback has ended (rule K7).
    */
   run<T>(callback: () => T, signal?: AbortSignal): Promise<Awaited<T>> {
-    const { session } = this.#grant;
+    let ended = ignore;
+    this.#grant.session.work = new Promise<void>((resolve) => (ended = resolve));
     const work = async (): Promise<Awaited<T>> => {
       try {
         signal?.throwIfAborted();
@@ -97,10 +101,11 @@ export abstract class Hold {
     };
     return new Promise((resolve, reject) => {
       onAbort(this.#ended.signal, () => {
-        // A change with an unknown outcome rejects with an error that says more.
-        if (this.#loss && session.loss() !== "unknown") reject(this.#loss);
+        // The loss interrupts a change in progress, whose outcome must not look like a failure.
+        const loss = this.#loss;
+        if (loss) void this.#lastChange.then(() => reject(this.#unknown ?? loss));
       });
-      session.work = new Promise((ended) => void work().then(resolve, reject).then(ended));
+      void work().then(resolve, reject).then(ended);
     });
   }
 
@@ -122,7 +127,7 @@ export abstract class Hold {
         if (doubt.seen && !isRefusal(error, ...RESULTS)) {
           session.lose("unknown");
           this.#lossThrown = true;
-          throw outcomeUnknown(`${path} for ${what}`, error);
+          throw (this.#unknown = outcomeUnknown(`${path} for ${what}`, error));
         }
         if (isRefusal(error, "NOT_FOUND")) session.lose("over");
         if (error instanceof SessionLost || this.lost) this.throwIfLost();
@@ -163,7 +168,6 @@ export abstract class Hold {
 
   /** Ends the hold for the program at once, and then in the cluster. */
   #end(needsRelease: boolean): Promise<void> {
-    this.#look(); // it may run listeners of the signal, which may end the hold
     if (!this.#released) {
       this.#released = briefly(this.#finish(needsRelease));
       this.#abort(new DOMException(`${this.#grant.what} was released`, "AbortError"));

@@ -89,10 +89,9 @@ export class LockManager {
     request.signal?.throwIfAborted();
     calls.throwIfClosed();
 
-    // A request that only tries must not overtake an earlier one (section 2.5), which the cluster may not know yet.
     const requests = this.#requests.get(name) ?? new Set();
-    const ahead = ifAvailable ? [...requests].filter((other) => !other.ifAvailable) : [];
-    if (ahead.some((other) => other.mode === "exclusive" || mode === "exclusive")) return null;
+    const earlier = ifAvailable ? [...requests] : [];
+    if (earlier.some((other) => excludes(other, mode))) return null;
 
     const local: LocalRequest = { mode, note, ifAvailable };
     const call: Call = {
@@ -102,7 +101,7 @@ export class LockManager {
       queue: [name],
       timeout: request.timeout,
       signal: request.signal,
-      ordered: ifAvailable && ahead.length === 0,
+      ordered: ifAvailable && earlier.every((other) => other.ifAvailable && other.mode === "exclusive"),
       onSession: (id) => (local.sessionId = id),
     };
     const acquire = (call: Call): Promise<LockHold> =>
@@ -117,6 +116,14 @@ export class LockManager {
       if (this.#requests.get(name)?.size === 0) this.#requests.delete(name);
     }
   }
+}
+
+/**
+ * Reports whether an earlier request makes the lock unavailable for a later one, whether it is granted or not
+ * (section 2.5). The cluster cannot decide this, because it may not know the earlier request yet.
+ */
+function excludes(earlier: LocalRequest, mode: LockMode): boolean {
+  return mode === "exclusive" || (earlier.mode === "exclusive" && !earlier.ifAvailable);
 }
 
 interface LockRequest extends Pick<Call, "timeout" | "signal"> {

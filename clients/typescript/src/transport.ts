@@ -5,7 +5,7 @@ import { RefusedError, UnavailableError } from "./errors.js";
 import { Connections, type HttpResult } from "./http.js";
 import type { ErrorBody } from "./protocol.js";
 import type { Endpoint, Settings } from "./settings.js";
-import { Gate, sleep } from "./waiting.js";
+import { Gate, ignore, sleep } from "./waiting.js";
 
 const ANSWER_TIMEOUT = 3000;
 const FIRST_CONTACT_LIMIT = 5000;
@@ -51,6 +51,7 @@ export class Transport {
   /** When each node failed last, on the monotonic clock. */
   readonly #failedAt = new Map<number, number>();
   #everAnswered = false;
+  #draining: NodeJS.Timeout | undefined;
 
   constructor(private readonly settings: Settings) {
     this.cluster = settings.cluster;
@@ -131,9 +132,15 @@ export class Transport {
       const node = this.current;
       const start = now().monotonic;
       const attempt = await this.attempt(node, request, ANSWER_TIMEOUT + (request.wait ?? 0));
+      if (gate?.waiters.size && attempt.kind === "answer") {
+        // A backlog of releases keeps the process alive while the cluster works through it.
+        clearTimeout(this.#draining);
+        this.#draining = setTimeout(ignore, ANSWER_TIMEOUT);
+      }
       return { attempt, node, took: now().monotonic - start };
     } finally {
       gate?.leave();
+      if (gate?.empty) clearTimeout(this.#draining);
     }
   }
 

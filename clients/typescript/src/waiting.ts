@@ -1,5 +1,5 @@
-// Tools for waiting. No socket, thread or other timer of this package keeps the process alive: only
-// keepAlive and `briefly` do.
+// Tools for waiting. The sockets and the thread of a client never keep the process alive. Calls and holds
+// do so with keepAlive, and releases with `briefly`.
 
 import { setTimeout as delay } from "node:timers/promises";
 

@@ -1,6 +1,7 @@
 // The cases for the table at the end of docs/typescript.md. Each gets two clients, a and b, and a name of its own.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -18,12 +19,12 @@ const isFree = (client, name, mode) => client.locks.request(name, { mode, ifAvai
 const lockInCluster = async (name) => (await api(`objects:describe?kind=lock&name=${name}`)).description;
 const queued = (name, count) => until(async () => (await lockInCluster(name))?.waiters.length === count);
 
-/** Starts a request whose callback runs until `finish` is called. */
-function start(client, name, options = {}) {
+/** Starts a request whose callback runs until `finish` is called or, unless it is stubborn, until the lock is lost. */
+function start(client, name, { stubborn, ...options } = {}) {
   const [granted, finished] = [deferred(), deferred()];
   const result = client.locks.request(name, options, (lock) => {
     granted.resolve(lock);
-    return finished.promise;
+    return stubborn ? finished.promise : Promise.race([finished.promise, aborted(lock.signal)]);
   });
   result.catch(() => {}); // closing the client ends the requests that a case leaves behind
   return { granted: granted.promise, result, finish: () => (finished.resolve(), result) };
@@ -89,7 +90,7 @@ const cases = {
   async "2.4 step 2"({ a, name }) {
     assert.equal(await a.locks.request(name, async () => 7), 7);
     await assert.rejects(a.locks.request(name, () => Promise.reject(8)), (error) => error === 8);
-    const holder = start(a, name);
+    const holder = start(a, name, { stubborn: true });
     await holder.granted;
     void a.close();
     await assert.rejects(holder.result, HoldLostError);
@@ -121,7 +122,7 @@ const cases = {
   },
   async "2.6 unload"({ t, b, name }) {
     const a = connect(t, { ttl: 600_000 });
-    const holder = start(a, name);
+    const holder = start(a, name, { stubborn: true });
     const lock = await holder.granted;
     const closed = a.close();
     assert((await aborted(lock.signal)) instanceof HoldLostError);
@@ -244,13 +245,13 @@ const cases = {
   },
   async "4.1 step 3.4.1.1.1"({ t, b, name }) {
     const a = connect(t, { ttl: 3000 });
-    const holders = [start(a, name, shared), start(a, name, shared)]; // neither callback ever ends
+    const holders = [1, 2].map(() => start(a, name, { ...shared, stubborn: true }));
     const victims = await Promise.all(holders.map(({ granted }) => granted));
     assert.deepEqual(await b.locks.request(name, { steal: true }, () => victims.map(({ lost }) => lost)), [true, true]);
   },
   async "4.1 step 3.4.1.1.2"({ t, name }) {
     const a = connect(t, { ttl: 4000 });
-    const holder = start(a, name);
+    const holder = start(a, name, { stubborn: true });
     const lock = await holder.granted;
     const thief = start(a, name, { steal: true });
     await assert.rejects(holder.result, domException("AbortError"));
@@ -277,6 +278,8 @@ const cases = {
     assert.deepEqual(await a.locks.request(name, { ifAvailable: true }, (...args) => args), [null]);
     await holder.granted;
     assert.deepEqual(await b.locks.request(name, { ifAvailable: true }, (...args) => args), [null]);
+    const burst = await Promise.all(Array.from({ length: 1000 }, () => isFree(a, `${name}/burst`)));
+    assert.deepEqual([burst[0], burst.lastIndexOf(true)], [true, 0]);
   },
   async "4.1 step 3.5.1.2"({ a, b, name }) {
     await a.locks.acquire(name);
@@ -365,7 +368,7 @@ const cases = {
     await new Promise(setImmediate);
     // The event loop is blocked until the cluster has granted the lock, so the client cannot have read the grant.
     const poll = `while (!(await fetch("http://${endpoint}/v1/objects:describe?kind=lock&name=${name}")).ok);`;
-    require("node:child_process").execFileSync(process.execPath, ["--input-type=module", "--eval", poll], { timeout: 60_000 });
+    execFileSync(process.execPath, ["--input-type=module", "--eval", poll], { timeout: 60_000 });
     controller.abort();
     await assert.rejects(result, domException("AbortError"));
     await until(() => isFree(a, name));

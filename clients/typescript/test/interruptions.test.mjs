@@ -1,0 +1,64 @@
+// Faults that concern only this client's API. test/clients in the repository has those that all clients share.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, request } from "node:http";
+import { test } from "node:test";
+import { OutcomeUnknownError } from "coordd";
+import { deferred, startNode, unreachable, until } from "./cluster.mjs";
+
+const { connect, api, endpoint } = await startNode();
+
+/** Returns the address of a proxy for the node. A handler for a path takes the place of the node. */
+async function startProxy(t, handlers) {
+  const server = createServer((incoming, outgoing) => {
+    const { url, method, headers } = incoming;
+    if (handlers[url]) return handlers[url](outgoing);
+    const forwarded = request(`http://${endpoint}${url}`, { method, headers }, (answer) => {
+      answer.pipe(outgoing.writeHead(answer.statusCode, answer.headers));
+    });
+    incoming.pipe(forwarded.on("error", () => outgoing.destroy()));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close().unref());
+  return `127.0.0.1:${server.address().port}`;
+}
+
+test("a steal without the right to revoke is refused, and leaves the queue", async (t) => {
+  const error = { code: 7, reason: "FORBIDDEN", message: "no rule allows admin" };
+  const endpoints = await startProxy(t, { "/v1/sessions:revoke": (answer) => answer.writeHead(403).end(JSON.stringify({ error })) });
+  const hold = await connect(t).locks.acquire("forbidden");
+  const { locks } = connect(t, { endpoints, ttl: 600_000 });
+  await assert.rejects(locks.request("forbidden", { steal: true }, unreachable), { name: "RefusedError", reason: "FORBIDDEN" });
+  await until(async () => (await api("objects:describe?kind=lock&name=forbidden")).description.waiters.length === 0);
+  await hold.release();
+});
+
+test("process reports an unknown outcome if the hold is lost during the acknowledgement", async (t) => {
+  const sent = deferred();
+  const client = connect(t, { endpoints: await startProxy(t, { "/v1/channels:acknowledge": sent.resolve }) });
+  await client.queue("unknown").put(1);
+  const rejected = assert.rejects(client.queue("unknown").process(() => {}), OutcomeUnknownError);
+  await sent.promise;
+  await Promise.all([client.close(), rejected]);
+});
+
+test("an outage fails all calls that wait for one lock, not one after the other", async (t) => {
+  let attempts = 0;
+  const endpoints = await startProxy(t, { "/v1/locks:lock": (answer) => answer.writeHead(503).end(`down ${++attempts}`) });
+  const { locks } = connect(t, { endpoints, outageLimit: 0 });
+  const error = { name: "UnavailableError", message: new RegExp(`${endpoints}: status 503: "down 1"`) };
+  await Promise.all([1, 2, 3].map(() => assert.rejects(locks.request("outage", unreachable), error)));
+});
+
+test("a callback that closes its client keeps the lock until it ends", async (t) => {
+  const [client, other] = [connect(t, { ttl: 600_000 }), connect(t)];
+  const tried = deferred();
+  const result = client.locks.request("closing", async () => {
+    await client.close();
+    tried.resolve(await other.locks.acquire("closing", { ifAvailable: true }));
+  });
+  await assert.rejects(result, { name: "HoldLostError" });
+  assert.equal(await tried.promise, null);
+  await other.locks.acquire("closing");
+});
