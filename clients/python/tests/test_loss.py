@@ -179,3 +179,12 @@ def test_a_party_that_loses_its_lease_breaks_the_barrier(client, operator, name)
     with pytest.raises(RuntimeError, match="broken"):
         job.result()
     assert barrier.broken
+
+
+def test_the_end_of_a_block_releases_its_own_inner_permit(client, operator, name):
+    semaphore = client.semaphore(name, 2, interrupt=False)
+    with semaphore as outer:
+        with pytest.raises(coordd.HoldLost), client.semaphore(name, 2, note="inner", interrupt=False):
+            operator.revoke(next(holder for holder in operator.holders("semaphore", name) if holder["note"]))
+            renew_now(client)
+        outer.check()

@@ -154,7 +154,9 @@ class Holdings(Generic[H]):
         with self._mutex:
             owners = self._owners.get(target.what, {})
             holds = [hold for hold in reversed(owners) if entered or not hold._grant.ended]
-            return sorted(holds, key=lambda hold: (owners[hold] is not owner, hold._entered != entered, hold.lost))
+            # Blocks end in the reverse order of their start, whether their holds are lost or not.
+            return sorted(holds, key=lambda hold: (
+                owners[hold] is not owner, hold._entered != entered, not entered and hold.lost))
 
     def own(self, target: Holdable, owner: object) -> H | None:
         """Return the latest hold of the owner that is not released."""
