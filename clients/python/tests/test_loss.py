@@ -188,3 +188,13 @@ def test_the_end_of_a_block_releases_its_own_inner_permit(client, operator, name
             operator.revoke(next(holder for holder in operator.holders("semaphore", name) if holder["note"]))
             renew_now(client)
         outer.check()
+
+
+def test_a_lost_block_without_interrupt_passes_on_that_of_an_outer_hold(client, operator, name):
+    with pytest.raises(coordd.HoldLost, match="outer"), client.lock(f"{name}/outer"):
+        try:
+            with client.lock(f"{name}/inner", interrupt=False):
+                operator.take_away(client, "lock", f"{name}/outer", f"{name}/inner")
+                work()
+        except coordd.HoldLost:
+            pytest.fail("the work goes on under the outer hold")

@@ -53,7 +53,7 @@ class Hold(shared.BaseHold):
             self._release()
         if outer_is_lost:
             raise error if isinstance(error, Interrupted) else Interrupted()
-        if self.lost and (error is None or isinstance(error, Interrupted)):
+        if self.lost and (error is None or self._guard and isinstance(error, Interrupted)):
             raise self._grant.error() from error
 
     def check(self) -> None:
