@@ -165,3 +165,17 @@ async def test_a_session_lost_in_a_wait_is_a_wake_up_with_a_guarded_lock(aclient
             operator.take_away(aclient, "lock", name)
             await work()
     assert woken is True
+
+
+@in_event_loop
+async def test_a_check_in_another_task_does_not_prevent_the_cancellation(aclient, operator, name):
+    async def check(hold):
+        operator.take_away(aclient, "lock", name)
+        with pytest.raises(coordd.HoldLost):
+            hold.check()
+
+    with pytest.raises(coordd.HoldLost):
+        async with aclient.lock(name) as hold:
+            checking = asyncio.create_task(check(hold))
+            await work()
+    await checking

@@ -198,3 +198,15 @@ def test_a_lost_block_without_interrupt_passes_on_that_of_an_outer_hold(client, 
                 work()
         except coordd.HoldLost:
             pytest.fail("the work goes on under the outer hold")
+
+
+def test_a_check_in_another_thread_does_not_prevent_the_interrupt(client, name):
+    async def expire_and_check(calls):
+        # In the client's own thread, so that the check sees the deadline before the client does.
+        hold._grant.session.renewed.monotonic -= 3600
+        with pytest.raises(coordd.HoldLost):
+            hold.check()
+
+    with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
+        client._runner.run(expire_and_check)
+        work()

@@ -27,6 +27,13 @@ class Guard:
             self._earlier_cancellations = task.cancelling()
         grant.listen(lambda: call_in_loop(task.get_loop(), self._fire))
 
+    def guards_caller(self) -> bool:
+        """Report whether the present task is the one that the guard would cancel."""
+        try:
+            return self._task is asyncio.current_task()
+        except RuntimeError:  # a thread without an event loop
+            return False
+
     def disarm(self) -> None:
         """Prevent the cancellation."""
         self._armed = False

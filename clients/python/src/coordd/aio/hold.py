@@ -57,7 +57,7 @@ class Hold(shared.BaseHold):
 
     def check(self) -> None:
         """Raise HoldLost if the hold is lost or released. Call it just before an action that must not happen late."""
-        if self.lost and self._guard:
+        if self.lost and self._guard and self._guard.guards_caller():
             self._guard.disarm()  # the error ends the work, and a cancellation would hit its clean-up
         self._grant.check()
 

@@ -35,6 +35,10 @@ class Guard:
         self._grant = grant
         self._state: _ThreadState = vars(_local).setdefault("state", _ThreadState())
 
+    def guards_caller(self) -> bool:
+        """Report whether the present thread is the one that the guard would interrupt."""
+        return self._state.thread is threading.current_thread()
+
     def arm(self) -> None:
         """Allow the interrupt."""
         with self._state.mutex:
