@@ -179,3 +179,14 @@ async def test_a_check_in_another_task_does_not_prevent_the_cancellation(aclient
             checking = asyncio.create_task(check(hold))
             await work()
     await checking
+
+
+@in_event_loop
+async def test_a_delivery_is_still_guarded_after_a_refused_nack(aclient, operator, name):
+    await aclient.queue(name).put("mail")
+    with pytest.raises(coordd.HoldLost):
+        async with aclient.queue(name).get() as job:
+            with pytest.raises(coordd.Refused):
+                await job.nack(permanent=True)
+            operator.take_away(aclient, "chan", name)
+            await work()

@@ -210,3 +210,12 @@ def test_a_check_in_another_thread_does_not_prevent_the_interrupt(client, name):
     with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
         client._runner.run(expire_and_check)
         work()
+
+
+def test_a_delivery_is_still_guarded_after_a_refused_nack(client, operator, name):
+    client.queue(name).put("mail")
+    with pytest.raises(coordd.HoldLost), client.queue(name).get() as job:
+        with pytest.raises(coordd.Refused):
+            job.nack(permanent=True)
+        operator.take_away(client, "chan", name)
+        work()

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from .._core import operations, shared
 from .._core.grant import Grant
 from .._core.runner import Runner, call_in_loop
-from ..errors import ClientClosed, Error, HoldLost
+from ..errors import ClientClosed, Error, HoldLost, Refused
 from ._cancel import Guard
 
 _Self = TypeVar("_Self", bound="Hold")
@@ -47,10 +47,10 @@ class Hold(shared.BaseHold):
     ) -> None:
         """End the hold. Raises HoldLost if it was lost, unless the block has raised something else."""
         cancelled_by_loss = self._guard.leave() if self._guard else False
+        self._entered = False
         try:
             await self._finish(error)
         finally:
-            self._entered = False
             await self._release()
         if self.lost and (error is None or cancelled_by_loss and isinstance(error, asyncio.CancelledError)):
             raise self._grant.error() from error
@@ -150,6 +150,9 @@ class Delivery(Hold, shared.BaseDelivery):
         try:
             await self._runner.run_async(
                 lambda calls: operations.settle(calls, self._grant, verb, **fields), to_the_end=True)
+        except Refused:
+            self._arm()  # the element is still held
+            raise
         except ClientClosed:
             raise HoldLost(f"{self._grant.what}: lost, because the client was closed") from None
 

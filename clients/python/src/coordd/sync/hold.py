@@ -12,7 +12,7 @@ from .._core import operations, shared
 from .._core.grant import Grant
 from .._core.runner import Runner, wait_for_release
 from .._core.waiting import Deadline
-from ..errors import ClientClosed, Error, HoldLost
+from ..errors import ClientClosed, Error, HoldLost, Refused
 from ._interrupt import Guard, Interrupted
 
 _Self = TypeVar("_Self", bound="Hold")
@@ -46,10 +46,10 @@ class Hold(shared.BaseHold):
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None) -> None:
         """End the hold. Raises HoldLost if it was lost, unless the block has raised something else."""
         try:
+            self._entered = False
             outer_is_lost = self._guard.leave(error) if self._guard else False
             self._finish(error)
         finally:
-            self._entered = False
             self._release()
         if outer_is_lost:
             raise error if isinstance(error, Interrupted) else Interrupted()
@@ -163,5 +163,9 @@ class Delivery(Hold, shared.BaseDelivery):
             self._guard.disarm()
         try:
             self._runner.run(lambda calls: operations.settle(calls, self._grant, verb, **fields), to_the_end=True)
+        except Refused:
+            if self._entered and self._guard:
+                self._guard.arm()  # the element is still held
+            raise
         except ClientClosed:
             raise HoldLost(f"{self._grant.what}: lost, because the client was closed") from None
