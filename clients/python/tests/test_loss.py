@@ -219,3 +219,19 @@ def test_a_delivery_is_still_guarded_after_a_refused_nack(client, operator, name
             job.nack(permanent=True)
         operator.take_away(client, "chan", name)
         work()
+
+
+def test_a_release_after_a_failed_wait_reports_the_loss(client, operator, name):
+    condition = client.condition(name)
+
+    def run():
+        condition.acquire()
+        with pytest.raises(coordd.ClientClosed):
+            condition.wait()
+        with pytest.raises(coordd.HoldLost, match="a wait for its condition has failed"):
+            condition.release()
+
+    job = Job(run)
+    operator.await_waiters("cond", name)
+    client.close()
+    job.result()

@@ -153,7 +153,7 @@ class Holdings(Generic[H]):
         """Return the holds of an object, first those that the owner most likely means."""
         with self._mutex:
             owners = self._owners.get(target.what, {})
-            holds = [hold for hold in reversed(owners) if entered or not hold._grant.ended]
+            holds = [hold for hold in reversed(owners) if entered or not hold._grant.ended or hold.lost]
             # Blocks end in the reverse order of their start, whether their holds are lost or not.
             return sorted(holds, key=lambda hold: (
                 owners[hold] is not owner, hold._entered != entered, not entered and hold.lost))
