@@ -1,5 +1,7 @@
 """What a thread sees when it loses a hold."""
 
+import itertools
+import queue
 import time
 
 import pytest
@@ -235,3 +237,32 @@ def test_a_release_after_a_failed_wait_reports_the_loss(client, operator, name):
     operator.await_waiters("cond", name)
     client.close()
     job.result()
+
+
+def test_a_hold_that_is_acquired_in_a_clean_up_is_guarded(client, operator, name):
+    with pytest.raises(coordd.HoldLost, match="first"), client.lock(f"{name}/first"):
+        try:
+            operator.take_away(client, "lock", f"{name}/first")
+            work()
+        finally:
+            with pytest.raises(coordd.HoldLost, match="second"), client.lock(f"{name}/second"):
+                operator.take_away(client, "lock", f"{name}/second")
+                work()
+
+
+def test_a_loss_in_the_last_operation_of_a_block_leaves_later_holds_guarded(client, operator, name):
+    started, proceed = [], queue.SimpleQueue()
+    steps = itertools.chain(map(started.append, [True]), iter(proceed.get, None))
+
+    def run():
+        with pytest.raises(BaseException, match="lost"), client.lock(name):
+            [*steps]  # blocks without a call, so that the interpreter may first look for an interrupt in __exit__
+        with pytest.raises(coordd.HoldLost), client.lock(name):
+            operator.take_away(client, "lock", name)
+            work()
+
+    job = Job(run)
+    until(lambda: started)
+    operator.take_away(client, "lock", name)
+    proceed.put(None)
+    job.result(2 * PATIENCE)
