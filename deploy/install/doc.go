@@ -4,4 +4,6 @@
 // The machines are namespaces, so they need neither a network nor a hypervisor: each has its own
 // processes, mounts, loopback and hostname, and disappears with its first process. The tests need root,
 // debootstrap, and a Linux with cgroup2. `make test-packages` runs them.
+//
+// The clients for Go, Python and TypeScript need no machine: their tests install them in empty directories.
 package install

@@ -33,7 +33,7 @@ func TestImportClient(t *testing.T) {
 	dist := t.TempDir()
 	command(t, ".", nil, "go", "run", "../packages", "-dirty", "-out", dist, "-only", "goproxy")
 	// The checksum database knows no unpublished commits. The git server of README.md is this checkout.
-	environ := []string{"COORD_ENDPOINTS=" + startNode(t, checkout), "GOFLAGS=", "GOSUMDB=off", "GIT_CONFIG_GLOBAL=" + gitServer(t, checkout)}
+	environ := []string{"COORD_ENDPOINTS=" + startNode(t, checkout, t.TempDir()), "GOFLAGS=", "GOSUMDB=off", "GIT_CONFIG_GLOBAL=" + gitServer(t, checkout)}
 	for _, way := range ways {
 		title, lines, _ := strings.Cut(way, "\n")
 		t.Run(strings.TrimPrefix(title, "# "), func(t *testing.T) {
@@ -62,11 +62,10 @@ func gitServer(t *testing.T, checkout string) (file string) {
 	return file
 }
 
-// startNode starts a coordd of the checkout, and returns its address for clients.
-func startNode(t *testing.T, checkout string) (endpoint string) {
+// startNode builds the coordd of the checkout into a directory, starts it, and returns its address for clients.
+func startNode(t *testing.T, checkout, dir string) (endpoint string) {
 	t.Helper()
-	dir := t.TempDir()
-	command(t, checkout, nil, "go", "build", "-o", dir, "./cmd/coordd")
+	command(t, checkout, nil, "go", "build", "-ldflags=-s", "-o", dir, "./cmd/coordd")
 	addresses := freeAddresses(t, 3)
 	node := exec.Command(filepath.Join(dir, "coordd"), "--data-dir", filepath.Join(dir, "data"),
 		"--listen-client", addresses[0], "--listen-peer", addresses[1], "--listen-admin", addresses[2])
