@@ -109,11 +109,9 @@ func eachRelease(t *testing.T, check func(t *testing.T, old, now string)) {
 	}
 }
 
-// notAPI matches changes that break no program. Programs do not import commands, examples and
-// tests. The gRPC generator may add methods to its interfaces, because only its own types implement
-// them.
-var notAPI = regexp.MustCompile(`^(\./|package coordd\.dev/)(test|bench|examples|cmd)[/.:]|` +
-	`^\./api/coord/v1\.\w+(Client|Server)\.\w+: added$`)
+// notAPI matches changes that break no program. The gRPC generator may add methods to its interfaces,
+// because only its own types implement them.
+var notAPI = regexp.MustCompile(`^\./api/coord/v1\.\w+(Client|Server)\.\w+: added$`)
 
 // renamesInternal reports whether a change only renames types of internal packages. No program
 // outside this repository can name these.
@@ -128,7 +126,13 @@ func TestGoAPI(t *testing.T) {
 	eachRelease(t, func(t *testing.T, old, now string) {
 		exported := filepath.Join(t.TempDir(), "api")
 		tool := strings.TrimSpace(run(t, now, "go", "tool", "-modfile=tools/go.mod", "-n", "apidiff"))
-		run(t, old, tool, "-m", "-w", exported, "coordd.dev")
+		for _, dir := range []string{"bench", "cmd", "examples", "test"} { // programs do not import these
+			if err := os.RemoveAll(filepath.Join(old, dir)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		// With -trimpath, the releases share the compiled packages that have not changed.
+		run(t, old, "env", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath", tool, "-m", "-w", exported, "coordd.dev")
 		for line := range strings.Lines(run(t, now, tool, "-m", "-incompatible", exported, "coordd.dev")) {
 			if change, ok := strings.CutPrefix(strings.TrimSpace(line), "- "); ok && !notAPI.MatchString(change) && !renamesInternal(change) {
 				t.Errorf("the release had another Go API: %s", change)
@@ -183,9 +187,7 @@ func TestAPIFilters(t *testing.T) {
 		"./lock.Woken: changed from func(coordd.dev/internal/a.B) int to func(coordd.dev/internal/c.D) int":    false,
 		"./api/coord/v1.LockServiceClient.Lock: removed":                                                       true,
 		"./api/coord/v1.LockServiceClient.Peek: added":                                                         false,
-		"./test/daemons.New: removed":                                                                          false,
 		"package coordd.dev/client/fence: removed":                                                             true,
-		"package coordd.dev/examples/internal/stage: gone":                                                     false,
 	} {
 		if got := !notAPI.MatchString(change) && !renamesInternal(change); got != breaks {
 			t.Errorf("%s: the test says that this breaks programs: %v, want %v", change, got, breaks)
