@@ -1,0 +1,84 @@
+package clients_test
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/test/daemons"
+)
+
+// capacity is that of a queue whose program names none.
+const capacity = 65536
+
+// newCluster makes a cluster without starting it. The end of the test stops it.
+func newCluster(t *testing.T, nodes int, flags ...string) *daemons.Cluster {
+	t.Helper()
+	check(t, build())
+	c, err := daemons.New(filepath.Join(binaries, "coordd"), t.TempDir(), nodes, flags...)
+	check(t, err)
+	t.Cleanup(func() { check(t, c.Stop()) })
+	return c
+}
+
+func startCluster(t *testing.T, nodes int) *daemons.Cluster {
+	t.Helper()
+	c := newCluster(t, nodes)
+	check(t, c.Start(testContext(t)))
+	return c
+}
+
+// killLeader kills the leader, waits until another node leads, and starts the killed one again.
+func killLeader(ctx context.Context, t *testing.T, c *daemons.Cluster) {
+	t.Helper()
+	old, err := c.Leader(ctx)
+	check(t, err)
+	check(t, old.Kill())
+	_, err = c.Leader(ctx)
+	check(t, err)
+	check(t, old.Start())
+	check(t, old.AwaitReady(ctx))
+}
+
+// dial returns a Go client, which competes with the drivers and looks at what they have done.
+func dial(ctx context.Context, t *testing.T, c *daemons.Cluster) *client.Client {
+	t.Helper()
+	rival, err := client.Dial(ctx, c.Target(), client.WithTTL(time.Minute))
+	check(t, err)
+	t.Cleanup(func() { _ = rival.Close() }) // the test may have left the cluster without a leader
+	return rival
+}
+
+func describe(ctx context.Context, t *testing.T, c *client.Client, name string) *client.Description {
+	t.Helper()
+	d, err := c.Describe(ctx, client.KindLock, name)
+	check(t, err)
+	return d
+}
+
+func awaitWaiter(ctx context.Context, t *testing.T, c *client.Client, name string) {
+	t.Helper()
+	eventually(ctx, t, func() error {
+		if n := describe(ctx, t, c, name).Waiting; n != 1 {
+			return fmt.Errorf("%d calls wait for %s, want 1", n, name)
+		}
+		return nil
+	})
+}
+
+// drain returns all elements of a queue.
+func drain(ctx context.Context, t *testing.T, c *client.Client, name string) (elements []int) {
+	t.Helper()
+	queue := client.NewChan[int](c, name, capacity)
+	n, err := queue.LenContext(ctx)
+	check(t, err)
+	for range n {
+		element, _, err := queue.RecvContext(ctx)
+		check(t, err)
+		elements = append(elements, element)
+	}
+	return elements
+}

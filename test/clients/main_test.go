@@ -1,0 +1,150 @@
+package clients_test
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"coordd.dev/test/daemons"
+)
+
+var (
+	full        = flag.Bool("full", false, "run all tests, also those with real processes")
+	otherDriver = flag.String("driver", "", "test the client of this shell `command`, which runs in the root of the repository")
+)
+
+const (
+	root        = "../.."
+	testTimeout = 3 * time.Minute // ends a test that hangs
+	stepTimeout = time.Minute     // for one result or request
+)
+
+// binaries is the directory of coordd, coordctl and compiled Python, which TestMain makes and removes.
+var binaries string
+
+var build = sync.OnceValue(func() error {
+	_, errNode := daemons.Build(context.Background(), "coordd.dev/cmd/coordd", binaries)
+	_, errCtl := daemons.Build(context.Background(), "coordd.dev/cmd/coordctl", binaries)
+	return errors.Join(errNode, errCtl)
+})
+
+func TestMain(m *testing.M) {
+	code, err := runTests(m)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
+	os.Exit(code)
+}
+
+func runTests(m *testing.M) (code int, err error) {
+	if binaries, err = os.MkdirTemp("", "coordd-clients-"); err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(binaries)
+	// Python compiles its modules only once, and leaves nothing in the repository.
+	if err := errors.Join(os.Setenv("PYTHONPYCACHEPREFIX", binaries), os.Unsetenv("PYTHONDONTWRITEBYTECODE")); err != nil {
+		return 0, err
+	}
+	// The tests mostly wait. The flag -parallel still overrides this.
+	if err := flag.Set("test.parallel", "16"); err != nil {
+		return 0, err
+	}
+	return m.Run(), nil
+}
+
+func needFull(t *testing.T) {
+	t.Helper()
+	if !*full {
+		t.Skip("it needs -full; run make test-clients")
+	}
+}
+
+func testContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// eventually calls try until it returns nil. If ctx ends first, the test fails with the last error.
+func eventually(ctx context.Context, t *testing.T, try func() error) {
+	t.Helper()
+	for err := try(); err != nil; err = try() {
+		if pause(ctx, 25*time.Millisecond) != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// pause lets time pass. Besides polling, it is for tests of what a client does, or does not do, in that time.
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// An inbox keeps results or requests until the test takes them. The zero value is empty.
+type inbox[T any] struct {
+	mu      sync.Mutex
+	items   []T
+	changed chan struct{} // closed by the next add; nil if nobody waits
+}
+
+func (b *inbox[T]) add(item T) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.items = append(b.items, item)
+	if b.changed != nil {
+		close(b.changed)
+		b.changed = nil
+	}
+}
+
+// take waits for the oldest item that matches, and removes it.
+func (b *inbox[T]) take(ctx context.Context, matches func(T) bool) (item T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	for {
+		b.mu.Lock()
+		if i := slices.IndexFunc(b.items, matches); i >= 0 {
+			item = b.items[i]
+			b.items = slices.Delete(b.items, i, i+1)
+			b.mu.Unlock()
+			return item, nil
+		}
+		if b.changed == nil {
+			b.changed = make(chan struct{})
+		}
+		changed := b.changed
+		b.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return item, fmt.Errorf("it did not come: %w", context.Cause(ctx))
+		}
+	}
+}
+
+func (b *inbox[T]) all() []T {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Clone(b.items)
+}

@@ -1,0 +1,96 @@
+"""The driver for coordd.AsyncClient. Each command runs in a task of its own."""
+
+import asyncio
+import json
+import sys
+import time
+
+import coordd
+import protocol
+
+
+class Driver:
+    """Has a method for each command, which returns the fields of the result ok, or None."""
+
+    def __init__(self):
+        """Start without a client."""
+        self._client = None
+        self._holds = {}  # by id
+        self._endings = {}  # a future for the command that ends the work under a hold, by id
+        self._tasks = set()
+
+    async def serve(self):
+        """Run the commands of the input."""
+        lines = asyncio.StreamReader()
+        await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
+        async for line in lines:
+            command = json.loads(line)
+            if command["do"] in protocol.ENDINGS:
+                self._endings[command["id"]].set_result(command["do"])
+            else:
+                task = asyncio.create_task(self._run(command))
+                self._tasks.add(task)
+                task.add_done_callback(self._tasks.discard)
+
+    async def _run(self, command):
+        try:
+            fields = await getattr(self, "_do_" + command["do"])(command)
+        except Exception as error:
+            protocol.write_failure(command, error)
+        else:
+            protocol.write(command, "ok", **(fields or {}))
+
+    async def _work(self, command, hold):
+        self._holds[command["id"]] = hold
+        ending = self._endings[command["id"]] = asyncio.get_running_loop().create_future()
+        protocol.write_held(command, hold)
+        try:
+            return await asyncio.shield(ending)
+        except asyncio.CancelledError:
+            protocol.write(command, "cancelled")
+            await ending
+            raise
+
+    async def _do_client(self, command):
+        self._client = coordd.AsyncClient(**protocol.settings(command))
+
+    async def _do_lock(self, command):
+        async with self._client.lock(command["name"], timeout=command.get("timeout")) as hold:
+            await self._work(command, hold)
+
+    async def _do_acquire(self, command):
+        options = {"group": command.get("group", ""), "timeout": command.get("timeout")}
+        async with self._client.semaphore(command["name"], command["limit"], **options) as hold:
+            await self._work(command, hold)
+
+    async def _do_campaign(self, command):
+        election = self._client.election(command["name"])
+        async with election.campaign(command["value"], timeout=command.get("timeout")) as hold:
+            await self._work(command, hold)
+
+    async def _do_get(self, command):
+        async with await self._client.queue(command["name"]).get(timeout=command.get("timeout")) as job:
+            if await self._work(command, job) == "nack":
+                await job.nack("the test wants it")
+
+    async def _do_put(self, command):
+        await self._client.queue(command["name"]).put(command["value"], timeout=command.get("timeout"))
+
+    async def _do_count(self, command):
+        async with self._client.lock(command["name"]) as hold:
+            return {"token": str(hold.token), "value": protocol.increment(command["file"])}
+
+    async def _do_check(self, command):
+        self._holds[command["hold"]].check()
+
+    async def _do_proclaim(self, command):
+        await self._holds[command["hold"]].proclaim(command["value"])
+
+    async def _do_block(self, command):
+        time.sleep(command["seconds"])
+
+    async def _do_close(self, command):
+        await self._client.close()
+
+
+asyncio.run(Driver().serve())

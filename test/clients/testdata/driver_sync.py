@@ -1,0 +1,96 @@
+"""The driver for coordd.Client. Each command runs in a thread of its own."""
+
+import json
+import sys
+import threading
+import time
+
+import coordd
+import protocol
+
+
+class Driver:
+    """Has a method for each command, which returns the fields of the result ok, or None."""
+
+    def __init__(self):
+        """Start without a client."""
+        self._client = None
+        self._holds = {}  # by id
+        self._endings = {}  # the command that ends the work under a hold, by id
+
+    def serve(self):
+        """Run the commands of the input."""
+        for line in sys.stdin:
+            command = json.loads(line)
+            if command["do"] in protocol.ENDINGS:
+                self._endings[command["id"]] = command["do"]
+            elif command["do"] == "block":
+                self._run(command)
+            else:
+                threading.Thread(target=self._run, args=[command], daemon=True).start()
+
+    def _run(self, command):
+        try:
+            fields = getattr(self, "_do_" + command["do"])(command)
+        except Exception as error:
+            protocol.write_failure(command, error)
+        else:
+            protocol.write(command, "ok", **(fields or {}))
+
+    def _work(self, command, hold):
+        self._holds[command["id"]] = hold
+        try:
+            protocol.write_held(command, hold)
+            self._await_ending(command)
+        except BaseException:
+            protocol.write(command, "cancelled")
+            self._await_ending(command)
+            raise
+        return self._endings.pop(command["id"])
+
+    def _await_ending(self, command):
+        while command["id"] not in self._endings:
+            time.sleep(0.01)  # the client can interrupt a thread only between two instructions
+
+    def _do_client(self, command):
+        self._client = coordd.Client(**protocol.settings(command))
+
+    def _do_lock(self, command):
+        with self._client.lock(command["name"], timeout=command.get("timeout")) as hold:
+            self._work(command, hold)
+
+    def _do_acquire(self, command):
+        options = {"group": command.get("group", ""), "timeout": command.get("timeout")}
+        with self._client.semaphore(command["name"], command["limit"], **options) as hold:
+            self._work(command, hold)
+
+    def _do_campaign(self, command):
+        with self._client.election(command["name"]).campaign(command["value"], timeout=command.get("timeout")) as hold:
+            self._work(command, hold)
+
+    def _do_get(self, command):
+        with self._client.queue(command["name"]).get(timeout=command.get("timeout")) as job:
+            if self._work(command, job) == "nack":
+                job.nack("the test wants it")
+
+    def _do_put(self, command):
+        self._client.queue(command["name"]).put(command["value"], timeout=command.get("timeout"))
+
+    def _do_count(self, command):
+        with self._client.lock(command["name"]) as hold:
+            return {"token": str(hold.token), "value": protocol.increment(command["file"])}
+
+    def _do_check(self, command):
+        self._holds[command["hold"]].check()
+
+    def _do_proclaim(self, command):
+        self._holds[command["hold"]].proclaim(command["value"])
+
+    def _do_block(self, command):
+        time.sleep(command["seconds"])
+
+    def _do_close(self, command):
+        self._client.close()
+
+
+Driver().serve()
