@@ -31,4 +31,20 @@ describe("a burst", { concurrency: true }, () => {
       console.log(String(held.length));`);
     assert.equal(await line(), "1111");
   });
+
+  // A real node would need many seconds, so this test gives the pool a transport that answers by itself.
+  test("of more than 10,000 sessions is refused (rule K9)", async (t) => {
+    const { line } = run(t, `
+      import { now } from "./dist/deadline.js";
+      import { Pool } from "./dist/pool.js";
+      import { settingsOf } from "./dist/settings.js";
+      import { keepAlive } from "./dist/waiting.js";
+      let opened = 0;
+      const transport = { current: 0, send: async () => ({ body: { lease: { session_id: String(++opened) } }, began: now() }) };
+      const { signal } = new AbortController();
+      const pool = new Pool(settingsOf({ ttl: 3_600_000 }), transport, signal);
+      const results = await Promise.allSettled(Array.from({ length: 10_001 }, () => pool.take(signal))).finally(keepAlive());
+      console.log(String(opened), results.at(-2).status, results.at(-1).reason.reason);`);
+    assert.equal(await line(), "10000 fulfilled LIMIT");
+  });
 });

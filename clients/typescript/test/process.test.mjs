@@ -81,3 +81,12 @@ test("disposal throws a loss, unless the program has already got it", async (t) 
   await assert.rejects(delivery.ack(), HoldLostError);
   await delivery[Symbol.asyncDispose]();
 });
+
+test("a hold is lost when only the wall clock passes its deadline, and stays lost (rule K7)", async (t) => {
+  const hold = await connect(t, { ttl: 600_000 }).locks.acquire("suspended");
+  const later = Date.now() + 540_000;
+  const clock = t.mock.method(Date, "now", () => later);
+  assert.equal(hold.lost, true);
+  clock.mock.restore();
+  assert.throws(() => hold.throwIfLost(), /not renewed in time/);
+});
