@@ -223,6 +223,7 @@ BAD_ARGUMENTS = {
     "infinite timeout": (OverflowError, lambda client: client.lock("x").acquire(timeout=math.inf)),
     "timeout without blocking": (ValueError, lambda client: client.semaphore("x").acquire(False, 1)),
     "negative timeout of a queue": (ValueError, lambda client: client.queue("x").get(timeout=-1)),
+    "negative timeout of a block": (ValueError, lambda client: client.lock("x", timeout=-1).__enter__()),
     "fraction of a permit": (TypeError, lambda client: client.semaphore("x", 1.5)),
     "release of nothing": (ValueError, lambda client: client.semaphore("x").release(0)),
     "no parties": (ValueError, lambda client: client.barrier("x", 0)),

@@ -49,6 +49,8 @@ class Holdable:
 
     async def require(self, calls: Calls, timeout: float | None) -> Grant:
         """Return the grant, or raise NotAcquired with the holders."""
+        if timeout is not None and timeout < 0:  # Lock.acquire takes -1 for ever, so it must not mean 0 here
+            raise ValueError(f"timeout is {timeout}; choose 0 or more seconds, or None to wait for ever")
         if grant := await self.acquire(calls, Deadline(timeout)):
             return grant
         holders = []
