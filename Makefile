@@ -17,6 +17,12 @@ SEEDS    ?= 10000
 # Flags for coordd dev in `make run`, such as RUNFLAGS='--nodes 1'.
 RUNFLAGS ?=
 
+# The Python that has pytest, mypy and flake8. Debian's packages are for the one in /usr/bin.
+PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
+
+# The pure packages and their simulation have no goroutines, so `make race` leaves them out.
+PURE := channel|election|latch|limiter|lock|table|test/sim|internal/(clientsession|cow|keyop|machine|primitive|session|waitqueue|wire)
+
 .DEFAULT_GOAL := help
 # Number of random cases that `make exact` checks.
 HISTORIES ?= 1000000
@@ -29,13 +35,13 @@ ENGINE   ?= raft
 # The release whose nodes and clients `make compat` runs together with the present ones.
 RELEASE  ?= b9daec5
 
-# What `make packages` builds: ONLY=deb,goproxy (or rpm, tarball, image), PLATFORMS=linux/amd64, and
+# What `make packages` builds: ONLY=deb,goproxy (or rpm, tarball, image, wheel, npm), PLATFORMS=linux/amd64, and
 # DIRTY=1 to build although files differ from the commit.
 ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build packages run test test-packages test-redis test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint generate bench bench-quick bench-scale check clean
+.PHONY: help build packages run test test-clients test-packages test-redis test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -63,8 +69,20 @@ test: ## run the tests; takes five to ten minutes
 	$(GO) test -vet=off -ldflags=-s -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 15m \
 		./test/e2e ./client/... ./cmd/... ./internal/... ./raftstore/... ./test/... ./...
 
+clients/typescript/node_modules: clients/typescript/package-lock.json
+	cd clients/typescript && npm ci --ignore-scripts --no-audit --no-fund
+	touch $@
+
+test-clients: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
+test-clients: export TEST_BINARIES = $(CURDIR)/bin/test
+test-clients: clients/typescript/node_modules ## test the clients for Python and TypeScript, also under faults
+	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
+	cd clients/python && $(PYTHON) -m pytest -q
+	cd clients/typescript && npm test
+	$(GO) test ./test/clients ./examples/recipes/go -count=1 -vet=off -ldflags=-s -timeout 15m -args -full
+
 # -count=1: Go's cache of test results does not notice that the programs have changed.
-test-packages: ## install the packages in small machines, and run the nodes of the manifests; needs root
+test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the nodes of the manifests; needs root
 	$(GO) test -C deploy -count=1 -v -p 1 -parallel 6 -timeout 20m ./install ./kubernetes -args -full
 	$(GO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
 
@@ -80,7 +98,8 @@ test-etcd: ## run the tests with real processes or real time on etcd
 # -cpu 1: with more processors, Go 1.26's race detector sometimes crashes when two timers of a
 # testing/synctest bubble fire at once. Packages still run in parallel.
 race: ## run the tests under the race detector
-	$(GO) test -race -cpu 1 -timeout 15m ./...
+	$(GO) test -race -cpu 1 -timeout 15m $$($(GO) list ./... | grep -Ev '^coordd.dev/($(PURE))$$')
+	$(GO) test -race -cpu 1 ./internal/machine -run TestSnapshotWhileApplying
 
 fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together
 	.ci/fuzz $(FUZZTIME)
@@ -116,6 +135,11 @@ lint: ## check format, golangci-lint and the .proto files
 	cd deploy && $(GO) tool -modfile=../tools/go.mod golangci-lint run ./...
 	cd api && $(GO) tool -modfile=../tools/go.mod buf lint
 
+lint-clients: clients/typescript/node_modules ## check Python and TypeScript with their linters and type checkers
+	cd clients/python && $(PYTHON) -m flake8 . ../../test/clients ../../examples/recipes/python ../../deploy/install/testdata
+	cd clients/python && $(PYTHON) -m mypy
+	cd clients/typescript && npm run build && npm run lint
+
 generate: ## generate the Go code of the protocol
 	cd api && $(GO) tool -modfile=../tools/go.mod buf generate
 
@@ -128,7 +152,7 @@ bench-quick: ## compare only Lock and Unlock with the locks of other systems
 bench-scale: ## measure a million locks, snapshots, a restart, and 100,000 sessions
 	$(GO) run ./test/bench -scale
 
-check: generate build lint test race fuzz sim ## run these targets, then check that the tree is clean
+check: generate build lint lint-clients test test-clients race fuzz sim ## run these targets, then check that the tree is clean
 	@dirty=$$(git status --porcelain); if [ -n "$$dirty" ]; then echo "the tree is not clean:"; echo "$$dirty"; exit 1; fi
 
 clean: ## remove the files of build, packages and run
