@@ -160,3 +160,20 @@ def test_a_party_that_is_killed_in_the_action_does_not_leave_the_others_waiting(
             operator.revoke(session)  # as the end of its lease would
     until(lambda: barrier.n_waiting == 1)
     assert sorted([barrier.wait(), job.result()]) == [0, 1]
+
+
+def test_a_burst_of_releases_needs_few_connections_and_ends_before_the_exit(start, client, name):
+    assert_ends_quietly(start("""
+        async def main():
+            locks = [aclient.lock(f"{name}/{number}") for number in range(500)]
+            for lock in locks:
+                await lock.acquire()
+            connections = []
+            connect = asyncio.open_connection
+            asyncio.open_connection = lambda *args, **options: connections.append(1) or connect(*args, **options)
+            await asyncio.gather(*(lock.release() for lock in locks))
+            assert len(connections) < 256, len(connections)
+
+        asyncio.run(main())
+    """))
+    assert not any(client.lock(f"{name}/{number}").locked() for number in range(0, 500, 7))

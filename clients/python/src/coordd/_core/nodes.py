@@ -12,9 +12,11 @@ from typing import Any
 from ..errors import Refused, Unavailable
 from . import http
 from .settings import Endpoint, Settings
-from .waiting import Instant, Stopped, within
+from .waiting import Instant, Stopped, Turns, within
 
 Json = dict[str, Any]
+
+_MAX_SHORT_REQUESTS = 64  # each has a connection, so a burst of releases would otherwise open thousands
 
 # Seconds.
 _ANSWER_LIMIT = 3.0
@@ -79,6 +81,7 @@ class Nodes:
         self.current = self._nodes[0]
         self._cluster = settings.cluster
         self._ever_answered = False
+        self._short_requests = Turns(_MAX_SHORT_REQUESTS)
         # All requests share the start of an outage. Otherwise those that wait for each other would add up their limits.
         self._outage_began = math.inf
 
@@ -87,7 +90,7 @@ class Nodes:
         began, failures, pause = time.monotonic(), 0, _FIRST_PAUSE
         while True:
             try:
-                return await self.attempt(self.current, request)
+                return await self._attempt_in_turn(request)
             except _Waiting:
                 began, failures, pause = time.monotonic(), 0, _FIRST_PAUSE
                 continue
@@ -157,6 +160,15 @@ class Nodes:
         """Close the idle connections."""
         for node in self._nodes:
             node.pool.clear()
+
+    async def _attempt_in_turn(self, request: Request) -> Json:
+        if request.wait:
+            return await self.attempt(self.current, request)
+        await self._short_requests.enter(math.inf)
+        try:
+            return await self.attempt(self.current, request)
+        finally:
+            self._short_requests.leave()
 
     async def _exchange(self, node: Node, request: Request) -> http.Response:
         headers = {"Host": node.address}

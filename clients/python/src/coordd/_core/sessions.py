@@ -100,7 +100,7 @@ class Sessions:
     def put(self, session: Session) -> None:
         """Take back a session that holds nothing and waits for nothing."""
         session.on_lost = None
-        if session.in_doubt or session.loss() or len(self._idle) >= _MAX_IDLE:
+        if self._closed or session.in_doubt or session.loss() or len(self._idle) >= _MAX_IDLE:
             self.drop(session)
         else:
             session.renewing = True
@@ -123,13 +123,16 @@ class Sessions:
         return _start(ending, self._endings)
 
     async def close(self, seconds: float) -> None:
-        """Lose and close all sessions, and wait that long for the answers."""
+        """Lose and close all sessions, and wait for the answers until none has come for that many seconds."""
         self._closed = True
         for session in list(self._live):
-            self.lose(session, "the client was closed")
-            self.drop(session)
-        if self._endings:
-            await asyncio.wait(self._endings, timeout=seconds)
+            if session.renewing:  # the others are being released
+                self.lose(session, "the client was closed")
+                self.drop(session)
+        while self._endings:
+            done, _ = await asyncio.wait(set(self._endings), timeout=seconds)
+            if not done:
+                break
 
     def _take_idle(self) -> Session | None:
         if self._closed:
