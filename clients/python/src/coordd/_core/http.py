@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from .settings import Endpoint
 
 _MAX_BODY = 64 << 20  # bytes; a node's answer has at most 4 MiB before it becomes JSON
-_MAX_IDLE_CONNECTIONS = 16
+_MAX_IDLE_CONNECTIONS = 64
 _MAX_IDLE_SECONDS = 30.0  # less than a node and most proxies allow
 
 # What reading or writing can raise. ValueError is a malformed response, and includes too long a line.
