@@ -116,6 +116,17 @@ func (s scene) makeManyCalls(d *driver) {
 	}
 }
 
+func (s scene) awaitElement() {
+	s.t.Helper()
+	eventually(s.ctx, s.t, func() error {
+		n, err := client.NewChan[int](s.rival, s.name, capacity).LenContext(s.ctx)
+		if err == nil && n == 0 {
+			return fmt.Errorf("%s is empty", s.name)
+		}
+		return err
+	})
+}
+
 func (s scene) expectOneElement() {
 	s.t.Helper()
 	if got := drain(s.ctx, s.t, s.rival, s.name); !slices.Equal(got, []int{7}) {
@@ -219,13 +230,7 @@ func testLostAnswer(s scene) {
 		return pass
 	})
 	check(s.t, d.send(put(s.name, 7)))
-	eventually(s.ctx, s.t, func() error {
-		n, err := client.NewChan[int](s.rival, s.name, capacity).LenContext(s.ctx)
-		if err == nil && n == 0 {
-			return fmt.Errorf("%s is empty", s.name)
-		}
-		return err
-	})
+	s.awaitElement()
 	s.makeManyCalls(d)
 	p.always(pass)
 	d.expect(s.name, "ok")
@@ -242,6 +247,7 @@ func testUnknownOutcome(s scene) {
 		return loseAnswer
 	})
 	d.must(put(s.name, 7), "unknown")
+	s.awaitElement()
 	s.expectOneElement()
 }
 

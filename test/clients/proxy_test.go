@@ -67,12 +67,13 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	m := message{path: strings.TrimPrefix(r.URL.Path, "/v1/"), header: r.Header.Clone(), body: body}
-	v := (*p.judge.Load())(m)
-	switch v {
+	switch (*p.judge.Load())(m) {
 	case swallow:
 		<-r.Context().Done()
-	case pass, loseAnswer:
-		if answer, text, err := p.deliver(r.Context(), m); err == nil && v == pass {
+	case loseAnswer:
+		_, _, _ = p.deliver(context.WithoutCancel(r.Context()), m) // it takes effect even if the client gives up first
+	case pass:
+		if answer, text, err := p.deliver(r.Context(), m); err == nil {
 			maps.Copy(w.Header(), answer.Header)
 			w.WriteHeader(answer.StatusCode)
 			_, _ = w.Write(text) // the client may have given up
