@@ -64,11 +64,10 @@ class BaseClient(Generic[H]):
         """
         if endpoints is None:
             endpoints = os.environ.get("COORD_ENDPOINTS") or "127.0.0.1:7600"
-            if not insecure:
-                ca_file = ca_file or os.environ.get("COORD_CACERT")
-                cert_file = cert_file or os.environ.get("COORD_CERT")
-                key_file = key_file or os.environ.get("COORD_KEY")
-                token_file = token_file or os.environ.get("COORD_TOKEN_FILE")
+            ca_file = ca_file or os.environ.get("COORD_CACERT")
+            cert_file = cert_file or os.environ.get("COORD_CERT")
+            key_file = key_file or os.environ.get("COORD_KEY")
+            token_file = token_file or os.environ.get("COORD_TOKEN_FILE")
         program = os.path.basename(sys.argv[0]) if sys.argv and sys.argv[0] not in ("", "-", "-c") else "python"
         self._runner = Runner(settings.check(settings.Settings(
             endpoints=settings.parse_endpoints(endpoints),
