@@ -70,10 +70,10 @@ a TTL ends only with --now.`,
 }
 
 // parseSessionID accepts the 16 hexadecimal digits of formatSessionID, and the decimal numbers of the
-// HTTP API. Decimal ids are shorter or longer, because ids count from 1.
+// HTTP API. In a restored cluster these have 16 digits too, but only hexadecimal ids begin with 0.
 func parseSessionID(s string) (uint64, error) {
 	base := 10
-	if len(s) == sessionDigits {
+	if len(s) == sessionDigits && (s[0] == '0' || strings.Trim(s, "0123456789") != "") {
 		base = 16
 	}
 	id, err := strconv.ParseUint(s, base, 64)
