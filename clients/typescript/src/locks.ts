@@ -51,7 +51,8 @@ export class LockManager {
   /**
    * Waits for the lock, runs the callback, releases the lock, and then settles as the callback did.
    * If the lock is lost meanwhile, it rejects at once: with a DOMException named `AbortError` if the lock was
-   * stolen or revoked, and otherwise with a HoldLostError. The callback should stop when `lock.signal` aborts.
+   * stolen or revoked, and otherwise with a HoldLostError, which is also the `cause` of the former. The callback should
+   * stop when `lock.signal` aborts.
    */
   request<T>(name: string, callback: (lock: Lock) => T): Promise<Awaited<T>>;
   request<T>(name: string, options: Waiting<LockOptions>, callback: (lock: Lock) => T): Promise<Awaited<T>>;
@@ -66,7 +67,7 @@ export class LockManager {
       return await hold.run(() => callback(hold), request.signal);
     } catch (error) {
       const stolen = error instanceof HoldLostError && error.revoked && error === hold.signal.reason;
-      throw stolen ? new DOMException(error.message, "AbortError") : error;
+      throw stolen ? Object.assign(new DOMException(error.message, "AbortError"), { cause: error }) : error;
     }
   }
 

@@ -255,6 +255,7 @@ const cases = {
     const lock = await holder.granted;
     const thief = start(a, name, { steal: true });
     await assert.rejects(holder.result, domException("AbortError"));
+    await assert.rejects(holder.result, { cause: lock.signal.reason });
     assert.equal(lock.signal.reason.revoked, true);
     await assert.rejects(holder.finish());
     assert((await thief.granted).token > lock.token);
