@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -287,6 +289,9 @@ func TestShrunkClusterServes(t *testing.T) {
 		id := n.status(t).GetNodeId()
 		eventually(t, func() error {
 			_, err := api.RemoveMember(t.Context(), &coordv1.RemoveMemberRequest{NodeId: id})
+			if status.Code(err) == codes.NotFound { // an earlier attempt has lost only its answer
+				return nil
+			}
 			return err
 		})
 	}
