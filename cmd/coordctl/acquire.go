@@ -11,6 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // A heldObject is what a command runs under: a hold of a lock or semaphore, the leadership of an
@@ -88,7 +89,7 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 	}
 	begin := time.Now()
 	stopNotice := runAfter(quietPeriod, func() {
-		r.warnf("no answer from %s yet; trying for %s", strings.Join(r.targets, ","), formatDuration(limit))
+		r.warnf("no answer from %s yet; trying for %s", strings.Join(r.targets, ","), humanize.Duration(limit))
 	})
 	c, err := r.dial(ctx, limit)
 	stopNotice()
@@ -135,7 +136,7 @@ func worthRetrying(err error) bool {
 func (r *runner) waitForHold(ctx context.Context, cancel context.CancelCauseFunc, c *client.Client) (heldObject, error) {
 	if r.nonblock {
 		limit := r.answerLimit(dialTimeout)
-		ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("no answer in "+formatDuration(limit)))
+		ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("no answer in "+humanize.Duration(limit)))
 		defer cancel()
 		hold, err := r.request(ctx, c)
 		return hold, r.acquireError(err, "")
@@ -226,7 +227,7 @@ func (r *runner) refusal(err error, status string) *failure {
 				status = "the cluster did not say what is in it"
 			}
 		}
-		return r.failure(r.claim.wordFor("not acquired within ", "not elected within ")+formatDuration(r.wait)+": "+status, "", r.conflictCode)
+		return r.failure(r.claim.wordFor("not acquired within ", "not elected within ")+humanize.Duration(r.wait)+": "+status, "", r.conflictCode)
 	}
 	hint := ""
 	// An error of the client begins with the object, and so does the failure.
@@ -255,7 +256,7 @@ func deadlockText(err *client.DeadlockError) string {
 		for i, r := range w.Holds {
 			holds[i] = refText(r)
 		}
-		s := sanitize(w.Who.String()) + " holds " + strings.Join(holds, " and ") + " and waits for " + refText(w.Wants)
+		s := humanize.Sanitize(w.Who.String()) + " holds " + strings.Join(holds, " and ") + " and waits for " + refText(w.Wants)
 		if w.Skipped > 0 {
 			s += fmt.Sprintf(" (and %d more)", w.Skipped)
 		}
@@ -266,9 +267,9 @@ func deadlockText(err *client.DeadlockError) string {
 
 // refText names an object, and the line of the program that asked for it, if it is known.
 func refText(r client.Ref) string {
-	s := kindName(coordv1.Kind(r.Kind)) + " " + quote(r.Name)
+	s := humanize.Kind(coordv1.Kind(r.Kind)) + " " + quote(r.Name)
 	if r.At != "" && !isOwnSite(r.At) {
-		s += " (" + sanitize(r.At) + ")"
+		s += " (" + humanize.Sanitize(r.At) + ")"
 	}
 	return s
 }
@@ -292,17 +293,17 @@ func (c claim) holderText(holders []client.Holder, ahead int) string {
 	case len(holders) == 0:
 		s = c.wordFor("held", "led") + " by nobody now"
 	default:
-		s = c.wordFor("held for ", "led for ") + formatDuration(holders[0].For) + " by " + sanitize(holders[0].String())
+		s = c.wordFor("held for ", "led for ") + humanize.Duration(holders[0].For) + " by " + humanize.Sanitize(holders[0].String())
 		if more := len(holders) - 1; more > 0 {
 			s += fmt.Sprintf(" and %d more", more)
 		} else if left := holders[0].Delayed; left > 0 {
-			s += ", whose hold stays for another " + formatDuration(left)
+			s += ", whose hold stays for another " + humanize.Duration(left)
 		} else if holders[0].Redis {
 			s += keyText(holders[0])
 		}
 	}
 	if ahead > 0 {
-		s += ", " + plural(ahead, "waiter") + " ahead"
+		s += ", " + humanize.Plural(ahead, "waiter") + " ahead"
 	}
 	return s
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"coordd.dev/internal/humanize"
 )
 
 const (
@@ -56,5 +58,5 @@ func (o *benchOptions) progressText(elapsed time.Duration, rate float64, interru
 	elapsed = min(elapsed, total)
 	full := int(benchBarSize * elapsed.Seconds() / total.Seconds()) // a product of durations could overflow
 	return fmt.Sprintf("[%s%s] %s of %s, %s locks a second", strings.Repeat("#", full), strings.Repeat("-", benchBarSize-full),
-		formatDuration(elapsed.Truncate(time.Second)), formatDuration(total), formatRate(rate))
+		humanize.Duration(elapsed.Truncate(time.Second)), humanize.Duration(total), formatRate(rate))
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // A benchTally counts passes, by the latency of Lock rounded to three digits. That is as exact as the
@@ -126,13 +127,13 @@ func (r *benchResult) failure() error {
 	case r.violations > 0:
 		return &failure{
 			action: "LOCKS ARE NOT EXCLUSIVE",
-			reason: "two goroutines had the same lock at the same time, or a fencing token did not rise (at least " + plural(int(r.violations), "time") + ")",
+			reason: "two goroutines had the same lock at the same time, or a fencing token did not rise (at least " + humanize.Plural(int(r.violations), "time") + ")",
 			hint:   "do not rely on this cluster, and report this with the logs of all nodes",
 			code:   exitFailed,
 		}
 	case r.unanswered > 0:
 		return &failure{
-			action: benchAction, reason: "no answer to " + plural(int(r.unanswered), "call"),
+			action: benchAction, reason: "no answer to " + humanize.Plural(int(r.unanswered), "call"),
 			hint: "see coordctl status", code: exitTimeout,
 		}
 	}
@@ -200,7 +201,7 @@ func (a *app) printBench(r *benchResult) error {
 			passes, rate = "LOCAL PASSES", "PASSES A SECOND"
 		}
 		out.row("LOAD", r.options.String())
-		out.row(passes, strconv.FormatInt(t.passes, 10)+" in "+formatDuration(r.elapsed))
+		out.row(passes, strconv.FormatInt(t.passes, 10)+" in "+humanize.Duration(r.elapsed))
 		out.row(rate, formatRate(r.perSecond()))
 		if t.passes > 0 {
 			out.row("LOCK P50", t.percentile(500).String())
@@ -236,14 +237,14 @@ func formatRate(perSecond float64) string {
 
 // String describes the load.
 func (o *benchOptions) String() string {
-	s := plural(o.goroutines, "goroutine")
+	s := humanize.Plural(o.goroutines, "goroutine")
 	switch {
 	case o.oneLock:
 		s += " with one lock"
 	case o.goroutines > 1:
 		s += " with a lock each"
 	}
-	s += ", " + plural(o.sessions, "session")
+	s += ", " + humanize.Plural(o.sessions, "session")
 	if o.delegation {
 		s += ", delegation"
 	}

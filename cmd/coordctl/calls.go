@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // withSession runs f with a new session and closes it afterwards. send, recv, close, map, waitgroup and
@@ -101,11 +102,11 @@ func sessionError(action string, err error) error {
 			f.mismatch = err
 		}
 		if i := strings.Index(err.Error(), f.reason); i >= 0 { // the text before it names the object, as action does
-			f.reason = sanitize(err.Error()[i:])
+			f.reason = humanize.Sanitize(err.Error()[i:])
 		}
 		return f
 	}
-	f.reason = sanitize(err.Error())
+	f.reason = humanize.Sanitize(err.Error())
 	return f
 }
 
@@ -175,7 +176,7 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app, c client.Case, obsta
 	case f.nonblock:
 		return false, &failure{action: action, reason: "would have to wait: " + obstacleText(), code: exitHeld}
 	}
-	return false, &failure{action: action, reason: "gave up after " + formatDuration(time.Duration(f.wait)) + ": " + obstacleText(), code: exitTimeout}
+	return false, &failure{action: action, reason: "gave up after " + humanize.Duration(time.Duration(f.wait)) + ": " + obstacleText(), code: exitTimeout}
 }
 
 // A signalError is the cause of a context that ended because of a signal.

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"coordd.dev/internal/humanize"
 )
 
 // A child is the command that coordctl runs.
@@ -145,7 +147,7 @@ func asksToEnd(sig os.Signal) bool {
 func (c *child) outcome() string {
 	switch {
 	case c.overrun > 0:
-		return "could not be stopped in time, and ran for another " + formatDuration(max(c.overrun, time.Millisecond))
+		return "could not be stopped in time, and ran for another " + humanize.Duration(max(c.overrun, time.Millisecond))
 	case c.endedBefore:
 		return "had ended by itself"
 	}

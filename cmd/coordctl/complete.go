@@ -13,6 +13,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/completion"
+	"coordd.dev/internal/humanize"
 )
 
 // This file completes arguments and the values of flags when a user presses TAB. The scripts of
@@ -184,7 +185,7 @@ func sessionNames(ctx context.Context, n *nodes, _ []string, _ string) (ids []st
 	err = n.call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, &coordv1.ListSessionsRequest{PageSize: maxCompletions})
 		for _, s := range r.GetSessions() {
-			ids = append(ids, describedName(formatSessionID(s.GetSessionId()), clientName(s.GetSessionId(), s.GetWho(), "")))
+			ids = append(ids, describedName(humanize.SessionID(s.GetSessionId()), humanize.Client(s.GetSessionId(), s.GetWho(), "")))
 		}
 		if r.GetNextPageToken() != "" {
 			ids = nil

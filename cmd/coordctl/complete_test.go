@@ -102,7 +102,7 @@ func TestCompletion(t *testing.T) {
 		}
 	}
 	// Only the client of this test has a session.
-	if sessions := complete(t, environ, nil, "session", "revoke", ""); len(sessions) != 2 || len(sessions[0]) != sessionDigits {
+	if sessions := complete(t, environ, nil, "session", "revoke", ""); len(sessions) != 2 || len(sessions[0]) != 16 {
 		t.Errorf("the sessions are %q", sessions)
 	}
 }

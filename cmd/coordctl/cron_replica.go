@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // A cronReplica is one of the processes that share a job. When a tick is due by its own clock, it does this:
@@ -105,7 +106,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		r.checked = now
 		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
 			r.reportf("the last tick, %s, is %s ahead of this clock, and no tick before it will run; correct this clock, or if another one was wrong: coordctl delete map %s",
-				s.Format(last.Tick), formatDuration(ahead), quoteFull(r.claim.name))
+				s.Format(last.Tick), humanize.Duration(ahead), quoteFull(r.claim.name))
 		}
 		// Timers notice neither that the clock is set nor that the machine is suspended.
 		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
@@ -156,7 +157,7 @@ func (r *cronReplica) reportStep(last, next cronRecord) {
 	}
 	switch {
 	case next.State == tickAbandoned:
-		r.reportf("tick %s was interrupted on %s, and is given up after %s", s.Format(last.Tick), quote(last.Host), plural(last.Attempt, "attempt"))
+		r.reportf("tick %s was interrupted on %s, and is given up after %s", s.Format(last.Tick), quote(last.Host), humanize.Plural(last.Attempt, "attempt"))
 	case last.State == tickRunning:
 		r.reportf("tick %s was interrupted on %s; attempt %d begins", s.Format(last.Tick), quote(last.Host), next.Attempt)
 	case from.Equal(to):

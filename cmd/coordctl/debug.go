@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // debugTimeout is the default of --timeout for debug, which collects more than one answer.
@@ -147,7 +148,7 @@ func shortCluster(nodes []nodeJSON) string {
 }
 
 func debugFailure(path string, err error) *failure {
-	f := &failure{action: "debug " + quote(path), reason: sanitize(err.Error()), code: exitFailed}
+	f := &failure{action: "debug " + quote(path), reason: humanize.Sanitize(err.Error()), code: exitFailed}
 	if errors.Is(err, fs.ErrExist) {
 		f.reason, f.hint = "the file exists already", "choose another name"
 	}
@@ -156,7 +157,7 @@ func debugFailure(path string, err error) *failure {
 
 // collect asks all nodes at the same time and completes the archive.
 func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result debugJSON, err error) {
-	fmt.Fprintf(c.stderr, "coordctl: collecting from %s, for at most %s\n", plural(len(nodes), "node"), formatDuration(time.Duration(c.timeout)))
+	fmt.Fprintf(c.stderr, "coordctl: collecting from %s, for at most %s\n", humanize.Plural(len(nodes), "node"), humanize.Duration(time.Duration(c.timeout)))
 	result = debugJSON{File: c.path, Nodes: make([]debugNodeJSON, len(nodes))}
 	var collecting sync.WaitGroup
 	for i := range nodes {
@@ -198,7 +199,7 @@ func allRefused(nodes []debugNodeJSON) (refused error) {
 func (c *debugCollector) showNode(v *debugNodeJSON) {
 	c.progress.Lock()
 	defer c.progress.Unlock()
-	text := plural(v.Files, "file") + ", " + formatSize(v.Bytes)
+	text := humanize.Plural(v.Files, "file") + ", " + humanize.Size(v.Bytes)
 	switch {
 	case v.Files == 0:
 		text = v.Error
@@ -220,5 +221,5 @@ func (c *debugCollector) report(result debugJSON) error {
 		}
 	}
 	return c.printText(fmt.Sprintf("%s: %s, complete for %d of %s\nLook through it before you send it to anybody: tar -xzf %s\n",
-		quoteFull(c.path), formatSize(result.Bytes), complete, plural(len(result.Nodes), "node"), quoteFull(c.path)))
+		quoteFull(c.path), humanize.Size(result.Bytes), complete, humanize.Plural(len(result.Nodes), "node"), quoteFull(c.path)))
 }

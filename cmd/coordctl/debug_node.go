@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 const (
@@ -88,7 +89,7 @@ func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.Clust
 		if err == nil && part.GetFile() == file {
 			data.Write(part.GetData())
 			if data.Len() > maxDebugFile {
-				return fmt.Errorf("the node sends more than %s in %s", formatSize(maxDebugFile), quote(file))
+				return fmt.Errorf("the node sends more than %s in %s", humanize.Size(maxDebugFile), quote(file))
 			}
 			continue
 		}

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // maxHistory is how many past holds describe shows.
@@ -164,7 +164,7 @@ func (d *describer) tables(desc *coordv1.Description, past []*coordv1.PastHold) 
 
 // writeObject writes the state of an object, with a table of its holders and one of its waiters.
 func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
-	fmt.Fprintf(b, "%s %s: %s\n", kindName(desc.GetKind()), quoteFull(desc.GetName()), stateText(desc))
+	fmt.Fprintf(b, "%s %s: %s\n", humanize.Kind(desc.GetKind()), quoteFull(desc.GetName()), stateText(desc))
 	if d.stale {
 		fmt.Fprintf(b, "state of one node, at log index %d\n", desc.GetIndex())
 	}
@@ -201,7 +201,7 @@ func (d *describer) writeTable(b *bytes.Buffer, t *pagedTable) {
 func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
 	renewed, left, delay := renewedCell(p), leaseCell(p, leaseLeft(p)), "-"
 	if p.GetDelayed() != nil {
-		left, delay = "gone", formatDuration(p.GetDelayed().AsDuration())+" left"
+		left, delay = "gone", humanize.Duration(p.GetDelayed().AsDuration())+" left"
 	}
 	mode := modeName(p.GetShared())
 	switch {
@@ -211,9 +211,9 @@ func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
 		mode = "reserved"
 	}
 	return []string{
-		d.shortenText(partyName(p)), formatDuration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
+		d.shortenText(humanize.Party(p)), humanize.Duration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
 		countCell(p.GetCount(), semaphore), d.shortenText(slotsText(p.GetSlots())), d.shortenText(p.GetGroup()), renewed, left, delay,
-		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), formatSessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
+		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
 	}
 }
 
@@ -223,10 +223,10 @@ func (d *describer) waiterRow(i int, p *coordv1.Party, kind coordv1.Kind) []stri
 		priority = strconv.Itoa(int(n))
 	}
 	return []string{
-		strconv.Itoa(i + 1), d.shortenText(partyName(p)), sideName(p.GetSide()), formatDuration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
+		strconv.Itoa(i + 1), d.shortenText(humanize.Party(p)), sideName(p.GetSide()), humanize.Duration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
 		countCell(p.GetCount(), kind == coordv1.Kind_KIND_SEMAPHORE), countCell(p.GetCount(), kind == coordv1.Kind_KIND_LIMITER),
 		d.shortenText(p.GetGroup()), leaseCell(p, leaseLeft(p)),
-		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), formatSessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
+		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
 	}
 }
 
@@ -281,12 +281,12 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 	t := &pagedTable{w: b}
 	t.row("ENDED", "HOLDER", "HELD", "TOKEN", "MODE", "PERMITS", "END", "VALUE", "NOTE")
 	for _, p := range past {
-		end, reason := endText(d.resource.kind, p.GetEndReason())
+		end, reason := humanize.Ending(d.resource.kind, p.GetEndReason())
 		if reason != "" {
 			end += ": " + reason
 		}
-		t.row(clockTime(p.GetEnded().AsTime()), d.shortenText(clientName(p.GetSessionId(), p.GetWho(), p.GetNote())),
-			formatDuration(p.GetHeld().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), modeName(p.GetShared()),
+		t.row(clockTime(p.GetEnded().AsTime()), d.shortenText(humanize.Client(p.GetSessionId(), p.GetWho(), p.GetNote())),
+			humanize.Duration(p.GetHeld().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), modeName(p.GetShared()),
 			countCell(p.GetCount(), d.resource.kind == coordv1.Kind_KIND_SEMAPHORE), end, d.shortenText(p.GetValue()), d.shortenText(p.GetNote()))
 	}
 	d.writeTable(b, t)
@@ -295,20 +295,4 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 // leaseLeft returns when the lease of a party ends, unless it is renewed.
 func leaseLeft(p *coordv1.Party) time.Duration {
 	return max(0, p.GetTtl().AsDuration()-p.GetRenewed().AsDuration())
-}
-
-// partyName names a party as the errors of the client do, for example "host-a pid 812 (billing)".
-func partyName(p *coordv1.Party) string {
-	return holderName(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis())
-}
-
-// clientName is partyName for messages that do not say whether the client is one of Redis.
-func clientName(session uint64, w *coordv1.Who, note string) string {
-	return holderName(session, w, note, looksLikeRedis(w))
-}
-
-func holderName(session uint64, w *coordv1.Who, note string, redis bool) string {
-	return sanitize(client.Holder{
-		Session: client.SessionID(formatSessionID(session)), Name: w.GetName(), Metadata: w.GetMetadata(), Note: note, Redis: redis,
-	}.String())
 }

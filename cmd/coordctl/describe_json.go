@@ -5,6 +5,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // descriptionJSON is an object in JSON. Here and in the other JSON types, ids, tokens, indexes and
@@ -51,7 +52,7 @@ type pastHoldJSON struct {
 
 func newDescriptionJSON(d *coordv1.Description, past []*coordv1.PastHold) descriptionJSON {
 	v := descriptionJSON{
-		Kind: kindName(d.GetKind()), Name: d.GetName(),
+		Kind: humanize.Kind(d.GetKind()), Name: d.GetName(),
 		Index:    strconv.FormatUint(d.GetIndex(), 10),
 		Revision: strconv.FormatUint(d.GetRevision(), 10),
 		Limit:    d.GetLimit(), Held: d.GetHeld(), Unacked: d.GetUnacknowledged(),
@@ -68,7 +69,7 @@ func newDescriptionJSON(d *coordv1.Description, past []*coordv1.PastHold) descri
 	}
 	for _, p := range past {
 		v.Past = append(v.Past, pastHoldJSON{
-			Session:  formatSessionID(p.GetSessionId()),
+			Session:  humanize.SessionID(p.GetSessionId()),
 			Name:     p.GetWho().GetName(),
 			Metadata: p.GetWho().GetMetadata(),
 			Note:     p.GetNote(),
@@ -117,7 +118,7 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 		return nil
 	}
 	v := &partyJSON{
-		Session:  formatSessionID(p.GetSessionId()),
+		Session:  humanize.SessionID(p.GetSessionId()),
 		Name:     p.GetWho().GetName(),
 		Metadata: p.GetWho().GetMetadata(),
 		Note:     p.GetNote(),

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 func (a *app) electCommand() *cobra.Command {
@@ -181,7 +182,7 @@ func (o *observer) connect(ctx context.Context, limit time.Duration) (*client.Cl
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	stopNotice := runAfter(quietPeriod, func() {
-		fmt.Fprintf(o.stderr, "coordctl: no answer from %s yet; trying for %s\n", strings.Join(o.targets, ","), formatDuration(limit))
+		fmt.Fprintf(o.stderr, "coordctl: no answer from %s yet; trying for %s\n", strings.Join(o.targets, ","), humanize.Duration(limit))
 	})
 	defer stopNotice()
 	c, err := client.Dial(ctx, strings.Join(o.targets, ","),
@@ -200,7 +201,7 @@ func (o *observer) print(ctx context.Context, c *client.Client) error {
 			return &failure{action: o.title(), reason: reason, code: exitRefused}
 		}
 		if l.Missed > 0 {
-			o.warnf("%s may have been missed before this", plural(int(l.Missed), "change"))
+			o.warnf("%s may have been missed before this", humanize.Plural(int(l.Missed), "change"))
 		}
 		if err := o.printText(o.leaderText(l) + "\n"); err != nil {
 			return err
@@ -240,7 +241,7 @@ func (o *observer) leaderText(l client.Leader) string {
 	if l.Term == 0 {
 		return v.State
 	}
-	return v.State + " " + v.Term + " " + quote(v.Value) + " " + sanitize(l.Who.String())
+	return v.State + " " + v.Term + " " + quote(v.Value) + " " + humanize.Sanitize(l.Who.String())
 }
 
 // A reachabilityLog takes the log of the client, and prints only whether the observer can reach the

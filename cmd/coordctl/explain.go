@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 func (a *app) explainCommand() *cobra.Command {
@@ -141,7 +142,7 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 	}
 	var kinds []string
 	for _, r := range found {
-		kinds = append(kinds, kindName(r.GetDescription().GetKind()))
+		kinds = append(kinds, humanize.Kind(r.GetDescription().GetKind()))
 	}
 	return nil, &failure{
 		action: e.action, reason: "several objects have that name: a " + strings.Join(kinds, " and a "),
@@ -160,7 +161,7 @@ func (e *explainer) fetch(ctx context.Context, t resource) (r *coordv1.ExplainOb
 
 // explainAbsent explains an object that nobody holds or waits for, by its last hold, or a session.
 func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanation, error) {
-	id, err := parseSessionID(e.name)
+	id, err := humanize.ParseSessionID(e.name)
 	switch {
 	case session && err == nil:
 		return e.explainSessionID(ctx, id)
@@ -194,12 +195,12 @@ func (e *explainer) explainFree(r resource, past []*coordv1.PastHold) *explanati
 		x.addf("There is no %s %s, and nobody waits for it.", r.name, quoteFull(e.name))
 	}
 	for _, p := range past {
-		end, reason := endText(r.kind, p.GetEndReason())
+		end, reason := humanize.Ending(r.kind, p.GetEndReason())
 		if reason != "" {
 			reason = " (" + reason + ")"
 		}
-		x.addf("The last holder was %s, for %s: %s at %s%s.", clientName(p.GetSessionId(), p.GetWho(), p.GetNote()),
-			formatDuration(p.GetHeld().AsDuration()), end, clockTime(p.GetEnded().AsTime()), reason)
+		x.addf("The last holder was %s, for %s: %s at %s%s.", humanize.Client(p.GetSessionId(), p.GetWho(), p.GetNote()),
+			humanize.Duration(p.GetHeld().AsDuration()), end, clockTime(p.GetEnded().AsTime()), reason)
 	}
 	x.addf("You can have it at once.")
 	return x
@@ -224,19 +225,19 @@ func (e *explainer) explainSessionID(ctx context.Context, id uint64) (*explanati
 // explainSession explains a session.
 func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 	x := &explanation{Session: new(newSessionJSON(s)), Command: e.revokeCommand(s.GetSessionId())}
-	id, ttl, left := formatSessionID(s.GetSessionId()), s.GetTtl().AsDuration(), s.GetRemaining().AsDuration()
-	x.addf("Session %s belongs to %s.", id, clientName(s.GetSessionId(), s.GetWho(), ""))
-	x.addf("It has %s and %s.", plural(int(s.GetHolds()), "hold"), plural(int(s.GetWaits()), "wait"))
+	id, ttl, left := humanize.SessionID(s.GetSessionId()), s.GetTtl().AsDuration(), s.GetRemaining().AsDuration()
+	x.addf("Session %s belongs to %s.", id, humanize.Client(s.GetSessionId(), s.GetWho(), ""))
+	x.addf("It has %s and %s.", humanize.Plural(int(s.GetHolds()), "hold"), humanize.Plural(int(s.GetWaits()), "wait"))
 	switch {
 	case s.GetRevoked():
-		x.addf("It was revoked and cannot renew its lease: it ends in %s, with all its holds.", formatDuration(left))
+		x.addf("It was revoked and cannot renew its lease: it ends in %s, with all its holds.", humanize.Duration(left))
 		x.Command = withNow(x.Command)
-		x.addf("Wait %s, or end it at once: %s", formatDuration(left), x.Command)
+		x.addf("Wait %s, or end it at once: %s", humanize.Duration(left), x.Command)
 		return x
 	case left < ttl/2:
-		x.addf("It may be dead: it should have renewed its lease of %s, which ends in %s.", formatDuration(ttl), formatDuration(left))
+		x.addf("It may be dead: it should have renewed its lease of %s, which ends in %s.", humanize.Duration(ttl), humanize.Duration(left))
 	default:
-		x.addf("It is alive: its lease of %s ends in %s unless it renews it.", formatDuration(ttl), formatDuration(left))
+		x.addf("It is alive: its lease of %s ends in %s unless it renews it.", humanize.Duration(ttl), humanize.Duration(left))
 	}
 	x.addf("You can revoke it, with all its holds: %s", x.Command)
 	return x
@@ -248,7 +249,7 @@ func (e *explainer) revokeCommand(session uint64) string {
 	if e.endpoints != "" {
 		s += "--endpoints " + e.endpoints + " "
 	}
-	return s + e.connectionFlags() + "session revoke " + formatSessionID(session)
+	return s + e.connectionFlags() + "session revoke " + humanize.SessionID(session)
 }
 
 // withNow adds --now to the result of revokeCommand.
@@ -291,5 +292,5 @@ func approximately(d time.Duration) string {
 	if d < time.Second {
 		return "less than a second"
 	}
-	return "about " + formatDuration(d.Round(time.Second))
+	return "about " + humanize.Duration(d.Round(time.Second))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // maxChain is how many waits waitChain follows.
@@ -30,9 +31,9 @@ func (e *explainer) waitChain(ctx context.Context, d *coordv1.Description) (sent
 		at = callIDOf(next)
 		seen[at] = true
 		s := fmt.Sprintf("%s stays held until %s gets %s, for which it has waited %s", capitalize(objectsText(hold.GetObjects())),
-			partyName(next.GetParty()), objectsText(next.GetObjects()), formatDuration(next.GetParty().GetFor().AsDuration()))
+			humanize.Party(next.GetParty()), objectsText(next.GetObjects()), humanize.Duration(next.GetParty().GetFor().AsDuration()))
 		if holder := g.holderOf(at); holder != nil {
-			s += "; that is held by " + partyName(holder.GetParty())
+			s += "; that is held by " + humanize.Party(holder.GetParty())
 		}
 		sentences = append(sentences, s+".")
 	}

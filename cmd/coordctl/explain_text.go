@@ -6,6 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // maxHoldersExplained is how many holders get sentences of their own.
@@ -47,13 +48,13 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string) *e
 
 // holderSentence says who holds the object.
 func holderSentence(d *coordv1.Description) string {
-	object := kindName(d.GetKind()) + " " + quoteFull(d.GetName())
+	object := humanize.Kind(d.GetKind()) + " " + quoteFull(d.GetName())
 	n := len(d.GetHolders())
 	switch {
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && n == 0:
 		return fmt.Sprintf("No permit of %s is held; its limit is %d.", object, d.GetLimit())
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE:
-		return fmt.Sprintf("%d of %s of %s are held.", d.GetHeld(), plural(int(d.GetLimit()), "permit"), object)
+		return fmt.Sprintf("%d of %s of %s are held.", d.GetHeld(), humanize.Plural(int(d.GetLimit()), "permit"), object)
 	case n == 0:
 		return "Nobody holds " + object + "."
 	case n > 1:
@@ -68,13 +69,13 @@ func holderSentence(d *coordv1.Description) string {
 		return capitalize(object) + " is not held, but nobody can have it during its lock-delay or minimum hold."
 	}
 	if p.GetPolling() {
-		return capitalize(object) + " is reserved for " + partyName(p) + sinceText(p) + "."
+		return capitalize(object) + " is reserved for " + humanize.Party(p) + sinceText(p) + "."
 	}
 	s := capitalize(object) + " is " + verb
 	if p.GetShared() {
 		s += ", shared,"
 	}
-	s += " by " + partyName(p)
+	s += " by " + humanize.Party(p)
 	if v := p.GetValue(); v != "" {
 		s += " with the value " + quote(v)
 	}
@@ -100,18 +101,18 @@ func permitsText(p *coordv1.Party) string {
 // sinceText returns when a hold began, and how long ago that was.
 func sinceText(p *coordv1.Party) string {
 	held := p.GetFor().AsDuration()
-	return ", since " + clockTime(time.Now().Add(-held)) + " (" + formatDuration(held) + ")"
+	return ", since " + clockTime(time.Now().Add(-held)) + " (" + humanize.Duration(held) + ")"
 }
 
 // addHolder says why a client holds the object, and whether it is alive.
 func (x *explanation) addHolder(p *coordv1.Party, past *coordv1.HoldTimes, several bool) {
-	session := "session " + formatSessionID(p.GetSessionId())
+	session := "session " + humanize.SessionID(p.GetSessionId())
 	if p.GetDelayed() != nil {
-		x.addf("The last holder was %s (%s). It stays locked for another %s.", partyName(p), session, formatDuration(p.GetDelayed().AsDuration()))
+		x.addf("The last holder was %s (%s). It stays locked for another %s.", humanize.Party(p), session, humanize.Duration(p.GetDelayed().AsDuration()))
 		return
 	}
 	if several {
-		x.addf("%s holds it%s%s.", partyName(p), permitsText(p), sinceText(p))
+		x.addf("%s holds it%s%s.", humanize.Party(p), permitsText(p), sinceText(p))
 	}
 	if p.GetRedis() {
 		x.addKey(p)
@@ -137,7 +138,7 @@ func (x *explanation) addHolder(p *coordv1.Party, past *coordv1.HoldTimes, sever
 // addNote says why a native client holds the object.
 func (x *explanation) addNote(p *coordv1.Party) {
 	if note := p.GetNote(); note != "" {
-		x.addf("The holder's note says: %s.", strings.TrimSuffix(sanitize(note), "."))
+		x.addf("The holder's note says: %s.", strings.TrimSuffix(humanize.Sanitize(note), "."))
 	} else {
 		x.addf("The holder has left no note that says why.")
 	}
@@ -147,21 +148,21 @@ func (x *explanation) addNote(p *coordv1.Party) {
 }
 
 func (x *explanation) addMoreHolders(n int) {
-	x.addf("coordctl describe shows %s.", plural(n, "more holder"))
+	x.addf("coordctl describe shows %s.", humanize.Plural(n, "more holder"))
 }
 
 // addLiveness says whether a client is alive, judged by its last renewal.
 func (x *explanation) addLiveness(p *coordv1.Party) {
-	session := "session " + formatSessionID(p.GetSessionId())
+	session := "session " + humanize.SessionID(p.GetSessionId())
 	renewed, ttl, left := p.GetRenewed().AsDuration(), p.GetTtl().AsDuration(), leaseLeft(p)
 	switch {
 	case left == 0:
-		x.addf("The holder is probably dead: its lease of %s ends now, without a renewal (%s).", formatDuration(ttl), session)
+		x.addf("The holder is probably dead: its lease of %s ends now, without a renewal (%s).", humanize.Duration(ttl), session)
 	case renewed > ttl/2: // clients renew after a third of the TTL
 		x.addf("The holder may be dead: its last renewal was %s ago. Without another one its lease of %s ends in %s, and with it the hold (%s).",
-			formatDuration(renewed), formatDuration(ttl), formatDuration(left), session)
+			humanize.Duration(renewed), humanize.Duration(ttl), humanize.Duration(left), session)
 	default:
-		x.addf("The holder is alive: it renewed its lease %s ago, and has %s for the next renewal (%s).", formatDuration(renewed), formatDuration(left), session)
+		x.addf("The holder is alive: it renewed its lease %s ago, and has %s for the next renewal (%s).", humanize.Duration(renewed), humanize.Duration(left), session)
 	}
 }
 
@@ -183,9 +184,9 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	what := ""
 	switch d.GetKind() {
 	case coordv1.Kind_KIND_SEMAPHORE:
-		what = " for " + plural(int(first.GetCount()), "permit")
+		what = " for " + humanize.Plural(int(first.GetCount()), "permit")
 	case coordv1.Kind_KIND_LIMITER:
-		what = " for " + plural(int(first.GetCount()), "token")
+		what = " for " + humanize.Plural(int(first.GetCount()), "token")
 	default:
 	}
 	x.addFirstWaiter(int(n), "", first, what)
@@ -229,10 +230,10 @@ func (x *explanation) addFirstWaiter(n int, toDo string, first *coordv1.Party, w
 	if n > 1 {
 		separator = ". The first is"
 	}
-	x.addf("%s waiting%s%s %s, which has waited %s%s.", clientsAre(n), toDo, separator, partyName(first), formatDuration(first.GetFor().AsDuration()), what)
+	x.addf("%s waiting%s%s %s, which has waited %s%s.", clientsAre(n), toDo, separator, humanize.Party(first), humanize.Duration(first.GetFor().AsDuration()), what)
 }
 
-func clientsAre(n int) string { return plural(n, "client") + " " + isAre(n) }
+func clientsAre(n int) string { return humanize.Plural(n, "client") + " " + isAre(n) }
 
 // addForecast says how long waits may take, judged by the last holds.
 func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {
@@ -265,11 +266,11 @@ func expectedWaitsText(r *coordv1.ExplainObjectResponse, verb string) string {
 
 func (x *explanation) addHoldTimes(t *coordv1.HoldTimes) {
 	if t.GetCount() == 1 {
-		x.addf("The last hold took %s.", formatDuration(t.GetLongest().AsDuration()))
+		x.addf("The last hold took %s.", humanize.Duration(t.GetLongest().AsDuration()))
 		return
 	}
 	x.addf("The last %d holds took %s (median), 90%% of them at most %s, and the longest %s.", t.GetCount(),
-		formatDuration(t.GetMedian().AsDuration()), formatDuration(t.GetP90().AsDuration()), formatDuration(t.GetLongest().AsDuration()))
+		humanize.Duration(t.GetMedian().AsDuration()), humanize.Duration(t.GetP90().AsDuration()), humanize.Duration(t.GetLongest().AsDuration()))
 }
 
 // overdue reports whether all present holds are longer than 90% of the last ones.
@@ -293,24 +294,24 @@ func (e *explainer) addAdvice(x *explanation, d *coordv1.Description) {
 	p := d.GetHolders()[0]
 	switch {
 	case p.GetDelayed() != nil:
-		x.addf("Wait %s: this time cannot be shortened.", formatDuration(p.GetDelayed().AsDuration()))
+		x.addf("Wait %s: this time cannot be shortened.", humanize.Duration(p.GetDelayed().AsDuration()))
 		return
 	case p.GetRedis():
 		e.addKeyAdvice(x, p)
 		return
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && d.GetHeld() < d.GetLimit() && d.GetWaiting() == 0:
-		x.addf("You can have %s at once.", plural(int(d.GetLimit()-d.GetHeld()), "permit"))
+		x.addf("You can have %s at once.", humanize.Plural(int(d.GetLimit()-d.GetHeld()), "permit"))
 		return
 	}
 	x.Command = e.revokeCommand(p.GetSessionId())
 	x.addf("Wait, or revoke the session of the holder, with all its holds: %s", x.Command)
-	x.addf("The holder is then told to stop, and the %s is free at the end of its lease at the latest. --now frees it at once, even if the holder is still writing.", kindName(d.GetKind()))
+	x.addf("The holder is then told to stop, and the %s is free at the end of its lease at the latest. --now frees it at once, even if the holder is still writing.", humanize.Kind(d.GetKind()))
 }
 
 // explainContents explains channels, wait groups, onces, conds and maps.
 func (e *explainer) explainContents(x *explanation, r *coordv1.ExplainObjectResponse) {
 	d := r.GetDescription()
-	x.addf("%s %s: %s.", capitalize(kindName(d.GetKind())), quoteFull(d.GetName()), conditionText(d))
+	x.addf("%s %s: %s.", capitalize(humanize.Kind(d.GetKind())), quoteFull(d.GetName()), conditionText(d))
 	x.addRetries(d)
 	for i, p := range d.GetHolders() {
 		if i == maxHoldersExplained {
@@ -321,7 +322,7 @@ func (e *explainer) explainContents(x *explanation, r *coordv1.ExplainObjectResp
 		if d.GetKind() == coordv1.Kind_KIND_CHAN {
 			hold = "has an element that it has not acknowledged yet"
 		}
-		x.addf("%s %s%s.", partyName(p), hold, sinceText(p))
+		x.addf("%s %s%s.", humanize.Party(p), hold, sinceText(p))
 		x.addLiveness(p)
 	}
 	for _, s := range []coordv1.Side{coordv1.Side_SIDE_UNSPECIFIED, coordv1.Side_SIDE_SEND, coordv1.Side_SIDE_RECEIVE} {
@@ -361,7 +362,7 @@ func (x *explanation) addWaiters(d *coordv1.Description, side coordv1.Side) {
 // addContentsAdvice says what the user can do, or what the waiters wait for.
 func (e *explainer) addContentsAdvice(x *explanation, d *coordv1.Description) {
 	name := quoteFull(d.GetName())
-	kind := kindName(d.GetKind())
+	kind := humanize.Kind(d.GetKind())
 	switch {
 	case len(d.GetHolders()) > 0:
 		x.Command = e.revokeCommand(d.GetHolders()[0].GetSessionId())

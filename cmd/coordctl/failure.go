@@ -18,6 +18,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/humanize"
 )
 
 // Exit codes. The first block is for commands that only talk to the cluster. The second is for commands
@@ -115,7 +116,7 @@ func dialError(action string, targets []string, err error, limit time.Duration, 
 		return &failure{action: action, reason: message, code: code}
 	case dial != nil && dial.Err == nil:
 		return &failure{
-			action: "no coordd at " + strings.Join(targets, ","), reason: "no answer in " + formatDuration(limit),
+			action: "no coordd at " + strings.Join(targets, ","), reason: "no answer in " + humanize.Duration(limit),
 			hint: "start one: coordd dev", code: code,
 		}
 	case dial != nil && dial.Refused:
@@ -152,7 +153,7 @@ func callError(action, targets string, err error) *failure {
 		return &failure{action: action, reason: "the node at " + targets + " " + err.Error(), hint: "name a member in --endpoints", code: exitUnavailable}
 	}
 	s := status.Convert(err)
-	message := sanitize(s.Message()) // it may contain names that other clients chose
+	message := humanize.Sanitize(s.Message()) // it may contain names that other clients chose
 	f := &failure{action: action, reason: message, code: exitFailed}
 	if head, reason, ok := strings.Cut(message, ": "); ok && (strings.HasSuffix(action, head) || isMethodName(head)) {
 		f.reason = reason // a node's error begins with the call, and so does the failure

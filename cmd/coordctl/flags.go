@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/primitive"
 )
 
@@ -204,9 +205,9 @@ func (a *app) checkRunFlags(cmd *cobra.Command, f *runFlags, c claim, argv []str
 	}
 	switch {
 	case o.ttl < primitive.MinTTL || o.ttl > primitive.MaxTTL:
-		return nil, usageError(cmd, fmt.Sprintf("--ttl %s is out of range: 500ms to 24h", formatDuration(o.ttl)))
+		return nil, usageError(cmd, fmt.Sprintf("--ttl %s is out of range: 500ms to 24h", humanize.Duration(o.ttl)))
 	case o.killAfter > o.ttl/3:
-		return nil, usageError(cmd, fmt.Sprintf("--kill-after %s is more than a third of --ttl %s", formatDuration(o.killAfter), formatDuration(o.ttl)))
+		return nil, usageError(cmd, fmt.Sprintf("--kill-after %s is more than a third of --ttl %s", humanize.Duration(o.killAfter), humanize.Duration(o.ttl)))
 	case cmd.Flags().Changed("timeout") && o.answerTimeout == 0:
 		return nil, usageError(cmd, "--timeout 0 leaves no time to answer")
 	case cmd.Flags().Changed("max-run") && o.maxRun == 0:

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // pageSize is how many objects one call lists. coordctl keeps no more than one page, however long the
@@ -259,7 +260,7 @@ type objectJSON struct {
 
 func newObjectJSON(o *coordv1.ObjectSummary) *objectJSON {
 	return &objectJSON{
-		Kind: kindName(o.GetKind()), Name: o.GetName(), Holder: newPartyJSON(o.GetHolder()),
+		Kind: humanize.Kind(o.GetKind()), Name: o.GetName(), Holder: newPartyJSON(o.GetHolder()),
 		Holders: o.GetHolders(), Waiting: o.GetWaiting(), Limit: o.GetLimit(), Held: o.GetHeld(),
 		State: stateName(o.GetState()), Bucket: newBucketJSON(o.GetBucket(), o.GetTokens()),
 		Delayed: o.GetDelayed(), SetAside: o.GetSetAside(),
@@ -324,28 +325,28 @@ func (t *objectTable) addObject(o *coordv1.ObjectSummary) {
 	}
 	wide := []string{"-", "-", "-", "-", "-", "-"}
 	if h := o.GetHolder(); h != nil {
-		holder, held = t.app.holderText(h, o.GetHolders()), formatDuration(h.GetFor().AsDuration())
+		holder, held = t.app.holderText(h, o.GetHolders()), humanize.Duration(h.GetFor().AsDuration())
 		switch {
 		case h.GetDelayed() != nil:
-			held += ", free in " + formatDuration(h.GetDelayed().AsDuration())
+			held += ", free in " + humanize.Duration(h.GetDelayed().AsDuration())
 		case h.GetPolling():
 			held += ", reserved"
 		case !hasLease(h):
 			held += ", no TTL"
 		case h.GetRedis():
-			held += ", expires in " + formatDuration(leaseLeft(h))
+			held += ", expires in " + humanize.Duration(leaseLeft(h))
 		}
 		wide = []string{
-			formatSessionID(h.GetSessionId()), cmp.Or(formatNonZero(h.GetToken()), "-"), leaseCell(h, h.GetTtl().AsDuration()),
+			humanize.SessionID(h.GetSessionId()), cmp.Or(formatNonZero(h.GetToken()), "-"), leaseCell(h, h.GetTtl().AsDuration()),
 			renewedCell(h), t.app.shortenText(h.GetValue()), t.app.shortenText(h.GetNote()),
 		}
 	}
-	t.addCells(kindName(o.GetKind()), t.app.shortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, contentText(o), wide)
+	t.addCells(humanize.Kind(o.GetKind()), t.app.shortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, contentText(o), wide)
 }
 
 // holderText names h, one of n holders.
 func (a *app) holderText(h *coordv1.Party, n int64) string {
-	s := a.shortenText(partyName(h))
+	s := a.shortenText(humanize.Party(h))
 	if h.GetDelayed() != nil {
 		s += ", gone"
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // maxGraphEdges is how many edges of the graph a node returns.
@@ -67,7 +68,7 @@ type graphPrinter struct {
 type callID struct{ session, seq uint64 }
 
 func (c callID) String() string {
-	return formatSessionID(c.session) + "." + strconv.FormatUint(c.seq, 10)
+	return humanize.SessionID(c.session) + "." + strconv.FormatUint(c.seq, 10)
 }
 
 func callIDOf(c *coordv1.WaitGraphCall) callID {
@@ -121,17 +122,17 @@ func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
 
 // writeWait writes a call that waits, and below it what it waits for.
 func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1.WaitGraphCall) {
-	fmt.Fprintf(b, "%s has waited %s for %s\n", g.shortenText(partyName(c.GetParty())), formatDuration(c.GetParty().GetFor().AsDuration()), objectsText(c.GetObjects()))
+	fmt.Fprintf(b, "%s has waited %s for %s\n", g.shortenText(humanize.Party(c.GetParty())), humanize.Duration(c.GetParty().GetFor().AsDuration()), objectsText(c.GetObjects()))
 	for _, e := range graph.from[callIDOf(c)] {
 		to := graph.calls[toOf(e)]
 		if e.GetType() == coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_AHEAD {
-			fmt.Fprintf(b, "  behind %s\n", g.shortenText(partyName(to.GetParty())))
+			fmt.Fprintf(b, "  behind %s\n", g.shortenText(humanize.Party(to.GetParty())))
 			continue
 		}
-		fmt.Fprintf(b, "  %s has been held for %s by %s\n", objectText(e.GetOn()), formatDuration(to.GetParty().GetFor().AsDuration()), g.shortenText(partyName(to.GetParty())))
+		fmt.Fprintf(b, "  %s has been held for %s by %s\n", objectText(e.GetOn()), humanize.Duration(to.GetParty().GetFor().AsDuration()), g.shortenText(humanize.Party(to.GetParty())))
 		for _, kept := range graph.from[callIDOf(to)] {
 			next := graph.calls[toOf(kept)]
-			fmt.Fprintf(b, "    until %s gets %s\n", g.shortenText(partyName(next.GetParty())), objectsText(next.GetObjects()))
+			fmt.Fprintf(b, "    until %s gets %s\n", g.shortenText(humanize.Party(next.GetParty())), objectsText(next.GetObjects()))
 		}
 	}
 }
@@ -142,16 +143,16 @@ func graphNotes(r *coordv1.GetWaitGraphResponse) (notes []string) {
 		notes = append(notes, "the graph is too large to be shown in full: ask for one object")
 	}
 	if n := r.GetUnsearched(); n > 0 {
-		notes = append(notes, plural(int(n), "wait")+" may be deadlocked: the graph was too large to be searched")
+		notes = append(notes, humanize.Plural(int(n), "wait")+" may be deadlocked: the graph was too large to be searched")
 	}
 	return notes
 }
 
 // objectText names an object, and the line of the program that asked for it, if it is known.
 func objectText(r *coordv1.Ref) string {
-	s := kindName(r.GetKind()) + " " + quote(r.GetName())
+	s := humanize.Kind(r.GetKind()) + " " + quote(r.GetName())
 	if at := r.GetSite(); at != "" && !isOwnSite(at) {
-		s += " (" + sanitize(at) + ")"
+		s += " (" + humanize.Sanitize(at) + ")"
 	}
 	return s
 }
@@ -177,7 +178,7 @@ func graphviz(r *coordv1.GetWaitGraphResponse) string {
 		if c.GetWaits() {
 			verb, shape = "waits for", "box"
 		}
-		label := partyName(c.GetParty()) + "\n" + verb + " " + objectsText(c.GetObjects()) + "\n" + formatDuration(c.GetParty().GetFor().AsDuration())
+		label := humanize.Party(c.GetParty()) + "\n" + verb + " " + objectsText(c.GetObjects()) + "\n" + humanize.Duration(c.GetParty().GetFor().AsDuration())
 		fmt.Fprintf(&b, "\t%q [shape=%s, label=%s];\n", callIDOf(c), shape, quoteDot(label))
 	}
 	for _, e := range r.GetEdges() {
@@ -232,7 +233,7 @@ type refJSON struct {
 }
 
 func newRefJSON(r *coordv1.Ref) refJSON {
-	return refJSON{kindName(r.GetKind()), r.GetName(), r.GetSite()}
+	return refJSON{humanize.Kind(r.GetKind()), r.GetName(), r.GetSite()}
 }
 
 func newGraphJSON(r *coordv1.GetWaitGraphResponse) graphJSON {
@@ -242,8 +243,8 @@ func newGraphJSON(r *coordv1.GetWaitGraphResponse) graphJSON {
 	}
 	for _, c := range r.GetCalls() {
 		call := graphCallJSON{
-			ID: callIDOf(c).String(), Waits: c.GetWaits(), Session: formatSessionID(c.GetParty().GetSessionId()),
-			Who: partyName(c.GetParty()), Note: c.GetParty().GetNote(), For: formatMillis(c.GetParty().GetFor().AsDuration()),
+			ID: callIDOf(c).String(), Waits: c.GetWaits(), Session: humanize.SessionID(c.GetParty().GetSessionId()),
+			Who: humanize.Party(c.GetParty()), Note: c.GetParty().GetNote(), For: formatMillis(c.GetParty().GetFor().AsDuration()),
 			Objects: []refJSON{},
 		}
 		for _, o := range c.GetObjects() {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // watch carries out get -w.
@@ -61,7 +62,7 @@ func (g *getter) printPresent(ctx context.Context, only *coordv1.Description) er
 			return t.addPage(page)
 		}
 		for _, o := range page {
-			if err := g.printJSONLine(changeJSON{Type: "present", Kind: kindName(o.GetKind()), Name: o.GetName(), Object: newObjectJSON(o)}); err != nil {
+			if err := g.printJSONLine(changeJSON{Type: "present", Kind: humanize.Kind(o.GetKind()), Name: o.GetName(), Object: newObjectJSON(o)}); err != nil {
 				return err
 			}
 		}
@@ -102,7 +103,7 @@ func (g *getter) printChange(c *coordv1.ObjectChange) error {
 	if g.output == formatJSON {
 		return g.printJSONLine(newChangeJSON(c))
 	}
-	return g.printText(fmt.Sprintf("#%d %s %s: %s\n", c.GetRevision(), kindName(c.GetKind()), g.shortenName(c.GetName()), g.changeText(c)))
+	return g.printText(fmt.Sprintf("#%d %s %s: %s\n", c.GetRevision(), humanize.Kind(c.GetKind()), g.shortenName(c.GetName()), g.changeText(c)))
 }
 
 // changeJSON is a line of get -w -o json.
@@ -132,9 +133,9 @@ func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
 	v := changeJSON{
 		Type:     enumName(c.GetType().String(), "CHANGE_TYPE_"),
 		Revision: strconv.FormatUint(c.GetRevision(), 10),
-		Kind:     kindName(c.GetKind()),
+		Kind:     humanize.Kind(c.GetKind()),
 		Name:     c.GetName(),
-		Session:  formatSessionID(c.GetSessionId()),
+		Session:  humanize.SessionID(c.GetSessionId()),
 		WhoName:  c.GetWho().GetName(),
 		Metadata: c.GetWho().GetMetadata(),
 		Note:     c.GetNote(),
@@ -164,13 +165,13 @@ func enumName(name, prefix string) string { return strings.ToLower(strings.TrimP
 
 // changeText describes a change.
 func (a *app) changeText(c *coordv1.ObjectChange) string {
-	by := a.shortenText(clientName(c.GetSessionId(), c.GetWho(), c.GetNote()))
+	by := a.shortenText(humanize.Client(c.GetSessionId(), c.GetWho(), c.GetNote()))
 	switch c.GetType() {
 	case coordv1.ChangeType_CHANGE_TYPE_GRANTED:
 		return grantText(c, by)
 	case coordv1.ChangeType_CHANGE_TYPE_ENDED, coordv1.ChangeType_CHANGE_TYPE_DELAYED:
-		verb, reason := endText(c.GetKind(), c.GetEndReason())
-		s := heldPart(c) + verb + " by " + by + " after " + formatDuration(c.GetHeld().AsDuration())
+		verb, reason := humanize.Ending(c.GetKind(), c.GetEndReason())
+		s := heldPart(c) + verb + " by " + by + " after " + humanize.Duration(c.GetHeld().AsDuration())
 		if reason != "" {
 			s += ": " + reason
 		}
@@ -224,7 +225,7 @@ func resizeText(c *coordv1.ObjectChange) string {
 func heldPart(c *coordv1.ObjectChange) string {
 	switch c.GetKind() {
 	case coordv1.Kind_KIND_SEMAPHORE:
-		return plural(int(c.GetCount()), "permit") + " "
+		return humanize.Plural(int(c.GetCount()), "permit") + " "
 	case coordv1.Kind_KIND_CHAN:
 		return "an element "
 	default:
@@ -248,39 +249,10 @@ func grantText(c *coordv1.ObjectChange, by string) string {
 		s += ", with value " + quote(c.GetValue())
 	}
 	if d := c.GetWaited().AsDuration(); d > 0 {
-		s += " after " + formatDuration(d)
+		s += " after " + humanize.Duration(d)
 	}
 	if t := c.GetToken(); t != 0 {
 		s += ", token " + formatNonZero(t)
 	}
 	return s
-}
-
-// endText returns how a hold ended, and the reason if its holder did not end it.
-func endText(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
-	switch r {
-	case coordv1.EndReason_END_REASON_RELEASED:
-		if kind == coordv1.Kind_KIND_CHAN {
-			return "given back", ""
-		}
-		return "released", ""
-	case coordv1.EndReason_END_REASON_ACKNOWLEDGED:
-		return "acknowledged", ""
-	case coordv1.EndReason_END_REASON_COMPLETED:
-		return "done", ""
-	case coordv1.EndReason_END_REASON_EXPIRED:
-		return "lost", "its lease ran out"
-	case coordv1.EndReason_END_REASON_REPLACED:
-		return "lost", "its client opened a new session"
-	case coordv1.EndReason_END_REASON_REVOKED:
-		return "lost", "an operator revoked its session"
-	case coordv1.EndReason_END_REASON_LEFT:
-		return "released", "its client closed the session"
-	case coordv1.EndReason_END_REASON_TRANSFERRED:
-		return "handed over", ""
-	case coordv1.EndReason_END_REASON_DELAY_OVER:
-		return "freed", "its lock-delay or minimum hold is over"
-	default:
-		return "ended", "reason " + enumName(r.String(), "END_REASON_")
-	}
 }

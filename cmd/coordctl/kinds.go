@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/humanize"
 )
 
 // A resource is a kind of thing that get lists. Most are kinds of objects; describe and explain show
@@ -100,9 +100,6 @@ func joinPlurals(resources []resource) string {
 	return strings.Join(all[:len(all)-1], ", ") + " or " + all[len(all)-1]
 }
 
-// kindName returns the name of a kind. A kind that only newer nodes know has a number.
-func kindName(k coordv1.Kind) string { return primitive.Kind(k).String() }
-
 // A namePattern is NAME, or PREFIX* for all names with that prefix. No argument matches all names.
 type namePattern struct {
 	text   string // without the star
@@ -180,7 +177,7 @@ func conditionText(d *coordv1.Description) string {
 		if d.GetLimit() == 0 { // a watched semaphore may have been deleted
 			return "no permit held"
 		}
-		return fmt.Sprintf("%d of %s held", d.GetHeld(), plural(int(d.GetLimit()), "permit"))
+		return fmt.Sprintf("%d of %s held", d.GetHeld(), humanize.Plural(int(d.GetLimit()), "permit"))
 	case coordv1.Kind_KIND_CHAN:
 		return channelText(d)
 	case coordv1.Kind_KIND_LIMITER:
@@ -233,7 +230,7 @@ func channelText(d *coordv1.Description) string {
 	if d.GetLimit() == 0 {
 		return s + ", capacity 0"
 	}
-	s += fmt.Sprintf(", %d of %s", d.GetHeld(), plural(int(d.GetLimit()), "element"))
+	s += fmt.Sprintf(", %d of %s", d.GetHeld(), humanize.Plural(int(d.GetLimit()), "element"))
 	if n := d.GetUnacknowledged(); n > 0 {
 		s += fmt.Sprintf(", %d of them not acknowledged yet", n)
 	}
@@ -243,7 +240,7 @@ func channelText(d *coordv1.Description) string {
 func onceText(d *coordv1.Description) string {
 	result := sizeText(d)
 	if d.GetDueIn() != nil {
-		result += ", expires in " + formatDuration(d.GetDueIn().AsDuration())
+		result += ", expires in " + humanize.Duration(d.GetDueIn().AsDuration())
 	}
 	switch {
 	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_ONCE_DONE:
@@ -268,7 +265,7 @@ func contentText(o *coordv1.ObjectSummary) string {
 		return entryCount(o.GetHeld())
 	case coordv1.Kind_KIND_LIMITER:
 		if b := o.GetBucket(); b != nil {
-			return bucketText(b.GetRate(), b.GetBurst(), o.GetTokens())
+			return humanize.Bucket(b.GetRate(), b.GetBurst(), o.GetTokens())
 		}
 	default:
 	}
@@ -290,7 +287,7 @@ func contentText(o *coordv1.ObjectSummary) string {
 func sizeText(d *coordv1.Description) string {
 	s := ""
 	if n := d.GetBytes(); n > 0 {
-		s += ", " + plural(int(n), "byte")
+		s += ", " + humanize.Plural(int(n), "byte")
 	}
 	if c := d.GetCodec(); c != "" {
 		s += ", codec " + quote(c)

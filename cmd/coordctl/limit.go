@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 const limitHelp = `Wait for a token of the rate limiter NAME, then run COMMAND. Without a COMMAND, only wait.
@@ -203,7 +204,7 @@ func (c claim) explainRefusal(ctx context.Context, cl *client.Client, cause, fai
 	case busy:
 		f.reason = "not acquired: " + tokensText(d, d.Waiting)
 	case mismatch:
-		stored := rateText(float64(d.Rate))
+		stored := humanize.Rate(float64(d.Rate))
 		if stored == c.rate.String() && tokenRate(d.Rate) != c.rate { // they differ in the last digit
 			stored = fmt.Sprintf("%v/s", float64(d.Rate))
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // runWithTokens takes the tokens of o.claim, and then runs the command, if there is one. The command holds
@@ -70,7 +71,7 @@ func (r *runner) runWithoutHold(cmd *exec.Cmd) error {
 		return startFailure(r.argv[0], err)
 	}
 	signal.Notify(r.signals, syscall.SIGWINCH)
-	tooLong := "ran longer than " + formatDuration(r.maxRun)
+	tooLong := "ran longer than " + humanize.Duration(r.maxRun)
 	reason, err := supervisor{
 		signals: r.signals, holdErr: func() error { return nil },
 		killAfter: r.killAfter, killTimeout: time.Second, maxRun: r.maxRun,
@@ -88,9 +89,9 @@ func (r *runner) runWithoutHold(cmd *exec.Cmd) error {
 
 // tokensText returns the state of a limiter for a caller that has waiters ahead of it.
 func tokensText(d *client.Description, ahead int) string {
-	s := bucketText(float64(d.Rate), int64(d.Burst), d.Tokens)
+	s := humanize.Bucket(float64(d.Rate), int64(d.Burst), d.Tokens)
 	if ahead > 0 {
-		s += ", " + plural(ahead, "waiter") + " ahead"
+		s += ", " + humanize.Plural(ahead, "waiter") + " ahead"
 	}
 	return s
 }

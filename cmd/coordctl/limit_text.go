@@ -2,9 +2,9 @@ package main
 
 import (
 	"fmt"
-	"math"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // This file has what get, describe, explain and limit say about a limiter.
@@ -22,34 +22,14 @@ func newBucketJSON(b *coordv1.TokenBucket, tokens float64) *bucketJSON {
 		return nil
 	}
 	// JSON has no infinity.
-	return &bucketJSON{rateText(b.GetRate()), min(b.GetRate(), float64(unlimited)), b.GetBurst(), tokens}
-}
-
-// bucketText returns the settings of a limiter, and its tokens.
-func bucketText(rate float64, burst int64, tokens float64) string {
-	if rate >= float64(unlimited) {
-		return "rate unlimited"
-	}
-	s := fmt.Sprintf("rate %s, burst %d, ", rateText(rate), burst)
-	if tokens < 0 {
-		return s + tokenCount(math.Ceil(-tokens)) + " short"
-	}
-	return s + tokenCount(math.Floor(tokens)) + " left"
-}
-
-// tokenCount counts whole tokens, which may be more than an int holds.
-func tokenCount(n float64) string {
-	if n < 2 {
-		return plural(int(n), "token")
-	}
-	return fmt.Sprintf("%.0f tokens", n)
+	return &bucketJSON{humanize.Rate(b.GetRate()), min(b.GetRate(), float64(unlimited)), b.GetBurst(), tokens}
 }
 
 func limiterText(d *coordv1.Description) string {
 	if d.GetBucket() == nil { // a watched limiter may have been forgotten
 		return "does not exist yet"
 	}
-	s := bucketText(d.GetBucket().GetRate(), d.GetBucket().GetBurst(), d.GetTokens())
+	s := humanize.Bucket(d.GetBucket().GetRate(), d.GetBucket().GetBurst(), d.GetTokens())
 	if n := d.GetReserved(); n > 0 {
 		s += fmt.Sprintf(", %d reserved", n)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/primitive"
 )
 
@@ -162,7 +163,7 @@ func (l lineage) conflict(c claim) string {
 		}
 	}
 	if mine > 0 && c.count > c.limit-mine {
-		return fmt.Sprintf("outer runs of coordctl hold %d of its %s", mine, plural(int(c.limit), "permit"))
+		return fmt.Sprintf("outer runs of coordctl hold %d of its %s", mine, humanize.Plural(int(c.limit), "permit"))
 	}
 	return ""
 }

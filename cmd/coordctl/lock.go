@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/primitive"
 )
 
@@ -34,7 +35,7 @@ func (a *app) lockCommand() *cobra.Command {
 			return usageError(cmd, "-s and -x cannot be combined")
 		}
 		if time.Duration(minHold) > primitive.MaxMinHold {
-			return usageError(cmd, "--hold-at-least "+formatDuration(time.Duration(minHold))+" is more than 24h: use coordctl once --keep")
+			return usageError(cmd, "--hold-at-least "+humanize.Duration(time.Duration(minHold))+" is more than 24h: use coordctl once --keep")
 		}
 		o, err := a.parseRunOptions(cmd, &f, args, claim{kind: kindLock, shared: f.shared, minHold: time.Duration(minHold)})
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // memberPollInterval is how often coordctl asks whether a new node has caught up.
@@ -271,7 +272,7 @@ func (a *app) awaitVote(ctx context.Context, action, id string, wait time.Durati
 		case <-time.After(memberPollInterval):
 		case <-limit.C:
 			return &failure{
-				action: action, reason: "the node is added, but has not caught up within " + formatDuration(wait),
+				action: action, reason: "the node is added, but has not caught up within " + humanize.Duration(wait),
 				hint: "it gets its vote when it has; its log says what it does", code: exitTimeout,
 			}
 		case <-ctx.Done():

@@ -19,6 +19,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/humanize"
 )
 
 // nodes are the endpoints that a command calls directly, without a session. A connection is made when
@@ -181,7 +182,7 @@ func (a *app) dialNode(target string) (*grpc.ClientConn, error) {
 // shortReason returns why a call to one target failed, without the name of the call and without a hint.
 func shortReason(target string, err error) string {
 	reason := callError("", target, err).reason
-	if _, after, ok := strings.Cut(sanitize(status.Convert(err).Message()), ": "); ok && reasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED {
+	if _, after, ok := strings.Cut(humanize.Sanitize(status.Convert(err).Message()), ": "); ok && reasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED {
 		reason = after
 	}
 	reason, _, _ = strings.Cut(reason, "; ")

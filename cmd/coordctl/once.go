@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/primitive"
 )
 
@@ -86,7 +87,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *runOptions, now time.Ti
 	}
 	if o.claim.keep < least {
 		fail := usageError(cmd, fmt.Sprintf("with --keep %s a tick could run twice: ticks are up to %s apart, and clocks differ",
-			formatDuration(o.claim.keep), formatDuration(gap)))
+			humanize.Duration(o.claim.keep), humanize.Duration(gap)))
 		fail.hint = "give at least " + strings.TrimSuffix(least.String(), "0s") + ", or leave out --keep"
 		return time.Time{}, fail
 	}

@@ -15,6 +15,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/mattn/go-isatty"
+
+	"coordd.dev/internal/humanize"
 )
 
 // Formats of -o. supportsWide and supportsDot mark the commands that have more than table and json.
@@ -147,7 +149,7 @@ func (a *app) shortenName(name string) string {
 
 // shortenText cuts a text that a client chose, such as a note, for a table, unless it is wide.
 func (a *app) shortenText(text string) string {
-	s := sanitize(text)
+	s := humanize.Sanitize(text)
 	runes := []rune(s)
 	switch {
 	case s == "":
@@ -204,27 +206,6 @@ func isPlain(s string) bool {
 	})
 }
 
-// sanitize replaces the characters of a text that could act on the terminal. It may contain spaces.
-func sanitize(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsGraphic(r) {
-			return r
-		}
-		return unicode.ReplacementChar
-	}, s)
-}
-
-func plural(n int, noun string) string {
-	switch n {
-	case 0:
-		return "no " + noun
-	case 1:
-		return "1 " + noun
-	default:
-		return strconv.Itoa(n) + " " + noun + "s"
-	}
-}
-
 func isAre(n int) string {
 	if n == 1 {
 		return "is"
@@ -246,18 +227,6 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-// formatSize returns a number of bytes for people.
-func formatSize(n int64) string {
-	switch {
-	case n < 10_000:
-		return strconv.FormatInt(n, 10) + " bytes"
-	case n < 10_000_000:
-		return fmt.Sprintf("%.1f kB", float64(n)/1e3)
-	default:
-		return fmt.Sprintf("%.1f MB", float64(n)/1e6)
-	}
-}
-
 // formatNonZero returns n, or "" for 0, which JSON leaves out.
 func formatNonZero(n uint64) string {
 	if n == 0 {
@@ -267,33 +236,6 @@ func formatNonZero(n uint64) string {
 }
 
 func formatMillis(d time.Duration) string { return d.Round(time.Millisecond).String() }
-
-// formatDuration returns d for people, with at most two units.
-func formatDuration(d time.Duration) string {
-	switch {
-	case d <= 0:
-		return "0s"
-	case d < time.Second:
-		return fmt.Sprintf("%dms", d.Milliseconds())
-	case d < 10*time.Second && d%time.Second >= 100*time.Millisecond:
-		return fmt.Sprintf("%.1fs", d.Truncate(100*time.Millisecond).Seconds())
-	case d < time.Minute:
-		return fmt.Sprintf("%ds", int64(d/time.Second))
-	case d < time.Hour:
-		return twoUnits(int64(d/time.Minute), "m", int64(d%time.Minute/time.Second), "s")
-	case d < 24*time.Hour:
-		return twoUnits(int64(d/time.Hour), "h", int64(d%time.Hour/time.Minute), "m")
-	default:
-		return twoUnits(int64(d/(24*time.Hour)), "d", int64(d%(24*time.Hour)/time.Hour), "h")
-	}
-}
-
-func twoUnits(big int64, unit string, small int64, sub string) string {
-	if small == 0 {
-		return fmt.Sprintf("%d%s", big, unit)
-	}
-	return fmt.Sprintf("%d%s%d%s", big, unit, small, sub)
-}
 
 // clockTime returns a local time for people, with the date if it is not recent.
 func clockTime(t time.Time) string {

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // Names that users type or clients choose cannot act on the terminal.
@@ -35,37 +36,13 @@ func TestQuote(t *testing.T) {
 	}
 }
 
-func TestFormatDuration(t *testing.T) {
-	for want, d := range map[string]time.Duration{
-		"0s":    0,
-		"5ms":   5 * time.Millisecond,
-		"1s":    time.Second,
-		"1.5s":  1500 * time.Millisecond,
-		"2s":    2*time.Second + 30*time.Millisecond,
-		"59s":   59*time.Second + 900*time.Millisecond,
-		"2m":    2 * time.Minute,
-		"2m5s":  2*time.Minute + 5*time.Second,
-		"1h":    time.Hour,
-		"1h30m": 90*time.Minute + 12*time.Second,
-		"2d":    48 * time.Hour,
-		"1d1h":  25 * time.Hour,
-	} {
-		if got := formatDuration(d); got != want {
-			t.Errorf("formatDuration(%v) = %s, want %s", d, got, want)
-		}
-	}
-	if got := formatDuration(-time.Second); got != "0s" {
-		t.Errorf("formatDuration of a negative duration = %s", got)
-	}
-}
-
-// Flags accept what formatDuration prints, except for days with hours.
+// Flags accept what humanize.Duration prints, except for days with hours.
 func TestFormatDurationParses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := time.Duration(rapid.Int64Range(0, int64(24*time.Hour)-1).Draw(t, "d"))
-		got, err := parseDuration(formatDuration(d))
+		got, err := parseDuration(humanize.Duration(d))
 		if err != nil || got > d {
-			t.Fatalf("%v is formatted as %s, which parses as %v, %v", d, formatDuration(d), got, err)
+			t.Fatalf("%v is formatted as %s, which parses as %v, %v", d, humanize.Duration(d), got, err)
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // A waitProgress tells the user what coordctl waits for, after a second. On a terminal it keeps the
@@ -123,6 +124,6 @@ func (a *app) timeoutHint(limited bool) string {
 	if !a.timeoutSet || limited {
 		return ""
 	}
-	d := formatDuration(time.Duration(a.timeout))
+	d := humanize.Duration(time.Duration(a.timeout))
 	return "; --timeout " + d + " limits only the answers of the cluster: to give up after " + d + ", use -w " + d
 }

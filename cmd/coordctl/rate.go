@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"coordd.dev/internal/humanize"
 )
 
 // A tokenRate is a number of tokens a second. As a flag it takes rates such as 100/m or 5/10s.
@@ -19,7 +21,7 @@ const unlimited tokenRate = math.MaxFloat64
 func (r *tokenRate) Type() string { return "RATE" }
 
 // String returns "0" for no rate, because pflag then shows no default in help texts.
-func (r *tokenRate) String() string { return rateText(float64(*r)) }
+func (r *tokenRate) String() string { return humanize.Rate(float64(*r)) }
 
 // Set parses the value of the flag.
 func (r *tokenRate) Set(s string) (err error) {
@@ -73,24 +75,4 @@ func periodSeconds(s string) float64 {
 		return 0
 	}
 	return n * unit.Seconds()
-}
-
-// rateText returns tokens a second in a form that --rate takes, with whole numbers if possible.
-func rateText(perSecond float64) string {
-	switch {
-	case perSecond == 0:
-		return "0"
-	case perSecond >= float64(unlimited):
-		return "unlimited"
-	}
-	isWhole := func(n float64) bool { return n < 1e15 && math.Abs(n-math.Round(n)) < n*1e-14 }
-	for _, unit := range []string{"s", "m", "h", "d", "w"} {
-		if n := perSecond * periodSeconds(unit); isWhole(n) {
-			return strconv.FormatFloat(n, 'f', 0, 64) + "/" + unit
-		}
-		if seconds := 1 / perSecond; unit == "d" && isWhole(seconds) && seconds < day.Seconds() {
-			return "1/" + strconv.FormatFloat(seconds, 'f', 0, 64) + "s"
-		}
-	}
-	return strconv.FormatFloat(perSecond, 'g', -1, 64) + "/s"
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // recvFlags are the flags of recv. Those of runFlags need --ack, except for -n and -w.
@@ -159,7 +160,7 @@ func (r *receiver) run(ctx context.Context, c *client.Client) error {
 			}
 			reason := "the channel is closed and empty"
 			if received > 0 {
-				reason += fmt.Sprintf(" after %d of %s", received, plural(r.count, "element"))
+				reason += fmt.Sprintf(" after %d of %s", received, humanize.Plural(r.count, "element"))
 			}
 			return &failure{action: r.action, reason: reason, code: exitFailed}
 		}
@@ -200,7 +201,7 @@ func (r *receiver) printDeadLetter(element []byte, l *client.DeadLetter) error {
 			DeadLetter deadLetterJSON `json:"dead_letter"`
 		}{newBytesJSON(element), deadLetterJSON{l.Channel, int64(l.Attempts), l.Reason}})
 	}
-	return r.printText(fmt.Sprintf("%s\tfrom %s after %s: %s\n", element, quoteFull(l.Channel), plural(l.Attempts, "attempt"), reasonText(l.Reason)))
+	return r.printText(fmt.Sprintf("%s\tfrom %s after %s: %s\n", element, quoteFull(l.Channel), humanize.Plural(l.Attempts, "attempt"), reasonText(l.Reason)))
 }
 
 func (r *receiver) print(element []byte) error {
@@ -228,7 +229,7 @@ func recvBlockedText(ctx context.Context, c *client.Client, name string) string 
 // nothingReadyText says why a channel has nothing to receive.
 func nothingReadyText(d *client.Description) string {
 	if n := int(d.Delayed); n > 0 {
-		return plural(n, "element") + " " + isAre(n) + " delayed, and the next is due in " + formatDuration(d.DueIn)
+		return humanize.Plural(n, "element") + " " + isAre(n) + " delayed, and the next is due in " + humanize.Duration(d.DueIn)
 	}
 	return emptyChannelText(int(d.Unacked))
 }
@@ -238,5 +239,5 @@ func emptyChannelText(unacked int) string {
 	if unacked == 0 {
 		return "the channel is empty"
 	}
-	return "the channel is empty, but " + plural(unacked, "element") + " " + isAre(unacked) + " not acknowledged yet"
+	return "the channel is empty, but " + humanize.Plural(unacked, "element") + " " + isAre(unacked) + " not acknowledged yet"
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // recvAckCommand carries out recv --ack.
@@ -215,7 +216,7 @@ func (w *elementWorker) failureReason(c *child, err error) string {
 	case c == nil:
 		return err.Error()
 	case !exited:
-		return name + " ran longer than " + formatDuration(w.maxRun)
+		return name + " ran longer than " + humanize.Duration(w.maxRun)
 	}
 	s := fmt.Sprintf("%s exited with %d", name, int(exit))
 	if state := c.cmd.ProcessState; state != nil {

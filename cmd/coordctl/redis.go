@@ -7,17 +7,11 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // This file describes Redis clients. Their session stands for one key, or for one place in a queue. Nobody renews it,
 // and nothing tells its client that it was revoked.
-
-// looksLikeRedis reports whether w has the metadata that nodes give to Redis clients. Past holds and changes have no
-// other sign of them.
-func looksLikeRedis(w *coordv1.Who) bool {
-	m := w.GetMetadata()
-	return m["host"] == "" && m["address"] != "" && m["node"] != ""
-}
 
 // hasLease reports whether a party ends by itself at a known time. A key may have no TTL, and a place that waits stays
 // as long as its client polls.
@@ -27,7 +21,7 @@ func hasLease(p *coordv1.Party) bool { return !p.GetRedis() || p.GetTtl().AsDura
 func leaseCell(p *coordv1.Party, d time.Duration) string {
 	switch {
 	case hasLease(p):
-		return formatDuration(d)
+		return humanize.Duration(d)
 	case p.GetPolling():
 		return "polling"
 	}
@@ -39,7 +33,7 @@ func renewedCell(p *coordv1.Party) string {
 	if p.GetRedis() {
 		return "-"
 	}
-	return formatDuration(p.GetRenewed().AsDuration()) + " ago"
+	return humanize.Duration(p.GetRenewed().AsDuration()) + " ago"
 }
 
 // keyText continues a sentence that names a Redis client as the holder.
@@ -50,16 +44,16 @@ func keyText(h client.Holder) string {
 	case h.TTL == 0:
 		return ", whose key has no TTL"
 	}
-	return ", whose key expires in " + formatDuration(h.TTL-h.Renewed)
+	return ", whose key expires in " + humanize.Duration(h.TTL-h.Renewed)
 }
 
 // addKey says when the hold of a Redis client ends.
 func (x *explanation) addKey(p *coordv1.Party) {
-	about := "session " + formatSessionID(p.GetSessionId())
+	about := "session " + humanize.SessionID(p.GetSessionId())
 	if node := p.GetWho().GetMetadata()["node"]; node != "" {
 		about += ", through node " + quote(node)
 	}
-	left := formatDuration(leaseLeft(p))
+	left := humanize.Duration(leaseLeft(p))
 	switch {
 	case p.GetPolling():
 		x.addf("That client polls, and gets the lock with its next try. Without one it loses its turn in %s (%s).", left, about)

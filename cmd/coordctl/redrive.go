@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 func (a *app) redriveCommand() *cobra.Command {
@@ -54,7 +55,7 @@ func (a *app) redrive(ctx context.Context, c *client.Client, action, name string
 	switch {
 	case !failed:
 		return a.printResult(map[string]int{"moved": moved}, func(t *table) {
-			t.row(plural(moved, "dead letter") + " sent back to " + quoteFull(name))
+			t.row(humanize.Plural(moved, "dead letter") + " sent back to " + quoteFull(name))
 		})
 	case errors.Is(err, client.ErrBusy):
 		f.reason, f.hint = "the channel is full", "try again later, or enlarge it with coordctl send --resize N "+quote(name)

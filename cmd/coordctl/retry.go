@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/primitive"
 )
 
@@ -67,7 +68,7 @@ func (f *retryFlags) policy(cmd *cobra.Command, channel string) (client.RetryPol
 	case p.MaxAttempts < 0:
 		return p, usageError(cmd, "--max-attempts must not be negative")
 	case p.MaxBackoff < p.Backoff:
-		return p, usageError(cmd, fmt.Sprintf("--max-backoff %s is less than --backoff %s", formatDuration(p.MaxBackoff), formatDuration(p.Backoff)))
+		return p, usageError(cmd, fmt.Sprintf("--max-backoff %s is less than --backoff %s", humanize.Duration(p.MaxBackoff), humanize.Duration(p.Backoff)))
 	case p.MaxBackoff > primitive.MaxDelay:
 		return p, usageError(cmd, "--backoff and --max-backoff must be at most 366d")
 	case p.DeadLetter == channel:

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // This file has what describe and explain say about retry policies and dead letters.
@@ -34,18 +35,18 @@ type deadLetterJSON struct {
 func retryPolicyText(p *coordv1.RetryPolicy) string {
 	s := "any number of attempts"
 	if n := p.GetMaxAttempts(); n > 0 {
-		s = "at most " + plural(int(n), "attempt")
+		s = "at most " + humanize.Plural(int(n), "attempt")
 	}
 	switch first, most := p.GetBackoff().AsDuration(), p.GetMaxBackoff().AsDuration(); {
 	case p.GetMaxAttempts() == 1:
 	case first == 0:
 		s += ", without a pause"
 	case most == first:
-		s += ", with pauses of " + formatDuration(first)
+		s += ", with pauses of " + humanize.Duration(first)
 	default:
-		s += ", with pauses that double from " + formatDuration(first)
+		s += ", with pauses that double from " + humanize.Duration(first)
 		if most > 0 {
-			s += " up to " + formatDuration(most)
+			s += " up to " + humanize.Duration(most)
 		}
 	}
 	if dead := p.GetDeadLetter(); dead != "" {
@@ -72,7 +73,7 @@ func (d *describer) writeRetries(b *bytes.Buffer, desc *coordv1.Description) {
 		fmt.Fprintf(b, "retry policy: %s\n", retryPolicyText(p))
 	}
 	if desc.GetDelayed() > 0 {
-		fmt.Fprintf(b, "the next delayed element is due in %s\n", formatDuration(desc.GetDueIn().AsDuration()))
+		fmt.Fprintf(b, "the next delayed element is due in %s\n", humanize.Duration(desc.GetDueIn().AsDuration()))
 	}
 	if len(desc.GetDeadLetters()) == 0 {
 		return
@@ -92,18 +93,18 @@ func (x *explanation) addRetries(d *coordv1.Description) {
 		x.addf("Its retry policy allows %s.", retryPolicyText(p))
 	}
 	if d.GetDelayed() > 0 {
-		x.addf("The next delayed element can be received in %s.", formatDuration(d.GetDueIn().AsDuration()))
+		x.addf("The next delayed element can be received in %s.", humanize.Duration(d.GetDueIn().AsDuration()))
 	}
 	if n := int(d.GetSetAside()); n > 0 {
 		x.addf("%s %s set aside, because the dead-letter channel is full or cannot be used. Make room there, or try again: coordctl redrive %s",
-			plural(n, "dead letter"), isAre(n), name)
+			humanize.Plural(n, "dead letter"), isAre(n), name)
 	}
 	if len(d.GetDeadLetters()) == 0 {
 		return
 	}
 	first := d.GetDeadLetters()[0]
 	from := quoteFull(first.GetChannel())
-	x.addf("Its first dead letter comes from channel %s, after %s: %s.", from, plural(int(first.GetAttempts()), "attempt"), reasonText(first.GetReason()))
+	x.addf("Its first dead letter comes from channel %s, after %s: %s.", from, humanize.Plural(int(first.GetAttempts()), "attempt"), reasonText(first.GetReason()))
 	x.addf("When the cause is fixed, send the dead letters back: coordctl redrive %s", from)
 }
 
@@ -112,5 +113,5 @@ func reasonText(reason string) string {
 	if reason == "" {
 		return "no reason was given"
 	}
-	return sanitize(reason)
+	return humanize.Sanitize(reason)
 }

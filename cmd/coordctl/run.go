@@ -14,6 +14,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/primitive"
 )
 
@@ -132,7 +133,7 @@ func (r *runner) runCommand(c *client.Client, hold heldObject, cmd *exec.Cmd) (*
 	case holdLost:
 		return child, r.lostError(hold, child.outcome())
 	case maxRunOver:
-		return child, r.failure("ran longer than "+formatDuration(r.maxRun)+": "+quote(r.argv[0])+" "+child.outcome(), "", exitTimeout)
+		return child, r.failure("ran longer than "+humanize.Duration(r.maxRun)+": "+quote(r.argv[0])+" "+child.outcome(), "", exitTimeout)
 	case notStopped:
 	}
 	if status := exitStatus(err); status != 0 {
@@ -205,7 +206,7 @@ func (r *runner) release(ctx context.Context, c *client.Client, hold heldObject)
 	}
 	if err != nil && !known {
 		r.warnf("%s: the cluster has not confirmed the release; %s in %s at the latest",
-			r.title(), r.claim.wordFor("it is free", "another candidate can lead"), formatDuration(max(r.ttl, r.claim.minHold)))
+			r.title(), r.claim.wordFor("it is free", "another candidate can lead"), humanize.Duration(max(r.ttl, r.claim.minHold)))
 	}
 }
 
@@ -252,7 +253,7 @@ func (r *runner) supervisor(hold heldObject) supervisor {
 // reportSurvivors tells the user at once that processes run on without the lock, or after --max-run.
 func (r *runner) reportSurvivors(hold heldObject, reason stopReason, s remainingProcesses) {
 	if reason != holdLost {
-		r.warnf("%s: ran longer than %s; %s; coordctl releases nothing until it ends", r.title(), formatDuration(r.maxRun), s)
+		r.warnf("%s: ran longer than %s; %s; coordctl releases nothing until it ends", r.title(), humanize.Duration(r.maxRun), s)
 		return
 	}
 	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold), s, r.claim.exposure(hold.Token()))

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/primitive"
 )
 
@@ -207,7 +208,7 @@ func sendBlockedText(ctx context.Context, c *client.Client, name string) string 
 	case d.Limit == 0:
 		return "nobody receives, and the channel has no buffer; if it is new, --capacity N gives it one"
 	}
-	s := fmt.Sprintf("the channel has %d of %s", d.Held, plural(int(d.Limit), "element"))
+	s := fmt.Sprintf("the channel has %d of %s", d.Held, humanize.Plural(int(d.Limit), "element"))
 	if d.Unacked > 0 {
 		s += fmt.Sprintf(", %d of them not acknowledged yet", d.Unacked)
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 func (a *app) sessionCommand() *cobra.Command {
@@ -55,7 +55,7 @@ a TTL ends only with --now.`,
 		Args:                  argRange(1, 1),
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseSessionID(args[0])
+			id, err := humanize.ParseSessionID(args[0])
 			if err != nil {
 				fail := usageError(cmd, quote(args[0])+": "+err.Error())
 				fail.hint = "see coordctl session ls"
@@ -68,24 +68,6 @@ a TTL ends only with --now.`,
 	group.AddCommand(ls, revoke)
 	return group
 }
-
-// parseSessionID accepts the 16 hexadecimal digits of formatSessionID, and the decimal numbers of the
-// HTTP API. In a restored cluster these have 16 digits too, but only hexadecimal ids begin with 0.
-func parseSessionID(s string) (uint64, error) {
-	base := 10
-	if len(s) == sessionDigits && (s[0] == '0' || strings.Trim(s, "0123456789") != "") {
-		base = 16
-	}
-	id, err := strconv.ParseUint(s, base, 64)
-	if err != nil || id == 0 {
-		return 0, errors.New("not a session id: write all 16 hexadecimal digits, or the decimal number of the HTTP API")
-	}
-	return id, nil
-}
-
-const sessionDigits = 16 // hexadecimal digits of an id, with leading zeros
-
-func formatSessionID(id uint64) string { return fmt.Sprintf("%016x", id) }
 
 type sessionJSON struct {
 	ID        string            `json:"id"`
@@ -139,7 +121,7 @@ func (a *app) fetchSessions(ctx context.Context, action string) (list *coordv1.L
 
 func newSessionJSON(s *coordv1.Session) sessionJSON {
 	return sessionJSON{
-		ID:        formatSessionID(s.GetSessionId()),
+		ID:        humanize.SessionID(s.GetSessionId()),
 		Name:      s.GetWho().GetName(),
 		Metadata:  s.GetWho().GetMetadata(),
 		TTL:       s.GetTtl().AsDuration().String(),
@@ -184,7 +166,7 @@ func metadataText(metadata map[string]string) string {
 }
 
 func (a *app) revokeSession(ctx context.Context, id uint64, now bool) error {
-	action := "session revoke " + formatSessionID(id)
+	action := "session revoke " + humanize.SessionID(id)
 	redis := !now && a.isUnlisted(ctx, action, id) // before, because a native client may close its session at once
 	err := a.callAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := coordv1.NewSessionServiceClient(conn).RevokeSession(ctx,
@@ -196,13 +178,13 @@ func (a *app) revokeSession(ctx context.Context, id uint64, now bool) error {
 	}
 	if redis {
 		fmt.Fprintf(a.stderr, "coordctl: session %[1]s revoked; its Redis client is not told, but cannot extend the key, which ends with its TTL; "+
-			"to end it at once, or if it has no TTL: coordctl session revoke --now %[1]s\n", formatSessionID(id))
+			"to end it at once, or if it has no TTL: coordctl session revoke --now %[1]s\n", humanize.SessionID(id))
 		return nil
 	}
 	if now {
-		fmt.Fprintf(a.stderr, "coordctl: session %s ended; its client may still run, and only the fencing token protects the data that it writes\n", formatSessionID(id))
+		fmt.Fprintf(a.stderr, "coordctl: session %s ended; its client may still run, and only the fencing token protects the data that it writes\n", humanize.SessionID(id))
 		return nil
 	}
-	fmt.Fprintf(a.stderr, "coordctl: session %s revoked; its client is told to stop, and it ends with its lease at the latest\n", formatSessionID(id))
+	fmt.Fprintf(a.stderr, "coordctl: session %s revoked; its client is told to stop, and it ends with its lease at the latest\n", humanize.SessionID(id))
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/backup"
+	"coordd.dev/internal/humanize"
 )
 
 func (a *app) snapshotCommand() *cobra.Command {
@@ -79,7 +80,7 @@ func (a *app) inspectBackup(name string, from io.Reader) error {
 		t.row("GREATEST TOKEN", v.Token)
 		t.row("STATE HASH", v.Hash)
 		t.row("COORDD", quote(v.Version))
-		t.row("SIZE", formatSize(v.Bytes))
+		t.row("SIZE", humanize.Size(v.Bytes))
 	})
 }
 
@@ -103,7 +104,7 @@ func newBackupJSON(name string, h backup.Header, size int64) backupJSON {
 	return backupJSON{
 		File:     name,
 		Bytes:    size,
-		Cluster:  sanitize(h.Cluster),
+		Cluster:  humanize.Sanitize(h.Cluster),
 		Taken:    time.UnixMilli(h.TakenAt).UTC().Format(time.RFC3339),
 		Index:    strconv.FormatUint(h.Index, 10),
 		Term:     strconv.FormatUint(h.Term, 10),
@@ -111,19 +112,19 @@ func newBackupJSON(name string, h backup.Header, size int64) backupJSON {
 		Sessions: h.Sessions,
 		Wait:     time.Duration(h.LongestLease).String(),
 		Token:    strconv.FormatUint(h.GreatestToken, 10),
-		Hash:     sanitize(h.StateHash),
+		Hash:     humanize.Sanitize(h.StateHash),
 		Version:  h.Version,
 	}
 }
 
 func (v backupJSON) String() string {
-	return fmt.Sprintf("%s of cluster %s at log index %s, taken %s, with %s", formatSize(v.Bytes), v.Cluster, v.Index, v.Taken,
-		plural(int(v.Sessions), "session"))
+	return fmt.Sprintf("%s of cluster %s at log index %s, taken %s, with %s", humanize.Size(v.Bytes), v.Cluster, v.Index, v.Taken,
+		humanize.Plural(int(v.Sessions), "session"))
 }
 
 // readFailure returns the failure to read a backup.
 func readFailure(verb, name string, err error) error {
-	f := &failure{action: "snapshot " + verb + " " + quote(name), reason: sanitize(err.Error()), code: exitFailed}
+	f := &failure{action: "snapshot " + verb + " " + quote(name), reason: humanize.Sanitize(err.Error()), code: exitFailed}
 	switch {
 	case errors.Is(err, backup.ErrDamaged):
 		f.hint = "use another backup"
@@ -135,7 +136,7 @@ func readFailure(verb, name string, err error) error {
 
 // writeFailure returns the failure to write a backup.
 func writeFailure(name string, err error) error {
-	return &failure{action: "snapshot save " + quote(name), reason: sanitize(err.Error()), code: exitFailed}
+	return &failure{action: "snapshot save " + quote(name), reason: humanize.Sanitize(err.Error()), code: exitFailed}
 }
 
 func (a *app) snapshotSaveCommand() *cobra.Command {

@@ -16,6 +16,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/backup"
+	"coordd.dev/internal/humanize"
 )
 
 const (
@@ -140,7 +141,7 @@ func (a *app) restoreFile(ctx context.Context, path string, gone bool) error {
 		opens = "sessions can be opened in " + wait.Round(time.Millisecond).String()
 	}
 	fmt.Fprintf(a.stderr, "coordctl: restored %s: %s\ncoordctl: %s ended; new fencing tokens are above %s; %s\n",
-		quote(path), v.Backup, plural(int(v.Sessions), "session"), v.Token, opens)
+		quote(path), v.Backup, humanize.Plural(int(v.Sessions), "session"), v.Token, opens)
 	if a.output == formatJSON {
 		if err := a.printResult(v, nil); err != nil {
 			return err
@@ -266,7 +267,7 @@ func (a *app) newProgress(verb string) *transferProgress {
 func (p *transferProgress) Write(b []byte) (int, error) {
 	p.bytes += int64(len(b))
 	if isTerminal(p.app.stderr) && time.Since(p.printed) > quietPeriod {
-		fmt.Fprintf(p.app.stderr, "\rcoordctl: %s: %s\x1b[K", p.verb, formatSize(p.bytes))
+		fmt.Fprintf(p.app.stderr, "\rcoordctl: %s: %s\x1b[K", p.verb, humanize.Size(p.bytes))
 		p.printed = time.Now().Add(200*time.Millisecond - quietPeriod)
 	}
 	return len(b), nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // States of a cluster.
@@ -50,12 +51,12 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	if versions := versionsOf(nodes); len(versions) > 1 {
 		result.Problems = append(result.Problems, "the nodes run different versions, "+strings.Join(versions, " and ")+": finish the upgrade")
 	}
-	count := fmt.Sprintf("%d of %s", ready, plural(max(members, ready), "node"))
+	count := fmt.Sprintf("%d of %s", ready, humanize.Plural(max(members, ready), "node"))
 	spare := working - (voters/2 + 1) // voters that may fail
 	switch {
 	case ready == 0 && voters > 0 && answering < voters/2+1:
 		result.State = stateDown
-		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, and %d %s", voters/2+1, plural(voters, "voter"), answering, answers(answering))
+		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, and %d %s", voters/2+1, humanize.Plural(voters, "voter"), answering, answers(answering))
 	case ready == 0:
 		result.State, result.Summary = stateDown, "no node is ready"
 	case degraded:
@@ -197,7 +198,7 @@ func logTable(t *table, nodes []nodeJSON) {
 		if v.Log == nil {
 			cells = append(cells, quoteOrDash(v.Engine), cmp.Or(v.Term, "-"), cmp.Or(v.Applied, "-"), "-", "-", "-", "-")
 		} else {
-			cells = append(cells, v.Engine, v.Term, v.Applied, v.Log.Behind, v.Log.First+"-"+v.Log.Last, v.Log.Snapshot, formatSize(v.Log.Bytes))
+			cells = append(cells, v.Engine, v.Term, v.Applied, v.Log.Behind, v.Log.First+"-"+v.Log.Last, v.Log.Snapshot, humanize.Size(v.Log.Bytes))
 		}
 		if onEtcd && v.Log != nil {
 			cells = append(cells, quoteOrDash(v.Log.EtcdLeader))

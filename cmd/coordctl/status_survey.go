@@ -11,6 +11,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/humanize"
 )
 
 // memberWait is how long a member has to answer whose address another node has named. That address may
@@ -236,7 +237,7 @@ func (v *nodeJSON) fillSilent(m knownMember) {
 	v.member = m.Member
 	v.Node, v.NodeID = m.GetName(), m.GetId()
 	if m.HeardAgo != nil {
-		v.HeardAgo, v.HeardBy = formatDuration(m.GetHeardAgo().AsDuration()), m.heardBy
+		v.HeardAgo, v.HeardBy = humanize.Duration(m.GetHeardAgo().AsDuration()), m.heardBy
 		v.heardByLeader = m.byLeader && !v.isRefused()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 // A supervisor watches over a running command: it passes signals on, and stops the command if the hold
@@ -182,7 +183,7 @@ const (
 
 func (s remainingProcesses) String() string {
 	first := s.processes[0]
-	text := fmt.Sprintf("%s (process %d)", sanitize(first.name), first.pid)
+	text := fmt.Sprintf("%s (process %d)", humanize.Sanitize(first.name), first.pid)
 	verb, object := "runs", "it"
 	if more := len(s.processes) - 1; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)

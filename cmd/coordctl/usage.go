@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"coordd.dev/internal/humanize"
 )
 
 // usageError returns the failure for a wrong command line of cmd.
@@ -137,10 +139,10 @@ func argRange(least, most int) cobra.PositionalArgs {
 		if least <= len(args) && len(args) <= most {
 			return nil
 		}
-		expected, got := plural(most, "argument"), "none"
+		expected, got := humanize.Plural(most, "argument"), "none"
 		switch {
 		case len(args) < least && least < most:
-			expected = "at least " + plural(least, "argument")
+			expected = "at least " + humanize.Plural(least, "argument")
 		case least < most:
 			expected = "at most " + expected
 		}

@@ -73,19 +73,6 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-// coordctl shows ids of sessions in hexadecimal, and the HTTP API in decimal.
-func TestParseSessionID(t *testing.T) {
-	for text, want := range map[string]uint64{
-		"000000000000002a": 42, "42": 42, "0000000000000010": 16, "10": 10, "18446744073709551615": 1<<64 - 1,
-		"7365579693621249": 7365579693621249, "001a2af5d1230001": 0x1a2af5d1230001, "ffffffffffffffff": 1<<64 - 1,
-		"": 0, "0": 0, "2a": 0, "-1": 0, "0000000000000000": 0, "18446744073709551616": 0,
-	} {
-		if got, err := parseSessionID(text); got != want || (err == nil) != (want > 0) {
-			t.Errorf("%q: %d, %v", text, got, err)
-		}
-	}
-}
-
 // A watched semaphore may have been deleted. Its limit is then unknown, and not 0.
 func TestSemaphoreWithoutLimit(t *testing.T) {
 	d := &coordv1.Description{Kind: coordv1.Kind_KIND_SEMAPHORE}
