@@ -58,6 +58,7 @@ http:
     - {selector: coord.v1.SelectService.Select, post: "/v1/objects:select", body: "*"}
     - {selector: coord.v1.SelectService.LockAll, post: "/v1/objects:lockall", body: "*"}
     - {selector: coord.v1.ObjectService.DeleteObject, post: "/v1/objects:delete", body: "*"}
+    - {selector: coord.v1.ObjectService.RevokeHold, post: "/v1/holds:revoke", body: "*"}
 
     - {selector: coord.v1.InspectService.ListObjects, get: "/v1/objects"}
     - {selector: coord.v1.InspectService.DescribeObject, get: "/v1/objects:describe"}
@@ -65,6 +66,13 @@ http:
     - {selector: coord.v1.InspectService.GetHistory, get: "/v1/objects:history"}
     - {selector: coord.v1.InspectService.GetWaitGraph, get: "/v1/objects:waits"}
     - {selector: coord.v1.InspectService.Watch, get: "/v1/objects:watch"}
+
+    - {selector: coord.v1.OverviewService.SearchObjects, get: "/v1/overview/objects"}
+    - {selector: coord.v1.OverviewService.GetObject, get: "/v1/overview/object"}
+    - {selector: coord.v1.OverviewService.SearchSessions, get: "/v1/overview/sessions"}
+    - {selector: coord.v1.OverviewService.GetContention, get: "/v1/overview/contention"}
+    - {selector: coord.v1.OverviewService.GetActivity, get: "/v1/overview/activity"}
+    - {selector: coord.v1.OverviewService.SurveyMembers, get: "/v1/overview/members"}
 
     - {selector: coord.v1.ClusterService.Status, get: "/v1/status"}
     - {selector: coord.v1.ClusterService.AddMember, post: "/v1/members:add", body: "*"}

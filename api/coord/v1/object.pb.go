@@ -9,6 +9,7 @@ package coordv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -125,20 +126,164 @@ func (*DeleteObjectResponse) Descriptor() ([]byte, []int) {
 	return file_coord_v1_object_proto_rawDescGZIP(), []int{1}
 }
 
+type RevokeHoldRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// The hold, as its Party names it. A later hold of the object is never meant.
+	SessionId     uint64 `protobuf:"varint,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
+	Seq           uint64 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Now           bool   `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokeHoldRequest) Reset() {
+	*x = RevokeHoldRequest{}
+	mi := &file_coord_v1_object_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeHoldRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeHoldRequest) ProtoMessage() {}
+
+func (x *RevokeHoldRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_object_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeHoldRequest.ProtoReflect.Descriptor instead.
+func (*RevokeHoldRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_object_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RevokeHoldRequest) GetKind() Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Kind_KIND_UNSPECIFIED
+}
+
+func (x *RevokeHoldRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RevokeHoldRequest) GetSessionId() uint64 {
+	if x != nil {
+		return x.SessionId
+	}
+	return 0
+}
+
+func (x *RevokeHoldRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *RevokeHoldRequest) GetNow() bool {
+	if x != nil {
+		return x.Now
+	}
+	return false
+}
+
+type RevokeHoldResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hold ends within this time. It is 0 if the hold has ended.
+	EndsWithin *durationpb.Duration `protobuf:"bytes,1,opt,name=ends_within,json=endsWithin,proto3" json:"ends_within,omitempty"`
+	// The whole session was revoked, because its client cannot be told about a single hold.
+	SessionRevoked bool `protobuf:"varint,2,opt,name=session_revoked,json=sessionRevoked,proto3" json:"session_revoked,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RevokeHoldResponse) Reset() {
+	*x = RevokeHoldResponse{}
+	mi := &file_coord_v1_object_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeHoldResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeHoldResponse) ProtoMessage() {}
+
+func (x *RevokeHoldResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_object_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeHoldResponse.ProtoReflect.Descriptor instead.
+func (*RevokeHoldResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_object_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RevokeHoldResponse) GetEndsWithin() *durationpb.Duration {
+	if x != nil {
+		return x.EndsWithin
+	}
+	return nil
+}
+
+func (x *RevokeHoldResponse) GetSessionRevoked() bool {
+	if x != nil {
+		return x.SessionRevoked
+	}
+	return false
+}
+
 var File_coord_v1_object_proto protoreflect.FileDescriptor
 
 const file_coord_v1_object_proto_rawDesc = "" +
 	"\n" +
-	"\x15coord/v1/object.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\"\x93\x01\n" +
+	"\x15coord/v1/object.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\x93\x01\n" +
 	"\x13DeleteObjectRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\x12\"\n" +
 	"\x04kind\x18\x03 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\"\x16\n" +
-	"\x14DeleteObjectResponse2c\n" +
+	"\x14DeleteObjectResponse\"\x8e\x01\n" +
+	"\x11RevokeHoldRequest\x12\"\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"session_id\x18\x03 \x01(\x04R\tsessionId\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
+	"\x03now\x18\x05 \x01(\bR\x03now\"y\n" +
+	"\x12RevokeHoldResponse\x12:\n" +
+	"\vends_within\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"endsWithin\x12'\n" +
+	"\x0fsession_revoked\x18\x02 \x01(\bR\x0esessionRevoked2\xb1\x01\n" +
 	"\rObjectService\x12R\n" +
-	"\fDeleteObject\x12\x1d.coord.v1.DeleteObjectRequest\x1a\x1e.coord.v1.DeleteObjectResponse\"\x03\x90\x02\x02B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
+	"\fDeleteObject\x12\x1d.coord.v1.DeleteObjectRequest\x1a\x1e.coord.v1.DeleteObjectResponse\"\x03\x90\x02\x02\x12L\n" +
+	"\n" +
+	"RevokeHold\x12\x1b.coord.v1.RevokeHoldRequest\x1a\x1c.coord.v1.RevokeHoldResponse\"\x03\x90\x02\x02B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
 
 var (
 	file_coord_v1_object_proto_rawDescOnce sync.Once
@@ -152,23 +297,30 @@ func file_coord_v1_object_proto_rawDescGZIP() []byte {
 	return file_coord_v1_object_proto_rawDescData
 }
 
-var file_coord_v1_object_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_coord_v1_object_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_coord_v1_object_proto_goTypes = []any{
 	(*DeleteObjectRequest)(nil),  // 0: coord.v1.DeleteObjectRequest
 	(*DeleteObjectResponse)(nil), // 1: coord.v1.DeleteObjectResponse
-	(*Lease)(nil),                // 2: coord.v1.Lease
-	(Kind)(0),                    // 3: coord.v1.Kind
+	(*RevokeHoldRequest)(nil),    // 2: coord.v1.RevokeHoldRequest
+	(*RevokeHoldResponse)(nil),   // 3: coord.v1.RevokeHoldResponse
+	(*Lease)(nil),                // 4: coord.v1.Lease
+	(Kind)(0),                    // 5: coord.v1.Kind
+	(*durationpb.Duration)(nil),  // 6: google.protobuf.Duration
 }
 var file_coord_v1_object_proto_depIdxs = []int32{
-	2, // 0: coord.v1.DeleteObjectRequest.lease:type_name -> coord.v1.Lease
-	3, // 1: coord.v1.DeleteObjectRequest.kind:type_name -> coord.v1.Kind
-	0, // 2: coord.v1.ObjectService.DeleteObject:input_type -> coord.v1.DeleteObjectRequest
-	1, // 3: coord.v1.ObjectService.DeleteObject:output_type -> coord.v1.DeleteObjectResponse
-	3, // [3:4] is the sub-list for method output_type
-	2, // [2:3] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	4, // 0: coord.v1.DeleteObjectRequest.lease:type_name -> coord.v1.Lease
+	5, // 1: coord.v1.DeleteObjectRequest.kind:type_name -> coord.v1.Kind
+	5, // 2: coord.v1.RevokeHoldRequest.kind:type_name -> coord.v1.Kind
+	6, // 3: coord.v1.RevokeHoldResponse.ends_within:type_name -> google.protobuf.Duration
+	0, // 4: coord.v1.ObjectService.DeleteObject:input_type -> coord.v1.DeleteObjectRequest
+	2, // 5: coord.v1.ObjectService.RevokeHold:input_type -> coord.v1.RevokeHoldRequest
+	1, // 6: coord.v1.ObjectService.DeleteObject:output_type -> coord.v1.DeleteObjectResponse
+	3, // 7: coord.v1.ObjectService.RevokeHold:output_type -> coord.v1.RevokeHoldResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_object_proto_init() }
@@ -183,7 +335,7 @@ func file_coord_v1_object_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_object_proto_rawDesc), len(file_coord_v1_object_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	ObjectService_DeleteObject_FullMethodName = "/coord.v1.ObjectService/DeleteObject"
+	ObjectService_RevokeHold_FullMethodName   = "/coord.v1.ObjectService/RevokeHold"
 )
 
 // ObjectServiceClient is the client API for ObjectService service.
@@ -33,6 +34,11 @@ type ObjectServiceClient interface {
 	// elements, a map with its entries, the limit of a semaphore, a limiter, or a wait group that was
 	// cut short. The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
 	DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (*DeleteObjectResponse, error)
+	// RevokeHold takes one hold away from its client. It needs no session. The client is asked to give the
+	// hold back; if it does not, its session ends. With now, the hold ends immediately, while its client
+	// may still be working; only fencing tokens protect the data then. The error is NOT_FOUND if the hold
+	// has ended already.
+	RevokeHold(ctx context.Context, in *RevokeHoldRequest, opts ...grpc.CallOption) (*RevokeHoldResponse, error)
 }
 
 type objectServiceClient struct {
@@ -53,6 +59,16 @@ func (c *objectServiceClient) DeleteObject(ctx context.Context, in *DeleteObject
 	return out, nil
 }
 
+func (c *objectServiceClient) RevokeHold(ctx context.Context, in *RevokeHoldRequest, opts ...grpc.CallOption) (*RevokeHoldResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevokeHoldResponse)
+	err := c.cc.Invoke(ctx, ObjectService_RevokeHold_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ObjectServiceServer is the server API for ObjectService service.
 // All implementations must embed UnimplementedObjectServiceServer
 // for forward compatibility.
@@ -64,6 +80,11 @@ type ObjectServiceServer interface {
 	// elements, a map with its entries, the limit of a semaphore, a limiter, or a wait group that was
 	// cut short. The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
 	DeleteObject(context.Context, *DeleteObjectRequest) (*DeleteObjectResponse, error)
+	// RevokeHold takes one hold away from its client. It needs no session. The client is asked to give the
+	// hold back; if it does not, its session ends. With now, the hold ends immediately, while its client
+	// may still be working; only fencing tokens protect the data then. The error is NOT_FOUND if the hold
+	// has ended already.
+	RevokeHold(context.Context, *RevokeHoldRequest) (*RevokeHoldResponse, error)
 	mustEmbedUnimplementedObjectServiceServer()
 }
 
@@ -76,6 +97,9 @@ type UnimplementedObjectServiceServer struct{}
 
 func (UnimplementedObjectServiceServer) DeleteObject(context.Context, *DeleteObjectRequest) (*DeleteObjectResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteObject not implemented")
+}
+func (UnimplementedObjectServiceServer) RevokeHold(context.Context, *RevokeHoldRequest) (*RevokeHoldResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokeHold not implemented")
 }
 func (UnimplementedObjectServiceServer) mustEmbedUnimplementedObjectServiceServer() {}
 func (UnimplementedObjectServiceServer) testEmbeddedByValue()                       {}
@@ -116,6 +140,24 @@ func _ObjectService_DeleteObject_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ObjectService_RevokeHold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokeHoldRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ObjectServiceServer).RevokeHold(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ObjectService_RevokeHold_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ObjectServiceServer).RevokeHold(ctx, req.(*RevokeHoldRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ObjectService_ServiceDesc is the grpc.ServiceDesc for ObjectService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -126,6 +168,10 @@ var ObjectService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteObject",
 			Handler:    _ObjectService_DeleteObject_Handler,
+		},
+		{
+			MethodName: "RevokeHold",
+			Handler:    _ObjectService_RevokeHold_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

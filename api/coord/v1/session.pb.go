@@ -4901,7 +4901,11 @@ type Party struct {
 	// The party is a Redis client. Its session stands for this one lock, and does not end by itself if ttl is 0.
 	Redis bool `protobuf:"varint,18,opt,name=redis,proto3" json:"redis,omitempty"`
 	// The Redis client polls for the lock. As a holder, it gets the lock with its next try.
-	Polling       bool `protobuf:"varint,19,opt,name=polling,proto3" json:"polling,omitempty"`
+	Polling bool `protobuf:"varint,19,opt,name=polling,proto3" json:"polling,omitempty"`
+	// The number of the call in its session. With session_id it identifies a hold.
+	Seq uint64 `protobuf:"varint,20,opt,name=seq,proto3" json:"seq,omitempty"`
+	// An operator has revoked the hold or its session, and the client has not given the hold back yet.
+	Revoked       bool `protobuf:"varint,21,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5065,6 +5069,20 @@ func (x *Party) GetRedis() bool {
 func (x *Party) GetPolling() bool {
 	if x != nil {
 		return x.Polling
+	}
+	return false
+}
+
+func (x *Party) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Party) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
 	}
 	return false
 }
@@ -6091,7 +6109,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\adelayed\x18\x13 \x01(\x03R\adelayed\x12\x1b\n" +
 	"\tset_aside\x18\x14 \x01(\x03R\bsetAside\x127\n" +
 	"\fdead_letters\x18\x15 \x03(\v2\x14.coord.v1.DeadLetterR\vdeadLetters\x120\n" +
-	"\x06due_in\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05dueIn\"\xe3\x04\n" +
+	"\x06due_in\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05dueIn\"\x8f\x05\n" +
 	"\x05Party\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1f\n" +
@@ -6113,7 +6131,9 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x05group\x18\x10 \x01(\tR\x05group\x12)\n" +
 	"\x05slots\x18\x11 \x03(\v2\x13.coord.v1.SlotRangeR\x05slots\x12\x14\n" +
 	"\x05redis\x18\x12 \x01(\bR\x05redis\x12\x18\n" +
-	"\apolling\x18\x13 \x01(\bR\apolling\"7\n" +
+	"\apolling\x18\x13 \x01(\bR\apolling\x12\x10\n" +
+	"\x03seq\x18\x14 \x01(\x04R\x03seq\x12\x18\n" +
+	"\arevoked\x18\x15 \x01(\bR\arevoked\"7\n" +
 	"\fRenewRequest\x12'\n" +
 	"\x06leases\x18\x01 \x03(\v2\x0f.coord.v1.LeaseR\x06leases\">\n" +
 	"\x05Lease\x12\x1d\n" +
