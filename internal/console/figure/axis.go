@@ -1,0 +1,134 @@
+package figure
+
+import (
+	"html/template"
+	"math"
+	"strconv"
+	"time"
+
+	"coordd.dev/internal/humanize"
+)
+
+// A tick is a labelled value on an axis, with its grid line.
+type tick struct {
+	Text           string
+	Position, Line template.HTMLAttr
+}
+
+// timeTick returns the tick of an age at x percent. Labels at the edges stay inside.
+func timeTick(age time.Duration, x float64) tick {
+	t := tick{ago(age), attributes(`x="%.2f%%"`, x), attributes(`x1="%.2f%%" x2="%.2f%%"`, x, x)}
+	switch x {
+	case 0:
+	case 100:
+		t.Position += ` text-anchor="end"`
+	default:
+		t.Position += ` text-anchor="middle"`
+	}
+	return t
+}
+
+// timeTicks divides the time from span ago until now into thirds. More labels do not fit on a phone.
+func timeTicks(span time.Duration) []tick {
+	return []tick{timeTick(span, 0), timeTick(span/3*2, 100.0/3), timeTick(span/3, 200.0/3), timeTick(0, 100)}
+}
+
+// durationStep returns the shortest round duration of which n reach span. It is at least a millisecond.
+func durationStep(span time.Duration, n int) time.Duration {
+	const day = 24 * time.Hour
+	least := (span + time.Duration(n) - 1) / time.Duration(n)
+	for _, u := range []struct {
+		unit  time.Duration
+		steps []time.Duration
+	}{
+		{time.Millisecond, []time.Duration{1, 2, 5, 10, 20, 30, 50, 100, 200, 300, 500}},
+		{time.Second, []time.Duration{1, 2, 3, 5, 10, 15, 20, 30}},
+		{time.Minute, []time.Duration{1, 2, 3, 5, 10, 15, 20, 30}},
+		{time.Hour, []time.Duration{1, 2, 3, 4, 6, 8, 12}},
+	} {
+		for _, step := range u.steps {
+			if step*u.unit >= least {
+				return step * u.unit
+			}
+		}
+	}
+	return (least + day - 1) / day * day
+}
+
+// numberStep returns the smallest of 1, 2, 5, 10, 20 and so on, or of their fractions, of which n reach highest.
+func numberStep(highest float64, n int) float64 {
+	least := highest / float64(n)
+	power := math.Pow(10, math.Floor(math.Log10(least)))
+	for _, factor := range []float64{1, 2, 5} {
+		if factor*power >= least {
+			return factor * power
+		}
+	}
+	return 10 * power
+}
+
+// maxValueSteps is the highest number of steps on the vertical axis of a chart.
+const maxValueSteps = 4
+
+// A unit says how the values of a chart are written and which of them are round.
+type unit struct {
+	step        func(highest float64) float64
+	tick, value func(float64) string
+}
+
+func callsUnit() unit {
+	return unit{
+		step:  func(highest float64) float64 { return numberStep(max(highest, maxValueSteps), maxValueSteps) },
+		tick:  shortNumber,
+		value: func(v float64) string { return humanize.Count(int64(v)) },
+	}
+}
+
+func rateUnit() unit {
+	return unit{
+		step:  func(highest float64) float64 { return numberStep(max(highest, 0.1), maxValueSteps) },
+		tick:  func(v float64) string { return shortNumber(v) + "/s" },
+		value: func(v float64) string { return rate(v) + "/s" },
+	}
+}
+
+// durationUnit is for values in nanoseconds.
+func durationUnit() unit {
+	text := func(v float64) string { return duration(time.Duration(v)) }
+	return unit{
+		step: func(highest float64) float64 { return float64(durationStep(time.Duration(highest), maxValueSteps)) },
+		tick: text, value: text,
+	}
+}
+
+// axis returns round ticks from 0 to top, which is at least highest.
+func (u unit) axis(highest float64) (ticks []tick, top float64) {
+	step := u.step(highest)
+	steps := max(2, math.Ceil(highest/step))
+	for i := 0.0; i <= steps; i++ {
+		y := 100 - 100*i/steps
+		ticks = append(ticks, tick{u.tick(i * step), attributes(`y="%.2f%%"`, y), attributes(`y1="%.2f%%" y2="%.2f%%"`, y, y)})
+	}
+	ticks[0].Text = "0"
+	return ticks, steps * step
+}
+
+// shortNumber writes a round number with few characters.
+func shortNumber(v float64) string {
+	suffix := ""
+	switch {
+	case v >= 1e6:
+		v, suffix = v/1e6, "M"
+	case v >= 1e3:
+		v, suffix = v/1e3, "k"
+	}
+	return strconv.FormatFloat(v, 'g', 3, 64) + suffix
+}
+
+// rate writes v with at least two significant digits.
+func rate(v float64) string {
+	if v >= 9.95 {
+		return humanize.Count(int64(math.Round(v)))
+	}
+	return strconv.FormatFloat(v, 'g', 2, 64)
+}

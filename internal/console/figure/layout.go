@@ -1,0 +1,212 @@
+package figure
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// Distances in a graph, in pixels.
+const (
+	margin      = 4
+	nodeGap     = 18
+	labelGap    = 8
+	portGap     = 16 // between arrows at one side of a node
+	minEdgeDrop = 24 // between a row of nodes and a row of labels
+	maxEdgeDrop = 80
+)
+
+// placingSweeps is the number of times that each node is moved towards its neighbours.
+const placingSweeps = 4
+
+// layOut gives all nodes and labels their place, and returns the size of the drawing. The labels have rows of
+// their own between the rows of nodes, so nothing can overlap.
+func (g *graph) layOut() (width, height int) {
+	rows := g.arrange()
+	for sweep := range placingSweeps {
+		for _, row := range rows {
+			placeRow(row, func(n *node) []*node { return n.above })
+		}
+		for _, row := range slices.Backward(rows) {
+			placeRow(row, func(n *node) []*node {
+				if sweep == placingSweeps-1 && len(n.above) > len(n.below) {
+					return n.above
+				}
+				return n.below
+			})
+		}
+	}
+	edgesBelow := make([][]*edge, len(rows))
+	for _, e := range g.edges {
+		upper, _ := e.ends()
+		edgesBelow[upper.row] = append(edgesBelow[upper.row], e)
+	}
+	for _, edges := range edgesBelow {
+		placeLabels(edges)
+	}
+	width = g.alignLeft()
+	for _, n := range g.nodes {
+		placePorts(n)
+	}
+	height = margin
+	for i, row := range rows {
+		for _, n := range row {
+			n.y = height
+		}
+		height = stackLabels(edgesBelow[i], height+nodeHeight)
+	}
+	return width, height + margin
+}
+
+// placeRow moves the nodes of a row towards the middle of their neighbours. A node without any stays beside
+// the others.
+func placeRow(row []*node, neighbours func(*node) []*node) {
+	slots := make([]slot, len(row))
+	for i, n := range row {
+		slots[i] = slot{x: &n.x, width: n.width + nodeGap, weight: 0.01}
+		if others := neighbours(n); len(others) > 0 {
+			left, right := math.MaxInt, math.MinInt
+			for _, o := range others {
+				left, right = min(left, o.x), max(right, o.x)
+			}
+			n.x, slots[i].weight = (left+right)/2, 1
+			if n.InCycle {
+				slots[i].weight = 100 // keeps a ring symmetrical
+			}
+		}
+		for _, e := range n.edges {
+			slots[i].width = max(slots[i].width, e.label.width+labelGap)
+		}
+	}
+	spread(slots)
+}
+
+// placeLabels puts each label in line with the end of its edge that has fewer edges.
+func placeLabels(edges []*edge) {
+	for _, e := range edges {
+		switch upper, lower := e.ends(); cmp.Compare(len(upper.below), len(lower.above)) {
+		case -1:
+			e.label.x = upper.x
+		case 1:
+			e.label.x = lower.x
+		default:
+			e.label.x = (upper.x + lower.x) / 2
+		}
+	}
+	slices.SortStableFunc(edges, func(a, b *edge) int {
+		return cmp.Or(a.from.x+a.to.x-b.from.x-b.to.x, b.from.row-a.from.row)
+	})
+	slots := make([]slot, len(edges))
+	for i, e := range edges {
+		slots[i] = slot{x: &e.label.x, width: e.label.width + labelGap, weight: 1}
+	}
+	spread(slots)
+}
+
+// alignLeft moves the graph to the left margin, and returns the width of the drawing.
+func (g *graph) alignLeft() int {
+	boxes := g.boxes()
+	left, right := math.MaxInt, math.MinInt
+	for _, b := range boxes {
+		left, right = min(left, b.x-b.width/2), max(right, b.x+b.width/2)
+	}
+	for _, b := range boxes {
+		b.x += margin - left
+	}
+	return right - left + 2*margin
+}
+
+func (g *graph) boxes() []*box {
+	boxes := make([]*box, 0, len(g.nodes)+len(g.edges))
+	for _, n := range g.nodes {
+		boxes = append(boxes, &n.box)
+	}
+	for _, e := range g.edges {
+		boxes = append(boxes, &e.label)
+	}
+	return boxes
+}
+
+// placePorts decides where the edges meet n: on the straight part of its outline, in the order of their labels.
+func placePorts(n *node) {
+	edges := slices.Clone(n.edges)
+	slices.SortStableFunc(edges, func(a, b *edge) int { return a.label.x - b.label.x })
+	reach := n.width/2 - nodeHeight/2
+	if n.Shape == objectShape {
+		reach = n.width/2 - 10
+	}
+	var top, bottom []*int
+	for _, e := range edges {
+		if upper, _ := e.ends(); upper == n {
+			e.upperX, bottom = e.label.x, append(bottom, &e.upperX)
+		} else {
+			e.lowerX, top = e.label.x, append(top, &e.lowerX)
+		}
+	}
+	for _, ports := range [][]*int{top, bottom} {
+		gap := min(portGap, 2*reach/max(1, len(ports)-1))
+		left := n.x - reach
+		for i, x := range ports {
+			*x = min(max(*x, left), n.x+reach-gap*(len(ports)-1-i))
+			left = *x + gap
+		}
+	}
+}
+
+// stackLabels puts a row of labels below y, and returns where the next row of nodes begins. Edges that go far
+// sideways get more height.
+func stackLabels(edges []*edge, y int) int {
+	if len(edges) == 0 {
+		return y
+	}
+	var before, height, after int
+	for _, e := range edges {
+		before = max(before, e.upperX-e.label.x, e.label.x-e.upperX)
+		after = max(after, e.lowerX-e.label.x, e.label.x-e.lowerX)
+		height = max(height, e.label.height)
+	}
+	y += min(minEdgeDrop+before/7, maxEdgeDrop)
+	for _, e := range edges {
+		e.label.y, e.label.height = y, height
+	}
+	return y + height + min(minEdgeDrop+after/7, maxEdgeDrop)
+}
+
+// A slot is the room that a box needs in its row.
+type slot struct {
+	x      *int // its middle
+	width  int
+	weight float64 // how much it matters that x stays
+}
+
+// spread moves slots apart until none overlap. It keeps their order and minimizes the weighted squares of the
+// moves, by pooling adjacent violators: slots that collide become a block, which moves as one.
+func spread(slots []slot) {
+	type block struct {
+		first       int
+		sum, weight float64 // sum/weight is the shift of the block from a tightly packed row
+	}
+	packed := make([]int, len(slots))
+	blocks := make([]block, 0, len(slots))
+	for i, s := range slots {
+		if i > 0 {
+			packed[i] = packed[i-1] + (slots[i-1].width+s.width+1)/2
+		}
+		b := block{i, float64(*s.x-packed[i]) * s.weight, s.weight}
+		for len(blocks) > 0 {
+			last := blocks[len(blocks)-1]
+			if last.sum/last.weight <= b.sum/b.weight {
+				break
+			}
+			b, blocks = block{last.first, last.sum + b.sum, last.weight + b.weight}, blocks[:len(blocks)-1]
+		}
+		blocks = append(blocks, b)
+	}
+	end := len(slots)
+	for _, b := range slices.Backward(blocks) {
+		for i := b.first; i < end; i++ {
+			*slots[i].x = packed[i] + int(math.Round(b.sum/b.weight))
+		}
+		end = b.first
+	}
+}

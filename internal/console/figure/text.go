@@ -1,0 +1,117 @@
+package figure
+
+import (
+	"strings"
+	"time"
+	"unicode"
+
+	"golang.org/x/text/width"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// Sizes of the text in a graph, in pixels. They must match figure.css.
+const (
+	nameSize   = 13
+	detailSize = 12
+)
+
+// runeWidth estimates the width of r in hundredths of the font size. The server does not know the browser's
+// font, so the numbers are those of a wide one, DejaVu Sans.
+func runeWidth(r rune) int {
+	switch {
+	case r >= '0' && r <= '9':
+		return 64
+	case r <= unicode.MaxASCII:
+		return asciiWidth(byte(r))
+	case unicode.Is(unicode.Mn, r):
+		return 20 // A combining mark has no width, but this limits their number.
+	case unicode.IsSymbol(r):
+		return 130
+	}
+	if kind := width.LookupRune(r).Kind(); kind == width.EastAsianWide || kind == width.EastAsianFullwidth || !unicode.IsLetter(r) {
+		return 105
+	}
+	return 80
+}
+
+func asciiWidth(c byte) int {
+	switch c {
+	case 'i', 'j', 'l', 'I', 'J', '\'', ' ', '.', ',':
+		return 31
+	case 'f', 'r', 't', '-', '/', ':', ';', '(', ')', '[', ']', '|', '!':
+		return 39
+	case 'm', 'M', 'W', '@', '%':
+		return 99
+	case 'w', '#', '+', '<', '=', '>', '^', '~':
+		return 84
+	}
+	if c >= 'A' && c <= 'Z' || c == '&' {
+		return 77
+	}
+	return 63
+}
+
+// textWidth estimates the width of s in pixels.
+func textWidth(s string, size int) int {
+	sum := 0
+	for _, r := range s {
+		sum += runeWidth(r)
+	}
+	return (sum*size + 99) / 100
+}
+
+// shorten replaces the middle of s by an ellipsis if it is wider than limit pixels. The end stays, because that
+// is where names, process ids and lines of code differ.
+func shorten(s string, size, limit int) string {
+	if textWidth(s, size) <= limit {
+		return s
+	}
+	runes := []rune(s)
+	room := limit*100/size - runeWidth('…')
+	head, tail := 0, len(runes)
+	for used := 0; used+runeWidth(runes[head]) <= room*2/5; head++ {
+		used += runeWidth(runes[head])
+	}
+	for _, r := range runes[:head] {
+		room -= runeWidth(r)
+	}
+	for ; runeWidth(runes[tail-1]) <= room; tail-- {
+		room -= runeWidth(runes[tail-1])
+	}
+	return string(runes[:head]) + "…" + string(runes[tail:])
+}
+
+// clientLines splits the name of a client into its process, and the name that its program chose.
+func clientLines(session uint64, who *coordv1.Who, redis bool) (process, name string) {
+	process = humanize.Holder(session, &coordv1.Who{Metadata: who.GetMetadata()}, "", redis)
+	if !redis {
+		return process, humanize.Sanitize(who.GetName())
+	}
+	process, _, _ = strings.Cut(strings.TrimPrefix(process, "Redis client "), " (")
+	return process, "Redis client"
+}
+
+// duration is humanize.Duration, except that it does not round a short time down to nothing.
+func duration(d time.Duration) string {
+	if d > 0 && d < time.Millisecond {
+		return "<1ms"
+	}
+	return humanize.Duration(d)
+}
+
+func ago(d time.Duration) string {
+	if d <= 0 {
+		return "now"
+	}
+	return duration(d) + " ago"
+}
+
+// counted returns for example "1 call" or "9,997 calls".
+func counted(n int64, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return humanize.Count(n) + " " + noun
+}
