@@ -2,6 +2,7 @@ package channel
 
 import (
 	"cmp"
+	"iter"
 	"strings"
 
 	"coordd.dev/internal/primitive"
@@ -166,4 +167,30 @@ func (r *Room) DeadLetters(obj waitqueue.Object, n int) (letters []waitqueue.Dea
 		}
 	}
 	return letters
+}
+
+// BufferedDeadLetters yields the dead letters in the buffer of a channel, in the order in which they
+// are received. The Room must not change meanwhile.
+func (r *Room) BufferedDeadLetters(obj waitqueue.Object) iter.Seq[*waitqueue.DeadLetter] {
+	return func(yield func(*waitqueue.DeadLetter) bool) {
+		c, _ := r.channels.Get(obj)
+		for at, e := range r.buffered.Scan(firstPosition(c.number)) {
+			if at.channel != c.number || e.dead != nil && !yield(e.dead) {
+				return
+			}
+		}
+	}
+}
+
+// AsideDeadLetters yields the dead letters that wait aside in a channel, the oldest first. The Room
+// must not change meanwhile.
+func (r *Room) AsideDeadLetters(obj waitqueue.Object) iter.Seq[*waitqueue.DeadLetter] {
+	return func(yield func(*waitqueue.DeadLetter) bool) {
+		c, _ := r.channels.Get(obj)
+		for at, w := range r.withheld.Scan(withheldKey{channel: c.number, until: waitqueue.Never}) {
+			if at.channel != c.number || !yield(w.dead) {
+				return
+			}
+		}
+	}
 }

@@ -3,6 +3,7 @@ package latch
 import (
 	"cmp"
 	"iter"
+	"slices"
 
 	"coordd.dev/internal/cow"
 	"coordd.dev/internal/primitive"
@@ -315,6 +316,29 @@ func (g *Groups) First(from waitqueue.Object) (waitqueue.Object, bool) {
 	counting, _, hasCounting := g.counters.First(from)
 	cut, hasCut := g.cut.First(from)
 	return firstOf(counting, hasCounting, cut, hasCut)
+}
+
+// Objects yields the groups that count or are cut short in order, from the given object on.
+func (g *Groups) Objects(from waitqueue.Object) iter.Seq[waitqueue.Object] {
+	return union(g.counters.Keys(from), g.cut.Keys(from))
+}
+
+// union merges two sorted sequences, and yields each object once. It keeps all of few in memory.
+func union(many, few iter.Seq[waitqueue.Object]) iter.Seq[waitqueue.Object] {
+	return func(yield func(waitqueue.Object) bool) {
+		rest := slices.Collect(few)
+		for obj := range many {
+			for ; len(rest) > 0 && rest[0].Compare(obj) <= 0; rest = rest[1:] {
+				if rest[0] != obj && !yield(rest[0]) {
+					return
+				}
+			}
+			if !yield(obj) {
+				return
+			}
+		}
+		slices.Values(rest)(yield)
+	}
 }
 
 // firstOf returns the lesser of two objects, each of which may be missing.

@@ -188,6 +188,9 @@ func (r *Room) Traits(obj waitqueue.Object) (waitqueue.Traits, bool) {
 // First returns the first limiter, from the given object on.
 func (r *Room) First(from waitqueue.Object) (waitqueue.Object, bool) { return r.buckets.First(from) }
 
+// Objects yields the limiters in order, from the given object on.
+func (r *Room) Objects(from waitqueue.Object) iter.Seq[waitqueue.Object] { return r.buckets.Keys(from) }
+
 // Exclusive returns false: tokens are used up and not held.
 func (r *Room) Exclusive(waitqueue.Arm) bool { return false }
 

@@ -41,6 +41,11 @@ func (n *node) selfInfo() peer.NodeInfo {
 		state, _ := (*e).State()
 		info.LeaderID = state.LeaderID
 	}
+	if srv := n.server.Load(); srv == nil {
+		info.NotReady = "starting"
+	} else if err := srv.Ready(); err != nil {
+		info.NotReady = err.Error()
+	}
 	return info
 }
 
@@ -73,6 +78,7 @@ func (n *node) askPeer(ctx context.Context, address string) (membership.Peer, er
 	p := membership.Peer{
 		NodeID: info.NodeID, ClusterID: info.ClusterID, Address: info.PeerAddress, Client: info.ClientAddress, Replaces: info.Replaces,
 		Member:   info.Phase == peer.PhaseMember,
+		NotReady: info.NotReady,
 		Progress: replica.Progress{Applied: info.Applied, Version: info.MachineVersion},
 	}
 	for _, hash := range info.StateHashes {

@@ -25,13 +25,23 @@ type Index[K Key[K], V any] struct {
 func NewIndex[K Key[K], V any]() Index[K, V] { return Index[K, V]{newTree[K, V]()} }
 
 // From yields the entries whose keys are at least from, in order. Each step searches the tree
-// again, so All is several times faster for many entries.
+// again, so Scan is several times faster for many entries.
 func (x *Index[K, V]) From(from K) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		for k, v, ok := x.First(from); ok && yield(k, v); {
 			k, v, ok = x.after(k)
 		}
 	}
+}
+
+// Scan yields the same as From, with one search of the tree. The index must not change meanwhile.
+func (x *Index[K, V]) Scan(from K) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) { x.scan(from, yield) }
+}
+
+// Keys yields the keys of Scan.
+func (x *Index[K, V]) Keys(from K) iter.Seq[K] {
+	return func(yield func(K) bool) { x.scan(from, func(k K, _ V) bool { return yield(k) }) }
 }
 
 // All yields all entries in order.
@@ -84,6 +94,7 @@ type tree[K Key[K], V any] interface {
 
 	after(k K) (K, V, bool)
 	all(yield func(K, V) bool)
+	scan(from K, yield func(K, V) bool)
 	copy() tree[K, V]
 
 	// load adds k if it is higher than all other keys, which is faster than put. Otherwise it
@@ -157,6 +168,10 @@ func (t bTree[K, V]) after(k K) (next K, v V, ok bool) {
 
 func (t bTree[K, V]) all(yield func(K, V) bool) {
 	t.of.Scan(func(e entry[K, V]) bool { return yield(e.key, e.val) })
+}
+
+func (t bTree[K, V]) scan(from K, yield func(K, V) bool) {
+	t.of.AscendHint(entry[K, V]{key: from}, func(e entry[K, V]) bool { return yield(e.key, e.val) }, t.hint)
 }
 
 func (t bTree[K, V]) Len() int { return t.of.Len() }
@@ -238,6 +253,12 @@ func (t *Table[K, V]) Last(to K) (K, bool) {
 
 // From yields the records whose keys are at least from, in order.
 func (t *Table[K, V]) From(from K) iter.Seq2[K, V] { return t.index.From(from) }
+
+// Scan yields the same as From, with one search of the tree. The table must not change meanwhile.
+func (t *Table[K, V]) Scan(from K) iter.Seq2[K, V] { return t.index.Scan(from) }
+
+// Keys yields the keys of Scan.
+func (t *Table[K, V]) Keys(from K) iter.Seq[K] { return t.index.Keys(from) }
 
 // All yields all records in order.
 func (t *Table[K, V]) All() iter.Seq2[K, V] { return t.index.All() }

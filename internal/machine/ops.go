@@ -239,6 +239,10 @@ type objectTable interface {
 	// First returns the first object, from the given one on.
 	First(from waitqueue.Object) (waitqueue.Object, bool)
 
+	// Objects yields the objects of the kind of from in order, from that one on. The table must not
+	// change meanwhile.
+	Objects(from waitqueue.Object) iter.Seq[waitqueue.Object]
+
 	// Holders yields the calls that hold an object, ordered by ID.
 	Holders(on waitqueue.Object) iter.Seq[waitqueue.ID]
 
@@ -298,6 +302,10 @@ func (unknownKind) Tidy(waitqueue.Object) {}
 func (unknownKind) Delete(waitqueue.Object) (waitqueue.Code, int64) { return waitqueue.Invalid, 0 }
 
 func (unknownKind) First(waitqueue.Object) (waitqueue.Object, bool) { return waitqueue.Object{}, false }
+
+func (unknownKind) Objects(waitqueue.Object) iter.Seq[waitqueue.Object] {
+	return func(func(waitqueue.Object) bool) {}
+}
 
 func (unknownKind) Holders(waitqueue.Object) iter.Seq[waitqueue.ID] {
 	return func(func(waitqueue.ID) bool) {}

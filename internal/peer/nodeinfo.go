@@ -31,6 +31,8 @@ type NodeInfo struct {
 	ClientAddress string `json:"client_address,omitempty"`
 	// LeaderID is the leader as far as the node knows, or empty.
 	LeaderID string `json:"leader_id,omitempty"`
+	// NotReady says why clients cannot use the node. It is empty if they can.
+	NotReady string `json:"not_ready,omitempty"`
 	// Replaces is the member that this node replaces after a reset.
 	Replaces string `json:"replaces,omitempty"`
 	// Applied is the last log index that the node has applied.

@@ -112,6 +112,12 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 		coordv1.InspectService_Watch_FullMethodName,
 		coordv1.MapService_Load_FullMethodName,
 		coordv1.MapService_Range_FullMethodName,
+		coordv1.OverviewService_GetActivity_FullMethodName,
+		coordv1.OverviewService_GetContention_FullMethodName,
+		coordv1.OverviewService_GetObject_FullMethodName,
+		coordv1.OverviewService_SearchObjects_FullMethodName,
+		coordv1.OverviewService_SearchSessions_FullMethodName,
+		coordv1.OverviewService_SurveyMembers_FullMethodName,
 		coordv1.SessionService_ListSessions_FullMethodName,
 		coordv1.SessionService_RevokeSession_FullMethodName,
 	}

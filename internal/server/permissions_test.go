@@ -27,11 +27,13 @@ func methodsByPermission() map[string]string {
 		"principal": "grpc.reflection.v1.ServerReflection/ServerReflectionInfo " +
 			"SessionService/Attach SessionService/AttachMany SessionService/Renew SessionService/OpenSession SessionService/CloseSession SessionService/CancelCall " +
 			"LockService/Unlock SemaphoreService/Release ElectionService/Proclaim ElectionService/Resign ElectionService/TransferLeadership " +
-			"ChannelService/Acknowledge ChannelService/GiveBack ChannelService/Nack OnceService/Complete OnceService/Abandon ClusterService/Status",
+			"ChannelService/Acknowledge ChannelService/GiveBack ChannelService/Nack OnceService/Complete OnceService/Abandon ClusterService/Status " +
+			"OverviewService/GetActivity OverviewService/SurveyMembers",
 		"read": "ElectionService/GetLeader MapService/Load MapService/Range InspectService/ListObjects InspectService/DescribeObject " +
-			"InspectService/ExplainObject InspectService/GetHistory InspectService/Watch",
+			"InspectService/ExplainObject InspectService/GetHistory InspectService/Watch " +
+			"OverviewService/SearchObjects OverviewService/GetObject OverviewService/GetContention",
 		"read all": "InspectService/GetWaitGraph",
-		"sessions": "SessionService/ListSessions",
+		"sessions": "SessionService/ListSessions OverviewService/SearchSessions",
 		"acquire": "LockService/Lock SemaphoreService/Acquire ElectionService/Campaign ChannelService/Send ChannelService/Receive " +
 			"ChannelService/CloseChannel WaitGroupService/Add WaitGroupService/Wait OnceService/Begin CondService/AwaitSignal " +
 			"CondService/Signal CondService/Broadcast MapService/Update SelectService/Select SelectService/LockAll " +

@@ -59,11 +59,15 @@ func (s *Server) route(ctx context.Context, action string) (leader string, err e
 // protocolPrefix begins the names of all methods of the API of coordd.
 const protocolPrefix = "/coord.v1."
 
-// local reports whether every node answers a method itself: Status, CollectDebug, health checks and
-// reflection. Other methods are answered locally if the request says stale.
+// local reports whether every node answers a method itself: Status, CollectDebug, the overview, health
+// checks and reflection. Other methods are answered locally if the request says stale.
 func local(method string) bool {
-	return !strings.HasPrefix(method, protocolPrefix) ||
+	return !strings.HasPrefix(method, protocolPrefix) || isOverview(method) ||
 		method == coordv1.ClusterService_Status_FullMethodName || method == coordv1.ClusterService_CollectDebug_FullMethodName
+}
+
+func isOverview(method string) bool {
+	return strings.HasPrefix(method, protocolPrefix+"OverviewService/")
 }
 
 // stale reports whether a request asks for the state of this node.
@@ -263,7 +267,7 @@ func (s *Server) Leader() (address string, known bool) {
 // checks the forwarded call.
 func (s *Server) checkCallCluster(ctx context.Context, method string) error {
 	named := metadata.ValueFromIncomingContext(ctx, endpoint.MetadataKey)
-	if len(named) == 0 || local(method) {
+	if len(named) == 0 || local(method) && !isOverview(method) {
 		return nil
 	}
 	want, err := endpoint.ParseCluster(named[0])

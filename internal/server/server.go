@@ -263,6 +263,7 @@ func (s *Server) registerServices() {
 	coordv1.RegisterSelectServiceServer(s.grpc, &selects{Server: s})
 	coordv1.RegisterObjectServiceServer(s.grpc, &objects{Server: s})
 	coordv1.RegisterInspectServiceServer(s.grpc, &inspect{Server: s})
+	coordv1.RegisterOverviewServiceServer(s.grpc, &overview{Server: s})
 	coordv1.RegisterClusterServiceServer(s.grpc, &cluster{Server: s})
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)

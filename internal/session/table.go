@@ -290,6 +290,11 @@ func (t *Table) ResultsOf(s waitqueue.SessionID) iter.Seq2[waitqueue.ID, StoredR
 // Holds yields all holds, ordered by session and seq.
 func (t *Table) Holds() iter.Seq2[waitqueue.ID, Hold] { return t.holds.All() }
 
+// ScanHolds yields the holds from the given session on. The table must not change meanwhile.
+func (t *Table) ScanHolds(from waitqueue.SessionID) iter.Seq2[waitqueue.ID, Hold] {
+	return t.holds.Scan(waitqueue.ID{Session: from})
+}
+
 // Sessions yields all sessions, including those that have ended.
 func (t *Table) Sessions() iter.Seq2[waitqueue.SessionID, State] {
 	t.flush()

@@ -149,6 +149,10 @@ func otherMethods() map[string]MethodRule {
 		coordv1.SessionService_RevokeSession_FullMethodName: fromRequest(revokePermissions),
 		coordv1.SessionService_CheckKeys_FullMethodName:     {nodesOnly: true},
 
+		coordv1.OverviewService_SearchSessions_FullMethodName: fromRequest(searchSessionsPermissions),
+		coordv1.OverviewService_GetActivity_FullMethodName:    anyPrincipal(),
+		coordv1.OverviewService_SurveyMembers_FullMethodName:  anyPrincipal(),
+
 		coordv1.ClusterService_Status_FullMethodName:          neverLimited(),
 		coordv1.ClusterService_AddMember_FullMethodName:       clusterAdmin(),
 		coordv1.ClusterService_RemoveMember_FullMethodName:    clusterAdmin(),
@@ -219,6 +223,10 @@ func objectMethods() map[string]MethodRule {
 		coordv1.InspectService_GetHistory_FullMethodName:     objectOfKind(rights.Read),
 		coordv1.InspectService_GetWaitGraph_FullMethodName:   fromRequest(waitGraphPermissions),
 		coordv1.InspectService_Watch_FullMethodName:          fromRequest(watchPermissions),
+
+		coordv1.OverviewService_SearchObjects_FullMethodName: fromRequest(listPermissions),
+		coordv1.OverviewService_GetObject_FullMethodName:     objectOfKind(rights.Read),
+		coordv1.OverviewService_GetContention_FullMethodName: fromRequest(listPermissions),
 	}
 }
 
@@ -255,9 +263,22 @@ func mapVerb(v coordv1.MapVerb) rights.Verb {
 	return rights.Acquire
 }
 
+func searchSessionsPermissions(r *coordv1.SearchSessionsRequest) []Permission {
+	if id := waitqueue.SessionID(r.GetSessionId()); id != 0 {
+		return []Permission{{rights.Read, rights.Resource{Kind: rights.Session, Name: id.String()}}}
+	}
+	return []Permission{{rights.Read, rights.All(rights.Session)}}
+}
+
+// A listRequest asks for the objects of a kind, or of all kinds, whose names begin with a prefix.
+type listRequest interface {
+	GetKind() coordv1.Kind
+	GetPrefix() string
+}
+
 // listPermissions needs all objects that the list could have. If objects were left out, the page
 // tokens and the number of objects on a page would still reveal them.
-func listPermissions(r *coordv1.ListObjectsRequest) []Permission {
+func listPermissions(r listRequest) []Permission {
 	return []Permission{{rights.Read, withPrefix(r.GetKind(), r.GetPrefix())}}
 }
 

@@ -276,6 +276,16 @@ func (c *Controller) isHidden(caller *Caller, on waitqueue.Object) bool {
 	return true
 }
 
+// MayRead reports whether the caller may read an object.
+func (c *Controller) MayRead(ctx context.Context, on waitqueue.Object) bool {
+	caller := CallerOf(ctx)
+	if c.cfg.Rights == nil || caller == nil {
+		return true
+	}
+	ok, _ := c.cfg.Rights.Authorize(caller.identity.Principal, rights.Read, resource(on.Kind, on.Name))
+	return ok
+}
+
 // HiddenKinds returns the kinds that an answer about all objects with a prefix must leave out: the optional
 // ones of which the caller may not read all such objects.
 func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []primitive.Kind) {

@@ -19,6 +19,8 @@ type Peer struct {
 	Replaces string
 	// Member reports whether the node has ever been in a configuration of the cluster.
 	Member bool
+	// NotReady says why clients cannot use the node. It is "" if they can, or if the node is too old to tell.
+	NotReady string
 	replica.Progress
 }
 
@@ -52,7 +54,7 @@ func (r *Reconciler) askAll(ctx context.Context, members []raftstore.Member) map
 		}
 		asking.Go(func() {
 			var v reply
-			v.peer, v.err = r.cfg.Ask(ctx, addressOf(m))
+			v.peer, v.err = r.cfg.Ask(ctx, AddressOf(m))
 			mu.Lock()
 			defer mu.Unlock()
 			views[m.ID] = v

@@ -144,7 +144,7 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 		t.cfg.Logger.Info("member has caught up and gets a vote", "node", m.ID, "applied", v.peer.Applied)
 		failpoint.Here(failpoint.MemberCaughtUp)
 		return engine.SetMember(ctx, m)
-	case m.Address != addressOf(m) && isTaken(members, addressOf(m)):
+	case m.Address != AddressOf(m) && isTaken(members, AddressOf(m)):
 		return engine.RemoveMember(ctx, m.ID) // the node that replaces it is a member already
 	case v.err == nil && v.peer.Replaces == m.ID && v.peer.ClusterID == t.cfg.ClusterID:
 		return t.replace(ctx, m, members, views)
@@ -183,8 +183,8 @@ func isTaken(members []raftstore.Member, address string) bool {
 // leader can finish the replacement.
 const replacedMark = "#replaced"
 
-// addressOf returns the address of a member without replacedMark.
-func addressOf(m raftstore.Member) string { return strings.TrimSuffix(m.Address, replacedMark) }
+// AddressOf returns the peer address of a member, without the mark that a replaced member has.
+func AddressOf(m raftstore.Member) string { return strings.TrimSuffix(m.Address, replacedMark) }
 
 // replace gives the place of a member that gave up its data to the new node at the same address.
 // The old member can never come back.
@@ -194,7 +194,7 @@ func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []
 			"node", views[m.ID].peer.NodeID, "was", m.ID, "answer", answer, "voters", voters)
 		return nil
 	}
-	next := raftstore.Member{ID: views[m.ID].peer.NodeID, Address: addressOf(m)}
+	next := raftstore.Member{ID: views[m.ID].peer.NodeID, Address: AddressOf(m)}
 	t.cfg.Logger.Info("member gave up its data and is replaced", "node", m.ID, "by", next.ID, "at", next.Address)
 	if m.Address == next.Address {
 		m.Address += replacedMark

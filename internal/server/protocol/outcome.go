@@ -105,7 +105,7 @@ func EncodeOutcomes(batch []Outcome) (*coordv1.AttachResponse, []Outcome) {
 		to.WaitedFor, to.Data = Bytes(from.WaitedFor), Bytes(from.Data)
 		to.Slots, to.DeadLetter, to.ExpiresIn = encodeSlotRanges(from.Slots), EncodeDeadLetter(from.DeadLetter), OptionalDuration(from.ExpiresIn)
 		for i := range from.Cycle {
-			to.Cycle = append(to.Cycle, encodeCycleWait(&from.Cycle[i]))
+			to.Cycle = append(to.Cycle, EncodeCycleWait(&from.Cycle[i]))
 		}
 		if from.Entries != nil {
 			to.Entries = EncodeEntries(from.Entries)
@@ -125,7 +125,8 @@ func Bytes(s string) []byte {
 	return []byte(s)
 }
 
-func encodeCycleWait(w *machine.CycleWait) *coordv1.CycleWait {
+// EncodeCycleWait converts one wait of a deadlock.
+func EncodeCycleWait(w *machine.CycleWait) *coordv1.CycleWait {
 	out := &coordv1.CycleWait{
 		SessionId: uint64(w.ID.Session), Who: DecodeWho(w.Metadata), Note: w.Note, Wants: EncodeRef(w.Wants), Skipped: int64(w.Skipped),
 	}

@@ -117,7 +117,7 @@ func explainDeadlock(cycle []machine.CycleWait) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_DEADLOCK}
 	u.text = "the call would complete a cycle of calls that wait for each other; release what the others wait for, then ask again"
 	for i := range cycle {
-		u.details = append(u.details, encodeCycleWait(&cycle[i]))
+		u.details = append(u.details, EncodeCycleWait(&cycle[i]))
 	}
 	return u
 }

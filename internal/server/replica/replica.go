@@ -61,6 +61,8 @@ type Replica struct {
 	stateHashes  []StateHash         // the latest, oldest first
 	verdict      *machine.HashReport // of the last comparison, until TakeVerdict
 	clockOrigins clockOrigins        // to date past changes
+	activity     activityRing
+	refused      []RefusedDeadlock // the latest, oldest first
 }
 
 // New returns a replica with an empty state.
@@ -88,9 +90,16 @@ func (r *Replica) Founded() <-chan struct{} { return r.founded }
 // Sources returns the ids of the clusters whose backups were restored into this one, the latest first.
 func (r *Replica) Sources() []string { return *r.sources.Load() }
 
-// RecordTo counts all further entries in t. Call it once the node has caught up with the log,
-// because older entries were counted when they were new.
-func (r *Replica) RecordTo(t *telemetry.Server) { r.telemetry.Store(t) }
+// RecordTo counts all further entries in t, and for Activity and RefusedDeadlocks. Call it once the
+// node has caught up with the log, because older entries were counted when they were new.
+func (r *Replica) RecordTo(t *telemetry.Server) {
+	if r.telemetry.Swap(t) != nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.activity.start(time.Now(), r.machine.Counts().Waiters)
+}
 
 // Subscribe passes the events of all further entries to s.
 func (r *Replica) Subscribe(s Subscriber) { r.subscriber.Store(&s) }
@@ -132,6 +141,10 @@ func (r *Replica) apply(index uint64, e raftstore.Entry, commands []machine.Comm
 	results, events := r.machine.Apply(index, int64(e.Increment), commands)
 	r.noteCommands(e.Term, commands)
 	r.publish()
+	if r.activity.started() {
+		r.activity.addEntry(r.applied, r.machine.Changes(), r.state.Load().Counts.Waiters)
+		r.keepRefused(events)
+	}
 	return results, events, r.machine.Changes()
 }
 
@@ -248,6 +261,9 @@ func (r *Replica) Restore(from io.Reader) error {
 	r.mu.Lock()
 	r.machine = m
 	r.publish()
+	if r.activity.started() {
+		r.activity.setWaiting(r.applied, m.Counts().Waiters)
+	}
 	r.mu.Unlock()
 	r.Journal.reset(m.Revision())
 	if to := r.subscriber.Load(); to != nil {

@@ -1,0 +1,205 @@
+package machine
+
+// A cycleGraph has what the stuck waits of a clientGraph depend on. Its nodes are the clients, then the
+// waits, then the objects:
+//
+//	client -> each of its stuck waits
+//	wait   -> the object whose holds block one of its arms, or else the stuck wait ahead
+//	object -> each client that keeps a hold of it
+//
+// A cycle is a strongly connected component with waits of at least two clients. Waits that merely stand
+// in the queue of one of its objects are not part of it.
+type cycleGraph struct {
+	*clientGraph
+	starts    []int32 // for each node, where its edges begin; one more for the end
+	edges     []int32
+	component []int32 // for each node, one node of its component
+}
+
+// A cycleSet says which arms and holds are in which cycle. Cycles have numbers from 1 on, the one with the
+// oldest wait first; 0 stands for no cycle.
+type cycleSet struct {
+	ofArm, ofHold, ofQueue []int32
+	count                  int32
+}
+
+func (g *cycleGraph) waitNode(wait int32) int32 { return int32(len(g.clients)) + wait }
+
+func (g *cycleGraph) objectNode(queue int32) int32 { return int32(len(g.clients)+len(g.waits)) + queue }
+
+// blockerNode returns the node for which a stuck arm waits.
+func (g *cycleGraph) blockerNode(arm int32) int32 {
+	if ahead := g.armInfo[arm].ahead; ahead != none {
+		return g.waitNode(g.arms[ahead].wait)
+	}
+	return g.objectNode(g.armInfo[arm].queue)
+}
+
+// findCycles returns the cycles that have one of the given queues, which are sorted by their longest wait.
+func (g *clientGraph) findCycles(queues []int32) cycleSet {
+	set := cycleSet{ofArm: make([]int32, len(g.arms)), ofHold: make([]int32, len(g.holds)), ofQueue: make([]int32, len(g.queues))}
+	if g.cut || !g.anyStuck() {
+		return set
+	}
+	c := &cycleGraph{clientGraph: g}
+	c.addEdges()
+	c.findComponents()
+	groups := newUnionFind(len(c.component))
+	c.mark(&set, groups)
+	numbers := make([]int32, len(c.component)) // by group
+	for _, queue := range queues {
+		if group := groups.find(c.objectNode(queue)); set.ofQueue[queue] != 0 && numbers[group] == 0 {
+			set.count++
+			numbers[group] = set.count
+		}
+	}
+	for queue := range set.ofQueue {
+		set.ofQueue[queue] *= numbers[groups.find(c.objectNode(int32(queue)))]
+	}
+	for arm := range set.ofArm {
+		set.ofArm[arm] *= set.ofQueue[g.armInfo[arm].queue]
+	}
+	for hold := range set.ofHold {
+		set.ofHold[hold] *= set.ofQueue[g.holds[hold].queue]
+	}
+	return set
+}
+
+func (g *clientGraph) anyStuck() bool {
+	for i := range g.clients {
+		if g.clients[i].stuckWaits > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *cycleGraph) addEdges() {
+	g.starts = make([]int32, 1, len(g.clients)+len(g.waits)+len(g.queues)+1)
+	g.edges = make([]int32, 0, len(g.waits)+len(g.arms)+len(g.holds))
+	endNode := func() { g.starts = append(g.starts, int32(len(g.edges))) }
+	for i := range g.clients {
+		for wait := g.clients[i].firstWait; wait != none; wait = g.waitInfo[wait].next {
+			if g.waitInfo[wait].stuck {
+				g.edges = append(g.edges, g.waitNode(wait))
+			}
+		}
+		endNode()
+	}
+	for wait := range int32(len(g.waits)) {
+		for _, arm := range g.armsOf(wait) {
+			if g.waitInfo[wait].stuck && g.armInfo[arm].stuck {
+				g.edges = append(g.edges, g.blockerNode(arm))
+			}
+		}
+		endNode()
+	}
+	for queue := range int32(len(g.queues)) {
+		for i, holds := 0, g.holdsOf(queue); i < len(holds); i++ {
+			if g.isKept(&holds[i]) {
+				g.edges = append(g.edges, holds[i].client)
+			}
+		}
+		endNode()
+	}
+}
+
+// findComponents finds the strongly connected components by Tarjan's algorithm. It has a stack of its
+// own, because a path may have a million nodes.
+func (g *cycleGraph) findComponents() {
+	type step struct{ node, edge int32 }
+	n := len(g.starts) - 1
+	order, low := make([]int32, n), make([]int32, n) // order is 0 until a node is visited
+	g.component = make([]int32, n)
+	var path []step
+	var open []int32 // visited nodes without a component
+	visited := int32(0)
+	visit := func(node int32) {
+		visited++
+		order[node], low[node], g.component[node] = visited, visited, none
+		path, open = append(path, step{node, g.starts[node]}), append(open, node)
+	}
+	for root := range int32(n) {
+		if order[root] == 0 {
+			visit(root)
+		}
+		for len(path) > 0 {
+			at := &path[len(path)-1]
+			if at.edge < g.starts[at.node+1] {
+				to := g.edges[at.edge]
+				if order[to] == 0 {
+					visit(to) // the edge is looked at again afterwards
+					continue
+				}
+				if g.component[to] == none {
+					low[at.node] = min(low[at.node], low[to])
+				}
+				at.edge++
+				continue
+			}
+			for low[at.node] == order[at.node] && g.component[at.node] == none {
+				g.component[open[len(open)-1]], open = at.node, open[:len(open)-1]
+			}
+			path = path[:len(path)-1]
+		}
+	}
+}
+
+// mark sets the arms, holds and queues of all cycles to 1. It joins the clients and objects of each
+// cycle in groups, and so also the cycles that share one of them.
+func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
+	isCycle := g.componentsOfSeveralClients()
+	inCycle := func(from, to int32) bool { return isCycle[g.component[from]] && g.component[from] == g.component[to] }
+	markArm := func(arm int32) {
+		queue := g.armInfo[arm].queue
+		set.ofArm[arm], set.ofQueue[queue] = 1, 1
+		groups.join(g.waitInfo[g.arms[arm].wait].client, g.objectNode(queue))
+	}
+	for arm := range int32(len(g.arms)) {
+		if info := g.armInfo[arm]; info.stuck && inCycle(g.waitNode(g.arms[arm].wait), g.blockerNode(arm)) {
+			if markArm(arm); info.ahead != none {
+				markArm(info.ahead)
+			}
+		}
+	}
+	for i := range g.holds {
+		if h := &g.holds[i]; g.isKept(h) && inCycle(g.objectNode(h.queue), h.client) {
+			set.ofHold[i] = 1
+			groups.join(h.client, g.objectNode(h.queue))
+		}
+	}
+}
+
+// componentsOfSeveralClients reports for each component whether it has waits of two or more clients.
+func (g *cycleGraph) componentsOfSeveralClients() []bool {
+	several := make([]bool, len(g.component))
+	last := make([]int32, len(g.component)) // the client of the last wait, plus 1
+	for wait := range int32(len(g.waits)) {
+		c, client := g.component[g.waitNode(wait)], g.waitInfo[wait].client+1
+		several[c] = several[c] || last[c] != 0 && last[c] != client
+		last[c] = client
+	}
+	return several
+}
+
+// A unionFind divides nodes into groups. It has the parent of each node.
+type unionFind []int32
+
+func newUnionFind(n int) unionFind {
+	u := make(unionFind, n)
+	for i := range u {
+		u[i] = int32(i)
+	}
+	return u
+}
+
+// find returns the node that stands for the group of a node.
+func (u unionFind) find(node int32) int32 {
+	for u[node] != node {
+		u[node] = u[u[node]]
+		node = u[node]
+	}
+	return node
+}
+
+func (u unionFind) join(a, b int32) { u[u.find(a)] = u.find(b) }

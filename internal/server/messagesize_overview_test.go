@@ -1,0 +1,82 @@
+package server
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/waitqueue"
+)
+
+// addLargestOverviews adds the largest answers of OverviewService.
+func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
+	m := newFullMachine(tb)
+	election := func(i int) waitqueue.Arm {
+		return waitqueue.Arm{On: protocol.Object(primitive.Election, longName(i)), Value: strings.Repeat("v", primitive.MaxCandidate)}
+	}
+	for i := range searchMost {
+		s := m.openSession(&machine.Attach{}).Session
+		m.applyOp(s, largestWait(election(i)))
+		m.applyOp(s, largestWait(election(0)))
+	}
+	view := m.machine.View(0)
+
+	objects := new(coordv1.SearchObjectsResponse)
+	for _, o := range view.SearchObjects(&machine.ObjectSearch{Page: machine.Page{Limit: searchMost}}).Objects {
+		objects.Objects = append(objects.Objects, &coordv1.FoundObject{Summary: summaryOf(&o.Summary), DeadLetter: longName(0)})
+	}
+	past := slices.Repeat([]replica.KeptChange{{Change: machine.Change{
+		Metadata: largestWho(tb), Note: strings.Repeat("n", primitive.MaxNote), Value: election(0).Value,
+	}}}, pastHoldsMost)
+	letter := &coordv1.DeadLetter{Channel: longName(0), Reason: strings.Repeat("r", primitive.MaxReason)}
+	object := &coordv1.GetObjectResponse{
+		Explanation:      explainPage(view, election(0).On, machine.Page{Limit: waitersMost}, past),
+		History:          historyOf(past, func(*replica.KeptChange) time.Time { return time.Now() }).GetHolds(),
+		FirstDeadLetters: slices.Repeat([]*coordv1.DeadLetter{letter}, firstDeadLetters),
+	}
+	session := &coordv1.Session{SessionId: math.MaxUint64, Who: protocol.DecodeWho(largestWho(tb))}
+	member := &coordv1.MemberHealth{
+		Member: &coordv1.Member{Id: longName(0), PeerAddress: longName(0), ClientAddress: longName(0)}, Problem: shortProblem(strings.Repeat("p", 1<<20)),
+	}
+	activity := &coordv1.Activity{Commits: math.MaxInt64, Grants: math.MaxInt64, Waiting: math.MaxInt64}
+
+	to["OverviewService.SearchObjects"] = []proto.Message{objects}
+	to["OverviewService.GetObject"] = []proto.Message{object}
+	to["OverviewService.SearchSessions"] = []proto.Message{&coordv1.SearchSessionsResponse{Sessions: slices.Repeat([]*coordv1.Session{session}, searchMost)}}
+	to["OverviewService.GetContention"] = []proto.Message{largestContention(tb)}
+	to["OverviewService.GetActivity"] = []proto.Message{&coordv1.GetActivityResponse{
+		Intervals: slices.Repeat([]*coordv1.Activity{activity}, int(time.Hour/replica.ActivityInterval)),
+	}}
+	to["OverviewService.SurveyMembers"] = []proto.Message{&coordv1.SurveyMembersResponse{Members: slices.Repeat([]*coordv1.MemberHealth{member}, maxMembers)}}
+}
+
+// largestContention returns a graph in which all edges continue a chain, so that it has as many as it
+// can. No graph has more clients than edges.
+func largestContention(tb testing.TB) *coordv1.GetContentionResponse {
+	const locks, each = 30, 10
+	m := newFullMachine(tb)
+	arm := func(i int, shared bool) waitqueue.Arm {
+		return waitqueue.Arm{On: protocol.Object(primitive.Lock, longName(i%locks)), Shared: shared}
+	}
+	var sessions []waitqueue.SessionID
+	for i := range locks * each {
+		sessions = append(sessions, m.openSession(&machine.Attach{}).Session)
+		m.applyOp(sessions[i], largestWait(arm(i, true)))
+	}
+	for i, s := range sessions {
+		m.applyOp(s, largestWait(arm(i+1, false)))
+	}
+	out := contentionOf(m.machine.View(0).Contention(&machine.Scope{}, protocol.ProcessOf))
+	out.Clients = slices.Repeat(out.GetClients()[:1], len(out.GetEdges()))
+	out.Refused = []*coordv1.RefusedDeadlock{{Waits: []*coordv1.CycleWait{{Note: strings.Repeat("n", replica.MaxRefusedBytes)}}}}
+	return out
+}

@@ -1,0 +1,256 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/channel"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/waitqueue"
+)
+
+// Limits of one request.
+const (
+	pageDefault      = 50
+	searchMost       = 200 // objects or sessions
+	waitersMost      = 100
+	pastHoldsDefault = 30
+	pastHoldsMost    = 200
+	firstDeadLetters = 20
+)
+
+// overview implements coordv1.OverviewServiceServer. Every node answers from a copy of its own state.
+type overview struct {
+	coordv1.UnimplementedOverviewServiceServer
+	*Server
+
+	surveys surveyCache
+}
+
+// view returns the state of this node at this moment.
+func (o *overview) view() machine.View {
+	l, _ := o.cfg.Log.Leadership()
+	return o.cfg.Replica.View(l.LeaderID != "")
+}
+
+// parseScope returns the objects of a kind and with a prefix that the caller may see.
+func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.Kind, prefix string) (machine.Scope, error) {
+	s := machine.Scope{Prefix: protocol.Clip(prefix, primitive.MaxName)}
+	if kind != coordv1.Kind_KIND_UNSPECIFIED {
+		if s.Kind = protocol.ParseKind(kind); s.Kind == protocol.UnknownKind {
+			return s, apierror.Invalid("%s: kind %d is not known to this version; choose another", action, kind)
+		}
+	}
+	s.Hidden = o.admission.HiddenKinds(ctx, s.Prefix)
+	return s, nil
+}
+
+// parsePage checks the fields offset and limit of a request, whose names begin with field.
+func parsePage(action, field string, offset, limit, most int32) (machine.Page, error) {
+	switch {
+	case offset < 0:
+		return machine.Page{}, apierror.Invalid("%s: %soffset is %d; choose 0 or more", action, field, offset)
+	case limit < 0 || limit > most:
+		return machine.Page{}, apierror.Invalid("%s: %slimit is %d; choose 1 to %d", action, field, limit, most)
+	}
+	return machine.Page{Offset: int64(offset), Limit: int64(cmp.Or(limit, pageDefault))}, nil
+}
+
+// SearchObjects implements coordv1.OverviewServiceServer.
+func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjectsRequest) (*coordv1.SearchObjectsResponse, error) {
+	const action = "search objects"
+	scope, err := o.parseScope(ctx, action, req.GetKind(), req.GetPrefix())
+	if err != nil {
+		return nil, err
+	}
+	page, err := parsePage(action, "", req.GetOffset(), req.GetLimit(), searchMost)
+	if err != nil {
+		return nil, err
+	}
+	view := o.view()
+	found := view.SearchObjects(&machine.ObjectSearch{
+		Scope: scope, Page: page, Session: waitqueue.SessionID(req.GetSessionId()),
+		Contains: machine.NewSubstring(protocol.Clip(req.GetContains(), primitive.MaxName)),
+	})
+	out := &coordv1.SearchObjectsResponse{Index: view.Index(), Total: found.Total, Contended: found.Contended}
+	counts := make(map[string]map[string]int64) // by dead-letter channel, which many channels may share
+	for i := range found.Objects {
+		s := &found.Objects[i]
+		object := &coordv1.FoundObject{Summary: summaryOf(&s.Summary)}
+		if s.Waiting > 0 {
+			object.LongestWait = protocol.Duration(s.LongestWait)
+		}
+		if dead := o.deadLetterChannel(ctx, &s.Traits); dead != "" {
+			if counts[dead] == nil {
+				counts[dead] = view.CountDeadLetters(channel.Named(dead))
+			}
+			object.DeadLetter, object.DeadLetters = dead, counts[dead][s.On.Name]+s.Traits.Aside
+		}
+		out.Objects = append(out.Objects, object)
+	}
+	return out, nil
+}
+
+// deadLetterChannel returns the name of an object's dead-letter channel, or "" if it has none that the
+// caller may read.
+func (o *overview) deadLetterChannel(ctx context.Context, of *waitqueue.Traits) string {
+	if name := of.Policy.DeadLetter; name != "" && o.admission.MayRead(ctx, channel.Named(name)) {
+		return name
+	}
+	return ""
+}
+
+// GetObject implements coordv1.OverviewServiceServer.
+func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest) (*coordv1.GetObjectResponse, error) {
+	const action = "get object"
+	on, err := protocol.ParseObject(action, req.GetKind(), req.GetName())
+	if err != nil {
+		return nil, err
+	}
+	page, err := parsePage(action, "waiter_", req.GetWaiterOffset(), req.GetWaiterLimit(), waitersMost)
+	if err != nil {
+		return nil, err
+	}
+	holds := int(cmp.Or(req.GetHistoryLimit(), pastHoldsDefault))
+	if holds < 0 || holds > pastHoldsMost {
+		return nil, apierror.Invalid("%s: history_limit is %d; choose 1 to %d", action, holds, pastHoldsMost)
+	}
+	view := o.view()
+	past := o.cfg.Replica.Journal.History(on, max(holds, explainedHolds))
+	out := &coordv1.GetObjectResponse{
+		Explanation: explainPage(view, on, page, past[:min(len(past), explainedHolds)]),
+		History:     historyOf(past[:min(len(past), holds)], o.cfg.Replica.EndTime).GetHolds(),
+		Now:         timestamppb.Now(),
+	}
+	traits := view.Traits(on)
+	if dead := o.deadLetterChannel(ctx, &traits); dead != "" {
+		out.DeadLetters = view.CountDeadLetters(channel.Named(dead))[on.Name] + traits.Aside
+		for _, letter := range view.DeadLetters(on, firstDeadLetters) {
+			out.FirstDeadLetters = append(out.FirstDeadLetters, protocol.EncodeDeadLetter(&letter))
+		}
+	}
+	return out, nil
+}
+
+// explainPage explains an object with a page of its waiters. Their expected waits are those that they
+// would have at the head of the queue, plus the time for the waiters ahead.
+func explainPage(view machine.View, on waitqueue.Object, page machine.Page, past []replica.KeptChange) *coordv1.ExplainObjectResponse {
+	head, waiters := view.Describe(on), view.Waiters(on, page)
+	d := *head
+	d.Waiters = waiters.Waiters
+	if on.Kind == primitive.Limiter {
+		return explainLimiter(&d, view.Traits(on).Tokens-float64(waiters.Demand))
+	}
+	out := explainHolds(&d, past)
+	if out.ExpectedWaitOfNext == nil {
+		return out
+	}
+	median, turns := out.GetHoldTimes().GetMedian().AsDuration(), float64(waiters.Turns)
+	if on.Kind == primitive.Semaphore {
+		turns = float64(waiters.Demand) / float64(max(d.Limit, 1))
+	}
+	for i, wait := range out.ExpectedWaits {
+		out.ExpectedWaits[i] = protocol.Duration(int64(min(float64(wait.AsDuration())+turns*float64(median), math.MaxInt64/2)))
+	}
+	waits := expectedWaits(head, median) // so that all pages agree
+	out.ExpectedWaitOfNext = durationpb.New(waits[len(waits)-1])
+	return out
+}
+
+// SearchSessions implements coordv1.OverviewServiceServer.
+func (o *overview) SearchSessions(_ context.Context, req *coordv1.SearchSessionsRequest) (*coordv1.SearchSessionsResponse, error) {
+	page, err := parsePage("search sessions", "", req.GetOffset(), req.GetLimit(), searchMost)
+	if err != nil {
+		return nil, err
+	}
+	view, matches := o.view(), protocol.SessionMatcher(protocol.Clip(req.GetContains(), primitive.MaxMetadata))
+	out := &coordv1.SearchSessionsResponse{Index: view.Index()}
+	var found []machine.SessionInfo
+	if id := waitqueue.SessionID(req.GetSessionId()); id == 0 {
+		found, out.Total = view.SearchSessions(page, matches)
+	} else if info, live := view.Session(id); live && (matches == nil || matches(id, info.Metadata)) {
+		if out.Total = 1; page.Offset == 0 {
+			found = append(found, info)
+		}
+	}
+	for i := range found {
+		s := sessionOf(&found[i])
+		s.Who = protocol.DecodeWho(found[i].Metadata)
+		out.Sessions = append(out.Sessions, s)
+	}
+	return out, nil
+}
+
+// GetContention implements coordv1.OverviewServiceServer.
+func (o *overview) GetContention(ctx context.Context, req *coordv1.GetContentionRequest) (*coordv1.GetContentionResponse, error) {
+	scope, err := o.parseScope(ctx, "get contention", req.GetKind(), req.GetPrefix())
+	if err != nil {
+		return nil, err
+	}
+	view := o.view()
+	out := contentionOf(view.Contention(&scope, protocol.ProcessOf))
+	out.Index = view.Index()
+	for _, d := range o.cfg.Replica.RefusedDeadlocks() {
+		if !touches(d.Cycle, &scope) {
+			continue
+		}
+		refused := &coordv1.RefusedDeadlock{Ago: durationpb.New(time.Since(d.At))}
+		for _, w := range o.admission.Redact(admission.CallerOf(ctx), d.Cycle) {
+			refused.Waits = append(refused.Waits, protocol.EncodeCycleWait(&w))
+		}
+		out.Refused = append(out.Refused, refused)
+	}
+	return out, nil
+}
+
+// touches reports whether a wait of a deadlock wants or holds an object of a scope.
+func touches(cycle []machine.CycleWait, scope *machine.Scope) bool {
+	inScope := func(r machine.ObjectRef) bool { return scope.Has(r.On) }
+	return slices.ContainsFunc(cycle, func(w machine.CycleWait) bool { return inScope(w.Wants) || slices.ContainsFunc(w.Holds, inScope) })
+}
+
+func contentionOf(c machine.Contention) *coordv1.GetContentionResponse {
+	out := &coordv1.GetContentionResponse{Contended: c.Contended, Cycles: c.Cycles, Cut: c.Cut}
+	for _, client := range c.Clients {
+		out.Clients = append(out.Clients, &coordv1.ContendingClient{
+			SessionId: uint64(client.Session), Who: protocol.DecodeWho(client.Metadata), Redis: client.Key,
+		})
+	}
+	for _, object := range c.Objects {
+		out.Objects = append(out.Objects, &coordv1.ContendedObject{
+			Kind: coordv1.Kind(object.On.Kind), Name: object.On.Name,
+			Holders: object.Holders, Waiting: object.Waiting, LongestWait: protocol.Duration(object.LongestWait),
+		})
+	}
+	for _, e := range c.Edges {
+		out.Edges = append(out.Edges, &coordv1.ContentionEdge{
+			Client: e.Client, Object: e.Object, Holds: e.Holds, Cycle: e.Cycle,
+			SessionId: uint64(e.Session), Note: e.Note, For: protocol.Duration(e.Age),
+		})
+	}
+	return out
+}
+
+// GetActivity implements coordv1.OverviewServiceServer.
+func (o *overview) GetActivity(context.Context, *coordv1.GetActivityRequest) (*coordv1.GetActivityResponse, error) {
+	out := &coordv1.GetActivityResponse{Interval: durationpb.New(replica.ActivityInterval)}
+	for _, a := range o.cfg.Replica.Activity() {
+		out.Intervals = append(out.Intervals, &coordv1.Activity{
+			Start: timestamppb.New(a.Start), Covered: durationpb.New(a.Covered), Commits: a.Commits, Grants: a.Grants, Waiting: a.Waiting,
+			MeanWait: protocol.Duration(int64(a.TotalWait / float64(max(a.Grants, 1)))), LongestWait: durationpb.New(a.LongestWait),
+		})
+	}
+	return out, nil
+}

@@ -1,0 +1,103 @@
+package replica
+
+import (
+	"time"
+
+	"coordd.dev/internal/machine"
+)
+
+const (
+	// ActivityInterval is the time that one Activity covers at most.
+	ActivityInterval = 30 * time.Second
+
+	numIntervals = int64(time.Hour / ActivityInterval)
+)
+
+// Activity is what the cluster did in one interval.
+type Activity struct {
+	Start   time.Time     // a multiple of ActivityInterval
+	Covered time.Duration // less than ActivityInterval in the first and the last interval
+	ActivityCounts
+}
+
+// ActivityCounts are the numbers of an Activity.
+type ActivityCounts struct {
+	Commits, Grants int64
+	Waiting         int64   // the most calls that waited at once
+	TotalWait       float64 // of the granted calls, in nanoseconds; an integer could overflow
+	LongestWait     time.Duration
+}
+
+// An activityRing has the counts of the last hour. It needs no timer: whoever uses it next adds the
+// intervals that have begun since.
+type activityRing struct {
+	origin  time.Time     // start of interval 0; zero until start
+	skipped time.Duration // the part of interval 0 before start
+	last    int64         // number of the latest interval
+	waiting int64         // calls that wait now
+	counts  [numIntervals]ActivityCounts
+}
+
+func (a *activityRing) started() bool { return !a.origin.IsZero() }
+
+// start begins to count. Later times are measured on the monotonic clock, so that setting the wall clock
+// does not disturb the intervals.
+func (a *activityRing) start(now time.Time, waiting int64) {
+	a.skipped = now.Sub(now.Truncate(ActivityInterval))
+	a.origin = now.Add(-a.skipped)
+	a.setWaiting(now, waiting)
+}
+
+// advance adds the intervals up to now, and returns the counts of the last one.
+func (a *activityRing) advance(now time.Time) *ActivityCounts {
+	if n := int64(now.Sub(a.origin) / ActivityInterval); n > a.last {
+		for i := max(a.last+1, n-numIntervals+1); i <= n; i++ {
+			a.counts[i%numIntervals] = ActivityCounts{Waiting: a.waiting}
+		}
+		a.last = n
+	}
+	return &a.counts[a.last%numIntervals]
+}
+
+// setWaiting notes how many calls wait from now on, and returns the counts of the present interval.
+func (a *activityRing) setWaiting(now time.Time, waiting int64) *ActivityCounts {
+	c := a.advance(now)
+	a.waiting, c.Waiting = waiting, max(c.Waiting, waiting)
+	return c
+}
+
+// addEntry counts an entry with its changes, after which the given number of calls wait.
+func (a *activityRing) addEntry(now time.Time, changes []machine.Change, waiting int64) {
+	c := a.setWaiting(now, waiting)
+	c.Commits++
+	for i := range changes {
+		if change := &changes[i]; change.Type == machine.ChangeGranted {
+			c.Grants++
+			c.TotalWait += float64(change.Waited)
+			c.LongestWait = max(c.LongestWait, time.Duration(change.Waited))
+		}
+	}
+}
+
+// intervals returns the intervals up to now, the oldest first.
+func (a *activityRing) intervals(now time.Time) []Activity {
+	if !a.started() {
+		return nil
+	}
+	a.advance(now)
+	list := make([]Activity, 0, numIntervals)
+	for i := max(0, a.last-numIntervals+1); i <= a.last; i++ {
+		begin := time.Duration(i) * ActivityInterval
+		covered := min(begin+ActivityInterval, now.Sub(a.origin)) - max(begin, a.skipped)
+		list = append(list, Activity{a.origin.Add(begin), covered, a.counts[i%numIntervals]})
+	}
+	return list
+}
+
+// Activity returns the intervals of the last hour without a gap, the oldest first. There are none before
+// RecordTo.
+func (r *Replica) Activity() []Activity {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.activity.intervals(time.Now())
+}

@@ -1,0 +1,79 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"coordd.dev/internal/machine"
+)
+
+// Limits of the refused deadlocks that a node keeps. The latest is kept even if it is larger.
+const (
+	maxRefused      = 16
+	refusedLifetime = time.Hour
+
+	// MaxRefusedBytes limits their texts.
+	MaxRefusedBytes = 512 << 10
+)
+
+// View returns a copy of the state, so that long queries do not hold up the log. running says that the
+// cluster has a leader, so that its clock has advanced since the last entry.
+func (r *Replica) View(running bool) machine.View {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !running || r.applied.IsZero() {
+		return r.machine.View(0)
+	}
+	return r.machine.View(int64(time.Since(r.applied)))
+}
+
+// A RefusedDeadlock is a wait that the cluster refused because it could never have ended.
+type RefusedDeadlock struct {
+	At    time.Time           // when this node applied the entry
+	Cycle []machine.CycleWait // shared with other readers, who must not change it
+
+	textBytes int
+}
+
+// keepRefused keeps the deadlocks among the events of the last entry. It requires mu.
+func (r *Replica) keepRefused(events []machine.Event) {
+	for i := range events {
+		if cycle := events[i].Cycle; cycle != nil {
+			r.refused = trimRefused(append(r.refused, RefusedDeadlock{r.applied, cycle, cycleTextBytes(cycle)}))
+		}
+	}
+}
+
+func cycleTextBytes(cycle []machine.CycleWait) (n int) {
+	for i := range cycle {
+		w := &cycle[i]
+		n += len(w.Metadata) + len(w.Note) + len(w.Wants.On.Name) + len(w.Wants.Site)
+		for _, held := range w.Holds {
+			n += len(held.On.Name) + len(held.Site)
+		}
+	}
+	return n
+}
+
+// trimRefused removes the oldest deadlocks that exceed the limits.
+func trimRefused(list []RefusedDeadlock) []RefusedDeadlock {
+	first := len(list) - 1
+	for size := list[first].textBytes; first > 0 && len(list)-first < maxRefused; first-- {
+		if size += list[first-1].textBytes; size > MaxRefusedBytes {
+			break
+		}
+	}
+	return slices.Delete(list, 0, first)
+}
+
+// RefusedDeadlocks returns the last deadlocks of the last hour, the latest first.
+func (r *Replica) RefusedDeadlocks() (list []RefusedDeadlock) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, d := range slices.Backward(r.refused) {
+		if time.Since(d.At) <= refusedLifetime {
+			list = append(list, d)
+		}
+	}
+	return list
+}
