@@ -126,8 +126,8 @@ func newChart(title, explanation string, u unit, periods []period, measures ...m
 
 // plot draws a line from now to the left, through the middle of each period.
 func plot(periods []period, values []float64, span time.Duration, top float64) (line, area template.HTMLAttr) {
-	x := func(age time.Duration) int { return int(math.Round(plotSize * max(0, 1-float64(age)/float64(span)))) }
-	y := func(i int) int { return int(math.Round(plotSize * (1 - values[i]/top))) }
+	x := func(age time.Duration) float64 { return math.Round(plotSize * max(0, 1-float64(age)/float64(span))) }
+	y := func(i int) float64 { return math.Round(plotSize * (1 - values[i]/top)) }
 	var p path
 	var age time.Duration
 	p.add('M', plotSize, y(len(values)-1))

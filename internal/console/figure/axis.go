@@ -1,6 +1,7 @@
 package figure
 
 import (
+	"cmp"
 	"html/template"
 	"math"
 	"strconv"
@@ -18,9 +19,9 @@ type tick struct {
 // timeTick returns the tick of an age at x percent. Labels at the edges stay inside.
 func timeTick(age time.Duration, x float64) tick {
 	t := tick{ago(age), attributes(`x="%.2f%%"`, x), attributes(`x1="%.2f%%" x2="%.2f%%"`, x, x)}
-	switch x {
-	case 0:
-	case 100:
+	switch {
+	case x < 10:
+	case x == 100:
 		t.Position += ` text-anchor="end"`
 	default:
 		t.Position += ` text-anchor="middle"`
@@ -28,9 +29,15 @@ func timeTick(age time.Duration, x float64) tick {
 	return t
 }
 
-// timeTicks divides the time from span ago until now into thirds. More labels do not fit on a phone.
+// timeTicks returns round ages for an axis from span ago until now. They are at least a third of it apart, because
+// more labels do not fit on a phone.
 func timeTicks(span time.Duration) []tick {
-	return []tick{timeTick(span, 0), timeTick(span/3*2, 100.0/3), timeTick(span/3, 200.0/3), timeTick(0, 100)}
+	step := durationStep(span, 3)
+	var ticks []tick
+	for age := span / step * step; age >= 0; age -= step {
+		ticks = append(ticks, timeTick(age, 100-100*float64(age)/float64(span)))
+	}
+	return ticks
 }
 
 // durationStep returns the shortest round duration of which n reach span. It is at least a millisecond.
@@ -86,7 +93,7 @@ func callsUnit() unit {
 
 func rateUnit() unit {
 	return unit{
-		step:  func(highest float64) float64 { return numberStep(max(highest, 0.1), maxValueSteps) },
+		step:  func(highest float64) float64 { return numberStep(cmp.Or(highest, 2), maxValueSteps) },
 		tick:  func(v float64) string { return shortNumber(v) + "/s" },
 		value: func(v float64) string { return rate(v) + "/s" },
 	}

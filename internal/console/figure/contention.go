@@ -59,12 +59,13 @@ func (p *part) Deadlock() bool { return p.Objects[0].InCycle }
 
 // Subject names the objects of the part.
 func (p *part) Subject() string {
-	first := p.Objects[0].Detail + " " + p.Objects[0].Name
+	const maxWidth = 300
+	first := shorten(p.Objects[0].Title, nameSize, maxWidth)
 	switch len(p.Objects) {
 	case 1:
 		return first
 	case 2:
-		return first + " and " + p.Objects[1].Detail + " " + p.Objects[1].Name
+		return first + " and " + shorten(p.Objects[1].Title, nameSize, maxWidth)
 	default:
 		return first + " and " + counted(int64(len(p.Objects)-1), "other object")
 	}
@@ -185,6 +186,6 @@ func (o *contended) addOmitted() {
 	}
 	if waits > 0 {
 		more := omitted(waits, o.source.GetWaiting(), "waiting call")
-		o.MoreWaiters, o.drawn = more.Title, append(o.drawn, connect(more, o.node, &edge{Verb: "waiting for"}))
+		o.MoreWaiters, o.drawn = more.Title, append(o.drawn, connect(more, o.node, &edge{Verb: "wait for"}))
 	}
 }

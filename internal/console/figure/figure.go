@@ -4,6 +4,7 @@ import (
 	"embed"
 	"fmt"
 	"html/template"
+	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -58,7 +59,7 @@ func render(name string, data any) (template.HTML, error) {
 }
 
 // attributes formats the coordinates of an element. One action for all of them is several times faster in a
-// template than an action for each. It takes only numbers, so the result needs no escaping.
+// template than an action for each. The result is not escaped, so format must consist of constants.
 func attributes[N int | float64](format string, numbers ...N) template.HTMLAttr {
 	args := make([]any, len(numbers))
 	for i, n := range numbers {
@@ -70,20 +71,15 @@ func attributes[N int | float64](format string, numbers ...N) template.HTMLAttr 
 // A path collects the commands of an SVG path.
 type path []byte
 
-func (p *path) add(command byte, numbers ...int) {
+// add appends a command, with numbers rounded to tenths.
+func (p *path) add(command byte, numbers ...float64) {
 	*p = append(*p, command)
 	for i, n := range numbers {
 		if i > 0 {
 			*p = append(*p, ' ')
 		}
-		*p = strconv.AppendInt(*p, int64(n), 10)
+		*p = strconv.AppendFloat(*p, math.Round(n*10)/10, 'f', -1, 64)
 	}
 }
 
-// attribute returns the attribute d, or "" for an empty path.
-func (p *path) attribute() template.HTMLAttr {
-	if len(*p) == 0 {
-		return ""
-	}
-	return template.HTMLAttr(`d="` + string(*p) + `"`)
-}
+func (p *path) attribute() template.HTMLAttr { return template.HTMLAttr(`d="` + string(*p) + `"`) }

@@ -2,6 +2,8 @@ package figure
 
 import (
 	"html/template"
+	"math"
+	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
@@ -12,9 +14,9 @@ const (
 	nodeHeight   = 44
 	nodePadding  = 14 // at each side of the text
 	minNodeWidth = 104
-	maxTextWidth = 160
+	maxTextWidth = 190
 	lineHeight   = 16 // of a label
-	arrowLength  = 9
+	arrowLength  = 10
 )
 
 type shape string
@@ -36,12 +38,13 @@ type graph struct {
 type box struct{ x, y, width, height int }
 
 type node struct {
-	Shape        shape
-	Name, Detail string // the two lines in the box
-	Title, Link  string
-	InCycle      bool
+	Name, Detail   string // the two lines in the box
+	Title, Link    string
+	InCycle        bool
+	Group, Outline template.HTMLAttr // set by draw
 
 	box
+	shape        shape
 	edges        []*edge
 	above, below []*node // its neighbours, once for each edge
 	row, column  int
@@ -52,15 +55,17 @@ type edge struct {
 	Title           string
 	InCycle         bool
 	Refused         bool
+	Position        template.HTMLAttr // of the label; set by draw
 
 	from, to       *node
 	label          box
+	labelRowEnd    int // the y below the tallest label of its row
 	upperX, lowerX int // where it meets its nodes
 }
 
 func newNode(s shape, name, detail, title, link string) *node {
 	n := &node{
-		Shape: s, Name: shorten(name, nameSize, maxTextWidth), Detail: shorten(detail, detailSize, maxTextWidth),
+		shape: s, Name: shorten(name, nameSize, maxTextWidth), Detail: shorten(detail, detailSize, maxTextWidth),
 		Title: title, Link: link,
 	}
 	n.height = nodeHeight
@@ -84,7 +89,7 @@ func objectNode(kind coordv1.Kind, name string, links Links) *node {
 
 // connect adds an edge. The size of its label does not depend on the age, so that the layout stays as time passes.
 func connect(from, to *node, e *edge) *edge {
-	const widestAge = " 59m59s"
+	const widestAge = " · 59m59s"
 	e.from, e.to = from, to
 	e.label = box{width: textWidth(e.Verb, detailSize), height: lineHeight + 2}
 	if e.Age != "" {
@@ -120,9 +125,10 @@ func (e *edge) ends() (upper, lower *node) {
 type drawing struct {
 	Label   string // for screen readers
 	Size    template.HTMLAttr
+	Focus   int
 	Strokes []stroke
-	Nodes   []drawnNode
-	Labels  []drawnLabel
+	Nodes   []*node
+	Edges   []*edge
 }
 
 // A stroke has all arrows of one style.
@@ -131,46 +137,37 @@ type stroke struct {
 	Lines, Heads template.HTMLAttr
 }
 
-type drawnNode struct {
-	*node
-	Position, Outline template.HTMLAttr
-}
-
-type drawnLabel struct {
-	*edge
-	Position template.HTMLAttr
-}
-
 func (g *graph) draw(label string) drawing {
 	width, height := g.layOut()
-	d := drawing{Label: label, Size: attributes(`width="%d" height="%d"`, width, height)}
+	d := drawing{Label: label, Focus: g.focus(), Size: attributes(`width="%d" height="%d"`, width, height), Nodes: g.nodes, Edges: g.edges}
 	for _, n := range g.nodes {
-		radius := nodeHeight / 2
-		if n.Shape == objectShape {
+		class, radius := "figure-node figure-"+string(n.shape), nodeHeight/2
+		if n.InCycle {
+			class += " figure-cycle"
+		}
+		if n.shape == objectShape {
 			radius = 3
 		}
-		d.Nodes = append(d.Nodes, drawnNode{
-			n, attributes(`transform="translate(%d %d)"`, n.x, n.y),
-			attributes(`x="%d" width="%d" height="%d" rx="%d"`, -n.width/2, n.width, n.height, radius),
-		})
+		n.Group = attributes(`class="`+class+`" transform="translate(%d %d)"`, n.x, n.y)
+		n.Outline = attributes(`x="%d" width="%d" height="%d" rx="%d"`, -n.width/2, n.width, n.height, radius)
 	}
-	arrows := []struct {
+	styles := []struct {
 		class        string
 		lines, heads path
-	}{{class: "figure-arrows"}, {class: "figure-arrows figure-cycle"}, {class: "figure-arrows figure-cycle figure-refusal"}}
+	}{{class: "figure-plain"}, {class: "figure-cycle"}, {class: "figure-cycle figure-refusal"}}
 	for _, e := range g.edges {
-		style := &arrows[0]
+		style := &styles[0]
 		if e.Refused {
-			style = &arrows[2]
+			style = &styles[2]
 		} else if e.InCycle {
-			style = &arrows[1]
+			style = &styles[1]
 		}
 		e.trace(&style.lines, &style.heads)
-		d.Labels = append(d.Labels, drawnLabel{e, attributes(`transform="translate(%d %d)"`, e.label.x, e.label.y+lineHeight-3)})
+		e.Position = attributes(`class="figure-label `+style.class+`" transform="translate(%d %d)"`, e.label.x, e.label.y+lineHeight-3)
 	}
-	for _, a := range arrows {
-		if len(a.lines) > 0 {
-			d.Strokes = append(d.Strokes, stroke{a.class, a.lines.attribute(), a.heads.attribute()})
+	for _, s := range styles {
+		if len(s.lines) > 0 {
+			d.Strokes = append(d.Strokes, stroke{s.class, s.lines.attribute(), s.heads.attribute()})
 		}
 	}
 	return d
@@ -180,21 +177,38 @@ func (g *graph) draw(label string) drawing {
 // labels, so it crosses neither.
 func (e *edge) trace(lines, heads *path) {
 	upper, lower := e.ends()
-	top, bottom := upper.y+upper.height, lower.y
-	if e.to == lower {
-		heads.add('M', e.lowerX, bottom-1)
-		heads.add('l', -5, -arrowLength, 10, 0)
-		bottom -= arrowLength
-	} else {
-		heads.add('M', e.upperX, top+1)
-		heads.add('l', -5, arrowLength, 10, 0)
-		top += arrowLength
+	half := func(n *node, portX, portY, labelY int) {
+		x, y := float64(portX), float64(portY)
+		dx, dy := float64(e.label.x-portX), float64(labelY-portY)
+		// The curve is vertical at the label, and meets the node at an angle of less than 60 degrees.
+		tangentX, tangentY := math.Copysign(min(math.Abs(dx)*0.6, math.Abs(dy)*0.6), dx), dy*0.4
+		if n == e.to {
+			length := math.Hypot(tangentX, tangentY)
+			ax, ay := arrowLength*tangentX/length, arrowLength*tangentY/length
+			heads.add('M', x, y)
+			heads.add('l', ax+ay/2, ay-ax/2, -ay, ax)
+			heads.add('z')
+			x, y, dx, dy = x+ax, y+ay, dx-ax, dy-ay
+			tangentX, tangentY = tangentX*0.6, tangentY*0.6
+		}
+		lines.add('M', x, y)
+		lines.add('c', tangentX, tangentY, dx, dy*0.45, dx, dy)
 	}
-	heads.add('z')
-	curve := func(x0, y0, x1, y1 int) {
-		lines.add('M', x0, y0)
-		lines.add('C', x0, (y0+3*y1)/4, x1, (3*y0+y1)/4, x1, y1)
+	half(upper, e.upperX, upper.y+upper.height, e.label.y)
+	half(lower, e.lowerX, lower.y, e.labelRowEnd)
+	lines.add('V', float64(e.label.y+e.label.height))
+}
+
+// focus returns the x that a narrow window shows first: the middle of the cycles, or else the busiest node.
+func (g *graph) focus() int {
+	sum, count := 0, 0
+	for _, n := range g.nodes {
+		if n.InCycle {
+			sum, count = sum+n.x, count+1
+		}
 	}
-	curve(e.upperX, top, e.label.x, e.label.y)
-	curve(e.label.x, e.label.y+e.label.height, e.lowerX, bottom)
+	if count > 0 {
+		return sum / count
+	}
+	return slices.MaxFunc(g.nodes, func(a, b *node) int { return len(a.edges) - len(b.edges) }).x
 }

@@ -10,32 +10,24 @@ import (
 const (
 	margin      = 4
 	nodeGap     = 18
+	ringGap     = 56 // between the two sides of a ring
 	labelGap    = 8
-	portGap     = 16 // between arrows at one side of a node
-	minEdgeDrop = 24 // between a row of nodes and a row of labels
+	portGap     = 20 // between arrows at one side of a node
+	minEdgeDrop = 26 // between a row of nodes and a row of labels
 	maxEdgeDrop = 80
 )
 
 // placingSweeps is the number of times that each node is moved towards its neighbours.
 const placingSweeps = 4
 
+// ringWeight lets the slots of a ring stay in place when others collide with them.
+const ringWeight = 1000
+
 // layOut gives all nodes and labels their place, and returns the size of the drawing. The labels have rows of
 // their own between the rows of nodes, so nothing can overlap.
 func (g *graph) layOut() (width, height int) {
 	rows := g.arrange()
-	for sweep := range placingSweeps {
-		for _, row := range rows {
-			placeRow(row, func(n *node) []*node { return n.above })
-		}
-		for _, row := range slices.Backward(rows) {
-			placeRow(row, func(n *node) []*node {
-				if sweep == placingSweeps-1 && len(n.above) > len(n.below) {
-					return n.above
-				}
-				return n.below
-			})
-		}
-	}
+	placeRows(rows)
 	edgesBelow := make([][]*edge, len(rows))
 	for _, e := range g.edges {
 		upper, _ := e.ends()
@@ -58,33 +50,85 @@ func (g *graph) layOut() (width, height int) {
 	return width, height + margin
 }
 
+// placeRows alternates between following the rows above and the rows below. In the end, a node follows the side
+// with more edges, and a ring follows its top.
+func placeRows(rows [][]*node) {
+	for sweep := range placingSweeps {
+		for _, row := range rows {
+			placeRow(row, func(n *node) []*node { return n.above })
+		}
+		for _, row := range slices.Backward(rows) {
+			placeRow(row, func(n *node) []*node {
+				if sweep == placingSweeps-1 && len(n.above) > len(n.below) {
+					return n.above
+				}
+				return n.below
+			})
+		}
+	}
+	for _, row := range rows {
+		placeRow(row, func(n *node) []*node {
+			if n.InCycle {
+				return n.above
+			}
+			return nil
+		})
+	}
+}
+
 // placeRow moves the nodes of a row towards the middle of their neighbours. A node without any stays beside
-// the others.
+// the others. The nodes of a ring follow only each other, and push the others aside, so that it stays symmetrical.
 func placeRow(row []*node, neighbours func(*node) []*node) {
 	slots := make([]slot, len(row))
 	for i, n := range row {
-		slots[i] = slot{x: &n.x, width: n.width + nodeGap, weight: 0.01}
-		if others := neighbours(n); len(others) > 0 {
-			left, right := math.MaxInt, math.MinInt
-			for _, o := range others {
+		slots[i] = slot{x: &n.x, width: n.room(), weight: 0.01}
+		left, right := math.MaxInt, math.MinInt
+		for _, o := range neighbours(n) {
+			if o.InCycle || !n.InCycle {
 				left, right = min(left, o.x), max(right, o.x)
 			}
-			n.x, slots[i].weight = (left+right)/2, 1
-			if n.InCycle {
-				slots[i].weight = 100 // keeps a ring symmetrical
-			}
 		}
-		for _, e := range n.edges {
-			slots[i].width = max(slots[i].width, e.label.width+labelGap)
+		if left <= right {
+			n.x, slots[i].weight = (left+right)/2, 1
+		}
+		if n.InCycle {
+			slots[i].weight = ringWeight
 		}
 	}
 	spread(slots)
 }
 
-// placeLabels puts each label in line with the end of its edge that has fewer edges.
+// room returns the width that n needs in its row, for itself and for the labels of its edges.
+func (n *node) room() int {
+	label := 0
+	for _, e := range n.edges {
+		label = max(label, e.label.width+labelGap)
+	}
+	switch {
+	case n.turnsRing():
+		return max(n.width+nodeGap, label+minNodeWidth+ringGap)
+	case n.InCycle:
+		return max(n.width+ringGap, label)
+	default:
+		return max(n.width+nodeGap, label)
+	}
+}
+
+// turnsRing reports whether n is the top or the bottom of a ring.
+func (n *node) turnsRing() bool {
+	inCycle := func(o *node) bool { return o.InCycle }
+	return n.InCycle && slices.ContainsFunc(n.above, inCycle) != slices.ContainsFunc(n.below, inCycle)
+}
+
+// placeLabels puts each label in line with the side of its ring, or with the end of its edge that has fewer edges.
 func placeLabels(edges []*edge) {
 	for _, e := range edges {
-		switch upper, lower := e.ends(); cmp.Compare(len(upper.below), len(lower.above)) {
+		upper, lower := e.ends()
+		preference := cmp.Compare(len(upper.below), len(lower.above))
+		if e.InCycle {
+			preference = trueFirst(lower.turnsRing(), upper.turnsRing())
+		}
+		switch preference {
 		case -1:
 			e.label.x = upper.x
 		case 1:
@@ -99,6 +143,9 @@ func placeLabels(edges []*edge) {
 	slots := make([]slot, len(edges))
 	for i, e := range edges {
 		slots[i] = slot{x: &e.label.x, width: e.label.width + labelGap, weight: 1}
+		if e.InCycle {
+			slots[i].weight = ringWeight
+		}
 	}
 	spread(slots)
 }
@@ -132,7 +179,7 @@ func placePorts(n *node) {
 	edges := slices.Clone(n.edges)
 	slices.SortStableFunc(edges, func(a, b *edge) int { return a.label.x - b.label.x })
 	reach := n.width/2 - nodeHeight/2
-	if n.Shape == objectShape {
+	if n.shape == objectShape {
 		reach = n.width/2 - 10
 	}
 	var top, bottom []*int
@@ -165,11 +212,11 @@ func stackLabels(edges []*edge, y int) int {
 		after = max(after, e.lowerX-e.label.x, e.label.x-e.lowerX)
 		height = max(height, e.label.height)
 	}
-	y += min(minEdgeDrop+before/7, maxEdgeDrop)
+	y += min(minEdgeDrop+before/6, maxEdgeDrop)
 	for _, e := range edges {
-		e.label.y, e.label.height = y, height
+		e.label.y, e.labelRowEnd = y, y+height
 	}
-	return y + height + min(minEdgeDrop+after/7, maxEdgeDrop)
+	return y + height + min(minEdgeDrop+after/6, maxEdgeDrop)
 }
 
 // A slot is the room that a box needs in its row.

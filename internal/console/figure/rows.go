@@ -23,7 +23,7 @@ const orderingSweeps = 6
 // arrange returns the rows from top to bottom.
 func (g *graph) arrange() [][]*node {
 	root := g.nodes[0]
-	if i := slices.IndexFunc(g.nodes, func(n *node) bool { return n.InCycle && n.Shape == clientShape }); i >= 0 {
+	if i := slices.IndexFunc(g.nodes, func(n *node) bool { return n.InCycle && n.shape == clientShape }); i >= 0 {
 		root = g.nodes[i]
 	}
 	s := rowSearch{seen: make(map[*node]bool, len(g.nodes))}

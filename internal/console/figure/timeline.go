@@ -15,8 +15,8 @@ const (
 	maxLanes = 12 // further clients share one more lane
 
 	// Widths in percent of a lane.
-	thinBar     = 0.8 // a narrower bar is drawn with a fixed width, so that it stays visible
-	labelledBar = 20  // a bar of this width has room for its duration
+	thinBar     = 0.35 // a narrower bar is drawn with a fixed width, so that it stays visible
+	labelledBar = 16   // a bar of this width has room for its duration
 
 	// maxAge limits all ages, so that sums of them cannot overflow.
 	maxAge = 50 * 365 * 24 * time.Hour
@@ -42,12 +42,10 @@ type bar struct {
 	from, to time.Duration // before now
 }
 
-// Lost reports whether the bar ends with a cross.
-func (b *bar) Lost() bool { return b.Kind == lostHold }
-
 // A lane has the bars of one client.
 type lane struct {
 	Client, Link string
+	Summary      string // for screen readers
 	Bars         []*bar
 }
 
@@ -151,6 +149,9 @@ func limitLanes(lanes []*lane) []*lane {
 		slices.SortStableFunc(l.Bars, func(a, b *bar) int {
 			return cmp.Or(slices.Index(order, a.Kind)-slices.Index(order, b.Kind), cmp.Compare(b.from, a.from))
 		})
+		l.Summary = summarize(l.Bars)
+		// All waits end now, so the longest stands for the others.
+		l.Bars = slices.CompactFunc(l.Bars, func(a, b *bar) bool { return a.Kind == presentWait && b.Kind == presentWait })
 	}
 	return lanes
 }
@@ -165,15 +166,14 @@ func (b *bar) place(scale timeScale) {
 	if right-left >= labelledBar {
 		b.Text, b.Middle = duration(b.from-b.to), attributes(`x="%.2f%%"`, (left+right)/2)
 	}
-	if b.Lost() {
+	if b.Kind == lostHold {
 		b.End = attributes(`x="%.2f%%"`, right)
 	}
 }
 
-// Summary describes the lane for screen readers.
-func (l *lane) Summary() string {
+func summarize(bars []*bar) string {
 	count, longest := map[barKind]int64{}, map[barKind]time.Duration{}
-	for _, b := range l.Bars {
+	for _, b := range bars {
 		count[b.Kind]++
 		longest[b.Kind] = max(longest[b.Kind], b.from-b.to)
 	}

@@ -13,12 +13,13 @@ const (
 	breakRatio = 3
 
 	// Widths in percent of a lane.
+	narrowHold = 1.0 // a linear scale is good enough if no hold is narrower
 	breakWidth = 20.0
 	tickRoom   = 33.0 // for the label of a tick at the edge and half of the next one, on a phone
 )
 
 // A timeScale maps ages to percent of a lane's width. It is linear, except that it may shorten a few long
-// periods in which no bar begins or ends. That keeps holds of milliseconds apart beside a hold of an hour. A
+// periods in which no hold begins or ends. That keeps holds of milliseconds apart beside a hold of an hour. A
 // logarithmic scale would do that only for the most recent ones.
 type timeScale []section
 
@@ -31,18 +32,21 @@ type section struct {
 
 func newTimeScale(bars []*bar) timeScale {
 	events := []time.Duration{0}
-	shortest := maxAge
+	shortest, span := maxAge, time.Millisecond
 	for _, b := range bars {
-		events, shortest = append(events, b.from, b.to), min(shortest, b.from-b.to)
+		span = max(span, b.from)
+		if b.Kind != presentWait { // A queue would divide a long hold into many periods.
+			events, shortest = append(events, b.from, b.to), min(shortest, b.from-b.to)
+		}
 	}
+	events = append(events, span)
 	slices.Sort(events)
-	span := events[len(events)-1]
 	var breaks []section
-	if len(bars) > 2 && float64(shortest) < float64(span)*thinBar/100 {
+	if len(bars) > 2 && float64(shortest) < float64(span)*narrowHold/100 {
 		breaks = longPeriods(events)
 	}
 	if len(breaks) == 0 {
-		return timeScale{{from: 3 * durationStep(span, 3), width: 100}}
+		return timeScale{{from: span, width: 100}}
 	}
 
 	toScale := span
@@ -97,7 +101,7 @@ func (t timeScale) x(age time.Duration) float64 {
 }
 
 // ticks returns round ages for a linear scale, and otherwise the ages at the borders of its sections, as far as
-// they have room and differ.
+// they have room.
 func (t timeScale) ticks() []tick {
 	if len(t) == 1 {
 		return timeTicks(t[0].from)
@@ -105,8 +109,8 @@ func (t timeScale) ticks() []tick {
 	ticks := []tick{timeTick(t[0].from, 0)}
 	last := 0.0
 	for _, s := range t[1:] {
-		if next := timeTick(s.from, s.left); s.left-last >= tickRoom && 100-s.left >= breakWidth-0.01 && next.Text != ticks[len(ticks)-1].Text {
-			ticks, last = append(ticks, next), s.left
+		if s.left-last >= tickRoom && 100-s.left >= breakWidth-0.01 {
+			ticks, last = append(ticks, timeTick(s.from, s.left)), s.left
 		}
 	}
 	return append(ticks, timeTick(0, 100))
