@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/console"
 	"coordd.dev/internal/gateway"
 )
 
@@ -23,8 +24,9 @@ type httpServer struct {
 	serving sync.WaitGroup
 }
 
-// openAdmin serves the admin port, with TLS if the client port has it.
-func (n *node) openAdmin(handler http.Handler) *httpServer {
+// openAdmin serves the admin port, with TLS if the client port has it. pages may be nil.
+func (n *node) openAdmin(handler http.Handler, pages *console.Console) *httpServer {
+	handler = withConsole(pages, handler)
 	l := n.ports.admin
 	if n.tls.admin != nil {
 		l = tls.NewListener(l, n.tls.admin)
@@ -33,6 +35,9 @@ func (n *node) openAdmin(handler http.Handler) *httpServer {
 		handler = requireCertificate(handler)
 	}
 	a := n.newHTTPServer(handler)
+	if pages != nil {
+		a.http.RegisterOnShutdown(pages.EndStreams)
+	}
 	a.start(l)
 	return a
 }

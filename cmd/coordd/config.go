@@ -65,6 +65,9 @@ type Config struct {
 
 	MaxStreamsPerClient, MaxCallsPerClient int // 0: the server's defaults
 
+	NoConsole    bool
+	ConsoleHosts []string // further names by which browsers may ask for the console
+
 	Pprof               bool
 	InsecureAllowRemote bool
 
@@ -132,7 +135,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.DataDir, "data-dir", "coordd-data", "`directory` for the data of this node; each node needs its own")
 	f.StringVar(&c.ListenClient, "listen-client", "127.0.0.1:7600", "`address` for clients: the API as gRPC and as JSON")
 	f.StringVar(&c.ListenPeer, "listen-peer", "127.0.0.1:7601", "`address` for the other nodes")
-	f.StringVar(&c.ListenAdmin, "listen-admin", "127.0.0.1:7602", "`address` for HTTP: /readyz, /livez, /metrics, and the API as JSON")
+	f.StringVar(&c.ListenAdmin, "listen-admin", "127.0.0.1:7602", "`address` for HTTP: the console, /readyz, /livez, /metrics, and the API as JSON")
 	f.StringVar(&c.AdvertiseClient, "advertise-client", "", "`address` at which clients reach this node (default: that of --listen-client)")
 	f.StringVar(&c.AdvertisePeer, "advertise-peer", "", "`address` at which other nodes reach this node, as in --join (default: that of --listen-peer)")
 	f.StringSliceVar(&c.Join, "join", nil, "peer `addresses` of all nodes that form the cluster, including this one. To add a node to a running cluster, start it with the addresses of the cluster, then run coordctl member add")
@@ -156,6 +159,8 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.IntVar(&c.MaxStreamsPerClient, "max-streams-per-client", admission.StreamsPerClient,
 		"largest `number` of sessions that one client identity may have at this node, with the Go client or coordctl. Without --credentials-file the limit is for each host, except this one")
 	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", admission.CallsPerClient, "the same limit for the `number` of calls that are under way from other clients")
+	f.StringSliceVar(&c.ConsoleHosts, "console-hosts", nil, "host `names` by which browsers may ask for the console, besides IP addresses, localhost, the node's own addresses and the names in --cert-file")
+	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console on the admin port")
 	f.BoolVar(&c.Pprof, "pprof", false, "serve Go's profiles at /debug/pprof on the admin port")
 	f.BoolVar(&c.InsecureAllowRemote, "insecure-allow-remote", false, "allow connections from other machines without TLS; only for networks in which you trust everyone")
 }

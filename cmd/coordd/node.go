@@ -172,7 +172,7 @@ func (n *node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	defer closing("gateway", api.Close)
-	admin := n.openAdmin(adminHandler(n.health, telemetry.metrics, api, n.cfg.Pprof))
+	admin := n.openAdmin(adminHandler(n.health, telemetry.metrics, api, n.cfg.Pprof), n.newConsole(api, access))
 	defer closing("admin port", admin.close)
 	acceptClients, acceptRedis := refuseConnections(n.ports.client), refuseConnections(n.ports.redis)
 	defer acceptClients()

@@ -20,7 +20,7 @@ const (
 
 // validate returns all errors in the settings that can be found before anything is opened.
 func (c *Config) validate() error {
-	errs := slices.Concat(c.listenErrors(), c.tlsErrors(), c.etcdErrors())
+	errs := slices.Concat(c.listenErrors(), c.tlsErrors(), c.etcdErrors(), c.consoleErrors())
 	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	for _, a := range []struct{ flag, address string }{
 		{"--advertise-client", c.AdvertiseClient},

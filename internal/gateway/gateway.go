@@ -89,6 +89,23 @@ func (g *Gateway) connect() (*grpc.ClientConn, error) {
 // from HTTP clients.
 func (g *Gateway) Listener() net.Listener { return g.listener }
 
+// Conn returns the gateway's connection to the gRPC server, for other handlers of HTTP requests. Each call
+// needs a context from OnBehalfOf.
+func (g *Gateway) Conn() grpc.ClientConnInterface { return g.conns }
+
+// OnBehalfOf returns the context of a request with the identity of its sender: the address, the verified
+// certificate, and a token unless that is empty.
+func OnBehalfOf(r *http.Request, token string) context.Context {
+	md := metadata.Join(certificateMetadata(r.Context(), r))
+	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
+		md.Set("x-forwarded-for", host)
+	}
+	if token != "" {
+		md.Set("authorization", "Bearer "+token)
+	}
+	return metadata.NewOutgoingContext(r.Context(), md)
+}
+
 // ServeHTTP implements http.Handler.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) { g.handler.ServeHTTP(w, r) }
 

@@ -139,12 +139,7 @@ func (r *Rights) Authorize(principal string, v Verb, on Resource) (allowed bool,
 	case !ok:
 		return false, principal + " is no principal here"
 	}
-	var denied bool
-	if on.Prefix || on.Kind == AnyKind {
-		allowed, denied = rules.decidePrefix(v, on.Kind, on.Name)
-	} else {
-		allowed, denied = rules.decideName(v, on.Kind, on.Name)
-	}
+	allowed, denied := rules.decide(v, on)
 	switch {
 	case allowed:
 		return true, ""
@@ -153,6 +148,17 @@ func (r *Rights) Authorize(principal string, v Verb, on Resource) (allowed bool,
 	default:
 		return false, fmt.Sprintf("no rule of %s allows %s of %s", principal, v, on)
 	}
+}
+
+// Readable returns up to most prefixes and names of objects that the rules of a principal name, and that it
+// may read. They are sorted by name, and no one is part of another. A name in a rule for all kinds comes once
+// for each kind.
+func (r *Rights) Readable(principal string, most int) []Resource {
+	rules, ok := r.policy().principals[principal]
+	if !ok {
+		return nil
+	}
+	return rules.readable(most)
 }
 
 // policy returns the rules in force. The first caller in each checkInterval reads the file again if

@@ -323,3 +323,18 @@ func BenchmarkAuthorize(b *testing.B) {
 		})
 	}
 }
+
+func TestReadable(t *testing.T) {
+	r := newRights(t, `{"kind":"lock","name":"team/a/*","verbs":["read"]}, {"kind":"*","name":"team/*","verbs":["admin"]},
+		{"kind":"map","name":"team/","verbs":["read"]}, {"kind":"lock","name":"db","verbs":["read"]}, {"kind":"lock","name":"blind/*","verbs":["acquire"]},
+		{"kind":"map","name":"keys/*","verbs":["read"]}, {"kind":"map","name":"keys/root","verbs":["read"],"deny":true},
+		{"kind":"map","name":"keys/public/*","verbs":["read"]}, {"kind":"session","name":"*","verbs":["read"]}`)
+	for most, want := range map[int]string{10: "[lock/db map/keys/public/* */team/*]", 1: "[lock/db]"} {
+		if got := fmt.Sprint(r.Readable("p", most)); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	if got := r.Readable("stranger", 10); got != nil {
+		t.Errorf("a stranger may read %v", got)
+	}
+}

@@ -1,6 +1,7 @@
 package rights
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -258,4 +259,61 @@ func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed, denied b
 	}
 	allowed, denied = d.result(v)
 	return allowed && !withdrawn, denied
+}
+
+// readable implements Rights.Readable.
+func (r *ruleSet) readable(most int) []Resource {
+	var named []Resource
+	for k := range r.byKind {
+		kind := Kind(k)
+		if kind == Session || kind == Cluster {
+			continue
+		}
+		for name, p := range r.byKind[k].prefixes {
+			if p.allow.has(Read) {
+				named = append(named, Resource{Kind: kind, Name: name, Prefix: true})
+			}
+		}
+		for name, p := range r.byKind[k].names {
+			for each := range primitive.Kinds() {
+				if p.allow.has(Read) && (kind == AnyKind || kind == Kind(each)) {
+					named = append(named, Resource{Kind: Kind(each), Name: name})
+				}
+			}
+		}
+	}
+	slices.SortFunc(named, func(a, b Resource) int { // a resource comes before its parts
+		if a.Name == b.Name && a.Prefix != b.Prefix {
+			if a.Prefix {
+				return -1
+			}
+			return 1
+		}
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind.String(), b.Kind.String())) // "*" is the least
+	})
+	var found []Resource
+	for _, on := range named[:min(len(named), maxCandidates)] {
+		if len(found) == most || slices.ContainsFunc(found, on.isPartOf) {
+			continue
+		}
+		if allowed, _ := r.decide(Read, on); allowed {
+			found = append(found, on)
+		}
+	}
+	return found
+}
+
+// maxCandidates is how many rules readable tries, because each try may look at all rules.
+const maxCandidates = 1_000
+
+func (r Resource) isPartOf(whole Resource) bool {
+	return r == whole || whole.Prefix && strings.HasPrefix(r.Name, whole.Name) && (whole.Kind == AnyKind || whole.Kind == r.Kind)
+}
+
+// decide returns whether the rules allow a verb for a resource, and whether they deny it.
+func (r *ruleSet) decide(v Verb, on Resource) (allowed, denied bool) {
+	if on.Prefix || on.Kind == AnyKind {
+		return r.decidePrefix(v, on.Kind, on.Name)
+	}
+	return r.decideName(v, on.Kind, on.Name)
 }

@@ -157,16 +157,26 @@ func (c *Controller) served(ctx context.Context, method string, rule MethodRule,
 	if opened, ok := response.(*coordv1.OpenSessionResponse); rule.opensSession && err == nil && ok {
 		c.RecordOpening(caller, method, waitqueue.SessionID(opened.GetLease().GetSessionId()), caller.index.Load())
 	}
+	if method != coordv1.ChannelService_Redrive_FullMethodName { // an operator's change, although it needs no admin
+		permissions = c.audited(permissions)
+	}
 	c.RecordAllowed(caller, method, permissions, why, caller.index.Load())
 }
 
-// RecordAllowed records the use of permissions. Unless the audit log records everything, only the
-// use of admin permissions is recorded.
-func (c *Controller) RecordAllowed(caller *Caller, method string, permissions []Permission, why string, index uint64) {
+// audited returns the permissions whose use the audit log records: those of admin, unless it records everything.
+func (c *Controller) audited(permissions []Permission) (audited []Permission) {
 	for _, n := range permissions {
 		if n.verb == rights.Admin || c.cfg.Audit.RecordsAll() {
-			c.record(caller, method, n, audit.Allowed, why, index)
+			audited = append(audited, n)
 		}
+	}
+	return audited
+}
+
+// RecordAllowed records the use of permissions.
+func (c *Controller) RecordAllowed(caller *Caller, method string, permissions []Permission, why string, index uint64) {
+	for _, n := range permissions {
+		c.record(caller, method, n, audit.Allowed, why, index)
 	}
 }
 

@@ -243,11 +243,10 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame) (allowed []Perm
 		if c.cfg.Audit == nil {
 			continue
 		}
-		for _, n := range permissions {
-			if n.verb == rights.Admin || c.cfg.Audit.RecordsAll() {
-				allowed = append(allowed, n)
-			}
+		if op.Type != machine.OpRedrive { // as in served
+			permissions = c.audited(permissions)
 		}
+		allowed = append(allowed, permissions...)
 	}
 	return allowed
 }

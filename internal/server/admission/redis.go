@@ -109,7 +109,7 @@ func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r 
 			permissions[i].verb = rights.Admin
 		}
 	}
-	c.RecordAllowed(caller, method, permissions, "", index)
+	c.RecordAllowed(caller, method, c.audited(permissions), "", index)
 	return nil
 }
 

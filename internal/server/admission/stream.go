@@ -151,7 +151,7 @@ func (s *Stream) RecvMsg(m any) error {
 			return err
 		}
 		s.permissions = permissions
-		s.controller.RecordAllowed(CallerOf(s.ctx), s.method, permissions, "", 0)
+		s.controller.RecordAllowed(CallerOf(s.ctx), s.method, s.controller.audited(permissions), "", 0)
 	}
 	return s.revalidate()
 }

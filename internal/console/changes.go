@@ -1,0 +1,223 @@
+package console
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/primitive"
+)
+
+// This file has the three changes that a user can make. Each has a page that asks, and one that acts.
+
+// changeTimeout is how long a change may take before its outcome is called unknown.
+const changeTimeout = 15 * time.Second
+
+// fencingWarning follows a change that did not wait for the client.
+const fencingWarning = "Its client may still be working. Until it stops, only fencing tokens protect the data."
+
+// A result says what a change has done, and leads to a page that shows it.
+type result struct {
+	Text string
+	Next link
+}
+
+// logChange records a change in the log of the node, which may have no audit log.
+func (c *Console) logChange(ctx context.Context, v *view, what string, err error, args ...any) {
+	outcome := "done"
+	if p := problemOfChange(err); p != nil {
+		outcome = p.Error()
+	}
+	c.cfg.Logger.InfoContext(ctx, "console: "+what, append(args, "principal", v.User.Principal, "address", v.from, "outcome", outcome)...)
+}
+
+func (c *Console) askToRevoke(ctx context.Context, v *view) error {
+	id, err := v.sessionID("id")
+	if err != nil {
+		return err
+	}
+	v.Content, err = c.describeSession(ctx, v, id)
+	return err
+}
+
+func (c *Console) revoke(ctx context.Context, v *view) error {
+	id, err := v.sessionID("id")
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	now, name := v.form.Has("now"), humanize.SessionID(id)
+	_, err = coordv1.NewSessionServiceClient(c.cfg.Conn).RevokeSession(ctx, &coordv1.RevokeSessionRequest{SessionId: id, Now: now})
+	c.logChange(ctx, v, "revoke session", err, "session", name, "now", now)
+	if err != nil {
+		return err
+	}
+	v.Title = "The session is revoked"
+	v.Content = result{"Session " + name + " can no longer be renewed. It ends when its client closes it, or with its lease.", link{"Watch the session", v.sessionURL(id)}}
+	if now {
+		v.Content = result{"Session " + name + " has ended. " + fencingWarning, link{"Back to the objects", Path}}
+	}
+	return nil
+}
+
+// A releasePage asks whether to take a hold away.
+type releasePage struct {
+	Object  link
+	Holder  partyRow
+	TTL     string // of its session; empty if it has none
+	Delayed bool   // the hold has outlasted its holder
+	Next    *partyRow
+}
+
+// holdOf returns the hold that the query names.
+func holdOf(v *view) (*coordv1.RevokeHoldRequest, error) {
+	kind, err := v.kind()
+	if err != nil {
+		return nil, err
+	}
+	session, err := v.sessionID("session")
+	if err != nil {
+		return nil, err
+	}
+	seq, err := strconv.ParseUint(v.input.Get("seq"), 10, 64)
+	if err != nil {
+		return nil, badInput("The address does not name a hold. Use the link beside the holder, on the page of the object.")
+	}
+	return &coordv1.RevokeHoldRequest{Kind: kind, Name: v.input.Get("name"), SessionId: session, Seq: seq, Now: v.form.Has("now")}, nil
+}
+
+func (c *Console) askToRelease(ctx context.Context, v *view) error {
+	hold, err := holdOf(v)
+	if err != nil {
+		return err
+	}
+	r, err := c.getObject(ctx, v)
+	if err != nil {
+		return err
+	}
+	d := r.GetExplanation().GetDescription()
+	i := slices.IndexFunc(d.GetHolders(), func(p *coordv1.Party) bool {
+		return p.GetSessionId() == hold.GetSessionId() && p.GetSeq() == hold.GetSeq()
+	})
+	if i < 0 {
+		return &problem{http.StatusNotFound, "The hold has ended", "There is nothing to release. Go back to see who holds the object now."}
+	}
+	p := d.GetHolders()[i]
+	page := &releasePage{
+		Object: link{objectText(d.GetKind(), d.GetName()), v.objectURL(d.GetKind(), d.GetName())},
+		Holder: v.newHolderRow(d, p), Delayed: p.GetDelayed() != nil,
+	}
+	if ttl := p.GetTtl().AsDuration(); ttl > 0 {
+		page.TTL = humanize.Duration(ttl)
+	}
+	if len(d.GetWaiters()) > 0 {
+		page.Next = new(v.newPartyRow(d.GetKind(), d.GetWaiters()[0]))
+	}
+	v.Content = page
+	return nil
+}
+
+func (c *Console) release(ctx context.Context, v *view) error {
+	hold, err := holdOf(v)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	object := objectText(hold.GetKind(), hold.GetName())
+	r, err := coordv1.NewObjectServiceClient(c.cfg.Conn).RevokeHold(ctx, hold)
+	c.logChange(ctx, v, "release hold", err, "object", shorten(object), "session", humanize.SessionID(hold.GetSessionId()), "now", hold.GetNow())
+	if err != nil {
+		return err
+	}
+	done := result{Next: link{"Watch " + object, v.objectURL(hold.GetKind(), hold.GetName())}}
+	switch within := r.GetEndsWithin().AsDuration(); {
+	case within > 0:
+		v.Title, done.Text = "The hold is revoked", "It ends when its client gives it back, and within "+humanize.Duration(within)+" at the latest."
+	case hold.GetNow():
+		v.Title, done.Text = "The hold has ended", fencingWarning
+	default:
+		v.Title, done.Text = "The hold has ended", "No client was using it."
+	}
+	if r.GetSessionRevoked() {
+		done.Text += " The whole session was revoked, because its client cannot be told about a single hold."
+	}
+	v.Content = done
+	return nil
+}
+
+// A redrivePage asks whether to send dead letters back.
+type redrivePage struct {
+	Channel, DeadLetter link
+	From                string // the name of the dead-letter channel, for the form
+	NumDead             int64
+	DeadLetters         []deadLetterRow // the first ones
+}
+
+func (c *Console) askToRedrive(ctx context.Context, v *view) error {
+	const kind = coordv1.Kind_KIND_CHAN
+	name := v.input.Get("name")
+	r, err := c.overview.GetObject(ctx, &coordv1.GetObjectRequest{Kind: kind, Name: name})
+	if err != nil {
+		return err
+	}
+	if r.GetDeadLetters() == 0 {
+		return &problem{http.StatusNotFound, "There are no dead letters", "This channel has none, or you may not read its dead-letter channel."}
+	}
+	from := r.GetExplanation().GetDescription().GetRetryPolicy().GetDeadLetter()
+	v.Content = &redrivePage{v.objectLink(kind, name), v.objectLink(kind, from), from, r.GetDeadLetters(), v.newDeadLetterRows(r)}
+	return nil
+}
+
+func (c *Console) redrive(ctx context.Context, v *view) error {
+	name := v.input.Get("name")
+	count, err := strconv.ParseInt(v.form.Get("count"), 10, 64)
+	if err != nil || count < 1 {
+		return badInput("The number of dead letters must be 1 or more. Go back and correct it.")
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	moved, err := c.moveDeadLetters(ctx, name, v.form.Get("from"), count)
+	c.logChange(ctx, v, "send dead letters back", err, "channel", shorten(name), "moved", moved)
+	text := fmt.Sprintf("Sent back to %s: %s of %s.", shorten(name), humanize.Count(moved), humanize.Count(count))
+	if p := problemOfChange(err); p != nil {
+		if moved > 0 {
+			p.Title, p.Text = "Only a part is known to be done", text+" After that: "+p.Text
+		}
+		return p
+	}
+	if moved < count {
+		text += " The channel has no more room, or there are no more dead letters."
+	}
+	v.Title, v.Content = humanize.Plural(int(moved), "dead letter")+" sent back", result{text, link{"Watch the channel", v.objectURL(coordv1.Kind_KIND_CHAN, name)}}
+	return nil
+}
+
+// moveDeadLetters sends up to count dead letters back, in a session that it opens for this.
+func (c *Console) moveDeadLetters(ctx context.Context, channel, from string, count int64) (moved int64, err error) {
+	sessions := coordv1.NewSessionServiceClient(c.cfg.Conn)
+	opened, err := sessions.OpenSession(ctx, &coordv1.OpenSessionRequest{Who: &coordv1.Who{Name: "console of " + c.cfg.NodeName}})
+	if err != nil {
+		p := problemOf(err)
+		p.Title = "Nothing was done"
+		return 0, p
+	}
+	defer func() { _, _ = sessions.CloseSession(ctx, &coordv1.CloseSessionRequest{Lease: opened.GetLease()}) }() // or its lease ends it
+	for moved < count {
+		step := min(count-moved, primitive.MaxRedrive)
+		r, err := coordv1.NewChannelServiceClient(c.cfg.Conn).Redrive(ctx, &coordv1.RedriveRequest{
+			Lease: opened.GetLease(), RequestId: rand.Text(), Name: channel, DeadLetter: from, Count: step,
+		})
+		if moved += r.GetMoved(); err != nil || r.GetMoved() < step {
+			return moved, err
+		}
+	}
+	return moved, nil
+}

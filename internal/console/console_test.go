@@ -1,0 +1,102 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/server/apierror"
+)
+
+// The tests with a real node are in cmd/coordd, and those with a real browser in test/console.
+
+func TestNextStaysInTheConsole(t *testing.T) {
+	for next, want := range map[string]string{
+		"":                                   "/console/",
+		"/console/object?kind=lock&name=a/b": "/console/object?kind=lock&name=a%2Fb",
+		"https://example.org/console/graph":  "/console/graph",
+		"//example.org/":                     "/console/",
+		`/\example.org`:                      "/console/",
+		"/console/../debug/pprof/":           "/console/",
+		"/console/..":                        "/console/",
+		"javascript:alert(1)":                "/console/",
+		"/console/?q=\r\nSet-Cookie: a=b":    "/console/",
+	} {
+		if got := (&view{input: url.Values{"next": {next}}}).Next(); got != want {
+			t.Errorf("%q leads to %q, want %q", next, got, want)
+		}
+	}
+}
+
+func TestUnknownOutcomesAreCalledUnknown(t *testing.T) {
+	const unknown, nothing = "The outcome is unknown", "Nothing was done"
+	for _, c := range []struct {
+		err  error
+		want string
+	}{
+		{apierror.New(coordv1.Reason_REASON_UNKNOWN_OUTCOME, "the leader changed", nil), unknown},
+		{status.FromContextError(context.DeadlineExceeded).Err(), unknown},
+		{status.Error(codes.Unavailable, "the connection broke"), unknown},
+		{apierror.NoLeader("revoke", ""), nothing},
+		{apierror.New(coordv1.Reason_REASON_BUSY, "the channel is full", nil), nothing},
+		{status.Error(codes.Unimplemented, "unknown method"), nothing},
+	} {
+		if got := problemOfChange(c.err); got.Title != c.want {
+			t.Errorf("%v: got %v, want %s", c.err, got, c.want)
+		}
+	}
+}
+
+// A stream looks at the node once in each interval, and nothing does after its end. The bubble would report
+// a goroutine that stays.
+func TestStreamsAreLimitedAndEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var loads atomic.Int64
+		c := New(Config{Logger: slog.New(slog.DiscardHandler), Serving: func() error {
+			loads.Add(1)
+			return errors.New("it starts")
+		}})
+		stream := func(ctx context.Context) string {
+			w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost"+Path, http.NoBody)
+			r.Header.Set("Accept", eventStream)
+			c.ServeHTTP(w, r)
+			return w.Body.String()
+		}
+		ctx, leave := context.WithCancel(t.Context())
+		var open sync.WaitGroup
+		for range maxStreams {
+			open.Go(func() {
+				if got := stream(ctx); strings.Count(got, "event: page") != 1 || strings.Count(got, "event: same") != 2 || !strings.Contains(got, "it starts") {
+					t.Errorf("the stream is:\n%s", got)
+				}
+			})
+		}
+		time.Sleep(2*updateInterval + time.Second)
+		if got := stream(ctx); !strings.HasPrefix(got, "event: full") {
+			t.Errorf("one more stream is:\n%s", got)
+		}
+		leave()
+		open.Wait()
+		time.Sleep(time.Hour)
+		if got := loads.Load(); got != 3*maxStreams {
+			t.Errorf("pages were loaded %d times, want %d", got, 3*maxStreams)
+		}
+		c.EndStreams()
+		if got := stream(t.Context()); !strings.HasPrefix(got, "event: page") {
+			t.Errorf("after the others have left, a stream is:\n%s", got)
+		}
+	})
+}

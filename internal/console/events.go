@@ -1,0 +1,120 @@
+package console
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// This file has the event streams of pages. The events are:
+//
+//	page  the data are the new content of the element "live"
+//	same  nothing has changed; the script takes silence for a lost connection
+//	end   the user is not signed in any more
+//	full  the node has too many streams
+
+const (
+	eventStream = "text/event-stream"
+
+	updateInterval = 2 * time.Second
+
+	// Limits of the streams of a node. Each costs up to 1% of a core.
+	maxStreams          = 64
+	streamsPerPrincipal = 32
+)
+
+// serveEvents sends the content of a page whenever it has changed, until the browser leaves, the user's
+// credentials end, or the node stops.
+func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *view, p page) {
+	w.Header().Set("Content-Type", eventStream)
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold the events back
+	if first.User.Check() != nil {
+		_ = writeEvent(w, "end", nil) // the stream ends either way
+		return
+	}
+	if !c.streams.enter(first.User.Principal) {
+		_ = writeEvent(w, "full", nil)
+		return
+	}
+	defer c.streams.leave(first.User.Principal)
+	var last []byte
+	for {
+		v := *first
+		c.load(r, &v, p)
+		content, err := c.render(&v, p.template, "live")
+		switch {
+		case first.User.Check() != nil: // after the load, so that nothing is sent that is newer than the credentials
+			_ = writeEvent(w, "end", nil)
+			return
+		case err != nil:
+			c.cfg.Logger.ErrorContext(r.Context(), "the console cannot make a page", "err", err)
+		case bytes.Equal(content, last):
+			err = writeEvent(w, "same", nil)
+		default:
+			err = writeEvent(w, "page", content)
+		}
+		if err != nil {
+			return
+		}
+		last = content
+		select {
+		case <-time.After(updateInterval):
+		case <-r.Context().Done():
+			return
+		case <-c.stopping:
+			return
+		}
+	}
+}
+
+// writeEvent sends one event. Each line of data gets a field of its own, so no text in it can end the event.
+func writeEvent(w http.ResponseWriter, name string, data []byte) error {
+	event := fmt.Appendf(make([]byte, 0, len(data)+len(data)/4), "event: %s\ndata:\n", name)
+	for line := range bytes.Lines(bytes.ReplaceAll(data, []byte("\r"), []byte("\n"))) {
+		event = append(event, "data: "...)
+		event = append(event, bytes.TrimSuffix(line, []byte("\n"))...)
+		event = append(event, '\n')
+	}
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Now().Add(ioTimeout)) // a ResponseRecorder has none
+	if _, err := w.Write(append(event, '\n')); err != nil {
+		return fmt.Errorf("send event: %w", err)
+	}
+	if err := control.Flush(); err != nil {
+		return fmt.Errorf("send event: %w", err)
+	}
+	return nil
+}
+
+// A streamCounter limits the open event streams. The zero value has none.
+type streamCounter struct {
+	mu          sync.Mutex
+	total       int
+	byPrincipal map[string]int
+}
+
+// enter counts a stream, unless there are too many. Users without a principal have no limit of their own.
+func (s *streamCounter) enter(principal string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.total == maxStreams || principal != "" && s.byPrincipal[principal] == streamsPerPrincipal {
+		return false
+	}
+	if s.byPrincipal == nil {
+		s.byPrincipal = map[string]int{}
+	}
+	s.total++
+	s.byPrincipal[principal]++
+	return true
+}
+
+func (s *streamCounter) leave(principal string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total--
+	if s.byPrincipal[principal]--; s.byPrincipal[principal] == 0 {
+		delete(s.byPrincipal, principal)
+	}
+}

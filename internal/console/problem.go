@@ -1,0 +1,69 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"coordd.dev/internal/humanize"
+)
+
+// A problem is an error as a page shows it, in place of its content.
+type problem struct {
+	status int // of HTTP
+	Title  string
+	Text   string
+}
+
+func (p *problem) Error() string { return p.Title + ": " + p.Text }
+
+func badInput(format string, args ...any) *problem {
+	return &problem{http.StatusBadRequest, "The request is not valid", humanize.Sanitize(fmt.Sprintf(format, args...))}
+}
+
+// problemOf returns the problem for an error of a page, or nil for nil. The errors of the server say what to
+// do next already.
+func problemOf(err error) *problem {
+	if p, ok := errors.AsType[*problem](err); ok || err == nil {
+		return p
+	}
+	st := status.Convert(err)
+	p := &problem{http.StatusServiceUnavailable, "The node cannot answer", humanize.Sanitize(st.Message())}
+	switch st.Code() {
+	case codes.InvalidArgument:
+		p.status, p.Title = http.StatusBadRequest, "The request is not valid"
+	case codes.PermissionDenied, codes.Unauthenticated:
+		p.status, p.Title = http.StatusForbidden, "You do not have the right for this"
+	case codes.NotFound:
+		p.status, p.Title = http.StatusNotFound, "It is not there any more"
+	default:
+	}
+	return p
+}
+
+// problemOfChange is problemOf for a change. It says that nothing was done only if that is certain.
+func problemOfChange(err error) *problem {
+	p := problemOf(err)
+	if _, own := errors.AsType[*problem](err); own || err == nil {
+		return p
+	}
+	st := status.Convert(err)
+	switch code := st.Code(); {
+	case code == codes.Unimplemented:
+		p.status, p.Title, p.Text = http.StatusConflict, "Nothing was done", "The leader runs an older release, which cannot do this. Upgrade all nodes."
+	case code == codes.Unknown || code == codes.Internal || len(st.Details()) == 0: // the server's refusals have details
+		p.status, p.Title = http.StatusGatewayTimeout, "The outcome is unknown"
+		p.Text = "The change may have been made, or may still be made. Look at the present state before you try again. The node says: " + p.Text
+	case code == codes.Aborted || code == codes.FailedPrecondition:
+		p.status, p.Title = http.StatusConflict, "Nothing was done"
+	case p.status == http.StatusServiceUnavailable:
+		p.Title = "Nothing was done"
+	}
+	return p
+}
+
+// isForbidden reports whether the server refused a call for lack of a right.
+func isForbidden(err error) bool { return status.Code(err) == codes.PermissionDenied }
