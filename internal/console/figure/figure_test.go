@@ -125,7 +125,7 @@ func TestOddAnswers(t *testing.T) {
 }
 
 func BenchmarkFigures(b *testing.B) {
-	// The largest graph has 30 objects, each with a holder, four waiting clients and more.
+	// The large graph has 30 objects, each with a holder, four waiting clients and more.
 	var lines []string
 	for o := range 30 {
 		lines = append(lines, fmt.Sprintf("host-%d holds lock-%d", o/2, o))
@@ -133,8 +133,8 @@ func BenchmarkFigures(b *testing.B) {
 			lines = append(lines, fmt.Sprintf("host-%d waits lock-%d", 5+o*4+w, o))
 		}
 	}
-	largest := contention(lines...)
-	for _, o := range largest.Objects {
+	large := contention(lines...)
+	for _, o := range large.Objects {
 		o.Waiting = 100
 	}
 	typical, dense := typicalContention(), randomContention(rand.New(rand.NewPCG(1, 1)), 30, 60, 240)
@@ -145,7 +145,7 @@ func BenchmarkFigures(b *testing.B) {
 		draw func() (template.HTML, error)
 	}{
 		{"contention/typical", func() (template.HTML, error) { return Contention(typical, sampleLinks) }},
-		{"contention/largest", func() (template.HTML, error) { return Contention(largest, sampleLinks) }},
+		{"contention/large", func() (template.HTML, error) { return Contention(large, sampleLinks) }},
 		{"contention/dense", func() (template.HTML, error) { return Contention(dense, sampleLinks) }},
 		{"refused", func() (template.HTML, error) { return Refused(refused, sampleLinks) }},
 		{"timeline/typical", func() (template.HTML, error) { return Timeline(short, sampleLinks) }},

@@ -119,7 +119,7 @@ func TestRefused(t *testing.T) {
 	r.Waits[1].Wants, r.Waits[2].Holds[0] = &coordv1.Ref{}, &coordv1.Ref{}
 	r.Waits[2].Skipped = 5
 	r.Waits[0].Holds = nil
-	contains(t, drawn(t)(Refused(r, Links{})), "Refused 3m ago", ">transfer.go:41</tspan>", ">transfer.go:47</tspan>",
+	contains(t, drawn(t)(Refused(r, Links{})), ">Refused<", ">transfer.go:41</tspan>", ">transfer.go:47</tspan>",
 		"an object that you may not read", "continues through 5 more calls")
 
 	g, _ := refusedCycle(r.Waits, Links{})

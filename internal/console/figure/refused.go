@@ -9,17 +9,16 @@ import (
 )
 
 // Refused draws a deadlock that the cluster has refused as a cycle, with the lines of code that hold and wait.
-// The caption says how long ago that was. The result is empty if the deadlock has no waits.
+// It does not say when that was. The result is empty if the deadlock has no waits.
 func Refused(r *coordv1.RefusedDeadlock, links Links) (template.HTML, error) {
 	if len(r.GetWaits()) == 0 {
 		return "", nil
 	}
 	g, waits := refusedCycle(r.GetWaits(), links)
 	return render("refused", struct {
-		Ago     string
 		Waits   []cycleWait
 		Drawing drawing
-	}{humanize.Duration(r.GetAgo().AsDuration()), waits, g.draw("The cycle of the refused deadlock")})
+	}{waits, g.draw("The cycle of the refused deadlock")})
 }
 
 // A cycleWait is the sentence about one wait of a refused deadlock.
