@@ -44,6 +44,7 @@ type Entry struct {
 	Verb      string   `json:"verb,omitempty"`     // read, acquire or admin
 	Resource  string   `json:"resource,omitempty"` // kind/name
 	Method    string   `json:"method"`
+	Detail    string   `json:"detail,omitempty"` // what the method does to the resource, such as the hold that it revokes
 	Decision  Decision `json:"decision"`
 	Reason    string   `json:"reason,omitempty"`
 	Index     uint64   `json:"index"` // the log index of the change; 0 if the call changed nothing

@@ -83,7 +83,7 @@ func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	case coordv1.EndReason_END_REASON_REPLACED:
 		return "lost", "its client opened a new session"
 	case coordv1.EndReason_END_REASON_REVOKED:
-		return "lost", "an operator revoked its session"
+		return "lost", "an operator revoked it"
 	case coordv1.EndReason_END_REASON_LEFT:
 		return "released", "its client closed the session"
 	case coordv1.EndReason_END_REASON_TRANSFERRED:

@@ -40,6 +40,7 @@ type Description struct {
 // A Party is a holder of an object or a waiter for it.
 type Party struct {
 	Session       waitqueue.SessionID
+	Seq           waitqueue.Seq
 	Metadata      string
 	Note          string
 	Value         string // of a leader or candidate
@@ -58,6 +59,7 @@ type Party struct {
 	Slots         []SlotRange // of a holder
 	Key           bool        // the session is a key session; its TTL is 0 if it does not end by itself
 	Place         bool        // the key session is a place
+	Revoked       bool        // an operator has asked for the hold, and its client still has it
 }
 
 // SessionList is the result of a Sessions command.
@@ -140,6 +142,8 @@ func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Descripti
 		}
 		if h.DelayedUntil != 0 {
 			p.LockDelayLeft = int64(h.DelayedUntil - m.clock)
+		} else {
+			p.Revoked = m.isRevoked(id)
 		}
 		d.Holders = append(d.Holders, p)
 		textBytes += p.size()
@@ -179,7 +183,7 @@ func (m *Machine) newParty(id waitqueue.ID, options *waitqueue.Options, since wa
 	st, _ := m.sessions.State(id.Session)
 	o := options.Get()
 	return Party{
-		Session: id.Session, Metadata: l.Metadata, Note: o.Note, Trace: o.Trace, Age: int64(m.clock - since),
+		Session: id.Session, Seq: id.Seq, Metadata: l.Metadata, Note: o.Note, Trace: o.Trace, Age: int64(m.clock - since),
 		SinceRenewal: int64(m.clock - st.RenewedAt), TTL: l.TTL, Group: o.Group,
 		Key: l.Key != nil, Place: l.Key != nil && l.Key.Place,
 	}

@@ -29,6 +29,7 @@
 //	                        is what each package of primitives implements
 //	wait.go, grant.go       a call that waits, and how it gets what it waits for
 //	release.go              how a hold ends
+//	revoke.go               how an operator takes one hold away
 //	timers.go               objects that change because time passes
 //	sessions.go, unary.go   sessions with and without a stream
 //	kinds.go, channels.go,  ops that exist for some kinds of objects only
@@ -88,6 +89,15 @@
 // result of a once expires. Each of them has one timer. Timers fire after sessions and waits have run
 // out and before anything is granted, by time and then by object. At most MaxTimersPerEntry fire in one
 // entry. A restore keeps the time that each had left when the backup was taken.
+//
+// A9. An operator can revoke one hold, with all its objects. It is named by session and seq, so a late
+// request never concerns a later hold. The machine recalls only this hold, again after each Attach. If
+// the client still has it one TTL later, its next renewal revokes the session (rule A6). So the hold
+// ends within two TTLs and its lock-delay, or with its minimum time, and never while its client relies
+// on it. RevokeHold.Now ends the hold at once, also in its lock-delay or minimum time, and stores the
+// result Revoked for the call. Ops that were under way and need the hold are answered with Over. A
+// client without a stream learns only from renewals, so in both cases its session is revoked as well.
+// A key is revoked with its session (rule R3).
 //
 // # Rules: fencing tokens
 //
@@ -259,4 +269,7 @@
 // J11. No limiter has more tokens than its burst. Its reservations are in the order of their times.
 //
 // J12. A key session is live and has one call, which holds its lock or, for a place, waits for it.
+//
+// J13. A recalled hold belongs to a live session with a stream, which was not renewed since the
+// deadline of the recall.
 package machine

@@ -22,7 +22,8 @@ const (
 	onRetries
 	onTimes // minimum holds, and results that expire
 	onAllJobs
-	onKeys // needs version 7
+	onKeys        // needs version 7
+	onRevocations // needs version 8
 )
 
 // oneOf returns one of the values.
@@ -42,6 +43,8 @@ func (h *history) drawJobOp(s waitqueue.SessionID) machine.Op {
 	f := h.focus
 	if f == onAllJobs {
 		f = oneOf(h, onLimiters, onSemaphores, onRetries, onTimes)
+	} else if f == onRevocations {
+		f = oneOf(h, onSemaphores, onRetries, onTimes, onKeys)
 	}
 	switch {
 	case h.intn(7) == 0:

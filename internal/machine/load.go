@@ -116,6 +116,11 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 	if err := m.loadJobs(take, version); err != nil {
 		return err
 	}
+	if m.version >= VersionOfRevokeHold {
+		if err := m.sessions.RestoreRecalls(take); err != nil {
+			return fmt.Errorf("recalls: %w", err)
+		}
+	}
 	if err := m.restoreHolders(); err != nil {
 		return err
 	}

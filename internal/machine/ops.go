@@ -34,6 +34,10 @@ func (m *Machine) applyFrame(f *Frame) {
 		default:
 			id := waitqueue.ID{Session: f.Session, Seq: op.Seq}
 			m.sessions.UseSeq(id)
+			if m.isAboutTakenHold(f.Session, op) {
+				m.answer(id, waitqueue.Over, 0)
+				continue
+			}
 			m.execute(id, op)
 			m.serveRunnable()
 		}

@@ -90,7 +90,7 @@ func compareWithModel(t *testing.T, atLeast uint64, states []string, focuses ...
 
 func FuzzApply(f *testing.F) {
 	f.Add([]byte("a history is the choices it makes"))
-	for on := range byte(onKeys) {
+	for on := range byte(onRevocations) {
 		choices := make([]byte, 4_000)
 		_, _ = rand.NewChaCha8([32]byte{on}).Read(choices) // never fails
 		f.Add(append([]byte{1, on + 1}, choices...))
@@ -109,7 +109,7 @@ func FuzzApply(f *testing.F) {
 			return v % n
 		}
 		h := newHistory(t, intn, map[string]int{})
-		h.focus = focus(intn(int(onKeys) + 1))
+		h.focus = focus(intn(int(onRevocations) + 1))
 		h.run(0)
 		for range 150 {
 			if len(choices) == 0 {

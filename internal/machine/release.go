@@ -76,7 +76,10 @@ func (m *Machine) endHold(id waitqueue.ID, why Ending, how attempt) (dead bool) 
 		}
 		m.afterRelease(id, a, &h, why)
 	}
-	if h.DelayedUntil == 0 { // otherwise the call was over when the delay began
+	switch {
+	case how.revoked:
+		m.recordEnd(id, session.StoredResult{Code: waitqueue.Revoked})
+	case h.DelayedUntil == 0: // otherwise the call was over when the delay began
 		m.recordEnd(id, session.StoredResult{Code: waitqueue.Over})
 	}
 	return dead

@@ -23,6 +23,7 @@ type attempt struct {
 	reason    string // "" if the receiver gave none
 	permanent bool   // further attempts would fail too
 	unused    bool   // no program has seen the element
+	revoked   bool   // an operator has taken the hold away
 }
 
 // returnElement takes an unacknowledged element from its holder, and reports whether it has become a

@@ -73,6 +73,10 @@ func (m *Machine) resume(a *Attach) Refusal {
 	}
 	if st.Revoked {
 		m.recallHolds(a.Session)
+		return 0
+	}
+	for id := range m.sessions.RecallsOf(a.Session) {
+		m.answer(id, waitqueue.Recalled, 0)
 	}
 	return 0
 }

@@ -32,7 +32,7 @@ var update = flag.Bool("update", false, "write the answers and golden files of t
 //	call NAME ID OP      call NAME ID end      call NAME leave      [secret=NAME]
 //	read M load|range [KEY]
 //	describe KIND X      list [KIND] [prefix=P] [after=KIND:X] [max=100]
-//	endplaces NAME...
+//	endplaces NAME...      revokehold NAME SEQ KIND X [now]
 //
 // where an op of a frame is its seq and one of these, and one of a call one of these
 //

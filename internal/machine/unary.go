@@ -53,6 +53,9 @@ func (m *Machine) applyCall(c *Call) CallResult {
 	}
 	was, known := m.sessions.Request(c.Session, c.Request)
 	if c.Op.Type == OpEnd {
+		if was.Code == waitqueue.Revoked { // its client may not know yet
+			return CallResult{Code: waitqueue.Revoked}
+		}
 		m.endRequest(c, was, known)
 		return CallResult{Code: waitqueue.Done}
 	}

@@ -120,6 +120,7 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 		coordv1.OverviewService_SurveyMembers_FullMethodName,
 		coordv1.SessionService_ListSessions_FullMethodName,
 		coordv1.SessionService_RevokeSession_FullMethodName,
+		coordv1.ObjectService_RevokeHold_FullMethodName,
 	}
 	if diff := cmp.Diff(want, allowed); diff != "" {
 		t.Error(diff)

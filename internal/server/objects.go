@@ -2,10 +2,14 @@ package server
 
 import (
 	"context"
+	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/machine"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/waitqueue"
 )
 
 // objects implements coordv1.ObjectServiceServer. It runs on the leader only.
@@ -29,4 +33,42 @@ func (s *objects) DeleteObject(ctx context.Context, req *coordv1.DeleteObjectReq
 		return nil, err
 	}
 	return &coordv1.DeleteObjectResponse{}, nil
+}
+
+// RevokeHold implements coordv1.ObjectServiceServer.
+func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest) (*coordv1.RevokeHoldResponse, error) {
+	action := protocol.CallName("revoke a hold of", req.GetName())
+	on, err := protocol.ParseObject(action, req.GetKind(), req.GetName())
+	if err != nil {
+		return nil, err
+	}
+	id := waitqueue.ID{Session: waitqueue.SessionID(req.GetSessionId()), Seq: waitqueue.Seq(req.GetSeq())}
+	if id.Session == 0 || id.Seq == 0 {
+		return nil, apierror.Invalid(action + ": session_id or seq is 0; take both from a holder in the description of the object")
+	}
+	admission.SetDetail(ctx, fmt.Sprintf("session=%v seq=%d now=%t", id.Session, id.Seq, req.GetNow()))
+	if version := s.cfg.Replica.State().Version; version < machine.VersionOfRevokeHold {
+		return nil, apierror.New(coordv1.Reason_REASON_UNFIT, fmt.Sprintf(
+			"%s: the call needs version %d of the state machine, and the cluster uses %d; upgrade and start all members, or revoke the whole session",
+			action, machine.VersionOfRevokeHold, version), nil)
+	}
+	index, result, err := s.cfg.Log.Propose(ctx, machine.AppendCommand(nil, &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()}))
+	admission.SetIndex(ctx, index)
+	if err != nil {
+		return nil, apierror.CallFailed(action, s.leadership.LeaderAddress(), err)
+	}
+	switch r, _ := result.(machine.RevokeHoldResult); r.Code {
+	case waitqueue.Done:
+		return &coordv1.RevokeHoldResponse{
+			EndsWithin: protocol.Duration(r.EndsWithin), SessionRevoked: r.SessionRevoked, OtherObjects: int64(r.OtherObjects),
+		}, nil
+	case waitqueue.NotFound:
+		return nil, apierror.New(coordv1.Reason_REASON_NOT_FOUND,
+			action+": the hold has ended or never existed; describe the object to see who holds it now", nil)
+	case waitqueue.Busy:
+		return nil, apierror.New(coordv1.Reason_REASON_UNFIT,
+			action+": it is a Redis key without a TTL, whose client cannot be asked for it; end it at once with now", nil)
+	default:
+		return nil, apierror.Unexpected(action, result)
+	}
 }

@@ -39,7 +39,7 @@ func methodsByPermission() map[string]string {
 			"CondService/Signal CondService/Broadcast MapService/Update SelectService/Select SelectService/LockAll " +
 			"ChannelService/SetRetryPolicy ChannelService/Redrive LimiterService/TakeTokens LimiterService/ReserveTokens " +
 			"LimiterService/CancelReservation LimiterService/AdjustTokens",
-		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject LimiterService/SetLimiter",
+		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject ObjectService/RevokeHold LimiterService/SetLimiter",
 		"admin cluster": "SessionService/RevokeSession ClusterService/AddMember ClusterService/RemoveMember ClusterService/TransferLeader " +
 			"ClusterService/SaveSnapshot ClusterService/RestoreSnapshot ClusterService/SkipRestoreWait ClusterService/CollectDebug",
 	}

@@ -214,8 +214,8 @@ func (s *Server) closure() (changed <-chan struct{}, why error) {
 }
 
 // isAllowedWhileClosed reports whether a method may be called while the node is closed: if it only
-// reads, concerns the nodes, or revokes a session. A session that opens before a restore would
-// prevent it, and its holds could be granted to somebody else by another cluster.
+// reads, concerns the nodes, or revokes a session or a hold. A session that opens before a restore
+// would prevent it, and its holds could be granted to somebody else by another cluster.
 func (s *Server) isAllowedWhileClosed(method string) bool {
 	switch {
 	case !strings.HasPrefix(method, protocolPrefix),
@@ -223,7 +223,8 @@ func (s *Server) isAllowedWhileClosed(method string) bool {
 		return true
 	}
 	switch method {
-	case coordv1.InspectService_Watch_FullMethodName, coordv1.SessionService_RevokeSession_FullMethodName:
+	case coordv1.InspectService_Watch_FullMethodName, coordv1.SessionService_RevokeSession_FullMethodName,
+		coordv1.ObjectService_RevokeHold_FullMethodName:
 		return true
 	case coordv1.SessionService_CheckKeys_FullMethodName: // it only reads, but is the first step of a change
 		return false

@@ -25,6 +25,8 @@
 //     minimum hold that is not over.
 //   - There is one timer for each session, and at most one for each call. The timer of a lease may
 //     be early, because most renewals do not move it. All other timers are exact.
+//   - A recall belongs to a hold of a live session with a stream, and ends with that hold or when
+//     its lock-delay or minimum time begins.
 //   - Only live sessions without a stream have requests. Each call that waits or holds has one, and
 //     so has each of the last calls that ended (rule B6).
 //

@@ -33,6 +33,7 @@ type Table struct {
 	states  cow.Table[sessionKey, State]
 	holds   cow.Table[waitqueue.ID, Hold]
 	results cow.Table[waitqueue.ID, StoredResult]
+	recalls cow.Table[waitqueue.ID, recall]
 	lastID  waitqueue.SessionID
 	cache   []cachedState // a write-back cache of states; see load
 
@@ -60,6 +61,7 @@ func NewTable() Table {
 		states:  cow.NewTable[sessionKey, State](),
 		holds:   cow.NewTable[waitqueue.ID, Hold](),
 		results: cow.NewTable[waitqueue.ID, StoredResult](),
+		recalls: cow.NewTable[waitqueue.ID, recall](),
 		timers:  cow.NewIndex[timer, struct{}](),
 		keys:    newKeyIndex(),
 		cache:   make([]cachedState, cacheSize),
@@ -224,6 +226,9 @@ func (t *Table) UpdateHold(id waitqueue.ID, h Hold) {
 	if _, had := t.holds.Put(id, h); !had {
 		panic("session: the call has no hold")
 	}
+	if h.DelayedUntil != 0 {
+		t.endRecall(id)
+	}
 }
 
 // RemoveHold removes the hold of a call. ok is false if the call holds nothing.
@@ -231,6 +236,7 @@ func (t *Table) RemoveHold(id waitqueue.ID) (Hold, bool) {
 	h, ok := t.holds.Delete(id)
 	if ok {
 		t.addOpenCalls(id, -1)
+		t.endRecall(id)
 	}
 	return h, ok
 }

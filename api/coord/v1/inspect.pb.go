@@ -34,7 +34,7 @@ const (
 	EndReason_END_REASON_EXPIRED EndReason = 2
 	// Its client lost the session and opened another one.
 	EndReason_END_REASON_REPLACED EndReason = 3
-	// An operator revoked its session.
+	// An operator revoked the hold or its session.
 	EndReason_END_REASON_REVOKED EndReason = 4
 	// Its client closed the session.
 	EndReason_END_REASON_LEFT EndReason = 5

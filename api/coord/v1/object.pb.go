@@ -205,12 +205,16 @@ func (x *RevokeHoldRequest) GetNow() bool {
 
 type RevokeHoldResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The hold ends within this time. It is 0 if the hold has ended.
+	// The hold ends within this time on the cluster's clock, which stops while there is no leader. It is 0
+	// if the hold has ended.
 	EndsWithin *durationpb.Duration `protobuf:"bytes,1,opt,name=ends_within,json=endsWithin,proto3" json:"ends_within,omitempty"`
-	// The whole session was revoked, because its client cannot be told about a single hold.
+	// The whole session is revoked. That is always so if it has no stream, because its client cannot be
+	// told about a single hold.
 	SessionRevoked bool `protobuf:"varint,2,opt,name=session_revoked,json=sessionRevoked,proto3" json:"session_revoked,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The number of other objects that were acquired in the same call, as by LockAll. They are freed too.
+	OtherObjects  int64 `protobuf:"varint,3,opt,name=other_objects,json=otherObjects,proto3" json:"other_objects,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RevokeHoldResponse) Reset() {
@@ -257,6 +261,13 @@ func (x *RevokeHoldResponse) GetSessionRevoked() bool {
 	return false
 }
 
+func (x *RevokeHoldResponse) GetOtherObjects() int64 {
+	if x != nil {
+		return x.OtherObjects
+	}
+	return 0
+}
+
 var File_coord_v1_object_proto protoreflect.FileDescriptor
 
 const file_coord_v1_object_proto_rawDesc = "" +
@@ -275,11 +286,12 @@ const file_coord_v1_object_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18\x03 \x01(\x04R\tsessionId\x12\x10\n" +
 	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
-	"\x03now\x18\x05 \x01(\bR\x03now\"y\n" +
+	"\x03now\x18\x05 \x01(\bR\x03now\"\x9e\x01\n" +
 	"\x12RevokeHoldResponse\x12:\n" +
 	"\vends_within\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"endsWithin\x12'\n" +
-	"\x0fsession_revoked\x18\x02 \x01(\bR\x0esessionRevoked2\xb1\x01\n" +
+	"\x0fsession_revoked\x18\x02 \x01(\bR\x0esessionRevoked\x12#\n" +
+	"\rother_objects\x18\x03 \x01(\x03R\fotherObjects2\xb1\x01\n" +
 	"\rObjectService\x12R\n" +
 	"\fDeleteObject\x12\x1d.coord.v1.DeleteObjectRequest\x1a\x1e.coord.v1.DeleteObjectResponse\"\x03\x90\x02\x02\x12L\n" +
 	"\n" +

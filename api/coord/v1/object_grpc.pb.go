@@ -35,9 +35,11 @@ type ObjectServiceClient interface {
 	// cut short. The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
 	DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (*DeleteObjectResponse, error)
 	// RevokeHold takes one hold away from its client. It needs no session. The client is asked to give the
-	// hold back; if it does not, its session ends. With now, the hold ends immediately, while its client
-	// may still be working; only fencing tokens protect the data then. The error is NOT_FOUND if the hold
-	// has ended already.
+	// hold back; if it still has it after one TTL, its session is revoked. With now, the hold ends
+	// immediately, also in its lock_delay or min_hold, while its client may still be working; only fencing
+	// tokens protect the data then. The error is NOT_FOUND if the hold has ended already, also through an
+	// earlier try of this call. It is UNFIT for a Redis key without a TTL unless now is set, and until the
+	// cluster uses version 8.
 	RevokeHold(ctx context.Context, in *RevokeHoldRequest, opts ...grpc.CallOption) (*RevokeHoldResponse, error)
 }
 
@@ -81,9 +83,11 @@ type ObjectServiceServer interface {
 	// cut short. The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
 	DeleteObject(context.Context, *DeleteObjectRequest) (*DeleteObjectResponse, error)
 	// RevokeHold takes one hold away from its client. It needs no session. The client is asked to give the
-	// hold back; if it does not, its session ends. With now, the hold ends immediately, while its client
-	// may still be working; only fencing tokens protect the data then. The error is NOT_FOUND if the hold
-	// has ended already.
+	// hold back; if it still has it after one TTL, its session is revoked. With now, the hold ends
+	// immediately, also in its lock_delay or min_hold, while its client may still be working; only fencing
+	// tokens protect the data then. The error is NOT_FOUND if the hold has ended already, also through an
+	// earlier try of this call. It is UNFIT for a Redis key without a TTL unless now is set, and until the
+	// cluster uses version 8.
 	RevokeHold(context.Context, *RevokeHoldRequest) (*RevokeHoldResponse, error)
 	mustEmbedUnimplementedObjectServiceServer()
 }

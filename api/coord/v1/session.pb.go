@@ -60,7 +60,7 @@ const (
 	Reason_REASON_TIMED_OUT Reason = 13
 	// The object has another limit, capacity or codec, which metadata "value" or "codec" contains.
 	Reason_REASON_MISMATCH Reason = 14
-	// The call with this request id has ended: it was cancelled, or its hold was released.
+	// The call with this request id has ended: it was cancelled, or its hold was released or revoked.
 	Reason_REASON_CALL_OVER Reason = 15
 	// The channel is closed. With several arms, metadata "arm" is the number of the arm.
 	Reason_REASON_CLOSED Reason = 16
@@ -621,8 +621,8 @@ const (
 	Code_CODE_TIMED_OUT Code = 10
 	// An operator wants the hold back. This is not final.
 	Code_CODE_RECALLED Code = 11
-	// An operator revoked the hold. Servers do not send this code: the stream ends when the whole
-	// session is revoked.
+	// An operator has taken the hold away, and the session continues. Acknowledge it like a stored result.
+	// Later ops that need the hold are answered with OVER.
 	Code_CODE_REVOKED Code = 12
 	// The wait ended with its session. Servers do not send this code.
 	Code_CODE_ENDED Code = 13

@@ -191,7 +191,7 @@ func (c *Controller) record(caller *Caller, method string, n Permission, d audit
 	}
 	e := audit.Entry{
 		Principal: caller.identity.Principal, Address: caller.address, Via: caller.via, Method: method,
-		Decision: d, Reason: protocol.Clip(why, maxReasonBytes), Index: index,
+		Decision: d, Reason: protocol.Clip(why, maxReasonBytes), Detail: caller.detail, Index: index,
 	}
 	if n.verb != 0 {
 		e.Verb = n.verb.String()
@@ -224,7 +224,8 @@ type Caller struct {
 	via      string // the node that forwarded the call, or ""
 	isNode   bool   // see WithNodeCaller
 
-	index atomic.Uint64 // of the log entry that the call made; 0 if none
+	index  atomic.Uint64 // of the log entry that the call made; 0 if none
+	detail string        // see SetDetail
 }
 
 type callerKey struct{}
@@ -248,6 +249,14 @@ func principalOf(ctx context.Context) string {
 func SetIndex(ctx context.Context, index uint64) {
 	if caller := CallerOf(ctx); caller != nil {
 		caller.index.Store(index)
+	}
+}
+
+// SetDetail notes for the audit log what a call does to its resource. Only the handler of a call
+// without a stream may call it.
+func SetDetail(ctx context.Context, detail string) {
+	if caller := CallerOf(ctx); caller != nil {
+		caller.detail = detail
 	}
 }
 

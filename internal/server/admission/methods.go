@@ -216,6 +216,7 @@ func objectMethods() map[string]MethodRule {
 		coordv1.SelectService_LockAll_FullMethodName: eachArm(),
 
 		coordv1.ObjectService_DeleteObject_FullMethodName: objectOfKind(rights.Admin),
+		coordv1.ObjectService_RevokeHold_FullMethodName:   objectOfKind(rights.Admin),
 
 		coordv1.InspectService_ListObjects_FullMethodName:    fromRequest(listPermissions),
 		coordv1.InspectService_DescribeObject_FullMethodName: objectOfKind(rights.Read),

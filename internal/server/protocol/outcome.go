@@ -213,6 +213,8 @@ func EncodeParty(p *machine.Party) *coordv1.Party {
 		Slots:     encodeSlotRanges(p.Slots),
 		Redis:     p.Key,
 		Polling:   p.Place,
+		Seq:       uint64(p.Seq),
+		Revoked:   p.Revoked,
 	}
 }
 

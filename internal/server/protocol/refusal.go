@@ -60,6 +60,9 @@ func explain(op *machine.Op, o *Outcome, stored func(waitqueue.Object) waitqueue
 	case waitqueue.Over:
 		const why = "the call with this request_id has ended: its hold was released or its wait canceled; ask again"
 		return explanation{reason: coordv1.Reason_REASON_CALL_OVER, text: why}
+	case waitqueue.Revoked:
+		const why = "an operator has taken the hold away, and another client may have had the object since; ask again in a new session"
+		return explanation{reason: coordv1.Reason_REASON_CALL_OVER, text: why}
 	case waitqueue.Invalid:
 		return explanation{coordv1.Reason_REASON_INVALID, invalidText(op, o.Value), value, nil}
 	case waitqueue.NotFound:

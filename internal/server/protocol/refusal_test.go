@@ -102,8 +102,8 @@ func checkDetails(t *testing.T, name string, st *status.Status, waiters int) {
 // except for a closed channel and a wait group that was cut short, where that does not help.
 func TestReasonsOfOutcomes(t *testing.T) {
 	want := map[waitqueue.Code]coordv1.Reason{
-		waitqueue.Busy:      coordv1.Reason_REASON_BUSY,
-		waitqueue.Over:      coordv1.Reason_REASON_CALL_OVER,
+		waitqueue.Busy: coordv1.Reason_REASON_BUSY,
+		waitqueue.Over: coordv1.Reason_REASON_CALL_OVER, waitqueue.Revoked: coordv1.Reason_REASON_CALL_OVER,
 		waitqueue.Invalid:   coordv1.Reason_REASON_INVALID,
 		waitqueue.Mismatch:  coordv1.Reason_REASON_MISMATCH,
 		waitqueue.Limit:     coordv1.Reason_REASON_LIMIT,
