@@ -47,7 +47,7 @@ func argumentSources() map[string][]nameSource {
 		"describe": {kindNames, namesOfKind}, "delete": {kindNames, namesOfKind}, "explain": {kindsAndNames, namesOfKind},
 		"session revoke": {sessionNames},
 		"member rm":      {memberNames}, "member replace": {memberNames}, "member transfer": {memberNames}, "member add": {},
-		"bench": {}, "status": {}, "version": {}, "session ls": {}, "member ls": {}, "snapshot skip-wait": {},
+		"bench": {}, "status": {}, "top": {}, "version": {}, "session ls": {}, "member ls": {}, "snapshot skip-wait": {},
 	}
 }
 

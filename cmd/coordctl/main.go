@@ -115,7 +115,7 @@ Exit codes of all other commands:
 	root.AddCommand(a.lockCommand(), a.semCommand(), a.limitCommand(), a.electCommand(), a.onceCommand(), a.cronCommand(),
 		a.sendCommand(), a.recvCommand(), a.closeCommand(), a.retryPolicyCommand(), a.redriveCommand(),
 		a.waitGroupCommand(), a.mapCommand(), a.deleteCommand(),
-		a.getCommand(), a.describeCommand(), a.explainCommand(), a.statusCommand(), a.debugCommand(), a.benchCommand(), a.sessionCommand(),
+		a.getCommand(), a.describeCommand(), a.explainCommand(), a.topCommand(), a.statusCommand(), a.debugCommand(), a.benchCommand(), a.sessionCommand(),
 		a.memberCommand(), a.snapshotCommand(), a.certCommand(), a.tokenCommand(), a.versionCommand(), a.manCommand())
 	addSynonyms(root)
 	groupCommands(root)

@@ -1,0 +1,163 @@
+package top
+
+import (
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// A subject is what a row stands for. The keys act on the subject of the selected row.
+type subject struct {
+	id    string // identifies the row from one read to the next
+	opens view   // with Enter; zero: nothing
+
+	kind coordv1.Kind
+	name string
+
+	session uint64 // that can be revoked; zero: none
+	client  string // of the session
+
+	hold *coordv1.Party // that can be released
+
+	deadLetter  string // the channel with the object's dead letters
+	deadLetters int64
+}
+
+// A row is a line of a page. It can be selected if it has a subject.
+type row struct {
+	line
+	subject *subject
+}
+
+// A page is a view, laid out for one width.
+type page struct {
+	layout
+	rows  []row
+	fixed int      // the number of rows at the top that do not scroll
+	total int64    // the length of the list of which the page has a part
+	about *subject // what the whole page stands for, if anything
+}
+
+// newPage returns the view of a snapshot.
+func newPage(s *snapshot, l layout) *page {
+	p := &page{layout: l}
+	if s.refusal != nil && s.query.view != viewSession {
+		p.refusal(s)
+		return p
+	}
+	switch s.query.view {
+	case viewObjects:
+		p.objects(s)
+	case viewWaits:
+		p.waits(s)
+	case viewLimiters:
+		p.limiters(s)
+	case viewQueues:
+		p.queues(s)
+	case viewSessions:
+		p.sessions(s)
+	case viewMembers:
+		p.members(s)
+	case viewActivity:
+		p.activity(s)
+	case viewObject:
+		p.object(s)
+	case viewSession:
+		p.session(s)
+	}
+	return p
+}
+
+// print adds a text, in as many rows as it needs.
+func (p *page) print(st style, text string) { p.item(st, nil, text) }
+
+// item is print for a text that can be selected.
+func (p *page) item(st style, about *subject, text string) {
+	for _, s := range p.wrap(text) {
+		p.rows = append(p.rows, row{line{s, st}, about})
+		about = nil
+	}
+}
+
+// heading begins a section.
+func (p *page) heading(text string) {
+	if len(p.rows) > 0 {
+		p.print(stylePlain, "")
+	}
+	p.print(styleHeading, text)
+}
+
+// A tableRow is a row before the widths of the columns are known.
+type tableRow struct {
+	cells   []string
+	style   style
+	subject *subject
+}
+
+// addTable adds a table, unless it is empty.
+func (p *page) addTable(columns []column, rows []tableRow) {
+	if len(rows) == 0 {
+		return
+	}
+	cells := make([][]string, len(rows))
+	for i, r := range rows {
+		cells[i] = r.cells
+	}
+	lines := p.table(columns, cells)
+	p.rows = append(p.rows, row{line: line{lines[0], styleHeading}})
+	for i, r := range rows {
+		p.rows = append(p.rows, row{line{lines[i+1], r.style}, r.subject})
+	}
+}
+
+// addList adds the one table of a page. All rows up to its titles stay in place.
+func (p *page) addList(columns []column, rows []tableRow) {
+	p.addTable(columns, rows)
+	p.fixed = len(p.rows) - len(rows)
+}
+
+// listTitle says how long a list is, what selects its rows, and which of them the page has.
+func listTitle(q query, noun string, shown int, total int64) string {
+	s := plural(total, noun)
+	if q.prefix != "" && q.view != viewSessions {
+		s += " in " + quote(q.prefix+"*")
+	}
+	if q.search != "" {
+		s += fmt.Sprintf(" with %q", q.search)
+	}
+	return capitalize(s) + rangeText(q, shown, total)
+}
+
+// rangeText names the rows of a page, unless the page has all.
+func rangeText(q query, shown int, total int64) string {
+	if shown == 0 || int64(shown) == total {
+		return ""
+	}
+	return fmt.Sprintf(" (%s to %s shown)", humanize.Count(q.offset+1), humanize.Count(q.offset+int64(shown)))
+}
+
+func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
+
+// refusal says why a view is missing, and what the user can do.
+func (p *page) refusal(s *snapshot) {
+	reason := status.Convert(s.refusal).Message()
+	if method, rest, ok := strings.Cut(reason, ": "); ok && !strings.Contains(method, " ") {
+		reason = rest
+	}
+	switch {
+	case s.tooOld():
+		p.print(styleWarning, "This node is too old for coordctl top. Upgrade the nodes; coordctl status shows their versions.")
+	case status.Code(s.refusal) != codes.PermissionDenied:
+		p.print(styleWarning, "The node refused this view: "+reason)
+	default:
+		p.print(styleWarning, "Forbidden: "+reason)
+		if v := s.query.view; v == viewObjects || v == viewWaits {
+			p.print(stylePlain, "If you may read only some objects, name them: coordctl top --kind lock 'deploy/*'")
+		}
+	}
+}

@@ -1,0 +1,167 @@
+package top
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// A verb is a kind of action.
+type verb int
+
+const (
+	verbRevoke verb = iota + 1
+	verbRelease
+	verbRedrive
+)
+
+// A question asks whether to carry out an action, and is that action after the answer.
+type question struct {
+	verb    verb
+	subject subject // a copy, which no later read changes
+	now     bool    // end the session or the hold without waiting for its client
+	// ends says what a session holds and waits for. A revocation cannot be confirmed until it is read.
+	ends []string
+}
+
+func (q *question) complete() bool { return q.verb != verbRevoke || q.ends != nil }
+
+// name names the action in messages about it.
+func (q *question) name() string {
+	s := &q.subject
+	switch q.verb {
+	case verbRevoke:
+		return "revoke session " + humanize.SessionID(s.session)
+	case verbRelease:
+		return "release " + objectName(s.kind, s.name)
+	default:
+		return "send " + plural(s.deadLetters, "dead letter") + " back to " + objectName(s.kind, s.name)
+	}
+}
+
+const fencingWarning = "Its client may still be working; only fencing tokens protect the data then."
+
+// page returns the question with its consequences.
+func (q *question) page(l layout) *page {
+	p, s := &page{layout: l}, &q.subject
+	p.print(styleDanger, capitalize(q.name())+when(q.now, " AT ONCE")+"?")
+	var text []string
+	switch q.verb {
+	case verbRevoke:
+		text = append([]string{when(s.client != "", "Client: "+s.client), "All its holds and waits end with it."}, q.ends...)
+		if !q.complete() {
+			text = append(text, "Reading what it holds and waits for...")
+		}
+	case verbRelease:
+		text = []string{
+			"Holder: " + partyText(s.hold),
+			fmt.Sprintf("Held for %s in session %s%s.", duration(s.hold.GetFor()), humanize.SessionID(s.session),
+				when(s.hold.GetToken() != 0, fmt.Sprint(", with token ", s.hold.GetToken()))),
+			"This hold ends, and never a later one. If the client locked several names in one call, it loses all of them.",
+		}
+	case verbRedrive:
+		text = []string{"They leave " + objectName(s.kind, s.deadLetter) + " and begin again with their first attempt. No more than this number are sent."}
+	}
+	for _, t := range text {
+		if t != "" {
+			p.print(stylePlain, t)
+		}
+	}
+	if effect := q.effect(); effect != "" {
+		p.print(stylePlain, "")
+		p.print(styleWarning, effect)
+	}
+	return p
+}
+
+// effect says when a revocation or a release takes effect, and what it risks.
+func (q *question) effect() string {
+	const withoutStream = "it has no stream and so cannot be told about a single hold."
+	hold := q.subject.hold
+	switch {
+	case q.verb == verbRedrive:
+		return ""
+	case q.verb == verbRevoke && q.now:
+		return "The session ends at once. " + fencingWarning
+	case q.verb == verbRevoke:
+		return "The client cannot renew its lease, so the session ends with the lease at the latest. A Redis key without a TTL stays unless you end it at once."
+	case q.now:
+		return "The hold ends at once. " + fencingWarning + when(!hold.GetRedis(), " The client's whole session is revoked if "+withoutStream)
+	case hold.GetDelayed() != nil:
+		return "The hold only stays for its lock-delay or minimum hold. Nothing changes unless you end it at once."
+	case hold.GetRedis():
+		return "The Redis client is not told, but cannot extend its key. A key without a TTL stays unless you end it at once."
+	}
+	return "The client is asked to give the hold back. Its whole session is revoked if it has not done that within " +
+		duration(hold.GetTtl()) + ", or if " + withoutStream
+}
+
+// An outcome is how an action ended.
+type outcome struct {
+	text string // for the user
+	err  error
+}
+
+// carryOut does what the question asked.
+func (q *question) carryOut(ctx context.Context, cluster Cluster) outcome {
+	var done string // what is known to have happened
+	var err error
+	switch q.verb {
+	case verbRevoke:
+		done, err = q.revoke(ctx, cluster)
+	case verbRelease:
+		done, err = q.release(ctx, cluster)
+	case verbRedrive:
+		var moved int64
+		moved, err = cluster.Redrive(ctx, q.subject.name, q.subject.deadLetter, q.subject.deadLetters)
+		done = when(err == nil || moved > 0, capitalize(plural(moved, "dead letter"))+" sent back to "+quote(q.subject.name)+".")
+	}
+	switch {
+	case err == nil:
+		return outcome{text: done}
+	case errors.Is(err, ErrUnknown):
+		return outcome{fmt.Sprintf("UNKNOWN OUTCOME of %q: it may have happened or not. Check before you repeat it. (%v) %s", q.name(), err, done), err}
+	}
+	return outcome{fmt.Sprintf("FAILED to %s: %v. %s", q.name(), err, done), err}
+}
+
+func (q *question) revoke(ctx context.Context, cluster Cluster) (string, error) {
+	err := cluster.Change(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		_, err := coordv1.NewSessionServiceClient(conn).RevokeSession(ctx, &coordv1.RevokeSessionRequest{SessionId: q.subject.session, Now: q.now})
+		return err
+	})
+	session := "Session " + humanize.SessionID(q.subject.session)
+	switch {
+	case err != nil:
+		return "", err
+	case q.now:
+		return session + " has ended.", nil
+	}
+	return session + " is revoked, and ends with its lease at the latest.", nil
+}
+
+func (q *question) release(ctx context.Context, cluster Cluster) (string, error) {
+	s := &q.subject
+	var r *coordv1.RevokeHoldResponse
+	err := cluster.Change(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		r, err = coordv1.NewObjectServiceClient(conn).RevokeHold(ctx, &coordv1.RevokeHoldRequest{
+			Kind: s.kind, Name: s.name, SessionId: s.hold.GetSessionId(), Seq: s.hold.GetSeq(), Now: q.now,
+		})
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	ends := " has ended."
+	if r.GetEndsWithin().AsDuration() > 0 {
+		ends = " ends within " + duration(r.GetEndsWithin()) + "."
+	}
+	return "The hold of " + objectName(s.kind, s.name) + ends +
+		when(r.GetOtherObjects() > 0, " That includes "+plural(r.GetOtherObjects(), "other object")+" of the same call.") +
+		when(r.GetSessionRevoked(), " Its whole session is revoked."), nil
+}

@@ -1,0 +1,163 @@
+package top
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+// A view is one kind of page. Those up to viewActivity are the tabs, and their values are their keys.
+type view int
+
+const (
+	viewObjects view = iota + 1
+	viewWaits
+	viewLimiters
+	viewQueues
+	viewSessions
+	viewMembers
+	viewActivity
+	viewObject
+	viewSession
+)
+
+func (v view) String() string {
+	return [...]string{"", "Objects", "Waits", "Limiters", "Queues", "Sessions", "Members", "Activity", "Object", "Session"}[v]
+}
+
+func (v view) searchable() bool {
+	return v == viewObjects || v == viewLimiters || v == viewQueues || v == viewSessions
+}
+
+// A query says what to read. Equal queries have the same page.
+type query struct {
+	view          view
+	kind          coordv1.Kind
+	prefix        string
+	name          string // for viewObject
+	session       uint64 // for viewSession
+	search        string
+	offset, limit int64 // of the list, or of the queue of an object
+}
+
+// pageSize is the number of rows that one read fetches, which is the most that GetObject allows.
+const pageSize = 100
+
+// newQuery returns the first page of a view of the objects that c selects.
+func (c *Config) newQuery(v view) query {
+	q := query{view: v, kind: c.Kind, prefix: c.Prefix, limit: pageSize}
+	switch v {
+	case viewLimiters:
+		q.kind = coordv1.Kind_KIND_LIMITER
+	case viewQueues:
+		q.kind = coordv1.Kind_KIND_CHAN
+	default:
+	}
+	return q
+}
+
+// A snapshot is what one node answered to a query. Only the fields of its view are set.
+type snapshot struct {
+	query   query
+	status  *coordv1.StatusResponse
+	refusal error // why the view, or a part of it, is missing
+
+	objects    *coordv1.SearchObjectsResponse
+	object     *coordv1.GetObjectResponse
+	sessions   *coordv1.SearchSessionsResponse
+	contention *coordv1.GetContentionResponse
+	members    *coordv1.SurveyMembersResponse
+	activity   *coordv1.GetActivityResponse
+}
+
+func (s *snapshot) tooOld() bool { return status.Code(s.refusal) == codes.Unimplemented }
+
+// current reports whether the node follows a leader, so that its state is that of the cluster.
+func (s *snapshot) current() bool { return s.status.GetLeaderId() != "" && s.status.GetReady() }
+
+// read answers a query. It prefers a node that has the views and is current. If there is none, it
+// returns the answer of the node that has applied most of the log.
+func read(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
+	var best *snapshot
+	err := cluster.Read(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		s, err := readNode(ctx, conn, q)
+		switch {
+		case err != nil:
+			return err
+		case s.current() && !s.tooOld():
+			best = s
+			return nil
+		case best == nil, best.tooOld(), !s.tooOld() && s.status.GetAppliedIndex() > best.status.GetAppliedIndex():
+			best = s
+		}
+		return status.Error(codes.Unavailable, "another node may know more")
+	})
+	if best == nil {
+		return nil, err
+	}
+	cluster.Discover(best.status)
+	return best, nil
+}
+
+// readFirst is the first read of a run, which ends if there is nothing to show.
+func readFirst(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
+	s, err := read(ctx, cluster, q)
+	if err == nil && s.tooOld() { // the other members are known now, and may have been upgraded
+		s, err = read(ctx, cluster, q)
+	}
+	if err == nil && s.tooOld() {
+		return nil, ErrTooOld
+	}
+	return s, err
+}
+
+func readNode(ctx context.Context, conn grpc.ClientConnInterface, q query) (*snapshot, error) {
+	state, err := coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	s := &snapshot{query: q, status: state}
+	if err := s.fill(ctx, coordv1.NewOverviewServiceClient(conn)); isRefusal(err) {
+		s.refusal = err
+	} else if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// isRefusal reports whether an error concerns one view, while the node works.
+func isRefusal(err error) bool {
+	code := status.Code(err)
+	return code == codes.PermissionDenied || code == codes.Unimplemented || code == codes.InvalidArgument
+}
+
+func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient) (err error) {
+	q := s.query
+	offset, limit := int32(q.offset), int32(q.limit) //nolint:gosec // no list in memory has that many rows
+	search := &coordv1.SearchObjectsRequest{Kind: q.kind, Prefix: q.prefix, Contains: q.search, SessionId: q.session, Offset: offset, Limit: limit}
+	switch q.view {
+	case viewObjects, viewLimiters, viewQueues:
+		s.objects, err = node.SearchObjects(ctx, search)
+	case viewObject:
+		s.object, err = node.GetObject(ctx, &coordv1.GetObjectRequest{Kind: q.kind, Name: q.name, WaiterOffset: offset, WaiterLimit: limit})
+	case viewWaits:
+		s.contention, err = node.GetContention(ctx, &coordv1.GetContentionRequest{Kind: q.kind, Prefix: q.prefix})
+	case viewSessions:
+		s.sessions, err = node.SearchSessions(ctx, &coordv1.SearchSessionsRequest{Contains: q.search, Offset: offset, Limit: limit})
+	case viewSession: // the user may have the right to only one of the two parts
+		s.sessions, s.refusal = node.SearchSessions(ctx, &coordv1.SearchSessionsRequest{SessionId: q.session})
+		if s.refusal != nil && !isRefusal(s.refusal) {
+			return s.refusal
+		}
+		s.objects, err = node.SearchObjects(ctx, search)
+	case viewMembers:
+		s.members, err = node.SurveyMembers(ctx, &coordv1.SurveyMembersRequest{})
+	case viewActivity:
+		s.activity, err = node.GetActivity(ctx, &coordv1.GetActivityRequest{})
+	}
+	return err
+}

@@ -1,0 +1,291 @@
+package top
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/gdamore/tcell/v3"
+	"github.com/gdamore/tcell/v3/color"
+	"golang.org/x/sys/unix"
+)
+
+// A SignalError is returned by Run after Ctrl-C or a signal that ends a program.
+type SignalError struct{ Signal syscall.Signal }
+
+func (e *SignalError) Error() string { return "ended by signal: " + e.Signal.String() }
+
+// Run shows the views in the terminal of the process until the user quits or ctx ends, and then restores
+// the terminal. If the first read fails, it returns ErrTooOld or the error of Cluster.Read without touching
+// the terminal. If an action is still under way at the end, Run cancels it, and returns the text of its
+// outcome for the caller to print.
+func Run(ctx context.Context, c Config) (lastAction string, err error) {
+	first, err := readFirst(ctx, c.Cluster, c.newQuery(viewObjects))
+	if err != nil {
+		return "", err
+	}
+	t := &terminal{
+		model:   newModel(c, first, time.Now()),
+		signals: make(chan os.Signal, 8), reads: make(chan readResult, 1), outcomes: make(chan outcome, 1),
+	}
+	signal.Notify(t.signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGTSTP, syscall.SIGCONT)
+	defer signal.Stop(t.signals)
+	if t.screen, err = openScreen(); err != nil {
+		return "", fmt.Errorf("open the terminal: %w", err)
+	}
+	defer t.screen.Fini() // after a panic
+
+	ctx, cancel := context.WithCancel(ctx)
+	err = t.loop(ctx)
+	t.screen.Fini()
+	cancel()
+	t.calls.Wait()
+	if t.model.acting != nil {
+		lastAction = layout{ascii: c.ASCII}.clean((<-t.outcomes).text)
+	}
+	return lastAction, err
+}
+
+// openScreen switches to the alternate screen. It sends no query, because the answer may take long over
+// ssh, or arrive in the shell after a short run.
+func openScreen() (tcell.Screen, error) {
+	tty, err := tcell.NewDevTty()
+	if err != nil { // su -c leaves a command without a controlling terminal
+		if tty, err = tcell.NewStdIoTty(); err != nil {
+			return nil, err
+		}
+	}
+	tcell.SetEncodingFallback(tcell.EncodingFallbackASCII)
+	screen, err := tcell.NewTerminfoScreenFromTty(tty, tcell.OptNegotiation(false))
+	if err != nil {
+		return nil, err
+	}
+	if err := screen.Init(); err != nil {
+		return nil, err
+	}
+	screen.EnablePaste()
+	return screen, nil
+}
+
+// A terminal connects a model to the screen, the signals and the cluster. Only loop uses the model.
+type terminal struct {
+	model  *model
+	screen tcell.Screen
+	shown  []line // the last frame; nil: the screen must be drawn
+
+	signals  chan os.Signal
+	reads    chan readResult // has room for the one read that is under way
+	outcomes chan outcome    // has room for the one action that is under way
+	calls    sync.WaitGroup
+
+	pasting   bool // the keys come from the clipboard, and must not start or confirm an action
+	suspended bool // the shell has the terminal
+	stopping  bool // SIGSTOP is sent, and SIGCONT has not arrived
+}
+
+type readResult struct {
+	query    query
+	snapshot *snapshot
+	err      error
+}
+
+func (t *terminal) loop(ctx context.Context) error {
+	m := t.model
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		m.now = time.Now()
+		if err := t.update(ctx); err != nil {
+			return err
+		}
+		wake := time.Second // ages in the header count seconds
+		if until := m.nextAt.Sub(m.now); until > 0 {
+			wake = min(wake, until)
+		}
+		timer.Reset(wake)
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-timer.C:
+		case r := <-t.reads:
+			m.now = time.Now()
+			m.finishRead(r.query, r.snapshot, r.err)
+		case o := <-t.outcomes:
+			m.finishAction(o)
+		case sig := <-t.signals:
+			if err := t.handleSignal(sig); err != nil {
+				return err
+			}
+		case event := <-t.screen.EventQ():
+			if quit, err := t.handleEvent(ctx, event); quit {
+				return err
+			}
+		}
+	}
+}
+
+// update starts the read that is due, and draws the screen.
+func (t *terminal) update(ctx context.Context) error {
+	if t.suspended {
+		if t.stopping || !inForeground() {
+			return nil
+		}
+		if err := t.screen.Resume(); err != nil {
+			return fmt.Errorf("take the terminal back: %w", err)
+		}
+		t.suspended, t.shown = false, nil
+	}
+	m := t.model
+	if q, due := m.startRead(); due {
+		cluster := m.config.Cluster
+		t.calls.Go(func() {
+			s, err := read(ctx, cluster, q)
+			t.reads <- readResult{q, s, err}
+		})
+	}
+	m.width, m.height = t.screen.Size()
+	if len(t.screen.EventQ()) == 0 || m.question != nil { // a slow link gets no frames that are outdated already
+		t.draw(m.frame())
+	}
+	return nil
+}
+
+// draw shows a frame. tcell sends only the cells that differ from the last one.
+func (t *terminal) draw(frame []line) {
+	if slices.Equal(frame, t.shown) {
+		return
+	}
+	t.shown = frame
+	for y, l := range frame {
+		st, x := cellStyle(l.style), 0
+		for rest, width := l.text, 1; rest != "" && width > 0; x += width {
+			rest, width = t.screen.Put(x, y, rest, st)
+		}
+		if l.style != styleSelected {
+			st = tcell.StyleDefault
+		}
+		for ; x < t.model.width; x++ {
+			t.screen.Put(x, y, " ", st)
+		}
+	}
+	t.screen.Show()
+}
+
+// cellStyle uses the first colours of the palette, which the user's theme has made readable. tcell leaves
+// them out if NO_COLOR is set.
+func cellStyle(s style) tcell.Style {
+	switch s {
+	case styleHeading:
+		return tcell.StyleDefault.Bold(true)
+	case styleWarning:
+		return tcell.StyleDefault.Foreground(color.Olive)
+	case styleDanger:
+		return tcell.StyleDefault.Foreground(color.Maroon).Bold(true)
+	case styleSelected:
+		return tcell.StyleDefault.Reverse(true)
+	default:
+		return tcell.StyleDefault
+	}
+}
+
+func (t *terminal) handleEvent(ctx context.Context, event tcell.Event) (quit bool, err error) {
+	switch e := event.(type) {
+	case *tcell.EventResize:
+		t.shown = nil
+	case *tcell.EventError: // the terminal cannot be read any more
+		return true, &SignalError{syscall.SIGHUP}
+	case *tcell.EventPaste:
+		t.pasting = e.Start()
+	case *tcell.EventKey:
+		return t.handleKey(ctx, e)
+	}
+	return false, nil
+}
+
+func (t *terminal) handleKey(ctx context.Context, e *tcell.EventKey) (quit bool, err error) {
+	switch {
+	case e.Key() == tcell.KeyCtrlC:
+		return true, &SignalError{syscall.SIGINT}
+	case t.pasting && (!t.model.searching || e.Key() != tcell.KeyRune):
+		return false, nil
+	case e.Key() == tcell.KeyCtrlZ:
+		return false, t.handleSignal(syscall.SIGTSTP)
+	case e.Key() == tcell.KeyCtrlL:
+		t.screen.Sync()
+		return false, nil
+	}
+	for _, k := range keysOf(e) {
+		switch t.model.press(k) {
+		case requestQuit:
+			return true, nil
+		case requestAction:
+			q, cluster := t.model.acting, t.model.config.Cluster
+			t.calls.Go(func() { t.outcomes <- q.carryOut(ctx, cluster) })
+		case requestNothing:
+		}
+	}
+	return false, nil
+}
+
+// keysOf translates an event. Esc and a character that arrive together, as they do over a slow link,
+// look like that character with Alt.
+func keysOf(e *tcell.EventKey) (keys []key) {
+	if e.Modifiers()&tcell.ModAlt != 0 {
+		keys = append(keys, keyEscape)
+	}
+	if e.Key() == tcell.KeyRune && e.Modifiers()&tcell.ModCtrl == 0 {
+		return append(keys, key(e.Str()))
+	}
+	if k, ok := map[tcell.Key]key{
+		tcell.KeyUp: keyUp, tcell.KeyDown: keyDown, tcell.KeyLeft: keyLeft, tcell.KeyRight: keyRight,
+		tcell.KeyPgUp: keyPageUp, tcell.KeyPgDn: keyPageDown, tcell.KeyCtrlB: keyPageUp, tcell.KeyCtrlF: keyPageDown,
+		tcell.KeyHome: keyHome, tcell.KeyEnd: keyEnd, tcell.KeyEnter: keyEnter, tcell.KeyEscape: keyEscape,
+		tcell.KeyTab: keyTab, tcell.KeyBacktab: keyBacktab, tcell.KeyBackspace: keyBackspace, tcell.KeyCtrlU: keyClear,
+	}[e.Key()]; ok {
+		keys = append(keys, k)
+	}
+	return keys
+}
+
+func (t *terminal) handleSignal(sig os.Signal) error {
+	switch sig {
+	case syscall.SIGTSTP:
+		if !hasJobControl() {
+			t.model.say(styleWarning, "There is no shell that could continue coordctl top. q quits.")
+			return nil
+		}
+		t.suspend()
+		// Go keeps its handler for SIGTSTP, so that signal cannot stop the process any more.
+		t.stopping = syscall.Kill(0, syscall.SIGSTOP) == nil
+	case syscall.SIGCONT:
+		t.suspend() // after SIGSTOP from elsewhere, the shell has changed the screen and the modes
+		t.stopping = false
+	default:
+		number, _ := sig.(syscall.Signal)
+		return &SignalError{number}
+	}
+	return nil
+}
+
+func (t *terminal) suspend() {
+	_ = t.screen.Suspend() // always nil
+	t.suspended = true
+}
+
+// hasJobControl reports whether a shell has started the process as a job. Under ssh -t HOST COMMAND none
+// has, and a stopped process would stay stopped.
+func hasJobControl() bool {
+	session, err := unix.Getsid(0)
+	return err == nil && session != syscall.Getpgrp()
+}
+
+// inForeground reports whether the process may use the terminal.
+func inForeground() bool {
+	group, err := unix.IoctlGetInt(syscall.Stdin, unix.TIOCGPGRP)
+	return err != nil || group == syscall.Getpgrp()
+}

@@ -1,0 +1,94 @@
+package top
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+const (
+	chartHeight   = 3  // in lines
+	maxChartWidth = 60 // one bar a minute
+)
+
+// A bar is the activity of some neighbouring intervals.
+type bar struct {
+	covered, longestWait     time.Duration
+	commits, grants, waiting int64
+}
+
+func (b bar) perSecond(n int64) float64 {
+	return float64(n) / max(b.covered, time.Second).Seconds()
+}
+
+// activity shows charts of the last hour.
+func (p *page) activity(s *snapshot) {
+	intervals, step := s.activity.GetIntervals(), s.activity.GetInterval().AsDuration()
+	if len(intervals) == 0 || step <= 0 {
+		p.print(stylePlain, "This node has not recorded any activity yet.")
+		return
+	}
+	inHour, room := max(1, int(time.Hour/step)), max(1, min(p.width, maxChartWidth))
+	perBar := (inHour + room - 1) / room
+	width := (inHour + perBar - 1) / perBar
+	bars := groupIntervals(intervals, perBar)
+	bars = bars[max(0, len(bars)-width):]
+
+	p.print(stylePlain, "The whole cluster in the last hour; a bar is "+humanize.Duration(step*time.Duration(perBar)))
+	rate := func(v float64) string { return strings.TrimSuffix(fmt.Sprintf("%.1f", v), ".0") }
+	p.chart("Longest wait for a grant", bars, width, func(b bar) float64 { return float64(b.longestWait) },
+		func(v float64) string { return humanize.Duration(time.Duration(v)) })
+	p.chart("Waiting calls", bars, width, func(b bar) float64 { return float64(b.waiting) },
+		func(v float64) string { return humanize.Count(int64(v)) })
+	p.chart("Grants a second", bars, width, func(b bar) float64 { return b.perSecond(b.grants) }, rate)
+	p.chart("Commits a second", bars, width, func(b bar) float64 { return b.perSecond(b.commits) }, rate)
+	p.print(stylePlain, fmt.Sprintf("%-*snow", max(width-3, 7), "1h ago"))
+}
+
+// groupIntervals adds up n intervals for each bar. The last bar ends with the last interval.
+func groupIntervals(intervals []*coordv1.Activity, n int) []bar {
+	bars := make([]bar, (len(intervals)+n-1)/n)
+	for i, a := range intervals {
+		b := &bars[len(bars)-1-(len(intervals)-1-i)/n]
+		b.covered += a.GetCovered().AsDuration()
+		b.commits += a.GetCommits()
+		b.grants += a.GetGrants()
+		b.waiting = max(b.waiting, a.GetWaiting())
+		b.longestWait = max(b.longestWait, a.GetLongestWait().AsDuration())
+	}
+	return bars
+}
+
+// chart draws the bars at the right edge of width cells. Zero is a line, and a time without data is blank.
+func (p *page) chart(title string, bars []bar, width int, value func(bar) float64, format func(float64) string) {
+	levels := []rune(" ▁▂▃▄▅▆▇█")
+	if p.ascii {
+		levels = []rune(" .:#")
+	}
+	values := make([]float64, len(bars))
+	for i, b := range bars {
+		values[i] = value(b)
+	}
+	peak, full := slices.Max(values), len(levels)-1
+	p.print(styleHeading, fmt.Sprintf("%s: %s lately, %s at most", title, format(values[len(values)-1]), format(peak)))
+	for y := chartHeight - 1; y >= 0; y-- {
+		cells := []rune(strings.Repeat(" ", width-len(values)))
+		for _, v := range values {
+			switch {
+			case v > 0:
+				height := int(math.Ceil(v / peak * float64(chartHeight*full)))
+				cells = append(cells, levels[min(max(height-y*full, 0), full)])
+			case y == 0:
+				cells = append(cells, '_')
+			default:
+				cells = append(cells, ' ')
+			}
+		}
+		p.print(stylePlain, strings.TrimRight(string(cells), " "))
+	}
+}

@@ -1,0 +1,227 @@
+package top
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// objects lists the objects of all kinds.
+func (p *page) objects(s *snapshot) {
+	noun := "object"
+	if s.query.kind != coordv1.Kind_KIND_UNSPECIFIED {
+		noun = humanize.Kind(s.query.kind)
+	}
+	p.objectList(s, noun, []column{
+		{title: "KIND", optional: 1},
+		{title: "NAME", name: true},
+		{title: "WAITING", number: true},
+		{title: "LONGEST", number: true},
+		{title: "HELD", number: true, optional: 3},
+		{title: "HOLDER OR STATE", optional: 2},
+	}, func(f *coordv1.FoundObject) []string {
+		o := f.GetSummary()
+		return []string{
+			humanize.Kind(o.GetKind()), quote(o.GetName()), count(o.GetWaiting()), duration(f.GetLongestWait()),
+			duration(o.GetHolder().GetFor()), holderOrState(o),
+		}
+	})
+}
+
+func (p *page) limiters(s *snapshot) {
+	p.objectList(s, "limiter", []column{
+		{title: "NAME", name: true},
+		{title: "RATE", number: true, optional: 1},
+		{title: "BURST", number: true, optional: 3},
+		{title: "TOKENS", number: true},
+		{title: "WAITING", number: true},
+		{title: "LONGEST", number: true, optional: 2},
+	}, func(f *coordv1.FoundObject) []string {
+		o := f.GetSummary()
+		rate, burst, tokens := "-", "-", "-"
+		if b := o.GetBucket(); b != nil {
+			rate = humanize.Rate(b.GetRate())
+			if b.GetRate() < math.MaxFloat64 {
+				burst, tokens = humanize.Count(b.GetBurst()), fmt.Sprintf("%.0f", math.Floor(o.GetTokens()))
+			}
+		}
+		return []string{quote(o.GetName()), rate, burst, tokens, count(o.GetWaiting()), duration(f.GetLongestWait())}
+	})
+}
+
+func (p *page) queues(s *snapshot) {
+	p.objectList(s, "channel", []column{
+		{title: "NAME", name: true},
+		{title: "ELEMENTS", number: true},
+		{title: "UNACKED", number: true, optional: 4},
+		{title: "DELAYED", number: true, optional: 3},
+		{title: "WAITING", number: true, optional: 1},
+		{title: "DEAD", number: true},
+		{title: "DEAD LETTERS IN", name: true, optional: 2},
+	}, func(f *coordv1.FoundObject) []string {
+		o := f.GetSummary()
+		elements := humanize.Count(o.GetHeld()) + "/" + humanize.Count(o.GetLimit())
+		if o.GetState() == coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED {
+			elements = "closed, " + elements
+		}
+		dead := "-"
+		if f.GetDeadLetter() != "" {
+			dead = quote(f.GetDeadLetter())
+		}
+		return []string{quote(o.GetName()), elements, holderCount(o), count(o.GetDelayed()), count(o.GetWaiting()), count(f.GetDeadLetters()), dead}
+	})
+}
+
+// objectList adds the result of a search for objects.
+func (p *page) objectList(s *snapshot, noun string, columns []column, cells func(*coordv1.FoundObject) []string) {
+	found := s.objects.GetObjects()
+	p.total = s.objects.GetTotal()
+	title := listTitle(s.query, noun, len(found), p.total)
+	if n := s.objects.GetContended(); n > 0 {
+		title += ", " + humanize.Count(n) + " waited for"
+	}
+	p.print(stylePlain, title)
+	var rows []tableRow
+	for _, f := range found {
+		st := stylePlain
+		if f.GetDeadLetters() > 0 && s.query.view == viewQueues {
+			st = styleWarning
+		}
+		rows = append(rows, tableRow{cells(f), st, foundSubject(f)})
+	}
+	p.addList(columns, rows)
+}
+
+// foundSubject returns an object in a list. It stands for its holder too, if it has only one.
+func foundSubject(f *coordv1.FoundObject) *subject {
+	o := f.GetSummary()
+	about := &subject{
+		id: objectName(o.GetKind(), o.GetName()), opens: viewObject, kind: o.GetKind(), name: o.GetName(),
+		deadLetter: f.GetDeadLetter(), deadLetters: f.GetDeadLetters(),
+	}
+	if h := o.GetHolder(); o.GetHolders() == 1 && h != nil {
+		about.session, about.client, about.hold = h.GetSessionId(), humanize.Party(h), h
+	}
+	return about
+}
+
+// maxHolders is the number at which the nodes stop counting and listing the holders of an object.
+const maxHolders = 100
+
+func holderCount(o *coordv1.ObjectSummary) string {
+	if o.GetHolders() >= maxHolders {
+		return count(o.GetHolders()) + "+"
+	}
+	return count(o.GetHolders())
+}
+
+// holderOrState names the only holder of an object, and says what else there is to know about it.
+func holderOrState(o *coordv1.ObjectSummary) string {
+	state, holder := stateText(o), ""
+	switch h := o.GetHolder(); {
+	case o.GetHolders() > 1:
+		holder = holderCount(o) + " holders"
+	case h.GetDelayed() != nil:
+		holder = "free in " + duration(h.GetDelayed())
+	case h.GetRevoked():
+		holder = "revoked: " + humanize.Party(h)
+	case h != nil:
+		holder = humanize.Party(h)
+	}
+	return cmp.Or(joinWords(state, holder), "-")
+}
+
+// stateText says what an object contains. It is empty for kinds that only have holders.
+func stateText(o *coordv1.ObjectSummary) string {
+	held := humanize.Count(o.GetHeld())
+	content := ""
+	switch o.GetKind() {
+	case coordv1.Kind_KIND_SEMAPHORE:
+		content = held + " of " + plural(o.GetLimit(), "permit")
+	case coordv1.Kind_KIND_CHAN:
+		content = held + "/" + humanize.Count(o.GetLimit()) + " elements"
+	case coordv1.Kind_KIND_WAIT_GROUP:
+		content = "count " + held
+	case coordv1.Kind_KIND_MAP:
+		content = plural(o.GetHeld(), "key")
+	case coordv1.Kind_KIND_LIMITER:
+		if b := o.GetBucket(); b != nil {
+			content = humanize.Bucket(b.GetRate(), b.GetBurst(), o.GetTokens())
+		}
+	default:
+	}
+	return joinWords(content, map[coordv1.ObjectState]string{
+		coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED: "closed",
+		coordv1.ObjectState_OBJECT_STATE_GROUP_CUT:      "cut short",
+		coordv1.ObjectState_OBJECT_STATE_ONCE_DONE:      "done",
+		coordv1.ObjectState_OBJECT_STATE_ONCE_PANICKED:  "panicked",
+	}[o.GetState()])
+}
+
+// joinWords joins the parts that are not empty with commas.
+func joinWords(parts ...string) (s string) {
+	for _, part := range parts {
+		if s != "" && part != "" {
+			s += ", "
+		}
+		s += part
+	}
+	return s
+}
+
+// when returns text if the condition holds.
+func when(condition bool, text string) string {
+	if condition {
+		return text
+	}
+	return ""
+}
+
+func (p *page) members(s *snapshot) {
+	var rows []tableRow
+	var problems []string
+	for _, h := range s.members.GetMembers() {
+		m := h.GetMember()
+		role, health, lag, applied, st := "follower", "healthy", "-", "-", stylePlain
+		switch {
+		case m.GetLeader():
+			role = "leader"
+		case !m.GetVoter():
+			role = "non-voter"
+		}
+		if h.GetAnswers() {
+			lag, applied = fmt.Sprint(h.GetLag()), fmt.Sprint(h.GetAppliedIndex())
+		}
+		switch {
+		case !h.GetAnswers():
+			health, st = "NO ANSWER", styleDanger
+		case h.GetProblem() != "":
+			health, st = "NOT READY", styleWarning
+		}
+		if h.GetProblem() != "" {
+			problems = append(problems, memberName(m)+": "+h.GetProblem())
+		}
+		rows = append(rows, tableRow{cells: []string{memberName(m), role, health, lag, applied, cmp.Or(m.GetClientAddress(), "-"), m.GetPeerAddress()}, style: st})
+	}
+	p.print(stylePlain, capitalize(plural(int64(len(rows)), "member"))+"; the lag is in log entries")
+	p.addTable([]column{
+		{title: "NAME", name: true},
+		{title: "ROLE"},
+		{title: "HEALTH"},
+		{title: "LAG", number: true},
+		{title: "APPLIED", number: true, optional: 2},
+		{title: "CLIENTS", optional: 1},
+		{title: "PEERS", optional: 3},
+	}, rows)
+	if len(problems) > 0 {
+		p.heading("Problems")
+	}
+	for _, problem := range problems {
+		p.print(stylePlain, problem)
+	}
+}
+
+func memberName(m *coordv1.Member) string { return quote(cmp.Or(m.GetName(), m.GetId())) }

@@ -1,0 +1,148 @@
+package top
+
+import (
+	"cmp"
+	"fmt"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// object shows one object with its holders, its queue, its dead letters and its history.
+func (p *page) object(s *snapshot) {
+	q, x := s.query, s.object.GetExplanation()
+	d := x.GetDescription()
+	p.total = d.GetWaiting()
+	p.about = &subject{kind: q.kind, name: q.name, deadLetter: d.GetRetryPolicy().GetDeadLetter(), deadLetters: s.object.GetDeadLetters()}
+	state := "nobody holds it or waits for it"
+	if d.GetStored() || d.GetWaiting() > 0 || len(d.GetHolders()) > 0 {
+		state = joinWords(stateText(&coordv1.ObjectSummary{
+			Kind: q.kind, Limit: d.GetLimit(), Held: d.GetHeld(), State: d.GetState(), Bucket: d.GetBucket(), Tokens: d.GetTokens(),
+		}), when(d.GetDelayed() > 0, count(d.GetDelayed())+" delayed"), humanize.Count(d.GetWaiting())+" waiting")
+	}
+	p.print(styleHeading, capitalize(objectName(q.kind, q.name))+": "+state)
+	if t := x.GetHoldTimes(); t != nil {
+		p.print(stylePlain, fmt.Sprintf("Hold times: median %s, 90%% within %s, longest %s (%s)",
+			duration(t.GetMedian()), duration(t.GetP90()), duration(t.GetLongest()), plural(t.GetCount(), "hold")))
+	}
+	if next := x.GetExpectedWaitOfNext(); next != nil {
+		p.print(stylePlain, "A new call would wait about "+duration(next)+".")
+	}
+	p.holders(d.GetHolders())
+	p.queue(q, x)
+	p.deadLetters(s.object)
+	p.history(s.object)
+}
+
+// partSubject returns a row of the object that the page is about. session is zero if the row has none.
+func (p *page) partSubject(id string, session uint64, client string) *subject {
+	about := *p.about
+	about.id, about.session, about.client = id, session, client
+	if session != 0 {
+		about.opens = viewSession
+	}
+	return &about
+}
+
+func (p *page) partySubject(party *coordv1.Party) *subject {
+	return p.partSubject(fmt.Sprint("call ", party.GetSessionId(), party.GetSeq(), party.GetSide()), party.GetSessionId(), humanize.Party(party))
+}
+
+func (p *page) holders(holders []*coordv1.Party) {
+	if len(holders) == 0 {
+		return
+	}
+	p.heading("Holders" + when(len(holders) >= maxHolders, fmt.Sprintf(" (the first %d)", len(holders))))
+	var rows []tableRow
+	for _, h := range holders {
+		about, st := p.partySubject(h), stylePlain
+		about.hold = h
+		if h.GetRevoked() {
+			st = styleWarning
+		}
+		lease, token := "-", "-"
+		if ttl := h.GetTtl().AsDuration(); ttl > 0 && h.GetDelayed() == nil {
+			lease = humanize.Duration(ttl - h.GetRenewed().AsDuration())
+		}
+		if h.GetToken() != 0 {
+			token = fmt.Sprint(h.GetToken())
+		}
+		rows = append(rows, tableRow{[]string{partyText(h), duration(h.GetFor()), lease, token, humanize.SessionID(h.GetSessionId())}, st, about})
+	}
+	p.addTable([]column{
+		{title: "CLIENT", roomy: true},
+		{title: "HELD", number: true},
+		{title: "LEASE", number: true, optional: 1},
+		{title: "TOKEN", number: true, optional: 2},
+		{title: "SESSION", number: true, optional: 3},
+	}, rows)
+}
+
+// partyText names a holder or a waiter, after the words that distinguish its call from an ordinary one.
+func partyText(party *coordv1.Party) string {
+	details := joinWords(
+		when(party.GetRevoked(), "revoked"),
+		when(party.GetDelayed() != nil, "gone, free in "+duration(party.GetDelayed())),
+		when(party.GetShared(), "shared"),
+		when(party.GetPolling(), "polls"),
+		when(party.GetCount() > 1, "count "+count(party.GetCount())),
+		when(party.GetSide() == coordv1.Side_SIDE_SEND, "sends"),
+		when(party.GetSide() == coordv1.Side_SIDE_RECEIVE, "receives"),
+		when(party.GetPriority() != 0, fmt.Sprint("priority ", party.GetPriority())),
+		when(party.GetGroup() != "", "group "+quote(party.GetGroup())),
+	)
+	return when(details != "", "["+details+"] ") + humanize.Party(party) + when(party.GetValue() != "", ", value "+quote(party.GetValue()))
+}
+
+func (p *page) queue(q query, x *coordv1.ExplainObjectResponse) {
+	waiters := x.GetDescription().GetWaiters()
+	if len(waiters) == 0 {
+		return
+	}
+	p.heading("Queue" + rangeText(q, len(waiters), p.total))
+	var rows []tableRow
+	for i, w := range waiters {
+		expected := "-"
+		if i < len(x.GetExpectedWaits()) {
+			expected = duration(x.GetExpectedWaits()[i])
+		}
+		cells := []string{count(q.offset + int64(i) + 1), partyText(w), duration(w.GetFor()), expected, humanize.SessionID(w.GetSessionId())}
+		rows = append(rows, tableRow{cells, stylePlain, p.partySubject(w)})
+	}
+	p.addTable([]column{
+		{title: "#", number: true},
+		{title: "CLIENT", roomy: true},
+		{title: "WAITED", number: true},
+		{title: "EXPECTED", number: true},
+		{title: "SESSION", number: true, optional: 2},
+	}, rows)
+}
+
+func (p *page) deadLetters(o *coordv1.GetObjectResponse) {
+	if o.GetDeadLetters() == 0 {
+		return
+	}
+	first := o.GetFirstDeadLetters()
+	p.heading(plural(o.GetDeadLetters(), "dead letter") + " in " + quote(p.about.deadLetter) + rangeText(query{}, len(first), o.GetDeadLetters()))
+	var rows []tableRow
+	for i, l := range first {
+		rows = append(rows, tableRow{[]string{count(l.GetAttempts()), cmp.Or(l.GetReason(), "-")}, stylePlain, p.partSubject(fmt.Sprint("dead ", i), 0, "")})
+	}
+	p.addTable([]column{{title: "ATTEMPTS", number: true}, {title: "REASON"}}, rows)
+}
+
+func (p *page) history(o *coordv1.GetObjectResponse) {
+	if len(o.GetHistory()) == 0 {
+		return
+	}
+	p.heading("History")
+	var rows []tableRow
+	for _, h := range o.GetHistory() {
+		verb, reason := humanize.Ending(p.about.kind, h.GetEndReason())
+		client := humanize.Client(h.GetSessionId(), h.GetWho(), h.GetNote())
+		ago := humanize.Duration(o.GetNow().AsTime().Sub(h.GetEnded().AsTime())) + " ago"
+		about := p.partSubject(fmt.Sprint("past ", h.GetRevision()), h.GetSessionId(), client)
+		rows = append(rows, tableRow{[]string{ago, client, duration(h.GetHeld()), verb + when(reason != "", ": "+reason)}, stylePlain, about})
+	}
+	p.addTable([]column{{title: "ENDED", number: true}, {title: "CLIENT"}, {title: "HELD", number: true}, {title: "HOW", optional: 1}}, rows)
+}

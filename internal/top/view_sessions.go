@@ -1,0 +1,144 @@
+package top
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+func (p *page) sessions(s *snapshot) {
+	p.total = s.sessions.GetTotal()
+	p.print(stylePlain, listTitle(s.query, "session", len(s.sessions.GetSessions()), p.total))
+	var rows []tableRow
+	for _, x := range s.sessions.GetSessions() {
+		id, st := humanize.SessionID(x.GetSessionId()), stylePlain
+		if x.GetRevoked() {
+			st = styleWarning
+		}
+		rows = append(rows, tableRow{
+			[]string{id, when(x.GetRevoked(), "[revoked] ") + sessionClient(x), count(x.GetHolds()), count(x.GetWaits()), duration(x.GetRemaining()), duration(x.GetTtl())},
+			st, &subject{id: id, opens: viewSession, session: x.GetSessionId(), client: sessionClient(x)},
+		})
+	}
+	p.addList([]column{
+		{title: "SESSION", number: true, optional: 1},
+		{title: "CLIENT"},
+		{title: "HOLDS", number: true},
+		{title: "WAITS", number: true},
+		{title: "LEASE", number: true, optional: 2},
+		{title: "TTL", number: true, optional: 3},
+	}, rows)
+}
+
+func sessionClient(s *coordv1.Session) string {
+	return humanize.Client(s.GetSessionId(), s.GetWho(), "")
+}
+
+// foundSession returns the session of viewSession, or nil if it has ended or may not be read.
+func (s *snapshot) foundSession() *coordv1.Session {
+	if all := s.sessions.GetSessions(); len(all) > 0 {
+		return all[0]
+	}
+	return nil
+}
+
+// session shows one session with the objects that it holds and waits for.
+func (p *page) session(s *snapshot) {
+	id, x := s.query.session, s.foundSession()
+	title := "Session " + humanize.SessionID(id)
+	if x == nil && s.sessions != nil {
+		p.print(styleHeading, title+" has ended.")
+		return
+	}
+	p.about = &subject{session: id}
+	if x == nil {
+		p.print(styleHeading, title)
+	} else {
+		p.about.client = sessionClient(x)
+		p.print(styleHeading, title+": "+p.about.client)
+		p.sessionDetails(x)
+	}
+	if s.refusal != nil {
+		p.refusal(s)
+	}
+	if s.objects != nil {
+		p.sessionObjects(s)
+	}
+}
+
+func (p *page) sessionDetails(x *coordv1.Session) {
+	lease := "no TTL"
+	if x.GetTtl().AsDuration() > 0 {
+		lease = duration(x.GetRemaining()) + " left of a lease of " + duration(x.GetTtl())
+	}
+	p.print(stylePlain, capitalize(joinWords(plural(x.GetHolds(), "hold"), plural(x.GetWaits(), "waiting call"), lease)))
+	if x.GetRevoked() {
+		p.print(styleWarning, "It is revoked, and ends with its lease at the latest.")
+	}
+	metadata := x.GetWho().GetMetadata()
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		pairs = append(pairs, quote(key)+"="+quote(metadata[key]))
+	}
+	if len(pairs) > 0 {
+		p.print(stylePlain, "Metadata: "+joinWords(pairs...))
+	}
+}
+
+func (p *page) sessionObjects(s *snapshot) {
+	id, found := s.query.session, s.objects.GetObjects()
+	p.total = s.objects.GetTotal()
+	p.heading(listTitle(s.query, "object", len(found), p.total))
+	var rows []tableRow
+	for _, f := range found {
+		o, about := f.GetSummary(), foundSubject(f)
+		if about.session != id {
+			about.session, about.client, about.hold = id, p.about.client, nil
+		}
+		rows = append(rows, tableRow{[]string{relation(s, o), humanize.Kind(o.GetKind()), quote(o.GetName()), count(o.GetWaiting()), holderOrState(o)}, stylePlain, about})
+	}
+	p.addTable([]column{
+		{title: "ROLE"},
+		{title: "KIND", optional: 1},
+		{title: "NAME", name: true},
+		{title: "WAITING", number: true, optional: 3},
+		{title: "HOLDER OR STATE", optional: 2},
+	}, rows)
+}
+
+// relation says whether the session of a snapshot holds an object or waits for it. A summary names only
+// the first holder, so for an object with several holders and a queue this may remain open.
+func relation(s *snapshot, o *coordv1.ObjectSummary) string {
+	x := s.foundSession()
+	switch {
+	case o.GetHolder().GetSessionId() == s.query.session, o.GetWaiting() == 0, x != nil && x.GetWaits() == 0:
+		return "holds"
+	case o.GetHolders() <= 1, x != nil && x.GetHolds() == 0:
+		return "waits for"
+	}
+	return "holds or waits for"
+}
+
+// maxObjectsInQuestion is how many objects the question before a revocation names.
+const maxObjectsInQuestion = 5
+
+// sessionSummary says what ends with the session of a snapshot.
+func sessionSummary(s *snapshot) []string {
+	var lines []string
+	if x := s.foundSession(); x != nil {
+		lines = append(lines, fmt.Sprintf("It has %s and %s now.", plural(x.GetHolds(), "hold"), plural(x.GetWaits(), "waiting call")))
+	} else {
+		lines = append(lines, "It may have holds and waiting calls that you cannot see.")
+	}
+	for _, f := range s.objects.GetObjects() {
+		o := f.GetSummary()
+		lines = append(lines, "  "+relation(s, o)+" "+objectName(o.GetKind(), o.GetName()))
+	}
+	if more := s.objects.GetTotal() - int64(len(s.objects.GetObjects())); more > 0 {
+		lines = append(lines, "  and "+plural(more, "more object"))
+	}
+	return lines
+}

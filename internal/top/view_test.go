@@ -1,0 +1,131 @@
+package top
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/clipperhouse/displaywidth"
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+var update = flag.Bool("update", false, "write the screens in testdata again")
+
+// tour has the keys that lead to each view and each question.
+var tour = []string{"1", "Enter", "2", "2 End", "3", "4", "5", "5 Enter", "6", "7", "?", "r", "x", "x !", "End d", "/ d e"}
+
+func TestScreens(t *testing.T) {
+	for file, c := range map[string]struct {
+		width, height int
+		ascii         bool
+	}{"testdata/80x24.txt": {80, 24, false}, "testdata/40x16-ascii.txt": {40, 16, true}} {
+		var got strings.Builder
+		for _, keys := range tour {
+			u := newUser(t, Config{ASCII: c.ascii}, newNode(""))
+			u.width, u.height = c.width, c.height
+			u.types(keys)
+			fmt.Fprintf(&got, "-- keys: %s --\n%s", keys, u.screen())
+		}
+		if *update {
+			if err := os.WriteFile(file, []byte(got.String()), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(string(want), got.String()); diff != "" {
+			t.Errorf("%s (go test -update rewrites it):\n%s", file, diff)
+		}
+	}
+}
+
+// hostile has sequences that clear the screen, set the title and reverse the text, and characters of
+// every width.
+const hostile = "\x1b[2J\x1b]0;title\a\r\n\t\u009b31m\u202e\u200d\x7f日本語e\u0301❤\ufe0f👍🏽"
+
+func checkText(t *testing.T, text string, ascii bool) {
+	t.Helper()
+	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsGraphic(r) || ascii && r > unicode.MaxASCII }) {
+		t.Fatalf("the terminal gets %q", text)
+	}
+}
+
+func TestHostileNamesStayTextInEverySize(t *testing.T) {
+	for _, ascii := range []bool{false, true} {
+		for _, keys := range tour {
+			u := newUser(t, Config{ASCII: ascii, Prefix: hostile}, newNode(hostile))
+			u.types(keys)
+			for _, size := range [][2]int{{200, 50}, {80, 24}, {33, 10}, {11, 5}, {3, 2}, {1, 1}, {0, 0}} {
+				u.width, u.height = size[0], size[1]
+				frame := u.frame()
+				if len(frame) != u.height {
+					t.Fatalf("keys %s: %d lines in %v", keys, len(frame), size)
+				}
+				for _, l := range frame {
+					if checkText(t, l.text, ascii); displaywidth.String(l.text) > u.width {
+						t.Fatalf("keys %s: %q does not fit %v", keys, l.text, size)
+					}
+				}
+			}
+		}
+		report, err := Report(t.Context(), Config{ASCII: ascii, Cluster: &fakeCluster{nodes: []*fakeNode{newNode(hostile)}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		checkText(t, strings.ReplaceAll(report, "\n", ""), ascii)
+	}
+}
+
+func TestWideCharactersKeepColumns(t *testing.T) {
+	for width := 14; width < 40; width++ {
+		lines := layout{width: width}.table([]column{{title: "A", name: true}, {title: "B"}, {title: "N", number: true}}, [][]string{
+			{"日本語の長い名前です", "abc", "1"}, {"\u0301e\u0301", "日本語の長い名前です", "22"}, {"❤\ufe0f👍🏽", "", "3"},
+		})
+		for _, l := range lines {
+			if got := displaywidth.String(l); got != displaywidth.String(lines[0]) || got > width {
+				t.Fatalf("width %d:\n%s", width, strings.Join(lines, "\n"))
+			}
+		}
+	}
+}
+
+func TestForbiddenViewsSaySo(t *testing.T) {
+	node := newNode("")
+	for _, method := range []string{"SearchSessions", "GetActivity"} {
+		node.failures[method] = status.Error(codes.PermissionDenied, method+": ann may not read this")
+	}
+	config := Config{Kind: coordv1.Kind_KIND_LOCK, Prefix: "deploy/"}
+	u := newUser(t, config, node)
+	u.sent("SearchObjects", `kind: KIND_LOCK prefix: "deploy/" limit: 100`)
+	u.types("2")
+	u.sent("GetContention", `kind: KIND_LOCK prefix: "deploy/"`)
+	u.types("5")
+	u.sees("Forbidden: ann may not read this", "!OLD DATA")
+	u.types("1 Enter Enter")
+	u.sees("Session 000000000000000a", "Forbidden", "holds lock deploy/")
+
+	config.Cluster = u.cluster
+	report, err := Report(t.Context(), config)
+	if err != nil || strings.Count(report, "Forbidden") != 2 || !strings.Contains(report, "MEMBERS") || strings.Contains(report, "LIMITERS") {
+		t.Errorf("%v\n%s", err, report)
+	}
+}
+
+func TestObjectShowsDeadLetters(t *testing.T) {
+	u := newUser(t, Config{}, newNode(""))
+	u.node.answers["GetObject"] = `dead_letters: 30 first_dead_letters {attempts: 5 reason: "exit 1"}
+		explanation {description {stored: true limit: 100 held: 7 retry_policy {dead_letter: "failed"}}}`
+	u.types("4 End Enter")
+	u.sees("Channel jobs: 7/100 elements", "30 dead letters in failed (1 to 1 shown)", "5 exit 1")
+	u.types("d")
+	u.sees("Send 30 dead letters back to channel jobs?")
+}
