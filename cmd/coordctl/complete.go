@@ -45,8 +45,8 @@ func argumentSources() map[string][]nameSource {
 		"map get": {table, mapKeys}, "map put": {table, mapKeys}, "map delete": {table, mapKeys}, "map list": {table}, "map watch": {table},
 		"get":      {kindPlurals, namesOfKind},
 		"describe": {kindNames, namesOfKind}, "delete": {kindNames, namesOfKind}, "explain": {kindsAndNames, namesOfKind},
-		"session revoke": {sessionNames},
-		"member rm":      {memberNames}, "member replace": {memberNames}, "member transfer": {memberNames}, "member add": {},
+		"session revoke": {sessionNames}, "unlock": {heldKindsAndLocks, namesOfKind},
+		"member rm": {memberNames}, "member replace": {memberNames}, "member transfer": {memberNames}, "member add": {},
 		"bench": {}, "status": {}, "top": {}, "version": {}, "session ls": {}, "member ls": {}, "snapshot skip-wait": {},
 	}
 }
@@ -166,6 +166,17 @@ func kindsAndNames(ctx context.Context, n *nodes, before []string, prefix string
 	kinds, _ := kindNames(ctx, n, before, prefix)
 	names, err := objectsOf(coordv1.Kind_KIND_UNSPECIFIED)(ctx, n, before, prefix)
 	return append(kinds, names...), err
+}
+
+// heldKindsAndLocks offers the kinds that have holders, and the names of locks.
+func heldKindsAndLocks(ctx context.Context, n *nodes, before []string, prefix string) ([]string, error) {
+	names, err := objectsOf(coordv1.Kind_KIND_LOCK)(ctx, n, before, prefix)
+	for _, t := range objectResources() {
+		if hasHolds(t.kind) {
+			names = append(names, t.name)
+		}
+	}
+	return names, err
 }
 
 // mapKeys offers the keys of the map that the argument before names.

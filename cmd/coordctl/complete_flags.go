@@ -25,6 +25,12 @@ func (a *app) registerFlagCompletions(cmd *cobra.Command) {
 			complete = func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 				return a.completeArgument([]nameSource{objectsOf(coordv1.Kind_KIND_CHAN)})(cmd, nil, prefix)
 			}
+		case "id":
+			if f.Name == "session" {
+				complete = func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
+					return a.completeArgument([]nameSource{sessionNames})(cmd, nil, prefix)
+				}
+			}
 		case "format":
 			complete = completeFormat
 		}

@@ -205,6 +205,8 @@ func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
 	}
 	mode := modeName(p.GetShared())
 	switch {
+	case p.GetRevoked():
+		mode = "revoked"
 	case p.GetDelegated():
 		mode = "delegated"
 	case p.GetPolling():

@@ -99,6 +99,7 @@ type partyJSON struct {
 	Delegated bool `json:"delegated,omitempty"` // perhaps unlocked, see client.WithDelegation
 	Redis     bool `json:"redis,omitempty"`
 	Polling   bool `json:"polling,omitempty"` // a Redis client with a place; as a holder, it gets the lock with its next try
+	Revoked   bool `json:"revoked,omitempty"` // by an operator; its client has not given the hold back yet
 
 	Count    int64  `json:"count"`
 	For      string `json:"for"`
@@ -129,6 +130,7 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 		Delegated: p.GetDelegated(),
 		Redis:     p.GetRedis(),
 		Polling:   p.GetPolling(),
+		Revoked:   p.GetRevoked(),
 
 		Count:    p.GetCount(),
 		For:      formatMillis(p.GetFor().AsDuration()),

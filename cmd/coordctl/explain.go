@@ -245,11 +245,16 @@ func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 
 // revokeCommand returns the command line that revokes a session, with the connection flags of this one.
 func (e *explainer) revokeCommand(session uint64) string {
+	return e.commandPrefix() + "session revoke " + humanize.SessionID(session)
+}
+
+// commandPrefix returns the start of a command line with the connection flags of this one.
+func (e *explainer) commandPrefix() string {
 	s := "coordctl "
 	if e.endpoints != "" {
 		s += "--endpoints " + e.endpoints + " "
 	}
-	return s + e.connectionFlags() + "session revoke " + humanize.SessionID(session)
+	return s + e.connectionFlags()
 }
 
 // withNow adds --now to the result of revokeCommand.
@@ -263,7 +268,7 @@ type explanation struct {
 	Waits     []string         `json:"expected_waits,omitempty"` // for each waiter, in order
 	Next      string           `json:"expected_wait_of_next,omitempty"`
 	Sentences []string         `json:"sentences"`
-	Command   string           `json:"command,omitempty"` // revokes the holder's session
+	Command   string           `json:"command,omitempty"` // revokes the hold or its session
 
 	desc *coordv1.Description // nil if nobody holds the object or waits for it
 }

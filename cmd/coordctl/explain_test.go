@@ -86,7 +86,7 @@ func TestExplainSentences(t *testing.T) {
 				"1 client is waiting: host-1 pid 812 (billing), which has waited 1m59s.",
 				"The last 12 holds took 30s (median), 90% of them at most 1m, and the longest 5m.",
 				"At this rate, the first waiter gets it in about 4s, a new waiter gets it in about 34s.",
-				"Wait 4s: this time cannot be shortened.",
+				"Wait 4s.",
 			},
 		},
 		{

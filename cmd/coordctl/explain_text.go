@@ -292,15 +292,29 @@ func (e *explainer) addAdvice(x *explanation, d *coordv1.Description) {
 		return
 	}
 	p := d.GetHolders()[0]
+	unlock := e.unlockLine(d, p)
 	switch {
+	case p.GetDelayed() != nil && unlock != "":
+		x.Command = unlock + " --now"
+		x.addf("Wait %s, or end this time at once if you are sure that it protects nothing any more: %s", humanize.Duration(p.GetDelayed().AsDuration()), x.Command)
+		return
 	case p.GetDelayed() != nil:
-		x.addf("Wait %s: this time cannot be shortened.", humanize.Duration(p.GetDelayed().AsDuration()))
+		x.addf("Wait %s.", humanize.Duration(p.GetDelayed().AsDuration()))
 		return
 	case p.GetRedis():
 		e.addKeyAdvice(x, p)
 		return
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && d.GetHeld() < d.GetLimit() && d.GetWaiting() == 0:
 		x.addf("You can have %s at once.", humanize.Plural(int(d.GetLimit()-d.GetHeld()), "permit"))
+		return
+	case unlock != "" && p.GetRevoked():
+		x.Command = unlock + " --now"
+		x.addf("An operator has revoked the hold. Wait until its client gives it back, or end it at once, even if the holder is still writing: %s", x.Command)
+		return
+	case unlock != "":
+		x.Command = unlock
+		x.addf("Wait, or take the hold away: %s", x.Command)
+		x.addf("The holder is then told to stop, and loses its session if it does not. --now frees the %s at once, even if the holder is still writing.", humanize.Kind(d.GetKind()))
 		return
 	}
 	x.Command = e.revokeCommand(p.GetSessionId())
@@ -364,6 +378,9 @@ func (e *explainer) addContentsAdvice(x *explanation, d *coordv1.Description) {
 	name := quoteFull(d.GetName())
 	kind := humanize.Kind(d.GetKind())
 	switch {
+	case len(d.GetHolders()) > 0 && e.unlockLine(d, d.GetHolders()[0]) != "":
+		x.Command = e.unlockLine(d, d.GetHolders()[0])
+		x.addf("Wait, or take the hold away, so that another client gets it: %s", x.Command)
 	case len(d.GetHolders()) > 0:
 		x.Command = e.revokeCommand(d.GetHolders()[0].GetSessionId())
 		x.addf("Wait, or revoke the session of the holder, with all its holds, so that another client gets it: %s", x.Command)

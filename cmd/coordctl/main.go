@@ -114,7 +114,7 @@ Exit codes of all other commands:
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
 	root.AddCommand(a.lockCommand(), a.semCommand(), a.limitCommand(), a.electCommand(), a.onceCommand(), a.cronCommand(),
 		a.sendCommand(), a.recvCommand(), a.closeCommand(), a.retryPolicyCommand(), a.redriveCommand(),
-		a.waitGroupCommand(), a.mapCommand(), a.deleteCommand(),
+		a.waitGroupCommand(), a.mapCommand(), a.deleteCommand(), a.unlockCommand(),
 		a.getCommand(), a.describeCommand(), a.explainCommand(), a.topCommand(), a.statusCommand(), a.debugCommand(), a.benchCommand(), a.sessionCommand(),
 		a.memberCommand(), a.snapshotCommand(), a.certCommand(), a.tokenCommand(), a.versionCommand(), a.manCommand())
 	addSynonyms(root)
