@@ -111,6 +111,9 @@ func (s *session) startOnHold(h *Hold, body *coordv1.Op, endsHold bool) (c *call
 	defer s.wakeSender()
 	switch {
 	case h.end.Load() != nil:
+		if endsHold {
+			s.giveBackLost(h)
+		}
 		return nil, h.endError()
 	case s.isClosing, s.isDraining && !endsHold:
 		return nil, ErrClientClosed
@@ -124,6 +127,13 @@ func (s *session) startOnHold(h *Hold, body *coordv1.Op, endsHold bool) (c *call
 	s.calls[c.id] = c
 	s.applyEvents()
 	return c, nil
+}
+
+// giveBackLost releases a hold that has ended, in place of a call that would have ended it. The cluster
+// may still have the hold if an operator has revoked it, and would revoke the whole session next. mu is held.
+func (s *session) giveBackLost(h *Hold) {
+	s.protocol.End(h.call.id)
+	s.applyEvents()
 }
 
 // startUnawaited sends a change about a hold and ignores its result.
