@@ -37,6 +37,9 @@ const (
 	reachedRevoked
 	reachedRevokedNow
 	reachedRecalled
+	reachedHoldRecalled
+	reachedHoldTaken
+	reachedCrossedTaking
 	reachedLateOpen
 	reachedReplacedNamed
 	reachedGrantedAgain
@@ -184,6 +187,9 @@ var situationNames = [numSituations]string{ //nolint:gochecknoglobals // a table
 	reachedRenewalRevoked:       "renewal refused: revoked",
 	reachedRevoked:              "session revoked",
 	reachedRevokedNow:           "session revoked at once",
+	reachedHoldRecalled:         "one hold revoked",
+	reachedHoldTaken:            "one hold revoked at once",
+	reachedCrossedTaking:        "op about a hold that was just taken away",
 	reachedRecalled:             "hold recalled",
 	reachedLateOpen:             "session opened after its own deadline",
 	reachedReplacedNamed:        "results of a replaced session",

@@ -28,6 +28,7 @@ func (w *world) scheduleFaults() {
 		{faultJump, 2 * time.Second, w.jumpClock},
 		{faultRestart, 1500 * time.Millisecond, w.restartNode},
 		{faultRevoke, 1500 * time.Millisecond, w.revokeSession},
+		{faultUnlock, 700 * time.Millisecond, w.revokeHold},
 		{faultRestore, 4 * time.Second, w.loseCluster},
 	} {
 		if w.Faults.has(k.kind) {

@@ -177,12 +177,12 @@ func armOn(arms []waitqueue.Arm, n int64, on waitqueue.Object) waitqueue.Arm {
 func (s *streamCall) isBelieved() bool {
 	id, deadline := s.user.client.session.Current()
 	return s.state == stateHolding && !s.endRequested && !s.endsByChange && !s.user.client.dead && id == s.session &&
-		s.user.client.now() < deadline && !s.user.client.w.model.endedAtOnce[waitqueue.SessionID(s.session)]
+		s.user.client.now() < deadline && !s.user.client.w.model.isTakenAway(s)
 }
 
 func (s *streamCall) excludesOthers() bool {
 	c := s.user.client
-	return s.isBelieved() || c.now() < s.workStopsAt && !c.dead && !c.w.model.endedAtOnce[waitqueue.SessionID(s.session)]
+	return s.isBelieved() || c.now() < s.workStopsAt && !c.dead && !c.w.model.isTakenAway(s)
 }
 
 func (s *streamCall) share(on waitqueue.Object) waitqueue.Arm { return armOn(s.arms, s.numPermits, on) }

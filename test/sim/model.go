@@ -27,6 +27,7 @@ type logModel struct {
 	openOps     map[waitqueue.ID]*machine.Op // ops other than waits that have no answer yet
 	results     map[waitqueue.ID]opResult    // of all ops that were done
 	endedAtOnce map[waitqueue.SessionID]bool // sessions that an operator has ended
+	taken       map[waitqueue.ID]bool        // keys of the holds that an operator has ended
 
 	keys          []*keyState              // key sessions, in the order in which they were opened
 	keysToRestore []keyState               // of the backup
@@ -89,6 +90,7 @@ type holdState struct {
 	slots        []slot
 	minUntil     waitqueue.Clock // the end of its minimum time; 0 if it has none
 	delayedUntil waitqueue.Clock // until when it stays without its client; 0 while the client has it
+	endsBy       waitqueue.Clock // as the operator was told who revoked it; otherwise 0
 }
 
 // An objectState has the waiters and holds of an object, and the data that are stored for it.
@@ -124,7 +126,7 @@ func (m *logModel) init() {
 	*m = logModel{
 		sessions: map[waitqueue.SessionID]*sessionState{}, waits: map[waitqueue.ID]*waiter{}, objects: map[waitqueue.Object]*objectState{},
 		holds: map[waitqueue.ID]*holdState{}, openOps: map[waitqueue.ID]*machine.Op{}, results: map[waitqueue.ID]opResult{},
-		endedAtOnce: map[waitqueue.SessionID]bool{}, protected: map[waitqueue.Token]bool{},
+		endedAtOnce: map[waitqueue.SessionID]bool{}, taken: map[waitqueue.ID]bool{}, protected: map[waitqueue.Token]bool{},
 		replica: machine.New(),
 		ledger:  ledger{holds: map[heldObject]*machine.Change{}, pairs: map[entryKey]string{}},
 	}
@@ -170,6 +172,7 @@ func (m *logModel) finishStep(w *world) {
 			w.failf("order: session %v was revoked, but still exists after %v", id, time.Duration(s.endsBy))
 		}
 	}
+	m.checkRevokedHolds(w)
 	for _, x := range m.resized {
 		x.lowestLimit, x.highestLimit = x.limit, x.limit
 	}

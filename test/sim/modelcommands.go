@@ -38,6 +38,9 @@ func (m *logModel) readCommand(w *world, s step) {
 		} else if s.result == waitqueue.Done {
 			m.readRevoke(w, c)
 		}
+	case *machine.RevokeHold:
+		r, _ := s.result.(machine.RevokeHoldResult)
+		m.readRevokeHold(w, c, r)
 	case *machine.EndPlaces:
 		m.endPlaces(w, c)
 	}
@@ -105,6 +108,10 @@ func (m *logModel) readFrame(w *world, f *machine.Frame) {
 			continue
 		}
 		s.lastSeq = op.Seq
+		if op.Type != machine.OpEnd && m.taken[waitqueue.ID{Session: f.Session, Seq: op.Target}] {
+			w.coverage.hit(reachedCrossedTaking)
+			continue // it has no effect (rule A9)
+		}
 		m.readOp(w, waitqueue.ID{Session: f.Session, Seq: op.Seq}, op)
 		if op.Type == machine.OpLeave {
 			s.leaving = true

@@ -223,7 +223,8 @@ func (u *unaryCall) whyImpossible(r unaryReply) string {
 		return "the caller did not end the call"
 	case r.code == waitqueue.Busy && !u.request.mayBeBusy():
 		return "the call is willing to wait"
-	case r.code == waitqueue.NotFound && u.changedHold != nil && u.request.opType != machine.OpTransfer && !u.changedHold.endRequested && !u.changedHold.endsByChange:
+	case r.code == waitqueue.NotFound && u.changedHold != nil && u.request.opType != machine.OpTransfer && !u.changedHold.endRequested &&
+		!u.changedHold.endsByChange && !u.caller.w.model.isTakenAway(u.changedHold):
 		return "the hold that the call changes exists"
 	case r.code == waitqueue.TimedOut && !u.request.wait.FailFast && int64(u.caller.w.now-u.startedAt)*106/100 < u.request.wait.TimeLimit:
 		return "the time limit has not passed"
@@ -276,7 +277,7 @@ func (u *unaryCall) sendEnd() {
 
 func (u *unaryCall) isBelieved() bool {
 	return u.state == stateHolding && !u.endRequested && !u.endsByChange && u.inCurrentSession() &&
-		u.caller.now() < u.caller.deadline && !u.caller.w.model.endedAtOnce[u.session]
+		u.caller.now() < u.caller.deadline && !u.caller.w.model.isTakenAway(u)
 }
 
 func (u *unaryCall) excludesOthers() bool { return u.isBelieved() }

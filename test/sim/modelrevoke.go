@@ -1,0 +1,90 @@
+package main
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/waitqueue"
+)
+
+// The functions in this file are about single holds that an operator revokes (rule A9).
+
+// revokeHold revokes one of the present holds. The command may cross its release, and may come twice.
+func (w *world) revokeHold() {
+	n := w.log.leader
+	holds := slices.SortedFunc(maps.Values(w.model.holds), func(a, b *holdState) int { return a.id.Compare(b.id) })
+	if n == nil || n.paused || len(holds) == 0 {
+		return
+	}
+	h := holds[w.faultRand.IntN(len(holds))]
+	c := &machine.RevokeHold{Hold: h.id, On: h.arms[w.faultRand.IntN(len(h.arms))].On, Now: chance(w.faultRand, 2)}
+	w.tracef("an operator revokes hold %v of %s, at once: %v", c.Hold, c.On.Name, c.Now)
+	for range 1 + w.faultRand.IntN(2) {
+		n.submit(command{data: machine.AppendCommand(nil, c)})
+	}
+}
+
+func (m *logModel) readRevokeHold(w *world, c *machine.RevokeHold, r machine.RevokeHoldResult) {
+	var h *holdState
+	for _, x := range m.state(c.On).holds {
+		if x.id == c.Hold {
+			h = x
+		}
+	}
+	key := m.key(c.Hold.Session)
+	switch {
+	case m.version < machine.VersionOfRevokeHold, key != nil && r.Code == waitqueue.Busy:
+		return // the ledger finds any effect
+	case (h != nil) != (r.Code == waitqueue.Done):
+		w.failf("revoke: the answer for hold %v is %q; does it exist: %v", c.Hold, codeText(r.Code), h != nil)
+		return
+	case h == nil:
+		return
+	case key != nil:
+		m.revokeKey(w, key, c.Now)
+		return
+	}
+	s := m.sessions[c.Hold.Session]
+	if s.requests != nil && h.delayedUntil == 0 {
+		m.readRevoke(w, &machine.Revoke{Session: c.Hold.Session})
+	}
+	if c.Now {
+		m.takeHold(w, s, h)
+	} else if endsBy := m.clock + waitqueue.Clock(r.EndsWithin); h.endsBy == 0 || endsBy < h.endsBy {
+		h.endsBy = endsBy
+		w.coverage.hit(reachedHoldRecalled)
+	}
+}
+
+func (m *logModel) takeHold(w *world, s *sessionState, h *holdState) {
+	w.coverage.hit(reachedHoldTaken)
+	m.attempt.reason = "an operator revoked the delivery"
+	m.removeHold(h)
+	if h.delayedUntil != 0 {
+		return
+	}
+	m.taken[h.key] = true
+	for _, q := range s.requests {
+		if q.key == h.key {
+			s.endRequest(q)
+		}
+	}
+}
+
+// checkRevokedHolds checks that each revoked hold ends within the time that the operator was told. A lock-delay may
+// end later, because it begins with the entry that finds the lease over.
+func (m *logModel) checkRevokedHolds(w *world) {
+	for _, h := range m.holds {
+		if h.endsBy != 0 && m.clock >= h.endsBy && (h.delay == 0 || h.delayedUntil == 0) {
+			w.failf("revoke: hold %v still exists after %v", h.id, time.Duration(h.endsBy))
+		}
+	}
+}
+
+// isTakenAway reports whether an operator has ended a hold at once, so that its client may still use it beside
+// the next holder.
+func (m *logModel) isTakenAway(x believedHold) bool {
+	return m.endedAtOnce[x.sessionID()] || len(m.taken) > 0 && m.taken[x.logID()]
+}
