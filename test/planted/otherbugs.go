@@ -191,7 +191,7 @@ func serverBugs() []bug {
 			dir + "stream/hub.go", "	h.cutAll(func() error { return apierror.NoLeader(\"stream\", \"\") })\n", "",
 		}}},
 		{"replaced-halfway", "the replacement of a member is never finished if the leader changes halfway", tests + "TestMemberReplacedHalfway", []edit{{
-			dir + "membership/reconciler.go", "	case m.Address != addressOf(m) && isTaken(members, addressOf(m)):", "	case m.Address != addressOf(m) && len(members) == 0:",
+			dir + "membership/reconciler.go", "	case m.Address != AddressOf(m) && isTaken(members, AddressOf(m)):", "	case m.Address != AddressOf(m) && len(members) == 0:",
 		}}},
 		{"field-dropped", "the fast codec of the shared streams drops a field", "internal/multistream TestCodecKeepsEachField", []edit{{
 			"internal/multistream/encode.go", " || len(w.GetLineage()) > 0", "",
