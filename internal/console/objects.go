@@ -163,6 +163,9 @@ func stateText(s *coordv1.ObjectSummary) string {
 // maxHolders is how many holders of an object the server counts and describes.
 const maxHolders = 100
 
+// maxRefused is how many refused deadlocks are drawn.
+const maxRefused = 5
+
 // A graphPage shows who waits for whom.
 type graphPage struct {
 	Drawing          template.HTML
@@ -189,7 +192,7 @@ func (c *Console) loadGraph(ctx context.Context, v *view) error {
 	if page.Drawing, err = figure.Contention(r, v.figureLinks()); err != nil {
 		return err
 	}
-	for _, d := range r.GetRefused() {
+	for _, d := range r.GetRefused()[:min(len(r.GetRefused()), maxRefused)] {
 		drawing, err := figure.Refused(d, v.figureLinks())
 		if err != nil {
 			return err
