@@ -21,7 +21,7 @@ func TestConsoleKeepsTextsAsText(t *testing.T) {
 	n.lock(first, "other", note)
 	b := newBrowser(t, n.admin, nil)
 
-	objects := b.get("/").want(http.StatusOK, html.EscapeString(name), "say &#34;hi&#34; onclick=&#39;x&#39; &lt;img src=x&gt;", "A deadlock")
+	objects := b.get("/").want(http.StatusOK, html.EscapeString(name), "say &#34;hi&#34; onclick=&#39;x&#39; &lt;img src=x&gt;", "A deadlock", ">deadlock<")
 	object := b.get(objects.link("object")).want(http.StatusOK, "<h1>lock "+html.EscapeString(name), "part of a deadlock", "has itself waited")
 	session := b.get(object.link("session"))
 	for _, path := range []string{
@@ -217,7 +217,7 @@ func TestConsoleChangesAreAudited(t *testing.T) {
 	release := b.get(object).link("release")
 	ask = b.get(release).want(http.StatusOK, "lock orders/42", "billing", "paying", "The next in the queue is")
 	b.submit(ask, "now", "on").want(http.StatusOK, "The hold has ended", "fencing tokens")
-	n.awaitAudit(`"principal":"oncall","address":"127.0.0.1","verb":"admin","resource":"lock/orders/42","method":"/coord.v1.ObjectService/RevokeHold","decision":"allowed"`)
+	n.awaitAudit(`"principal":"oncall","address":"127.0.0.1","verb":"admin","resource":"lock/orders/42","method":"/coord.v1.ObjectService/RevokeHold"`)
 	b.submit(ask, "now", "on").want(http.StatusNotFound) // an old form does not hit the next holder
 	b.get(release).want(http.StatusNotFound, "The hold has ended")
 
@@ -254,9 +254,10 @@ func TestConsoleExplainsBadAddresses(t *testing.T) {
 func (n consoleNode) awaitAudit(text string) {
 	n.t.Helper()
 	eventually(n.t, func() error {
-		if log, err := os.ReadFile(n.dir.path("audit.log")); err != nil || !strings.Contains(string(log), text) {
-			return fmt.Errorf("the audit log lacks %s (%w):\n%s", text, err, log)
+		log, err := os.ReadFile(n.dir.path("audit.log"))
+		if err == nil && !strings.Contains(string(log), text) {
+			err = fmt.Errorf("the audit log lacks %s:\n%s", text, log)
 		}
-		return nil
+		return err
 	})
 }

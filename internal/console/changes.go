@@ -146,8 +146,11 @@ func (c *Console) release(ctx context.Context, v *view) error {
 	default:
 		v.Title, done.Text = "The hold has ended", "No client was using it."
 	}
+	if n := r.GetOtherObjects(); n > 0 {
+		done.Text += " That also frees " + humanize.Plural(int(n), "other object") + " of the same call."
+	}
 	if r.GetSessionRevoked() {
-		done.Text += " The whole session was revoked, because its client cannot be told about a single hold."
+		done.Text += " The client's whole session is revoked."
 	}
 	v.Content = done
 	return nil

@@ -59,7 +59,8 @@ func (v *view) diagnoseChains(d *coordv1.Description, graph *coordv1.GetContenti
 			continue
 		}
 		for _, wait := range graph.GetEdges() {
-			if wait.GetHolds() || wait.GetClient() != hold.GetClient() || wait.GetObject() == object || len(findings) == maxDiagnosed {
+			if wait.GetHolds() || wait.GetClient() != hold.GetClient() || wait.GetObject() == object ||
+				wait.GetFor().AsDuration() < time.Second || len(findings) == maxDiagnosed { // short waits are normal
 				continue
 			}
 			who, next := graph.GetClients()[hold.GetClient()], graph.GetObjects()[wait.GetObject()]

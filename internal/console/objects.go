@@ -36,6 +36,7 @@ type objectRow struct {
 	State       string // what the first holder does not tell
 	Waiting     int64
 	LongestWait string
+	Deadlocked  bool
 
 	Rate, Tokens string // of a limiter
 	Limit, Held  int64  // burst of a limiter; capacity and elements of a channel
@@ -52,6 +53,15 @@ func (c *Console) loadObjects(ctx context.Context, v *view) error {
 	}
 	graph, err := c.overview.GetContention(ctx, &coordv1.GetContentionRequest{Kind: v.scope.kind, Prefix: v.scope.prefix})
 	list.Deadlocks, list.GraphURL = graph.GetCycles(), v.scope.url("graph")
+	deadlocked := map[string]bool{}
+	for _, e := range graph.GetEdges() {
+		if o := graph.GetObjects()[e.GetObject()]; e.GetCycle() != 0 {
+			deadlocked[rowID(humanize.Kind(o.GetKind()), o.GetName())] = true
+		}
+	}
+	for i := range list.Rows {
+		list.Rows[i].Deadlocked = deadlocked[list.Rows[i].ID]
+	}
 	return err
 }
 

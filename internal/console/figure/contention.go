@@ -57,17 +57,21 @@ func (p *part) ID() string {
 // Deadlock reports whether the part has a cycle.
 func (p *part) Deadlock() bool { return p.Objects[0].InCycle }
 
-// Subject names the objects of the part.
+// Subject names the objects of the part, or those in its cycles if it has any.
 func (p *part) Subject() string {
 	const maxWidth = 300
 	first := shorten(p.Objects[0].Title, nameSize, maxWidth)
-	switch len(p.Objects) {
+	n := slices.IndexFunc(p.Objects, func(o *contended) bool { return o.InCycle != p.Deadlock() })
+	if n < 0 {
+		n = len(p.Objects)
+	}
+	switch n {
 	case 1:
 		return first
 	case 2:
 		return first + " and " + shorten(p.Objects[1].Title, nameSize, maxWidth)
 	default:
-		return first + " and " + counted(int64(len(p.Objects)-1), "other object")
+		return first + " and " + counted(int64(n-1), "other object")
 	}
 }
 

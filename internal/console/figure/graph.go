@@ -4,6 +4,7 @@ import (
 	"html/template"
 	"math"
 	"slices"
+	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
@@ -96,7 +97,7 @@ func connect(from, to *node, e *edge) *edge {
 		e.label.width += textWidth(widestAge, detailSize)
 	}
 	if e.Site != "" {
-		e.Site = shorten(e.Site, detailSize, maxTextWidth)
+		e.Site = shorten(e.Site[strings.LastIndexByte(e.Site, '/')+1:], detailSize, maxTextWidth) // the title has the directory
 		e.label.width = max(e.label.width, textWidth(e.Site, detailSize))
 		e.label.height += lineHeight
 	}
