@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"html"
 	"net/http"
@@ -18,9 +19,15 @@ func TestConsoleKeepsTextsAsText(t *testing.T) {
 	n.lock(first, name, note)
 	n.lock(second, "other", note)
 	n.lock(second, name, note)
-	n.lock(first, "other", note)
+	n.lock(first, "other", note) // the last wait of the cycle
 	b := newBrowser(t, n.admin, nil)
 
+	eventually(t, func() error { // short waits are not remarkable
+		if !strings.Contains(b.get("/console/object?kind=lock&name="+url.QueryEscape(name)).body, "has itself waited") {
+			return errors.New("the page does not say that the holder waits")
+		}
+		return nil
+	})
 	objects := b.get("/").want(http.StatusOK, html.EscapeString(name), "say &#34;hi&#34; onclick=&#39;x&#39; &lt;img src=x&gt;", "A deadlock", ">deadlock<")
 	object := b.get(objects.link("object")).want(http.StatusOK, "<h1>lock "+html.EscapeString(name), "part of a deadlock", "has itself waited")
 	session := b.get(object.link("session"))
