@@ -17,6 +17,9 @@ SEEDS    ?= 10000
 # Flags for coordd dev in `make run`, such as RUNFLAGS='--nodes 1'.
 RUNFLAGS ?=
 
+# Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
+CONSOLEFLAGS ?=
+
 # The Python that has pytest, mypy and flake8. Debian's packages are for the one in /usr/bin.
 PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 
@@ -41,7 +44,7 @@ ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build packages run test test-clients test-packages test-redis test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale check clean
+.PHONY: help build packages run test test-clients test-packages test-redis test-console screenshots test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -90,6 +93,18 @@ test-packages: clients/typescript/node_modules ## install the packages in small 
 test-redis: ## let Redis client libraries use a cluster whose leader is killed
 	if command -v npm >/dev/null; then cd test/redis/testdata/clients && npm ci --ignore-scripts --no-audit --no-fund; fi
 	$(GO) test ./test/redis -run TestClients -count=1 -v -vet=off -timeout 10m -args -full
+
+test/console/testdata/axe/node_modules: test/console/testdata/axe/package-lock.json
+	cd test/console/testdata/axe && npm ci --ignore-scripts --no-audit --no-fund
+	touch $@
+
+CONSOLETEST = TEST_BINARIES='$(CURDIR)/bin/test' $(GO) test ./test/console -tags chromium -count=1 -vet=off -ldflags=-s -timeout 30m
+
+test-console: test/console/testdata/axe/node_modules ## test the console in headless Chromium
+	$(CONSOLETEST) -v
+
+screenshots: ## make the pictures of the console in docs/images; takes four minutes
+	$(CONSOLETEST) -v -run TestScreenshots -args -images '$(CURDIR)/docs/images' $(CONSOLEFLAGS)
 
 # -count=1: Go's cache of test results does not notice a change of COORDD_ENGINE.
 test-etcd: ## run the tests with real processes or real time on etcd
@@ -151,6 +166,9 @@ bench-quick: ## compare only Lock and Unlock with the locks of other systems
 
 bench-scale: ## measure a million locks, snapshots, a restart, and 100,000 sessions
 	$(GO) run ./test/bench -scale
+
+bench-console: ## measure how fast the console's pages load, and what an open page costs a node
+	$(CONSOLETEST) -run '^$$' -bench . -benchtime 1x -args $(CONSOLEFLAGS)
 
 check: generate build lint lint-clients test test-clients race fuzz sim ## run these targets, then check that the tree is clean
 	@dirty=$$(git status --porcelain); if [ -n "$$dirty" ]; then echo "the tree is not clean:"; echo "$$dirty"; exit 1; fi
