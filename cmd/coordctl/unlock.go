@@ -239,13 +239,10 @@ func (u *unlocker) revoke(ctx context.Context, p *coordv1.Party) (r *coordv1.Rev
 	}
 	if f, ok := errors.AsType[*failure](err); ok {
 		f.maybeDone = f.maybeDone || unknown
-		f.reason = strings.TrimPrefix(f.reason, protocolAction(u.name))
+		f.reason = strings.TrimPrefix(f.reason, "revoke a hold of "+u.name+": ") // as action says
 	}
 	return r, err
 }
-
-// protocolAction is how the errors of RevokeHold begin.
-func protocolAction(name string) string { return "revoke a hold of " + name + ": " }
 
 // revokeError says what the user can do after revoke has failed.
 func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
@@ -255,6 +252,8 @@ func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 		return u.notUpgradedError(p)
 	case !ok:
 		return err
+	case f.code == exitRefused && strings.HasSuffix(f.reason, " with now"): // the field of the API
+		f.reason = strings.TrimSuffix(f.reason, "now") + "--now"
 	case f.code == exitNotFound && !f.maybeDone:
 		f.reason, f.hint = "the hold of "+humanize.Party(p)+" has just ended, and nothing was revoked", ""
 	case f.code == exitNotFound:

@@ -99,7 +99,7 @@ func TestDescriptionsOnStream(t *testing.T) {
 		want := &coordv1.Description{
 			Kind: coordv1.Kind_KIND_LOCK, Name: "x", Index: n.replica.Index(),
 			Holders: []*coordv1.Party{{
-				SessionId: a.id, Who: &coordv1.Who{Name: "test"}, Note: "why", Token: token, Count: 1,
+				SessionId: a.id, Seq: 1, Who: &coordv1.Who{Name: "test"}, Note: "why", Token: token, Count: 1,
 				For: durationpb.New(time.Second), Renewed: durationpb.New(time.Second), Ttl: durationpb.New(testTTL),
 			}},
 			Revision: 1,
@@ -113,7 +113,7 @@ func TestDescriptionsOnStream(t *testing.T) {
 		want = proto.CloneOf(want)
 		want.Index, want.Waiting = n.replica.Index(), 1
 		want.Waiters = []*coordv1.Party{{
-			SessionId: b.id, Who: &coordv1.Who{Name: "test"}, Count: 1, For: durationpb.New(0),
+			SessionId: b.id, Seq: 2, Who: &coordv1.Who{Name: "test"}, Count: 1, For: durationpb.New(0),
 			Renewed: durationpb.New(time.Second), Ttl: durationpb.New(testTTL),
 		}}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {

@@ -112,6 +112,7 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 		coordv1.InspectService_Watch_FullMethodName,
 		coordv1.MapService_Load_FullMethodName,
 		coordv1.MapService_Range_FullMethodName,
+		coordv1.ObjectService_RevokeHold_FullMethodName,
 		coordv1.OverviewService_GetActivity_FullMethodName,
 		coordv1.OverviewService_GetContention_FullMethodName,
 		coordv1.OverviewService_GetObject_FullMethodName,
@@ -120,7 +121,6 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 		coordv1.OverviewService_SurveyMembers_FullMethodName,
 		coordv1.SessionService_ListSessions_FullMethodName,
 		coordv1.SessionService_RevokeSession_FullMethodName,
-		coordv1.ObjectService_RevokeHold_FullMethodName,
 	}
 	if diff := cmp.Diff(want, allowed); diff != "" {
 		t.Error(diff)
