@@ -7,8 +7,8 @@ import (
 	"coordd.dev/internal/waitqueue"
 )
 
-// These functions read many objects with one search of the tree. The Room must not change while they
-// yield.
+// These functions are for queries about many objects. Those that yield search the tree only once, so the
+// Room must not change meanwhile.
 
 // Objects yields in order the locks that are held, or the semaphores, from the given one on. It
 // yields no condition, because a Room keeps no state of those.
@@ -48,4 +48,49 @@ func (r *Room) Shares(obj waitqueue.Object) iter.Seq2[waitqueue.ID, Share] {
 			}
 		}
 	}
+}
+
+// A Holder is a call with its share of an object.
+type Holder struct {
+	On waitqueue.Object
+	ID waitqueue.ID
+	Share
+}
+
+// AllHolders yields the holders of all locks and semaphores, ordered by object and id.
+func (r *Room) AllHolders() iter.Seq[Holder] {
+	return func(yield func(Holder) bool) {
+		for key, share := range r.holders.All() {
+			if !yield(Holder{key.object, key.id, share}) {
+				return
+			}
+		}
+	}
+}
+
+// NumHolders returns how many holders AllHolders yields.
+func (r *Room) NumHolders() int { return r.holders.Len() }
+
+// NumLocks returns how many locks are held, without reading them.
+func (r *Room) NumLocks() int64 { return r.numLocks }
+
+// countLock counts a lock that gets its first holder (n is 1) or has lost its last one (n is -1). The
+// holder of the arm is not among the holders.
+func (r *Room) countLock(a waitqueue.Arm, n int64) {
+	if a.On.Kind != primitive.Lock {
+		return
+	}
+	if a.Shared {
+		if key, _, ok := r.holders.First(holderKey{object: a.On}); ok && key.object == a.On {
+			return
+		}
+	}
+	r.numLocks += n
+}
+
+func (r *Room) recountLocks() (n int64) {
+	for range r.LocksOf(0, waitqueue.Object{}) {
+		n++
+	}
+	return n
 }

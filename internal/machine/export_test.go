@@ -14,3 +14,6 @@ func (m *Machine) FillLocks(n int) bool {
 		}
 	})
 }
+
+// ListSessions returns the result of a Sessions command without an entry.
+func (m *Machine) ListSessions() SessionList { return m.listSessions() }

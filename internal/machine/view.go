@@ -1,7 +1,7 @@
 package machine
 
 import (
-	"cmp"
+	"iter"
 	"slices"
 	"strings"
 
@@ -42,142 +42,52 @@ func (s *Scope) hasKind(k primitive.Kind) bool {
 	return k != 0 && (s.Kind == 0 || s.Kind == k) && !slices.Contains(s.Hidden, k)
 }
 
-// A Page is a part of a list. Neither number is negative.
+// A Page is a part of a list. Offset is at least 0, and Limit at least 1.
 type Page struct{ Offset, Limit int64 }
 
 // has reports whether the page has the item with this index.
 func (p Page) has(i int64) bool { return i >= p.Offset && i-p.Offset < p.Limit }
 
-// A Substring finds a text in others. It ignores the case of ASCII letters. Every text contains the
-// zero Substring.
-type Substring struct{ lower string }
-
-// NewSubstring returns a Substring that finds text.
-func NewSubstring(text string) Substring {
-	b := []byte(text)
-	for i, c := range b {
-		b[i] = lowerASCII(c)
+// prefetch yields the items of seq, and reads a part of their texts some time ahead. The texts of
+// neighbours in a tree are far apart in memory. A loop that does nothing but read them lets the processor
+// wait for many cache misses at once, which makes a scan of 100,000 names several times faster.
+func prefetch[T any](seq iter.Seq[T], text func(*T) string) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		b := new(prefetchBatch[T])
+		for item := range seq {
+			b.items[b.n] = item
+			if b.n++; b.n == len(b.items) && !b.flush(text, yield) {
+				return
+			}
+		}
+		b.flush(text, yield)
 	}
-	return Substring{string(b)}
 }
 
-// In reports whether text contains s. It does not allocate.
-func (s Substring) In(text string) bool {
-	if s.lower == "" {
-		return true
+const prefetchItems = 128
+
+type prefetchBatch[T any] struct {
+	items [prefetchItems]T
+	texts [prefetchItems]string
+	n     int
+	sum   byte // keeps the compiler from removing the reads
+}
+
+func (b *prefetchBatch[T]) flush(text func(*T) string, yield func(T) bool) bool {
+	n, sum := b.n, b.sum
+	for i := range n {
+		b.texts[i] = text(&b.items[i])
 	}
-	const caseBit = 'a' - 'A'
-	n := len(s.lower)
-	first, last := s.lower[0]|caseBit, s.lower[n-1]|caseBit
-	for i := 0; i+n <= len(text); i++ {
-		if (text[i]|caseBit^first)|(text[i+n-1]|caseBit^last) == 0 && s.equals(text[i:i+n]) {
-			return true
+	for _, s := range b.texts[:n] {
+		if s != "" {
+			sum += s[0] + s[len(s)-1]
 		}
 	}
-	return false
-}
-
-// equals compares s with a text of the same length.
-func (s Substring) equals(text string) bool {
-	for i := range len(text) {
-		if lowerASCII(text[i]) != s.lower[i] {
+	b.n, b.sum = 0, sum
+	for i := range n {
+		if !yield(b.items[i]) {
 			return false
 		}
 	}
 	return true
-}
-
-func lowerASCII(c byte) byte {
-	if c >= 'A' && c <= 'Z' {
-		return c + 'a' - 'A'
-	}
-	return c
-}
-
-// A waitList has all waiting calls in flat slices, so that a query does not search a tree for each.
-type waitList struct {
-	waits  []listedWait  // ordered by ID
-	arms   []listedArm   // ordered as the queues are
-	queues []listedQueue // ordered by object
-}
-
-type listedWait struct {
-	id       waitqueue.ID
-	arms     []waitqueue.Arm
-	since    waitqueue.Clock
-	ticket   uint64
-	needsAll bool
-}
-
-// A listedArm has the index of a wait, and that of an arm of this wait.
-type listedArm struct{ wait, arm int32 }
-
-// A listedQueue has all arms that wait for one object.
-type listedQueue struct {
-	on         waitqueue.Object
-	first, end int32 // its range of waitList.arms
-	oldest     int32 // index of its oldest wait
-}
-
-// listWaits reads all queues.
-func (v View) listWaits() *waitList {
-	q := &v.m.queues
-	l := &waitList{make([]listedWait, 0, q.Len()), make([]listedArm, 0, q.NumArms()), make([]listedQueue, 0, q.NumObjects())}
-	for id, w := range q.All() {
-		l.waits = append(l.waits, listedWait{id, w.Arms, w.Since, w.Ticket, w.Commit == waitqueue.CommitAll})
-	}
-	var queue *listedQueue
-	for id, arm := range q.Arms(waitqueue.Object{}) {
-		a := listedArm{l.indexOf(id), int32(arm)}
-		if on := l.arm(a).On; queue == nil || queue.on != on {
-			l.queues = append(l.queues, listedQueue{on: on, first: int32(len(l.arms)), oldest: a.wait})
-			queue = &l.queues[len(l.queues)-1]
-		} else if l.compareAge(a.wait, queue.oldest) < 0 {
-			queue.oldest = a.wait
-		}
-		l.arms = append(l.arms, a)
-		queue.end = int32(len(l.arms))
-	}
-	return l
-}
-
-// indexOf returns the index of the first wait whose ID is at least id. slices.BinarySearchFunc would
-// copy each wait that it compares.
-func (l *waitList) indexOf(id waitqueue.ID) int32 {
-	low, high := 0, len(l.waits)
-	for low < high {
-		mid := (low + high) / 2
-		if at := l.waits[mid].id; at.Session < id.Session || at.Session == id.Session && at.Seq < id.Seq {
-			low = mid + 1
-		} else {
-			high = mid
-		}
-	}
-	return int32(low)
-}
-
-func (l *waitList) arm(a listedArm) *waitqueue.Arm { return &l.waits[a.wait].arms[a.arm] }
-
-// compareAge sorts waits, the oldest first.
-func (l *waitList) compareAge(a, b int32) int {
-	x, y := &l.waits[a], &l.waits[b]
-	if x.since != y.since {
-		return cmp.Compare(x.since, y.since)
-	}
-	return cmp.Compare(x.ticket, y.ticket)
-}
-
-// sortByWait sorts indexes of queues, the longest wait first.
-func (l *waitList) sortByWait(queues []int32) {
-	slices.SortFunc(queues, func(a, b int32) int {
-		if c := l.compareAge(l.queues[a].oldest, l.queues[b].oldest); c != 0 {
-			return c
-		}
-		return int(a - b)
-	})
-}
-
-// longestWait returns the age of the oldest wait of a queue, in nanoseconds.
-func (l *waitList) longestWait(queue int32, now waitqueue.Clock) int64 {
-	return int64(now - l.waits[l.queues[queue].oldest].since)
 }

@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"cmp"
 	"slices"
 
 	"coordd.dev/internal/waitqueue"
@@ -53,16 +52,14 @@ type ContentionEdge struct {
 
 // Contention returns who waits for the objects of a scope, and who holds them. It looks for cycles among
 // all waits, and reports the part of each that is in the scope. processOf interprets the metadata of a
-// session. Sessions are one client if they have the same known process and the same client instance.
+// session without a stream; such sessions are one client if their process is known and the same.
 func (v View) Contention(scope *Scope, processOf func(metadata string) Process) Contention {
-	g := v.findStuck(processOf)
-	queues := make([]int32, 0, len(g.queues))
-	for i := range g.queues {
-		if scope.Has(g.queues[i].on) {
-			queues = append(queues, int32(i))
-		}
+	waits := v.listWaits()
+	queues := waits.matching(scope.Has)
+	if len(queues) == 0 {
+		return Contention{}
 	}
-	g.sortByWait(queues)
+	g := v.buildClientGraph(waits, processOf)
 	b := contentionBuilder{clientGraph: g, cycles: g.findCycles(queues), indexes: make(map[int32]int32)}
 	b.out = Contention{Contended: int64(len(queues)), Cycles: int64(b.cycles.count), Cut: g.cut}
 	shown := b.chooseObjects(queues)
@@ -85,16 +82,18 @@ type contentionBuilder struct {
 
 // chooseObjects returns the queues to show: those of each cycle together, and then the first others.
 func (b *contentionBuilder) chooseObjects(queues []int32) []int32 {
-	var inCycles, others []int32
+	var byCycle [maxContended + 1][]int32
 	for _, queue := range queues {
-		if cycle := b.cycles.ofQueue[queue]; cycle == 0 && len(others) < maxContended {
-			others = append(others, queue)
-		} else if cycle != 0 && cycle <= maxContended {
-			inCycles = append(inCycles, queue)
+		if cycle := b.cycles.ofQueue[queue]; cycle <= maxContended {
+			byCycle[cycle] = append(byCycle[cycle], queue)
 		}
 	}
-	slices.SortStableFunc(inCycles, func(x, y int32) int { return cmp.Compare(b.cycles.ofQueue[x], b.cycles.ofQueue[y]) })
-	return append(inCycles, others...)[:min(len(inCycles)+len(others), maxContended)]
+	var shown []int32
+	for _, ofCycle := range byCycle[1:] {
+		shown = append(shown, b.longestWaits(ofCycle, maxContended)...)
+	}
+	shown = append(shown, b.longestWaits(byCycle[0], maxContended)...)
+	return shown[:min(len(shown), maxContended)]
 }
 
 func (b *contentionBuilder) findChains(shown []int32) {
@@ -147,7 +146,7 @@ func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int
 		}
 	}
 	for k, e := range edges {
-		e.Client, e.Object, e.Holds = b.addClient(chosen[k], e.Session), int32(len(b.out.Objects)), holds
+		e.Client, e.Object, e.Holds = b.showClient(chosen[k], e.Session), int32(len(b.out.Objects)), holds
 		b.out.Edges = append(b.out.Edges, e)
 	}
 }
@@ -176,8 +175,8 @@ func (b *contentionBuilder) describeCall(id waitqueue.ID, holds bool) (since wai
 	return w.Since, w.Options
 }
 
-// addClient returns the index of a client in the result. If it is new, it is described by the session.
-func (b *contentionBuilder) addClient(client int32, s waitqueue.SessionID) int32 {
+// showClient returns the index of a client in the result. If it is new, it is described by the session.
+func (b *contentionBuilder) showClient(client int32, s waitqueue.SessionID) int32 {
 	i, ok := b.indexes[client]
 	if !ok {
 		l, _ := b.v.m.sessions.Lease(s)

@@ -1,5 +1,7 @@
 package machine
 
+import "slices"
+
 // A cycleGraph has what the stuck waits of a clientGraph depend on. Its nodes are the clients, then the
 // waits, then the objects:
 //
@@ -35,10 +37,13 @@ func (g *cycleGraph) blockerNode(arm int32) int32 {
 	return g.objectNode(g.armInfo[arm].queue)
 }
 
-// findCycles returns the cycles that have one of the given queues, which are sorted by their longest wait.
+// findCycles returns the cycles that have one of the given queues.
 func (g *clientGraph) findCycles(queues []int32) cycleSet {
 	set := cycleSet{ofArm: make([]int32, len(g.arms)), ofHold: make([]int32, len(g.holds)), ofQueue: make([]int32, len(g.queues))}
-	if g.cut || !g.anyStuck() {
+	if g.mayBeKept == 0 {
+		return set
+	}
+	if g.findStuck(); g.cut || !g.anyStuck() {
 		return set
 	}
 	c := &cycleGraph{clientGraph: g}
@@ -47,8 +52,9 @@ func (g *clientGraph) findCycles(queues []int32) cycleSet {
 	groups := newUnionFind(len(c.component))
 	c.mark(&set, groups)
 	numbers := make([]int32, len(c.component)) // by group
-	for _, queue := range queues {
-		if group := groups.find(c.objectNode(queue)); set.ofQueue[queue] != 0 && numbers[group] == 0 {
+	queues = slices.DeleteFunc(slices.Clone(queues), func(queue int32) bool { return set.ofQueue[queue] == 0 })
+	for _, queue := range g.longestWaits(queues, len(queues)+1) {
+		if group := groups.find(c.objectNode(queue)); numbers[group] == 0 {
 			set.count++
 			numbers[group] = set.count
 		}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"coordd.dev/channel"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/waitqueue"
 )
@@ -34,216 +33,149 @@ type FoundObject struct {
 // SearchObjects returns objects, the longest wait first. Objects without waiters follow in the order
 // of kind and name.
 func (v View) SearchObjects(s *ObjectSearch) FoundObjects {
-	waits := v.listWaits()
-	own := v.objectsOfSession(s.Session)
-	contended := v.contendedObjects(s, waits, own)
+	waits, own := v.listWaits(), v.objectsOfSession(s.Session)
+	contended := waits.matching(func(on waitqueue.Object) bool {
+		return s.Has(on) && s.Contains.In(on.Name) && (s.Session == 0 || own.has(on))
+	})
 	found := FoundObjects{Total: int64(len(contended)), Contended: int64(len(contended))}
 	if s.Offset < found.Contended {
-		byWait := slices.Clone(contended)
-		waits.sortByWait(byWait)
-		for _, i := range byWait[s.Offset:min(s.Offset+s.Limit, found.Contended)] {
+		for _, i := range waits.longestWaits(contended, int(s.Offset+s.Limit))[s.Offset:] {
 			found.Objects = append(found.Objects, FoundObject{v.summarize(waits.queues[i].on), waits.longestWait(i, v.m.clock)})
 		}
 	}
-	var idle []waitqueue.Object // described after the scan
+	scan := idleScan{v: v, search: s, waits: waits, own: own, contended: contended, total: found.Total}
 	for kind := range primitive.Kinds() {
-		if !s.hasKind(kind) {
-			continue
-		}
-		for on := range v.objectsFrom(waitqueue.Object{Kind: kind, Name: s.Prefix}, s.Session, own) {
-			if on.Kind != kind || !strings.HasPrefix(on.Name, s.Prefix) {
-				break
-			}
-			if !s.Contains.In(on.Name) || waits.skipTo(&contended, on) {
-				continue
-			}
-			if s.has(found.Total) {
-				idle = append(idle, on)
-			}
-			found.Total++
+		if s.hasKind(kind) {
+			scan.addKind(kind)
 		}
 	}
-	for _, on := range idle {
+	for _, on := range scan.page {
 		found.Objects = append(found.Objects, FoundObject{Summary: v.summarize(on)})
 	}
+	found.Total = scan.total
 	return found
 }
 
-// contendedObjects returns the indexes of the queues whose objects match a search, in ascending order.
-func (v View) contendedObjects(s *ObjectSearch, waits *waitList, own []waitqueue.Object) []int32 {
-	queues := make([]int32, 0, len(waits.queues))
-	for i := range waits.queues {
-		on := waits.queues[i].on
-		if !s.Has(on) || !s.Contains.In(on.Name) {
-			continue
-		}
-		if s.Session != 0 {
-			if _, ok := slices.BinarySearchFunc(own, on, waitqueue.Object.Compare); !ok && !v.holdsLock(s.Session, on) {
-				continue
-			}
-		}
-		queues = append(queues, int32(i))
-	}
-	return queues
+// An idleScan counts the matching objects for which no call waits, and collects those of the page.
+type idleScan struct {
+	v      View
+	search *ObjectSearch
+	waits  *waitList
+	own    sessionObjects
+
+	contended []int32 // the matching queues that the scan has not passed yet
+	total     int64   // of the objects so far, after all that have waiters
+	page      []waitqueue.Object
 }
 
-// skipTo removes the queues of all objects up to on from the front of an ascending list, and reports
-// whether the list had on.
-func (l *waitList) skipTo(queues *[]int32, on waitqueue.Object) bool {
-	for len(*queues) > 0 {
-		c := l.queues[(*queues)[0]].on.Compare(on)
-		if c > 0 {
+func (c *idleScan) addKind(kind primitive.Kind) {
+	s, before := c.search, c.total
+	from := waitqueue.Object{Kind: kind, Name: s.Prefix}
+	objects := c.v.m.objects(kind).Objects(from)
+	if s.Session != 0 {
+		objects = c.own.from(from)
+	}
+	allLocks := kind == primitive.Lock && s.Prefix == "" && s.Contains == Substring{} && s.Session == 0
+	for on := range prefetch(objects, func(on *waitqueue.Object) string { return on.Name }) {
+		switch {
+		case allLocks && c.total >= s.Offset+s.Limit:
+			c.total = before + c.v.m.locks.NumLocks() - c.heldLocksWithWaiters()
+			return
+		case on.Kind != kind || s.Prefix != "" && !strings.HasPrefix(on.Name, s.Prefix):
+			return
+		case !s.Contains.In(on.Name) || len(c.contended) > 0 && c.skipTo(on):
+			continue
+		case s.has(c.total):
+			c.page = append(c.page, on)
+		}
+		c.total++
+	}
+}
+
+// heldLocksWithWaiters counts the locks that have both. A free lock has waiters only if the first of them
+// is a LockAll, so no other lock has to be looked up.
+func (c *idleScan) heldLocksWithWaiters() (n int64) {
+	for _, q := range c.waits.queues {
+		if q.on.Kind != primitive.Lock {
 			break
 		}
-		if *queues = (*queues)[1:]; c == 0 {
+		if head := c.waits.arms[q.first].wait; !c.waits.waits[head].needsAll || c.v.m.locks.Ready(waitqueue.Arm{On: q.on}) == waitqueue.Blocked {
+			n++
+		}
+	}
+	return n
+}
+
+// skipTo passes the queues of all objects up to on, and reports whether on has one.
+func (c *idleScan) skipTo(on waitqueue.Object) bool {
+	for len(c.contended) > 0 {
+		order := c.waits.queues[c.contended[0]].on.Compare(on)
+		if order > 0 {
+			break
+		}
+		if c.contended = c.contended[1:]; order == 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// objectsOfSession returns in order what a session waits for or holds, except for the locks that it
-// holds: it may have so many that sorting them would take longer than reading all locks.
-func (v View) objectsOfSession(s waitqueue.SessionID) (own []waitqueue.Object) {
+// sessionObjects are what one session holds or waits for, in two sorted lists. A session may hold so many
+// locks that sorting them would take longer than picking them from all locks.
+type sessionObjects struct{ heldLocks, others []waitqueue.Object }
+
+func (v View) objectsOfSession(s waitqueue.SessionID) (own sessionObjects) {
+	locks := 0
 	for id, h := range v.m.sessions.ScanHolds(s) {
 		if id.Session != s {
 			break
 		}
 		for i := range h.Arms {
-			if on := h.Arms[i].On; on.Kind != primitive.Lock {
-				own = append(own, on)
+			if on := h.Arms[i].On; on.Kind == primitive.Lock {
+				locks++
+			} else {
+				own.others = append(own.others, on)
 			}
 		}
+	}
+	if locks > 0 {
+		own.heldLocks = slices.AppendSeq(make([]waitqueue.Object, 0, locks), v.m.locks.LocksOf(s, waitqueue.Object{}))
 	}
 	for id, w := range v.m.queues.Scan(s) {
 		if id.Session != s {
 			break
 		}
 		for i := range w.Arms {
-			own = append(own, w.Arms[i].On)
+			own.others = append(own.others, w.Arms[i].On)
 		}
 	}
-	slices.SortFunc(own, waitqueue.Object.Compare)
-	return slices.Compact(own)
+	slices.SortFunc(own.others, waitqueue.Object.Compare)
+	own.others = slices.Compact(own.others)
+	return own
 }
 
-func (v View) holdsLock(s waitqueue.SessionID, on waitqueue.Object) bool {
-	for id := range v.m.locks.Shares(on) {
-		if id.Session >= s {
-			return id.Session == s
-		}
-	}
-	return false
+func (o *sessionObjects) has(on waitqueue.Object) bool {
+	_, held := slices.BinarySearchFunc(o.heldLocks, on, waitqueue.Object.Compare)
+	_, other := slices.BinarySearchFunc(o.others, on, waitqueue.Object.Compare)
+	return held || other
 }
 
-// objectsFrom yields objects in order from the given one on: all, or those of session s unless it is 0.
-// It may leave out objects that only have waiters, and those of later kinds.
-func (v View) objectsFrom(from waitqueue.Object, s waitqueue.SessionID, own []waitqueue.Object) iter.Seq[waitqueue.Object] {
-	switch {
-	case s == 0:
-		return v.m.objects(from.Kind).Objects(from)
-	case from.Kind == primitive.Lock:
-		return v.m.locks.LocksOf(s, from)
+// from yields the objects in order, from the given one on. Like an objectTable, it may leave out those
+// that are only waited for, and those of later kinds.
+func (o *sessionObjects) from(first waitqueue.Object) iter.Seq[waitqueue.Object] {
+	list := o.others
+	if first.Kind == primitive.Lock {
+		list = o.heldLocks
 	}
-	i, _ := slices.BinarySearchFunc(own, from, waitqueue.Object.Compare)
-	return slices.Values(own[i:])
+	i, _ := slices.BinarySearchFunc(list, first, waitqueue.Object.Compare)
+	return slices.Values(list[i:])
 }
 
 func (v View) summarize(on waitqueue.Object) Summary {
 	s := v.m.summarize(on)
 	if s.Holder != nil {
-		v.keepDelayed(s.Holder)
+		keepDelayed(s.Holder)
 		s.Holder.Slots = nil
 	}
 	return s
-}
-
-// keepDelayed corrects a lock-delay that is over by the clock of the view, but has not been ended by
-// an entry yet.
-func (View) keepDelayed(p *Party) {
-	if p.LockDelayLeft < 0 {
-		p.LockDelayLeft = 1
-	}
-}
-
-// Describe is Machine.Describe at the time of the view.
-func (v View) Describe(on waitqueue.Object) *Description {
-	d := v.m.Describe(on)
-	for i := range d.Holders {
-		v.keepDelayed(&d.Holders[i])
-	}
-	return d
-}
-
-// Traits is Machine.Traits at the time of the view.
-func (v View) Traits(on waitqueue.Object) waitqueue.Traits { return v.m.Traits(on) }
-
-// A WaiterPage is a part of the waiters of an object.
-type WaiterPage struct {
-	Waiters []Party
-
-	// These describe the waiters ahead of the page.
-	Demand int64 // sum of their permits or tokens
-	Turns  int64 // their number, if readers that follow each other count as one
-}
-
-// Waiters returns a page of the waiters of an object, in the order of a Description.
-func (v View) Waiters(on waitqueue.Object, page Page) WaiterPage {
-	var out WaiterPage
-	var last waitqueue.ID
-	var before waitqueue.Arm
-	n := int64(0)
-	for id, arm := range v.m.queues.Arms(on) {
-		w, _ := v.m.queues.Get(id)
-		a := w.Arms[arm]
-		switch {
-		case a.On != on || n >= page.Offset+page.Limit:
-			return out
-		case id == last && a.Side == before.Side:
-			continue // another arm in the same queue
-		case page.has(n):
-			p := v.m.newParty(id, w.Options, w.Since)
-			p.Shared, p.N, p.Priority, p.Side = a.Shared, a.N, w.Priority, a.Side
-			if on.Kind == primitive.Election {
-				p.Value = a.Value
-			}
-			out.Waiters = append(out.Waiters, p)
-		default:
-			out.Demand += a.N
-			if !a.Shared || !before.Shared {
-				out.Turns++
-			}
-		}
-		last, before = id, a
-		n++
-	}
-	return out
-}
-
-// CountDeadLetters returns how many dead letters a channel has in its buffer, by the name of the
-// channel that gave them up.
-func (v View) CountDeadLetters(in waitqueue.Object) map[string]int64 {
-	counts := make(map[string]int64)
-	for letter := range v.m.channels.BufferedDeadLetters(in) {
-		counts[letter.Channel]++
-	}
-	return counts
-}
-
-// DeadLetters returns up to n dead letters of a channel in the order in which a redrive takes them:
-// those in its dead-letter channel, and then those that wait aside.
-func (v View) DeadLetters(of waitqueue.Object, n int) (letters []waitqueue.DeadLetter) {
-	channels := &v.m.channels
-	in := channel.Named(v.Traits(of).Policy.DeadLetter)
-	for _, part := range []iter.Seq[*waitqueue.DeadLetter]{channels.BufferedDeadLetters(in), channels.AsideDeadLetters(of)} {
-		for letter := range part {
-			if len(letters) == n {
-				return letters
-			}
-			if letter.Channel == of.Name {
-				letters = append(letters, *letter)
-			}
-		}
-	}
-	return letters
 }

@@ -3,6 +3,7 @@ package machine
 import (
 	"iter"
 
+	"coordd.dev/internal/session"
 	"coordd.dev/internal/waitqueue"
 )
 
@@ -10,17 +11,20 @@ import (
 // that do. It leaves out key sessions. If matches is nil, all sessions match.
 func (v View) SearchSessions(page Page, matches func(id waitqueue.SessionID, metadata string) bool) (found []SessionInfo, total int64) {
 	var ids []waitqueue.SessionID
-	keys, _ := v.m.sessions.NumKeys()
-	for id, st := range v.m.sessions.Sessions() {
+	sessions := v.liveSessions()
+	if matches != nil {
+		sessions = prefetch(sessions, func(s *leasedSession) string { return s.lease.Metadata })
+	}
+	for s := range sessions {
 		if matches == nil && total >= page.Offset+page.Limit {
 			total, _ = v.m.sessions.Len()
 			break
 		}
-		if st.Ended || keys > 0 && st.IsKey() || matches != nil && !matches(id, st.Metadata()) {
+		if matches != nil && !matches(s.id, s.lease.Metadata) {
 			continue
 		}
 		if page.has(total) {
-			ids = append(ids, id)
+			ids = append(ids, s.id)
 		}
 		total++
 	}
@@ -29,6 +33,23 @@ func (v View) SearchSessions(page Page, matches func(id waitqueue.SessionID, met
 		found = append(found, info)
 	}
 	return found, total
+}
+
+type leasedSession struct {
+	id    waitqueue.SessionID
+	lease *session.Lease
+}
+
+// liveSessions yields the live sessions except key sessions.
+func (v View) liveSessions() iter.Seq[leasedSession] {
+	keys, _ := v.m.sessions.NumKeys() // without keys, no lease has to be read
+	return func(yield func(leasedSession) bool) {
+		for id, st := range v.m.sessions.Sessions() {
+			if !st.Ended && (keys == 0 || !st.IsKey()) && !yield(leasedSession{id, st.Lease()}) {
+				return
+			}
+		}
+	}
 }
 
 // Session describes a session, which may be a key session. ok is false if it is not live.
@@ -53,4 +74,15 @@ func countCalls[V any](calls iter.Seq2[waitqueue.ID, V], of waitqueue.SessionID)
 		n++
 	}
 	return n
+}
+
+// unarySessions yields those of the given sessions that have no stream. They may have ended.
+func (v View) unarySessions(ids []waitqueue.SessionID) iter.Seq[leasedSession] {
+	return func(yield func(leasedSession) bool) {
+		for _, id := range ids {
+			if st, ok := v.m.sessions.State(id); ok && st.Epoch == 0 && !yield(leasedSession{id, st.Lease()}) {
+				return
+			}
+		}
+	}
 }

@@ -20,7 +20,7 @@
 // Invariants:
 //
 //  1. Every node applies the log, and only the leader serves. Another node forwards a call to the leader, at
-//     most once. Only Status and stale reads are always answered by the node itself.
+//     most once. Only Status, the overview and stale reads are always answered by the node itself.
 //  2. The log decides everything about sessions and objects. A definite answer comes from an applied entry,
 //     never from the present state of a node that may have lost its leadership. The leader refuses a Redis
 //     client from its state only after a majority has confirmed its leadership.
@@ -47,6 +47,8 @@
 //	ListObjects, Describe, Explain,
 //	GetWaitGraph, a deadlock          0.3 MiB   256 KiB of texts
 //	GetHistory                        1 MiB     fewer holds than requested
+//	SearchObjects, GetObject          2.5 MiB   200 objects; 100 waiters and 1 MiB of history
+//	GetContention                     3.4 MiB   360 edges, and 512 KiB of refused deadlocks
 //	Watch                             0.3 MiB   256 KiB of texts, then another message
 //	Range                             0.6 MiB   limits of a map
 //	Acquire, Select, LockAll          0.3 MiB   4,096 slots of a hold

@@ -184,8 +184,9 @@ func (x *SearchObjectsResponse) GetContended() int64 {
 
 // FoundObject is an object in the answer to a search.
 type FoundObject struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Summary *ObjectSummary         `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its holder has no slots.
+	Summary *ObjectSummary `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
 	// The age of its oldest waiting call. It is not set if none waits.
 	LongestWait *durationpb.Duration `protobuf:"bytes,2,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	// For a channel with a dead-letter channel that the caller may read: the name of that channel, and
@@ -416,8 +417,8 @@ func (x *GetObjectResponse) GetDeadLetters() int64 {
 
 type SearchSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A part of the client's name or metadata, or of the id in 16 hexadecimal digits. Capitals of ASCII do
-	// not matter.
+	// A part of the client's name, of a value of its metadata, or of the id in 16 hexadecimal digits.
+	// Capitals of ASCII do not matter.
 	Contains string `protobuf:"bytes,1,opt,name=contains,proto3" json:"contains,omitempty"`
 	// If it is set, only this session. It may be that of a Redis client.
 	SessionId uint64 `protobuf:"varint,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -603,7 +604,8 @@ func (x *GetContentionRequest) GetPrefix() string {
 
 // GetContentionResponse is a graph of clients and objects: a client waits for an object, which
 // another client holds. It has up to 30 objects: those in cycles, and then those with the longest waits.
-// Of their holders and waiters it has those that continue a chain, and the first few others.
+// It has up to 6 holders and 6 waiters of each: those in cycles, those that continue a chain, and the
+// first 3 others. Of a cycle that leaves the kind or the prefix of the request, it has the part within.
 type GetContentionResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -616,7 +618,7 @@ type GetContentionResponse struct {
 	// The last deadlocks that the cluster refused within an hour, as far as this node remembers them,
 	// the latest first.
 	Refused []*RefusedDeadlock `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
-	// There are too many waits to search them all, so cycles may be missing.
+	// The search for cycles would have taken too long, so none are marked.
 	Cut           bool `protobuf:"varint,8,opt,name=cut,proto3" json:"cut,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -708,8 +710,9 @@ func (x *GetContentionResponse) GetCut() bool {
 	return false
 }
 
-// ContendingClient is a client that holds or waits. The sessions of one process are one client, as far
-// as their who tells.
+// ContendingClient is a client that holds or waits. A session with a stream is a client of its own.
+// Other sessions are one client if their metadata have the same "host" and "pid", and also the same
+// "client" or none.
 type ContendingClient struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of its sessions.
@@ -1275,7 +1278,8 @@ type MemberHealth struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Member  *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Answers bool                   `protobuf:"varint,2,opt,name=answers,proto3" json:"answers,omitempty"`
-	// Why it does not answer or is not ready. It is empty for a healthy member.
+	// Why it does not answer or is not ready. It is empty for a healthy member, and for one of an earlier
+	// release that answers.
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
 	// If it answers: its last applied entry, and by how many entries it is behind the member that is
 	// furthest ahead.

@@ -50,7 +50,7 @@ type OverviewServiceClient interface {
 	// GetActivity returns the waits, grants and commits of the last hour.
 	GetActivity(ctx context.Context, in *GetActivityRequest, opts ...grpc.CallOption) (*GetActivityResponse, error)
 	// SurveyMembers asks all members how far they have applied the log. It takes up to half a second
-	// if one of them does not answer.
+	// if one of them does not answer. Callers within a second get the same answer.
 	SurveyMembers(ctx context.Context, in *SurveyMembersRequest, opts ...grpc.CallOption) (*SurveyMembersResponse, error)
 }
 
@@ -145,7 +145,7 @@ type OverviewServiceServer interface {
 	// GetActivity returns the waits, grants and commits of the last hour.
 	GetActivity(context.Context, *GetActivityRequest) (*GetActivityResponse, error)
 	// SurveyMembers asks all members how far they have applied the log. It takes up to half a second
-	// if one of them does not answer.
+	// if one of them does not answer. Callers within a second get the same answer.
 	SurveyMembers(context.Context, *SurveyMembersRequest) (*SurveyMembersResponse, error)
 	mustEmbedUnimplementedOverviewServiceServer()
 }

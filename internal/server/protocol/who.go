@@ -88,6 +88,9 @@ func SessionMatcher(text string) func(id waitqueue.SessionID, who string) bool {
 				return true
 			}
 		}
+		if !part.In(who) { // most do not have it anywhere
+			return false
+		}
 		for who != "" {
 			var value string
 			if _, value, who = cutText(who); part.In(value) {

@@ -5,6 +5,9 @@
 //	log --> Replica.Apply --> machine.Apply --> events  --> Subscriber (sessions and callers of this node)
 //	                                       \--> changes --> Journal    (watches and the history of objects)
 //
+// Queries that may read the whole state use a copy of it (View), outside the mutex. Once the node has caught
+// up, Apply also counts the activity of the last hour and keeps the last refused deadlocks.
+//
 // Renewals combines the renewals of many sessions into one command. Leadership says who leads, and
 // where clients reach the nodes.
 //

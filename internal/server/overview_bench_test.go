@@ -1,0 +1,115 @@
+package server
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/machine"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/waitqueue"
+)
+
+// A crowd is a large state.
+type crowd struct {
+	name                    string
+	locks, holders, waiters int
+	queues                  int  // the number of locks among which the waiters are divided
+	unary                   bool // the sessions have no streams, and ten of them are one process
+	cyclic                  bool // the waiters are the sessions that hold, and not others
+}
+
+func (c crowd) build(b *testing.B) (m *fullMachine, hottest waitqueue.Object) {
+	m = newFullMachine(b)
+	for i := range c.holders + c.waiters {
+		who, err := proto.MarshalOptions{Deterministic: true}.Marshal(&coordv1.Who{
+			Name: "billing", Metadata: map[string]string{"host": fmt.Sprintf("worker-%04d.example", i/10), "pid": fmt.Sprint(1000 + i/10)},
+		})
+		if err != nil {
+			b.Fatal(err)
+		}
+		if c.unary {
+			m.apply(&machine.Open{TTL: machine.MaxTTL, Metadata: string(who)})
+		} else {
+			m.apply(&machine.Attach{Instance: 1, Epoch: 1, TTL: machine.MaxTTL, Metadata: string(who)})
+		}
+	}
+	random, names := rand.New(rand.NewPCG(1, 2)), make([]waitqueue.Object, c.locks)
+	lock := func(session int, on waitqueue.Object) {
+		on.Name = strings.Clone(on.Name) // as each call brings its own
+		s, op := waitqueue.SessionID(1+session), machine.Op{
+			Type: machine.OpWait, Wait: machine.Wait{Arms: []waitqueue.Arm{{On: on, N: 1}}, Commit: waitqueue.CommitAny},
+		}
+		if c.unary {
+			m.apply(&machine.Call{Session: s, Request: fmt.Sprint(m.index), Op: op})
+		} else {
+			m.applyOp(s, op)
+		}
+	}
+	for i := range names {
+		names[i] = protocol.Object(primitive.Lock, fmt.Sprintf("tenant-%03d/job-%016x", random.IntN(1000), random.Uint64()))
+		lock(i%c.holders, names[i])
+	}
+	for i := range c.waiters {
+		if c.cyclic {
+			lock(random.IntN(c.holders), names[i%c.queues])
+		} else {
+			lock(c.holders+i, names[i%c.queues])
+		}
+	}
+	return m, names[0]
+}
+
+// BenchmarkOverview measures the queries of OverviewService on large states. Only View runs under the mutex
+// of the replica. The figure cpu-ms/op includes the garbage collector, but not other processes.
+func BenchmarkOverview(b *testing.B) {
+	for _, c := range []crowd{
+		{name: "one long queue", locks: 100_000, holders: 1_000, waiters: 10_000, queues: 1},
+		{name: "10000 queues", locks: 100_000, holders: 1_000, waiters: 10_000, queues: 10_000},
+		{name: "10000 queues in cycles", locks: 100_000, holders: 1_000, waiters: 10_000, queues: 10_000, cyclic: true},
+		{name: "100000 sessions", locks: 100_000, holders: 90_000, waiters: 10_000, queues: 1, unary: true},
+		{name: "a million locks", locks: 1_000_000, holders: 1_000, waiters: 10_000, queues: 1},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			m, hottest := c.build(b)
+			first, deep := machine.Page{Limit: pageDefault}, machine.Page{Offset: 90_000, Limit: pageDefault}
+			search := func(s machine.ObjectSearch) func(machine.View) { return func(v machine.View) { v.SearchObjects(&s) } }
+			measure := func(name string, query func(machine.View)) {
+				b.Run(name, func(b *testing.B) {
+					b.ReportAllocs()
+					runtime.GC()
+					before := cpuMillis(b)
+					for b.Loop() {
+						query(m.machine.View(0))
+					}
+					b.ReportMetric((cpuMillis(b)-before)/float64(b.N), "cpu-ms/op")
+				})
+			}
+			measure("View", func(machine.View) {})
+			measure("objects", search(machine.ObjectSearch{Page: first}))
+			measure("objects deep", search(machine.ObjectSearch{Page: deep}))
+			measure("objects contains", search(machine.ObjectSearch{Page: first, Contains: machine.NewSubstring("JOB-a1")}))
+			measure("objects of session", search(machine.ObjectSearch{Page: first, Session: 1}))
+			measure("last waiters", func(v machine.View) { explainPage(v, hottest, machine.Page{Offset: 9_950, Limit: pageDefault}, nil) })
+			measure("sessions deep", func(v machine.View) { v.SearchSessions(deep, nil) })
+			measure("sessions contains", func(v machine.View) { v.SearchSessions(first, protocol.SessionMatcher("Worker-09")) })
+			measure("contention", func(v machine.View) { contentionOf(v.Contention(&machine.Scope{}, protocol.ProcessOf)) })
+		})
+	}
+}
+
+// cpuMillis returns the processor time that the process has used.
+func cpuMillis(tb testing.TB) float64 {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		tb.Fatal(err)
+	}
+	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e6
+}
