@@ -271,7 +271,10 @@ func (u *unlocker) notUpgradedError(p *coordv1.Party) error {
 
 // revokedText says from whom the hold was taken, and what that ends.
 func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) string {
-	s := "revoked the hold of " + humanize.Party(p) + ", session " + humanize.SessionID(p.GetSessionId())
+	s := "revoked the hold of " + humanize.Party(p)
+	if id := humanize.SessionID(p.GetSessionId()); !strings.Contains(s, id) { // a client without a name is named by it
+		s += ", session " + id
+	}
 	if n := int(r.GetOtherObjects()); n > 0 {
 		s += ", which includes " + humanize.Plural(n, "other object")
 	}

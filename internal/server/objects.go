@@ -44,7 +44,7 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 	}
 	id := waitqueue.ID{Session: waitqueue.SessionID(req.GetSessionId()), Seq: waitqueue.Seq(req.GetSeq())}
 	if id.Session == 0 || id.Seq == 0 {
-		return nil, apierror.Invalid(action + ": session_id or seq is 0; take both from a holder in the description of the object")
+		return nil, apierror.Invalid("%s: session_id or seq is 0; take both from a holder in the description of the object", action)
 	}
 	admission.SetDetail(ctx, fmt.Sprintf("session=%v seq=%d now=%t", id.Session, id.Seq, req.GetNow()))
 	if version := s.cfg.Replica.State().Version; version < machine.VersionOfRevokeHold {
