@@ -64,6 +64,3 @@ func problemOfChange(err error) *problem {
 	}
 	return p
 }
-
-// isForbidden reports whether the server refused a call for lack of a right.
-func isForbidden(err error) bool { return status.Code(err) == codes.PermissionDenied }
