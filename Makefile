@@ -103,7 +103,7 @@ CONSOLETEST = TEST_BINARIES='$(CURDIR)/bin/test' $(GO) test ./test/console -tags
 test-console: test/console/testdata/axe/node_modules ## test the console in headless Chromium
 	$(CONSOLETEST) -v
 
-screenshots: ## make the pictures of the console in docs/images; takes four minutes
+screenshots: ## make the pictures of the console in docs/images; takes three minutes
 	$(CONSOLETEST) -v -run TestScreenshots -args -images '$(CURDIR)/docs/images' $(CONSOLEFLAGS)
 
 # -count=1: Go's cache of test results does not notice a change of COORDD_ENGINE.

@@ -20,7 +20,7 @@ import (
 var (
 	imagesDir    = flag.String("images", "", "write the screenshots of the documents to this `directory`")
 	everyPageDir = flag.String("every-page", "", "write screenshots of every page, wide and narrow, light and dark, to this `directory`")
-	activityTime = flag.Duration("activity", 3*time.Minute, "the `time` for which clients work before the screenshots")
+	activityTime = flag.Duration("activity", 150*time.Second, "the `time` for which clients work before the screenshots; the shortest axis of a chart is 3m")
 )
 
 // maxImageBytes limits an image that goes into the repository.
@@ -50,22 +50,22 @@ func photographForDocuments(b *tab, dir string) {
 		name, path string
 		screen     screen
 		scheme     string
-		until      string // the picture ends below this element
+		until      string // a wide picture ends below this element
 	}{
 		{"objects", "/console/", wide, light, "#objects tbody tr:nth-child(7)"},
 		{"graph", "/console/graph", wide, dark, "#graph .deadlock"},
 		{"object", objectPath("lock", stagingLock), wide, light, "#queue"},
 		{"activity", "/console/activity", wide, dark, "#content > :first-child"},
 		{"phone-light", "/console/", narrow, light, ""},
-		{"phone-dark", objectPath("lock", stagingLock), narrow, dark, ""},
+		{"phone-dark", "/console/", narrow, dark, ""},
 	} {
 		b.emulate(shot.screen, shot.scheme)
 		b.watch(shot.path)
-		height := shot.screen.height
-		if shot.until != "" {
-			height = eval[int64](b, `selector => Math.ceil(document.querySelector(selector).getBoundingClientRect().bottom) + 8`, shot.until)
+		// A wide picture has twice the resolution, because viewers shrink it. Two phones have to fit side by side.
+		if shot.screen == wide {
+			height := eval[int64](b, `selector => Math.ceil(document.querySelector(selector).getBoundingClientRect().bottom) + 4`, shot.until)
+			run(b, chromedp.EmulateViewport(wide.width, height, chromedp.EmulateScale(2)))
 		}
-		run(b, chromedp.EmulateViewport(shot.screen.width, height, chromedp.EmulateScale(2)))
 		small := reduceColors(b.t, run(b, chromedp.CaptureScreenshot()))
 		if len(small) > maxImageBytes {
 			b.t.Errorf("the image %s has %d bytes, more than %d", shot.name, len(small), maxImageBytes)
