@@ -19,12 +19,12 @@ func TestConsoleKeepsTextsAsText(t *testing.T) {
 	n.lock(first, name, note)
 	n.lock(second, "other", note)
 	n.lock(second, name, note)
-	n.lock(first, "other", note) // the last wait of the cycle
+	n.lock(first, "other", note)
 	b := newBrowser(t, n.admin, nil)
 
-	eventually(t, func() error { // short waits are not remarkable
-		if !strings.Contains(b.get("/console/object?kind=lock&name="+url.QueryEscape(name)).body, "has itself waited") {
-			return errors.New("the page does not say that the holder waits")
+	eventually(t, func() error { // a cycle must have lasted
+		if !strings.Contains(b.get("/console/object?kind=lock&name="+url.QueryEscape(name)).body, "part of a deadlock") {
+			return errors.New("the page shows no deadlock")
 		}
 		return nil
 	})

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/console/figure"
@@ -54,7 +55,9 @@ type memberRow struct {
 }
 
 func (c *Console) loadMembers(ctx context.Context, v *view) error {
+	began := time.Now()
 	r, err := c.overview.SurveyMembers(ctx, &coordv1.SurveyMembersRequest{})
+	v.idle = time.Since(began)
 	if err != nil {
 		return err
 	}

@@ -100,3 +100,21 @@ func TestStreamsAreLimitedAndEnd(t *testing.T) {
 		}
 	})
 }
+
+func TestCostlyPagesAreUpdatedLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pacer
+		for _, c := range []struct{ took, pause time.Duration }{
+			{time.Millisecond, updateInterval},
+			{time.Second, updateInterval}, // one slow update does not count
+			{30 * time.Millisecond, 6 * time.Second},
+			{time.Second, 6 * time.Second},
+			{time.Second, maxUpdateInterval},
+			{time.Millisecond, updateInterval},
+		} {
+			if p.made(c.took); time.Until(p.next) != c.pause {
+				t.Errorf("after %v, the pause is %v, want %v", c.took, time.Until(p.next), c.pause)
+			}
+		}
+	})
+}

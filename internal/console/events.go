@@ -11,16 +11,20 @@ import (
 // This file has the event streams of pages. The events are:
 //
 //	page  the data are the new content of the element "live"
-//	same  nothing has changed; the script takes silence for a lost connection
+//	same  there is nothing new; the script takes silence for a lost connection
 //	end   the user is not signed in any more
 //	full  the node has too many streams
 
 const (
 	eventStream = "text/event-stream"
 
-	updateInterval = 2 * time.Second
+	// A stream has an event at least once in updateInterval. The pause between two updates is pauseFactor
+	// times as long as an update takes, within these bounds.
+	updateInterval    = 2 * time.Second
+	maxUpdateInterval = 20 * time.Second
+	pauseFactor       = 200
 
-	// Limits of the streams of a node. Each costs up to 1% of a core.
+	// Limits of the streams of a node.
 	maxStreams          = 64
 	streamsPerPrincipal = 32
 )
@@ -40,10 +44,15 @@ func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *vie
 	}
 	defer c.streams.leave(first.User.Principal)
 	var last []byte
+	var pace pacer
 	for {
-		v := *first
-		c.load(r, &v, p)
-		content, err := c.render(&v, p.template, "live")
+		content, err := last, error(nil)
+		if began := time.Now(); !began.Before(pace.next) {
+			v := *first
+			c.load(r, &v, p)
+			content, err = c.render(&v, p.template, "live")
+			pace.made(time.Since(began) - v.idle)
+		}
 		switch {
 		case first.User.Check() != nil: // after the load, so that nothing is sent that is newer than the credentials
 			_ = writeEvent(w, "end", nil)
@@ -60,13 +69,25 @@ func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *vie
 		}
 		last = content
 		select {
-		case <-time.After(updateInterval):
+		case <-time.After(min(time.Until(pace.next), updateInterval)):
 		case <-r.Context().Done():
 			return
 		case <-c.stopping:
 			return
 		}
 	}
+}
+
+// A pacer spaces the updates of a page so that their cost stays small, however large the cluster is.
+type pacer struct {
+	next time.Time     // of the next update
+	took time.Duration // by the last one
+}
+
+// made notes how long an update took. One slow update does not count, since the node may just have been busy.
+func (p *pacer) made(took time.Duration) {
+	p.next = time.Now().Add(min(max(pauseFactor*min(took, p.took), updateInterval), maxUpdateInterval))
+	p.took = took
 }
 
 // writeEvent sends one event. Each line of data gets a field of its own, so no text in it can end the event.

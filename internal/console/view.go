@@ -40,7 +40,8 @@ type view struct {
 	form   url.Values // of a POST; it has the choices of the user, which a link must not be able to make
 	from   string     // address of the browser
 	menu   string
-	scope  *scope // of a list, once it is known
+	idle   time.Duration // for which the page waited for other nodes
+	scope  *scope        // of a list, once it is known
 }
 
 // A link is an element of a page that leads to another one. Without a URL it is only text.

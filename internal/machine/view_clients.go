@@ -23,7 +23,8 @@ type Process struct {
 // A clientGraph is a waitList with the holds of its objects, and the clients of all these calls.
 type clientGraph struct {
 	*waitList
-	v View
+	v      View
+	latest waitqueue.Clock // holds and waits that began later are in no cycle
 
 	clients   []graphClient
 	holds     []graphHold
@@ -73,9 +74,10 @@ type graphObject struct {
 }
 
 // buildClientGraph returns the graph of all waits, with all of them stuck.
-func (v View) buildClientGraph(l *waitList, processOf func(metadata string) Process) *clientGraph {
+func (v View) buildClientGraph(l *waitList, minAge int64, processOf func(metadata string) Process) *clientGraph {
 	g := &clientGraph{
-		waitList: l, v: v, holds: make([]graphHold, 0, len(l.queues)), waitInfo: make([]graphWait, len(l.waits)),
+		waitList: l, v: v, latest: v.m.clock - waitqueue.Clock(minAge),
+		holds: make([]graphHold, 0, len(l.queues)), waitInfo: make([]graphWait, len(l.waits)),
 		armInfo: make([]graphArm, len(l.arms)), queueInfo: make([]graphObject, len(l.queues)), waitArms: make([]int32, len(l.arms)),
 	}
 	g.addHolds()
@@ -96,7 +98,7 @@ func (v View) buildClientGraph(l *waitList, processOf func(metadata string) Proc
 	for i := range g.holds {
 		h := &g.holds[i]
 		h.client = clientOf[h.id.Session]
-		if c := &g.clients[h.client]; c.firstWait != none && v.mayBeKept(h.id) {
+		if c := &g.clients[h.client]; c.firstWait != none && g.lasts(h.id) {
 			h.mayBeKept, h.next, c.firstHold = true, c.firstHold, int32(i)
 			g.mayBeKept++
 		}
@@ -104,10 +106,10 @@ func (v View) buildClientGraph(l *waitList, processOf func(metadata string) Proc
 	return g
 }
 
-// mayBeKept reports whether a hold lasts until its program releases it.
-func (v View) mayBeKept(id waitqueue.ID) bool {
-	h, _ := v.m.sessions.Hold(id)
-	return h.DelayedUntil == 0 && !h.Arms[0].Delegated
+// lasts reports whether a hold is old enough for a cycle, and lasts until its program releases it.
+func (g *clientGraph) lasts(id waitqueue.ID) bool {
+	h, _ := g.v.m.sessions.Hold(id)
+	return h.Since <= g.latest && h.DelayedUntil == 0 && !h.Arms[0].Delegated
 }
 
 // addHolds adds the holds of all objects that have waiters.

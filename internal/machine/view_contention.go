@@ -51,15 +51,16 @@ type ContentionEdge struct {
 }
 
 // Contention returns who waits for the objects of a scope, and who holds them. It looks for cycles among
-// all waits, and reports the part of each that is in the scope. processOf interprets the metadata of a
-// session without a stream; such sessions are one client if their process is known and the same.
-func (v View) Contention(scope *Scope, processOf func(metadata string) Process) Contention {
+// all waits and holds that are at least minAge nanoseconds old, and reports the part of each that is in the
+// scope. processOf interprets the metadata of a session without a stream; such sessions are one client if
+// their process is known and the same.
+func (v View) Contention(scope *Scope, minAge int64, processOf func(metadata string) Process) Contention {
 	waits := v.listWaits()
 	queues := waits.matching(scope.Has)
 	if len(queues) == 0 {
 		return Contention{}
 	}
-	g := v.buildClientGraph(waits, processOf)
+	g := v.buildClientGraph(waits, minAge, processOf)
 	b := contentionBuilder{clientGraph: g, cycles: g.findCycles(queues), indexes: make(map[int32]int32)}
 	b.out = Contention{Contended: int64(len(queues)), Cycles: int64(b.cycles.count), Cut: g.cut}
 	shown := b.chooseObjects(queues)

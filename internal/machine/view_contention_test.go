@@ -90,7 +90,19 @@ func edgesText(c machine.Contention, want func(machine.ContentionEdge) bool) str
 func inCycle(e machine.ContentionEdge) bool { return e.Cycle != 0 }
 
 func (r *harness) contention(scope machine.Scope) machine.Contention {
-	return r.machine.View(0).Contention(&scope, processNamed)
+	return r.machine.View(0).Contention(&scope, 0, processNamed)
+}
+
+// A cycle is as old as its youngest wait or hold.
+func TestYoungCyclesAreNotMarked(t *testing.T) {
+	for name, last := range map[string][2]string{"wait": {"c 2 end 1", "+5s b 2 lock x"}, "hold": {"b 2 lock x", "+5s c 2 end 1"}} {
+		m := machineOf(t, "open a; open b; open c", "c 1 lock x; b 1 lock y", "a 1 lock x, 2 lock y", last[0], last[1])
+		for elapsed, want := range map[int64]int64{999 * ms: 0, 1000 * ms: 1} {
+			if got := m.View(elapsed).Contention(&machine.Scope{}, 1000*ms, processNamed).Cycles; got != want {
+				t.Errorf("with a %s that is %d ms old, there are %d cycles, want %d", name, elapsed/ms, got, want)
+			}
+		}
+	}
 }
 
 func TestCycles(t *testing.T) {

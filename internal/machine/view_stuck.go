@@ -12,6 +12,8 @@ import "coordd.dev/internal/primitive"
 //   - A client that waits for what it holds itself probably has several threads that take turns. So its
 //     own holds never block it, and neither do the waiters ahead, which wait for these holds too. A
 //     reader does not wait for its own read lock, and can be stuck behind a writer.
+//   - Young holds are not kept, and young waits are not stuck. Busy clients with several threads form
+//     cycles all the time, which are over at the next release.
 //   - A LockAll is stuck if one of its arms is; any other wait is stuck if all its arms are.
 //
 // The search begins with all waits stuck, and clears them until the rules hold for the rest.
@@ -66,7 +68,7 @@ func (g *clientGraph) review(queue int32) (steps int) {
 		c, conflicts := &g.clients[wait.client], !info.shared || !g.queueInfo[queue].shared
 		switch {
 		case !info.stuck:
-		case !kindCanDeadlock(q.on.Kind):
+		case !kindCanDeadlock(q.on.Kind), g.waits[g.arms[i].wait].began.since > g.latest:
 			g.clearArm(i)
 		case conflicts && kept-c.ownPermits > max(limit-info.permits, 0):
 			info.ahead = none

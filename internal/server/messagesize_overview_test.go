@@ -75,7 +75,7 @@ func largestContention(tb testing.TB) *coordv1.GetContentionResponse {
 	for i, s := range sessions {
 		m.applyOp(s, largestWait(arm(i+1, false)))
 	}
-	out := contentionOf(m.machine.View(0).Contention(&machine.Scope{}, protocol.ProcessOf))
+	out := contentionOf(m.machine.View(0).Contention(&machine.Scope{}, 0, protocol.ProcessOf))
 	out.Clients = slices.Repeat(out.GetClients()[:1], len(out.GetEdges()))
 	out.Refused = []*coordv1.RefusedDeadlock{{Waits: []*coordv1.CycleWait{{Note: strings.Repeat("n", replica.MaxRefusedBytes)}}}}
 	return out

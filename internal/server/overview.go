@@ -193,6 +193,9 @@ func (o *overview) SearchSessions(_ context.Context, req *coordv1.SearchSessions
 	return out, nil
 }
 
+// minCycleAge is how long all waits and holds of a cycle must have lasted before it is marked.
+const minCycleAge = 2 * time.Second
+
 // GetContention implements coordv1.OverviewServiceServer.
 func (o *overview) GetContention(ctx context.Context, req *coordv1.GetContentionRequest) (*coordv1.GetContentionResponse, error) {
 	scope, err := o.parseScope(ctx, "get contention", req.GetKind(), req.GetPrefix())
@@ -200,7 +203,7 @@ func (o *overview) GetContention(ctx context.Context, req *coordv1.GetContention
 		return nil, err
 	}
 	view := o.view()
-	out := contentionOf(view.Contention(&scope, protocol.ProcessOf))
+	out := contentionOf(view.Contention(&scope, int64(minCycleAge), protocol.ProcessOf))
 	out.Index = view.Index()
 	for _, d := range o.cfg.Replica.RefusedDeadlocks() {
 		if !touches(d.Cycle, &scope) {

@@ -100,7 +100,7 @@ func BenchmarkOverview(b *testing.B) {
 			measure("last waiters", func(v machine.View) { explainPage(v, hottest, machine.Page{Offset: 9_950, Limit: pageDefault}, nil) })
 			measure("sessions deep", func(v machine.View) { v.SearchSessions(deep, nil) })
 			measure("sessions contains", func(v machine.View) { v.SearchSessions(first, protocol.SessionMatcher("Worker-09")) })
-			measure("contention", func(v machine.View) { contentionOf(v.Contention(&machine.Scope{}, protocol.ProcessOf)) })
+			measure("contention", func(v machine.View) { contentionOf(v.Contention(&machine.Scope{}, 0, protocol.ProcessOf)) })
 		})
 	}
 }

@@ -865,8 +865,8 @@ type ContentionEdge struct {
 	For       *durationpb.Duration `protobuf:"bytes,6,opt,name=for,proto3" json:"for,omitempty"`
 	// The number of the cycle that has this edge, from 1 on, or 0. Cycles that share a client or an
 	// object have one number. In a cycle, two or more clients each wait for what another one holds, and no
-	// client outside it can let them proceed. That is a deadlock, unless a time limit ends a wait, or a
-	// client releases its hold in another thread.
+	// client outside it can let them proceed, and this has lasted for 2 s. That is a deadlock, unless a time
+	// limit ends a wait, or a client releases its hold in another thread.
 	Cycle         int32 `protobuf:"varint,7,opt,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
