@@ -67,6 +67,22 @@ func TestRevokeHold(t *testing.T) {
 	})
 }
 
+// A client does not use an idle delegated hold again once it is revoked.
+func TestRevokeDelegatedHold(t *testing.T) {
+	for _, now := range []bool{false, true} {
+		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+			a, b := cluster.Dial(client.WithDelegation()), cluster.Dial()
+			mu := a.Mutex("m")
+			delegate(t, b, mu)
+			revokeHold(t, b, coordv1.Kind_KIND_LOCK, "m", now)
+			next := must(b.Mutex("m").LockContext(t.Context()))(t)
+			_, err := mu.TryLockContext(t.Context())
+			wantErr(t, errors.Join(err, next.Unlock(t.Context())), client.ErrBusy)
+			pass(mu)
+		})
+	}
+}
+
 // A client that keeps a revoked hold loses its session, within the time that the operator was told.
 func TestRevokedHoldIsKept(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {

@@ -146,6 +146,7 @@ var paths = map[string]string{
 	"MapService/Update":                  "POST /v1/maps:update",
 	"SelectService/Select":               "POST /v1/objects:select",
 	"SelectService/LockAll":              "POST /v1/objects:lockall",
+	"ObjectService/RevokeHold":           "POST /v1/holds:revoke",
 	"ObjectService/DeleteObject":         "POST /v1/objects:delete",
 	"InspectService/ListObjects":         "GET /v1/objects",
 	"InspectService/DescribeObject":      "GET /v1/objects:describe?kind=lock&name=x",

@@ -254,13 +254,17 @@ func TestContentionOfSessionsPerCall(t *testing.T) {
 		call("B", "y")
 		call("A", "y")
 		call("B", "x")
+		if got := answerTo(t, coordv1.NewOverviewServiceClient(n.conn).GetContention, ``); got.GetCycles() != 0 {
+			t.Errorf("a cycle of one second is marked: %v", got)
+		}
+		time.Sleep(time.Second)
 		got := answerTo(t, coordv1.NewOverviewServiceClient(n.conn).GetContention, ``)
 		var edges []string
 		for _, e := range got.GetEdges() {
 			edges = append(edges, fmt.Sprintf("%s %s %t %s %v %d", got.GetClients()[e.GetClient()].GetWho().GetMetadata()["client"], e.GetNote(),
 				e.GetHolds(), got.GetObjects()[e.GetObject()].GetName(), e.GetFor().AsDuration(), e.GetCycle()))
 		}
-		const want = "B B true y 3s 1, A A false y 2s 1, A A true x 4s 1, B B false x 1s 1"
+		const want = "B B true y 4s 1, A A false y 3s 1, A A true x 5s 1, B B false x 2s 1"
 		if text := strings.Join(edges, ", "); text != want || got.GetCycles() != 1 || len(got.GetClients()) != 2 {
 			t.Errorf("the edges are %s in %v, want %s", text, got, want)
 		}
