@@ -85,7 +85,7 @@ func (c *topCluster) Change(ctx context.Context, call top.Call) error {
 // leavesOutcomeOpen reports whether a call may have had its effect, although it failed or was cancelled.
 func leavesOutcomeOpen(err error) bool {
 	if reason := reasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
-		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME
+		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER // idempotent calls get the second
 	}
 	code := status.Code(err)
 	return mayHaveHappened(err) || code == codes.Canceled || code == codes.Internal || code == codes.Unknown

@@ -47,6 +47,7 @@ func TestTopTellsUnknownOutcomesFromFailures(t *testing.T) {
 		{[]error{refused, ended}, false, "the hold has ended"},
 		{[]error{status.Error(codes.Unimplemented, "unknown method")}, false, upgradeHint},
 		{[]error{broken, refused}, true, "EOF"},
+		{[]error{apierror.SafeToRetry("RevokeHold", "the leader changed"), ended}, true, "the hold has ended"},
 		{[]error{broken, ended}, true, "the hold has ended"},
 		{[]error{status.Error(codes.Canceled, "context canceled")}, true, "cancelled"},
 		{[]error{apierror.New(coordv1.Reason_REASON_UNKNOWN_OUTCOME, "the leader changed", nil)}, true, "the leader changed"},

@@ -50,7 +50,8 @@ func TestUnknownOutcomesAreCalledUnknown(t *testing.T) {
 		{apierror.New(coordv1.Reason_REASON_UNKNOWN_OUTCOME, "the leader changed", nil), unknown},
 		{status.FromContextError(context.DeadlineExceeded).Err(), unknown},
 		{status.Error(codes.Unavailable, "the connection broke"), unknown},
-		{apierror.NoLeader("revoke", ""), nothing},
+		{apierror.SafeToRetry("revoke", "the leader could not learn whether it was committed"), unknown},
+		{apierror.Overloaded("revoke", "too much waits"), nothing},
 		{apierror.New(coordv1.Reason_REASON_BUSY, "the channel is full", nil), nothing},
 		{status.Error(codes.Unimplemented, "unknown method"), nothing},
 	} {
@@ -107,7 +108,7 @@ func TestCostlyPagesAreUpdatedLessOften(t *testing.T) {
 		for _, c := range []struct{ took, pause time.Duration }{
 			{time.Millisecond, updateInterval},
 			{time.Second, updateInterval}, // one slow update does not count
-			{30 * time.Millisecond, 6 * time.Second},
+			{15 * time.Millisecond, 6 * time.Second},
 			{time.Second, 6 * time.Second},
 			{time.Second, maxUpdateInterval},
 			{time.Millisecond, updateInterval},

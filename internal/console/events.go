@@ -21,8 +21,8 @@ const (
 	// A stream has an event at least once in updateInterval. The pause between two updates is pauseFactor
 	// times as long as an update takes, within these bounds.
 	updateInterval    = 2 * time.Second
-	maxUpdateInterval = 20 * time.Second
-	pauseFactor       = 200
+	maxUpdateInterval = 30 * time.Second
+	pauseFactor       = 400
 
 	// Limits of the streams of a node.
 	maxStreams          = 64

@@ -54,7 +54,8 @@ func problemOfChange(err error) *problem {
 	switch code := st.Code(); {
 	case code == codes.Unimplemented:
 		p.status, p.Title, p.Text = http.StatusConflict, "Nothing was done", "The leader runs an older release, which cannot do this. Upgrade all nodes."
-	case code == codes.Unknown || code == codes.Internal || len(st.Details()) == 0: // the server's refusals have details
+	case code == codes.Unavailable, // also NO_LEADER, which a change may get after it took effect
+		code == codes.Unknown, code == codes.Internal, len(st.Details()) == 0: // the server's refusals have details
 		p.status, p.Title = http.StatusGatewayTimeout, "The outcome is unknown"
 		p.Text = "The change may have been made, or may still be made. Look at the present state before you try again. The node says: " + p.Text
 	case code == codes.Aborted || code == codes.FailedPrecondition:

@@ -171,8 +171,13 @@ func (o *sessionObjects) from(first waitqueue.Object) iter.Seq[waitqueue.Object]
 	return slices.Values(list[i:])
 }
 
+// summarize returns the summary of an object with the oldest of its described holders, which explains the
+// waits best.
 func (v View) summarize(on waitqueue.Object) Summary {
 	s := v.m.summarize(on)
+	if s.Holders > 1 {
+		s.Holder = &v.m.describe(on, maxParties, 0).Holders[0]
+	}
 	if s.Holder != nil {
 		keepDelayed(s.Holder)
 		s.Holder.Slots = nil

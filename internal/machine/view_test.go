@@ -79,6 +79,9 @@ func modelSearch(m *machine.Machine, all []machine.Summary, s *machine.ObjectSea
 			continue
 		}
 		f := machine.FoundObject{Summary: o}
+		if len(d.Holders) > 1 {
+			f.Holder = &d.Holders[0]
+		}
 		for _, w := range d.Waiters {
 			f.LongestWait = max(f.LongestWait, w.Age)
 		}

@@ -20,7 +20,7 @@ import (
 
 var (
 	rounds = flag.Int("rounds", 3, "the `number` of times that the benchmark loads and watches each page")
-	window = flag.Duration("window", 6*time.Second, "the `time` for which it watches a page; a multiple of 2s, the interval of updates")
+	window = flag.Duration("window", 12*time.Second, "the `time` for which it watches a page; it should cover several updates")
 )
 
 // settleTime keeps the loading and the closing of a page out of the next window.

@@ -186,6 +186,7 @@ func (x *SearchObjectsResponse) GetContended() int64 {
 type FoundObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its holder has no slots.
+	// Its holder is the oldest of those that a description lists.
 	Summary *ObjectSummary `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
 	// The age of its oldest waiting call. It is not set if none waits.
 	LongestWait *durationpb.Duration `protobuf:"bytes,2,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
