@@ -41,6 +41,7 @@ func (a *api) observe() state {
 		d.Tokens, d.DueIn = math.Round(d.GetTokens()), wholeHours(d.GetDueIn())
 		for _, p := range slices.Concat(d.GetHolders(), d.GetWaiters()) {
 			p.For, p.Renewed, p.Slots = nil, nil, nil
+			p.Seq = 0 // the first eight releases did not report it
 			p.Delayed = wholeHours(p.GetDelayed())
 			if p.GetRedis() {
 				p.SessionId = 0 // a restore gives each key a new session
