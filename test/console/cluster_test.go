@@ -16,8 +16,11 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/test/daemons"
 )
@@ -211,6 +214,23 @@ func (c *cluster) awaitWaiting(cl *client.Client, kind client.Kind, name string,
 		}
 		return err
 	})
+}
+
+// awaitCycle waits until every node marks a cycle, which must have lasted a while for that.
+func (c *cluster) awaitCycle() {
+	c.t.Helper()
+	for _, n := range c.Nodes() {
+		conn, err := grpc.NewClient(n.Client, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		must(c.t, err)
+		eventually(c.t, func() error {
+			r, err := coordv1.NewOverviewServiceClient(conn).GetContention(c.withToken(), &coordv1.GetContentionRequest{})
+			if err == nil && r.GetCycles() == 0 {
+				err = fmt.Errorf("%s marks no cycle", n.Name)
+			}
+			return err
+		})
+		must(c.t, conn.Close())
+	}
 }
 
 // awaitReplication waits until every node that runs has applied what the leader has applied. A console

@@ -37,7 +37,9 @@ func (c *cluster) deadlock() (checkout *client.Client, order *client.Hold, grant
 	order = c.lock(checkout, orderLock, "confirm order")
 	c.lock(inventory, stockLock, "recount stock")
 	c.enqueue(checkout, stockLock, "reserve items")
-	return checkout, order, c.enqueue(inventory, orderLock, "mark backorder")
+	granted = c.enqueue(inventory, orderLock, "mark backorder")
+	c.awaitCycle()
+	return checkout, order, granted
 }
 
 // refusedDeadlock lets two clients lock accounts/7 and accounts/9 in opposite orders. The calls carry the
