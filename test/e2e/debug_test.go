@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"coordd.dev/client"
 )
@@ -49,7 +50,9 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 	c.UseTLS(certs.open(t, "client-admin").ClientConfig("localhost"))
 	must(t, c.Start(ctx))
 
-	cl := dial(ctx, t, c, client.WithCredentialsFile(tokenFile), client.WithTLSFiles(client.TLSFiles{CA: certs.file("ca")}))
+	// The node that is killed below may be the leader, and the sessions must outlast the election.
+	options := []client.Option{client.WithTTL(time.Minute), client.WithCredentialsFile(tokenFile), client.WithTLSFiles(client.TLSFiles{CA: certs.file("ca")})}
+	cl := dial(ctx, t, c, options...)
 	lock(ctx, t, cl, lockName)
 	must(t, client.NewMap[string, string](cl, "settings").StoreContext(ctx, "key", mapValue))
 	must(t, client.NewChan[string](cl, "jobs", 1).SendContext(ctx, channelElement))
@@ -58,7 +61,7 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 	waiting, stop := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	defer func() { stop(); <-ended }()
-	other := dial(ctx, t, c, client.WithCredentialsFile(tokenFile), client.WithTLSFiles(client.TLSFiles{CA: certs.file("ca")}))
+	other := dial(ctx, t, c, options...)
 	go func() {
 		defer close(ended)
 		_, _ = other.Mutex(lockName).LockContext(waiting) // the archive has the longest waits
