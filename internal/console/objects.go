@@ -30,10 +30,10 @@ type objectRow struct {
 	ID          string
 	Name        link
 	Kind        string
-	Holder      link // the first one
+	Holder      link // the oldest one
 	Note        string
 	HeldFor     string
-	State       string // what the first holder does not tell
+	State       string // see stateText
 	Waiting     int64
 	LongestWait string
 	Deadlocked  bool
@@ -137,7 +137,7 @@ func (v *view) redriveURL(channel, deadLetter string) string {
 	return pageURL("redrive", "name", channel)
 }
 
-// stateText describes an object apart from its first holder. It is empty for a lock with one holder.
+// stateText describes an object apart from its oldest holder. It is empty for a lock with one holder.
 func stateText(s *coordv1.ObjectSummary) string {
 	var parts []string
 	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
