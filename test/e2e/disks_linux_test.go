@@ -93,16 +93,17 @@ func testReadOnlyDisk(ctx context.Context, t *testing.T, n *faultyNode) {
 func testDamagedSnapshot(ctx context.Context, t *testing.T, n *faultyNode) {
 	needRaft(t)
 	n.write(ctx, t, 20)
-	var snapshots []string
-	waitUntil(ctx, t, func() (err error) {
-		snapshots, err = filepath.Glob(filepath.Join(n.Data, "raft", "snapshots", "*", "state.bin"))
+	// The kill may interrupt a snapshot. Its directory then ends in .tmp, and the node never reads it.
+	finished := filepath.Join(n.Data, "raft", "snapshots", "*[0-9]", "state.bin")
+	waitUntil(ctx, t, func() error {
+		snapshots, err := filepath.Glob(finished)
 		if err == nil && len(snapshots) == 0 {
 			err = errors.New("there is no snapshot")
 		}
 		return err
 	})
 	must(t, n.Kill())
-	snapshots, err := filepath.Glob(filepath.Join(n.Data, "raft", "snapshots", "*", "state.bin"))
+	snapshots, err := filepath.Glob(finished)
 	must(t, err)
 	entry := func(snapshot string) (entry int) { // from the name of its directory
 		var term, milliseconds int
