@@ -154,10 +154,11 @@ func (n *node) storeMembership(engine raftstore.Engine) error {
 	if state, _ := engine.State(); state.LeaderID == "" || !isMember(engine, n.identity) {
 		return nil
 	}
-	if err := n.identity.ConfirmMember(); err != nil {
+	// The members come first: after a crash between the two, a member would take itself for the only one.
+	if err := n.identity.SetMembers(engine.Members()); err != nil {
 		return err
 	}
-	return n.identity.SetMembers(engine.Members())
+	return n.identity.ConfirmMember()
 }
 
 func isMember(engine raftstore.Engine, identity *peer.Identity) bool {

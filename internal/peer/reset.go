@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -31,19 +32,19 @@ var (
 // gets the data from the other members, and replaces the old node there. ResetDamaged returns the
 // id of the new node and the path to which the old data will be moved.
 //
-// If no other member is known, the error is ErrNoOtherMember and nothing has changed.
+// If the node knows of no other node of its cluster, the error is ErrNoOtherMember and nothing has
+// changed.
 func (id *Identity) ResetDamaged() (newID, asidePath string, err error) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if id.reset {
 		return "", "", fmt.Errorf("reset node: %w", errReset)
 	}
-	replaces := id.nodeID
-	if id.record.Phase == PhaseAdopted && id.record.Replaces != "" {
-		replaces = id.record.Replaces // this node never became a member itself
-	} else if !id.hasOther(id.record.Members) {
+	// A node in PhaseAdopted got its cluster id from other nodes, even if it has not stored them yet.
+	if id.record.Phase != PhaseAdopted && !id.hasOther(id.record.Members) {
 		return "", "", fmt.Errorf("reset node: %w", ErrNoOtherMember)
 	}
+	replaces := cmp.Or(id.record.Replaces, id.nodeID) // Replaces is set if this node never became a member itself
 	next := record{
 		Version: recordVersion, NodeID: randomID(8), ClusterID: id.record.ClusterID, Phase: PhaseAdopted,
 		Members: id.record.Members, LastSeen: id.record.LastSeen, Replaces: replaces, Aside: raftDir + ".damaged-" + id.nodeID,

@@ -101,6 +101,27 @@ func TestResetDamagedTwice(t *testing.T) {
 	}
 }
 
+// A node may be killed after it has received the log and before it has stored the members. It got
+// its cluster id from other nodes, so it is not the only one with the data.
+func TestResetDamagedBeforeMembersAreStored(t *testing.T) {
+	dir := t.TempDir()
+	id := openIdentity(t, dir)
+	old := id.NodeID()
+	if err := id.Adopt("c1"); err != nil {
+		t.Fatal(err)
+	}
+	as, _, err := id.ResetDamaged()
+	if err != nil {
+		t.Fatal(err)
+	}
+	closeIdentity(t, id)
+	id = openIdentity(t, dir)
+	if id.NodeID() != as || id.Replaces() != old || id.ClusterID() != "c1" {
+		t.Errorf("opened as node %s, which replaces %q in cluster %s", id.NodeID(), id.Replaces(), id.ClusterID())
+	}
+	closeIdentity(t, id)
+}
+
 // If the process dies during a reset, the next one finishes it, and sets aside only the old data.
 func TestResetDamagedCrash(t *testing.T) {
 	dir, old := memberDir(t, raftstore.Member{ID: "n2", Address: "b:1", Voter: true})
