@@ -41,9 +41,10 @@ An example of the credentials file:
   {"principals": [{"name": "deployer",
      "tokens": [{"sha256": "9f86d0...", "expires": "2027-01-31T12:00:00Z"}],
      "rules": [{"kind": "lock", "name": "deploy*", "verbs": ["read", "acquire"]}]}]}`,
-		Example: `  coordctl token new deployer.token`,
-		Args:    argRange(1, 1),
-		RunE:    func(_ *cobra.Command, args []string) error { return a.newToken(args[0]) },
+		Example:     `  coordctl token new deployer.token`,
+		Annotations: map[string]string{needsNoCluster: ""},
+		Args:        argRange(1, 1),
+		RunE:        func(_ *cobra.Command, args []string) error { return a.newToken(args[0]) },
 	})
 	return group
 }

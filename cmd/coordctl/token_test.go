@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// The file has the token, and the output only its SHA-256.
+// The file has the token, and the output only its SHA-256. COORD_TOKEN_FILE may name the file already.
 func TestTokenNew(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "p.token")
 	var out, errs bytes.Buffer
-	if code := run(t.Context(), []string{"token", "new", path}, nil, &out, &errs, nil); code != 0 {
+	if code := run(t.Context(), []string{"token", "new", path}, nil, &out, &errs, []string{"COORD_TOKEN_FILE=" + path}); code != 0 {
 		t.Fatalf("exit %d: %s", code, &errs)
 	}
 	data, err := os.ReadFile(path)
