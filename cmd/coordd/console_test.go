@@ -221,6 +221,8 @@ func TestConsoleChangesAreAudited(t *testing.T) {
 	n.awaitAudit(`"principal":"oncall","address":"127.0.0.1","verb":"acquire","resource":"channel/jobs","method":"/coord.v1.ChannelService/Redrive","decision":"allowed"`)
 
 	const object = "/console/object?kind=lock&name=orders/42"
+	b.get(b.get("/console/sessions?q=billing").link("session")).want(http.StatusOK, `"row">holds <`, `!"row">waits for <`)
+	b.get(b.get("/console/sessions?q=waiter").link("session")).want(http.StatusOK, `"row">waits for <`, `!"row">holds <`)
 	release := b.get(object).link("release")
 	ask = b.get(release).want(http.StatusOK, "lock orders/42", "billing", "paying", "The next in the queue is")
 	b.submit(ask, "now", "on").want(http.StatusOK, "The hold has ended", "fencing tokens")

@@ -30,6 +30,7 @@ type objectRow struct {
 	ID          string
 	Name        link
 	Kind        string
+	Role        string // of the session whose objects are listed; see humanize.Role
 	Holder      link // the oldest one
 	Note        string
 	HeldFor     string
@@ -108,7 +109,7 @@ func (v *view) newObjectRow(o *coordv1.FoundObject) objectRow {
 	s := o.GetSummary()
 	row := objectRow{
 		ID: rowID(humanize.Kind(s.GetKind()), s.GetName()), Name: v.objectLink(s.GetKind(), s.GetName()), Kind: humanize.Kind(s.GetKind()),
-		State: stateText(s), Waiting: s.GetWaiting(), Limit: s.GetLimit(), Held: s.GetHeld(), Delayed: s.GetDelayed(),
+		Role: humanize.Role(o), State: stateText(s), Waiting: s.GetWaiting(), Limit: s.GetLimit(), Held: s.GetHeld(), Delayed: s.GetDelayed(),
 		DeadLetter: v.objectLink(coordv1.Kind_KIND_CHAN, o.GetDeadLetter()), DeadLetters: o.GetDeadLetters(),
 	}
 	if p := s.GetHolder(); p != nil {

@@ -66,6 +66,19 @@ func LooksLikeRedis(w *coordv1.Who) bool {
 	return m["host"] == "" && m["address"] != "" && m["node"] != ""
 }
 
+// Role says what the session of a search does with an object. It is empty if the search named no session.
+func Role(o *coordv1.FoundObject) string {
+	switch {
+	case o.GetSessionHolds() && o.GetSessionWaits():
+		return "holds and waits for"
+	case o.GetSessionHolds():
+		return "holds"
+	case o.GetSessionWaits():
+		return "waits for"
+	}
+	return ""
+}
+
 // Ending returns how a hold ended, and the reason if its holder did not end it.
 func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	switch r {

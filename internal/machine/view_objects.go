@@ -28,6 +28,8 @@ type FoundObjects struct {
 type FoundObject struct {
 	Summary
 	LongestWait int64 // age of the oldest waiting call in nanoseconds, if one waits
+
+	SessionHolds, SessionWaits bool // what the session of the search does with the object; both may be true
 }
 
 // SearchObjects returns objects, the longest wait first. Objects without waiters follow in the order
@@ -35,12 +37,12 @@ type FoundObject struct {
 func (v View) SearchObjects(s *ObjectSearch) FoundObjects {
 	waits, own := v.listWaits(), v.objectsOfSession(s.Session)
 	contended := waits.matching(func(on waitqueue.Object) bool {
-		return s.Has(on) && s.Contains.In(on.Name) && (s.Session == 0 || own.has(on))
+		return s.Has(on) && s.Contains.In(on.Name) && (s.Session == 0 || own.holds(on) || own.waitsFor(on))
 	})
 	found := FoundObjects{Total: int64(len(contended)), Contended: int64(len(contended))}
 	if s.Offset < found.Contended {
 		for _, i := range waits.longestWaits(contended, int(s.Offset+s.Limit))[s.Offset:] {
-			found.Objects = append(found.Objects, FoundObject{v.summarize(waits.queues[i].on), waits.longestWait(i, v.m.clock)})
+			found.Objects = append(found.Objects, FoundObject{Summary: v.summarize(waits.queues[i].on), LongestWait: waits.longestWait(i, v.m.clock)})
 		}
 	}
 	scan := idleScan{v: v, search: s, waits: waits, own: own, contended: contended, total: found.Total}
@@ -51,6 +53,10 @@ func (v View) SearchObjects(s *ObjectSearch) FoundObjects {
 	}
 	for _, on := range scan.page {
 		found.Objects = append(found.Objects, FoundObject{Summary: v.summarize(on)})
+	}
+	for i := range found.Objects {
+		o := &found.Objects[i]
+		o.SessionHolds, o.SessionWaits = own.holds(o.On), own.waitsFor(o.On)
 	}
 	found.Total = scan.total
 	return found
@@ -73,7 +79,7 @@ func (c *idleScan) addKind(kind primitive.Kind) {
 	from := waitqueue.Object{Kind: kind, Name: s.Prefix}
 	objects := c.v.m.objects(kind).Objects(from)
 	if s.Session != 0 {
-		objects = c.own.from(from)
+		objects = c.own.heldFrom(from)
 	}
 	allLocks := kind == primitive.Lock && s.Prefix == "" && s.Contains == Substring{} && s.Session == 0
 	for on := range prefetch(objects, func(on *waitqueue.Object) string { return on.Name }) {
@@ -120,9 +126,9 @@ func (c *idleScan) skipTo(on waitqueue.Object) bool {
 	return false
 }
 
-// sessionObjects are what one session holds or waits for, in two sorted lists. A session may hold so many
+// sessionObjects are what one session holds or waits for, in sorted lists. A session may hold so many
 // locks that sorting them would take longer than picking them from all locks.
-type sessionObjects struct{ heldLocks, others []waitqueue.Object }
+type sessionObjects struct{ heldLocks, heldOthers, awaited []waitqueue.Object }
 
 func (v View) objectsOfSession(s waitqueue.SessionID) (own sessionObjects) {
 	locks := 0
@@ -134,7 +140,7 @@ func (v View) objectsOfSession(s waitqueue.SessionID) (own sessionObjects) {
 			if on := h.Arms[i].On; on.Kind == primitive.Lock {
 				locks++
 			} else {
-				own.others = append(own.others, on)
+				own.heldOthers = append(own.heldOthers, on)
 			}
 		}
 	}
@@ -146,27 +152,37 @@ func (v View) objectsOfSession(s waitqueue.SessionID) (own sessionObjects) {
 			break
 		}
 		for i := range w.Arms {
-			own.others = append(own.others, w.Arms[i].On)
+			own.awaited = append(own.awaited, w.Arms[i].On)
 		}
 	}
-	slices.SortFunc(own.others, waitqueue.Object.Compare)
-	own.others = slices.Compact(own.others)
+	slices.SortFunc(own.heldOthers, waitqueue.Object.Compare)
+	own.heldOthers = slices.Compact(own.heldOthers)
+	slices.SortFunc(own.awaited, waitqueue.Object.Compare)
 	return own
 }
 
-func (o *sessionObjects) has(on waitqueue.Object) bool {
-	_, held := slices.BinarySearchFunc(o.heldLocks, on, waitqueue.Object.Compare)
-	_, other := slices.BinarySearchFunc(o.others, on, waitqueue.Object.Compare)
-	return held || other
+// held returns the list that has the session's holds of a kind.
+func (o *sessionObjects) held(kind primitive.Kind) []waitqueue.Object {
+	if kind == primitive.Lock {
+		return o.heldLocks
+	}
+	return o.heldOthers
 }
 
-// from yields the objects in order, from the given one on. Like an objectTable, it may leave out those
-// that are only waited for, and those of later kinds.
-func (o *sessionObjects) from(first waitqueue.Object) iter.Seq[waitqueue.Object] {
-	list := o.others
-	if first.Kind == primitive.Lock {
-		list = o.heldLocks
-	}
+func (o *sessionObjects) holds(on waitqueue.Object) bool {
+	_, found := slices.BinarySearchFunc(o.held(on.Kind), on, waitqueue.Object.Compare)
+	return found
+}
+
+func (o *sessionObjects) waitsFor(on waitqueue.Object) bool {
+	_, found := slices.BinarySearchFunc(o.awaited, on, waitqueue.Object.Compare)
+	return found
+}
+
+// heldFrom yields the held objects in order, from the given one on. Like an objectTable, it may leave out
+// those of later kinds.
+func (o *sessionObjects) heldFrom(first waitqueue.Object) iter.Seq[waitqueue.Object] {
+	list := o.held(first.Kind)
 	i, _ := slices.BinarySearchFunc(list, first, waitqueue.Object.Compare)
 	return slices.Values(list[i:])
 }

@@ -73,12 +73,13 @@ func drawSearch(h *history, all []machine.Summary) (s machine.ObjectSearch, text
 func modelSearch(m *machine.Machine, all []machine.Summary, s *machine.ObjectSearch, text string) (found []machine.FoundObject) {
 	for _, o := range all {
 		d := m.Describe(o.On)
-		own := slices.ContainsFunc(slices.Concat(d.Holders, d.Waiters), func(p machine.Party) bool { return p.Session == s.Session })
-		if s.Kind != 0 && o.On.Kind != s.Kind || slices.Contains(s.Hidden, o.On.Kind) || s.Session != 0 && !own ||
+		own := func(p machine.Party) bool { return s.Session != 0 && p.Session == s.Session }
+		holds, waits := slices.ContainsFunc(d.Holders, own), slices.ContainsFunc(d.Waiters, own)
+		if s.Kind != 0 && o.On.Kind != s.Kind || slices.Contains(s.Hidden, o.On.Kind) || s.Session != 0 && !holds && !waits ||
 			!strings.HasPrefix(o.On.Name, s.Prefix) || !strings.Contains(strings.ToUpper(o.On.Name), text) {
 			continue
 		}
-		f := machine.FoundObject{Summary: o}
+		f := machine.FoundObject{Summary: o, SessionHolds: holds, SessionWaits: waits}
 		if len(d.Holders) > 1 {
 			f.Holder = &d.Holders[0]
 		}

@@ -88,7 +88,7 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 	counts := make(map[string]map[string]int64) // by dead-letter channel, which many channels may share
 	for i := range found.Objects {
 		s := &found.Objects[i]
-		object := &coordv1.FoundObject{Summary: summaryOf(&s.Summary)}
+		object := &coordv1.FoundObject{Summary: summaryOf(&s.Summary), SessionHolds: s.SessionHolds, SessionWaits: s.SessionWaits}
 		if s.Waiting > 0 {
 			object.LongestWait = protocol.Duration(s.LongestWait)
 		}

@@ -85,11 +85,11 @@ var busyCluster = map[string]string{
 	"Status": `cluster_id: "c1" node_id: "i1" node_name: "n1$" leader_id: "i2" ready: true applied_index: 900
 		members {id: "i1" name: "n1$"} members {id: "i2" name: "n2$"} counts {sessions: 3 holds: 1200 waiters: 4}`,
 	"SearchObjects": `total: 4 contended: 2
-		objects {longest_wait {seconds: 125} summary {kind: KIND_LOCK name: "deploy/production/eu-west/database$" holders: 1 waiting: 2
+		objects {session_holds: true longest_wait {seconds: 125} summary {kind: KIND_LOCK name: "deploy/production/eu-west/database$" holders: 1 waiting: 2
 			holder {session_id: 10 seq: 3 token: 41 ANN note: "release 1.4$" for {seconds: 300} ttl {seconds: 15}}}}
-		objects {longest_wait {seconds: 3} summary {kind: KIND_LIMITER name: "api$" waiting: 1 bucket {rate: 10 burst: 20} tokens: -4}}
-		objects {summary {kind: KIND_SEMAPHORE name: "ビルド$" holders: 2 limit: 4 held: 3 holder {session_id: 11 BOB for {seconds: 9}}}}
-		objects {dead_letter: "jobs.dead$" dead_letters: 2 summary {kind: KIND_CHAN name: "jobs$" limit: 100 held: 7 delayed: 1 stored: true}}`,
+		objects {session_waits: true longest_wait {seconds: 3} summary {kind: KIND_LIMITER name: "api$" waiting: 1 bucket {rate: 10 burst: 20} tokens: -4}}
+		objects {session_holds: true summary {kind: KIND_SEMAPHORE name: "ビルド$" holders: 2 limit: 4 held: 3 holder {session_id: 11 BOB for {seconds: 9}}}}
+		objects {session_holds: true dead_letter: "jobs.dead$" dead_letters: 2 summary {kind: KIND_CHAN name: "jobs$" limit: 100 held: 7 delayed: 1 stored: true}}`,
 	"GetObject": `now {seconds: 1000}
 		explanation {
 			hold_times {count: 12 median {seconds: 40} p90 {seconds: 90} longest {seconds: 200}}

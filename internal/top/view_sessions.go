@@ -98,7 +98,7 @@ func (p *page) sessionObjects(s *snapshot) {
 		if about.session != id {
 			about.session, about.client, about.hold = id, p.about.client, nil
 		}
-		rows = append(rows, tableRow{[]string{relation(s, o), humanize.Kind(o.GetKind()), quote(o.GetName()), count(o.GetWaiting()), holderOrState(o)}, stylePlain, about})
+		rows = append(rows, tableRow{[]string{humanize.Role(f), humanize.Kind(o.GetKind()), quote(o.GetName()), count(o.GetWaiting()), holderOrState(o)}, stylePlain, about})
 	}
 	p.addTable([]column{
 		{title: "ROLE"},
@@ -107,19 +107,6 @@ func (p *page) sessionObjects(s *snapshot) {
 		{title: "WAITING", number: true, optional: 3},
 		{title: "HOLDER OR STATE", optional: 2},
 	}, rows)
-}
-
-// relation says whether the session of a snapshot holds an object or waits for it. A summary names only
-// the first holder, so for an object with several holders and a queue this may remain open.
-func relation(s *snapshot, o *coordv1.ObjectSummary) string {
-	x := s.foundSession()
-	switch {
-	case o.GetHolder().GetSessionId() == s.query.session, o.GetWaiting() == 0, x != nil && x.GetWaits() == 0:
-		return "holds"
-	case o.GetHolders() <= 1, x != nil && x.GetHolds() == 0:
-		return "waits for"
-	}
-	return "holds or waits for"
 }
 
 // maxObjectsInQuestion is how many objects the question before a revocation names.
@@ -135,7 +122,7 @@ func sessionSummary(s *snapshot) []string {
 	}
 	for _, f := range s.objects.GetObjects() {
 		o := f.GetSummary()
-		lines = append(lines, "  "+relation(s, o)+" "+objectName(o.GetKind(), o.GetName()))
+		lines = append(lines, "  "+humanize.Role(f)+" "+objectName(o.GetKind(), o.GetName()))
 	}
 	if more := s.objects.GetTotal() - int64(len(s.objects.GetObjects())); more > 0 {
 		lines = append(lines, "  and "+plural(more, "more object"))

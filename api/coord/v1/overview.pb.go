@@ -185,15 +185,18 @@ func (x *SearchObjectsResponse) GetContended() int64 {
 // FoundObject is an object in the answer to a search.
 type FoundObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its holder has no slots.
-	// Its holder is the oldest of those that a description lists.
+	// Its holder is the oldest of those that a description lists, and has no slots.
 	Summary *ObjectSummary `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
 	// The age of its oldest waiting call. It is not set if none waits.
 	LongestWait *durationpb.Duration `protobuf:"bytes,2,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	// For a channel with a dead-letter channel that the caller may read: the name of that channel, and
 	// the number of this channel's dead letters that are there or wait aside.
-	DeadLetter    string `protobuf:"bytes,3,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
-	DeadLetters   int64  `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	DeadLetter  string `protobuf:"bytes,3,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	DeadLetters int64  `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	// If the search names a session: whether it holds the object, and whether it waits for it. Both may
+	// be true.
+	SessionHolds  bool `protobuf:"varint,5,opt,name=session_holds,json=sessionHolds,proto3" json:"session_holds,omitempty"`
+	SessionWaits  bool `protobuf:"varint,6,opt,name=session_waits,json=sessionWaits,proto3" json:"session_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -254,6 +257,20 @@ func (x *FoundObject) GetDeadLetters() int64 {
 		return x.DeadLetters
 	}
 	return 0
+}
+
+func (x *FoundObject) GetSessionHolds() bool {
+	if x != nil {
+		return x.SessionHolds
+	}
+	return false
+}
+
+func (x *FoundObject) GetSessionWaits() bool {
+	if x != nil {
+		return x.SessionWaits
+	}
+	return false
 }
 
 type GetObjectRequest struct {
@@ -1372,13 +1389,15 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12/\n" +
 	"\aobjects\x18\x02 \x03(\v2\x15.coord.v1.FoundObjectR\aobjects\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x03R\x05total\x12\x1c\n" +
-	"\tcontended\x18\x04 \x01(\x03R\tcontended\"\xc2\x01\n" +
+	"\tcontended\x18\x04 \x01(\x03R\tcontended\"\x8c\x02\n" +
 	"\vFoundObject\x121\n" +
 	"\asummary\x18\x01 \x01(\v2\x17.coord.v1.ObjectSummaryR\asummary\x12<\n" +
 	"\flongest_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x12\x1f\n" +
 	"\vdead_letter\x18\x03 \x01(\tR\n" +
 	"deadLetter\x12!\n" +
-	"\fdead_letters\x18\x04 \x01(\x03R\vdeadLetters\"\xb7\x01\n" +
+	"\fdead_letters\x18\x04 \x01(\x03R\vdeadLetters\x12#\n" +
+	"\rsession_holds\x18\x05 \x01(\bR\fsessionHolds\x12#\n" +
+	"\rsession_waits\x18\x06 \x01(\bR\fsessionWaits\"\xb7\x01\n" +
 	"\x10GetObjectRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
