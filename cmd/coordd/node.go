@@ -200,9 +200,9 @@ func (n *node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	n.server.Store(srv)
-	n.health.setServer(srv.Ready)
 	acceptClients()
 	acceptRedis()
+	n.health.setServer(srv.Ready) // only now: whoever sees the server in /readyz must be able to connect
 	redis := n.openRedis(srv, telemetry)
 	defer redis.wait()
 	grpcClients, jsonClients := n.openClientPort(api, telemetry.refusals)
