@@ -31,7 +31,7 @@ type objectRow struct {
 	Name        link
 	Kind        string
 	Role        string // of the session whose objects are listed; see humanize.Role
-	Holder      link // the oldest one
+	Holder      link   // the oldest one
 	Note        string
 	HeldFor     string
 	State       string // see stateText
