@@ -202,7 +202,8 @@ func (n *node) runParts(ctx context.Context) (err error) {
 	n.server.Store(srv)
 	acceptClients()
 	acceptRedis()
-	n.health.setServer(srv.Ready) // only now: whoever sees the server in /readyz must be able to connect
+	// The ports accept connections first, so that a client can connect once /readyz reports on the server.
+	n.health.setServer(srv.Ready)
 	redis := n.openRedis(srv, telemetry)
 	defer redis.wait()
 	grpcClients, jsonClients := n.openClientPort(api, telemetry.refusals)

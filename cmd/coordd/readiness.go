@@ -154,7 +154,7 @@ func (n *node) storeMembership(engine raftstore.Engine) error {
 	if state, _ := engine.State(); state.LeaderID == "" || !isMember(engine, n.identity) {
 		return nil
 	}
-	// The members come first: after a crash between the two, a member would take itself for the only one.
+	// The members are stored first. Otherwise a crash between the two writes would leave a member that knows no others.
 	if err := n.identity.SetMembers(engine.Members()); err != nil {
 		return err
 	}
