@@ -65,7 +65,7 @@ func TestCallsAreTraced(t *testing.T) {
 }
 
 // A send, receive or Select inside a span is a child span, with the attributes in
-// docs/telemetry.md. Outside of a span it records nothing.
+// docs/monitoring.md. Outside of a span it records nothing.
 func TestChannelsAreTraced(t *testing.T) {
 	spans := recorder(t)
 	tracer := otel.Tracer("test")
@@ -134,14 +134,14 @@ func TestChannelsAreTraced(t *testing.T) {
 		kinds[s.Name()] = max(kinds[s.Name()], strings.Join(slices.Compact(keys), ", "))
 	}
 	if diff := cmp.Diff(documented(t), kinds); diff != "" {
-		t.Errorf("docs/telemetry.md and the client's spans differ (-docs +made):\n%s", diff)
+		t.Errorf("docs/monitoring.md and the client's spans differ (-docs +made):\n%s", diff)
 	}
 }
 
-// documented returns the attributes of the client's spans in docs/telemetry.md, by span name.
+// documented returns the attributes of the client's spans in docs/monitoring.md, by span name.
 func documented(t *testing.T) map[string]string {
 	t.Helper()
-	data, err := os.ReadFile("../docs/telemetry.md")
+	data, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}

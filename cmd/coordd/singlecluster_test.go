@@ -312,7 +312,7 @@ func TestShrunkClusterServes(t *testing.T) {
 	}
 }
 
-// A cluster grows from one node to three as described in docs/members.md. The address of the first
+// A cluster grows from one node to three as described in docs/operations.md. The address of the first
 // node has changed since it formed the cluster.
 func TestGrowFromOne(t *testing.T) {
 	t.Parallel() // it mostly waits

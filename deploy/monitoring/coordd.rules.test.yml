@@ -24,17 +24,17 @@ tests:
             exp_annotations:
               summary: 'No node of coordd cluster gone serves clients'
               description: 'None of the nodes of cluster gone in coordd is ready. Nobody can take a lock, or renew a lease.'
-              runbook: 'docs/alerts.md#coorddunavailable'
+              runbook: 'docs/monitoring.md#coorddunavailable'
           - exp_labels: {cluster: prod, job: coordd, severity: critical}
             exp_annotations:
               summary: 'No node of coordd cluster prod serves clients'
               description: 'None of the nodes of cluster prod in coordd is ready. Nobody can take a lock, or renew a lease.'
-              runbook: 'docs/alerts.md#coorddunavailable'
+              runbook: 'docs/monitoring.md#coorddunavailable'
           - exp_labels: {job: "coordd-test", severity: critical}
             exp_annotations:
               summary: 'No node of coordd serves clients'
               description: 'None of the nodes in coordd-test is ready. Nobody can take a lock, or renew a lease.'
-              runbook: 'docs/alerts.md#coorddunavailable'
+              runbook: 'docs/monitoring.md#coorddunavailable'
 
   # Node "below" comes back after almost five minutes.
   - name: CoorddNodeDown
@@ -51,7 +51,7 @@ tests:
             exp_annotations:
               summary: 'coordd node n1:7602 is down'
               description: 'Prometheus has not reached n1:7602 for 5 minutes. The cluster works only while most of its nodes run.'
-              runbook: 'docs/alerts.md#coorddnodedown'
+              runbook: 'docs/monitoring.md#coorddnodedown'
 
   - name: CoorddNodeNotReady
     interval: 1m
@@ -67,7 +67,7 @@ tests:
             exp_annotations:
               summary: 'coordd node n1:7602 is not ready'
               description: 'n1:7602 runs, but clients have not been able to use it for 5 minutes. Its /readyz says why.'
-              runbook: 'docs/alerts.md#coorddnodenotready'
+              runbook: 'docs/monitoring.md#coorddnodenotready'
 
   # In "below" Prometheus cannot reach the member either, so CoorddNodeDown is enough.
   - name: CoorddMemberUnreachable
@@ -86,7 +86,7 @@ tests:
             exp_annotations:
               summary: 'The coordd leader n1:7602 cannot reach a member'
               description: 'Members that have not answered the leader n1:7602 for 5 minutes: 1. Prometheus reaches all nodes that it knows.'
-              runbook: 'docs/alerts.md#coorddmemberunreachable'
+              runbook: 'docs/monitoring.md#coorddmemberunreachable'
 
   - name: CoorddNodeBehind
     interval: 1m
@@ -102,7 +102,7 @@ tests:
             exp_annotations:
               summary: 'coordd node n1:7602 is behind the leader'
               description: 'n1:7602 is 1001 log entries behind, and has been more than 1000 behind for 5 minutes. If the leader fails, it cannot take over before it has caught up.'
-              runbook: 'docs/alerts.md#coorddnodebehind'
+              runbook: 'docs/monitoring.md#coorddnodebehind'
 
   - name: CoorddLeaderChanges
     interval: 1m
@@ -118,7 +118,7 @@ tests:
             exp_annotations:
               summary: 'coordd cluster prod often changes its leader'
               description: 'The nodes of cluster prod in coordd have seen 7 new leaders in 15 minutes. All calls wait during a change.'
-              runbook: 'docs/alerts.md#coorddleaderchanges'
+              runbook: 'docs/monitoring.md#coorddleaderchanges'
 
   # Two of a hundred commits take longer than 250 ms, and on "below" one.
   - name: CoorddSlowCommits
@@ -139,7 +139,7 @@ tests:
             exp_annotations:
               summary: 'coordd commits slowly: 375ms on leader n1:7602'
               description: 'One of a hundred commits on the leader n1:7602 takes 375ms or longer. Every lock waits for a commit, which waits for the disks of a majority.'
-              runbook: 'docs/alerts.md#coorddslowcommits'
+              runbook: 'docs/monitoring.md#coorddslowcommits'
 
   # The log of "below" is as long, but its snapshot is not old enough.
   - name: CoorddLogGrows
@@ -160,7 +160,7 @@ tests:
             exp_annotations:
               summary: 'The log of coordd node n1:7602 grows without a snapshot'
               description: 'The log of n1:7602 has 100001 entries, and the newest snapshot is more than an hour old. The log fills the disk, and the next start takes long.'
-              runbook: 'docs/alerts.md#coorddloggrows'
+              runbook: 'docs/monitoring.md#coorddloggrows'
 
   # n1 has 29% left and loses 1.25% in an hour, "below" 1.1%.
   - name: CoorddDiskFills
@@ -179,7 +179,7 @@ tests:
             exp_annotations:
               summary: 'The disk of coordd node n1:7602 will be full within a day'
               description: 'The file system with the data of n1:7602 has 25.26GiB left, and shrinks so fast that nothing is left tomorrow.'
-              runbook: 'docs/alerts.md#coordddiskfills'
+              runbook: 'docs/monitoring.md#coordddiskfills'
 
   - name: CoorddDiskAlmostFull
     interval: 1m
@@ -197,7 +197,7 @@ tests:
             exp_annotations:
               summary: 'The disk of coordd node n1:7602 is almost full'
               description: 'The file system with the data of n1:7602 has only 4.9% left. The node stops when it cannot write its log.'
-              runbook: 'docs/alerts.md#coordddiskalmostfull'
+              runbook: 'docs/monitoring.md#coordddiskalmostfull'
 
   # The certificate of "below" is valid for another 14 days after the last evaluation.
   - name: CoorddCertificateExpires
@@ -214,7 +214,7 @@ tests:
             exp_annotations:
               summary: 'A certificate of coordd node n1:7602 expires in 13d 22h 50m 0s'
               description: 'The certificate of the client port of n1:7602, or its CA, expires in 13d 22h 50m 0s.'
-              runbook: 'docs/alerts.md#coorddcertificateexpires'
+              runbook: 'docs/monitoring.md#coorddcertificateexpires'
 
   - name: CoorddCertificateExpiresSoon
     interval: 1m
@@ -230,7 +230,7 @@ tests:
             exp_annotations:
               summary: 'A certificate of coordd node n1:7602 expires in less than two days, or has expired'
               description: 'The certificate of the peer port of n1:7602, or its CA, expires in 1d 23h 45m 0s. After that nobody can connect to the port.'
-              runbook: 'docs/alerts.md#coorddcertificateexpiressoon'
+              runbook: 'docs/monitoring.md#coorddcertificateexpiressoon'
 
   - name: CoorddRefusals
     interval: 1m
@@ -246,7 +246,7 @@ tests:
             exp_annotations:
               summary: 'coordd node n1:7602 refuses clients because of the limit "streams"'
               description: 'n1:7602 has refused 20 connections, streams or calls in 10 minutes because of the limit "streams".'
-              runbook: 'docs/alerts.md#coorddrefusals'
+              runbook: 'docs/monitoring.md#coorddrefusals'
 
   - name: CoorddSessionsExpire
     interval: 1m
@@ -262,7 +262,7 @@ tests:
             exp_annotations:
               summary: 'Many clients of coordd cluster prod lose their sessions'
               description: 'The leases of 30 sessions of cluster prod in coordd have run out in 10 minutes. Their locks went to others.'
-              runbook: 'docs/alerts.md#coorddsessionsexpire'
+              runbook: 'docs/monitoring.md#coorddsessionsexpire'
 
   # Two of ten locks are granted after more than a minute, and in "below" one.
   - name: CoorddLongWaits
@@ -283,7 +283,7 @@ tests:
             exp_annotations:
               summary: 'Clients of coordd cluster prod wait long for locks'
               description: 'One of ten locks of cluster prod in coordd is granted only after 3m 0s or longer.'
-              runbook: 'docs/alerts.md#coorddlongwaits'
+              runbook: 'docs/monitoring.md#coorddlongwaits'
 
   # The upgrade of "below" ends before six hours are over.
   - name: CoorddVersionsDiffer
@@ -303,7 +303,7 @@ tests:
             exp_annotations:
               summary: 'The nodes of coordd cluster prod have different versions'
               description: 'The nodes of cluster prod in coordd have run 2 versions of coordd for 6 hours. An upgrade was probably not finished.'
-              runbook: 'docs/alerts.md#coorddversionsdiffer'
+              runbook: 'docs/monitoring.md#coorddversionsdiffer'
 
   # An upgrade restarts three nodes one after the other, and the node of another cluster, each within two
   # minutes. Leadership moves each time, and a node first has to catch up. No alert fires, neither meanwhile

@@ -1,6 +1,6 @@
 // Package telemetry defines every metric and trace span of coordd, and the encoding of a trace
 // context in messages. It uses only the API of OpenTelemetry: the program that passes the providers
-// decides where the data goes. docs/telemetry.md lists the metrics and spans for users.
+// decides where the data goes. docs/monitoring.md lists the metrics and spans for users.
 //
 // A [Log] records what the replicated log does, and a [Server] what the server of a node does. A
 // [Node] reports the state of a node from the start of its process, and [Refusals] count what a limit

@@ -18,17 +18,17 @@ import (
 	"coordd.dev/internal/primitive"
 )
 
-// documentedRows returns the rows of a table in docs/telemetry.md, without the last column, which
+// documentedRows returns the rows of a table in docs/monitoring.md, without the last column, which
 // is a description. head is the name of the first column.
 func documentedRows(t *testing.T, head string) []string {
 	t.Helper()
-	data, err := os.ReadFile("../../docs/telemetry.md")
+	data, err := os.ReadFile("../../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, table, ok := strings.Cut(string(data), "\n| "+head+" |")
 	if !ok {
-		t.Fatalf("docs/telemetry.md has no table with the first column %q", head)
+		t.Fatalf("docs/monitoring.md has no table with the first column %q", head)
 	}
 	table, _, _ = strings.Cut(table, "\n\n")
 	var all []string
@@ -102,12 +102,12 @@ func TestDocumentedMetrics(t *testing.T) {
 	}
 	slices.Sort(got)
 	if diff := cmp.Diff(documentedRows(t, "metric"), got); diff != "" {
-		t.Errorf("docs/telemetry.md and the metrics differ (-docs +code):\n%s", diff)
+		t.Errorf("docs/monitoring.md and the metrics differ (-docs +code):\n%s", diff)
 	}
 }
 
 func TestDocumentedAttributes(t *testing.T) {
-	data, err := os.ReadFile("../../docs/telemetry.md")
+	data, err := os.ReadFile("../../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestDocumentedAttributes(t *testing.T) {
 			got = append(got, m[1])
 		}
 		if diff := cmp.Diff(got, want); diff != "" {
-			t.Errorf("docs/telemetry.md and the values of %s differ (-docs +code):\n%s", key, diff)
+			t.Errorf("docs/monitoring.md and the values of %s differ (-docs +code):\n%s", key, diff)
 		}
 	}
 }
@@ -155,6 +155,6 @@ func TestDocumentedSpans(t *testing.T) {
 	}
 	slices.Sort(got)
 	if diff := cmp.Diff(documentedRows(t, "span"), got); diff != "" {
-		t.Errorf("docs/telemetry.md and the spans differ (-docs +code):\n%s", diff)
+		t.Errorf("docs/monitoring.md and the spans differ (-docs +code):\n%s", diff)
 	}
 }

@@ -117,7 +117,7 @@ func TestFault8StuckTransfer(t *testing.T) {
 // No wrapper notices that a node's disk was replaced by an old copy, because everything on the copy is
 // consistent. The node has forgotten an entry that it had acknowledged, and elects a node that never
 // had the entry, which is then lost. Package peer notices this if that node remembers a later entry of
-// the first one. Here it was cut off and does not. docs/disks.md describes the case.
+// the first one. Here it was cut off and does not. docs/recovery.md describes the case.
 func TestOldCopyLosesEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newMemCluster(t, 3).(*memCluster)

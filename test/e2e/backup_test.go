@@ -167,7 +167,7 @@ func TestMoveBetweenEngines(t *testing.T) {
 	checkStored(ctx, t, dial(ctx, t, from))
 }
 
-// Two of three nodes are lost with their data. The commands of docs/backup.md make a new cluster
+// Two of three nodes are lost with their data. The commands of docs/recovery.md make a new cluster
 // from the data of the third.
 func TestOneSurvivor(t *testing.T) {
 	t.Parallel()
@@ -199,11 +199,11 @@ func TestOneSurvivor(t *testing.T) {
 	}
 }
 
-// recoverFrom runs the three commands of docs/backup.md on the data of a node. Only directories and
+// recoverFrom runs the three commands of docs/recovery.md on the data of a node. Only directories and
 // ports differ.
 func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluster {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/backup.md")
+	text, err := os.ReadFile("../../docs/recovery.md")
 	must(t, err)
 	_, section, _ := strings.Cut(string(text), "## The way back from one survivor\n")
 	section, _, _ = strings.Cut(section, "\n## ")
@@ -212,7 +212,7 @@ func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluste
 		commands = append(commands, strings.TrimSpace(m[1]))
 	}
 	if len(commands) != 3 {
-		t.Fatalf("docs/backup.md has %d commands for one survivor, want 3: %q", len(commands), commands)
+		t.Fatalf("docs/recovery.md has %d commands for one survivor, want 3: %q", len(commands), commands)
 	}
 	dir := t.TempDir()
 	command := func(i int, env ...string) *exec.Cmd {

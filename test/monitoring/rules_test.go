@@ -38,8 +38,8 @@ func (a alert) faultsOf(tests, manual string) (faults []string) {
 	for _, field := range []string{"for: ", "severity: ", "summary: ", "description: "} {
 		need(strings.Contains(a.text, " "+field) || strings.Contains(a.text, "{"+field), "no "+field)
 	}
-	need(strings.Contains(a.text, "runbook: docs/alerts.md#"+strings.ToLower(a.name)+"\n"), "no runbook")
-	need(strings.Contains(manual, "\n## "+a.name+"\n"), "no section in docs/alerts.md")
+	need(strings.Contains(a.text, "runbook: docs/monitoring.md#"+strings.ToLower(a.name)+"\n"), "no runbook")
+	need(strings.Contains(manual, "\n### "+a.name+"\n"), "no section in docs/monitoring.md")
 	_, test, _ := strings.Cut(tests, "\n  - name: "+a.name+"\n")
 	test, _, _ = strings.Cut(test, "\n  - name: ")
 	fires := regexp.MustCompile(`- alertname: ` + a.name + `\n +eval_time: \w+\n +exp_alerts:\n +- exp_labels`)
@@ -51,7 +51,7 @@ func (a alert) faultsOf(tests, manual string) (faults []string) {
 }
 
 func TestEveryAlertIsTestedAndExplained(t *testing.T) {
-	tests, manual := read(t, data+"coordd.rules.test.yml"), read(t, "../../docs/alerts.md")
+	tests, manual := read(t, data+"coordd.rules.test.yml"), read(t, "../../docs/monitoring.md")
 	for _, a := range readAlerts(t) {
 		for _, fault := range a.faultsOf(tests, manual) {
 			t.Errorf("%s has %s", a.name, fault)
