@@ -284,7 +284,7 @@ func (s rateStatement) observe(l limiter) string {
 }
 
 // What the documentation of x/time/rate says holds for both limiters, or the table says why not. Sometimes
-// has no counterpart, see docs/sync.md.
+// has no counterpart, see test/docs/sync.md.
 func TestRateDocumentation(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()

@@ -1,4 +1,4 @@
-// Package clients contains only tests. They check every client that follows docs/clients.md, whatever its language:
+// Package clients contains only tests. They check every client that follows clients/README.md, whatever its language:
 //
 //   - TestVectors replays the scripts in clients/vectors against nodes that the test plays.
 //   - TestFaults, TestLeaderFails and TestTLS let a client use real coordd processes.

@@ -153,9 +153,9 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// The vectors name all rules of docs/clients.md, and no others.
+// The vectors name all rules of clients/README.md, and no others.
 func TestVectorsCoverRules(t *testing.T) {
-	page, err := os.ReadFile(root + "/docs/clients.md")
+	page, err := os.ReadFile(root + "/clients/README.md")
 	check(t, err)
 	documented, named := map[string]bool{}, map[string]bool{}
 	for _, m := range regexp.MustCompile(`\*\*(K\d+)\.\*\*`).FindAllSubmatch(page, -1) {

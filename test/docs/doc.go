@@ -2,7 +2,7 @@
 //
 //   - The commands in docs/api.md, docs/cron.md and docs/recipes.md run against a real coordd, and the Go code of the recipes
 //     in tests.
-//   - docs/patterns.md describes all example programs, docs/sync.md all names of package sync, and docs/moving.md
+//   - examples/README.md describes all example programs, test/docs/sync.md all names of package sync, and docs/moving.md
 //     those of the packages whose users it addresses.
 //   - Links lead to pages and headings that exist.
 package docs

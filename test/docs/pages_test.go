@@ -22,7 +22,7 @@ var (
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile("(?m)^#+ (.*)$")
 	code    = regexp.MustCompile("(?s)\n```.*?\n```")
-	cited   = regexp.MustCompile(`\b(?:docs/[a-z/]+\.md|[A-Z]{4,}\.md)\b`)
+	cited   = regexp.MustCompile(`\b(?:(?:test/)?docs/[a-z/]+\.md|(?:clients/|examples/)?[A-Z]{4,}\.md)\b`)
 )
 
 // tracked returns the files of the repository that match one of the patterns.
@@ -99,9 +99,9 @@ func TestCitedDocuments(t *testing.T) {
 	}
 }
 
-// docs/patterns.md has one section for each example program.
+// examples/README.md has one section for each example program.
 func TestPatterns(t *testing.T) {
-	page := read(t, "docs/patterns.md")
+	page := read(t, "examples/README.md")
 	var described []string
 	for _, m := range regexp.MustCompile("(?m)^## .*\n\n`go run ./examples/([a-z]+)`$").FindAllStringSubmatch(page, -1) {
 		described = append(described, m[1])
@@ -116,28 +116,28 @@ func TestPatterns(t *testing.T) {
 	}
 	slices.Sort(described)
 	if len(examples) < 10 || !slices.Equal(described, examples) {
-		t.Errorf("docs/patterns.md describes %q, but the examples are %q", described, examples)
+		t.Errorf("examples/README.md describes %q, but the examples are %q", described, examples)
 	}
 	if sections := regexp.MustCompile("(?m)^## ").FindAllString(page, -1); len(sections) != len(examples) {
-		t.Errorf("docs/patterns.md has %d sections for %d examples", len(sections), len(examples))
+		t.Errorf("examples/README.md has %d sections for %d examples", len(sections), len(examples))
 	}
 }
 
-// docs/sync.md has one row for each exported name of the packages sync, x/sync and x/time/rate. It names the
+// test/docs/sync.md has one row for each exported name of the packages sync, x/sync and x/time/rate. It names the
 // counterpart in coordd, and says how that differs.
 func TestSyncTableIsComplete(t *testing.T) {
 	row := regexp.MustCompile("(?m)^\\| `([^`]+)` \\| (.*) \\| (\\w+) \\| (.*) \\|$")
 	var rows []string
-	for _, m := range row.FindAllStringSubmatch(read(t, "docs/sync.md"), -1) {
+	for _, m := range row.FindAllStringSubmatch(read(t, "test/docs/sync.md"), -1) {
 		name, counterpart, comparison, reason := m[1], m[2], m[3], m[4]
 		rows = append(rows, name)
 		switch {
 		case !slices.Contains([]string{"same", "different", "absent"}, comparison):
-			t.Errorf("docs/sync.md compares %s as %q, want same, different or absent", name, comparison)
+			t.Errorf("test/docs/sync.md compares %s as %q, want same, different or absent", name, comparison)
 		case comparison != "absent" && !strings.Contains(counterpart, "`"):
-			t.Errorf("docs/sync.md says that %s is %s, but names no counterpart", name, comparison)
+			t.Errorf("test/docs/sync.md says that %s is %s, but names no counterpart", name, comparison)
 		case comparison != "same" && reason == "":
-			t.Errorf("docs/sync.md says that %s is %s, but gives no reason", name, comparison)
+			t.Errorf("test/docs/sync.md says that %s is %s, but gives no reason", name, comparison)
 		}
 	}
 	if build.Default.GOROOT == "" { // a test that was built with -trimpath does not know it
@@ -164,11 +164,11 @@ func TestSyncTableIsComplete(t *testing.T) {
 	}
 	for _, name := range want {
 		if !slices.Contains(rows, name) {
-			t.Errorf("docs/sync.md has no row for %s", name)
+			t.Errorf("test/docs/sync.md has no row for %s", name)
 		}
 	}
 	if len(rows) != len(want) {
-		t.Errorf("docs/sync.md has %d rows for %d exported names", len(rows), len(want))
+		t.Errorf("test/docs/sync.md has %d rows for %d exported names", len(rows), len(want))
 	}
 }
 

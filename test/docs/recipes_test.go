@@ -57,13 +57,15 @@ func testRecipes(ctx context.Context, t *testing.T, dir, endpoint string) {
 	}
 }
 
-// Every block of Go code in docs/recipes.md is part of a test below.
+// Every block of Go code in docs/recipes.md is part of a test below. The tests of examples/recipes/go check the last
+// part of the page.
 func TestRecipesInGoAreTested(t *testing.T) {
 	unindented := func(text string) string {
 		return regexp.MustCompile(`(?m)^[ \t]+| //nolint:.*$`).ReplaceAllString(text, "")
 	}
 	source := unindented(read(t, "test/docs/recipes_test.go"))
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read(t, "docs/recipes.md"), -1)
+	page, _, _ := strings.Cut(read(t, "docs/recipes.md"), "\n## Go, Python and TypeScript side by side\n")
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(page, -1)
 	if len(blocks) < 5 {
 		t.Fatalf("docs/recipes.md has %d blocks of Go code", len(blocks))
 	}

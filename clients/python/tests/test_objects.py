@@ -1,4 +1,4 @@
-"""Locks, queues, elections and limiters in threads: what docs/threading.md does not cover."""
+"""Locks, queues, elections and limiters in threads: what threading.md does not cover."""
 
 import math
 import os

@@ -1,4 +1,4 @@
-"""The rows of docs/threading.md about asyncio and queue."""
+"""The rows of threading.md about asyncio and queue."""
 
 import asyncio
 import inspect

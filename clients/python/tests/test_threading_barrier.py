@@ -1,4 +1,4 @@
-"""The rows of docs/threading.md about Barrier."""
+"""The rows of threading.md about Barrier."""
 
 import threading
 

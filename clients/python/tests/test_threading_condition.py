@@ -1,4 +1,4 @@
-"""The rows of docs/threading.md about Condition."""
+"""The rows of threading.md about Condition."""
 
 import threading
 import time

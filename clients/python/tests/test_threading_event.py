@@ -1,4 +1,4 @@
-"""The rows of docs/threading.md about Event."""
+"""The rows of threading.md about Event."""
 
 import threading
 

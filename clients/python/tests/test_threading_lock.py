@@ -1,4 +1,4 @@
-"""The rows of docs/threading.md about Lock and the with statement."""
+"""The rows of threading.md about Lock and the with statement."""
 
 import signal
 import threading

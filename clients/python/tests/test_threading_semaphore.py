@@ -1,4 +1,4 @@
-"""The rows of docs/threading.md about Semaphore and BoundedSemaphore."""
+"""The rows of threading.md about Semaphore and BoundedSemaphore."""
 
 import threading
 import time

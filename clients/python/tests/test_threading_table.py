@@ -1,4 +1,4 @@
-"""Checks that docs/threading.md and the tests of its rows agree. The test of row L6 is named test_l6_..."""
+"""Checks that threading.md and the tests of its rows agree. The test of row L6 is named test_l6_..."""
 
 import asyncio
 import collections
@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 TESTS = Path(__file__).resolve().parent
-PAGE = TESTS.parents[2] / "docs" / "threading.md"
+PAGE = TESTS / "threading.md"
 
 Row = collections.namedtuple("Row", "id names statement verdict note")
 

@@ -1,4 +1,4 @@
-// The client of coordd for Node. It follows docs/clients.md, whose rules K1 to K10 the comments cite.
+// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K10 the comments cite.
 //
 //   locks, semaphore, election, queue, limiter   the API; each turns its arguments into a call
 //   calls, hold                                  waits, order and ends of calls; loss and release (K8 to K10)

@@ -1,4 +1,4 @@
-// The cases for the table at the end of docs/typescript.md. Each gets two clients, a and b, and a name of its own.
+// The cases for the table in web-locks.md. Each gets two clients, a and b, and a name of its own.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -419,8 +419,8 @@ const cases = {
 };
 
 test("each row of the table that is not absent has a case, and each case a row", () => {
-  const manual = readFileSync(new URL("../../../docs/typescript.md", import.meta.url), "utf8");
-  const lines = manual.split("## From Web Locks to coordd")[1].split("\n");
+  const manual = readFileSync(new URL("web-locks.md", import.meta.url), "utf8");
+  const lines = manual.split("\n");
   const rows = lines.filter((line) => line.startsWith("|")).slice(2).map((line) => line.split("|").map((cell) => cell.trim()));
   for (const [, section, , verdict, note] of rows) {
     assert(["same", "different", "absent"].includes(verdict), `${section}: unknown verdict ${verdict}`);

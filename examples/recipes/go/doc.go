@@ -1,4 +1,4 @@
-// Command go runs one of the Go recipes of docs/languages.md:
+// Command go runs one of the Go recipes of docs/recipes.md:
 //
 //	go run ./examples/recipes/go run-under-lock
 //

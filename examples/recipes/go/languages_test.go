@@ -42,12 +42,13 @@ var languages = []struct {
 	{"ts", "../typescript/recipes.ts", "\nexport ", prepareTypeScript},
 }
 
-// The page has a section for each check. Each section has one code block in each language, and together these are the
+// The last part of the page has a section for each check. Each section has one code block in each language, and together these are the
 // file of the language without its imports.
 func TestPage(t *testing.T) {
 	shown := map[string][]string{}
 	var titles []string
-	for _, section := range strings.Split(read(t, "../../../docs/languages.md"), "\n## ")[1:] {
+	_, page, _ := strings.Cut(read(t, "../../../docs/recipes.md"), "\n## Go, Python and TypeScript side by side\n")
+	for _, section := range strings.Split(page, "\n### ")[1:] {
 		title, _, _ := strings.Cut(section, "\n")
 		titles = append(titles, title)
 		blocks := regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```").FindAllStringSubmatch(section, -1)

@@ -1,4 +1,4 @@
-"""The Python recipes of docs/languages.md, which explains them."""
+"""The Python recipes of docs/recipes.md, which explains them."""
 
 import contextlib
 import urllib.request

@@ -1,4 +1,4 @@
-// The TypeScript recipes of docs/languages.md, which explains them.
+// The TypeScript recipes of docs/recipes.md, which explains them.
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, HoldLostError } from "coordd";
 import { work } from "./work.js";

@@ -1,4 +1,4 @@
-"""The part that the clients for threads and for asyncio share. It implements rules K1 to K10 of docs/clients.md.
+"""The part that the clients for threads and for asyncio share. It implements rules K1 to K10 of clients/README.md.
 
     sync, aio            the public classes, in the program's threads and event loops
     shared, runner       what these have in common; hands work to the client's thread, and results back
