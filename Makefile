@@ -38,13 +38,21 @@ ENGINE   ?= raft
 # The release whose nodes and clients `make compat` runs together with the present ones.
 RELEASE  ?= b9daec5
 
+# Where `make install` puts its files. DESTDIR is put before each path, for those who build packages of their own.
+PREFIX  ?= /usr/local
+DESTDIR ?=
+prefix  = $(PREFIX)
+bindir  = $(prefix)/bin
+datadir = $(prefix)/share
+mandir  = $(datadir)/man
+
 # What `make packages` builds: ONLY=deb,goproxy (or rpm, tarball, image, wheel, npm), PLATFORMS=linux/amd64, and
 # DIRTY=1 to build although files differ from the commit.
 ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build packages run test test-clients test-packages test-redis test-console screenshots test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
+.PHONY: help build install uninstall packages run test test-clients test-packages test-redis test-console screenshots test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -52,8 +60,23 @@ help: ## list the targets
 build: ## build bin/coordd and bin/coordctl
 	$(GO) build -trimpath $(BUILDVCS) -ldflags '$(LDFLAGS)' -o bin/ ./cmd/coordd ./cmd/coordctl
 
-packages: ## build everything that people install into dist/
-	$(GO) run -C deploy ./packages -out ../dist $(if $(VERSION),-version '$(VERSION)') \
+# The script gets the paths in its environment, so that they may contain any character. After `make build` it
+# needs no Go, which root often lacks; so nothing outside a recipe of this file may run Go.
+install uninstall: export DESTDIR := $(DESTDIR)
+install uninstall: export VERSION := $(VERSION)
+install uninstall: export MAKE := $(MAKE)
+install uninstall: export bindir := $(bindir)
+install uninstall: export datadir := $(datadir)
+install uninstall: export mandir := $(mandir)
+
+install: $(filter build,$(MAKECMDGOALS)) ## install the programs, manual pages and completions below PREFIX=/usr/local
+	@sh deploy/install.sh install
+
+uninstall: ## remove what make install has installed
+	@sh deploy/install.sh uninstall
+
+packages: ## build the packages for which this machine has the tools into dist/
+	GOWORK=off $(GO) run -C deploy ./packages -out ../dist $(if $(VERSION),-version '$(VERSION)') \
 		$(if $(ONLY),-only '$(ONLY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(DIRTY),-dirty)
 
 run: build ## start a development cluster of three nodes
