@@ -5,6 +5,7 @@ go 1.26.4
 require (
 	github.com/google/go-containerregistry v0.22.1
 	github.com/goreleaser/nfpm/v2 v2.48.0
+	github.com/yuin/goldmark v1.8.8
 	golang.org/x/mod v0.44.0
 	k8s.io/api v0.37.4
 	k8s.io/apimachinery v0.37.4

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -12,29 +11,6 @@ import (
 	"strconv"
 	"strings"
 )
-
-// findFlit returns a Python that has flit_core. The packages of a distribution serve only its own Python,
-// which need not be the first in PATH.
-func findFlit(ctx context.Context) (python string, err error) {
-	for _, python := range []string{"python3", "/usr/bin/python3"} {
-		if exec.CommandContext(ctx, python, "-c", "import flit_core.wheel").Run() == nil {
-			return python, nil
-		}
-	}
-	return "", errors.New("it needs Python 3 with flit_core: run `apt install flit` or `pip install flit_core`")
-}
-
-func checkFlit(ctx context.Context) error {
-	_, err := findFlit(ctx)
-	return err
-}
-
-func checkNPM(context.Context) error {
-	if _, err := exec.LookPath("npm"); err != nil {
-		return errors.New("it needs Node.js 20 or later and npm: run `apt install nodejs npm`")
-	}
-	return nil
-}
 
 // buildWheel builds the package of the Python client.
 func buildWheel(ctx context.Context, r *release) error {
@@ -68,11 +44,10 @@ func buildNPM(ctx context.Context, r *release) error {
 	if err != nil {
 		return err
 	}
-	for _, args := range [][]string{
-		{"ci", "--prefer-offline", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"},
-		{"pkg", "set", "version=" + npmVersion(r.version)},
-		{"run", "build"},
-	} {
+	if err := r.runTool(ctx, dir, "npm", "ci", "--prefer-offline", "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"); err != nil {
+		return &missingToolError{"npm could not download the TypeScript compiler; check its access to a registry: " + err.Error()}
+	}
+	for _, args := range [][]string{{"pkg", "set", "version=" + npmVersion(r.version)}, {"run", "build"}} {
 		if err := r.runTool(ctx, dir, "npm", args...); err != nil {
 			return err
 		}
@@ -94,7 +69,8 @@ func buildNPM(ctx context.Context, r *release) error {
 }
 
 // stageSources copies the sources below a directory of the repository, and returns the path of the copy. Files
-// that git ignores, such as the results of earlier builds, stay out of it.
+// that git ignores, such as the results of earlier builds, stay out of it. Its pages have no links to other
+// files, because a package index shows a README alone.
 func (r *release) stageSources(ctx context.Context, dir string) (string, error) {
 	sources, err := r.sources(ctx, dir)
 	if err != nil {
@@ -105,8 +81,10 @@ func (r *release) stageSources(ctx context.Context, dir string) (string, error) 
 		if err != nil {
 			return "", err
 		}
-		to := filepath.Join(r.work, s.Path())
-		if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, content, 0o644)); err != nil {
+		if isPage(s.Path()) {
+			content = []byte(relink(r.root, s.Path(), string(content), nil))
+		}
+		if err := writeFile(filepath.Join(r.work, s.Path()), content); err != nil {
 			return "", err
 		}
 	}

@@ -1,10 +1,7 @@
 package main
 
 import (
-	"io"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -58,20 +55,5 @@ func TestPythonVersionsSort(t *testing.T) {
 	out, err := exec.Command(python, append([]string{"-c", sort}, versions...)...).CombinedOutput()
 	if want := strings.Join(versions, " ") + "\n"; err != nil || string(out) != want {
 		t.Errorf("Python sorts them as\n%s%v, want\n%s", out, err, want)
-	}
-}
-
-// A build that lacks a tool ends before it writes anything, and says how to go on.
-func TestMissingTool(t *testing.T) {
-	t.Setenv("PATH", t.TempDir())
-	out := filepath.Join(t.TempDir(), "dist")
-	err := build(t.Context(), options{out: out, parts: []string{"goproxy", "npm", "deb"}}, io.Discard)
-	for _, want := range []string{"apt install nodejs npm", "ONLY=goproxy,deb "} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want an error with %q", err, want)
-		}
-	}
-	if _, err := os.Stat(out); err == nil {
-		t.Error("the build has begun")
 	}
 }

@@ -42,7 +42,9 @@ func buildGoproxy(ctx context.Context, r *release) error {
 			return err
 		}
 	}
-	sources, err := r.sources(ctx, ".") // zip.Create leaves out those of other modules, such as deploy/ and tools/
+	// zip.Create leaves out the directories of other modules. go.work stays, although it names some of them: Go
+	// ignores it in a dependency, and the checksum must be the one that Go computes from the repository.
+	sources, err := r.sources(ctx, ".")
 	if err != nil {
 		return err
 	}

@@ -97,7 +97,10 @@ func (r *release) packageContents(p platform, format string) (nfpmfiles.Contents
 		}
 		c := &nfpmfiles.Content{
 			Source: r.staged(p, name), Destination: destination,
-			FileInfo: &nfpmfiles.ContentFileInfo{Mode: info.Mode().Perm(), MTime: r.time},
+			FileInfo: &nfpmfiles.ContentFileInfo{Mode: installedMode(info), MTime: r.time},
+		}
+		if isPage(name) {
+			c.Source = filepath.Join(r.packagedDocuments(), name)
 		}
 		if name == "coordd.json" {
 			c.Type, c.FileInfo.Mode, c.FileInfo.Group = nfpmfiles.TypeConfigNoReplace, 0o640, group
@@ -133,11 +136,18 @@ func installedPath(name, format string) string {
 		return "/usr/share/zsh/site-functions/_" + program
 	case dir == "completions/" && shell == "fish":
 		return "/usr/share/fish/vendor_completions.d/" + base
-	case dir == "docs/":
-		return "/usr/share/doc/coordd/" + base
-	default: // the example of a cluster, the manifests for Kubernetes, and the rules and dashboard for monitoring
-		return "/usr/share/doc/coordd/examples/" + name
+	default:
+		return documentPath(name)
 	}
+}
+
+// documentPath returns where a package installs a staged file or directory of the manual or the examples.
+func documentPath(name string) string {
+	if below, isManual := strings.CutPrefix(name+"/", "docs/"); isManual {
+		return path.Join("/usr/share/doc/coordd", below)
+	}
+	// The example of a cluster, the manifests for Kubernetes, and the rules and dashboard for monitoring.
+	return "/usr/share/doc/coordd/examples/" + name
 }
 
 // A packager is a format of nfpm.

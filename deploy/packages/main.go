@@ -38,7 +38,18 @@ type options struct {
 	version   string     // empty: from git
 	dirty     bool       // build although files differ from the commit
 	parts     []string   // of allParts
+	requested bool       // the parts were named, so none of them may be left out
 	platforms []platform // of allPlatforms
+}
+
+// libraries returns the chosen libraries.
+func (o options) libraries() []library {
+	return slices.DeleteFunc(allLibraries(), func(l library) bool { return !slices.Contains(o.parts, l.name) })
+}
+
+// platformParts returns the chosen parts that are built for each platform.
+func (o options) platformParts() []part {
+	return slices.DeleteFunc(allParts(), func(p part) bool { return !slices.Contains(o.parts, p.name) })
 }
 
 // A part is one kind of result.
@@ -92,7 +103,7 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 	flags.StringVar(&o.out, "out", "dist", "`directory` for the results")
 	flags.StringVar(&o.version, "version", "", "`version`, such as v1.2.0 (default: the tag of the commit, or Go's pseudo-version)")
 	flags.BoolVar(&o.dirty, "dirty", false, "build although files differ from the commit; the version then ends in dirty")
-	only := flags.String("only", "", "comma-separated `parts` to build, of "+strings.Join(o.parts, ", ")+" (default: all)")
+	only := flags.String("only", "", "comma-separated `parts` to build, of "+strings.Join(o.parts, ", ")+" (default: all for which this machine has the tools)")
 	platforms := flags.String("platforms", "", "comma-separated `platforms`, such as linux/amd64 (default: all)")
 	if err := flags.Parse(args); err != nil {
 		return o, err
@@ -101,7 +112,7 @@ func parseOptions(args []string, stderr io.Writer) (options, error) {
 		return o, fmt.Errorf("unknown argument %q; try -help", flags.Arg(0))
 	}
 	var err error
-	if *only != "" {
+	if o.requested = *only != ""; o.requested {
 		if o.parts, err = choose("part", *only, o.parts); err != nil {
 			return o, err
 		}
@@ -129,9 +140,10 @@ func choose(what, list string, known []string) ([]string, error) {
 // build builds what the options say, and reports each step.
 func build(ctx context.Context, o options, stdout io.Writer) (err error) {
 	began := time.Now()
-	libraries := slices.DeleteFunc(allLibraries(), func(l library) bool { return !slices.Contains(o.parts, l.name) })
-	if err := checkTools(ctx, libraries, o.parts); err != nil {
-		return err
+	if o.requested {
+		if err := checkRequested(ctx, o); err != nil {
+			return err
+		}
 	}
 	r, err := newRelease(ctx, o)
 	if err != nil {
@@ -139,18 +151,12 @@ func build(ctx context.Context, o options, stdout io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(r.work)) }()
 	fmt.Fprintln(stdout, "version", r.version)
-	for _, l := range libraries {
-		fmt.Fprintln(stdout, "building", l.name)
-		if err := removeMatches(filepath.Join(r.out, l.output)); err != nil {
-			return fmt.Errorf("remove earlier result: %w", err)
-		}
-		if err := l.build(ctx, r); err != nil {
-			return fmt.Errorf("build %s: %w", l.name, err)
-		}
+	leftOut, err := r.buildLibraries(ctx, o, stdout)
+	if err != nil {
+		return err
 	}
-	parts := slices.DeleteFunc(allParts(), func(p part) bool { return !slices.Contains(o.parts, p.name) })
 	for _, target := range o.platforms {
-		wanted := slices.DeleteFunc(slices.Clone(parts), func(p part) bool { return p.skips(target) })
+		wanted := slices.DeleteFunc(o.platformParts(), func(p part) bool { return p.skips(target) })
 		if len(wanted) == 0 {
 			continue
 		}
@@ -170,23 +176,30 @@ func build(ctx context.Context, o options, stdout io.Writer) (err error) {
 	for _, name := range names {
 		fmt.Fprintln(stdout, " ", name)
 	}
+	for _, message := range leftOut {
+		fmt.Fprintln(stdout, message)
+	}
 	return nil
 }
 
-// checkTools names all tools that are missing for the libraries, and the parts that can be built without them.
-func checkTools(ctx context.Context, libraries []library, parts []string) error {
-	var errs []error
-	possible := slices.Clone(parts)
-	for _, l := range libraries {
-		if err := l.check(ctx); err != nil {
-			errs = append(errs, fmt.Errorf("cannot build %s: %w", l.name, err))
-			possible = slices.DeleteFunc(possible, func(name string) bool { return name == l.name })
+// buildLibraries builds the chosen libraries. It returns a message for each one that it has left out.
+func (r *release) buildLibraries(ctx context.Context, o options, stdout io.Writer) (leftOut []string, err error) {
+	for _, l := range o.libraries() {
+		if err := removeMatches(filepath.Join(r.out, l.output)); err != nil {
+			return nil, fmt.Errorf("remove earlier result: %w", err)
+		}
+		err := l.check(ctx)
+		if err == nil {
+			fmt.Fprintln(stdout, "building", l.name)
+			err = l.build(ctx, r)
+		}
+		if _, missing := errors.AsType[*missingToolError](err); missing && !o.requested && ctx.Err() == nil {
+			leftOut = append(leftOut, fmt.Sprintf("left out %s: %v", l.name, err))
+		} else if err != nil {
+			return nil, fmt.Errorf("build %s: %w", l.name, err)
 		}
 	}
-	if len(errs) > 0 && len(possible) > 0 {
-		errs = append(errs, fmt.Errorf("or build the rest with ONLY=%s (flag -only)", strings.Join(possible, ",")))
-	}
-	return errors.Join(errs...)
+	return leftOut, nil
 }
 
 // buildParts builds the parts for a platform at the same time, because each compresses the programs.

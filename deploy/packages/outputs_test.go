@@ -2,7 +2,6 @@ package main
 
 import (
 	"archive/tar"
-	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
@@ -11,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -31,8 +31,14 @@ var testPlatform = platform{"linux", "amd64"}
 // stagedRelease returns a release whose programs are only text, so that no test has to compile them.
 func stagedRelease(t *testing.T) *release {
 	t.Helper()
+	return stagedReleaseOf(t, "../..")
+}
+
+// stagedReleaseOf is stagedRelease for the repository at root.
+func stagedReleaseOf(t *testing.T, root string) *release {
+	t.Helper()
 	r := &release{
-		commit:  &commit{root: "../..", hash: strings.Repeat("a", 40), time: time.Date(2026, 12, 24, 19, 31, 18, 0, time.UTC)},
+		commit:  &commit{root: root, hash: strings.Repeat("a", 40), time: time.Date(2026, 12, 24, 19, 31, 18, 0, time.UTC)},
 		version: "v1.2.0", out: t.TempDir(), work: t.TempDir(),
 	}
 	if err := os.MkdirAll(r.staged(testPlatform, "man", "man1"), 0o755); err != nil {
@@ -43,7 +49,7 @@ func stagedRelease(t *testing.T) *release {
 			t.Fatal(err)
 		}
 	}
-	if err := r.stageFiles(testPlatform); err != nil {
+	if err := r.stageFiles(t.Context(), testPlatform); err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -62,10 +68,12 @@ func TestOutputPatterns(t *testing.T) {
 	}
 }
 
-// The same commit gives the same files.
+// The same commit gives the same files, whatever the umask is.
 func TestReproducible(t *testing.T) {
 	var sums [2]string
-	for i := range sums {
+	defer syscall.Umask(syscall.Umask(0))
+	for i, umask := range []int{0o022, 0o077} {
+		syscall.Umask(umask)
 		r := stagedRelease(t)
 		for _, p := range allParts() {
 			if err := p.build(t.Context(), r, testPlatform); err != nil {
@@ -113,7 +121,7 @@ func TestImageFormats(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	members := readTar(t, path)
+	members := readTar(t, strings.NewReader(read(t, path)))
 	var index struct {
 		Manifests []struct {
 			Digest      string
@@ -139,14 +147,19 @@ func TestImageFormats(t *testing.T) {
 	}
 }
 
-func readTar(t *testing.T, path string) map[string][]byte {
+func read(t *testing.T, path string) string {
 	t.Helper()
 	content, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return string(content)
+}
+
+func readTar(t *testing.T, archive io.Reader) map[string][]byte {
+	t.Helper()
 	members := map[string][]byte{}
-	for r := tar.NewReader(bytes.NewReader(content)); ; {
+	for r := tar.NewReader(archive); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return members
@@ -169,21 +182,29 @@ func TestGoproxy(t *testing.T) {
 	cache := t.TempDir()
 	cmd := exec.Command("go", "mod", "download", "-modcacherw", "-json", "coordd.dev@latest")
 	cmd.Dir = t.TempDir()
-	cmd.Env = append(os.Environ(), "GOPROXY=file://"+filepath.Join(r.out, "goproxy"), "GONOSUMDB=coordd.dev", "GOMODCACHE="+cache, "GOFLAGS=")
+	cmd.Env = append(os.Environ(), "GOPROXY=file://"+filepath.Join(r.out, "goproxy"), "GONOSUMDB=coordd.dev", "GOMODCACHE="+cache, "GOFLAGS=", "GOWORK=off")
 	out, err := cmd.Output()
 	var module struct{ Version, Dir string }
 	if err := errors.Join(err, json.Unmarshal(out, &module)); err != nil || module.Version != "v1.2.0" {
 		t.Fatalf("go mod download: %v\n%s", err, out)
 	}
-	entries, err := os.ReadDir(module.Dir)
+	sources, err := r.sources(t.Context(), ".")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var names []string
-	for _, e := range entries {
-		names = append(names, e.Name())
+	var nested []string
+	for _, s := range sources {
+		if dir, found := strings.CutSuffix(s.Path(), "/go.mod"); found {
+			nested = append(nested, dir+"/")
+		}
 	}
-	if !slices.Contains(names, "client") || slices.Contains(names, "deploy") || slices.Contains(names, "tools") {
-		t.Errorf("the module has %q", names)
+	if !slices.Contains(nested, "deploy/") || !slices.Contains(nested, "tools/") {
+		t.Fatalf("the nested modules are %q", nested)
+	}
+	for _, s := range sources {
+		want := !slices.ContainsFunc(nested, func(dir string) bool { return strings.HasPrefix(s.Path(), dir) })
+		if _, err := os.Stat(filepath.Join(module.Dir, s.Path())); (err == nil) != want {
+			t.Errorf("the module has %s: %t, want %t", s.Path(), err == nil, want)
+		}
 	}
 }

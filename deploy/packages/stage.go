@@ -76,6 +76,10 @@ func (r *release) staged(p platform, name ...string) string {
 	return filepath.Join(append([]string{r.work, p.os + "-" + p.arch}, name...)...)
 }
 
+// packagedDocuments returns a directory with a second copy of the documents, whose links lead to the places
+// where a .deb or .rpm installs the files.
+func (r *release) packagedDocuments() string { return filepath.Join(r.work, "packaged") }
+
 // stage fills the staging directory of a platform. The tarball has its files as they are, and the
 // packages put them where their distribution expects them.
 func (r *release) stage(ctx context.Context, p platform) error {
@@ -85,18 +89,20 @@ func (r *release) stage(ctx context.Context, p platform) error {
 	if err := r.stageManual(ctx, p); err != nil {
 		return err
 	}
-	return r.stageFiles(p)
+	return r.stageFiles(ctx, p)
 }
 
 // stageFiles copies the documents, and the files that belong to a service.
-func (r *release) stageFiles(p platform) error {
-	for _, dir := range []struct{ from, to string }{
-		{"docs", "docs"}, {"deploy/monitoring", "monitoring"},
-		{"deploy/kubernetes/tls", "kubernetes/tls"}, {"deploy/kubernetes/plaintext", "kubernetes/plaintext"},
-	} {
-		if err := copyDocuments(filepath.Join(r.root, dir.from), r.staged(p, dir.to)); err != nil {
-			return err
-		}
+func (r *release) stageFiles(ctx context.Context, p platform) error {
+	documents, err := r.findDocuments(ctx)
+	if err != nil {
+		return fmt.Errorf("find the documents: %w", err)
+	}
+	if err := documents.write(r.staged(p), func(name string) string { return name }); err != nil {
+		return err
+	}
+	if err := documents.write(r.packagedDocuments(), documentPath); err != nil {
+		return err
 	}
 	names := []string{"coordd.json", "cluster.json", "README.md"}
 	if !p.isMac() {
@@ -114,12 +120,13 @@ func (r *release) stageFiles(p platform) error {
 	return nil
 }
 
-// compile builds coordd and coordctl into a directory. They need no C library.
+// compile builds coordd and coordctl into a directory. They need no C library, and have the versions of
+// their dependencies that go.mod names, whatever other modules of a workspace require.
 func (r *release) compile(ctx context.Context, p platform, dir string) error {
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false",
 		"-ldflags", "-s -w -X coordd.dev/internal/buildinfo.linked="+r.version, "-o", dir+string(filepath.Separator), "./cmd/coordd", "./cmd/coordctl")
 	cmd.Dir = r.root
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+p.os, "GOARCH="+p.arch)
+	cmd.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0", "GOOS="+p.os, "GOARCH="+p.arch)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("compile for %s: %w\n%s", p, err, bytes.TrimSpace(out))
 	}
@@ -138,28 +145,20 @@ func (r *release) hostPrograms(ctx context.Context) (string, error) {
 	return dir, r.compile(ctx, host, dir)
 }
 
-// copyDocuments copies a directory without its subdirectories and tests.
-func copyDocuments(from, to string) error {
-	entries, err := os.ReadDir(from)
-	if err != nil {
+// writeFile writes a file, and creates its directory.
+func writeFile(path string, content []byte) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(to, 0o755); err != nil {
-		return err
+	return os.WriteFile(path, content, 0o644)
+}
+
+// installedMode returns the permissions of a staged file in a package. They must not depend on the umask.
+func installedMode(info fs.FileInfo) fs.FileMode {
+	if info.Mode()&0o100 != 0 {
+		return 0o755
 	}
-	for _, e := range entries {
-		if e.IsDir() || strings.Contains(e.Name(), ".test.") || strings.HasSuffix(e.Name(), ".go") {
-			continue
-		}
-		content, err := os.ReadFile(filepath.Join(from, e.Name()))
-		if err != nil {
-			return err
-		}
-		if err := os.WriteFile(filepath.Join(to, e.Name()), content, 0o644); err != nil {
-			return err
-		}
-	}
-	return nil
+	return 0o644
 }
 
 // walkStaged calls visit for each directory and file of a staging directory, in order of their names.

@@ -26,7 +26,7 @@ func buildTarball(_ context.Context, r *release, p platform) error {
 	err = addToTar(archive, tarEntry{name: top + "/", mode: 0o755, time: r.time}, nil)
 	if err == nil {
 		err = r.walkStaged(p, func(name string, info fs.FileInfo) error {
-			e := tarEntry{name: top + "/" + name, mode: info.Mode().Perm(), time: r.time}
+			e := tarEntry{name: top + "/" + name, mode: installedMode(info), time: r.time}
 			if info.IsDir() {
 				e.name += "/"
 				return addToTar(archive, e, nil)
