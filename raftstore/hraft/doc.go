@@ -81,6 +81,8 @@
 //	15  VerifyLeader counts answers to            Engine.Confirm sends    TestFault15LateAnswers
 //	    heartbeats from before the call, and      its own heartbeats      TestConfirmNeedsVoters (2)
 //	    answers of nodes without a vote
+//	16  a follower commits entries of its own     checkedTransport        TestFault16StaleCommit
+//	    that the leader does not have
 //	 -  a follower waits for minutes for the      acceptedConn            TestLeaderLostWithinSnapshot
 //	    rest of a snapshot whose leader is gone
 //	 -  a crash after a snapshot was installed    deleteStaleLog          TestCrashWithinInstall

@@ -306,11 +306,7 @@ func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) 
 			return raft.RPC{}, true
 		}
 		t.onAppendEntries(c)
-		if t.state.isSnapshotAt(c.PrevLogEntry, c.PrevLogTerm) {
-			follows := *c
-			follows.PrevLogEntry, follows.PrevLogTerm = 0, 0 // then raft does not look for the previous entry
-			forRaft.Command = &follows
-		}
+		forRaft.Command = t.corrected(c)
 	case *raft.InstallSnapshotRequest:
 		if t.state.hasEntry(c.LastLogIndex, c.LastLogTerm) {
 			t.discards.Go(func() { discardSnapshot(rpc, c) }) // raft can handle other RPCs meanwhile
@@ -340,6 +336,18 @@ func (t *checkedTransport) handle(rpc raft.RPC, response chan raft.RPCResponse) 
 	}
 	rpc.Respond(r.Response, r.Error)
 	return next, true
+}
+
+// corrected returns the request as raft must see it.
+func (t *checkedTransport) corrected(c *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	r := *c
+	// A request proves that the logs agree only up to its last entry. raft would commit up to the end of its
+	// own log, which may have entries of a deposed leader (fault 16).
+	r.LeaderCommitIndex = min(c.LeaderCommitIndex, c.PrevLogEntry+uint64(len(c.Entries)))
+	if t.state.isSnapshotAt(c.PrevLogEntry, c.PrevLogTerm) {
+		r.PrevLogEntry, r.PrevLogTerm = 0, 0 // then raft does not look for the previous entry (fault 3)
+	}
+	return &r
 }
 
 // discardSnapshot reads a snapshot to its end, because the connection is used for further RPCs, and reports

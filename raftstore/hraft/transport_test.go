@@ -3,6 +3,7 @@ package hraft
 import (
 	"errors"
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -439,6 +440,44 @@ func TestHeartbeatsWhileBusy(t *testing.T) {
 			if term := f.raft.CurrentTerm(); term != 3 {
 				t.Errorf("the node is in term %d", term)
 			}
+		})
+	})
+}
+
+// Fault 16: a leader reads the end of its log before its commit index, so a request without entries can
+// have a commit index beyond the entry that it names. A follower that has an entry of an earlier leader
+// at that index applies it, although the cluster has committed another one.
+func TestFault16StaleCommit(t *testing.T) {
+	// applied returns the commands that the follower has applied after each of two requests of term 3.
+	applied := func(f *follower) (early, late []string) {
+		stale := f.request(2, 1, 2, 3, 2)
+		stale.Entries[1] = logOf(3, 2, commandsOf(2, "never committed"))
+		stale.Entries[1].Extensions = entryChecksum(stale.Entries[1])
+		f.wantAppended(f.send(stale, nil))
+
+		f.wantAppended(f.appendIn(3, 3, 2, 3)) // no entries; entry 2 is the previous one, and 3 is committed
+		synctest.Wait()
+		early = slices.Clone(f.machine.commands)
+		f.wantAppended(f.appendIn(3, 3, 3, 3))
+		synctest.Wait()
+		return early, f.machine.commands
+	}
+	t.Run("without the guard", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			withRaftAlone(t, new(hrafttest.Disk), func(f *follower) {
+				if _, late := applied(f); !slices.Equal(late, []string{"x", "never committed"}) {
+					t.Errorf("raft alone applied %q", late)
+				}
+			})
+		})
+	})
+	t.Run("guarded", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			withFollower(t, new(hrafttest.Disk), func(f *follower) {
+				if early, late := applied(f); !slices.Equal(early, []string{"x"}) || !slices.Equal(late, []string{"x", "x"}) {
+					t.Errorf("the follower applied %q, and %q once it had the leader's entry", early, late)
+				}
+			})
 		})
 	})
 }

@@ -108,6 +108,9 @@ func heartbeatBugs() []bug {
 			dir + "vote.go", "	if err := v.current.checkNext(b); err != nil {", "	if err := v.current.checkNext(v.current); err != nil {",
 		}}},
 		{"raft-14-deposed", "a heartbeat beside raft's main loop lets a deposed leader write", tests + "TestFault14DeposedLeaderWrites", heartbeatsBesideLoop},
+		{"raft-16-commit", "a follower commits an entry that the leader does not have", tests + "TestFault16StaleCommit", []edit{{
+			dir + "transport.go", "min(c.LeaderCommitIndex, c.PrevLogEntry+uint64(len(c.Entries)))", "c.LeaderCommitIndex",
+		}}},
 		{"raft-lease", "a leader loses its lease because its followers have slow disks", tests + "TestSlowDisksKeepTheLeader", []edit{{
 			dir + "transport.go", "	if !ok || h.Term != leaderTerm(busy)", "	if !ok || h.Term != 0*leaderTerm(busy)",
 		}}},
