@@ -14,7 +14,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/mattn/go-isatty"
+	"golang.org/x/term"
 
 	"coordd.dev/internal/humanize"
 )
@@ -249,5 +249,5 @@ func clockTime(t time.Time) string {
 // isTerminal reports whether w is a terminal, on which a line can be written again.
 func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
-	return ok && isatty.IsTerminal(f.Fd())
+	return ok && term.IsTerminal(int(f.Fd()))
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 	"unicode"
 
-	"golang.org/x/text/width"
+	"github.com/clipperhouse/displaywidth"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
@@ -30,7 +30,7 @@ func runeWidth(r rune) int {
 	case unicode.IsSymbol(r):
 		return 130
 	}
-	if kind := width.LookupRune(r).Kind(); kind == width.EastAsianWide || kind == width.EastAsianFullwidth || !unicode.IsLetter(r) {
+	if displaywidth.Rune(r) > 1 || !unicode.IsLetter(r) {
 		return 105
 	}
 	return 80
