@@ -24,7 +24,7 @@ CONSOLEFLAGS ?=
 PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 
 # The pure packages and their simulation have no goroutines, so `make race` leaves them out.
-PURE := channel|election|latch|limiter|lock|table|test/sim|internal/(clientsession|cow|keyop|machine|primitive|session|waitqueue|wire)
+PURE := channel|election|latch|limiter|lock|table|test/sim|internal/core(/.*)?
 
 .DEFAULT_GOAL := help
 # Number of random cases that `make exact` checks.
@@ -137,13 +137,13 @@ test-etcd: ## run the tests with real processes or real time on etcd
 # testing/synctest bubble fire at once. Packages still run in parallel.
 race: ## run the tests under the race detector
 	$(GO) test -race -cpu 1 -timeout 15m $$($(GO) list ./... | grep -Ev '^coordd.dev/($(PURE))$$')
-	$(GO) test -race -cpu 1 ./internal/machine -run TestSnapshotWhileApplying
+	$(GO) test -race -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
 
 fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together
 	.ci/fuzz $(FUZZTIME)
 
 exact: ## compare the deadlock search with an exhaustive one in HISTORIES=1000000 random cases
-	$(GO) test ./internal/machine -run TestDeadlocksAreExact -histories $(HISTORIES) -timeout 60m
+	$(GO) test ./internal/core/machine -run TestDeadlocksAreExact -histories $(HISTORIES) -timeout 60m
 
 crash: ## kill nodes at each critical point of their code, and start them again
 	$(GO) test ./test/crash -count=1 -v -timeout 30m -args -full

@@ -5,8 +5,8 @@ import (
 	"iter"
 	"strings"
 
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // The way of a dead letter: Fail sets it aside in its own channel, MoveDeadLetters moves it to the

@@ -3,7 +3,7 @@ package channel
 import (
 	"iter"
 
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // This file has the elements that calls hold until they acknowledge them.

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 
 	"coordd.dev/channel"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A comparison has a Room and a model with which the Room must agree.

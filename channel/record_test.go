@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"coordd.dev/channel"
-	"coordd.dev/internal/cow"
-	"coordd.dev/internal/waitqueue"
-	"coordd.dev/internal/wire"
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
 )
 
 // A snapshot has the records of a Room with one channel, "c", to which two elements were sent. The

@@ -1,8 +1,8 @@
 package channel
 
 import (
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // This file has retry policies, and the elements that wait for their time.

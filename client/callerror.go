@@ -17,7 +17,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/primitive"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 )
 
 // This file has the calls that do not acquire anything: reads and changes. acquire.go has the

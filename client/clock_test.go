@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/primitive"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 )
 
 // With WithDelegation, a Mutex keeps the hold of Lock after Unlock as long as no other client wants

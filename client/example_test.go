@@ -14,7 +14,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // An exampleTB lets an example use coordtest, which needs a testing.TB.

@@ -11,7 +11,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // Many goroutines of several processes use one lock in real time, like the tests of package sync.

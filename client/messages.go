@@ -5,7 +5,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 )
 
 // This file translates between the types of clientsession and the messages of the API.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/primitive"
 )
 

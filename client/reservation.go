@@ -10,7 +10,7 @@ import (
 	"golang.org/x/time/rate"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 )
 
 // InfDuration is the delay of a [Reservation] that is not OK.

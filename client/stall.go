@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 )
 
 // This file finds out whether the node of a link is still alive. Sessions and renewals that wait

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/latch"
 )
 

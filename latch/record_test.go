@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"coordd.dev/internal/waitqueue"
-	"coordd.dev/internal/wire"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
 	"coordd.dev/latch"
 )
 

@@ -5,9 +5,9 @@ import (
 	"iter"
 	"slices"
 
-	"coordd.dev/internal/cow"
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // Limits of wait groups. They are constants because all nodes must decide alike: a flag could

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // maxRefill is the longest time that a bucket computes, in nanoseconds: 73 years. Adding it to the

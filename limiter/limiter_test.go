@@ -9,8 +9,8 @@ import (
 	"golang.org/x/time/rate"
 	"pgregory.net/rapid"
 
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/limiter"
 )
 

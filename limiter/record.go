@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math"
 
-	"coordd.dev/internal/waitqueue"
-	"coordd.dev/internal/wire"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
 )
 
 // Append appends the encoding of the bucket to out.

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"math"
 
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A reservationKey orders the reservations of a limiter by their tickets.

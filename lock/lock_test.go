@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/lock"
 )
 

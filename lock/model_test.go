@@ -7,9 +7,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
-	"coordd.dev/internal/wire"
 	"coordd.dev/lock"
 )
 

@@ -3,8 +3,8 @@ package lock
 import (
 	"iter"
 
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // These functions are for queries about many objects. Those that yield search the tree only once, so the

@@ -7,10 +7,10 @@ import (
 	"math"
 	"slices"
 
-	"coordd.dev/internal/cow"
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
-	"coordd.dev/internal/wire"
 )
 
 // MaxSlotRanges is the number of ranges of slots in a Room at which DropSlots refuses to split more.

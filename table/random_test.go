@@ -11,9 +11,9 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
-	"coordd.dev/internal/wire"
 	"coordd.dev/table"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // benchLocks returns the names of the locks that coordctl bench uses now.

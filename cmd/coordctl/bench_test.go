@@ -19,7 +19,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // A fakeLock is a benchLock of functions. nil functions do nothing.

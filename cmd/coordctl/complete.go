@@ -12,12 +12,12 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/completion"
+	"coordd.dev/internal/cmdline/completion"
 	"coordd.dev/internal/humanize"
 )
 
 // This file completes arguments and the values of flags when a user presses TAB. The scripts of
-// internal/completion call coordctl for that. It reads the cluster without a session, and changes
+// internal/cmdline/completion call coordctl for that. It reads the cluster without a session, and changes
 // nothing. Whatever goes wrong, it offers nothing and the user types on.
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 const completionBudget = 100 // attempts, because a busy machine may need longer for an answer than a user would wait

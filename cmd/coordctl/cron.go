@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/internal/cli/schedule"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/schedule"
 )
 
 const cronHelp = `Run a command at each tick of a schedule, on one of all replicas that run coordctl cron

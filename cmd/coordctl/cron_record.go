@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/schedule"
+	"coordd.dev/internal/cli/schedule"
 )
 
 // A cronRecord says how far a job has come: all ticks before Tick are over, and so is Tick unless it is

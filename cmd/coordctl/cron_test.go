@@ -14,7 +14,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/internal/schedule"
+	"coordd.dev/internal/cli/schedule"
 )
 
 func hourlyRules() cronRules {

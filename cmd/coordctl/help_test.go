@@ -15,7 +15,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 var (

@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 func TestMain(m *testing.M) {

@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/manpage"
+	"coordd.dev/internal/cmdline/manpage"
 )
 
 // manCommand writes the manual pages for packages. It is hidden, because users read the pages with man.

@@ -18,7 +18,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // skipUnsupported skips a test that the machine cannot run. In continuous integration that is a

@@ -17,7 +17,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // TestSnapshot runs the scripts about backups. Each has three clusters, whose endpoints are $OLD, $NEW

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/schedule"
+	"coordd.dev/internal/cli/schedule"
 )
 
 // This file has what once and cron share: schedules on the command line, and how a command learns its tick.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/top"
+	"coordd.dev/internal/cli/top"
 )
 
 // minTopInterval keeps coordctl top from loading a node.

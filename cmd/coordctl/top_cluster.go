@@ -12,8 +12,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/cli/top"
 	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/top"
 )
 
 // maxTopTargets limits the endpoints together with the members that top has learned of. All of them share

@@ -15,7 +15,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // A topTerminal is a pseudo-terminal of 80 by 24 cells in which coordctl top runs. top sends only the cells

@@ -15,9 +15,9 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/cli/top"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/top"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // newTopCluster returns a cluster whose first node has answered with s.

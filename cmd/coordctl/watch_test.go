@@ -24,7 +24,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // After a lost connection, a watch continues from the last revision. If changes were missed, it says so

@@ -5,8 +5,8 @@ import (
 	"os"
 	"sync"
 
-	"coordd.dev/internal/audit"
-	"coordd.dev/internal/rights"
+	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/rights"
 )
 
 // An access has the rights of clients and the audit log. Either may be nil.

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/console"
-	"coordd.dev/internal/gateway"
+	"coordd.dev/internal/node/console"
+	"coordd.dev/internal/node/gateway"
 )
 
 // An httpServer serves the admin port, or the HTTP connections of the client port.

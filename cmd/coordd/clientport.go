@@ -4,8 +4,8 @@ import (
 	"net"
 	"net/http"
 
-	"coordd.dev/internal/clientport"
-	"coordd.dev/internal/gateway"
+	"coordd.dev/internal/node/clientport"
+	"coordd.dev/internal/node/gateway"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/telemetry"
 )

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"regexp"
 
-	"coordd.dev/internal/console"
-	"coordd.dev/internal/gateway"
+	"coordd.dev/internal/node/console"
+	"coordd.dev/internal/node/gateway"
 )
 
 // newConsole returns the console of this node, or nil if it is turned off.

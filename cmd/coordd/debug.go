@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/redact"
+	"coordd.dev/internal/server/redact"
 	"coordd.dev/raftstore"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"coordd.dev/internal/redact"
+	"coordd.dev/internal/server/redact"
 )
 
 // The ring has the last lines, also of a node that logs only errors, and its memory is bounded.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"coordd.dev/internal/redact"
+	"coordd.dev/internal/server/redact"
 )
 
 const (

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"coordd.dev/internal/certs"
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 )

@@ -12,8 +12,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"coordd.dev/internal/etcd"
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/etcd"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"

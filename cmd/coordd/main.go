@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/completion"
+	"coordd.dev/internal/cmdline/completion"
 	"coordd.dev/internal/failpoint"
 )
 

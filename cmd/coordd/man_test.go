@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"coordd.dev/internal/manpage/manpagetest"
+	"coordd.dev/internal/cmdline/manpage/manpagetest"
 )
 
 func TestManualPages(t *testing.T) {

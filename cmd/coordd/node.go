@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"coordd.dev/internal/failpoint"
-	"coordd.dev/internal/gateway"
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/replica"

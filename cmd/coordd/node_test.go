@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"io"
 
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 )

@@ -3,8 +3,8 @@ package main
 import (
 	"context"
 
-	"coordd.dev/internal/audit"
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"

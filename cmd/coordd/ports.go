@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/certs"
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/telemetry"
 )
 

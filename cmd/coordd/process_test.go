@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/test/ports"
+	"coordd.dev/internal/testenv/ports"
 )
 
 // testTimeout bounds everything that a test waits for.

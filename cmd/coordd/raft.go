@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"

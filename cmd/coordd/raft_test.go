@@ -18,7 +18,7 @@ import (
 
 	"coordd.dev/raftstore/hraft"
 
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/raftstore"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode"
 
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/raftstore"
 )
 

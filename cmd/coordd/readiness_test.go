@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/raftstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/redis"
+	"coordd.dev/internal/node/redis"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/audit"
+	"coordd.dev/internal/server/audit"
 )
 
 // reload does what SIGHUP asks for. The audit log is opened again even if the settings have a fault,

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 )
 
 const envPrefix = "COORDD_"

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 )
 
 // startNodes opens the ports of all nodes, and then starts the nodes.

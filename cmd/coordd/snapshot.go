@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/backup"
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore/hraft"
 )

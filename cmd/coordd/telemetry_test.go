@@ -23,7 +23,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/test/otlp"
+	"coordd.dev/internal/testenv/otlp"
 )
 
 // families returns the metrics of a node by name.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"coordd.dev/internal/peer"
+	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server"
 )
 

@@ -15,7 +15,7 @@ import (
 	"coordd.dev/coordtest"
 	"coordd.dev/examples/internal/demo"
 	"coordd.dev/examples/internal/demo/demotest"
-	"coordd.dev/test/otlp"
+	"coordd.dev/internal/testenv/otlp"
 )
 
 func TestMain(m *testing.M) { demotest.Main(m, main) }

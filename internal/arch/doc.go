@@ -1,7 +1,6 @@
 // Package arch contains only tests. They check the structure of the module:
 //
-//  1. A package imports only the packages of this module that the table in arrows_test.go allows. A new
-//     package needs a row there.
+//  1. Each package belongs to a part, by its path, and imports only the parts that arrows_test.go allows.
 //  2. The pure packages have no clock, randomness, goroutine, channel, lock, I/O, logging or context. They
 //     import only what pure_test.go lists.
 //  3. No map order reaches the output of a pure package. A range over a map needs a comment

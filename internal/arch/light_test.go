@@ -88,11 +88,11 @@ var sdks = []string{
 }
 
 // sdkUsers are the packages that may import an SDK. Tests may import one too.
-var sdkUsers = []string{"cmd/coordd", "examples/sagaorchestrated", "test/otlp"}
+var sdkUsers = []string{"cmd/coordd", "examples/sagaorchestrated", "internal/testenv/otlp"}
 
 func TestSDKInCommandsOnly(t *testing.T) {
 	seen := false
-	for _, p := range list(t, "./...") {
+	for _, p := range list(t, allModules...) {
 		faults := ofSDK(p)
 		seen = seen || len(faults) > 0
 		for _, fault := range faults {

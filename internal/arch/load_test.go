@@ -12,6 +12,9 @@ import (
 
 const module = "coordd.dev/"
 
+// allModules match the packages of the product, the tests and the examples.
+var allModules = []string{"./...", "./test/...", "./examples/..."}
+
 // A listed package is one package in the output of go list.
 type listed struct {
 	ImportPath string

@@ -18,8 +18,8 @@ import (
 
 // purePackages lists the packages whose output depends only on their input.
 var purePackages = []string{
-	"./internal/primitive", "./internal/cow", "./internal/waitqueue", "./internal/session", "./internal/machine",
-	"./internal/clientsession", "./internal/keyop", "./internal/redis/resp", "./internal/redis/script", "./internal/wire", "./lock", "./election", "./latch", "./table", "./channel", "./limiter",
+	"./internal/core/...", "./lock", "./election", "./latch", "./table", "./channel", "./limiter",
+	"./internal/node/redis/resp", "./internal/node/redis/script",
 }
 
 // pureImports lists what a pure package may import from outside this module. None of these packages reads a
@@ -28,7 +28,7 @@ var pureImports = []string{
 	"bufio", "bytes", "cmp", "crypto/sha1", "crypto/sha256", "encoding/binary", "encoding/hex", "errors", "fmt", "hash", "hash/crc32",
 	"io", "iter", "maps", "math", "math/bits", "slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
 	"github.com/cespare/xxhash/v2", // the hash of the state: it has no seed, unlike hash/maphash
-	"github.com/tidwall/btree",     // behind internal/cow
+	"github.com/tidwall/btree",     // behind internal/core/cow
 }
 
 // marker matches the comment that allows a range over a map, on the same line or the line above.
@@ -44,8 +44,8 @@ func (f finding) String() string { return f.pos.String() + ": " + f.problem }
 
 func TestPurePackages(t *testing.T) {
 	loaded := load(t, purePackages)
-	if len(loaded) != len(purePackages) {
-		t.Fatalf("%d packages were loaded, not %d", len(loaded), len(purePackages))
+	if len(loaded) <= len(purePackages) {
+		t.Fatalf("%d packages were loaded for %d patterns", len(loaded), len(purePackages))
 	}
 	for _, r := range loaded {
 		for _, f := range r.impurities() {

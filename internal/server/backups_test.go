@@ -18,7 +18,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/backup"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/raftstore"

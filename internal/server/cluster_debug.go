@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/redact"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/redact"
 )
 
 // Limits of CollectDebug. A node has some 12 files, most of them small.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/redact"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/redact"
 	"coordd.dev/internal/server/replica"
 )
 

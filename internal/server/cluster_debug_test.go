@@ -10,8 +10,8 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/redact"
 	"coordd.dev/internal/server"
+	"coordd.dev/internal/server/redact"
 	"coordd.dev/raftstore"
 )
 

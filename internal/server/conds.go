@@ -5,11 +5,11 @@ import (
 	"math"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/waitqueue"
 )
 
 // conds implements coordv1.CondServiceServer. It runs on the leader only.

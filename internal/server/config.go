@@ -17,13 +17,13 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/stats"
 
-	"coordd.dev/internal/audit"
-	"coordd.dev/internal/redact"
-	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/membership"
+	"coordd.dev/internal/server/redact"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/server/rights"
 	"coordd.dev/raftstore"
 )
 

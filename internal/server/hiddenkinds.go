@@ -3,9 +3,9 @@ package server
 import (
 	"slices"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A call about all kinds needs no right to the optional ones, so that older credentials files stay valid.

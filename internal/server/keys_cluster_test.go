@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/replica"

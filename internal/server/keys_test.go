@@ -11,10 +11,10 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/audit"
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server"
+	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/raftstore"
 )

@@ -5,9 +5,9 @@ import (
 	"context"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/waitqueue"
 )
 
 // limiters implements coordv1.LimiterServiceServer. It runs on the leader only.

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/audit"
+	"coordd.dev/internal/server/audit"
 )
 
 func TestTakeTokens(t *testing.T) {

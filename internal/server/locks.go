@@ -4,7 +4,7 @@ import (
 	"context"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/protocol"
 )
 

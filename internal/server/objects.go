@@ -5,11 +5,11 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/waitqueue"
 )
 
 // objects implements coordv1.ObjectServiceServer. It runs on the leader only.

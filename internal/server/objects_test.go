@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 // A client without a stream loses its session with a hold, and its late Unlock tells it of the loss.

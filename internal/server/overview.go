@@ -12,13 +12,13 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/replica"
-	"coordd.dev/internal/waitqueue"
 )
 
 // Limits of one request.

@@ -11,10 +11,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A crowd is a large state.

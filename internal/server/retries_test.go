@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/audit"
+	"coordd.dev/internal/server/audit"
 )
 
 func TestRetryPolicy(t *testing.T) {

@@ -21,10 +21,10 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/audit"
-	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/rights"
 	"coordd.dev/raftstore"
 )
 

@@ -12,10 +12,10 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/replica"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/raftstore"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 // firstUpgradeWait is how long the first calls wait for the first Upgrade. It is enough for two checks of

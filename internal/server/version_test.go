@@ -8,7 +8,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"

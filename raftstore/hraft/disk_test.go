@@ -8,10 +8,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/enginetest"
 	"coordd.dev/raftstore/hraft"
-	"coordd.dev/test/ports"
 )
 
 func TestConformanceOnDisk(t *testing.T) {

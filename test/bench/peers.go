@@ -17,8 +17,8 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap" //nolint:depguard // etcd's client takes no other logger
 
+	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
-	"coordd.dev/test/ports"
 	"coordd.dev/test/postgres"
 )
 

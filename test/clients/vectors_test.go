@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/test/ports"
+	"coordd.dev/internal/testenv/ports"
 )
 
 const (

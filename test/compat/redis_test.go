@@ -12,9 +12,9 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
-	"coordd.dev/test/ports"
 )
 
 // TestRollingUpgradeToRedis replaces the nodes of the last release without the Redis port by nodes that have

@@ -116,7 +116,7 @@ var notAPI = regexp.MustCompile(`^\./api/coord/v1\.\w+(Client|Server)\.\w+: adde
 // renamesInternal reports whether a change only renames types of internal packages. No program
 // outside this repository can name these.
 func renamesInternal(change string) bool {
-	internal := regexp.MustCompile(`coordd\.dev/internal/\w+\.\w+`)
+	internal := regexp.MustCompile(`coordd\.dev/internal(/\w+)+\.\w+`)
 	m := regexp.MustCompile(`: changed from (.*) to (.*)$`).FindStringSubmatch(internal.ReplaceAllString(change, "internal"))
 	return m != nil && m[1] == m[2]
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 // TestRollingUpgradeToUnlock replaces the nodes of the last release without RevokeHold. While an old member

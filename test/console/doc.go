@@ -10,5 +10,5 @@
 // skipped, or fail if CI is set.
 //
 // Every test also fails if a page asks another host for anything, opens a dialog, or causes an error
-// or a warning in the browser's console. The tests of internal/console cover what needs no browser.
+// or a warning in the browser's console. The tests of internal/node/console cover what needs no browser.
 package console

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"coordd.dev/test/ports"
+	"coordd.dev/internal/testenv/ports"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"coordd.dev/test/ports"
+	"coordd.dev/internal/testenv/ports"
 )
 
 // An Etcd is a cluster of etcd processes in which coordd can keep its log. It elects leaders twice

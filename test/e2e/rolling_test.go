@@ -118,7 +118,7 @@ const (
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	old := buildEdited(ctx, t, overlay.Edit{File: "internal/machine/version.go", Old: "\tVersion = ", New: "\tVersion = 1 // instead of "})
+	old := buildEdited(ctx, t, overlay.Edit{File: "internal/core/machine/version.go", Old: "\tVersion = ", New: "\tVersion = 1 // instead of "})
 	c := newCluster(t, 3)
 	for _, n := range c.Nodes() {
 		n.Binary = old

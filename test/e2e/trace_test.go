@@ -15,7 +15,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"coordd.dev/client"
-	"coordd.dev/test/otlp"
+	"coordd.dev/internal/testenv/otlp"
 )
 
 // Two processes want one lock. Each has a trace from its call to the application of the log entry

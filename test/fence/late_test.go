@@ -20,7 +20,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 func TestMain(m *testing.M) {

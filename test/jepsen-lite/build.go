@@ -113,7 +113,7 @@ func (p program) build(ctx context.Context, root, dir string) error {
 
 // olderVersionEdit returns the edit that lowers the version of the state machine by one.
 func olderVersionEdit(root string) (overlay.Edit, error) {
-	const file = "internal/machine/version.go"
+	const file = "internal/core/machine/version.go"
 	text, err := os.ReadFile(filepath.Join(root, file))
 	if err != nil {
 		return overlay.Edit{}, fmt.Errorf("read source: %w", err)

@@ -2,7 +2,7 @@ package main
 
 // delegationBugs concern locks that a client keeps while nobody else wants them.
 func delegationBugs() []bug {
-	const machine, pure, tests = "internal/machine/", "internal/clientsession/", "client "
+	const machine, pure, tests = "internal/core/machine/", "internal/core/clientsession/", "client "
 	return []bug{
 		{"delegation-granted", "a lock is delegated although other calls wait for it", simulation, []edit{{
 			machine + "grant.go", "	if wanted {\n		granted[0].Delegated = false\n	}\n", "",

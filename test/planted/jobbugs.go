@@ -14,10 +14,10 @@ func limiterBugs() []bug {
 			"limiter/reservation.go", "b.reserved + queued + a.N", "b.reserved + a.N",
 		}}},
 		{"limiter-no-wakeup", "returned tokens do not wake the first waiter", catcher, []edit{{
-			"internal/machine/limiters.go", "\tm.markRunnable(on, waitqueue.SideNone)\n\tm.answerAndStore", "\tm.answerAndStore",
+			"internal/core/machine/limiters.go", "\tm.markRunnable(on, waitqueue.SideNone)\n\tm.answerAndStore", "\tm.answerAndStore",
 		}}},
 		{"limiter-no-timer", "the leader ignores the timers of objects while there are sessions", catcher, []edit{{
-			"internal/machine/machine.go", "(!ok || t.at < at)", "!ok",
+			"internal/core/machine/machine.go", "(!ok || t.at < at)", "!ok",
 		}}},
 		{"limiter-restored-full", "a restore fills all buckets", catcher + " faults=restore", []edit{{
 			"limiter/record.go", "b.at = to", "b.at, b.tokens = to, float64(b.burst)",
@@ -30,22 +30,22 @@ func slotAndTurnBugs() []bug {
 	const catcher = simulation + " jobs=true kinds=semaphore"
 	return []bug{
 		{"slot-wrong-one", "a release that names a slot frees the highest one instead", catcher, []edit{{
-			"internal/machine/ops.go", "int64(len(op.Slots)), op.Slots)", "int64(len(op.Slots)), nil)",
+			"internal/core/machine/ops.go", "int64(len(op.Slots)), op.Slots)", "int64(len(op.Slots)), nil)",
 		}}},
 		{"slot-gap-skipped", "a grant skips single free slots, and so gets some above the limit", catcher, []edit{{
 			"lock/slots.go", "gap > 0", "gap > 1",
 		}}},
 		{"slot-not-upgraded", "holds from before the upgrade get no slots", catcher, []edit{{
-			"internal/machine/version.go", "\t\tm.assignAllSlots()\n", "",
+			"internal/core/machine/version.go", "\t\tm.assignAllSlots()\n", "",
 		}}},
 		{"turn-not-counted", "a new group begins in the first round, and overtakes groups that have waited longer", catcher, []edit{{
-			"internal/waitqueue/rounds.go", "round > last && q.hasMembers(l)", "round < last && q.hasMembers(l)",
+			"internal/core/waitqueue/rounds.go", "round > last && q.hasMembers(l)", "round < last && q.hasMembers(l)",
 		}}},
 		{"turn-gap-stays", "a group loses a turn for each of its cancelled waits", catcher, []edit{{
-			"internal/waitqueue/rounds.go", "if !keep(id) {", "if keep(id); true {",
+			"internal/core/waitqueue/rounds.go", "if !keep(id) {", "if keep(id); true {",
 		}}},
 		{"turn-into-deadlock", "a waiter moves up although that is a deadlock", catcher + " clients=4 users=4 faults=", []edit{{
-			"internal/machine/semaphores.go", "m.queues.NumNamed() > 0", "m.queues.NumNamed() < 0",
+			"internal/core/machine/semaphores.go", "m.queues.NumNamed() > 0", "m.queues.NumNamed() < 0",
 		}}},
 	}
 }
@@ -55,16 +55,16 @@ func minHoldAndExpiryBugs() []bug {
 	const catcher = simulation + " jobs=true kinds=lock,once"
 	return []bug{
 		{"minhold-crash", "a minimum hold ends with the lease of its session", catcher, []edit{{
-			"internal/machine/release.go", "max(until, m.clock+waitqueue.Clock(o.Delay))", "m.clock + waitqueue.Clock(o.Delay)",
+			"internal/core/machine/release.go", "max(until, m.clock+waitqueue.Clock(o.Delay))", "m.clock + waitqueue.Clock(o.Delay)",
 		}}},
 		{"minhold-restore", "a restored cluster does not wait for minimum holds", catcher + " faults=restore", []edit{{
-			"internal/machine/restore.go", "int64(h.Since-m.clock)+h.Options.Get().MinHold", "0",
+			"internal/core/machine/restore.go", "int64(h.Since-m.clock)+h.Options.Get().MinHold", "0",
 		}}},
 		{"keep-from-start", "the time for which a result is kept counts from the start of its function", catcher, []edit{{
-			"internal/machine/kinds.go", "m.clock+waitqueue.Clock(keep)", "h.Since+waitqueue.Clock(keep)",
+			"internal/core/machine/kinds.go", "m.clock+waitqueue.Clock(keep)", "h.Since+waitqueue.Clock(keep)",
 		}}},
 		{"keep-old-clock", "a restored result expires by the clock of the old cluster", catcher + " faults=restore", []edit{{
-			"internal/machine/restore.go", "\tm.onces.Rebase(from.clock, m.clock)\n", "",
+			"internal/core/machine/restore.go", "\tm.onces.Rebase(from.clock, m.clock)\n", "",
 		}}},
 	}
 }
@@ -77,10 +77,10 @@ func retryBugs() []bug {
 			"channel/retry.go", "d.attempts >= p.MaxAttempts", "d.attempts > p.MaxAttempts",
 		}}},
 		{"retry-crash-is-free", "a worker's crash does not count as an attempt", catcher, []edit{{
-			"internal/machine/retries.go", "case how.unused &&", "case (how.unused || why == EndExpired) &&",
+			"internal/core/machine/retries.go", "case how.unused &&", "case (how.unused || why == EndExpired) &&",
 		}}},
 		{"retry-unused-counts", "the client lets an attempt count although its program never saw the element", catcher, []edit{{
-			"internal/clientsession/call.go", "\t\tc.used = false\n", "",
+			"internal/core/clientsession/call.go", "\t\tc.used = false\n", "",
 		}}},
 		{"retry-flat-backoff", "the pause between attempts does not grow", catcher, []edit{{
 			"channel/retry.go", "backoff(p, d.attempts)", "backoff(p, 1)",

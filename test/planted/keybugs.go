@@ -3,22 +3,22 @@ package main
 // keyBugs are in the machine's rules for the keys and places of Redis clients.
 func keyBugs() []bug {
 	const (
-		dir     = "internal/machine/"
+		dir     = "internal/core/machine/"
 		catcher = simulation + " kinds=lock redis=3"
-		inModel = "internal/machine TestKeysAgainstModel"
+		inModel = "internal/core/machine TestKeysAgainstModel"
 	)
 	return []bug{
 		{"key-equal-value", "a Take with the value of the holder counts as a repetition", catcher, []edit{{
 			dir + "keyplan.go", "k.Applied = op.Matches(key.Owner, key.Value) &&", "k.Applied = (sameTake || op.Matches(key.Owner, key.Value)) &&",
 		}}},
 		{"key-timer-stays", "the timer of a key that is shortened does not move", catcher, []edit{{
-			"internal/session/key.go", "t.setLeaseTimer(s, t.dueAt(s))", "t.setLeaseTimer(s, max(t.dueAt(s), t.modify(s).timerAt))",
+			"internal/core/session/key.go", "t.setLeaseTimer(s, t.dueAt(s))", "t.setLeaseTimer(s, max(t.dueAt(s), t.modify(s).timerAt))",
 		}}},
 		{"key-any-value", "an op matches the keys of its owner, whatever their values", catcher, []edit{{
-			"internal/keyop/op.go", "owner == op.Owner && value == op.Compare", "owner == op.Owner",
+			"internal/core/keyop/op.go", "owner == op.Owner && value == op.Compare", "owner == op.Owner",
 		}}},
 		{"key-any-owner", "an op matches the key of another owner that has its value", catcher, []edit{{
-			"internal/keyop/op.go", "owner == op.Owner && value == op.Compare", "value == op.Compare",
+			"internal/core/keyop/op.go", "owner == op.Owner && value == op.Compare", "value == op.Compare",
 		}}},
 		{"key-overtakes", "a Take gets a free lock for which a LockAll waits", catcher, []edit{{
 			dir + "keyplan.go", "if !waits {", "if !waits || first.Seq > 0 {",

@@ -199,11 +199,11 @@ func serverBugs() []bug {
 		{"field-dropped", "the fast codec of the shared streams drops a field", "internal/multistream TestCodecKeepsEachField", []edit{{
 			"internal/multistream/encode.go", " || len(w.GetLineage()) > 0", "",
 		}}},
-		{"old-copy", "a node votes although its data are an old copy", "internal/peer TestOldCopy", []edit{{
-			"internal/peer/lastseen.go", "	case lastSeen <= lastIndex:", "	case lastSeen <= lastIndex, lastIndex > 0:",
+		{"old-copy", "a node votes although its data are an old copy", "internal/node/peer TestOldCopy", []edit{{
+			"internal/node/peer/lastseen.go", "	case lastSeen <= lastIndex:", "	case lastSeen <= lastIndex, lastIndex > 0:",
 		}}},
-		{"two-clusters", "a node joins a second cluster", "internal/peer TestIdentityAdoptsOnce", []edit{{
-			"internal/peer/identity.go", "	if id.record.ClusterID != \"\" {\n		return fmt.Errorf(\"adopt", "	if id.record.ClusterID == cluster {\n		return fmt.Errorf(\"adopt",
+		{"two-clusters", "a node joins a second cluster", "internal/node/peer TestIdentityAdoptsOnce", []edit{{
+			"internal/node/peer/identity.go", "	if id.record.ClusterID != \"\" {\n		return fmt.Errorf(\"adopt", "	if id.record.ClusterID == cluster {\n		return fmt.Errorf(\"adopt",
 		}}},
 	}
 }

@@ -2,7 +2,7 @@ package main
 
 // revokeBugs are in the revocation of a single hold.
 func revokeBugs() []bug {
-	const dir, traces = "internal/machine/", "internal/machine TestTraces"
+	const dir, traces = "internal/core/machine/", "internal/core/machine TestTraces"
 	return []bug{
 		{"hold-recall-lost", "a client that attaches a new stream does not learn that a hold was revoked", traces, []edit{{
 			dir + "sessions.go", "m.sessions.RecallsOf(a.Session)", "m.sessions.RecallsOf(0)",

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/table"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"coordd.dev/internal/clientsession"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // A coverage counts how often the simulation has reached each situation.

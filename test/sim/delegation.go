@@ -3,9 +3,9 @@ package main
 import (
 	"time"
 
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // This file simulates what package client does with a delegated lock: the program locks and unlocks

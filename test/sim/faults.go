@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"github.com/cespare/xxhash/v2"
 )
 

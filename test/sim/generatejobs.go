@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"coordd.dev/channel"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // The functions in this file generate what needs machine.VersionOfJobs. They look at the model, because random

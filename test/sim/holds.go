@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/clientsession"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // newObjects returns n locks and half as many objects of each other kind that the case has.

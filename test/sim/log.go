@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 // A log simulates package raftstore and its engine. If a leader is replaced, an entry that it had in flight

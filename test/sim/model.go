@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A logModel is a second, much simpler model of the state machine. It reads the commands of each entry to

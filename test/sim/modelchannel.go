@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // A channelState is the state of a channel.

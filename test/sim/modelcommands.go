@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/session"
-	"coordd.dev/internal/waitqueue"
 )
 
 // The functions in this file read the commands of an entry: which calls came, and which calls end. Whether

@@ -1,10 +1,10 @@
 package main
 
 import (
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 func (m *logModel) readOutcome(w *world, e *machine.Event) {

@@ -3,9 +3,9 @@ package main
 import (
 	"slices"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // checkGrant handles the grant of a wait. It checks that no waiter was ahead, that the object was free,

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
+	encoding "coordd.dev/internal/core/wire"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
-	encoding "coordd.dev/internal/wire"
 )
 
 // The functions in this file model the keys and places of Redis clients (rules R2 to R17). Key sessions have no

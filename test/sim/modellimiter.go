@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // The machine rounds times to nanoseconds, and adds up tokens in other portions than the model.

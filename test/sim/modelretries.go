@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"coordd.dev/channel"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // The functions in this file are about delayed elements, attempts and dead letters (rule E11).

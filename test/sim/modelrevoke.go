@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // The functions in this file are about single holds that an operator revokes (rule A9).

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // The functions in this file are about the order in which a semaphore serves groups (rule D6).

@@ -6,9 +6,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // constantValue is the value of all keys of some Redis clients, as in "SET job 1 NX EX 60".

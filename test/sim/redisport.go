@@ -3,10 +3,10 @@ package main
 import (
 	"time"
 
-	"coordd.dev/internal/clientsession"
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // This file simulates what is between a Redis client and the machine. A node makes the ops of its Redis clients in an

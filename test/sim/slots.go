@@ -4,10 +4,10 @@ import (
 	"maps"
 	"slices"
 
-	"coordd.dev/internal/clientsession"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A slot is a numbered permit of a semaphore (rule E2). Lists of slots are sorted by arm, then by number.

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 // The events of an entry do not name the op that caused them. So the model has a replica of its own, which

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/session"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/table"
 )
 

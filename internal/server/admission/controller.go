@@ -20,14 +20,14 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/audit"
 	"coordd.dev/internal/certs"
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/rights"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/rights"
 	"coordd.dev/internal/telemetry"
-	"coordd.dev/internal/waitqueue"
 )
 
 // Config configures a Controller.

@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/rights"
 )
 
 // A receiver that acknowledges can move elements into the dead-letter channel, by failing. So it needs the

@@ -8,11 +8,11 @@ import (
 	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha" // some clients still use it
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/server/rights"
 )
 
 // This file has the permissions that each method and each op needs. A method that is not in the

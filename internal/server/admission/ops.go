@@ -7,13 +7,13 @@ import (
 	"sync"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/audit"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/rights"
 	"coordd.dev/internal/telemetry"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A WaiterQuota counts the arms for which the calls of each client wait in the cluster. Only the

@@ -6,12 +6,12 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/audit"
 	"coordd.dev/internal/certs"
-	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/rights"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/rights"
 )
 
 // This file admits the commands of Redis clients (rule R12). The node to which such a client is connected

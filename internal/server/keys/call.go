@@ -6,8 +6,8 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/clientsession"
-	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/server/protocol"
 )
 

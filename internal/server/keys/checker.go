@@ -6,7 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/replica"

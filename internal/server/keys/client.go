@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/protocol"

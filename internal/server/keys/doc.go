@@ -1,4 +1,4 @@
-// Package keys executes the commands of Redis clients in the cluster. The Redis port (internal/redis) gives
+// Package keys executes the commands of Redis clients in the cluster. The Redis port (internal/node/redis) gives
 // it a keyop.Op and words the result; the state machine decides what happens to locks.
 //
 //	Client.Do --> admission --> Checker, on the leader --> refused: the answer, without an entry

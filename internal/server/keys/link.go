@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/clientsession"
-	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/protocol"
 )

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/raftstore"
 )
 

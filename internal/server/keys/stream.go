@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/clientsession"
+	"coordd.dev/internal/core/clientsession"
 )
 
 // maxFrameOps limits the ops of a frame. So many of the largest ops are below the limit of a message.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"coordd.dev/internal/keyop"
+	"coordd.dev/internal/core/keyop"
 )
 
 // pendingTakes are the takes that may have created keys, and were neither answered nor undone yet (rule R6).

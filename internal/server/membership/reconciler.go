@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/failpoint"
-	"coordd.dev/internal/machine"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 )

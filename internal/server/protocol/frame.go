@@ -8,11 +8,11 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/raftstore"
 )
 

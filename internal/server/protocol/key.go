@@ -3,8 +3,8 @@ package protocol
 import (
 	"fmt"
 
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/wire"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/wire"
 )
 
 // ParseKeyOp decodes the op of a Redis client that another node has sent.

@@ -5,10 +5,10 @@ import (
 	"math"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/waitqueue"
 )
 
 // This file converts and checks the calls of limiters, and explains their refusals.

@@ -7,9 +7,9 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
 	"coordd.dev/election"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/latch"
 	"coordd.dev/table"
 )

@@ -9,9 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/lock"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/waitqueue"
 )
 
 // This file explains why the machine refused a call with a request id, by its code and its op.

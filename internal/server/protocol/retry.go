@@ -4,9 +4,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/waitqueue"
 )
 
 // This file converts and checks retry policies, delays and dead letters.

@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/waitqueue"
 )
 
 // CheckSlots checks the slots that a call releases.

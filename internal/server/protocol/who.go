@@ -3,8 +3,8 @@ package protocol
 import (
 	"strconv"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // The functions of this file read the encoded descriptions of all sessions for one answer. They do not

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 func encodeWho(tb testing.TB, name string, metadata map[string]string) string {

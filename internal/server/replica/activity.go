@@ -3,7 +3,7 @@ package replica
 import (
 	"time"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 func TestActivityRing(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/backup"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 // WriteBackup writes a backup of the present state. version is that of this coordd, term that of

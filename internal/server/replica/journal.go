@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // Limits of the journal.

@@ -9,9 +9,9 @@ import (
 
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A model is a simple journal: it keeps all changes in a slice and searches them from the beginning.

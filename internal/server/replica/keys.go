@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"coordd.dev/internal/keyop"
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // CheckKeyOp says what would become of the op of a Redis client in the state of this node.

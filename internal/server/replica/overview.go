@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 )
 
 // Limits of the refused deadlocks that a node keeps. The latest is kept even if it is larger.

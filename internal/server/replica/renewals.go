@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/failpoint"
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
 	"coordd.dev/raftstore"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
 )

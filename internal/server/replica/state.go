@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/raftstore"
 )
 

@@ -3,8 +3,8 @@ package replica
 import (
 	"time"
 
-	"coordd.dev/internal/machine"
-	"coordd.dev/internal/waitqueue"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 )
 
 // maxClockOrigins is how many terms a node can date.

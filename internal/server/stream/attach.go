@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/failpoint"
-	"coordd.dev/internal/machine"
 	"coordd.dev/internal/multistream"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"

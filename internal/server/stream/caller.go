@@ -3,10 +3,10 @@ package stream
 import (
 	"slices"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A Caller waits for the outcome of a call of a session without a stream. A retry of the call adds

@@ -4,10 +4,10 @@ import (
 	"testing"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/waitqueue"
 )
 
 // newTestCaller adds a caller to the hub.

@@ -4,12 +4,12 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
-	"coordd.dev/internal/session"
-	"coordd.dev/internal/waitqueue"
 )
 
 // An attachKey identifies an Attach.

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/machine"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/session"
-	"coordd.dev/internal/waitqueue"
 )
 
 // A later Attach takes over the session, even if its stream has ended before the machine answers. The

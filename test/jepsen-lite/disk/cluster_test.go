@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/jepsen-lite/disk"
-	"coordd.dev/test/ports"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 	"coordd.dev/test/jepsen-lite/history"
 )
 

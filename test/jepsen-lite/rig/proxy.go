@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
-	"coordd.dev/test/ports"
 )
 
 // A proxyBackend does without network namespaces. All nodes listen on loopback and advertise the

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"coordd.dev/coordtest"
-	"coordd.dev/test/engine"
+	"coordd.dev/internal/testenv/engine"
 )
 
 // env is set if the test binary shall run the example instead of the tests.

@@ -1,0 +1,348 @@
+package cow
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/tidwall/btree"
+
+	"coordd.dev/internal/core/wire"
+)
+
+// A Key sorts the entries of an Index.
+type Key[K any] interface{ Compare(K) int }
+
+// An Index is an ordered map that can be copied in O(1). Create it with NewIndex.
+type Index[K Key[K], V any] struct {
+	tree[K, V]
+}
+
+// NewIndex returns an empty index.
+func NewIndex[K Key[K], V any]() Index[K, V] { return Index[K, V]{newTree[K, V]()} }
+
+// From yields the entries whose keys are at least from, in order. Each step searches the tree
+// again, so Scan is several times faster for many entries.
+func (x *Index[K, V]) From(from K) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) {
+		for k, v, ok := x.First(from); ok && yield(k, v); {
+			k, v, ok = x.after(k)
+		}
+	}
+}
+
+// Scan yields the same as From, with one search of the tree. The index must not change meanwhile.
+func (x *Index[K, V]) Scan(from K) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) { x.scan(from, yield) }
+}
+
+// Keys yields the keys of Scan.
+func (x *Index[K, V]) Keys(from K) iter.Seq[K] {
+	return func(yield func(K) bool) { x.scan(from, func(k K, _ V) bool { return yield(k) }) }
+}
+
+// All yields all entries in order.
+func (x *Index[K, V]) All() iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) { x.all(yield) }
+}
+
+// Copy returns an independent copy in O(1).
+func (x *Index[K, V]) Copy() Index[K, V] { return Index[K, V]{x.copy()} }
+
+// Fill adds n entries, in any order, to an empty index. It returns false if two of them have the
+// same key. For many entries Fill is several times faster than Put, because it sorts them first.
+func (x *Index[K, V]) Fill(n int, entries iter.Seq2[K, V]) bool {
+	all := make([]entry[K, V], 0, n)
+	for k, v := range entries {
+		all = append(all, entry[K, V]{k, v})
+	}
+	slices.SortFunc(all, func(a, b entry[K, V]) int { return a.key.Compare(b.key) })
+	for _, e := range all {
+		if !x.load(e.key, e.val) {
+			return false
+		}
+	}
+	return true
+}
+
+// A tree has the methods of an Index, on top of btree.BTreeG. It is an interface to save compile
+// time: the compiler generates all sixty methods of btree.BTreeG again in each package that uses
+// some kind of table, which takes 18 s instead of 4 s of CPU time for each package above the
+// primitives. In return, the machine needs 10% more time for a Lock and Unlock. Methods that the
+// machine calls often take no function, because it would have to be allocated.
+type tree[K Key[K], V any] interface {
+	// Get returns the value of k.
+	Get(k K) (V, bool)
+
+	// Put sets the value of k. It returns the old value, and whether there was one.
+	Put(k K, v V) (V, bool)
+
+	// Delete removes k. It returns the old value, and whether there was one.
+	Delete(k K) (V, bool)
+
+	// First returns the entry with the lowest key that is at least from.
+	First(from K) (k K, v V, ok bool)
+
+	// Last returns the entry with the highest key that is at most to.
+	Last(to K) (k K, v V, ok bool)
+
+	// Len returns the number of entries.
+	Len() int
+
+	after(k K) (K, V, bool)
+	all(yield func(K, V) bool)
+	scan(from K, yield func(K, V) bool)
+	copy() tree[K, V]
+
+	// load adds k if it is higher than all other keys, which is faster than put. Otherwise it
+	// returns false.
+	load(k K, v V) bool
+}
+
+// A bTree is the only implementation of tree.
+type bTree[K Key[K], V any] struct {
+	of *btree.BTreeG[entry[K, V]]
+
+	// hint is the path of the last search, where the next one looks first: an op often searches for the
+	// same key several times.
+	hint *btree.PathHint
+}
+
+type entry[K Key[K], V any] struct {
+	key K
+	val V
+}
+
+// newTree is not inlined, so that bTree is compiled only in packages that call it.
+//
+//go:noinline
+func newTree[K Key[K], V any]() tree[K, V] {
+	less := func(a, b entry[K, V]) bool { return a.key.Compare(b.key) < 0 }
+	return bTree[K, V]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true}), new(btree.PathHint)}
+}
+
+func (t bTree[K, V]) Get(k K) (V, bool) {
+	e, ok := t.of.GetHint(entry[K, V]{key: k}, t.hint)
+	return e.val, ok
+}
+
+func (t bTree[K, V]) Put(k K, v V) (V, bool) {
+	e, ok := t.of.SetHint(entry[K, V]{k, v}, t.hint)
+	return e.val, ok
+}
+
+func (t bTree[K, V]) Delete(k K) (V, bool) {
+	e, ok := t.of.DeleteHint(entry[K, V]{key: k}, t.hint)
+	return e.val, ok
+}
+
+func (t bTree[K, V]) First(from K) (k K, v V, ok bool) {
+	t.of.AscendHint(entry[K, V]{key: from}, func(e entry[K, V]) bool {
+		k, v, ok = e.key, e.val, true
+		return false
+	}, t.hint)
+	return k, v, ok
+}
+
+func (t bTree[K, V]) Last(to K) (k K, v V, ok bool) {
+	t.of.Descend(entry[K, V]{key: to}, func(e entry[K, V]) bool {
+		k, v, ok = e.key, e.val, true
+		return false
+	})
+	return k, v, ok
+}
+
+func (t bTree[K, V]) after(k K) (next K, v V, ok bool) {
+	t.of.Ascend(entry[K, V]{key: k}, func(e entry[K, V]) bool {
+		if e.key.Compare(k) == 0 {
+			return true
+		}
+		next, v, ok = e.key, e.val, true
+		return false
+	})
+	return next, v, ok
+}
+
+func (t bTree[K, V]) all(yield func(K, V) bool) {
+	t.of.Scan(func(e entry[K, V]) bool { return yield(e.key, e.val) })
+}
+
+func (t bTree[K, V]) scan(from K, yield func(K, V) bool) {
+	t.of.AscendHint(entry[K, V]{key: from}, func(e entry[K, V]) bool { return yield(e.key, e.val) }, t.hint)
+}
+
+func (t bTree[K, V]) Len() int { return t.of.Len() }
+
+func (t bTree[K, V]) copy() tree[K, V] { return bTree[K, V]{t.of.Copy(), new(btree.PathHint)} }
+
+func (t bTree[K, V]) load(k K, v V) bool {
+	if last, ok := t.of.Max(); ok && last.key.Compare(k) >= 0 {
+		return false
+	}
+	t.of.Load(entry[K, V]{k, v})
+	return true
+}
+
+// A Record has exactly one encoding. Snapshots contain it, and the sum of a table depends on it.
+type Record interface{ Append(b []byte) []byte }
+
+// A RecordKey is a Key that is part of a record's encoding.
+type RecordKey[K any] interface {
+	Key[K]
+	Record
+}
+
+// A Table is an Index of records with a running hash. Create it with NewTable.
+type Table[K RecordKey[K], V Record] struct {
+	index   Index[K, V]
+	sum     uint64
+	scratch []byte // for hash; copies do not share it
+}
+
+// NewTable returns an empty table.
+func NewTable[K RecordKey[K], V Record]() Table[K, V] {
+	return Table[K, V]{index: NewIndex[K, V]()}
+}
+
+// Get returns the record of k.
+func (t *Table[K, V]) Get(k K) (V, bool) { return t.index.Get(k) }
+
+// Put sets the record of k. It returns the old record, and whether there was one.
+func (t *Table[K, V]) Put(k K, v V) (V, bool) {
+	old, had := t.index.Put(k, v)
+	if had {
+		t.sum -= t.hash(k, old)
+	}
+	t.sum += t.hash(k, v)
+	return old, had
+}
+
+// Delete removes k. It returns the old record, and whether there was one.
+func (t *Table[K, V]) Delete(k K) (V, bool) {
+	old, had := t.index.Delete(k)
+	if had {
+		t.sum -= t.hash(k, old)
+	}
+	return old, had
+}
+
+// Load adds a record whose key must be higher than all others. It is faster than Put. It returns
+// false, and adds nothing, if the key is not the highest.
+func (t *Table[K, V]) Load(k K, v V) bool {
+	if !t.index.load(k, v) {
+		return false
+	}
+	t.sum += t.hash(k, v)
+	return true
+}
+
+// First returns the lowest key that is at least from.
+func (t *Table[K, V]) First(from K) (K, bool) {
+	k, _, ok := t.index.First(from)
+	return k, ok
+}
+
+// Last returns the highest key that is at most to.
+func (t *Table[K, V]) Last(to K) (K, bool) {
+	k, _, ok := t.index.Last(to)
+	return k, ok
+}
+
+// From yields the records whose keys are at least from, in order.
+func (t *Table[K, V]) From(from K) iter.Seq2[K, V] { return t.index.From(from) }
+
+// Scan yields the same as From, with one search of the tree. The table must not change meanwhile.
+func (t *Table[K, V]) Scan(from K) iter.Seq2[K, V] { return t.index.Scan(from) }
+
+// Keys yields the keys of Scan.
+func (t *Table[K, V]) Keys(from K) iter.Seq[K] { return t.index.Keys(from) }
+
+// All yields all records in order.
+func (t *Table[K, V]) All() iter.Seq2[K, V] { return t.index.All() }
+
+// Len returns the number of records.
+func (t *Table[K, V]) Len() int { return t.index.Len() }
+
+// Sum returns the sum of the hashes of all records.
+func (t *Table[K, V]) Sum() uint64 { return t.sum }
+
+// Recount computes Sum again from all records, for checks.
+func (t *Table[K, V]) Recount() uint64 {
+	var sum uint64
+	for k, v := range t.All() {
+		sum += t.hash(k, v)
+	}
+	return sum
+}
+
+// Check returns an error if Sum differs from Recount.
+func (t *Table[K, V]) Check() error {
+	if got := t.Recount(); got != t.sum {
+		return fmt.Errorf("the running sum is %#x, the records' is %#x", t.sum, got)
+	}
+	return nil
+}
+
+// Copy returns an independent copy in O(1).
+func (t *Table[K, V]) Copy() Table[K, V] {
+	return Table[K, V]{index: t.index.Copy(), sum: t.sum}
+}
+
+// hash returns the hash of a record. The length of the encoded key is part of it, so that two
+// records with the same bytes in a row differ if their keys end at different places.
+func (t *Table[K, V]) hash(k K, v V) uint64 {
+	b := k.Append(t.scratch[:0])
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(b))) //nolint:gosec // keys are under 2 KiB
+	b = v.Append(b)
+	t.scratch = b
+	return xxhash.Sum64(b)
+}
+
+// ErrDisorder means that saved records are not sorted by key, so that Save cannot have written
+// them.
+var ErrDisorder = errors.New("records out of order")
+
+// Save emits the number of records, and then each record in order. The slice that emit gets is
+// valid only during the call.
+func (t *Table[K, V]) Save(emit func(record []byte) error) error {
+	if err := emit(wire.AppendUint(nil, uint64(t.Len()))); err != nil { //nolint:gosec // a length
+		return err
+	}
+	var b []byte
+	for k, v := range t.All() {
+		b = v.Append(k.Append(b[:0]))
+		if err := emit(b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Restore reads what Save emitted into an empty table.
+func (t *Table[K, V]) Restore(take func() (*wire.Decoder, error), decode func(*wire.Decoder) (K, V)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	n := d.Uint(1 << 62)
+	if err := d.Close(); err != nil {
+		return err
+	}
+	for range n {
+		d, err := take()
+		if err != nil {
+			return err
+		}
+		k, v := decode(d)
+		if err := d.Close(); err != nil {
+			return err
+		}
+		if !t.Load(k, v) {
+			return ErrDisorder
+		}
+	}
+	return nil
+}

@@ -1,0 +1,69 @@
+package keyop
+
+import (
+	"time"
+
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
+)
+
+const maxUint = 1<<64 - 1
+
+// Append appends the encoding of the op.
+func (op *Op) Append(b []byte) []byte {
+	b = wire.AppendUint(wire.AppendUint(b, op.Verb), uint64(len(op.Names)))
+	for _, name := range op.Names {
+		b = wire.AppendString(b, name)
+	}
+	b = wire.AppendString(wire.AppendUint(b, op.Match), op.Compare)
+	b = wire.AppendBool(wire.AppendString(b, op.Value), op.SetValue)
+	b = wire.AppendUint(wire.AppendInt(b, op.TTL), op.If)
+	b = wire.AppendBool(wire.AppendBool(wire.AppendBool(b, op.All), op.Reveal), op.Queue)
+	b = wire.AppendUint(b, uint64(len(op.Sessions)))
+	for _, s := range op.Sessions {
+		b = wire.AppendUint(b, s)
+	}
+	return wire.AppendString(wire.AppendString(wire.AppendString(b, op.Owner), op.Client), op.Metadata)
+}
+
+// DecodeOp decodes an op, which need not be valid.
+func DecodeOp(d *wire.Decoder) *Op {
+	op := &Op{Verb: Verb(d.Uint(255))}
+	for n := d.Len(); n > 0 && !d.Failed(); n-- {
+		op.Names = append(op.Names, d.String())
+	}
+	op.Match, op.Compare = Match(d.Uint(255)), d.String()
+	op.Value, op.SetValue = d.String(), d.Bool()
+	op.TTL, op.If = time.Duration(d.Int()), Condition(d.Uint(255))
+	op.All, op.Reveal, op.Queue = d.Bool(), d.Bool(), d.Bool()
+	for n := d.Len(); n > 0 && !d.Failed(); n-- {
+		op.Sessions = append(op.Sessions, waitqueue.SessionID(d.Uint(maxUint)))
+	}
+	op.Owner, op.Client, op.Metadata = d.String(), d.String(), d.String()
+	return op
+}
+
+// Append appends the encoding of the result.
+func (r Result) Append(b []byte) []byte {
+	b = wire.AppendUint(wire.AppendUint(b, r.Status), uint64(len(r.Keys)))
+	for i := range r.Keys {
+		k := &r.Keys[i]
+		b = wire.AppendUint(wire.AppendBool(wire.AppendBool(b, k.Applied), k.Created), k.Holder)
+		b = wire.AppendInt(wire.AppendUint(wire.AppendUint(b, k.Session), k.Token), k.Remaining)
+		b = wire.AppendString(wire.AppendString(wire.AppendString(b, k.Value), k.Metadata), k.Twin)
+	}
+	return b
+}
+
+// DecodeResult decodes a result.
+func DecodeResult(d *wire.Decoder) Result {
+	r := Result{Status: Status(d.Uint(255))}
+	for n := d.Uint(MaxKeys); n > 0 && !d.Failed(); n-- {
+		r.Keys = append(r.Keys, Key{
+			Applied: d.Bool(), Created: d.Bool(), Holder: Holder(d.Uint(255)),
+			Session: waitqueue.SessionID(d.Uint(maxUint)), Token: waitqueue.Token(d.Uint(maxUint)), Remaining: time.Duration(d.Int()),
+			Value: d.String(), Metadata: d.String(), Twin: d.String(),
+		})
+	}
+	return r
+}

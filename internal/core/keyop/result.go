@@ -1,0 +1,78 @@
+package keyop
+
+import (
+	"time"
+
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// A Result is the answer to an Op.
+type Result struct {
+	Status Status
+	Keys   []Key // one for each of Op.Names if Status is OK; otherwise none
+}
+
+// A Status says whether an Op was executed. Snapshots contain the values: never reorder them.
+type Status uint8
+
+const (
+	OK            Status = iota + 1 // the op was executed; Key.Applied says with what effect
+	Invalid                         // the op is not valid, or a key would last longer than MaxTTL
+	Forbidden                       // with MatchOwner: a key belongs to another owner
+	OverQuota                       // the client would have more than MaxKeysPerClient keys
+	ClusterIsFull                   // the cluster has as many holds as it may have
+)
+
+// A Holder says who has a lock. Snapshots contain the values: never reorder them.
+type Holder uint8
+
+const (
+	HolderNone Holder = iota + 1 // the lock is free
+	HolderKey                    // a key of Op.Owner
+	// HolderOther is a native client, a key of another owner, or a place whose client has not come for
+	// the lock yet. For a refused Take of a lock that nobody holds, it is the first waiter.
+	HolderOther
+)
+
+// A Key says what an Op did to one lock, and who had the lock before.
+type Key struct {
+	// Applied says that the op has taken, extended or freed the key. For Read it says that the key
+	// matches.
+	Applied bool
+
+	// Created says that a Take has made the client the holder, which it was not before.
+	Created bool
+
+	Holder    Holder
+	Session   waitqueue.SessionID // of the holder; if Created, that of the new key
+	Token     waitqueue.Token     // likewise, but only if Applied
+	Remaining time.Duration       // until the hold would have ended by itself; 0 if never, or if there was none
+
+	// These are only set with Op.Reveal, if the op has changed no key.
+	Value    string // for HolderKey
+	Metadata string // for HolderOther: describes the holder to people
+
+	// Twin is set for a refused Take if the holder is a key with the same owner and value, at most a
+	// second old. It describes the client of that key to people.
+	Twin string
+}
+
+// NumApplied returns to how many keys the op was applied.
+func (r Result) NumApplied() (n int) {
+	for i := range r.Keys {
+		if r.Keys[i].Applied {
+			n++
+		}
+	}
+	return n
+}
+
+// Created returns the sessions of the keys that a Take has created.
+func (r Result) Created() (sessions []waitqueue.SessionID) {
+	for i := range r.Keys {
+		if r.Keys[i].Created {
+			sessions = append(sessions, r.Keys[i].Session)
+		}
+	}
+	return sessions
+}

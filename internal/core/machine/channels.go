@@ -1,0 +1,149 @@
+package machine
+
+import (
+	"slices"
+
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+func oppositeSide(s waitqueue.Side) waitqueue.Side {
+	if s == waitqueue.SideSend {
+		return waitqueue.SideRecv
+	}
+	return waitqueue.SideSend
+}
+
+// rendezvousPeer returns the first waiter on the opposite side of an arm's channel. ok is false if
+// there is none, or if the arm can proceed without a rendezvous.
+func (m *Machine) rendezvousPeer(id waitqueue.ID, a *waitqueue.Arm) (peer waitqueue.ID, w waitqueue.Waiter, ok bool) {
+	if m.objects(a.On.Kind).Ready(*a) != waitqueue.Rendezvous {
+		return waitqueue.ID{}, waitqueue.Waiter{}, false
+	}
+	if peer, ok = m.queues.HeadExcept(a.On, oppositeSide(a.Side), id); ok {
+		w, _ = m.queues.Get(peer)
+	}
+	return peer, w, ok
+}
+
+// rendezvous commits an arm together with an arm of the first waiter on the opposite side. This is
+// how a channel without a buffer passes an element from a sender to a receiver.
+//
+// It is enough to try the heads of the queues. When a call comes that can meet a waiter, it does so
+// at once. So if calls wait on both sides of such a channel, they are all the same call, a select
+// that sends and receives, which meets the next call that comes. The exception is a channel that is
+// created while calls wait for it: then the heads are tried until one side is empty or one waiter
+// remains.
+func (m *Machine) rendezvous(id waitqueue.ID, w *waitqueue.Waiter, arm int, parked bool) {
+	a := w.Arms[arm]
+	peerID, peer, ok := m.rendezvousPeer(id, &a)
+	if !ok {
+		panic("machine: a rendezvous without a peer")
+	}
+	peerArm := slices.IndexFunc(peer.Arms, func(b waitqueue.Arm) bool { return b.On == a.On && b.Side == oppositeSide(a.Side) })
+	b := peer.Arms[peerArm]
+	m.unpark(peerID)
+	channels := m.objects(a.On.Kind)
+	result := channels.Commit(id, a, w.Priority, &b)
+	peerResult := channels.Commit(peerID, b, peer.Priority, &a)
+	m.deliver(peerID, &peer, peerArm, peerResult, true)
+	m.deliver(id, w, arm, result, parked)
+}
+
+// channelCreated must be called when an op may have created a channel. Calls that accept any
+// capacity may wait for the channel already. Those that do not fit it are refused, and the others
+// may be able to proceed.
+func (m *Machine) channelCreated(on waitqueue.Object) {
+	if m.queues.NumArmsOn(on) == 0 {
+		return
+	}
+	type refusal struct {
+		id    waitqueue.ID
+		code  waitqueue.Code
+		value int64
+	}
+	var refusals []refusal
+	for id, w := range m.queues.OfObject(on) {
+		if n := len(refusals); n > 0 && refusals[n-1].id == id {
+			continue // the waiter is in both queues
+		}
+		for _, a := range w.Arms {
+			if a.On != on {
+				continue
+			}
+			if code, value := m.channels.Misfit(a); code != 0 {
+				refusals = append(refusals, refusal{id, code, value})
+				break
+			}
+		}
+	}
+	for _, r := range refusals {
+		if m.cancelWait(r.id) { // false if the waiter is in both queues and was refused already
+			m.answer(r.id, r.code, r.value)
+		}
+	}
+	m.markAllRunnable(on)
+}
+
+// closeChannel closes a channel. Waiting senders are refused, and receivers get the remaining
+// elements. It releases something, so it is allowed for sessions with up to twice MaxOpenCalls.
+func (m *Machine) closeChannel(id waitqueue.ID, on waitqueue.Object, capacity int64, codec string) {
+	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
+		return
+	}
+	channels := m.channels.Len()
+	code, value := m.channels.Close(on, capacity, codec)
+	if code != waitqueue.Done {
+		m.answer(id, code, value)
+		return
+	}
+	if m.channels.Len() > channels {
+		m.channelCreated(on)
+	}
+	m.addChange(ChangeClosed, id, waitqueue.Arm{On: on})
+	m.markAllRunnable(on)
+	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+}
+
+// resizeChannel changes the capacity of a channel, so that senders may be able to proceed. It
+// returns false, and does nothing, if the object is not a channel or the cluster's version cannot
+// resize channels.
+func (m *Machine) resizeChannel(id waitqueue.ID, on waitqueue.Object, capacity int64) bool {
+	if on.Kind != primitive.Channel || m.version < VersionOfChannels {
+		return false
+	}
+	if code, value := m.channels.Resize(on, capacity); code != waitqueue.Done {
+		m.answer(id, code, value)
+		return true
+	}
+	m.addChange(ChangeResized, id, waitqueue.Arm{On: on, N: capacity})
+	m.markRunnable(on, waitqueue.SideSend)
+	m.markChanged(on)
+	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done, Value: capacity})
+	return true
+}
+
+// ack acknowledges a received element, so that it does not return to the channel.
+func (m *Machine) ack(id waitqueue.ID, to waitqueue.Seq) {
+	if target, _, ok := m.heldElement(id, to); ok {
+		m.release(target, EndAcked)
+		m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+	}
+}
+
+// heldElement returns another call of the session that holds an element, and its channel. If there is
+// none, it answers the call. Ending such a hold is allowed for sessions with up to twice MaxOpenCalls.
+func (m *Machine) heldElement(id waitqueue.ID, to waitqueue.Seq) (target waitqueue.ID, on waitqueue.Object, ok bool) {
+	target = waitqueue.ID{Session: id.Session, Seq: to}
+	switch h, holds := m.activeHold(target); {
+	case m.tooManyCalls(id, 2*session.MaxOpenCalls):
+	case !holds:
+		m.answer(id, waitqueue.NotFound, 0)
+	case h.Arms[0].On.Kind != primitive.Channel:
+		m.answer(id, waitqueue.Invalid, 0)
+	default:
+		return target, h.Arms[0].On, true
+	}
+	return target, on, false
+}

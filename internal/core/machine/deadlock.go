@@ -1,0 +1,291 @@
+package machine
+
+import (
+	"cmp"
+	"slices"
+
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// This file and graph.go search for deadlocks (rule G). A wait that names holds promises to keep
+// them until it ends. So a set of waits can be stuck for ever, each of them blocked by another one:
+//
+//   - A hold is stuck if a stuck wait names it. A hold in its lock-delay is never stuck.
+//   - An arm on a lock, an election or a once is stuck if an incompatible hold is stuck, or any
+//     waiter ahead of it in its queue.
+//   - An arm on a semaphore is stuck if the limit minus the permits of stuck holds is too low for
+//     it, or if any waiter ahead of it is stuck. Whether the limit suffices for the waiters ahead
+//     as well does not matter: if it does not, they are stuck, unless they are a select that can
+//     use another arm.
+//   - An arm on any other kind is never stuck.
+//   - A LockAll is stuck if one of its arms is; any other wait is stuck if all its arms are.
+//
+// Time limits do not count as a way out, and neither does anything that somebody might do for
+// another reason: a resize, a transfer, a revocation, a cancelled call. Nor does it count that a
+// waiter may move up later, into a gap that cancelled calls have left in its group (rule D6).
+//
+// If every client keeps its promise, the search is exact. Waits that are not stuck can be granted
+// one after the other, in the order in which the search clears them, and no wait names what they
+// hold then.
+//
+// The machine never lets a stuck wait wait, except for those that were too costly to search. So a
+// new stuck set contains its cause, and the search only has to start there:
+//
+//   - A new wait adds itself. All other waits of the set could still proceed before, so the new one
+//     is refused. The same holds for a waiter that a signal moves from the queue of a cond to that
+//     of a lock. A wait with a high priority or an early round blocks all waiters that it overtakes,
+//     even if it names no hold.
+//   - A waiter that moves up to an earlier round overtakes others too. It moves back if it is in a
+//     cycle there.
+//   - A resize to a lower limit may leave too few permits. It takes effect, because an operator
+//     wants it. Then the youngest wait for the semaphore that is in a cycle is refused, until none
+//     is left.
+//   - Nothing else can make waits stuck: a wait that ends names no hold any more, and no wait can
+//     name a hold before it exists.
+//
+// Some part of a new stuck set depends on nothing outside it. This part is new as well, so the new
+// wait is in it and in a cycle, which is what the client is told. Therefore all of this part can be
+// found from the wait in two ways: by following what the wait depends on, or what depends on the
+// wait. One of them may be much shorter than the other.
+
+// Limits of one search, in edges of the wait-for graph that it follows in each direction. They are
+// constants of this version of the machine (rule H1).
+const (
+	minSearchEdges = 64    // at the first attempt
+	maxSearchEdges = 4_096 // at the last attempt
+)
+
+// Limits of the description of a deadlock, so that the answer stays far below the maximum size of a
+// message, 1 MiB. Metadata and notes are included up to maxTextBytes.
+const (
+	maxCycleWaits = 32 // waits of a cycle
+	maxRefs       = 8  // objects that one wait holds
+)
+
+// A CycleWait is one wait of a deadlock. Each waits for the next one, which holds what it wants or
+// stands ahead of it. The last one waits for the first one, which is the wait that is refused.
+type CycleWait struct {
+	ID       waitqueue.ID
+	Metadata string
+	Note     string
+	Holds    []ObjectRef // what the wait promises to keep, at most 8; the object that the wait before wants comes first
+	Wants    ObjectRef
+	Skipped  int // number of waits between this one and the next one that are left out
+}
+
+// A ObjectRef is an object, and the place in the program that acquired it or waits for it.
+type ObjectRef struct {
+	On   waitqueue.Object
+	Site string // file:line
+}
+
+// findDeadlock returns the cycle of waits that a new waiter would be in, or nil. The waiter is
+// already in its queues.
+func (m *Machine) findDeadlock(id waitqueue.ID, w *waitqueue.Waiter) []CycleWait {
+	if m.queues.NumNamed() == 0 || !m.mayBlockOthers(w) {
+		return nil
+	}
+	g, whole := m.search([]waitqueue.ID{id})
+	cycle := g.cycle(id)
+	if cycle == nil && !whole {
+		m.unsearched++
+	}
+	return cycle
+}
+
+// mayBlockOthers reports whether another wait may depend on this one: because it is behind it in a
+// queue, or because it waits for a hold that this one promises to keep. Otherwise the wait cannot
+// be in a cycle. Almost every wait ends the search here.
+func (m *Machine) mayBlockOthers(w *waitqueue.Waiter) bool {
+	for i, a := range w.Arms {
+		if _, ok := m.queues.NextBehind(a.On, a.Side, w.Place(i)); ok {
+			return true
+		}
+	}
+	looked := 0
+	for _, n := range namedHolds(w) {
+		h, _ := m.sessions.Hold(n.ID)
+		for _, a := range h.Arms {
+			if looked++; looked > maxSearchEdges || m.queues.NumArmsOn(a.On) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// refuseStuckAfterResize refuses the waits that can never proceed because the limit of a semaphore
+// was lowered.
+func (m *Machine) refuseStuckAfterResize(on waitqueue.Object) {
+	if m.queues.NumNamed() == 0 {
+		return
+	}
+	type waiting struct {
+		id     waitqueue.ID
+		ticket uint64
+	}
+	var queue []waiting
+	var roots []waitqueue.ID
+	for id, w := range m.queues.OfObject(on) {
+		queue = append(queue, waiting{id, w.Ticket})
+		if roots = append(roots, id); len(roots) > maxSearchEdges {
+			break // the search will exceed its budget
+		}
+	}
+	g, whole := m.search(roots)
+	if !whole {
+		m.unsearched++
+	}
+	slices.SortFunc(queue, func(a, b waiting) int { return cmp.Compare(b.ticket, a.ticket) })
+	for _, s := range queue {
+		if cycle := g.cycle(s.id); cycle != nil {
+			m.unpark(s.id)
+			m.answerDeadlock(s.id, cycle)
+			g.remove(s.id)
+		}
+	}
+}
+
+// namedHolds returns the holds that a waiter promises to keep.
+func namedHolds(w *waitqueue.Waiter) []waitqueue.NamedHold {
+	if w.Options == nil || w.Options.Lineage == nil {
+		return nil
+	}
+	return w.Options.Lineage.Holds
+}
+
+// answerDeadlock refuses a call because its wait would never end.
+func (m *Machine) answerDeadlock(id waitqueue.ID, cycle []CycleWait) {
+	if m.sessions.Key(id.Session) != nil { // a place, which is of no use without its wait
+		m.endSession(id.Session, EndReleased)
+		return
+	}
+	m.emit(Event{
+		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
+		Code: waitqueue.Deadlock, Cycle: cycle,
+	})
+	m.recordEnd(id, session.StoredResult{Code: waitqueue.Deadlock})
+}
+
+// A pathStep says how a cycleSearch came to a node: from a wait, along one of its arms.
+type pathStep struct {
+	wait, arm int
+	hold      int // the hold that blocks the arm; -1 if a waiter ahead blocks it
+}
+
+// A cycleSearch is a breadth-first search among the stuck nodes, from one wait back to itself.
+type cycleSearch struct {
+	g          *graph
+	cameFrom   []pathStep // for each node
+	seen       []bool     // for each node; set for the first wait only when the search comes back to it
+	waitQueue  []int      // waits to continue from
+	otherQueue []int      // holds and places in queues to continue from
+}
+
+// cycle returns the shortest cycle through a wait, or nil if there is none.
+func (g *graph) cycle(id waitqueue.ID) []CycleWait {
+	root, ok := g.indexOf[nodeKey{id: id}]
+	if !ok || g.nodes[root].cleared {
+		return nil
+	}
+	w := &cycleSearch{g: g, cameFrom: make([]pathStep, len(g.nodes)), seen: make([]bool, len(g.nodes)), waitQueue: []int{root}}
+	for len(w.waitQueue) > 0 && !w.seen[root] {
+		next := w.waitQueue[0]
+		w.waitQueue = w.waitQueue[1:]
+		w.expand(next)
+	}
+	if !w.seen[root] {
+		return nil
+	}
+	path := []pathStep{w.cameFrom[root]} // backwards, from the last wait to the first
+	for at := w.cameFrom[root].wait; at != root; at = w.cameFrom[at].wait {
+		path = append(path, w.cameFrom[at])
+	}
+	slices.Reverse(path)
+	return g.describeCycle(path)
+}
+
+// expand visits the waits for which a wait waits.
+func (w *cycleSearch) expand(wait int) {
+	n := &w.g.nodes[wait]
+	for _, e := range n.out {
+		if edge := &w.g.edges[e]; n.arms[edge.arm].stuckBy(edge) {
+			w.visit(edge.to, pathStep{wait, edge.arm, -1})
+		}
+	}
+	for len(w.otherQueue) > 0 {
+		i := w.otherQueue[0]
+		w.otherQueue = w.otherQueue[1:]
+		via := w.cameFrom[i]
+		if w.g.nodes[i].hold {
+			via.hold = i
+		}
+		for _, e := range w.g.nodes[i].out {
+			w.visit(w.g.edges[e].to, via)
+		}
+	}
+}
+
+func (w *cycleSearch) visit(to int, via pathStep) {
+	n := &w.g.nodes[to]
+	if n.cleared || w.seen[to] {
+		return
+	}
+	w.seen[to], w.cameFrom[to] = true, via
+	if n.isWait() {
+		w.waitQueue = append(w.waitQueue, to)
+	} else {
+		w.otherQueue = append(w.otherQueue, to)
+	}
+}
+
+// describeCycle describes a cycle for the client. Each step of the path leads from one wait to the
+// next.
+func (g *graph) describeCycle(path []pathStep) []CycleWait {
+	var cycle []CycleWait
+	textBytes := 0
+	for i, s := range path {
+		if i >= maxCycleWaits-1 && i < len(path)-1 {
+			cycle[len(cycle)-1].Skipped++
+			continue
+		}
+		n := &g.nodes[s.wait]
+		c := CycleWait{ID: n.id, Holds: g.heldObjects(n, path[(i+len(path)-1)%len(path)])}
+		c.Wants.On = n.w.Arms[s.arm].On
+		options := n.w.Options.Get()
+		if options.Lineage != nil {
+			c.Wants.Site = options.Lineage.Site
+		}
+		if textBytes < maxTextBytes {
+			c.Metadata, c.Note = g.m.sessions.Metadata(n.id.Session), options.Note
+			textBytes += len(c.Metadata) + len(c.Note)
+		}
+		cycle = append(cycle, c)
+	}
+	return cycle
+}
+
+// heldObjects returns the objects that a wait promises to keep. If the wait before it waits for one
+// of them, this object comes first.
+func (g *graph) heldObjects(n *node, before pathStep) []ObjectRef {
+	var refs []ObjectRef
+	first := ObjectRef{}
+	if before.hold >= 0 {
+		first.On = g.nodes[before.wait].w.Arms[before.arm].On
+		refs = append(refs, first)
+	}
+	for _, name := range namedHolds(&n.w) {
+		blocks := before.hold >= 0 && g.nodes[before.hold].id == name.ID
+		h, _ := g.m.sessions.Hold(name.ID)
+		for _, a := range h.Arms {
+			switch {
+			case blocks && a.On == first.On:
+				refs[0].Site = name.Site
+			case len(refs) < maxRefs:
+				refs = append(refs, ObjectRef{a.On, name.Site})
+			}
+		}
+	}
+	return refs
+}

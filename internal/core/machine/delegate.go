@@ -1,0 +1,45 @@
+package machine
+
+import (
+	"slices"
+
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// mayDelegate reports whether the arms of a wait are delegated only as rule F2 allows.
+func (m *Machine) mayDelegate(id waitqueue.ID, op *Wait) bool {
+	if !slices.ContainsFunc(op.Arms, func(a waitqueue.Arm) bool { return a.Delegated }) {
+		return true
+	}
+	return len(op.Arms) == 1 && op.Commit != waitqueue.CommitAll && isDelegable(op.Arms[0]) &&
+		op.LockDelay == 0 && op.MinHold == 0 && !m.sessions.Unary(id.Session)
+}
+
+// isDelegable reports whether the hold of an arm can be delegated.
+func isDelegable(a waitqueue.Arm) bool { return a.On.Kind == primitive.Lock && !a.Shared }
+
+// withdraw withdraws the delegations of all locks among the objects of some arms, for which another
+// call waits or was refused (rule F3).
+func (m *Machine) withdraw(arms []waitqueue.Arm) {
+	for _, a := range arms {
+		if a.On.Kind != primitive.Lock {
+			continue
+		}
+		for id := range m.locks.Holders(a.On) {
+			m.withdrawFrom(id)
+			break // a delegated hold is the only one of its lock
+		}
+	}
+}
+
+func (m *Machine) withdrawFrom(id waitqueue.ID) {
+	h, _ := m.sessions.Hold(id)
+	if !h.Arms[0].Delegated {
+		return
+	}
+	h.Arms = slices.Clone(h.Arms) // snapshots may share them
+	h.Arms[0].Delegated = false
+	m.sessions.UpdateHold(id, h)
+	m.emitHold(id, h)
+}

@@ -1,0 +1,316 @@
+package machine
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// Limits of the answers about objects, so that they stay far below the maximum size of a message, 1
+// MiB.
+const (
+	maxParties     = 100       // holders and waiters of a Description, each
+	busyParties    = 8         // holders that a Busy answer names
+	maxDeadLetters = 10        // elements of a channel that a Description looks at
+	slotRangeBytes = 16        // what a range of slots counts towards maxTextBytes
+	maxListed      = 1_000     // objects of a List
+	maxTextBytes   = 256 << 10 // metadata, notes and values; exceeded by one party at most
+)
+
+// A Description shows an object after an entry of the log.
+type Description struct {
+	On       waitqueue.Object
+	Index    uint64  // of the entry
+	Holders  []Party // at most 100
+	Waiters  []Party // at most 100, in the order of the queues
+	Waiting  int64   // number of all waiting arms
+	Revision uint64  // of the last change of any object
+	Stored   bool    // the object exists apart from its holders and waiters; Traits describes it
+	waitqueue.Traits
+
+	DueIn       int64                  // nanoseconds until the result of a once expires, or a delayed element is due; else 0
+	DeadLetters []waitqueue.DeadLetter // among the first buffered elements of a channel
+}
+
+// A Party is a holder of an object or a waiter for it.
+type Party struct {
+	Session       waitqueue.SessionID
+	Seq           waitqueue.Seq
+	Metadata      string
+	Note          string
+	Value         string // of a leader or candidate
+	Trace         string
+	Token         waitqueue.Token
+	Shared        bool
+	Delegated     bool           // the holder may not be using the lock
+	Priority      int32          // of a waiter
+	Side          waitqueue.Side // of a waiter
+	N             int64          // permits
+	Age           int64          // since the hold or the wait began, in nanoseconds of the cluster clock
+	SinceRenewal  int64          // since the last renewal of the session, in nanoseconds
+	TTL           int64          // of the session; it ends TTL-Renewed from now unless it is renewed
+	LockDelayLeft int64          // nanoseconds for which the hold stays without its client; else 0
+	Group         string
+	Slots         []SlotRange // of a holder
+	Key           bool        // the session is a key session; its TTL is 0 if it does not end by itself
+	Place         bool        // the key session is a place
+	Revoked       bool        // an operator has asked for the hold, and its client still has it
+}
+
+// SessionList is the result of a Sessions command.
+type SessionList struct {
+	Index    uint64 // of the last entry
+	Sessions []SessionInfo
+}
+
+// SessionInfo describes a live session.
+type SessionInfo struct {
+	ID           waitqueue.SessionID
+	Metadata     string
+	TTL          int64 // nanoseconds
+	Remaining    int64 // until the session ends unless it is renewed, in nanoseconds
+	Holds, Waits int64
+	Revoked      bool
+}
+
+// An ObjectList is the result of a List.
+type ObjectList struct {
+	Index    uint64 // of the last entry
+	Revision uint64 // of the last change of any object
+	Objects  []Summary
+	More     bool // more objects follow the last one
+}
+
+// A Summary describes an object in a list.
+type Summary struct {
+	On      waitqueue.Object
+	Holder  *Party // the first holder; nil if there is none
+	Holders int64  // number of holders, at most 100
+	Waiting int64  // number of waiting arms
+	Stored  bool   // as in a Description
+	Traits  waitqueue.Traits
+}
+
+// Describe returns the holders, the waiters and the properties of an object.
+func (m *Machine) Describe(on waitqueue.Object) *Description {
+	d := m.describe(on, maxParties, maxParties)
+	d.DeadLetters = m.channels.DeadLetters(on, maxDeadLetters)
+	return d
+}
+
+// answerDescribe answers a call that describes an object. The answer is NotFound if the object does
+// not exist.
+func (m *Machine) answerDescribe(id waitqueue.ID, on waitqueue.Object) {
+	d := m.Describe(on)
+	if d.Empty() {
+		m.answer(id, waitqueue.NotFound, 0)
+		return
+	}
+	m.emit(Event{
+		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
+		Code: waitqueue.Done, Description: d,
+	})
+	m.recordEnd(id, session.StoredResult{Code: waitqueue.Done})
+}
+
+func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Description {
+	d := &Description{On: on, Index: m.index, Waiting: m.queues.NumArmsOn(on), Revision: m.revision}
+	room := m.objects(on.Kind)
+	d.Traits, d.Stored = room.Traits(on)
+	if on.Kind == primitive.Limiter {
+		d.Tokens -= float64(m.queues.Demand(on))
+	} else {
+		d.DueIn = m.dueIn(on)
+	}
+	textBytes := 0
+	for id := range room.Holders(on) {
+		if len(d.Holders) == holders || textBytes > maxTextBytes {
+			break
+		}
+		h, _ := m.sessions.Hold(id)
+		p := m.newParty(id, h.Options, h.Since)
+		a := h.Arms[armOn(h.Arms, on)]
+		p.Token, p.Shared, p.Delegated, p.N = h.Token, a.Shared, a.Delegated, a.N
+		p.Slots = m.slotsOf(id, a)
+		if on.Kind == primitive.Election {
+			p.Value = a.Value
+		}
+		if h.DelayedUntil != 0 {
+			p.LockDelayLeft = int64(h.DelayedUntil - m.clock)
+		} else {
+			p.Revoked = m.isRevoked(id)
+		}
+		d.Holders = append(d.Holders, p)
+		textBytes += p.size()
+	}
+	slices.SortStableFunc(d.Holders, func(a, b Party) int { return cmp.Compare(b.Age, a.Age) })
+	seen := make(map[waitqueue.ID]bool) // used to look up only
+	for id, w := range m.queues.OfObject(on) {
+		if len(d.Waiters) == waiters || textBytes > maxTextBytes {
+			break
+		}
+		p := m.newParty(id, w.Options, w.Since)
+		a := w.Arms[armOn(w.Arms, on)]
+		p.Shared, p.N, p.Priority = a.Shared, a.N, w.Priority
+		p.Side = sideOf(w.Arms, on, seen[id])
+		seen[id] = true
+		if on.Kind == primitive.Election {
+			p.Value = a.Value
+		}
+		d.Waiters = append(d.Waiters, p)
+		textBytes += p.size()
+	}
+	return d
+}
+
+// Empty reports whether the object does not exist.
+func (d *Description) Empty() bool { return len(d.Holders) == 0 && d.Waiting == 0 && !d.Stored }
+
+// Traits returns the properties of an object, apart from its holders and waiters.
+func (m *Machine) Traits(on waitqueue.Object) waitqueue.Traits {
+	traits, _ := m.objects(on.Kind).Traits(on)
+	return traits
+}
+
+// newParty describes a call and its session.
+func (m *Machine) newParty(id waitqueue.ID, options *waitqueue.Options, since waitqueue.Clock) Party {
+	l, _ := m.sessions.Lease(id.Session)
+	st, _ := m.sessions.State(id.Session)
+	o := options.Get()
+	return Party{
+		Session: id.Session, Seq: id.Seq, Metadata: l.Metadata, Note: o.Note, Trace: o.Trace, Age: int64(m.clock - since),
+		SinceRenewal: int64(m.clock - st.RenewedAt), TTL: l.TTL, Group: o.Group,
+		Key: l.Key != nil, Place: l.Key != nil && l.Key.Place,
+	}
+}
+
+func (p *Party) size() int {
+	return len(p.Metadata) + len(p.Note) + len(p.Value) + len(p.Group) + slotRangeBytes*len(p.Slots)
+}
+
+// holdersOf yields the calls that hold an object, ordered by ID, and the arm of each hold that is
+// on the object.
+func (m *Machine) holdersOf(on waitqueue.Object) iter.Seq2[waitqueue.ID, waitqueue.Arm] {
+	return func(yield func(waitqueue.ID, waitqueue.Arm) bool) {
+		for id := range m.objects(on.Kind).Holders(on) {
+			h, _ := m.sessions.Hold(id)
+			if !yield(id, h.Arms[armOn(h.Arms, on)]) {
+				return
+			}
+		}
+	}
+}
+
+// armOn returns the index of the first arm that is on an object, or -1.
+func armOn(arms []waitqueue.Arm, on waitqueue.Object) int {
+	return slices.IndexFunc(arms, func(a waitqueue.Arm) bool { return a.On == on })
+}
+
+// sideOf returns in which queue of an object a waiter stands. If its arms stand in two of them,
+// again selects the second one.
+func sideOf(arms []waitqueue.Arm, on waitqueue.Object, again bool) waitqueue.Side {
+	first, last := waitqueue.SideRecv, waitqueue.SideNone
+	for _, a := range arms {
+		if a.On == on {
+			first, last = min(first, a.Side), max(last, a.Side)
+		}
+	}
+	if again {
+		return last
+	}
+	return first
+}
+
+// ListObjects returns the objects that have holders, waiters, or anything stored.
+func (m *Machine) ListObjects(l *List) ObjectList {
+	out := ObjectList{Index: m.index, Revision: m.revision}
+	limit, textBytes := min(max(l.Max, 1), maxListed), 0
+	for kind := primitive.Lock; kind <= lastKind; kind++ {
+		if l.Kind != 0 && kind != l.Kind {
+			continue
+		}
+		from := waitqueue.Object{Kind: kind, Name: l.Prefix}
+		if after := l.After.Next(); after.Compare(from) > 0 {
+			from = after
+		}
+		for {
+			on, ok := m.firstObject(from)
+			if !ok || on.Kind != kind || !strings.HasPrefix(on.Name, l.Prefix) {
+				break
+			}
+			if int64(len(out.Objects)) == limit || textBytes > maxTextBytes {
+				out.More = true
+				return out
+			}
+			s := m.summarize(on)
+			if s.Holder != nil {
+				textBytes += s.Holder.size()
+			}
+			out.Objects = append(out.Objects, s)
+			from = on.Next()
+		}
+	}
+	return out
+}
+
+// firstObject returns the first object of any kind, from the given one on.
+func (m *Machine) firstObject(from waitqueue.Object) (on waitqueue.Object, ok bool) {
+	least := func(o waitqueue.Object, found bool) {
+		if found && (!ok || o.Compare(on) < 0) {
+			on, ok = o, true
+		}
+	}
+	for _, r := range m.objectTables() {
+		least(r.First(from))
+	}
+	least(m.queues.NextObject(from))
+	return on, ok
+}
+
+func (m *Machine) summarize(on waitqueue.Object) Summary {
+	d := m.describe(on, 1, 0)
+	s := Summary{On: on, Waiting: d.Waiting, Stored: d.Stored, Traits: d.Traits}
+	if len(d.Holders) > 0 {
+		s.Holder = &d.Holders[0]
+	}
+	for range m.objects(on.Kind).Holders(on) {
+		if s.Holders++; s.Holders == maxParties {
+			break
+		}
+	}
+	return s
+}
+
+// listSessions returns all live sessions except key sessions, of which there may be a million.
+func (m *Machine) listSessions() SessionList {
+	list := SessionList{Index: m.index}
+	for s, st := range m.sessions.Sessions() {
+		if st.Ended || st.IsKey() {
+			continue
+		}
+		l, _ := m.sessions.Lease(s)
+		list.Sessions = append(list.Sessions, SessionInfo{
+			ID: s, Metadata: l.Metadata, TTL: l.TTL, Remaining: leaseRemaining(l, st, m.clock),
+			Holds: count(m.sessions.HoldsOf(s)), Waits: count(m.queues.OfSession(s)), Revoked: st.Revoked,
+		})
+	}
+	return list
+}
+
+// leaseRemaining returns in how many nanoseconds a session ends unless it is renewed.
+func leaseRemaining(l session.Lease, st session.State, clock waitqueue.Clock) int64 {
+	return int64(st.RenewedAt-clock) + l.TTL
+}
+
+func count[V any](seq func(func(waitqueue.ID, V) bool)) int64 {
+	n := int64(0)
+	for range seq {
+		n++
+	}
+	return n
+}

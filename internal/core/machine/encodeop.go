@@ -1,0 +1,225 @@
+package machine
+
+import (
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
+	"coordd.dev/table"
+)
+
+// flagOption is added to the encoded type of an OpEnd that is Unused, and of an OpComplete whose Keep
+// follows.
+const flagOption = 1 << 6
+
+func appendOp(b []byte, op *Op) []byte {
+	b = wire.AppendUint(b, op.Seq)
+	switch {
+	case op.Type == OpEnd && op.Unused:
+		b = wire.AppendUint(b, op.Type|flagOption)
+	case op.Type == OpComplete && op.Keep != 0:
+		b = wire.AppendInt(wire.AppendUint(b, op.Type|flagOption), op.Keep)
+	default:
+		b = wire.AppendUint(b, op.Type)
+	}
+	switch op.Type {
+	case OpWait:
+		return appendWait(b, &op.Wait)
+	case OpCondWait:
+		return appendWait(wire.AppendUint(b, op.Target), &op.Wait)
+	case OpEnd, OpAck:
+		return wire.AppendUint(b, op.Target)
+	case OpRelease:
+		return wire.AppendInt(wire.AppendUint(b, op.Target), op.N)
+	case OpResize, OpAdd, OpSignal:
+		return wire.AppendInt(op.On.Append(b), op.N)
+	case OpDescribe, OpDelete:
+		return op.On.Append(b)
+	case OpComplete:
+		return wire.AppendInt(wire.AppendString(wire.AppendUint(b, op.Target), op.Value), op.N)
+	case OpClose:
+		return wire.AppendString(wire.AppendInt(op.On.Append(b), op.N), op.Codec)
+	case OpMap:
+		return appendTable(op.On.Append(b), op.MapOp)
+	case OpProclaim:
+		return wire.AppendString(wire.AppendUint(b, op.Target), op.Value)
+	case OpTransfer:
+		return wire.AppendUint(wire.AppendUint(b, op.Target), op.NewLeader)
+	case OpRefuse:
+		return wire.AppendInt(b, op.N)
+	case OpLimiter:
+		return appendLimiterOp(op.On.Append(b), op.LimiterOp)
+	case OpReleaseSlots:
+		b = wire.AppendUint(wire.AppendUint(b, op.Target), uint64(len(op.Slots)))
+		for _, n := range op.Slots {
+			b = wire.AppendInt(b, n)
+		}
+		return b
+	case OpNack:
+		return wire.AppendBool(wire.AppendString(wire.AppendUint(b, op.Target), op.Value), op.Permanent)
+	case OpSetPolicy:
+		return op.Policy.Append(wire.AppendString(wire.AppendInt(op.On.Append(b), op.N), op.Codec))
+	case OpRedrive:
+		return wire.AppendInt(wire.AppendString(op.On.Append(b), op.Value), op.N)
+	case OpKey:
+		return op.KeyOp.Append(b)
+	case OpNoop, OpLeave:
+		return b
+	}
+	panic("machine: unknown op")
+}
+
+func appendWait(b []byte, w *Wait) []byte {
+	b = waitqueue.AppendArms(b, w.Arms)
+	b = wire.AppendUint(b, w.Commit)
+	b = wire.AppendUint(b, w.flags())
+	b = wire.AppendInt(b, w.Priority)
+	b = wire.AppendInt(b, w.LockDelay)
+	b = wire.AppendInt(b, w.TimeLimit)
+	b = wire.AppendString(b, w.Note)
+	if w.Trace != "" {
+		b = wire.AppendString(b, w.Trace)
+	}
+	if !w.Lineage.Empty() {
+		b = waitqueue.AppendLineage(b, w.Lineage)
+	}
+	return waitqueue.AppendJobOptions(b, w.Group, w.MinHold)
+}
+
+func appendTable(b []byte, op *table.Op) []byte {
+	b = wire.AppendString(wire.AppendUint(b, op.Verb), op.Key)
+	return wire.AppendString(wire.AppendString(wire.AppendString(b, op.Value), op.Old), op.Codec)
+}
+
+// These flags of an encoded wait say which optional fields follow.
+const (
+	flagTry        = 1 << iota
+	flagTrace      // a trace follows
+	flagLineage    // a lineage follows
+	flagJobOptions // a group and a minimum hold follow
+	flagFailFast
+	allFlags = flagTry | flagTrace | flagLineage | flagJobOptions | flagFailFast
+)
+
+func (w *Wait) flags() (f uint8) {
+	if w.Try {
+		f |= flagTry
+	}
+	if w.Trace != "" {
+		f |= flagTrace
+	}
+	if !w.Lineage.Empty() {
+		f |= flagLineage
+	}
+	if w.Group != "" || w.MinHold != 0 {
+		f |= flagJobOptions
+	}
+	if w.FailFast {
+		f |= flagFailFast
+	}
+	return f
+}
+
+func decodeOp(d *wire.Decoder, op *Op) {
+	op.Seq = waitqueue.Seq(d.Uint(maxUint))
+	switch op.Type = OpType(d.Uint(255)); op.Type {
+	case OpEnd | flagOption:
+		op.Type, op.Unused = OpEnd, true
+	case OpComplete | flagOption:
+		if op.Type, op.Keep = OpComplete, d.Int(); op.Keep == 0 {
+			d.Fail("an op without the time that it announces")
+		}
+	default:
+	}
+	switch op.Type {
+	case OpWait:
+		op.Wait = decodeWait(d)
+	case OpCondWait:
+		op.Target, op.Wait = waitqueue.Seq(d.Uint(maxUint)), decodeWait(d)
+	case OpEnd, OpAck:
+		op.Target = waitqueue.Seq(d.Uint(maxUint))
+	case OpRelease:
+		op.Target, op.N = waitqueue.Seq(d.Uint(maxUint)), d.Int()
+	case OpResize, OpAdd, OpSignal:
+		op.On, op.N = waitqueue.DecodeObject(d), d.Int()
+	case OpDescribe, OpDelete:
+		op.On = waitqueue.DecodeObject(d)
+	case OpComplete:
+		op.Target, op.Value, op.N = waitqueue.Seq(d.Uint(maxUint)), d.String(), d.Int()
+	case OpClose:
+		op.On, op.N, op.Codec = waitqueue.DecodeObject(d), d.Int(), d.String()
+	case OpMap:
+		op.On, op.MapOp = waitqueue.DecodeObject(d), decodeTable(d)
+	case OpProclaim:
+		op.Target, op.Value = waitqueue.Seq(d.Uint(maxUint)), d.String()
+	case OpTransfer:
+		op.Target, op.NewLeader = waitqueue.Seq(d.Uint(maxUint)), waitqueue.SessionID(d.Uint(maxUint))
+	case OpRefuse:
+		op.N = d.Int()
+	case OpLimiter:
+		op.On, op.LimiterOp = waitqueue.DecodeObject(d), decodeLimiterOp(d)
+	case OpReleaseSlots:
+		op.Target = waitqueue.Seq(d.Uint(maxUint))
+		for n := d.Len(); n > 0 && !d.Failed(); n-- {
+			op.Slots = append(op.Slots, d.Int())
+		}
+	case OpNack:
+		op.Target, op.Value, op.Permanent = waitqueue.Seq(d.Uint(maxUint)), d.String(), d.Bool()
+	case OpSetPolicy:
+		op.On, op.N, op.Codec, op.Policy = waitqueue.DecodeObject(d), d.Int(), d.String(), new(waitqueue.DecodeRetryPolicy(d))
+	case OpRedrive:
+		op.On, op.Value, op.N = waitqueue.DecodeObject(d), d.String(), d.Int()
+	case OpKey:
+		op.KeyOp = keyop.DecodeOp(d)
+	case OpNoop, OpLeave:
+	default:
+		d.Fail("unknown op")
+	}
+}
+
+func decodeWait(d *wire.Decoder) Wait {
+	w := Wait{Arms: waitqueue.DecodeArms(d), Commit: waitqueue.Commit(d.Uint(255))}
+	f := d.Uint(allFlags)
+	w.Try, w.FailFast = f&flagTry != 0, f&flagFailFast != 0
+	w.Priority, w.LockDelay, w.TimeLimit, w.Note = d.Int32(), d.Int(), d.Int(), d.String()
+	if f&flagTrace != 0 {
+		w.Trace = d.Text()
+	}
+	if f&flagLineage != 0 {
+		w.Lineage = waitqueue.DecodeLineage(d)
+	}
+	if f&flagJobOptions != 0 {
+		w.Group, w.MinHold = waitqueue.DecodeJobOptions(d)
+	}
+	return w
+}
+
+func decodeTable(d *wire.Decoder) *table.Op {
+	return &table.Op{
+		Verb: table.Verb(d.Uint(255)), Key: d.String(), Value: d.String(), Old: d.String(), Codec: d.String(), //nolint:gosec // bounded by the argument
+	}
+}
+
+func appendLimiterOp(b []byte, op *LimiterOp) []byte {
+	b = wire.AppendInt(wire.AppendUint(wire.AppendUint(b, op.Verb), op.Rate), op.Burst)
+	b = wire.AppendString(wire.AppendInt(b, op.Tokens), op.Reservation)
+	if b = wire.AppendBool(b, op.NewRate != nil); op.NewRate != nil {
+		b = wire.AppendUint(b, *op.NewRate)
+	}
+	if b = wire.AppendBool(b, op.NewBurst != nil); op.NewBurst != nil {
+		b = wire.AppendInt(b, *op.NewBurst)
+	}
+	return b
+}
+
+func decodeLimiterOp(d *wire.Decoder) *LimiterOp {
+	op := &LimiterOp{
+		Verb: LimiterVerb(d.Uint(255)), Rate: waitqueue.Rate(d.Uint(maxUint)), Burst: d.Int(), Tokens: d.Int(), Reservation: d.String(),
+	}
+	if d.Bool() {
+		op.NewRate = new(waitqueue.Rate(d.Uint(maxUint)))
+	}
+	if d.Bool() {
+		op.NewBurst = new(d.Int())
+	}
+	return op
+}

@@ -1,0 +1,271 @@
+package machine
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/lock"
+)
+
+// The way of a grant: something becomes free and calls markRunnable for the object's queue.
+// serveRunnable tries the marked waiters. If one of them can proceed, unpark takes it out of its
+// queues, which marks the next waiters, and commit gives it what it waits for.
+
+// A rank sorts the waiters that may be able to proceed: the highest priority first, then the lowest
+// ticket.
+type rank struct {
+	priority int32
+	ticket   uint64
+}
+
+func (a rank) Compare(b rank) int {
+	if c := cmp.Compare(b.priority, a.priority); c != 0 {
+		return c
+	}
+	return cmp.Compare(a.ticket, b.ticket)
+}
+
+func rankOf(w *waitqueue.Waiter) rank { return rank{w.Priority, w.Ticket} }
+
+// markRunnable marks the head of a queue, which may be able to proceed now.
+func (m *Machine) markRunnable(on waitqueue.Object, side waitqueue.Side) {
+	if head, ok := m.queues.Head(on, side); ok {
+		m.markWaiter(head)
+	}
+}
+
+// markAllRunnable marks the heads of all queues of an object.
+func (m *Machine) markAllRunnable(on waitqueue.Object) {
+	switch on.Kind {
+	case primitive.Channel:
+		m.markRunnable(on, waitqueue.SideSend)
+		m.markRunnable(on, waitqueue.SideRecv)
+	case primitive.Once:
+		m.markRunnable(on, waitqueue.SideNone)
+		m.markRunnable(on, waitqueue.SideRecv)
+	default:
+		m.markRunnable(on, waitqueue.SideNone)
+	}
+}
+
+func (m *Machine) markWaiter(id waitqueue.ID) {
+	if w, ok := m.queues.Get(id); ok {
+		m.runnable.Put(rankOf(&w), id)
+	}
+}
+
+// serveRunnable grants everything that can be granted to marked waiters, in the order of their
+// ranks (rule D5). Then it looks at the changed objects: it removes those that are no longer needed,
+// moves dead letters into those that have room, and sets their timers.
+func (m *Machine) serveRunnable() {
+	m.grantRunnable()
+	for i := 0; i < len(m.changed); i++ { // the loop may add more
+		on := m.changed[i]
+		if m.queues.NumArmsOn(on) == 0 {
+			m.objects(on.Kind).Tidy(on)
+		}
+		if on.Kind == primitive.Channel {
+			m.moveDeadLetters(on)
+			m.grantRunnable()
+		}
+		m.updateTimer(on)
+	}
+	m.changed = m.changed[:0]
+}
+
+// grantRunnable tries the marked waiters until none is left.
+func (m *Machine) grantRunnable() {
+	for m.closeGaps(); m.runnable.Len() > 0; m.closeGaps() {
+		first, id, _ := m.runnable.First(rank{priority: math.MaxInt32})
+		m.runnable.Delete(first)
+		w, ok := m.queues.Get(id)
+		if !ok || w.Ticket != first.ticket {
+			continue // it no longer waits, or waits in another queue now
+		}
+		arm, ok := m.try(id, &w)
+		if !ok {
+			continue
+		}
+		if m.refuseOverQuota(id, &w, arm) {
+			m.markWaiter(id)
+			continue
+		}
+		m.unpark(id) // marks the waiters behind it, which are tried after the commit
+		m.commit(id, &w, arm, true)
+	}
+}
+
+// markChanged notes that a channel or a limiter, or one of its queues, has changed. Other objects do
+// not need this: those that may vanish do so with their last hold.
+func (m *Machine) markChanged(on waitqueue.Object) {
+	if on.Kind == primitive.Channel || on.Kind == primitive.Limiter {
+		m.changed = append(m.changed, on)
+	}
+}
+
+// refuseOverQuota refuses a call that would receive more data than its session may have: the
+// waiter, which is about to proceed, or the receiver at its rendezvous. If it returns true, the
+// waiter must be tried again, if it still waits. Nothing was taken from the channel.
+func (m *Machine) refuseOverQuota(id waitqueue.ID, w *waitqueue.Waiter, arm int) bool {
+	if arm == allArms || w.Arms[arm].On.Kind != primitive.Channel {
+		return false
+	}
+	receiver := id
+	if !receives(w.Arms[arm]) || !m.overQuota(id.Session) {
+		peer, _, ok := m.rendezvousPeer(id, &w.Arms[arm])
+		if !ok || w.Arms[arm].Side != waitqueue.SideSend || !m.overQuota(peer.Session) {
+			return false
+		}
+		receiver = peer
+	}
+	m.unpark(receiver)
+	m.answer(receiver, waitqueue.Full, session.MaxDataBytes)
+	return true
+}
+
+// commit gives a waiter the arm that try has found. parked says that the call had to wait; it has
+// left its queues already.
+func (m *Machine) commit(id waitqueue.ID, w *waitqueue.Waiter, arm int, parked bool) {
+	if arm == allArms {
+		for _, a := range w.Arms {
+			m.objects(a.On.Kind).Commit(id, a, w.Priority, nil)
+		}
+		m.grant(id, w, arm, waitqueue.Result{Code: waitqueue.Granted}, parked)
+		return
+	}
+	a := w.Arms[arm]
+	onChannel := a.On.Kind == primitive.Channel
+	if onChannel && m.channels.Ready(a) == waitqueue.Rendezvous {
+		m.rendezvous(id, w, arm, parked)
+		return
+	}
+	m.deliver(id, w, arm, m.objects(a.On.Kind).Commit(id, a, w.Priority, nil), parked)
+	if onChannel {
+		m.markAllRunnable(a.On) // there is an element or a free slot for another waiter
+		m.markChanged(a.On)     // this may have been the last element
+	}
+}
+
+// deliver gives a call the result of its arm. The result of a once stays in the once and is not
+// stored for each of its possibly many waiters (rule B3). The result of a wait group is stored,
+// because its counter may rise again.
+func (m *Machine) deliver(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitqueue.Result, parked bool) {
+	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} //nolint:gosec // below primitive.MaxArms
+	switch {
+	case r.Code == waitqueue.Granted:
+		m.grant(id, w, arm, r, parked)
+	case r.Code == waitqueue.Done && w.Arms[arm].On.Kind != primitive.Once:
+		m.answerAndStore(id, stored)
+	case r.Code == waitqueue.Done:
+		m.answerResult(id, stored)
+		m.events[len(m.events)-1].ExpiresIn = m.dueIn(w.Arms[arm].On)
+	default:
+		m.answerResult(id, stored)
+	}
+}
+
+// grant gives a call its hold.
+func (m *Machine) grant(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitqueue.Result, parked bool) {
+	h := session.Hold{Arms: w.Arms, Since: m.clock, Options: w.Options.Held()}
+	if arm != allArms {
+		h.Arms, h.ArmIndex = m.armForHold(w.Arms, arm), uint16(arm) //nolint:gosec // below primitive.MaxArms
+	}
+	if slices.ContainsFunc(h.Arms, m.isExclusive) {
+		if m.lastToken == maxToken {
+			panic("machine: out of tokens")
+		}
+		m.lastToken++
+		h.Token = m.lastToken
+	}
+	for _, a := range h.Arms {
+		m.addHoldChange(ChangeGranted, id, a, &h).Waited = int64(m.clock - w.Since)
+		if isSemaphore(a) {
+			m.queues.Serve(w, a.On)
+		}
+	}
+	if m.version >= VersionOfJobs {
+		m.assignSlots(id, h.Arms)
+	}
+	m.sessions.AddHold(id, h)
+	m.sessions.AddHeldBytes(id, m.elementBytes(id, &h))
+	if key := m.sessions.Key(id.Session); key != nil { // no client listens to a key session
+		if key.Place {
+			m.startTurn(id.Session)
+		}
+		return
+	}
+	waitedFor := ""
+	if parked {
+		waitedFor = m.traceWaitedFor(w, h.Arms)
+	}
+	m.emitGrant(id, h, r, waitedFor)
+	if st, _ := m.sessions.State(id.Session); st.Revoked {
+		m.answer(id, waitqueue.Recalled, 0) // its other holds were recalled when it was revoked (rule A6)
+	}
+}
+
+// armForHold returns the granted arm for the hold. The hold must not keep the waiter's other arms
+// in memory, and does not need what only waits use. It is not delegated if others wait for the
+// object (rule F2).
+func (m *Machine) armForHold(arms []waitqueue.Arm, arm int) []waitqueue.Arm {
+	_, signalled := lock.TookSignal(arms[arm])
+	wanted := arms[arm].Delegated && m.queues.NumArmsOn(arms[arm].On) > 0
+	if len(arms) == 1 && !signalled && !wanted {
+		return arms
+	}
+	granted := slices.Clone(arms[arm : arm+1])
+	if signalled {
+		granted[0].Value = "" // the cond from which the signal came
+	}
+	if wanted {
+		granted[0].Delegated = false
+	}
+	return granted
+}
+
+// emitGrant tells a client that its call holds. waitedFor is the trace of the hold that the call
+// waited for.
+func (m *Machine) emitGrant(id waitqueue.ID, h session.Hold, r waitqueue.Result, waitedFor string) {
+	m.emit(Event{
+		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
+		Code: waitqueue.Granted, Token: h.Token, Delegated: h.Arms[0].Delegated, Arm: int(h.ArmIndex),
+		Value: r.Value, Data: r.Data, WaitedFor: waitedFor, Slots: m.slotsOf(id, h.Arms...), DeadLetter: r.DeadLetter,
+	})
+}
+
+// emitHold tells a client once more that its call holds.
+func (m *Machine) emitHold(id waitqueue.ID, h session.Hold) {
+	m.emitGrant(id, h, m.objects(h.Arms[0].On.Kind).Held(id, h.Arms[0]), "")
+}
+
+// elementBytes returns how many bytes of data a call got with its hold. Only elements of channels
+// have data.
+func (m *Machine) elementBytes(id waitqueue.ID, h *session.Hold) int {
+	if h.Arms[0].On.Kind != primitive.Channel { // a LockAll has no channels
+		return 0
+	}
+	r := m.channels.Held(id, h.Arms[0])
+	return len(r.Data) + r.DeadLetter.Size()
+}
+
+// addChange records a change that concerns an arm of a call. The caller fills in the rest at once.
+func (m *Machine) addChange(t ChangeType, id waitqueue.ID, a waitqueue.Arm) *Change {
+	m.revision++
+	m.changes = append(m.changes, Change{
+		Revision: m.revision, Type: t, On: a.On, ID: id, Metadata: m.sessions.Metadata(id.Session),
+		Shared: a.Shared, N: a.N, Value: a.Value, Clock: m.clock,
+	})
+	return &m.changes[len(m.changes)-1]
+}
+
+// addHoldChange records a change that concerns an arm of a hold.
+func (m *Machine) addHoldChange(t ChangeType, id waitqueue.ID, a waitqueue.Arm, h *session.Hold) *Change {
+	c := m.addChange(t, id, a)
+	options := h.Options.Get()
+	c.Token, c.Note, c.Trace = h.Token, options.Note, options.Trace
+	return c
+}

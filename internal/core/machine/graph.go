@@ -1,0 +1,353 @@
+package machine
+
+import (
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// A graph is the part of the wait-for graph that a search has explored. Its nodes are waits, holds,
+// and places in queues. A place depends on the waiter there and on the place ahead. So a queue has
+// as many edges as places, and not their square.
+type graph struct {
+	m       *Machine
+	nodes   []node
+	edges   []edge
+	indexOf map[nodeKey]int // never iterated over
+	budget  int             // how many more edges the search may follow; negative if it was too large
+}
+
+// A nodeKey identifies a node. It is a wait unless hold or on is set.
+type nodeKey struct {
+	id   waitqueue.ID
+	hold bool             // the node is the hold of id
+	on   waitqueue.Object // the node is the place of id in a queue of this object
+	side waitqueue.Side
+}
+
+// A node is stuck while all its arms are stuck, or one of them if it needs all. Holds and places
+// have one arm, which is stuck while anything is that they depend on.
+type node struct {
+	nodeKey
+	w        waitqueue.Waiter // if the node is a wait
+	needsAll bool
+	cleared  bool       // the node is not stuck
+	arms     []armState // nil if the node is never stuck
+	out, in  []int      // indexes of edges
+}
+
+// isWait reports whether the node is a wait.
+func (n *node) isWait() bool { return !n.hold && n.on == waitqueue.Object{} }
+
+// An armState counts what blocks an arm and is stuck.
+type armState struct {
+	neverStuck   bool
+	stuckAhead   int   // waiters ahead in the queue; for holds and places, everything that they depend on
+	stuckPermits int64 // permits of stuck holds; for a lock, the number of incompatible stuck holds
+	sparePermits int64 // how many permits can be stuck without blocking the arm; 0 for a lock
+}
+
+// An edge says that an arm of a node depends on another node.
+type edge struct {
+	from, arm, to int
+	permits       int64 // permits of a hold; 0 if the edge does not lead to a hold
+}
+
+func (a *armState) stuck() bool {
+	return !a.neverStuck && (a.stuckAhead > 0 || a.stuckPermits > a.sparePermits)
+}
+
+// stuckBy reports whether an edge blocks the arm if the node it leads to is stuck. A semaphore may
+// have enough permits left.
+func (a *armState) stuckBy(e *edge) bool {
+	return !a.neverStuck && (e.permits == 0 || a.stuckPermits > a.sparePermits)
+}
+
+func (n *node) stuck() bool {
+	for i := range n.arms {
+		if n.arms[i].stuck() == n.needsAll {
+			return n.needsAll
+		}
+	}
+	return !n.needsAll && len(n.arms) > 0
+}
+
+// search explores everything that the given waits depend on, or everything that depends on them.
+// Either is enough, and often one needs a few edges and the other thousands, so the search tries
+// both with a small budget before it raises the budget. If both are too large, whole is false, and
+// the graph only shows whether each wait blocks itself.
+func (m *Machine) search(roots []waitqueue.ID) (g *graph, whole bool) {
+	for left := minSearchEdges; left <= maxSearchEdges; left *= 8 {
+		for _, from := range []func(*graph, int){(*graph).addDependencies, (*graph).addDependents} {
+			if g := m.buildGraph(roots, from, left); g.budget >= 0 {
+				return g, true
+			}
+		}
+	}
+	return m.buildGraph(roots, (*graph).addOwnHolds, maxSearchEdges), false
+}
+
+// buildGraph explores the graph from the given waits and clears all nodes that are not stuck.
+// explore adds what it finds from one node. If the budget does not suffice, unexplored nodes count
+// as not stuck.
+func (m *Machine) buildGraph(roots []waitqueue.ID, from func(*graph, int), left int) *graph {
+	g := &graph{m: m, indexOf: map[nodeKey]int{}, budget: left}
+	for _, id := range roots {
+		g.node(nodeKey{id: id})
+	}
+	for i := 0; i < len(g.nodes) && g.budget >= 0; i++ {
+		from(g, i)
+	}
+	g.reduce()
+	return g
+}
+
+// node returns the index of a node, and adds the node if it is new.
+func (g *graph) node(r nodeKey) int {
+	i, ok := g.indexOf[r]
+	if ok {
+		return i
+	}
+	n := node{nodeKey: r, arms: make([]armState, 1)}
+	if n.isWait() {
+		n.w, _ = g.m.queues.Get(r.id)
+		n.needsAll = n.w.Commit == waitqueue.CommitAll
+		n.arms = g.arms(&n)
+	}
+	i = len(g.nodes)
+	g.nodes = append(g.nodes, n)
+	g.indexOf[r] = i
+	return i
+}
+
+// arms returns the arms of a wait, or nil if the wait is never stuck.
+func (g *graph) arms(n *node) []armState {
+	if g.budget -= len(n.w.Arms); g.budget < 0 {
+		return nil
+	}
+	arms := make([]armState, len(n.w.Arms))
+	for i, a := range n.w.Arms {
+		if arms[i].neverStuck = !kindCanDeadlock(a.On.Kind); arms[i].neverStuck && !n.needsAll {
+			return nil
+		}
+		if a.On.Kind == primitive.Semaphore {
+			s, _ := g.m.locks.Semaphore(a.On)
+			arms[i].sparePermits = s.Limit - a.N
+		}
+	}
+	return arms
+}
+
+// kindCanDeadlock reports whether waits for a kind of object can be stuck.
+func kindCanDeadlock(k primitive.Kind) bool {
+	switch k {
+	case primitive.Lock, primitive.Semaphore, primitive.Election, primitive.Once:
+		return true
+	default:
+		return false
+	}
+}
+
+// addEdge records that an arm of a node depends on another node.
+func (g *graph) addEdge(from, arm, to int, held int64) {
+	g.budget--
+	g.nodes[from].out = append(g.nodes[from].out, len(g.edges))
+	g.nodes[to].in = append(g.nodes[to].in, len(g.edges))
+	g.edges = append(g.edges, edge{from, arm, to, held})
+	if a := &g.nodes[from].arms[arm]; held > 0 {
+		a.stuckPermits += held
+	} else {
+		a.stuckAhead++
+	}
+}
+
+// conflictWeight returns how much of an object a hold keeps from an arm that waits for it: permits
+// of a semaphore, otherwise 1, or 0 if the two are compatible.
+func conflictWeight(a, of waitqueue.Arm) int64 {
+	switch {
+	case a.Shared && of.Shared:
+		return 0
+	case a.On.Kind == primitive.Semaphore:
+		return of.N
+	}
+	return 1
+}
+
+// holdCanBeStuck reports whether a hold can be stuck: a wait has promised to keep it, and its
+// session lives.
+func (g *graph) holdCanBeStuck(hold waitqueue.ID) bool {
+	h, ok := g.m.sessions.Hold(hold)
+	return ok && h.DelayedUntil == 0 && g.m.queues.IsNamed(hold)
+}
+
+// reduce clears all nodes that are not stuck.
+func (g *graph) reduce() {
+	for i := range g.nodes {
+		if !g.nodes[i].stuck() {
+			g.clear(i)
+		}
+	}
+}
+
+// remove takes a wait out of the graph.
+func (g *graph) remove(wait waitqueue.ID) {
+	if i, ok := g.indexOf[nodeKey{id: wait}]; ok {
+		g.clear(i)
+	}
+}
+
+// clear marks a node as not stuck, and then all nodes that are not stuck without it.
+func (g *graph) clear(i int) {
+	if g.nodes[i].cleared {
+		return
+	}
+	g.nodes[i].cleared = true
+	for todo := []int{i}; len(todo) > 0; {
+		i, todo = todo[len(todo)-1], todo[:len(todo)-1]
+		for _, e := range g.nodes[i].in {
+			edge := g.edges[e]
+			n := &g.nodes[edge.from]
+			if edge.permits > 0 {
+				n.arms[edge.arm].stuckPermits -= edge.permits
+			} else {
+				n.arms[edge.arm].stuckAhead--
+			}
+			if !n.cleared && !n.stuck() {
+				n.cleared = true
+				todo = append(todo, edge.from)
+			}
+		}
+	}
+}
+
+// addDependencies adds everything that a node depends on.
+func (g *graph) addDependencies(i int) {
+	n := g.nodes[i]
+	switch {
+	case n.hold:
+		for wait := range g.m.queues.WaitsNaming(n.id) {
+			if g.budget < 0 {
+				return
+			}
+			g.addEdge(i, 0, g.node(nodeKey{id: wait}), 0)
+		}
+	case n.isWait():
+		for arm := range n.arms {
+			g.addArmDependencies(i, arm)
+		}
+	default:
+		w, _ := g.m.queues.Get(n.id)
+		g.addEdge(i, 0, g.node(nodeKey{id: n.id}), 0)
+		g.addEdgeToAhead(i, 0, n.on, n.side, &w)
+	}
+}
+
+func (g *graph) addArmDependencies(i, arm int) {
+	w := g.nodes[i].w
+	a := w.Arms[arm]
+	if g.nodes[i].arms[arm].neverStuck {
+		return
+	}
+	for id, of := range g.m.holdersOf(a.On) {
+		if g.budget--; g.budget < 0 {
+			return
+		}
+		if held := conflictWeight(a, of); held > 0 && g.holdCanBeStuck(id) {
+			g.addEdge(i, arm, g.node(nodeKey{id: id, hold: true}), held)
+		}
+	}
+	g.addEdgeToAhead(i, arm, a.On, a.Side, &w)
+}
+
+// addEdgeToAhead makes an arm depend on the place ahead of a waiter, if there is one.
+func (g *graph) addEdgeToAhead(i, arm int, on waitqueue.Object, side waitqueue.Side, w *waitqueue.Waiter) {
+	if ahead, ok := g.m.queues.NextAhead(on, side, w.PlaceIn(on)); ok {
+		g.addEdge(i, arm, g.node(nodeKey{id: ahead, on: on, side: side}), 0)
+	}
+}
+
+// addDependents adds everything that depends on a node.
+func (g *graph) addDependents(i int) {
+	n := g.nodes[i]
+	switch {
+	case n.hold:
+		h, _ := g.m.sessions.Hold(n.id)
+		for _, a := range h.Arms {
+			g.budget--
+			g.addHoldDependents(i, a)
+		}
+	case n.isWait():
+		for _, a := range n.w.Arms {
+			if kindCanDeadlock(a.On.Kind) { // a second arm in the same queue adds a superfluous edge, which does no harm
+				g.addEdge(g.node(nodeKey{id: n.id, on: a.On, side: a.Side}), 0, i, 0)
+			}
+		}
+		for _, name := range namedHolds(&n.w) {
+			if g.budget--; g.holdCanBeStuck(name.ID) {
+				g.addEdge(g.node(nodeKey{id: name.ID, hold: true}), 0, i, 0)
+			}
+		}
+	default:
+		w, _ := g.m.queues.Get(n.id)
+		if behind, ok := g.m.queues.NextBehind(n.on, n.side, w.PlaceIn(n.on)); ok {
+			g.addEdge(g.node(nodeKey{id: behind, on: n.on, side: n.side}), 0, i, 0)
+			g.addArmEdges(behind, i, func(a waitqueue.Arm) (int64, bool) { return 0, a.On == n.on && a.Side == n.side })
+		}
+	}
+}
+
+// addHoldDependents adds the waits that an arm of a hold blocks.
+func (g *graph) addHoldDependents(i int, a waitqueue.Arm) {
+	for id := range g.m.queues.OfObject(a.On) {
+		if g.budget--; g.budget < 0 {
+			return
+		}
+		g.addEdgesToHold(id, i, a)
+	}
+}
+
+// addOwnHolds finds out whether a wait blocks itself because it waits for an object that it
+// promises to keep.
+func (g *graph) addOwnHolds(i int) {
+	n := g.nodes[i]
+	if !n.isWait() {
+		return
+	}
+	for _, name := range namedHolds(&n.w) {
+		if g.budget--; !g.holdCanBeStuck(name.ID) {
+			continue
+		}
+		hold := g.node(nodeKey{id: name.ID, hold: true})
+		g.addEdge(hold, 0, i, 0)
+		h, _ := g.m.sessions.Hold(name.ID)
+		for _, a := range h.Arms {
+			if g.budget -= len(n.arms); g.budget < 0 {
+				return
+			}
+			g.addEdgesToHold(n.id, hold, a)
+		}
+	}
+}
+
+// addEdgesToHold makes those arms of a wait depend on a hold that the given arm of the hold blocks.
+func (g *graph) addEdgesToHold(wait waitqueue.ID, hold int, of waitqueue.Arm) {
+	if !kindCanDeadlock(of.On.Kind) {
+		return
+	}
+	g.addArmEdges(wait, hold, func(a waitqueue.Arm) (int64, bool) {
+		if a.On != of.On {
+			return 0, false
+		}
+		held := conflictWeight(a, of)
+		return held, held > 0
+	})
+}
+
+// addArmEdges makes those arms of a wait depend on a node for which depends returns true.
+func (g *graph) addArmEdges(wait waitqueue.ID, to int, depends func(waitqueue.Arm) (held int64, ok bool)) {
+	from := g.node(nodeKey{id: wait})
+	for arm := range g.nodes[from].arms {
+		if held, ok := depends(g.nodes[from].w.Arms[arm]); ok {
+			g.addEdge(from, arm, to, held)
+		}
+	}
+}

@@ -1,0 +1,201 @@
+package machine
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// This file decides what an op of a Redis client does. Nothing in it changes the state, so the leader can
+// use it to refuse an op without an entry of the log (rule R7).
+
+// twinAge is the age up to which a key counts as a twin of a refused Take; see keyop.Key.Twin.
+const twinAge = int64(time.Second)
+
+// A KeyCheck says what would become of an op of a Redis client.
+type KeyCheck struct {
+	// Refused says that the op would change nothing, and that Result is its answer. Otherwise the op
+	// must go through the log.
+	Refused bool
+	Result  keyop.Result
+
+	// For a refused Take with Queue: the place of its client or, if there is none, whether the Take would
+	// get one in the log.
+	Place    waitqueue.SessionID
+	MayQueue bool
+}
+
+// CheckKeyOp says whether an op can be refused without the log. elapsed is the time since the last entry
+// in nanoseconds: the cluster clock advances by about as much with the next one.
+func (m *Machine) CheckKeyOp(op *keyop.Op, elapsed int64) KeyCheck {
+	if m.version < VersionOfKeys || op.Verb == keyop.Read || op.Verb == keyop.Undo {
+		return KeyCheck{}
+	}
+	r := m.planKeyOp(op, elapsed)
+	for i := range r.Keys {
+		k := &r.Keys[i]
+		expired := k.Remaining == overdue
+		if k.Applied || expired || m.confirms(op, k) || op.Verb == keyop.Take && m.isDelegated(op.Names[i]) {
+			return KeyCheck{}
+		}
+	}
+	c := KeyCheck{Refused: true, Result: r}
+	if op.Queue && r.Status == keyop.OK {
+		c.Place, c.MayQueue = m.sessions.Place(op.Names[0], op.Owner, op.Value), m.mayHavePlace(op)
+	}
+	return c
+}
+
+// isDelegated reports whether the holder of a lock may be keeping it without using it.
+func (m *Machine) isDelegated(name string) bool {
+	_, h, held := m.firstHold(name)
+	return held && h.Arms[0].Delegated
+}
+
+// firstHold returns one of the holds of a lock.
+func (m *Machine) firstHold(name string) (waitqueue.ID, session.Hold, bool) {
+	for id := range m.locks.Holders(lockNamed(name)) {
+		h, _ := m.sessions.Hold(id)
+		return id, h, true
+	}
+	return waitqueue.ID{}, session.Hold{}, false
+}
+
+// planKeyOp returns the result that an op would have, without the sessions and tokens of new keys.
+func (m *Machine) planKeyOp(op *keyop.Op, elapsed int64) keyop.Result {
+	if !op.Valid() {
+		return keyop.Result{Status: keyop.Invalid}
+	}
+	r := keyop.Result{Status: keyop.OK}
+	for _, name := range op.Names {
+		k, status := m.planKey(op, name, elapsed)
+		if status != keyop.OK {
+			return keyop.Result{Status: status}
+		}
+		r.Keys = append(r.Keys, k)
+	}
+	applied := r.NumApplied()
+	mixed := slices.ContainsFunc(r.Keys, func(k keyop.Key) bool { return k.Created != r.Keys[0].Created })
+	refused := applied == 0 || applied < len(r.Keys) && (op.All || op.Verb == keyop.Take) || op.All && mixed
+	opened := int64(0)
+	for i := range r.Keys {
+		k := &r.Keys[i]
+		if refused || !k.Applied {
+			k.Applied, k.Created, k.Token = false, false, 0
+		}
+		if !refused && op.Verb != keyop.Read { // a stored result must be small
+			k.Value, k.Metadata, k.Twin = "", "", ""
+		}
+		if k.Created && k.Holder == keyop.HolderNone {
+			opened++
+		}
+	}
+	if status := m.checkKeyLimits(op, opened); status != keyop.OK {
+		return keyop.Result{Status: status}
+	}
+	return r
+}
+
+// checkKeyLimits checks whether an op may open n key sessions (rule R16).
+func (m *Machine) checkKeyLimits(op *keyop.Op, n int64) keyop.Status {
+	if n == 0 {
+		return keyop.OK
+	}
+	if op.Client != "" && m.sessions.NumKeysOf(op.Client)+n > keyop.MaxKeysPerClient {
+		return keyop.OverQuota
+	}
+	if code, _ := m.locks.Admit(waitqueue.Arm{On: lockNamed(op.Names[0]), N: 1}); code != 0 {
+		return keyop.ClusterIsFull
+	}
+	return keyop.OK
+}
+
+// planKey returns what an op would do to one lock if it had no others.
+func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, keyop.Status) {
+	id, h, held := m.firstHold(name)
+	if !held {
+		return m.planFreeLock(op, name), keyop.OK
+	}
+	l, _ := m.sessions.Lease(id.Session)
+	st, _ := m.sessions.State(id.Session)
+	k := keyop.Key{Holder: keyop.HolderOther, Session: id.Session, Token: h.Token, Remaining: holdRemaining(l, st, &h, m.clock+waitqueue.Clock(elapsed))}
+	if op.Reveal {
+		k.Metadata = l.Metadata
+	}
+	key := l.Key
+	if key == nil { // rule R10
+		return k, keyop.OK
+	}
+	sameTake := op.Verb == keyop.Take && key.Owner == op.Owner && key.Value == op.Value
+	if key.Place {
+		k.Applied, k.Created = sameTake, sameTake
+		return k, keyop.OK
+	}
+	if key.Owner == op.Owner {
+		k.Holder, k.Metadata = keyop.HolderKey, ""
+		if op.Reveal {
+			k.Value = key.Value
+		}
+	} else if op.Match == keyop.MatchOwner && op.Verb != keyop.Read {
+		return k, keyop.Forbidden
+	}
+	if sameTake && int64(m.clock-h.Since)+elapsed <= twinAge {
+		k.Twin = l.Metadata
+	}
+	renews := op.Verb != keyop.Read && op.Verb != keyop.Free
+	k.Applied = op.Matches(key.Owner, key.Value) && (op.Verb == keyop.Take || fulfills(op, k.Remaining)) && !(renews && st.Revoked)
+	if k.Applied && op.Verb == keyop.ExtendBy && extendedTTL(op, k.Remaining) > keyop.MaxTTL {
+		return k, keyop.Invalid
+	}
+	return k, keyop.OK
+}
+
+// planFreeLock is planKey for a lock without holders. A Take does not overtake its waiters (rule R8).
+func (m *Machine) planFreeLock(op *keyop.Op, name string) keyop.Key {
+	if op.Verb != keyop.Take {
+		return keyop.Key{Holder: keyop.HolderNone}
+	}
+	first, waits := m.queues.Head(lockNamed(name), waitqueue.SideNone)
+	if !waits {
+		return keyop.Key{Holder: keyop.HolderNone, Applied: true, Created: true}
+	}
+	k := keyop.Key{Holder: keyop.HolderOther, Session: first.Session}
+	if op.Reveal {
+		k.Metadata = m.sessions.Metadata(first.Session)
+	}
+	return k
+}
+
+// overdue is what remains of a hold that has to wait for the next entry to end.
+const overdue = time.Nanosecond
+
+// holdRemaining returns how long after now a hold ends unless its session is renewed, or 0 if it never does.
+func holdRemaining(l session.Lease, st session.State, h *session.Hold, now waitqueue.Clock) time.Duration {
+	switch {
+	case h.DelayedUntil != 0:
+		return max(time.Duration(h.DelayedUntil-now), overdue)
+	case l.TTL == 0:
+		return 0
+	}
+	return max(time.Duration(leaseRemaining(l, st, now)), overdue)
+}
+
+// fulfills reports whether a key with this remaining time fulfills the conditions of an op.
+func fulfills(op *keyop.Op, remaining time.Duration) bool {
+	orNever := func(d time.Duration) time.Duration {
+		if d == 0 {
+			return math.MaxInt64
+		}
+		return d
+	}
+	before, after := orNever(remaining), time.Duration(0)
+	if op.Verb != keyop.Free {
+		after = orNever(extendedTTL(op, remaining))
+	}
+	return (op.If&keyop.IfNoTTL == 0 || remaining == 0) && (op.If&keyop.IfTTL == 0 || remaining != 0) &&
+		(op.If&keyop.IfLonger == 0 || after > before) && (op.If&keyop.IfShorter == 0 || after < before)
+}

@@ -1,0 +1,238 @@
+package machine
+
+import (
+	"slices"
+	"time"
+
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// This file changes the locks of Redis clients (rules R2 and R3). planKeyOp, in keyplan.go, decides what
+// an op does.
+
+// keySeq is the only call of a key session.
+const keySeq = 1
+
+// applyKeyOp executes an op of a Redis client. The answer is Done, and its data is the encoded result.
+// If the op has changed a key, the value of the answer is the index of the entry, and the answer is stored,
+// because the op must not be executed again.
+func (m *Machine) applyKeyOp(id waitqueue.ID, op *keyop.Op) {
+	if m.refuseKeyOpForLoad(id, op.Verb) {
+		return
+	}
+	r := m.planKeyOp(op, 0)
+	changed := op.Verb != keyop.Read && r.NumApplied() > 0
+	switch {
+	case r.Status != keyop.OK:
+	case op.Verb == keyop.Undo:
+		m.undoTake(op.Sessions)
+	case changed:
+		for i := range r.Keys {
+			m.changeKey(op, op.Names[i], &r.Keys[i])
+		}
+	default:
+		m.leaveKeys(op, r.Keys)
+	}
+	answer := session.StoredResult{Code: waitqueue.Done, Data: string(r.Append(nil))}
+	if changed {
+		answer.Value = int64(m.index) //nolint:gosec // a log has fewer than 2^63 entries
+		m.answerAndStore(id, answer)
+	} else {
+		m.answerResult(id, answer)
+	}
+}
+
+// refuseKeyOpForLoad refuses an op because its session has too many stored results, and reports whether it
+// did. Ops that extend or free keys have more room than a Take (rule H1).
+func (m *Machine) refuseKeyOpForLoad(id waitqueue.ID, verb keyop.Verb) bool {
+	switch {
+	case verb == keyop.Read, verb == keyop.Undo: // their results are not stored
+		return false
+	case verb != keyop.Take:
+		return m.tooManyCalls(id, 2*session.MaxOpenCalls)
+	case m.overQuota(id.Session):
+		m.answer(id, waitqueue.Full, session.MaxDataBytes)
+		return true
+	}
+	return m.tooManyCalls(id, session.MaxOpenCalls)
+}
+
+// changeKey does to one lock what the plan k says. For a new key it adds session and token to k.
+func (m *Machine) changeKey(op *keyop.Op, name string, k *keyop.Key) {
+	switch {
+	case !k.Applied:
+	case op.Verb == keyop.Free:
+		m.endSession(k.Session, EndReleased)
+	case op.Verb != keyop.Take:
+		m.extendKey(op, k)
+	case k.Holder == keyop.HolderNone:
+		k.Session = m.openKey(keyLease(op, name))
+		k.Token = m.lastToken
+	default: // the client has the key already, or it is the turn of its place
+		l := keyLease(op, name)
+		l.Key.Confirmed, l.Key.Client = !k.Created, m.sessions.Key(k.Session).Client
+		if k.Created || fulfills(op, k.Remaining) {
+			m.sessions.RestartKey(k.Session, l, m.clock)
+		} else {
+			m.sessions.UpdateKey(k.Session, *l.Key)
+		}
+	}
+}
+
+// keyLease returns the lease of a key that a Take gets.
+func keyLease(op *keyop.Op, name string) session.Lease {
+	return session.Lease{
+		TTL: int64(op.TTL), Metadata: op.Metadata,
+		Key: &session.Key{Name: name, Value: op.Value, Owner: op.Owner, Client: op.Client},
+	}
+}
+
+// openKey opens a key session and grants it its lock, which must be free.
+func (m *Machine) openKey(l session.Lease) waitqueue.SessionID {
+	id := m.openKeySession(l)
+	w := m.newWaiter(keyWait(l.Key.Name))
+	m.commit(id, &w, 0, false)
+	return id.Session
+}
+
+// openKeySession opens a key session and returns its call.
+func (m *Machine) openKeySession(l session.Lease) waitqueue.ID {
+	id := waitqueue.ID{Session: m.sessions.Open(l, 0, m.clock), Seq: keySeq}
+	m.sessions.UseSeq(id)
+	return id
+}
+
+// keyWait returns the wait for the lock of a key.
+func keyWait(name string) *Wait {
+	return &Wait{Arms: []waitqueue.Arm{{On: lockNamed(name), N: 1}}, Commit: waitqueue.CommitAny}
+}
+
+func lockNamed(name string) waitqueue.Object {
+	return waitqueue.Object{Kind: primitive.Lock, Name: name}
+}
+
+// extendKey moves the end of a key, which may be sooner than before.
+func (m *Machine) extendKey(op *keyop.Op, k *keyop.Key) {
+	l, _ := m.sessions.Lease(k.Session)
+	key := *l.Key
+	key.Confirmed = true
+	if op.SetValue {
+		key.Value = op.Value
+	}
+	if op.Verb == keyop.ExtendBy && op.TTL == 0 {
+		m.sessions.UpdateKey(k.Session, key)
+		return
+	}
+	l.Key, l.TTL = &key, int64(extendedTTL(op, k.Remaining))
+	m.sessions.RestartKey(k.Session, l, m.clock)
+}
+
+// extendedTTL returns what remains of a key after Take, ExtendTo or ExtendBy. 0 stands for no TTL, also in
+// remaining.
+func extendedTTL(op *keyop.Op, remaining time.Duration) time.Duration {
+	switch {
+	case op.Verb != keyop.ExtendBy:
+		return op.TTL
+	case remaining == 0:
+		return 0
+	}
+	return remaining + op.TTL
+}
+
+// leaveKeys has the side effects of an op that changes no key.
+func (m *Machine) leaveKeys(op *keyop.Op, keys []keyop.Key) {
+	for i := range keys {
+		if m.confirms(op, &keys[i]) {
+			key := *m.sessions.Key(keys[i].Session)
+			key.Confirmed = true
+			m.sessions.UpdateKey(keys[i].Session, key)
+		}
+	}
+	if op.Verb != keyop.Take {
+		return
+	}
+	for _, name := range op.Names {
+		m.withdraw(keyWait(name).Arms) // rule F3
+	}
+	if op.Queue && m.mayHavePlace(op) {
+		l := keyLease(op, op.Names[0])
+		l.TTL, l.Key.Place = 0, true
+		m.wait(m.openKeySession(l), keyWait(l.Key.Name))
+	}
+}
+
+// confirms reports whether the answer to an op that changes no key may be the first by which a client
+// learns that it has the key k (rule R6).
+func (m *Machine) confirms(op *keyop.Op, k *keyop.Key) bool {
+	return k.Holder == keyop.HolderKey && (k.Applied || op.Reveal) && !m.sessions.Key(k.Session).Confirmed
+}
+
+// undoTake frees keys of which no client knows (rule R6).
+func (m *Machine) undoTake(sessions []waitqueue.SessionID) {
+	for _, s := range sessions {
+		if key := m.sessions.Key(s); key != nil && !key.Confirmed && !key.Place {
+			m.endSession(s, EndReleased)
+		}
+	}
+}
+
+// mayHavePlace reports whether a refused Take has no place yet, and no limit keeps it from getting one.
+func (m *Machine) mayHavePlace(op *keyop.Op) bool {
+	name := op.Names[0]
+	return m.sessions.Place(name, op.Owner, op.Value) == 0 && m.checkKeyLimits(op, 1) == keyop.OK &&
+		m.queues.NumArmsOn(lockNamed(name)) < MaxWaiters && m.queues.NumArms() < MaxWaitingArms
+}
+
+// startTurn limits the time for which the lock that a place was granted waits for its client (rule R9).
+func (m *Machine) startTurn(place waitqueue.SessionID) {
+	l, _ := m.sessions.Lease(place)
+	l.TTL = int64(keyop.PlaceTTL)
+	m.sessions.RestartKey(place, l, m.clock)
+}
+
+// endPlaces ends those of the sessions that are still places.
+func (m *Machine) endPlaces(c *EndPlaces) waitqueue.Code {
+	for _, s := range c.Sessions {
+		if key := m.sessions.Key(s); key != nil && key.Place {
+			m.endSession(s, EndExpired)
+		}
+	}
+	return waitqueue.Done
+}
+
+// Places returns the key sessions that are places.
+func (m *Machine) Places() []waitqueue.SessionID { return slices.Collect(m.sessions.Places()) }
+
+// A savedKey is a key of a backup.
+type savedKey struct {
+	lease   session.Lease
+	token   waitqueue.Token
+	revoked bool
+}
+
+// savedKeys returns the keys that a restore brings back.
+func (m *Machine) savedKeys() (keys []savedKey) {
+	for id, h := range m.sessions.Holds() {
+		if l, _ := m.sessions.Lease(id.Session); l.Key != nil && !l.Key.Place {
+			st, _ := m.sessions.State(id.Session)
+			keys = append(keys, savedKey{l, h.Token, st.Revoked})
+		}
+	}
+	return keys
+}
+
+// restoreKeys gives the keys of a backup new sessions with their whole TTL (rule R17). They keep their
+// tokens, so that a resource refuses a key whose lock had another holder after the backup was taken.
+func (m *Machine) restoreKeys(keys []savedKey) {
+	for _, k := range keys {
+		id, arms := m.openKeySession(k.lease), keyWait(k.lease.Key.Name).Arms
+		m.locks.Commit(id, arms[0], 0, nil)
+		m.sessions.AddHold(id, session.Hold{Arms: arms, Token: k.token, Since: m.clock})
+		if k.revoked {
+			m.sessions.Revoke(id.Session)
+		}
+	}
+}

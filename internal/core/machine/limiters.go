@@ -1,0 +1,112 @@
+package machine
+
+import (
+	"encoding/binary"
+
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// A LimiterOp is an op on a limiter that never waits.
+type LimiterOp struct {
+	Verb        LimiterVerb
+	Rate        waitqueue.Rate // with Burst, the settings that the caller expects
+	Burst       int64          // AnyCapacity accepts the stored settings
+	Tokens      int64          // for LimiterReserve and LimiterAdjust
+	Reservation string         // for LimiterCancel: the data of the result of LimiterReserve
+
+	// For LimiterSet; nil keeps the value.
+	NewRate  *waitqueue.Rate
+	NewBurst *int64
+}
+
+// A LimiterVerb says what a LimiterOp does. The log and messages contain the values: never reorder them.
+type LimiterVerb uint8
+
+const (
+	LimiterReserve LimiterVerb = iota + 1 // the value of the result is the delay in nanoseconds
+	LimiterCancel                         // the value of the result is the number of freed tokens
+	LimiterAdjust                         // take or return tokens at once
+	LimiterSet                            // the value of the result is the burst
+)
+
+// ReservationSize is the length of the name of a reservation, which is its ticket.
+const ReservationSize = 8
+
+// applyLimiterOp executes an op on a limiter (rule E10).
+func (m *Machine) applyLimiterOp(id waitqueue.ID, on waitqueue.Object, op *LimiterOp) {
+	if m.tooManyCalls(id, session.MaxOpenCalls) {
+		return
+	}
+	a := waitqueue.Arm{On: on, N: op.Tokens, Limit: op.Burst, Rate: op.Rate}
+	r := session.StoredResult{Code: waitqueue.Invalid}
+	switch op.Verb {
+	case LimiterReserve:
+		ticket := m.queues.NextTicket()
+		if r.Code, r.Value = m.limiters.Reserve(a, ticket, m.queues.Demand(on)); r.Value > 0 {
+			r.Data = string(binary.BigEndian.AppendUint64(nil, ticket))
+		}
+	case LimiterCancel:
+		if len(op.Reservation) == ReservationSize {
+			r.Code, r.Value = waitqueue.Done, m.limiters.Cancel(on, binary.BigEndian.Uint64([]byte(op.Reservation)))
+		}
+	case LimiterAdjust:
+		r.Code, r.Value = m.limiters.Adjust(a)
+	case LimiterSet:
+		if r.Code, r.Value = m.limiters.Set(a, op.NewRate, op.NewBurst); r.Code == waitqueue.Done {
+			m.limiterChanged(id, on)
+		}
+	}
+	m.markChanged(on)
+	if r.Code != waitqueue.Done {
+		m.answer(id, r.Code, r.Value)
+		return
+	}
+	m.markRunnable(on, waitqueue.SideNone)
+	m.answerAndStore(id, r)
+}
+
+// limiterChanged refuses the waiters that ask for more than the new settings allow.
+func (m *Machine) limiterChanged(id waitqueue.ID, on waitqueue.Object) {
+	t, _ := m.limiters.Traits(on)
+	if t.Rate != waitqueue.InfiniteRate {
+		m.refuseTooLarge(on, t.Limit)
+	}
+	m.addChange(ChangeResized, id, waitqueue.Arm{On: on, N: t.Limit})
+}
+
+// expectedWait returns in how many nanoseconds a new waiter of a limiter would get its tokens. If its
+// priority lets it overtake others, the result counts no waiter, and so may be too low.
+func (m *Machine) expectedWait(w *waitqueue.Waiter) int64 {
+	a := w.Arms[0]
+	if _, overtakes := m.queues.NextBehind(a.On, a.Side, w.Place(0)); overtakes {
+		return m.limiters.ExpectedWait(a, 0)
+	}
+	return m.limiters.ExpectedWait(a, m.queues.Demand(a.On))
+}
+
+// limiterDueAt returns when the first waiter or reservation of a limiter gets its tokens, or when the
+// limiter vanishes.
+func (m *Machine) limiterDueAt(on waitqueue.Object) waitqueue.Clock {
+	head, hasWaiters := m.queues.Head(on, waitqueue.SideNone)
+	at := m.limiters.DueAt(on, hasWaiters)
+	w, _ := m.queues.Get(head)
+	for _, a := range w.Arms {
+		if a.On == on && !m.limiters.ReservedAhead(on, w.Ticket) {
+			at = min(at, m.limiters.ReadyAt(a))
+		}
+	}
+	return at
+}
+
+// fireLimiter settles a reservation that is due. If there is none, serveRunnable will serve the waiters
+// or remove the limiter, and set the timer again.
+func (m *Machine) fireLimiter(on waitqueue.Object) {
+	if m.limiters.Settle(on) {
+		m.updateTimer(on)
+		return
+	}
+	m.timers.set(on, waitqueue.Never)
+	m.markRunnable(on, waitqueue.SideNone)
+	m.markChanged(on)
+}

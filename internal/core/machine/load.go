@@ -1,0 +1,379 @@
+package machine
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
+	"coordd.dev/internal/primitive"
+	"github.com/cespare/xxhash/v2"
+)
+
+// Restore reads what WriteTo wrote. It verifies the checksum, the encoding, the order of the
+// records and the state hash.
+func Restore(r io.Reader) (*Machine, error) {
+	m, err := restore(bufio.NewReaderSize(r, ioBuffer))
+	if err != nil {
+		return nil, fmt.Errorf("restore: %w: %w", ErrSnapshot, err)
+	}
+	return m, nil
+}
+
+func restore(r *bufio.Reader) (*Machine, error) {
+	in := &chunkReader{r: r, sum: xxhash.New()}
+	head := make([]byte, len(magic3))
+	if err := in.readFull(head); err != nil {
+		return nil, err
+	}
+	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6, magic7, magic8}, string(head)) + 1
+	if version == 0 {
+		return nil, cmp.Or(CheckFormat(head), errors.New("the first line is not that of a snapshot"))
+	}
+	m := New()
+	if err := m.load(in.chunk, version); err != nil {
+		return nil, err
+	}
+	want := in.sum.Sum64()
+	var trailer [8]byte
+	if _, err := io.ReadFull(r, trailer[:]); err != nil {
+		return nil, err
+	}
+	if got := binary.LittleEndian.Uint64(trailer[:]); got != want {
+		return nil, fmt.Errorf("checksum is %#x, should be %#x", want, got)
+	}
+	if _, err := r.ReadByte(); err != io.EOF {
+		return nil, errors.New("data follows the end of the snapshot")
+	}
+	return m, nil
+}
+
+// CheckFormat returns ErrNewer if a snapshot has a later format than this version can read. head is
+// the beginning of the snapshot.
+func CheckFormat(head []byte) error {
+	var format int
+	if _, err := fmt.Sscanf(string(head[:min(len(head), len(magic3))]), "coordd snapshot %d", &format); err == nil && format > latestFormat {
+		return fmt.Errorf("%w: its format is newer than %d", ErrNewer, latestFormat)
+	}
+	return nil
+}
+
+// load reads the chunks of a snapshot of the given format into a new machine.
+func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	m.index = d.Uint(maxUint)
+	m.clock = waitqueue.Clock(d.Int())
+	m.cluster = d.String()
+	m.tokenFloor = waitqueue.Token(d.Uint(maxToken))
+	m.lastToken = waitqueue.Token(d.Uint(maxToken))
+	m.opCount = d.Uint(maxUint)
+	if err := d.Close(); err != nil {
+		return err
+	}
+	if err := m.sessions.Restore(take); err != nil {
+		return fmt.Errorf("sessions: %w", err)
+	}
+	if err := m.queues.Restore(take); err != nil {
+		return fmt.Errorf("waiters: %w", err)
+	}
+	if err := m.locks.Restore(take); err != nil {
+		return fmt.Errorf("locks: %w", err)
+	}
+	if version >= 2 {
+		if err := m.loadRequests(take); err != nil {
+			return err
+		}
+	}
+	if version >= 3 {
+		if err := m.loadRooms(take); err != nil {
+			return err
+		}
+	}
+	if version >= 5 {
+		if err := m.loadVersion(take); err != nil {
+			return err
+		}
+	}
+	if version >= 4 {
+		if err := m.loadRestore(take); err != nil {
+			return fmt.Errorf("restore: %w", err)
+		}
+	}
+	if version >= 6 {
+		if err := m.loadSources(take); err != nil {
+			return fmt.Errorf("sources: %w", err)
+		}
+	}
+	if err := m.loadJobs(take, version); err != nil {
+		return err
+	}
+	if m.version >= VersionOfRevokeHold {
+		if err := m.sessions.RestoreRecalls(take); err != nil {
+			return fmt.Errorf("recalls: %w", err)
+		}
+	}
+	if err := m.restoreHolders(); err != nil {
+		return err
+	}
+	for id, w := range m.queues.All() {
+		if w.Deadline != 0 {
+			m.sessions.SetTimer(w.Deadline, id)
+		}
+	}
+	m.shareClock()
+	m.timers = m.computeTimers()
+	return m.verifyHash(take)
+}
+
+// loadRequests reads what format 2 adds.
+func (m *Machine) loadRequests(take func() (*wire.Decoder, error)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	m.revision = d.Uint(maxUint)
+	if err := d.Close(); err != nil {
+		return err
+	}
+	if err := m.sessions.RestoreRequests(take); err != nil {
+		return fmt.Errorf("requests: %w", err)
+	}
+	return nil
+}
+
+// loadRooms reads what format 3 adds.
+func (m *Machine) loadRooms(take func() (*wire.Decoder, error)) error {
+	if err := m.waitGroups.Restore(take); err != nil {
+		return fmt.Errorf("wait groups: %w", err)
+	}
+	if err := m.onces.Restore(take); err != nil {
+		return fmt.Errorf("onces: %w", err)
+	}
+	if err := m.maps.Restore(take); err != nil {
+		return fmt.Errorf("maps: %w", err)
+	}
+	if err := m.channels.Restore(take); err != nil {
+		return fmt.Errorf("channels: %w", err)
+	}
+	for id, n := range m.channels.Delivered() {
+		if _, ok := m.sessions.State(id.Session); !ok {
+			return fmt.Errorf("channels: %v has an element but no session", id)
+		}
+		m.sessions.AddHeldBytes(id, n)
+	}
+	return nil
+}
+
+// loadVersion reads what saveVersion emitted.
+func (m *Machine) loadVersion(take func() (*wire.Decoder, error)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	m.version = d.Uint(maxUint)
+	if err := d.Close(); err != nil {
+		return err
+	}
+	switch {
+	case m.version <= firstVersion:
+		return fmt.Errorf("version %d should not be stored", m.version)
+	case m.version > Version:
+		return fmt.Errorf("%w: it is of version %d of the machine, this coordd knows %d", ErrNewer, m.version, Version)
+	}
+	return nil
+}
+
+// loadRestore reads what saveRestore emitted.
+func (m *Machine) loadRestore(take func() (*wire.Decoder, error)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	m.opensAt = waitqueue.Clock(d.Int())
+	m.staged = newStagedSnapshot(d.String())
+	m.staged.size = d.Int()
+	if err := d.Close(); err != nil {
+		return err
+	}
+	err = m.staged.pieces.Restore(take, func(d *wire.Decoder) (pieceNumber, piece) {
+		return pieceNumber(d.Uint(maxUint)), piece(d.Text())
+	})
+	if err != nil {
+		return err
+	}
+	if !m.hasRestoreState() && m.version == firstVersion || m.opensAt < 0 {
+		return fmt.Errorf("no restore is under way, but sessions open at %d", m.opensAt)
+	}
+	return m.checkStaged()
+}
+
+// checkStaged checks that the staged pieces have no gap, keep the limits, and have the size that is
+// counted.
+func (m *Machine) checkStaged() error {
+	next, size := pieceNumber(0), int64(0)
+	for n, p := range m.staged.pieces.All() {
+		if n != next || len(p) > MaxPieceBytes {
+			return fmt.Errorf("found piece %d with %d bytes, expected piece %d", n, len(p), next)
+		}
+		next++
+		size += int64(len(p))
+	}
+	if size != m.staged.size || size > MaxSnapshotBytes || size > 0 && m.staged.id == "" {
+		return fmt.Errorf("restore %[2]q has %[1]d staged bytes, counted as %[3]d", size, m.staged.id, m.staged.size)
+	}
+	return nil
+}
+
+// loadSources reads what saveSources emitted.
+func (m *Machine) loadSources(take func() (*wire.Decoder, error)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	n := d.Len()
+	if n > MaxSources {
+		return fmt.Errorf("%d sources are more than %d", n, MaxSources)
+	}
+	for range n {
+		m.sources = append(m.sources, d.String())
+	}
+	if err := d.Close(); err != nil {
+		return err
+	}
+	if m.version < versionOfSources || slices.ContainsFunc(m.sources, func(id string) bool { return id == "" || len(id) > primitive.MaxName }) {
+		return errors.New("invalid cluster id")
+	}
+	return nil
+}
+
+// loadJobs reads what saveJobs emitted.
+func (m *Machine) loadJobs(take func() (*wire.Decoder, error), format int) error {
+	keys, _ := m.sessions.NumKeys()
+	switch {
+	case (format >= 7) != (m.version >= VersionOfJobs), (format >= 8) != (m.version >= VersionOfKeys), format < 8 && keys > 0:
+		return fmt.Errorf("version %d of the machine does not have format %d", m.version, format)
+	case format < 7:
+		return nil
+	}
+	if err := m.limiters.Restore(take); err != nil {
+		return fmt.Errorf("limiters: %w", err)
+	}
+	if err := m.locks.RestoreSlots(take); err != nil {
+		return fmt.Errorf("slots: %w", err)
+	}
+	if err := m.queues.RestoreRounds(take); err != nil {
+		return fmt.Errorf("rounds: %w", err)
+	}
+	if err := m.channels.RestoreWithheld(take); err != nil {
+		return fmt.Errorf("withheld elements: %w", err)
+	}
+	return nil
+}
+
+// restoreHolders tells the tables of objects which calls hold their objects. Snapshots store this
+// only in the holds.
+func (m *Machine) restoreHolders() error {
+	var n [lastKind + 1]int // arms by kind
+	for _, h := range m.sessions.Holds() {
+		for _, a := range h.Arms {
+			if a.On.Kind == 0 || a.On.Kind > lastKind {
+				return errors.New("a held object has an unknown kind")
+			}
+			n[a.On.Kind]++
+		}
+	}
+	for _, r := range m.objectTables() {
+		derived, ok := r.(interface {
+			Rehold(n int, holds iter.Seq2[waitqueue.ID, waitqueue.Arm]) bool
+		})
+		arms := 0
+		for kind := primitive.Lock; kind <= lastKind; kind++ {
+			if m.objects(kind) == r {
+				arms += n[kind]
+			}
+		}
+		if ok && arms > 0 && !derived.Rehold(arms, m.holdsIn(r)) {
+			return errors.New("an object has two incompatible holds")
+		}
+	}
+	return nil
+}
+
+// holdsIn yields all held arms whose objects are in a table.
+func (m *Machine) holdsIn(r objectTable) iter.Seq2[waitqueue.ID, waitqueue.Arm] {
+	return func(yield func(waitqueue.ID, waitqueue.Arm) bool) {
+		for id, h := range m.sessions.Holds() {
+			for _, a := range h.Arms {
+				if m.objects(a.On.Kind) == r && !yield(id, a) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// verifyHash compares the state hash in the snapshot with that of the machine.
+func (m *Machine) verifyHash(take func() (*wire.Decoder, error)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	var hash [8]byte
+	d.Fill(hash[:])
+	if err := d.Close(); err != nil {
+		return err
+	}
+	if got := binary.LittleEndian.Uint64(hash[:]); got != m.Hash() {
+		return fmt.Errorf("state hash is %#x, should be %#x", m.Hash(), got)
+	}
+	return nil
+}
+
+// A chunkReader reads the chunks of a snapshot, and hashes everything that it reads.
+type chunkReader struct {
+	r   *bufio.Reader
+	sum *xxhash.Digest
+	buf []byte
+	d   wire.Decoder // of buf
+}
+
+func (s *chunkReader) readFull(b []byte) error {
+	if _, err := io.ReadFull(s.r, b); err != nil {
+		return err
+	}
+	_, err := s.sum.Write(b)
+	return err
+}
+
+// chunk returns the next chunk, which is valid until the next call.
+func (s *chunkReader) chunk() (*wire.Decoder, error) {
+	head, err := s.r.Peek(binary.MaxVarintLen64)
+	size, n := binary.Uvarint(head) // head is shorter only at the end of the snapshot
+	switch {
+	case n <= 0 && err != nil:
+		return nil, err
+	case n <= 0 || size > maxChunk || n > 1 && head[n-1] == 0:
+		return nil, fmt.Errorf("invalid chunk length %x", head)
+	}
+	if err := s.readFull(head[:n]); err != nil {
+		return nil, err
+	}
+	if uint64(cap(s.buf)) < size {
+		s.buf = make([]byte, size)
+	}
+	s.buf = s.buf[:size]
+	if err := s.readFull(s.buf); err != nil {
+		return nil, err
+	}
+	s.d.Reset(s.buf)
+	return &s.d, nil
+}

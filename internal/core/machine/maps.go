@@ -1,0 +1,121 @@
+package machine
+
+import (
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/table"
+)
+
+// Entries are the entries of a map at a revision of the machine.
+type Entries struct {
+	Revision uint64
+	Pairs    []table.Pair
+}
+
+// ReadResult is the result of a Read.
+type ReadResult struct {
+	table.Result
+	Index    uint64 // of the last entry of the log
+	Revision uint64 // of the last change of the machine
+}
+
+// applyMapOp executes an op on a map. It stores the results of all ops that can change the map,
+// even if this one changed nothing, because a retry would find another map.
+func (m *Machine) applyMapOp(id waitqueue.ID, on waitqueue.Object, op *table.Op) {
+	reads := op.Verb == table.Load || op.Verb == table.Range
+	if !reads && m.tooManyCalls(id, session.MaxOpenCalls) {
+		return
+	}
+	if !reads && m.overQuota(id.Session) {
+		m.answer(id, waitqueue.Full, session.MaxDataBytes)
+		return
+	}
+	r := m.doMapOp(on, *op)
+	m.addEntryChanges(id, on, r.Changes)
+	k := session.StoredResult{Code: r.Code, Value: r.Value, Data: r.Data}
+	switch {
+	case r.Code != waitqueue.Done:
+		m.answer(id, r.Code, r.Value)
+	case reads:
+		m.answerRead(id, op.Verb, k, &Entries{Revision: m.revision, Pairs: r.Entries})
+	default:
+		m.answerAndStore(id, k)
+	}
+}
+
+// answerRead answers a Load or a Range. The result is not stored, because the client can read
+// again. For a session without a stream the value of a Load is stored; the retry of a Range gets
+// Over, so that it does not look like an empty map.
+func (m *Machine) answerRead(id waitqueue.ID, verb table.Verb, k session.StoredResult, entries *Entries) {
+	m.emit(Event{
+		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
+		Code: k.Code, Value: k.Value, Data: k.Data, Entries: entries,
+	})
+	if verb == table.Range {
+		k = session.StoredResult{Code: waitqueue.Over}
+	}
+	m.recordEnd(id, k)
+}
+
+// Read reads a map without a session.
+func (m *Machine) Read(r *Read) ReadResult {
+	out := ReadResult{Index: m.index, Revision: m.revision}
+	if r.Op.Verb != table.Load && r.Op.Verb != table.Range {
+		out.Code = waitqueue.Invalid
+		return out
+	}
+	out.Result = m.doMapOp(r.On, r.Op)
+	return out
+}
+
+// doMapOp executes an op on a map by the rules of the cluster's version.
+func (m *Machine) doMapOp(on waitqueue.Object, op table.Op) table.Result {
+	op.EmptyKey = m.version >= VersionOfEmptyKeys
+	return m.maps.Do(on, op, m.nextRevision)
+}
+
+// nextRevision returns the revision of a change that the caller records at once.
+func (m *Machine) nextRevision() uint64 {
+	m.revision++
+	return m.revision
+}
+
+// addEntryChanges records changes of a map's entries, which have their revisions already.
+func (m *Machine) addEntryChanges(id waitqueue.ID, on waitqueue.Object, changes []table.Change) {
+	metadata := m.sessions.Metadata(id.Session)
+	for i := range changes {
+		c := Change{
+			Revision: changes[i].Revision, Type: ChangeStored, On: on, ID: id, Metadata: metadata, N: 1,
+			Key: changes[i].Key, Value: changes[i].Value, Clock: m.clock,
+		}
+		if changes[i].Deleted {
+			c.Type = ChangeDeleted
+		}
+		m.changes = append(m.changes, c)
+	}
+}
+
+// deleteObject deletes an object that is not in use (rule E9). The entries of a map are deleted one
+// by one before it, so that its watches see this.
+func (m *Machine) deleteObject(id waitqueue.ID, on waitqueue.Object) {
+	if m.tooManyCalls(id, session.MaxOpenCalls) {
+		return
+	}
+	if n := m.queues.NumArmsOn(on); n > 0 {
+		m.answer(id, waitqueue.Busy, n)
+		return
+	}
+	if on.Kind == primitive.Map {
+		m.addEntryChanges(id, on, m.maps.Do(on, table.Op{Verb: table.Clear}, m.nextRevision).Changes)
+	}
+	code, value := m.objects(on.Kind).Delete(on)
+	if code != waitqueue.Done {
+		m.answer(id, code, value)
+		return
+	}
+	m.updateTimer(on)
+	m.markChanged(on)
+	m.addChange(ChangeRemoved, id, waitqueue.Arm{On: on})
+	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+}

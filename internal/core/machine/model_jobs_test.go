@@ -1,0 +1,125 @@
+package machine_test
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// This is the model of the upgrade to version 6, of the options that it adds to waits, of minimum holds
+// (rule E1), and of results that expire (rule E5).
+
+func done(value int64) modelResult { return modelResult{code: waitqueue.Done, value: value} }
+
+func invalid(limit int64) modelResult { return modelResult{code: waitqueue.Invalid, value: limit} }
+
+// answerOp answers an op, and stores the result unless it is a refusal.
+func (m *model) answerOp(s *modelSession, op *machine.Op, r modelResult) {
+	if r.code == waitqueue.Done {
+		m.storeResult(s, op.Seq, r)
+	} else {
+		m.answerResult(s, op.Seq, r)
+	}
+}
+
+func (m *model) upgrade(to uint64) {
+	from := m.version
+	if m.version = max(from, to); from >= 6 || to < 6 {
+		return
+	}
+	for _, c := range slices.SortedFunc(slices.Values(m.calls), func(a, b *modelCall) int { return a.id().Compare(b.id()) }) {
+		if c.state != held || !slices.ContainsFunc(c.arms, isSemaphore) {
+			continue
+		}
+		m.reached["slots by the upgrade"]++
+		if m.grantPermits(c); c.delayedUntil == 0 {
+			m.recordGrant(c, "")
+		}
+	}
+}
+
+// needsVersion6 reports whether an op uses anything that the protocol marks so.
+func needsVersion6(op *machine.Op) bool {
+	switch op.Type {
+	case machine.OpLimiter, machine.OpReleaseSlots, machine.OpNack, machine.OpSetPolicy, machine.OpRedrive:
+		return true
+	case machine.OpWait, machine.OpCondWait:
+		return op.Wait.Group != "" || op.Wait.MinHold != 0 || op.Wait.FailFast ||
+			slices.ContainsFunc(op.Wait.Arms, func(a waitqueue.Arm) bool { return isLimiter(a) || a.After != 0 })
+	default:
+		return op.Unused || op.Keep != 0 || op.On.Kind == primitive.Limiter
+	}
+}
+
+// admitOptions checks the group, the minimum hold and FailFast of a wait.
+func (m *model) admitOptions(w *machine.Wait) modelResult {
+	const day = 24 * 60 * minute
+	switch {
+	case len(w.Group) > 256:
+		return invalid(256)
+	case w.MinHold < 0 || w.MinHold > day:
+		return invalid(day)
+	}
+	for i, a := range w.Arms {
+		if w.Group != "" && (i > 0 || !isSemaphore(a)) || w.FailFast && (i > 0 || !isLimiter(a)) || w.MinHold > 0 && a.On.Kind != primitive.Lock {
+			m.reached["an option that does not fit the arms"]++
+			return invalid(0)
+		}
+	}
+	return modelResult{}
+}
+
+// letGo takes a hold from its client. It stays for its minimum time and, if the session has failed,
+// for its lock-delay.
+func (m *model) letGo(c *modelCall, how machine.Ending) {
+	until := c.since + c.minHold
+	if until > m.clock {
+		m.reached[fmt.Sprintf("before the minimum time, ending %d", how)]++
+		m.reachedUnary(c.s, "unary before the minimum time")
+	}
+	if how == machine.EndExpired || how == machine.EndReplaced {
+		until = max(until, m.clock+c.delay)
+	}
+	switch {
+	case c.delayedUntil != 0 && how != machine.EndRevoked:
+	case until <= m.clock || how == machine.EndRevoked || c.unused:
+		m.release(c, how)
+	default:
+		c.delayedUntil = until
+		for _, a := range c.arms {
+			m.addChange(c, a, machine.Change{Type: machine.ChangeDelayed, N: a.N, Held: m.clock - c.since, Ending: how})
+		}
+		m.reachedUnary(c.s, "unary lock-delay")
+		m.endRequestOf(c.s, c.seq, modelResult{code: waitqueue.Over})
+	}
+}
+
+func (m *model) expireResults() {
+	slices.SortFunc(m.doneOnces, func(a, b modelDone) int { return cmp.Or(cmp.Compare(a.expires, b.expires), a.on.Compare(b.on)) })
+	for ; len(m.doneOnces) > 0 && m.doneOnces[0].expires <= m.clock; m.doneOnces = m.doneOnces[1:] {
+		m.reached["a result expired"]++
+		m.addChange(&modelCall{s: &modelSession{}}, waitqueue.Arm{On: m.doneOnces[0].on}, machine.Change{Type: machine.ChangeRemoved})
+	}
+}
+
+// timeLeft returns what the retry of a request learns about the expiry of a once.
+func (m *model) timeLeft(r *modelRequest, arms []waitqueue.Arm) int64 {
+	for i, a := range arms {
+		if i == r.arm && a.On.Kind == primitive.Once && r.code == waitqueue.Done && m.version >= 6 {
+			return m.until(cmp.Or(m.result(a.On), &modelDone{expires: m.clock + 1}).expires)
+		}
+	}
+	return 0
+}
+
+// until returns how long it is until a time, or 0 if that never comes.
+func (m *model) until(at int64) int64 {
+	if at >= never {
+		return 0
+	}
+	return at - m.clock
+}

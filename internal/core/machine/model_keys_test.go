@@ -1,0 +1,364 @@
+package machine_test
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// This is the model of the keys of Redis clients (rules R2 to R10). It uses only the types of package
+// keyop, and the encoding of results.
+
+const maxKeyTTL = 366 * 24 * time.Hour
+
+// A modelKey is what a key session has besides its call.
+type modelKey struct {
+	lock, owner, value string
+	place, confirmed   bool
+}
+
+func lockOf(name string) waitqueue.Object { return waitqueue.Object{Kind: primitive.Lock, Name: name} }
+
+func (m *model) applyKeyOp(s *modelSession, seq waitqueue.Seq, op *keyop.Op) {
+	if m.version < 7 {
+		m.reached["refused before version 7"]++
+		m.answer(s, seq, waitqueue.Invalid, 0)
+		return
+	}
+	keys, status := m.lookAtKeys(op)
+	m.reached[fmt.Sprintf("key status %d", status)]++
+	changes := op.Verb != keyop.Read && slices.ContainsFunc(keys, func(k keyop.Key) bool { return k.Applied })
+	switch {
+	case status != keyop.OK:
+	case op.Verb == keyop.Undo:
+		m.undo(op.Sessions)
+	case changes:
+		for i := range keys {
+			m.changeKey(op, op.Names[i], &keys[i])
+		}
+	default:
+		m.changeNoKey(op, keys)
+	}
+	r := modelResult{code: waitqueue.Done, data: string(keyop.Result{Status: status, Keys: keys}.Append(nil))}
+	if changes {
+		r.value = int64(m.index)
+		m.storeResult(s, seq, r)
+	} else {
+		m.answerResult(s, seq, r)
+	}
+}
+
+func validKeyOp(op *keyop.Op) bool {
+	if op.Verb == keyop.Undo {
+		return len(op.Names) == 0 && len(op.Sessions) >= 1 && len(op.Sessions) <= 100
+	}
+	distinct := map[string]bool{}
+	for _, name := range op.Names {
+		if name != "" && len(name) <= 256 && utf8.ValidString(name) {
+			distinct[name] = true
+		}
+	}
+	ok := len(distinct) == len(op.Names) && len(op.Names) >= 1 && len(op.Names) <= 100 && len(op.Sessions) == 0 &&
+		(op.TTL == 0 || op.TTL >= time.Millisecond && op.TTL <= maxKeyTTL) &&
+		op.Match >= keyop.MatchNothing && op.Match <= keyop.MatchAnyOwner && op.If < 16
+	for _, s := range []string{op.Value, op.Compare, op.Owner, op.Client, op.Metadata} {
+		ok = ok && len(s) <= 4096
+	}
+	switch op.Verb {
+	case keyop.Take:
+		return ok && (op.If == 0 || op.If == keyop.IfLonger) && op.Match != keyop.MatchOwner && op.Match != keyop.MatchAnyOwner && (!op.Queue || len(op.Names) == 1)
+	case keyop.Read:
+		return ok && op.If == 0 && !op.Queue
+	case keyop.ExtendTo, keyop.ExtendBy, keyop.Free:
+		return ok && !op.Queue
+	}
+	return false
+}
+
+// lookAtKeys describes the locks of an op, and says to which of them it applies.
+func (m *model) lookAtKeys(op *keyop.Op) (keys []keyop.Key, status keyop.Status) {
+	if !validKeyOp(op) {
+		return nil, keyop.Invalid
+	}
+	applied := 0
+	for _, name := range op.Names {
+		k := m.describeKey(op, name)
+		if k.Applied, status = m.appliesTo(op, name, k); status != keyop.OK {
+			return nil, status
+		}
+		if keys = append(keys, k); k.Applied {
+			applied++
+		}
+	}
+	if applied > 0 && applied < len(keys) {
+		m.reached[fmt.Sprintf("some keys, verb %d, all %v", op.Verb, op.All)]++
+		if op.All || op.Verb == keyop.Take {
+			applied = 0
+		}
+	}
+	own := 0
+	for _, k := range keys {
+		if k.Holder == keyop.HolderKey {
+			own++
+		}
+	}
+	if op.Verb == keyop.Take && op.All && own > 0 && own < len(keys) {
+		applied = 0
+	}
+	for i := range keys {
+		k := &keys[i]
+		k.Applied = k.Applied && applied > 0
+		if c := m.firstHolder(op.Names[i]); k.Applied && c != nil {
+			k.Token = c.token
+		}
+		if applied > 0 && op.Verb != keyop.Read {
+			k.Value, k.Metadata, k.Twin = "", "", ""
+		}
+	}
+	return keys, keyop.OK
+}
+
+// firstHolder returns the hold of a lock with the lowest id, or nil.
+func (m *model) firstHolder(name string) (first *modelCall) {
+	for _, c := range m.calls {
+		holds := c.state == held && slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == lockOf(name) })
+		if holds && (first == nil || c.id().Compare(first.id()) < 0) {
+			first = c
+		}
+	}
+	return first
+}
+
+// describeKey says who has a lock.
+func (m *model) describeKey(op *keyop.Op, name string) keyop.Key {
+	c, k := m.firstHolder(name), keyop.Key{Holder: keyop.HolderOther}
+	switch q := m.queue(lockOf(name)); {
+	case c == nil && (op.Verb != keyop.Take || len(q) == 0):
+		return keyop.Key{Holder: keyop.HolderNone}
+	case c == nil:
+		m.reached["a free lock with a waiter"]++
+		c = q[0]
+	case c.delayedUntil != 0:
+		m.reached["a holder in its lock-delay"]++
+		k.Remaining = time.Duration(c.delayedUntil - m.clock)
+	case c.s.ttl != 0:
+		k.Remaining = time.Duration(c.s.renewedAt + c.s.ttl - m.clock)
+	}
+	k.Session = c.s.id
+	key := c.s.key
+	if key == nil || key.place || key.owner != op.Owner {
+		if op.Reveal {
+			k.Metadata = c.s.metadata
+		}
+		return k
+	}
+	if k.Holder = keyop.HolderKey; op.Reveal {
+		k.Value = key.value
+	}
+	if op.Verb == keyop.Take && key.value == op.Value && m.clock-c.since <= 1000*ms {
+		m.reached["a twin"]++
+		k.Twin = c.s.metadata
+	}
+	return k
+}
+
+// appliesTo says whether an op would apply to a lock if it had no others.
+func (m *model) appliesTo(op *keyop.Op, name string, k keyop.Key) (bool, keyop.Status) {
+	c := m.firstHolder(name)
+	if c == nil {
+		return op.Verb == keyop.Take && k.Holder == keyop.HolderNone, keyop.OK
+	}
+	key := c.s.key
+	if key == nil {
+		m.reached["a native holder"]++
+		return false, keyop.OK
+	}
+	own := key.owner == op.Owner
+	if key.place {
+		return op.Verb == keyop.Take && own && key.value == op.Value, keyop.OK
+	}
+	matches := map[keyop.Match]bool{
+		keyop.MatchValue: own && key.value == op.Compare, keyop.MatchPrefix: own && strings.HasPrefix(key.value, op.Compare),
+		keyop.MatchOwner: own, keyop.MatchAnyOwner: true,
+	}[op.Match]
+	switch {
+	case op.Match == keyop.MatchOwner && !own && op.Verb != keyop.Read:
+		return false, keyop.Forbidden
+	case !matches || op.Verb != keyop.Take && !m.fulfills(op, k.Remaining):
+		return false, keyop.OK
+	case c.s.revoked && op.Verb != keyop.Read && op.Verb != keyop.Free:
+		m.reached["a revoked key not extended"]++
+		return false, keyop.OK
+	case op.Verb == keyop.ExtendBy && k.Remaining != 0 && k.Remaining+op.TTL > maxKeyTTL:
+		m.reached["extended by too much"]++
+		return false, keyop.Invalid
+	}
+	m.reached[fmt.Sprintf("verb %d, match %d", op.Verb, op.Match)]++
+	return true, keyop.OK
+}
+
+// fulfills checks the conditions of an op for a key that has so much time left.
+func (m *model) fulfills(op *keyop.Op, left time.Duration) bool {
+	now, then := math.Inf(1), math.Inf(1)
+	if left != 0 {
+		now = float64(left / time.Millisecond)
+	}
+	switch {
+	case op.Verb == keyop.Free:
+		then = 0
+	case op.Verb == keyop.ExtendBy:
+		then = now + float64(op.TTL/time.Millisecond)
+	case op.TTL != 0:
+		then = float64(op.TTL / time.Millisecond)
+	}
+	all := true
+	for i, holds := range []bool{left == 0, left != 0, then > now, then < now} {
+		if op.If&(1<<i) != 0 {
+			m.reached[fmt.Sprintf("condition %d %v", 1<<i, holds)]++
+			all = all && holds
+		}
+	}
+	return all
+}
+
+func (m *model) changeKey(op *keyop.Op, name string, k *keyop.Key) {
+	if !k.Applied {
+		return
+	}
+	if k.Holder == keyop.HolderNone {
+		c := m.openKeySession(op, name, false)
+		m.grant(c, m.clock)
+		k.Created, k.Session, k.Token = true, c.s.id, c.token
+		return
+	}
+	s, ttl := m.session(k.Session), int64(op.TTL)
+	if op.Verb == keyop.Free {
+		m.endSession(s, machine.EndReleased)
+		return
+	}
+	if k.Created = s.key.place; k.Created {
+		m.reached["a place collected"]++
+	}
+	s.key.place, s.key.confirmed = false, !k.Created
+	if op.Verb == keyop.Take || op.SetValue {
+		s.key.value = op.Value
+	}
+	switch {
+	case op.Verb == keyop.Take && !k.Created && !m.fulfills(op, k.Remaining):
+		return
+	case op.Verb == keyop.Take:
+		s.metadata = op.Metadata
+	case op.Verb == keyop.ExtendBy && ttl == 0:
+		return
+	case op.Verb == keyop.ExtendBy && s.ttl == 0:
+		ttl = 0
+	case op.Verb == keyop.ExtendBy:
+		ttl += int64(k.Remaining)
+	}
+	if ttl != 0 && (s.ttl == 0 || ttl < int64(k.Remaining)) {
+		m.reached["a key shortened"]++
+	}
+	s.ttl, s.renewedAt = ttl, m.clock
+}
+
+// openKeySession returns the call of a new key session. It neither waits nor holds yet.
+func (m *model) openKeySession(op *keyop.Op, name string, place bool) *modelCall {
+	s := &modelSession{
+		id: waitqueue.SessionID(len(m.sessions) + 1), metadata: op.Metadata, renewedAt: m.clock, last: 1,
+		key: &modelKey{lock: name, owner: op.Owner, value: op.Value, place: place},
+	}
+	if !place {
+		s.ttl = int64(op.TTL)
+	}
+	m.ticket++
+	c := &modelCall{
+		s: s, seq: 1, state: closed, arms: []waitqueue.Arm{{On: lockOf(name), N: 1}}, commit: waitqueue.CommitAny,
+		ticket: m.ticket, since: m.clock,
+	}
+	m.sessions, m.calls = append(m.sessions, s), append(m.calls, c)
+	return c
+}
+
+// changeNoKey has the side effects of a Read or of a refused op.
+func (m *model) changeNoKey(op *keyop.Op, keys []keyop.Key) {
+	for i, k := range keys {
+		if k.Holder == keyop.HolderKey && (k.Applied || op.Reveal) {
+			m.session(k.Session).key.confirmed = true
+		}
+		if op.Verb == keyop.Take {
+			m.withdraw(&modelCall{arms: []waitqueue.Arm{{On: lockOf(op.Names[i])}}}, "withdrawn by a Take")
+		}
+	}
+	if !op.Queue {
+		return
+	}
+	for _, s := range m.keySessions() {
+		if *s.key == (modelKey{lock: op.Names[0], owner: op.Owner, value: op.Value, place: true}) {
+			m.reached["a place kept"]++
+			return
+		}
+	}
+	c := m.openKeySession(op, op.Names[0], true)
+	if m.tryGrant(c) {
+		m.reached["a place granted at once"]++
+		return
+	}
+	if c.state = parked; m.cycleThrough(c) > 0 {
+		m.reached["a place that would be a deadlock"]++
+		m.endSession(c.s, machine.EndReleased)
+	}
+}
+
+// keySessions returns the live key sessions.
+func (m *model) keySessions() []*modelSession {
+	return slices.DeleteFunc(slices.Clone(m.sessions), func(s *modelSession) bool { return s.key == nil || s.hasEnded })
+}
+
+// grantKey begins the time in which the client of a place must come for its lock.
+func (m *model) grantKey(s *modelSession) {
+	if s.key.place {
+		m.reached["the turn of a place"]++
+		s.ttl, s.renewedAt = 1000*ms, m.clock
+	}
+}
+
+func (m *model) undo(ids []waitqueue.SessionID) {
+	for _, id := range ids {
+		switch s := m.session(id); {
+		case s == nil || s.key == nil || s.key.place:
+			m.reached["nothing to undo"]++
+		case s.key.confirmed:
+			m.reached["too late to undo"]++
+		default:
+			m.reached["undone"]++
+			m.endSession(s, machine.EndReleased)
+		}
+	}
+}
+
+func (m *model) endPlaces(ids []waitqueue.SessionID) {
+	for _, id := range ids {
+		switch s := m.session(id); {
+		case s == nil || s.key == nil:
+		case !s.key.place:
+			m.reached["EndPlaces for a key"]++
+		default:
+			m.reached[fmt.Sprintf("a place ended, in its turn: %v", s.ttl != 0)]++
+			m.endSession(s, machine.EndExpired)
+		}
+	}
+}
+
+// forgetKey ends a key session, which leaves nothing behind.
+func (m *model) forgetKey(s *modelSession, how machine.Ending) {
+	s.hasEnded, s.isForgotten = true, true
+	m.reached[fmt.Sprintf("key ending %d, place %v", how, s.key.place)]++
+}

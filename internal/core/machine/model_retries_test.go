@@ -1,0 +1,244 @@
+package machine_test
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// This is the model of delayed elements, failed attempts and dead letters (rule E11). All elements stay
+// in the list of their channel, and have a mark if they cannot be received.
+
+func (e *modelElement) buffered() bool { return e.holder == nil && e.due == 0 && !e.aside }
+
+func (ch *modelChan) where(is func(*modelElement) bool) []*modelElement {
+	return slices.DeleteFunc(slices.Clone(ch.elements), func(e *modelElement) bool { return !is(e) })
+}
+
+// buffer returns the elements that can be received, in that order.
+func (ch *modelChan) buffer() []*modelElement {
+	all := ch.where((*modelElement).buffered)
+	slices.SortStableFunc(all, func(a, b *modelElement) int { return cmp.Compare(b.prio, a.prio) })
+	return all
+}
+
+// delayed returns the delayed elements in the order of their times.
+func (ch *modelChan) delayed() []*modelElement {
+	all := ch.where(func(e *modelElement) bool { return e.due != 0 })
+	slices.SortStableFunc(all, func(a, b *modelElement) int { return cmp.Compare(a.due, b.due) })
+	return all
+}
+
+func (ch *modelChan) aside() []*modelElement {
+	return ch.where(func(e *modelElement) bool { return e.aside })
+}
+
+func (ch *modelChan) full() bool { return int64(len(ch.elements)) >= ch.capacity }
+
+// drained reports whether no element is left for receivers.
+func (ch *modelChan) drained() bool { return len(ch.aside()) == len(ch.elements) }
+
+// takes reports whether a channel can be the dead-letter channel of another one.
+func (ch *modelChan) takes(of *modelChan) bool {
+	return !ch.closed && ch.capacity > 0 && ch.codec == of.codec
+}
+
+// move moves an element to the end of a channel, which may be the same one.
+func (ch *modelChan) move(e *modelElement, to *modelChan) {
+	ch.elements = ch.where(func(o *modelElement) bool { return o != e })
+	to.elements = append(to.elements, e)
+}
+
+// revive is move for a dead letter that becomes a new element.
+func (ch *modelChan) revive(e *modelElement, to *modelChan) {
+	*e = modelElement{prio: e.prio, value: e.value}
+	ch.move(e, to)
+}
+
+func (m *model) endDelays() {
+	for _, ch := range m.allChannels {
+		for _, e := range ch.delayed() {
+			if e.due <= m.clock {
+				e.due = 0
+				ch.move(e, ch)
+				m.reached[fmt.Sprintf("a delay ended, closed %v", ch.closed)]++
+			}
+		}
+	}
+}
+
+// returnElement returns or removes an element when its hold ends.
+func (m *model) returnElement(c *modelCall, why machine.Ending) {
+	ch, i := m.elementOf(c)
+	if ch == nil {
+		return
+	}
+	e, p := ch.elements[i], ch.policy
+	switch e.holder = nil; {
+	case why == machine.EndAcked:
+		ch.elements = slices.Delete(ch.elements, i, i+1)
+		return
+	case c.unused && p != waitqueue.RetryPolicy{}:
+		m.reached["returned unused"]++
+		e.attempts--
+	case c.permanent || p.MaxAttempts != 0 && e.attempts >= p.MaxAttempts:
+		m.reached[fmt.Sprintf("given up, ending %d", why)]++
+		e.dead = &waitqueue.DeadLetter{Channel: ch.on.Name, Attempts: e.attempts, Reason: cmp.Or(c.reason, reasonOf(why))}
+		e.attempts, e.aside = 0, true
+		ch.move(e, ch)
+	case p.Backoff != 0:
+		m.reached[fmt.Sprintf("backoff after attempt %d", e.attempts)]++
+		e.due = m.clock + min(p.Backoff<<min(e.attempts-1, 32), cmp.Or(p.MaxBackoff, year))
+		ch.move(e, ch)
+	case e.attempts > 1 && m.version >= 4:
+		m.reached["returned behind the others"]++
+		ch.move(e, ch)
+		for _, other := range ch.buffer() {
+			if other.prio < e.prio {
+				e.prio = other.prio
+				m.reached["returned behind an element of lower priority"]++
+			}
+		}
+	}
+	m.reached[fmt.Sprintf("returned, ending %d", why)]++
+	m.reachedUnary(c.s, "unary returned")
+}
+
+func reasonOf(why machine.Ending) string {
+	return cmp.Or(map[machine.Ending]string{
+		machine.EndReleased: "the receiver gave it back",
+		machine.EndLeft:     "the receiver closed its session",
+		machine.EndRevoked:  "the session of the receiver was revoked",
+	}[why], "the receiver died or lost its session")
+}
+
+func (m *model) nack(s *modelSession, op *machine.Op) modelResult {
+	c := m.call(s, op.Target)
+	if c == nil || c.state != held {
+		return modelResult{code: waitqueue.NotFound}
+	}
+	ch, i := m.elementOf(c)
+	switch {
+	case ch == nil:
+		return invalid(0)
+	case len(op.Value) > 1024:
+		return invalid(1024)
+	case op.Permanent && ch.policy.DeadLetter == "":
+		m.reached["permanent without a dead-letter channel"]++
+		return invalid(0)
+	}
+	e := ch.elements[i]
+	c.reason, c.permanent = op.Value, op.Permanent
+	m.release(c, machine.EndReleased)
+	m.reached[fmt.Sprintf("nack, permanent %v, dead %v", op.Permanent, e.aside)]++
+	m.reachedUnary(s, "unary nack")
+	return done(1 + boolValue(e.aside))
+}
+
+// openDeadLetter returns the channel of a name. If there is none, it creates one for the dead letters
+// of another channel.
+func (m *model) openDeadLetter(name string, of *modelChan) *modelChan {
+	if m.findChannel(chanOf(name)) == nil {
+		m.createChannel(&modelChan{on: chanOf(name), capacity: 65536, codec: of.codec, resized: true})
+	}
+	return m.findChannel(chanOf(name))
+}
+
+func (m *model) setPolicy(op *machine.Op) modelResult {
+	p := *op.Policy
+	switch {
+	case p.Backoff < 0:
+		return invalid(year)
+	case p.DeadLetter == op.On.Name, p.MaxAttempts > 0 && p.DeadLetter == "", cmp.Or(p.MaxBackoff, year) < p.Backoff:
+		return invalid(0)
+	}
+	a := ackArm(op.On.Name, op.N)
+	a.Codec = op.Codec
+	if code, value := m.admitChan(waitqueue.CommitAny, a); code != 0 {
+		return modelResult{code: code, value: value}
+	}
+	ch := m.findChannel(op.On)
+	switch {
+	case ch == nil:
+		return modelResult{code: waitqueue.NotFound}
+	case p.DeadLetter == "":
+		for _, e := range ch.aside() {
+			m.reached["revived by a policy"]++
+			ch.revive(e, ch)
+		}
+	case m.openDeadLetter(p.DeadLetter, ch).takes(ch):
+		m.findChannel(chanOf(p.DeadLetter)).resized = true
+	default:
+		m.reached["an unfit dead-letter channel"]++
+		return modelResult{code: waitqueue.Mismatch, value: -3}
+	}
+	ch.policy = p
+	return done(0)
+}
+
+// moveDeadLetters moves all elements that wait aside and can move, and reports whether there were any.
+func (m *model) moveDeadLetters() bool {
+	targets := map[*modelChan]bool{}
+	for _, ch := range slices.SortedFunc(slices.Values(m.allChannels), func(a, b *modelChan) int { return a.on.Compare(b.on) }) {
+		for _, e := range ch.aside() {
+			if m.findChannel(chanOf(ch.policy.DeadLetter)) == nil {
+				m.reached["a dead-letter channel created again"]++
+			}
+			switch dead := m.openDeadLetter(ch.policy.DeadLetter, ch); {
+			case !dead.takes(ch):
+				m.reached[fmt.Sprintf("aside for an unfit channel, closed %v", dead.closed)]++
+			case dead.full():
+				dead.resized = true
+				m.reached["aside for a full channel"]++
+			default:
+				e.aside, dead.resized, targets[dead] = false, true, true
+				ch.move(e, dead)
+			}
+		}
+	}
+	m.undecided = m.undecided || len(targets) > 1 // no rule says which of them gets its elements first
+	return len(targets) > 0
+}
+
+func (m *model) redrive(op *machine.Op) modelResult {
+	ch, from := m.findChannel(op.On), cmp.Or(m.findChannel(chanOf(op.Value)), &modelChan{})
+	switch {
+	case op.N < 1 || op.Value == op.On.Name:
+		return invalid(4096)
+	case ch == nil:
+		return modelResult{code: waitqueue.NotFound}
+	case ch.closed:
+		return modelResult{code: waitqueue.Closed}
+	case len(from.buffer()) > 0 && from.codec != ch.codec:
+		return modelResult{code: waitqueue.Mismatch, value: -2}
+	}
+	letters := slices.DeleteFunc(from.buffer(), func(e *modelElement) bool { return e.dead == nil || e.dead.Channel != ch.on.Name })
+	moved := int64(0)
+	for ; moved < op.N && int(moved) < len(letters) && !ch.full(); moved++ {
+		m.reached["redriven"]++
+		from.revive(letters[moved], ch)
+	}
+	for ; moved < op.N && len(ch.aside()) > 0; moved++ {
+		m.reached["redriven from aside"]++
+		ch.revive(ch.aside()[0], ch)
+	}
+	if moved == 0 && len(letters) > 0 {
+		m.reached["no room for a redrive"]++
+		return modelResult{code: waitqueue.Busy}
+	}
+	return done(moved)
+}
+
+// deadLetters returns the dead letters among the next ten elements of a channel.
+func (m *model) deadLetters(on waitqueue.Object) (letters []waitqueue.DeadLetter) {
+	for i, e := range cmp.Or(m.findChannel(on), &modelChan{}).buffer() {
+		if i < 10 && e.dead != nil {
+			m.reached["described a dead letter"]++
+			letters = append(letters, *e.dead)
+		}
+	}
+	return letters
+}

@@ -1,0 +1,329 @@
+package machine
+
+import (
+	"iter"
+
+	"coordd.dev/channel"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// applyFrame executes the calls that a session's stream has sent. After each call it grants what
+// the call has freed. If a call is out of order, it cuts the stream there (rule B2).
+func (m *Machine) applyFrame(f *Frame) {
+	if refusal := m.checkFrame(f); refusal != 0 {
+		m.cutStream(f, refusal)
+		return
+	}
+	for _, r := range f.Acked {
+		m.sessions.Ack(f.Session, r.First, r.Last)
+	}
+	for i := range f.Ops {
+		op := &f.Ops[i]
+		st, live := m.sessions.Live(f.Session)
+		switch {
+		case !live: // an op before this one closed the session
+			m.cutStream(f, RefusedOver)
+			return
+		case op.Seq > st.LastSeq+1:
+			m.cutStream(f, RefusedGap)
+			return
+		case op.Seq <= st.LastSeq:
+			m.answerRetry(waitqueue.ID{Session: f.Session, Seq: op.Seq})
+		default:
+			id := waitqueue.ID{Session: f.Session, Seq: op.Seq}
+			m.sessions.UseSeq(id)
+			if m.isAboutTakenHold(f.Session, op) {
+				m.answer(id, waitqueue.Over, 0)
+				continue
+			}
+			m.execute(id, op)
+			m.serveRunnable()
+		}
+	}
+}
+
+// checkFrame returns why a frame is refused, or 0 if it is accepted.
+func (m *Machine) checkFrame(f *Frame) Refusal {
+	st, live := m.sessions.Live(f.Session)
+	switch {
+	case !live && st.Revoked:
+		return RefusedRevoked
+	case !live:
+		return RefusedOver
+	case st.Epoch != f.Epoch || f.Epoch == 0: // 0 is the epoch of a session without a stream
+		return RefusedOldEpoch
+	}
+	return 0
+}
+
+// cutStream ends the stream that has sent a frame.
+func (m *Machine) cutStream(f *Frame, r Refusal) {
+	m.emit(Event{Type: EventCut, Session: f.Session, Epoch: f.Epoch, Refusal: r})
+}
+
+// execute executes one op. The seq of the call is already marked as used.
+func (m *Machine) execute(id waitqueue.ID, op *Op) {
+	m.opCount++
+	if op.Version() > m.version {
+		m.answer(id, waitqueue.Invalid, 0)
+		return
+	}
+	switch op.Type {
+	case OpWait:
+		m.wait(id, &op.Wait)
+	case OpEnd:
+		m.endCall(id, op.Target, op.Unused)
+	case OpRelease:
+		m.releasePart(id, op.Target, op.N, nil)
+	case OpReleaseSlots:
+		m.releasePart(id, op.Target, int64(len(op.Slots)), op.Slots)
+	case OpResize:
+		m.resize(id, op.On, op.N)
+	case OpDescribe:
+		m.answerDescribe(id, op.On)
+	case OpNoop:
+		m.answer(id, waitqueue.Done, 0)
+	case OpLeave:
+		m.answer(id, waitqueue.Done, 0)
+		m.endSession(id.Session, EndLeft)
+	case OpProclaim:
+		m.proclaim(id, op.Target, op.Value)
+	case OpTransfer:
+		m.transfer(id, op.Target, op.NewLeader)
+	case OpAdd:
+		m.addToWaitGroup(id, op.On, op.N)
+	case OpComplete:
+		m.completeOnce(id, op.Target, op.Value, op.N, op.Keep)
+	case OpAck:
+		m.ack(id, op.Target)
+	case OpNack:
+		m.nack(id, op.Target, attempt{reason: op.Value, permanent: op.Permanent})
+	case OpSetPolicy:
+		m.setPolicy(id, op)
+	case OpRedrive:
+		m.redrive(id, op.On, channel.Named(op.Value), op.N)
+	case OpLimiter:
+		m.applyLimiterOp(id, op.On, op.LimiterOp)
+	case OpClose:
+		m.closeChannel(id, op.On, op.N, op.Codec)
+	case OpCondWait:
+		m.condWait(id, op.Target, &op.Wait)
+	case OpSignal:
+		m.signal(id, op.On, op.N)
+	case OpMap:
+		m.applyMapOp(id, op.On, op.MapOp)
+	case OpKey:
+		m.applyKeyOp(id, op.KeyOp)
+	case OpDelete:
+		m.deleteObject(id, op.On)
+	case OpRefuse:
+		if op.N != 0 {
+			m.answer(id, waitqueue.Limit, op.N)
+		} else {
+			m.answer(id, waitqueue.Forbidden, 0)
+		}
+	default:
+		m.answer(id, waitqueue.Invalid, 0)
+	}
+}
+
+// answerRetry answers a call that was executed before, with what it has become (rule B2).
+func (m *Machine) answerRetry(id waitqueue.ID) {
+	if _, waits := m.queues.Get(id); waits {
+		return // the answer to the first try comes later
+	}
+	if h, ok := m.activeHold(id); ok {
+		m.emitHold(id, h)
+		return
+	}
+	if k, ok := m.sessions.Result(id); ok {
+		m.answerResult(id, k)
+		return
+	}
+	m.answer(id, waitqueue.Over, 0)
+}
+
+// endCall cancels a wait or releases a hold (rule B4). A stored result stays until it is
+// acknowledged. If the call got anything, the client was told so before.
+func (m *Machine) endCall(id waitqueue.ID, to waitqueue.Seq, unused bool) {
+	if to == 0 || to >= id.Seq {
+		m.answer(id, waitqueue.Invalid, 0)
+		return
+	}
+	target := waitqueue.ID{Session: id.Session, Seq: to}
+	if !m.cancelWait(target) {
+		m.giveUp(target, unused)
+	}
+	m.answer(id, waitqueue.Done, 0)
+}
+
+// tooManyCalls refuses a call if its session has reached a limit of open calls, and reports whether
+// it did.
+func (m *Machine) tooManyCalls(id waitqueue.ID, limit int32) bool {
+	if st, _ := m.sessions.State(id.Session); st.OpenCalls >= limit {
+		m.answer(id, waitqueue.Full, int64(limit))
+		return true
+	}
+	return false
+}
+
+// answerAndStore answers a call and stores the answer until the client acknowledges it. For
+// sessions without a stream, recordEnd stores it.
+func (m *Machine) answerAndStore(id waitqueue.ID, k session.StoredResult) {
+	if !m.sessions.Unary(id.Session) {
+		m.sessions.StoreResult(id, k)
+	}
+	m.answerResult(id, k)
+}
+
+// answer answers a call with a code and a value.
+func (m *Machine) answer(id waitqueue.ID, code waitqueue.Code, value int64) {
+	m.answerResult(id, session.StoredResult{Code: code, Value: value})
+}
+
+// answerResult answers a call. Unless the code is Recalled, which is about a hold that stays, the
+// call has ended.
+func (m *Machine) answerResult(id waitqueue.ID, k session.StoredResult) {
+	m.emit(Event{
+		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
+		Code: k.Code, Value: k.Value, Arm: int(k.ArmIndex), Data: k.Data,
+	})
+	if k.Code != waitqueue.Recalled {
+		m.recordEnd(id, k)
+	}
+}
+
+// recordEnd stores how a call of a session without a stream has ended, for its retries.
+func (m *Machine) recordEnd(id waitqueue.ID, k session.StoredResult) {
+	if !m.sessions.Unary(id.Session) {
+		return
+	}
+	if _, live := m.sessions.Live(id.Session); live {
+		m.sessions.EndRequest(id, k)
+	}
+}
+
+// emit adds an event to the result of Apply.
+func (m *Machine) emit(e Event) { m.events = append(m.events, e) }
+
+// An objectTable has the objects of one or several kinds and knows their rules. It does not see
+// queues or sessions. Packages lock, election, latch, table, channel and limiter implement it.
+type objectTable interface {
+	// Admit checks whether a call may ask for an arm. It returns 0, or why not, together with the
+	// limit that the arm breaks or the stored value that it contradicts. The first admitted arm of
+	// an object stores its limit or capacity.
+	Admit(a waitqueue.Arm) (waitqueue.Code, int64)
+
+	// Ready says whether an arm can proceed if no other waiter is ahead of it.
+	Ready(a waitqueue.Arm) waitqueue.Readiness
+
+	// Commit gives a call what a ready arm asks for. peer is the arm on the opposite side of a
+	// rendezvous, otherwise nil. At a rendezvous both arms are committed, one after the other.
+	Commit(id waitqueue.ID, a waitqueue.Arm, prio int32, peer *waitqueue.Arm) waitqueue.Result
+
+	// Held returns the result that Commit returned for a hold.
+	Held(id waitqueue.ID, a waitqueue.Arm) waitqueue.Result
+
+	// Release takes n permits of an arm back from its holder. n is 1 for all kinds except
+	// semaphores.
+	Release(id waitqueue.ID, a waitqueue.Arm, n int64)
+
+	// Exclusive reports whether a hold of the arm excludes all other holds, so that it gets a
+	// token.
+	Exclusive(a waitqueue.Arm) bool
+
+	// Tidy removes an object for which no call waits, unless something of it must stay.
+	Tidy(on waitqueue.Object)
+
+	// Delete deletes an object for which no call waits. It returns Busy while the object is in use.
+	Delete(on waitqueue.Object) (waitqueue.Code, int64)
+
+	// First returns the first object, from the given one on.
+	First(from waitqueue.Object) (waitqueue.Object, bool)
+
+	// Objects yields the objects of the kind of from in order, from that one on. The table must not
+	// change meanwhile.
+	Objects(from waitqueue.Object) iter.Seq[waitqueue.Object]
+
+	// Holders yields the calls that hold an object, ordered by ID.
+	Holders(on waitqueue.Object) iter.Seq[waitqueue.ID]
+
+	// Traits returns the properties of an object. ok is false if nothing is stored for it.
+	Traits(on waitqueue.Object) (t waitqueue.Traits, ok bool)
+}
+
+// objects returns the table that has the objects of a kind.
+func (m *Machine) objects(k primitive.Kind) objectTable {
+	switch k {
+	case primitive.Lock, primitive.Semaphore, primitive.Cond:
+		return &m.locks
+	case primitive.Election:
+		return &m.elections
+	case primitive.WaitGroup:
+		return &m.waitGroups
+	case primitive.Once:
+		return &m.onces
+	case primitive.Map:
+		return &m.maps
+	case primitive.Channel:
+		return &m.channels
+	case primitive.Limiter:
+		return &m.limiters
+	default:
+		return unknownKind{}
+	}
+}
+
+// lastKind is the last of the kinds of objects.
+const lastKind = primitive.Kind(primitive.NumKinds)
+
+// objectTables returns all tables, each one once.
+func (m *Machine) objectTables() []objectTable {
+	return []objectTable{&m.locks, &m.elections, &m.waitGroups, &m.onces, &m.maps, &m.channels, &m.limiters}
+}
+
+// unknownKind stands for the objects of kinds that this version does not know. It admits no arm.
+type unknownKind struct{}
+
+func (unknownKind) Admit(waitqueue.Arm) (waitqueue.Code, int64) { return waitqueue.Invalid, 0 }
+
+func (unknownKind) Ready(waitqueue.Arm) waitqueue.Readiness { return waitqueue.Blocked }
+
+func (unknownKind) Commit(waitqueue.ID, waitqueue.Arm, int32, *waitqueue.Arm) waitqueue.Result {
+	panic("machine: unknown kind")
+}
+
+func (unknownKind) Held(waitqueue.ID, waitqueue.Arm) waitqueue.Result { panic("machine: unknown kind") }
+
+func (unknownKind) Release(waitqueue.ID, waitqueue.Arm, int64) { panic("machine: unknown kind") }
+
+func (unknownKind) Exclusive(waitqueue.Arm) bool { return false }
+
+func (unknownKind) Tidy(waitqueue.Object) {}
+
+func (unknownKind) Delete(waitqueue.Object) (waitqueue.Code, int64) { return waitqueue.Invalid, 0 }
+
+func (unknownKind) First(waitqueue.Object) (waitqueue.Object, bool) { return waitqueue.Object{}, false }
+
+func (unknownKind) Objects(waitqueue.Object) iter.Seq[waitqueue.Object] {
+	return func(func(waitqueue.Object) bool) {}
+}
+
+func (unknownKind) Holders(waitqueue.Object) iter.Seq[waitqueue.ID] {
+	return func(func(waitqueue.ID) bool) {}
+}
+
+func (unknownKind) Traits(waitqueue.Object) (waitqueue.Traits, bool) {
+	return waitqueue.Traits{}, false
+}
+
+// isExclusive reports whether a hold of the arm excludes all other holds, so that it gets a token.
+func (m *Machine) isExclusive(a waitqueue.Arm) bool { return m.objects(a.On.Kind).Exclusive(a) }
+
+// AllowedInLockAll reports whether a LockAll may have arms of a kind. Only kinds that are held and have no
+// rendezvous are allowed (rule D4).
+func AllowedInLockAll(k primitive.Kind) bool {
+	return k == primitive.Lock || k == primitive.Semaphore || k == primitive.Election
+}

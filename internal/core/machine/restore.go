@@ -1,0 +1,367 @@
+package machine
+
+import (
+	"cmp"
+	"io"
+	"slices"
+
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
+	"github.com/cespare/xxhash/v2"
+)
+
+// Limits of a restore. They are constants of this version of the machine (rule H1).
+const (
+	// MaxSnapshotBytes limits the size of the snapshot that a restore brings, in bytes.
+	MaxSnapshotBytes = int64(1) << 30
+
+	// MaxPieceBytes limits the size of one piece of the snapshot, in bytes.
+	MaxPieceBytes = 256 << 10
+
+	// MaxSources limits how many clusters a machine remembers as the sources of its state.
+	MaxSources = 16
+
+	// floorShift is log2 of the number of tokens that a token floor reserves for each millisecond
+	// (rule C1).
+	floorShift = 20
+
+	// numberShift is log2 of the number of session ids, and of revisions, that a restore reserves
+	// for each millisecond. After a restore they continue from its wall clock, so that two clusters
+	// restored from one backup have none in common. No cluster uses that many, and 53 bits suffice
+	// until 2039.
+	numberShift = 12
+
+	// restoredGap is by how much a restore raises session ids and revisions at least, whatever its
+	// wall clock says, so that none is repeated that was used after the backup was taken.
+	restoredGap = 1 << 32
+)
+
+// RestoreBegin begins a restore. The pieces of a machine's snapshot follow, and RestoreFinish
+// replaces the state by them (rule C1). A new restore supersedes the one before. The machine
+// forgets a restore when it is aborted, when it fails, and when a session opens, because the
+// cluster is in use then.
+type RestoreBegin struct{ ID string } // 1 to session.MaxRequestID bytes
+
+// RestorePiece adds one piece of a snapshot. A piece that is there already is ignored.
+type RestorePiece struct {
+	ID   string
+	N    uint64 // number of the piece, from 0
+	Data string // 1 to MaxPieceBytes bytes
+}
+
+// RestoreFinish replaces the state by the snapshot, if the cluster is empty.
+type RestoreFinish struct {
+	ID      string
+	Size    int64  // bytes of all pieces
+	Sum     uint64 // xxHash64 of all pieces
+	Now     int64  // the proposer's wall clock in unix milliseconds; determines the token floor
+	TakenAt int64  // the wall clock when the backup was taken, in unix milliseconds
+}
+
+// RestoreAbort makes the machine forget a restore.
+type RestoreAbort struct{ ID string }
+
+// SkipRestoreWait lets sessions open at once after a restore. It is for operators who know that the
+// old cluster and its clients no longer run. Its result is a Restored whose Wait is the skipped
+// time.
+type SkipRestoreWait struct{}
+
+func (*RestoreBegin) command() {}
+
+func (*RestorePiece) command() {}
+
+func (*RestoreFinish) command() {}
+
+func (*RestoreAbort) command() {}
+
+func (*SkipRestoreWait) command() {}
+
+// A RestoreCode says how a command of a restore ended.
+type RestoreCode uint8
+
+const (
+	RestoreDone        RestoreCode = iota + 1
+	RestoreInvalid                 // an argument breaks a limit
+	RestoreUnready                 // there was no Bootstrap yet
+	RestoreInUse                   // the cluster is not empty
+	RestoreSuperseded              // another restore has begun, or a session has opened
+	RestoreIncomplete              // a piece is missing
+	RestoreTooLarge                // the snapshot exceeds MaxSnapshotBytes
+	RestoreClockBehind             // the wall clock is before the time of the backup
+	RestoreDamaged                 // the pieces are not a valid snapshot
+)
+
+// RestoreResult is the result of every command of a restore.
+type RestoreResult struct {
+	Code     RestoreCode
+	Reason   string           // for RestoreDamaged
+	On       waitqueue.Object // for RestoreInUse: an existing object; zero if there are only sessions
+	Sessions int64            // for RestoreInUse: live sessions; for RestoreFinish: sessions that it ended
+
+	// For a successful RestoreFinish.
+	From     string          // id of the cluster in the backup
+	Token    waitqueue.Token // tokens continue above it
+	OpensIn  int64           // nanoseconds until sessions can open
+	Revision uint64          // revisions continue above it
+	Replaced bool            // the state was replaced
+}
+
+// A stagedSnapshot has the pieces of a restore. It is part of the replicated state, so that each
+// node has all pieces when RestoreFinish comes, even if the leader has changed.
+type stagedSnapshot struct {
+	id     string // "" if there is no restore
+	size   int64  // bytes of all pieces
+	pieces cow.Table[pieceNumber, piece]
+}
+
+type pieceNumber uint64
+
+func (a pieceNumber) Compare(b pieceNumber) int { return cmp.Compare(a, b) }
+
+func (a pieceNumber) Append(b []byte) []byte { return wire.AppendUint(b, a) }
+
+type piece string
+
+// Append appends the encoding of the piece.
+func (p piece) Append(b []byte) []byte { return wire.AppendString(b, p) }
+
+func newStagedSnapshot(id string) stagedSnapshot {
+	return stagedSnapshot{id: id, pieces: cow.NewTable[pieceNumber, piece]()}
+}
+
+// next returns the number of the next missing piece.
+func (s *stagedSnapshot) next() pieceNumber { return pieceNumber(s.pieces.Len()) } //nolint:gosec // a length
+
+func (s *stagedSnapshot) copy() stagedSnapshot {
+	c := *s
+	c.pieces = s.pieces.Copy()
+	return c
+}
+
+// hash returns the hash of all pieces together.
+func (s *stagedSnapshot) hash() uint64 {
+	sum := xxhash.New()
+	for _, p := range s.pieces.All() {
+		_, _ = sum.WriteString(string(p)) // never fails
+	}
+	return sum.Sum64()
+}
+
+// A pieceReader reads the pieces as one stream.
+type pieceReader struct {
+	stage *stagedSnapshot
+	next  pieceNumber
+	rest  piece
+}
+
+func (r *pieceReader) Read(b []byte) (int, error) {
+	for r.rest == "" {
+		p, ok := r.stage.pieces.Get(r.next)
+		if !ok {
+			return 0, io.EOF
+		}
+		r.rest = p
+		r.next++
+	}
+	n := copy(b, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}
+
+func (m *Machine) beginRestore(c *RestoreBegin) RestoreResult {
+	if c.ID == "" || len(c.ID) > session.MaxRequestID {
+		return RestoreResult{Code: RestoreInvalid}
+	}
+	if r := m.checkEmpty(); r.Code != RestoreDone {
+		return r
+	}
+	m.staged = newStagedSnapshot(c.ID)
+	return RestoreResult{Code: RestoreDone}
+}
+
+// checkEmpty checks that the cluster is empty, because a restore would take away what its clients
+// have.
+func (m *Machine) checkEmpty() RestoreResult {
+	if m.cluster == "" {
+		return RestoreResult{Code: RestoreUnready}
+	}
+	live, _ := m.sessions.Len()
+	if on, any := m.firstObject(waitqueue.Object{}); any || live > 0 {
+		return RestoreResult{Code: RestoreInUse, On: on, Sessions: live}
+	}
+	return RestoreResult{Code: RestoreDone}
+}
+
+func (m *Machine) stagePiece(c *RestorePiece) RestoreResult {
+	switch {
+	case c.ID == "" || c.ID != m.staged.id:
+		return RestoreResult{Code: RestoreSuperseded}
+	case c.Data == "" || len(c.Data) > MaxPieceBytes:
+		return RestoreResult{Code: RestoreInvalid}
+	case c.N < uint64(m.staged.next()):
+		return RestoreResult{Code: RestoreDone}
+	case c.N > uint64(m.staged.next()):
+		return RestoreResult{Code: RestoreIncomplete}
+	case m.staged.size+int64(len(c.Data)) > MaxSnapshotBytes:
+		return RestoreResult{Code: RestoreTooLarge}
+	}
+	m.staged.pieces.Put(m.staged.next(), piece(c.Data))
+	m.staged.size += int64(len(c.Data))
+	return RestoreResult{Code: RestoreDone}
+}
+
+func (m *Machine) abortRestore(c *RestoreAbort) RestoreResult {
+	if c.ID == "" || c.ID != m.staged.id {
+		return RestoreResult{Code: RestoreSuperseded}
+	}
+	m.staged = newStagedSnapshot("")
+	return RestoreResult{Code: RestoreDone}
+}
+
+// finishRestore replaces the state by the staged snapshot. The staged pieces are gone afterwards,
+// even if it fails.
+func (m *Machine) finishRestore(c *RestoreFinish) RestoreResult {
+	if c.ID == "" || c.ID != m.staged.id {
+		return RestoreResult{Code: RestoreSuperseded}
+	}
+	staged := m.staged
+	m.staged = newStagedSnapshot("")
+	switch r := m.checkEmpty(); {
+	case r.Code != RestoreDone:
+		return r
+	case c.Now <= 0 || c.Now > int64(MaxTokenFloor>>floorShift):
+		return RestoreResult{Code: RestoreInvalid}
+	case c.Now < c.TakenAt:
+		return RestoreResult{Code: RestoreClockBehind}
+	case c.Size != staged.size || c.Sum != staged.hash():
+		return RestoreResult{Code: RestoreIncomplete}
+	}
+	from, err := Restore(&pieceReader{stage: &staged})
+	if err != nil {
+		return RestoreResult{Code: RestoreDamaged, Reason: err.Error()}
+	}
+	if from.cluster == "" {
+		return RestoreResult{Code: RestoreDamaged, Reason: "it was taken before the cluster had an id"}
+	}
+	if from.version > m.version { // nodes of this version could not read it either
+		return RestoreResult{Code: RestoreDamaged, Reason: "its version is newer than the one that this cluster uses"}
+	}
+	out := RestoreResult{Code: RestoreDone, From: from.cluster, OpensIn: from.LongestHold(), Replaced: true}
+	keys := from.savedKeys()
+	out.Sessions = from.endAllSessions()
+	m.takeOver(from, uint64(c.Now), out.OpensIn)
+	m.restoreKeys(keys)
+	out.Token, out.Revision = m.lastToken, m.revision
+	return out
+}
+
+// LongestHold returns for how many nanoseconds from now a client may still rely on a hold: the longest
+// TTL with the lock-delay that follows it, or what remains of a lock-delay, of a minimum hold or of the
+// wait after a restore. Keys do not count, because a restore brings them back (rule R17).
+func (m *Machine) LongestHold() int64 {
+	longest := max(0, int64(m.opensAt-m.clock))
+	delays := map[waitqueue.SessionID]int64{}
+	for id, h := range m.sessions.Holds() {
+		longest = max(longest, int64(h.Since-m.clock)+h.Options.Get().MinHold)
+		if h.DelayedUntil != 0 {
+			longest = max(longest, int64(h.DelayedUntil-m.clock))
+		} else if delay := h.Options.Get().Delay; delay > delays[id.Session] {
+			delays[id.Session] = delay
+		}
+	}
+	for s, st := range m.sessions.Sessions() {
+		if l, ok := m.sessions.Lease(s); ok && !st.Ended && l.Key == nil {
+			longest = max(longest, l.TTL+delays[s])
+		}
+	}
+	return longest
+}
+
+// endAllSessions ends and forgets all sessions of a backup, as if their leases had run out, and
+// returns how many were live, without key sessions. Nothing is granted, because all waiters end with their sessions.
+// Lock-delays end at once: no session opens until they would be over.
+func (m *Machine) endAllSessions() (ended int64) {
+	var all []waitqueue.SessionID
+	for s := range m.sessions.Sessions() {
+		all = append(all, s)
+	}
+	ended, _ = m.sessions.Len()
+	for _, s := range all {
+		if _, live := m.sessions.Live(s); live {
+			m.endSession(s, EndExpired)
+		}
+		for _, id := range unlisted(m.sessions.HoldsOf(s), nil) {
+			m.release(id, EndDelayOver)
+		}
+		m.sessions.Forget(s)
+		m.events, m.changes = m.events[:0], m.changes[:0] // no client of this cluster knows these sessions
+	}
+	m.serveRunnable() // there are no waiters left; this removes unnecessary objects
+	return ended
+}
+
+// takeOver takes the objects of a backup whose sessions have ended. The cluster keeps its id, clock
+// and index, and its own ended sessions, whose clients may still ask for results. All counters
+// continue above those of both. now is the wall clock in unix milliseconds.
+func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
+	numbers := now << numberShift
+	if m.version < versionOfNumbers {
+		numbers = 0
+	}
+	m.sessions.SkipTo(max(from.sessions.LastID()+restoredGap, waitqueue.SessionID(numbers)))
+	m.locks, m.elections, m.waitGroups, m.onces = from.locks, from.elections, from.waitGroups, from.onces
+	m.maps, m.channels, m.limiters = from.maps, from.channels, from.limiters
+	m.onces.Rebase(from.clock, m.clock)
+	m.channels.Rebase(from.clock, m.clock)
+	m.limiters.Rebase(from.clock, m.clock)
+	m.shareClock()
+	m.timers = m.computeTimers()
+
+	m.tokenFloor = max(m.tokenFloor, waitqueue.Token(now<<floorShift))
+	m.lastToken = max(m.lastToken, from.lastToken, m.tokenFloor)
+	m.opCount = max(m.opCount, from.opCount)
+	m.revision = max(m.revision, from.revision+restoredGap, numbers)
+	m.addSources(from)
+	m.beginRestoreWait(wait)
+	m.changes = m.changes[:0] // they are about objects of the old state
+}
+
+// addSources records that the state comes from another cluster.
+func (m *Machine) addSources(from *Machine) {
+	if m.version < versionOfSources {
+		return
+	}
+	sources := []string{from.cluster}
+	for _, id := range slices.Concat(from.sources, m.sources) {
+		if id != m.cluster && !slices.Contains(sources, id) {
+			sources = append(sources, id)
+		}
+	}
+	m.sources = sources[:min(len(sources), MaxSources)]
+}
+
+// beginRestoreWait keeps sessions from opening for the given number of nanoseconds. From version 4
+// on, a second restore does not shorten the wait of the first one.
+func (m *Machine) beginRestoreWait(wait int64) {
+	if wait <= 0 {
+		return
+	}
+	until := m.clock + waitqueue.Clock(wait)
+	if m.version >= versionOfSources {
+		until = max(until, m.opensAt)
+	}
+	m.opensAt = until
+}
+
+// skipRestoreWait ends the wait after a restore. It does not affect the staged pieces of another
+// restore.
+func (m *Machine) skipRestoreWait() RestoreResult {
+	if m.cluster == "" {
+		return RestoreResult{Code: RestoreUnready}
+	}
+	_, left := m.checkOpensAt()
+	m.opensAt = 0
+	return RestoreResult{Code: RestoreDone, OpensIn: left}
+}

@@ -1,0 +1,133 @@
+package machine
+
+import (
+	"cmp"
+	"unicode/utf8"
+
+	"coordd.dev/channel"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// These are the ops for elements whose attempts fail (rule E11).
+
+// The values of the result of an OpNack. Messages contain them: never change them.
+const (
+	NackRetry = 1 // the element will be received again
+	NackDead  = 2 // the element is a dead letter
+)
+
+// An attempt says how the work on an element has ended without an acknowledgement.
+type attempt struct {
+	reason    string // "" if the receiver gave none
+	permanent bool   // further attempts would fail too
+	unused    bool   // no program has seen the element
+	revoked   bool   // an operator has taken the hold away
+}
+
+// returnElement takes an unacknowledged element from its holder, and reports whether it has become a
+// dead letter.
+func (m *Machine) returnElement(id waitqueue.ID, a waitqueue.Arm, why Ending, how attempt) (dead bool) {
+	switch {
+	case m.version < VersionOfChannels:
+		m.channels.Release(id, a, a.N)
+	case how.unused && m.Traits(a.On).Policy != waitqueue.RetryPolicy{}:
+		m.channels.Undeliver(id, a.On)
+	case m.channels.Fail(id, a.On, cmp.Or(how.reason, defaultReason(why)), how.permanent):
+		m.markChanged(channel.Named(m.Traits(a.On).Policy.DeadLetter))
+		return true
+	}
+	return false
+}
+
+// defaultReason returns the reason of a dead letter whose receiver gave none. The texts are part of
+// the replicated state, so changing one needs a new version of the machine.
+func defaultReason(why Ending) string {
+	switch why {
+	case EndReleased:
+		return "the receiver gave it back"
+	case EndLeft:
+		return "the receiver closed its session"
+	case EndRevoked:
+		return "the session of the receiver was revoked"
+	default:
+		return "the receiver died or lost its session"
+	}
+}
+
+// nack ends the attempt at a received element.
+func (m *Machine) nack(id waitqueue.ID, to waitqueue.Seq, how attempt) {
+	target, on, ok := m.heldElement(id, to)
+	switch {
+	case !ok:
+	case len(how.reason) > primitive.MaxReason || !utf8.ValidString(how.reason):
+		m.answer(id, waitqueue.Invalid, primitive.MaxReason)
+	case how.permanent && m.Traits(on).Policy.DeadLetter == "":
+		m.answer(id, waitqueue.Invalid, 0)
+	default:
+		result := session.StoredResult{Code: waitqueue.Done, Value: NackRetry}
+		if m.endHold(target, EndReleased, how) {
+			result.Value = NackDead
+		}
+		m.answerAndStore(id, result)
+	}
+}
+
+// setPolicy replaces the retry policy of a channel.
+func (m *Machine) setPolicy(id waitqueue.ID, op *Op) {
+	if m.tooManyCalls(id, session.MaxOpenCalls) {
+		return
+	}
+	channels := m.channels.Len()
+	code, value := m.channels.SetPolicy(op.On, op.N, op.Codec, *op.Policy)
+	created := m.channels.Len() > channels // also if the dead-letter channel does not fit
+	m.channelChanged(op.On, created)
+	if code != waitqueue.Done {
+		m.answer(id, code, value)
+		return
+	}
+	if op.Policy.DeadLetter != "" {
+		m.channelChanged(channel.Named(op.Policy.DeadLetter), created)
+	}
+	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+}
+
+// redrive returns up to n dead letters of a channel to it.
+func (m *Machine) redrive(id waitqueue.ID, on, from waitqueue.Object, n int64) {
+	if m.tooManyCalls(id, session.MaxOpenCalls) {
+		return
+	}
+	code, value := m.channels.Redrive(on, from, n)
+	if code != waitqueue.Done {
+		m.answer(id, code, value)
+		return
+	}
+	m.channelChanged(on, false)
+	m.channelChanged(from, false)
+	if name := m.Traits(on).Policy.DeadLetter; name != "" {
+		m.markChanged(channel.Named(name)) // the element that waits aside first may be a smaller one now
+	}
+	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done, Value: value})
+}
+
+// moveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
+func (m *Machine) moveDeadLetters(to waitqueue.Object) {
+	channels := m.channels.Len()
+	sources := m.channels.MoveDeadLetters(to)
+	for _, on := range sources {
+		m.channelChanged(on, false)
+	}
+	if len(sources) > 0 {
+		m.channelChanged(to, m.channels.Len() > channels)
+	}
+}
+
+// channelChanged marks a channel and its waiters. created says that the channel may be new.
+func (m *Machine) channelChanged(on waitqueue.Object, created bool) {
+	if created {
+		m.channelCreated(on)
+	}
+	m.markAllRunnable(on)
+	m.markChanged(on)
+}

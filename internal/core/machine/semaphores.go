@@ -1,0 +1,107 @@
+package machine
+
+import (
+	"slices"
+
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/lock"
+)
+
+// A SlotRange is a range of slots that an arm of a hold has.
+type SlotRange struct {
+	Arm int // index in the arms of the hold: 0 except in a LockAll
+	lock.SlotRange
+}
+
+func isSemaphore(a waitqueue.Arm) bool { return a.On.Kind == primitive.Semaphore }
+
+// assignSlots numbers the permits of a hold (rule E2). An arm that would bring the hold above
+// primitive.MaxSlots gets no slots.
+func (m *Machine) assignSlots(id waitqueue.ID, arms []waitqueue.Arm) {
+	left := int64(primitive.MaxSlots)
+	for _, a := range arms {
+		if isSemaphore(a) && a.N <= left {
+			m.locks.AssignSlots(id, a)
+			left -= a.N
+		}
+	}
+}
+
+// assignAllSlots numbers the permits of the holds from before VersionOfJobs, and tells their clients.
+func (m *Machine) assignAllSlots() {
+	for id, h := range m.sessions.Holds() {
+		if !slices.ContainsFunc(h.Arms, isSemaphore) {
+			continue
+		}
+		m.assignSlots(id, h.Arms)
+		if h.DelayedUntil == 0 {
+			m.emitHold(id, h)
+		}
+	}
+}
+
+// slotsOf returns the slots of some arms of a hold.
+func (m *Machine) slotsOf(id waitqueue.ID, arms ...waitqueue.Arm) (slots []SlotRange) {
+	for i, a := range arms {
+		if !isSemaphore(a) {
+			continue
+		}
+		for _, s := range m.locks.Slots(id, a.On) {
+			slots = append(slots, SlotRange{i, s})
+		}
+	}
+	return slots
+}
+
+// releasePart gives back n permits of a hold: those with the given slots or, if slots is nil, with the
+// highest. The result is stored, because a retry must not give back more permits.
+func (m *Machine) releasePart(id waitqueue.ID, to waitqueue.Seq, n int64, slots []int64) {
+	target := waitqueue.ID{Session: id.Session, Seq: to}
+	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
+		return
+	}
+	h, ok := m.activeHold(target)
+	switch {
+	case !ok:
+		m.answer(id, waitqueue.NotFound, 0)
+		return
+	case len(h.Arms) != 1 || !isSemaphore(h.Arms[0]) || n < 1 || n > h.Arms[0].N:
+		m.answer(id, waitqueue.Invalid, h.Arms[0].N)
+		return
+	case slots != nil:
+		if code, value := m.locks.DropSlots(target, h.Arms[0].On, slots); code != 0 {
+			m.answer(id, code, value)
+			return
+		}
+	}
+	if n == h.Arms[0].N {
+		m.release(target, EndReleased)
+	} else {
+		a, part := h.Arms[0], h.Arms[0]
+		a.N, part.N = a.N-n, n
+		h.Arms = []waitqueue.Arm{a}
+		m.sessions.UpdateHold(target, h)
+		m.objects(a.On.Kind).Release(target, a, n)
+		m.afterRelease(target, part, &h, EndReleased)
+	}
+	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+}
+
+// closeGaps moves up the first waiter of each group that has lost one (rule D6), unless the waiters
+// that it overtakes might then be in a deadlock.
+func (m *Machine) closeGaps() {
+	for _, g := range m.shortened {
+		m.queues.MoveUp(g, func(id waitqueue.ID) bool {
+			if m.queues.NumNamed() > 0 {
+				if graph, whole := m.search([]waitqueue.ID{id}); !whole || graph.cycle(id) != nil {
+					return false
+				}
+			}
+			m.markWaiter(id)
+			return true
+		})
+	}
+	m.shortened = reuse(m.shortened)
+}

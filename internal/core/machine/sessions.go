@@ -1,0 +1,287 @@
+package machine
+
+import (
+	"iter"
+	"slices"
+
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// Limits of the answer to an Attach that replaces a session. The answer is one message, which
+// contains all results that are stored for the session, and clients refuse messages of more than 4
+// MiB.
+const (
+	// maxReplacedBytes is the size of that message from which on the session gets no more data. It
+	// leaves room for one more value or element, and for results without data.
+	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
+
+	// replacedOverhead is how many bytes a result takes in that message besides its data.
+	replacedOverhead = 32
+)
+
+// attach opens a session, moves a session to a new stream, or opens a session in place of another
+// one (rule B1).
+func (m *Machine) attach(a *Attach) {
+	var refusal Refusal
+	var wait int64
+	switch {
+	case m.cluster == "":
+		refusal = RefusedUnready
+	case !validRanges(a.Wanted):
+		refusal = RefusedInvalid
+	case a.Session != 0:
+		refusal = m.resume(a)
+	default:
+		if refusal, wait = m.checkOpensAt(); refusal == 0 {
+			refusal = m.openSession(a)
+		}
+	}
+	if refusal != 0 {
+		m.emit(Event{
+			Type: EventRefused, Session: a.Session, Instance: a.Instance, Epoch: a.Epoch,
+			Refusal: refusal, OpensIn: wait,
+		})
+	}
+}
+
+// resume moves a session to a new stream. It answers the calls that the client lists, and releases
+// all others (rule B1).
+func (m *Machine) resume(a *Attach) Refusal {
+	st, live := m.sessions.Live(a.Session)
+	if !live {
+		if st.Revoked {
+			return RefusedRevoked
+		}
+		return RefusedOver
+	}
+	if !m.owns(a.Session, a.Secret, a.Instance) {
+		return RefusedNotYours
+	}
+	if a.Epoch <= st.Epoch {
+		return RefusedOldEpoch
+	}
+	m.sessions.Attach(a.Session, a.Epoch)
+	m.releaseUnlisted(a.Session, a.Wanted)
+	m.emit(Event{
+		Type: EventAttached, Session: a.Session, Instance: a.Instance, Epoch: a.Epoch,
+		Last: st.LastSeq,
+	})
+	for seq := range wantedSeqs(a.Wanted, st.LastSeq) {
+		m.answerRetry(waitqueue.ID{Session: a.Session, Seq: seq})
+	}
+	if st.Revoked {
+		m.recallHolds(a.Session)
+		return 0
+	}
+	for id := range m.sessions.RecallsOf(a.Session) {
+		m.answer(id, waitqueue.Recalled, 0)
+	}
+	return 0
+}
+
+// openSession opens a session. If it replaces another one, the other one ends. That is possible
+// even if there are MaxSessions sessions: a client that has lost its session must not be locked out
+// by it.
+func (m *Machine) openSession(a *Attach) Refusal {
+	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > primitive.MaxMetadata || a.Epoch == 0 {
+		return RefusedInvalid
+	}
+	old, known := m.sessions.State(a.Replaces) // session 0 does not exist
+	if known && !m.owns(a.Replaces, a.ReplacesSecret, a.Instance) {
+		return RefusedNotYours
+	}
+	replacesLive := known && !old.Ended
+	if sessions, _ := m.sessions.Len(); sessions >= MaxSessions && !replacesLive {
+		return RefusedLimit
+	}
+	e := Event{
+		Type: EventAttached, Instance: a.Instance, Epoch: a.Epoch,
+		ReplacedLast: old.LastSeq, ReplacedGone: a.Replaces != 0 && !known,
+	}
+	if replacesLive {
+		m.endSession(a.Replaces, EndReplaced)
+	}
+	if known {
+		e.Replaced = m.replacedOutcomes(a.Replaces, a.Wanted, old.LastSeq)
+	}
+	e.Session = m.sessions.Open(session.Lease{
+		Secret: a.Secret, Instance: a.Instance, TTL: a.TTL, Metadata: a.Metadata,
+	}, a.Epoch, m.clock)
+	m.sessionOpened()
+	m.emit(e)
+	return 0
+}
+
+// replacedOutcomes returns what became of the listed calls of a session that has ended: its stored
+// results, and Over for all other calls.
+func (m *Machine) replacedOutcomes(s waitqueue.SessionID, ranges []Range, last waitqueue.Seq) []Outcome {
+	var out []Outcome
+	for seq := range wantedSeqs(ranges, last) {
+		o := Outcome{Seq: seq, StoredResult: session.StoredResult{Code: waitqueue.Over}}
+		if k, ok := m.sessions.Result(waitqueue.ID{Session: s, Seq: seq}); ok {
+			o.StoredResult = k
+		}
+		out = append(out, o)
+	}
+	return out
+}
+
+// owns reports whether a client with this secret and instance owns a session.
+func (m *Machine) owns(s waitqueue.SessionID, secret Secret, instance uint64) bool {
+	l, ok := m.sessions.Lease(s)
+	return ok && instance != 0 && l.Instance == instance && l.Secret == secret
+}
+
+// releaseUnlisted ends all calls of a session that its client does not list. The client has ended
+// them, or never learned that they succeeded.
+func (m *Machine) releaseUnlisted(s waitqueue.SessionID, ranges []Range) {
+	for _, id := range unlisted(m.queues.OfSession(s), ranges) {
+		m.cancelWait(id)
+	}
+	for _, id := range unlisted(m.sessions.HoldsOf(s), ranges) {
+		m.giveUp(id, false)
+	}
+	for _, id := range unlisted(m.sessions.ResultsOf(s), ranges) {
+		m.sessions.Ack(s, id.Seq, id.Seq)
+	}
+}
+
+// unlisted returns the calls whose seqs are in none of the ranges.
+func unlisted[V any](calls iter.Seq2[waitqueue.ID, V], ranges []Range) []waitqueue.ID {
+	var ids []waitqueue.ID
+	for id := range calls {
+		_, in := slices.BinarySearchFunc(ranges, id.Seq, func(r Range, seq waitqueue.Seq) int {
+			switch {
+			case r.Last < seq:
+				return -1
+			case r.First > seq:
+				return 1
+			}
+			return 0
+		})
+		if !in {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// validRanges reports whether ranges are ascending, begin above 0, and contain at most MaxWanted
+// seqs.
+func validRanges(ranges []Range) bool {
+	last, n := waitqueue.Seq(0), uint64(0)
+	for _, r := range ranges {
+		if r.First <= last || r.Last < r.First || r.Last >= maxToken {
+			return false
+		}
+		last = r.Last
+		if n += uint64(r.Last-r.First) + 1; n > MaxWanted {
+			return false
+		}
+	}
+	return true
+}
+
+// wantedSeqs yields the seqs of the ranges up to last.
+func wantedSeqs(ranges []Range, last waitqueue.Seq) iter.Seq[waitqueue.Seq] {
+	return func(yield func(waitqueue.Seq) bool) {
+		for _, r := range ranges {
+			for seq := r.First; seq <= min(r.Last, last); seq++ {
+				if !yield(seq) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// checkOpensAt refuses a new session while the cluster waits after a restore. It also returns how
+// long the wait still takes, in nanoseconds.
+func (m *Machine) checkOpensAt() (refusal Refusal, wait int64) {
+	if m.clock < m.opensAt {
+		return RefusedRestored, int64(m.opensAt - m.clock)
+	}
+	return 0, 0
+}
+
+// sessionOpened ends the time after a restore, and forgets a restore that has begun: the cluster is
+// in use now.
+func (m *Machine) sessionOpened() {
+	m.opensAt = 0
+	if m.staged.id != "" {
+		m.staged = newStagedSnapshot("")
+	}
+}
+
+// overQuota reports whether a session may get no more data, because its client has not acknowledged
+// what it got before.
+func (m *Machine) overQuota(s waitqueue.SessionID) bool {
+	if m.sessions.AtByteLimit(s) {
+		return true
+	}
+	st, _ := m.sessions.State(s)
+	return m.version >= versionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
+}
+
+// endSession ends a live session. Its waits end. Its holds are released, or stay as keptUntil
+// says. Waiters that can proceed then are marked, but not granted anything yet.
+func (m *Machine) endSession(s waitqueue.SessionID, why Ending) {
+	for _, id := range unlisted(m.queues.OfSession(s), nil) {
+		m.cancelWait(id)
+	}
+	m.returnBalances(s)
+	for _, id := range unlisted(m.sessions.HoldsOf(s), nil) {
+		switch h, active := m.activeHold(id); {
+		case !active && why != EndRevoked: // it stays for its minimum time
+		case m.keptUntil(&h, why) > m.clock:
+			m.startLockDelay(id, h, why)
+		default:
+			m.release(id, why)
+		}
+	}
+	if m.sessions.Key(s) != nil { // no client listens to it
+		m.sessions.End(s, m.clock)
+		return
+	}
+	st, _ := m.sessions.State(s)
+	e := Event{Type: EventEnded, Session: s, Refusal: RefusedOver, Ending: why}
+	if why == EndRevoked || st.Revoked {
+		e.Refusal = RefusedRevoked
+	}
+	m.emit(e)
+	if why == EndRevoked {
+		m.sessions.Revoke(s)
+	}
+	m.sessions.End(s, m.clock)
+	if why == EndLeft && count(m.sessions.HoldsOf(s)) == 0 {
+		m.sessions.Forget(s)
+	}
+}
+
+// revoke takes a session away from its client, at once or by asking for its holds (rule A6).
+func (m *Machine) revoke(r *Revoke) waitqueue.Code {
+	if _, live := m.sessions.Live(r.Session); !live {
+		return waitqueue.NotFound
+	}
+	key := m.sessions.Key(r.Session)
+	if r.Now || key != nil && key.Place {
+		m.endSession(r.Session, EndRevoked)
+		return waitqueue.Done
+	}
+	m.sessions.Revoke(r.Session)
+	if key == nil { // a Redis client learns of it when it tries to extend its key
+		m.recallHolds(r.Session)
+	}
+	return waitqueue.Done
+}
+
+// recallHolds asks the client of a session to give back all its holds.
+func (m *Machine) recallHolds(s waitqueue.SessionID) {
+	for id, h := range m.sessions.HoldsOf(s) {
+		if h.DelayedUntil == 0 {
+			m.answer(id, waitqueue.Recalled, 0)
+		}
+	}
+}

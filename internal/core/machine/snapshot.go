@@ -1,0 +1,200 @@
+package machine
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/cespare/xxhash/v2"
+
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
+)
+
+// A snapshot begins with a line that names its format. Chunks follow, each with its length as a
+// uvarint: the scalar fields of the machine, the records of each table, and the state hash. The
+// last eight bytes are the xxHash64 of everything before them, little-endian.
+const (
+	magic1 = "coordd snapshot 1\n"
+	magic2 = "coordd snapshot 2\n" // adds requests and revisions
+	magic3 = "coordd snapshot 3\n" // adds wait groups, onces, maps and channels
+	magic4 = "coordd snapshot 4\n" // adds a restore that is under way, for version 1 of the machine
+	magic5 = "coordd snapshot 5\n" // adds the version, for versions 2 and 3 of the machine
+	magic6 = "coordd snapshot 6\n" // adds the sources, for versions 4 and 5 of the machine
+	magic7 = "coordd snapshot 7\n" // adds limiters, slots, rounds and withheld elements, for version 6
+	magic8 = "coordd snapshot 8\n" // adds keys to leases, for version 7 and later
+
+	latestFormat = 8
+
+	maxChunk = 16 << 20 // far more than the largest record, a waiter with primitive.MaxArms arms
+	ioBuffer = 64 << 10
+)
+
+var (
+	// ErrSnapshot means that a snapshot cannot be restored.
+	ErrSnapshot = errors.New("bad snapshot")
+
+	// ErrNewer means that a later version of the machine wrote the snapshot. The snapshot is not
+	// damaged: its checksum was verified when it was stored or sent.
+	ErrNewer = errors.New("a later version of coordd wrote it")
+)
+
+// A Snapshot is a copy of a Machine at one entry. Another goroutine may use it while the machine
+// goes on.
+type Snapshot struct{ m Machine }
+
+// Snapshot returns a copy of the present state in O(1).
+func (m *Machine) Snapshot() *Snapshot {
+	c := *m
+	c.sessions, c.queues, c.locks = m.sessions.Copy(), m.queues.Copy(), m.locks.Copy()
+	c.elections = m.elections.Copy()
+	c.waitGroups, c.onces, c.maps, c.channels = m.waitGroups.Copy(), m.onces.Copy(), m.maps.Copy(), m.channels.Copy()
+	c.limiters, c.timers, c.staged, c.shortened = m.limiters.Copy(), m.timers.copy(), m.staged.copy(), nil
+	c.runnable, c.events, c.releases, c.changed, c.changes = m.runnable.Copy(), nil, nil, nil, nil
+	return &Snapshot{c}
+}
+
+// Hash returns the state hash of the snapshot.
+func (s *Snapshot) Hash() uint64 { return s.m.Hash() }
+
+// Index returns the index of the last entry that the snapshot contains.
+func (s *Snapshot) Index() uint64 { return s.m.index }
+
+// An SnapshotInfo summarizes a snapshot for people.
+type SnapshotInfo struct {
+	Cluster     string
+	Index       uint64 // of the last entry
+	Clock       waitqueue.Clock
+	Token       waitqueue.Token // last token that was granted
+	Sessions    int64           // live sessions
+	LongestHold int64           // result of Longest
+	Hash        uint64
+}
+
+// Info summarizes the snapshot. It reads all sessions and holds.
+func (s *Snapshot) Info() SnapshotInfo {
+	m := &s.m
+	sessions, _ := m.sessions.Len()
+	return SnapshotInfo{m.cluster, m.index, m.clock, m.lastToken, sessions, m.LongestHold(), m.Hash()}
+}
+
+// WriteTo writes the snapshot in the format that the cluster's version can read.
+func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
+	out := &countingWriter{to: w}
+	sum := xxhash.New()
+	buf := bufio.NewWriterSize(io.MultiWriter(out, sum), ioBuffer)
+	var head [binary.MaxVarintLen64]byte
+	emit := func(chunk []byte) error {
+		n := binary.PutUvarint(head[:], uint64(len(chunk)))
+		_, err := buf.Write(head[:n])
+		if err == nil {
+			_, err = buf.Write(chunk)
+		}
+		return err
+	}
+	m := &s.m
+	first := magic3
+	switch {
+	case m.version >= VersionOfKeys:
+		first = magic8
+	case m.version >= VersionOfJobs:
+		first = magic7
+	case m.version >= versionOfSources:
+		first = magic6
+	case m.version > firstVersion:
+		first = magic5
+	case m.hasRestoreState():
+		first = magic4
+	}
+	if _, err := buf.WriteString(first); err != nil {
+		return out.n, fmt.Errorf("write snapshot: %w", err)
+	}
+	err := errors.Join(
+		emit(m.scalars(nil)),
+		m.sessions.Save(emit), m.queues.Save(emit), m.locks.Save(emit),
+		emit(wire.AppendUint(nil, m.revision)), m.sessions.SaveRequests(emit),
+		m.waitGroups.Save(emit), m.onces.Save(emit), m.maps.Save(emit), m.channels.Save(emit),
+		m.saveVersion(emit), m.saveRestore(emit), m.saveSources(emit), m.saveJobs(emit), m.saveRecalls(emit),
+		emit(binary.LittleEndian.AppendUint64(nil, m.Hash())),
+		buf.Flush(),
+	)
+	if err == nil {
+		_, err = out.Write(binary.LittleEndian.AppendUint64(nil, sum.Sum64()))
+	}
+	if err != nil {
+		return out.n, fmt.Errorf("write snapshot: %w", err)
+	}
+	return out.n, nil
+}
+
+// saveVersion emits the version if the format has it.
+func (m *Machine) saveVersion(emit func([]byte) error) error {
+	if m.version == firstVersion {
+		return nil
+	}
+	return emit(wire.AppendUint(nil, m.version))
+}
+
+func (m *Machine) restoreScalars(b []byte) []byte {
+	b = wire.AppendInt(b, m.opensAt)
+	b = wire.AppendString(b, m.staged.id)
+	return wire.AppendInt(b, m.staged.size)
+}
+
+// saveRestore emits the state of a restore if the format has it.
+func (m *Machine) saveRestore(emit func([]byte) error) error {
+	if !m.hasRestoreState() && m.version == firstVersion {
+		return nil // the format has no such field
+	}
+	if err := emit(m.restoreScalars(nil)); err != nil {
+		return err
+	}
+	return m.staged.pieces.Save(emit)
+}
+
+func (m *Machine) appendSources(b []byte) []byte {
+	b = wire.AppendUint(b, uint64(len(m.sources)))
+	for _, id := range m.sources {
+		b = wire.AppendString(b, id)
+	}
+	return b
+}
+
+// saveSources emits the sources if the format has them.
+func (m *Machine) saveSources(emit func([]byte) error) error {
+	if m.version < versionOfSources {
+		return nil
+	}
+	return emit(m.appendSources(nil))
+}
+
+// saveJobs emits the tables that format 7 adds.
+func (m *Machine) saveJobs(emit func([]byte) error) error {
+	if m.version < VersionOfJobs {
+		return nil
+	}
+	return errors.Join(m.limiters.Save(emit), m.locks.SaveSlots(emit), m.queues.SaveRounds(emit), m.channels.SaveWithheld(emit))
+}
+
+// saveRecalls emits the table that version 8 adds. It needs no new format, because an older coordd
+// stops at the version, which comes first.
+func (m *Machine) saveRecalls(emit func([]byte) error) error {
+	if m.version < VersionOfRevokeHold {
+		return nil
+	}
+	return m.sessions.SaveRecalls(emit)
+}
+
+// A countingWriter counts the bytes that it passes on.
+type countingWriter struct {
+	to io.Writer
+	n  int64
+}
+
+func (c *countingWriter) Write(b []byte) (int, error) {
+	n, err := c.to.Write(b)
+	c.n += int64(n)
+	return n, err
+}

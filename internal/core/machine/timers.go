@@ -1,0 +1,131 @@
+package machine
+
+import (
+	"cmp"
+	"math"
+
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// objectTimers has a timer for each object that will change because time passes (rule A8). The timers
+// are derived from the objects and their queues: dueAt says how. Snapshots leave them out.
+type objectTimers struct {
+	byTime   cow.Index[objectTimer, struct{}]
+	byObject cow.Index[waitqueue.Object, int64]
+}
+
+type objectTimer struct {
+	at waitqueue.Clock
+	on waitqueue.Object
+}
+
+func (a objectTimer) Compare(b objectTimer) int {
+	if c := cmp.Compare(a.at, b.at); c != 0 {
+		return c
+	}
+	return a.on.Compare(b.on)
+}
+
+func newObjectTimers() objectTimers {
+	return objectTimers{cow.NewIndex[objectTimer, struct{}](), cow.NewIndex[waitqueue.Object, int64]()}
+}
+
+func (t *objectTimers) copy() objectTimers { return objectTimers{t.byTime.Copy(), t.byObject.Copy()} }
+
+// get returns when the timer of an object fires, or Never.
+func (t *objectTimers) get(on waitqueue.Object) waitqueue.Clock {
+	if at, ok := t.byObject.Get(on); ok {
+		return waitqueue.Clock(at)
+	}
+	return waitqueue.Never
+}
+
+// set sets the timer of an object. Never stops it.
+func (t *objectTimers) set(on waitqueue.Object, at waitqueue.Clock) {
+	old := t.get(on)
+	if old == at {
+		return
+	}
+	t.byTime.Delete(objectTimer{old, on})
+	if at == waitqueue.Never {
+		t.byObject.Delete(on)
+		return
+	}
+	t.byObject.Put(on, int64(at))
+	t.byTime.Put(objectTimer{at, on}, struct{}{})
+}
+
+// next returns the timer that fires first. Its time is Never if there is none.
+func (t *objectTimers) next() objectTimer {
+	if first, _, ok := t.byTime.First(objectTimer{at: math.MinInt64}); ok {
+		return first
+	}
+	return objectTimer{at: waitqueue.Never}
+}
+
+// dueAt returns when an object changes next if no call comes, or Never.
+func (m *Machine) dueAt(on waitqueue.Object) waitqueue.Clock {
+	switch on.Kind {
+	case primitive.Limiter:
+		return m.limiterDueAt(on)
+	case primitive.Channel:
+		return m.channels.DueAt(on)
+	case primitive.Once:
+		return m.onces.DueAt(on)
+	default:
+		return waitqueue.Never
+	}
+}
+
+// dueIn returns the nanoseconds until the timer of an object fires, at least 1, or 0 if it has none.
+func (m *Machine) dueIn(on waitqueue.Object) int64 {
+	at := m.timers.get(on)
+	if at == waitqueue.Never {
+		return 0
+	}
+	return int64(max(at-m.clock, 1))
+}
+
+// updateTimer must be called after an object has changed.
+func (m *Machine) updateTimer(on waitqueue.Object) { m.timers.set(on, m.dueAt(on)) }
+
+// fireTimers makes up to MaxTimersPerEntry changes that are due, and marks the waiters that they concern.
+func (m *Machine) fireTimers() {
+	for range MaxTimersPerEntry {
+		t := m.timers.next()
+		if t.at > m.clock {
+			return
+		}
+		switch t.on.Kind {
+		case primitive.Once:
+			m.onces.Delete(t.on)
+			m.addChange(ChangeRemoved, waitqueue.ID{}, waitqueue.Arm{On: t.on})
+			m.updateTimer(t.on)
+		case primitive.Channel:
+			m.channels.EndDelay(t.on)
+			m.markRunnable(t.on, waitqueue.SideRecv)
+			m.updateTimer(t.on)
+		default:
+			m.fireLimiter(t.on)
+		}
+	}
+}
+
+// computeTimers returns the timers of all objects.
+func (m *Machine) computeTimers() objectTimers {
+	timers := newObjectTimers()
+	for _, objects := range []objectTable{&m.onces, &m.channels, &m.limiters} {
+		for on, ok := objects.First(waitqueue.Object{}); ok; on, ok = objects.First(on.Next()) {
+			timers.set(on, m.dueAt(on))
+		}
+	}
+	return timers
+}
+
+// shareClock tells the cluster clock to the tables that need it.
+func (m *Machine) shareClock() {
+	m.limiters.SetClock(m.clock)
+	m.channels.SetClock(m.clock)
+}

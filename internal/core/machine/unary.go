@@ -1,0 +1,147 @@
+package machine
+
+import (
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// Sessions without a stream make each call as one command under a request id (rule B6).
+
+// OpenResult is the result of an Open: the session, or why it was refused.
+type OpenResult struct {
+	Session waitqueue.SessionID
+	Refusal Refusal
+	OpensIn int64 // for RefusedRestored: nanoseconds until sessions can open
+}
+
+// CallResult is the result of a Call. Refusal is 0 if the session accepts the call. Code answers OpEnd
+// and OpLeave; all other calls are answered by an event.
+type CallResult struct {
+	Refusal Refusal
+	Code    waitqueue.Code
+}
+
+// openUnary opens a session without a stream. If the client does not get the answer, the session
+// expires.
+func (m *Machine) openUnary(o *Open) OpenResult {
+	sessions, _ := m.sessions.Len()
+	switch {
+	case m.cluster == "":
+		return OpenResult{Refusal: RefusedUnready}
+	case o.TTL < MinTTL || o.TTL > MaxTTL || len(o.Metadata) > primitive.MaxMetadata:
+		return OpenResult{Refusal: RefusedInvalid}
+	case sessions >= MaxSessions:
+		return OpenResult{Refusal: RefusedLimit}
+	}
+	if refusal, wait := m.checkOpensAt(); refusal != 0 {
+		return OpenResult{Refusal: refusal, OpensIn: wait}
+	}
+	m.sessionOpened()
+	return OpenResult{Session: m.sessions.Open(session.Lease{Secret: o.Secret, TTL: o.TTL, Metadata: o.Metadata}, 0, m.clock)}
+}
+
+// applyCall executes a call of a session without a stream. A call with a known request id is a
+// retry, which is not executed again (rule B6).
+func (m *Machine) applyCall(c *Call) CallResult {
+	if refusal := m.checkCall(c); refusal != 0 {
+		return CallResult{Refusal: refusal}
+	}
+	if c.Op.Type == OpLeave {
+		m.endSession(c.Session, EndLeft)
+		return CallResult{Code: waitqueue.Done}
+	}
+	was, known := m.sessions.Request(c.Session, c.Request)
+	if c.Op.Type == OpEnd {
+		if was.Code == waitqueue.Revoked { // its client may not know yet
+			return CallResult{Code: waitqueue.Revoked}
+		}
+		m.endRequest(c, was, known)
+		return CallResult{Code: waitqueue.Done}
+	}
+	if known {
+		m.answerRequestRetry(waitqueue.ID{Session: c.Session, Seq: was.Seq}, was, c.Op.Wait.Arms)
+		return CallResult{}
+	}
+	target, known := m.sessions.Request(c.Session, c.Target)
+	op := c.Op
+	if op.Target = 0; known {
+		op.Target = target.Seq
+	}
+	m.execute(m.startRequest(c), &op)
+	return CallResult{}
+}
+
+// checkCall returns why a call is refused, or 0 if its session accepts it.
+func (m *Machine) checkCall(c *Call) Refusal {
+	st, live := m.sessions.Live(c.Session)
+	switch {
+	case !live && st.Revoked:
+		return RefusedRevoked
+	case !live:
+		return RefusedOver
+	}
+	switch l, _ := m.sessions.Lease(c.Session); {
+	case !m.sessions.Unary(c.Session) || l.Secret != c.Secret:
+		return RefusedNotYours
+	case c.Op.Type != OpLeave && c.Request == "" || len(c.Request) > session.MaxRequestID:
+		return RefusedInvalid
+	}
+	return 0
+}
+
+// startRequest gives a request the next seq of its session.
+func (m *Machine) startRequest(c *Call) waitqueue.ID {
+	st, _ := m.sessions.State(c.Session)
+	id := waitqueue.ID{Session: c.Session, Seq: st.LastSeq + 1}
+	m.sessions.UseSeq(id)
+	m.sessions.AddRequest(id, c.Request)
+	return id
+}
+
+// endRequest ends the call of a request. If the request is unknown, the End may have overtaken it
+// on another connection. Then its id is used up, so that the late call has no effect.
+func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
+	if !known {
+		m.sessions.EndRequest(m.startRequest(c), session.StoredResult{Code: waitqueue.Over})
+		return
+	}
+	id := waitqueue.ID{Session: c.Session, Seq: was.Seq}
+	if m.cancelWait(id) {
+		m.answer(id, waitqueue.Over, 0)
+		return
+	}
+	m.giveUp(id, c.Op.Unused)
+}
+
+// answerRequestRetry answers a retry with what the request has become. While the request waits, the
+// retry waits with it.
+func (m *Machine) answerRequestRetry(id waitqueue.ID, was session.RequestRecord, arms []waitqueue.Arm) {
+	if h, ok := m.activeHold(id); ok {
+		m.emitHold(id, h)
+		return
+	}
+	if was.EndNumber != 0 {
+		m.emit(Event{
+			Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
+			Code: was.Code, Value: was.Value, Arm: int(was.ArmIndex), Data: was.Data,
+			ExpiresIn: m.expiryOfRetry(was.StoredResult, arms),
+		})
+	}
+}
+
+// expiryOfRetry returns Event.ExpiresIn for a stored result. That does not name its once, but the arms
+// of the retry do. If the once has no result any more, the time is the shortest, because 0 is for ever.
+func (m *Machine) expiryOfRetry(r session.StoredResult, arms []waitqueue.Arm) int64 {
+	if m.version < VersionOfJobs || r.Code != waitqueue.Done || int(r.ArmIndex) >= len(arms) {
+		return 0
+	}
+	switch on := arms[r.ArmIndex].On; {
+	case on.Kind != primitive.Once:
+		return 0
+	case m.Traits(on).State == 0:
+		return 1
+	default:
+		return m.dueIn(on)
+	}
+}

@@ -1,0 +1,71 @@
+package machine
+
+import (
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// Versions of the machine. A cluster uses a version once an Upgrade to it is in the log (rule H2).
+//
+//	2  adds Checkpoint, Verdict, restores and OpRefuse; snapshots name their version
+//	3  after a restore, session ids and revisions continue from the time of the restore
+//	4  several additions: see the constants below
+//	5  delegates locks
+//	6  adds limiters, slots, groups, minimum holds, results that expire, delayed elements and retry policies
+//	7  adds the keys of Redis clients
+//	8  revokes single holds
+const (
+	// Version is the latest version that this build knows.
+	Version = 8
+
+	firstVersion = 1 // used until the first Upgrade
+
+	VersionOfOpRefuse        = 2 // adds OpRefuse
+	VersionOfSkipRestoreWait = 4 // adds SkipRestoreWait
+	VersionOfWallTime        = 4 // adds WallTime
+	VersionOfChannels        = 4 // resizes channels, and puts elements that return repeatedly behind the others
+	VersionOfEmptyKeys       = 4 // allows the empty string as a key of a map
+	VersionOfDelegation      = 5 // knows delegated arms
+	VersionOfKeys            = 7 // adds OpKey and EndPlaces
+	VersionOfRevokeHold      = 8 // adds RevokeHold
+
+	// VersionOfJobs is in package primitive, because clients need it too.
+	VersionOfJobs = primitive.VersionOfJobs
+
+	versionOfNumbers  = 3 // continues session ids and revisions from the time of a restore
+	versionOfAnyLimit = 4 // accepts any limit for a semaphore after a resize
+	versionOfSources  = 4 // remembers the clusters that the state comes from
+	versionOfReplaced = 4 // limits stored results to what fits into the answer to an Attach that replaces a session
+)
+
+// upgrade raises the version that the cluster may use. It never lowers it.
+func (m *Machine) upgrade(c *Upgrade) waitqueue.Code {
+	if c.Version < firstVersion || c.Version > Version {
+		return waitqueue.Invalid
+	}
+	if m.version < VersionOfJobs && c.Version >= VersionOfJobs {
+		m.assignAllSlots()
+	}
+	m.version = max(m.version, c.Version)
+	return waitqueue.Done
+}
+
+// Version returns VersionOfKeys or VersionOfJobs if the op uses anything of these, and otherwise the first one.
+// An op must not enter the log before the cluster uses its version: older nodes would stop at it, or
+// get another result.
+func (op *Op) Version() uint64 {
+	if op.Type == OpKey {
+		return VersionOfKeys
+	}
+	w := &op.Wait
+	jobs := op.Type >= OpLimiter || op.Unused || op.Keep != 0 || op.On.Kind == primitive.Limiter ||
+		w.Group != "" || w.MinHold != 0 || w.FailFast
+	for i := range w.Arms {
+		a := &w.Arms[i]
+		jobs = jobs || a.On.Kind == primitive.Limiter || a.Rate != 0 || a.After != 0
+	}
+	if jobs {
+		return VersionOfJobs
+	}
+	return firstVersion
+}

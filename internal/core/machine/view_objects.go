@@ -1,0 +1,202 @@
+package machine
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+)
+
+// An ObjectSearch selects a page of objects.
+type ObjectSearch struct {
+	Scope
+	Page
+	Contains Substring           // a part of the name
+	Session  waitqueue.SessionID // unless it is 0, only objects that this session holds or waits for
+}
+
+// FoundObjects is the result of an ObjectSearch.
+type FoundObjects struct {
+	Objects   []FoundObject
+	Total     int64 // matching objects on all pages
+	Contended int64 // those of them for which a call waits
+}
+
+// A FoundObject is an object on a page. Its holder has no slots, which could be thousands.
+type FoundObject struct {
+	Summary
+	LongestWait int64 // age of the oldest waiting call in nanoseconds, if one waits
+
+	SessionHolds, SessionWaits bool // what the session of the search does with the object; both may be true
+}
+
+// SearchObjects returns objects, the longest wait first. Objects without waiters follow in the order
+// of kind and name.
+func (v View) SearchObjects(s *ObjectSearch) FoundObjects {
+	waits, own := v.listWaits(), v.objectsOfSession(s.Session)
+	contended := waits.matching(func(on waitqueue.Object) bool {
+		return s.Has(on) && s.Contains.In(on.Name) && (s.Session == 0 || own.holds(on) || own.waitsFor(on))
+	})
+	found := FoundObjects{Total: int64(len(contended)), Contended: int64(len(contended))}
+	if s.Offset < found.Contended {
+		for _, i := range waits.longestWaits(contended, int(s.Offset+s.Limit))[s.Offset:] {
+			found.Objects = append(found.Objects, FoundObject{Summary: v.summarize(waits.queues[i].on), LongestWait: waits.longestWait(i, v.m.clock)})
+		}
+	}
+	scan := idleScan{v: v, search: s, waits: waits, own: own, contended: contended, total: found.Total}
+	for kind := range primitive.Kinds() {
+		if s.hasKind(kind) {
+			scan.addKind(kind)
+		}
+	}
+	for _, on := range scan.page {
+		found.Objects = append(found.Objects, FoundObject{Summary: v.summarize(on)})
+	}
+	for i := range found.Objects {
+		o := &found.Objects[i]
+		o.SessionHolds, o.SessionWaits = own.holds(o.On), own.waitsFor(o.On)
+	}
+	found.Total = scan.total
+	return found
+}
+
+// An idleScan counts the matching objects for which no call waits, and collects those of the page.
+type idleScan struct {
+	v      View
+	search *ObjectSearch
+	waits  *waitList
+	own    sessionObjects
+
+	contended []int32 // the matching queues that the scan has not passed yet
+	total     int64   // of the objects so far, after all that have waiters
+	page      []waitqueue.Object
+}
+
+func (c *idleScan) addKind(kind primitive.Kind) {
+	s, before := c.search, c.total
+	from := waitqueue.Object{Kind: kind, Name: s.Prefix}
+	objects := c.v.m.objects(kind).Objects(from)
+	if s.Session != 0 {
+		objects = c.own.heldFrom(from)
+	}
+	allLocks := kind == primitive.Lock && s.Prefix == "" && s.Contains == Substring{} && s.Session == 0
+	for on := range prefetch(objects, func(on *waitqueue.Object) string { return on.Name }) {
+		switch {
+		case allLocks && c.total >= s.Offset+s.Limit:
+			c.total = before + c.v.m.locks.NumLocks() - c.heldLocksWithWaiters()
+			return
+		case on.Kind != kind || s.Prefix != "" && !strings.HasPrefix(on.Name, s.Prefix):
+			return
+		case !s.Contains.In(on.Name) || len(c.contended) > 0 && c.skipTo(on):
+			continue
+		case s.has(c.total):
+			c.page = append(c.page, on)
+		}
+		c.total++
+	}
+}
+
+// heldLocksWithWaiters counts the locks that have both. A free lock has waiters only if the first of them
+// is a LockAll, so no other lock has to be looked up.
+func (c *idleScan) heldLocksWithWaiters() (n int64) {
+	for _, q := range c.waits.queues {
+		if q.on.Kind != primitive.Lock {
+			break
+		}
+		if head := c.waits.arms[q.first].wait; !c.waits.waits[head].needsAll || c.v.m.locks.Ready(waitqueue.Arm{On: q.on}) == waitqueue.Blocked {
+			n++
+		}
+	}
+	return n
+}
+
+// skipTo passes the queues of all objects up to on, and reports whether on has one.
+func (c *idleScan) skipTo(on waitqueue.Object) bool {
+	for len(c.contended) > 0 {
+		order := c.waits.queues[c.contended[0]].on.Compare(on)
+		if order > 0 {
+			break
+		}
+		if c.contended = c.contended[1:]; order == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// sessionObjects are what one session holds or waits for, in sorted lists. A session may hold so many
+// locks that sorting them would take longer than picking them from all locks.
+type sessionObjects struct{ heldLocks, heldOthers, awaited []waitqueue.Object }
+
+func (v View) objectsOfSession(s waitqueue.SessionID) (own sessionObjects) {
+	locks := 0
+	for id, h := range v.m.sessions.ScanHolds(s) {
+		if id.Session != s {
+			break
+		}
+		for i := range h.Arms {
+			if on := h.Arms[i].On; on.Kind == primitive.Lock {
+				locks++
+			} else {
+				own.heldOthers = append(own.heldOthers, on)
+			}
+		}
+	}
+	if locks > 0 {
+		own.heldLocks = slices.AppendSeq(make([]waitqueue.Object, 0, locks), v.m.locks.LocksOf(s, waitqueue.Object{}))
+	}
+	for id, w := range v.m.queues.Scan(s) {
+		if id.Session != s {
+			break
+		}
+		for i := range w.Arms {
+			own.awaited = append(own.awaited, w.Arms[i].On)
+		}
+	}
+	slices.SortFunc(own.heldOthers, waitqueue.Object.Compare)
+	own.heldOthers = slices.Compact(own.heldOthers)
+	slices.SortFunc(own.awaited, waitqueue.Object.Compare)
+	return own
+}
+
+// held returns the list that has the session's holds of a kind.
+func (o *sessionObjects) held(kind primitive.Kind) []waitqueue.Object {
+	if kind == primitive.Lock {
+		return o.heldLocks
+	}
+	return o.heldOthers
+}
+
+func (o *sessionObjects) holds(on waitqueue.Object) bool {
+	_, found := slices.BinarySearchFunc(o.held(on.Kind), on, waitqueue.Object.Compare)
+	return found
+}
+
+func (o *sessionObjects) waitsFor(on waitqueue.Object) bool {
+	_, found := slices.BinarySearchFunc(o.awaited, on, waitqueue.Object.Compare)
+	return found
+}
+
+// heldFrom yields the held objects in order, from the given one on. Like an objectTable, it may leave out
+// those of later kinds.
+func (o *sessionObjects) heldFrom(first waitqueue.Object) iter.Seq[waitqueue.Object] {
+	list := o.held(first.Kind)
+	i, _ := slices.BinarySearchFunc(list, first, waitqueue.Object.Compare)
+	return slices.Values(list[i:])
+}
+
+// summarize returns the summary of an object with the oldest of its described holders, which explains the
+// waits best.
+func (v View) summarize(on waitqueue.Object) Summary {
+	s := v.m.summarize(on)
+	if s.Holders > 1 {
+		s.Holder = &v.m.describe(on, maxParties, 0).Holders[0]
+	}
+	if s.Holder != nil {
+		keepDelayed(s.Holder)
+		s.Holder.Slots = nil
+	}
+	return s
+}

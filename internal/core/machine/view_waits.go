@@ -1,0 +1,125 @@
+package machine
+
+import (
+	"cmp"
+	"slices"
+
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// A waitList has all waiting calls in flat slices, so that a query does not search a tree for each.
+type waitList struct {
+	waits  []listedWait  // ordered by ID
+	arms   []listedArm   // ordered as the queues are
+	queues []listedQueue // ordered by object
+}
+
+type listedWait struct {
+	id       waitqueue.ID
+	arms     []waitqueue.Arm
+	began    waitStart
+	needsAll bool
+}
+
+// A waitStart sorts waits, the oldest first.
+type waitStart struct {
+	since  waitqueue.Clock
+	ticket uint64
+}
+
+func (a waitStart) Compare(b waitStart) int {
+	if a.since != b.since {
+		return cmp.Compare(a.since, b.since)
+	}
+	return cmp.Compare(a.ticket, b.ticket)
+}
+
+// A listedArm has the index of a wait, and that of an arm of this wait.
+type listedArm struct{ wait, arm int32 }
+
+// A listedQueue has all arms that wait for one object.
+type listedQueue struct {
+	on         waitqueue.Object
+	first, end int32 // its range of waitList.arms
+	oldest     waitStart
+}
+
+// listWaits reads all queues. It reads no name, because each would be a cache miss.
+func (v View) listWaits() *waitList {
+	q := &v.m.queues
+	l := &waitList{make([]listedWait, 0, q.Len()), make([]listedArm, 0, q.NumArms()), make([]listedQueue, 0, q.NumObjects())}
+	for id, w := range q.All() {
+		l.waits = append(l.waits, listedWait{id, w.Arms, waitStart{w.Since, w.Ticket}, w.Commit == waitqueue.CommitAll})
+	}
+	for id, arm := range q.Arms(waitqueue.Object{}) {
+		l.arms = append(l.arms, listedArm{l.indexOf(id), int32(arm)})
+	}
+	first := int32(0)
+	for on, arms := range q.Objects() {
+		queue := listedQueue{on, first, first + int32(arms), waitStart{since: waitqueue.Never}}
+		for _, a := range l.arms[queue.first:queue.end] {
+			if began := l.waits[a.wait].began; began.Compare(queue.oldest) < 0 {
+				queue.oldest = began
+			}
+		}
+		l.queues, first = append(l.queues, queue), queue.end
+	}
+	return l
+}
+
+// indexOf returns the index of a wait. slices.BinarySearchFunc would copy each wait that it compares.
+func (l *waitList) indexOf(id waitqueue.ID) int32 {
+	low, high := 0, len(l.waits)
+	for low < high {
+		mid := (low + high) / 2
+		if at := l.waits[mid].id; at.Session < id.Session || at.Session == id.Session && at.Seq < id.Seq {
+			low = mid + 1
+		} else {
+			high = mid
+		}
+	}
+	return int32(low)
+}
+
+// longestWaits returns the n queues with the longest waits among the given ones, in that order. n is at
+// least 1. It sorts only those that can be among them.
+func (l *waitList) longestWaits(queues []int32, n int) []int32 {
+	compare := func(a, b int32) int {
+		if c := l.queues[a].oldest.Compare(l.queues[b].oldest); c != 0 {
+			return c
+		}
+		return int(a - b)
+	}
+	best, worst := make([]int32, 0, min(2*n, len(queues))), int32(none)
+	for _, queue := range queues {
+		if worst != none && compare(queue, worst) > 0 {
+			continue
+		}
+		if best = append(best, queue); len(best) == 2*n {
+			slices.SortFunc(best, compare)
+			best, worst = best[:n], best[n-1]
+		}
+	}
+	slices.SortFunc(best, compare)
+	return best[:min(n, len(best))]
+}
+
+// longestWait returns the age of the oldest wait of a queue, in nanoseconds.
+func (l *waitList) longestWait(queue int32, now waitqueue.Clock) int64 {
+	return int64(now - l.queues[queue].oldest.since)
+}
+
+// matching returns in order the indexes of the queues whose objects match. It reads their names ahead.
+func (l *waitList) matching(matches func(waitqueue.Object) bool) []int32 {
+	all := func(yield func(int32) bool) {
+		for i := int32(0); int(i) < len(l.queues) && yield(i); i++ {
+		}
+	}
+	queues := make([]int32, 0, len(l.queues))
+	for i := range prefetch(all, func(i *int32) string { return l.queues[*i].on.Name }) {
+		if matches(l.queues[i].on) {
+			queues = append(queues, i)
+		}
+	}
+	return queues
+}

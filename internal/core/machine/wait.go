@@ -1,0 +1,359 @@
+package machine
+
+import (
+	"slices"
+
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/primitive"
+	"coordd.dev/lock"
+)
+
+// wait executes a call that acquires or receives something. If the call cannot proceed now, it
+// waits in the queues of all its arms (rule D2).
+func (m *Machine) wait(id waitqueue.ID, op *Wait) {
+	if m.tooManyCalls(id, session.MaxOpenCalls) {
+		return
+	}
+	if slices.ContainsFunc(op.Arms, receives) && m.overQuota(id.Session) {
+		m.answer(id, waitqueue.Full, session.MaxDataBytes)
+		return
+	}
+	if !m.mayDelegate(id, op) {
+		m.answer(id, waitqueue.Invalid, 0)
+		return
+	}
+	if slices.ContainsFunc(op.Arms, isCond) {
+		m.answer(id, waitqueue.Invalid, 0) // only condWait releases the lock that belongs to the wait
+		return
+	}
+	if code, value := m.admit(op); code != 0 {
+		m.answer(id, code, value)
+		return
+	}
+	w := m.newWaiter(op)
+	if m.version >= VersionOfJobs {
+		m.queues.AssignRounds(&w)
+	}
+	arm, ok := m.try(id, &w)
+	for ok && m.refuseOverQuota(id, &w, arm) {
+		arm, ok = m.try(id, &w)
+	}
+	switch {
+	case ok:
+		m.commit(id, &w, arm, false)
+	case op.Try:
+		m.answerBusy(id, &w)
+	case op.FailFast && op.TimeLimit > 0 && m.expectedWait(&w) > op.TimeLimit:
+		m.answer(id, waitqueue.TimedOut, 0)
+	case m.exceedsValueLimit(op.Arms):
+		m.answer(id, waitqueue.Limit, MaxWaitingBytes)
+	default:
+		m.park(id, w, op.TimeLimit)
+	}
+}
+
+// receives reports whether an arm receives from a channel, so that its result may have data.
+func receives(a waitqueue.Arm) bool {
+	return a.On.Kind == primitive.Channel && a.Side == waitqueue.SideRecv
+}
+
+// isCond reports whether an arm waits on a cond. Such a wait has no other arms.
+func isCond(a waitqueue.Arm) bool { return a.On.Kind == primitive.Cond }
+
+// newWaiter returns the waiter of a call, with a place at the end of all its queues.
+func (m *Machine) newWaiter(op *Wait) waitqueue.Waiter {
+	return waitqueue.Waiter{
+		Arms: op.Arms, Commit: op.Commit, Priority: op.Priority, Ticket: m.queues.NextTicket(),
+		Since: m.clock, Options: waitqueue.NewOptions(waitqueue.Options{
+			Delay: op.LockDelay, Note: op.Note, Trace: op.Trace, Lineage: m.liveLineage(op.Lineage),
+			Group: op.Group, MinHold: op.MinHold,
+		}),
+	}
+}
+
+// admit checks a wait before it is tried. It returns 0, or why the wait is refused and the limit
+// that it breaks.
+func (m *Machine) admit(op *Wait) (waitqueue.Code, int64) {
+	switch {
+	case len(op.Arms) == 0 || len(op.Arms) > primitive.MaxArms:
+		return waitqueue.Invalid, primitive.MaxArms
+	case op.Commit < waitqueue.CommitAny || op.Commit > waitqueue.CommitAll:
+		return waitqueue.Invalid, 0
+	case len(op.Note) > primitive.MaxNote:
+		return waitqueue.Invalid, primitive.MaxNote
+	case len(op.Trace) > MaxTrace:
+		return waitqueue.Invalid, MaxTrace
+	case op.LockDelay < 0 || op.LockDelay > MaxLockDelay:
+		return waitqueue.Invalid, MaxLockDelay
+	case op.TimeLimit < 0 || op.TimeLimit > MaxTimeLimit:
+		return waitqueue.Invalid, MaxTimeLimit
+	case op.Commit == waitqueue.CommitAll && !ascending(op.Arms):
+		return waitqueue.Invalid, 0
+	case waitqueue.ValueBytes(op.Arms) > MaxValueBytes:
+		return waitqueue.Invalid, MaxValueBytes
+	}
+	if code, value := checkJobOptions(op); code != 0 {
+		return code, value
+	}
+	if code, value := checkLineage(op.Lineage); code != 0 {
+		return code, value
+	}
+	for _, a := range op.Arms {
+		if op.Commit == waitqueue.CommitAll && !AllowedInLockAll(a.On.Kind) {
+			return waitqueue.Invalid, 0
+		}
+		if code, value := m.admitArm(a); code != 0 {
+			return code, value
+		}
+		if m.queues.NumArmsOn(a.On) >= MaxWaiters && !op.Try {
+			return waitqueue.Limit, MaxWaiters
+		}
+	}
+	if m.queues.NumArms() >= MaxWaitingArms && !op.Try {
+		return waitqueue.Limit, MaxWaitingArms
+	}
+	if m.queues.NumNamed() >= MaxNamedHolds && !op.Try && !op.Lineage.Empty() {
+		return waitqueue.Limit, MaxNamedHolds
+	}
+	for _, a := range op.Arms { // once more: a later arm may have created the channel of an earlier one, with another capacity
+		if a.On.Kind != primitive.Channel {
+			continue
+		}
+		if code, value := m.channels.Misfit(a); code != 0 {
+			return code, value
+		}
+	}
+	return 0, 0
+}
+
+// admitArm asks the table of the arm's object whether it accepts the arm.
+func (m *Machine) admitArm(a waitqueue.Arm) (waitqueue.Code, int64) {
+	if a.On.Kind != primitive.Channel {
+		m.markChanged(a.On) // a limiter needs its timer, whatever becomes of the call
+		return m.objects(a.On.Kind).Admit(a)
+	}
+	channels := m.channels.Len()
+	code, value := m.channels.Admit(a)
+	if m.channels.Len() > channels { // the first arm that says a capacity creates the channel
+		m.channelCreated(a.On)
+		m.markChanged(a.On)
+	}
+	return code, value
+}
+
+// checkJobOptions checks the options that only some waits may have. It returns 0, or Invalid and the
+// limit that the wait breaks.
+func checkJobOptions(op *Wait) (waitqueue.Code, int64) {
+	single := func(k primitive.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
+	noLock := func(a waitqueue.Arm) bool { return a.On.Kind != primitive.Lock }
+	switch {
+	case op.Group != "" && !primitive.ValidName(op.Group):
+		return waitqueue.Invalid, primitive.MaxName
+	case op.MinHold < 0 || op.MinHold > int64(primitive.MaxMinHold):
+		return waitqueue.Invalid, int64(primitive.MaxMinHold)
+	case op.Group != "" && !single(primitive.Semaphore), op.FailFast && !single(primitive.Limiter),
+		op.MinHold > 0 && slices.ContainsFunc(op.Arms, noLock):
+		return waitqueue.Invalid, 0
+	}
+	return 0, 0
+}
+
+// checkLineage checks the holds that a wait names. It returns 0, or why the wait is refused and the
+// limit that it breaks.
+func checkLineage(l *waitqueue.Lineage) (waitqueue.Code, int64) {
+	if l == nil {
+		return 0, 0
+	}
+	if len(l.Holds) > primitive.MaxLineage {
+		return waitqueue.Invalid, primitive.MaxLineage
+	}
+	if len(l.Site) > waitqueue.MaxSite {
+		return waitqueue.Invalid, waitqueue.MaxSite
+	}
+	for i, n := range l.Holds {
+		if len(n.Site) > waitqueue.MaxSite {
+			return waitqueue.Invalid, waitqueue.MaxSite
+		}
+		again := slices.ContainsFunc(l.Holds[:i], func(o waitqueue.NamedHold) bool { return o.ID == n.ID })
+		if again || n.ID.Session == 0 || n.ID.Seq == 0 {
+			return waitqueue.Invalid, 0
+		}
+	}
+	return 0, 0
+}
+
+// liveLineage returns the lineage of a wait without holds that have ended, or nil if nothing
+// remains. A wait can only promise to keep holds that exist.
+func (m *Machine) liveLineage(l *waitqueue.Lineage) *waitqueue.Lineage {
+	dead := func(n waitqueue.NamedHold) bool {
+		_, live := m.sessions.Hold(n.ID)
+		return !live
+	}
+	if l != nil && slices.ContainsFunc(l.Holds, dead) {
+		l = &waitqueue.Lineage{Site: l.Site, Holds: slices.DeleteFunc(slices.Clone(l.Holds), dead)}
+	}
+	if l.Empty() {
+		return nil
+	}
+	return l
+}
+
+// exceedsValueLimit reports whether the values of the arms would exceed MaxWaitingBytes if the call
+// waited.
+func (m *Machine) exceedsValueLimit(arms []waitqueue.Arm) bool {
+	n := waitqueue.ValueBytes(arms)
+	return n > 0 && m.queues.ValueBytes()+n > MaxWaitingBytes
+}
+
+// ascending reports whether the arms are sorted and distinct, as a LockAll requires (rule D4).
+func ascending(arms []waitqueue.Arm) bool {
+	for i := 1; i < len(arms); i++ {
+		if arms[i-1].On.Compare(arms[i].On) >= 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// allArms stands for the index of an arm if all arms of a waiter are granted.
+const allArms = -1
+
+// try returns the arm that a waiter can be granted now, or allArms.
+func (m *Machine) try(id waitqueue.ID, w *waitqueue.Waiter) (arm int, ok bool) {
+	m.opCount++
+	ready := 0
+	for i := range w.Arms {
+		switch free := m.canProceed(id, w, i); {
+		case free && w.Commit == waitqueue.CommitFirst:
+			return i, true
+		case free:
+			ready++
+			arm = i
+		case w.Commit == waitqueue.CommitAll:
+			return 0, false
+		}
+	}
+	switch {
+	case ready == 0:
+		return 0, false
+	case w.Commit == waitqueue.CommitAll:
+		return allArms, true
+	case ready == 1:
+		return arm, true
+	}
+	return m.chooseArm(id, w, ready), true
+}
+
+// chooseArm chooses fairly between several arms that can proceed (rule D3).
+func (m *Machine) chooseArm(id waitqueue.ID, w *waitqueue.Waiter, ready int) int {
+	nth := int(mix64(m.opCount) % uint64(ready)) //nolint:gosec // ready is at most primitive.MaxArms
+	for i := range w.Arms {
+		if m.canProceed(id, w, i) {
+			if nth == 0 {
+				return i
+			}
+			nth--
+		}
+	}
+	panic("machine: an arm that was ready is not ready any more")
+}
+
+// mix64 is the finalizer of SplitMix64 (Steele, Lea and Flood, 2014).
+func mix64(z uint64) uint64 {
+	z += 0x9e3779b97f4a7c15
+	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
+	z = (z ^ z>>27) * 0x94d049bb133111eb
+	return z ^ z>>31
+}
+
+// canProceed reports whether an arm can proceed now without overtaking another waiter. At a
+// rendezvous, the waiter on the opposite side does not count as overtaken (rule D2).
+func (m *Machine) canProceed(id waitqueue.ID, w *waitqueue.Waiter, arm int) bool {
+	a := &w.Arms[arm]
+	var peer waitqueue.ID
+	switch m.objects(a.On.Kind).Ready(*a) {
+	case waitqueue.Ready:
+		if a.On.Kind == primitive.Limiter && m.limiters.ReservedAhead(a.On, w.Ticket) {
+			return false
+		}
+	case waitqueue.Rendezvous:
+		var ok bool
+		if peer, ok = m.queues.HeadExcept(a.On, oppositeSide(a.Side), id); !ok {
+			return false
+		}
+	case waitqueue.Blocked:
+		return false
+	}
+	return !m.queues.AnyAhead(a.On, a.Side, w.Place(arm), peer)
+}
+
+// answerBusy answers a call that was not willing to wait. The answer describes the first object
+// that it cannot have.
+func (m *Machine) answerBusy(id waitqueue.ID, w *waitqueue.Waiter) {
+	arm := 0
+	for m.canProceed(id, w, arm) {
+		arm++
+	}
+	d := m.describe(w.Arms[arm].On, busyParties, 0)
+	m.emit(Event{
+		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
+		Code: waitqueue.Busy, Arm: arm, Description: d,
+	})
+	m.recordEnd(id, session.StoredResult{Code: waitqueue.Busy})
+	m.withdraw(w.Arms)
+}
+
+// park makes a call wait, unless the wait would be a deadlock (rule G2). limit is the time limit of
+// the wait in nanoseconds, or 0.
+func (m *Machine) park(id waitqueue.ID, w waitqueue.Waiter, limit int64) {
+	if limit > 0 {
+		w.Deadline = m.clock + waitqueue.Clock(limit)
+	}
+	m.queues.Add(id, w)
+	if cycle := m.findDeadlock(id, &w); cycle != nil {
+		m.queues.Remove(id, func(waitqueue.Object, waitqueue.Side) {}) // no other waiter moves up, as this one came last
+		m.answerDeadlock(id, cycle)
+		return
+	}
+	if w.Deadline != 0 {
+		m.sessions.SetTimer(w.Deadline, id)
+	}
+	m.sessions.AddWait(id)
+	m.withdraw(w.Arms)
+}
+
+// unpark takes a call out of its queues, and marks the waiters that become the heads of these
+// queues. It returns false if the call does not wait.
+func (m *Machine) unpark(id waitqueue.ID) bool {
+	w, ok := m.queues.Remove(id, m.markRunnable)
+	if !ok {
+		return false
+	}
+	if w.Deadline != 0 {
+		m.sessions.StopTimer(w.Deadline, id)
+	}
+	m.sessions.RemoveWait(id)
+	for _, g := range w.Groups() {
+		m.shortened = append(m.shortened, g)
+	}
+	for _, a := range w.Arms {
+		m.markChanged(a.On)
+	}
+	return true
+}
+
+// cancelWait ends a wait that got nothing. If a single Signal of a cond had woken the waiter, the
+// Signal goes to the next waiter of the cond. It returns false if the call does not wait.
+func (m *Machine) cancelWait(id waitqueue.ID) bool {
+	w, _ := m.queues.Get(id)
+	if !m.unpark(id) {
+		return false
+	}
+	if len(w.Arms) == 1 {
+		if cond, took := lock.TookSignal(w.Arms[0]); took {
+			m.wakeWaiters(cond, 1)
+		}
+	}
+	return true
+}

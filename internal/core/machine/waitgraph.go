@@ -1,0 +1,187 @@
+package machine
+
+import "coordd.dev/internal/core/waitqueue"
+
+// maxBlockedEdges limits the answers of Blockers and KeptBy.
+const maxBlockedEdges = 100
+
+// An Edge of the wait-for graph says that a hold or another waiter is in the way of a wait. It
+// exists for all waits, not only for deadlocks.
+type Edge struct {
+	From waitqueue.ID     // the wait
+	On   waitqueue.Object // what it waits for
+	To   waitqueue.ID     // the hold, or the waiter ahead
+	Held bool             // To is a hold
+	Kept bool             // To is a hold that a wait promises to keep
+}
+
+// Blockers returns what is in the way of a wait. For each arm these are the incompatible holds and
+// the next waiter ahead. more is true if some are left out. The result is empty if the call does
+// not wait.
+func (m *Machine) Blockers(id waitqueue.ID) (edges []Edge, more bool) {
+	w, ok := m.queues.Get(id)
+	if !ok {
+		return nil, false
+	}
+	for i, a := range w.Arms {
+		for hold, of := range m.holdersOf(a.On) {
+			if conflictWeight(a, of) == 0 {
+				continue
+			}
+			if len(edges) == maxBlockedEdges {
+				return edges, true
+			}
+			edges = append(edges, Edge{From: id, On: a.On, To: hold, Held: true, Kept: m.queues.IsNamed(hold)})
+		}
+		if ahead, ok := m.queues.NextAhead(a.On, a.Side, w.Place(i)); ok {
+			if len(edges) == maxBlockedEdges {
+				return edges, true
+			}
+			edges = append(edges, Edge{From: id, On: a.On, To: ahead})
+		}
+	}
+	return edges, false
+}
+
+// KeptBy returns the waits that promise to keep a hold, ordered by ID. more is true if some are
+// left out.
+func (m *Machine) KeptBy(hold waitqueue.ID) (waits []waitqueue.ID, more bool) {
+	for wait := range m.queues.WaitsNaming(hold) {
+		if len(waits) == maxBlockedEdges {
+			return waits, true
+		}
+		waits = append(waits, wait)
+	}
+	return waits, false
+}
+
+// A WaitGraph shows which calls wait for which others. It combines the answers of Blockers and
+// KeptBy.
+type WaitGraph struct {
+	Index uint64 // of the last entry
+	Calls []GraphCall
+	Edges []GraphEdge
+	Cut   bool // a part of the graph is left out
+}
+
+// A GraphCall is a call that waits or holds.
+type GraphCall struct {
+	Party
+	ID      waitqueue.ID
+	Objects []ObjectRef // at most maxRefs
+	Waits   bool
+}
+
+// A GraphEdge leads from a call to one that has to proceed first.
+type GraphEdge struct {
+	From, To waitqueue.ID
+	On       waitqueue.Object
+	Reason   EdgeReason
+}
+
+// An EdgeReason is the reason for an edge. Messages contain the values: never reorder them.
+type EdgeReason uint8
+
+const (
+	EdgeHeld  EdgeReason = iota + 1 // To holds what From waits for
+	EdgeAhead                       // To is ahead of From in a queue
+	EdgeKept                        // To is a wait that promises to keep the hold From
+)
+
+// A graphBuilder explores the wait-for graph breadth first.
+type graphBuilder struct {
+	m         *Machine
+	maxEdges  int
+	graph     WaitGraph
+	seen      map[waitqueue.ID]bool // never iterated over
+	waitQueue []waitqueue.ID        // waits to continue from
+	textBytes int                   // size of all names, metadata and notes so far
+}
+
+// WaitGraph returns the waits for an object and everything that they depend on, with at most
+// maxEdges edges. If the object has no name, the graph contains all waits.
+func (m *Machine) WaitGraph(on waitqueue.Object, most int) WaitGraph {
+	s := &graphBuilder{m: m, maxEdges: most, graph: WaitGraph{Index: m.index}, seen: make(map[waitqueue.ID]bool)}
+	waits := m.queues.OfObject(on)
+	if on.Name == "" {
+		waits = m.queues.All()
+	}
+	for id := range waits {
+		if s.graph.Cut {
+			break
+		}
+		s.addCall(id, true)
+		for len(s.waitQueue) > 0 && !s.graph.Cut {
+			next := s.waitQueue[0]
+			s.waitQueue = s.waitQueue[1:]
+			s.expand(next)
+		}
+	}
+	return s.graph
+}
+
+// addCall adds a call that is not in the graph yet. It limits the number of calls too, because a
+// wait with nothing in its way has no edge.
+func (s *graphBuilder) addCall(id waitqueue.ID, waits bool) {
+	if s.seen[id] {
+		return
+	}
+	if s.textBytes > maxTextBytes || len(s.graph.Calls) > s.maxEdges {
+		s.graph.Cut = true
+		return
+	}
+	s.seen[id] = true
+	c := GraphCall{ID: id, Waits: waits}
+	var arms []waitqueue.Arm
+	site := ""
+	if waits {
+		w, _ := s.m.queues.Get(id)
+		c.Party, arms = s.m.newParty(id, w.Options, w.Since), w.Arms
+		if l := w.Options.Get().Lineage; l != nil {
+			site = l.Site
+		}
+		s.waitQueue = append(s.waitQueue, id)
+	} else {
+		h, _ := s.m.sessions.Hold(id)
+		c.Party, arms = s.m.newParty(id, h.Options, h.Since), h.Arms
+	}
+	for _, a := range arms[:min(len(arms), maxRefs)] {
+		c.Objects = append(c.Objects, ObjectRef{a.On, site})
+		s.textBytes += len(a.On.Name) + len(site)
+	}
+	s.textBytes += c.size()
+	s.graph.Calls = append(s.graph.Calls, c)
+}
+
+// expand adds what is in the way of a wait, and the waits that keep it there.
+func (s *graphBuilder) expand(wait waitqueue.ID) {
+	edges, more := s.m.Blockers(wait)
+	s.graph.Cut = s.graph.Cut || more
+	for _, e := range edges {
+		if !e.Held {
+			s.addEdge(GraphEdge{From: wait, To: e.To, On: e.On, Reason: EdgeAhead}, true)
+			continue
+		}
+		known := s.seen[e.To]
+		s.addEdge(GraphEdge{From: wait, To: e.To, On: e.On, Reason: EdgeHeld}, false)
+		if known || !e.Kept {
+			continue
+		}
+		keepers, more := s.m.KeptBy(e.To)
+		s.graph.Cut = s.graph.Cut || more
+		for _, keeper := range keepers {
+			s.addEdge(GraphEdge{From: e.To, To: keeper, On: e.On, Reason: EdgeKept}, true)
+		}
+	}
+}
+
+func (s *graphBuilder) addEdge(e GraphEdge, toWait bool) {
+	if len(s.graph.Edges) >= s.maxEdges {
+		s.graph.Cut = true
+		return
+	}
+	if s.addCall(e.To, toWait); s.seen[e.To] {
+		s.graph.Edges = append(s.graph.Edges, e)
+		s.textBytes += len(e.On.Name)
+	}
+}

@@ -1,0 +1,110 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// Check verifies the timers, the derived fields and the running hashes. calls has the expected
+// timers of waits and of holds in their lock-delay.
+func (t *Table) Check(calls map[waitqueue.ID]waitqueue.Clock) error {
+	t.flush()
+	found := 0
+	for a := range t.timers.All() {
+		if a.id.Seq != 0 {
+			if at, ok := calls[a.id]; !ok || at != a.at {
+				return fmt.Errorf("the timer of %v is set to %d, should be %d (exists: %v)", a.id, a.at, at, ok)
+			}
+			found++
+			continue
+		}
+		if err := t.checkTimer(a); err != nil {
+			return err
+		}
+	}
+	if found != len(calls) {
+		return fmt.Errorf("%d calls have a timer, %d should", found, len(calls))
+	}
+	if n := t.timers.Len() - found; n != t.states.Len() || n != t.leases.Len() {
+		return fmt.Errorf("there are %d timers, %d states and %d leases of sessions", n, t.states.Len(), t.leases.Len())
+	}
+	for s, st := range t.states.All() {
+		if l, ok := t.leases.Get(s); !ok || l != st.lease {
+			return fmt.Errorf("the state of session %v refers to a wrong lease", waitqueue.SessionID(s))
+		}
+	}
+	return errors.Join(t.leases.Check(), t.states.Check(), t.holds.Check(), t.results.Check(), t.recalls.Check(),
+		t.checkRequests(), t.checkBytes(), t.checkKeys(), t.checkRecalls())
+}
+
+// checkBytes verifies the number of bytes that is stored for each session.
+func (t *Table) checkBytes() error {
+	bytes := map[waitqueue.SessionID]int64{}
+	for id, k := range t.results.All() {
+		bytes[id.Session] += int64(len(k.Data))
+	}
+	for at, a := range t.requests.records.All() {
+		bytes[at.session] += int64(len(a.Data))
+	}
+	for s, st := range t.Sessions() {
+		if st.resultBytes != bytes[s] {
+			return fmt.Errorf("session %v has results of %d bytes, counted as %d", s, bytes[s], st.resultBytes)
+		}
+	}
+	return nil
+}
+
+// checkRequests verifies the fields that are derived from the requests. The machine checks which
+// requests should exist.
+func (t *Table) checkRequests() error {
+	r := &t.requests
+	done := map[waitqueue.SessionID]uint64{}
+	for at, a := range r.records.All() {
+		if st, live := t.Live(at.session); !live || st.Epoch != 0 {
+			return fmt.Errorf("session %[2]v has request %[1]q, although it has ended or has a stream", at.id, at.session)
+		}
+		if name := t.RequestID(waitqueue.ID{Session: at.session, Seq: a.Seq}); name != at.id {
+			return fmt.Errorf("call %d of session %v is request %q, should be %q", a.Seq, at.session, name, at.id)
+		}
+		if a.EndNumber == 0 {
+			continue
+		}
+		done[at.session]++
+		if n := t.NumEnded(at.session); a.EndNumber > n || n-a.EndNumber >= MaxEndedRequests {
+			return fmt.Errorf("request %q has end number %d in session %v, where %d requests have ended", at.id, a.EndNumber, at.session, n)
+		}
+		if name, ok := r.byEnd.Get(endKey{at.session, a.EndNumber}); !ok || name != at.id {
+			return fmt.Errorf("end number %d of session %v belongs to request %q, should be %q", a.EndNumber, at.session, name, at.id)
+		}
+	}
+	total := 0
+	// order-free: any fault may be reported first
+	for s, n := range done {
+		// The remembered requests must be the last ones that ended, without a gap.
+		first, _, _ := r.byEnd.Last(endKey{s, 0})
+		if n > MaxEndedRequests || first.number != t.NumEnded(s)-n+1 {
+			return fmt.Errorf("%d ended requests of session %v are remembered, %d have ended", n, s, t.NumEnded(s))
+		}
+		total += int(n) //nolint:gosec // small
+	}
+	if r.ids.Len() != r.records.Len() || r.byEnd.Len() != total {
+		return fmt.Errorf("there are %d requests with %d ids, and %d of %d ended requests are indexed", r.records.Len(), r.ids.Len(), r.byEnd.Len(), total)
+	}
+	return r.records.Check()
+}
+
+// checkTimer verifies the timer of a session: it may be early for a live session, and must be exact
+// for an ended one.
+func (t *Table) checkTimer(a timer) error {
+	s := a.id.Session
+	st, ok := t.State(s)
+	if !ok || st.timerAt != a.at {
+		return fmt.Errorf("the timer of session %v is set to %d, its state says %d", s, a.at, st.timerAt)
+	}
+	if ends := t.dueAt(s); a.at > ends || st.Ended && a.at != ends {
+		return fmt.Errorf("the timer of session %v is set to %d, but the session ends at %d", s, a.at, ends)
+	}
+	return nil
+}

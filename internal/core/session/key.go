@@ -1,0 +1,169 @@
+package session
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"maps"
+	"strings"
+
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
+)
+
+// A Key is the part of a lease that only a key session has. Such a session stands for one lock of a
+// Redis client (rule R2). Copies of the table share keys, so none may be changed in place.
+type Key struct {
+	Name   string // of the lock
+	Value  string
+	Owner  string // principal
+	Client string // to whom the key counts; "" for nobody
+
+	// Place says that the session waits for the lock, or has it and waits for the client to come (rule R9).
+	Place bool
+
+	// Confirmed says that a client may rely on the key even if the answer to its Take was lost (rule R6).
+	Confirmed bool
+}
+
+func (k *Key) append(b []byte) []byte {
+	b = wire.AppendString(wire.AppendString(b, k.Name), k.Value)
+	b = wire.AppendString(wire.AppendString(b, k.Owner), k.Client)
+	return wire.AppendBool(wire.AppendBool(b, k.Place), k.Confirmed)
+}
+
+func decodeKey(d *wire.Decoder) *Key {
+	return &Key{Name: d.Text(), Value: d.String(), Owner: d.String(), Client: d.String(), Place: d.Bool(), Confirmed: d.Bool()}
+}
+
+// A keyIndex is derived from the leases of the key sessions.
+type keyIndex struct {
+	n        int64
+	byClient cow.Index[clientName, int64] // number of key sessions, never 0
+	places   cow.Index[placeKey, waitqueue.SessionID]
+}
+
+type clientName string
+
+func (a clientName) Compare(b clientName) int { return cmp.Compare(a, b) }
+
+// A placeKey is what the tries of one polling client have in common.
+type placeKey struct{ name, owner, value string }
+
+func (a placeKey) Compare(b placeKey) int {
+	return cmp.Or(strings.Compare(a.name, b.name), strings.Compare(a.owner, b.owner), strings.Compare(a.value, b.value))
+}
+
+func newKeyIndex() keyIndex {
+	return keyIndex{byClient: cow.NewIndex[clientName, int64](), places: cow.NewIndex[placeKey, waitqueue.SessionID]()}
+}
+
+func (x *keyIndex) copy() keyIndex { return keyIndex{x.n, x.byClient.Copy(), x.places.Copy()} }
+
+func (x *keyIndex) add(s waitqueue.SessionID, k *Key) {
+	x.count(k, 1)
+	if k.Place {
+		x.places.Put(placeKey{k.Name, k.Owner, k.Value}, s)
+	}
+}
+
+func (x *keyIndex) remove(k *Key) {
+	x.count(k, -1)
+	if k.Place {
+		x.places.Delete(placeKey{k.Name, k.Owner, k.Value})
+	}
+}
+
+func (x *keyIndex) count(k *Key, n int64) {
+	x.n += n
+	if k.Client == "" {
+		return
+	}
+	if old, _ := x.byClient.Get(clientName(k.Client)); old+n != 0 {
+		x.byClient.Put(clientName(k.Client), old+n)
+	} else {
+		x.byClient.Delete(clientName(k.Client))
+	}
+}
+
+// IsKey reports whether this is the state of a key session.
+func (s State) IsKey() bool { return s.lease != nil && s.lease.Key != nil }
+
+// Key returns the key of a key session, and nil for any other session.
+func (t *Table) Key(s waitqueue.SessionID) *Key {
+	if c := t.load(s); c != nil {
+		return c.state.lease.Key
+	}
+	return nil
+}
+
+// UpdateKey replaces the key of a key session. The end of the session stays.
+func (t *Table) UpdateKey(s waitqueue.SessionID, k Key) {
+	l := *t.modify(s).lease
+	l.Key = &k
+	t.replaceLease(s, l)
+}
+
+// RestartKey gives a key session a new lease that begins at clock. The session may end sooner than
+// before, so its timer always moves (rule R3).
+func (t *Table) RestartKey(s waitqueue.SessionID, l Lease, clock waitqueue.Clock) {
+	t.replaceLease(s, l)
+	t.modify(s).RenewedAt = clock
+	t.setLeaseTimer(s, t.dueAt(s))
+}
+
+func (t *Table) replaceLease(s waitqueue.SessionID, l Lease) {
+	st := t.modify(s)
+	t.keys.remove(st.lease.Key)
+	t.keys.add(s, l.Key)
+	st.lease = &l
+	t.leases.Put(sessionKey(s), &l)
+}
+
+// NumKeys returns the number of key sessions, and how many of them are places.
+func (t *Table) NumKeys() (all, places int64) { return t.keys.n, int64(t.keys.places.Len()) }
+
+// NumKeysOf returns how many key sessions count to a client.
+func (t *Table) NumKeysOf(client string) int64 {
+	n, _ := t.keys.byClient.Get(clientName(client))
+	return n
+}
+
+// Place returns the place that an owner has for a lock with this value, or 0.
+func (t *Table) Place(name, owner, value string) waitqueue.SessionID {
+	s, _ := t.keys.places.Get(placeKey{name, owner, value})
+	return s
+}
+
+// Places yields the key sessions that are places.
+func (t *Table) Places() iter.Seq[waitqueue.SessionID] {
+	return func(yield func(waitqueue.SessionID) bool) {
+		for _, s := range t.keys.places.All() {
+			if !yield(s) {
+				return
+			}
+		}
+	}
+}
+
+// checkKeys compares the index of the keys with a new computation.
+func (t *Table) checkKeys() error {
+	want, places := newKeyIndex(), 0
+	for s, l := range t.leases.All() {
+		if l.Key == nil {
+			continue
+		}
+		want.add(waitqueue.SessionID(s), l.Key)
+		if l.Key.Place {
+			places++
+		}
+	}
+	got := &t.keys
+	if got.n != want.n || got.places.Len() != places ||
+		!maps.Equal(maps.Collect(got.byClient.All()), maps.Collect(want.byClient.All())) ||
+		!maps.Equal(maps.Collect(got.places.All()), maps.Collect(want.places.All())) {
+		return fmt.Errorf("the index of %d keys and %d places does not fit the %d keys and %d places of the leases", got.n, got.places.Len(), want.n, places)
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package session
+
+import (
+	"fmt"
+	"iter"
+
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
+)
+
+// This file has the single holds that an operator has recalled. They are rare, so they have a table
+// of their own instead of a field in every Hold.
+
+// A recall has the time by which the client must have given the hold back.
+type recall struct{ deadline waitqueue.Clock }
+
+func (r recall) Append(b []byte) []byte { return wire.AppendInt(b, r.deadline) }
+
+// Recall notes that the client must give back a hold by deadline. The note ends with RemoveHold, or
+// when UpdateHold begins a lock-delay.
+func (t *Table) Recall(id waitqueue.ID, deadline waitqueue.Clock) {
+	t.recalls.Put(id, recall{deadline})
+}
+
+// Recalled returns the deadline of a hold. ok is false unless the hold was passed to Recall.
+func (t *Table) Recalled(id waitqueue.ID) (deadline waitqueue.Clock, ok bool) {
+	r, ok := t.recalls.Get(id)
+	return r.deadline, ok
+}
+
+// RecallsOf yields the recalled holds of a session with their deadlines, ordered by seq.
+func (t *Table) RecallsOf(s waitqueue.SessionID) iter.Seq2[waitqueue.ID, waitqueue.Clock] {
+	return func(yield func(waitqueue.ID, waitqueue.Clock) bool) {
+		for id, r := range ofSession(&t.recalls, s) {
+			if !yield(id, r.deadline) {
+				return
+			}
+		}
+	}
+}
+
+// RecallOverdue reports whether a session has a recalled hold whose deadline has come by clock.
+func (t *Table) RecallOverdue(s waitqueue.SessionID, clock waitqueue.Clock) bool {
+	if t.recalls.Len() == 0 {
+		return false
+	}
+	for _, deadline := range t.RecallsOf(s) {
+		if deadline <= clock {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *Table) endRecall(id waitqueue.ID) {
+	if t.recalls.Len() > 0 {
+		t.recalls.Delete(id)
+	}
+}
+
+// SaveRecalls emits the recalls.
+func (t *Table) SaveRecalls(emit func([]byte) error) error { return t.recalls.Save(emit) }
+
+// RestoreRecalls reads what SaveRecalls emitted, after Restore.
+func (t *Table) RestoreRecalls(take func() (*wire.Decoder, error)) error {
+	err := t.recalls.Restore(take, func(d *wire.Decoder) (waitqueue.ID, recall) {
+		return waitqueue.DecodeID(d), recall{waitqueue.Clock(d.Int())}
+	})
+	if err != nil {
+		return err
+	}
+	return t.checkRecalls()
+}
+
+// checkRecalls verifies that only holds are recalled whose client has a stream and can give them back.
+func (t *Table) checkRecalls() error {
+	for id := range t.recalls.All() {
+		h, holds := t.Hold(id)
+		if st, live := t.Live(id.Session); !holds || h.DelayedUntil != 0 || !live || st.Epoch == 0 {
+			return fmt.Errorf("call %v is recalled, but is not a hold of a live session with a stream", id)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,273 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+
+	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core/wire"
+)
+
+// A Secret proves that a client owns a session. It is the first 16 bytes of the SHA-256 hash of
+// what the client keeps, so that logs and snapshots do not contain the original.
+type Secret [16]byte
+
+// A Lease has the properties of a session that never change. Only a key session may get a new one.
+type Lease struct {
+	Secret   Secret
+	Instance uint64 // the client process
+	TTL      int64  // nanoseconds; 0 if a key session does not end by itself
+	Metadata string // what the client says about itself; the cluster does not interpret it
+	Key      *Key   // nil unless this is a key session
+}
+
+// A State has the properties of a session that change. It is small, because every call writes it.
+type State struct {
+	Epoch     uint64          // epoch of the session's stream; 0 if it has none
+	RenewedAt waitqueue.Clock // last renewal
+	LastSeq   waitqueue.Seq   // seq of the last call
+	ForgetAt  waitqueue.Clock // when the ended session is forgotten; 0 while it is live
+	OpenCalls int32           // calls that wait, hold, or have a stored result
+	Revoked   bool
+	Ended     bool
+
+	// These are derived, and not encoded.
+	timerAt     waitqueue.Clock // when the session's timer fires
+	resultBytes int64           // data of the stored results
+	heldBytes   int64           // data that the session got with its holds
+	lease       *Lease          // spares a renewal the search for the lease
+}
+
+// Lease returns the lease of the session, which the caller must not change.
+func (s State) Lease() *Lease { return s.lease }
+
+// HeldBytes returns how many bytes of data the session got with its holds.
+func (s State) HeldBytes() int64 { return s.heldBytes }
+
+// ResultBytes returns how many bytes of data the session's stored results have.
+func (s State) ResultBytes() int64 { return s.resultBytes }
+
+// A Hold is what a call has acquired. Copies of the table share Arms and Options, so neither may be
+// changed in place.
+type Hold struct {
+	Arms         []waitqueue.Arm
+	ArmIndex     uint16          // which arm of the call was granted; 0 if all were
+	Token        waitqueue.Token // 0 if others may hold the object too
+	Since        waitqueue.Clock
+	DelayedUntil waitqueue.Clock // when the hold ends, if its client has lost or released it; otherwise 0
+	Options      *waitqueue.Options
+}
+
+// A StoredResult is the result of a call that changed something and left no hold.
+type StoredResult struct {
+	Code     waitqueue.Code
+	Value    int64
+	ArmIndex uint16 // which arm of a wait was granted
+	Data     string
+}
+
+// A sessionKey is a SessionID as the key of a table.
+type sessionKey waitqueue.SessionID
+
+func (a sessionKey) Compare(b sessionKey) int {
+	switch {
+	case a < b:
+		return -1
+	case a > b:
+		return 1
+	}
+	return 0
+}
+
+func (a sessionKey) Append(b []byte) []byte { return wire.AppendUint(b, a) }
+
+const maxUint = 1<<64 - 1
+
+// Append appends the encoding of the lease.
+func (l Lease) Append(b []byte) []byte {
+	b = append(b, l.Secret[:]...)
+	b = wire.AppendUint(b, l.Instance)
+	b = wire.AppendInt(b, l.TTL)
+	if b = wire.AppendString(b, l.Metadata); l.Key != nil {
+		b = l.Key.append(b)
+	}
+	return b
+}
+
+func decodeLease(d *wire.Decoder) *Lease {
+	l := new(Lease)
+	d.Fill(l.Secret[:])
+	l.Instance = d.Uint(maxUint)
+	l.TTL = d.Int()
+	l.Metadata = d.String()
+	if d.More() {
+		l.Key = decodeKey(d)
+	}
+	return l
+}
+
+// Append appends the encoding of the state.
+func (s State) Append(b []byte) []byte {
+	b = wire.AppendUint(b, s.Epoch)
+	b = wire.AppendInt(b, s.RenewedAt)
+	b = wire.AppendUint(b, s.LastSeq)
+	b = wire.AppendInt(b, s.ForgetAt)
+	b = wire.AppendInt(b, s.OpenCalls)
+	b = wire.AppendBool(b, s.Revoked)
+	return wire.AppendBool(b, s.Ended)
+}
+
+func decodeState(d *wire.Decoder) State {
+	return State{
+		Epoch:     d.Uint(maxUint),
+		RenewedAt: waitqueue.Clock(d.Int()),
+		LastSeq:   waitqueue.Seq(d.Uint(maxUint)),
+		ForgetAt:  waitqueue.Clock(d.Int()),
+		OpenCalls: d.Int32(),
+		Revoked:   d.Bool(),
+		Ended:     d.Bool(),
+	}
+}
+
+// flagJobOptions is added to the encoded ArmIndex of a hold if a group and a minimum hold follow.
+const flagJobOptions = 1 << 16
+
+// Append appends the encoding of the hold.
+func (h Hold) Append(b []byte) []byte {
+	b = waitqueue.AppendArms(b, h.Arms)
+	t, index := h.Options.Get(), uint32(h.ArmIndex)
+	if t.Group != "" || t.MinHold != 0 {
+		index |= flagJobOptions
+	}
+	b = waitqueue.AppendJobOptions(wire.AppendUint(b, index), t.Group, t.MinHold)
+	b = wire.AppendUint(b, h.Token)
+	b = wire.AppendInt(b, h.Since)
+	b = wire.AppendInt(b, t.Delay)
+	b = wire.AppendInt(b, h.DelayedUntil)
+	return wire.AppendOptional(wire.AppendString(b, t.Note), t.Trace)
+}
+
+func decodeHold(d *wire.Decoder) Hold {
+	h := Hold{Arms: waitqueue.DecodeArms(d)}
+	index := d.Uint(2*flagJobOptions - 1)
+	var t waitqueue.Options
+	if index&flagJobOptions != 0 {
+		t.Group, t.MinHold = waitqueue.DecodeJobOptions(d)
+	}
+	h.ArmIndex, h.Token, h.Since = uint16(index), waitqueue.Token(d.Uint(maxUint)), waitqueue.Clock(d.Int())
+	t.Delay, h.DelayedUntil = d.Int(), waitqueue.Clock(d.Int())
+	t.Note, t.Trace = d.String(), d.Optional()
+	h.Options = waitqueue.NewOptions(t)
+	return h
+}
+
+// flagMore is set in the encoded code if an arm index and data follow. Results that have neither
+// are encoded as in the first version, which had no such fields.
+const flagMore waitqueue.Code = 1 << 7
+
+// Append appends the encoding of the result.
+func (k StoredResult) Append(b []byte) []byte {
+	if k.ArmIndex == 0 && k.Data == "" {
+		return wire.AppendInt(wire.AppendUint(b, k.Code), k.Value)
+	}
+	b = wire.AppendInt(wire.AppendUint(b, k.Code|flagMore), k.Value)
+	return wire.AppendString(wire.AppendUint(b, k.ArmIndex), k.Data)
+}
+
+func decodeResult(d *wire.Decoder) StoredResult {
+	code := waitqueue.Code(d.Uint(255)) //nolint:gosec // bounded by the argument
+	k := StoredResult{Code: code &^ flagMore, Value: d.Int()}
+	if code&flagMore == 0 {
+		return k
+	}
+	k.ArmIndex, k.Data = uint16(d.Uint(1<<16-1)), d.String() //nolint:gosec // bounded by the argument
+	if k.ArmIndex == 0 && k.Data == "" {
+		d.Fail("a result without the data that it announces")
+	}
+	return k
+}
+
+// Sum returns a hash of all records, by which replicas notice that they differ.
+func (t *Table) Sum() uint64 {
+	t.flush()
+	return t.leases.Sum() + 3*t.states.Sum() + 5*t.holds.Sum() + 7*t.results.Sum() + 11*uint64(t.lastID) +
+		23*t.requests.records.Sum() + 67*t.recalls.Sum()
+}
+
+// Copy returns an independent copy in O(1).
+func (t *Table) Copy() Table {
+	t.flush()
+	c := *t
+	c.leases, c.states = t.leases.Copy(), t.states.Copy()
+	c.holds, c.results, c.recalls = t.holds.Copy(), t.results.Copy(), t.recalls.Copy()
+	c.timers = t.timers.Copy()
+	c.requests, c.keys = t.requests.copy(), t.keys.copy()
+	c.cache = make([]cachedState, cacheSize)
+	return c
+}
+
+// Save emits all records except those of SaveRequests and SaveRecalls.
+func (t *Table) Save(emit func([]byte) error) error {
+	t.flush()
+	if err := emit(wire.AppendUint(nil, t.lastID)); err != nil {
+		return err
+	}
+	return errors.Join(t.leases.Save(emit), t.states.Save(emit), t.holds.Save(emit), t.results.Save(emit))
+}
+
+// Restore reads what Save emitted into an empty table. It also sets all timers except those of
+// waits, which the caller must set.
+func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	t.lastID = waitqueue.SessionID(d.Uint(maxUint))
+	if err := d.Close(); err != nil {
+		return err
+	}
+	num := func(d *wire.Decoder) sessionKey {
+		n := d.Uint(maxUint)
+		if n == 0 {
+			d.Fail("session 0")
+		}
+		return sessionKey(n)
+	}
+	if err := t.leases.Restore(take, func(d *wire.Decoder) (sessionKey, *Lease) { return num(d), decodeLease(d) }); err != nil {
+		return err
+	}
+	if err := t.states.Restore(take, func(d *wire.Decoder) (sessionKey, State) { return num(d), decodeState(d) }); err != nil {
+		return err
+	}
+	if err := t.holds.Restore(take, func(d *wire.Decoder) (waitqueue.ID, Hold) { return waitqueue.DecodeID(d), decodeHold(d) }); err != nil {
+		return err
+	}
+	if err := t.results.Restore(take, func(d *wire.Decoder) (waitqueue.ID, StoredResult) { return waitqueue.DecodeID(d), decodeResult(d) }); err != nil {
+		return err
+	}
+	for _, n := range collectKeys(t.states.All()) {
+		s := waitqueue.SessionID(n)
+		l, ok := t.leases.Get(n)
+		if !ok {
+			return fmt.Errorf("session %v has no lease", s)
+		}
+		st := t.modify(s)
+		st.lease = l
+		if !st.Ended {
+			t.count(s, l)
+		}
+		t.setLeaseTimer(s, t.dueAt(s))
+	}
+	for id, h := range t.holds.All() {
+		if h.DelayedUntil != 0 {
+			t.SetTimer(h.DelayedUntil, id)
+		}
+	}
+	for id, k := range t.results.All() {
+		if _, ok := t.State(id.Session); !ok {
+			return fmt.Errorf("session %v has a result but no state", id.Session)
+		}
+		t.modify(id.Session).resultBytes += int64(len(k.Data))
+	}
+	return nil
+}

@@ -1,0 +1,338 @@
+package waitqueue
+
+import (
+	"cmp"
+	"iter"
+	"math"
+
+	"coordd.dev/internal/core/cow"
+)
+
+// Queues has all waiters of the cluster and the queues in which they stand. Create it with New.
+type Queues struct {
+	waiters    cow.Table[ID, Waiter]
+	lastTicket uint64
+	served     cow.Table[level, Round] // the highest round that was served, while the level has waiters
+
+	// These are derived from waiters. Snapshots leave them out, and Restore builds them again.
+	positions  cow.Index[position, ID]
+	armsOn     cow.Index[Object, int64] // number of arms that wait for each object, never 0
+	demand     cow.Index[Object, int64] // tokens for which arms wait at each limiter, never 0
+	members    cow.Index[member, ID]
+	named      cow.Index[naming, struct{}]
+	valueBytes int64
+}
+
+// A position is the place of one arm in its queue. Positions sort by queue first, then by the
+// order of service, so that each queue is a range of the tree.
+type position struct {
+	object   Object
+	side     Side
+	priority int32
+	round    Round
+	ticket   uint64
+	arm      int // index in Waiter.Arms, for a waiter with several arms in one queue
+}
+
+// Compare stops at the first difference, unlike cmp.Or, because each search in the tree calls it
+// many times.
+func (a position) Compare(b position) int {
+	if c := a.object.Compare(b.object); c != 0 {
+		return c
+	}
+	if c := cmp.Compare(a.side, b.side); c != 0 {
+		return c
+	}
+	if c := cmp.Compare(b.priority, a.priority); c != 0 { // the higher priority first
+		return c
+	}
+	if c := cmp.Compare(a.round, b.round); c != 0 {
+		return c
+	}
+	if c := cmp.Compare(a.ticket, b.ticket); c != 0 {
+		return c
+	}
+	return cmp.Compare(a.arm, b.arm)
+}
+
+// A naming is a pair of a hold and a wait that names it.
+type naming struct{ hold, wait ID }
+
+func (a naming) Compare(b naming) int {
+	return cmp.Or(a.hold.Compare(b.hold), a.wait.Compare(b.wait))
+}
+
+// New returns empty queues.
+func New() Queues {
+	return Queues{
+		waiters:   cow.NewTable[ID, Waiter](),
+		positions: cow.NewIndex[position, ID](),
+		armsOn:    cow.NewIndex[Object, int64](),
+		served:    cow.NewTable[level, Round](),
+		demand:    cow.NewIndex[Object, int64](),
+		members:   cow.NewIndex[member, ID](),
+		named:     cow.NewIndex[naming, struct{}](),
+	}
+}
+
+// NextTicket returns a new ticket, higher than all before it.
+func (q *Queues) NextTicket() uint64 {
+	q.lastTicket++
+	return q.lastTicket
+}
+
+// LastTicket returns the ticket that NextTicket returned last.
+func (q *Queues) LastTicket() uint64 { return q.lastTicket }
+
+// Add puts a waiter into the queues of all its arms. It panics if the call waits already.
+func (q *Queues) Add(id ID, w Waiter) {
+	if _, waits := q.waiters.Put(id, w); waits {
+		panic("waitqueue: the call waits already")
+	}
+	q.enqueue(id, w)
+}
+
+// enqueue adds a waiter to the fields that are derived from waiters.
+func (q *Queues) enqueue(id ID, w Waiter) {
+	for i, a := range w.Arms {
+		if _, taken := q.positions.Put(w.position(i), id); taken {
+			panic("waitqueue: two waiters have the same ticket")
+		}
+		q.countArm(&a, 1)
+	}
+	for _, g := range w.Groups() {
+		q.members.Put(member{g, w.Ticket}, id)
+	}
+	for _, n := range w.names() {
+		q.named.Put(naming{n.ID, id}, struct{}{})
+	}
+	q.valueBytes += ValueBytes(w.Arms)
+}
+
+// countArm counts an arm that enters its queue (n is 1) or leaves it (n is -1).
+func (q *Queues) countArm(a *Arm, n int64) {
+	addCount(&q.armsOn, a.On, n)
+	if a.On.Kind.HasTokens() {
+		addCount(&q.demand, a.On, n*a.N)
+	}
+}
+
+func addCount(counts *cow.Index[Object, int64], obj Object, n int64) {
+	if old, _ := counts.Get(obj); old+n != 0 {
+		counts.Put(obj, old+n)
+	} else {
+		counts.Delete(obj)
+	}
+}
+
+// Remove takes a waiter out of all its queues. It then calls headLeft for each arm that was the
+// head of its queue, because the next waiter there may be able to proceed now. ok is false if
+// the call does not wait.
+func (q *Queues) Remove(id ID, headLeft func(Object, Side)) (w Waiter, ok bool) {
+	w, ok = q.waiters.Delete(id)
+	if !ok {
+		return w, false
+	}
+	heads := make([]int, 0, 8) // small enough for the stack: most waiters have few arms
+	for i, a := range w.Arms {
+		if head, _ := q.Head(a.On, a.Side); head == id {
+			heads = append(heads, i)
+		}
+	}
+	for i, a := range w.Arms {
+		q.positions.Delete(w.position(i))
+		q.countArm(&a, -1)
+	}
+	q.leaveGroups(&w)
+	for _, n := range w.names() {
+		q.named.Delete(naming{n.ID, id})
+	}
+	q.valueBytes -= ValueBytes(w.Arms)
+	for _, i := range heads {
+		headLeft(w.Arms[i].On, w.Arms[i].Side)
+	}
+	return w, true
+}
+
+// Get returns the waiter of a call.
+func (q *Queues) Get(id ID) (Waiter, bool) { return q.waiters.Get(id) }
+
+// Head returns the first waiter of a queue.
+func (q *Queues) Head(obj Object, side Side) (ID, bool) {
+	p, id, ok := q.positions.First(queueStart(obj, side))
+	if !ok || p.object != obj || p.side != side {
+		return ID{}, false
+	}
+	return id, true
+}
+
+// HeadExcept returns the first waiter of a queue other than the given one.
+func (q *Queues) HeadExcept(obj Object, side Side, except ID) (ID, bool) {
+	for p, id := range q.positions.From(queueStart(obj, side)) {
+		if p.object != obj || p.side != side {
+			break
+		}
+		if id != except {
+			return id, true
+		}
+	}
+	return ID{}, false
+}
+
+// AnyAhead reports whether a waiter other than except is ahead of a place in a queue.
+func (q *Queues) AnyAhead(obj Object, side Side, at Place, except ID) bool {
+	here := at.position(obj, side, 0)
+	for p, id := range q.positions.From(queueStart(obj, side)) {
+		if p.Compare(here) >= 0 {
+			return false
+		}
+		if id != except {
+			return true
+		}
+	}
+	return false
+}
+
+// NextAhead returns the waiter directly ahead of a place in a queue.
+func (q *Queues) NextAhead(obj Object, side Side, at Place) (ID, bool) {
+	before := at.position(obj, side, -1)
+	p, id, ok := q.positions.Last(before)
+	return id, ok && p.object == obj && p.side == side
+}
+
+// NextBehind returns the waiter directly behind a place in a queue.
+func (q *Queues) NextBehind(obj Object, side Side, at Place) (ID, bool) {
+	after := at.position(obj, side, math.MaxInt32)
+	p, id, ok := q.positions.First(after)
+	return id, ok && p.object == obj && p.side == side
+}
+
+// OfObject yields the waiters of an object, one queue after the other, each in the order of
+// service. A waiter with arms in two of the queues is yielded for each.
+func (q *Queues) OfObject(obj Object) iter.Seq2[ID, Waiter] {
+	return func(yield func(ID, Waiter) bool) {
+		var last ID
+		var side Side
+		for p, id := range q.positions.From(queueStart(obj, SideNone)) {
+			if p.object != obj {
+				return
+			}
+			if id == last && p.side == side {
+				continue // another arm in the same queue; they are neighbours, as their tickets are equal
+			}
+			last, side = id, p.side
+			if w, _ := q.waiters.Get(id); !yield(id, w) {
+				return
+			}
+		}
+	}
+}
+
+// OfSession yields the waiters of a session, in the order of its calls.
+func (q *Queues) OfSession(s SessionID) iter.Seq2[ID, Waiter] {
+	return func(yield func(ID, Waiter) bool) {
+		for id, w := range q.waiters.From(ID{Session: s}) {
+			if id.Session != s || !yield(id, w) {
+				return
+			}
+		}
+	}
+}
+
+// All yields all waiters, by session and call.
+func (q *Queues) All() iter.Seq2[ID, Waiter] { return q.waiters.All() }
+
+// Arms yields the call and the index of each arm that waits, from the given object on: sorted by
+// object, then one queue after the other, each in the order of service. The queues must not change
+// meanwhile.
+func (q *Queues) Arms(from Object) iter.Seq2[ID, int] {
+	return func(yield func(ID, int) bool) {
+		for p, id := range q.positions.Scan(queueStart(from, SideNone)) {
+			if !yield(id, p.arm) {
+				return
+			}
+		}
+	}
+}
+
+// Objects yields the objects that have waiters in order, with the number of their arms.
+func (q *Queues) Objects() iter.Seq2[Object, int64] { return q.armsOn.All() }
+
+// NumObjects returns the number of objects that have waiters.
+func (q *Queues) NumObjects() int { return q.armsOn.Len() }
+
+// Scan yields the waiters by session and call, from the given session on. The queues must not change
+// meanwhile.
+func (q *Queues) Scan(from SessionID) iter.Seq2[ID, Waiter] { return q.waiters.Scan(ID{Session: from}) }
+
+// WaitsNaming yields the waits that name a hold, ordered by ID.
+func (q *Queues) WaitsNaming(hold ID) iter.Seq[ID] {
+	return func(yield func(ID) bool) {
+		for n := range q.named.From(naming{hold: hold}) {
+			if n.hold != hold || !yield(n.wait) {
+				return
+			}
+		}
+	}
+}
+
+// IsNamed reports whether any wait names a hold.
+func (q *Queues) IsNamed(hold ID) bool {
+	n, _, ok := q.named.First(naming{hold: hold})
+	return ok && n.hold == hold
+}
+
+// NumNamed returns how many holds all waits name. A hold counts once for each wait.
+func (q *Queues) NumNamed() int { return q.named.Len() }
+
+// NextObject returns the first object that has waiters, from the given one on.
+func (q *Queues) NextObject(from Object) (Object, bool) {
+	obj, _, ok := q.armsOn.First(from)
+	return obj, ok
+}
+
+// Len returns the number of waiters.
+func (q *Queues) Len() int { return q.waiters.Len() }
+
+// NumArms returns the number of arms of all waiters.
+func (q *Queues) NumArms() int { return q.positions.Len() }
+
+// NumArmsOn returns the number of arms that wait for an object.
+func (q *Queues) NumArmsOn(obj Object) int64 {
+	n, _ := q.armsOn.Get(obj)
+	return n
+}
+
+// Demand returns the number of tokens for which arms wait at a limiter.
+func (q *Queues) Demand(obj Object) int64 {
+	n, _ := q.demand.Get(obj)
+	return n
+}
+
+// ValueBytes returns the total length of the values of all arms.
+func (q *Queues) ValueBytes() int64 { return q.valueBytes }
+
+// Sum returns a hash of all waiters, by which replicas notice that they differ.
+func (q *Queues) Sum() uint64 { return q.waiters.Sum() + 3*q.served.Sum() }
+
+// Copy returns an independent copy in O(1): the tables are copied on write.
+func (q *Queues) Copy() Queues {
+	return Queues{
+		waiters: q.waiters.Copy(), lastTicket: q.lastTicket, served: q.served.Copy(), demand: q.demand.Copy(), members: q.members.Copy(),
+		positions: q.positions.Copy(), armsOn: q.armsOn.Copy(), named: q.named.Copy(), valueBytes: q.valueBytes,
+	}
+}
+
+// queueStart sorts before each position of a queue: tickets begin at one.
+func queueStart(obj Object, side Side) position {
+	return position{object: obj, side: side, priority: math.MaxInt32}
+}
+
+func (w *Waiter) position(arm int) position {
+	a := &w.Arms[arm]
+	return w.Place(arm).position(a.On, a.Side, arm)
+}
+
+func (p Place) position(obj Object, side Side, arm int) position {
+	return position{obj, side, p.Priority, p.Round, p.Ticket, arm}
+}

@@ -1,0 +1,176 @@
+package waitqueue
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"math"
+	"slices"
+	"strings"
+
+	"coordd.dev/internal/core/wire"
+)
+
+// The queue of a semaphore serves groups in turn (rule D6). Each group has at most one waiter in each
+// round. Here group b comes after three waiters of group a, and is served second:
+//
+//	round    1         2     3
+//	waiter   a#1 b#4   a#2   a#3
+//
+// Within a group the rounds rise with the tickets. Waiters with several arms have no group, so any
+// two of them are in the same order in all their queues, which LockAll relies on.
+
+// A level is the part of a semaphore's queue that has one priority. Each level counts its own rounds.
+type level struct {
+	object   Object
+	priority int32
+}
+
+func (a level) Compare(b level) int {
+	return cmp.Or(a.object.Compare(b.object), cmp.Compare(a.priority, b.priority))
+}
+
+func (a level) Append(b []byte) []byte { return wire.AppendInt(a.object.Append(b), a.priority) }
+
+// A Round is a turn of all groups that wait for a semaphore. It is 0 in all other queues.
+type Round uint64
+
+// Append appends the encoding of the round.
+func (r Round) Append(b []byte) []byte { return wire.AppendUint(b, r) }
+
+// A Group is the waiters of a semaphore that have the same priority and name the same group.
+type Group struct {
+	level level
+	name  string
+}
+
+// A member is a waiter in its group.
+type member struct {
+	group  Group
+	ticket uint64
+}
+
+func (a member) Compare(b member) int {
+	if c := a.group.level.Compare(b.group.level); c != 0 {
+		return c
+	}
+	return cmp.Or(strings.Compare(a.group.name, b.group.name), cmp.Compare(a.ticket, b.ticket))
+}
+
+// Groups yields the index and the group of each arm that waits for a semaphore.
+func (w *Waiter) Groups() iter.Seq2[int, Group] {
+	return func(yield func(int, Group) bool) {
+		for i := range w.Arms {
+			on := w.Arms[i].On
+			if on.Kind.HasRounds() && !yield(i, Group{level{on, w.Priority}, w.Options.Get().Group}) {
+				return
+			}
+		}
+	}
+}
+
+// AssignRounds gives a new waiter its rounds: for each semaphore the one after the last round of its
+// group, and after the round that was served last.
+func (q *Queues) AssignRounds(w *Waiter) {
+	for i, g := range w.Groups() {
+		round, _ := q.served.Get(g.level)
+		if last, id, ok := q.members.Last(member{g, math.MaxUint64}); ok && last.group == g {
+			ahead, _ := q.waiters.Get(id)
+			round = max(round, ahead.PlaceIn(g.level.object).Round)
+		}
+		if w.Rounds == nil {
+			w.Rounds = make([]Round, len(w.Arms))
+		}
+		w.Rounds[i] = round + 1
+	}
+}
+
+// Serve records that a waiter, which is not in the queues, was granted permits of a semaphore.
+func (q *Queues) Serve(w *Waiter, obj Object) {
+	l, round := level{obj, w.Priority}, w.PlaceIn(obj).Round
+	if last, _ := q.served.Get(l); round > last && q.hasMembers(l) {
+		q.served.Put(l, round)
+	}
+}
+
+// MoveUp moves the first waiter of a group into the next round, if cancelled waits have left it in a
+// later one. It then calls keep, and moves the waiter back unless keep returns true.
+func (q *Queues) MoveUp(g Group, keep func(ID) bool) {
+	first, id, ok := q.members.First(member{group: g})
+	if !ok || first.group != g {
+		return
+	}
+	w, _ := q.waiters.Get(id)
+	served, _ := q.served.Get(g.level)
+	if was := w.PlaceIn(g.level.object).Round; was > served+1 {
+		q.setRound(id, g.level.object, served+1)
+		if !keep(id) {
+			q.setRound(id, g.level.object, was)
+		}
+	}
+}
+
+func (q *Queues) setRound(id ID, obj Object, round Round) {
+	w, _ := q.waiters.Get(id)
+	w.Rounds = slices.Clone(w.Rounds)
+	for i := range w.Arms {
+		if w.Arms[i].On == obj {
+			q.positions.Delete(w.position(i))
+			w.Rounds[i] = round
+			q.positions.Put(w.position(i), id)
+		}
+	}
+	q.waiters.Put(id, w)
+}
+
+// leaveGroups takes a waiter out of its groups. A level without waiters begins with round 1 again.
+func (q *Queues) leaveGroups(w *Waiter) {
+	for _, g := range w.Groups() {
+		q.members.Delete(member{g, w.Ticket})
+		if !q.hasMembers(g.level) {
+			q.served.Delete(g.level)
+		}
+	}
+}
+
+func (q *Queues) hasMembers(l level) bool {
+	first, _, ok := q.members.First(member{group: Group{level: l}})
+	return ok && first.group.level == l
+}
+
+// SaveRounds emits the rounds that were served last as records of a snapshot.
+func (q *Queues) SaveRounds(emit func([]byte) error) error { return q.served.Save(emit) }
+
+// RestoreRounds reads what SaveRounds emitted.
+func (q *Queues) RestoreRounds(take func() (*wire.Decoder, error)) error {
+	return q.served.Restore(take, func(d *wire.Decoder) (level, Round) {
+		return level{DecodeObject(d), d.Int32()}, Round(d.Uint(maxUint))
+	})
+}
+
+// checkRounds verifies the index of the groups, and that the rounds of a group rise with its tickets.
+func (q *Queues) checkRounds() error {
+	rounds := map[member]Round{}
+	for _, w := range q.waiters.All() {
+		for i, g := range w.Groups() {
+			rounds[member{g, w.Ticket}] = w.Place(i).Round
+		}
+	}
+	if q.members.Len() != len(rounds) {
+		return fmt.Errorf("%d members of groups are indexed, should be %d", q.members.Len(), len(rounds))
+	}
+	var ahead member
+	for m, id := range q.members.All() {
+		round, ok := rounds[m]
+		if !ok || m.group == ahead.group && rounds[ahead] != 0 && round <= rounds[ahead] {
+			return fmt.Errorf("waiter %v has round %d in group %v, behind round %d", id, round, m.group, rounds[ahead])
+		}
+		ahead = m
+	}
+	for l := range q.served.All() {
+		if !q.hasMembers(l) {
+			return fmt.Errorf("%v has a round but no waiters", l)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,173 @@
+package waitqueue
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+
+	"coordd.dev/internal/core/wire"
+)
+
+// These flags are added to the encoded Commit of a waiter.
+const (
+	flagRounds     Commit = 4 << iota // a round for each arm follows
+	flagJobOptions                    // a group and a minimum hold follow
+)
+
+// Append appends the encoding of the waiter.
+func (w Waiter) Append(b []byte) []byte {
+	b = AppendArms(b, w.Arms)
+	t, flags := w.Options.Get(), w.Commit
+	if w.Rounds != nil {
+		flags |= flagRounds
+	}
+	if t.Group != "" || t.MinHold != 0 {
+		flags |= flagJobOptions
+	}
+	b = wire.AppendUint(b, flags)
+	for _, r := range w.Rounds {
+		b = r.Append(b)
+	}
+	b = AppendJobOptions(b, t.Group, t.MinHold)
+	b = wire.AppendInt(b, w.Priority)
+	b = wire.AppendUint(b, w.Ticket)
+	b = wire.AppendInt(b, w.Since)
+	b = wire.AppendInt(b, w.Deadline)
+	b = wire.AppendInt(b, t.Delay)
+	b = wire.AppendString(b, t.Note)
+	if t.Lineage.Empty() {
+		return wire.AppendOptional(b, t.Trace)
+	}
+	return AppendLineage(wire.AppendString(b, t.Trace), t.Lineage)
+}
+
+func decodeWaiter(d *wire.Decoder) Waiter {
+	w := Waiter{Arms: DecodeArms(d)}
+	flags := Commit(d.Uint(uint64(CommitAll | flagRounds | flagJobOptions)))
+	w.Commit = flags &^ (flagRounds | flagJobOptions)
+	if flags&flagRounds != 0 {
+		w.Rounds = make([]Round, len(w.Arms))
+		for i := range w.Rounds {
+			w.Rounds[i] = Round(d.Uint(maxUint))
+		}
+	}
+	var t Options
+	if flags&flagJobOptions != 0 {
+		t.Group, t.MinHold = DecodeJobOptions(d)
+	}
+	w.Priority, w.Ticket, w.Since, w.Deadline = d.Int32(), d.Uint(maxUint), Clock(d.Int()), Clock(d.Int())
+	w.Options = decodeOptions(d, t)
+	return w
+}
+
+// decodeOptions decodes the end of a waiter into t. Records of the first versions may end after the note.
+// A trace may follow, and then a lineage.
+func decodeOptions(d *wire.Decoder, t Options) *Options {
+	t.Delay, t.Note = d.Int(), d.String()
+	if !d.More() {
+		return NewOptions(t)
+	}
+	switch t.Trace = d.String(); {
+	case d.More():
+		t.Lineage = DecodeLineage(d)
+	case t.Trace == "":
+		d.Fail("an empty trace")
+	}
+	return NewOptions(t)
+}
+
+// Save emits the waiters and the last ticket as records of a snapshot.
+func (q *Queues) Save(emit func([]byte) error) error {
+	if err := emit(wire.AppendUint(nil, q.lastTicket)); err != nil {
+		return err
+	}
+	return q.waiters.Save(emit)
+}
+
+// Restore reads what Save emitted. The queues must be empty.
+func (q *Queues) Restore(take func() (*wire.Decoder, error)) error {
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	q.lastTicket = d.Uint(maxUint)
+	if err := d.Close(); err != nil {
+		return err
+	}
+	err = q.waiters.Restore(take, func(d *wire.Decoder) (ID, Waiter) { return DecodeID(d), decodeWaiter(d) })
+	if err != nil {
+		return err
+	}
+	for id, w := range q.waiters.All() {
+		for i := range w.Arms {
+			if _, taken := q.positions.Get(w.position(i)); taken {
+				return ErrSameTicket
+			}
+		}
+		q.enqueue(id, w)
+	}
+	return nil
+}
+
+// ErrSameTicket means that two waiters of a snapshot have the same ticket in one queue.
+var ErrSameTicket = errors.New("two waiters with the same ticket")
+
+// Check compares the fields that are derived from the waiters with a new computation.
+func (q *Queues) Check() error {
+	arms, armsOn, names, bytes := 0, map[Object]int64{}, 0, int64(0)
+	tickets := map[uint64]ID{}
+	for id, w := range q.waiters.All() {
+		if other, taken := tickets[w.Ticket]; taken || w.Ticket == 0 || w.Ticket > q.lastTicket {
+			return fmt.Errorf("ticket %d of %v: also of %v; the last ticket is %d", w.Ticket, id, other, q.lastTicket)
+		}
+		tickets[w.Ticket] = id
+		for i, a := range w.Arms {
+			if at, ok := q.positions.Get(w.position(i)); !ok || at != id {
+				return fmt.Errorf("waiter %v is not in the queue of %v", id, a.On)
+			}
+			arms++
+			armsOn[a.On]++
+		}
+		for _, n := range w.names() {
+			if _, ok := q.named.Get(naming{n.ID, id}); !ok {
+				return fmt.Errorf("waiter %v names hold %v, but the index does not have it", id, n.ID)
+			}
+			names++
+		}
+		bytes += ValueBytes(w.Arms)
+	}
+	if q.positions.Len() != arms || q.armsOn.Len() != len(armsOn) {
+		return fmt.Errorf("there are %d positions in the queues of %d objects, should be %d of %d",
+			q.positions.Len(), q.armsOn.Len(), arms, len(armsOn))
+	}
+	if q.named.Len() != names {
+		return fmt.Errorf("%d named holds are indexed, should be %d", q.named.Len(), names)
+	}
+	for on, n := range q.armsOn.All() {
+		if armsOn[on] != n {
+			return fmt.Errorf("%d arms wait for %v, counted as %d", armsOn[on], on, n)
+		}
+	}
+	if q.valueBytes != bytes {
+		return fmt.Errorf("the arms have values of %d bytes, counted as %d", bytes, q.valueBytes)
+	}
+	return errors.Join(q.checkRounds(), q.checkDemand())
+}
+
+func (q *Queues) checkDemand() error {
+	demand := map[Object]int64{}
+	for _, w := range q.waiters.All() {
+		for _, a := range w.Arms {
+			if a.On.Kind.HasTokens() {
+				demand[a.On] += a.N
+			}
+		}
+	}
+	if counted := maps.Collect(q.demand.All()); !maps.Equal(counted, demand) {
+		return fmt.Errorf("arms wait for the tokens %v, counted as %v", demand, counted)
+	}
+	return nil
+}
+
+// CheckSum compares the running hash of the waiters with a new computation.
+func (q *Queues) CheckSum() error { return errors.Join(q.waiters.Check(), q.served.Check()) }

@@ -1,0 +1,93 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"unicode"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/node/console/signin"
+	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/server/rights"
+)
+
+// This file has the pages for signing in and out.
+
+// askToSignIn shows the form for a token, unless no token is needed.
+func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request, v *view) {
+	err := v.User.Check()
+	switch {
+	case c.cfg.Rights == nil && err == nil:
+		http.Redirect(w, r, v.Next(), http.StatusSeeOther)
+		return
+	case err != nil && !errors.Is(err, signin.ErrSignedOut):
+		v.Problem = &problem{http.StatusOK, "You are not signed in", fmt.Sprintf("The node says: %v.", err)}
+	}
+	v.Title = "Sign in"
+	c.write(w, r, v, "signin")
+}
+
+// signIn begins a console session with the token in the form.
+func (c *Console) signIn(w http.ResponseWriter, r *http.Request, v *view) {
+	if c.cfg.Rights == nil {
+		http.Redirect(w, r, v.Next(), http.StatusSeeOther)
+		return
+	}
+	token := strings.TrimSpace(v.form.Get("token"))
+	err := v.User.SignIn(w, r, token)
+	if err == nil {
+		http.Redirect(w, r, v.Next(), http.StatusSeeOther)
+		return
+	}
+	c.auditRefusal(r, token)
+	v.Title = "Sign in"
+	v.Problem = &problem{http.StatusForbidden, "This token is not known here", "Paste the content of the token's file, and not its hash."}
+	if errors.Is(err, rights.ErrExpired) {
+		v.Problem.Title, v.Problem.Text = "This token has expired", "Ask whoever keeps the credentials file for a new one."
+	}
+	c.write(w, r, v, "signin")
+}
+
+// auditRefusal makes a call with a token that was refused, so that the server records it as it does for
+// any client.
+func (c *Console) auditRefusal(r *http.Request, token string) {
+	if c.cfg.Serving() != nil || token == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(gateway.OnBehalfOf(r, visibleASCII(token)), readTimeout)
+	defer cancel()
+	_, _ = coordv1.NewClusterServiceClient(c.cfg.Conn).Status(ctx, &coordv1.StatusRequest{})
+}
+
+// visibleASCII replaces the characters that metadata of gRPC cannot have.
+func visibleASCII(s string) string {
+	return strings.Map(func(r rune) rune {
+		if r <= ' ' || r >= unicode.MaxASCII {
+			return '?'
+		}
+		return r
+	}, s)
+}
+
+func (c *Console) signOut(w http.ResponseWriter, r *http.Request, v *view) {
+	v.User.SignOut(w, r)
+	http.Redirect(w, r, Path+"signin", http.StatusSeeOther)
+}
+
+// Next returns the page to show after signing in. It is always a page of this console.
+func (v *view) Next() string {
+	next, err := url.Parse(v.input.Get("next"))
+	if err != nil {
+		return Path
+	}
+	to := url.URL{Path: Path, RawQuery: next.Query().Encode()}
+	if dir, name := path.Split(next.Path); dir == Path && !strings.ContainsFunc(name, func(r rune) bool { return r < 'a' || r > 'z' }) {
+		to.Path += name
+	}
+	return to.String()
+}

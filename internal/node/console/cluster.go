@@ -1,0 +1,97 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/node/console/figure"
+)
+
+// This file has what pages say about the cluster itself.
+
+// A clusterSummary is the line at the top of each page.
+type clusterSummary struct {
+	ID, Engine, Version      string
+	Term                     uint64
+	Leader                   string // its name; empty if none is known
+	NotReady                 string // why this node is not ready
+	Sessions, Holds, Waiters int64
+}
+
+func summarize(s *coordv1.StatusResponse) *clusterSummary {
+	summary := &clusterSummary{
+		ID: s.GetClusterId(), Engine: s.GetEngine(), Version: s.GetVersion(), Term: s.GetTerm(), Leader: s.GetLeaderId(), NotReady: s.GetNotReadyReason(),
+		Sessions: s.GetCounts().GetSessions(), Holds: s.GetCounts().GetHolds(), Waiters: s.GetCounts().GetWaiters(),
+	}
+	for _, m := range s.GetMembers() {
+		if m.GetLeader() {
+			summary.Leader = memberName(m)
+		}
+	}
+	return summary
+}
+
+func memberName(m *coordv1.Member) string { return shorten(cmp.Or(m.GetName(), m.GetId())) }
+
+// A memberList shows the members.
+type memberList struct {
+	Rows              []memberRow
+	Voters, Answering int // the second counts voters only
+}
+
+// Spare returns how many more voters may fail. It is negative if no majority answers.
+func (l *memberList) Spare() int { return l.Answering - (l.Voters/2 + 1) }
+
+type memberRow struct {
+	ID, Name, Role string
+	Own            bool // it is the node of this console
+	Answers        bool
+	Problem        string
+	Applied, Lag   int64
+	Client, Peer   string // addresses
+}
+
+func (c *Console) loadMembers(ctx context.Context, v *view) error {
+	began := time.Now()
+	r, err := c.overview.SurveyMembers(ctx, &coordv1.SurveyMembersRequest{})
+	v.idle = time.Since(began)
+	if err != nil {
+		return err
+	}
+	list := new(memberList)
+	for _, h := range r.GetMembers() {
+		m := h.GetMember()
+		row := memberRow{
+			ID: m.GetId(), Name: memberName(m), Role: "non-voter", Own: m.GetId() == c.cfg.NodeID,
+			Answers: h.GetAnswers(), Problem: humanize.Sanitize(h.GetProblem()), Applied: int64(h.GetAppliedIndex()), Lag: int64(h.GetLag()),
+			Client: m.GetClientAddress(), Peer: m.GetPeerAddress(),
+		}
+		switch {
+		case m.GetLeader():
+			row.Role = "leader"
+		case m.GetVoter():
+			row.Role = "follower"
+		}
+		if m.GetVoter() {
+			list.Voters++
+			if h.GetAnswers() {
+				list.Answering++
+			}
+		}
+		list.Rows = append(list.Rows, row)
+	}
+	v.Content = list
+	return nil
+}
+
+func (c *Console) loadActivity(ctx context.Context, v *view) error {
+	r, err := c.overview.GetActivity(ctx, &coordv1.GetActivityRequest{})
+	if err != nil {
+		return err
+	}
+	v.Content, err = figure.Activity(r)
+	return err
+}

@@ -1,0 +1,209 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/node/console/signin"
+	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/server/rights"
+)
+
+// Path begins the paths of all pages.
+const Path = "/console/"
+
+const (
+	maxFormBytes = 16 << 10
+	ioTimeout    = 10 * time.Second // to read a form, and to write a page or an event
+	readTimeout  = 5 * time.Second  // for the calls of one page
+)
+
+const securityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+
+// Config configures a Console.
+type Config struct {
+	// Conn leads to the gRPC server of this node, which must trust it as it trusts the gateway.
+	Conn grpc.ClientConnInterface
+	// Serving returns why the node has no server at the moment, or nil. It must not block.
+	Serving func() error
+
+	NodeID, NodeName string
+	Rights           *rights.Rights // nil: nobody has to sign in
+	Logger           *slog.Logger
+
+	// Hosts and InCertificate are as in [signin.Config].
+	Hosts         []string
+	InCertificate func(host string) bool
+}
+
+// A Console is an http.Handler for the paths below Path.
+type Console struct {
+	cfg       Config
+	guard     *signin.Guard
+	origins   *http.CrossOriginProtection
+	mux       *http.ServeMux
+	files     func() *files // parsed when the first page is asked for
+	streams   streamCounter
+	overview  coordv1.OverviewServiceClient
+	stopping  chan struct{}
+	closeOnce sync.Once
+}
+
+// New returns a Console. Call EndStreams when its HTTP server shuts down.
+func New(cfg Config) *Console {
+	c := &Console{
+		cfg: cfg, origins: http.NewCrossOriginProtection(), mux: http.NewServeMux(), files: sync.OnceValue(loadFiles),
+		overview: coordv1.NewOverviewServiceClient(cfg.Conn), stopping: make(chan struct{}),
+		guard: signin.New(signin.Config{
+			Rights: cfg.Rights, Hosts: cfg.Hosts, InCertificate: cfg.InCertificate,
+			CookieName: "coordd-console-" + cfg.NodeID, CookiePath: Path,
+		}),
+	}
+	for pattern, p := range c.pages() {
+		c.mux.Handle(pattern, c.handle(c.signedIn(p)))
+	}
+	c.mux.Handle("GET "+Path+"signin", c.handle(c.askToSignIn))
+	c.mux.Handle("POST "+Path+"signin", c.handle(c.signIn))
+	c.mux.Handle("POST "+Path+"signout", c.handle(c.signOut))
+	c.mux.HandleFunc("GET "+Path+"static/{name}", c.serveStatic)
+	c.mux.Handle("GET "+Path, c.handle(func(w http.ResponseWriter, r *http.Request, v *view) {
+		c.writeProblem(w, r, v, &problem{http.StatusNotFound, "There is no such page", "Choose a page from the menu."})
+	}))
+	return c
+}
+
+// A page is something that a user who is signed in can ask for.
+type page struct {
+	template string
+	title    string // unless load sets another one
+	menu     string // path of the menu item to which the page belongs, after Path
+	live     bool   // it has an event stream
+	load     func(context.Context, *view) error
+}
+
+// pages returns the pages by their patterns.
+func (c *Console) pages() map[string]page {
+	const get, post = "GET " + Path, "POST " + Path
+	return map[string]page{
+		get + "{$}":      {"objects", "Held and waited for", "", true, c.loadObjects},
+		get + "object":   {"object", "Object", "", true, c.loadObject},
+		get + "graph":    {"graph", "Who waits for whom", "graph", true, c.loadGraph},
+		get + "limiters": {"limiters", "Limiters", "limiters", true, c.loadLimiters},
+		get + "queues":   {"queues", "Queues", "queues", true, c.loadQueues},
+		get + "sessions": {"sessions", "Sessions", "sessions", true, c.loadSessions},
+		get + "session":  {"session", "Session", "sessions", true, c.loadSession},
+		get + "members":  {"members", "Members", "members", true, c.loadMembers},
+		get + "activity": {"activity", "The last hour", "activity", true, c.loadActivity},
+
+		get + "revoke":   {"revoke", "Revoke this session?", "sessions", false, c.askToRevoke},
+		post + "revoke":  {"done", "Revoke a session", "sessions", false, c.revoke},
+		get + "release":  {"release", "Release this hold?", "", false, c.askToRelease},
+		post + "release": {"done", "Release a hold", "", false, c.release},
+		get + "redrive":  {"redrive", "Send dead letters back?", "queues", false, c.askToRedrive},
+		post + "redrive": {"done", "Send dead letters back", "queues", false, c.redrive},
+	}
+}
+
+// EndStreams ends all event streams, which would keep an HTTP server from shutting down.
+func (c *Console) EndStreams() { c.closeOnce.Do(func() { close(c.stopping) }) }
+
+// ServeHTTP implements http.Handler.
+func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("Content-Security-Policy", securityPolicy)
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("Cache-Control", "no-store")
+	// The server reads the rest of a body before it answers, so refused requests need the deadline too. A
+	// ResponseRecorder of a test does not support deadlines.
+	if r.ContentLength != 0 {
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(ioTimeout))
+	}
+	switch {
+	case !c.guard.AllowsHost(r.Host): // the answer goes to a stranger's page, so it says nothing about the node
+		http.Error(w, "The console does not answer to this host name. Use the IP address of the node, or add the name to coordd --console-hosts.",
+			http.StatusForbidden)
+	case c.origins.Check(r) != nil:
+		http.Error(w, "This form comes from a page of another origin, so nothing was done. Open the console itself.", http.StatusForbidden)
+	default:
+		c.mux.ServeHTTP(w, r)
+	}
+}
+
+// A handler answers a request whose sender and form are known.
+type handler func(http.ResponseWriter, *http.Request, *view)
+
+// handle identifies the sender of a request, and checks the CSRF token of a form.
+func (c *Console) handle(next handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		v := &view{NodeName: c.cfg.NodeName, User: c.guard.Identify(w, r), rights: c.cfg.Rights, path: r.URL.Path, input: r.URL.Query(), from: r.RemoteAddr}
+		if !utf8.ValidString(fmt.Sprint(v.input)) { // messages cannot carry it
+			c.writeProblem(w, r, v, badInput("The address has text that is not UTF-8. Copy it again."))
+			return
+		}
+		if r.Method == http.MethodPost {
+			r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+			if err := r.ParseForm(); err != nil {
+				c.writeProblem(w, r, v, badInput("The form is too large or damaged, so nothing was done. Go back and send it again."))
+				return
+			}
+			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise it would cancel a slow change
+			if !v.User.HasCSRFToken(r.PostForm.Get("csrf")) {
+				c.writeProblem(w, r, v, &problem{http.StatusForbidden, "Nothing was done",
+					"The form is out of date, or does not come from this node's console. Allow cookies, go back, reload the page and try again."})
+				return
+			}
+			v.form = r.PostForm
+		}
+		next(w, r, v)
+	})
+}
+
+// signedIn serves a page or its event stream, and sends other users to the form for signing in.
+func (c *Console) signedIn(p page) handler {
+	return func(w http.ResponseWriter, r *http.Request, v *view) {
+		v.Title, v.Live, v.menu = p.title, p.live, p.menu
+		switch {
+		case p.live && r.Method == http.MethodGet && r.Header.Get("Accept") == eventStream:
+			c.serveEvents(w, r, v, p)
+		case v.User.Check() != nil:
+			next := r.URL.RequestURI() // for a form, this is the page that asks again
+			http.Redirect(w, r, Path+"signin?"+url.Values{"next": {next}}.Encode(), http.StatusSeeOther)
+		default:
+			v.SignedIn = true
+			c.load(r, v, p)
+			c.write(w, r, v, p.template)
+		}
+	}
+}
+
+// load fills a view with the content of a page, or with a problem.
+func (c *Console) load(r *http.Request, v *view, p page) {
+	if err := c.cfg.Serving(); err != nil {
+		v.Problem = &problem{http.StatusServiceUnavailable, "This node does not serve", fmt.Sprintf("It says: %v. Wait, or open the console of another node.", err)}
+		return
+	}
+	ctx := gateway.OnBehalfOf(r, v.User.Token)
+	if r.Method == http.MethodPost {
+		v.Problem = problemOfChange(p.load(ctx, v))
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	status, err := coordv1.NewClusterServiceClient(c.cfg.Conn).Status(ctx, &coordv1.StatusRequest{})
+	if err == nil {
+		v.Cluster = summarize(status)
+		err = p.load(ctx, v)
+	}
+	v.Problem = problemOf(err)
+}

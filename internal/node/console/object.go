@@ -1,0 +1,238 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"html/template"
+	"strconv"
+	"strings"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/node/console/figure"
+	"coordd.dev/internal/server/rights"
+)
+
+// An objectPage shows one object.
+type objectPage struct {
+	Findings []finding
+	Facts    []fact
+	Holders  []partyRow
+	Waiters  []partyRow
+	Waiting  int64
+	Pager    *pager // of the waiters
+	Timeline template.HTML
+	History  []historyRow
+
+	DeadLetters []deadLetterRow // the first ones
+	NumDead     int64
+	RedriveURL  string
+}
+
+// A fact is a property of an object or a session.
+type fact struct {
+	Name  string
+	Value link
+}
+
+// A partyRow is a holder or a waiter.
+type partyRow struct {
+	ID         string
+	Client     link
+	Note       string
+	Details    string
+	For        string
+	Lease      string // of a holder
+	ReleaseURL string
+	Place      int64 // of a waiter, from 1
+	Expected   string
+}
+
+type historyRow struct {
+	Client           link
+	Note             string
+	Held, Ended, How string
+	Lost             bool
+}
+
+type deadLetterRow struct {
+	Channel  link
+	Attempts int64
+	Reason   string
+}
+
+// getObject returns the object that the query names.
+func (c *Console) getObject(ctx context.Context, v *view) (*coordv1.GetObjectResponse, error) {
+	kind, err := v.kind()
+	if err != nil {
+		return nil, err
+	}
+	offset, err := v.offset()
+	if err != nil {
+		return nil, err
+	}
+	return c.overview.GetObject(ctx, &coordv1.GetObjectRequest{Kind: kind, Name: v.input.Get("name"), WaiterOffset: offset, WaiterLimit: pageSize})
+}
+
+func (c *Console) loadObject(ctx context.Context, v *view) error {
+	r, err := c.getObject(ctx, v)
+	if err != nil {
+		return err
+	}
+	x := r.GetExplanation()
+	d := x.GetDescription()
+	v.Title = objectText(d.GetKind(), d.GetName())
+	graph, err := c.contentionAround(ctx, v, d)
+	if err != nil {
+		return err
+	}
+	page := &objectPage{Findings: v.diagnose(x, graph), Facts: v.factsOf(x), Waiting: d.GetWaiting(), NumDead: r.GetDeadLetters()}
+	for _, p := range d.GetHolders() {
+		page.Holders = append(page.Holders, v.newHolderRow(d, p))
+	}
+	offset, _ := v.offset() // getObject has checked it
+	page.Pager = v.newPager(offset, len(d.GetWaiters()), d.GetWaiting())
+	for i, p := range d.GetWaiters() {
+		row := v.newPartyRow(d.GetKind(), p)
+		row.Place = int64(offset) + int64(i) + 1
+		if waits := x.GetExpectedWaits(); i < len(waits) {
+			row.Expected = approximately(waits[i].AsDuration())
+		}
+		page.Waiters = append(page.Waiters, row)
+	}
+	for _, h := range r.GetHistory() {
+		page.History = append(page.History, v.newHistoryRow(d.GetKind(), h))
+	}
+	page.DeadLetters = v.newDeadLetterRows(r)
+	if page.NumDead > 0 {
+		page.RedriveURL = v.redriveURL(d.GetName(), d.GetRetryPolicy().GetDeadLetter())
+	}
+	v.Content = page
+	page.Timeline, err = figure.Timeline(r, v.figureLinks())
+	return err
+}
+
+// contentionAround returns the graph of waits for the first scope that has the object and that the user
+// may list. It returns nil if there is none, or if nobody waits for the object.
+func (c *Console) contentionAround(ctx context.Context, v *view, d *coordv1.Description) (*coordv1.GetContentionResponse, error) {
+	if d.GetWaiting() == 0 || len(d.GetHolders()) == 0 {
+		return nil, nil
+	}
+	for _, s := range v.readableParts(scope{}) {
+		if both, ok := s.intersect(scope{d.GetKind(), d.GetName()}); ok && both.prefix == d.GetName() {
+			v.scope = &s
+			return c.overview.GetContention(ctx, &coordv1.GetContentionRequest{Kind: s.kind, Prefix: s.prefix})
+		}
+	}
+	return nil, nil
+}
+
+func objectText(kind coordv1.Kind, name string) string {
+	return humanize.Kind(kind) + " " + humanize.Sanitize(name)
+}
+
+// factsOf returns the properties that an object of this kind has.
+func (v *view) factsOf(x *coordv1.ExplainObjectResponse) []fact {
+	var facts []fact
+	add := func(when bool, name, value string) {
+		if when {
+			facts = append(facts, fact{name, link{Text: value}})
+		}
+	}
+	d, times := x.GetDescription(), x.GetHoldTimes()
+	state := stateText(&coordv1.ObjectSummary{
+		Kind: d.GetKind(), Holders: int64(len(d.GetHolders())), Limit: d.GetLimit(), Held: d.GetHeld(), State: d.GetState(),
+		Stored: d.GetStored(), Bucket: d.GetBucket(), Tokens: d.GetTokens(),
+	})
+	add(state != "" && exists(d), "State", state)
+	add(true, "Waiting", humanize.Count(d.GetWaiting()))
+	add(x.GetExpectedWaitOfNext() != nil, "Expected wait of a new call", approximately(x.GetExpectedWaitOfNext().AsDuration()))
+	add(times != nil, "Median hold", humanize.Duration(times.GetMedian().AsDuration()))
+	add(times != nil, fmt.Sprintf("Longest of %s", humanize.Plural(int(times.GetCount()), "hold")), humanize.Duration(times.GetLongest().AsDuration()))
+	add(d.GetUnacknowledged() > 0, "Unacknowledged", humanize.Count(d.GetUnacknowledged()))
+	add(d.GetDelayed() > 0, "Delayed", humanize.Count(d.GetDelayed()))
+	add(d.GetSetAside() > 0, "Dead letters that wait aside", humanize.Count(d.GetSetAside()))
+	add(d.GetReserved() > 0, "Reserved tokens", humanize.Count(d.GetReserved()))
+	add(d.GetBytes() > 0, "Size", humanize.Size(d.GetBytes()))
+	policy := d.GetRetryPolicy()
+	add(policy.GetMaxAttempts() > 0, "Attempts at most", humanize.Count(policy.GetMaxAttempts()))
+	if name := policy.GetDeadLetter(); name != "" {
+		facts = append(facts, fact{"Dead-letter channel", v.objectLink(coordv1.Kind_KIND_CHAN, name)})
+	}
+	return facts
+}
+
+func exists(d *coordv1.Description) bool {
+	return d.GetStored() || len(d.GetHolders()) > 0 || d.GetWaiting() > 0
+}
+
+func (v *view) newPartyRow(kind coordv1.Kind, p *coordv1.Party) partyRow {
+	var details []string
+	add := func(when bool, text string) {
+		if when {
+			details = append(details, shorten(text))
+		}
+	}
+	add(p.GetShared() && kind == coordv1.Kind_KIND_LOCK, "shared")
+	add(kind == coordv1.Kind_KIND_SEMAPHORE, humanize.Plural(int(p.GetCount()), "permit"))
+	add(kind == coordv1.Kind_KIND_LIMITER, humanize.Plural(int(p.GetCount()), "token"))
+	add(kind == coordv1.Kind_KIND_CHAN && p.GetSide() == coordv1.Side_SIDE_SEND, "to send")
+	add(kind == coordv1.Kind_KIND_CHAN && p.GetSide() == coordv1.Side_SIDE_RECEIVE, "to receive")
+	add(p.GetValue() != "", "value "+p.GetValue())
+	add(p.GetGroup() != "", "group "+p.GetGroup())
+	add(p.GetPriority() != 0, fmt.Sprint("priority ", p.GetPriority()))
+	add(p.GetPolling(), "polls")
+	add(p.GetDelegated(), "may be unlocked in its process")
+	add(p.GetToken() != 0, fmt.Sprint("token ", p.GetToken()))
+	return partyRow{
+		ID:     rowID(fmt.Sprint(p.GetSessionId(), p.GetSeq(), p.GetSide())),
+		Client: v.clientLink(p.GetSessionId(), p.GetWho()), Note: shorten(p.GetNote()),
+		Details: strings.Join(details, ", "), For: humanize.Duration(p.GetFor().AsDuration()),
+	}
+}
+
+func (v *view) newHolderRow(d *coordv1.Description, p *coordv1.Party) partyRow {
+	row := v.newPartyRow(d.GetKind(), p)
+	row.Note = humanize.Sanitize(p.GetNote()) // in full, because it says why the others wait
+	switch {
+	case p.GetDelayed() != nil:
+		row.Lease = "the hold stays for " + humanize.Duration(p.GetDelayed().AsDuration())
+	case p.GetTtl().AsDuration() == 0:
+		row.Lease = "never ends"
+	default:
+		row.Lease = humanize.Duration(leaseLeft(p)) + " left of " + humanize.Duration(p.GetTtl().AsDuration())
+	}
+	if p.GetRevoked() {
+		row.Lease += ", revoked"
+	}
+	if v.may(rights.Admin, objectResource(d.GetKind(), d.GetName())) && p.GetSeq() != 0 {
+		row.ReleaseURL = pageURL("release", "kind", humanize.Kind(d.GetKind()), "name", d.GetName(),
+			"session", humanize.SessionID(p.GetSessionId()), "seq", strconv.FormatUint(p.GetSeq(), 10))
+	}
+	return row
+}
+
+func (v *view) newHistoryRow(kind coordv1.Kind, h *coordv1.PastHold) historyRow {
+	how, reason := humanize.Ending(kind, h.GetEndReason())
+	row := historyRow{
+		Client: link{Text: shorten(humanize.Client(h.GetSessionId(), h.GetWho(), ""))}, Note: shorten(h.GetNote()),
+		Held: humanize.Duration(h.GetHeld().AsDuration()), Ended: h.GetEnded().AsTime().Format("Jan 2, 15:04:05"), How: how, Lost: how == "lost",
+	}
+	if reason != "" {
+		row.How += ": " + reason
+	}
+	return row
+}
+
+// newDeadLetterRows returns the first dead letters that a channel has given up, or else those that it contains.
+func (v *view) newDeadLetterRows(r *coordv1.GetObjectResponse) []deadLetterRow {
+	letters := r.GetFirstDeadLetters()
+	if len(letters) == 0 {
+		letters = r.GetExplanation().GetDescription().GetDeadLetters()
+	}
+	var rows []deadLetterRow
+	for _, l := range letters {
+		rows = append(rows, deadLetterRow{v.objectLink(coordv1.Kind_KIND_CHAN, l.GetChannel()), l.GetAttempts(), humanize.Sanitize(l.GetReason())})
+	}
+	return rows
+}

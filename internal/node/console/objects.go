@@ -1,0 +1,215 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"html/template"
+	"math"
+	"strings"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/node/console/figure"
+	"coordd.dev/internal/server/rights"
+)
+
+// This file has the pages about many objects: the lists, and the graph of waits.
+
+// An objectList is a page of objects.
+type objectList struct {
+	Rows             []objectRow
+	Total, Contended int64
+	Pager            *pager
+
+	Deadlocks int64 // in the scope of the list
+	GraphURL  string
+}
+
+// An objectRow is an object in a list. Each list shows some of the fields.
+type objectRow struct {
+	ID          string
+	Name        link
+	Kind        string
+	Role        string // of the session whose objects are listed; see humanize.Role
+	Holder      link   // the oldest one
+	Note        string
+	HeldFor     string
+	State       string // see stateText
+	Waiting     int64
+	LongestWait string
+	Deadlocked  bool
+
+	Rate, Tokens string // of a limiter
+	Limit, Held  int64  // burst of a limiter; capacity and elements of a channel
+	Delayed      int64
+	DeadLetter   link
+	DeadLetters  int64
+	RedriveURL   string
+}
+
+func (c *Console) loadObjects(ctx context.Context, v *view) error {
+	list, err := c.searchObjects(ctx, v, coordv1.Kind_KIND_UNSPECIFIED)
+	if err != nil {
+		return err
+	}
+	graph, err := c.overview.GetContention(ctx, &coordv1.GetContentionRequest{Kind: v.scope.kind, Prefix: v.scope.prefix})
+	list.Deadlocks, list.GraphURL = graph.GetCycles(), v.scope.url("graph")
+	deadlocked := map[string]bool{}
+	for _, e := range graph.GetEdges() {
+		if o := graph.GetObjects()[e.GetObject()]; e.GetCycle() != 0 {
+			deadlocked[rowID(humanize.Kind(o.GetKind()), o.GetName())] = true
+		}
+	}
+	for i := range list.Rows {
+		list.Rows[i].Deadlocked = deadlocked[list.Rows[i].ID]
+	}
+	return err
+}
+
+func (c *Console) loadLimiters(ctx context.Context, v *view) error {
+	_, err := c.searchObjects(ctx, v, coordv1.Kind_KIND_LIMITER)
+	return err
+}
+
+func (c *Console) loadQueues(ctx context.Context, v *view) error {
+	_, err := c.searchObjects(ctx, v, coordv1.Kind_KIND_CHAN)
+	return err
+}
+
+// searchObjects makes the objects that the query asks for the content of the view.
+func (c *Console) searchObjects(ctx context.Context, v *view, kind coordv1.Kind) (*objectList, error) {
+	s, err := v.chooseScope(kind)
+	if err != nil {
+		return nil, err
+	}
+	list, err := c.listObjects(ctx, v, &coordv1.SearchObjectsRequest{Kind: s.kind, Prefix: s.prefix, Contains: strings.TrimSpace(v.input.Get("q"))})
+	v.Content = list
+	return list, err
+}
+
+// listObjects returns the page of a search that the query names.
+func (c *Console) listObjects(ctx context.Context, v *view, req *coordv1.SearchObjectsRequest) (*objectList, error) {
+	offset, err := v.offset()
+	if err != nil {
+		return nil, err
+	}
+	req.Offset, req.Limit = offset, pageSize
+	r, err := c.overview.SearchObjects(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	list := &objectList{Total: r.GetTotal(), Contended: r.GetContended(), Pager: v.newPager(offset, len(r.GetObjects()), r.GetTotal())}
+	for _, o := range r.GetObjects() {
+		list.Rows = append(list.Rows, v.newObjectRow(o))
+	}
+	return list, nil
+}
+
+func (v *view) newObjectRow(o *coordv1.FoundObject) objectRow {
+	s := o.GetSummary()
+	row := objectRow{
+		ID: rowID(humanize.Kind(s.GetKind()), s.GetName()), Name: v.objectLink(s.GetKind(), s.GetName()), Kind: humanize.Kind(s.GetKind()),
+		Role: humanize.Role(o), State: stateText(s), Waiting: s.GetWaiting(), Limit: s.GetLimit(), Held: s.GetHeld(), Delayed: s.GetDelayed(),
+		DeadLetter: v.objectLink(coordv1.Kind_KIND_CHAN, o.GetDeadLetter()), DeadLetters: o.GetDeadLetters(),
+	}
+	if p := s.GetHolder(); p != nil {
+		row.Holder, row.Note = v.clientLink(p.GetSessionId(), p.GetWho()), shorten(p.GetNote())
+		row.HeldFor = humanize.Duration(p.GetFor().AsDuration())
+	}
+	if o.GetLongestWait() != nil {
+		row.LongestWait = humanize.Duration(o.GetLongestWait().AsDuration())
+	}
+	if b := s.GetBucket(); b != nil {
+		row.Rate, row.Limit, row.Tokens = humanize.Rate(b.GetRate()), b.GetBurst(), humanize.Count(int64(math.Floor(s.GetTokens())))
+	}
+	if o.GetDeadLetters() > 0 {
+		row.RedriveURL = v.redriveURL(s.GetName(), o.GetDeadLetter())
+	}
+	return row
+}
+
+// redriveURL returns the address of the page that sends dead letters back, or "" if the user may not do that.
+func (v *view) redriveURL(channel, deadLetter string) string {
+	for _, name := range []string{channel, deadLetter} {
+		if !v.may(rights.Acquire, objectResource(coordv1.Kind_KIND_CHAN, name)) {
+			return ""
+		}
+	}
+	return pageURL("redrive", "name", channel)
+}
+
+// stateText describes an object apart from its oldest holder. It is empty for a lock with one holder.
+func stateText(s *coordv1.ObjectSummary) string {
+	var parts []string
+	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
+	switch n := s.GetHolders(); {
+	case n >= maxHolders:
+		add("%d or more holders", n)
+	case n > 1:
+		add("%d holders", n)
+	}
+	switch held := humanize.Count(s.GetHeld()); {
+	case s.GetKind() == coordv1.Kind_KIND_SEMAPHORE:
+		add("%s of %s permits", held, humanize.Count(s.GetLimit()))
+	case s.GetKind() == coordv1.Kind_KIND_CHAN && s.GetStored():
+		add("%s of %s elements", held, humanize.Count(s.GetLimit()))
+	case s.GetKind() == coordv1.Kind_KIND_WAIT_GROUP:
+		add("counter %s", held)
+	case s.GetKind() == coordv1.Kind_KIND_MAP:
+		add("entries: %s", held)
+	case s.GetBucket() != nil:
+		add("%s", humanize.Bucket(s.GetBucket().GetRate(), s.GetBucket().GetBurst(), s.GetTokens()))
+	}
+	if state := map[coordv1.ObjectState]string{
+		coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED: "closed",
+		coordv1.ObjectState_OBJECT_STATE_ONCE_DONE:      "done",
+		coordv1.ObjectState_OBJECT_STATE_ONCE_PANICKED:  "panicked",
+		coordv1.ObjectState_OBJECT_STATE_GROUP_CUT:      "cut short",
+	}[s.GetState()]; state != "" {
+		add("%s", state)
+	}
+	return strings.Join(parts, ", ")
+}
+
+// maxHolders is how many holders of an object the server counts and describes.
+const maxHolders = 100
+
+// maxRefused is how many refused deadlocks are drawn.
+const maxRefused = 5
+
+// A graphPage shows who waits for whom.
+type graphPage struct {
+	Drawing          template.HTML
+	Shown, Contended int64 // objects
+	Cut              bool
+	Refused          []refusedDeadlock
+}
+
+type refusedDeadlock struct {
+	Ago     string
+	Drawing template.HTML
+}
+
+func (c *Console) loadGraph(ctx context.Context, v *view) error {
+	s, err := v.chooseScope(coordv1.Kind_KIND_UNSPECIFIED)
+	if err != nil {
+		return err
+	}
+	r, err := c.overview.GetContention(ctx, &coordv1.GetContentionRequest{Kind: s.kind, Prefix: s.prefix})
+	if err != nil {
+		return err
+	}
+	page := &graphPage{Shown: int64(len(r.GetObjects())), Contended: r.GetContended(), Cut: r.GetCut()}
+	if page.Drawing, err = figure.Contention(r, v.figureLinks()); err != nil {
+		return err
+	}
+	for _, d := range r.GetRefused()[:min(len(r.GetRefused()), maxRefused)] {
+		drawing, err := figure.Refused(d, v.figureLinks())
+		if err != nil {
+			return err
+		}
+		page.Refused = append(page.Refused, refusedDeadlock{humanize.Duration(d.GetAgo().AsDuration()), drawing})
+	}
+	v.Content = page
+	return nil
+}

@@ -1,0 +1,105 @@
+package console
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/server/rights"
+)
+
+// A sessionList is a page of sessions.
+type sessionList struct {
+	Rows  []sessionRow
+	Total int64
+	Pager *pager
+}
+
+// A sessionRow is a session in a list.
+type sessionRow struct {
+	ID           link
+	Client       string
+	Holds, Waits int64
+	Remaining    string // of the lease; empty for the key of a Redis client that has no TTL
+	TTL          string
+	Late         bool // its renewal is overdue
+	Revoked      bool
+	RevokeURL    string
+}
+
+// A sessionPage shows one session.
+type sessionPage struct {
+	sessionRow
+	Metadata []fact
+	Objects  *objectList // that it holds or waits for; nil if the user may not list them
+	Partial  bool        // the user may list only some objects
+}
+
+func (c *Console) loadSessions(ctx context.Context, v *view) error {
+	offset, err := v.offset()
+	if err != nil {
+		return err
+	}
+	r, err := c.overview.SearchSessions(ctx, &coordv1.SearchSessionsRequest{Contains: strings.TrimSpace(v.input.Get("q")), Offset: offset, Limit: pageSize})
+	if err != nil {
+		return err
+	}
+	list := &sessionList{Total: r.GetTotal(), Pager: v.newPager(offset, len(r.GetSessions()), r.GetTotal())}
+	for _, s := range r.GetSessions() {
+		list.Rows = append(list.Rows, v.newSessionRow(s))
+	}
+	v.Content = list
+	return nil
+}
+
+func (v *view) newSessionRow(s *coordv1.Session) sessionRow {
+	id, ttl, remaining := s.GetSessionId(), s.GetTtl().AsDuration(), s.GetRemaining().AsDuration()
+	row := sessionRow{
+		ID: link{humanize.SessionID(id), v.sessionURL(id)}, Client: shorten(humanize.Client(id, s.GetWho(), "")),
+		Holds: s.GetHolds(), Waits: s.GetWaits(), Revoked: s.GetRevoked(),
+	}
+	if ttl > 0 {
+		row.Remaining, row.TTL = humanize.Duration(remaining), humanize.Duration(ttl)
+		row.Late = remaining < ttl/2 && !humanize.LooksLikeRedis(s.GetWho()) // clients renew after a third of the TTL
+	}
+	if v.may(rights.Admin, sessionResource(id)) {
+		row.RevokeURL = pageURL("revoke", "id", row.ID.Text)
+	}
+	return row
+}
+
+func (c *Console) loadSession(ctx context.Context, v *view) error {
+	id, err := v.sessionID("id")
+	if err != nil {
+		return err
+	}
+	v.Title = "Session " + humanize.SessionID(id)
+	v.Content, err = c.describeSession(ctx, v, id)
+	return err
+}
+
+// describeSession returns a session with what it holds and waits for.
+func (c *Console) describeSession(ctx context.Context, v *view, id uint64) (*sessionPage, error) {
+	r, err := c.overview.SearchSessions(ctx, &coordv1.SearchSessionsRequest{SessionId: id})
+	if err != nil {
+		return nil, err
+	}
+	if len(r.GetSessions()) == 0 {
+		return nil, &problem{http.StatusNotFound, "The session has ended", "There is no session " + humanize.SessionID(id) + " in the cluster now."}
+	}
+	s := r.GetSessions()[0]
+	page := &sessionPage{sessionRow: v.newSessionRow(s)}
+	metadata := s.GetWho().GetMetadata()
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		page.Metadata = append(page.Metadata, fact{humanize.Sanitize(key), link{Text: humanize.Sanitize(metadata[key])}})
+	}
+	if parts := v.readableParts(scope{}); len(parts) > 0 {
+		page.Partial = parts[0] != scope{}
+		page.Objects, err = c.listObjects(ctx, v, &coordv1.SearchObjectsRequest{Kind: parts[0].kind, Prefix: parts[0].prefix, SessionId: id})
+	}
+	return page, err
+}

@@ -1,0 +1,210 @@
+package signin
+
+import (
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/server/rights"
+)
+
+const (
+	lifetime             = 12 * time.Hour // of a console session, unless its token ends before
+	sessionsPerPrincipal = 64
+)
+
+// Reasons why a user is not signed in, apart from those of package rights.
+var (
+	ErrSignedOut = errors.New("not signed in")
+	errExpired   = errors.New("the certificate has expired")
+)
+
+// Config configures a Guard.
+type Config struct {
+	Rights *rights.Rights // nil lets everybody in
+	Hosts  []string       // names by which browsers may ask for the console; ports are ignored
+
+	// InCertificate reports whether the certificate of the node is valid for a host, which is then allowed
+	// too. It is nil without TLS.
+	InCertificate func(host string) bool
+
+	// CookieName must differ between the nodes on one host, because cookies ignore the port.
+	CookieName string
+	CookiePath string
+}
+
+// A Guard identifies the users of the console. Several goroutines may use it at once.
+type Guard struct {
+	cfg Config
+	key []byte // of CSRF tokens
+
+	mu          sync.Mutex
+	sessions    map[cookieHash]*session
+	byPrincipal map[string][]cookieHash // the oldest first
+}
+
+// A cookieHash is the key of a session, so that the duration of a lookup tells nothing about cookies.
+type cookieHash [sha256.Size]byte
+
+type session struct {
+	token    string
+	identity rights.Identity
+	ends     time.Time
+}
+
+// New returns a Guard. It starts no goroutines and need not be closed.
+func New(cfg Config) *Guard {
+	return &Guard{cfg: cfg, key: []byte(rand.Text()), sessions: map[cookieHash]*session{}, byPrincipal: map[string][]cookieHash{}}
+}
+
+// A User is the sender of a request. Check says whether the user is signed in.
+type User struct {
+	Principal string // empty if the user has neither a token nor a certificate that counts
+	Token     string // with which the user signed in; empty for all others
+
+	guard           *Guard
+	cookie          string
+	certificate     string // the name in it
+	certificateEnds time.Time
+}
+
+// Identify returns the sender of a request. If the browser has no cookie yet, it gets one with the answer to
+// a GET. A token goes before a certificate, as on the client port.
+func (g *Guard) Identify(w http.ResponseWriter, r *http.Request) *User {
+	u := &User{guard: g}
+	if c, err := r.Cookie(g.cfg.CookieName); err == nil && c.Value != "" {
+		u.cookie = c.Value
+	} else if r.Method == http.MethodGet {
+		u.cookie = g.newCookie(w, r)
+	}
+	if name, err := certs.Principal(r.TLS); err == nil {
+		u.certificate, u.certificateEnds = name, r.TLS.PeerCertificates[0].NotAfter
+	}
+	switch s := g.session(u.cookie); {
+	case s != nil:
+		u.Principal, u.Token = s.identity.Principal, s.token
+	case g.cfg.Rights == nil:
+		u.Principal = u.certificate
+	case u.certificate != "":
+		id, _ := g.cfg.Rights.AuthenticateCertificate(u.certificate) // Check reports the error
+		u.Principal = id.Principal
+	}
+	return u
+}
+
+// Check returns nil if the user is signed in at this moment, or needs no credentials. Otherwise it
+// returns ErrSignedOut, or an error that says why the token or certificate does not count.
+func (u *User) Check() error {
+	g := u.guard
+	switch {
+	case u.certificate != "" && time.Now().After(u.certificateEnds): // a connection can outlast it
+		return errExpired
+	case u.Token != "":
+		return g.checkSession(u.cookie)
+	case g.cfg.Rights == nil:
+		return nil
+	case u.certificate == "":
+		return ErrSignedOut
+	}
+	id, err := g.cfg.Rights.AuthenticateCertificate(u.certificate)
+	if err == nil && id.Principal != u.Principal {
+		return ErrSignedOut
+	}
+	return err
+}
+
+// CSRFToken returns the value that the user's forms must have.
+func (u *User) CSRFToken() string {
+	mac := hmac.New(sha256.New, u.guard.key)
+	fmt.Fprintf(mac, "%q %q", u.cookie, u.certificate)
+	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
+}
+
+// HasCSRFToken reports whether a form with this value comes from a page that the user got from this process.
+func (u *User) HasCSRFToken(value string) bool {
+	return u.cookie != "" && hmac.Equal([]byte(value), []byte(u.CSRFToken()))
+}
+
+// SignIn begins a console session for the owner of a token, in place of the user's present one. The errors
+// are those of [rights.Rights.AuthenticateToken]. The Guard must have rights.
+func (u *User) SignIn(w http.ResponseWriter, r *http.Request, token string) error {
+	g := u.guard
+	id, err := g.cfg.Rights.AuthenticateToken(token)
+	if err != nil {
+		return err
+	}
+	key := hashOf(g.newCookie(w, r))
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.end(hashOf(u.cookie))
+	if own := g.byPrincipal[id.Principal]; len(own) == sessionsPerPrincipal {
+		g.end(own[0])
+	}
+	g.sessions[key] = &session{token: token, identity: id, ends: time.Now().Add(lifetime)}
+	g.byPrincipal[id.Principal] = append(g.byPrincipal[id.Principal], key)
+	return nil
+}
+
+// SignOut ends the user's console session, in all tabs.
+func (u *User) SignOut(w http.ResponseWriter, r *http.Request) {
+	u.guard.newCookie(w, r)
+	u.guard.mu.Lock()
+	defer u.guard.mu.Unlock()
+	u.guard.end(hashOf(u.cookie))
+}
+
+// newCookie gives the browser a new cookie, and returns its value. The cookie is Lax, so that a link in an
+// alert finds the user signed in; no GET changes anything.
+func (g *Guard) newCookie(w http.ResponseWriter, r *http.Request) string {
+	value := rand.Text()
+	http.SetCookie(w, &http.Cookie{
+		Name: g.cfg.CookieName, Value: value, Path: g.cfg.CookiePath,
+		HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Secure: r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https",
+	})
+	return value
+}
+
+func hashOf(cookie string) cookieHash { return sha256.Sum256([]byte(cookie)) }
+
+// session returns the console session of a cookie, or nil. It may have run out.
+func (g *Guard) session(cookie string) *session {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.sessions[hashOf(cookie)]
+}
+
+// checkSession returns an error if the console session of a cookie is over, and forgets it then. So it does
+// not return if its token does.
+func (g *Guard) checkSession(cookie string) error {
+	s := g.session(cookie)
+	err := ErrSignedOut
+	if s != nil && time.Now().Before(s.ends) {
+		err = g.cfg.Rights.Revalidate(s.identity)
+	}
+	if err != nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.end(hashOf(cookie))
+	}
+	return err
+}
+
+// end forgets a session, if it exists. It requires mu.
+func (g *Guard) end(key cookieHash) {
+	s := g.sessions[key]
+	if s == nil {
+		return
+	}
+	delete(g.sessions, key)
+	principal := s.identity.Principal
+	g.byPrincipal[principal] = slices.DeleteFunc(g.byPrincipal[principal], func(k cookieHash) bool { return k == key })
+}

@@ -1,0 +1,189 @@
+package redis
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"coordd.dev/internal/node/redis/resp"
+	"coordd.dev/internal/server/keys"
+	"coordd.dev/internal/telemetry"
+)
+
+// Limits of a connection.
+const (
+	// maxCommand is the size of a command, and of the input that may wait behind it. It is enough for a
+	// script with as many keys as an op can have.
+	maxCommand = 64 << 10
+
+	// These apply until a connection is authenticated.
+	maxGreeting = 4 << 10
+	authTimeout = 30 * time.Second
+
+	flushSize    = 16 << 10         // of replies that are sent although more commands wait
+	writeTimeout = 10 * time.Second // for a client that does not read its replies
+	lingerTime   = time.Second      // for a client to read the last reply and to close
+)
+
+// These end a connection after the replies so far.
+var (
+	errQuit = errors.New("the client has sent QUIT")
+	errHTTP = errors.New("the client has sent an HTTP request")
+)
+
+// A conn is the connection of one client. Only the goroutine of serve uses its fields.
+type conn struct {
+	port   *Port
+	raw    net.Conn
+	stream net.Conn // raw, or TLS on top of it
+	client *keys.Client
+
+	in       *input
+	commands *resp.Reader
+	limit    int // size of a command
+	out      resp.Writer
+	writeErr error // once it is set, replies are dropped
+
+	command *command // that is being executed
+	refused bool     // its op has changed no key
+
+	id             int64
+	opened         time.Time
+	database       int64
+	name           string
+	library        string
+	libraryVersion string
+	subscribed     bool
+}
+
+func newConn(p *Port, raw, stream net.Conn, state *tls.ConnectionState) *conn {
+	c := &conn{
+		port: p, raw: raw, stream: stream, client: p.cfg.Keys.Connect(raw.RemoteAddr().String(), state),
+		limit: maxCommand, id: p.lastID.Add(1), opened: time.Now(),
+	}
+	if p.cfg.Credentials && c.client.Principal() == "" {
+		c.limit = maxGreeting
+		_ = stream.SetReadDeadline(c.opened.Add(authTimeout)) // fails only if the connection is closed
+	}
+	c.in = newInput(c.limit, func() { _ = c.flush() }) // a failed write ends the input too
+	c.commands = resp.NewReader(c.in)
+	return c
+}
+
+// liftLimits ends the limits of a connection that is not authenticated.
+func (c *conn) liftLimits() {
+	c.limit = maxCommand
+	c.in.setLimit(maxCommand)
+	_ = c.stream.SetReadDeadline(time.Time{}) // fails only if the connection is closed
+}
+
+// serve executes commands until the connection or the port ends.
+func (c *conn) serve() {
+	connected, disconnect := context.WithCancel(context.Background())
+	go func() {
+		defer disconnect()
+		c.in.fill(c.stream)
+	}()
+	defer context.AfterFunc(c.port.stopping, c.in.close)()
+	defer context.AfterFunc(c.port.closing, func() { _ = c.raw.Close() })()
+
+	var err error
+	for err == nil && c.port.stopping.Err() == nil {
+		err = c.serveCommand(connected)
+	}
+	c.in.close()
+	idle := (err == nil || errors.Is(err, errInputClosed)) && c.in.buffered()+c.commands.Buffered() == 0
+	if c.flush() == nil && c.closeWrite() == nil && !idle {
+		// If the client is still sending, Close resets the connection, and that can destroy the last replies.
+		_ = c.stream.SetReadDeadline(time.Now().Add(lingerTime))
+		<-connected.Done()
+	}
+	_ = c.raw.Close()
+	<-connected.Done()
+}
+
+// closeWrite tells the client that no more replies will come.
+func (c *conn) closeWrite() error {
+	if half, ok := c.stream.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+// serveCommand reads one command and answers it. An error ends the connection.
+func (c *conn) serveCommand(ctx context.Context) error {
+	args, err := c.commands.Read(c.limit)
+	if err != nil {
+		return c.refuseInput(err)
+	}
+	start := time.Now()
+	c.command, c.refused = c.port.commands.find(args[0]), false
+	err = c.dispatch(ctx, args)
+	result := telemetry.RedisOK
+	if c.refused {
+		result = telemetry.RedisRefused
+	}
+	if err != nil {
+		result, err = c.answerError(err)
+	}
+	c.port.metrics.RecordCommand(c.command.metric, result, time.Since(start))
+	if len(c.out.Bytes()) >= flushSize {
+		_ = c.flush() // the commands that have arrived are executed in any case
+	}
+	return err
+}
+
+// refuseInput answers input that is no command. It returns nil if the next command can be read.
+func (c *conn) refuseInput(err error) error {
+	if errors.Is(err, resp.ErrTooLarge) {
+		c.port.metrics.Refusals.Add(telemetry.LimitSize, 1)
+		if c.limit == maxGreeting {
+			c.out.Error(string(errNoAuth))
+		} else {
+			c.out.Error(string(errTooLarge))
+		}
+		return nil
+	}
+	if fault, ok := errors.AsType[resp.ProtocolError](err); ok {
+		c.out.Error("ERR " + fault.Error())
+	}
+	return err
+}
+
+// dispatch makes the checks that all commands share, in the order of Redis, and runs the command.
+func (c *conn) dispatch(ctx context.Context, args []string) error {
+	cmd := c.command
+	switch {
+	case cmd.run == nil && (strings.EqualFold(args[0], "POST") || strings.EqualFold(args[0], "Host:")):
+		c.port.warnOfHTTP(c.raw.RemoteAddr())
+		return errHTTP
+	case cmd.run == nil:
+		return unknownCommand(args[0])
+	case len(args) < -cmd.arity, cmd.arity > 0 && len(args) != cmd.arity:
+		return wrongArity(cmd.name)
+	}
+	if cmd.access != anybody {
+		if err := c.client.CheckAuthenticated(cmd.name); err != nil {
+			return err
+		}
+	}
+	return cmd.run(c, ctx, args[1:])
+}
+
+// flush sends the replies so far. After a failure it closes the connection, and drops all further replies.
+func (c *conn) flush() error {
+	if replies := c.out.Bytes(); len(replies) > 0 && c.writeErr == nil {
+		_ = c.stream.SetWriteDeadline(time.Now().Add(writeTimeout)) // if it fails, so does Write
+		if _, err := c.stream.Write(replies); err != nil {
+			c.writeErr = fmt.Errorf("write reply: %w", err)
+			_ = c.raw.Close()
+			c.in.close()
+		}
+	}
+	c.out.Reset()
+	return c.writeErr
+}

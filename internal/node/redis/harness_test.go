@@ -1,0 +1,337 @@
+package redis
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+
+	"coordd.dev/internal/node/redis/resp"
+	"coordd.dev/internal/server"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/membership"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/server/rights"
+	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/hraft"
+	"coordd.dev/raftstore/hraft/hrafttest"
+)
+
+// A node is a cluster of one node with a Redis port, inside a synctest bubble.
+type node struct {
+	t       *testing.T
+	port    *Port
+	server  *server.Server
+	engine  *heldEngine
+	dials   chan net.Conn
+	metrics *sdkmetric.ManualReader
+	log     syncBuffer // of the node, at the level debug, and its audit log
+}
+
+type options struct {
+	credentials bool // see writeCredentials
+	tls         *tls.Config
+	perClient   admission.Quota
+}
+
+func inBubble(t *testing.T, o options, test func(*testing.T, *node)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { test(t, startNode(t, o)) })
+}
+
+func startNode(t *testing.T, o options) *node {
+	n := &node{t: t, dials: make(chan net.Conn), metrics: sdkmetric.NewManualReader()}
+	logger := slog.New(slog.NewTextHandler(&n.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	meters := sdkmetric.NewMeterProvider(sdkmetric.WithReader(n.metrics))
+	cfg := server.Config{
+		Replica: replica.New(), NodeID: "n1", ClusterID: "test", Logger: logger, MeterProvider: meters, PerClient: o.perClient,
+		Locate: func(context.Context, string) (string, error) { return "n1:7600", nil },
+		Dial:   func(context.Context, string) (net.Conn, error) { return nil, errors.New("there is no other node") },
+	}
+	cfg.Heard = func(string) string { return "" }
+	cfg.Ask = func(_ context.Context, address string) (membership.Peer, error) {
+		return membership.Peer{NodeID: "n1", ClusterID: "test", Address: address, Member: true, Progress: cfg.Replica.Progress()}, nil
+	}
+	stream, err := hrafttest.NewNetwork().Stream("n1:7601")
+	must(t, err)
+	stores := new(hrafttest.Disk).Open()
+	engine, err := hraft.Open(hraft.Config{
+		LocalID: "n1", Machine: cfg.Replica, Stream: stream, LogStore: stores, StableStore: stores, SnapshotStore: stores,
+		Bootstrap: []raftstore.Member{{ID: "n1", Address: "n1:7601", Voter: true}}, Logger: slog.New(slog.DiscardHandler),
+	})
+	must(t, err)
+	n.engine = &heldEngine{Engine: engine}
+	cfg.Log = raftstore.NewLog(n.engine, raftstore.Config{})
+	if o.credentials {
+		cfg.Rights, err = rights.Open(writeCredentials(t), logger)
+		must(t, err)
+		cfg.Audit, err = audit.Open("stderr", &n.log, false, logger)
+		must(t, err)
+	}
+	n.server, err = server.New(cfg)
+	must(t, err)
+	n.port = New(Config{Keys: n.server.Keys(), Credentials: o.credentials, TLS: o.tls, Version: "test", Logger: logger, MeterProvider: meters})
+	var serving sync.WaitGroup
+	serving.Go(func() { n.port.Serve(&listener{dials: n.dials, closed: make(chan struct{})}) })
+	t.Cleanup(func() {
+		n.engine.release()
+		must(t, n.port.Stop(context.Background()), n.server.Stop(context.Background()))
+		serving.Wait()
+		must(t, cfg.Log.Close(), engine.Close(), cfg.Audit.Close())
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if latest := cfg.Replica.Progress().Version; cfg.Replica.AwaitVersion(ctx, latest) != latest {
+		t.Fatalf("the cluster does not use version %d:\n%s", latest, &n.log)
+	}
+	synctest.Wait()
+	return n
+}
+
+// writeCredentials writes a file in which the token of each principal is its name and "-secret". That of alice
+// expires after an hour.
+func writeCredentials(t *testing.T) string {
+	principal := func(name, expires, pattern, verbs string) string {
+		return fmt.Sprintf(`{"name": %q, "certificates": [%[1]q], "tokens": [{"sha256": "%x"%s}], "rules": [{"kind": "lock", "name": %q, "verbs": [%s]}]}`,
+			name, sha256.Sum256([]byte(name+"-secret")), expires, pattern, verbs)
+	}
+	text := `{"principals": [` + strings.Join([]string{
+		principal("alice", fmt.Sprintf(`, "expires": %q`, time.Now().Add(time.Hour).Format(time.RFC3339)), "job/*", `"read", "acquire"`),
+		principal("bob", "", "job/*", `"read", "acquire"`),
+		principal("reader", "", "*", `"read"`),
+		principal("root", "", "*", `"read", "acquire", "admin"`),
+	}, ",") + "]}"
+	path := filepath.Join(t.TempDir(), "credentials.json")
+	must(t, os.WriteFile(path, []byte(text), 0o600))
+	return path
+}
+
+// A heldEngine commits nothing between hold and release.
+type heldEngine struct {
+	raftstore.Engine
+	mu       sync.Mutex
+	released chan struct{} // nil unless it is held
+}
+
+func (e *heldEngine) hold() {
+	synctest.Wait()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.released = make(chan struct{})
+}
+
+func (e *heldEngine) release() {
+	synctest.Wait()
+	e.mu.Lock()
+	if e.released != nil {
+		close(e.released)
+		e.released = nil
+	}
+	e.mu.Unlock()
+	synctest.Wait()
+}
+
+func (e *heldEngine) Append(ctx context.Context, data []byte) (uint64, []any, error) {
+	e.mu.Lock()
+	released := e.released
+	e.mu.Unlock()
+	if released != nil {
+		<-released
+	}
+	return e.Engine.Append(ctx, data)
+}
+
+type listener struct {
+	net.Listener
+	dials  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.dials:
+		return c, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *listener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+// A duplex is a connection without buffers that can be half closed. It has a pipe for each direction.
+type duplex struct {
+	net.Conn
+	out net.Conn
+}
+
+func (d duplex) Write(p []byte) (int, error)        { return d.out.Write(p) }
+func (d duplex) SetWriteDeadline(t time.Time) error { return d.out.SetWriteDeadline(t) }
+func (d duplex) CloseWrite() error                  { return d.out.Close() }
+func (d duplex) Close() error                       { return errors.Join(d.out.Close(), d.Conn.Close()) }
+
+func (n *node) dialDuplex() duplex {
+	clientIn, portOut := net.Pipe()
+	portIn, clientOut := net.Pipe()
+	n.dials <- duplex{portIn, portOut}
+	d := duplex{clientIn, clientOut}
+	n.t.Cleanup(func() { _ = d.Close() })
+	return d
+}
+
+// A client sends commands and checks the lines of the replies.
+type client struct {
+	net.Conn
+	t  *testing.T
+	in *bufio.Reader
+}
+
+func newClient(t *testing.T, conn net.Conn) *client { return &client{conn, t, bufio.NewReader(conn)} }
+
+func (n *node) dial() *client { return newClient(n.t, n.dialDuplex()) }
+
+// login returns a client that is authenticated as this principal.
+func (n *node) login(principal string) *client {
+	n.t.Helper()
+	c := n.dial()
+	c.do("AUTH "+principal+"-secret", "+OK")
+	return c
+}
+
+// encode returns commands, whose words are separated by spaces, as a client library sends them.
+func encode(commands ...string) string {
+	var w resp.Writer
+	for _, command := range commands {
+		args := strings.Split(command, " ")
+		w.Array(len(args))
+		for _, arg := range args {
+			w.Bulk(arg)
+		}
+	}
+	return string(w.Bytes())
+}
+
+// send sends commands in one write.
+func (c *client) send(commands ...string) {
+	c.t.Helper()
+	c.write(encode(commands...))
+}
+
+func (c *client) write(data string) {
+	c.t.Helper()
+	_, err := io.WriteString(c, data)
+	must(c.t, err)
+}
+
+func (c *client) closeWrite() {
+	c.t.Helper()
+	must(c.t, c.Conn.(interface{ CloseWrite() error }).CloseWrite())
+}
+
+// want reads a line for each of lines. "..." stands for any text.
+func (c *client) want(lines ...string) {
+	c.t.Helper()
+	_ = c.SetReadDeadline(time.Now().Add(time.Minute)) // if it fails, so does the read
+	for _, want := range lines {
+		got, err := c.in.ReadString('\n')
+		prefix, suffix, open := strings.Cut(want+"\r\n", "...")
+		if err != nil || got != prefix && (!open || !strings.HasPrefix(got, prefix) || !strings.HasSuffix(got, suffix)) {
+			c.t.Fatalf("got %.200q, %v; want %.200q", got, err, want)
+		}
+	}
+}
+
+func (c *client) do(command string, lines ...string) {
+	c.t.Helper()
+	c.send(command)
+	c.want(lines...)
+}
+
+// wantEnd checks that the port closes the connection without another reply.
+func (c *client) wantEnd() {
+	c.t.Helper()
+	_ = c.SetReadDeadline(time.Now().Add(time.Minute)) // fails if the connection has ended
+	if rest, err := io.ReadAll(c.in); len(rest) > 0 || err != nil {
+		c.t.Fatalf("got %.200q, %v; want the end of the connection", rest, err)
+	}
+}
+
+// count returns the value of a counter, or the number of values in a histogram. attributes are as in "a=1,b=2".
+func (n *node) count(name, attributes string) (count int64) {
+	n.t.Helper()
+	synctest.Wait()
+	var all metricdata.ResourceMetrics
+	must(n.t, n.metrics.Collect(n.t.Context(), &all))
+	add := func(m metricdata.Metrics, set attribute.Set, value int64) {
+		if m.Name == name && set.Encoded(attribute.DefaultEncoder()) == attributes {
+			count += value
+		}
+	}
+	for _, scope := range all.ScopeMetrics {
+		for _, m := range scope.Metrics {
+			switch data := m.Data.(type) {
+			case metricdata.Sum[int64]:
+				for _, p := range data.DataPoints {
+					add(m, p.Attributes, p.Value)
+				}
+			case metricdata.Histogram[float64]:
+				for _, p := range data.DataPoints {
+					add(m, p.Attributes, int64(p.Count))
+				}
+			}
+		}
+	}
+	return count
+}
+
+func (n *node) wantConnections(want int64) {
+	n.t.Helper()
+	if got := n.count("coord.redis.connections", ""); got != want {
+		n.t.Fatalf("the port has %d connections, want %d", got, want)
+	}
+}
+
+type syncBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *syncBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *syncBuffer) String() string {
+	synctest.Wait()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}

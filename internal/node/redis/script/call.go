@@ -1,0 +1,121 @@
+package script
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"coordd.dev/internal/core/keyop"
+)
+
+var (
+	errTooFew     = errors.New("too few keys or arguments for this script")
+	errTooMany    = fmt.Errorf("too many keys: a script may have %d", keyop.MaxKeys)
+	errNotInteger = errors.New("value is not an integer or out of range")
+	errTTL        = fmt.Errorf("invalid expire time in script: a TTL is 1 ms to %d days", keyop.MaxTTL/(24*time.Hour))
+	errDatabase   = errors.New("DB index is out of range")
+	errPrefix     = errors.New("the token of this script must not be empty")
+)
+
+// A call is one execution of a script. Its methods read KEYS and ARGV, counting from 1 as Lua does. They
+// keep the first error. Like Lua, they ignore further keys and arguments.
+type call struct {
+	keys, args []string
+	now        int64 // milliseconds since 1970
+	err        error
+}
+
+func (c *call) fail(err error) {
+	if c.err == nil {
+		c.err = err
+	}
+}
+
+// firstKey returns KEYS[1] as the only name.
+func (c *call) firstKey() []string {
+	if len(c.keys) == 0 {
+		c.fail(errTooFew)
+		return nil
+	}
+	return []string{c.keys[0]}
+}
+
+// allKeys returns a copy of KEYS.
+func (c *call) allKeys() []string {
+	switch {
+	case len(c.keys) == 0:
+		c.fail(errTooFew)
+	case len(c.keys) > keyop.MaxKeys:
+		c.fail(errTooMany)
+	default:
+		return slices.Clone(c.keys)
+	}
+	return nil
+}
+
+// distinctKeys returns KEYS without duplicates, for scripts to which these make no difference.
+func (c *call) distinctKeys() []string {
+	names := c.allKeys()
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (c *call) arg(i int) string {
+	if i > len(c.args) {
+		c.fail(errTooFew)
+		return ""
+	}
+	return c.args[i-1]
+}
+
+// argIs compares an argument, which may be absent, with a text.
+func (c *call) argIs(i int, text string) bool { return i <= len(c.args) && c.args[i-1] == text }
+
+// integer accepts what Redis accepts: no plus sign, no leading zeros.
+func (c *call) integer(i int) int64 {
+	text := c.arg(i)
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || strconv.FormatInt(n, 10) != text {
+		c.fail(errNotInteger)
+		return 0
+	}
+	return n
+}
+
+// duration returns n units, or 0 if n is not positive.
+func (c *call) duration(n int64, unit time.Duration) time.Duration {
+	if n > int64(keyop.MaxTTL/unit) {
+		c.fail(errTTL)
+		return 0
+	}
+	return time.Duration(max(n, 0)) * unit
+}
+
+// remaining reads an argument as PEXPIRE and EXPIRE do. 0 means that the key ends now.
+func (c *call) remaining(i int, unit time.Duration) time.Duration {
+	return c.duration(c.integer(i), unit)
+}
+
+// remainingUntil reads an argument as PEXPIREAT does. 0 means that the key ends now.
+func (c *call) remainingUntil(i int) time.Duration {
+	return c.duration(max(c.integer(i), c.now)-c.now, time.Millisecond)
+}
+
+// ttl reads an argument as SET does after PX or EX: it must be positive.
+func (c *call) ttl(i int, unit time.Duration) time.Duration {
+	d := c.remaining(i, unit)
+	if d == 0 {
+		c.fail(errTTL)
+	}
+	return d
+}
+
+// ttlUntil reads an argument as SET does after PXAT. A time in the past becomes the shortest TTL.
+func (c *call) ttlUntil(i int) time.Duration {
+	if c.integer(i) <= 0 {
+		c.fail(errTTL)
+	}
+	return max(c.remainingUntil(i), keyop.MinTTL)
+}
