@@ -5,8 +5,7 @@ import (
 	"iter"
 	"strings"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // The way of a dead letter: Fail sets it aside in its own channel, MoveDeadLetters moves it to the
@@ -20,7 +19,7 @@ func (a backlog) Compare(b backlog) int {
 }
 
 // putWithBacklog stores a channel whose elements that wait aside may have changed.
-func (r *Room) putWithBacklog(obj waitqueue.Object, c channel) {
+func (r *Room) putWithBacklog(obj core.Object, c channel) {
 	r.channels.Put(obj, c)
 	if key := (backlog{c.policy.DeadLetter, obj.Name}); c.aside > 0 {
 		r.backlogs.Put(key, struct{}{})
@@ -30,19 +29,19 @@ func (r *Room) putWithBacklog(obj waitqueue.Object, c channel) {
 }
 
 // setAside makes a delivered element a dead letter.
-func (r *Room) setAside(obj waitqueue.Object, c channel, d delivery, reason string) {
-	e := element{value: d.value, dead: &waitqueue.DeadLetter{Channel: obj.Name, Attempts: d.attempts, Reason: reason}}
+func (r *Room) setAside(obj core.Object, c channel, d delivery, reason string) {
+	e := element{value: d.value, dead: &core.DeadLetter{Channel: obj.Name, Attempts: d.attempts, Reason: reason}}
 	r.count(&c, d.element, -1)
 	r.count(&c, e, 1)
 	c.lastSend++
 	c.aside++
-	r.withheld.Put(withheldKey{c.number, waitqueue.Never, c.lastSend}, withheldElement{d.priority, e})
+	r.withheld.Put(withheldKey{c.number, core.Never, c.lastSend}, withheldElement{d.priority, e})
 	r.putWithBacklog(obj, c)
 }
 
 // takeAside removes the first element that waits aside. The caller stores the channel.
 func (r *Room) takeAside(c *channel) withheldElement {
-	w := r.takeWithheld(*c, waitqueue.Never)
+	w := r.takeWithheld(*c, core.Never)
 	c.aside--
 	r.count(c, w.element, -1)
 	return w
@@ -56,7 +55,7 @@ func (r *Room) reviveAside(c *channel) {
 
 // openDeadLetter returns a dead-letter channel, and whether it can take elements of a codec. If there
 // is none, it creates one, even beyond MaxChannels. The channel stays, like one that was resized.
-func (r *Room) openDeadLetter(obj waitqueue.Object, codec string) (c channel, fits bool) {
+func (r *Room) openDeadLetter(obj core.Object, codec string) (c channel, fits bool) {
 	c, exists := r.channels.Get(obj)
 	if !exists {
 		r.lastNumber++
@@ -72,7 +71,7 @@ func (r *Room) openDeadLetter(obj waitqueue.Object, codec string) (c channel, fi
 
 // MoveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
 // It creates the channel if it was deleted, and returns the channels from which it has taken elements.
-func (r *Room) MoveDeadLetters(to waitqueue.Object) (sources []waitqueue.Object) {
+func (r *Room) MoveDeadLetters(to core.Object) (sources []core.Object) {
 	for key := range r.backlogs.From(backlog{deadLetter: to.Name}) { // From allows changes of the index
 		if key.deadLetter != to.Name {
 			break
@@ -97,7 +96,7 @@ func (r *Room) MoveDeadLetters(to waitqueue.Object) (sources []waitqueue.Object)
 }
 
 func (r *Room) firstAside(c channel) withheldElement {
-	key, _ := r.withheld.First(withheldKey{channel: c.number, until: waitqueue.Never})
+	key, _ := r.withheld.First(withheldKey{channel: c.number, until: core.Never})
 	w, _ := r.withheld.Get(key)
 	return w
 }
@@ -105,38 +104,38 @@ func (r *Room) firstAside(c channel) withheldElement {
 // Redrive returns up to n dead letters of a channel to it, like new elements: those that are buffered
 // in the channel from, as far as there is room, and then those that wait aside. It returns Done and
 // their number, Busy if there is room for none of them, or Invalid, NotFound, Closed or Mismatch.
-func (r *Room) Redrive(obj, from waitqueue.Object, n int64) (waitqueue.Code, int64) {
+func (r *Room) Redrive(obj, from core.Object, n int64) (core.Code, int64) {
 	c, exists := r.channels.Get(obj)
 	dead, hasDead := r.channels.Get(from)
 	switch {
-	case !primitive.ValidName(obj.Name) || !primitive.ValidName(from.Name):
-		return waitqueue.Invalid, primitive.MaxName
-	case n < 1 || n > primitive.MaxRedrive || obj == from:
-		return waitqueue.Invalid, primitive.MaxRedrive
+	case !core.ValidName(obj.Name) || !core.ValidName(from.Name):
+		return core.Invalid, core.MaxName
+	case n < 1 || n > core.MaxRedrive || obj == from:
+		return core.Invalid, core.MaxRedrive
 	case !exists:
-		return waitqueue.NotFound, 0
+		return core.NotFound, 0
 	case c.closed:
-		return waitqueue.Closed, 0
+		return core.Closed, 0
 	case dead.buffered > 0 && dead.codec != c.codec:
-		return waitqueue.Mismatch, waitqueue.CodecDiffers
+		return core.Mismatch, core.CodecDiffers
 	}
 	moved, full := r.takeBack(obj, &c, &dead, n)
 	for ; moved < n && c.aside > 0; moved++ {
 		r.reviveAside(&c)
 	}
 	if moved == 0 && full {
-		return waitqueue.Busy, 0
+		return core.Busy, 0
 	}
 	if hasDead {
 		r.channels.Put(from, dead)
 	}
 	r.putWithBacklog(obj, c)
-	return waitqueue.Done, moved
+	return core.Done, moved
 }
 
 // takeBack moves up to n dead letters of c from the buffer of dead to that of c. full says that one
 // did not fit. The caller stores both channels.
-func (r *Room) takeBack(obj waitqueue.Object, c, dead *channel, n int64) (moved int64, full bool) {
+func (r *Room) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64, full bool) {
 	for at, e := range r.buffered.From(firstPosition(dead.number)) { // From allows changes of the table
 		switch {
 		case at.channel != dead.number || moved == n:
@@ -156,7 +155,7 @@ func (r *Room) takeBack(obj waitqueue.Object, c, dead *channel, n int64) (moved 
 }
 
 // DeadLetters returns the dead letters among the first n buffered elements of a channel.
-func (r *Room) DeadLetters(obj waitqueue.Object, n int) (letters []waitqueue.DeadLetter) {
+func (r *Room) DeadLetters(obj core.Object, n int) (letters []core.DeadLetter) {
 	c, _ := r.channels.Get(obj)
 	for at, e := range r.buffered.From(firstPosition(c.number)) {
 		if n--; n < 0 || at.channel != c.number {
@@ -171,8 +170,8 @@ func (r *Room) DeadLetters(obj waitqueue.Object, n int) (letters []waitqueue.Dea
 
 // BufferedDeadLetters yields the dead letters in the buffer of a channel, in the order in which they
 // are received. The Room must not change meanwhile.
-func (r *Room) BufferedDeadLetters(obj waitqueue.Object) iter.Seq[*waitqueue.DeadLetter] {
-	return func(yield func(*waitqueue.DeadLetter) bool) {
+func (r *Room) BufferedDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
+	return func(yield func(*core.DeadLetter) bool) {
 		c, _ := r.channels.Get(obj)
 		for at, e := range r.buffered.Scan(firstPosition(c.number)) {
 			if at.channel != c.number || e.dead != nil && !yield(e.dead) {
@@ -184,10 +183,10 @@ func (r *Room) BufferedDeadLetters(obj waitqueue.Object) iter.Seq[*waitqueue.Dea
 
 // AsideDeadLetters yields the dead letters that wait aside in a channel, the oldest first. The Room
 // must not change meanwhile.
-func (r *Room) AsideDeadLetters(obj waitqueue.Object) iter.Seq[*waitqueue.DeadLetter] {
-	return func(yield func(*waitqueue.DeadLetter) bool) {
+func (r *Room) AsideDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
+	return func(yield func(*core.DeadLetter) bool) {
 		c, _ := r.channels.Get(obj)
-		for at, w := range r.withheld.Scan(withheldKey{channel: c.number, until: waitqueue.Never}) {
+		for at, w := range r.withheld.Scan(withheldKey{channel: c.number, until: core.Never}) {
 			if at.channel != c.number || !yield(w.dead) {
 				return
 			}

@@ -8,8 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"coordd.dev/channel"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // A comparison has a Room and a model with which the Room must agree.
@@ -82,7 +81,7 @@ func checkRoom(t *rapid.T, seen situations) {
 		},
 		"misfit": func(t *rapid.T) {
 			a := drawArm(t, 0)
-			a.Limit = waitqueue.AnyCapacity
+			a.Limit = core.AnyCapacity
 			code, value := c.room.Misfit(a)
 			if wantCode, wantValue := c.model.misfit(a); code != wantCode || value != wantValue {
 				t.Fatalf("Misfit(%+v) returned code %d, value %d; want %d, %d", a, code, value, wantCode, wantValue)
@@ -114,11 +113,11 @@ func checkRoom(t *rapid.T, seen situations) {
 }
 
 // drawArm draws an arm. Most arms for a channel name the same capacity, so that they fit.
-func drawArm(t *rapid.T, n int) waitqueue.Arm {
+func drawArm(t *rapid.T, n int) core.Arm {
 	name := rapid.SampledFrom([]string{"a", "a", "aa", "b", "c"}).Draw(t, "name")
 	usual := map[string]int64{"a": 3, "aa": 1, "b": 0, "c": 4}[name]
-	capacity := rapid.SampledFrom([]int64{usual, usual, usual, waitqueue.AnyCapacity, waitqueue.AnyCapacity, 2}).Draw(t, "capacity")
-	var a waitqueue.Arm
+	capacity := rapid.SampledFrom([]int64{usual, usual, usual, core.AnyCapacity, core.AnyCapacity, 2}).Draw(t, "capacity")
+	var a core.Arm
 	switch rapid.IntRange(0, 4).Draw(t, "arm") {
 	case 0, 1:
 		a = send(name, rapid.SampledFrom([]string{"", fmt.Sprint("element ", n)}).Draw(t, "value"), capacity)
@@ -132,7 +131,7 @@ func drawArm(t *rapid.T, n int) waitqueue.Arm {
 
 // request does what the machine does with a new call: it admits the call, and commits it if it is
 // ready.
-func (c *comparison) request(t *rapid.T, seen situations, a waitqueue.Arm, n int) {
+func (c *comparison) request(t *rapid.T, seen situations, a core.Arm, n int) {
 	channels := c.room.Len()
 	code, value := c.room.Admit(a)
 	if wantCode, wantValue := c.model.admit(a); code != wantCode || value != wantValue {
@@ -147,23 +146,23 @@ func (c *comparison) request(t *rapid.T, seen situations, a waitqueue.Arm, n int
 	}
 	ch := c.model.find(a.On)
 	switch {
-	case code == waitqueue.Mismatch && value == waitqueue.CodecDiffers:
+	case code == core.Mismatch && value == core.CodecDiffers:
 		seen["wrong codec"]++
-	case code == waitqueue.Mismatch:
+	case code == core.Mismatch:
 		seen["wrong capacity"]++
-	case code == waitqueue.Invalid:
+	case code == core.Invalid:
 		seen["acknowledgement with capacity 0"]++
-	case readiness == waitqueue.Ready:
+	case readiness == core.Ready:
 		if a.Limit > 0 && a.Limit != ch.capacity {
 			seen["other capacity accepted after resize"]++
 		}
 		priority := rapid.SampledFrom([]int32{0, 0, 0, 5, -1 << 31, 1<<31 - 1}).Draw(t, "priority")
 		c.commit(t, seen, id(n), a, priority, nil)
-	case readiness == waitqueue.Rendezvous:
+	case readiness == core.Rendezvous:
 		c.rendezvous(t, seen, a, n)
 	case ch == nil:
 		seen["waits for channel"]++
-	case a.Side == waitqueue.SideSend:
+	case a.Side == core.SideSend:
 		seen["waits for space"]++
 	case ch.closed:
 		seen["waits for unacknowledged elements"]++
@@ -173,12 +172,12 @@ func (c *comparison) request(t *rapid.T, seen situations, a waitqueue.Arm, n int
 }
 
 // rendezvous commits an arm together with a peer, in any order.
-func (c *comparison) rendezvous(t *rapid.T, seen situations, a waitqueue.Arm, n int) {
-	b := recv(a.On.Name, waitqueue.AnyCapacity)
-	if a.Side == waitqueue.SideRecv {
-		b = send(a.On.Name, fmt.Sprint("peer of ", n), waitqueue.AnyCapacity)
+func (c *comparison) rendezvous(t *rapid.T, seen situations, a core.Arm, n int) {
+	b := recv(a.On.Name, core.AnyCapacity)
+	if a.Side == core.SideRecv {
+		b = send(a.On.Name, fmt.Sprint("peer of ", n), core.AnyCapacity)
 	}
-	if readiness := c.room.Ready(b); readiness != waitqueue.Rendezvous {
+	if readiness := c.room.Ready(b); readiness != core.Rendezvous {
 		t.Fatalf("Ready(%+v) is %d, but for its peer %+v it is Rendezvous", b, readiness, a)
 	}
 	idA, idB := id(n), id(n+1)
@@ -190,8 +189,8 @@ func (c *comparison) rendezvous(t *rapid.T, seen situations, a waitqueue.Arm, n 
 	seen["rendezvous"]++
 }
 
-func (c *comparison) commit(t *rapid.T, seen situations, id waitqueue.ID, a waitqueue.Arm, priority int32, peer *waitqueue.Arm) {
-	if ch := c.model.find(a.On); a.Side == waitqueue.SideRecv && peer == nil {
+func (c *comparison) commit(t *rapid.T, seen situations, id core.ID, a core.Arm, priority int32, peer *core.Arm) {
+	if ch := c.model.find(a.On); a.Side == core.SideRecv && peer == nil {
 		i := ch.next()
 		switch {
 		case i > 0 && ch.elements[i].priority > ch.elements[0].priority:
@@ -205,9 +204,9 @@ func (c *comparison) commit(t *rapid.T, seen situations, id waitqueue.ID, a wait
 		t.Fatalf("Commit(%+v) with priority %d returned %+v, want %+v", a, priority, got, want)
 	}
 	switch {
-	case got.Code == waitqueue.Closed && a.Side == waitqueue.SideSend:
+	case got.Code == core.Closed && a.Side == core.SideSend:
 		seen["sender refused by closed channel"]++
-	case got.Code == waitqueue.Closed:
+	case got.Code == core.Closed:
 		seen["receiver refused by closed channel"]++
 	case got.Value > 1:
 		seen["redelivered"]++
@@ -237,17 +236,17 @@ func (c *comparison) endHold(t *rapid.T, seen situations) {
 		c.room.GiveBack(h.id, h.obj)
 		c.model.giveBack(h.id, h.obj)
 	default:
-		c.room.Release(h.id, recvAck(h.obj.Name, waitqueue.AnyCapacity), 1)
+		c.room.Release(h.id, recvAck(h.obj.Name, core.AnyCapacity), 1)
 		c.model.release(h.id, h.obj)
 	}
 }
 
-func (c *comparison) resize(t *rapid.T, seen situations, obj waitqueue.Object, capacity int64) {
+func (c *comparison) resize(t *rapid.T, seen situations, obj core.Object, capacity int64) {
 	code, value := c.room.Resize(obj, capacity)
 	if wantCode, wantValue := c.model.resize(obj, capacity); code != wantCode || value != wantValue {
 		t.Fatalf("Resize(%v, %d) returned code %d, value %d; want %d, %d", obj, capacity, code, value, wantCode, wantValue)
 	}
-	if code == waitqueue.Done {
+	if code == core.Done {
 		seen["resized"]++
 		if int64(len(c.model.find(obj).elements)) > capacity {
 			seen["more elements than capacity"]++
@@ -255,7 +254,7 @@ func (c *comparison) resize(t *rapid.T, seen situations, obj waitqueue.Object, c
 	}
 }
 
-func (c *comparison) close(t *rapid.T, seen situations, a waitqueue.Arm) {
+func (c *comparison) close(t *rapid.T, seen situations, a core.Arm) {
 	channels := c.room.Len()
 	code, value := c.room.Close(a.On, a.Limit, a.Codec)
 	if wantCode, wantValue := c.model.close(a.On, a.Limit, a.Codec); code != wantCode || value != wantValue {
@@ -266,7 +265,7 @@ func (c *comparison) close(t *rapid.T, seen situations, a waitqueue.Arm) {
 	}
 }
 
-func (c *comparison) tidy(seen situations, obj waitqueue.Object) {
+func (c *comparison) tidy(seen situations, obj core.Object) {
 	existed := c.model.find(obj) != nil
 	c.room.Tidy(obj)
 	c.model.tidy(obj)
@@ -281,23 +280,23 @@ func (c *comparison) tidy(seen situations, obj waitqueue.Object) {
 	}
 }
 
-func (c *comparison) delete(t *rapid.T, seen situations, obj waitqueue.Object) {
+func (c *comparison) delete(t *rapid.T, seen situations, obj core.Object) {
 	ch := c.model.find(obj)
 	code, value := c.room.Delete(obj)
 	if wantCode, wantValue := c.model.remove(obj); code != wantCode || value != wantValue {
 		t.Fatalf("Delete(%v) returned code %d, value %d; want %d, %d", obj, code, value, wantCode, wantValue)
 	}
 	switch {
-	case code == waitqueue.Busy:
+	case code == core.Busy:
 		seen["delete refused"]++
-	case code == waitqueue.Done && len(ch.elements) > 0:
+	case code == core.Done && len(ch.elements) > 0:
 		seen["deleted with elements"]++
 	}
 }
 
 func (c *comparison) compare(t *rapid.T) {
 	r, holds := &c.room, c.model.holds()
-	isHeld := func(id waitqueue.ID, obj waitqueue.Object) bool { return slices.Contains(holds, modelHold{id, obj}) }
+	isHeld := func(id core.ID, obj core.Object) bool { return slices.Contains(holds, modelHold{id, obj}) }
 	if faults := r.Check(isHeld, len(holds)); len(faults) > 0 {
 		t.Fatal(faults)
 	}
@@ -314,7 +313,7 @@ func (c *comparison) compare(t *rapid.T) {
 		}
 		c.compareHolders(t, object(name))
 	}
-	for _, from := range []waitqueue.Object{{}, object("a"), object("a\x00"), object("b"), object("d"), {Kind: primitive.Channel + 1}} {
+	for _, from := range []core.Object{{}, object("a"), object("a\x00"), object("b"), object("d"), {Kind: core.Channel + 1}} {
 		got, ok := r.First(from)
 		if want, exists := c.model.first(from); got != want || ok != exists {
 			t.Fatalf("First(%v) is %v (%v), want %v (%v)", from, got, ok, want, exists)
@@ -324,21 +323,21 @@ func (c *comparison) compare(t *rapid.T) {
 	rest.receiveAll(t)
 }
 
-func (c *comparison) compareHolders(t *rapid.T, obj waitqueue.Object) {
-	var want []waitqueue.ID
+func (c *comparison) compareHolders(t *rapid.T, obj core.Object) {
+	var want []core.ID
 	if ch := c.model.find(obj); ch != nil {
 		for _, e := range ch.elements {
-			if e.holder == (waitqueue.ID{}) {
+			if e.holder == (core.ID{}) {
 				continue
 			}
 			want = append(want, e.holder)
-			result := waitqueue.Result{Code: waitqueue.Granted, Value: e.attempts, Data: e.value}
-			if got := c.room.Held(e.holder, recvAck(obj.Name, waitqueue.AnyCapacity)); got != result {
+			result := core.Result{Code: core.Granted, Value: e.attempts, Data: e.value}
+			if got := c.room.Held(e.holder, recvAck(obj.Name, core.AnyCapacity)); got != result {
 				t.Fatalf("Held(%v) returned %+v, want %+v", e.holder, got, result)
 			}
 		}
 	}
-	slices.SortFunc(want, waitqueue.ID.Compare)
+	slices.SortFunc(want, core.ID.Compare)
 	if got := slices.Collect(c.room.Holders(obj)); !slices.Equal(got, want) {
 		t.Fatalf("the holders of %v are %v, want %v", obj, got, want)
 	}
@@ -354,11 +353,11 @@ func (c *comparison) compareHolders(t *rapid.T, obj waitqueue.Object) {
 // that of the model.
 func (c *comparison) receiveAll(t *rapid.T) {
 	for _, h := range c.model.holds() {
-		c.room.Release(h.id, recvAck(h.obj.Name, waitqueue.AnyCapacity), 1)
+		c.room.Release(h.id, recvAck(h.obj.Name, core.AnyCapacity), 1)
 		c.model.release(h.id, h.obj)
 	}
 	for _, ch := range c.model {
-		for a := recvAck(ch.obj.Name, waitqueue.AnyCapacity); ch.next() >= 0; {
+		for a := recvAck(ch.obj.Name, core.AnyCapacity); ch.next() >= 0; {
 			if got, want := c.room.Commit(id(1), a, 0, nil), c.model.commit(id(1), a, 0, nil); got != want {
 				t.Fatalf("the next element of %v is %+v, want %+v", ch.obj, got, want)
 			}

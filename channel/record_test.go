@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -25,7 +25,7 @@ type snapshot struct {
 	heldSend, bufferedSend   uint64 // send numbers of the two elements
 	attempts                 int64  // of the element that is held
 	value                    string // of both elements
-	holder                   waitqueue.ID
+	holder                   core.ID
 
 	secondChannel bool // there is a channel "d" with the same number
 	heldIsStored  bool // the element that is held is buffered as well
@@ -72,7 +72,7 @@ func (s snapshot) restore(t *testing.T) channel.Room {
 }
 
 func TestCheckFindsDamage(t *testing.T) {
-	heldBy1 := func(call waitqueue.ID, _ waitqueue.Object) bool { return call == id(1) }
+	heldBy1 := func(call core.ID, _ core.Object) bool { return call == id(1) }
 	for name, c := range map[string]struct {
 		damage func(s *snapshot)
 		want   string // part of the error; "" for none

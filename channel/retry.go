@@ -1,37 +1,34 @@
 package channel
 
-import (
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
-)
+import "coordd.dev/internal/core"
 
 // This file has retry policies, and the elements that wait for their time.
 
-const maxDelay = int64(primitive.MaxDelay)
+const maxDelay = int64(core.MaxDelay)
 
 // SetClock tells the Room the time of the calls that follow.
-func (r *Room) SetClock(now waitqueue.Clock) { r.now = now }
+func (r *Room) SetClock(now core.Clock) { r.now = now }
 
 // SetPolicy replaces the retry policy of a channel. It creates the channel as Admit does, and the
 // dead-letter channel. It returns Done, a refusal as Admit does, or Mismatch and DeadLetterUnfit.
 // Elements that wait aside go to the new dead-letter channel or, without one, back into the buffer.
-func (r *Room) SetPolicy(obj waitqueue.Object, capacity int64, codec string, p waitqueue.RetryPolicy) (waitqueue.Code, int64) {
+func (r *Room) SetPolicy(obj core.Object, capacity int64, codec string, p core.RetryPolicy) (core.Code, int64) {
 	if code, value := validatePolicy(obj, p); code != 0 {
 		return code, value
 	}
-	if code, value := r.Admit(waitqueue.Arm{On: obj, Side: waitqueue.SideRecv, Ack: true, N: 1, Limit: capacity, Codec: codec}); code != 0 {
+	if code, value := r.Admit(core.Arm{On: obj, Side: core.SideRecv, Ack: true, N: 1, Limit: capacity, Codec: codec}); code != 0 {
 		return code, value
 	}
 	c, exists := r.channels.Get(obj)
 	if !exists {
-		return waitqueue.NotFound, 0
+		return core.NotFound, 0
 	}
 	if p.DeadLetter != "" {
 		if _, exists := r.channels.Get(Named(p.DeadLetter)); !exists && r.channels.Len() >= MaxChannels {
-			return waitqueue.Limit, MaxChannels
+			return core.Limit, MaxChannels
 		}
 		if _, fits := r.openDeadLetter(Named(p.DeadLetter), c.codec); !fits {
-			return waitqueue.Mismatch, waitqueue.DeadLetterUnfit
+			return core.Mismatch, core.DeadLetterUnfit
 		}
 	}
 	r.backlogs.Delete(backlog{c.policy.DeadLetter, obj.Name})
@@ -40,23 +37,23 @@ func (r *Room) SetPolicy(obj waitqueue.Object, capacity int64, codec string, p w
 		r.reviveAside(&c)
 	}
 	r.putWithBacklog(obj, c)
-	return waitqueue.Done, 0
+	return core.Done, 0
 }
 
 // Named returns the channel with a name.
-func Named(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.Channel, Name: name}
+func Named(name string) core.Object {
+	return core.Object{Kind: core.Channel, Name: name}
 }
 
-func validatePolicy(obj waitqueue.Object, p waitqueue.RetryPolicy) (waitqueue.Code, int64) {
+func validatePolicy(obj core.Object, p core.RetryPolicy) (core.Code, int64) {
 	switch {
 	case p.Backoff < 0 || p.Backoff > maxDelay || p.MaxBackoff > maxDelay:
-		return waitqueue.Invalid, maxDelay
-	case p.DeadLetter != "" && !primitive.ValidName(p.DeadLetter):
-		return waitqueue.Invalid, primitive.MaxName
+		return core.Invalid, maxDelay
+	case p.DeadLetter != "" && !core.ValidName(p.DeadLetter):
+		return core.Invalid, core.MaxName
 	case p.MaxAttempts < 0, p.MaxAttempts > 0 && p.DeadLetter == "", p.DeadLetter == obj.Name,
 		p.MaxBackoff != 0 && p.MaxBackoff < p.Backoff:
-		return waitqueue.Invalid, 0
+		return core.Invalid, 0
 	}
 	return 0, 0
 }
@@ -64,7 +61,7 @@ func validatePolicy(obj waitqueue.Object, p waitqueue.RetryPolicy) (waitqueue.Co
 // Fail ends a hold whose attempt has failed, and reports whether the element is given up: because
 // that was its last attempt, or because the failure is permanent, which needs a dead-letter channel.
 // Such an element waits aside for MoveDeadLetters. Any other returns after its backoff.
-func (r *Room) Fail(id waitqueue.ID, obj waitqueue.Object, reason string, permanent bool) (dead bool) {
+func (r *Room) Fail(id core.ID, obj core.Object, reason string, permanent bool) (dead bool) {
 	c, d := r.takeDelivery(id, obj)
 	switch p := c.policy; {
 	case permanent || p.MaxAttempts > 0 && d.attempts >= p.MaxAttempts:
@@ -80,7 +77,7 @@ func (r *Room) Fail(id waitqueue.ID, obj waitqueue.Object, reason string, perman
 }
 
 // backoff returns the pause after an attempt, in nanoseconds.
-func backoff(p waitqueue.RetryPolicy, attempt int64) int64 {
+func backoff(p core.RetryPolicy, attempt int64) int64 {
 	longest := p.MaxBackoff
 	if longest == 0 {
 		longest = maxDelay
@@ -94,7 +91,7 @@ func backoff(p waitqueue.RetryPolicy, attempt int64) int64 {
 
 // Undeliver ends a hold that no program has seen. The element returns to its place, and the attempt
 // does not count.
-func (r *Room) Undeliver(id waitqueue.ID, obj waitqueue.Object) {
+func (r *Room) Undeliver(id core.ID, obj core.Object) {
 	c, d := r.takeDelivery(id, obj)
 	d.attempts--
 	r.putBack(obj, c, d)
@@ -104,21 +101,21 @@ func (r *Room) Undeliver(id waitqueue.ID, obj waitqueue.Object) {
 func (r *Room) delay(c *channel, priority int32, e element, nanos int64) {
 	c.lastSend++
 	c.delayed++
-	r.withheld.Put(withheldKey{c.number, r.now + waitqueue.Clock(nanos), c.lastSend}, withheldElement{priority, e})
+	r.withheld.Put(withheldKey{c.number, r.now + core.Clock(nanos), c.lastSend}, withheldElement{priority, e})
 }
 
 // DueAt returns when the first delayed element of a channel can be received, or Never.
-func (r *Room) DueAt(obj waitqueue.Object) waitqueue.Clock {
+func (r *Room) DueAt(obj core.Object) core.Clock {
 	c, _ := r.channels.Get(obj)
 	if c.delayed == 0 {
-		return waitqueue.Never
+		return core.Never
 	}
 	key, _ := r.withheld.First(withheldKey{channel: c.number})
 	return key.until
 }
 
 // EndDelay puts the first delayed element of a channel into the buffer, as if it were sent now.
-func (r *Room) EndDelay(obj waitqueue.Object) {
+func (r *Room) EndDelay(obj core.Object) {
 	c, _ := r.channels.Get(obj)
 	w := r.takeWithheld(c, 0)
 	c.delayed--
@@ -127,7 +124,7 @@ func (r *Room) EndDelay(obj waitqueue.Object) {
 }
 
 // takeWithheld removes the first element of a channel that is withheld until the given time or longer.
-func (r *Room) takeWithheld(c channel, until waitqueue.Clock) withheldElement {
+func (r *Room) takeWithheld(c channel, until core.Clock) withheldElement {
 	key, ok := r.withheld.First(withheldKey{channel: c.number, until: until})
 	if !ok || key.channel != c.number {
 		panic("channel: the channel withholds fewer elements than it counts")
@@ -137,10 +134,10 @@ func (r *Room) takeWithheld(c channel, until waitqueue.Clock) withheldElement {
 }
 
 // Rebase moves the delayed elements of a backup from its clock to that of another cluster.
-func (r *Room) Rebase(from, to waitqueue.Clock) {
+func (r *Room) Rebase(from, to core.Clock) {
 	old := r.withheld.Copy()
 	for key, w := range old.All() {
-		if key.until != waitqueue.Never {
+		if key.until != core.Never {
 			r.withheld.Delete(key)
 			key.until = to + max(key.until-from, 1)
 			r.withheld.Put(key, w)

@@ -17,8 +17,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/primitive"
 )
 
 // The server has one table that turns its reasons into gRPC errors. This file is the inverse of
@@ -184,7 +184,7 @@ func outcomeError(o *coordv1.Outcome) error {
 		d := descriptionFrom(o.GetDescription())
 		return &BusyError{Kind: d.Kind, Name: d.Name, Holders: d.Holders, Waiting: d.Waiting}
 	case coordv1.Code_CODE_INVALID:
-		if o.GetValue() == primitive.MaxPermits { // only an older node refuses an op of this client with that limit
+		if o.GetValue() == core.MaxPermits { // only an older node refuses an op of this client with that limit
 			return fmt.Errorf("%w: an older node of the cluster cannot do it; upgrade all nodes", ErrInvalid)
 		}
 		if o.GetValue() > 0 {

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/primitive"
 )
 
 // The clock counts each jump of the wall clock ahead of the monotonic clock, and never takes it
@@ -60,7 +60,7 @@ func TestTheEndOfARestIsNeverMissed(t *testing.T) {
 			clock:      newClock(),
 			mayBeDue:   make(chan struct{}, 1),
 			mayConnect: make(chan struct{}, 1),
-			protocol:   clientsession.New(clientsession.Config{TTL: primitive.MinTTL}), // has nothing to do
+			protocol:   clientsession.New(clientsession.Config{TTL: core.MinTTL}), // has nothing to do
 			lease:      newLease(0, 0),
 		}
 		ctx, stop := context.WithCancel(t.Context())

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"strconv"
 
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // A Codec encodes the values of a Map or the elements of a Chan. See [JSON], [Raw], and package
@@ -77,8 +77,8 @@ func encode(c Codec, v any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: encode as %s: %w", ErrInvalid, c.Name(), err)
 	}
-	if len(b) > primitive.MaxElement {
-		return nil, fmt.Errorf("%w: the value has %d bytes, more than %d", ErrInvalid, len(b), primitive.MaxElement)
+	if len(b) > core.MaxElement {
+		return nil, fmt.Errorf("%w: the value has %d bytes, more than %d", ErrInvalid, len(b), core.MaxElement)
 	}
 	return b, nil
 }
@@ -92,8 +92,8 @@ func decode[T any](c Codec, data []byte) (v T, err error) {
 }
 
 func validateCodec(c Codec) error {
-	if n := len(c.Name()); n < 1 || n > primitive.MaxCodec {
-		return fmt.Errorf("%w: the codec's name has %d bytes, not 1 to %d", ErrInvalid, n, primitive.MaxCodec)
+	if n := len(c.Name()); n < 1 || n > core.MaxCodec {
+		return fmt.Errorf("%w: the codec's name has %d bytes, not 1 to %d", ErrInvalid, n, core.MaxCodec)
 	}
 	return nil
 }
@@ -105,8 +105,8 @@ func encodeKey(key any) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case len(s) > primitive.MaxKey:
-		return "", fmt.Errorf("%w: the key has %d bytes, not 0 to %d", ErrInvalid, len(s), primitive.MaxKey)
+	case len(s) > core.MaxKey:
+		return "", fmt.Errorf("%w: the key has %d bytes, not 0 to %d", ErrInvalid, len(s), core.MaxKey)
 	}
 	return s, nil
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // This file has what the context of a hold carries: the fencing token, and the lineage, which are
@@ -99,7 +99,7 @@ func ContextWithoutLineage(ctx context.Context) context.Context {
 // both processes.
 func LineageFrom(ctx context.Context) []HoldID {
 	var ids []HoldID
-	for l := lineageOf(ctx); l != nil && len(ids) < primitive.MaxLineage; l = l.next {
+	for l := lineageOf(ctx); l != nil && len(ids) < core.MaxLineage; l = l.next {
 		id := l.remote.text()
 		if h := l.hold; h != nil {
 			if h.id.seq == 0 || h.endError() != nil {
@@ -145,7 +145,7 @@ func (r holdRef) text() HoldID {
 func (h HoldID) parse() (holdRef, error) {
 	bad := fmt.Errorf("%w: hold id %q is not cluster.session.seq", ErrInvalid, string(h))
 	parts := strings.Split(string(h), ".")
-	if len(h) > primitive.MaxName || len(parts) != 3 || parts[0] == "" {
+	if len(h) > core.MaxName || len(parts) != 3 || parts[0] == "" {
 		return holdRef{}, bad
 	}
 	session, serr := SessionID(parts[1]).parse()
@@ -168,7 +168,7 @@ type origin struct {
 
 // addLineage adds the holds that ctx carries: the latest ones that are held in the cluster of s.
 func (o *origin) addLineage(ctx context.Context, s *session) {
-	for l := lineageOf(ctx); l != nil && len(o.lineage) < primitive.MaxLineage; l = l.next {
+	for l := lineageOf(ctx); l != nil && len(o.lineage) < core.MaxLineage; l = l.next {
 		id, site := l.remote.id, ""
 		if h := l.hold; h != nil {
 			if h.session.conn != s.conn || h.id.seq == 0 || h.endError() != nil {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/time/rate"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/primitive"
 )
 
 // A Limit is a rate in tokens a second. At a rate of 0 the bucket of a [Limiter] never refills.
@@ -112,7 +112,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 		return ctx.Err()
 	}
 	c := l.OnWait(n)
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= primitive.MaxDelay {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= core.MaxDelay {
 		wait := c.event.request.wait
 		wait.WaitLimit, wait.FailFast = optionalDuration(max(1, time.Until(deadline))), true
 	}
@@ -147,8 +147,8 @@ func (l *Limiter) Adjust(ctx context.Context, n int) error {
 	switch tokens := int64(n); {
 	case tokens == 0:
 		return nil
-	case tokens < -primitive.MaxTokens || tokens > primitive.MaxTokens:
-		return fmt.Errorf("%s: %w: %d tokens are not within -%[4]d to %[4]d", op, ErrInvalid, n, int64(primitive.MaxTokens))
+	case tokens < -core.MaxTokens || tokens > core.MaxTokens:
+		return fmt.Errorf("%s: %w: %d tokens are not within -%[4]d to %[4]d", op, ErrInvalid, n, int64(core.MaxTokens))
 	}
 	_, err := l.change(ctx, op, &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_ADJUST, Tokens: int64(n)})
 	return err
@@ -248,8 +248,8 @@ func (l *Limiter) validateTake(n int) error {
 	switch {
 	case n < 1:
 		return fmt.Errorf("%w: %d tokens", ErrInvalid, n)
-	case int64(n) > primitive.MaxTokens:
-		return fmt.Errorf("%w: %w: one call can take at most %d", ErrInvalid, errTooMany, int64(primitive.MaxTokens))
+	case int64(n) > core.MaxTokens:
+		return fmt.Errorf("%w: %w: one call can take at most %d", ErrInvalid, errTooMany, int64(core.MaxTokens))
 	}
 	return l.validate()
 }

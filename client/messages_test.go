@@ -10,18 +10,18 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/primitive"
 )
 
 // A large frame is split into messages that a node accepts. They have all ops, in order.
 func TestLargeFrames(t *testing.T) {
 	f := clientsession.Frame{Acks: []clientsession.Range{{First: 1, Last: 9}}}
-	note := handleConfig{note: strings.Repeat("n", primitive.MaxMetadata)}
+	note := handleConfig{note: strings.Repeat("n", core.MaxMetadata)}
 	for seq := uint64(10); seq < 10+maxFrameOps; seq++ {
 		op := clientsession.Op{Seq: seq, Type: clientsession.OpEnd, Target: 1}
 		if seq%2 == 0 {
-			op = clientsession.Op{Seq: seq, Type: clientsession.OpCall, Body: lockRequest(strings.Repeat("x", primitive.MaxName), false, note).op(false, &origin{})}
+			op = clientsession.Op{Seq: seq, Type: clientsession.OpCall, Body: lockRequest(strings.Repeat("x", core.MaxName), false, note).op(false, &origin{})}
 		}
 		f.Ops = append(f.Ops, op)
 	}
@@ -100,16 +100,16 @@ func TestSelectFits(t *testing.T) {
 	terms := func(n int) (size int, err error) {
 		arms := make([]*arm, n)
 		for i := range arms {
-			e := &Election{session: s, name: strings.Repeat("e", primitive.MaxName)}
-			arms[i] = e.OnCampaign(strings.Repeat("v", primitive.MaxCandidate)).arm()
+			e := &Election{session: s, name: strings.Repeat("e", core.MaxName)}
+			arms[i] = e.OnCampaign(strings.Repeat("v", core.MaxCandidate)).arm()
 		}
 		wait, err := selectWait(t.Context(), arms, selectOptions{})
 		return proto.Size(wait), err
 	}
-	if size, err := terms(maxSelect / primitive.MaxCandidate); err != nil || size > nodeLimit {
+	if size, err := terms(maxSelect / core.MaxCandidate); err != nil || size > nodeLimit {
 		t.Errorf("the largest Select has %d bytes and returned %v", size, err)
 	}
-	if _, err := terms(maxSelect/primitive.MaxCandidate + 1); err == nil || !strings.Contains(err.Error(), "bytes to send") {
+	if _, err := terms(maxSelect/core.MaxCandidate + 1); err == nil || !strings.Contains(err.Error(), "bytes to send") {
 		t.Errorf("a larger Select returned %v", err)
 	}
 }

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/endpoint"
-	"coordd.dev/internal/primitive"
 )
 
 const (
@@ -220,12 +220,12 @@ func (h handleConfig) checkJobOptions(kind Kind) error {
 		return fmt.Errorf("%w: WithMinHold is only for a lock", ErrInvalid)
 	case h.keep != 0 && kind != KindOnce:
 		return fmt.Errorf("%w: WithKeep is only for a once", ErrInvalid)
-	case len(h.group) > primitive.MaxName:
-		return fmt.Errorf("%w: the group has %d bytes, more than %d", ErrInvalid, len(h.group), primitive.MaxName)
+	case len(h.group) > core.MaxName:
+		return fmt.Errorf("%w: the group has %d bytes, more than %d", ErrInvalid, len(h.group), core.MaxName)
 	case !utf8.ValidString(h.group):
 		return fmt.Errorf("%w: the group is not UTF-8", ErrInvalid)
 	}
-	return errors.Join(checkDuration("minimum hold", h.minHold, primitive.MaxMinHold), checkDuration("keep", h.keep, primitive.MaxKeep))
+	return errors.Join(checkDuration("minimum hold", h.minHold, core.MaxMinHold), checkDuration("keep", h.keep, core.MaxKeep))
 }
 
 // checkDuration returns an error if d is negative or more than most.
@@ -269,8 +269,8 @@ func (c config) with(opts []Option) (config, error) {
 
 func (c config) validate() error {
 	var faults []error
-	if c.ttl < primitive.MinTTL || c.ttl > primitive.MaxTTL {
-		faults = append(faults, fmt.Errorf("%w: TTL %v is not within %v to %v", ErrInvalid, c.ttl, primitive.MinTTL, primitive.MaxTTL))
+	if c.ttl < core.MinTTL || c.ttl > core.MaxTTL {
+		faults = append(faults, fmt.Errorf("%w: TTL %v is not within %v to %v", ErrInvalid, c.ttl, core.MinTTL, core.MaxTTL))
 	}
 	if c.endEarly < 0 || c.endEarly > c.ttl/3 {
 		faults = append(faults, fmt.Errorf("%w: ending holds %v early: at most a third of the TTL, %v", ErrInvalid, c.endEarly, c.ttl/3))
@@ -283,8 +283,8 @@ func (c config) validate() error {
 	if !valid {
 		faults = append(faults, fmt.Errorf("%w: name and metadata are not UTF-8", ErrInvalid))
 	}
-	if size > primitive.MaxMetadata {
-		faults = append(faults, fmt.Errorf("%w: name and metadata have %d bytes, more than %d", ErrInvalid, size, primitive.MaxMetadata))
+	if size > core.MaxMetadata {
+		faults = append(faults, fmt.Errorf("%w: name and metadata have %d bytes, more than %d", ErrInvalid, size, core.MaxMetadata))
 	}
 	if c.network.logger == nil {
 		faults = append(faults, fmt.Errorf("%w: nil logger", ErrInvalid))

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/primitive"
 )
 
 // A RetryPolicy says what becomes of an element after a failed attempt. Each [Delivery] that ends without
@@ -73,8 +73,8 @@ func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 
 func (p RetryPolicy) validate(ch *untypedChan) error {
 	errs := []error{
-		checkDuration("Backoff", p.Backoff, primitive.MaxDelay),
-		checkDuration("MaxBackoff", p.MaxBackoff, primitive.MaxDelay),
+		checkDuration("Backoff", p.Backoff, core.MaxDelay),
+		checkDuration("MaxBackoff", p.MaxBackoff, core.MaxDelay),
 	}
 	if ch.capacity == 0 {
 		errs = append(errs, fmt.Errorf("%w: a retry policy takes a capacity of 1 or more", ErrInvalid))
@@ -118,7 +118,7 @@ func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error
 	}
 	for moved < most {
 		out, err := ch.session.invoke(ctx, op, clientsession.ClassChange, &coordv1.Op{Op: &coordv1.Op_Redrive{
-			Redrive: &coordv1.Redrive{Name: ch.ref.Name, DeadLetter: from, Count: int64(min(most-moved, primitive.MaxRedrive))},
+			Redrive: &coordv1.Redrive{Name: ch.ref.Name, DeadLetter: from, Count: int64(min(most-moved, core.MaxRedrive))},
 		}})
 		if errors.Is(err, ErrBusy) {
 			return moved, fmt.Errorf("%s: %w: the channel is full; try again when elements have been received", op, ErrBusy)

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/primitive"
 )
 
 // Slots returns a number for each permit of h, in ascending order. No other hold of the semaphore has one
@@ -92,7 +92,7 @@ func (h *Hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 
 func slotsFrom(ranges []*coordv1.SlotRange) (slots []int) {
 	for _, r := range ranges {
-		for i := range min(r.GetCount(), int64(primitive.MaxSlots-len(slots))) {
+		for i := range min(r.GetCount(), int64(core.MaxSlots-len(slots))) {
 			slots = append(slots, int(r.GetFirst()+i))
 		}
 	}

@@ -6,11 +6,11 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/primitive"
 )
 
-// requireJobs returns nil if the cluster uses primitive.VersionOfJobs. Call it before you send anything
+// requireJobs returns nil if the cluster uses core.VersionOfJobs. Call it before you send anything
 // of that version, because an older node ignores the fields that it does not know. The session does not
 // remember a refusal: the upgrade may be complete at the next call.
 func (s *session) requireJobs(ctx context.Context, op string, timers waitTimers) error {
@@ -18,7 +18,7 @@ func (s *session) requireJobs(ctx context.Context, op string, timers waitTimers)
 		return nil
 	}
 	c := &call{done: make(chan clientsession.Event, 1)}
-	body := &coordv1.Op{Op: &coordv1.Op_RequireVersion{RequireVersion: &coordv1.RequireVersion{Version: primitive.VersionOfJobs}}}
+	body := &coordv1.Op{Op: &coordv1.Op_RequireVersion{RequireVersion: &coordv1.RequireVersion{Version: core.VersionOfJobs}}}
 	if err := s.startCall(clientsession.ClassRead, body, c); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}

@@ -12,8 +12,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
@@ -202,7 +201,7 @@ func (c *Cluster) AwaitWaiters(kind client.Kind, name string, n int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	obj := waitqueue.Object{Kind: primitive.Kind(kind), Name: name}
+	obj := core.Object{Kind: core.Kind(kind), Name: name}
 	if !c.anyNode(ctx, func(ctx context.Context, p *process) bool { return p.awaitWaiters(ctx, obj, n) }) {
 		c.t.Fatalf("coordtest: %v %s did not have %d waiters within %v", kind, name, n, waitTimeout)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/latch"
 )
 
@@ -25,7 +25,7 @@ type groupModel struct {
 
 type addedOne struct {
 	group   string
-	session waitqueue.SessionID
+	session core.SessionID
 	since   uint64 // when the balance of the session became positive
 }
 
@@ -48,7 +48,7 @@ func (m *groupModel) forgetCut(group string) {
 	m.cutShort = slices.DeleteFunc(m.cutShort, func(name string) bool { return name == group })
 }
 
-func (m *groupModel) add(s waitqueue.SessionID, group string, n int64, now uint64) {
+func (m *groupModel) add(s core.SessionID, group string, n int64, now uint64) {
 	if n > 0 && m.count(group) == 0 {
 		m.forgetCut(group)
 	}
@@ -64,7 +64,7 @@ func (m *groupModel) add(s waitqueue.SessionID, group string, n int64, now uint6
 
 // done settles one: of the session itself if possible, else of the oldest balance. It returns false
 // if the counter is at zero.
-func (m *groupModel) done(s waitqueue.SessionID, group string) bool {
+func (m *groupModel) done(s core.SessionID, group string) bool {
 	best := -1
 	for i, a := range m.added {
 		if a.group != group {
@@ -85,7 +85,7 @@ func (m *groupModel) done(s waitqueue.SessionID, group string) bool {
 }
 
 // leave subtracts all that a session has added, and returns the groups that this cuts short.
-func (m *groupModel) leave(s waitqueue.SessionID) (groups []waitqueue.Object) {
+func (m *groupModel) leave(s core.SessionID) (groups []core.Object) {
 	for _, name := range modelNames {
 		isOfSession := func(a addedOne) bool { return a.session == s && a.group == name }
 		if slices.ContainsFunc(m.added, isOfSession) {
@@ -100,7 +100,7 @@ func (m *groupModel) leave(s waitqueue.SessionID) (groups []waitqueue.Object) {
 
 // balances returns a line for each balance of a group, in the order in which they became positive.
 func (m *groupModel) balances(group string) (lines []string) {
-	count, sessions := map[waitqueue.SessionID]int64{}, map[uint64]waitqueue.SessionID{}
+	count, sessions := map[core.SessionID]int64{}, map[uint64]core.SessionID{}
 	for _, a := range m.added {
 		if a.group == group {
 			count[a.session]++
@@ -124,25 +124,25 @@ func checkGroups(t *rapid.T) {
 	r, m, now := latch.NewGroups(), groupModel{}, uint64(0)
 	copied, copiedModel := r.Copy(), groupModel{}
 	drawName := func(t *rapid.T) string { return rapid.SampledFrom(modelNames).Draw(t, "name") }
-	drawSession := func(t *rapid.T) waitqueue.SessionID {
-		return waitqueue.SessionID(rapid.IntRange(1, 3).Draw(t, "session"))
+	drawSession := func(t *rapid.T) core.SessionID {
+		return core.SessionID(rapid.IntRange(1, 3).Draw(t, "session"))
 	}
 	add := func(t *rapid.T) {
 		now++
 		s, name, n := drawSession(t), drawName(t), rapid.Int64Range(0, 4).Draw(t, "n")
 		code, value := r.Add(s, group(name), n, now)
 		m.add(s, name, n, now)
-		if want := m.count(name); n > 0 && (code != waitqueue.Done || value != want) {
+		if want := m.count(name); n > 0 && (code != core.Done || value != want) {
 			t.Fatalf("session %v adds %d to %s: code %d, counter %d, want %d", s, n, name, code, value, want)
 		}
 	}
 	done := func(t *rapid.T) {
 		now++
 		s, name, n := drawSession(t), drawName(t), rapid.Int64Range(1, 6).Draw(t, "n")
-		before, want := m.clone(), waitqueue.Done
+		before, want := m.clone(), core.Done
 		for range n {
 			if !m.done(s, name) && !m.isCutShort(name) {
-				m, want = before, waitqueue.Invalid
+				m, want = before, core.Invalid
 				break
 			}
 		}
@@ -161,12 +161,12 @@ func checkGroups(t *rapid.T) {
 		},
 		"delete": func(t *rapid.T) {
 			name := drawName(t)
-			want := waitqueue.NotFound
+			want := core.NotFound
 			switch {
 			case m.count(name) > 0:
-				want = waitqueue.Busy
+				want = core.Busy
 			case m.isCutShort(name):
-				want = waitqueue.Done
+				want = core.Done
 				m.forgetCut(name)
 			}
 			if code, value := r.Delete(group(name)); code != want || value != m.count(name) {
@@ -193,7 +193,7 @@ func checkGroups(t *rapid.T) {
 }
 
 func compareGroups(t *rapid.T, r *latch.Groups, m *groupModel) {
-	live := func(s waitqueue.SessionID) bool {
+	live := func(s core.SessionID) bool {
 		return slices.ContainsFunc(m.added, func(a addedOne) bool { return a.session == s })
 	}
 	if err := errors.Join(append(r.Check(live), r.CheckSum())...); err != nil {
@@ -201,12 +201,12 @@ func compareGroups(t *rapid.T, r *latch.Groups, m *groupModel) {
 	}
 	for _, name := range modelNames {
 		count, cutShort := m.count(name), m.isCutShort(name)
-		traits, readiness, result := waitqueue.Traits{Held: count}, waitqueue.Ready, waitqueue.Result{Code: waitqueue.Done}
+		traits, readiness, result := core.Traits{Held: count}, core.Ready, core.Result{Code: core.Done}
 		if cutShort {
-			traits.State, result.Code = waitqueue.WaitGroupCutShort, waitqueue.CutShort
+			traits.State, result.Code = core.WaitGroupCutShort, core.CutShort
 		}
 		if count > 0 {
-			readiness = waitqueue.Blocked
+			readiness = core.Blocked
 		}
 		if got, ok := r.Traits(group(name)); got != traits || ok != (count > 0 || cutShort) {
 			t.Fatalf("the traits of %s are %+v (%v), want %+v", name, got, ok, traits)
@@ -231,7 +231,7 @@ func compareGroups(t *rapid.T, r *latch.Groups, m *groupModel) {
 }
 
 // compareFirst checks the results of a First method.
-func compareFirst(t *rapid.T, first func(waitqueue.Object) (waitqueue.Object, bool), object func(string) waitqueue.Object, exists func(string) bool) {
+func compareFirst(t *rapid.T, first func(core.Object) (core.Object, bool), object func(string) core.Object, exists func(string) bool) {
 	for _, from := range append(slices.Clone(modelNames), "c") {
 		i := slices.IndexFunc(modelNames, func(name string) bool { return name >= from && exists(name) })
 		got, ok := first(object(from))
@@ -245,19 +245,19 @@ func compareFirst(t *rapid.T, first func(waitqueue.Object) (waitqueue.Object, bo
 type onceModel map[string]onceState
 
 type onceState struct {
-	runner waitqueue.ID
+	runner core.ID
 	ending int64 // 0 while the function is running
 	data   string
 }
 
-func (m onceModel) runs(id waitqueue.ID, obj waitqueue.Object) bool {
+func (m onceModel) runs(id core.ID, obj core.Object) bool {
 	state, exists := m[obj.Name]
 	return exists && state.ending == 0 && state.runner == id
 }
 
 // runners yields the holds that package session would have.
-func (m onceModel) runners() map[waitqueue.ID]waitqueue.Arm {
-	holds := map[waitqueue.ID]waitqueue.Arm{}
+func (m onceModel) runners() map[core.ID]core.Arm {
+	holds := map[core.ID]core.Arm{}
 	for name, state := range m {
 		if state.ending == 0 {
 			holds[state.runner] = run(name)
@@ -285,9 +285,9 @@ func checkOnces(t *rapid.T) {
 				return // the call would wait, which compareOnces checks
 			}
 			lastID++
-			want := waitqueue.Result{Code: waitqueue.Done, Value: state.ending, Data: state.data}
+			want := core.Result{Code: core.Done, Value: state.ending, Data: state.data}
 			if !exists {
-				want = waitqueue.Result{Code: waitqueue.Granted}
+				want = core.Result{Code: core.Granted}
 				m[name] = onceState{runner: id(lastID)}
 			}
 			if got := r.Commit(id(lastID), run(name), 0, nil); got != want {
@@ -299,9 +299,9 @@ func checkOnces(t *rapid.T) {
 			by := id(rapid.IntRange(max(lastID-3, 0), lastID).Draw(t, "id"))
 			data := rapid.SampledFrom([]string{"", "v", "value"}).Draw(t, "data")
 			ending := rapid.SampledFrom([]int64{latch.Returned, latch.Panicked}).Draw(t, "ending")
-			want := waitqueue.NotFound
+			want := core.NotFound
 			if m.runs(by, once(name)) {
-				want = waitqueue.Done
+				want = core.Done
 				m[name] = onceState{ending: ending, data: data}
 			}
 			if code, _ := r.Complete(by, once(name), data, ending); code != want {
@@ -316,12 +316,12 @@ func checkOnces(t *rapid.T) {
 			}
 		},
 		"delete": func(t *rapid.T) {
-			name, want := drawName(t), waitqueue.NotFound
+			name, want := drawName(t), core.NotFound
 			switch state, exists := m[name]; {
 			case exists && state.ending == 0:
-				want = waitqueue.Busy
+				want = core.Busy
 			case exists:
-				want = waitqueue.Done
+				want = core.Done
 				delete(m, name)
 			}
 			if code, _ := r.Delete(once(name)); code != want {
@@ -362,18 +362,18 @@ func compareOnces(t *rapid.T, r *latch.Onces, m onceModel) {
 
 func compareOnce(t *rapid.T, r *latch.Onces, m onceModel, name string) {
 	state, exists := m[name]
-	readyToRun, readyForResult := waitqueue.Ready, waitqueue.Blocked
-	var traits waitqueue.Traits
+	readyToRun, readyForResult := core.Ready, core.Blocked
+	var traits core.Traits
 	switch {
 	case exists && state.ending == 0:
-		readyToRun = waitqueue.Blocked
+		readyToRun = core.Blocked
 	case exists:
-		readyForResult = waitqueue.Ready
-		traits = waitqueue.Traits{Bytes: int64(len(state.data)), State: waitqueue.OnceDone}
+		readyForResult = core.Ready
+		traits = core.Traits{Bytes: int64(len(state.data)), State: core.OnceDone}
 		if state.ending == latch.Panicked {
-			traits.State = waitqueue.OncePanicked
+			traits.State = core.OncePanicked
 		}
-		want := waitqueue.Result{Code: waitqueue.Done, Value: state.ending, Data: state.data}
+		want := core.Result{Code: core.Done, Value: state.ending, Data: state.data}
 		if got := r.Commit(id(0), getResult(name), 0, nil); got != want {
 			t.Fatalf("a call that waits for the result of %s gets %+v, want %+v", name, got, want)
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
 	"coordd.dev/latch"
 )
@@ -45,7 +45,7 @@ func TestEncodingOfOnces(t *testing.T) {
 }
 
 func TestRestoreRefusesDamagedGroups(t *testing.T) {
-	balance := func(name string, order uint64, s waitqueue.SessionID, n int64) []byte {
+	balance := func(name string, order uint64, s core.SessionID, n int64) []byte {
 		b := wire.AppendUint(group(name).Append(nil), order)
 		return wire.AppendInt(wire.AppendUint(b, s), n)
 	}
@@ -92,7 +92,7 @@ func TestRestoreRefusesDamagedOnces(t *testing.T) {
 		if err := r.Restore(replay([][]byte{{1}, record(latch.Returned)})); err != nil {
 			t.Fatal(err)
 		}
-		ok := r.Rehold(len(c.running), func(yield func(waitqueue.ID, waitqueue.Arm) bool) {
+		ok := r.Rehold(len(c.running), func(yield func(core.ID, core.Arm) bool) {
 			for n, name := range c.running {
 				if !yield(id(n), run(name)) {
 					return
@@ -109,7 +109,7 @@ func TestCheckFindsBalanceOfEndedSession(t *testing.T) {
 	r := latch.NewGroups()
 	r.Add(1, group("g"), 1, 1)
 	r.Add(2, group("g"), 1, 2)
-	if faults := r.Check(func(s waitqueue.SessionID) bool { return s == 1 }); len(faults) != 1 {
+	if faults := r.Check(func(s core.SessionID) bool { return s == 1 }); len(faults) != 1 {
 		t.Errorf("session 2 has ended, but Check found %v", faults)
 	}
 }
@@ -118,8 +118,8 @@ func TestCheckFindsBalanceOfEndedSession(t *testing.T) {
 func TestCheckFindsDifferentRunners(t *testing.T) {
 	r := latch.NewOnces()
 	r.Commit(id(1), run("o"), 0, nil)
-	runs := func(n int) func(waitqueue.ID, waitqueue.Object) bool {
-		return func(runner waitqueue.ID, obj waitqueue.Object) bool { return runner == id(n) && obj == once("o") }
+	runs := func(n int) func(core.ID, core.Object) bool {
+		return func(runner core.ID, obj core.Object) bool { return runner == id(n) && obj == once("o") }
 	}
 	if faults := r.Check(runs(1), 1); len(faults) != 0 {
 		t.Errorf("Check found faults in equal holds: %v", faults)
@@ -131,7 +131,7 @@ func TestCheckFindsDifferentRunners(t *testing.T) {
 		t.Errorf("the runner has no hold, but Check found %v", faults)
 	}
 	r.Complete(id(1), once("o"), "v", latch.Returned)
-	r.Rehold(1, func(yield func(waitqueue.ID, waitqueue.Arm) bool) { yield(id(1), run("o")) })
+	r.Rehold(1, func(yield func(core.ID, core.Arm) bool) { yield(id(1), run("o")) })
 	if faults := r.Check(runs(1), 1); len(faults) != 1 {
 		t.Errorf("the once has a runner and a result, but Check found %v", faults)
 	}

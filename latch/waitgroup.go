@@ -5,9 +5,8 @@ import (
 	"iter"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // Limits of wait groups. They are constants because all nodes must decide alike: a flag could
@@ -27,18 +26,18 @@ const (
 // Groups is the state of all wait groups of a cluster. Make it with NewGroups.
 type Groups struct {
 	balances cow.Table[balanceKey, balance]
-	cut      cow.Table[waitqueue.Object, present] // the groups that are cut short
+	cut      cow.Table[core.Object, present] // the groups that are cut short
 
 	// These are derived from balances, and not in snapshots.
-	counters    cow.Index[waitqueue.Object, int64] // the sum of the balances of a group
-	orders      cow.Index[sessionGroup, uint64]    // finds the balance of a session in a group
+	counters    cow.Index[core.Object, int64]   // the sum of the balances of a group
+	orders      cow.Index[sessionGroup, uint64] // finds the balance of a session in a group
 	numBalances cow.Index[sessionKey, int]
 }
 
 // A balanceKey orders the balances by group, and within a group in the order in which they became
 // positive.
 type balanceKey struct {
-	group waitqueue.Object
+	group core.Object
 	order uint64
 }
 
@@ -52,14 +51,14 @@ func (a balanceKey) Compare(b balanceKey) int {
 
 // A balance is what a session has added to a group and nobody has settled.
 type balance struct {
-	session waitqueue.SessionID
+	session core.SessionID
 	n       int64
 }
 
 // A sessionGroup orders the balances by session, so that those of a session are a range.
 type sessionGroup struct {
-	session waitqueue.SessionID
-	group   waitqueue.Object
+	session core.SessionID
+	group   core.Object
 }
 
 // Compare orders keys by session and group.
@@ -71,7 +70,7 @@ func (a sessionGroup) Compare(b sessionGroup) int {
 }
 
 // A sessionKey is a SessionID that can be the key of an index.
-type sessionKey waitqueue.SessionID
+type sessionKey core.SessionID
 
 // Compare orders keys by id.
 func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
@@ -83,8 +82,8 @@ type present struct{}
 func NewGroups() Groups {
 	return Groups{
 		balances:    cow.NewTable[balanceKey, balance](),
-		cut:         cow.NewTable[waitqueue.Object, present](),
-		counters:    cow.NewIndex[waitqueue.Object, int64](),
+		cut:         cow.NewTable[core.Object, present](),
+		counters:    cow.NewIndex[core.Object, int64](),
 		orders:      cow.NewIndex[sessionGroup, uint64](),
 		numBalances: cow.NewIndex[sessionKey, int](),
 	}
@@ -98,32 +97,32 @@ func NewGroups() Groups {
 // delta exceeds. For a delta that would make the counter negative, this is the counter. In a group
 // that is cut short such a delta is valid, and settles all there is, because a part of the counter
 // was subtracted when a session ended.
-func (g *Groups) Add(s waitqueue.SessionID, group waitqueue.Object, delta int64, order uint64) (waitqueue.Code, int64) {
+func (g *Groups) Add(s core.SessionID, group core.Object, delta int64, order uint64) (core.Code, int64) {
 	count, _ := g.counters.Get(group)
 	switch {
-	case !primitive.ValidName(group.Name):
-		return waitqueue.Invalid, primitive.MaxName
-	case group.Kind != primitive.WaitGroup:
-		return waitqueue.Invalid, 0
+	case !core.ValidName(group.Name):
+		return core.Invalid, core.MaxName
+	case group.Kind != core.WaitGroup:
+		return core.Invalid, 0
 	case delta > MaxCount-count:
-		return waitqueue.Invalid, MaxCount
+		return core.Invalid, MaxCount
 	case delta < -count && !g.isCutShort(group):
-		return waitqueue.Invalid, count
+		return core.Invalid, count
 	}
 	if delta > 0 {
 		if limit := g.increase(s, group, delta, order); limit != 0 {
-			return waitqueue.Limit, limit
+			return core.Limit, limit
 		}
-		return waitqueue.Done, count + delta
+		return core.Done, count + delta
 	}
 	settled := -max(delta, -count)
 	g.settle(s, group, settled)
-	return waitqueue.Done, count - settled
+	return core.Done, count - settled
 }
 
 // increase adds n to the balance of a session. If there is no space for a new balance, it changes
 // nothing and returns the limit, else 0.
-func (g *Groups) increase(s waitqueue.SessionID, group waitqueue.Object, n int64, order uint64) (limit int64) {
+func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order uint64) (limit int64) {
 	if existing, ok := g.orders.Get(sessionGroup{s, group}); ok {
 		key := balanceKey{group, existing}
 		b, _ := g.balances.Get(key)
@@ -154,7 +153,7 @@ func (g *Groups) increase(s waitqueue.SessionID, group waitqueue.Object, n int64
 
 // settle subtracts n, which is at most the counter, from the balance of the session and then from
 // others.
-func (g *Groups) settle(s waitqueue.SessionID, group waitqueue.Object, n int64) {
+func (g *Groups) settle(s core.SessionID, group core.Object, n int64) {
 	if order, ok := g.orders.Get(sessionGroup{s, group}); ok && n > 0 {
 		n -= g.decrease(balanceKey{group, order}, n)
 	}
@@ -190,7 +189,7 @@ func (g *Groups) decrease(key balanceKey, n int64) int64 {
 	return n
 }
 
-func (g *Groups) addToCounter(group waitqueue.Object, n int64) {
+func (g *Groups) addToCounter(group core.Object, n int64) {
 	count, _ := g.counters.Get(group)
 	if count += n; count > 0 {
 		g.counters.Put(group, count)
@@ -201,7 +200,7 @@ func (g *Groups) addToCounter(group waitqueue.Object, n int64) {
 
 // Leave subtracts all balances of a session that ends, and cuts their groups short. It returns
 // these groups in order. Those at zero may have waiters that can proceed now.
-func (g *Groups) Leave(s waitqueue.SessionID) []waitqueue.Object {
+func (g *Groups) Leave(s core.SessionID) []core.Object {
 	var keys []balanceKey
 	for at, order := range g.orders.From(sessionGroup{session: s}) {
 		if at.session != s {
@@ -209,7 +208,7 @@ func (g *Groups) Leave(s waitqueue.SessionID) []waitqueue.Object {
 		}
 		keys = append(keys, balanceKey{at.group, order})
 	}
-	groups := make([]waitqueue.Object, 0, len(keys))
+	groups := make([]core.Object, 0, len(keys))
 	for _, key := range keys {
 		g.decrease(key, MaxCount)
 		g.cut.Put(key.group, present{})
@@ -220,88 +219,88 @@ func (g *Groups) Leave(s waitqueue.SessionID) []waitqueue.Object {
 
 // Admit returns 0 if the arm is a valid Wait, else the reason for the refusal and the limit that
 // the arm exceeds.
-func (g *Groups) Admit(a waitqueue.Arm) (waitqueue.Code, int64) {
+func (g *Groups) Admit(a core.Arm) (core.Code, int64) {
 	switch {
-	case !primitive.ValidName(a.On.Name):
-		return waitqueue.Invalid, primitive.MaxName
-	case a.On.Kind != primitive.WaitGroup || a != waitqueue.Arm{On: a.On, N: 1}:
-		return waitqueue.Invalid, 1
+	case !core.ValidName(a.On.Name):
+		return core.Invalid, core.MaxName
+	case a.On.Kind != core.WaitGroup || a != core.Arm{On: a.On, N: 1}:
+		return core.Invalid, 1
 	}
 	return 0, 0
 }
 
 // Ready reports whether a Wait can return now, because the counter is at zero.
-func (g *Groups) Ready(a waitqueue.Arm) waitqueue.Readiness {
+func (g *Groups) Ready(a core.Arm) core.Readiness {
 	if _, positive := g.counters.Get(a.On); positive {
-		return waitqueue.Blocked
+		return core.Blocked
 	}
-	return waitqueue.Ready
+	return core.Ready
 }
 
 // Commit returns the result of a Wait that is ready. It changes nothing, so later ones can return
 // too.
-func (g *Groups) Commit(_ waitqueue.ID, a waitqueue.Arm, _ int32, _ *waitqueue.Arm) waitqueue.Result {
-	if g.Ready(a) != waitqueue.Ready {
+func (g *Groups) Commit(_ core.ID, a core.Arm, _ int32, _ *core.Arm) core.Result {
+	if g.Ready(a) != core.Ready {
 		panic("latch: the counter is not at zero")
 	}
 	if g.isCutShort(a.On) {
-		return waitqueue.Result{Code: waitqueue.CutShort}
+		return core.Result{Code: core.CutShort}
 	}
-	return waitqueue.Result{Code: waitqueue.Done}
+	return core.Result{Code: core.Done}
 }
 
 // Exclusive returns false, because nobody holds a wait group.
-func (g *Groups) Exclusive(waitqueue.Arm) bool { return false }
+func (g *Groups) Exclusive(core.Arm) bool { return false }
 
 // Release panics, because nobody holds a wait group.
-func (g *Groups) Release(waitqueue.ID, waitqueue.Arm, int64) {
+func (g *Groups) Release(core.ID, core.Arm, int64) {
 	panic("latch: a wait group cannot be held")
 }
 
 // Held panics, because nobody holds a wait group.
-func (g *Groups) Held(waitqueue.ID, waitqueue.Arm) waitqueue.Result {
+func (g *Groups) Held(core.ID, core.Arm) core.Result {
 	panic("latch: a wait group cannot be held")
 }
 
 // Holders yields nothing, because nobody holds a wait group.
-func (g *Groups) Holders(waitqueue.Object) iter.Seq[waitqueue.ID] {
-	return func(func(waitqueue.ID) bool) {}
+func (g *Groups) Holders(core.Object) iter.Seq[core.ID] {
+	return func(func(core.ID) bool) {}
 }
 
 // Tidy does nothing: Groups keeps no state of a group at zero unless it is cut short.
-func (g *Groups) Tidy(waitqueue.Object) {}
+func (g *Groups) Tidy(core.Object) {}
 
 // Delete makes a group at zero forget that it is cut short. It returns Busy and the counter if that
 // is positive.
-func (g *Groups) Delete(group waitqueue.Object) (waitqueue.Code, int64) {
+func (g *Groups) Delete(group core.Object) (core.Code, int64) {
 	if count, positive := g.counters.Get(group); positive {
-		return waitqueue.Busy, count
+		return core.Busy, count
 	}
 	if _, wasCut := g.cut.Delete(group); wasCut {
-		return waitqueue.Done, 0
+		return core.Done, 0
 	}
-	return waitqueue.NotFound, 0
+	return core.NotFound, 0
 }
 
 // Traits returns the counter of a group, and whether the group is cut short.
-func (g *Groups) Traits(group waitqueue.Object) (waitqueue.Traits, bool) {
+func (g *Groups) Traits(group core.Object) (core.Traits, bool) {
 	count, positive := g.counters.Get(group)
-	traits := waitqueue.Traits{Held: count}
+	traits := core.Traits{Held: count}
 	cutShort := g.isCutShort(group)
 	if cutShort {
-		traits.State = waitqueue.WaitGroupCutShort
+		traits.State = core.WaitGroupCutShort
 	}
 	return traits, positive || cutShort
 }
 
-func (g *Groups) isCutShort(group waitqueue.Object) bool {
+func (g *Groups) isCutShort(group core.Object) bool {
 	_, cut := g.cut.Get(group)
 	return cut
 }
 
 // Balances yields the balances of a group, the oldest first. There may be up to MaxGroups of them.
-func (g *Groups) Balances(group waitqueue.Object) iter.Seq2[waitqueue.SessionID, int64] {
-	return func(yield func(waitqueue.SessionID, int64) bool) {
+func (g *Groups) Balances(group core.Object) iter.Seq2[core.SessionID, int64] {
+	return func(yield func(core.SessionID, int64) bool) {
 		for key, b := range g.balances.From(balanceKey{group: group}) {
 			if key.group != group || !yield(b.session, b.n) {
 				return
@@ -312,20 +311,20 @@ func (g *Groups) Balances(group waitqueue.Object) iter.Seq2[waitqueue.SessionID,
 
 // First returns the first group, from the given object on, that has a positive counter or is cut
 // short.
-func (g *Groups) First(from waitqueue.Object) (waitqueue.Object, bool) {
+func (g *Groups) First(from core.Object) (core.Object, bool) {
 	counting, _, hasCounting := g.counters.First(from)
 	cut, hasCut := g.cut.First(from)
 	return firstOf(counting, hasCounting, cut, hasCut)
 }
 
 // Objects yields the groups that count or are cut short in order, from the given object on.
-func (g *Groups) Objects(from waitqueue.Object) iter.Seq[waitqueue.Object] {
+func (g *Groups) Objects(from core.Object) iter.Seq[core.Object] {
 	return union(g.counters.Keys(from), g.cut.Keys(from))
 }
 
 // union merges two sorted sequences, and yields each object once. It keeps all of few in memory.
-func union(many, few iter.Seq[waitqueue.Object]) iter.Seq[waitqueue.Object] {
-	return func(yield func(waitqueue.Object) bool) {
+func union(many, few iter.Seq[core.Object]) iter.Seq[core.Object] {
+	return func(yield func(core.Object) bool) {
 		rest := slices.Collect(few)
 		for obj := range many {
 			for ; len(rest) > 0 && rest[0].Compare(obj) <= 0; rest = rest[1:] {
@@ -342,7 +341,7 @@ func union(many, few iter.Seq[waitqueue.Object]) iter.Seq[waitqueue.Object] {
 }
 
 // firstOf returns the lesser of two objects, each of which may be missing.
-func firstOf(a waitqueue.Object, hasA bool, b waitqueue.Object, hasB bool) (waitqueue.Object, bool) {
+func firstOf(a core.Object, hasA bool, b core.Object, hasB bool) (core.Object, bool) {
 	if hasB && (!hasA || b.Compare(a) < 0) {
 		return b, true
 	}

@@ -6,39 +6,38 @@ import (
 	"strings"
 	"testing"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 	"coordd.dev/latch"
 )
 
-func group(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.WaitGroup, Name: name}
+func group(name string) core.Object {
+	return core.Object{Kind: core.WaitGroup, Name: name}
 }
 
-func wait(name string) waitqueue.Arm { return waitqueue.Arm{On: group(name), N: 1} }
+func wait(name string) core.Arm { return core.Arm{On: group(name), N: 1} }
 
-func id(n int) waitqueue.ID { return waitqueue.ID{Session: 1, Seq: waitqueue.Seq(n)} }
+func id(n int) core.ID { return core.ID{Session: 1, Seq: core.Seq(n)} }
 
 // invalidArms are changes that make an arm of a wait group or a once invalid.
-var invalidArms = map[string]func(a *waitqueue.Arm){
-	"shared":         func(a *waitqueue.Arm) { a.Shared = true },
-	"to acknowledge": func(a *waitqueue.Arm) { a.Ack = true },
-	"N 0":            func(a *waitqueue.Arm) { a.N = 0 },
-	"N 2":            func(a *waitqueue.Arm) { a.N = 2 },
-	"with a limit":   func(a *waitqueue.Arm) { a.Limit = 1 },
-	"with a value":   func(a *waitqueue.Arm) { a.Value = "v" },
-	"with a codec":   func(a *waitqueue.Arm) { a.Codec = "json" },
-	"wrong side":     func(a *waitqueue.Arm) { a.Side = waitqueue.SideSend },
-	"unknown side":   func(a *waitqueue.Arm) { a.Side = 9 },
-	"wrong kind":     func(a *waitqueue.Arm) { a.On.Kind = primitive.Lock },
+var invalidArms = map[string]func(a *core.Arm){
+	"shared":         func(a *core.Arm) { a.Shared = true },
+	"to acknowledge": func(a *core.Arm) { a.Ack = true },
+	"N 0":            func(a *core.Arm) { a.N = 0 },
+	"N 2":            func(a *core.Arm) { a.N = 2 },
+	"with a limit":   func(a *core.Arm) { a.Limit = 1 },
+	"with a value":   func(a *core.Arm) { a.Value = "v" },
+	"with a codec":   func(a *core.Arm) { a.Codec = "json" },
+	"wrong side":     func(a *core.Arm) { a.Side = core.SideSend },
+	"unknown side":   func(a *core.Arm) { a.Side = 9 },
+	"wrong kind":     func(a *core.Arm) { a.On.Kind = core.Lock },
 }
 
 // invalidNames are names that no object can have.
-var invalidNames = map[string]string{"no name": "", "too long name": strings.Repeat("x", primitive.MaxName+1)}
+var invalidNames = map[string]string{"no name": "", "too long name": strings.Repeat("x", core.MaxName+1)}
 
 func TestAdmitWait(t *testing.T) {
 	r := latch.NewGroups()
-	check := func(name string, a waitqueue.Arm, wantCode waitqueue.Code, wantValue int64) {
+	check := func(name string, a core.Arm, wantCode core.Code, wantValue int64) {
 		if code, value := r.Admit(a); code != wantCode || value != wantValue {
 			t.Errorf("%s: Admit returned code %d, value %d; want %d, %d", name, code, value, wantCode, wantValue)
 		}
@@ -47,18 +46,18 @@ func TestAdmitWait(t *testing.T) {
 		}
 	}
 	check("wait", wait("g"), 0, 0)
-	check("longest name", wait(strings.Repeat("x", primitive.MaxName)), 0, 0)
+	check("longest name", wait(strings.Repeat("x", core.MaxName)), 0, 0)
 	for name, groupName := range invalidNames {
-		check(name, wait(groupName), waitqueue.Invalid, primitive.MaxName)
+		check(name, wait(groupName), core.Invalid, core.MaxName)
 	}
 	for name, change := range invalidArms {
 		a := wait("g")
 		change(&a)
-		check(name, a, waitqueue.Invalid, 1)
+		check(name, a, core.Invalid, 1)
 	}
 	receiver := wait("g")
-	receiver.Side = waitqueue.SideRecv
-	check("side of receivers", receiver, waitqueue.Invalid, 1)
+	receiver.Side = core.SideRecv
+	check("side of receivers", receiver, core.Invalid, 1)
 	if r.Exclusive(wait("g")) {
 		t.Error("Exclusive is true for a wait")
 	}
@@ -68,33 +67,33 @@ func TestAdmitWait(t *testing.T) {
 // and at 0.
 func TestAdd(t *testing.T) {
 	for name, c := range map[string]struct {
-		group waitqueue.Object
+		group core.Object
 		delta int64
-		code  waitqueue.Code
+		code  core.Code
 		value int64
 	}{
-		"5 to a new group":                   {group("new"), 5, waitqueue.Done, 5},
-		"0 to a new group":                   {group("new"), 0, waitqueue.Done, 0},
-		"-1 to a new group":                  {group("new"), -1, waitqueue.Invalid, 0},
-		"the highest count to a new group":   {group("new"), latch.MaxCount, waitqueue.Done, latch.MaxCount},
-		"one more to a new group":            {group("new"), latch.MaxCount + 1, waitqueue.Invalid, latch.MaxCount},
-		"1":                                  {group("three"), 1, waitqueue.Done, 4},
-		"0":                                  {group("three"), 0, waitqueue.Done, 3},
-		"-2":                                 {group("three"), -2, waitqueue.Done, 1},
-		"-3, to zero":                        {group("three"), -3, waitqueue.Done, 0},
-		"-4, below zero":                     {group("three"), -4, waitqueue.Invalid, 3},
-		"the lowest int64":                   {group("three"), math.MinInt64, waitqueue.Invalid, 3},
-		"up to the highest count":            {group("three"), latch.MaxCount - 3, waitqueue.Done, latch.MaxCount},
-		"above the highest count":            {group("three"), latch.MaxCount - 2, waitqueue.Invalid, latch.MaxCount},
-		"the highest int64":                  {group("three"), math.MaxInt64, waitqueue.Invalid, latch.MaxCount},
-		"1, cut short":                       {group("cut"), 1, waitqueue.Done, 3},
-		"-3, below zero, cut short":          {group("cut"), -3, waitqueue.Done, 0},
-		"the lowest int64, cut short":        {group("cut"), math.MinInt64, waitqueue.Done, 0},
-		"-1 at zero, cut short":              {group("over"), -1, waitqueue.Done, 0},
-		"0 at zero, cut short":               {group("over"), 0, waitqueue.Done, 0},
-		"1 at zero, cut short: a new round":  {group("over"), 1, waitqueue.Done, 1},
-		"1 to a group without a name":        {group(""), 1, waitqueue.Invalid, primitive.MaxName},
-		"1 to an object that is not a group": {once("new"), 1, waitqueue.Invalid, 0},
+		"5 to a new group":                   {group("new"), 5, core.Done, 5},
+		"0 to a new group":                   {group("new"), 0, core.Done, 0},
+		"-1 to a new group":                  {group("new"), -1, core.Invalid, 0},
+		"the highest count to a new group":   {group("new"), latch.MaxCount, core.Done, latch.MaxCount},
+		"one more to a new group":            {group("new"), latch.MaxCount + 1, core.Invalid, latch.MaxCount},
+		"1":                                  {group("three"), 1, core.Done, 4},
+		"0":                                  {group("three"), 0, core.Done, 3},
+		"-2":                                 {group("three"), -2, core.Done, 1},
+		"-3, to zero":                        {group("three"), -3, core.Done, 0},
+		"-4, below zero":                     {group("three"), -4, core.Invalid, 3},
+		"the lowest int64":                   {group("three"), math.MinInt64, core.Invalid, 3},
+		"up to the highest count":            {group("three"), latch.MaxCount - 3, core.Done, latch.MaxCount},
+		"above the highest count":            {group("three"), latch.MaxCount - 2, core.Invalid, latch.MaxCount},
+		"the highest int64":                  {group("three"), math.MaxInt64, core.Invalid, latch.MaxCount},
+		"1, cut short":                       {group("cut"), 1, core.Done, 3},
+		"-3, below zero, cut short":          {group("cut"), -3, core.Done, 0},
+		"the lowest int64, cut short":        {group("cut"), math.MinInt64, core.Done, 0},
+		"-1 at zero, cut short":              {group("over"), -1, core.Done, 0},
+		"0 at zero, cut short":               {group("over"), 0, core.Done, 0},
+		"1 at zero, cut short: a new round":  {group("over"), 1, core.Done, 1},
+		"1 to a group without a name":        {group(""), 1, core.Invalid, core.MaxName},
+		"1 to an object that is not a group": {once("new"), 1, core.Invalid, 0},
 	} {
 		r := latch.NewGroups()
 		r.Add(1, group("three"), 3, 1)
@@ -106,7 +105,7 @@ func TestAdd(t *testing.T) {
 		if code, value := r.Add(1, c.group, c.delta, 5); code != c.code || value != c.value {
 			t.Errorf("add %s: code %d, value %d; want %d, %d", name, code, value, c.code, c.value)
 		}
-		if (c.code != waitqueue.Done || c.delta == 0) && r.Sum() != before {
+		if (c.code != core.Done || c.delta == 0) && r.Sum() != before {
 			t.Errorf("add %s: the groups have changed", name)
 		}
 	}
@@ -116,7 +115,7 @@ func TestAdd(t *testing.T) {
 // became positive. The last Add does not matter for this order.
 func TestDoneSettlesOwnThenOldestBalance(t *testing.T) {
 	for _, c := range []struct {
-		session waitqueue.SessionID
+		session core.SessionID
 		n       int64
 		want    string // the balances that are left, as session:balance
 	}{
@@ -136,7 +135,7 @@ func TestDoneSettlesOwnThenOldestBalance(t *testing.T) {
 		r.Add(2, group("g"), 2, 4)
 		r.Add(3, group("g"), 2, 5)
 		r.Add(1, group("g"), 2, 6)
-		if code, _ := r.Add(c.session, group("g"), -c.n, 7); code != waitqueue.Done {
+		if code, _ := r.Add(c.session, group("g"), -c.n, 7); code != core.Done {
 			t.Errorf("session %d settles %d: code %d", c.session, c.n, code)
 		}
 		got := []string{}
@@ -157,7 +156,7 @@ func TestMaxGroups(t *testing.T) {
 	}
 	r := latch.NewGroups()
 	order := uint64(0)
-	addOne := func(s waitqueue.SessionID, group waitqueue.Object) (waitqueue.Code, int64) {
+	addOne := func(s core.SessionID, group core.Object) (core.Code, int64) {
 		order++
 		return r.Add(s, group, 1, order)
 	}
@@ -167,36 +166,36 @@ func TestMaxGroups(t *testing.T) {
 	r.Leave(1)
 	r.Leave(3)
 	for n := range latch.MaxGroups - 3 {
-		if code, _ := addOne(waitqueue.SessionID(n+10), group("full")); code != waitqueue.Done {
+		if code, _ := addOne(core.SessionID(n+10), group("full")); code != core.Done {
 			t.Fatalf("balance %d: code %d", n, code)
 		}
 	}
 	for name, c := range map[string]struct {
-		session waitqueue.SessionID
-		group   waitqueue.Object
-		want    waitqueue.Code
+		session core.SessionID
+		group   core.Object
+		want    core.Code
 	}{
-		"new group":   {1, group("new"), waitqueue.Limit},
-		"new balance": {1, group("full"), waitqueue.Limit},
-		"new balance in a group that is cut short": {1, group("cut"), waitqueue.Limit},
-		"existing balance":                         {10, group("full"), waitqueue.Done},
-		"existing balance in a group cut short":    {2, group("cut"), waitqueue.Done},
-		"new round of a group that was cut short":  {1, group("over"), waitqueue.Done},
+		"new group":   {1, group("new"), core.Limit},
+		"new balance": {1, group("full"), core.Limit},
+		"new balance in a group that is cut short": {1, group("cut"), core.Limit},
+		"existing balance":                         {10, group("full"), core.Done},
+		"existing balance in a group cut short":    {2, group("cut"), core.Done},
+		"new round of a group that was cut short":  {1, group("over"), core.Done},
 	} {
-		if code, n := addOne(c.session, c.group); code != c.want || code == waitqueue.Limit && n != latch.MaxGroups {
+		if code, n := addOne(c.session, c.group); code != c.want || code == core.Limit && n != latch.MaxGroups {
 			t.Errorf("%s: code %d, value %d; want code %d", name, code, n, c.want)
 		}
 	}
-	if faults := r.Check(func(waitqueue.SessionID) bool { return true }); len(faults) != 0 {
+	if faults := r.Check(func(core.SessionID) bool { return true }); len(faults) != 0 {
 		t.Error(faults)
 	}
-	if code, _ := r.Add(1, group("full"), 1-latch.MaxGroups, order); code != waitqueue.Invalid {
+	if code, _ := r.Add(1, group("full"), 1-latch.MaxGroups, order); code != core.Invalid {
 		t.Errorf("settling more than the counter: code %d", code)
 	}
-	if code, n := r.Add(1, group("full"), 3-latch.MaxGroups, order); code != waitqueue.Done || n != 1 {
+	if code, n := r.Add(1, group("full"), 3-latch.MaxGroups, order); code != core.Done || n != 1 {
 		t.Errorf("settling all balances but one: code %d, counter %d", code, n)
 	}
-	if code, _ := addOne(1, group("new")); code != waitqueue.Done {
+	if code, _ := addOne(1, group("new")); code != core.Done {
 		t.Errorf("new group below MaxGroups: code %d", code)
 	}
 }
@@ -205,14 +204,14 @@ func TestMaxGroups(t *testing.T) {
 func TestMaxShares(t *testing.T) {
 	original := latch.NewGroups()
 	order := uint64(0)
-	add := func(r *latch.Groups, s waitqueue.SessionID, name string, n int64) (waitqueue.Code, int64) {
+	add := func(r *latch.Groups, s core.SessionID, name string, n int64) (core.Code, int64) {
 		order++
 		return r.Add(s, group(name), n, order)
 	}
 	add(&original, 2, "cut", 1)
 	original.Leave(2)
 	for n := range latch.MaxShares {
-		if code, _ := add(&original, 1, fmt.Sprint("g", n), 1); code != waitqueue.Done {
+		if code, _ := add(&original, 1, fmt.Sprint("g", n), 1); code != core.Done {
 			t.Fatalf("balance %d: code %d", n, code)
 		}
 	}
@@ -222,34 +221,34 @@ func TestMaxShares(t *testing.T) {
 	}
 	for _, r := range []*latch.Groups{&original, &restored} {
 		for name, c := range map[string]struct {
-			session waitqueue.SessionID
+			session core.SessionID
 			group   string
-			code    waitqueue.Code
+			code    core.Code
 			value   int64
 		}{
-			"new balance":                    {1, "new", waitqueue.Limit, latch.MaxShares},
-			"new round of a group cut short": {1, "cut", waitqueue.Limit, latch.MaxShares},
-			"existing balance":               {1, "g0", waitqueue.Done, 2},
-			"new balance of another session": {2, "g1", waitqueue.Done, 2},
+			"new balance":                    {1, "new", core.Limit, latch.MaxShares},
+			"new round of a group cut short": {1, "cut", core.Limit, latch.MaxShares},
+			"existing balance":               {1, "g0", core.Done, 2},
+			"new balance of another session": {2, "g1", core.Done, 2},
 		} {
 			if code, value := add(r, c.session, c.group, 1); code != c.code || value != c.value {
 				t.Errorf("%s: code %d, value %d; want %d, %d", name, code, value, c.code, c.value)
 			}
 		}
-		if traits, _ := r.Traits(group("cut")); traits.State != waitqueue.WaitGroupCutShort {
+		if traits, _ := r.Traits(group("cut")); traits.State != core.WaitGroupCutShort {
 			t.Error("a refused Add has begun a new round")
 		}
 		add(r, 1, "g0", -2)
-		if code, _ := add(r, 1, "new", 1); code != waitqueue.Done {
+		if code, _ := add(r, 1, "new", 1); code != core.Done {
 			t.Errorf("new balance after another was settled: code %d", code)
 		}
 		if got := len(r.Leave(1)); got != latch.MaxShares {
 			t.Errorf("the end of the session has cut %d groups short, want %d", got, latch.MaxShares)
 		}
-		if code, _ := add(r, 1, "newer", 1); code != waitqueue.Done {
+		if code, _ := add(r, 1, "newer", 1); code != core.Done {
 			t.Errorf("new balance after all have gone: code %d", code)
 		}
-		if faults := r.Check(func(waitqueue.SessionID) bool { return true }); len(faults) != 0 {
+		if faults := r.Check(func(core.SessionID) bool { return true }); len(faults) != 0 {
 			t.Error(faults)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 )
 
 // maxRefill is the longest time that a bucket computes, in nanoseconds: 73 years. Adding it to the
@@ -13,25 +13,25 @@ const maxRefill = 1 << 61
 
 // A bucket is the record of one limiter.
 type bucket struct {
-	rate     waitqueue.Rate
+	rate     core.Rate
 	burst    int64
 	changed  bool // by Set, so that requests may name other settings
 	tokens   float64
-	at       waitqueue.Clock // when the bucket had these tokens
-	reserved int64           // tokens of its reservations, which are still to be taken
+	at       core.Clock // when the bucket had these tokens
+	reserved int64      // tokens of its reservations, which are still to be taken
 }
 
 // hasSettings reports whether a request names the settings of the bucket. Rates may differ by a millionth,
 // because 7 a minute and one every minute/7 are not the same float64.
-func (b *bucket) hasSettings(rate waitqueue.Rate, burst int64) bool {
+func (b *bucket) hasSettings(rate core.Rate, burst int64) bool {
 	return burst == b.burst && math.Abs(rate.PerSecond()-b.rate.PerSecond()) <= b.rate.PerSecond()/1e6
 }
 
 // allows reports whether one request may ask for n tokens.
-func (b *bucket) allows(n int64) bool { return n <= b.burst || b.rate == waitqueue.InfiniteRate }
+func (b *bucket) allows(n int64) bool { return n <= b.burst || b.rate == core.InfiniteRate }
 
 // refill adds the tokens that have accrued by now.
-func (b *bucket) refill(now waitqueue.Clock) {
+func (b *bucket) refill(now core.Clock) {
 	now = max(now, b.at)
 	// The outer conversion keeps the compiler from fusing this product with the sum in add, which it
 	// would do for some processors only.
@@ -42,31 +42,31 @@ func (b *bucket) refill(now waitqueue.Clock) {
 // add adds tokens, up to the burst. A negative number takes tokens.
 func (b *bucket) add(tokens float64) {
 	b.tokens = min(b.tokens+tokens, float64(b.burst))
-	if b.rate == waitqueue.InfiniteRate {
+	if b.rate == core.InfiniteRate {
 		b.tokens = float64(b.burst)
 	}
 }
 
 // timeOf returns when the bucket will have gathered n tokens, or Never.
-func (b *bucket) timeOf(n int64) waitqueue.Clock { return b.after(b.at, float64(n)-b.tokens) }
+func (b *bucket) timeOf(n int64) core.Clock { return b.after(b.at, float64(n)-b.tokens) }
 
 // after returns when so many tokens have accrued since start, or Never.
-func (b *bucket) after(start waitqueue.Clock, tokens float64) waitqueue.Clock {
+func (b *bucket) after(start core.Clock, tokens float64) core.Clock {
 	if tokens <= 0 {
 		return start
 	}
 	nanos := math.Round(float64(tokens / b.rate.PerSecond() * float64(time.Second))) // infinite at rate 0
 	if nanos > maxRefill {
-		return waitqueue.Never
+		return core.Never
 	}
-	return start + waitqueue.Clock(nanos)
+	return start + core.Clock(nanos)
 }
 
 // idleAt returns when the limiter may vanish if nobody uses it, or Never.
-func (b *bucket) idleAt() waitqueue.Clock {
+func (b *bucket) idleAt() core.Clock {
 	full := b.timeOf(b.burst)
-	if b.changed || b.reserved > 0 || full == waitqueue.Never {
-		return waitqueue.Never
+	if b.changed || b.reserved > 0 || full == core.Never {
+		return core.Never
 	}
-	return full + waitqueue.Clock(IdleTime)
+	return full + core.Clock(IdleTime)
 }

@@ -9,33 +9,32 @@ import (
 	"golang.org/x/time/rate"
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 	"coordd.dev/limiter"
 )
 
-const second = waitqueue.Clock(time.Second)
+const second = core.Clock(time.Second)
 
-var api = waitqueue.Object{Kind: primitive.Limiter, Name: "api"}
+var api = core.Object{Kind: core.Limiter, Name: "api"}
 
-func tokens(n int64, perSecond float64, burst int64) waitqueue.Arm {
-	return waitqueue.Arm{On: api, N: n, Rate: waitqueue.NewRate(perSecond), Limit: burst}
+func tokens(n int64, perSecond float64, burst int64) core.Arm {
+	return core.Arm{On: api, N: n, Rate: core.NewRate(perSecond), Limit: burst}
 }
 
 func TestAdmit(t *testing.T) {
 	for name, c := range map[string]struct {
-		arm   waitqueue.Arm
-		code  waitqueue.Code
+		arm   core.Arm
+		code  core.Code
 		value int64
 	}{
 		"the whole burst":     {tokens(5, 1, 5), 0, 0},
-		"more than the burst": {tokens(6, 1, 5), waitqueue.Invalid, 5},
+		"more than the burst": {tokens(6, 1, 5), core.Invalid, 5},
 		"infinite rate":       {tokens(6, math.Inf(1), 0), 0, 0},
-		"no tokens":           {tokens(0, 1, 5), waitqueue.Invalid, primitive.MaxTokens},
-		"negative rate":       {tokens(1, -1, 5), waitqueue.Invalid, 0},
-		"not a number":        {tokens(1, math.NaN(), 5), waitqueue.Invalid, 0},
-		"negative burst":      {tokens(1, 1, -2), waitqueue.Invalid, 0},
-		"no settings":         {tokens(1, 0, waitqueue.AnyCapacity), waitqueue.NotFound, 0},
+		"no tokens":           {tokens(0, 1, 5), core.Invalid, core.MaxTokens},
+		"negative rate":       {tokens(1, -1, 5), core.Invalid, 0},
+		"not a number":        {tokens(1, math.NaN(), 5), core.Invalid, 0},
+		"negative burst":      {tokens(1, 1, -2), core.Invalid, 0},
+		"no settings":         {tokens(1, 0, core.AnyCapacity), core.NotFound, 0},
 	} {
 		r := limiter.NewRoom()
 		code, value := r.Admit(c.arm)
@@ -48,8 +47,8 @@ func TestAdmit(t *testing.T) {
 func TestRatesMatchDespiteRounding(t *testing.T) {
 	r := limiter.NewRoom()
 	r.Admit(tokens(1, 7.0/60, 1))
-	for perSecond, want := range map[rate.Limit]waitqueue.Code{
-		rate.Every(time.Minute / 7): 0, 7.001 / 60: waitqueue.Mismatch, 0: waitqueue.Mismatch, rate.Inf: waitqueue.Mismatch,
+	for perSecond, want := range map[rate.Limit]core.Code{
+		rate.Every(time.Minute / 7): 0, 7.001 / 60: core.Mismatch, 0: core.Mismatch, rate.Inf: core.Mismatch,
 	} {
 		if code, _ := r.Admit(tokens(1, float64(perSecond), 1)); code != want {
 			t.Errorf("rate %v: code %d, want %d", perSecond, code, want)
@@ -60,13 +59,13 @@ func TestRatesMatchDespiteRounding(t *testing.T) {
 // Rates at both ends of float64 must neither overflow the clock nor produce tokens that are no number.
 func TestExtremeRates(t *testing.T) {
 	for _, perSecond := range []float64{0, math.SmallestNonzeroFloat64, 1e-12, 1e300, math.MaxFloat64} {
-		r, a := limiter.NewRoom(), tokens(primitive.MaxTokens, perSecond, primitive.MaxTokens)
-		for _, now := range []waitqueue.Clock{0, 1 << 62} {
+		r, a := limiter.NewRoom(), tokens(core.MaxTokens, perSecond, core.MaxTokens)
+		for _, now := range []core.Clock{0, 1 << 62} {
 			r.SetClock(now)
 			r.Adjust(a)
 			want := now
 			if perSecond < 1 {
-				want = waitqueue.Never
+				want = core.Never
 			}
 			if got := r.ReadyAt(a); got != want || r.Check() != nil {
 				t.Errorf("rate %v: ready at %d, want %d; %v", perSecond, got, want, r.Check())
@@ -79,11 +78,11 @@ func TestExtremeRates(t *testing.T) {
 func TestNoDrift(t *testing.T) {
 	r, a := limiter.NewRoom(), tokens(1, 3, 2)
 	r.Admit(a)
-	var now waitqueue.Clock
+	var now core.Clock
 	for range 30_000 + 2 {
 		now = r.ReadyAt(a)
 		r.SetClock(now)
-		r.Commit(waitqueue.ID{}, a, 0, nil)
+		r.Commit(core.ID{}, a, 0, nil)
 	}
 	if now != 10_000*second {
 		t.Errorf("30,000 tokens at 3 a second took %v", time.Duration(now))
@@ -112,39 +111,39 @@ func TestAgainstRate(t *testing.T) {
 		r, model := limiter.NewRoom(), rate.NewLimiter(rate.Limit(perSecond), int(burst))
 		r.Admit(tokens(1, perSecond, burst))
 		now, ticket := time.Unix(0, 0), uint64(0)
-		draw := func(t *rapid.T) waitqueue.Arm {
+		draw := func(t *rapid.T) core.Arm {
 			ticket++
 			return tokens(rapid.Int64Range(1, 7).Draw(t, "n"), perSecond, burst)
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"time passes": func(t *rapid.T) {
 				now = now.Add(time.Duration(rapid.IntRange(1, 40).Draw(t, "eighths")) * time.Second / 8)
-				r.SetClock(waitqueue.Clock(now.UnixNano()))
+				r.SetClock(core.Clock(now.UnixNano()))
 				for r.Settle(api) {
 				}
 			},
 			"allow": func(t *rapid.T) {
 				a := draw(t)
 				code, _ := r.Admit(a)
-				got := code == 0 && r.Ready(a) == waitqueue.Ready && !r.ReservedAhead(api, ticket)
+				got := code == 0 && r.Ready(a) == core.Ready && !r.ReservedAhead(api, ticket)
 				if got != model.AllowN(now, int(a.N)) {
 					t.Fatalf("allowed: %v", got)
 				}
 				if got {
-					r.Commit(waitqueue.ID{}, a, 0, nil)
+					r.Commit(core.ID{}, a, 0, nil)
 				}
 			},
 			"reserve": func(t *rapid.T) {
 				a := draw(t)
 				code, delay := r.Reserve(a, ticket, 0)
 				want := model.ReserveN(now, int(a.N))
-				if want.OK() != (code == waitqueue.Done) || want.OK() && delay != int64(want.DelayFrom(now)) {
+				if want.OK() != (code == core.Done) || want.OK() && delay != int64(want.DelayFrom(now)) {
 					t.Fatalf("code %d, delay %d; want %v, %d", code, delay, want.OK(), want.DelayFrom(now))
 				}
 			},
 			"set the rate": func(t *rapid.T) {
 				to := rates.Draw(t, "rate")
-				r.Set(draw(t), new(waitqueue.NewRate(to)), nil)
+				r.Set(draw(t), new(core.NewRate(to)), nil)
 				model.SetLimitAt(now, rate.Limit(to))
 			},
 			"": func(t *rapid.T) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -16,10 +16,10 @@ func (b bucket) Append(out []byte) []byte {
 	return wire.AppendInt(wire.AppendInt(out, b.at), b.reserved)
 }
 
-func decodeBucket(d *wire.Decoder) (waitqueue.Object, bucket) {
-	obj, b := waitqueue.DecodeObject(d), bucket{
-		rate: waitqueue.Rate(d.Uint(uint64(waitqueue.InfiniteRate))), burst: d.Int(), changed: d.Bool(),
-		tokens: math.Float64frombits(d.Uint(math.MaxUint64)), at: waitqueue.Clock(d.Int()), reserved: d.Int(),
+func decodeBucket(d *wire.Decoder) (core.Object, bucket) {
+	obj, b := core.DecodeObject(d), bucket{
+		rate: core.Rate(d.Uint(uint64(core.InfiniteRate))), burst: d.Int(), changed: d.Bool(),
+		tokens: math.Float64frombits(d.Uint(math.MaxUint64)), at: core.Clock(d.Int()), reserved: d.Int(),
 	}
 	if math.IsNaN(b.tokens) || math.IsInf(b.tokens, 0) {
 		d.Fail("the tokens of a limiter are not a number")
@@ -52,13 +52,13 @@ func (r *Room) Restore(take func() (*wire.Decoder, error)) error {
 		return err
 	}
 	return r.reservations.Restore(take, func(d *wire.Decoder) (reservationKey, reservation) {
-		return reservationKey{waitqueue.DecodeObject(d), d.Uint(math.MaxUint64)}, reservation{d.Int(), waitqueue.Clock(d.Int())}
+		return reservationKey{core.DecodeObject(d), d.Uint(math.MaxUint64)}, reservation{d.Int(), core.Clock(d.Int())}
 	})
 }
 
 // Rebase moves the limiters of a backup from its clock to that of another cluster. Reservations take
 // their tokens at once, because their tickets mean nothing there.
-func (r *Room) Rebase(from, to waitqueue.Clock) {
+func (r *Room) Rebase(from, to core.Clock) {
 	old := r.buckets.Copy()
 	for obj, b := range old.All() {
 		b.refill(from)
@@ -70,7 +70,7 @@ func (r *Room) Rebase(from, to waitqueue.Clock) {
 
 // Check returns an error for each invariant that the limiters violate (J10 and J11).
 func (r *Room) Check() (faults []error) {
-	reserved, last := map[waitqueue.Object]int64{}, map[waitqueue.Object]waitqueue.Clock{}
+	reserved, last := map[core.Object]int64{}, map[core.Object]core.Clock{}
 	for key, res := range r.reservations.All() {
 		if _, ok := r.buckets.Get(key.object); !ok || res.tokens < 1 || res.at < last[key.object] {
 			faults = append(faults, fmt.Errorf("J11: reservation %v is empty, out of order or without a limiter: %+v", key, res))

@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"math"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // A reservationKey orders the reservations of a limiter by their tickets.
 type reservationKey struct {
-	object waitqueue.Object
+	object core.Object
 	ticket uint64
 }
 
@@ -21,13 +20,13 @@ func (a reservationKey) Compare(b reservationKey) int {
 // A reservation is a promise of tokens at a fixed time.
 type reservation struct {
 	tokens int64
-	at     waitqueue.Clock
+	at     core.Clock
 }
 
 // ExpectedWait returns in how many nanoseconds an admitted arm would get its tokens, behind all
 // reservations and behind waiters that ask for queued tokens. If it never would, the result exceeds
-// primitive.MaxDelay.
-func (r *Room) ExpectedWait(a waitqueue.Arm, queued int64) int64 {
+// core.MaxDelay.
+func (r *Room) ExpectedWait(a core.Arm, queued int64) int64 {
 	b, _ := r.buckets.Get(a.On)
 	b.refill(r.now)
 	at := b.timeOf(b.reserved + queued + a.N)
@@ -40,8 +39,8 @@ func (r *Room) ExpectedWait(a waitqueue.Arm, queued int64) int64 {
 
 // Reserve reserves the tokens of an arm under a new ticket, behind waiters that ask for queued
 // tokens. It returns Done and the delay in nanoseconds; without a delay it has taken the tokens.
-// Otherwise it returns TimedOut if the delay would exceed primitive.MaxDelay, or a refusal as Admit does.
-func (r *Room) Reserve(a waitqueue.Arm, ticket uint64, queued int64) (waitqueue.Code, int64) {
+// Otherwise it returns TimedOut if the delay would exceed core.MaxDelay, or a refusal as Admit does.
+func (r *Room) Reserve(a core.Arm, ticket uint64, queued int64) (core.Code, int64) {
 	if code, value := r.Admit(a); code != 0 {
 		return code, value
 	}
@@ -50,20 +49,20 @@ func (r *Room) Reserve(a waitqueue.Arm, ticket uint64, queued int64) (waitqueue.
 	switch {
 	case delay == 0:
 		r.take(a.On, b, a.N, r.now)
-	case delay > int64(primitive.MaxDelay):
-		return waitqueue.TimedOut, 0
+	case delay > int64(core.MaxDelay):
+		return core.TimedOut, 0
 	case r.reservations.Len() >= MaxReservations:
-		return waitqueue.Limit, MaxReservations
+		return core.Limit, MaxReservations
 	default:
-		r.reservations.Put(reservationKey{a.On, ticket}, reservation{a.N, r.now + waitqueue.Clock(delay)})
+		r.reservations.Put(reservationKey{a.On, ticket}, reservation{a.N, r.now + core.Clock(delay)})
 		b.reserved += a.N
 		r.buckets.Put(a.On, b)
 	}
-	return waitqueue.Done, delay
+	return core.Done, delay
 }
 
 // Cancel cancels a reservation and returns the number of its tokens, or 0 if it has taken them.
-func (r *Room) Cancel(obj waitqueue.Object, ticket uint64) int64 {
+func (r *Room) Cancel(obj core.Object, ticket uint64) int64 {
 	res, ok := r.reservations.Delete(reservationKey{obj, ticket})
 	if ok {
 		b, _ := r.buckets.Get(obj)
@@ -74,14 +73,14 @@ func (r *Room) Cancel(obj waitqueue.Object, ticket uint64) int64 {
 }
 
 // ReservedAhead reports whether a reservation is ahead of the waiter with this ticket.
-func (r *Room) ReservedAhead(obj waitqueue.Object, ticket uint64) bool {
+func (r *Room) ReservedAhead(obj core.Object, ticket uint64) bool {
 	key, _, ok := r.firstReservation(obj)
 	return ok && key.ticket < ticket
 }
 
 // Settle lets the first reservation of a limiter take its tokens if its time has come, and reports
 // whether it did.
-func (r *Room) Settle(obj waitqueue.Object) bool {
+func (r *Room) Settle(obj core.Object) bool {
 	key, res, ok := r.firstReservation(obj)
 	if !ok || res.at > r.now {
 		return false
@@ -94,7 +93,7 @@ func (r *Room) Settle(obj waitqueue.Object) bool {
 }
 
 // settleAll lets all reservations of a limiter take their tokens at once. The caller stores the bucket.
-func (r *Room) settleAll(obj waitqueue.Object, b *bucket) {
+func (r *Room) settleAll(obj core.Object, b *bucket) {
 	for key, _, ok := r.firstReservation(obj); ok; key, _, ok = r.firstReservation(obj) {
 		r.reservations.Delete(key)
 	}
@@ -102,7 +101,7 @@ func (r *Room) settleAll(obj waitqueue.Object, b *bucket) {
 	b.reserved = 0
 }
 
-func (r *Room) firstReservation(obj waitqueue.Object) (reservationKey, reservation, bool) {
+func (r *Room) firstReservation(obj core.Object) (reservationKey, reservation, bool) {
 	for key, res := range r.reservations.From(reservationKey{object: obj}) {
 		return key, res, key.object == obj
 	}

@@ -5,41 +5,40 @@ import (
 	"strings"
 	"testing"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 	"coordd.dev/lock"
 )
 
-func mutex(name string) waitqueue.Arm {
-	return waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Lock, Name: name}, N: 1}
+func mutex(name string) core.Arm {
+	return core.Arm{On: core.Object{Kind: core.Lock, Name: name}, N: 1}
 }
 
-func shared(name string) waitqueue.Arm {
+func shared(name string) core.Arm {
 	a := mutex(name)
 	a.Shared = true
 	return a
 }
 
-func permits(name string, n, limit int64) waitqueue.Arm {
-	return waitqueue.Arm{On: semaphore(name), N: n, Limit: limit}
+func permits(name string, n, limit int64) core.Arm {
+	return core.Arm{On: semaphore(name), N: n, Limit: limit}
 }
 
-func semaphore(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.Semaphore, Name: name}
+func semaphore(name string) core.Object {
+	return core.Object{Kind: core.Semaphore, Name: name}
 }
 
 // cond returns the arm of a wait for a condition that belongs to a lock.
-func cond(name, lockName string) waitqueue.Arm {
-	return waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Cond, Name: name}, N: 1, Value: lockName}
+func cond(name, lockName string) core.Arm {
+	return core.Arm{On: core.Object{Kind: core.Cond, Name: name}, N: 1, Value: lockName}
 }
 
 // with returns a changed copy of an arm.
-func with(a waitqueue.Arm, change func(*waitqueue.Arm)) waitqueue.Arm {
+func with(a core.Arm, change func(*core.Arm)) core.Arm {
 	change(&a)
 	return a
 }
 
-func id(n int) waitqueue.ID { return waitqueue.ID{Session: 1, Seq: waitqueue.Seq(n)} }
+func id(n int) core.ID { return core.ID{Session: 1, Seq: core.Seq(n)} }
 
 // In this test semaphore "s" was created with limit 5 and resized to 3. "new" does not exist.
 func TestAdmit(t *testing.T) {
@@ -47,57 +46,57 @@ func TestAdmit(t *testing.T) {
 	if code, _ := r.Admit(permits("s", 1, 5)); code != 0 {
 		t.Fatalf("the first use of the semaphore is refused with code %d", code)
 	}
-	if code, n := r.Resize(semaphore("s"), 3); code != waitqueue.Done || n != 3 {
+	if code, n := r.Resize(semaphore("s"), 3); code != core.Done || n != 3 {
 		t.Fatalf("Resize returned code %d, limit %d", code, n)
 	}
-	long := strings.Repeat("x", primitive.MaxName)
+	long := strings.Repeat("x", core.MaxName)
 	for name, c := range map[string]struct {
-		arm   waitqueue.Arm
-		code  waitqueue.Code
+		arm   core.Arm
+		code  core.Code
 		value int64
 	}{
 		"lock":                    {mutex("x"), 0, 0},
 		"read lock":               {shared("x"), 0, 0},
-		"lock with N 2":           {with(mutex("x"), func(a *waitqueue.Arm) { a.N = 2 }), waitqueue.Invalid, 1},
-		"lock with a limit":       {with(mutex("x"), func(a *waitqueue.Arm) { a.Limit = 1 }), waitqueue.Invalid, 1},
-		"lock with a side":        {with(mutex("x"), func(a *waitqueue.Arm) { a.Side = waitqueue.SideRecv }), waitqueue.Invalid, 0},
-		"lock to acknowledge":     {with(mutex("x"), func(a *waitqueue.Arm) { a.Ack = true }), waitqueue.Invalid, 0},
-		"lock with a codec":       {with(mutex("x"), func(a *waitqueue.Arm) { a.Codec = "json" }), waitqueue.Invalid, 0},
-		"lock with a signal":      {with(mutex("x"), func(a *waitqueue.Arm) { a.Value = "c" }), waitqueue.Invalid, 0},
-		"lock without a name":     {mutex(""), waitqueue.Invalid, primitive.MaxName},
-		"lock with too long name": {mutex(long + "x"), waitqueue.Invalid, primitive.MaxName},
-		"unknown kind":            {with(mutex("x"), func(a *waitqueue.Arm) { a.On.Kind = 99 }), waitqueue.Invalid, 0},
+		"lock with N 2":           {with(mutex("x"), func(a *core.Arm) { a.N = 2 }), core.Invalid, 1},
+		"lock with a limit":       {with(mutex("x"), func(a *core.Arm) { a.Limit = 1 }), core.Invalid, 1},
+		"lock with a side":        {with(mutex("x"), func(a *core.Arm) { a.Side = core.SideRecv }), core.Invalid, 0},
+		"lock to acknowledge":     {with(mutex("x"), func(a *core.Arm) { a.Ack = true }), core.Invalid, 0},
+		"lock with a codec":       {with(mutex("x"), func(a *core.Arm) { a.Codec = "json" }), core.Invalid, 0},
+		"lock with a signal":      {with(mutex("x"), func(a *core.Arm) { a.Value = "c" }), core.Invalid, 0},
+		"lock without a name":     {mutex(""), core.Invalid, core.MaxName},
+		"lock with too long name": {mutex(long + "x"), core.Invalid, core.MaxName},
+		"unknown kind":            {with(mutex("x"), func(a *core.Arm) { a.On.Kind = 99 }), core.Invalid, 0},
 
 		"permits with the first limit":         {permits("s", 3, 5), 0, 0},
 		"permits with any limit":               {permits("s", 3, 0), 0, 0},
-		"permits with another limit":           {permits("s", 3, 4), waitqueue.Mismatch, 5},
-		"permits with the limit in force":      {permits("s", 3, 3), waitqueue.Mismatch, 5},
-		"more permits than the limit in force": {permits("s", 4, 5), waitqueue.Invalid, 3},
-		"no permits":                           {permits("s", 0, 5), waitqueue.Invalid, lock.MaxPermits},
-		"negative permits":                     {permits("s", -1, 5), waitqueue.Invalid, lock.MaxPermits},
-		"shared permits":                       {with(permits("s", 1, 5), func(a *waitqueue.Arm) { a.Shared = true }), waitqueue.Invalid, lock.MaxPermits},
-		"permits with a value":                 {with(permits("s", 1, 5), func(a *waitqueue.Arm) { a.Value = "c" }), waitqueue.Invalid, 0},
-		"negative limit":                       {permits("new", 1, -1), waitqueue.Invalid, lock.MaxPermits},
-		"too high limit":                       {permits("new", 1, lock.MaxPermits+1), waitqueue.Invalid, lock.MaxPermits},
-		"more permits than the own limit":      {permits("new", 2, 1), waitqueue.Invalid, 1},
-		"any limit of a missing semaphore":     {permits("new", 1, 0), waitqueue.NotFound, 0},
+		"permits with another limit":           {permits("s", 3, 4), core.Mismatch, 5},
+		"permits with the limit in force":      {permits("s", 3, 3), core.Mismatch, 5},
+		"more permits than the limit in force": {permits("s", 4, 5), core.Invalid, 3},
+		"no permits":                           {permits("s", 0, 5), core.Invalid, lock.MaxPermits},
+		"negative permits":                     {permits("s", -1, 5), core.Invalid, lock.MaxPermits},
+		"shared permits":                       {with(permits("s", 1, 5), func(a *core.Arm) { a.Shared = true }), core.Invalid, lock.MaxPermits},
+		"permits with a value":                 {with(permits("s", 1, 5), func(a *core.Arm) { a.Value = "c" }), core.Invalid, 0},
+		"negative limit":                       {permits("new", 1, -1), core.Invalid, lock.MaxPermits},
+		"too high limit":                       {permits("new", 1, lock.MaxPermits+1), core.Invalid, lock.MaxPermits},
+		"more permits than the own limit":      {permits("new", 2, 1), core.Invalid, 1},
+		"any limit of a missing semaphore":     {permits("new", 1, 0), core.NotFound, 0},
 		"highest limit":                        {permits("highest", lock.MaxPermits, lock.MaxPermits), 0, 0},
 
 		"cond":                              {cond("c", "x"), 0, 0},
 		"cond with the name of its lock":    {cond("x", "x"), 0, 0},
 		"cond with the longest names":       {cond(long, long), 0, 0},
-		"cond without a name":               {cond("", "x"), waitqueue.Invalid, primitive.MaxName},
-		"cond with too long name":           {cond(long+"x", "x"), waitqueue.Invalid, primitive.MaxName},
-		"cond without a lock":               {cond("c", ""), waitqueue.Invalid, primitive.MaxName},
-		"cond whose lock has a line break":  {cond("c", "a\nb"), waitqueue.Invalid, primitive.MaxName},
-		"cond whose lock has too long name": {cond("c", long+"x"), waitqueue.Invalid, primitive.MaxName},
-		"cond with N 0":                     {with(cond("c", "x"), func(a *waitqueue.Arm) { a.N = 0 }), waitqueue.Invalid, 1},
-		"cond with N 2":                     {with(cond("c", "x"), func(a *waitqueue.Arm) { a.N = 2 }), waitqueue.Invalid, 1},
-		"cond with a limit":                 {with(cond("c", "x"), func(a *waitqueue.Arm) { a.Limit = 1 }), waitqueue.Invalid, 1},
-		"shared cond":                       {with(cond("c", "x"), func(a *waitqueue.Arm) { a.Shared = true }), waitqueue.Invalid, 1},
-		"cond with a side":                  {with(cond("c", "x"), func(a *waitqueue.Arm) { a.Side = waitqueue.SideSend }), waitqueue.Invalid, 0},
-		"cond to acknowledge":               {with(cond("c", "x"), func(a *waitqueue.Arm) { a.Ack = true }), waitqueue.Invalid, 0},
-		"cond with a codec":                 {with(cond("c", "x"), func(a *waitqueue.Arm) { a.Codec = "json" }), waitqueue.Invalid, 0},
+		"cond without a name":               {cond("", "x"), core.Invalid, core.MaxName},
+		"cond with too long name":           {cond(long+"x", "x"), core.Invalid, core.MaxName},
+		"cond without a lock":               {cond("c", ""), core.Invalid, core.MaxName},
+		"cond whose lock has a line break":  {cond("c", "a\nb"), core.Invalid, core.MaxName},
+		"cond whose lock has too long name": {cond("c", long+"x"), core.Invalid, core.MaxName},
+		"cond with N 0":                     {with(cond("c", "x"), func(a *core.Arm) { a.N = 0 }), core.Invalid, 1},
+		"cond with N 2":                     {with(cond("c", "x"), func(a *core.Arm) { a.N = 2 }), core.Invalid, 1},
+		"cond with a limit":                 {with(cond("c", "x"), func(a *core.Arm) { a.Limit = 1 }), core.Invalid, 1},
+		"shared cond":                       {with(cond("c", "x"), func(a *core.Arm) { a.Shared = true }), core.Invalid, 1},
+		"cond with a side":                  {with(cond("c", "x"), func(a *core.Arm) { a.Side = core.SideSend }), core.Invalid, 0},
+		"cond to acknowledge":               {with(cond("c", "x"), func(a *core.Arm) { a.Ack = true }), core.Invalid, 0},
+		"cond with a codec":                 {with(cond("c", "x"), func(a *core.Arm) { a.Codec = "json" }), core.Invalid, 0},
 	} {
 		before := r.Sum()
 		if code, value := r.Admit(c.arm); code != c.code || value != c.value {
@@ -112,18 +111,18 @@ func TestAdmit(t *testing.T) {
 func TestResize(t *testing.T) {
 	r := lock.NewRoom()
 	for name, c := range map[string]struct {
-		obj   waitqueue.Object
+		obj   core.Object
 		limit int64
-		want  waitqueue.Code
+		want  core.Code
 	}{
-		"lock":                        {mutex("x").On, 1, waitqueue.Invalid},
-		"no name":                     {semaphore(""), 1, waitqueue.Invalid},
-		"limit 0":                     {semaphore("s"), 0, waitqueue.Invalid},
-		"negative limit":              {semaphore("s"), -1, waitqueue.Invalid},
-		"too high limit":              {semaphore("s"), lock.MaxPermits + 1, waitqueue.Invalid},
-		"highest limit":               {semaphore("highest"), lock.MaxPermits, waitqueue.Done},
-		"missing semaphore":           {semaphore("new"), 7, waitqueue.Done},
-		"semaphore named like a lock": {semaphore("x"), 7, waitqueue.Done},
+		"lock":                        {mutex("x").On, 1, core.Invalid},
+		"no name":                     {semaphore(""), 1, core.Invalid},
+		"limit 0":                     {semaphore("s"), 0, core.Invalid},
+		"negative limit":              {semaphore("s"), -1, core.Invalid},
+		"too high limit":              {semaphore("s"), lock.MaxPermits + 1, core.Invalid},
+		"highest limit":               {semaphore("highest"), lock.MaxPermits, core.Done},
+		"missing semaphore":           {semaphore("new"), 7, core.Done},
+		"semaphore named like a lock": {semaphore("x"), 7, core.Done},
 	} {
 		if code, _ := r.Resize(c.obj, c.limit); code != c.want {
 			t.Errorf("%s: Resize returned code %d, want %d", name, code, c.want)
@@ -135,7 +134,7 @@ func TestResize(t *testing.T) {
 }
 
 func TestExclusive(t *testing.T) {
-	for arm, want := range map[waitqueue.Arm]bool{
+	for arm, want := range map[core.Arm]bool{
 		mutex("x"): true, shared("x"): false, permits("x", 1, 1): false, cond("c", "x"): false,
 	} {
 		if got := lock.Exclusive(arm); got != want {
@@ -153,15 +152,15 @@ func TestDelete(t *testing.T) {
 	r.Commit(id(2), mutex("s"), 0, nil)
 	for _, c := range []struct {
 		name  string
-		obj   waitqueue.Object
-		code  waitqueue.Code
+		obj   core.Object
+		code  core.Code
 		value int64
 	}{
-		{"semaphore with two permits held", semaphore("s"), waitqueue.Busy, 2},
-		{"lock that is held", mutex("s").On, waitqueue.Invalid, 0},
-		{"lock", mutex("x").On, waitqueue.Invalid, 0},
-		{"cond", cond("s", "").On, waitqueue.Invalid, 0},
-		{"missing semaphore", semaphore("none"), waitqueue.NotFound, 0},
+		{"semaphore with two permits held", semaphore("s"), core.Busy, 2},
+		{"lock that is held", mutex("s").On, core.Invalid, 0},
+		{"lock", mutex("x").On, core.Invalid, 0},
+		{"cond", cond("s", "").On, core.Invalid, 0},
+		{"missing semaphore", semaphore("none"), core.NotFound, 0},
 	} {
 		if code, value := r.Delete(c.obj); code != c.code || value != c.value {
 			t.Errorf("%s: Delete returned code %d, value %d; want %d, %d", c.name, code, value, c.code, c.value)
@@ -170,16 +169,16 @@ func TestDelete(t *testing.T) {
 	r.Release(id(1), permits("s", 2, 0), 2)
 	r.Tidy(semaphore("s"))
 	r.Tidy(mutex("s").On)
-	if traits, exists := r.Traits(semaphore("s")); !exists || traits != (waitqueue.Traits{Limit: 2}) {
+	if traits, exists := r.Traits(semaphore("s")); !exists || traits != (core.Traits{Limit: 2}) {
 		t.Errorf("Tidy has changed an idle semaphore to %+v", traits)
 	}
-	if code, _ := r.Delete(semaphore("s")); code != waitqueue.Done {
+	if code, _ := r.Delete(semaphore("s")); code != core.Done {
 		t.Errorf("deleting an idle semaphore returned code %d", code)
 	}
-	if code, _ := r.Delete(semaphore("s")); code != waitqueue.NotFound {
+	if code, _ := r.Delete(semaphore("s")); code != core.NotFound {
 		t.Errorf("deleting it again returned code %d", code)
 	}
-	if code, _ := r.Admit(permits("s", 1, 0)); code != waitqueue.NotFound {
+	if code, _ := r.Admit(permits("s", 1, 0)); code != core.NotFound {
 		t.Errorf("after the deletion, a request for any limit got code %d", code)
 	}
 	if code, _ := r.Admit(permits("s", 3, 3)); code != 0 {
@@ -191,9 +190,9 @@ func TestDelete(t *testing.T) {
 func TestHeldRepeatsCommit(t *testing.T) {
 	r := lock.NewRoom()
 	r.Admit(permits("s", 1, 2))
-	for n, a := range []waitqueue.Arm{mutex("x"), shared("y"), permits("s", 1, 2), lock.Signalled(cond("c", "z"))} {
+	for n, a := range []core.Arm{mutex("x"), shared("y"), permits("s", 1, 2), lock.Signalled(cond("c", "z"))} {
 		committed, held := r.Commit(id(n), a, 0, nil), r.Held(id(n), a)
-		if committed != held || committed != (waitqueue.Result{Code: waitqueue.Granted}) {
+		if committed != held || committed != (core.Result{Code: core.Granted}) {
 			t.Errorf("%+v: Commit returned %+v, and then Held %+v", a, committed, held)
 		}
 	}
@@ -201,15 +200,15 @@ func TestHeldRepeatsCommit(t *testing.T) {
 
 func TestCondIsNeverReady(t *testing.T) {
 	r := lock.NewRoom()
-	if r.Ready(cond("c", "x")) != waitqueue.Blocked {
+	if r.Ready(cond("c", "x")) != core.Blocked {
 		t.Error("a wait for a condition is ready while its lock is free")
 	}
 	r.Commit(id(1), mutex("x"), 0, nil)
-	if r.Ready(cond("c", "x")) != waitqueue.Blocked {
+	if r.Ready(cond("c", "x")) != core.Blocked {
 		t.Error("a wait for a condition is ready while its lock is held")
 	}
 	r.Release(id(1), mutex("x"), 1)
-	if r.Ready(cond("c", "x")) != waitqueue.Blocked {
+	if r.Ready(cond("c", "x")) != core.Blocked {
 		t.Error("a wait for a condition is ready after its lock was released")
 	}
 }
@@ -224,17 +223,17 @@ func TestWokenWaiterWaitsForLock(t *testing.T) {
 	if from, ok := lock.TookSignal(signalled); !ok || from != cond("c", "x").On || signalled.On != mutex("x").On {
 		t.Errorf("after a Signal the waiter waits for %+v, and its signal is from %v (%v)", signalled, from, ok)
 	}
-	candidate := waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Election, Name: "e"}, N: 1, Value: "me"}
-	for _, a := range []waitqueue.Arm{woken, mutex("x"), cond("c", "x"), permits("s", 1, 1), candidate} {
-		if from, ok := lock.TookSignal(a); ok || from != (waitqueue.Object{}) {
+	candidate := core.Arm{On: core.Object{Kind: core.Election, Name: "e"}, N: 1, Value: "me"}
+	for _, a := range []core.Arm{woken, mutex("x"), cond("c", "x"), permits("s", 1, 1), candidate} {
+		if from, ok := lock.TookSignal(a); ok || from != (core.Object{}) {
 			t.Errorf("TookSignal(%+v) returned %v", a, from)
 		}
 	}
-	if r.Ready(signalled) != waitqueue.Ready || !lock.Exclusive(signalled) {
+	if r.Ready(signalled) != core.Ready || !lock.Exclusive(signalled) {
 		t.Error("a signalled waiter does not get the free lock exclusively")
 	}
 	r.Commit(id(1), signalled, 0, nil)
-	if r.Ready(woken) != waitqueue.Blocked || r.Ready(signalled) != waitqueue.Blocked {
+	if r.Ready(woken) != core.Blocked || r.Ready(signalled) != core.Blocked {
 		t.Error("a second waiter that was woken gets the lock while the first one holds it")
 	}
 	r.Release(id(1), signalled, 1)
@@ -245,8 +244,8 @@ func TestCheckFindsDifferentHolds(t *testing.T) {
 	r := lock.NewRoom()
 	r.Admit(permits("s", 1, 3))
 	r.Commit(id(1), permits("s", 2, 3), 0, nil)
-	holds := func(n int64) func(waitqueue.ID, waitqueue.Object, int64) bool {
-		return func(by waitqueue.ID, obj waitqueue.Object, held int64) bool {
+	holds := func(n int64) func(core.ID, core.Object, int64) bool {
+		return func(by core.ID, obj core.Object, held int64) bool {
 			return by == id(1) && obj == semaphore("s") && held == n
 		}
 	}
@@ -266,11 +265,11 @@ func TestMaxHeld(t *testing.T) {
 		t.Skip("creates a million holds")
 	}
 	r := lock.NewRoom()
-	ok := r.Rehold(lock.MaxHeld, func(yield func(waitqueue.ID, waitqueue.Arm) bool) {
+	ok := r.Rehold(lock.MaxHeld, func(yield func(core.ID, core.Arm) bool) {
 		for n := 0; n < lock.MaxHeld && yield(id(n), shared("x")); n++ {
 		}
 	})
-	if code, n := r.Admit(mutex("y")); !ok || code != waitqueue.Limit || n != lock.MaxHeld {
+	if code, n := r.Admit(mutex("y")); !ok || code != core.Limit || n != lock.MaxHeld {
 		t.Errorf("at MaxHeld, Admit of a lock returned code %d, value %d", code, n)
 	}
 	if code, _ := r.Admit(cond("c", "y")); code != 0 {
@@ -281,7 +280,7 @@ func TestMaxHeld(t *testing.T) {
 		t.Errorf("below MaxHeld, Admit returned code %d", code)
 	}
 	r.Commit(id(7), mutex("y"), 0, nil)
-	if code, _ := r.Admit(mutex("z")); code != waitqueue.Limit {
+	if code, _ := r.Admit(mutex("z")); code != core.Limit {
 		t.Errorf("at MaxHeld again, Admit returned code %d", code)
 	}
 }
@@ -294,10 +293,10 @@ func TestMaxSemaphores(t *testing.T) {
 	for n := range lock.MaxSemaphores {
 		r.Resize(semaphore(fmt.Sprint(n)), 1)
 	}
-	if code, n := r.Admit(permits("x", 1, 1)); code != waitqueue.Limit || n != lock.MaxSemaphores {
+	if code, n := r.Admit(permits("x", 1, 1)); code != core.Limit || n != lock.MaxSemaphores {
 		t.Errorf("Admit of a new semaphore returned code %d, value %d", code, n)
 	}
-	if code, n := r.Resize(semaphore("x"), 1); code != waitqueue.Limit || n != lock.MaxSemaphores {
+	if code, n := r.Resize(semaphore("x"), 1); code != core.Limit || n != lock.MaxSemaphores {
 		t.Errorf("Resize of a new semaphore returned code %d, value %d", code, n)
 	}
 	if code, _ := r.Admit(permits("7", 1, 1)); code != 0 {

@@ -7,36 +7,35 @@ import (
 
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/lock"
 )
 
 // A model is a Room without indexes and counts: it looks at all holds for each question.
 type model struct {
-	holds  map[waitqueue.ID]waitqueue.Arm
-	limits map[waitqueue.Object]*semaphoreLimits
+	holds  map[core.ID]core.Arm
+	limits map[core.Object]*semaphoreLimits
 }
 
 type semaphoreLimits struct{ stored, inForce int64 }
 
-func (m *model) ready(a waitqueue.Arm) bool {
+func (m *model) ready(a core.Arm) bool {
 	sum := a.N
 	for _, h := range m.holds {
 		if h.On != a.On {
 			continue
 		}
-		if a.On.Kind == primitive.Lock && !(a.Shared && h.Shared) {
+		if a.On.Kind == core.Lock && !(a.Shared && h.Shared) {
 			return false
 		}
 		sum += h.N
 	}
-	return a.On.Kind == primitive.Lock || sum <= m.limits[a.On].inForce
+	return a.On.Kind == core.Lock || sum <= m.limits[a.On].inForce
 }
 
 // held returns the number of permits or locks that are held of an object.
-func (m *model) held(obj waitqueue.Object) (n int64) {
+func (m *model) held(obj core.Object) (n int64) {
 	for _, h := range m.holds {
 		if h.On == obj {
 			n += h.N
@@ -45,20 +44,20 @@ func (m *model) held(obj waitqueue.Object) (n int64) {
 	return n
 }
 
-func (m *model) remove(obj waitqueue.Object) (waitqueue.Code, int64) {
+func (m *model) remove(obj core.Object) (core.Code, int64) {
 	switch n := m.held(obj); {
-	case obj.Kind != primitive.Semaphore:
-		return waitqueue.Invalid, 0
+	case obj.Kind != core.Semaphore:
+		return core.Invalid, 0
 	case m.limits[obj] == nil:
-		return waitqueue.NotFound, 0
+		return core.NotFound, 0
 	case n > 0:
-		return waitqueue.Busy, n
+		return core.Busy, n
 	}
 	delete(m.limits, obj)
-	return waitqueue.Done, 0
+	return core.Done, 0
 }
 
-func (m *model) first(from waitqueue.Object) (first waitqueue.Object, ok bool) {
+func (m *model) first(from core.Object) (first core.Object, ok bool) {
 	objects := slices.Collect(maps.Keys(m.limits))
 	for _, h := range m.holds {
 		objects = append(objects, h.On)
@@ -80,7 +79,7 @@ func FuzzRoom(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkRoom)) }
 
 func checkRoom(t *rapid.T) {
 	r := lock.NewRoom()
-	m := model{map[waitqueue.ID]waitqueue.Arm{}, map[waitqueue.Object]*semaphoreLimits{}}
+	m := model{map[core.ID]core.Arm{}, map[core.Object]*semaphoreLimits{}}
 	copied, sum := r.Copy(), r.Sum()
 	lastID := 0
 	t.Repeat(map[string]func(*rapid.T){
@@ -89,11 +88,11 @@ func checkRoom(t *rapid.T) {
 			if code, _ := r.Admit(a); code != 0 {
 				return
 			}
-			if a.On.Kind == primitive.Semaphore && m.limits[a.On] == nil {
+			if a.On.Kind == core.Semaphore && m.limits[a.On] == nil {
 				m.limits[a.On] = &semaphoreLimits{a.Limit, a.Limit}
 			}
 			want := m.ready(a)
-			if got := r.Ready(a) == waitqueue.Ready; got != want {
+			if got := r.Ready(a) == core.Ready; got != want {
 				t.Fatalf("Ready(%+v) is %v, want %v", a, got, want)
 			}
 			if want {
@@ -106,7 +105,7 @@ func checkRoom(t *rapid.T) {
 			if len(m.holds) == 0 {
 				return
 			}
-			id := rapid.SampledFrom(slices.SortedFunc(maps.Keys(m.holds), waitqueue.ID.Compare)).Draw(t, "id")
+			id := rapid.SampledFrom(slices.SortedFunc(maps.Keys(m.holds), core.ID.Compare)).Draw(t, "id")
 			a := m.holds[id]
 			n := rapid.Int64Range(1, a.N).Draw(t, "n")
 			r.Release(id, a, n)
@@ -143,7 +142,7 @@ func checkRoom(t *rapid.T) {
 	})
 }
 
-func drawArm(t *rapid.T) waitqueue.Arm {
+func drawArm(t *rapid.T) core.Arm {
 	name := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "name")
 	switch rapid.IntRange(0, 2).Draw(t, "kind") {
 	case 0:
@@ -155,7 +154,7 @@ func drawArm(t *rapid.T) waitqueue.Arm {
 }
 
 func compare(t *rapid.T, r *lock.Room, m *model) {
-	for _, from := range []waitqueue.Object{
+	for _, from := range []core.Object{
 		{}, mutex("a").On, mutex("a\x00").On, mutex("c").On, semaphore("a"), semaphore("b"), semaphore("c"),
 	} {
 		got, ok := r.First(from)
@@ -163,7 +162,7 @@ func compare(t *rapid.T, r *lock.Room, m *model) {
 			t.Fatalf("First(%v) is %v (%v), want %v (%v)", from, got, ok, want, exists)
 		}
 	}
-	faults := r.Check(func(id waitqueue.ID, obj waitqueue.Object, n int64) bool {
+	faults := r.Check(func(id core.ID, obj core.Object, n int64) bool {
 		return m.holds[id].On == obj && m.holds[id].N == n
 	}, len(m.holds))
 	if len(faults) > 0 {
@@ -172,12 +171,12 @@ func compare(t *rapid.T, r *lock.Room, m *model) {
 	if err := r.CheckSum(); err != nil {
 		t.Fatal(err)
 	}
-	for _, obj := range []waitqueue.Object{mutex("a").On, mutex("b").On, semaphore("a"), semaphore("b"), cond("a", "").On} {
-		wantSemaphore, wantTraits := lock.Semaphore{}, waitqueue.Traits{}
+	for _, obj := range []core.Object{mutex("a").On, mutex("b").On, semaphore("a"), semaphore("b"), cond("a", "").On} {
+		wantSemaphore, wantTraits := lock.Semaphore{}, core.Traits{}
 		limits := m.limits[obj]
 		if limits != nil {
 			wantSemaphore = lock.Semaphore{Stored: limits.stored, Limit: limits.inForce, Held: m.held(obj)}
-			wantTraits = waitqueue.Traits{Limit: limits.inForce, Held: m.held(obj)}
+			wantTraits = core.Traits{Limit: limits.inForce, Held: m.held(obj)}
 		}
 		if got, ok := r.Semaphore(obj); got != wantSemaphore || ok != (limits != nil) {
 			t.Fatalf("semaphore %v is %+v (%v), want %+v", obj, got, ok, wantSemaphore)
@@ -200,7 +199,7 @@ func compare(t *rapid.T, r *lock.Room, m *model) {
 
 // saveAndRestore returns a Room made from the snapshot of another one, and from the holds that
 // package session would have.
-func saveAndRestore(t *rapid.T, r *lock.Room, holds map[waitqueue.ID]waitqueue.Arm) lock.Room {
+func saveAndRestore(t *rapid.T, r *lock.Room, holds map[core.ID]core.Arm) lock.Room {
 	var records [][]byte
 	err := r.Save(func(b []byte) error {
 		records = append(records, slices.Clone(b))

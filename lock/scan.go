@@ -3,8 +3,7 @@ package lock
 import (
 	"iter"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // These functions are for queries about many objects. Those that yield search the tree only once, so the
@@ -12,8 +11,8 @@ import (
 
 // Objects yields in order the locks that are held, or the semaphores, from the given one on. It
 // yields no condition, because a Room keeps no state of those.
-func (r *Room) Objects(from waitqueue.Object) iter.Seq[waitqueue.Object] {
-	if from.Kind == primitive.Semaphore {
+func (r *Room) Objects(from core.Object) iter.Seq[core.Object] {
+	if from.Kind == core.Semaphore {
 		return r.semaphores.Keys(from)
 	}
 	return r.LocksOf(0, from)
@@ -21,12 +20,12 @@ func (r *Room) Objects(from waitqueue.Object) iter.Seq[waitqueue.Object] {
 
 // LocksOf yields in order the locks that a session holds, from the given one on. Session 0 stands for
 // all sessions.
-func (r *Room) LocksOf(s waitqueue.SessionID, from waitqueue.Object) iter.Seq[waitqueue.Object] {
-	return func(yield func(waitqueue.Object) bool) {
+func (r *Room) LocksOf(s core.SessionID, from core.Object) iter.Seq[core.Object] {
+	return func(yield func(core.Object) bool) {
 		last := ""
 		for key, share := range r.holders.Scan(holderKey{object: from}) {
 			switch {
-			case key.object.Kind != primitive.Lock:
+			case key.object.Kind != core.Lock:
 				return
 			case s != 0 && key.id.Session != s, share.Shared && key.object.Name == last:
 				continue
@@ -40,8 +39,8 @@ func (r *Room) LocksOf(s waitqueue.SessionID, from waitqueue.Object) iter.Seq[wa
 
 // Shares yields the calls that hold a lock or a semaphore, in the order of their ids, and what each
 // of them holds.
-func (r *Room) Shares(obj waitqueue.Object) iter.Seq2[waitqueue.ID, Share] {
-	return func(yield func(waitqueue.ID, Share) bool) {
+func (r *Room) Shares(obj core.Object) iter.Seq2[core.ID, Share] {
+	return func(yield func(core.ID, Share) bool) {
 		for key, share := range r.holders.Scan(holderKey{object: obj}) {
 			if key.object != obj || !yield(key.id, share) {
 				return
@@ -52,8 +51,8 @@ func (r *Room) Shares(obj waitqueue.Object) iter.Seq2[waitqueue.ID, Share] {
 
 // A Holder is a call with its share of an object.
 type Holder struct {
-	On waitqueue.Object
-	ID waitqueue.ID
+	On core.Object
+	ID core.ID
 	Share
 }
 
@@ -76,8 +75,8 @@ func (r *Room) NumLocks() int64 { return r.numLocks }
 
 // countLock counts a lock that gets its first holder (n is 1) or has lost its last one (n is -1). The
 // holder of the arm is not among the holders.
-func (r *Room) countLock(a waitqueue.Arm, n int64) {
-	if a.On.Kind != primitive.Lock {
+func (r *Room) countLock(a core.Arm, n int64) {
+	if a.On.Kind != core.Lock {
 		return
 	}
 	if a.Shared {
@@ -89,7 +88,7 @@ func (r *Room) countLock(a waitqueue.Arm, n int64) {
 }
 
 func (r *Room) recountLocks() (n int64) {
-	for range r.LocksOf(0, waitqueue.Object{}) {
+	for range r.LocksOf(0, core.Object{}) {
 		n++
 	}
 	return n

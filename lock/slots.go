@@ -7,10 +7,9 @@ import (
 	"math"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 )
 
 // MaxSlotRanges is the number of ranges of slots in a Room at which DropSlots refuses to split more.
@@ -56,7 +55,7 @@ type slotTable struct {
 }
 
 type slotKey struct {
-	object waitqueue.Object
+	object core.Object
 	slot   int64
 }
 
@@ -72,7 +71,7 @@ func (t *slotTable) copy() slotTable { return slotTable{t.held.Copy(), t.taken.C
 
 // AssignSlots gives the holder of an arm, which has no slots yet, the lowest free ones. They are
 // below the limit if all permits together are within it.
-func (r *Room) AssignSlots(id waitqueue.ID, a waitqueue.Arm) {
+func (r *Room) AssignSlots(id core.ID, a core.Arm) {
 	var set slotSet
 	next, missing := int64(0), a.N
 	for run, end := range r.slots.taken.From(slotKey{object: a.On}) {
@@ -89,14 +88,14 @@ func (r *Room) AssignSlots(id waitqueue.ID, a waitqueue.Arm) {
 }
 
 // Slots returns the slots that a call holds of a semaphore, ascending. The caller must not change them.
-func (r *Room) Slots(id waitqueue.ID, obj waitqueue.Object) []SlotRange {
+func (r *Room) Slots(id core.ID, obj core.Object) []SlotRange {
 	set, _ := r.slots.held.Get(holderKey{obj, id})
 	return set
 }
 
 // DropSlots frees some slots of a hold and returns 0; the caller then calls Release for as many
 // permits. It returns Invalid if the hold lacks a slot or one is named twice, or Limit and MaxSlotRanges.
-func (r *Room) DropSlots(id waitqueue.ID, obj waitqueue.Object, slots []int64) (waitqueue.Code, int64) {
+func (r *Room) DropSlots(id core.ID, obj core.Object, slots []int64) (core.Code, int64) {
 	set := slotSet(r.Slots(id, obj))
 	held, named := set.numbers(), slices.Sorted(slices.Values(slots))
 	kept := slices.DeleteFunc(held, func(n int64) bool {
@@ -104,11 +103,11 @@ func (r *Room) DropSlots(id waitqueue.ID, obj waitqueue.Object, slots []int64) (
 		return found
 	})
 	if len(kept) != len(held)-len(named) {
-		return waitqueue.Invalid, 0
+		return core.Invalid, 0
 	}
 	rest := newSlotSet(kept)
 	if len(rest) > len(set) && r.slots.numRanges >= MaxSlotRanges {
-		return waitqueue.Limit, MaxSlotRanges
+		return core.Limit, MaxSlotRanges
 	}
 	r.slots.replace(holderKey{obj, id}, rest)
 	return 0, 0
@@ -142,7 +141,7 @@ func (t *slotTable) replace(key holderKey, set slotSet) {
 }
 
 // markTaken adds a range to the derived fields. It returns false if one of its slots is taken.
-func (t *slotTable) markTaken(obj waitqueue.Object, s SlotRange) bool {
+func (t *slotTable) markTaken(obj core.Object, s SlotRange) bool {
 	first, end := s.First, s.end()
 	if run, runEnd, ok := t.taken.Last(slotKey{obj, end - 1}); ok && run.object == obj && runEnd >= first {
 		if runEnd > first {
@@ -159,7 +158,7 @@ func (t *slotTable) markTaken(obj waitqueue.Object, s SlotRange) bool {
 }
 
 // markFree removes a range from the derived fields.
-func (t *slotTable) markFree(obj waitqueue.Object, s SlotRange) {
+func (t *slotTable) markFree(obj core.Object, s SlotRange) {
 	run, runEnd, _ := t.taken.Last(slotKey{obj, s.First})
 	if run.slot < s.First {
 		t.taken.Put(run, s.First)
@@ -202,8 +201,8 @@ func (r *Room) SaveSlots(emit func([]byte) error) error { return r.slots.held.Sa
 // RestoreSlots reads what SaveSlots wrote.
 func (r *Room) RestoreSlots(take func() (*wire.Decoder, error)) error {
 	err := r.slots.held.Restore(take, func(d *wire.Decoder) (key holderKey, set slotSet) {
-		key = holderKey{waitqueue.DecodeObject(d), waitqueue.DecodeID(d)}
-		for end, left := int64(-1), int64(primitive.MaxSlots); d.More(); {
+		key = holderKey{core.DecodeObject(d), core.DecodeID(d)}
+		for end, left := int64(-1), int64(core.MaxSlots); d.More(); {
 			s := SlotRange{d.Int(), d.Int()}
 			if s.First <= end || s.N < 1 || s.N > left || s.First > math.MaxInt64-s.N {
 				d.Fail("invalid slots")

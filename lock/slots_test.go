@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/lock"
 )
 
@@ -37,7 +37,7 @@ func TestSlotsAgainstModel(t *testing.T) {
 				if named {
 					freed = rapid.Permutation(held).Draw(t, "slots")[:n]
 					for _, wrong := range []int64{freed[0], maxLimit, -1} {
-						if code, _ := r.DropSlots(id(call), s, append([]int64{wrong}, freed...)); code != waitqueue.Invalid {
+						if code, _ := r.DropSlots(id(call), s, append([]int64{wrong}, freed...)); code != core.Invalid {
 							t.Fatalf("dropping %d and %v of %v: code %d", wrong, freed, held, code)
 						}
 					}
@@ -47,7 +47,7 @@ func TestSlotsAgainstModel(t *testing.T) {
 				for _, n := range freed {
 					holders[n] = 0
 				}
-			case r.Ready(a) == waitqueue.Ready:
+			case r.Ready(a) == core.Ready:
 				r.Commit(id(call), a, 0, nil)
 				r.AssignSlots(id(call), a)
 				for _, n := range slotsOf(0)[:a.N] {
@@ -65,7 +65,7 @@ func TestSlotsAgainstModel(t *testing.T) {
 					got = append(got, run.First+i)
 				}
 			}
-			holds := func(id waitqueue.ID, _ waitqueue.Object, n int64) bool { return len(slotsOf(int(id.Seq))) == int(n) }
+			holds := func(id core.ID, _ core.Object, n int64) bool { return len(slotsOf(int(id.Seq))) == int(n) }
 			if faults := r.Check(holds, len(slices.Collect(r.Holders(s)))); faults != nil || !slices.Equal(got, slotsOf(call)) {
 				t.Fatalf("call %d has the slots %v, want %v; %v", call, got, slotsOf(call), faults)
 			}
@@ -81,13 +81,13 @@ func BenchmarkSlots(b *testing.B) {
 			r, random := lock.NewRoom(), rand.New(rand.NewPCG(1, 2))
 			r.Resize(semaphore("s"), c.limit)
 			type hold struct {
-				id  waitqueue.ID
-				arm waitqueue.Arm
+				id  core.ID
+				arm core.Arm
 			}
 			var holds []hold
 			for call := 1; b.Loop(); call++ {
 				next := hold{id(call), permits("s", 1+random.Int64N(c.most), 0)}
-				for r.Ready(next.arm) != waitqueue.Ready {
+				for r.Ready(next.arm) != core.Ready {
 					i, last := random.IntN(len(holds)), len(holds)-1
 					r.Release(holds[i].id, holds[i].arm, holds[i].arm.N)
 					holds[i], holds = holds[last], holds[:last]

@@ -11,9 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
@@ -73,8 +72,8 @@ func checkRoom(t *rapid.T, seen map[string]int) {
 			if wantCode, wantValue := m.deleteMap(name); code != wantCode || value != wantValue {
 				t.Fatalf("Delete(%s) returned code %d, value %d; want %d, %d", name, code, value, wantCode, wantValue)
 			}
-			seen[map[waitqueue.Code]string{
-				waitqueue.Done: "map deleted", waitqueue.Busy: "map not empty", waitqueue.NotFound: "map missing",
+			seen[map[core.Code]string{
+				core.Done: "map deleted", core.Busy: "map not empty", core.NotFound: "map missing",
 			}[code]]++
 		},
 		"tidy": func(t *rapid.T) { r.Tidy(object(names.Draw(t, "name"))) },
@@ -145,11 +144,11 @@ func drawOp(t *rapid.T, large bool) table.Op {
 // situation names what an operation has tested, judged by its result.
 func situation(op table.Op, got table.Result) string {
 	switch {
-	case got.Code == waitqueue.Limit:
+	case got.Code == core.Limit:
 		return "limit exceeded"
-	case got.Code == waitqueue.Mismatch:
+	case got.Code == core.Mismatch:
 		return "wrong codec"
-	case got.Code == waitqueue.Invalid:
+	case got.Code == core.Invalid:
 		return "invalid"
 	case op.Verb == table.Clear && len(got.Changes) > 1:
 		return "cleared"
@@ -172,8 +171,8 @@ func compare(t *rapid.T, r *table.Room, m *model) {
 	if err := r.CheckSum(); err != nil {
 		t.Fatal(err)
 	}
-	for _, from := range []waitqueue.Object{
-		{}, {Kind: primitive.Map - 1, Name: "z"}, object("a"), object("a\x00"), object("b"), object("c"), {Kind: primitive.Map + 1},
+	for _, from := range []core.Object{
+		{}, {Kind: core.Map - 1, Name: "z"}, object("a"), object("a\x00"), object("b"), object("c"), {Kind: core.Map + 1},
 	} {
 		got, ok := r.First(from)
 		if want, exists := m.first(from); got != want || ok != exists {
@@ -182,9 +181,9 @@ func compare(t *rapid.T, r *table.Room, m *model) {
 	}
 	for _, name := range []string{"a", "aa", "b", "c"} {
 		mm := m.find(name)
-		var want waitqueue.Traits
+		var want core.Traits
 		if mm != nil {
-			want = waitqueue.Traits{Held: int64(len(mm.pairs)), Bytes: int64(mm.bytes()), Codec: mm.codec}
+			want = core.Traits{Held: int64(len(mm.pairs)), Bytes: int64(mm.bytes()), Codec: mm.codec}
 		}
 		if got, ok := r.Traits(object(name)); got != want || ok != (mm != nil) {
 			t.Fatalf("the traits of %s are %+v (%v), want %+v", name, got, ok, want)

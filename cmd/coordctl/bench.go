@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // Limits of a load. They only refuse what can hardly be meant.
@@ -116,7 +116,7 @@ func (o *benchOptions) validate() error {
 	if o.sessions > o.goroutines {
 		return fmt.Errorf("--sessions %d needs as many --goroutines, or more; there are %d", o.sessions, o.goroutines)
 	}
-	if !primitive.ValidName(o.prefix) || len(o.prefix) > maxBenchPrefix {
+	if !core.ValidName(o.prefix) || len(o.prefix) > maxBenchPrefix {
 		return fmt.Errorf("--prefix %s cannot begin the name of a lock: use 1 to %d bytes of UTF-8 without control characters", quote(o.prefix), maxBenchPrefix)
 	}
 	return nil

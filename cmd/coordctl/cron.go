@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/cli/schedule"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 const cronHelp = `Run a command at each tick of a schedule, on one of all replicas that run coordctl cron
@@ -84,8 +84,8 @@ func (a *app) cron(cmd *cobra.Command, f *cronFlags, args []string) error {
 	switch {
 	case strings.Contains(name, tickPlaceholder):
 		return usageError(cmd, "NAME is the same for all ticks: leave out {tick}")
-	case name == "" || !primitive.ValidName(cronPrefix+name):
-		return usageError(cmd, fmt.Sprintf("NAME must be text of 1 to %d bytes", primitive.MaxName-len(cronPrefix)))
+	case name == "" || !core.ValidName(cronPrefix+name):
+		return usageError(cmd, fmt.Sprintf("NAME must be text of 1 to %d bytes", core.MaxName-len(cronPrefix)))
 	}
 	o, err := a.checkRunFlags(cmd, &f.runFlags, claim{kind: kindLock, name: cronPrefix + name}, args[2:])
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 )
 
 // A duration is a flag that takes a Go duration, days such as 30d, or, as flock(1) does, a number of
@@ -204,7 +204,7 @@ func (a *app) checkRunFlags(cmd *cobra.Command, f *runFlags, c claim, argv []str
 		o.killAfter = o.ttl / 5
 	}
 	switch {
-	case o.ttl < primitive.MinTTL || o.ttl > primitive.MaxTTL:
+	case o.ttl < core.MinTTL || o.ttl > core.MaxTTL:
 		return nil, usageError(cmd, fmt.Sprintf("--ttl %s is out of range: 500ms to 24h", humanize.Duration(o.ttl)))
 	case o.killAfter > o.ttl/3:
 		return nil, usageError(cmd, fmt.Sprintf("--kill-after %s is more than a third of --ttl %s", humanize.Duration(o.killAfter), humanize.Duration(o.ttl)))

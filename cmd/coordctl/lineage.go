@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 )
 
 // A claim is an object that coordctl holds, or wants to hold, while it runs a command.
@@ -69,8 +69,8 @@ func parseLineage(s string) (lineage, error) {
 		}
 		l = append(l, c)
 	}
-	if len(l) > primitive.MaxLineage {
-		return nil, fmt.Errorf("it has %d entries, more than %d", len(l), primitive.MaxLineage)
+	if len(l) > core.MaxLineage {
+		return nil, fmt.Errorf("it has %d entries, more than %d", len(l), core.MaxLineage)
 	}
 	return l, nil
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 var allowUnexported = cmp.AllowUnexported(claim{})
@@ -25,7 +25,7 @@ func TestLineageRoundTrip(t *testing.T) {
 	})
 	rapid.Check(t, func(t *rapid.T) {
 		var want lineage
-		for range rapid.IntRange(0, primitive.MaxLineage).Draw(t, "n") {
+		for range rapid.IntRange(0, core.MaxLineage).Draw(t, "n") {
 			want = want.with(claims.Draw(t, "claim"))
 		}
 		got, err := parseLineage(want.String())
@@ -42,7 +42,7 @@ func TestLineageRefusesGarbage(t *testing.T) {
 	for _, s := range []string{
 		"deploy", "lock:deploy", "lock:x:", "lock:z:deploy", "election:s:primary", "mutex:x:deploy",
 		"semaphore:0:pool", "semaphore:-1:pool", "semaphore:many:pool", "lock:x:%zz",
-		strings.Repeat("lock:x:a ", primitive.MaxLineage+1),
+		strings.Repeat("lock:x:a ", core.MaxLineage+1),
 	} {
 		if l, err := parseLineage(s); err == nil {
 			t.Errorf("parseLineage(%.20q) = %v", s, l)

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 )
 
 func (a *app) lockCommand() *cobra.Command {
@@ -34,7 +34,7 @@ func (a *app) lockCommand() *cobra.Command {
 		if f.shared && f.exclusive {
 			return usageError(cmd, "-s and -x cannot be combined")
 		}
-		if time.Duration(minHold) > primitive.MaxMinHold {
+		if time.Duration(minHold) > core.MaxMinHold {
 			return usageError(cmd, "--hold-at-least "+humanize.Duration(time.Duration(minHold))+" is more than 24h: use coordctl once --keep")
 		}
 		o, err := a.parseRunOptions(cmd, &f, args, claim{kind: kindLock, shared: f.shared, minHold: time.Duration(minHold)})

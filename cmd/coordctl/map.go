@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 func (a *app) mapCommand() *cobra.Command {
@@ -123,7 +123,7 @@ Exit codes: 0 ok, 1 the key exists, or its value is not OLD; 5 refused.`,
 		value := []byte(args[2])
 		if args[2] == "-" {
 			var err error
-			if value, err = io.ReadAll(io.LimitReader(m.stdin, primitive.MaxElement+1)); err != nil {
+			if value, err = io.ReadAll(io.LimitReader(m.stdin, core.MaxElement+1)); err != nil {
 				return &failure{action: "map put", reason: "read stdin: " + err.Error(), code: exitFailed}
 			}
 		}

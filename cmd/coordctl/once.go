@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 )
 
 const onceHelp = `Run a command on one of all hosts that ask for NAME. When COMMAND exits with 0, NAME is
@@ -83,7 +83,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *runOptions, now time.Ti
 	lead := time.Duration(f.tolerance) + maxClockDifference
 	least := (gap + lead + time.Minute - 1).Truncate(time.Minute)
 	if o.claim.keep == 0 {
-		o.claim.keep = min(max(2*gap, time.Hour, least), primitive.MaxKeep)
+		o.claim.keep = min(max(2*gap, time.Hour, least), core.MaxKeep)
 	}
 	if o.claim.keep < least {
 		fail := usageError(cmd, fmt.Sprintf("with --keep %s a tick could run twice: ticks are up to %s apart, and clocks differ",
@@ -101,7 +101,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *runOptions, now time.Ti
 func (f *onceFlags) check(cmd *cobra.Command, name string) error {
 	given := cmd.Flags().Changed
 	switch hasTick := strings.Contains(name, tickPlaceholder); {
-	case given("keep") && (time.Duration(f.keep) < time.Millisecond || time.Duration(f.keep) > primitive.MaxKeep):
+	case given("keep") && (time.Duration(f.keep) < time.Millisecond || time.Duration(f.keep) > core.MaxKeep):
 		return usageError(cmd, "--keep "+f.keep.String()+" is out of range: 1ms to 3660d")
 	case time.Duration(f.tolerance) > day:
 		return usageError(cmd, "--tolerance "+f.tolerance.String()+" is out of range: 0 to 24h")

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 var (
@@ -41,7 +41,7 @@ func (r *runner) requestOnce(ctx context.Context, c *client.Client) (heldObject,
 		defer close(h.returned)
 		defer h.abandon()
 		// Without any deadline, TryDoContext would give the cluster a second instead of --timeout.
-		call, stop := context.WithTimeout(call, primitive.MaxKeep)
+		call, stop := context.WithTimeout(call, core.MaxKeep)
 		defer stop()
 		h.returned <- do(call, func(ctx context.Context, token client.Token) error {
 			if h.ctx != nil {

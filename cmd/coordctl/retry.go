@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 )
 
 // Defaults of a retry policy.
@@ -69,11 +69,11 @@ func (f *retryFlags) policy(cmd *cobra.Command, channel string) (client.RetryPol
 		return p, usageError(cmd, "--max-attempts must not be negative")
 	case p.MaxBackoff < p.Backoff:
 		return p, usageError(cmd, fmt.Sprintf("--max-backoff %s is less than --backoff %s", humanize.Duration(p.MaxBackoff), humanize.Duration(p.Backoff)))
-	case p.MaxBackoff > primitive.MaxDelay:
+	case p.MaxBackoff > core.MaxDelay:
 		return p, usageError(cmd, "--backoff and --max-backoff must be at most 366d")
 	case p.DeadLetter == channel:
 		return p, usageError(cmd, "--dead must be another channel than "+quote(channel))
-	case (changed("dead") || p.MaxAttempts > 0) && !primitive.ValidName(p.DeadLetter):
+	case (changed("dead") || p.MaxAttempts > 0) && !core.ValidName(p.DeadLetter):
 		return p, usageError(cmd, "--dead "+quote(p.DeadLetter)+" is no valid name: give 1 to 256 bytes without control characters")
 	}
 	return p, nil

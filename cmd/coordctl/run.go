@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 )
 
 // A runner carries out a command of coordctl that runs another one: it acquires what the command line asks
@@ -54,7 +54,7 @@ func (a *app) withRunner(ctx context.Context, o *runOptions, run func(*runner, c
 		return &failure{action: envLineage, reason: err.Error(), hint: "unset it", code: exitCoordctl}
 	}
 	r := &runner{app: a, runOptions: o, targets: targets, ancestors: ancestors, signals: make(chan os.Signal, 16)}
-	if len(ancestors) >= primitive.MaxLineage {
+	if len(ancestors) >= core.MaxLineage {
 		return r.failure(fmt.Sprintf("%d runs of coordctl are nested already", len(ancestors)), "", exitCoordctl)
 	}
 	ctx, err = client.ContextWithLineage(ctx, ancestors.ids()...)

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 )
 
 // sendFlags are the flags of send.
@@ -87,7 +87,7 @@ func (a *app) sendCommand() *cobra.Command {
 		switch {
 		case args[0] == "":
 			return usageError(cmd, "CHANNEL is empty")
-		case time.Duration(f.after) > primitive.MaxDelay:
+		case time.Duration(f.after) > core.MaxDelay:
 			return usageError(cmd, "--after must be at most 366d")
 		case f.after > 0 && f.capacity == 0:
 			return usageError(cmd, "--after needs a capacity of 1 or more")
@@ -119,7 +119,7 @@ func (a *app) resizeChannel(cmd *cobra.Command, args []string, capacity int) err
 	switch {
 	case len(args) != 1 || args[0] == "":
 		return usageError(cmd, "expected one CHANNEL: --resize sends nothing")
-	case capacity < 1 || capacity > primitive.MaxCapacity:
+	case capacity < 1 || capacity > core.MaxCapacity:
 		return usageError(cmd, "--resize must be 1 to 65536")
 	}
 	action := "send --resize " + quote(args[0])
@@ -158,7 +158,7 @@ func (s *sender) sendAll(ctx context.Context, c *client.Client, values []string)
 
 func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
 	in := bufio.NewScanner(s.stdin)
-	in.Buffer(nil, primitive.MaxElement+1)
+	in.Buffer(nil, core.MaxElement+1)
 	for in.Scan() {
 		if err := s.send(ctx, c, in.Bytes()); err != nil {
 			return err

@@ -9,7 +9,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // Sanitize replaces the characters of a text that could act on the terminal. It may contain spaces.
@@ -23,7 +23,7 @@ func Sanitize(s string) string {
 }
 
 // Kind returns the name of a kind. A kind that only newer nodes know has a number.
-func Kind(k coordv1.Kind) string { return primitive.Kind(k).String() }
+func Kind(k coordv1.Kind) string { return core.Kind(k).String() }
 
 // SessionID returns an id in 16 hexadecimal digits.
 func SessionID(id uint64) string { return fmt.Sprintf("%016x", id) }

@@ -10,8 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // A streamClient is a client with one session and its stream.
@@ -180,8 +179,8 @@ func leaveOp() *coordv1.Op { return &coordv1.Op{Op: &coordv1.Op_Leave{Leave: &co
 
 func lockArm(name string) *coordv1.Arm { return &coordv1.Arm{Kind: coordv1.Kind_KIND_LOCK, Name: name} }
 
-func lockObject(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.Lock, Name: name}
+func lockObject(name string) core.Object {
+	return core.Object{Kind: core.Lock, Name: name}
 }
 
 // renew renews leases, and returns an answer for each.

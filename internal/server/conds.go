@@ -5,9 +5,8 @@ import (
 	"math"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
 )
@@ -28,10 +27,10 @@ func (s *conds) AwaitSignal(ctx context.Context, req *coordv1.AwaitSignalRequest
 	if err := protocol.CheckName(action, req.GetName()); err != nil {
 		return nil, err
 	}
-	if !primitive.ValidName(req.GetLock()) {
+	if !core.ValidName(req.GetLock()) {
 		return nil, apierror.Invalid("%s: lock is not a valid name; give the name of the lock that the call in hold has", action)
 	}
-	arm := waitqueue.Arm{On: protocol.Object(primitive.Cond, req.GetName()), N: 1, Value: req.GetLock()}
+	arm := core.Arm{On: protocol.Object(core.Cond, req.GetName()), N: 1, Value: req.GetLock()}
 	if c.Op, err = protocol.ParseWait(ctx, action, req, nil, arm); err != nil {
 		return nil, err
 	}
@@ -75,7 +74,7 @@ func (s *conds) wake(ctx context.Context, verb string, req interface {
 	if err := protocol.CheckName(action, req.GetName()); err != nil {
 		return 0, err
 	}
-	c.Op = machine.Op{Type: machine.OpSignal, On: protocol.Object(primitive.Cond, req.GetName()), N: n}
-	o, err := s.expect(ctx, action, c, waitqueue.Done)
+	c.Op = machine.Op{Type: machine.OpSignal, On: protocol.Object(core.Cond, req.GetName()), N: n}
+	o, err := s.expect(ctx, action, c, core.Done)
 	return o.Value, err
 }

@@ -3,9 +3,8 @@ package server
 import (
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A call about all kinds needs no right to the optional ones, so that older credentials files stay valid.
@@ -13,14 +12,14 @@ import (
 
 // hideInList ends a list at its first hidden object, since optional kinds come last. Skipping the object
 // would not do: the token for the next page could tell its name.
-func hideInList(list *machine.ObjectList, hidden []primitive.Kind) {
+func hideInList(list *machine.ObjectList, hidden []core.Kind) {
 	if i := slices.IndexFunc(list.Objects, func(s machine.Summary) bool { return slices.Contains(hidden, s.On.Kind) }); i >= 0 {
 		list.Objects, list.More = list.Objects[:i], false
 	}
 }
 
 // hideInChanges returns the changes of the objects that are not hidden.
-func hideInChanges(changes []machine.Change, hidden []primitive.Kind) []machine.Change {
+func hideInChanges(changes []machine.Change, hidden []core.Kind) []machine.Change {
 	if len(hidden) == 0 {
 		return changes
 	}
@@ -28,7 +27,7 @@ func hideInChanges(changes []machine.Change, hidden []primitive.Kind) []machine.
 }
 
 // hideInGraph removes the names of hidden objects and the notes of their waiters, as in a deadlock.
-func hideInGraph(g *machine.WaitGraph, hidden []primitive.Kind) {
+func hideInGraph(g *machine.WaitGraph, hidden []core.Kind) {
 	for i := range g.Calls {
 		c := &g.Calls[i]
 		for k := range c.Objects {
@@ -39,7 +38,7 @@ func hideInGraph(g *machine.WaitGraph, hidden []primitive.Kind) {
 	}
 	for i := range g.Edges {
 		if slices.Contains(hidden, g.Edges[i].On.Kind) {
-			g.Edges[i].On = waitqueue.Object{}
+			g.Edges[i].On = core.Object{}
 		}
 	}
 }

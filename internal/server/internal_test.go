@@ -11,9 +11,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/replica"
 )
 
@@ -29,42 +28,42 @@ func TestExpectedWaits(t *testing.T) {
 		want []time.Duration
 	}{
 		"a held lock": {
-			machine.Description{On: waitqueue.Object{Kind: primitive.Lock}, Holders: []machine.Party{{N: 1, Age: 4 * s}}, Waiting: 2, Waiters: []machine.Party{waiter, waiter}},
+			machine.Description{On: core.Object{Kind: core.Lock}, Holders: []machine.Party{{N: 1, Age: 4 * s}}, Waiting: 2, Waiters: []machine.Party{waiter, waiter}},
 			[]time.Duration{6 * time.Second, 16 * time.Second, 26 * time.Second},
 		},
 		"a lock held for longer than usual": {
-			machine.Description{On: waitqueue.Object{Kind: primitive.Lock}, Holders: []machine.Party{{N: 1, Age: 40 * s}}},
+			machine.Description{On: core.Object{Kind: core.Lock}, Holders: []machine.Party{{N: 1, Age: 40 * s}}},
 			[]time.Duration{0},
 		},
 		"a lock in its lock-delay": {
-			machine.Description{On: waitqueue.Object{Kind: primitive.Lock}, Holders: []machine.Party{{N: 1, Age: 40 * s, LockDelayLeft: 7 * s}}},
+			machine.Description{On: core.Object{Kind: core.Lock}, Holders: []machine.Party{{N: 1, Age: 40 * s, LockDelayLeft: 7 * s}}},
 			[]time.Duration{7 * time.Second},
 		},
 		"more waiters than the description has": {
-			machine.Description{On: waitqueue.Object{Kind: primitive.Lock}, Holders: []machine.Party{{N: 1, Age: 10 * s}}, Waiting: 5, Waiters: []machine.Party{waiter}},
+			machine.Description{On: core.Object{Kind: core.Lock}, Holders: []machine.Party{{N: 1, Age: 10 * s}}, Waiting: 5, Waiters: []machine.Party{waiter}},
 			[]time.Duration{0, 50 * time.Second},
 		},
 		"a semaphore with permits left": {
-			machine.Description{On: waitqueue.Object{Kind: primitive.Semaphore}, Traits: waitqueue.Traits{Limit: 4, Held: 2}, Holders: []machine.Party{{N: 2, Age: s}}},
+			machine.Description{On: core.Object{Kind: core.Semaphore}, Traits: core.Traits{Limit: 4, Held: 2}, Holders: []machine.Party{{N: 2, Age: s}}},
 			[]time.Duration{0},
 		},
 		"a full semaphore": {
 			machine.Description{
-				On: waitqueue.Object{Kind: primitive.Semaphore}, Traits: waitqueue.Traits{Limit: 2, Held: 2}, Waiting: 3, Waiters: []machine.Party{waiter, waiter, waiter},
+				On: core.Object{Kind: core.Semaphore}, Traits: core.Traits{Limit: 2, Held: 2}, Waiting: 3, Waiters: []machine.Party{waiter, waiter, waiter},
 				Holders: []machine.Party{{N: 1, Age: 8 * s}, {N: 1, Age: 3 * s}},
 			},
 			[]time.Duration{2 * time.Second, 7 * time.Second, 12 * time.Second, 17 * time.Second},
 		},
 		"a semaphore with too few permits left for the first": {
 			machine.Description{
-				On: waitqueue.Object{Kind: primitive.Semaphore}, Traits: waitqueue.Traits{Limit: 4, Held: 2}, Waiting: 2, Waiters: []machine.Party{{N: 4}, waiter},
+				On: core.Object{Kind: core.Semaphore}, Traits: core.Traits{Limit: 4, Held: 2}, Waiting: 2, Waiters: []machine.Party{{N: 4}, waiter},
 				Holders: []machine.Party{{N: 1, Age: 8 * s}, {N: 1, Age: 3 * s}},
 			},
 			[]time.Duration{7 * time.Second, 17 * time.Second, 17 * time.Second},
 		},
 		"a lock with readers": {
 			machine.Description{
-				On: waitqueue.Object{Kind: primitive.Lock}, Holders: []machine.Party{{N: 1, Shared: true, Age: 8 * s}, {N: 1, Shared: true, Age: 3 * s}},
+				On: core.Object{Kind: core.Lock}, Holders: []machine.Party{{N: 1, Shared: true, Age: 8 * s}, {N: 1, Shared: true, Age: 3 * s}},
 				Waiting: 3, Waiters: []machine.Party{waiter, {N: 1, Shared: true}, {N: 1, Shared: true}},
 			},
 			[]time.Duration{7 * time.Second, 17 * time.Second, 17 * time.Second, 27 * time.Second},

@@ -5,8 +5,8 @@ import (
 	"context"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/protocol"
 )
 
@@ -33,7 +33,7 @@ func (s *limiters) TakeTokens(ctx context.Context, req *coordv1.TakeTokensReques
 		return nil, err
 	}
 	c.Op.Wait.FailFast = req.GetFailFast()
-	o, err := s.expect(ctx, action, c, waitqueue.Done)
+	o, err := s.expect(ctx, action, c, core.Done)
 	if err != nil {
 		return nil, err
 	}
@@ -104,5 +104,5 @@ func (s *limiters) apply(ctx context.Context, verb string, req limiterRequest, o
 		return protocol.Outcome{}, err
 	}
 	protocol.ParseLimiterOp(&c.Op, op)
-	return s.expect(ctx, action, c, waitqueue.Done)
+	return s.expect(ctx, action, c, core.Done)
 }

@@ -10,9 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/replica"
 )
@@ -20,8 +19,8 @@ import (
 // addLargestOverviews adds the largest answers of OverviewService.
 func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 	m := newFullMachine(tb)
-	election := func(i int) waitqueue.Arm {
-		return waitqueue.Arm{On: protocol.Object(primitive.Election, longName(i)), Value: strings.Repeat("v", primitive.MaxCandidate)}
+	election := func(i int) core.Arm {
+		return core.Arm{On: protocol.Object(core.Election, longName(i)), Value: strings.Repeat("v", core.MaxCandidate)}
 	}
 	for i := range searchMost {
 		s := m.openSession(&machine.Attach{}).Session
@@ -35,9 +34,9 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 		objects.Objects = append(objects.Objects, &coordv1.FoundObject{Summary: summaryOf(&o.Summary), DeadLetter: longName(0)})
 	}
 	past := slices.Repeat([]replica.KeptChange{{Change: machine.Change{
-		Metadata: largestWho(tb), Note: strings.Repeat("n", primitive.MaxNote), Value: election(0).Value,
+		Metadata: largestWho(tb), Note: strings.Repeat("n", core.MaxNote), Value: election(0).Value,
 	}}}, pastHoldsMost)
-	letter := &coordv1.DeadLetter{Channel: longName(0), Reason: strings.Repeat("r", primitive.MaxReason)}
+	letter := &coordv1.DeadLetter{Channel: longName(0), Reason: strings.Repeat("r", core.MaxReason)}
 	object := &coordv1.GetObjectResponse{
 		Explanation:      explainPage(view, election(0).On, machine.Page{Limit: waitersMost}, past),
 		History:          historyOf(past, func(*replica.KeptChange) time.Time { return time.Now() }).GetHolds(),
@@ -64,10 +63,10 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 func largestContention(tb testing.TB) *coordv1.GetContentionResponse {
 	const locks, each = 30, 10
 	m := newFullMachine(tb)
-	arm := func(i int, shared bool) waitqueue.Arm {
-		return waitqueue.Arm{On: protocol.Object(primitive.Lock, longName(i%locks)), Shared: shared}
+	arm := func(i int, shared bool) core.Arm {
+		return core.Arm{On: protocol.Object(core.Lock, longName(i%locks)), Shared: shared}
 	}
-	var sessions []waitqueue.SessionID
+	var sessions []core.SessionID
 	for i := range locks * each {
 		sessions = append(sessions, m.openSession(&machine.Attach{}).Session)
 		m.applyOp(sessions[i], largestWait(arm(i, true)))

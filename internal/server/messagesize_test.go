@@ -14,11 +14,10 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/protocol"
@@ -37,11 +36,11 @@ type fullMachine struct {
 	tb      testing.TB
 	machine *machine.Machine
 	index   uint64
-	seqs    map[waitqueue.SessionID]waitqueue.Seq
+	seqs    map[core.SessionID]core.Seq
 }
 
 func newFullMachine(tb testing.TB) *fullMachine {
-	m := &fullMachine{tb: tb, machine: machine.New(), seqs: make(map[waitqueue.SessionID]waitqueue.Seq)}
+	m := &fullMachine{tb: tb, machine: machine.New(), seqs: make(map[core.SessionID]core.Seq)}
 	m.apply(&machine.Bootstrap{Cluster: "c"}, &machine.Upgrade{Version: machine.Version})
 	return m
 }
@@ -53,8 +52,8 @@ func (m *fullMachine) apply(commands ...machine.Command) (results []any, events 
 
 // largestWho returns the longest description of a client.
 func largestWho(tb testing.TB) string {
-	who, err := proto.Marshal(&coordv1.Who{Name: strings.Repeat("w", primitive.MaxMetadata-3)})
-	if err != nil || len(who) != primitive.MaxMetadata {
+	who, err := proto.Marshal(&coordv1.Who{Name: strings.Repeat("w", core.MaxMetadata-3)})
+	if err != nil || len(who) != core.MaxMetadata {
 		tb.Fatalf("the description has %d bytes: %v", len(who), err)
 	}
 	return string(who)
@@ -72,7 +71,7 @@ func (m *fullMachine) openSession(a *machine.Attach) machine.Event {
 }
 
 // applyOp applies the next op of a session, and returns its first event.
-func (m *fullMachine) applyOp(s waitqueue.SessionID, op machine.Op) machine.Event {
+func (m *fullMachine) applyOp(s core.SessionID, op machine.Op) machine.Event {
 	m.seqs[s]++
 	op.Seq = m.seqs[s]
 	_, events := m.apply(&machine.Frame{Session: s, Epoch: 1, Ops: []machine.Op{op}})
@@ -83,31 +82,31 @@ func (m *fullMachine) applyOp(s waitqueue.SessionID, op machine.Op) machine.Even
 }
 
 // largestWait returns a wait for an arm, with the longest note.
-func largestWait(arm waitqueue.Arm) machine.Op {
+func largestWait(arm core.Arm) machine.Op {
 	arm.N = 1
 	return machine.Op{Type: machine.OpWait, Wait: machine.Wait{
-		Arms: []waitqueue.Arm{arm}, Commit: waitqueue.CommitAny, Note: strings.Repeat("n", primitive.MaxNote),
+		Arms: []core.Arm{arm}, Commit: core.CommitAny, Note: strings.Repeat("n", core.MaxNote),
 	}}
 }
 
-func longName(i int) string { return fmt.Sprintf("%0*d", primitive.MaxName, i) }
+func longName(i int) string { return fmt.Sprintf("%0*d", core.MaxName, i) }
 
 // largestAnswers returns the largest answers of each method whose answers contain lists.
 func largestAnswers(tb testing.TB) map[string][]proto.Message {
 	m := newFullMachine(tb)
-	on := waitqueue.Object{Kind: primitive.Election, Name: longName(0)}
+	on := core.Object{Kind: core.Election, Name: longName(0)}
 	value := strings.Repeat("v", 4096)
 	for i := range 300 {
 		s := m.openSession(&machine.Attach{}).Session
-		m.applyOp(s, largestWait(waitqueue.Arm{On: on, Value: value}))
+		m.applyOp(s, largestWait(core.Arm{On: on, Value: value}))
 		for k := range 4 {
-			m.applyOp(s, largestWait(waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Lock, Name: longName(4*i + k)}}))
+			m.applyOp(s, largestWait(core.Arm{On: core.Object{Kind: core.Lock, Name: longName(4*i + k)}}))
 		}
 	}
-	entries := waitqueue.Object{Kind: primitive.Map, Name: "m"}
+	entries := core.Object{Kind: core.Map, Name: "m"}
 	for i := range table.MaxEntries {
 		key := fmt.Sprintf("%0*d", table.MaxBytes/table.MaxEntries, i)
-		if e := m.applyOp(1, machine.Op{Type: machine.OpMap, On: entries, MapOp: &table.Op{Verb: table.Store, Key: key}}); e.Code != waitqueue.Done {
+		if e := m.applyOp(1, machine.Op{Type: machine.OpMap, On: entries, MapOp: &table.Op{Verb: table.Store, Key: key}}); e.Code != core.Done {
 			tb.Fatalf("store entry %d: code %d", i, e.Code)
 		}
 	}
@@ -115,7 +114,7 @@ func largestAnswers(tb testing.TB) map[string][]proto.Message {
 	ranged := &machine.Entries{Revision: math.MaxUint64, Pairs: read.Entries}
 	description := m.machine.Describe(on)
 	listed, _ := m.apply(&machine.List{Max: listMost})
-	graph := m.machine.WaitGraph(waitqueue.Object{}, graphMost)
+	graph := m.machine.WaitGraph(core.Object{}, graphMost)
 
 	frame := func(last protocol.Outcome) proto.Message {
 		first := protocol.Outcome{Data: strings.Repeat("v", protocol.MaxFrameBytes-2*protocol.OutcomeBytes)}
@@ -128,7 +127,7 @@ func largestAnswers(tb testing.TB) map[string][]proto.Message {
 	changes := make([]machine.Change, frameChanges)
 	for i := range changes {
 		changes[i] = machine.Change{
-			Revision: math.MaxUint64, On: on, Metadata: largestWho(tb), Note: strings.Repeat("n", primitive.MaxNote),
+			Revision: math.MaxUint64, On: on, Metadata: largestWho(tb), Note: strings.Repeat("n", core.MaxNote),
 			Key: strings.Repeat("k", table.MaxKey), Value: strings.Repeat("v", table.MaxValue),
 		}
 	}
@@ -169,8 +168,8 @@ func largestAnswers(tb testing.TB) map[string][]proto.Message {
 
 // addLargestSlots adds the answers with as many slots as a hold can have.
 func addLargestSlots(to map[string][]proto.Message) {
-	arms := slices.Repeat([]waitqueue.Arm{{On: protocol.Object(primitive.Semaphore, longName(0))}}, primitive.MaxArms)
-	ranges := make([]machine.SlotRange, primitive.MaxSlots)
+	arms := slices.Repeat([]core.Arm{{On: protocol.Object(core.Semaphore, longName(0))}}, core.MaxArms)
+	ranges := make([]machine.SlotRange, core.MaxSlots)
 	for i := range ranges {
 		ranges[i] = machine.SlotRange{Arm: i * len(arms) / len(ranges), SlotRange: lock.SlotRange{First: lock.MaxPermits - 1, N: 1}}
 	}
@@ -187,7 +186,7 @@ func manySessions(tb testing.TB) machine.SessionList {
 	who := largestWho(tb)
 	for i := range list.Sessions {
 		list.Sessions[i] = machine.SessionInfo{
-			ID: math.MaxInt64 + waitqueue.SessionID(i), Metadata: who, TTL: machine.MaxTTL, Remaining: machine.MaxTTL - 1, //nolint:gosec // small
+			ID: math.MaxInt64 + core.SessionID(i), Metadata: who, TTL: machine.MaxTTL, Remaining: machine.MaxTTL - 1, //nolint:gosec // small
 			Holds: session.MaxOpenCalls, Waits: session.MaxOpenCalls,
 		}
 	}
@@ -199,18 +198,18 @@ func manySessions(tb testing.TB) machine.SessionList {
 func attachedWithMostResults(tb testing.TB) *machine.Event {
 	m := newFullMachine(tb)
 	s := m.openSession(&machine.Attach{}).Session
-	on := waitqueue.Object{Kind: primitive.Channel, Name: "c"}
+	on := core.Object{Kind: core.Channel, Name: "c"}
 	element := strings.Repeat("v", channel.MaxElement)
 	for {
-		m.applyOp(s, largestWait(waitqueue.Arm{On: on, Side: waitqueue.SideSend, Limit: 1, Value: element}))
-		if got := m.applyOp(s, largestWait(waitqueue.Arm{On: on, Side: waitqueue.SideRecv, Limit: 1})); got.Code == waitqueue.Full {
+		m.applyOp(s, largestWait(core.Arm{On: on, Side: core.SideSend, Limit: 1, Value: element}))
+		if got := m.applyOp(s, largestWait(core.Arm{On: on, Side: core.SideRecv, Limit: 1})); got.Code == core.Full {
 			break
-		} else if got.Code != waitqueue.Done || got.Data != element {
+		} else if got.Code != core.Done || got.Data != element {
 			tb.Fatalf("receive: code %d with %d bytes", got.Code, len(got.Data))
 		}
 	}
 	for range 4_000 {
-		m.applyOp(s, machine.Op{Type: machine.OpAdd, On: waitqueue.Object{Kind: primitive.WaitGroup, Name: "g"}, N: 1})
+		m.applyOp(s, machine.Op{Type: machine.OpAdd, On: core.Object{Kind: core.WaitGroup, Name: "g"}, N: 1})
 		m.applyOp(s, machine.Op{Type: machine.OpEnd, Target: 1}) // its result is not stored
 	}
 	e := m.openSession(&machine.Attach{Replaces: s, Wanted: []machine.Range{{First: 1, Last: m.seqs[s]}}})
@@ -220,7 +219,7 @@ func attachedWithMostResults(tb testing.TB) *machine.Event {
 // largestKeyChecks returns the answer to as many ops as a request can have, of which the first ones have the
 // largest refusals.
 func largestKeyChecks() *coordv1.CheckKeysResponse {
-	largest := keyop.Key{Value: strings.Repeat("v", keyop.MaxValue), Twin: strings.Repeat("w", primitive.MaxMetadata)}
+	largest := keyop.Key{Value: strings.Repeat("v", keyop.MaxValue), Twin: strings.Repeat("w", core.MaxMetadata)}
 	checks := make([]keys.Check, (2<<20)/len(new(keyop.Op).Append(nil)))
 	for i := range checks {
 		checks[i].Queue = true
@@ -289,7 +288,7 @@ func TestReplacedSessionKeepsResults(t *testing.T) {
 		data += len(want.Data)
 		got := outcomes[uint64(want.Seq)]
 		switch {
-		case want.Code == waitqueue.Over && (got == nil && uint64(want.Seq) > answer.GetReplacedLastSeq() || got.GetCode() == coordv1.Code_CODE_OVER):
+		case want.Code == core.Over && (got == nil && uint64(want.Seq) > answer.GetReplacedLastSeq() || got.GetCode() == coordv1.Code_CODE_OVER):
 		case got.GetCode() != coordv1.Code(want.Code) || string(got.GetData()) != want.Data || got.GetValue() != want.Value:
 			t.Fatalf("seq %d: the outcome is code %v with %d bytes, want code %d with %d", want.Seq, got.GetCode(), len(got.GetData()), want.Code, len(want.Data))
 		}
@@ -304,8 +303,8 @@ func TestReplacedSessionKeepsResults(t *testing.T) {
 func TestReplacedSessionWithTooManyResults(t *testing.T) {
 	e := &machine.Event{Type: machine.EventAttached, ReplacedLast: 100}
 	for i := range 70 {
-		e.Replaced = append(e.Replaced, machine.Outcome{Seq: waitqueue.Seq(i + 1), StoredResult: session.StoredResult{ //nolint:gosec // small
-			Code: waitqueue.Done, Data: strings.Repeat("v", latch.MaxResult),
+		e.Replaced = append(e.Replaced, machine.Outcome{Seq: core.Seq(i + 1), StoredResult: session.StoredResult{ //nolint:gosec // small
+			Code: core.Done, Data: strings.Repeat("v", latch.MaxResult),
 		}})
 	}
 	out := protocol.EncodeAttached(e, "n", machine.Version)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
@@ -42,7 +42,7 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 	if err != nil {
 		return nil, err
 	}
-	id := waitqueue.ID{Session: waitqueue.SessionID(req.GetSessionId()), Seq: waitqueue.Seq(req.GetSeq())}
+	id := core.ID{Session: core.SessionID(req.GetSessionId()), Seq: core.Seq(req.GetSeq())}
 	if id.Session == 0 || id.Seq == 0 {
 		return nil, apierror.Invalid("%s: session_id or seq is 0; take both from a holder in the description of the object", action)
 	}
@@ -58,14 +58,14 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 		return nil, apierror.CallFailed(action, s.leadership.LeaderAddress(), err)
 	}
 	switch r, _ := result.(machine.RevokeHoldResult); r.Code {
-	case waitqueue.Done:
+	case core.Done:
 		return &coordv1.RevokeHoldResponse{
 			EndsWithin: protocol.Duration(r.EndsWithin), SessionRevoked: r.SessionRevoked, OtherObjects: int64(r.OtherObjects),
 		}, nil
-	case waitqueue.NotFound:
+	case core.NotFound:
 		return nil, apierror.New(coordv1.Reason_REASON_NOT_FOUND,
 			action+": the hold has ended or never existed; describe the object to see who holds it now", nil)
-	case waitqueue.Busy:
+	case core.Busy:
 		return nil, apierror.New(coordv1.Reason_REASON_UNFIT,
 			action+": it is a Redis key without a TTL, whose client cannot be asked for it; end it at once with now", nil)
 	default:

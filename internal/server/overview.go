@@ -12,9 +12,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
@@ -47,7 +46,7 @@ func (o *overview) view() machine.View {
 
 // parseScope returns the objects of a kind and with a prefix that the caller may see.
 func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.Kind, prefix string) (machine.Scope, error) {
-	s := machine.Scope{Prefix: protocol.Clip(prefix, primitive.MaxName)}
+	s := machine.Scope{Prefix: protocol.Clip(prefix, core.MaxName)}
 	if kind != coordv1.Kind_KIND_UNSPECIFIED {
 		if s.Kind = protocol.ParseKind(kind); s.Kind == protocol.UnknownKind {
 			return s, apierror.Invalid("%s: kind %d is not known to this version; choose another", action, kind)
@@ -81,8 +80,8 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 	}
 	view := o.view()
 	found := view.SearchObjects(&machine.ObjectSearch{
-		Scope: scope, Page: page, Session: waitqueue.SessionID(req.GetSessionId()),
-		Contains: machine.NewSubstring(protocol.Clip(req.GetContains(), primitive.MaxName)),
+		Scope: scope, Page: page, Session: core.SessionID(req.GetSessionId()),
+		Contains: machine.NewSubstring(protocol.Clip(req.GetContains(), core.MaxName)),
 	})
 	out := &coordv1.SearchObjectsResponse{Index: view.Index(), Total: found.Total, Contended: found.Contended}
 	counts := make(map[string]map[string]int64) // by dead-letter channel, which many channels may share
@@ -105,7 +104,7 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 
 // deadLetterChannel returns the name of an object's dead-letter channel, or "" if it has none that the
 // caller may read.
-func (o *overview) deadLetterChannel(ctx context.Context, of *waitqueue.Traits) string {
+func (o *overview) deadLetterChannel(ctx context.Context, of *core.Traits) string {
 	if name := of.Policy.DeadLetter; name != "" && o.admission.MayRead(ctx, channel.Named(name)) {
 		return name
 	}
@@ -146,11 +145,11 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 
 // explainPage explains an object with a page of its waiters. Their expected waits are those that they
 // would have at the head of the queue, plus the time for the waiters ahead.
-func explainPage(view machine.View, on waitqueue.Object, page machine.Page, past []replica.KeptChange) *coordv1.ExplainObjectResponse {
+func explainPage(view machine.View, on core.Object, page machine.Page, past []replica.KeptChange) *coordv1.ExplainObjectResponse {
 	head, waiters := view.Describe(on), view.Waiters(on, page)
 	d := *head
 	d.Waiters = waiters.Waiters
-	if on.Kind == primitive.Limiter {
+	if on.Kind == core.Limiter {
 		return explainLimiter(&d, view.Traits(on).Tokens-float64(waiters.Demand))
 	}
 	out := explainHolds(&d, past)
@@ -158,7 +157,7 @@ func explainPage(view machine.View, on waitqueue.Object, page machine.Page, past
 		return out
 	}
 	median, turns := out.GetHoldTimes().GetMedian().AsDuration(), float64(waiters.Turns)
-	if on.Kind == primitive.Semaphore {
+	if on.Kind == core.Semaphore {
 		turns = float64(waiters.Demand) / float64(max(d.Limit, 1))
 	}
 	for i, wait := range out.ExpectedWaits {
@@ -175,10 +174,10 @@ func (o *overview) SearchSessions(_ context.Context, req *coordv1.SearchSessions
 	if err != nil {
 		return nil, err
 	}
-	view, matches := o.view(), protocol.SessionMatcher(protocol.Clip(req.GetContains(), primitive.MaxMetadata))
+	view, matches := o.view(), protocol.SessionMatcher(protocol.Clip(req.GetContains(), core.MaxMetadata))
 	out := &coordv1.SearchSessionsResponse{Index: view.Index()}
 	var found []machine.SessionInfo
-	if id := waitqueue.SessionID(req.GetSessionId()); id == 0 {
+	if id := core.SessionID(req.GetSessionId()); id == 0 {
 		found, out.Total = view.SearchSessions(page, matches)
 	} else if info, live := view.Session(id); live && (matches == nil || matches(id, info.Metadata)) {
 		if out.Total = 1; page.Offset == 0 {

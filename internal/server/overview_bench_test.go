@@ -11,9 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/protocol"
 )
 
@@ -26,7 +25,7 @@ type crowd struct {
 	cyclic                  bool // the waiters are the sessions that hold, and not others
 }
 
-func (c crowd) build(b *testing.B) (m *fullMachine, hottest waitqueue.Object) {
+func (c crowd) build(b *testing.B) (m *fullMachine, hottest core.Object) {
 	m = newFullMachine(b)
 	for i := range c.holders + c.waiters {
 		who, err := proto.MarshalOptions{Deterministic: true}.Marshal(&coordv1.Who{
@@ -41,11 +40,11 @@ func (c crowd) build(b *testing.B) (m *fullMachine, hottest waitqueue.Object) {
 			m.apply(&machine.Attach{Instance: 1, Epoch: 1, TTL: machine.MaxTTL, Metadata: string(who)})
 		}
 	}
-	random, names := rand.New(rand.NewPCG(1, 2)), make([]waitqueue.Object, c.locks)
-	lock := func(session int, on waitqueue.Object) {
+	random, names := rand.New(rand.NewPCG(1, 2)), make([]core.Object, c.locks)
+	lock := func(session int, on core.Object) {
 		on.Name = strings.Clone(on.Name) // as each call brings its own
-		s, op := waitqueue.SessionID(1+session), machine.Op{
-			Type: machine.OpWait, Wait: machine.Wait{Arms: []waitqueue.Arm{{On: on, N: 1}}, Commit: waitqueue.CommitAny},
+		s, op := core.SessionID(1+session), machine.Op{
+			Type: machine.OpWait, Wait: machine.Wait{Arms: []core.Arm{{On: on, N: 1}}, Commit: core.CommitAny},
 		}
 		if c.unary {
 			m.apply(&machine.Call{Session: s, Request: fmt.Sprint(m.index), Op: op})
@@ -54,7 +53,7 @@ func (c crowd) build(b *testing.B) (m *fullMachine, hottest waitqueue.Object) {
 		}
 	}
 	for i := range names {
-		names[i] = protocol.Object(primitive.Lock, fmt.Sprintf("tenant-%03d/job-%016x", random.IntN(1000), random.Uint64()))
+		names[i] = protocol.Object(core.Lock, fmt.Sprintf("tenant-%03d/job-%016x", random.IntN(1000), random.Uint64()))
 		lock(i%c.holders, names[i])
 	}
 	for i := range c.waiters {

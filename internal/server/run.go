@@ -12,8 +12,8 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
@@ -157,13 +157,13 @@ func (s *Server) foundCluster() {
 	if s.cfg.Replica.ClusterID() != "" || !s.founding.CompareAndSwap(false, true) {
 		return
 	}
-	floor := waitqueue.Token(time.Now().UnixMilli()) << replica.TokensPerMilli //nolint:gosec // after 1970
+	floor := core.Token(time.Now().UnixMilli()) << replica.TokensPerMilli //nolint:gosec // after 1970
 	data := machine.AppendCommand(nil, &machine.Bootstrap{Cluster: s.cfg.ClusterID, Floor: floor})
 	s.cfg.Log.Submit(data, 0, raftstore.Urgent, func(_ uint64, result any, err error) {
 		s.founding.Store(false)
 		if err != nil {
 			s.cfg.Logger.Warn("found cluster", "err", err)
-		} else if result != waitqueue.Done {
+		} else if result != core.Done {
 			s.cfg.Logger.Error("found cluster", "result", result)
 		}
 	})

@@ -6,8 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 func (p *unaryClient) acquire(id string, count, limit int64) error {
@@ -96,7 +95,7 @@ func TestSemaphoreLimit(t *testing.T) {
 		wantLimit(a.acquire("4", 6, 0), coordv1.Reason_REASON_INVALID, "5")
 		blocked := make(chan error, 1)
 		go func() { blocked <- b.acquire("5", 5, 0) }()
-		awaitWaiters(t, n.replica, waitqueue.Object{Kind: primitive.Semaphore, Name: "s"}, 1)
+		awaitWaiters(t, n.replica, core.Object{Kind: core.Semaphore, Name: "s"}, 1)
 		for range 2 {
 			if _, err := a.semaphores.Resize(t.Context(), &coordv1.ResizeRequest{
 				Lease: a.lease, RequestId: "6", Name: "s", Limit: 4,

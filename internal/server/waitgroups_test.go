@@ -6,8 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 func (p *unaryClient) add(id string, delta int32) (int64, error) {
@@ -39,7 +38,7 @@ func TestWaitGroup(t *testing.T) {
 			"wait for g: would wait: it counts 2; ask again, or without try, under another request_id")
 		blocked := make(chan error, 1)
 		go func() { blocked <- b.waitForGroup("1", false) }()
-		awaitWaiters(t, n.replica, waitqueue.Object{Kind: primitive.WaitGroup, Name: "g"}, 1)
+		awaitWaiters(t, n.replica, core.Object{Kind: core.WaitGroup, Name: "g"}, 1)
 		for range 2 {
 			a.wantAdd("2", -1, 1)
 		}

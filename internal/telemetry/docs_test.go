@@ -15,7 +15,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	"go.opentelemetry.io/otel/trace"
 
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // documentedRows returns the rows of a table in docs/monitoring.md, without the last column, which
@@ -49,8 +49,8 @@ func recordAll(t *testing.T) metricdata.ResourceMetrics {
 	NewLog(nil, mp).RecordCommit(Entry{})
 	s := NewServer(nil, mp, func() Gauges { return Gauges{} })
 	s.SetLeading(true)
-	s.RecordWait(primitive.Lock, Exclusive, Granted, 0)
-	s.RecordHold(primitive.Lock, Exclusive, Released, 0)
+	s.RecordWait(core.Lock, Exclusive, Granted, 0)
+	s.RecordHold(core.Lock, Exclusive, Released, 0)
 	s.RecordApply(0)
 	NewRedis(mp).RecordCommand(RedisCommandNamed("set"), RedisOK, 0)
 	NewNode(mp, func() NodeState { return NodeState{Expiry: map[Port]time.Time{ClientPort: time.Now()}} })

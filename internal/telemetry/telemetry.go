@@ -12,7 +12,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // scope is the instrumentation scope of all metrics and spans.
@@ -250,7 +250,7 @@ func (s *Server) RecordExpired(sessions int) {
 }
 
 // RecordWait records the end of a wait, if this node is the leader.
-func (s *Server) RecordWait(k primitive.Kind, m Mode, o Outcome, d time.Duration) {
+func (s *Server) RecordWait(k core.Kind, m Mode, o Outcome, d time.Duration) {
 	if s.Leading() {
 		attributes := s.attributes.waits[index(k, numKinds)][index(m, modes)][index(o, outcomes)]
 		s.wait.Record(context.Background(), d.Seconds(), attributes...)
@@ -258,7 +258,7 @@ func (s *Server) RecordWait(k primitive.Kind, m Mode, o Outcome, d time.Duration
 }
 
 // RecordHold records the end of a hold, if this node is the leader.
-func (s *Server) RecordHold(k primitive.Kind, m Mode, e End, d time.Duration) {
+func (s *Server) RecordHold(k core.Kind, m Mode, e End, d time.Duration) {
 	if s.Leading() {
 		attributes := s.attributes.holds[index(k, numKinds)][index(m, modes)][index(e, ends)]
 		s.hold.Record(context.Background(), d.Seconds(), attributes...)
@@ -361,7 +361,7 @@ func nameOf(i uint8, names ...string) string {
 }
 
 // numKinds is one above the last kind. Index 0 of each array below stands for unknown values.
-const numKinds = primitive.Kind(primitive.NumKinds + 1)
+const numKinds = core.Kind(core.NumKinds + 1)
 
 // attributes has the attributes for each combination of values. They are created once, because
 // creating them takes longer than recording a value.
@@ -384,7 +384,7 @@ func newAttributes() (a attributes) {
 	return a
 }
 
-func newOptions(k primitive.Kind, m Mode, last attribute.KeyValue) []metric.RecordOption {
+func newOptions(k core.Kind, m Mode, last attribute.KeyValue) []metric.RecordOption {
 	kind := "other"
 	if k.Valid() {
 		kind = k.String()

@@ -18,7 +18,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 	"go.uber.org/goleak"
 
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -92,9 +92,9 @@ func TestServerMetrics(t *testing.T) {
 	mp := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 	s := NewServer(nil, mp, func() Gauges { return Gauges{Sessions: 1, Holds: 2, Waiters: 3, Streams: 4} })
 	record := func() {
-		s.RecordWait(primitive.Lock, Exclusive, Granted, time.Second)
-		s.RecordWait(primitive.Semaphore, Shared, Outcome(200), 0)
-		s.RecordHold(primitive.Lock, Shared, Revoked, time.Hour)
+		s.RecordWait(core.Lock, Exclusive, Granted, time.Second)
+		s.RecordWait(core.Semaphore, Shared, Outcome(200), 0)
+		s.RecordHold(core.Lock, Shared, Revoked, time.Hour)
 		s.RecordExpired(5)
 		s.RecordLeaderChange()
 	}
@@ -164,8 +164,8 @@ func TestRecordingDoesNotAllocate(t *testing.T) {
 	s := NewServer(noop.NewTracerProvider(), mp, func() Gauges { return Gauges{} })
 	s.SetLeading(true)
 	if n := testing.AllocsPerRun(100, func() {
-		s.RecordWait(primitive.Lock, Exclusive, Granted, time.Second)
-		s.RecordHold(primitive.Lock, Exclusive, Released, time.Second)
+		s.RecordWait(core.Lock, Exclusive, Granted, time.Second)
+		s.RecordHold(core.Lock, Exclusive, Released, time.Second)
 		s.TraceApply(trace.SpanContext{}, 1, time.Time{}, time.Time{})
 	}); n != 0 {
 		t.Errorf("%v allocations", n)
@@ -178,7 +178,7 @@ func BenchmarkRecordWait(b *testing.B) {
 	s.SetLeading(true)
 	b.ReportAllocs()
 	for b.Loop() {
-		s.RecordWait(primitive.Lock, Exclusive, Granted, time.Millisecond)
+		s.RecordWait(core.Lock, Exclusive, Granted, time.Millisecond)
 	}
 }
 

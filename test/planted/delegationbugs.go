@@ -11,8 +11,8 @@ func delegationBugs() []bug {
 			machine + "kinds.go", "		m.withdraw(w.Arms)\n", "",
 		}}},
 		{"delegation-try", "a try that finds a delegated lock in use does not withdraw the delegation", tests + "TestTryLockOfDelegatedLock", []edit{{
-			machine + "wait.go", "	m.recordEnd(id, session.StoredResult{Code: waitqueue.Busy})\n	m.withdraw(w.Arms)\n",
-			"	m.recordEnd(id, session.StoredResult{Code: waitqueue.Busy})\n",
+			machine + "wait.go", "	m.recordEnd(id, session.StoredResult{Code: core.Busy})\n	m.withdraw(w.Arms)\n",
+			"	m.recordEnd(id, session.StoredResult{Code: core.Busy})\n",
 		}}},
 		{"delegation-deaf", "the client ignores that its delegation is withdrawn", simulation, []edit{{
 			pure + "stream.go", "		s.events = append(s.events, Event{Call: c.id, Status: Withdrawn})\n", "",

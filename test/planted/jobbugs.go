@@ -14,7 +14,7 @@ func limiterBugs() []bug {
 			"limiter/reservation.go", "b.reserved + queued + a.N", "b.reserved + a.N",
 		}}},
 		{"limiter-no-wakeup", "returned tokens do not wake the first waiter", catcher, []edit{{
-			"internal/core/machine/limiters.go", "\tm.markRunnable(on, waitqueue.SideNone)\n\tm.answerAndStore", "\tm.answerAndStore",
+			"internal/core/machine/limiters.go", "\tm.markRunnable(on, core.SideNone)\n\tm.answerAndStore", "\tm.answerAndStore",
 		}}},
 		{"limiter-no-timer", "the leader ignores the timers of objects while there are sessions", catcher, []edit{{
 			"internal/core/machine/machine.go", "(!ok || t.at < at)", "!ok",
@@ -55,13 +55,13 @@ func minHoldAndExpiryBugs() []bug {
 	const catcher = simulation + " jobs=true kinds=lock,once"
 	return []bug{
 		{"minhold-crash", "a minimum hold ends with the lease of its session", catcher, []edit{{
-			"internal/core/machine/release.go", "max(until, m.clock+waitqueue.Clock(o.Delay))", "m.clock + waitqueue.Clock(o.Delay)",
+			"internal/core/machine/release.go", "max(until, m.clock+core.Clock(o.Delay))", "m.clock + core.Clock(o.Delay)",
 		}}},
 		{"minhold-restore", "a restored cluster does not wait for minimum holds", catcher + " faults=restore", []edit{{
 			"internal/core/machine/restore.go", "int64(h.Since-m.clock)+h.Options.Get().MinHold", "0",
 		}}},
 		{"keep-from-start", "the time for which a result is kept counts from the start of its function", catcher, []edit{{
-			"internal/core/machine/kinds.go", "m.clock+waitqueue.Clock(keep)", "h.Since+waitqueue.Clock(keep)",
+			"internal/core/machine/kinds.go", "m.clock+core.Clock(keep)", "h.Since+core.Clock(keep)",
 		}}},
 		{"keep-old-clock", "a restored result expires by the clock of the old cluster", catcher + " faults=restore", []edit{{
 			"internal/core/machine/restore.go", "\tm.onces.Rebase(from.clock, m.clock)\n", "",

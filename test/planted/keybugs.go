@@ -42,7 +42,7 @@ func keyBugs() []bug {
 			dir + "keyplan.go", "	if key == nil { // rule R10\n", "	if key == nil {\n		k.Applied = op.Verb == keyop.Free && !st.Ended\n",
 		}}},
 		{"key-stale-check", "the leader refuses an op by what remained of a key at the last entry", inModel, []edit{{
-			dir + "keyplan.go", "m.clock+waitqueue.Clock(elapsed))", "m.clock)",
+			dir + "keyplan.go", "m.clock+core.Clock(elapsed))", "m.clock)",
 		}}},
 	}
 }

@@ -6,22 +6,21 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
 // A term is one leadership.
 type term struct {
-	on    waitqueue.Object
-	token waitqueue.Token
+	on    core.Object
+	token core.Token
 }
 
 // A leader is the leader of an election, as the watcher knows it.
 type leader struct {
-	session waitqueue.SessionID
-	token   waitqueue.Token
+	session core.SessionID
+	token   core.Token
 	value   string
 }
 
@@ -32,9 +31,9 @@ type watcher struct {
 	w          *world
 	revision   uint64 // of the last change that it has seen
 	node       *node
-	leaders    map[waitqueue.Object]leader
-	lastTokens map[waitqueue.Object]waitqueue.Token // of the leaders so far
-	maps       map[waitqueue.Object]*watchedMap
+	leaders    map[core.Object]leader
+	lastTokens map[core.Object]core.Token // of the leaders so far
+	maps       map[core.Object]*watchedMap
 	terms      []term // all that it has seen
 	skipped    bool   // it had to skip changes, and may have missed terms
 	reading    bool
@@ -43,7 +42,7 @@ type watcher struct {
 
 func newWatcher(w *world) *watcher {
 	x := &watcher{
-		w: w, leaders: map[waitqueue.Object]leader{}, lastTokens: map[waitqueue.Object]waitqueue.Token{}, maps: map[waitqueue.Object]*watchedMap{},
+		w: w, leaders: map[core.Object]leader{}, lastTokens: map[core.Object]core.Token{}, maps: map[core.Object]*watchedMap{},
 	}
 	x.pollSoon()
 	return x
@@ -91,9 +90,9 @@ func (x *watcher) apply(c *machine.Change) {
 	}
 	x.revision = c.Revision
 	switch c.On.Kind {
-	case primitive.Election:
+	case core.Election:
 		x.applyElection(c)
-	case primitive.Map:
+	case core.Map:
 		x.applyMap(c)
 	default:
 	}
@@ -127,7 +126,7 @@ func (x *watcher) applyElection(c *machine.Change) {
 	}
 }
 
-func (x *watcher) addLeader(on waitqueue.Object, l leader) {
+func (x *watcher) addLeader(on core.Object, l leader) {
 	if l.token <= x.lastTokens[on] {
 		x.w.failf("watch: the token of %s goes from %d to %d", on.Name, x.lastTokens[on], l.token)
 	}
@@ -152,7 +151,7 @@ func (x *watcher) read() {
 		}
 	}
 	n.submit(command{
-		data: machine.AppendCommand(nil, &machine.List{Kind: primitive.Election, Max: 1000}),
+		data: machine.AppendCommand(nil, &machine.List{Kind: core.Election, Max: 1000}),
 		done: func(result any, ok bool) {
 			if ok {
 				list, _ = result.(machine.ObjectList)
@@ -174,7 +173,7 @@ func (x *watcher) setLeaders(list *machine.ObjectList) {
 	x.skipped = true
 	x.revision = list.Revision
 	old := x.leaders
-	x.leaders = map[waitqueue.Object]leader{}
+	x.leaders = map[core.Object]leader{}
 	slices.SortFunc(list.Objects, func(a, b machine.Summary) int { return cmp.Compare(tokenOf(&a), tokenOf(&b)) })
 	for i := range list.Objects {
 		s := &list.Objects[i]
@@ -190,7 +189,7 @@ func (x *watcher) setLeaders(list *machine.ObjectList) {
 	}
 }
 
-func tokenOf(s *machine.Summary) waitqueue.Token {
+func tokenOf(s *machine.Summary) core.Token {
 	if s.Holder == nil {
 		return 0
 	}
@@ -226,7 +225,7 @@ type watchedMap struct {
 	pairs    map[string]string
 }
 
-func (x *watcher) watchedMap(on waitqueue.Object) *watchedMap {
+func (x *watcher) watchedMap(on core.Object) *watchedMap {
 	m := x.maps[on]
 	if m == nil {
 		m = &watchedMap{pairs: map[string]string{}}
@@ -264,7 +263,7 @@ func (x *watcher) applyMap(c *machine.Change) {
 // number.
 func (x *watcher) readMaps(n *node, done func()) (maps int) {
 	for _, o := range x.w.objects {
-		if o.on.Kind != primitive.Map {
+		if o.on.Kind != core.Map {
 			continue
 		}
 		maps++
@@ -307,18 +306,18 @@ type ledger struct {
 // An expectedChange is a change of stored data that must follow from an event.
 type expectedChange struct {
 	changeType machine.ChangeType
-	on         waitqueue.Object
+	on         core.Object
 	key, value string
 }
 
 // A heldObject names an object within a hold, which may have several.
 type heldObject struct {
-	id waitqueue.ID
-	on waitqueue.Object
+	id core.ID
+	on core.Object
 }
 
 // expect records the next change of stored data that this step must have.
-func (l *ledger) expect(what machine.ChangeType, on waitqueue.Object, key, text string) {
+func (l *ledger) expect(what machine.ChangeType, on core.Object, key, text string) {
 	l.expected = append(l.expected, expectedChange{what, on, key, text})
 }
 
@@ -342,7 +341,7 @@ func (l *ledger) apply(w *world, changes []machine.Change) {
 		switch c.Type {
 		case machine.ChangeGranted:
 			l.holds[at] = c
-			if c.On.Kind == primitive.Election {
+			if c.On.Kind == core.Election {
 				l.terms = append(l.terms, term{c.On, c.Token})
 				w.coverage.hit(reachedTerm)
 			}
@@ -397,7 +396,7 @@ func (l *ledger) applyStored(w *world, c *machine.Change) {
 }
 
 // compareHolds checks that the changes lead to the same holds as the events.
-func (l *ledger) compareHolds(w *world, holds map[waitqueue.ID]*holdState) {
+func (l *ledger) compareHolds(w *world, holds map[core.ID]*holdState) {
 	arms := 0
 	for _, t := range holds {
 		for _, a := range t.arms {

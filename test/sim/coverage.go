@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // A coverage counts how often the simulation has reached each situation.
@@ -346,11 +346,11 @@ func (c *coverage) countEnd(e clientsession.Event, call *streamCall) {
 		return
 	}
 	switch r, _ := e.Body.(*reply); r.code {
-	case waitqueue.Busy:
+	case core.Busy:
 		c.hit(reachedBusy)
-	case waitqueue.TimedOut:
+	case core.TimedOut:
 		c.hit(reachedTimedOut)
-	case waitqueue.Invalid:
+	case core.Invalid:
 		c.hit(reachedNoLongerFits)
 	default:
 	}

@@ -3,9 +3,8 @@ package main
 import (
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This file simulates what package client does with a delegated lock: the program locks and unlocks
@@ -14,7 +13,7 @@ import (
 // askDelegated asks for a lock as delegated if that is possible (rule F2).
 func (g generator) askDelegated(r *request) {
 	w := &r.wait
-	if len(w.Arms) == 1 && w.Commit != waitqueue.CommitAll && w.Arms[0].On.Kind == primitive.Lock && !w.Arms[0].Shared &&
+	if len(w.Arms) == 1 && w.Commit != core.CommitAll && w.Arms[0].On.Kind == core.Lock && !w.Arms[0].Shared &&
 		w.LockDelay == 0 && w.MinHold == 0 {
 		w.Arms[0].Delegated = chance(g.r, 2)
 	}
@@ -55,7 +54,7 @@ func (s *streamCall) unlock() {
 
 // isWanted reports whether calls wait for the lock.
 func (s *streamCall) isWanted() bool {
-	return len(s.user.client.w.model.state(s.arms[0].On).queues[waitqueue.SideNone]) > 0
+	return len(s.user.client.w.model.state(s.arms[0].On).queues[core.SideNone]) > 0
 }
 
 // releaseIdle releases the hold if it was not used since (rule F7).

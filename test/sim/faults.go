@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -207,7 +207,7 @@ func (w *world) revokeSession() {
 	if n == nil || n.paused || id == 0 {
 		return
 	}
-	c := &machine.Revoke{Session: waitqueue.SessionID(id), Now: chance(w.faultRand, 2)}
+	c := &machine.Revoke{Session: core.SessionID(id), Now: chance(w.faultRand, 2)}
 	w.tracef("an operator revokes session %d, at once: %v", c.Session, c.Now)
 	w.coverage.hit(reachedRevoked)
 	n.submit(command{data: machine.AppendCommand(nil, c)})
@@ -220,11 +220,11 @@ const wallClock = 1_800_000_000_000
 type backup struct {
 	data     []byte
 	takenAt  int64 // in Unix milliseconds
-	objects  map[waitqueue.Object]*objectState
-	sessions map[waitqueue.SessionID]bool
+	objects  map[core.Object]*objectState
+	sessions map[core.SessionID]bool
 	keys     []keyState
 
-	minHoldLeft waitqueue.Clock // the longest rest of a minimum hold
+	minHoldLeft core.Clock // the longest rest of a minimum hold
 }
 
 func (w *world) unixMilli() int64 { return wallClock + w.now.Milliseconds() }
@@ -237,7 +237,7 @@ func (w *world) loseCluster() {
 		return
 	}
 	n.takeSnapshot()
-	b := &backup{data: n.snapshot, takenAt: w.unixMilli(), objects: w.model.objectsAfterRestore(w), sessions: map[waitqueue.SessionID]bool{}}
+	b := &backup{data: n.snapshot, takenAt: w.unixMilli(), objects: w.model.objectsAfterRestore(w), sessions: map[core.SessionID]bool{}}
 	for _, h := range w.model.holds {
 		b.minHoldLeft = max(b.minHoldLeft, h.minUntil-w.model.clock)
 	}

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
@@ -30,13 +29,13 @@ func (g generator) request() *request {
 		return &request{opType: machine.OpDelete, on: o.on}
 	}
 	switch o.on.Kind {
-	case primitive.Semaphore:
+	case core.Semaphore:
 		if chance(g.r, 8) {
 			n := 1 + g.r.Int64N(4)
 			o.highestLimit = max(o.highestLimit, n)
 			return &request{opType: machine.OpResize, on: o.on, n: n}
 		}
-	case primitive.WaitGroup:
+	case core.WaitGroup:
 		if !chance(g.r, 3) {
 			n := 1 + g.r.Int64N(3)
 			if chance(g.r, 6) {
@@ -44,24 +43,24 @@ func (g generator) request() *request {
 			}
 			return &request{opType: machine.OpAdd, on: o.on, n: n}
 		}
-	case primitive.Channel:
+	case core.Channel:
 		if chance(g.r, 24) {
 			return &request{opType: machine.OpClose, on: o.on, n: o.limit}
 		}
 		if r := g.retryOp(o); r != nil {
 			return r
 		}
-	case primitive.Limiter:
+	case core.Limiter:
 		if chance(g.r, 3) {
 			return g.limiterOp(o)
 		}
-	case primitive.Cond:
+	case core.Cond:
 		n := int64(1)
 		if chance(g.r, 4) {
 			n = math.MaxInt64
 		}
 		return &request{opType: machine.OpSignal, on: o.on, n: n}
-	case primitive.Map:
+	case core.Map:
 		return g.mapOp(o)
 	default:
 	}
@@ -70,11 +69,11 @@ func (g generator) request() *request {
 
 // deleteInterval returns how many calls there are for each deletion of an object, on average. Onces, wait
 // groups and channels are deleted more often, because little can happen once they are done or closed.
-func deleteInterval(k primitive.Kind) int {
+func deleteInterval(k core.Kind) int {
 	switch k {
-	case primitive.Once:
+	case core.Once:
 		return 5
-	case primitive.Channel, primitive.WaitGroup:
+	case core.Channel, core.WaitGroup:
 		return 20
 	default:
 		return 50
@@ -83,16 +82,16 @@ func deleteInterval(k primitive.Kind) int {
 
 // wait returns a wait for an object, sometimes together with others.
 func (g generator) wait(o *object) *request {
-	w := machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{g.arm(o)}}
+	w := machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{g.arm(o)}}
 	switch g.r.IntN(8) {
 	case 0:
 		if all := g.lockAllArms(); len(all) > 0 {
-			w.Commit, w.Arms = waitqueue.CommitAll, all
+			w.Commit, w.Arms = core.CommitAll, all
 		}
 	case 1:
 		w.Arms = g.selectArms(w.Arms)
 	case 2:
-		w.Commit, w.Arms = waitqueue.CommitFirst, g.selectArms(w.Arms)
+		w.Commit, w.Arms = core.CommitFirst, g.selectArms(w.Arms)
 	}
 	w.Try = chance(g.r, 8)
 	if chance(g.r, 6) {
@@ -112,33 +111,33 @@ func (g generator) wait(o *object) *request {
 
 func (g generator) object() *object { return g.w.objects[g.r.IntN(len(g.w.objects))] }
 
-func (g generator) arm(o *object) waitqueue.Arm {
-	a := waitqueue.Arm{On: o.on, N: 1}
+func (g generator) arm(o *object) core.Arm {
+	a := core.Arm{On: o.on, N: 1}
 	switch o.on.Kind {
-	case primitive.Election:
+	case core.Election:
 		a.Value = g.value()
-	case primitive.Lock:
+	case core.Lock:
 		a.Shared = chance(g.r, 3)
-	case primitive.Semaphore:
+	case core.Semaphore:
 		a.N, a.Limit = 1+g.r.Int64N(o.limit), o.limit
-	case primitive.Once:
+	case core.Once:
 		if chance(g.r, 4) {
-			a.Side = waitqueue.SideRecv
+			a.Side = core.SideRecv
 		}
-	case primitive.Channel:
+	case core.Channel:
 		if a.Limit = o.limit; chance(g.r, 6) && o.on.Name != deadLetterName {
-			a.Limit = waitqueue.AnyCapacity
+			a.Limit = core.AnyCapacity
 		}
-		if a.Side = waitqueue.SideRecv; g.sends(o) {
+		if a.Side = core.SideRecv; g.sends(o) {
 			g.w.sentElements++
-			a.Side, a.Value = waitqueue.SideSend, fmt.Sprint("e", g.w.sentElements)
+			a.Side, a.Value = core.SideSend, fmt.Sprint("e", g.w.sentElements)
 		} else {
 			a.Ack = o.limit > 0 && chance(g.r, 2)
 		}
 		if g.w.usesJobs() {
 			g.adaptChannelArm(o, &a)
 		}
-	case primitive.Limiter:
+	case core.Limiter:
 		return g.limiterArm(o)
 	default:
 	}
@@ -148,21 +147,21 @@ func (g generator) arm(o *object) waitqueue.Arm {
 func (g generator) value() string { return fmt.Sprint("v", g.r.IntN(1000)) }
 
 // lockAllArms returns the arms of a LockAll. They are distinct and sorted, as the machine requires.
-func (g generator) lockAllArms() []waitqueue.Arm {
-	var arms []waitqueue.Arm
+func (g generator) lockAllArms() []core.Arm {
+	var arms []core.Arm
 	for _, o := range g.w.objects {
 		if machine.AllowedInLockAll(o.on.Kind) && chance(g.r, 2) {
 			arms = append(arms, g.arm(o))
 		}
 	}
-	slices.SortFunc(arms, func(a, b waitqueue.Arm) int { return a.On.Compare(b.On) })
+	slices.SortFunc(arms, func(a, b core.Arm) int { return a.On.Compare(b.On) })
 	return arms
 }
 
 // selectArms returns the arms of a Select: the given ones and others, maybe with one object twice.
-func (g generator) selectArms(arms []waitqueue.Arm) []waitqueue.Arm {
+func (g generator) selectArms(arms []core.Arm) []core.Arm {
 	for range g.r.IntN(3) {
-		if o := g.object(); o.on.Kind != primitive.Cond && o.on.Kind != primitive.Map {
+		if o := g.object(); o.on.Kind != core.Cond && o.on.Kind != core.Map {
 			arms = append(arms, g.arm(o))
 		}
 	}
@@ -194,29 +193,29 @@ func (g generator) mapOp(o *object) *request {
 }
 
 // change returns a change of a hold of n permits of an arm, or nil if there is none.
-func (g generator) change(a waitqueue.Arm, n int64, slots []slot) *request {
+func (g generator) change(a core.Arm, n int64, slots []slot) *request {
 	if g.w.usesJobs() && !chance(g.r, 3) {
 		if r := g.jobChange(a, slots); r != nil {
 			return r
 		}
 	}
 	switch a.On.Kind {
-	case primitive.Semaphore:
+	case core.Semaphore:
 		if n > 1 {
 			return &request{opType: machine.OpRelease, n: 1}
 		}
-	case primitive.Election:
+	case core.Election:
 		if chance(g.r, 2) {
 			return &request{opType: machine.OpProclaim, value: g.value()}
 		}
 		return &request{opType: machine.OpTransfer, newLeader: g.newLeader(a.On)}
-	case primitive.Lock:
+	case core.Lock:
 		if !a.Shared {
 			return g.condWait(a.On)
 		}
-	case primitive.Channel:
+	case core.Channel:
 		return &request{opType: machine.OpAck}
-	case primitive.Once:
+	case core.Once:
 		return &request{opType: machine.OpComplete, value: g.value(), n: 1 + g.r.Int64N(2)}
 	default:
 	}
@@ -224,10 +223,10 @@ func (g generator) change(a waitqueue.Arm, n int64, slots []slot) *request {
 }
 
 // condWait returns a wait for a condition that belongs to a lock, or nil if there is no condition.
-func (g generator) condWait(lock waitqueue.Object) *request {
+func (g generator) condWait(lock core.Object) *request {
 	var conds []*object
 	for _, o := range g.w.objects {
-		if o.on.Kind == primitive.Cond {
+		if o.on.Kind == core.Cond {
 			conds = append(conds, o)
 		}
 	}
@@ -235,8 +234,8 @@ func (g generator) condWait(lock waitqueue.Object) *request {
 		return nil
 	}
 	w := machine.Wait{
-		Commit: waitqueue.CommitAny,
-		Arms:   []waitqueue.Arm{{On: conds[g.r.IntN(len(conds))].on, N: 1, Value: lock.Name}},
+		Commit: core.CommitAny,
+		Arms:   []core.Arm{{On: conds[g.r.IntN(len(conds))].on, N: 1, Value: lock.Name}},
 	}
 	if chance(g.r, 3) {
 		w.TimeLimit = int64(upTo(g.r, g.ttl)) + 1
@@ -258,13 +257,13 @@ func endsHold(do machine.OpType) bool {
 }
 
 // newLeader returns the session to which a leadership is transferred. Mostly it is a candidate.
-func (g generator) newLeader(on waitqueue.Object) waitqueue.SessionID {
-	if q := g.w.model.state(on).queues[waitqueue.SideNone]; len(q) > 0 && !chance(g.r, 4) {
+func (g generator) newLeader(on core.Object) core.SessionID {
+	if q := g.w.model.state(on).queues[core.SideNone]; len(q) > 0 && !chance(g.r, 4) {
 		return q[g.r.IntN(len(q))].id.Session
 	}
 	if n := g.r.IntN(len(g.w.clients) + len(g.w.callers)); n >= len(g.w.clients) {
 		return g.w.callers[n-len(g.w.clients)].session
 	}
 	id, _ := g.w.randomClient().session.Current()
-	return waitqueue.SessionID(id)
+	return core.SessionID(id)
 }

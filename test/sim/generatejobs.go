@@ -6,9 +6,8 @@ import (
 	"time"
 
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // The functions in this file generate what needs machine.VersionOfJobs. They look at the model, because random
@@ -23,11 +22,11 @@ func (g generator) duration(d time.Duration) int64 { return int64(upTo(g.r, d)) 
 // addJobOptions adds a group, a minimum hold or fail-fast to some of the waits that may have them.
 func (g generator) addJobOptions(w *machine.Wait) {
 	switch kind := w.Arms[0].On.Kind; {
-	case len(w.Arms) == 1 && kind == primitive.Semaphore:
+	case len(w.Arms) == 1 && kind == core.Semaphore:
 		w.Group = []string{"", "a", "a", "a", "b", "c"}[g.r.IntN(6)]
-	case len(w.Arms) == 1 && kind == primitive.Limiter:
+	case len(w.Arms) == 1 && kind == core.Limiter:
 		w.FailFast = w.TimeLimit > 0 && chance(g.r, 2)
-	case !slices.ContainsFunc(w.Arms, func(a waitqueue.Arm) bool { return a.On.Kind != primitive.Lock }) && chance(g.r, 3):
+	case !slices.ContainsFunc(w.Arms, func(a core.Arm) bool { return a.On.Kind != core.Lock }) && chance(g.r, 3):
 		w.MinHold = g.duration(g.ttl / 2)
 		if chance(g.r, 8) {
 			w.MinHold *= 4 // it may outlast the session
@@ -36,13 +35,13 @@ func (g generator) addJobOptions(w *machine.Wait) {
 }
 
 // limiterArm returns an arm that mostly fits the limiter.
-func (g generator) limiterArm(o *object) waitqueue.Arm {
-	a := waitqueue.Arm{On: o.on, N: 1 + g.r.Int64N(o.limit), Limit: o.limit, Rate: o.rate}
+func (g generator) limiterArm(o *object) core.Arm {
+	a := core.Arm{On: o.on, N: 1 + g.r.Int64N(o.limit), Limit: o.limit, Rate: o.rate}
 	if chance(g.r, 16) {
 		a.N++
 	}
 	if chance(g.r, 6) {
-		a.Limit, a.Rate = waitqueue.AnyCapacity, 0
+		a.Limit, a.Rate = core.AnyCapacity, 0
 	}
 	return a
 }
@@ -56,7 +55,7 @@ func (g generator) limiterOp(o *object) *request {
 		op.Verb, op.Tokens = machine.LimiterAdjust, g.r.Int64N(7)-3
 	case chance(g.r, 4):
 		if op.Verb = machine.LimiterSet; chance(g.r, 2) {
-			op.NewRate = new(waitqueue.NewRate([]float64{0, 7, 10, 33.3, 100, math.Inf(1)}[g.r.IntN(6)]))
+			op.NewRate = new(core.NewRate([]float64{0, 7, 10, 33.3, 100, math.Inf(1)}[g.r.IntN(6)]))
 		}
 		if op.NewRate == nil || chance(g.r, 3) {
 			op.NewBurst = new(g.r.Int64N(6))
@@ -85,8 +84,8 @@ func (g generator) retryOp(o *object) *request {
 	return nil
 }
 
-func (g generator) policy() *waitqueue.RetryPolicy {
-	p := &waitqueue.RetryPolicy{}
+func (g generator) policy() *core.RetryPolicy {
+	p := &core.RetryPolicy{}
 	if !chance(g.r, 4) {
 		p.DeadLetter, p.MaxAttempts = deadLetterName, []int64{0, 1, 1, 2, 3}[g.r.IntN(5)]
 	}
@@ -106,9 +105,9 @@ func (g generator) sends(o *object) bool {
 }
 
 // adaptChannelArm delays some sends, and makes more receives acknowledge.
-func (g generator) adaptChannelArm(o *object, a *waitqueue.Arm) {
+func (g generator) adaptChannelArm(o *object, a *core.Arm) {
 	switch {
-	case a.Side == waitqueue.SideRecv:
+	case a.Side == core.SideRecv:
 		a.Ack = o.limit > 0 && !chance(g.r, 6)
 	case o.limit > 0 && chance(g.r, 4):
 		a.After = g.duration(g.ttl / 2)
@@ -116,13 +115,13 @@ func (g generator) adaptChannelArm(o *object, a *waitqueue.Arm) {
 }
 
 // jobChange is like change. It returns nil if the hold has no change of this version.
-func (g generator) jobChange(a waitqueue.Arm, slots []slot) *request {
+func (g generator) jobChange(a core.Arm, slots []slot) *request {
 	switch {
 	case len(slots) > 1:
 		return &request{opType: machine.OpReleaseSlots, slots: []int64{slots[g.r.IntN(len(slots))].number}}
-	case a.On.Kind == primitive.Channel:
+	case a.On.Kind == core.Channel:
 		return &request{opType: machine.OpNack, value: g.value(), permanent: chance(g.r, 3)}
-	case a.On.Kind == primitive.Once:
+	case a.On.Kind == core.Once:
 		return &request{opType: machine.OpComplete, value: g.value(), n: 1 + g.r.Int64N(2), keep: g.duration(g.ttl)}
 	}
 	return nil

@@ -6,35 +6,35 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // newObjects returns n locks and half as many objects of each other kind that the case has.
 func newObjects(n int, of kinds, r *rand.Rand) (out []*object) {
-	if of.has(primitive.Cond) {
+	if of.has(core.Cond) {
 		of |= 1 // a wait for a condition needs a lock
 	}
 	for i, name := range kindNames() {
-		kind := primitive.Lock + primitive.Kind(i) //nolint:gosec // there are few
+		kind := core.Lock + core.Kind(i) //nolint:gosec // there are few
 		if !of.has(kind) {
 			continue
 		}
 		of := n
-		if kind != primitive.Lock {
+		if kind != core.Lock {
 			of = (n + 1) / 2
 		}
 		for k := range of {
-			o := &object{on: waitqueue.Object{Kind: kind, Name: fmt.Sprintf("%s%d", name, k)}}
+			o := &object{on: core.Object{Kind: kind, Name: fmt.Sprintf("%s%d", name, k)}}
 			switch kind {
-			case primitive.Semaphore:
+			case core.Semaphore:
 				o.limit = 1 + r.Int64N(4)
-			case primitive.Channel:
+			case core.Channel:
 				o.limit = max(0, r.Int64N(5)-1)
-			case primitive.Limiter:
-				o.limit, o.rate = 1+r.Int64N(4), waitqueue.NewRate(float64(20+r.IntN(130))/3)
+			case core.Limiter:
+				o.limit, o.rate = 1+r.Int64N(4), core.NewRate(float64(20+r.IntN(130))/3)
 			default:
 			}
 			o.highestLimit = o.limit
@@ -46,12 +46,12 @@ func newObjects(n int, of kinds, r *rand.Rand) (out []*object) {
 
 // An object is a lock or another named object, with the holds that clients believe to have.
 type object struct {
-	on           waitqueue.Object
-	limit        int64          // the limit of a semaphore, capacity of a channel or burst of a limiter that all calls name
-	rate         waitqueue.Rate // of a limiter, likewise
-	highestLimit int64          // the highest limit that a semaphore ever had
+	on           core.Object
+	limit        int64     // the limit of a semaphore, capacity of a channel or burst of a limiter that all calls name
+	rate         core.Rate // of a limiter, likewise
+	highestLimit int64     // the highest limit that a semaphore ever had
 	holds        []believedHold
-	highestToken waitqueue.Token // of all grants that have reached a client
+	highestToken core.Token // of all grants that have reached a client
 }
 
 // A believedHold is a call that has a hold, as its client believes.
@@ -65,13 +65,13 @@ type believedHold interface {
 	excludesOthers() bool
 
 	// share returns the arm for an object, with the permits that the client believes to have.
-	share(waitqueue.Object) waitqueue.Arm
+	share(core.Object) core.Arm
 
 	// sessionID returns the session that has the hold.
-	sessionID() waitqueue.SessionID
+	sessionID() core.SessionID
 
 	// logID returns the id of the call in the log.
-	logID() waitqueue.ID
+	logID() core.ID
 
 	// permits returns how many permits the client believes to have, if there is only one arm. sure is
 	// false while a change of the hold has no answer.
@@ -85,13 +85,13 @@ type believedHold interface {
 
 // conflict reports whether two holds of an object exclude each other. Holds of a channel do if they
 // are of the same element.
-func conflict(a, b waitqueue.Arm) bool {
+func conflict(a, b core.Arm) bool {
 	switch a.On.Kind {
-	case primitive.Election, primitive.Once:
+	case core.Election, core.Once:
 		return true
-	case primitive.Lock:
+	case core.Lock:
 		return !a.Shared || !b.Shared
-	case primitive.Channel:
+	case core.Channel:
 		return a.Value != "" && a.Value == b.Value
 	default:
 		return false
@@ -99,8 +99,8 @@ func conflict(a, b waitqueue.Arm) bool {
 }
 
 // hasToken reports whether a hold has a fencing token.
-func hasToken(a waitqueue.Arm) bool {
-	return a.On.Kind == primitive.Channel || conflict(a, waitqueue.Arm{Shared: true})
+func hasToken(a core.Arm) bool {
+	return a.On.Kind == core.Channel || conflict(a, core.Arm{Shared: true})
 }
 
 // checkBelievedHolds checks that the log has each hold that a client may still use.
@@ -114,7 +114,7 @@ func (w *world) checkBelievedHolds() {
 	}
 }
 
-func (w *world) object(on waitqueue.Object) *object {
+func (w *world) object(on core.Object) *object {
 	for _, o := range w.objects {
 		if o.on == on {
 			return o
@@ -125,7 +125,7 @@ func (w *world) object(on waitqueue.Object) *object {
 
 // recordGrant records a hold when its client learns of the grant. It checks that no other client has a
 // conflicting hold.
-func (o *object) recordGrant(w *world, x believedHold, a waitqueue.Arm, token waitqueue.Token) {
+func (o *object) recordGrant(w *world, x believedHold, a core.Arm, token core.Token) {
 	if !x.isBelieved() {
 		return // the session was revoked, or its lease has ended, while the answer was under way
 	}
@@ -139,10 +139,10 @@ func (o *object) recordGrant(w *world, x believedHold, a waitqueue.Arm, token wa
 			w.failf("exclusion: %s has two conflicting holds: %v, and %v", o.on.Name, other, x)
 		}
 	}
-	if o.on.Kind == primitive.Semaphore && held > o.highestLimit {
+	if o.on.Kind == core.Semaphore && held > o.highestLimit {
 		w.failf("permits: %d permits of %s are held, but its limit was never above %d", held, o.on.Name, o.highestLimit)
 	}
-	if hasToken(a) && a.On.Kind != primitive.Channel { // grants of different elements may arrive in any order
+	if hasToken(a) && a.On.Kind != core.Channel { // grants of different elements may arrive in any order
 		if token <= o.highestToken {
 			w.failf("token: the token of %s goes from %d to %d", o.on.Name, o.highestToken, token)
 		}
@@ -162,7 +162,7 @@ func (o *object) dropHold(x believedHold) {
 
 // armOn returns the arm of a hold for an object. If the hold has only this arm, n is the number of its
 // permits now.
-func armOn(arms []waitqueue.Arm, n int64, on waitqueue.Object) waitqueue.Arm {
+func armOn(arms []core.Arm, n int64, on core.Object) core.Arm {
 	for _, a := range arms {
 		if a.On == on {
 			if len(arms) == 1 {
@@ -185,11 +185,11 @@ func (s *streamCall) excludesOthers() bool {
 	return s.isBelieved() || c.now() < s.workStopsAt && !c.dead && !c.w.model.isTakenAway(s)
 }
 
-func (s *streamCall) share(on waitqueue.Object) waitqueue.Arm { return armOn(s.arms, s.numPermits, on) }
+func (s *streamCall) share(on core.Object) core.Arm { return armOn(s.arms, s.numPermits, on) }
 
-func (s *streamCall) sessionID() waitqueue.SessionID { return waitqueue.SessionID(s.session) }
+func (s *streamCall) sessionID() core.SessionID { return core.SessionID(s.session) }
 
-func (s *streamCall) logID() waitqueue.ID { return s.request.lastID }
+func (s *streamCall) logID() core.ID { return s.request.lastID }
 
 func (s *streamCall) permits() (int64, bool) { return s.numPermits, s.pendingChanges == 0 }
 
@@ -230,7 +230,7 @@ func (s *streamCall) granted(e clientsession.Event) {
 	if chance(c.rand, 8) {
 		hold *= 4
 	}
-	if c.w.healed || c.w.Jobs && s.arms[0].On.Kind == primitive.Channel && chance(c.rand, 2) { // so that elements have more attempts
+	if c.w.healed || c.w.Jobs && s.arms[0].On.Kind == core.Channel && chance(c.rand, 2) { // so that elements have more attempts
 		hold /= 8
 	}
 	switch {
@@ -244,15 +244,15 @@ func (s *streamCall) granted(e clientsession.Event) {
 
 // heldArms returns the arms that a granted wait holds. The arm of a channel has the received element as
 // its value.
-func (r *request) heldArms(got *reply) []waitqueue.Arm {
+func (r *request) heldArms(got *reply) []core.Arm {
 	switch {
 	case r.opType == machine.OpCondWait:
 		return r.lockWait().wait.Arms
-	case r.wait.Commit == waitqueue.CommitAll:
+	case r.wait.Commit == core.CommitAll:
 		return r.wait.Arms
 	}
 	arms := slices.Clone(r.wait.Arms[got.arm : got.arm+1])
-	if arms[0].On.Kind == primitive.Channel {
+	if arms[0].On.Kind == core.Channel {
 		arms[0].Value = got.data
 	}
 	return arms
@@ -265,13 +265,13 @@ func (s *streamCall) waitWhileHolding() {
 	d := generator{c.w, c.rand, c.ttl}
 	on := d.object()
 	if s.state != stateHolding || s.endRequested || s.endsByChange || s.inner != nil || c.w.healed || c.leaveCall != 0 ||
-		on.on.Kind == primitive.Cond || on.on.Kind == primitive.Map || len(s.lineageHolds()) > 3 {
+		on.on.Kind == core.Cond || on.on.Kind == core.Map || len(s.lineageHolds()) > 3 {
 		return
 	}
 	s.inner = &streamCall{request: d.wait(on), outer: s}
 	w := &s.inner.request.wait
 	w.Lineage = &waitqueue.Lineage{Holds: s.lineageHolds()}
-	if w.TimeLimit == 0 && slices.ContainsFunc(w.Arms, func(a waitqueue.Arm) bool { return !findsDeadlocks(a.On.Kind) }) {
+	if w.TimeLimit == 0 && slices.ContainsFunc(w.Arms, func(a core.Arm) bool { return !findsDeadlocks(a.On.Kind) }) {
 		w.TimeLimit = int64(c.ttl)
 	}
 	s.user.start(s.inner)
@@ -279,7 +279,7 @@ func (s *streamCall) waitWhileHolding() {
 
 // findsDeadlocks reports whether the machine finds deadlocks over objects of a kind. It cannot for the other
 // kinds, because any session might end a wait for them.
-func findsDeadlocks(k primitive.Kind) bool { return machine.AllowedInLockAll(k) || k == primitive.Once }
+func findsDeadlocks(k core.Kind) bool { return machine.AllowedInLockAll(k) || k == core.Once }
 
 // lineageHolds returns this hold and its outer holds, for the lineage of a wait.
 func (s *streamCall) lineageHolds() (holds []waitqueue.NamedHold) {

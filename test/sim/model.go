@@ -5,9 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A logModel is a second, much simpler model of the state machine. It reads the commands of each entry to
@@ -16,26 +15,26 @@ import (
 type logModel struct {
 	replica  *machine.Machine // divides entries into steps
 	step     int              // numbers the steps
-	clock    waitqueue.Clock
+	clock    core.Clock
 	version  uint64 // of the machine
 	numSends int    // numbers the places of elements
 
-	sessions    map[waitqueue.SessionID]*sessionState
-	waits       map[waitqueue.ID]*waiter
-	holds       map[waitqueue.ID]*holdState
-	objects     map[waitqueue.Object]*objectState
-	openOps     map[waitqueue.ID]*machine.Op // ops other than waits that have no answer yet
-	results     map[waitqueue.ID]opResult    // of all ops that were done
-	endedAtOnce map[waitqueue.SessionID]bool // sessions that an operator has ended
-	taken       map[waitqueue.ID]bool        // keys of the holds that an operator has ended
+	sessions    map[core.SessionID]*sessionState
+	waits       map[core.ID]*waiter
+	holds       map[core.ID]*holdState
+	objects     map[core.Object]*objectState
+	openOps     map[core.ID]*machine.Op // ops other than waits that have no answer yet
+	results     map[core.ID]opResult    // of all ops that were done
+	endedAtOnce map[core.SessionID]bool // sessions that an operator has ended
+	taken       map[core.ID]bool        // keys of the holds that an operator has ended
 
-	keys          []*keyState              // key sessions, in the order in which they were opened
-	keysToRestore []keyState               // of the backup
-	protected     map[waitqueue.Token]bool // the keys that must last as long as their clients rely on them
+	keys          []*keyState         // key sessions, in the order in which they were opened
+	keysToRestore []keyState          // of the backup
+	protected     map[core.Token]bool // the keys that must last as long as their clients rely on them
 
-	lastOldSession waitqueue.SessionID   // the last session of the cluster before the last restore
-	lostClusters   []waitqueue.SessionID // the last session of each lost cluster
-	minHoldLeft    waitqueue.Clock       // the longest rest of a minimum hold in the restored backup
+	lastOldSession core.SessionID   // the last session of the cluster before the last restore
+	lostClusters   []core.SessionID // the last session of each lost cluster
+	minHoldLeft    core.Clock       // the longest rest of a minimum hold in the restored backup
 
 	// These fields are about the present step.
 	resized   []*objectState // semaphores with a new limit
@@ -51,54 +50,54 @@ type logModel struct {
 // A sessionState is the state of a session.
 type sessionState struct {
 	epoch   uint64
-	lastSeq waitqueue.Seq
+	lastSeq core.Seq
 	leaving bool // the client has closed the session
 	over    bool
 
 	requests         map[string]*requestState // of a session without a stream, by request id
 	numEndedRequests int
 
-	ttl     waitqueue.Clock
+	ttl     core.Clock
 	revoked bool
-	endsBy  waitqueue.Clock // when the lease of a revoked session must have ended, as it cannot be renewed
+	endsBy  core.Clock // when the lease of a revoked session must have ended, as it cannot be renewed
 }
 
 // A requestState is the state of a unary call and its retries.
 type requestState struct {
-	key       waitqueue.ID // its seq exists only in the model
-	op        *machine.Op  // from the last retry
+	key       core.ID     // its seq exists only in the model
+	op        *machine.Op // from the last retry
 	ended     bool
 	endNumber int // numEndedRequests when it ended
 }
 
 // A waiter is a call that waits.
 type waiter struct {
-	id          waitqueue.ID
+	id          core.ID
 	wait        *machine.Wait
 	cameStep    int
-	ending      bool             // its client ends it in this step
-	signalledBy waitqueue.Object // the cond whose signal it got; if it ends without its lock, another waiter gets the signal
+	ending      bool        // its client ends it in this step
+	signalledBy core.Object // the cond whose signal it got; if it ends without its lock, another waiter gets the signal
 }
 
 // A holdState is the state of a hold.
 type holdState struct {
-	key          waitqueue.ID // in the model
-	id           waitqueue.ID // in the changes
-	arms         []waitqueue.Arm
-	token        waitqueue.Token
+	key          core.ID // in the model
+	id           core.ID // in the changes
+	arms         []core.Arm
+	token        core.Token
 	delay        int64
 	slots        []slot
-	minUntil     waitqueue.Clock // the end of its minimum time; 0 if it has none
-	delayedUntil waitqueue.Clock // until when it stays without its client; 0 while the client has it
-	endsBy       waitqueue.Clock // as the operator was told who revoked it; otherwise 0
+	minUntil     core.Clock // the end of its minimum time; 0 if it has none
+	delayedUntil core.Clock // until when it stays without its client; 0 while the client has it
+	endsBy       core.Clock // as the operator was told who revoked it; otherwise 0
 }
 
 // An objectState has the waiters and holds of an object, and the data that are stored for it.
 type objectState struct {
-	on     waitqueue.Object
-	queues [waitqueue.SideRecv + 1][]*waiter // by side, in the order in which the waiters came
+	on     core.Object
+	queues [core.SideRecv + 1][]*waiter // by side, in the order in which the waiters came
 	holds  []*holdState
-	token  waitqueue.Token
+	token  core.Token
 
 	// These fields belong to a semaphore. Within a step all limits from lowestLimit to highestLimit may
 	// have applied. They are 0 until a call has named a limit.
@@ -110,7 +109,7 @@ type objectState struct {
 	channelState
 	groupState
 	onceResult *onceResult       // nil until the once is done
-	expiresAt  waitqueue.Clock   // of onceResult; 0 if it stays
+	expiresAt  core.Clock        // of onceResult; 0 if it stays
 	bucket     *bucket           // of a limiter
 	pairs      map[string]string // the entries of a map; nil if the map does not exist
 }
@@ -124,15 +123,15 @@ type opResult struct {
 
 func (m *logModel) init() {
 	*m = logModel{
-		sessions: map[waitqueue.SessionID]*sessionState{}, waits: map[waitqueue.ID]*waiter{}, objects: map[waitqueue.Object]*objectState{},
-		holds: map[waitqueue.ID]*holdState{}, openOps: map[waitqueue.ID]*machine.Op{}, results: map[waitqueue.ID]opResult{},
-		endedAtOnce: map[waitqueue.SessionID]bool{}, taken: map[waitqueue.ID]bool{}, protected: map[waitqueue.Token]bool{},
+		sessions: map[core.SessionID]*sessionState{}, waits: map[core.ID]*waiter{}, objects: map[core.Object]*objectState{},
+		holds: map[core.ID]*holdState{}, openOps: map[core.ID]*machine.Op{}, results: map[core.ID]opResult{},
+		endedAtOnce: map[core.SessionID]bool{}, taken: map[core.ID]bool{}, protected: map[core.Token]bool{},
 		replica: machine.New(),
 		ledger:  ledger{holds: map[heldObject]*machine.Change{}, pairs: map[entryKey]string{}},
 	}
 }
 
-func (m *logModel) state(on waitqueue.Object) *objectState {
+func (m *logModel) state(on core.Object) *objectState {
 	x := m.objects[on]
 	if x == nil {
 		x = &objectState{on: on}
@@ -208,14 +207,14 @@ func (m *logModel) readEvents(w *world, events []machine.Event) {
 }
 
 // dropUnlistedWaits removes the waits that an Attach did not list.
-func (m *logModel) dropUnlistedWaits(s waitqueue.SessionID) {
+func (m *logModel) dropUnlistedWaits(s core.SessionID) {
 	for _, x := range m.waitsOf(s, func(x *waiter) bool { return x.ending }) {
 		m.failWait(x)
 	}
 }
 
 // waitsOf returns the waits of a session for which matches returns true, by seq.
-func (m *logModel) waitsOf(s waitqueue.SessionID, matches func(*waiter) bool) (xs []*waiter) {
+func (m *logModel) waitsOf(s core.SessionID, matches func(*waiter) bool) (xs []*waiter) {
 	for id, x := range m.waits {
 		if id.Session == s && matches(x) {
 			xs = append(xs, x)
@@ -226,7 +225,7 @@ func (m *logModel) waitsOf(s waitqueue.SessionID, matches func(*waiter) bool) (x
 }
 
 // endSession ends the waits of a session. It releases its holds, or begins their lock-delays.
-func (m *logModel) endSession(w *world, id waitqueue.SessionID) {
+func (m *logModel) endSession(w *world, id core.SessionID) {
 	s := m.sessions[id]
 	s.over = true
 	for _, x := range m.waitsOf(id, func(*waiter) bool { return true }) {
@@ -245,13 +244,13 @@ func (m *logModel) endSession(w *world, id waitqueue.SessionID) {
 			w.coverage.hitIf(h.minUntil > m.clock, reachedMinHoldOfDead)
 			m.release(w, h)
 		default:
-			h.delayedUntil = max(h.minUntil, m.clock+waitqueue.Clock(h.delay))
+			h.delayedUntil = max(h.minUntil, m.clock+core.Clock(h.delay))
 			w.coverage.hit(reachedLockDelay)
 		}
 		switch h.arms[0].On.Kind {
-		case primitive.Channel:
+		case core.Channel:
 			w.coverage.hit(reachedDeliveryOfDead)
-		case primitive.Once:
+		case core.Once:
 			w.coverage.hit(reachedRunnerDeposed)
 		default:
 		}
@@ -290,7 +289,7 @@ func (m *logModel) removeWait(x *waiter) {
 		q := &m.state(a.On).queues[a.Side]
 		if i := slices.Index(*q, x); i >= 0 {
 			*q = slices.Delete(*q, i, i+1)
-			if a.On.Kind == primitive.Semaphore {
+			if a.On.Kind == core.Semaphore {
 				m.endTurn(m.state(a.On), x)
 			}
 		}
@@ -307,7 +306,7 @@ func (m *logModel) removeHold(h *holdState) {
 }
 
 // isHeld reports whether a call has a hold that is not in its lock-delay.
-func (m *logModel) isHeld(id waitqueue.ID) bool {
+func (m *logModel) isHeld(id core.ID) bool {
 	h := m.holds[id]
 	return h != nil && h.delayedUntil == 0
 }

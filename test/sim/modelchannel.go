@@ -5,8 +5,8 @@ import (
 	"math"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // A channelState is the state of a channel.
@@ -15,7 +15,7 @@ type channelState struct {
 	elements []*element // that were sent and not yet received for good
 	closed   bool
 	resized  bool // or named by a retry policy
-	policy   waitqueue.RetryPolicy
+	policy   core.RetryPolicy
 }
 
 // An element is a value that was sent, with its place among the others.
@@ -23,12 +23,12 @@ type element struct {
 	value    string
 	attempts int64
 	priority int32
-	number   int                  // orders the elements of a priority
-	dead     waitqueue.DeadLetter // zero unless a channel has given it up
+	number   int             // orders the elements of a priority
+	dead     core.DeadLetter // zero unless a channel has given it up
 
 	// The element is in the buffer if these are zero.
-	heldBy       waitqueue.ID // the call that must acknowledge it, as the changes name it
-	delayedUntil waitqueue.Clock
+	heldBy       core.ID // the call that must acknowledge it, as the changes name it
+	delayedUntil core.Clock
 	aside        bool
 	foundNoRoom  bool // in the dead-letter channel, while it was aside
 }
@@ -36,20 +36,20 @@ type element struct {
 // A rendezvousHalf is the first of the two events of a rendezvous.
 type rendezvousHalf struct {
 	x *waiter
-	a waitqueue.Arm
+	a core.Arm
 	e *machine.Event
 }
 
 // checkElementMoved handles an element that was sent, or received for good.
-func (m *logModel) checkElementMoved(w *world, on *objectState, x *waiter, a waitqueue.Arm, e *machine.Event) {
+func (m *logModel) checkElementMoved(w *world, on *objectState, x *waiter, a core.Arm, e *machine.Event) {
 	switch {
-	case on.closed && a.Side == waitqueue.SideSend:
+	case on.closed && a.Side == core.SideSend:
 		w.failf("chan: call %v sends on %s, which is closed", x.id, a.On.Name)
 	case on.capacity == 0 && m.firstHalf.x == nil:
 		m.firstHalf = rendezvousHalf{x, a, e}
 	case on.capacity == 0:
 		m.checkRendezvous(w, x, a, e)
-	case a.Side == waitqueue.SideSend:
+	case a.Side == core.SideSend:
 		m.checkQueueOrder(w, x, a, nil)
 		on.send(w, m, x, a)
 	default:
@@ -59,11 +59,11 @@ func (m *logModel) checkElementMoved(w *world, on *objectState, x *waiter, a wai
 }
 
 // checkRendezvous handles the second event of a rendezvous.
-func (m *logModel) checkRendezvous(w *world, x *waiter, a waitqueue.Arm, e *machine.Event) {
+func (m *logModel) checkRendezvous(w *world, x *waiter, a core.Arm, e *machine.Event) {
 	h := m.firstHalf
 	m.firstHalf = rendezvousHalf{}
 	sent, got := a.Value, h.e.Data
-	if a.Side == waitqueue.SideRecv {
+	if a.Side == core.SideRecv {
 		sent, got = h.a.Value, e.Data
 	}
 	if h.x == x || h.a.On != a.On || h.a.Side == a.Side || sent != got {
@@ -78,14 +78,14 @@ func (m *logModel) checkRendezvous(w *world, x *waiter, a waitqueue.Arm, e *mach
 	m.checkQueueOrder(w, x, a, h.x)
 }
 
-func (p *channelState) send(w *world, m *logModel, x *waiter, a waitqueue.Arm) {
+func (p *channelState) send(w *world, m *logModel, x *waiter, a core.Arm) {
 	prio := x.wait.Priority
 	if slices.ContainsFunc(p.elements, func(el *element) bool { return el.priority < prio }) {
 		w.coverage.hit(reachedSentAhead)
 	}
 	el := &element{value: a.Value, priority: prio, number: m.nextSend()}
 	if a.After > 0 {
-		el.delayedUntil = m.clock + waitqueue.Clock(a.After)
+		el.delayedUntil = m.clock + core.Clock(a.After)
 	}
 	p.elements = append(p.elements, el)
 	if int64(len(p.elements)) > p.capacity {
@@ -115,15 +115,15 @@ func (p *channelState) deliver(w *world, x *waiter, e *machine.Event) {
 	if el.attempts > 1 {
 		w.coverage.hit(reachedRedelivered)
 	}
-	if got := *cmp.Or(e.DeadLetter, &waitqueue.DeadLetter{}); got != el.dead {
+	if got := *cmp.Or(e.DeadLetter, &core.DeadLetter{}); got != el.dead {
 		w.failf("retry: call %v receives %q as the dead letter %+v, want %+v", x.id, e.Data, got, el.dead)
 	}
 	w.coverage.hitIf(e.DeadLetter != nil, reachedDeadLetter)
-	el.heldBy = waitqueue.ID{Session: e.Session, Seq: e.Seq}
+	el.heldBy = core.ID{Session: e.Session, Seq: e.Seq}
 }
 
 // elementOf returns the element of a hold that ends.
-func (p *channelState) elementOf(w *world, id waitqueue.ID) *element {
+func (p *channelState) elementOf(w *world, id core.ID) *element {
 	i := slices.IndexFunc(p.elements, func(el *element) bool { return el.heldBy == id })
 	if i < 0 {
 		w.failf("chan: the hold of call %v ends, but has no element", id)
@@ -132,48 +132,48 @@ func (p *channelState) elementOf(w *world, id waitqueue.ID) *element {
 	return p.elements[i]
 }
 
-func (p *channelState) ack(w *world, id waitqueue.ID) {
+func (p *channelState) ack(w *world, id core.ID) {
 	p.remove(p.elementOf(w, id))
 	w.coverage.hit(reachedAcked)
 }
 
 // checkClosed checks that a call may get the answer that the channel is closed.
-func (p *channelState) checkClosed(w *world, x *waiter, a waitqueue.Arm) {
-	if !p.closed || a.Side == waitqueue.SideRecv && !p.isDrained() {
+func (p *channelState) checkClosed(w *world, x *waiter, a core.Arm) {
+	if !p.closed || a.Side == core.SideRecv && !p.isDrained() {
 		w.failf("chan: call %v gets the answer that %s is closed, but closed is %v, with %d elements", x.id, a.On.Name, p.closed, len(p.elements))
 	}
-	if a.Side == waitqueue.SideRecv {
+	if a.Side == core.SideRecv {
 		w.coverage.hit(reachedDrained)
 	}
 }
 
-func (o *objectState) closeChannel(w *world, id waitqueue.ID) {
+func (o *objectState) closeChannel(w *world, id core.ID) {
 	if o.closed {
 		w.failf("chan: call %v closes %s, which is closed already", id, o.on.Name)
 	}
 	o.closed = true
-	if len(o.queues[waitqueue.SideSend]) > 0 {
+	if len(o.queues[core.SideSend]) > 0 {
 		w.coverage.hit(reachedClosedOnSenders)
 	}
-	if len(o.queues[waitqueue.SideRecv]) > 0 {
+	if len(o.queues[core.SideRecv]) > 0 {
 		w.coverage.hit(reachedClosedOnReceivers)
 	}
 }
 
 // channelReady reports whether a wait could send or receive now. For an unbuffered channel it also returns
 // the peer.
-func (o *objectState) channelReady(x *waiter, a waitqueue.Arm) (ready bool, peer *waiter) {
+func (o *objectState) channelReady(x *waiter, a core.Arm) (ready bool, peer *waiter) {
 	switch {
-	case o.closed && (a.Side == waitqueue.SideSend || o.isDrained()):
+	case o.closed && (a.Side == core.SideSend || o.isDrained()):
 		return true, nil
 	case o.capacity == 0 && o.channelExists():
-		side := waitqueue.SideSend
-		if a.Side == waitqueue.SideSend {
-			side = waitqueue.SideRecv
+		side := core.SideSend
+		if a.Side == core.SideSend {
+			side = core.SideRecv
 		}
 		peer = o.firstExcept(side, x)
 		return peer != nil, peer
-	case a.Side == waitqueue.SideSend:
+	case a.Side == core.SideSend:
 		return o.hasRoom() && o.channelExists(), nil
 	}
 	return slices.ContainsFunc(o.elements, (*element).isBuffered), nil
@@ -191,7 +191,7 @@ func (o *objectState) channelExistedAt(step int) bool {
 				continue
 			}
 			for _, a := range x.wait.Arms {
-				if a.On == o.on && a.Limit != waitqueue.AnyCapacity {
+				if a.On == o.on && a.Limit != core.AnyCapacity {
 					return true
 				}
 			}
@@ -209,13 +209,13 @@ func (p *channelState) nameCapacity(n int64) {
 
 func (p *channelState) hasRoom() bool { return int64(len(p.elements)) < p.capacity }
 
-func (p *channelState) hasPolicy() bool { return p.policy != waitqueue.RetryPolicy{} }
+func (p *channelState) hasPolicy() bool { return p.policy != core.RetryPolicy{} }
 
 // isDrained reports whether no element is left that a receiver may still get.
 func (p *channelState) isDrained() bool { return len(p.elements) == len(p.waitingAside()) }
 
 func (el *element) isBuffered() bool {
-	return el.heldBy == waitqueue.ID{} && el.delayedUntil == 0 && !el.aside
+	return el.heldBy == core.ID{} && el.delayedUntil == 0 && !el.aside
 }
 
 func (p *channelState) filter(matches func(*element) bool) (out []*element) {

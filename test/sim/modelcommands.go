@@ -4,10 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // The functions in this file read the commands of an entry: which calls came, and which calls end. Whether
@@ -21,7 +20,7 @@ func (m *logModel) readCommand(w *world, s step) {
 		m.readFrame(w, c)
 	case *machine.Open:
 		if r, _ := s.result.(machine.OpenResult); r.Session != 0 {
-			m.addSession(w, r.Session, &sessionState{ttl: waitqueue.Clock(c.TTL), requests: map[string]*requestState{}})
+			m.addSession(w, r.Session, &sessionState{ttl: core.Clock(c.TTL), requests: map[string]*requestState{}})
 		}
 	case *machine.Call:
 		if r, _ := s.result.(machine.CallResult); r.Refusal == 0 {
@@ -35,7 +34,7 @@ func (m *logModel) readCommand(w *world, s step) {
 	case *machine.Revoke:
 		if k := m.key(c.Session); k != nil {
 			m.revokeKey(w, k, c.Now)
-		} else if s.result == waitqueue.Done {
+		} else if s.result == core.Done {
 			m.readRevoke(w, c)
 		}
 	case *machine.RevokeHold:
@@ -65,7 +64,7 @@ func (m *logModel) readAttach(w *world, a *machine.Attach, events []machine.Even
 			continue
 		}
 		if a.Session == 0 {
-			m.addSession(w, e.Session, &sessionState{epoch: a.Epoch, ttl: waitqueue.Clock(a.TTL)})
+			m.addSession(w, e.Session, &sessionState{epoch: a.Epoch, ttl: core.Clock(a.TTL)})
 			continue
 		}
 		s := m.sessions[a.Session]
@@ -86,7 +85,7 @@ func (m *logModel) readAttach(w *world, a *machine.Attach, events []machine.Even
 	}
 }
 
-func listed(rs []machine.Range, seq waitqueue.Seq) bool {
+func listed(rs []machine.Range, seq core.Seq) bool {
 	return slices.ContainsFunc(rs, func(r machine.Range) bool { return r.First <= seq && seq <= r.Last })
 }
 
@@ -108,23 +107,23 @@ func (m *logModel) readFrame(w *world, f *machine.Frame) {
 			continue
 		}
 		s.lastSeq = op.Seq
-		if op.Type != machine.OpEnd && m.taken[waitqueue.ID{Session: f.Session, Seq: op.Target}] {
+		if op.Type != machine.OpEnd && m.taken[core.ID{Session: f.Session, Seq: op.Target}] {
 			w.coverage.hit(reachedCrossedTaking)
 			continue // it has no effect (rule A9)
 		}
-		m.readOp(w, waitqueue.ID{Session: f.Session, Seq: op.Seq}, op)
+		m.readOp(w, core.ID{Session: f.Session, Seq: op.Seq}, op)
 		if op.Type == machine.OpLeave {
 			s.leaving = true
 		}
 	}
 }
 
-func (m *logModel) readOp(w *world, id waitqueue.ID, op *machine.Op) {
+func (m *logModel) readOp(w *world, id core.ID, op *machine.Op) {
 	if m.isTooNew(op) {
 		m.openOps[id] = op
 		return
 	}
-	target := waitqueue.ID{Session: id.Session, Seq: op.Target}
+	target := core.ID{Session: id.Session, Seq: op.Target}
 	switch op.Type {
 	case machine.OpCondWait:
 		if h := m.holds[target]; h != nil && h.minUntil == 0 { // otherwise the wait is refused
@@ -158,8 +157,8 @@ func (m *logModel) isTooNew(op *machine.Op) bool {
 	if op.Type == machine.OpKey {
 		return m.version < machine.VersionOfKeys
 	}
-	return m.version < machine.VersionOfJobs && (op.On.Kind == primitive.Limiter ||
-		slices.ContainsFunc(op.Wait.Arms, func(a waitqueue.Arm) bool { return a.On.Kind == primitive.Limiter }))
+	return m.version < machine.VersionOfJobs && (op.On.Kind == core.Limiter ||
+		slices.ContainsFunc(op.Wait.Arms, func(a core.Arm) bool { return a.On.Kind == core.Limiter }))
 }
 
 func (m *logModel) addWait(x *waiter) {
@@ -168,11 +167,11 @@ func (m *logModel) addWait(x *waiter) {
 		on := m.state(a.On)
 		queued := slices.Contains(on.queues[a.Side], x)
 		switch kind := a.On.Kind; {
-		case kind == primitive.Channel:
+		case kind == core.Channel:
 			on.nameCapacity(a.Limit)
-		case kind == primitive.Limiter:
+		case kind == core.Limiter:
 			on.openBucket(a.Rate, a.Limit, m.clock)
-		case kind == primitive.Semaphore && !queued:
+		case kind == core.Semaphore && !queued:
 			m.assignTurn(on, x)
 		}
 		if !queued {
@@ -181,7 +180,7 @@ func (m *logModel) addWait(x *waiter) {
 	}
 }
 
-func (m *logModel) endCall(w *world, target waitqueue.ID, unused bool) {
+func (m *logModel) endCall(w *world, target core.ID, unused bool) {
 	m.attempt.unused = unused && m.version >= machine.VersionOfJobs
 	if x := m.waits[target]; x != nil {
 		x.ending = true
@@ -202,7 +201,7 @@ func (m *logModel) readCall(w *world, c *machine.Call) {
 	q := s.requests[c.Request]
 	first := q == nil
 	if first {
-		q = &requestState{key: waitqueue.ID{Session: c.Session, Seq: waitqueue.Seq(len(s.requests) + 1)}}
+		q = &requestState{key: core.ID{Session: c.Session, Seq: core.Seq(len(s.requests) + 1)}}
 		s.requests[c.Request] = q
 	}
 	if c.Op.Type == machine.OpEnd {
@@ -242,33 +241,33 @@ func (s *sessionState) endRequest(q *requestState) {
 
 // requestKey records the answer to a request, and returns the key of the request. A request whose result
 // the cluster has forgotten may be granted again, as a new call.
-func (m *logModel) requestKey(w *world, e *machine.Event) waitqueue.ID {
+func (m *logModel) requestKey(w *world, e *machine.Event) core.ID {
 	s := m.sessions[e.Session]
 	q := s.requests[e.Request]
 	if q == nil {
 		w.failf("order: request %q of session %v gets an answer, but was never made", e.Request, e.Session)
-		return waitqueue.ID{}
+		return core.ID{}
 	}
 	switch {
-	case e.Code == waitqueue.Granted:
+	case e.Code == core.Granted:
 		if forgotten := q.ended && s.numEndedRequests-q.endNumber >= session.MaxEndedRequests*3/4; forgotten && m.waits[q.key] == nil {
 			q.ended = false
 			m.addWait(&waiter{id: q.key, wait: &q.op.Wait, cameStep: m.step})
 		}
-	case e.Code != waitqueue.Recalled:
+	case e.Code != core.Recalled:
 		s.endRequest(q)
 	}
 	return q.key
 }
 
 // keyOf returns the key of a request, or zero if the log does not have it.
-func (m *logModel) keyOf(s waitqueue.SessionID, name string) waitqueue.ID {
+func (m *logModel) keyOf(s core.SessionID, name string) core.ID {
 	if x := m.sessions[s]; x != nil {
 		if q := x.requests[name]; q != nil {
 			return q.key
 		}
 	}
-	return waitqueue.ID{}
+	return core.ID{}
 }
 
 // rebuild replaces the state by that of a backup. It keeps the results and the numbers of the old cluster.
@@ -301,7 +300,7 @@ func (m *logModel) rebuild(b *backup) {
 }
 
 // clusterOf returns how many clusters were lost before the cluster of a session began.
-func (m *logModel) clusterOf(s waitqueue.SessionID) (n int) {
+func (m *logModel) clusterOf(s core.SessionID) (n int) {
 	for n < len(m.lostClusters) && s > m.lostClusters[n] {
 		n++
 	}
@@ -318,7 +317,7 @@ func (m *logModel) checkRestored(w *world, r machine.RestoreResult) {
 		w.failf("restore: sessions open in %v, but a minimum hold has %v left", time.Duration(r.OpensIn), time.Duration(m.minHoldLeft))
 	}
 	for _, on := range m.objects {
-		w.coverage.hitIf(on.dueAt() != waitqueue.Never, reachedRestoredTimer)
+		w.coverage.hitIf(on.dueAt() != core.Never, reachedRestoredTimer)
 		w.coverage.hitIf(on.bucket != nil, reachedRestoredLimiter)
 	}
 	m.revision = r.Revision
@@ -326,7 +325,7 @@ func (m *logModel) checkRestored(w *world, r machine.RestoreResult) {
 }
 
 // addSession records a new session, whose id no earlier cluster may have used.
-func (m *logModel) addSession(w *world, id waitqueue.SessionID, s *sessionState) {
+func (m *logModel) addSession(w *world, id core.SessionID, s *sessionState) {
 	if id <= m.lastOldSession {
 		w.failf("restore: the new session %v has an id that the old cluster has used", id)
 	}

@@ -1,14 +1,13 @@
 package main
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 func (m *logModel) readOutcome(w *world, e *machine.Event) {
-	id := waitqueue.ID{Session: e.Session, Seq: e.Seq}
+	id := core.ID{Session: e.Session, Seq: e.Seq}
 	if m.sessions[e.Session].over {
 		w.failf("order: call %v gets the answer %q after the end of its session", id, codeText(e.Code))
 	}
@@ -16,7 +15,7 @@ func (m *logModel) readOutcome(w *world, e *machine.Event) {
 		id = m.requestKey(w, e)
 	}
 	x := m.waits[id]
-	if r, known := m.results[id]; known && x == nil && e.Code == waitqueue.Done {
+	if r, known := m.results[id]; known && x == nil && e.Code == core.Done {
 		if r.value != e.Value || r.data != e.Data {
 			w.failf("order: call %v was answered with %d %q, but its retry with %d %q", id, r.value, r.data, e.Value, e.Data)
 		}
@@ -31,29 +30,29 @@ func (m *logModel) readOutcome(w *world, e *machine.Event) {
 }
 
 // readOpOutcome handles the first answer to an op other than a wait.
-func (m *logModel) readOpOutcome(w *world, id waitqueue.ID, op *machine.Op, e *machine.Event) {
-	if e.Code == waitqueue.Done {
+func (m *logModel) readOpOutcome(w *world, id core.ID, op *machine.Op, e *machine.Event) {
+	if e.Code == core.Done {
 		m.results[id] = opResult{effect: hasEffect(op), value: e.Value, data: e.Data}
 	}
 	switch {
 	case m.isTooNew(op):
-		if e.Code != waitqueue.Invalid {
+		if e.Code != core.Invalid {
 			w.failf("version: call %v comes before the upgrade that it needs, and gets the answer %q", id, codeText(e.Code))
 		}
 		w.coverage.hitIf(op.Type != machine.OpKey, reachedTooNew)
 		w.coverage.hitIf(op.Type == machine.OpKey, reachedKeyTooNew)
-	case op.Type == machine.OpKey && op.KeyOp.Verb == keyop.Take && e.Code == waitqueue.Full: // rule B3; it has no effect
+	case op.Type == machine.OpKey && op.KeyOp.Verb == keyop.Take && e.Code == core.Full: // rule B3; it has no effect
 	case op.Type == machine.OpKey:
 		m.checkKeyOp(w, id, op.KeyOp, e)
 	case op.Type == machine.OpLimiter:
 		m.checkLimiterOp(w, m.state(op.On), op.LimiterOp, e)
 	case op.Type == machine.OpNack:
-		m.checkNack(w, m.holds[waitqueue.ID{Session: id.Session, Seq: op.Target}], e)
+		m.checkNack(w, m.holds[core.ID{Session: id.Session, Seq: op.Target}], e)
 	case op.Type == machine.OpSetPolicy:
 		m.checkSetPolicy(w, m.state(op.On), *op.Policy, e)
 	case op.Type == machine.OpRedrive:
 		m.checkRedrive(w, m.state(op.On), op.N, e)
-	case e.Code == waitqueue.Done:
+	case e.Code == core.Done:
 		m.checkOpDone(w, id, op, e)
 	default:
 		m.checkOpRefused(w, id, op, e)
@@ -61,31 +60,31 @@ func (m *logModel) readOpOutcome(w *world, id waitqueue.ID, op *machine.Op, e *m
 }
 
 // readWaitOutcome handles the answer to a wait or, if x is nil, to a retry.
-func (m *logModel) readWaitOutcome(w *world, id waitqueue.ID, x *waiter, e *machine.Event) {
+func (m *logModel) readWaitOutcome(w *world, id core.ID, x *waiter, e *machine.Event) {
 	switch e.Code {
-	case waitqueue.Granted:
+	case core.Granted:
 		m.readGrant(w, id, x, e)
-	case waitqueue.Done:
+	case core.Done:
 		if x != nil {
 			m.checkWaitDone(w, x, e)
 		}
-	case waitqueue.Closed, waitqueue.CutShort:
+	case core.Closed, core.CutShort:
 		if x != nil {
 			m.checkWaitRefused(w, x, e)
 		}
-	case waitqueue.Over:
+	case core.Over:
 		if x != nil && !x.ending {
 			w.failf("order: call %v is over, but neither its client nor its session has ended it", id)
 		}
 		m.failWait(x)
-	case waitqueue.Recalled:
-	case waitqueue.Full:
+	case core.Recalled:
+	case core.Full:
 		w.coverage.hit(reachedFull)
 		m.failWait(x)
-	case waitqueue.Deadlock:
+	case core.Deadlock:
 		m.checkDeadlock(w, x, e)
 	default:
-		if x != nil && len(x.wait.Arms) == 1 && x.wait.Arms[0].On.Kind == primitive.Limiter {
+		if x != nil && len(x.wait.Arms) == 1 && x.wait.Arms[0].On.Kind == core.Limiter {
 			m.checkTokensRefused(w, x, e)
 		}
 		if m.failWait(x) {
@@ -94,7 +93,7 @@ func (m *logModel) readWaitOutcome(w *world, id waitqueue.ID, x *waiter, e *mach
 	}
 }
 
-func (m *logModel) readGrant(w *world, id waitqueue.ID, x *waiter, e *machine.Event) {
+func (m *logModel) readGrant(w *world, id core.ID, x *waiter, e *machine.Event) {
 	if h := m.holds[id]; h != nil && h.delayedUntil == 0 { // the answer to a retry
 		if h.token != e.Token {
 			w.failf("order: the hold of call %v had token %d, but has %d in a later answer", id, h.token, e.Token)
@@ -123,16 +122,16 @@ func (m *logModel) checkWaitDone(w *world, x *waiter, e *machine.Event) {
 	m.moveDeadLettersFor(w, a)
 	m.checkFirstReady(w, x, e.Arm)
 	switch a.On.Kind {
-	case primitive.Channel:
+	case core.Channel:
 		r.effect = true
 		m.checkElementMoved(w, on, x, a, e)
-	case primitive.WaitGroup:
+	case core.WaitGroup:
 		m.checkQueueOrder(w, x, a, nil)
 		on.checkWaitReturns(w, x, false)
-	case primitive.Once:
+	case core.Once:
 		m.checkQueueOrder(w, x, a, nil)
 		on.checkOnceResult(w, x, e)
-	case primitive.Limiter:
+	case core.Limiter:
 		r.effect = true
 		m.checkQueueOrder(w, x, a, nil)
 		m.checkTokensTaken(w, on.bucket, x, e)
@@ -150,7 +149,7 @@ func (m *logModel) checkWaitRefused(w *world, x *waiter, e *machine.Event) {
 	m.closeGaps(w)
 	m.checkFirstReady(w, x, e.Arm)
 	m.checkQueueOrder(w, x, a, nil)
-	if e.Code == waitqueue.Closed {
+	if e.Code == core.Closed {
 		m.state(a.On).checkClosed(w, x, a)
 	} else {
 		m.state(a.On).checkWaitReturns(w, x, true)
@@ -159,8 +158,8 @@ func (m *logModel) checkWaitRefused(w *world, x *waiter, e *machine.Event) {
 }
 
 // checkOpDone handles the first answer that says that an op is done.
-func (m *logModel) checkOpDone(w *world, id waitqueue.ID, op *machine.Op, e *machine.Event) {
-	target := waitqueue.ID{Session: id.Session, Seq: op.Target}
+func (m *logModel) checkOpDone(w *world, id core.ID, op *machine.Op, e *machine.Event) {
+	target := core.ID{Session: id.Session, Seq: op.Target}
 	on := m.state(op.On)
 	switch op.Type {
 	case machine.OpEnd:
@@ -168,7 +167,7 @@ func (m *logModel) checkOpDone(w *world, id waitqueue.ID, op *machine.Op, e *mac
 			w.coverage.hit(reachedSignalPassed)
 		}
 	case machine.OpResize:
-		if op.On.Kind == primitive.Channel {
+		if op.On.Kind == core.Channel {
 			on.capacity, on.resized = op.N, true
 		} else {
 			on.setLimit(op.N)
@@ -203,7 +202,7 @@ func hasEffect(op *machine.Op) bool {
 	}
 }
 
-func (m *logModel) checkHoldChanged(w *world, id, target waitqueue.ID, op *machine.Op) {
+func (m *logModel) checkHoldChanged(w *world, id, target core.ID, op *machine.Op) {
 	h := m.holds[target]
 	switch {
 	case h == nil && op.Type != machine.OpRelease:
@@ -229,13 +228,13 @@ func (m *logModel) checkHoldChanged(w *world, id, target waitqueue.ID, op *machi
 }
 
 // checkOpRefused handles the refusal of an op, and checks its reason.
-func (m *logModel) checkOpRefused(w *world, id waitqueue.ID, op *machine.Op, e *machine.Event) {
+func (m *logModel) checkOpRefused(w *world, id core.ID, op *machine.Op, e *machine.Event) {
 	switch {
 	case op.Type == machine.OpTransfer:
 		w.coverage.hit(reachedTransferRefused)
-	case op.Type == machine.OpAdd && e.Code == waitqueue.Invalid:
+	case op.Type == machine.OpAdd && e.Code == core.Invalid:
 		m.state(op.On).checkBelowZero(w, id, op.N, e)
-	case op.Type == machine.OpReleaseSlots && e.Code != waitqueue.NotFound:
+	case op.Type == machine.OpReleaseSlots && e.Code != core.NotFound:
 		w.failf("slots: call %v cannot release the slots %v of its hold: %s", id, op.Slots, codeText(e.Code))
 	case op.Type == machine.OpDelete:
 		m.checkNotDeleted(w, m.state(op.On), id, e)
@@ -243,7 +242,7 @@ func (m *logModel) checkOpRefused(w *world, id waitqueue.ID, op *machine.Op, e *
 }
 
 // checkDeleted checks that a deleted object had no waiters, holds or counter (rule E9).
-func (m *logModel) checkDeleted(w *world, on *objectState, id waitqueue.ID) {
+func (m *logModel) checkDeleted(w *world, on *objectState, id core.ID) {
 	for _, q := range on.queues {
 		for _, x := range q {
 			w.failf("delete: call %v deletes %s, but call %v waits for it", id, on.on.Name, x.id)
@@ -255,7 +254,7 @@ func (m *logModel) checkDeleted(w *world, on *objectState, id waitqueue.ID) {
 	if n := on.count(); n > 0 {
 		w.failf("delete: call %v deletes %s, but its counter is %d", id, on.on.Name, n)
 	}
-	if !on.mustStay() && on.bucket == nil && on.on.Kind != primitive.Semaphore { // the model learns its limit only from the first grant
+	if !on.mustStay() && on.bucket == nil && on.on.Kind != core.Semaphore { // the model learns its limit only from the first grant
 		w.failf("delete: call %v deletes %s, which does not exist", id, on.on.Name)
 	}
 	m.deleteAllPairs(on)
@@ -268,17 +267,17 @@ func (m *logModel) checkDeleted(w *world, on *objectState, id waitqueue.ID) {
 // mustStay reports whether the object has data that the cluster keeps when no session uses the object.
 func (o *objectState) mustStay() bool {
 	switch o.on.Kind {
-	case primitive.Semaphore:
+	case core.Semaphore:
 		return o.limit > 0
-	case primitive.WaitGroup:
+	case core.WaitGroup:
 		return o.cut
-	case primitive.Once:
+	case core.Once:
 		return o.onceResult != nil
-	case primitive.Map:
+	case core.Map:
 		return o.pairs != nil
-	case primitive.Channel:
+	case core.Channel:
 		return o.closed || len(o.elements) > 0 || o.resized || o.hasPolicy()
-	case primitive.Limiter:
+	case core.Limiter:
 		return o.bucket != nil && o.bucket.changed
 	default:
 		return false
@@ -286,11 +285,11 @@ func (o *objectState) mustStay() bool {
 }
 
 // checkNotDeleted checks the reason why an object was not deleted.
-func (m *logModel) checkNotDeleted(w *world, on *objectState, id waitqueue.ID, e *machine.Event) {
+func (m *logModel) checkNotDeleted(w *world, on *objectState, id core.ID, e *machine.Event) {
 	switch {
-	case e.Code == waitqueue.Busy:
+	case e.Code == core.Busy:
 		w.coverage.hit(reachedRemoveRefused)
-	case e.Code == waitqueue.NotFound && on.mustStay() && on.on.Kind != primitive.Channel:
+	case e.Code == core.NotFound && on.mustStay() && on.on.Kind != core.Channel:
 		w.failf("delete: call %v gets the answer that %s does not exist, but it does", id, on.on.Name)
 	}
 }
@@ -301,27 +300,27 @@ func (w *world) checkLeftovers() {
 	w.model.skipAhead(w)
 	for on, x := range w.model.objects {
 		d := w.model.replica.Describe(on)
-		if on.Kind == primitive.Semaphore && x.limit == 0 {
+		if on.Kind == core.Semaphore && x.limit == 0 {
 			continue // the call that named a limit may have been refused
 		}
 		if d.Empty() == x.mustStay() {
 			w.failf("leftover: %s has %+v after the end of all sessions; must it exist: %v", on.Name, d.Traits, x.mustStay())
 			return
 		}
-		want := waitqueue.Traits{Limit: x.limit, Held: int64(len(x.elements) + len(x.pairs))}
+		want := core.Traits{Limit: x.limit, Held: int64(len(x.elements) + len(x.pairs))}
 		switch {
-		case on.Kind == primitive.Channel && x.mustStay():
+		case on.Kind == core.Channel && x.mustStay():
 			want.Limit, want.Resized, want.Policy, want.Aside = x.capacity, x.resized, x.policy, int64(len(x.waitingAside()))
 			if x.closed {
-				want.State = waitqueue.ChannelClosed
+				want.State = core.ChannelClosed
 			}
 		case x.bucket != nil && x.mustStay():
 			x.bucket.compare(w, on, d.Traits)
 			continue
 		case x.cut:
-			want.State = waitqueue.WaitGroupCutShort
+			want.State = core.WaitGroupCutShort
 		case x.onceResult != nil:
-			want.State = waitqueue.OnceDone + waitqueue.State(x.onceResult.ending-1) //nolint:gosec // 1 or 2
+			want.State = core.OnceDone + core.State(x.onceResult.ending-1) //nolint:gosec // 1 or 2
 		}
 		got := d.Traits
 		got.Bytes, got.Codec = 0, ""

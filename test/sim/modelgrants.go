@@ -3,21 +3,21 @@ package main
 import (
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // checkGrant handles the grant of a wait. It checks that no waiter was ahead, that the object was free,
 // and that the token is higher than all before.
 func (m *logModel) checkGrant(w *world, x *waiter, e *machine.Event) {
 	h := &holdState{
-		key: x.id, id: waitqueue.ID{Session: e.Session, Seq: e.Seq}, arms: x.wait.Arms, token: e.Token, delay: x.wait.LockDelay,
+		key: x.id, id: core.ID{Session: e.Session, Seq: e.Seq}, arms: x.wait.Arms, token: e.Token, delay: x.wait.LockDelay,
 	}
 	if x.wait.MinHold > 0 {
-		h.minUntil = m.clock + waitqueue.Clock(x.wait.MinHold)
+		h.minUntil = m.clock + core.Clock(x.wait.MinHold)
 	}
-	if x.wait.Commit != waitqueue.CommitAll {
+	if x.wait.Commit != core.CommitAll {
 		m.checkFirstReady(w, x, e.Arm)
 		h.arms = slices.Clone(h.arms[e.Arm : e.Arm+1])
 	} else {
@@ -39,18 +39,18 @@ func (m *logModel) checkGrant(w *world, x *waiter, e *machine.Event) {
 	m.holds[x.id] = h
 }
 
-func (m *logModel) checkArmGranted(w *world, x *waiter, a waitqueue.Arm, e *machine.Event) {
+func (m *logModel) checkArmGranted(w *world, x *waiter, a core.Arm, e *machine.Event) {
 	on := m.state(a.On)
 	m.checkQueueOrder(w, x, a, nil)
 	switch a.On.Kind {
-	case primitive.Channel:
+	case core.Channel:
 		on.deliver(w, x, e)
-	case primitive.Once:
+	case core.Once:
 		on.checkMayRun(w, x, a)
 		m.checkNoConflict(w, x.id, a)
-	case primitive.Cond:
+	case core.Cond:
 		w.failf("cond: call %v is granted %s itself, not the lock after a signal", x.id, a.On.Name)
-	case primitive.Semaphore:
+	case core.Semaphore:
 		on.serveTurn(w, x)
 		m.checkNoConflict(w, x.id, a)
 	default:
@@ -66,8 +66,8 @@ func (m *logModel) checkArmGranted(w *world, x *waiter, a waitqueue.Arm, e *mach
 
 // checkQueueOrder checks that no waiter was ahead of x in its queue.
 // The peer of a rendezvous does not count. A transfer may choose any candidate.
-func (m *logModel) checkQueueOrder(w *world, x *waiter, a waitqueue.Arm, peer *waiter) {
-	if a.On.Kind == primitive.Election && m.transfer != nil && m.transfer.NewLeader == x.id.Session {
+func (m *logModel) checkQueueOrder(w *world, x *waiter, a core.Arm, peer *waiter) {
+	if a.On.Kind == core.Election && m.transfer != nil && m.transfer.NewLeader == x.id.Session {
 		return
 	}
 	q := m.state(a.On).queues[a.Side]
@@ -88,11 +88,11 @@ func (m *logModel) checkQueueOrder(w *world, x *waiter, a waitqueue.Arm, peer *w
 // checkFirstReady checks that a SelectOrdered got the first of its arms that could proceed. It
 // accepts a later arm if the earlier one is on a channel that may not have existed before this step.
 func (m *logModel) checkFirstReady(w *world, x *waiter, arm int) {
-	if x.wait.Commit != waitqueue.CommitFirst {
+	if x.wait.Commit != core.CommitFirst {
 		return
 	}
 	for _, a := range x.wait.Arms[:arm] {
-		if on := m.state(a.On); a.On.Kind == primitive.Channel && !on.closed &&
+		if on := m.state(a.On); a.On.Kind == core.Channel && !on.closed &&
 			(on.capacity == 0 || len(on.elements) == 0 && !on.channelExistedAt(m.step-1)) {
 			continue
 		}
@@ -106,10 +106,10 @@ func (m *logModel) checkFirstReady(w *world, x *waiter, arm int) {
 }
 
 // checkNoConflict checks that a granted arm does not conflict with other holds.
-func (m *logModel) checkNoConflict(w *world, id waitqueue.ID, a waitqueue.Arm) {
+func (m *logModel) checkNoConflict(w *world, id core.ID, a core.Arm) {
 	held, on := a.N, m.state(a.On)
 	for _, h := range on.holds {
-		if m.transfer != nil && a.On.Kind == primitive.Election && h.key.Seq == m.transfer.Target {
+		if m.transfer != nil && a.On.Kind == core.Election && h.key.Seq == m.transfer.Target {
 			continue
 		}
 		b := armOn(h.arms, h.arms[0].N, a.On)
@@ -118,7 +118,7 @@ func (m *logModel) checkNoConflict(w *world, id waitqueue.ID, a waitqueue.Arm) {
 			w.failf("order: call %v is granted %s, but call %v holds it", id, a.On.Name, h.key)
 		}
 	}
-	if a.On.Kind != primitive.Semaphore {
+	if a.On.Kind != core.Semaphore {
 		return
 	}
 	if on.limit == 0 { // the first grant sets the limit
@@ -145,7 +145,7 @@ func (m *logModel) checkNobodyCouldProceed(w *world) {
 
 // couldProceed reports whether a wait could proceed after a step.
 func (m *logModel) couldProceed(x *waiter) bool {
-	every := x.wait.Commit == waitqueue.CommitAll
+	every := x.wait.Commit == core.CommitAll
 	for _, a := range x.wait.Arms {
 		if m.armCouldProceed(x, a) != every {
 			return !every
@@ -154,27 +154,27 @@ func (m *logModel) couldProceed(x *waiter) bool {
 	return every
 }
 
-func (m *logModel) armCouldProceed(x *waiter, a waitqueue.Arm) bool {
+func (m *logModel) armCouldProceed(x *waiter, a core.Arm) bool {
 	on := m.state(a.On)
 	var peer *waiter
 	switch a.On.Kind {
-	case primitive.Channel:
+	case core.Channel:
 		var ready bool
 		if ready, peer = on.channelReady(x, a); !ready {
 			return false
 		}
-	case primitive.Limiter:
+	case core.Limiter:
 		if b := on.bucket; b == nil || !b.surelyHas(a.N) || b.reservedBefore(x) {
 			return false
 		}
-	case primitive.WaitGroup:
+	case core.WaitGroup:
 		if on.count() > 0 {
 			return false
 		}
-	case primitive.Cond:
+	case core.Cond:
 		return false
-	case primitive.Once:
-		if on.onceResult == nil && (len(on.holds) > 0 || a.Side == waitqueue.SideRecv) {
+	case core.Once:
+		if on.onceResult == nil && (len(on.holds) > 0 || a.Side == core.SideRecv) {
 			return false
 		}
 	default:
@@ -185,7 +185,7 @@ func (m *logModel) armCouldProceed(x *waiter, a waitqueue.Arm) bool {
 				return false
 			}
 		}
-		if a.On.Kind == primitive.Semaphore && held > on.limit {
+		if a.On.Kind == core.Semaphore && held > on.limit {
 			return false
 		}
 	}
@@ -193,7 +193,7 @@ func (m *logModel) armCouldProceed(x *waiter, a waitqueue.Arm) bool {
 }
 
 // anyAhead reports whether a waiter other than peer is ahead of x in the queue of an arm.
-func (o *objectState) anyAhead(x *waiter, a waitqueue.Arm, peer *waiter) bool {
+func (o *objectState) anyAhead(x *waiter, a core.Arm, peer *waiter) bool {
 	before := true
 	for _, other := range o.queues[a.Side] {
 		switch {
@@ -208,7 +208,7 @@ func (o *objectState) anyAhead(x *waiter, a waitqueue.Arm, peer *waiter) bool {
 }
 
 // firstExcept returns the first waiter of a queue other than except, or nil.
-func (o *objectState) firstExcept(side waitqueue.Side, except *waiter) (first *waiter) {
+func (o *objectState) firstExcept(side core.Side, except *waiter) (first *waiter) {
 	for _, x := range o.queues[side] {
 		if x != except && (first == nil || x.wait.Priority > first.wait.Priority) {
 			first = x
@@ -232,8 +232,8 @@ func (m *logModel) checkDeadlock(w *world, x *waiter, e *machine.Event) {
 	if len(e.Cycle) > 1 {
 		w.coverage.hit(reachedCycle)
 	}
-	if cond := x.wait.Arms[0].On; cond.Kind == primitive.Cond {
-		if m.state(cond).firstExcept(waitqueue.SideNone, nil) != x {
+	if cond := x.wait.Arms[0].On; cond.Kind == core.Cond {
+		if m.state(cond).firstExcept(core.SideNone, nil) != x {
 			m.removeWait(x) // the signal may have woken others before it, which becomes known from its answer
 			return
 		}
@@ -258,14 +258,14 @@ func (m *logModel) blocks(c, next machine.CycleWait) bool {
 	if x == nil {
 		return false
 	}
-	wants := func(a waitqueue.Arm) bool { return a.On == c.Wants.On }
+	wants := func(a core.Arm) bool { return a.On == c.Wants.On }
 	for _, name := range namedHolds(x) {
 		if h := m.holds[name.ID]; h != nil && slices.ContainsFunc(h.arms, wants) {
 			return true
 		}
 	}
 	return slices.ContainsFunc(x.wait.Arms, wants) ||
-		slices.ContainsFunc(x.wait.Arms, func(a waitqueue.Arm) bool { return a.On.Kind == primitive.Cond && a.Value == c.Wants.On.Name })
+		slices.ContainsFunc(x.wait.Arms, func(a core.Arm) bool { return a.On.Kind == core.Cond && a.Value == c.Wants.On.Name })
 }
 
 func namedHolds(x *waiter) []waitqueue.NamedHold {
@@ -295,7 +295,7 @@ func (m *logModel) stuckWaits() map[*waiter]bool {
 }
 
 func (m *logModel) isStuck(x *waiter, stuck map[*waiter]bool) bool {
-	every := x.wait.Commit == waitqueue.CommitAll
+	every := x.wait.Commit == core.CommitAll
 	for _, a := range x.wait.Arms {
 		if m.armStuck(x, a, stuck) == every {
 			return every
@@ -304,7 +304,7 @@ func (m *logModel) isStuck(x *waiter, stuck map[*waiter]bool) bool {
 	return !every
 }
 
-func (m *logModel) armStuck(x *waiter, a waitqueue.Arm, stuck map[*waiter]bool) bool {
+func (m *logModel) armStuck(x *waiter, a core.Arm, stuck map[*waiter]bool) bool {
 	if !findsDeadlocks(a.On.Kind) {
 		return false
 	}
@@ -326,11 +326,11 @@ func (m *logModel) armStuck(x *waiter, a waitqueue.Arm, stuck map[*waiter]bool) 
 			return true
 		}
 	}
-	return a.On.Kind == primitive.Semaphore && on.limit > 0 && permits > on.lowestLimit
+	return a.On.Kind == core.Semaphore && on.limit > 0 && permits > on.lowestLimit
 }
 
 // isKept reports whether a stuck wait promises to keep a hold.
-func isKept(id waitqueue.ID, stuck map[*waiter]bool) bool {
+func isKept(id core.ID, stuck map[*waiter]bool) bool {
 	for x := range stuck {
 		if slices.ContainsFunc(namedHolds(x), func(n waitqueue.NamedHold) bool { return n.ID == id }) {
 			return true

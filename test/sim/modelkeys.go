@@ -4,11 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	encoding "coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 )
 
 // The functions in this file model the keys and places of Redis clients (rules R2 to R17). Key sessions have no
@@ -16,26 +15,26 @@ import (
 
 // A keyState is the state of a key session. Its wait or hold is in the model like any other.
 type keyState struct {
-	id                        waitqueue.ID
-	lock                      waitqueue.Object
+	id                        core.ID
+	lock                      core.Object
 	owner, value              string
-	token                     waitqueue.Token // 0 while it waits
+	token                     core.Token // 0 while it waits
 	ttl                       time.Duration
-	endsAt                    waitqueue.Clock // Never without a TTL
+	endsAt                    core.Clock // Never without a TTL
 	place, confirmed, revoked bool
 }
 
-func lockNamed(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.Lock, Name: name}
+func lockNamed(name string) core.Object {
+	return core.Object{Kind: core.Lock, Name: name}
 }
 
 func (k *keyState) wait() *machine.Wait {
-	return &machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: k.lock, N: 1}}}
+	return &machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{{On: k.lock, N: 1}}}
 }
 
-func (k *keyState) setTTL(now waitqueue.Clock, ttl time.Duration) {
-	if k.ttl, k.endsAt = ttl, now+waitqueue.Clock(ttl); ttl == 0 {
-		k.endsAt = waitqueue.Never
+func (k *keyState) setTTL(now core.Clock, ttl time.Duration) {
+	if k.ttl, k.endsAt = ttl, now+core.Clock(ttl); ttl == 0 {
+		k.endsAt = core.Never
 	}
 }
 
@@ -47,7 +46,7 @@ func (m *logModel) findKey(matches func(*keyState) bool) *keyState {
 	return nil
 }
 
-func (m *logModel) key(s waitqueue.SessionID) *keyState {
+func (m *logModel) key(s core.SessionID) *keyState {
 	return m.findKey(func(k *keyState) bool { return k.id.Session == s })
 }
 
@@ -57,15 +56,15 @@ func (m *logModel) keyHolding(name string) *keyState {
 }
 
 // addKey adds a key session that waits for its lock.
-func (m *logModel) addKey(s waitqueue.SessionID, name string, op *keyop.Op) *keyState {
-	k := &keyState{id: waitqueue.ID{Session: s, Seq: 1}, lock: lockNamed(name), owner: op.Owner, value: op.Value, endsAt: waitqueue.Never}
+func (m *logModel) addKey(s core.SessionID, name string, op *keyop.Op) *keyState {
+	k := &keyState{id: core.ID{Session: s, Seq: 1}, lock: lockNamed(name), owner: op.Owner, value: op.Value, endsAt: core.Never}
 	m.keys = append(m.keys, k)
 	m.addWait(&waiter{id: k.id, wait: k.wait(), cameStep: m.step})
 	return k
 }
 
 // grantKey checks the grant of a lock to a key session as that to any other waiter.
-func (m *logModel) grantKey(w *world, k *keyState, token waitqueue.Token) {
+func (m *logModel) grantKey(w *world, k *keyState, token core.Token) {
 	k.token, m.protected[token] = token, true
 	m.checkGrant(w, m.waits[k.id], &machine.Event{Session: k.id.Session, Seq: k.id.Seq, Token: token})
 }
@@ -129,7 +128,7 @@ func (w *world) decodeKeyResult(data string) keyop.Result {
 }
 
 // checkKeyOp checks the first answer to a key op, and does what the op does.
-func (m *logModel) checkKeyOp(w *world, id waitqueue.ID, op *keyop.Op, e *machine.Event) {
+func (m *logModel) checkKeyOp(w *world, id core.ID, op *keyop.Op, e *machine.Event) {
 	r := w.decodeKeyResult(e.Data)
 	if r.Status != keyop.OK || len(r.Keys) != len(op.Names) {
 		w.failf("key: call %v (%s) gets the answer %q with %+v", id, keyOpText(op), codeText(e.Code), r)
@@ -166,7 +165,7 @@ func (m *logModel) checkKeyResult(w *world, op *keyop.Op, r keyop.Result) bool {
 		applied := m.appliesTo(op, name) && (all || !op.All && op.Verb != keyop.Take)
 		if got.Applied != applied || got.Created != (applied && (k == nil || k.place)) || applied && k != nil && got.Token != k.token {
 			w.failf("key: %s gets %+v, but %s has %d holds, %d waiters and the key %+v",
-				keyOpText(op), got, name, len(on.holds), len(on.queues[waitqueue.SideNone]), k)
+				keyOpText(op), got, name, len(on.holds), len(on.queues[core.SideNone]), k)
 			return false
 		}
 		if op.Verb == keyop.Take && !m.appliesTo(op, name) {
@@ -182,7 +181,7 @@ func (m *logModel) appliesTo(op *keyop.Op, name string) bool {
 	k, on := m.keyHolding(name), m.state(lockNamed(name))
 	switch {
 	case k == nil:
-		return op.Verb == keyop.Take && len(on.holds) == 0 && len(on.queues[waitqueue.SideNone]) == 0
+		return op.Verb == keyop.Take && len(on.holds) == 0 && len(on.queues[core.SideNone]) == 0
 	case k.owner != op.Owner:
 		return false
 	case k.place:
@@ -239,7 +238,7 @@ func (m *logModel) addPlace(w *world, op *keyop.Op) {
 }
 
 // checkKeySessions checks that the machine has no other key sessions, and will end each of them in time.
-func (m *logModel) checkKeySessions(w *world, nextTimer waitqueue.Clock) {
+func (m *logModel) checkKeySessions(w *world, nextTimer core.Clock) {
 	if n := m.replica.Counts().Keys; n != int64(len(m.keys)) {
 		w.failf("key: there are %d key sessions, want %d", n, len(m.keys))
 	}
@@ -263,7 +262,7 @@ func (m *logModel) savedKeys() (keys []keyState) {
 // loseKeys forgets the keys of a lost cluster. Only fencing tokens protect those that were taken or extended
 // after the backup (rule R17).
 func (m *logModel) loseKeys(saved []keyState) {
-	protected := map[waitqueue.Token]bool{}
+	protected := map[core.Token]bool{}
 	for _, then := range saved {
 		now := m.key(then.id.Session)
 		protected[then.token] = m.protected[then.token] && now != nil && now.endsAt == then.endsAt

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // The machine rounds times to nanoseconds, and adds up tokens in other portions than the model.
@@ -18,10 +18,10 @@ const (
 // A bucket is the state of a limiter (rule E10). It gains tokens only at its rate and up to its burst, so a check
 // that each call finds its tokens proves the bound for every interval of the cluster clock.
 type bucket struct {
-	rate         waitqueue.Rate
+	rate         core.Rate
 	burst        int64
 	tokens       float64
-	at           waitqueue.Clock
+	at           core.Clock
 	reservations []reservation // the oldest first
 	changed      bool          // by Set
 	used         bool          // a call was done; until then, the calls that named the limiter may not have created it
@@ -30,18 +30,18 @@ type bucket struct {
 type reservation struct {
 	name   string
 	tokens int64
-	at     waitqueue.Clock
+	at     core.Clock
 	step   int // in which it was made
 }
 
 // openBucket creates the limiter if a call names its settings. All calls name the same.
-func (o *objectState) openBucket(rate waitqueue.Rate, burst int64, now waitqueue.Clock) {
-	if o.bucket == nil && burst != waitqueue.AnyCapacity {
+func (o *objectState) openBucket(rate core.Rate, burst int64, now core.Clock) {
+	if o.bucket == nil && burst != core.AnyCapacity {
 		o.bucket = &bucket{rate: rate, burst: burst, tokens: float64(burst), at: now}
 	}
 }
 
-func (b *bucket) isInfinite() bool { return b.rate == waitqueue.InfiniteRate }
+func (b *bucket) isInfinite() bool { return b.rate == core.InfiniteRate }
 
 func (b *bucket) allows(n int64) bool { return n <= b.burst || b.isInfinite() }
 
@@ -58,12 +58,12 @@ func (b *bucket) add(n float64) {
 	}
 }
 
-func (b *bucket) refill(now waitqueue.Clock) {
+func (b *bucket) refill(now core.Clock) {
 	b.add(time.Duration(now-b.at).Seconds() * b.rate.PerSecond())
 	b.at = now
 }
 
-func (b *bucket) passTime(w *world, now waitqueue.Clock) {
+func (b *bucket) passTime(w *world, now core.Clock) {
 	for ; len(b.reservations) > 0 && b.reservations[0].at <= now; b.reservations = b.reservations[1:] {
 		b.refill(b.reservations[0].at)
 		b.add(-float64(b.reservations[0].tokens))
@@ -106,7 +106,7 @@ func (b *bucket) expectedWait(n, queued int64) float64 {
 	return wait
 }
 
-func (b *bucket) compare(w *world, on waitqueue.Object, got waitqueue.Traits) {
+func (b *bucket) compare(w *world, on core.Object, got core.Traits) {
 	if got.Rate != b.rate || got.Limit != b.burst || got.Reserved != b.reserved() ||
 		math.Abs(got.Tokens+float64(got.Reserved)-b.tokens) > tokenTolerance {
 		w.failf("limiter: %s has %v free and %d reserved tokens of %d, at rate %v; want %+v",
@@ -116,7 +116,7 @@ func (b *bucket) compare(w *world, on waitqueue.Object, got waitqueue.Traits) {
 
 // demand returns the tokens for which calls wait.
 func (o *objectState) demand() (n int64) {
-	for _, x := range o.queues[waitqueue.SideNone] {
+	for _, x := range o.queues[core.SideNone] {
 		for _, a := range x.wait.Arms {
 			if a.On == o.on {
 				n += a.N
@@ -127,15 +127,15 @@ func (o *objectState) demand() (n int64) {
 }
 
 // limiterDueAt returns when the first reservation or waiter gets its tokens, or Never.
-func (o *objectState) limiterDueAt() waitqueue.Clock {
-	b, at := o.bucket, waitqueue.Never
+func (o *objectState) limiterDueAt() core.Clock {
+	b, at := o.bucket, core.Never
 	if len(b.reservations) > 0 {
 		at = b.reservations[0].at
 	}
-	if x := o.firstExcept(waitqueue.SideNone, nil); x != nil && !b.reservedBefore(x) && b.rate != 0 {
+	if x := o.firstExcept(core.SideNone, nil); x != nil && !b.reservedBefore(x) && b.rate != 0 {
 		for _, a := range x.wait.Arms {
 			if a.On == o.on {
-				at = min(at, b.at+waitqueue.Clock(b.timeToGain(float64(a.N)-b.tokens)))
+				at = min(at, b.at+core.Clock(b.timeToGain(float64(a.N)-b.tokens)))
 			}
 		}
 	}
@@ -178,9 +178,9 @@ func (m *logModel) checkFailFast(w *world, x *waiter, timedOut bool) {
 func (m *logModel) checkTokensRefused(w *world, x *waiter, e *machine.Event) {
 	a := x.wait.Arms[0]
 	switch b := m.state(a.On).bucket; {
-	case e.Code == waitqueue.TimedOut && x.cameStep == m.step:
+	case e.Code == core.TimedOut && x.cameStep == m.step:
 		m.checkFailFast(w, x, true)
-	case e.Code == waitqueue.TimedOut, e.Code == waitqueue.Busy && !m.couldProceed(x):
+	case e.Code == core.TimedOut, e.Code == core.Busy && !m.couldProceed(x):
 	case b.explains(e, a.N, a.Limit):
 		w.coverage.hitIf(x.cameStep < m.step, reachedBurstLowered)
 	default:
@@ -190,10 +190,10 @@ func (m *logModel) checkTokensRefused(w *world, x *waiter, e *machine.Event) {
 
 // explains reports whether a call for n tokens may be refused as it was. The bucket may be nil.
 func (b *bucket) explains(e *machine.Event, n, namedBurst int64) bool {
-	if e.Code == waitqueue.NotFound {
-		return namedBurst == waitqueue.AnyCapacity && (b == nil || !b.used)
+	if e.Code == core.NotFound {
+		return namedBurst == core.AnyCapacity && (b == nil || !b.used)
 	}
-	return e.Code == waitqueue.Invalid && b != nil && !b.allows(n) && e.Value == b.burst
+	return e.Code == core.Invalid && b != nil && !b.allows(n) && e.Value == b.burst
 }
 
 // readLimiterOp reads an op. A Set takes effect here, because its answer follows those of the waits that it refuses.
@@ -219,8 +219,8 @@ func (m *logModel) readLimiterOp(w *world, on *objectState, op *machine.LimiterO
 // checkLimiterOp handles the answer to an op.
 func (m *logModel) checkLimiterOp(w *world, on *objectState, op *machine.LimiterOp, e *machine.Event) {
 	switch b := on.bucket; {
-	case e.Code == waitqueue.TimedOut && b.rate == 0 && float64(b.reserved()+on.demand()+op.Tokens) > b.tokens-tokenTolerance:
-	case e.Code != waitqueue.Done:
+	case e.Code == core.TimedOut && b.rate == 0 && float64(b.reserved()+on.demand()+op.Tokens) > b.tokens-tokenTolerance:
+	case e.Code != core.Done:
 		if !b.explains(e, op.Tokens, op.Burst) {
 			w.failf("limiter: %s is refused as %s without a reason: %+v", limiterOpText(op), codeText(e.Code), b)
 		}
@@ -233,8 +233,8 @@ func (m *logModel) checkLimiterOp(w *world, on *objectState, op *machine.Limiter
 		b.used = true
 		w.coverage.hitIf(b.tokens < 0, reachedDebt)
 	default:
-		for _, x := range on.queues[waitqueue.SideNone] {
-			if slices.ContainsFunc(x.wait.Arms, func(a waitqueue.Arm) bool { return a.On == on.on && !b.allows(a.N) }) {
+		for _, x := range on.queues[core.SideNone] {
+			if slices.ContainsFunc(x.wait.Arms, func(a core.Arm) bool { return a.On == on.on && !b.allows(a.N) }) {
 				w.failf("limiter: call %v still waits for more than the new burst of %s", x.id, on.on.Name)
 			}
 		}
@@ -251,7 +251,7 @@ func (m *logModel) checkReserved(w *world, on *objectState, n int64, e *machine.
 		b.add(-float64(n))
 		return
 	}
-	b.reservations = append(b.reservations, reservation{e.Data, n, m.clock + waitqueue.Clock(e.Value), m.step})
+	b.reservations = append(b.reservations, reservation{e.Data, n, m.clock + core.Clock(e.Value), m.step})
 	w.coverage.hitIf(on.demand() > 0, reachedReservedBehind)
 }
 

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
@@ -28,7 +27,7 @@ func (m *logModel) checkSignal(w *world, op *machine.Op, e *machine.Event) {
 
 // wake moves the first waiters of a condition, at most n, to the queue of their lock. It returns
 // how many it has moved.
-func (m *logModel) wake(cond waitqueue.Object, n int64) (woken int64) {
+func (m *logModel) wake(cond core.Object, n int64) (woken int64) {
 	for ; woken < n; woken++ {
 		x := m.firstWaiter(cond)
 		if x == nil {
@@ -43,8 +42,8 @@ func (m *logModel) wake(cond waitqueue.Object, n int64) (woken int64) {
 }
 
 // firstWaiter returns the first waiter of a condition that does not end in this step.
-func (m *logModel) firstWaiter(cond waitqueue.Object) (first *waiter) {
-	for _, x := range m.state(cond).queues[waitqueue.SideNone] {
+func (m *logModel) firstWaiter(cond core.Object) (first *waiter) {
+	for _, x := range m.state(cond).queues[core.SideNone] {
 		if !x.ending && (first == nil || x.wait.Priority > first.wait.Priority) {
 			first = x
 		}
@@ -54,12 +53,12 @@ func (m *logModel) firstWaiter(cond waitqueue.Object) (first *waiter) {
 
 // moveToLock moves a waiter from its condition to the end of the queue of its lock.
 func (m *logModel) moveToLock(x *waiter) {
-	from := &m.state(x.wait.Arms[0].On).queues[waitqueue.SideNone]
+	from := &m.state(x.wait.Arms[0].On).queues[core.SideNone]
 	*from = slices.DeleteFunc(*from, func(other *waiter) bool { return other == x })
 	wait := *x.wait
-	wait.Arms = []waitqueue.Arm{{On: waitqueue.Object{Kind: primitive.Lock, Name: x.wait.Arms[0].Value}, N: 1}}
+	wait.Arms = []core.Arm{{On: core.Object{Kind: core.Lock, Name: x.wait.Arms[0].Value}, N: 1}}
 	x.wait, x.cameStep = &wait, m.step
-	q := &m.state(wait.Arms[0].On).queues[waitqueue.SideNone]
+	q := &m.state(wait.Arms[0].On).queues[core.SideNone]
 	*q = append(*q, x)
 }
 
@@ -71,7 +70,7 @@ type groupState struct {
 
 // A balance is what a session has added to a wait group and not settled.
 type balance struct {
-	session waitqueue.SessionID
+	session core.SessionID
 	n       int64
 }
 
@@ -82,12 +81,12 @@ func (g *groupState) count() (n int64) {
 	return n
 }
 
-func (g *groupState) balanceOf(s waitqueue.SessionID) int {
+func (g *groupState) balanceOf(s core.SessionID) int {
 	return slices.IndexFunc(g.balances, func(b balance) bool { return b.session == s })
 }
 
 // checkAdd handles an Add or a Done, and checks the counter in its answer.
-func (m *logModel) checkAdd(w *world, on *objectState, s waitqueue.SessionID, n int64, e *machine.Event) {
+func (m *logModel) checkAdd(w *world, on *objectState, s core.SessionID, n int64, e *machine.Event) {
 	g := &on.groupState
 	switch own := g.balanceOf(s); {
 	case n > 0 && own >= 0:
@@ -122,7 +121,7 @@ func (g *groupState) settle(i int, n int64) int64 {
 }
 
 // checkBelowZero checks the refusal of a Done that would have made the counter negative.
-func (g *groupState) checkBelowZero(w *world, id waitqueue.ID, n int64, e *machine.Event) {
+func (g *groupState) checkBelowZero(w *world, id core.ID, n int64, e *machine.Event) {
 	if g.cut || -n <= g.count() || e.Value != g.count() {
 		w.failf("group: call %v adds %d and is refused at %d, but the counter is %d, cut short: %v", id, n, e.Value, g.count(), g.cut)
 	}
@@ -130,7 +129,7 @@ func (g *groupState) checkBelowZero(w *world, id waitqueue.ID, n int64, e *machi
 }
 
 // cutGroupsShort subtracts the balances of a session that ends.
-func (m *logModel) cutGroupsShort(w *world, s waitqueue.SessionID) {
+func (m *logModel) cutGroupsShort(w *world, s core.SessionID) {
 	var cut []*objectState
 	for _, x := range m.objects {
 		if i := x.groupState.balanceOf(s); i >= 0 {
@@ -165,8 +164,8 @@ type onceResult struct {
 }
 
 // checkMayRun checks that a call may run a once. checkNoConflict checks that no other call runs it.
-func (o *objectState) checkMayRun(w *world, x *waiter, a waitqueue.Arm) {
-	if o.onceResult != nil || a.Side != waitqueue.SideNone {
+func (o *objectState) checkMayRun(w *world, x *waiter, a core.Arm) {
+	if o.onceResult != nil || a.Side != core.SideNone {
 		w.failf("once: call %v must run %s, which is done or which it only waits for: %v", x.id, a.On.Name, o.onceResult)
 	}
 }
@@ -178,9 +177,9 @@ func (o *objectState) setOnceResult(w *world, by *holdState, op *machine.Op) {
 	}
 	o.onceResult, o.expiresAt = &onceResult{op.N, op.Value}, 0
 	if op.Keep > 0 {
-		o.expiresAt = w.model.clock + waitqueue.Clock(op.Keep)
+		o.expiresAt = w.model.clock + core.Clock(op.Keep)
 	}
-	if len(o.queues[waitqueue.SideNone])+len(o.queues[waitqueue.SideRecv]) > 0 {
+	if len(o.queues[core.SideNone])+len(o.queues[core.SideRecv]) > 0 {
 		w.coverage.hit(reachedCompletedForWaiters)
 	}
 }
@@ -198,7 +197,7 @@ func (o *objectState) checkOnceResult(w *world, x *waiter, e *machine.Event) {
 
 // An entryKey names an entry of a map.
 type entryKey struct {
-	on  waitqueue.Object
+	on  core.Object
 	key string
 }
 

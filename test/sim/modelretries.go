@@ -5,9 +5,8 @@ import (
 	"slices"
 
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // The functions in this file are about delayed elements, attempts and dead letters (rule E11).
@@ -20,27 +19,27 @@ const deadLetterName = "dead"
 // their order; the ledger checks that these holds had to end.
 func (m *logModel) endAttempts(w *world, changes []machine.Change) {
 	for i := range changes {
-		if c := &changes[i]; c.Type == machine.ChangeEnded && c.On.Kind == primitive.Channel && c.Ending != machine.EndAcked {
+		if c := &changes[i]; c.Type == machine.ChangeEnded && c.On.Kind == core.Channel && c.Ending != machine.EndAcked {
 			m.endAttempt(w, m.state(c.On), c.ID, c.Ending)
 		}
 	}
 }
 
-func (m *logModel) endAttempt(w *world, on *objectState, id waitqueue.ID, why machine.Ending) {
+func (m *logModel) endAttempt(w *world, on *objectState, id core.ID, why machine.Ending) {
 	el, policy := on.elementOf(w, id), on.policy
-	el.heldBy = waitqueue.ID{}
+	el.heldBy = core.ID{}
 	switch {
-	case m.attempt.unused && policy != waitqueue.RetryPolicy{}:
+	case m.attempt.unused && policy != core.RetryPolicy{}:
 		el.attempts--
 		w.coverage.hit(reachedUnusedElement)
 	case m.attempt.permanent || policy.MaxAttempts > 0 && el.attempts >= policy.MaxAttempts:
-		el.dead = waitqueue.DeadLetter{Channel: on.on.Name, Attempts: el.attempts, Reason: cmp.Or(m.attempt.reason, reasonOf(why))}
+		el.dead = core.DeadLetter{Channel: on.on.Name, Attempts: el.attempts, Reason: cmp.Or(m.attempt.reason, reasonOf(why))}
 		el.aside, el.attempts, el.number, m.attempt.dead = true, 0, m.nextSend(), true
 		w.coverage.hitIf(m.attempt.permanent, reachedRejected)
 		w.coverage.hitIf(why != machine.EndReleased, reachedDeadByCrash)
 	case policy.Backoff > 0:
-		pause := min(policy.Backoff<<min(el.attempts-1, 30), cmp.Or(policy.MaxBackoff, int64(primitive.MaxDelay)))
-		el.delayedUntil, el.number = m.clock+waitqueue.Clock(pause), m.nextSend()
+		pause := min(policy.Backoff<<min(el.attempts-1, 30), cmp.Or(policy.MaxBackoff, int64(core.MaxDelay)))
+		el.delayedUntil, el.number = m.clock+core.Clock(pause), m.nextSend()
 		w.coverage.hitIf(pause > policy.Backoff, reachedBackoffGrown)
 	case el.attempts > 1 && m.version >= machine.VersionOfChannels: // it goes behind all others
 		for _, other := range on.buffer() {
@@ -68,22 +67,22 @@ func reasonOf(why machine.Ending) string {
 
 // checkNack handles the answer to a Nack. The hold may be nil.
 func (m *logModel) checkNack(w *world, h *holdState, e *machine.Event) {
-	code, value := waitqueue.Done, int64(machine.NackRetry)
+	code, value := core.Done, int64(machine.NackRetry)
 	switch {
 	case h == nil:
-		code, value = waitqueue.NotFound, 0
+		code, value = core.NotFound, 0
 	case m.attempt.permanent && m.state(h.arms[0].On).policy.DeadLetter == "":
-		code, value = waitqueue.Invalid, 0
+		code, value = core.Invalid, 0
 	case m.attempt.dead:
 		value = machine.NackDead
 	}
 	checkAnswer(w, "Nack", e, code, value)
-	if code == waitqueue.Done {
+	if code == core.Done {
 		m.removeHold(h)
 	}
 }
 
-func checkAnswer(w *world, op string, e *machine.Event, code waitqueue.Code, value int64) {
+func checkAnswer(w *world, op string, e *machine.Event, code core.Code, value int64) {
 	if e.Code != code || e.Value != value {
 		w.failf("retry: the answer to a %s is %s %d, want %s %d", op, codeText(e.Code), e.Value, codeText(code), value)
 	}
@@ -125,7 +124,7 @@ func (m *logModel) openDeadLetter() *objectState {
 // no waiter can proceed.
 func (m *logModel) moveDeadLetters(w *world) {
 	for _, o := range w.objects {
-		if o.on.Kind != primitive.Channel {
+		if o.on.Kind != core.Channel {
 			continue
 		}
 		on := m.state(o.on)
@@ -142,61 +141,61 @@ func (m *logModel) moveDeadLetters(w *world) {
 }
 
 // moveDeadLettersFor moves dead letters if an arm that was served needs that, because no event tells of a move.
-func (m *logModel) moveDeadLettersFor(w *world, a waitqueue.Arm) {
+func (m *logModel) moveDeadLettersFor(w *world, a core.Arm) {
 	on := m.state(a.On)
-	if on.capacity > 0 && (a.Side == waitqueue.SideSend && !on.hasRoom() || a.Side == waitqueue.SideRecv && len(on.buffer()) == 0) {
+	if on.capacity > 0 && (a.Side == core.SideSend && !on.hasRoom() || a.Side == core.SideRecv && len(on.buffer()) == 0) {
 		m.moveDeadLetters(w)
 	}
 }
 
 // move puts an element into a buffer like a new one.
-func (m *logModel) move(el *element, from, to *objectState, dead waitqueue.DeadLetter) {
+func (m *logModel) move(el *element, from, to *objectState, dead core.DeadLetter) {
 	from.remove(el)
 	to.elements = append(to.elements, &element{value: el.value, priority: el.priority, number: m.nextSend(), dead: dead})
 }
 
-func (m *logModel) checkSetPolicy(w *world, on *objectState, p waitqueue.RetryPolicy, e *machine.Event) {
+func (m *logModel) checkSetPolicy(w *world, on *objectState, p core.RetryPolicy, e *machine.Event) {
 	if p.DeadLetter != "" && m.openDeadLetter().closed {
-		checkAnswer(w, "SetPolicy", e, waitqueue.Mismatch, waitqueue.DeadLetterUnfit)
+		checkAnswer(w, "SetPolicy", e, core.Mismatch, core.DeadLetterUnfit)
 		return
 	}
-	checkAnswer(w, "SetPolicy", e, waitqueue.Done, 0)
+	checkAnswer(w, "SetPolicy", e, core.Done, 0)
 	if on.policy = p; p.DeadLetter == "" {
 		for _, el := range on.waitingAside() {
-			m.move(el, on, on, waitqueue.DeadLetter{})
+			m.move(el, on, on, core.DeadLetter{})
 		}
 	}
 }
 
 func (m *logModel) checkRedrive(w *world, on *objectState, n int64, e *machine.Event) {
 	switch {
-	case e.Code == waitqueue.NotFound && !on.channelExists():
+	case e.Code == core.NotFound && !on.channelExists():
 		return
 	case on.closed:
-		checkAnswer(w, "Redrive", e, waitqueue.Closed, 0)
+		checkAnswer(w, "Redrive", e, core.Closed, 0)
 		return
 	}
 	dead := m.state(channel.Named(deadLetterName))
 	letters := slices.DeleteFunc(dead.buffer(), func(el *element) bool { return el.dead.Channel != on.on.Name })
 	var moved int64
 	for ; moved < min(n, int64(len(letters))) && on.hasRoom(); moved++ {
-		m.move(letters[moved], dead, on, waitqueue.DeadLetter{})
+		m.move(letters[moved], dead, on, core.DeadLetter{})
 		w.coverage.hit(reachedRedriven)
 	}
 	for aside := on.waitingAside(); moved < n && len(aside) > 0; aside = aside[1:] {
-		m.move(aside[0], on, on, waitqueue.DeadLetter{})
+		m.move(aside[0], on, on, core.DeadLetter{})
 		w.coverage.hit(reachedRedrivenAside)
 		moved++
 	}
 	if moved == 0 && len(letters) > 0 {
-		checkAnswer(w, "Redrive", e, waitqueue.Busy, 0)
+		checkAnswer(w, "Redrive", e, core.Busy, 0)
 		return
 	}
-	checkAnswer(w, "Redrive", e, waitqueue.Done, moved)
+	checkAnswer(w, "Redrive", e, core.Done, moved)
 }
 
 // compareElements checks that the channel has neither lost nor gained an element.
-func (o *objectState) compareElements(w *world, got waitqueue.Traits) {
+func (o *objectState) compareElements(w *world, got core.Traits) {
 	delayed, aside := len(o.filter(func(el *element) bool { return el.delayedUntil != 0 })), len(o.waitingAside())
 	if got.Held != int64(len(o.elements)) || got.Delayed != int64(delayed) || got.Aside != int64(aside) {
 		w.failf("chan: %s has %d elements, %d delayed and %d aside, want %d, %d and %d",

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // The functions in this file are about single holds that an operator revokes (rule A9).
@@ -35,9 +35,9 @@ func (m *logModel) readRevokeHold(w *world, c *machine.RevokeHold, r machine.Rev
 	}
 	key := m.key(c.Hold.Session)
 	switch {
-	case m.version < machine.VersionOfRevokeHold, key != nil && r.Code == waitqueue.Busy:
+	case m.version < machine.VersionOfRevokeHold, key != nil && r.Code == core.Busy:
 		return // the ledger finds any effect
-	case (h != nil) != (r.Code == waitqueue.Done):
+	case (h != nil) != (r.Code == core.Done):
 		w.failf("revoke: the answer for hold %v is %q; does it exist: %v", c.Hold, codeText(r.Code), h != nil)
 		return
 	case h == nil:
@@ -52,7 +52,7 @@ func (m *logModel) readRevokeHold(w *world, c *machine.RevokeHold, r machine.Rev
 	}
 	if c.Now {
 		m.takeHold(w, s, h)
-	} else if endsBy := m.clock + waitqueue.Clock(r.EndsWithin); h.endsBy == 0 || endsBy < h.endsBy {
+	} else if endsBy := m.clock + core.Clock(r.EndsWithin); h.endsBy == 0 || endsBy < h.endsBy {
 		h.endsBy = endsBy
 		w.coverage.hit(reachedHoldRecalled)
 	}

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // The functions in this file are about what changes because time passes (rule A8).
@@ -39,14 +38,14 @@ func (m *logModel) passTime(w *world) (expired []*objectState) {
 }
 
 // dueAt returns when the object changes next if no call comes, or Never.
-func (o *objectState) dueAt() waitqueue.Clock {
+func (o *objectState) dueAt() core.Clock {
 	if o.bucket != nil {
 		return o.limiterDueAt()
 	}
 	if o.onceResult != nil && o.expiresAt != 0 {
 		return o.expiresAt
 	}
-	at := waitqueue.Never
+	at := core.Never
 	for _, el := range o.elements {
 		if el.delayedUntil != 0 {
 			at = min(at, el.delayedUntil)
@@ -60,7 +59,7 @@ func (o *objectState) dueAt() waitqueue.Clock {
 func (m *logModel) checkTimedObjects(w *world) {
 	next, ok := m.replica.NextDue()
 	if !ok {
-		next = waitqueue.Never
+		next = core.Never
 	}
 	m.checkKeySessions(w, next)
 	for _, o := range w.objects {
@@ -71,7 +70,7 @@ func (m *logModel) checkTimedObjects(w *world) {
 		switch {
 		case on.bucket != nil && on.bucket.used:
 			on.bucket.compare(w, o.on, m.replica.Traits(o.on))
-		case o.on.Kind == primitive.Channel:
+		case o.on.Kind == core.Channel:
 			on.compareElements(w, m.replica.Traits(o.on))
 		}
 	}
@@ -80,14 +79,14 @@ func (m *logModel) checkTimedObjects(w *world) {
 // skipAhead lets the longest delay pass on the model's replica, after which nothing changes any more. The run
 // must be over.
 func (m *logModel) skipAhead(w *world) {
-	_, events := m.replica.Apply(m.replica.Index()+1, int64(primitive.MaxDelay), nil)
+	_, events := m.replica.Apply(m.replica.Index()+1, int64(core.MaxDelay), nil)
 	m.checkStep(w, step{events: events, changes: m.replica.Changes()})
 }
 
 // objectsAfterRestore returns the objects as a cluster will have them that restores a backup taken now. All
 // sessions have ended there, and the clock begins at 0.
-func (m *logModel) objectsAfterRestore(w *world) map[waitqueue.Object]*objectState {
-	then := &logModel{objects: map[waitqueue.Object]*objectState{}, version: m.version, numSends: m.numSends}
+func (m *logModel) objectsAfterRestore(w *world) map[core.Object]*objectState {
+	then := &logModel{objects: map[core.Object]*objectState{}, version: m.version, numSends: m.numSends}
 	for on, x := range m.objects {
 		then.objects[on] = x.afterRestore(m.clock)
 	}
@@ -95,7 +94,7 @@ func (m *logModel) objectsAfterRestore(w *world) map[waitqueue.Object]*objectSta
 		return cmp.Or(cmp.Compare(a.id.Session, b.id.Session), cmp.Compare(min(a.delay, 1), min(b.delay, 1)), a.id.Compare(b.id))
 	})
 	for _, h := range holds {
-		if on := h.arms[0].On; on.Kind == primitive.Channel {
+		if on := h.arms[0].On; on.Kind == core.Channel {
 			then.endAttempt(w, then.state(on), h.id, machine.EndExpired)
 		}
 	}
@@ -105,7 +104,7 @@ func (m *logModel) objectsAfterRestore(w *world) map[waitqueue.Object]*objectSta
 }
 
 // afterRestore returns a copy of the stored data, whose times count from now.
-func (o *objectState) afterRestore(now waitqueue.Clock) *objectState {
+func (o *objectState) afterRestore(now core.Clock) *objectState {
 	out := &objectState{
 		on: o.on, token: o.token, limit: o.limit, lowestLimit: o.limit, highestLimit: o.limit,
 		onceResult: o.onceResult, expiresAt: max(o.expiresAt-now, 0), pairs: maps.Clone(o.pairs),

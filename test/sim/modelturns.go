@@ -4,9 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // The functions in this file are about the order in which a semaphore serves groups (rule D6).
@@ -31,13 +30,13 @@ func (o *objectState) groupOf(x *waiter) waiterGroup {
 
 // members returns the waiters in the order in which they came.
 func (g waiterGroup) members() []*waiter {
-	return slices.DeleteFunc(slices.Clone(g.on.queues[waitqueue.SideNone]), func(x *waiter) bool { return g.on.groupOf(x) != g })
+	return slices.DeleteFunc(slices.Clone(g.on.queues[core.SideNone]), func(x *waiter) bool { return g.on.groupOf(x) != g })
 }
 
 // isAhead reports whether a is served before b, in a queue of any kind.
 func (o *objectState) isAhead(a, b *waiter, cameBefore bool) bool {
 	order := cmp.Compare(b.wait.Priority, a.wait.Priority)
-	if order == 0 && o.on.Kind == primitive.Semaphore {
+	if order == 0 && o.on.Kind == core.Semaphore {
 		order = cmp.Compare(o.turns[a].round, o.turns[b].round)
 	}
 	return order < 0 || order == 0 && cameBefore
@@ -66,7 +65,7 @@ func (o *objectState) serveTurn(w *world, x *waiter) {
 		return
 	}
 	o.servedRounds[x.wait.Priority] = max(o.servedRounds[x.wait.Priority], round)
-	for _, other := range o.queues[waitqueue.SideNone] {
+	for _, other := range o.queues[core.SideNone] {
 		t := o.turns[other]
 		if other == x || other.wait.Priority != x.wait.Priority || t.heldBack || o.groupOf(other).members()[0] != other {
 			continue
@@ -81,7 +80,7 @@ func (o *objectState) serveTurn(w *world, x *waiter) {
 // endTurn handles a waiter that has left the queue.
 func (m *logModel) endTurn(on *objectState, x *waiter) {
 	delete(on.turns, x)
-	if !slices.ContainsFunc(on.queues[waitqueue.SideNone], func(other *waiter) bool { return other.wait.Priority == x.wait.Priority }) {
+	if !slices.ContainsFunc(on.queues[core.SideNone], func(other *waiter) bool { return other.wait.Priority == x.wait.Priority }) {
 		delete(on.servedRounds, x.wait.Priority)
 	}
 	if x.cameStep < m.step { // otherwise it never had to wait

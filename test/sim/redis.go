@@ -6,9 +6,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // constantValue is the value of all keys of some Redis clients, as in "SET job 1 NX EX 60".
@@ -72,7 +71,7 @@ func (c *redisClient) startNext() {
 		Verb: keyop.Take, Match: keyop.MatchNothing, Value: constantValue, TTL: c.ttl(), Owner: c.owner, Client: c.owner,
 	}}
 	for _, i := range c.rand.Perm(len(c.w.objects)) {
-		if on := c.w.objects[i].on; on.Kind == primitive.Lock && (len(a.take.Names) == 0 || chance(c.rand, 6)) {
+		if on := c.w.objects[i].on; on.Kind == core.Lock && (len(a.take.Names) == 0 || chance(c.rand, 6)) {
 			a.take.Names = append(a.take.Names, on.Name)
 		}
 	}
@@ -194,7 +193,7 @@ func (a *acquisition) free() {
 // A keyHold is one key of an acquisition. Its token identifies it, also after a restore.
 type keyHold struct {
 	*acquisition
-	token waitqueue.Token
+	token core.Token
 }
 
 func (h *keyHold) isBelieved() bool {
@@ -203,16 +202,16 @@ func (h *keyHold) isBelieved() bool {
 
 func (h *keyHold) excludesOthers() bool { return h.isBelieved() }
 
-func (h *keyHold) share(on waitqueue.Object) waitqueue.Arm { return waitqueue.Arm{On: on, N: 1} }
+func (h *keyHold) share(on core.Object) core.Arm { return core.Arm{On: on, N: 1} }
 
-func (h *keyHold) sessionID() waitqueue.SessionID { return h.logID().Session }
+func (h *keyHold) sessionID() core.SessionID { return h.logID().Session }
 
 // logID returns an id that no hold has if the key has ended.
-func (h *keyHold) logID() waitqueue.ID {
+func (h *keyHold) logID() core.ID {
 	if k := h.client.w.model.findKey(func(k *keyState) bool { return k.token == h.token }); k != nil {
 		return k.id
 	}
-	return waitqueue.ID{Session: math.MaxUint64}
+	return core.ID{Session: math.MaxUint64}
 }
 
 func (h *keyHold) permits() (int64, bool) { return 1, true }

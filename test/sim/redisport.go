@@ -3,10 +3,10 @@ package main
 import (
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // This file simulates what is between a Redis client and the machine. A node makes the ops of its Redis clients in an
@@ -117,7 +117,7 @@ func (w *world) sweepKeys() {
 		})
 	}
 	for _, k := range w.model.keys {
-		if w.healed && !k.place && k.endsAt == waitqueue.Never {
+		if w.healed && !k.place && k.endsAt == core.Never {
 			n.submit(command{data: machine.AppendCommand(nil, &machine.Revoke{Session: k.id.Session, Now: true})})
 		}
 	}

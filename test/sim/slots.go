@@ -4,10 +4,9 @@ import (
 	"maps"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A slot is a numbered permit of a semaphore (rule E2). Lists of slots are sorted by arm, then by number.
@@ -17,7 +16,7 @@ type slot struct {
 }
 
 // slotsOf returns the slots in the grant of some arms.
-func slotsOf(arms []waitqueue.Arm, ranges []machine.SlotRange) (slots []slot) {
+func slotsOf(arms []core.Arm, ranges []machine.SlotRange) (slots []slot) {
 	for _, r := range ranges {
 		for i := range r.N {
 			slots = append(slots, slot{arms[r.Arm].On.Name, r.First + i})
@@ -35,7 +34,7 @@ func keptSlots(slots []slot, n int64, named []int64) []slot {
 // assignSlots gives a hold the lowest free slots.
 func (m *logModel) assignSlots(h *holdState) {
 	for _, a := range h.arms {
-		for s, missing := (slot{semaphore: a.On.Name}), a.N; a.On.Kind == primitive.Semaphore && missing > 0; s.number++ {
+		for s, missing := (slot{semaphore: a.On.Name}), a.N; a.On.Kind == core.Semaphore && missing > 0; s.number++ {
 			if !slices.ContainsFunc(m.state(a.On).holds, func(other *holdState) bool { return slices.Contains(other.slots, s) }) {
 				h.slots = append(h.slots, s)
 				missing--

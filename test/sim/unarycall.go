@@ -5,10 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
@@ -20,15 +19,15 @@ type unaryCall struct {
 	state        callState
 	endRequested bool // the caller has cancelled the call or released its hold
 	startedAt    time.Duration
-	session      waitqueue.SessionID
+	session      core.SessionID
 	secret       machine.Secret
 	tries        int
 	changedHold  *unaryCall       // the hold that this call changes, or nil
 	onAnswer     func(unaryReply) // handles the answer instead of granted and finish, unless nil
 
 	// These fields belong to the hold of the call, as in streamCall.
-	arms           []waitqueue.Arm
-	token          waitqueue.Token
+	arms           []core.Arm
+	token          core.Token
 	slots          []slot
 	numPermits     int64
 	pendingChanges int
@@ -84,11 +83,11 @@ func (u *unaryCall) handleAnswer(r unaryReply) {
 		u.refused(r.refusal)
 	case u.onAnswer != nil:
 		u.onAnswer(r)
-	case r.code == waitqueue.Granted && u.state == stateHolding:
+	case r.code == core.Granted && u.state == stateHolding:
 		if r.token != u.token {
 			c.w.failf("twice: %v has token %d, and is granted again with token %d", u, u.token, r.token)
 		}
-	case r.code == waitqueue.Granted:
+	case r.code == core.Granted:
 		u.granted(r)
 	case u.state == stateWaiting:
 		u.finish(r)
@@ -155,12 +154,12 @@ func (u *unaryCall) finish(r unaryReply) {
 		return
 	}
 	u.close()
-	if r.code == waitqueue.Done {
+	if r.code == core.Done {
 		u.recordResult(r)
 	}
 	switch {
 	case u.changedHold == nil:
-	case r.code == waitqueue.Done:
+	case r.code == core.Done:
 		if u.changedHold.pendingChanges--; endsHold(u.request.opType) {
 			u.changedHold.end() // the cluster has released this hold already
 		}
@@ -175,7 +174,7 @@ func (u *unaryCall) recordResult(r unaryReply) {
 	c := u.caller
 	switch u.request.opType {
 	case machine.OpWait:
-		if arm := u.request.wait.Arms[r.arm]; arm.On.Kind == primitive.Channel && arm.Side == waitqueue.SideRecv {
+		if arm := u.request.wait.Arms[r.arm]; arm.On.Kind == core.Channel && arm.Side == core.SideRecv {
 			c.w.recordReceived(r.data, u.session, u)
 		}
 	case machine.OpAck:
@@ -195,13 +194,13 @@ func (u *unaryCall) recordResult(r unaryReply) {
 	}
 }
 
-func (c *caller) settle(on waitqueue.Object, n int64) {
+func (c *caller) settle(on core.Object, n int64) {
 	if c.leaving {
 		return
 	}
 	done := &unaryCall{request: &request{opType: machine.OpAdd, on: on, n: -n}}
 	done.onAnswer = func(r unaryReply) {
-		if done.close(); r.code == waitqueue.Invalid && r.value > 0 {
+		if done.close(); r.code == core.Invalid && r.value > 0 {
 			c.settle(on, r.value) // other sessions have settled a part
 		}
 	}
@@ -213,20 +212,20 @@ func (u *unaryCall) whyImpossible(r unaryReply) string {
 	logged, done := u.caller.w.model.results[u.logID()]
 	notStored := u.request.opType == machine.OpMap && u.request.mapOp.Verb == table.Range
 	switch {
-	case done && !notStored && r.code != waitqueue.Done:
+	case done && !notStored && r.code != core.Done:
 		return "the call was done"
-	case !done && !notStored && r.code == waitqueue.Done:
+	case !done && !notStored && r.code == core.Done:
 		return "the call was not done"
 	case done && !notStored && (logged.value != r.value || logged.data != r.data):
 		return fmt.Sprintf("the first answer was %+v", logged)
-	case r.code == waitqueue.Over && !notStored:
+	case r.code == core.Over && !notStored:
 		return "the caller did not end the call"
-	case r.code == waitqueue.Busy && !u.request.mayBeBusy():
+	case r.code == core.Busy && !u.request.mayBeBusy():
 		return "the call is willing to wait"
-	case r.code == waitqueue.NotFound && u.changedHold != nil && u.request.opType != machine.OpTransfer && !u.changedHold.endRequested &&
+	case r.code == core.NotFound && u.changedHold != nil && u.request.opType != machine.OpTransfer && !u.changedHold.endRequested &&
 		!u.changedHold.endsByChange && !u.caller.w.model.isTakenAway(u.changedHold):
 		return "the hold that the call changes exists"
-	case r.code == waitqueue.TimedOut && !u.request.wait.FailFast && int64(u.caller.w.now-u.startedAt)*106/100 < u.request.wait.TimeLimit:
+	case r.code == core.TimedOut && !u.request.wait.FailFast && int64(u.caller.w.now-u.startedAt)*106/100 < u.request.wait.TimeLimit:
 		return "the time limit has not passed"
 	}
 	return ""
@@ -288,11 +287,11 @@ func (u *unaryCall) dropHold() {
 	}
 }
 
-func (u *unaryCall) share(on waitqueue.Object) waitqueue.Arm { return armOn(u.arms, u.numPermits, on) }
+func (u *unaryCall) share(on core.Object) core.Arm { return armOn(u.arms, u.numPermits, on) }
 
-func (u *unaryCall) sessionID() waitqueue.SessionID { return u.session }
+func (u *unaryCall) sessionID() core.SessionID { return u.session }
 
-func (u *unaryCall) logID() waitqueue.ID { return u.caller.w.model.keyOf(u.session, u.requestID) }
+func (u *unaryCall) logID() core.ID { return u.caller.w.model.keyOf(u.session, u.requestID) }
 
 func (u *unaryCall) permits() (int64, bool) { return u.numPermits, u.pendingChanges == 0 }
 
@@ -306,17 +305,17 @@ func (c *caller) reuseForgottenID() {
 	if c.session == 0 {
 		return
 	}
-	on := waitqueue.Object{Kind: primitive.Lock, Name: fmt.Sprintf("own%d-%d", c.id, c.session)}
-	wait := &request{opType: machine.OpWait, wait: machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: on, N: 1}}}}
+	on := core.Object{Kind: core.Lock, Name: fmt.Sprintf("own%d-%d", c.id, c.session)}
+	wait := &request{opType: machine.OpWait, wait: machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{{On: on, N: 1}}}}
 	const name = "reused"
-	var first waitqueue.Token
-	lock := func(then func(waitqueue.Token)) {
+	var first core.Token
+	lock := func(then func(core.Token)) {
 		call := &unaryCall{requestID: name, request: wait}
 		call.onAnswer = func(r unaryReply) {
 			switch call.close(); {
-			case r.code == waitqueue.Granted:
+			case r.code == core.Granted:
 				then(r.token)
-			case first != 0 && (r.code == waitqueue.Over || r.code == waitqueue.Done):
+			case first != 0 && (r.code == core.Over || r.code == core.Done):
 				// A late message of the forgotten call arrived first, and took the request id.
 			default:
 				c.w.failf("request: %v should get the lock, and gets %v", call, r)
@@ -324,11 +323,11 @@ func (c *caller) reuseForgottenID() {
 		}
 		c.start(call)
 	}
-	lock(func(token waitqueue.Token) {
+	lock(func(token core.Token) {
 		first = token
 		c.endAndRepeat(name, func() {
 			c.noops(session.MaxEndedRequests, func() {
-				lock(func(again waitqueue.Token) {
+				lock(func(again core.Token) {
 					c.w.coverage.hit(reachedForgotten)
 					if again <= first {
 						c.w.failf("request: request %s gets token %d as a new call, but had token %d before", name, again, first)
@@ -345,9 +344,9 @@ func (c *caller) endAndRepeat(name string, then func()) {
 	repeated := &unaryCall{requestID: name, request: &request{opType: machine.OpNoop}}
 	repeated.onAnswer = func(r unaryReply) {
 		switch repeated.close(); r.code {
-		case waitqueue.Over:
+		case core.Over:
 			then()
-		case waitqueue.Granted:
+		case core.Granted:
 			// A replaced leader that lags behind answers with the grant, which it applies only now. The
 			// model checks that the log has this grant.
 		default:
@@ -384,7 +383,7 @@ func (c *caller) noops(n int, then func()) {
 		sent++
 		call := &unaryCall{requestID: fmt.Sprintf("noop-%d", sent), request: &request{opType: machine.OpNoop}}
 		call.onAnswer = func(r unaryReply) {
-			if call.close(); r.code != waitqueue.Done {
+			if call.close(); r.code != core.Done {
 				c.w.failf("request: %v gets %v", call, r)
 			}
 			if answered++; answered == n {

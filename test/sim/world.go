@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"coordd.dev/channel"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // A world is one run of the simulation. Everything happens on one thread, in virtual time.
@@ -70,7 +70,7 @@ func (w *world) start() {
 		}[r.IntN(4)])
 	}
 	w.objects = newObjects(w.Objects, w.Kinds, r)
-	if w.Jobs && w.Kinds.has(primitive.Channel) {
+	if w.Jobs && w.Kinds.has(core.Channel) {
 		w.objects = append(w.objects, &object{on: channel.Named(deadLetterName), limit: 1 + r.Int64N(2)})
 	}
 	w.model.init()

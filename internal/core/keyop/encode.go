@@ -3,7 +3,7 @@ package keyop
 import (
 	"time"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -37,7 +37,7 @@ func DecodeOp(d *wire.Decoder) *Op {
 	op.TTL, op.If = time.Duration(d.Int()), Condition(d.Uint(255))
 	op.All, op.Reveal, op.Queue = d.Bool(), d.Bool(), d.Bool()
 	for n := d.Len(); n > 0 && !d.Failed(); n-- {
-		op.Sessions = append(op.Sessions, waitqueue.SessionID(d.Uint(maxUint)))
+		op.Sessions = append(op.Sessions, core.SessionID(d.Uint(maxUint)))
 	}
 	op.Owner, op.Client, op.Metadata = d.String(), d.String(), d.String()
 	return op
@@ -61,7 +61,7 @@ func DecodeResult(d *wire.Decoder) Result {
 	for n := d.Uint(MaxKeys); n > 0 && !d.Failed(); n-- {
 		r.Keys = append(r.Keys, Key{
 			Applied: d.Bool(), Created: d.Bool(), Holder: Holder(d.Uint(255)),
-			Session: waitqueue.SessionID(d.Uint(maxUint)), Token: waitqueue.Token(d.Uint(maxUint)), Remaining: time.Duration(d.Int()),
+			Session: core.SessionID(d.Uint(maxUint)), Token: core.Token(d.Uint(maxUint)), Remaining: time.Duration(d.Int()),
 			Value: d.String(), Metadata: d.String(), Twin: d.String(),
 		})
 	}

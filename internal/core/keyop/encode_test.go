@@ -8,8 +8,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -17,7 +17,7 @@ import (
 var (
 	sampleOp = &keyop.Op{
 		Verb: keyop.ExtendBy, Names: []string{"a", "ä"}, Match: keyop.MatchPrefix, Compare: "c", Value: "v\xff", SetValue: true,
-		TTL: keyop.MinTTL, If: keyop.IfTTL | keyop.IfLonger, All: true, Queue: true, Sessions: []waitqueue.SessionID{1, 300},
+		TTL: keyop.MinTTL, If: keyop.IfTTL | keyop.IfLonger, All: true, Queue: true, Sessions: []core.SessionID{1, 300},
 		Owner: "o", Client: "cl", Metadata: "m",
 	}
 	sampleResult = keyop.Result{Status: keyop.OK, Keys: []keyop.Key{

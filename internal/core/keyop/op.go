@@ -5,8 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // Limits of an Op. They are constants because all nodes must decide alike.
@@ -88,7 +87,7 @@ type Op struct {
 	// with the same owner and value gets the lock once it is the turn of that place.
 	Queue bool
 
-	Sessions []waitqueue.SessionID // for Undo, which has no Names
+	Sessions []core.SessionID // for Undo, which has no Names
 
 	// The node to which the client is connected fills in these.
 	Owner    string // the principal of the client; "" if the cluster has no credentials
@@ -121,14 +120,14 @@ func (op *Op) Valid() bool {
 		len(op.Names) == 0 || len(op.Names) > MaxKeys || len(op.Sessions) > 0,
 		op.TTL != 0 && (op.TTL < MinTTL || op.TTL > MaxTTL),
 		max(len(op.Value), len(op.Compare)) > MaxValue,
-		max(len(op.Owner), len(op.Client), len(op.Metadata)) > primitive.MaxMetadata,
+		max(len(op.Owner), len(op.Client), len(op.Metadata)) > core.MaxMetadata,
 		op.Verb == Take && op.Match > MatchPrefix,
 		op.Verb == Take && op.If&^IfLonger != 0, op.Verb == Read && op.If != 0,
 		op.Queue && (op.Verb != Take || len(op.Names) > 1):
 		return false
 	}
 	for i, name := range op.Names {
-		if !primitive.ValidName(name) || slices.Contains(op.Names[:i], name) {
+		if !core.ValidName(name) || slices.Contains(op.Names[:i], name) {
 			return false
 		}
 	}

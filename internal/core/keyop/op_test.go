@@ -6,9 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 func names(n int) (out []string) {
@@ -21,7 +20,7 @@ func names(n int) (out []string) {
 func text(n int) string { return strings.Repeat("v", n) }
 
 func TestValid(t *testing.T) {
-	undo := func(n int) keyop.Op { return keyop.Op{Verb: keyop.Undo, Sessions: make([]waitqueue.SessionID, n)} }
+	undo := func(n int) keyop.Op { return keyop.Op{Verb: keyop.Undo, Sessions: make([]core.SessionID, n)} }
 	for _, c := range []struct {
 		name   string
 		change func(*keyop.Op) // of a Take of one key
@@ -43,8 +42,8 @@ func TestValid(t *testing.T) {
 		{"a name twice", func(op *keyop.Op) { op.Names = []string{"a", "b", "a"} }, false},
 		{"an empty name", func(op *keyop.Op) { op.Names = []string{"a", ""} }, false},
 		{"a binary name", func(op *keyop.Op) { op.Names[0] = "\xff" }, false},
-		{"the longest name", func(op *keyop.Op) { op.Names[0] = text(primitive.MaxName) }, true},
-		{"too long a name", func(op *keyop.Op) { op.Names[0] = text(primitive.MaxName + 1) }, false},
+		{"the longest name", func(op *keyop.Op) { op.Names[0] = text(core.MaxName) }, true},
+		{"too long a name", func(op *keyop.Op) { op.Names[0] = text(core.MaxName + 1) }, false},
 
 		{"a negative TTL", func(op *keyop.Op) { op.TTL = -keyop.MinTTL }, false},
 		{"too short a TTL", func(op *keyop.Op) { op.TTL = keyop.MinTTL - 1 }, false},
@@ -55,10 +54,10 @@ func TestValid(t *testing.T) {
 		{"the longest binary values", func(op *keyop.Op) { op.Value, op.Compare = text(keyop.MaxValue-1)+"\xff", text(keyop.MaxValue) }, true},
 		{"too long a value", func(op *keyop.Op) { op.Value = text(keyop.MaxValue + 1) }, false},
 		{"too long a value to compare", func(op *keyop.Op) { op.Compare = text(keyop.MaxValue + 1) }, false},
-		{"the longest metadata", func(op *keyop.Op) { op.Metadata = text(primitive.MaxMetadata) }, true},
-		{"too long metadata", func(op *keyop.Op) { op.Metadata = text(primitive.MaxMetadata + 1) }, false},
-		{"too long an owner", func(op *keyop.Op) { op.Owner = text(primitive.MaxMetadata + 1) }, false},
-		{"too long a client", func(op *keyop.Op) { op.Client = text(primitive.MaxMetadata + 1) }, false},
+		{"the longest metadata", func(op *keyop.Op) { op.Metadata = text(core.MaxMetadata) }, true},
+		{"too long metadata", func(op *keyop.Op) { op.Metadata = text(core.MaxMetadata + 1) }, false},
+		{"too long an owner", func(op *keyop.Op) { op.Owner = text(core.MaxMetadata + 1) }, false},
+		{"too long a client", func(op *keyop.Op) { op.Client = text(core.MaxMetadata + 1) }, false},
 
 		{"Take with a condition", func(op *keyop.Op) { op.If = keyop.IfTTL }, false},
 		{"Read with a condition", func(op *keyop.Op) { op.Verb, op.If = keyop.Read, keyop.IfTTL }, false},
@@ -107,7 +106,7 @@ func TestAppliedAndCreated(t *testing.T) {
 	r := keyop.Result{Status: keyop.OK, Keys: []keyop.Key{
 		{Applied: true, Created: true, Session: 9}, {Session: 3}, {Applied: true, Session: 4}, {Applied: true, Created: true, Session: 7},
 	}}
-	if n, created := r.NumApplied(), r.Created(); n != 3 || !slices.Equal(created, []waitqueue.SessionID{9, 7}) {
+	if n, created := r.NumApplied(), r.Created(); n != 3 || !slices.Equal(created, []core.SessionID{9, 7}) {
 		t.Errorf("%d keys are applied, and %v created", n, created)
 	}
 }

@@ -3,7 +3,7 @@ package keyop
 import (
 	"time"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 )
 
 // A Result is the answer to an Op.
@@ -44,9 +44,9 @@ type Key struct {
 	Created bool
 
 	Holder    Holder
-	Session   waitqueue.SessionID // of the holder; if Created, that of the new key
-	Token     waitqueue.Token     // likewise, but only if Applied
-	Remaining time.Duration       // until the hold would have ended by itself; 0 if never, or if there was none
+	Session   core.SessionID // of the holder; if Created, that of the new key
+	Token     core.Token     // likewise, but only if Applied
+	Remaining time.Duration  // until the hold would have ended by itself; 0 if never, or if there was none
 
 	// These are only set with Op.Reveal, if the op has changed no key.
 	Value    string // for HolderKey
@@ -68,7 +68,7 @@ func (r Result) NumApplied() (n int) {
 }
 
 // Created returns the sessions of the keys that a Take has created.
-func (r Result) Created() (sessions []waitqueue.SessionID) {
+func (r Result) Created() (sessions []core.SessionID) {
 	for i := range r.Keys {
 		if r.Keys[i].Created {
 			sessions = append(sessions, r.Keys[i].Session)

@@ -8,8 +8,8 @@ import (
 	"runtime"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // The benchmarks measure Apply without the log and, except for BenchmarkEntry, without decoding. A
@@ -18,7 +18,7 @@ import (
 // A caller is a session that a benchmark uses to lock.
 type caller struct {
 	frame machine.Frame
-	last  waitqueue.Seq
+	last  core.Seq
 }
 
 func (r *harness) callers(n int) []caller {
@@ -26,7 +26,7 @@ func (r *harness) callers(n int) []caller {
 	first := r.open(n, machine.MaxTTL)
 	callers := make([]caller, n)
 	for i := range callers {
-		callers[i].frame = machine.Frame{Session: first + waitqueue.SessionID(i), Epoch: 1, Ops: make([]machine.Op, 1)}
+		callers[i].frame = machine.Frame{Session: first + core.SessionID(i), Epoch: 1, Ops: make([]machine.Op, 1)}
 	}
 	return callers
 }
@@ -60,7 +60,7 @@ func (r *harness) hold(n int) {
 	}
 	first := r.open(n/each, machine.MaxTTL)
 	for i, op := range locks(n) {
-		r.frame(first+waitqueue.SessionID(i/each), op)
+		r.frame(first+core.SessionID(i/each), op)
 	}
 }
 
@@ -155,7 +155,7 @@ func BenchmarkHandOff(b *testing.B) {
 			op := lockOp("x")
 			type call struct {
 				c   *caller
-				seq waitqueue.Seq
+				seq core.Seq
 			}
 			var queue []call
 			wait := func(c *caller) {
@@ -210,14 +210,14 @@ func BenchmarkRenew(b *testing.B) {
 	const batch = 1000
 	r := newHarness(b)
 	first := r.open(100_000, machine.MaxTTL)
-	renew := &machine.Renew{Sessions: make([]waitqueue.SessionID, batch)}
+	renew := &machine.Renew{Sessions: make([]core.SessionID, batch)}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		if i%batch != 0 {
 			continue
 		}
 		for j := range renew.Sessions {
-			renew.Sessions[j] = first + waitqueue.SessionID((i+j)%100_000)
+			renew.Sessions[j] = first + core.SessionID((i+j)%100_000)
 		}
 		r.apply(1, renew)
 	}
@@ -276,7 +276,7 @@ func BenchmarkExpiry(b *testing.B) {
 		r := newHarness(b)
 		first := r.open(100_000, machine.MinTTL)
 		for i, op := range locks(100_000) {
-			r.frame(first+waitqueue.SessionID(i), op)
+			r.frame(first+core.SessionID(i), op)
 		}
 		b.StartTimer()
 		_, events := r.apply(machine.MinTTL)
@@ -309,8 +309,8 @@ func BenchmarkMemory(b *testing.B) {
 		for i := range 1_000_000 {
 			// As from the log: nothing is shared with the op before.
 			c, err := machine.DecodeCommand(machine.AppendCommand(nil, &machine.Frame{
-				Session: first + waitqueue.SessionID(i%1000), Epoch: 1, Ops: []machine.Op{{
-					Seq: waitqueue.Seq(1 + i/1000), Type: machine.OpWait,
+				Session: first + core.SessionID(i%1000), Epoch: 1, Ops: []machine.Op{{
+					Seq: core.Seq(1 + i/1000), Type: machine.OpWait,
 					Wait: lockOp(fmt.Sprintf("tenant-%03d/job-%07d", i%1000, i)).Wait,
 				}},
 			}))
@@ -324,7 +324,7 @@ func BenchmarkMemory(b *testing.B) {
 	b.ReportMetric(measure(func(r *harness) int {
 		first := r.open(1000, machine.MaxTTL)
 		for i := range 100_000 {
-			r.frame(first+waitqueue.SessionID(i%1000), lockOp("x"))
+			r.frame(first+core.SessionID(i%1000), lockOp("x"))
 		}
 		return 100_000
 	}), "B/waiter")

@@ -3,23 +3,23 @@ package machine
 import (
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
-func oppositeSide(s waitqueue.Side) waitqueue.Side {
-	if s == waitqueue.SideSend {
-		return waitqueue.SideRecv
+func oppositeSide(s core.Side) core.Side {
+	if s == core.SideSend {
+		return core.SideRecv
 	}
-	return waitqueue.SideSend
+	return core.SideSend
 }
 
 // rendezvousPeer returns the first waiter on the opposite side of an arm's channel. ok is false if
 // there is none, or if the arm can proceed without a rendezvous.
-func (m *Machine) rendezvousPeer(id waitqueue.ID, a *waitqueue.Arm) (peer waitqueue.ID, w waitqueue.Waiter, ok bool) {
-	if m.objects(a.On.Kind).Ready(*a) != waitqueue.Rendezvous {
-		return waitqueue.ID{}, waitqueue.Waiter{}, false
+func (m *Machine) rendezvousPeer(id core.ID, a *core.Arm) (peer core.ID, w waitqueue.Waiter, ok bool) {
+	if m.objects(a.On.Kind).Ready(*a) != core.Rendezvous {
+		return core.ID{}, waitqueue.Waiter{}, false
 	}
 	if peer, ok = m.queues.HeadExcept(a.On, oppositeSide(a.Side), id); ok {
 		w, _ = m.queues.Get(peer)
@@ -35,13 +35,13 @@ func (m *Machine) rendezvousPeer(id waitqueue.ID, a *waitqueue.Arm) (peer waitqu
 // that sends and receives, which meets the next call that comes. The exception is a channel that is
 // created while calls wait for it: then the heads are tried until one side is empty or one waiter
 // remains.
-func (m *Machine) rendezvous(id waitqueue.ID, w *waitqueue.Waiter, arm int, parked bool) {
+func (m *Machine) rendezvous(id core.ID, w *waitqueue.Waiter, arm int, parked bool) {
 	a := w.Arms[arm]
 	peerID, peer, ok := m.rendezvousPeer(id, &a)
 	if !ok {
 		panic("machine: a rendezvous without a peer")
 	}
-	peerArm := slices.IndexFunc(peer.Arms, func(b waitqueue.Arm) bool { return b.On == a.On && b.Side == oppositeSide(a.Side) })
+	peerArm := slices.IndexFunc(peer.Arms, func(b core.Arm) bool { return b.On == a.On && b.Side == oppositeSide(a.Side) })
 	b := peer.Arms[peerArm]
 	m.unpark(peerID)
 	channels := m.objects(a.On.Kind)
@@ -54,13 +54,13 @@ func (m *Machine) rendezvous(id waitqueue.ID, w *waitqueue.Waiter, arm int, park
 // channelCreated must be called when an op may have created a channel. Calls that accept any
 // capacity may wait for the channel already. Those that do not fit it are refused, and the others
 // may be able to proceed.
-func (m *Machine) channelCreated(on waitqueue.Object) {
+func (m *Machine) channelCreated(on core.Object) {
 	if m.queues.NumArmsOn(on) == 0 {
 		return
 	}
 	type refusal struct {
-		id    waitqueue.ID
-		code  waitqueue.Code
+		id    core.ID
+		code  core.Code
 		value int64
 	}
 	var refusals []refusal
@@ -88,60 +88,60 @@ func (m *Machine) channelCreated(on waitqueue.Object) {
 
 // closeChannel closes a channel. Waiting senders are refused, and receivers get the remaining
 // elements. It releases something, so it is allowed for sessions with up to twice MaxOpenCalls.
-func (m *Machine) closeChannel(id waitqueue.ID, on waitqueue.Object, capacity int64, codec string) {
+func (m *Machine) closeChannel(id core.ID, on core.Object, capacity int64, codec string) {
 	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
 		return
 	}
 	channels := m.channels.Len()
 	code, value := m.channels.Close(on, capacity, codec)
-	if code != waitqueue.Done {
+	if code != core.Done {
 		m.answer(id, code, value)
 		return
 	}
 	if m.channels.Len() > channels {
 		m.channelCreated(on)
 	}
-	m.addChange(ChangeClosed, id, waitqueue.Arm{On: on})
+	m.addChange(ChangeClosed, id, core.Arm{On: on})
 	m.markAllRunnable(on)
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
 // resizeChannel changes the capacity of a channel, so that senders may be able to proceed. It
 // returns false, and does nothing, if the object is not a channel or the cluster's version cannot
 // resize channels.
-func (m *Machine) resizeChannel(id waitqueue.ID, on waitqueue.Object, capacity int64) bool {
-	if on.Kind != primitive.Channel || m.version < VersionOfChannels {
+func (m *Machine) resizeChannel(id core.ID, on core.Object, capacity int64) bool {
+	if on.Kind != core.Channel || m.version < VersionOfChannels {
 		return false
 	}
-	if code, value := m.channels.Resize(on, capacity); code != waitqueue.Done {
+	if code, value := m.channels.Resize(on, capacity); code != core.Done {
 		m.answer(id, code, value)
 		return true
 	}
-	m.addChange(ChangeResized, id, waitqueue.Arm{On: on, N: capacity})
-	m.markRunnable(on, waitqueue.SideSend)
+	m.addChange(ChangeResized, id, core.Arm{On: on, N: capacity})
+	m.markRunnable(on, core.SideSend)
 	m.markChanged(on)
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done, Value: capacity})
+	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: capacity})
 	return true
 }
 
 // ack acknowledges a received element, so that it does not return to the channel.
-func (m *Machine) ack(id waitqueue.ID, to waitqueue.Seq) {
+func (m *Machine) ack(id core.ID, to core.Seq) {
 	if target, _, ok := m.heldElement(id, to); ok {
 		m.release(target, EndAcked)
-		m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+		m.answerAndStore(id, session.StoredResult{Code: core.Done})
 	}
 }
 
 // heldElement returns another call of the session that holds an element, and its channel. If there is
 // none, it answers the call. Ending such a hold is allowed for sessions with up to twice MaxOpenCalls.
-func (m *Machine) heldElement(id waitqueue.ID, to waitqueue.Seq) (target waitqueue.ID, on waitqueue.Object, ok bool) {
-	target = waitqueue.ID{Session: id.Session, Seq: to}
+func (m *Machine) heldElement(id core.ID, to core.Seq) (target core.ID, on core.Object, ok bool) {
+	target = core.ID{Session: id.Session, Seq: to}
 	switch h, holds := m.activeHold(target); {
 	case m.tooManyCalls(id, 2*session.MaxOpenCalls):
 	case !holds:
-		m.answer(id, waitqueue.NotFound, 0)
-	case h.Arms[0].On.Kind != primitive.Channel:
-		m.answer(id, waitqueue.Invalid, 0)
+		m.answer(id, core.NotFound, 0)
+	case h.Arms[0].On.Kind != core.Channel:
+		m.answer(id, core.Invalid, 0)
 	default:
 		return target, h.Arms[0].On, true
 	}

@@ -6,17 +6,16 @@ import (
 	"testing"
 
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
-func chanOf(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.Channel, Name: name}
+func chanOf(name string) core.Object {
+	return core.Object{Kind: core.Channel, Name: name}
 }
 
-func ackOp(to waitqueue.Seq) machine.Op { return machine.Op{Type: machine.OpAck, Target: to} }
+func ackOp(to core.Seq) machine.Op { return machine.Op{Type: machine.OpAck, Target: to} }
 
 func closeOp(name string, capacity int64, codec string) machine.Op {
 	return machine.Op{Type: machine.OpClose, On: chanOf(name), N: capacity, Codec: codec}
@@ -24,13 +23,13 @@ func closeOp(name string, capacity int64, codec string) machine.Op {
 
 // channelCommands returns all ops on channels, with every field set.
 func channelCommands() []machine.Command {
-	send, recv := sendArm("jobs/ä", "an element", 65_536), ackArm("jobs/ä", waitqueue.AnyCapacity)
+	send, recv := sendArm("jobs/ä", "an element", 65_536), ackArm("jobs/ä", core.AnyCapacity)
 	send.Codec, recv.Codec = "json", "json"
 	both := chanOp(send, recv, recvArm("other", 0), lockOp("x").Wait.Arms[0])
 	both.Wait.Priority, both.Wait.TimeLimit, both.Wait.LockDelay = 3, 1000*ms, 500*ms
-	ops := []machine.Op{chanOp(send), chanOp(recv), both, ackOp(300), closeOp("jobs/ä", waitqueue.AnyCapacity, "json"), deleteOp(chanOf("jobs/ä"))}
+	ops := []machine.Op{chanOp(send), chanOp(recv), both, ackOp(300), closeOp("jobs/ä", core.AnyCapacity, "json"), deleteOp(chanOf("jobs/ä"))}
 	for i := range ops {
-		ops[i].Seq = waitqueue.Seq(6 + i)
+		ops[i].Seq = core.Seq(6 + i)
 	}
 	return []machine.Command{
 		&machine.Frame{Session: 5, Epoch: 3, Ops: ops},
@@ -48,9 +47,9 @@ func machineWithChannels() *machine.Machine {
 	dying := &machine.Attach{Secret: machine.Secret{1}, Instance: 7, Epoch: 3, TTL: 500 * ms, Metadata: "nobody"}
 	entry(0, &machine.Bootstrap{Cluster: "4f2c", Floor: 1000}, attach, attach, dying,
 		&machine.Open{Secret: machine.Secret{2}, TTL: 10_000 * ms, Metadata: "caller"})
-	frame := func(s waitqueue.SessionID, ops ...machine.Op) machine.Command {
+	frame := func(s core.SessionID, ops ...machine.Op) machine.Command {
 		for i := range ops {
-			ops[i].Seq = waitqueue.Seq(i + 1)
+			ops[i].Seq = core.Seq(i + 1)
 		}
 		return &machine.Frame{Session: s, Epoch: 3, Ops: ops}
 	}
@@ -63,12 +62,12 @@ func machineWithChannels() *machine.Machine {
 	high.Wait.Priority = 1
 	delayed := chanOp(ackArm("full", 3))
 	delayed.Wait.LockDelay, delayed.Wait.Trace = 30_000*ms, "trace"
-	unmade := recvArm("unmade", waitqueue.AnyCapacity)
+	unmade := recvArm("unmade", core.AnyCapacity)
 	unmade.Codec = "gob"
 	entry(ms,
 		frame(3, chanOp(coded), delayed),
 		frame(1, chanOp(sendArm("full", "second", 3)), high, chanOp(sendArm("full", "waits", 3)), chanOp(ackArm("full", 3)),
-			chanOp(sendArm("full", "waits too", waitqueue.AnyCapacity), recvArm("empty", 1), unmade), chanOp(recvArm("meet", 0)),
+			chanOp(sendArm("full", "waits too", core.AnyCapacity), recvArm("empty", 1), unmade), chanOp(recvArm("meet", 0)),
 			chanOp(sendArm("closed", "left", 2)), closeOp("closed", 2, ""), chanOp(recvArm("empty", 1))),
 		frame(2, chanOp(sendArm("meet", "met", 0)), chanOp(sendArm("meet", "alone", 0), recvArm("meet", 0)),
 			closeOp("closed empty", 7, "gob"), chanOp(sendArm("closed empty", "", 7))),
@@ -83,10 +82,10 @@ func machineWithChannels() *machine.Machine {
 // An old snapshot with channels can be read, and has the same hash.
 func TestGoldenChannels(t *testing.T) {
 	old, _ := checkGoldenFile(t, "snapshot-3-channels", machineWithChannels())
-	for name, want := range map[string]waitqueue.Traits{
+	for name, want := range map[string]core.Traits{
 		"full":         {Limit: 3, Held: 3, Unacked: 2, Bytes: 14, Codec: "json"},
-		"closed":       {Limit: 2, Held: 1, Bytes: 4, State: waitqueue.ChannelClosed},
-		"closed empty": {Limit: 7, Codec: "gob", State: waitqueue.ChannelClosed},
+		"closed":       {Limit: 2, Held: 1, Bytes: 4, State: core.ChannelClosed},
+		"closed empty": {Limit: 7, Codec: "gob", State: core.ChannelClosed},
 		"unary":        {Limit: 1, Held: 1, Bytes: 5},
 		"meet":         {},
 		"empty":        {Limit: 1},
@@ -102,19 +101,19 @@ func TestDamagedChannels(t *testing.T) {
 	checkDamageIsFound(t, writeSnapshot(t, machineWithChannels()))
 }
 
-func chanOp(arms ...waitqueue.Arm) machine.Op {
-	return machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: waitqueue.CommitAny, Arms: arms}}
+func chanOp(arms ...core.Arm) machine.Op {
+	return machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: core.CommitAny, Arms: arms}}
 }
 
-func sendArm(name, value string, capacity int64) waitqueue.Arm {
-	return waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Channel, Name: name}, Side: waitqueue.SideSend, N: 1, Limit: capacity, Value: value}
+func sendArm(name, value string, capacity int64) core.Arm {
+	return core.Arm{On: core.Object{Kind: core.Channel, Name: name}, Side: core.SideSend, N: 1, Limit: capacity, Value: value}
 }
 
-func recvArm(name string, capacity int64) waitqueue.Arm {
-	return waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Channel, Name: name}, Side: waitqueue.SideRecv, N: 1, Limit: capacity}
+func recvArm(name string, capacity int64) core.Arm {
+	return core.Arm{On: core.Object{Kind: core.Channel, Name: name}, Side: core.SideRecv, N: 1, Limit: capacity}
 }
 
-func ackArm(name string, capacity int64) waitqueue.Arm {
+func ackArm(name string, capacity int64) core.Arm {
 	a := recvArm(name, capacity)
 	a.Ack = true
 	return a
@@ -143,22 +142,22 @@ func TestMaxParkedBytes(t *testing.T) {
 		}
 	}
 	send := chanOp(sendArm("x", "v", 0))
-	await := machine.Op{Type: machine.OpCondWait, Wait: machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{
-		{On: waitqueue.Object{Kind: primitive.Cond, Name: "c"}, N: 1, Value: "l"},
+	await := machine.Op{Type: machine.OpCondWait, Wait: machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{
+		{On: core.Object{Kind: core.Cond, Name: "c"}, N: 1, Value: "l"},
 	}}}
 	locked := r.frame(s+1, lockOp("l"), leadOp("e", "v"))
 	await.Target = locked[0].Seq
 	for _, c := range []struct {
 		name string
 		op   machine.Op
-		want waitqueue.Code
+		want core.Code
 	}{
-		{"a send that must wait", send, waitqueue.Limit},
-		{"one that tries", asTry(send), waitqueue.Busy},
-		{"a candidate that must wait", leadOp("e", "v"), waitqueue.Limit},
-		{"a wait for a cond", await, waitqueue.Limit},
-		{"a send that need not wait", chanOp(sendArm("y", "v", 1)), waitqueue.Done},
-		{"a candidate that need not wait", leadOp("f", "v"), waitqueue.Granted},
+		{"a send that must wait", send, core.Limit},
+		{"one that tries", asTry(send), core.Busy},
+		{"a candidate that must wait", leadOp("e", "v"), core.Limit},
+		{"a wait for a cond", await, core.Limit},
+		{"a send that need not wait", chanOp(sendArm("y", "v", 1)), core.Done},
+		{"a candidate that need not wait", leadOp("f", "v"), core.Granted},
 	} {
 		if got := r.code(s+1, c.op); got != c.want {
 			t.Errorf("%s: code %d, should be %d", c.name, got, c.want)
@@ -182,15 +181,15 @@ func TestMaxValues(t *testing.T) {
 	r := newHarness(t)
 	s := r.open(1, minute)
 	long := chanOp()
-	for i := range primitive.MaxArms {
-		name := fmt.Sprintf("%0*d", primitive.MaxName, i)
-		a := sendArm(name, strings.Repeat("v", machine.MaxValueBytes/primitive.MaxArms), 0)
+	for i := range core.MaxArms {
+		name := fmt.Sprintf("%0*d", core.MaxName, i)
+		a := sendArm(name, strings.Repeat("v", machine.MaxValueBytes/core.MaxArms), 0)
 		a.Codec = strings.Repeat("c", channel.MaxCodec)
 		long.Wait.Arms = append(long.Wait.Arms, a)
 	}
-	longer := chanOp(append([]waitqueue.Arm{}, long.Wait.Arms...)...)
+	longer := chanOp(append([]core.Arm{}, long.Wait.Arms...)...)
 	longer.Wait.Arms[7].Value += "v"
-	if c := r.code(s, longer); c != waitqueue.Invalid {
+	if c := r.code(s, longer); c != core.Invalid {
 		t.Errorf("a longer one: code %d", c)
 	}
 	if n := len(r.frame(s, long)); n != 0 {
@@ -200,12 +199,12 @@ func TestMaxValues(t *testing.T) {
 }
 
 // fillResults gives a session results of MaxDataBytes, through a channel of its own.
-func fillResults(r *harness, s waitqueue.SessionID) {
+func fillResults(r *harness, s core.SessionID) {
 	r.tb.Helper()
 	element := strings.Repeat("v", channel.MaxElement)
 	for range session.MaxDataBytes / channel.MaxElement {
 		events := r.frame(s, chanOp(sendArm("glut", element, 1)), chanOp(recvArm("glut", 1)))
-		if len(events) != 2 || events[1].Code != waitqueue.Done || len(events[1].Data) != channel.MaxElement {
+		if len(events) != 2 || events[1].Code != core.Done || len(events[1].Data) != channel.MaxElement {
 			r.tb.Fatalf("receives: %d events, %+v", len(events), events[0].Code)
 		}
 	}
@@ -232,13 +231,13 @@ func TestFullOfResults(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		op   machine.Op
-		want waitqueue.Code
+		want core.Code
 	}{
-		{"receive", chanOp(recvArm("q", 2)), waitqueue.Full},
-		{"receive to acknowledge", chanOp(ackArm("q", 2)), waitqueue.Full},
-		{"a select that may receive", chanOp(lockOp("free").Wait.Arms[0], recvArm("q", 2)), waitqueue.Full},
-		{"lock", lockOp("free"), waitqueue.Granted},
-		{"send", chanOp(sendArm("q", "v1", 2)), waitqueue.Done}, // no waiter is left on q
+		{"receive", chanOp(recvArm("q", 2)), core.Full},
+		{"receive to acknowledge", chanOp(ackArm("q", 2)), core.Full},
+		{"a select that may receive", chanOp(lockOp("free").Wait.Arms[0], recvArm("q", 2)), core.Full},
+		{"lock", lockOp("free"), core.Granted},
+		{"send", chanOp(sendArm("q", "v1", 2)), core.Done}, // no waiter is left on q
 	} {
 		if got := codes(r.frame(s, c.op)); len(got) == 0 || !strings.HasSuffix(got[0], fmt.Sprint(":", c.want)) {
 			t.Errorf("%s: %v, should be code %d", c.name, got, c.want)
@@ -246,7 +245,7 @@ func TestFullOfResults(t *testing.T) {
 		r.check()
 	}
 	other := r.frame(s+1, chanOp(recvArm("q", 2)), chanOp(recvArm("meet", 0)))
-	if got := fmt.Sprint(codes(other)); got != fmt.Sprintf("[%d/2:%d]", s+1, waitqueue.Done) || other[0].Data != "v1" {
+	if got := fmt.Sprint(codes(other)); got != fmt.Sprintf("[%d/2:%d]", s+1, core.Done) || other[0].Data != "v1" {
 		t.Errorf("the next receiver gets %v, %q", got, other[0].Data)
 	}
 	r.check()
@@ -254,14 +253,14 @@ func TestFullOfResults(t *testing.T) {
 	// refused.
 	met := codes(r.frame(s+1, chanOp(sendArm("meet", "v2", 0))))
 	want := []string{
-		fmt.Sprintf("%d/1:%d", s, waitqueue.Full), fmt.Sprintf("%d/3:%d", s+1, waitqueue.Done), fmt.Sprintf("%d/4:%d", s+1, waitqueue.Done),
+		fmt.Sprintf("%d/1:%d", s, core.Full), fmt.Sprintf("%d/3:%d", s+1, core.Done), fmt.Sprintf("%d/4:%d", s+1, core.Done),
 	}
 	if fmt.Sprint(met) != fmt.Sprint(want) {
 		t.Errorf("the sender causes %v, should be %v", met, want)
 	}
 	r.check()
 	r.apply(0, &machine.Frame{Session: s, Epoch: 1, Acked: []machine.Range{{First: 1, Last: 1 << 40}}})
-	if c := r.code(s, asTry(chanOp(recvArm("q", 2)))); c != waitqueue.Busy {
+	if c := r.code(s, asTry(chanOp(recvArm("q", 2)))); c != core.Busy {
 		t.Errorf("after an acknowledgement: code %d", c)
 	}
 	r.check()
@@ -286,7 +285,7 @@ func TestFullWhileWaiting(t *testing.T) {
 	r.check()
 	// The session holds an element. It returns to the channel, where a call of the same session
 	// waits.
-	if got := codes(r.frame(s, endOp(5))); len(got) != 2 || got[1] != fmt.Sprintf("%d/6:%d", s, waitqueue.Full) {
+	if got := codes(r.frame(s, endOp(5))); len(got) != 2 || got[1] != fmt.Sprintf("%d/6:%d", s, core.Full) {
 		t.Errorf("a returned element goes to a session that can get no more data: %v", got)
 	}
 	r.check()
@@ -304,12 +303,12 @@ func TestFullOfDeliveries(t *testing.T) {
 	element := strings.Repeat("v", channel.MaxElement)
 	n := session.MaxDataBytes / channel.MaxElement
 	for i := range n {
-		if c := r.code(s+1, chanOp(sendArm("q", element, int64(n)))); c != waitqueue.Done {
+		if c := r.code(s+1, chanOp(sendArm("q", element, int64(n)))); c != core.Done {
 			t.Fatalf("send: code %d", c)
 		}
-		want, op := waitqueue.Granted, chanOp(ackArm("q", int64(n)))
+		want, op := core.Granted, chanOp(ackArm("q", int64(n)))
 		if i == n-1 {
-			want, op = waitqueue.Done, chanOp(recvArm("q", int64(n))) // one of them is a stored result
+			want, op = core.Done, chanOp(recvArm("q", int64(n))) // one of them is a stored result
 		}
 		if c := r.code(s, op); c != want {
 			t.Fatalf("receive: code %d, should be %d", c, want)
@@ -318,17 +317,17 @@ func TestFullOfDeliveries(t *testing.T) {
 	r.check()
 	r.machine = restoreCopy(t, r.machine)
 	r.check()
-	if c := r.code(s, chanOp(ackArm("q", int64(n)))); c != waitqueue.Full {
+	if c := r.code(s, chanOp(ackArm("q", int64(n)))); c != core.Full {
 		t.Errorf("one more: code %d", c)
 	}
 	if got := codes(r.frame(s, ackOp(1), endOp(2))); len(got) != 2 {
 		t.Fatalf("settling two: %v", got)
 	}
 	r.check()
-	if e := r.frame(s, chanOp(ackArm("q", int64(n))))[0]; e.Code != waitqueue.Granted || len(e.Data) != channel.MaxElement {
+	if e := r.frame(s, chanOp(ackArm("q", int64(n))))[0]; e.Code != core.Granted || len(e.Data) != channel.MaxElement {
 		t.Errorf("a returned element: code %d", e.Code)
 	}
-	if e := r.frame(s, chanOp(ackArm("q", int64(n))), asTry(chanOp(ackArm("q", int64(n))))); e[0].Code != waitqueue.Busy {
+	if e := r.frame(s, chanOp(ackArm("q", int64(n))), asTry(chanOp(ackArm("q", int64(n))))); e[0].Code != core.Busy {
 		t.Errorf("a second element: code %d", e[0].Code)
 	}
 	r.check()

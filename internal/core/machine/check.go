@@ -7,17 +7,17 @@ import (
 	"slices"
 
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/lock"
 )
 
 // Check verifies the invariants that must hold between two entries (rule J) and returns everything
 // that breaks one. It takes O(n log n), so tests and simulations call it, and the server does not.
 func (m *Machine) Check() error {
-	c := &checker{m: m, held: map[waitqueue.Object][]heldArm{}, tokens: map[waitqueue.Token]waitqueue.ID{}}
+	c := &checker{m: m, held: map[core.Object][]heldArm{}, tokens: map[core.Token]core.ID{}}
 	c.sessions()
 	c.holds()
 	c.objects()
@@ -31,15 +31,15 @@ func (m *Machine) Check() error {
 type checker struct {
 	m      *Machine
 	faults []error
-	held   map[waitqueue.Object][]heldArm
-	tokens map[waitqueue.Token]waitqueue.ID
+	held   map[core.Object][]heldArm
+	tokens map[core.Token]core.ID
 }
 
 // A heldArm is one arm of a hold.
 type heldArm struct {
-	id    waitqueue.ID
-	arm   waitqueue.Arm
-	token waitqueue.Token
+	id    core.ID
+	arm   core.Arm
+	token core.Token
 }
 
 func (c *checker) failf(rule int, format string, args ...any) {
@@ -68,7 +68,7 @@ func (c *checker) sessions() {
 			}
 		}
 		for id, deadline := range m.sessions.RecallsOf(s) {
-			if st.RenewedAt >= deadline || deadline > m.clock+waitqueue.Clock(l.TTL) {
+			if st.RenewedAt >= deadline || deadline > m.clock+core.Clock(l.TTL) {
 				c.failf(13, "hold %v is recalled until %d, and its session was renewed at %d", id, deadline, st.RenewedAt)
 			}
 		}
@@ -83,8 +83,8 @@ func (c *checker) sessions() {
 }
 
 // keySession checks that a key session holds its lock, or is a place that waits for it (J12).
-func (c *checker) keySession(s waitqueue.SessionID, l session.Lease, st session.State) {
-	id, want := waitqueue.ID{Session: s, Seq: keySeq}, keyWait(l.Key.Name).Arms
+func (c *checker) keySession(s core.SessionID, l session.Lease, st session.State) {
+	id, want := core.ID{Session: s, Seq: keySeq}, keyWait(l.Key.Name).Arms
 	h, holds := c.m.sessions.Hold(id)
 	w, waits := c.m.queues.Get(id)
 	switch {
@@ -100,9 +100,9 @@ func (c *checker) keySession(s waitqueue.SessionID, l session.Lease, st session.
 }
 
 // calls checks that each seq of a session is in one state (J7).
-func (c *checker) calls(s waitqueue.SessionID, st session.State) {
-	seen, released := map[waitqueue.Seq]string{}, 0
-	note := func(id waitqueue.ID, what string) {
+func (c *checker) calls(s core.SessionID, st session.State) {
+	seen, released := map[core.Seq]string{}, 0
+	note := func(id core.ID, what string) {
 		if was := seen[id.Seq]; was != "" {
 			c.failf(7, "call %v is both %s and %s", id, was, what)
 		}
@@ -118,7 +118,7 @@ func (c *checker) calls(s waitqueue.SessionID, st session.State) {
 		}
 	}
 	for id, h := range c.m.sessions.HoldsOf(s) {
-		if h.DelayedUntil != 0 && h.DelayedUntil == h.Since+waitqueue.Clock(h.Options.Get().MinHold) {
+		if h.DelayedUntil != 0 && h.DelayedUntil == h.Since+core.Clock(h.Options.Get().MinHold) {
 			released++ // the hold stays for its minimum time, but its call is over
 			continue
 		}
@@ -140,7 +140,7 @@ func (c *checker) calls(s waitqueue.SessionID, st session.State) {
 
 // requests checks that the requests of a session without a stream that have not ended are its open
 // calls.
-func (c *checker) requests(s waitqueue.SessionID, open map[waitqueue.Seq]string) {
+func (c *checker) requests(s core.SessionID, open map[core.Seq]string) {
 	n := 0
 	for seq, a := range c.m.sessions.Requests(s) {
 		if (a.EndNumber == 0) != (open[seq] != "") {
@@ -206,31 +206,31 @@ func (c *checker) objects() {
 				c.failf(2, "%v holds %d permits of %v", t.id, t.arm.N, on)
 			}
 		}
-		elements := on.Kind == primitive.Channel // several calls hold one element each
+		elements := on.Kind == core.Channel // several calls hold one element each
 		if !elements && (alone > 1 || alone == 1 && len(holds) > 1) {
 			c.failf(2, "%v has %d exclusive holds among %d", on, alone, len(holds))
 		}
-		if s, ok := c.m.locks.Semaphore(on); ok != (on.Kind == primitive.Semaphore) || ok && s.Held != sum {
+		if s, ok := c.m.locks.Semaphore(on); ok != (on.Kind == core.Semaphore) || ok && s.Held != sum {
 			c.failf(10, "%v: %d permits are held, counted as %d", on, sum, s.Held)
 		}
 	}
-	one := func(id waitqueue.ID, on waitqueue.Object) bool { return c.holding(id, on, 1) }
-	c.faults = append(c.faults, c.m.locks.Check(c.holding, c.countArms(primitive.Lock)+c.countArms(primitive.Semaphore))...)
-	c.faults = append(c.faults, c.m.elections.Check(one, c.countArms(primitive.Election))...)
-	c.faults = append(c.faults, c.m.onces.Check(one, c.countArms(primitive.Once))...)
-	c.faults = append(c.faults, c.m.waitGroups.Check(func(s waitqueue.SessionID) bool {
+	one := func(id core.ID, on core.Object) bool { return c.holding(id, on, 1) }
+	c.faults = append(c.faults, c.m.locks.Check(c.holding, c.countArms(core.Lock)+c.countArms(core.Semaphore))...)
+	c.faults = append(c.faults, c.m.elections.Check(one, c.countArms(core.Election))...)
+	c.faults = append(c.faults, c.m.onces.Check(one, c.countArms(core.Once))...)
+	c.faults = append(c.faults, c.m.waitGroups.Check(func(s core.SessionID) bool {
 		_, live := c.m.sessions.Live(s)
 		return live
 	})...)
 }
 
 // holding reports whether a call holds n permits of an object.
-func (c *checker) holding(id waitqueue.ID, on waitqueue.Object, n int64) bool {
+func (c *checker) holding(id core.ID, on core.Object, n int64) bool {
 	return slices.ContainsFunc(c.held[on], func(t heldArm) bool { return t.id == id && t.arm.N == n })
 }
 
 // countArms returns how many arms of all holds are on objects of a kind.
-func (c *checker) countArms(of primitive.Kind) int {
+func (c *checker) countArms(of core.Kind) int {
 	n := 0
 	// order-free: a sum
 	for on, holds := range c.held {
@@ -266,7 +266,7 @@ func (c *checker) waiters() {
 }
 
 // condWaits checks that a waiter of a cond, or one that took a signal, has no other arms (J4).
-func (c *checker) condWaits(id waitqueue.ID, w *waitqueue.Waiter) {
+func (c *checker) condWaits(id core.ID, w *waitqueue.Waiter) {
 	for _, a := range w.Arms {
 		if _, took := lock.TookSignal(a); (took || isCond(a)) && len(w.Arms) != 1 {
 			c.failf(4, "waiter %v waits on %v, but has %d arms", id, a.On, len(w.Arms))
@@ -274,19 +274,19 @@ func (c *checker) condWaits(id waitqueue.ID, w *waitqueue.Waiter) {
 	}
 }
 
-func (c *checker) couldProceed(id waitqueue.ID, w *waitqueue.Waiter) bool {
+func (c *checker) couldProceed(id core.ID, w *waitqueue.Waiter) bool {
 	n := 0
 	for i := range w.Arms {
 		if c.m.canProceed(id, w, i) && c.m.timers.get(w.Arms[i].On) > c.m.clock { // see MaxTimersPerEntry
 			n++
 		}
 	}
-	return n == len(w.Arms) || n > 0 && w.Commit != waitqueue.CommitAll
+	return n == len(w.Arms) || n > 0 && w.Commit != core.CommitAll
 }
 
 // derived compares timers, indexes and running hashes with what the records say (J10).
 func (c *checker) derived() {
-	want := map[waitqueue.ID]waitqueue.Clock{}
+	want := map[core.ID]core.Clock{}
 	for id, w := range c.m.queues.All() {
 		if w.Deadline != 0 {
 			want[id] = w.Deadline
@@ -329,10 +329,10 @@ func (c *checker) timers() {
 // them can proceed.
 func (c *checker) channels() {
 	m := c.m
-	c.faults = append(c.faults, m.channels.Check(func(id waitqueue.ID, on waitqueue.Object) bool {
+	c.faults = append(c.faults, m.channels.Check(func(id core.ID, on core.Object) bool {
 		return c.holding(id, on, 1)
-	}, c.countArms(primitive.Channel))...)
-	lent := map[waitqueue.SessionID]int64{}
+	}, c.countArms(core.Channel))...)
+	lent := map[core.SessionID]int64{}
 	for id, n := range m.channels.Delivered() {
 		lent[id.Session] += int64(n)
 	}
@@ -341,10 +341,10 @@ func (c *checker) channels() {
 			c.failf(7, "session %v holds elements of %d bytes, counted as %d", s, lent[s], st.HeldBytes())
 		}
 	}
-	queues := map[waitqueue.Object]*channelWaiters{}
+	queues := map[core.Object]*channelWaiters{}
 	for id, w := range m.queues.All() {
 		for _, a := range w.Arms {
-			if a.On.Kind != primitive.Channel {
+			if a.On.Kind != core.Channel {
 				continue
 			}
 			if queues[a.On] == nil {
@@ -360,8 +360,8 @@ func (c *checker) channels() {
 	for on, q := range queues {
 		c.channelQueues(on, q)
 	}
-	for on, ok := m.channels.First(waitqueue.Object{}); ok; on, ok = m.channels.First(on.Next()) {
-		if t, _ := m.channels.Traits(on); queues[on] == nil && t.State == 0 && t.Held == 0 && !t.Resized && t.Policy == (waitqueue.RetryPolicy{}) {
+	for on, ok := m.channels.First(core.Object{}); ok; on, ok = m.channels.First(on.Next()) {
+		if t, _ := m.channels.Traits(on); queues[on] == nil && t.State == 0 && t.Held == 0 && !t.Resized && t.Policy == (core.RetryPolicy{}) {
 			c.failf(10, "%v is unnecessary: open, empty, never resized, and without waiters", on)
 		}
 	}
@@ -370,17 +370,17 @@ func (c *checker) channels() {
 // channelWaiters are the waiters of one channel.
 type channelWaiters struct {
 	senders, receivers int // arms
-	ids                map[waitqueue.ID]bool
+	ids                map[core.ID]bool
 	firstSender        waitqueue.Waiter
 	firstValue         string // what the first sender wants to send
 }
 
-func (q *channelWaiters) add(id waitqueue.ID, w waitqueue.Waiter, a waitqueue.Arm) {
+func (q *channelWaiters) add(id core.ID, w waitqueue.Waiter, a core.Arm) {
 	if q.ids == nil {
-		q.ids = map[waitqueue.ID]bool{}
+		q.ids = map[core.ID]bool{}
 	}
 	q.ids[id] = true
-	if a.Side == waitqueue.SideRecv {
+	if a.Side == core.SideRecv {
 		q.receivers++
 		return
 	}
@@ -389,14 +389,14 @@ func (q *channelWaiters) add(id waitqueue.ID, w waitqueue.Waiter, a waitqueue.Ar
 	}
 }
 
-func (c *checker) channelQueues(on waitqueue.Object, q *channelWaiters) {
+func (c *checker) channelQueues(on core.Object, q *channelWaiters) {
 	t, exists := c.m.channels.Traits(on)
 	hasRoom := exists && t.Held < t.Limit
 	switch {
 	case !exists: // all waiters accept any capacity, and no call has said one
-	case t.State == waitqueue.ChannelClosed && q.senders > 0:
+	case t.State == core.ChannelClosed && q.senders > 0:
 		c.failf(6, "%v is closed, but %d senders wait", on, q.senders)
-	case t.State == waitqueue.ChannelClosed && t.Held == t.Aside:
+	case t.State == core.ChannelClosed && t.Held == t.Aside:
 		c.failf(3, "%v is closed and empty, but %d receivers wait", on, q.receivers)
 	case t.Limit == 0 && q.senders > 0 && q.receivers > 0 && len(q.ids) > 1:
 		c.failf(3, "%v has no buffer, but %d senders and %d receivers of %d calls wait", on, q.senders, q.receivers, len(q.ids))

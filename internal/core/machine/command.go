@@ -1,10 +1,10 @@
 package machine
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
@@ -15,35 +15,35 @@ type Command interface{ command() }
 // Bootstrap gives a cluster its id. Later ones raise the floor of its tokens (rule C1).
 type Bootstrap struct {
 	Cluster string // ignored if the cluster has an id
-	Floor   waitqueue.Token
+	Floor   core.Token
 }
 
 // Renew renews the leases of sessions. The proposer has checked their secrets.
-type Renew struct{ Sessions []waitqueue.SessionID }
+type Renew struct{ Sessions []core.SessionID }
 
 // A Secret proves that a client owns a session.
 type Secret = session.Secret
 
 // A Range contains the seqs from First to Last, both included.
-type Range struct{ First, Last waitqueue.Seq }
+type Range struct{ First, Last core.Seq }
 
 // Attach opens a session, moves a session to a new stream, or opens a session in place of another
 // one (rule B1).
 type Attach struct {
-	Session        waitqueue.SessionID // the session to move; 0 opens a new one
+	Session        core.SessionID // the session to move; 0 opens a new one
 	Secret         Secret
-	Instance       uint64              // the client instance
-	Epoch          uint64              // of the stream
-	Wanted         []Range             // seqs of Session or Replaces that the client wants; ascending and disjoint
-	TTL            int64               // nanoseconds
-	Metadata       string              // what the client says about itself, at most primitive.MaxMetadata bytes
-	Replaces       waitqueue.SessionID // the session that ends when the new one opens; 0 for none
+	Instance       uint64         // the client instance
+	Epoch          uint64         // of the stream
+	Wanted         []Range        // seqs of Session or Replaces that the client wants; ascending and disjoint
+	TTL            int64          // nanoseconds
+	Metadata       string         // what the client says about itself, at most core.MaxMetadata bytes
+	Replaces       core.SessionID // the session that ends when the new one opens; 0 for none
 	ReplacesSecret Secret
 }
 
 // A Frame contains calls that the stream of a session has sent, in the order of their seqs.
 type Frame struct {
-	Session waitqueue.SessionID
+	Session core.SessionID
 	Epoch   uint64  // of the stream
 	Acked   []Range // seqs whose results the client has received
 	Ops     []Op
@@ -51,20 +51,20 @@ type Frame struct {
 
 // Revoke takes a session away from its client (rule A6).
 type Revoke struct {
-	Session waitqueue.SessionID
+	Session core.SessionID
 	Now     bool // end the session at once, instead of asking the client for its holds
 }
 
 // RevokeHold takes one hold away from its client (rule A9).
 type RevokeHold struct {
-	Hold waitqueue.ID
-	On   waitqueue.Object // one of the objects of the hold; the proposer has checked the right to it
-	Now  bool             // end the hold at once, instead of asking the client for it
+	Hold core.ID
+	On   core.Object // one of the objects of the hold; the proposer has checked the right to it
+	Now  bool        // end the hold at once, instead of asking the client for it
 }
 
 // EndPlaces ends the places of Redis clients that have stopped polling (rule R9). It ignores sessions
 // that are not places, or not any more.
-type EndPlaces struct{ Sessions []waitqueue.SessionID }
+type EndPlaces struct{ Sessions []core.SessionID }
 
 // Sessions lists all live sessions, except key sessions.
 type Sessions struct{}
@@ -73,13 +73,13 @@ type Sessions struct{}
 type Open struct {
 	Secret   Secret
 	TTL      int64  // nanoseconds
-	Metadata string // what the client says about itself, at most primitive.MaxMetadata bytes
+	Metadata string // what the client says about itself, at most core.MaxMetadata bytes
 }
 
 // A Call is one call of a session without a stream. A second Call with the same request id is a
 // retry.
 type Call struct {
-	Session waitqueue.SessionID
+	Session core.SessionID
 	Secret  Secret
 	Request string // request id, at most session.MaxRequestID bytes; for OpEnd, that of the call to end
 	Target  string // request id of the call that Op is about, except for OpEnd
@@ -87,19 +87,19 @@ type Call struct {
 }
 
 // Describe describes an object.
-type Describe struct{ On waitqueue.Object }
+type Describe struct{ On core.Object }
 
 // List lists objects whose names begin with Prefix.
 type List struct {
-	Kind   primitive.Kind // 0 lists all kinds
+	Kind   core.Kind // 0 lists all kinds
 	Prefix string
-	After  waitqueue.Object // the last object of the list before
-	Max    int64            // maximum number of objects
+	After  core.Object // the last object of the list before
+	Max    int64       // maximum number of objects
 }
 
 // Read reads a map without a session. Op is a Load or a Range.
 type Read struct {
-	On waitqueue.Object
+	On core.Object
 	Op table.Op
 }
 
@@ -178,24 +178,24 @@ func (v *HashReport) Majority() (hash uint64, ok bool) {
 
 // An Op is one call of a session.
 type Op struct {
-	Seq       waitqueue.Seq
+	Seq       core.Seq
 	Type      OpType
-	Wait      Wait                // for OpWait and OpCondWait
-	Target    waitqueue.Seq       // the call whose wait or hold the op is about
-	N         int64               // see the constants of OpType
-	On        waitqueue.Object    // the object that the op is about, unless it is about a hold
-	Value     string              // for OpProclaim: the new value; for OpComplete: the result; see also OpNack and OpRedrive
-	Codec     string              // for OpClose and OpSetPolicy
-	NewLeader waitqueue.SessionID // for OpTransfer: the session of the new leader
-	MapOp     *table.Op           // for OpMap
-	KeyOp     *keyop.Op           // for OpKey
+	Wait      Wait           // for OpWait and OpCondWait
+	Target    core.Seq       // the call whose wait or hold the op is about
+	N         int64          // see the constants of OpType
+	On        core.Object    // the object that the op is about, unless it is about a hold
+	Value     string         // for OpProclaim: the new value; for OpComplete: the result; see also OpNack and OpRedrive
+	Codec     string         // for OpClose and OpSetPolicy
+	NewLeader core.SessionID // for OpTransfer: the session of the new leader
+	MapOp     *table.Op      // for OpMap
+	KeyOp     *keyop.Op      // for OpKey
 
-	LimiterOp *LimiterOp             // for OpLimiter
-	Policy    *waitqueue.RetryPolicy // for OpSetPolicy
-	Slots     []int64                // for OpReleaseSlots
-	Keep      int64                  // for OpComplete: how long the result stays, in nanoseconds; 0 for ever
-	Unused    bool                   // for OpEnd: the program has not seen a grant of Target
-	Permanent bool                   // for OpNack: give up the element
+	LimiterOp *LimiterOp        // for OpLimiter
+	Policy    *core.RetryPolicy // for OpSetPolicy
+	Slots     []int64           // for OpReleaseSlots
+	Keep      int64             // for OpComplete: how long the result stays, in nanoseconds; 0 for ever
+	Unused    bool              // for OpEnd: the program has not seen a grant of Target
+	Permanent bool              // for OpNack: give up the element
 }
 
 // A OpType is the type of an op. The log contains the values: never reorder them.
@@ -232,8 +232,8 @@ const (
 
 // A Wait acquires one or several things (rule D).
 type Wait struct {
-	Arms      []waitqueue.Arm
-	Commit    waitqueue.Commit
+	Arms      []core.Arm
+	Commit    core.Commit
 	Try       bool // do not wait
 	Priority  int32
 	LockDelay int64  // lock-delay, nanoseconds

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // These functions format the answers of the machine and of the model as text, so that they can be
@@ -27,9 +27,9 @@ func formatResult(c machine.Command, r any) (out []string) {
 			out = append(out, fmt.Sprintf("renew %v %s", c.Sessions[i], [...]string{"", "ok", "over", "revoked"}[a]))
 		}
 	case *machine.Revoke:
-		out = append(out, fmt.Sprintf("revoke %v %s", c.Session, map[waitqueue.Code]string{
-			waitqueue.Done: "done", waitqueue.NotFound: "not found",
-		}[r.(waitqueue.Code)]))
+		out = append(out, fmt.Sprintf("revoke %v %s", c.Session, map[core.Code]string{
+			core.Done: "done", core.NotFound: "not found",
+		}[r.(core.Code)]))
 	case *machine.RevokeHold:
 		out = append(out, fmt.Sprintf("revoke hold %+v", r))
 	case *machine.Sessions:
@@ -113,10 +113,10 @@ func formatEvent(e machine.Event) string {
 	}
 	call := fmt.Sprintf("%v/%d %q", e.Session, e.Seq, e.Request)
 	switch {
-	case e.Code == waitqueue.Granted:
+	case e.Code == core.Granted:
 		return fmt.Sprintf("granted %s token %d delegated %v arm %d waited %q%s", call, e.Token, e.Delegated, e.Arm, e.WaitedFor,
 			formatElement(e.Value, e.Data)+deadLetterText(e.DeadLetter)+slotsText(e.Slots))
-	case e.Code == waitqueue.Deadlock && len(e.Cycle) > 0:
+	case e.Code == core.Deadlock && len(e.Cycle) > 0:
 		return fmt.Sprintf("deadlock %s of %d", call, cycleLength(e.Cycle))
 	case e.WaitedFor != "":
 		return fmt.Sprintf("code %d of %s says that it waited for %q", e.Code, call, e.WaitedFor)

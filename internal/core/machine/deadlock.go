@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
 )
@@ -66,7 +67,7 @@ const (
 // A CycleWait is one wait of a deadlock. Each waits for the next one, which holds what it wants or
 // stands ahead of it. The last one waits for the first one, which is the wait that is refused.
 type CycleWait struct {
-	ID       waitqueue.ID
+	ID       core.ID
 	Metadata string
 	Note     string
 	Holds    []ObjectRef // what the wait promises to keep, at most 8; the object that the wait before wants comes first
@@ -76,17 +77,17 @@ type CycleWait struct {
 
 // A ObjectRef is an object, and the place in the program that acquired it or waits for it.
 type ObjectRef struct {
-	On   waitqueue.Object
+	On   core.Object
 	Site string // file:line
 }
 
 // findDeadlock returns the cycle of waits that a new waiter would be in, or nil. The waiter is
 // already in its queues.
-func (m *Machine) findDeadlock(id waitqueue.ID, w *waitqueue.Waiter) []CycleWait {
+func (m *Machine) findDeadlock(id core.ID, w *waitqueue.Waiter) []CycleWait {
 	if m.queues.NumNamed() == 0 || !m.mayBlockOthers(w) {
 		return nil
 	}
-	g, whole := m.search([]waitqueue.ID{id})
+	g, whole := m.search([]core.ID{id})
 	cycle := g.cycle(id)
 	if cycle == nil && !whole {
 		m.unsearched++
@@ -117,16 +118,16 @@ func (m *Machine) mayBlockOthers(w *waitqueue.Waiter) bool {
 
 // refuseStuckAfterResize refuses the waits that can never proceed because the limit of a semaphore
 // was lowered.
-func (m *Machine) refuseStuckAfterResize(on waitqueue.Object) {
+func (m *Machine) refuseStuckAfterResize(on core.Object) {
 	if m.queues.NumNamed() == 0 {
 		return
 	}
 	type waiting struct {
-		id     waitqueue.ID
+		id     core.ID
 		ticket uint64
 	}
 	var queue []waiting
-	var roots []waitqueue.ID
+	var roots []core.ID
 	for id, w := range m.queues.OfObject(on) {
 		queue = append(queue, waiting{id, w.Ticket})
 		if roots = append(roots, id); len(roots) > maxSearchEdges {
@@ -156,16 +157,16 @@ func namedHolds(w *waitqueue.Waiter) []waitqueue.NamedHold {
 }
 
 // answerDeadlock refuses a call because its wait would never end.
-func (m *Machine) answerDeadlock(id waitqueue.ID, cycle []CycleWait) {
+func (m *Machine) answerDeadlock(id core.ID, cycle []CycleWait) {
 	if m.sessions.Key(id.Session) != nil { // a place, which is of no use without its wait
 		m.endSession(id.Session, EndReleased)
 		return
 	}
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
-		Code: waitqueue.Deadlock, Cycle: cycle,
+		Code: core.Deadlock, Cycle: cycle,
 	})
-	m.recordEnd(id, session.StoredResult{Code: waitqueue.Deadlock})
+	m.recordEnd(id, session.StoredResult{Code: core.Deadlock})
 }
 
 // A pathStep says how a cycleSearch came to a node: from a wait, along one of its arms.
@@ -184,7 +185,7 @@ type cycleSearch struct {
 }
 
 // cycle returns the shortest cycle through a wait, or nil if there is none.
-func (g *graph) cycle(id waitqueue.ID) []CycleWait {
+func (g *graph) cycle(id core.ID) []CycleWait {
 	root, ok := g.indexOf[nodeKey{id: id}]
 	if !ok || g.nodes[root].cleared {
 		return nil

@@ -6,16 +6,16 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // withLineage returns a wait that names the holds of some calls of a session.
-func withLineage(op machine.Op, s waitqueue.SessionID, holds ...waitqueue.Seq) machine.Op {
+func withLineage(op machine.Op, s core.SessionID, holds ...core.Seq) machine.Op {
 	l := &waitqueue.Lineage{Site: "main.go:20"}
 	for _, seq := range holds {
-		l.Holds = append(l.Holds, waitqueue.NamedHold{ID: waitqueue.ID{Session: s, Seq: seq}, Site: "main.go:10"})
+		l.Holds = append(l.Holds, waitqueue.NamedHold{ID: core.ID{Session: s, Seq: seq}, Site: "main.go:10"})
 	}
 	op.Wait.Lineage = l
 	return op
@@ -25,24 +25,24 @@ func withLineage(op machine.Op, s waitqueue.SessionID, holds ...waitqueue.Seq) m
 func TestLongCycle(t *testing.T) {
 	const n = 200
 	r := newHarness(t)
-	_, events := r.apply(0, &machine.Attach{Instance: 1, Epoch: 1, TTL: minute, Metadata: strings.Repeat("w", primitive.MaxMetadata)})
+	_, events := r.apply(0, &machine.Attach{Instance: 1, Epoch: 1, TTL: minute, Metadata: strings.Repeat("w", core.MaxMetadata)})
 	s := events[0].Session
 	long := func(i int) string { return fmt.Sprintf("%0256d", i) }
 	for i := range n {
-		all := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: waitqueue.CommitAll}}
+		all := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: core.CommitAll}}
 		for j := range 20 { // the lock that another wait wants comes last
 			all.Wait.Arms = append(all.Wait.Arms, lockOp(long((20-j)*10*n + i)).Wait.Arms[0])
 		}
 		for j := range 10 {
 			all.Wait.Arms[j], all.Wait.Arms[19-j] = all.Wait.Arms[19-j], all.Wait.Arms[j]
 		}
-		if r.code(s, all) != waitqueue.Granted {
+		if r.code(s, all) != core.Granted {
 			t.Fatal("the objects are not free")
 		}
 	}
 	for i := range n {
-		op := withLineage(lockOp(long(200*n+(i+1)%n)), s, waitqueue.Seq(i+1))
-		op.Wait.Note = strings.Repeat("n", primitive.MaxNote)
+		op := withLineage(lockOp(long(200*n+(i+1)%n)), s, core.Seq(i+1))
+		op.Wait.Note = strings.Repeat("n", core.MaxNote)
 		op.Wait.Lineage.Site = strings.Repeat("a", waitqueue.MaxSite)
 		op.Wait.Lineage.Holds[0].Site = strings.Repeat("b", waitqueue.MaxSite)
 		events = r.frame(s, op)
@@ -51,7 +51,7 @@ func TestLongCycle(t *testing.T) {
 		}
 	}
 	cycle := events[0].Cycle
-	if events[0].Code != waitqueue.Deadlock || len(cycle) != 32 || cycleLength(cycle) != n || cycle[30].Skipped != n-32 {
+	if events[0].Code != core.Deadlock || len(cycle) != 32 || cycleLength(cycle) != n || cycle[30].Skipped != n-32 {
 		t.Fatalf("code %d, a cycle of %d waits, %d of them described", events[0].Code, cycleLength(cycle), len(cycle))
 	}
 	if cycle[0].ID.Seq != 2*n || cycle[1].ID.Seq != n+1 || cycle[31].ID.Seq != 2*n-1 {
@@ -119,7 +119,7 @@ func TestUnsearched(t *testing.T) {
 	for range 2_200 {
 		r.frame(s+2, permitsOp("s", 1, 2))
 	}
-	r.frame(s+1, machine.Op{Type: machine.OpResize, On: waitqueue.Object{Kind: primitive.Semaphore, Name: "s"}, N: 1})
+	r.frame(s+1, machine.Op{Type: machine.OpResize, On: core.Object{Kind: core.Semaphore, Name: "s"}, N: 1})
 	if n := r.machine.Unsearched(); n != 2 {
 		t.Errorf("%d waits were not searched, should be 2", n)
 	}
@@ -138,27 +138,27 @@ func TestMaxNamed(t *testing.T) {
 	s := r.open(2, minute)
 	op := withLineage(lockOp("x"), s)
 	op.Wait.Lineage.Site = ""
-	for n := range primitive.MaxLineage {
+	for n := range core.MaxLineage {
 		r.frame(s, lockOp(fmt.Sprint("own ", n)))
-		op.Wait.Lineage.Holds = append(op.Wait.Lineage.Holds, waitqueue.NamedHold{ID: waitqueue.ID{Session: s, Seq: waitqueue.Seq(n + 1)}})
+		op.Wait.Lineage.Holds = append(op.Wait.Lineage.Holds, waitqueue.NamedHold{ID: core.ID{Session: s, Seq: core.Seq(n + 1)}})
 	}
 	r.frame(s+1, lockOp("x"))
-	for range machine.MaxNamedHolds / primitive.MaxLineage {
+	for range machine.MaxNamedHolds / core.MaxLineage {
 		if events := r.frame(s, op); len(events) != 0 {
 			t.Fatalf("a wait is refused: %+v", events)
 		}
 	}
-	if events := r.frame(s, op); len(events) != 1 || events[0].Code != waitqueue.Limit || events[0].Value != machine.MaxNamedHolds {
+	if events := r.frame(s, op); len(events) != 1 || events[0].Code != core.Limit || events[0].Value != machine.MaxNamedHolds {
 		t.Fatalf("the call beyond the limit: %+v", events)
 	}
 	op.Wait.Try = true
-	if code := r.code(s, op); code != waitqueue.Busy {
+	if code := r.code(s, op); code != core.Busy {
 		t.Errorf("a try: code %d", code)
 	}
 	if events := r.frame(s, lockOp("x")); len(events) != 0 {
 		t.Errorf("a wait without a lineage: %+v", events)
 	}
-	r.frame(s, endOp(primitive.MaxLineage+1))
+	r.frame(s, endOp(core.MaxLineage+1))
 	if events := r.frame(s, withLineage(lockOp("x"), s, 1)); len(events) != 0 {
 		t.Errorf("after another wait has ended: %+v", events)
 	}

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // Limits of the answers about objects, so that they stay far below the maximum size of a message, 1
@@ -24,37 +24,37 @@ const (
 
 // A Description shows an object after an entry of the log.
 type Description struct {
-	On       waitqueue.Object
+	On       core.Object
 	Index    uint64  // of the entry
 	Holders  []Party // at most 100
 	Waiters  []Party // at most 100, in the order of the queues
 	Waiting  int64   // number of all waiting arms
 	Revision uint64  // of the last change of any object
 	Stored   bool    // the object exists apart from its holders and waiters; Traits describes it
-	waitqueue.Traits
+	core.Traits
 
-	DueIn       int64                  // nanoseconds until the result of a once expires, or a delayed element is due; else 0
-	DeadLetters []waitqueue.DeadLetter // among the first buffered elements of a channel
+	DueIn       int64             // nanoseconds until the result of a once expires, or a delayed element is due; else 0
+	DeadLetters []core.DeadLetter // among the first buffered elements of a channel
 }
 
 // A Party is a holder of an object or a waiter for it.
 type Party struct {
-	Session       waitqueue.SessionID
-	Seq           waitqueue.Seq
+	Session       core.SessionID
+	Seq           core.Seq
 	Metadata      string
 	Note          string
 	Value         string // of a leader or candidate
 	Trace         string
-	Token         waitqueue.Token
+	Token         core.Token
 	Shared        bool
-	Delegated     bool           // the holder may not be using the lock
-	Priority      int32          // of a waiter
-	Side          waitqueue.Side // of a waiter
-	N             int64          // permits
-	Age           int64          // since the hold or the wait began, in nanoseconds of the cluster clock
-	SinceRenewal  int64          // since the last renewal of the session, in nanoseconds
-	TTL           int64          // of the session; it ends TTL-Renewed from now unless it is renewed
-	LockDelayLeft int64          // nanoseconds for which the hold stays without its client; else 0
+	Delegated     bool      // the holder may not be using the lock
+	Priority      int32     // of a waiter
+	Side          core.Side // of a waiter
+	N             int64     // permits
+	Age           int64     // since the hold or the wait began, in nanoseconds of the cluster clock
+	SinceRenewal  int64     // since the last renewal of the session, in nanoseconds
+	TTL           int64     // of the session; it ends TTL-Renewed from now unless it is renewed
+	LockDelayLeft int64     // nanoseconds for which the hold stays without its client; else 0
 	Group         string
 	Slots         []SlotRange // of a holder
 	Key           bool        // the session is a key session; its TTL is 0 if it does not end by itself
@@ -70,7 +70,7 @@ type SessionList struct {
 
 // SessionInfo describes a live session.
 type SessionInfo struct {
-	ID           waitqueue.SessionID
+	ID           core.SessionID
 	Metadata     string
 	TTL          int64 // nanoseconds
 	Remaining    int64 // until the session ends unless it is renewed, in nanoseconds
@@ -88,16 +88,16 @@ type ObjectList struct {
 
 // A Summary describes an object in a list.
 type Summary struct {
-	On      waitqueue.Object
+	On      core.Object
 	Holder  *Party // the first holder; nil if there is none
 	Holders int64  // number of holders, at most 100
 	Waiting int64  // number of waiting arms
 	Stored  bool   // as in a Description
-	Traits  waitqueue.Traits
+	Traits  core.Traits
 }
 
 // Describe returns the holders, the waiters and the properties of an object.
-func (m *Machine) Describe(on waitqueue.Object) *Description {
+func (m *Machine) Describe(on core.Object) *Description {
 	d := m.describe(on, maxParties, maxParties)
 	d.DeadLetters = m.channels.DeadLetters(on, maxDeadLetters)
 	return d
@@ -105,24 +105,24 @@ func (m *Machine) Describe(on waitqueue.Object) *Description {
 
 // answerDescribe answers a call that describes an object. The answer is NotFound if the object does
 // not exist.
-func (m *Machine) answerDescribe(id waitqueue.ID, on waitqueue.Object) {
+func (m *Machine) answerDescribe(id core.ID, on core.Object) {
 	d := m.Describe(on)
 	if d.Empty() {
-		m.answer(id, waitqueue.NotFound, 0)
+		m.answer(id, core.NotFound, 0)
 		return
 	}
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
-		Code: waitqueue.Done, Description: d,
+		Code: core.Done, Description: d,
 	})
-	m.recordEnd(id, session.StoredResult{Code: waitqueue.Done})
+	m.recordEnd(id, session.StoredResult{Code: core.Done})
 }
 
-func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Description {
+func (m *Machine) describe(on core.Object, holders, waiters int) *Description {
 	d := &Description{On: on, Index: m.index, Waiting: m.queues.NumArmsOn(on), Revision: m.revision}
 	room := m.objects(on.Kind)
 	d.Traits, d.Stored = room.Traits(on)
-	if on.Kind == primitive.Limiter {
+	if on.Kind == core.Limiter {
 		d.Tokens -= float64(m.queues.Demand(on))
 	} else {
 		d.DueIn = m.dueIn(on)
@@ -137,7 +137,7 @@ func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Descripti
 		a := h.Arms[armOn(h.Arms, on)]
 		p.Token, p.Shared, p.Delegated, p.N = h.Token, a.Shared, a.Delegated, a.N
 		p.Slots = m.slotsOf(id, a)
-		if on.Kind == primitive.Election {
+		if on.Kind == core.Election {
 			p.Value = a.Value
 		}
 		if h.DelayedUntil != 0 {
@@ -149,7 +149,7 @@ func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Descripti
 		textBytes += p.size()
 	}
 	slices.SortStableFunc(d.Holders, func(a, b Party) int { return cmp.Compare(b.Age, a.Age) })
-	seen := make(map[waitqueue.ID]bool) // used to look up only
+	seen := make(map[core.ID]bool) // used to look up only
 	for id, w := range m.queues.OfObject(on) {
 		if len(d.Waiters) == waiters || textBytes > maxTextBytes {
 			break
@@ -159,7 +159,7 @@ func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Descripti
 		p.Shared, p.N, p.Priority = a.Shared, a.N, w.Priority
 		p.Side = sideOf(w.Arms, on, seen[id])
 		seen[id] = true
-		if on.Kind == primitive.Election {
+		if on.Kind == core.Election {
 			p.Value = a.Value
 		}
 		d.Waiters = append(d.Waiters, p)
@@ -172,13 +172,13 @@ func (m *Machine) describe(on waitqueue.Object, holders, waiters int) *Descripti
 func (d *Description) Empty() bool { return len(d.Holders) == 0 && d.Waiting == 0 && !d.Stored }
 
 // Traits returns the properties of an object, apart from its holders and waiters.
-func (m *Machine) Traits(on waitqueue.Object) waitqueue.Traits {
+func (m *Machine) Traits(on core.Object) core.Traits {
 	traits, _ := m.objects(on.Kind).Traits(on)
 	return traits
 }
 
 // newParty describes a call and its session.
-func (m *Machine) newParty(id waitqueue.ID, options *waitqueue.Options, since waitqueue.Clock) Party {
+func (m *Machine) newParty(id core.ID, options *waitqueue.Options, since core.Clock) Party {
 	l, _ := m.sessions.Lease(id.Session)
 	st, _ := m.sessions.State(id.Session)
 	o := options.Get()
@@ -195,8 +195,8 @@ func (p *Party) size() int {
 
 // holdersOf yields the calls that hold an object, ordered by ID, and the arm of each hold that is
 // on the object.
-func (m *Machine) holdersOf(on waitqueue.Object) iter.Seq2[waitqueue.ID, waitqueue.Arm] {
-	return func(yield func(waitqueue.ID, waitqueue.Arm) bool) {
+func (m *Machine) holdersOf(on core.Object) iter.Seq2[core.ID, core.Arm] {
+	return func(yield func(core.ID, core.Arm) bool) {
 		for id := range m.objects(on.Kind).Holders(on) {
 			h, _ := m.sessions.Hold(id)
 			if !yield(id, h.Arms[armOn(h.Arms, on)]) {
@@ -207,14 +207,14 @@ func (m *Machine) holdersOf(on waitqueue.Object) iter.Seq2[waitqueue.ID, waitque
 }
 
 // armOn returns the index of the first arm that is on an object, or -1.
-func armOn(arms []waitqueue.Arm, on waitqueue.Object) int {
-	return slices.IndexFunc(arms, func(a waitqueue.Arm) bool { return a.On == on })
+func armOn(arms []core.Arm, on core.Object) int {
+	return slices.IndexFunc(arms, func(a core.Arm) bool { return a.On == on })
 }
 
 // sideOf returns in which queue of an object a waiter stands. If its arms stand in two of them,
 // again selects the second one.
-func sideOf(arms []waitqueue.Arm, on waitqueue.Object, again bool) waitqueue.Side {
-	first, last := waitqueue.SideRecv, waitqueue.SideNone
+func sideOf(arms []core.Arm, on core.Object, again bool) core.Side {
+	first, last := core.SideRecv, core.SideNone
 	for _, a := range arms {
 		if a.On == on {
 			first, last = min(first, a.Side), max(last, a.Side)
@@ -230,11 +230,11 @@ func sideOf(arms []waitqueue.Arm, on waitqueue.Object, again bool) waitqueue.Sid
 func (m *Machine) ListObjects(l *List) ObjectList {
 	out := ObjectList{Index: m.index, Revision: m.revision}
 	limit, textBytes := min(max(l.Max, 1), maxListed), 0
-	for kind := primitive.Lock; kind <= lastKind; kind++ {
+	for kind := core.Lock; kind <= lastKind; kind++ {
 		if l.Kind != 0 && kind != l.Kind {
 			continue
 		}
-		from := waitqueue.Object{Kind: kind, Name: l.Prefix}
+		from := core.Object{Kind: kind, Name: l.Prefix}
 		if after := l.After.Next(); after.Compare(from) > 0 {
 			from = after
 		}
@@ -259,8 +259,8 @@ func (m *Machine) ListObjects(l *List) ObjectList {
 }
 
 // firstObject returns the first object of any kind, from the given one on.
-func (m *Machine) firstObject(from waitqueue.Object) (on waitqueue.Object, ok bool) {
-	least := func(o waitqueue.Object, found bool) {
+func (m *Machine) firstObject(from core.Object) (on core.Object, ok bool) {
+	least := func(o core.Object, found bool) {
 		if found && (!ok || o.Compare(on) < 0) {
 			on, ok = o, true
 		}
@@ -272,7 +272,7 @@ func (m *Machine) firstObject(from waitqueue.Object) (on waitqueue.Object, ok bo
 	return on, ok
 }
 
-func (m *Machine) summarize(on waitqueue.Object) Summary {
+func (m *Machine) summarize(on core.Object) Summary {
 	d := m.describe(on, 1, 0)
 	s := Summary{On: on, Waiting: d.Waiting, Stored: d.Stored, Traits: d.Traits}
 	if len(d.Holders) > 0 {
@@ -303,11 +303,11 @@ func (m *Machine) listSessions() SessionList {
 }
 
 // leaseRemaining returns in how many nanoseconds a session ends unless it is renewed.
-func leaseRemaining(l session.Lease, st session.State, clock waitqueue.Clock) int64 {
+func leaseRemaining(l session.Lease, st session.State, clock core.Clock) int64 {
 	return int64(st.RenewedAt-clock) + l.TTL
 }
 
-func count[V any](seq func(func(waitqueue.ID, V) bool)) int64 {
+func count[V any](seq func(func(core.ID, V) bool)) int64 {
 	n := int64(0)
 	for range seq {
 		n++

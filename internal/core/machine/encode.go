@@ -3,9 +3,8 @@ package machine
 import (
 	"fmt"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 )
 
 // The first byte of an encoded command is its tag. The log contains the values: never reorder them.
@@ -108,7 +107,7 @@ func AppendCommand(b []byte, c Command) []byte {
 	panic("machine: unknown command")
 }
 
-func appendSessions(b []byte, sessions []waitqueue.SessionID) []byte {
+func appendSessions(b []byte, sessions []core.SessionID) []byte {
 	b = wire.AppendUint(b, uint64(len(sessions)))
 	for _, s := range sessions {
 		b = wire.AppendUint(b, s)
@@ -183,7 +182,7 @@ func DecodeCommand(b []byte) (Command, error) { return new(CommandDecoder).Decod
 // stay where they are.
 func (r *CommandDecoder) decodeFrame(d *wire.Decoder) *Frame {
 	r.frames = append(r.frames, Frame{
-		Session: waitqueue.SessionID(d.Uint(maxUint)),
+		Session: core.SessionID(d.Uint(maxUint)),
 		Epoch:   d.Uint(maxUint),
 		Acked:   decodeRanges(d),
 	})
@@ -200,7 +199,7 @@ func (r *CommandDecoder) decodeFrame(d *wire.Decoder) *Frame {
 func decodeCommand(tag byte, d *wire.Decoder) Command {
 	switch tag {
 	case tagBootstrap:
-		return &Bootstrap{Cluster: d.String(), Floor: waitqueue.Token(d.Uint(maxUint))}
+		return &Bootstrap{Cluster: d.String(), Floor: core.Token(d.Uint(maxUint))}
 	case tagRenew:
 		return &Renew{Sessions: decodeSessions(d)}
 	case tagEndPlaces:
@@ -208,9 +207,9 @@ func decodeCommand(tag byte, d *wire.Decoder) Command {
 	case tagAttach:
 		return decodeAttach(d)
 	case tagRevoke:
-		return &Revoke{Session: waitqueue.SessionID(d.Uint(maxUint)), Now: d.Bool()}
+		return &Revoke{Session: core.SessionID(d.Uint(maxUint)), Now: d.Bool()}
 	case tagRevokeHold:
-		return &RevokeHold{Hold: waitqueue.DecodeID(d), On: waitqueue.DecodeObject(d), Now: d.Bool()}
+		return &RevokeHold{Hold: core.DecodeID(d), On: core.DecodeObject(d), Now: d.Bool()}
 	case tagSessions:
 		return &Sessions{}
 	case tagOpen:
@@ -219,19 +218,19 @@ func decodeCommand(tag byte, d *wire.Decoder) Command {
 		c.TTL, c.Metadata = d.Int(), d.String()
 		return c
 	case tagCall:
-		c := &Call{Session: waitqueue.SessionID(d.Uint(maxUint))}
+		c := &Call{Session: core.SessionID(d.Uint(maxUint))}
 		d.Fill(c.Secret[:])
 		c.Request, c.Target = d.String(), d.String()
 		decodeOp(d, &c.Op)
 		return c
 	case tagDescribe:
-		return &Describe{On: waitqueue.DecodeObject(d)}
+		return &Describe{On: core.DecodeObject(d)}
 	case tagList:
 		return &List{
-			Kind: primitive.Kind(d.Uint(255)), Prefix: d.String(), After: waitqueue.DecodeObject(d), Max: d.Int(),
+			Kind: core.Kind(d.Uint(255)), Prefix: d.String(), After: core.DecodeObject(d), Max: d.Int(),
 		}
 	case tagRead:
-		return &Read{On: waitqueue.DecodeObject(d), Op: *decodeTable(d)}
+		return &Read{On: core.DecodeObject(d), Op: *decodeTable(d)}
 	case tagRestoreBegin:
 		return &RestoreBegin{ID: d.String()}
 	case tagRestorePiece:
@@ -255,23 +254,23 @@ func decodeCommand(tag byte, d *wire.Decoder) Command {
 	return nil
 }
 
-func decodeSessions(d *wire.Decoder) []waitqueue.SessionID {
-	sessions := make([]waitqueue.SessionID, d.Len())
+func decodeSessions(d *wire.Decoder) []core.SessionID {
+	sessions := make([]core.SessionID, d.Len())
 	for i := range sessions {
-		sessions[i] = waitqueue.SessionID(d.Uint(maxUint))
+		sessions[i] = core.SessionID(d.Uint(maxUint))
 	}
 	return sessions
 }
 
 func decodeAttach(d *wire.Decoder) *Attach {
-	c := &Attach{Session: waitqueue.SessionID(d.Uint(maxUint))}
+	c := &Attach{Session: core.SessionID(d.Uint(maxUint))}
 	d.Fill(c.Secret[:])
 	c.Instance = d.Uint(maxUint)
 	c.Epoch = d.Uint(maxUint)
 	c.Wanted = decodeRanges(d)
 	c.TTL = d.Int()
 	c.Metadata = d.String()
-	c.Replaces = waitqueue.SessionID(d.Uint(maxUint))
+	c.Replaces = core.SessionID(d.Uint(maxUint))
 	d.Fill(c.ReplacesSecret[:])
 	return c
 }
@@ -283,7 +282,7 @@ func decodeRanges(d *wire.Decoder) []Range {
 	}
 	ranges := make([]Range, 0, min(n, 1024))
 	for i := 0; i < n && !d.Failed(); i++ {
-		ranges = append(ranges, Range{waitqueue.Seq(d.Uint(maxUint)), waitqueue.Seq(d.Uint(maxUint))})
+		ranges = append(ranges, Range{core.Seq(d.Uint(maxUint)), core.Seq(d.Uint(maxUint))})
 	}
 	return ranges
 }

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
@@ -31,13 +31,13 @@ func refuseCommands() []machine.Command {
 }
 
 func sessionCommands() []machine.Command {
-	x, s := waitqueue.Object{Kind: primitive.Lock, Name: "x"}, waitqueue.Object{Kind: primitive.Semaphore, Name: "pool/ä"}
-	e := waitqueue.Object{Kind: primitive.Election, Name: "cron"}
+	x, s := core.Object{Kind: core.Lock, Name: "x"}, core.Object{Kind: core.Semaphore, Name: "pool/ä"}
+	e := core.Object{Kind: core.Election, Name: "cron"}
 	secret := machine.Secret{1, 2, 3, 15: 255}
 	return []machine.Command{
 		&machine.Bootstrap{Cluster: "4f2c", Floor: 1 << 61},
-		&machine.Renew{Sessions: []waitqueue.SessionID{1, 300, 1 << 63}},
-		&machine.Renew{Sessions: []waitqueue.SessionID{}},
+		&machine.Renew{Sessions: []core.SessionID{1, 300, 1 << 63}},
+		&machine.Renew{Sessions: []core.SessionID{}},
 		&machine.Attach{Secret: secret, Instance: 7, Epoch: 1, TTL: 10_000 * ms, Metadata: "host-a pid 812"},
 		&machine.Attach{
 			Session: 5, Secret: secret, Instance: 1<<64 - 1, Epoch: 3,
@@ -47,10 +47,10 @@ func sessionCommands() []machine.Command {
 			Secret: secret, Instance: 7, Epoch: 4, TTL: -1, Replaces: 5, ReplacesSecret: machine.Secret{9},
 		},
 		&machine.Frame{Session: 5, Epoch: 3, Acked: []machine.Range{{First: 2, Last: 2}}, Ops: []machine.Op{
-			{Seq: 6, Type: machine.OpWait, Wait: machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: x, N: 1}}}},
+			{Seq: 6, Type: machine.OpWait, Wait: machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{{On: x, N: 1}}}},
 			{Seq: 7, Type: machine.OpWait, Wait: machine.Wait{
-				Commit: waitqueue.CommitAll, Try: true, Priority: -1 << 31, LockDelay: 15_000 * ms, TimeLimit: 1000 * ms, Note: "backup",
-				Arms: []waitqueue.Arm{{On: x, Shared: true, N: 1}, {On: s, N: 3, Limit: 1 << 40}},
+				Commit: core.CommitAll, Try: true, Priority: -1 << 31, LockDelay: 15_000 * ms, TimeLimit: 1000 * ms, Note: "backup",
+				Arms: []core.Arm{{On: x, Shared: true, N: 1}, {On: s, N: 3, Limit: 1 << 40}},
 			}},
 			{Seq: 8, Type: machine.OpEnd, Target: 6},
 			{Seq: 9, Type: machine.OpRelease, Target: 7, N: -2},
@@ -65,26 +65,26 @@ func sessionCommands() []machine.Command {
 		&machine.Open{Secret: secret, TTL: 500 * ms, Metadata: "host-b pid 9"},
 		&machine.Call{Session: 6, Secret: secret, Request: "r-1", Target: "r-0", Op: machine.Op{
 			Type: machine.OpWait, Wait: machine.Wait{
-				Commit: waitqueue.CommitAny, TimeLimit: 1000 * ms, Trace: "trace and span",
-				Arms: []waitqueue.Arm{{On: e, N: 1, Value: "host-b:80"}},
+				Commit: core.CommitAny, TimeLimit: 1000 * ms, Trace: "trace and span",
+				Arms: []core.Arm{{On: e, N: 1, Value: "host-b:80"}},
 			},
 		}},
 		&machine.Call{Session: 6, Secret: secret, Request: "r-1", Op: machine.Op{Type: machine.OpEnd}},
 		&machine.Describe{On: x},
-		&machine.List{Kind: primitive.Election, Prefix: "cro", After: e, Max: 100},
+		&machine.List{Kind: core.Election, Prefix: "cro", After: e, Max: 100},
 		&machine.Frame{Session: 5, Epoch: 3, Ops: []machine.Op{
 			{Seq: 6, Type: machine.OpProclaim, Target: 3, Value: "host-a:81"},
 			{Seq: 7, Type: machine.OpTransfer, Target: 3, NewLeader: 6},
 		}},
 		&machine.Frame{Session: 5, Epoch: 3, Ops: []machine.Op{
 			{Seq: 6, Type: machine.OpWait, Wait: machine.Wait{
-				Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: x, N: 1}}, Trace: "trace",
+				Commit: core.CommitAny, Arms: []core.Arm{{On: x, N: 1}}, Trace: "trace",
 				Lineage: &waitqueue.Lineage{Site: "main.go:20", Holds: []waitqueue.NamedHold{
-					{ID: waitqueue.ID{Session: 5, Seq: 3}, Site: "main.go:10"}, {ID: waitqueue.ID{Session: 1 << 63, Seq: 1}},
+					{ID: core.ID{Session: 5, Seq: 3}, Site: "main.go:10"}, {ID: core.ID{Session: 1 << 63, Seq: 1}},
 				}},
 			}},
 			{Seq: 7, Type: machine.OpWait, Wait: machine.Wait{
-				Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: x, N: 1}}, Lineage: &waitqueue.Lineage{Site: "main.go:21"},
+				Commit: core.CommitAny, Arms: []core.Arm{{On: x, N: 1}}, Lineage: &waitqueue.Lineage{Site: "main.go:21"},
 			}},
 		}},
 	}
@@ -223,11 +223,11 @@ func machineWithRequests(ended int) *machine.Machine {
 	open := &machine.Open{Secret: secret, TTL: 10_000 * ms, Metadata: "caller"}
 	entry(open, open)
 	lead := lockOp("cron")
-	lead.Wait.Arms[0] = waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Election, Name: "cron"}, N: 1, Value: "host-a:80"}
+	lead.Wait.Arms[0] = core.Arm{On: core.Object{Kind: core.Election, Name: "cron"}, N: 1, Value: "host-a:80"}
 	lead.Wait.Trace, lead.Wait.Note = "trace", "note"
 	limited := lead
 	limited.Wait.TimeLimit, limited.Wait.Priority = 5_000*ms, 3
-	call := func(s waitqueue.SessionID, id, target string, op machine.Op) machine.Command {
+	call := func(s core.SessionID, id, target string, op machine.Op) machine.Command {
 		return &machine.Call{Session: s, Secret: secret, Request: id, Target: target, Op: op}
 	}
 	entry(
@@ -259,10 +259,10 @@ func machineWithLocks() *machine.Machine {
 	limited := permitsOp("pool/ä", 2, 0)
 	limited.Wait.TimeLimit = 5_000 * ms
 	all := both
-	all.Wait.Commit = waitqueue.CommitAll
-	call := func(s waitqueue.SessionID, ops ...machine.Op) machine.Command {
+	all.Wait.Commit = core.CommitAll
+	call := func(s core.SessionID, ops ...machine.Op) machine.Command {
 		for i := range ops {
-			ops[i].Seq = waitqueue.Seq(i + 1)
+			ops[i].Seq = core.Seq(i + 1)
 		}
 		return &machine.Frame{Session: s, Epoch: 3, Ops: ops}
 	}
@@ -278,13 +278,13 @@ func machineWithLocks() *machine.Machine {
 
 // condCommands returns all commands and ops on conds and maps, with every field set.
 func condCommands() []machine.Command {
-	c, m := waitqueue.Object{Kind: primitive.Cond, Name: "ready"}, waitqueue.Object{Kind: primitive.Map, Name: "jobs/ä"}
+	c, m := core.Object{Kind: core.Cond, Name: "ready"}, core.Object{Kind: core.Map, Name: "jobs/ä"}
 	full := table.Op{Verb: table.CompareAndSwap, Key: "k\x00", Value: "new\xff", Old: "old", Codec: "json"}
 	return []machine.Command{
 		&machine.Frame{Session: 5, Epoch: 3, Ops: []machine.Op{
 			{Seq: 7, Type: machine.OpCondWait, Target: 4, Wait: machine.Wait{
-				Commit: waitqueue.CommitAny, Priority: 2, LockDelay: 15_000 * ms, TimeLimit: 1000 * ms, Note: "cond", Trace: "trace",
-				Arms: []waitqueue.Arm{{On: c, N: 1, Value: "y"}},
+				Commit: core.CommitAny, Priority: 2, LockDelay: 15_000 * ms, TimeLimit: 1000 * ms, Note: "cond", Trace: "trace",
+				Arms: []core.Arm{{On: c, N: 1, Value: "y"}},
 			}},
 			{Seq: 8, Type: machine.OpSignal, On: c, N: 1},
 			{Seq: 9, Type: machine.OpSignal, On: c, N: 1 << 40},
@@ -306,25 +306,25 @@ func machineWithConds() *machine.Machine {
 	m := machineWithRequests(2)
 	entry := func(commands ...machine.Command) { m.Apply(m.Index()+1, ms, commands) }
 	secret := machine.Secret{1, 2, 3, 15: 255}
-	on := waitqueue.Object{Kind: primitive.Cond, Name: "ready"}
+	on := core.Object{Kind: core.Cond, Name: "ready"}
 	store := func(name, key, value, codec string) machine.Op {
-		return machine.Op{Type: machine.OpMap, On: waitqueue.Object{Kind: primitive.Map, Name: name}, MapOp: &table.Op{
+		return machine.Op{Type: machine.OpMap, On: core.Object{Kind: core.Map, Name: name}, MapOp: &table.Op{
 			Verb: table.Swap, Key: key, Value: value, Codec: codec,
 		}}
 	}
-	wait := func(to waitqueue.Seq, limit int64) machine.Op {
+	wait := func(to core.Seq, limit int64) machine.Op {
 		return machine.Op{Type: machine.OpCondWait, Target: to, Wait: machine.Wait{
-			Commit: waitqueue.CommitAny, TimeLimit: limit, Note: "cond", Trace: "trace", Priority: -1, Arms: []waitqueue.Arm{{On: on, N: 1, Value: "c"}},
+			Commit: core.CommitAny, TimeLimit: limit, Note: "cond", Trace: "trace", Priority: -1, Arms: []core.Arm{{On: on, N: 1, Value: "c"}},
 		}}
 	}
 	ops := []machine.Op{
 		lockOp("c"), wait(7, 0), lockOp("c"), wait(9, 4_000*ms), lockOp("c"), wait(11, 0),
 		lockOp("c"), {Type: machine.OpSignal, On: on, N: 1},
 		store("jobs", "k", "v", "json"), store("jobs", "k", "w", ""), store("jobs", "", "w", ""), store("other", "k\x00", "\xff", ""),
-		{Type: machine.OpMap, On: waitqueue.Object{Kind: primitive.Map, Name: "other"}, MapOp: &table.Op{Verb: table.Clear}},
+		{Type: machine.OpMap, On: core.Object{Kind: core.Map, Name: "other"}, MapOp: &table.Op{Verb: table.Clear}},
 	}
 	for i := range ops {
-		ops[i].Seq = waitqueue.Seq(7 + i)
+		ops[i].Seq = core.Seq(7 + i)
 	}
 	entry(
 		&machine.Frame{Session: 5, Epoch: 3, Ops: ops},
@@ -337,8 +337,8 @@ func machineWithConds() *machine.Machine {
 // An old snapshot with conds and maps can be read, and has the same hash.
 func TestGoldenConds(t *testing.T) {
 	old, _ := checkGoldenFile(t, "snapshot-3-conds", machineWithConds())
-	cond, jobs := old.Describe(waitqueue.Object{Kind: primitive.Cond, Name: "ready"}), old.Describe(waitqueue.Object{Kind: primitive.Map, Name: "jobs"})
-	lock := old.Describe(waitqueue.Object{Kind: primitive.Lock, Name: "c"})
+	cond, jobs := old.Describe(core.Object{Kind: core.Cond, Name: "ready"}), old.Describe(core.Object{Kind: core.Map, Name: "jobs"})
+	lock := old.Describe(core.Object{Kind: core.Lock, Name: "c"})
 	if cond.Waiting != 2 || lock.Waiting != 1 || len(lock.Holders) != 1 || jobs.Held != 2 || jobs.Codec != "json" {
 		t.Errorf("the restored cond, map or lock is wrong: %+v, %+v, %+v", cond, lock, jobs)
 	}
@@ -388,14 +388,14 @@ func checkSomeDamageIsFound(t *testing.T, good []byte) {
 // An op with an unknown verb can be decoded and is refused. An op that is cut off cannot be
 // decoded.
 func TestUnknownVerb(t *testing.T) {
-	on := waitqueue.Object{Kind: primitive.Map, Name: "m"}
+	on := core.Object{Kind: core.Map, Name: "m"}
 	for _, verb := range []table.Verb{0, table.Range + 1, 255} {
 		c, err := machine.DecodeCommand(machine.AppendCommand(nil, &machine.Read{On: on, Op: table.Op{Verb: verb, Key: "k"}}))
 		if err != nil {
 			t.Fatal(err)
 		}
 		results, _ := machine.New().Apply(1, 0, []machine.Command{c})
-		if r := results[0].(machine.ReadResult); r.Code != waitqueue.Invalid {
+		if r := results[0].(machine.ReadResult); r.Code != core.Invalid {
 			t.Errorf("verb %d: %+v", verb, r)
 		}
 	}

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
@@ -69,7 +70,7 @@ func appendOp(b []byte, op *Op) []byte {
 }
 
 func appendWait(b []byte, w *Wait) []byte {
-	b = waitqueue.AppendArms(b, w.Arms)
+	b = core.AppendArms(b, w.Arms)
 	b = wire.AppendUint(b, w.Commit)
 	b = wire.AppendUint(b, w.flags())
 	b = wire.AppendInt(b, w.Priority)
@@ -120,7 +121,7 @@ func (w *Wait) flags() (f uint8) {
 }
 
 func decodeOp(d *wire.Decoder, op *Op) {
-	op.Seq = waitqueue.Seq(d.Uint(maxUint))
+	op.Seq = core.Seq(d.Uint(maxUint))
 	switch op.Type = OpType(d.Uint(255)); op.Type {
 	case OpEnd | flagOption:
 		op.Type, op.Unused = OpEnd, true
@@ -134,40 +135,40 @@ func decodeOp(d *wire.Decoder, op *Op) {
 	case OpWait:
 		op.Wait = decodeWait(d)
 	case OpCondWait:
-		op.Target, op.Wait = waitqueue.Seq(d.Uint(maxUint)), decodeWait(d)
+		op.Target, op.Wait = core.Seq(d.Uint(maxUint)), decodeWait(d)
 	case OpEnd, OpAck:
-		op.Target = waitqueue.Seq(d.Uint(maxUint))
+		op.Target = core.Seq(d.Uint(maxUint))
 	case OpRelease:
-		op.Target, op.N = waitqueue.Seq(d.Uint(maxUint)), d.Int()
+		op.Target, op.N = core.Seq(d.Uint(maxUint)), d.Int()
 	case OpResize, OpAdd, OpSignal:
-		op.On, op.N = waitqueue.DecodeObject(d), d.Int()
+		op.On, op.N = core.DecodeObject(d), d.Int()
 	case OpDescribe, OpDelete:
-		op.On = waitqueue.DecodeObject(d)
+		op.On = core.DecodeObject(d)
 	case OpComplete:
-		op.Target, op.Value, op.N = waitqueue.Seq(d.Uint(maxUint)), d.String(), d.Int()
+		op.Target, op.Value, op.N = core.Seq(d.Uint(maxUint)), d.String(), d.Int()
 	case OpClose:
-		op.On, op.N, op.Codec = waitqueue.DecodeObject(d), d.Int(), d.String()
+		op.On, op.N, op.Codec = core.DecodeObject(d), d.Int(), d.String()
 	case OpMap:
-		op.On, op.MapOp = waitqueue.DecodeObject(d), decodeTable(d)
+		op.On, op.MapOp = core.DecodeObject(d), decodeTable(d)
 	case OpProclaim:
-		op.Target, op.Value = waitqueue.Seq(d.Uint(maxUint)), d.String()
+		op.Target, op.Value = core.Seq(d.Uint(maxUint)), d.String()
 	case OpTransfer:
-		op.Target, op.NewLeader = waitqueue.Seq(d.Uint(maxUint)), waitqueue.SessionID(d.Uint(maxUint))
+		op.Target, op.NewLeader = core.Seq(d.Uint(maxUint)), core.SessionID(d.Uint(maxUint))
 	case OpRefuse:
 		op.N = d.Int()
 	case OpLimiter:
-		op.On, op.LimiterOp = waitqueue.DecodeObject(d), decodeLimiterOp(d)
+		op.On, op.LimiterOp = core.DecodeObject(d), decodeLimiterOp(d)
 	case OpReleaseSlots:
-		op.Target = waitqueue.Seq(d.Uint(maxUint))
+		op.Target = core.Seq(d.Uint(maxUint))
 		for n := d.Len(); n > 0 && !d.Failed(); n-- {
 			op.Slots = append(op.Slots, d.Int())
 		}
 	case OpNack:
-		op.Target, op.Value, op.Permanent = waitqueue.Seq(d.Uint(maxUint)), d.String(), d.Bool()
+		op.Target, op.Value, op.Permanent = core.Seq(d.Uint(maxUint)), d.String(), d.Bool()
 	case OpSetPolicy:
-		op.On, op.N, op.Codec, op.Policy = waitqueue.DecodeObject(d), d.Int(), d.String(), new(waitqueue.DecodeRetryPolicy(d))
+		op.On, op.N, op.Codec, op.Policy = core.DecodeObject(d), d.Int(), d.String(), new(core.DecodeRetryPolicy(d))
 	case OpRedrive:
-		op.On, op.Value, op.N = waitqueue.DecodeObject(d), d.String(), d.Int()
+		op.On, op.Value, op.N = core.DecodeObject(d), d.String(), d.Int()
 	case OpKey:
 		op.KeyOp = keyop.DecodeOp(d)
 	case OpNoop, OpLeave:
@@ -177,7 +178,7 @@ func decodeOp(d *wire.Decoder, op *Op) {
 }
 
 func decodeWait(d *wire.Decoder) Wait {
-	w := Wait{Arms: waitqueue.DecodeArms(d), Commit: waitqueue.Commit(d.Uint(255))}
+	w := Wait{Arms: core.DecodeArms(d), Commit: core.Commit(d.Uint(255))}
 	f := d.Uint(allFlags)
 	w.Try, w.FailFast = f&flagTry != 0, f&flagFailFast != 0
 	w.Priority, w.LockDelay, w.TimeLimit, w.Note = d.Int32(), d.Int(), d.Int(), d.String()
@@ -213,10 +214,10 @@ func appendLimiterOp(b []byte, op *LimiterOp) []byte {
 
 func decodeLimiterOp(d *wire.Decoder) *LimiterOp {
 	op := &LimiterOp{
-		Verb: LimiterVerb(d.Uint(255)), Rate: waitqueue.Rate(d.Uint(maxUint)), Burst: d.Int(), Tokens: d.Int(), Reservation: d.String(),
+		Verb: LimiterVerb(d.Uint(255)), Rate: core.Rate(d.Uint(maxUint)), Burst: d.Int(), Tokens: d.Int(), Reservation: d.String(),
 	}
 	if d.Bool() {
-		op.NewRate = new(waitqueue.Rate(d.Uint(maxUint)))
+		op.NewRate = new(core.Rate(d.Uint(maxUint)))
 	}
 	if d.Bool() {
 		op.NewBurst = new(d.Int())

@@ -1,25 +1,25 @@
 package machine
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // An Event tells the client of a session something, or ends its stream. Apply returns events in the
 // order in which they must be sent.
 type Event struct {
 	Type    EventType
-	Session waitqueue.SessionID
+	Session core.SessionID
 
 	// For EventAttached and EventRefused: the client instance and epoch of the Attach. For
 	// EventCut, only Epoch is set.
 	Instance, Epoch uint64
 
 	// For EventAttached.
-	Last         waitqueue.Seq // last seq of the session
-	ReplacedLast waitqueue.Seq // last seq of the replaced session
-	ReplacedGone bool          // the replaced session was forgotten before
-	Replaced     []Outcome     // results of the replaced session that the client wants
+	Last         core.Seq  // last seq of the session
+	ReplacedLast core.Seq  // last seq of the replaced session
+	ReplacedGone bool      // the replaced session was forgotten before
+	Replaced     []Outcome // results of the replaced session that the client wants
 
 	// For EventRefused, EventCut and EventEnded.
 	Refusal Refusal
@@ -28,10 +28,10 @@ type Event struct {
 	Ending Ending // for EventEnded
 
 	// For EventOutcome.
-	Seq         waitqueue.Seq
+	Seq         core.Seq
 	Request     string // request id, if the session has no stream
-	Code        waitqueue.Code
-	Token       waitqueue.Token
+	Code        core.Code
+	Token       core.Token
 	Delegated   bool // for Granted: the client may keep the lock while its program does not use it
 	Arm         int  // index of the granted arm
 	Value       int64
@@ -41,14 +41,14 @@ type Event struct {
 	Entries     *Entries     // for a Load and a Range
 	Cycle       []CycleWait  // for Deadlock
 
-	Slots      []SlotRange           // for Granted
-	DeadLetter *waitqueue.DeadLetter // for Granted: why another channel has given up the element
-	ExpiresIn  int64                 // for the result of a once, in nanoseconds; 0 if it stays
+	Slots      []SlotRange      // for Granted
+	DeadLetter *core.DeadLetter // for Granted: why another channel has given up the element
+	ExpiresIn  int64            // for the result of a once, in nanoseconds; 0 if it stays
 }
 
 // An Outcome is the result of a call of a session that has ended.
 type Outcome struct {
-	Seq waitqueue.Seq
+	Seq core.Seq
 	session.StoredResult
 }
 
@@ -93,20 +93,20 @@ const (
 type Change struct {
 	Revision uint64 // of the machine; each change raises it by one
 	Type     ChangeType
-	On       waitqueue.Object
-	ID       waitqueue.ID // the hold, or the call that made the change
-	Metadata string       // metadata of its client
+	On       core.Object
+	ID       core.ID // the hold, or the call that made the change
+	Metadata string  // metadata of its client
 	Note     string
-	Token    waitqueue.Token
+	Token    core.Token
 	Shared   bool
 	N        int64  // permits, or the new limit or capacity; 1 for other holds and for entries of a map
 	Key      string // for an entry of a map
 	Value    string
 	Trace    string
-	Clock    waitqueue.Clock // when the change happened
-	Waited   int64           // for ChangeGranted, in nanoseconds
-	Held     int64           // for ChangeEnded and ChangeDelayed, in nanoseconds
-	Ending   Ending          // for ChangeEnded and ChangeDelayed
+	Clock    core.Clock // when the change happened
+	Waited   int64      // for ChangeGranted, in nanoseconds
+	Held     int64      // for ChangeEnded and ChangeDelayed, in nanoseconds
+	Ending   Ending     // for ChangeEnded and ChangeDelayed
 }
 
 // A ChangeType is the type of a Change. Messages contain the values: never reorder them.

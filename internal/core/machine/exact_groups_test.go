@@ -6,9 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // In a small world with groups, the queue of the semaphore has rounds (rule D6). Whether a waiter may move
@@ -37,8 +36,8 @@ func TestDeadlocksAreExactWithGroups(t *testing.T) {
 func (c *worldCall) wantsPermits() bool { return !c.holds && slices.ContainsFunc(c.arms, isSemaphore) }
 
 // aheadOf reports whether a wait is ahead of another one in the queue of an object.
-func (c *worldCall) aheadOf(o *worldCall, on waitqueue.Object) bool {
-	if on.Kind == primitive.Semaphore && c.prio == o.prio && c.round != o.round {
+func (c *worldCall) aheadOf(o *worldCall, on core.Object) bool {
+	if on.Kind == core.Semaphore && c.prio == o.prio && c.round != o.round {
 		return c.round < o.round
 	}
 	return c.before(o)
@@ -75,7 +74,7 @@ func (w *smallWorld) joinGroup(c *worldCall) (overtakes bool) {
 			continue
 		}
 		overtakes = true
-		if w.reached["overtook another group"]++; o.commit == waitqueue.CommitAll && len(o.arms) > 1 {
+		if w.reached["overtook another group"]++; o.commit == core.CommitAll && len(o.arms) > 1 {
 			w.reached["overtook a LockAll"]++
 		}
 	}
@@ -102,7 +101,7 @@ func (w *smallWorld) moveUp() {
 		case !w.canBeGranted()[c.id]:
 			c.round = was
 			w.reached["did not move up"]++
-		case c.commit == waitqueue.CommitAll && len(c.arms) > 1:
+		case c.commit == core.CommitAll && len(c.arms) > 1:
 			w.reached["a LockAll moved up"]++
 		default:
 			w.reached["moved up"]++
@@ -113,7 +112,7 @@ func (w *smallWorld) moveUp() {
 
 // checkOrder compares the order of the semaphore's queue with that in the machine.
 func (w *smallWorld) checkOrder() {
-	on := worldObject(primitive.Semaphore, 0)
+	on := worldObject(core.Semaphore, 0)
 	var ahead *worldCall
 	for _, p := range w.machine.Describe(on).Waiters {
 		c := w.calls[slices.IndexFunc(w.calls, func(c *worldCall) bool { return fmt.Sprint(c.order) == p.Note })]

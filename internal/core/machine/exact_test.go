@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 var histories = flag.Int("histories", 20_000, "how many tiny worlds TestDeadlocksAreExact goes through")
@@ -44,9 +44,9 @@ func TestDeadlocksAreExactInACrowd(t *testing.T) {
 	crowd := machine.New()
 	f := &machine.Frame{Session: 1, Epoch: 1}
 	for n := range 4_200 {
-		read := waitqueue.Arm{On: crowdedLock(), Shared: true, N: 1}
-		f.Ops = append(f.Ops, machine.Op{Seq: waitqueue.Seq(n + 1), Type: machine.OpWait, Wait: machine.Wait{
-			Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{read},
+		read := core.Arm{On: crowdedLock(), Shared: true, N: 1}
+		f.Ops = append(f.Ops, machine.Op{Seq: core.Seq(n + 1), Type: machine.OpWait, Wait: machine.Wait{
+			Commit: core.CommitAny, Arms: []core.Arm{read},
 		}})
 	}
 	crowd.Apply(1, 0, []machine.Command{
@@ -78,7 +78,7 @@ func TestDeadlocksAreExactInACrowd(t *testing.T) {
 }
 
 // crowdedLock returns the lock with many readers.
-func crowdedLock() waitqueue.Object { return worldObject(primitive.Lock, -1) }
+func crowdedLock() core.Object { return worldObject(core.Lock, -1) }
 
 // A smallWorld is a machine with three sessions, and what they hold and wait for.
 type smallWorld struct {
@@ -87,10 +87,10 @@ type smallWorld struct {
 	reached        map[string]int
 	machine        *machine.Machine
 	index          uint64
-	last           [3]waitqueue.Seq
-	ended          []waitqueue.ID
-	first          waitqueue.SessionID // of three
-	hasCrowdedLock bool                // there is a lock with many readers
+	last           [3]core.Seq
+	ended          []core.ID
+	first          core.SessionID // of three
+	hasCrowdedLock bool           // there is a lock with many readers
 	future
 
 	hasGroups bool
@@ -100,12 +100,12 @@ type smallWorld struct {
 
 // A worldCall is a call that waits or holds.
 type worldCall struct {
-	id     waitqueue.ID
-	arms   []waitqueue.Arm // of a hold, what it holds
-	commit waitqueue.Commit
+	id     core.ID
+	arms   []core.Arm // of a hold, what it holds
+	commit core.Commit
 	prio   int32
 	order  int
-	names  []waitqueue.ID
+	names  []core.ID
 	site   string
 	holds  bool
 	parked bool // it had to wait
@@ -124,7 +124,7 @@ func (w *smallWorld) open() {
 	for n := range w.last {
 		w.apply(&machine.Attach{Instance: uint64(n + 1), Epoch: 1, TTL: machine.MaxTTL, Metadata: fmt.Sprint("who ", n)})
 	}
-	w.op(0, machine.Op{Type: machine.OpResize, On: worldObject(primitive.Semaphore, 0), N: w.limit})
+	w.op(0, machine.Op{Type: machine.OpResize, On: worldObject(core.Semaphore, 0), N: w.limit})
 }
 
 func (w *smallWorld) run(seed uint64) {
@@ -137,7 +137,7 @@ func (w *smallWorld) run(seed uint64) {
 }
 
 // session returns the index of the session of a call.
-func (w *smallWorld) session(id waitqueue.ID) int { return int(id.Session - w.first) }
+func (w *smallWorld) session(id core.ID) int { return int(id.Session - w.first) }
 
 // apply applies one command, and follows its grants and refusals. A wait that is refused as a deadlock
 // must be one that could not have proceeded, once the waits refused before it are gone.
@@ -145,26 +145,26 @@ func (w *smallWorld) apply(c machine.Command) (deadlocks int) {
 	w.index++
 	_, events := w.machine.Apply(w.index, 1, []machine.Command{c})
 	for _, e := range events {
-		c := w.call(waitqueue.ID{Session: e.Session, Seq: e.Seq})
+		c := w.call(core.ID{Session: e.Session, Seq: e.Seq})
 		switch {
 		case c == nil:
-		case e.Code == waitqueue.Granted:
+		case e.Code == core.Granted:
 			w.moveUp()
 			w.leaveGroup(c)
-			if c.commit != waitqueue.CommitAll {
+			if c.commit != core.CommitAll {
 				c.arms = c.arms[e.Arm : e.Arm+1]
 			}
 			if w.hasGroups && c.wantsPermits() {
 				w.served[c.prio] = max(w.served[c.prio], c.round)
 			}
 			c.holds, c.names = true, nil
-		case e.Code == waitqueue.Deadlock:
+		case e.Code == core.Deadlock:
 			if deadlocks++; w.canBeGranted()[c.id] {
 				w.t.Errorf("%v is refused, but could proceed: %s", c.id, w)
 			}
 			w.checkCycle(e)
 			w.forget(c.id)
-		case e.Code == waitqueue.Invalid: // the call wants more permits than the limit
+		case e.Code == core.Invalid: // the call wants more permits than the limit
 			w.forget(c.id)
 		}
 	}
@@ -175,10 +175,10 @@ func (w *smallWorld) apply(c machine.Command) (deadlocks int) {
 func (w *smallWorld) op(session int, op machine.Op) (deadlocks int) {
 	w.last[session]++
 	op.Seq = w.last[session]
-	return w.apply(&machine.Frame{Session: w.first + waitqueue.SessionID(session), Epoch: 1, Ops: []machine.Op{op}})
+	return w.apply(&machine.Frame{Session: w.first + core.SessionID(session), Epoch: 1, Ops: []machine.Op{op}})
 }
 
-func (w *smallWorld) forget(id waitqueue.ID) {
+func (w *smallWorld) forget(id core.ID) {
 	w.leaveGroup(w.call(id))
 	w.calls = slices.DeleteFunc(w.calls, func(c *worldCall) bool { return c.id == id })
 	w.ended = append(w.ended, id)
@@ -237,7 +237,7 @@ func (w *smallWorld) checkAllCanProceed() {
 func (w *smallWorld) resize() {
 	before := w.limit
 	w.limit = 1 + w.r.Int64N(3)
-	if w.op(0, machine.Op{Type: machine.OpResize, On: worldObject(primitive.Semaphore, 0), N: w.limit}) > 0 {
+	if w.op(0, machine.Op{Type: machine.OpResize, On: worldObject(core.Semaphore, 0), N: w.limit}) > 0 {
 		w.reached["refused by a resize"]++
 	} else if w.limit < before {
 		w.reached["passed by a resize"]++
@@ -248,12 +248,12 @@ func (w *smallWorld) wait(holds []*worldCall) {
 	session := w.r.IntN(len(w.last))
 	w.order++
 	c := &worldCall{
-		id: waitqueue.ID{Session: w.first + waitqueue.SessionID(session), Seq: w.last[session] + 1}, commit: waitqueue.CommitAny, order: w.order,
+		id: core.ID{Session: w.first + core.SessionID(session), Seq: w.last[session] + 1}, commit: core.CommitAny, order: w.order,
 	}
 	c.arms = w.arms(c)
 	for range 3 { // most programs do not wait for what they hold
 		if !w.hasGroups && slices.ContainsFunc(holds, func(h *worldCall) bool {
-			return h.id.Session == c.id.Session && slices.ContainsFunc(h.arms, func(a waitqueue.Arm) bool { return a.On == c.arms[0].On })
+			return h.id.Session == c.id.Session && slices.ContainsFunc(h.arms, func(a core.Arm) bool { return a.On == c.arms[0].On })
 		}) {
 			c.arms = w.arms(c)
 		}
@@ -293,7 +293,7 @@ func (w *smallWorld) wait(holds []*worldCall) {
 }
 
 func (w *smallWorld) countCrowded(c *worldCall, state string) {
-	if len(c.names) > 0 && slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == crowdedLock() }) {
+	if len(c.names) > 0 && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == crowdedLock() }) {
 		w.reached[state]++
 	}
 }
@@ -302,7 +302,7 @@ func (w *smallWorld) countCrowded(c *worldCall, state string) {
 func (w *smallWorld) permitsKept() (n int64) {
 	for _, h := range w.calls {
 		for _, a := range h.arms {
-			if h.holds && a.On.Kind == primitive.Semaphore && w.named(h) {
+			if h.holds && a.On.Kind == core.Semaphore && w.named(h) {
 				n += a.N
 			}
 		}
@@ -312,7 +312,7 @@ func (w *smallWorld) permitsKept() (n int64) {
 
 // countNearMisses counts waits that would be stuck except for one detail.
 func (w *smallWorld) countNearMisses(c *worldCall) {
-	if c.commit == waitqueue.CommitAny && len(c.arms) > 1 && w.r.IntN(4) == 0 {
+	if c.commit == core.CommitAny && len(c.arms) > 1 && w.r.IntN(4) == 0 {
 		all := c.arms
 		for i := range all {
 			c.arms = all[i : i+1]
@@ -323,7 +323,7 @@ func (w *smallWorld) countNearMisses(c *worldCall) {
 		c.arms = all
 	}
 	for _, a := range c.arms {
-		if a.On.Kind != primitive.Semaphore || c.commit == waitqueue.CommitAny && len(c.arms) > 1 {
+		if a.On.Kind != core.Semaphore || c.commit == core.CommitAny && len(c.arms) > 1 {
 			continue
 		}
 		kept := w.permitsKept()
@@ -340,35 +340,35 @@ func (w *smallWorld) countNearMisses(c *worldCall) {
 	}
 }
 
-func worldObject(kind primitive.Kind, n int) waitqueue.Object {
-	return waitqueue.Object{Kind: kind, Name: string(rune('x' + n))}
+func worldObject(kind core.Kind, n int) core.Object {
+	return core.Object{Kind: kind, Name: string(rune('x' + n))}
 }
 
-func (w *smallWorld) arms(c *worldCall) (arms []waitqueue.Arm) {
+func (w *smallWorld) arms(c *worldCall) (arms []core.Arm) {
 	n := 1
-	c.commit = waitqueue.CommitAny
+	c.commit = core.CommitAny
 	if w.r.IntN(3) == 0 {
 		n = 1 + w.r.IntN(3)
-		c.commit = waitqueue.Commit(1 + w.r.IntN(3))
+		c.commit = core.Commit(1 + w.r.IntN(3))
 	}
 	for range n {
 		switch k := w.r.IntN(8); {
 		case k < 2, w.hasGroups && k > 4:
-			arms = append(arms, waitqueue.Arm{On: worldObject(primitive.Semaphore, 0), N: 1 + w.r.Int64N(2), Limit: 0})
+			arms = append(arms, core.Arm{On: worldObject(core.Semaphore, 0), N: 1 + w.r.Int64N(2), Limit: 0})
 		case k == 2:
-			arms = append(arms, waitqueue.Arm{On: worldObject(primitive.Election, 0), N: 1})
+			arms = append(arms, core.Arm{On: worldObject(core.Election, 0), N: 1})
 		default:
-			arms = append(arms, waitqueue.Arm{
-				On: worldObject(primitive.Lock, w.r.IntN(3)), N: 1, Shared: w.r.IntN(3) == 0,
+			arms = append(arms, core.Arm{
+				On: worldObject(core.Lock, w.r.IntN(3)), N: 1, Shared: w.r.IntN(3) == 0,
 			})
 		}
 	}
-	if w.hasCrowdedLock && c.commit == waitqueue.CommitAll {
-		arms = append(arms, waitqueue.Arm{On: crowdedLock(), Shared: true, N: 1})
+	if w.hasCrowdedLock && c.commit == core.CommitAll {
+		arms = append(arms, core.Arm{On: crowdedLock(), Shared: true, N: 1})
 	}
-	if c.commit == waitqueue.CommitAll {
-		slices.SortFunc(arms, func(a, b waitqueue.Arm) int { return a.On.Compare(b.On) })
-		arms = slices.CompactFunc(arms, func(a, b waitqueue.Arm) bool { return a.On == b.On })
+	if c.commit == core.CommitAll {
+		slices.SortFunc(arms, func(a, b core.Arm) int { return a.On.Compare(b.On) })
+		arms = slices.CompactFunc(arms, func(a, b core.Arm) bool { return a.On == b.On })
 	}
 	return arms
 }
@@ -376,7 +376,7 @@ func (w *smallWorld) arms(c *worldCall) (arms []waitqueue.Arm) {
 // lineage names mostly holds of the same session, sometimes holds of others, or nothing.
 func (w *smallWorld) lineage(c *worldCall, holds []*worldCall) *waitqueue.Lineage {
 	l := &waitqueue.Lineage{Site: fmt.Sprint("wait ", c.id)}
-	name := func(id waitqueue.ID) {
+	name := func(id core.ID) {
 		l.Holds = append(l.Holds, waitqueue.NamedHold{ID: id, Site: fmt.Sprint("hold ", id)})
 	}
 	switch n := w.r.IntN(10); {

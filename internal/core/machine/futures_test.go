@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A future is a possible state of a small world. Any hold that no wait names may end, and the first
@@ -38,7 +37,7 @@ func (f *future) String() string {
 	return b.String()
 }
 
-func (f *future) call(id waitqueue.ID) *worldCall {
+func (f *future) call(id core.ID) *worldCall {
 	for _, c := range f.calls {
 		if c.id == id {
 			return c
@@ -62,8 +61,8 @@ func (f *future) named(h *worldCall) bool {
 }
 
 // canBeGranted returns the waits that are granted in some future.
-func (f *future) canBeGranted() map[waitqueue.ID]bool {
-	e := &explorer{visited: map[string]bool{}, granted: map[waitqueue.ID]bool{}}
+func (f *future) canBeGranted() map[core.ID]bool {
+	e := &explorer{visited: map[string]bool{}, granted: map[core.ID]bool{}}
 	for _, c := range f.calls {
 		if !c.holds {
 			e.waits++
@@ -75,7 +74,7 @@ func (f *future) canBeGranted() map[waitqueue.ID]bool {
 
 type explorer struct {
 	visited map[string]bool
-	granted map[waitqueue.ID]bool
+	granted map[core.ID]bool
 	waits   int
 }
 
@@ -137,9 +136,9 @@ func (f *future) key() string {
 
 // firstReady returns the first wait that can proceed, and the ways in which it can. It returns nil
 // if none can.
-func (f *future) firstReady() (*worldCall, [][]waitqueue.Arm) {
+func (f *future) firstReady() (*worldCall, [][]core.Arm) {
 	var first *worldCall
-	var got [][]waitqueue.Arm
+	var got [][]core.Arm
 	for _, c := range f.calls {
 		if c.holds || first != nil && !c.before(first) {
 			continue
@@ -152,22 +151,22 @@ func (f *future) firstReady() (*worldCall, [][]waitqueue.Arm) {
 }
 
 // waysToProceed returns what a wait could hold next, one list of arms for each possibility.
-func (f *future) waysToProceed(c *worldCall) (ways [][]waitqueue.Arm) {
+func (f *future) waysToProceed(c *worldCall) (ways [][]core.Arm) {
 	for i, a := range c.arms {
 		if f.armIsFree(c, a) {
 			ways = append(ways, c.arms[i:i+1])
 		}
 	}
-	if c.commit != waitqueue.CommitAll {
+	if c.commit != core.CommitAll {
 		return ways
 	}
 	if len(ways) < len(c.arms) {
 		return nil
 	}
-	return [][]waitqueue.Arm{c.arms}
+	return [][]core.Arm{c.arms}
 }
 
-func (f *future) armIsFree(c *worldCall, a waitqueue.Arm) bool {
+func (f *future) armIsFree(c *worldCall, a core.Arm) bool {
 	permits := a.N
 	for _, o := range f.calls {
 		for _, b := range o.arms {
@@ -177,14 +176,14 @@ func (f *future) armIsFree(c *worldCall, a waitqueue.Arm) bool {
 				if o.aheadOf(c, a.On) {
 					return false
 				}
-			case a.On.Kind == primitive.Semaphore:
+			case a.On.Kind == core.Semaphore:
 				permits += b.N
 			case !a.Shared || !b.Shared:
 				return false
 			}
 		}
 	}
-	return a.On.Kind != primitive.Semaphore || permits <= f.limit
+	return a.On.Kind != core.Semaphore || permits <= f.limit
 }
 
 // checkCycle checks each link of a reported cycle, and counts which cases were reached.
@@ -192,7 +191,7 @@ func (w *smallWorld) checkCycle(e machine.Event) {
 	fault := func(format string, args ...any) {
 		w.t.Errorf("entry %d: %s: %+v in %s", w.index, fmt.Sprintf(format, args...), e.Cycle, w)
 	}
-	if len(e.Cycle) == 0 || e.Cycle[0].ID != (waitqueue.ID{Session: e.Session, Seq: e.Seq}) {
+	if len(e.Cycle) == 0 || e.Cycle[0].ID != (core.ID{Session: e.Session, Seq: e.Seq}) {
 		fault("the cycle does not begin with the refused wait")
 		return
 	}
@@ -211,8 +210,8 @@ func (w *smallWorld) checkCycle(e machine.Event) {
 			fault("%v does not wait for %v", c.id, d.id)
 		}
 		for _, ref := range to.Holds {
-			if !slices.ContainsFunc(d.names, func(id waitqueue.ID) bool {
-				return ref.Site == fmt.Sprint("hold ", id) && slices.ContainsFunc(w.heldBy(id), func(a waitqueue.Arm) bool { return a.On == ref.On })
+			if !slices.ContainsFunc(d.names, func(id core.ID) bool {
+				return ref.Site == fmt.Sprint("hold ", id) && slices.ContainsFunc(w.heldBy(id), func(a core.Arm) bool { return a.On == ref.On })
 			}) {
 				fault("%v does not hold %v", d.id, ref)
 			}
@@ -222,7 +221,7 @@ func (w *smallWorld) checkCycle(e machine.Event) {
 }
 
 // heldBy returns what a call holds.
-func (w *smallWorld) heldBy(id waitqueue.ID) []waitqueue.Arm {
+func (w *smallWorld) heldBy(id core.ID) []core.Arm {
 	if c := w.call(id); c != nil {
 		return c.arms
 	}
@@ -232,7 +231,7 @@ func (w *smallWorld) heldBy(id waitqueue.ID) []waitqueue.Arm {
 // countInCycle counts what kind of wait is in a cycle.
 func (w *smallWorld) countInCycle(c *worldCall, length int) {
 	switch {
-	case len(c.arms) > 1 && c.commit == waitqueue.CommitAll:
+	case len(c.arms) > 1 && c.commit == core.CommitAll:
 		w.reached["through a LockAll"]++
 	case len(c.arms) > 1:
 		w.reached["through a select"]++
@@ -259,7 +258,7 @@ func (w *smallWorld) countInCycle(c *worldCall, length int) {
 
 // blocks reports whether a wait blocks another one on an object: it is ahead in the queue, or
 // promises to keep a hold of the object, which then must come first in its description.
-func (w *smallWorld) blocks(c, d *worldCall, on waitqueue.Object, refs []machine.ObjectRef) bool {
+func (w *smallWorld) blocks(c, d *worldCall, on core.Object, refs []machine.ObjectRef) bool {
 	ahead, holds := false, false
 	for _, a := range c.arms {
 		if a.On != on {
@@ -268,7 +267,7 @@ func (w *smallWorld) blocks(c, d *worldCall, on waitqueue.Object, refs []machine
 		for _, b := range d.arms {
 			ahead = ahead || b.On == on && d.aheadOf(c, on)
 		}
-		if on.Kind == primitive.Semaphore && w.limit-w.permitsKept() >= a.N {
+		if on.Kind == core.Semaphore && w.limit-w.permitsKept() >= a.N {
 			continue // there are permits enough
 		}
 		for _, id := range d.names {
@@ -283,10 +282,10 @@ func (w *smallWorld) blocks(c, d *worldCall, on waitqueue.Object, refs []machine
 	case ahead:
 		w.reached["through a queue"]++
 	}
-	if holds && on.Kind == primitive.Semaphore {
+	if holds && on.Kind == core.Semaphore {
 		w.reached["through a semaphore"]++
 	}
-	if holds && on.Kind == primitive.Election {
+	if holds && on.Kind == core.Election {
 		w.reached["through an election"]++
 	}
 	return ahead || holds

@@ -4,14 +4,13 @@ import (
 	"fmt"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A fakeCaller has a session without a stream. It remembers its calls, so that it can repeat them.
 type fakeCaller struct {
-	id         waitqueue.SessionID
+	id         core.SessionID
 	secret     machine.Secret
 	calls      []machine.Call
 	endedEarly string // an id that was ended and is to be asked for yet
@@ -86,7 +85,7 @@ func (h *history) drawNewCall(c *fakeCaller) machine.Call {
 	case n < 14:
 		out.Op = machine.Op{Type: machine.OpRelease, N: int64(h.intn(3))}
 	case n < 15:
-		out.Op = machine.Op{Type: machine.OpResize, On: h.drawObject(primitive.Semaphore), N: int64(1 + h.intn(4))}
+		out.Op = machine.Op{Type: machine.OpResize, On: h.drawObject(core.Semaphore), N: int64(1 + h.intn(4))}
 	case n < 16:
 		out.Op = machine.Op{Type: machine.OpDescribe, On: h.drawObject(h.drawKind())}
 	case n < 17:

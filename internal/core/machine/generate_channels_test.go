@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // drawsChannel reports whether the next arm or op is about a channel.
@@ -15,18 +14,18 @@ func (h *history) drawsChannel() bool { return h.channelShare > 0 && h.intn(h.ch
 
 // drawChannelArm returns a send or a receive that mostly fits the existing channel. Few are
 // invalid.
-func (h *history) drawChannelArm() waitqueue.Arm {
-	a := waitqueue.Arm{On: h.drawObject(primitive.Channel), Side: waitqueue.SideSend, N: 1, Value: fmt.Sprint("v ", h.intn(1000))}
+func (h *history) drawChannelArm() core.Arm {
+	a := core.Arm{On: h.drawObject(core.Channel), Side: core.SideSend, N: 1, Value: fmt.Sprint("v ", h.intn(1000))}
 	a.Limit, a.Codec = h.drawChannelProperties(a.On)
 	if h.intn(20) > 9 {
-		a.Side, a.Value = waitqueue.SideRecv, ""
+		a.Side, a.Value = core.SideRecv, ""
 		a.Ack = a.Limit != 0 && h.intn(2) == 0
 	}
 	switch h.intn(250) {
 	case 0:
 		a.N = int64(h.intn(2) * 2)
 	case 1:
-		a.Side = waitqueue.SideNone
+		a.Side = core.SideNone
 	case 2:
 		a.Shared = true
 	case 3:
@@ -44,7 +43,7 @@ func (h *history) drawChannelArm() waitqueue.Arm {
 }
 
 // drawChannelProperties returns a capacity and a codec, mostly those of the existing channel.
-func (h *history) drawChannelProperties(on waitqueue.Object) (capacity int64, codec string) {
+func (h *history) drawChannelProperties(on core.Object) (capacity int64, codec string) {
 	capacity = int64(h.intn(3))
 	if h.intn(6) == 0 {
 		codec = "json"
@@ -55,15 +54,15 @@ func (h *history) drawChannelProperties(on waitqueue.Object) (capacity int64, co
 		}
 	}
 	if h.intn(5) == 0 {
-		capacity = waitqueue.AnyCapacity
+		capacity = core.AnyCapacity
 	}
 	return capacity, codec
 }
 
 // drawChannelOp returns an acknowledgement, an end, a close, a resize or a deletion. If the session
 // holds an element, the op is mostly about it.
-func (h *history) drawChannelOp(s waitqueue.SessionID, seq, target waitqueue.Seq) machine.Op {
-	op := machine.Op{Seq: seq, On: h.drawObject(primitive.Channel)}
+func (h *history) drawChannelOp(s core.SessionID, seq, target core.Seq) machine.Op {
+	op := machine.Op{Seq: seq, On: h.drawObject(core.Channel)}
 	switch n := h.intn(20); {
 	case n < 12:
 		op = machine.Op{Seq: seq, Type: machine.OpAck, Target: target}
@@ -81,7 +80,7 @@ func (h *history) drawChannelOp(s waitqueue.SessionID, seq, target waitqueue.Seq
 			op.N = []int64{-2, 65537}[h.intn(2)]
 		}
 		if h.intn(30) == 0 {
-			op.On.Kind = primitive.Lock
+			op.On.Kind = core.Lock
 		}
 	case n < 16:
 		op.Type, op.N = machine.OpResize, int64(h.intn(6))
@@ -102,7 +101,7 @@ func (h *history) drawChannelOp(s waitqueue.SessionID, seq, target waitqueue.Seq
 // drawChannelCrowd returns many sends and receives for a channel whose capacity is said last, if at
 // all. So many calls wait on both sides when the channel is created.
 func (h *history) drawChannelCrowd() (out []machine.Command) {
-	on := waitqueue.Object{Kind: primitive.Channel, Name: "crowd"}
+	on := core.Object{Kind: core.Channel, Name: "crowd"}
 	capacity := int64(h.intn(2) * h.intn(3))
 	for range 2 + h.intn(5) {
 		c := h.clients[h.intn(len(h.clients))]
@@ -123,15 +122,15 @@ func (h *history) drawChannelCrowd() (out []machine.Command) {
 }
 
 // drawCrowdWait returns a wait for one channel, often a select that sends and receives.
-func (h *history) drawCrowdWait(on waitqueue.Object) machine.Wait {
-	w := machine.Wait{Commit: waitqueue.CommitAny, Priority: int32(h.intn(2) * (h.intn(3) - 1)), Try: h.intn(12) == 0}
+func (h *history) drawCrowdWait(on core.Object) machine.Wait {
+	w := machine.Wait{Commit: core.CommitAny, Priority: int32(h.intn(2) * (h.intn(3) - 1)), Try: h.intn(12) == 0}
 	for range 1 + h.intn(2)*h.intn(3) {
-		a := waitqueue.Arm{On: on, N: 1, Side: waitqueue.SideRecv, Limit: waitqueue.AnyCapacity}
+		a := core.Arm{On: on, N: 1, Side: core.SideRecv, Limit: core.AnyCapacity}
 		if h.intn(2) == 0 {
-			a.Side, a.Value = waitqueue.SideSend, fmt.Sprint("v ", h.intn(1000))
+			a.Side, a.Value = core.SideSend, fmt.Sprint("v ", h.intn(1000))
 		}
 		if h.intn(8) == 0 {
-			a = waitqueue.Arm{On: h.drawObject(primitive.Lock), N: 1}
+			a = core.Arm{On: h.drawObject(core.Lock), N: 1}
 		}
 		w.Arms = append(w.Arms, a)
 	}

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // These are the random ops that need version 6.
@@ -39,7 +38,7 @@ func mostly[T any](h *history, usual T, rare ...T) T {
 
 func (h *history) drawsJob() bool { return h.focus != 0 && h.intn(5) > 0 }
 
-func (h *history) drawJobOp(s waitqueue.SessionID) machine.Op {
+func (h *history) drawJobOp(s core.SessionID) machine.Op {
 	f := h.focus
 	if f == onAllJobs {
 		f = oneOf(h, onLimiters, onSemaphores, onRetries, onTimes)
@@ -63,7 +62,7 @@ func (h *history) drawJobOp(s waitqueue.SessionID) machine.Op {
 
 // drawOwnCall returns a call of a session in a state, mostly for the given kind; 0 stands for any. If
 // there is none, the result has the seq 0.
-func (h *history) drawOwnCall(s waitqueue.SessionID, state callState, kind primitive.Kind) *modelCall {
+func (h *history) drawOwnCall(s core.SessionID, state callState, kind core.Kind) *modelCall {
 	kind = mostly(h, kind, 0)
 	calls := slices.DeleteFunc(slices.Clone(h.model.calls), func(c *modelCall) bool {
 		return c.s.id != s || c.state != state || kind != 0 && c.arms[0].On.Kind != kind
@@ -75,11 +74,11 @@ func (h *history) drawOwnCall(s waitqueue.SessionID, state callState, kind primi
 }
 
 // drawWaitFor returns a random wait that has an arm. Few have an option that may not fit.
-func (h *history) drawWaitFor(s waitqueue.SessionID, a waitqueue.Arm) machine.Op {
+func (h *history) drawWaitFor(s core.SessionID, a core.Arm) machine.Op {
 	w := h.drawWait()
 	w.Arms[h.intn(len(w.Arms))], w.Lineage = a, h.drawLineage(s)
-	if w.Commit == waitqueue.CommitAll {
-		slices.SortFunc(w.Arms, func(a, b waitqueue.Arm) int { return a.On.Compare(b.On) })
+	if w.Commit == core.CommitAll {
+		slices.SortFunc(w.Arms, func(a, b core.Arm) int { return a.On.Compare(b.On) })
 	} else if h.intn(15) == 0 {
 		a.N = 1
 		w.Arms = append(w.Arms, a)
@@ -95,27 +94,27 @@ func (h *history) drawWaitFor(s waitqueue.SessionID, a waitqueue.Arm) machine.Op
 	return machine.Op{Type: machine.OpWait, Wait: w}
 }
 
-func (h *history) drawRate() waitqueue.Rate {
-	return waitqueue.NewRate(mostly(h, oneOf(h, 1.0, 2, 5, 10), -1, math.Inf(1)))
+func (h *history) drawRate() core.Rate {
+	return core.NewRate(mostly(h, oneOf(h, 1.0, 2, 5, 10), -1, math.Inf(1)))
 }
 
 // drawLimiterArm returns a request that mostly fits the existing limiter. Only new limiters get the
 // rate 0: in one that was refilled before, a rounding error could decide about the last token.
-func (h *history) drawLimiterArm() waitqueue.Arm {
-	a := waitqueue.Arm{
-		On: waitqueue.Object{Kind: primitive.Limiter, Name: mostly(h, "a", "b", "c", "")},
+func (h *history) drawLimiterArm() core.Arm {
+	a := core.Arm{
+		On: core.Object{Kind: core.Limiter, Name: mostly(h, "a", "b", "c", "")},
 		N:  mostly(h, oneOf[int64](h, 1, 1, 2, 3), 0, 9), Rate: mostly(h, h.drawRate(), 0), Limit: mostly(h, int64(2+h.intn(4)), 0, -2),
 	}
 	if l := h.model.limiters[a.On]; l != nil && h.intn(10) > 0 {
 		a.Rate, a.Limit = l.rate, l.burst
 	}
 	if h.intn(5) == 0 {
-		a.Rate, a.Limit = 0, waitqueue.AnyCapacity
+		a.Rate, a.Limit = 0, core.AnyCapacity
 	}
 	return a
 }
 
-func (h *history) drawLimiterOp(s waitqueue.SessionID) machine.Op {
+func (h *history) drawLimiterOp(s core.SessionID) machine.Op {
 	a := h.drawLimiterArm()
 	o := &machine.LimiterOp{Rate: a.Rate, Burst: a.Limit}
 	switch n := h.intn(24); {
@@ -143,9 +142,9 @@ func (h *history) drawLimiterOp(s waitqueue.SessionID) machine.Op {
 	return machine.Op{Type: machine.OpLimiter, On: a.On, LimiterOp: o}
 }
 
-func (h *history) drawSemaphoreOp(s waitqueue.SessionID) machine.Op {
-	on := waitqueue.Object{Kind: primitive.Semaphore, Name: mostly(h, "a", "b")}
-	c := h.drawOwnCall(s, held, primitive.Semaphore)
+func (h *history) drawSemaphoreOp(s core.SessionID) machine.Op {
+	on := core.Object{Kind: core.Semaphore, Name: mostly(h, "a", "b")}
+	c := h.drawOwnCall(s, held, core.Semaphore)
 	switch n := h.intn(20); {
 	case n == 0:
 		return machine.Op{Type: machine.OpResize, On: on, N: int64(2 + h.intn(5))}
@@ -160,7 +159,7 @@ func (h *history) drawSemaphoreOp(s waitqueue.SessionID) machine.Op {
 		}
 		return op
 	}
-	op := h.drawWaitFor(s, waitqueue.Arm{On: on, N: oneOf[int64](h, 1, 1, 2, 3), Limit: 3})
+	op := h.drawWaitFor(s, core.Arm{On: on, N: oneOf[int64](h, 1, 1, 2, 3), Limit: 3})
 	if len(op.Wait.Arms) == 1 {
 		op.Wait.Group = oneOf(h, "", "g", "g", "h")
 	}
@@ -178,7 +177,7 @@ func (h *history) drawGroupScenario() machine.Command {
 		ops = append(ops, op)
 	}
 	for range 3 {
-		ops = append(ops, endOp(c.last+waitqueue.Seq(2+h.intn(4))))
+		ops = append(ops, endOp(c.last+core.Seq(2+h.intn(4))))
 	}
 	for i := range ops {
 		c.last++
@@ -188,13 +187,13 @@ func (h *history) drawGroupScenario() machine.Command {
 }
 
 // drawRetryOp returns an op on the channels a and b, or on c, which mostly gets their dead letters.
-func (h *history) drawRetryOp(s waitqueue.SessionID) machine.Op {
+func (h *history) drawRetryOp(s core.SessionID) machine.Op {
 	name, dead := oneOf(h, "a", "a", "a", "a", "b", "c"), mostly(h, "c", "a", "b")
 	capacity, codec := h.drawChannelProperties(chanOf(name))
 	if capacity == 0 {
 		capacity = mostly[int64](h, 4, 0)
 	}
-	switch n, c := h.intn(30), h.drawOwnCall(s, held, primitive.Channel); {
+	switch n, c := h.intn(30), h.drawOwnCall(s, held, core.Channel); {
 	case c.seq != 0 && h.intn(2) == 0:
 		reason := mostly(h, fmt.Sprint("reason ", n), "", strings.Repeat("r", 1025))
 		return mostly(h, machine.Op{Type: machine.OpNack, Target: c.seq, Value: reason, Permanent: n < 5}, ackOp(c.seq))
@@ -207,12 +206,12 @@ func (h *history) drawRetryOp(s waitqueue.SessionID) machine.Op {
 		a.Codec = codec
 		return h.drawWaitFor(s, a)
 	case n < 23:
-		p := waitqueue.RetryPolicy{
+		p := core.RetryPolicy{
 			MaxAttempts: oneOf[int64](h, 1, 1, 2, 3, 0), DeadLetter: mostly(h, dead, ""),
 			Backoff: mostly(h, oneOf(h, 0, 100*ms), -1), MaxBackoff: mostly(h, oneOf(h, 0, 300*ms), ms),
 		}
 		if h.intn(10) == 0 {
-			p = waitqueue.RetryPolicy{}
+			p = core.RetryPolicy{}
 		}
 		return machine.Op{Type: machine.OpSetPolicy, On: chanOf(name), N: capacity, Codec: codec, Policy: &p}
 	case n < 25:
@@ -224,17 +223,17 @@ func (h *history) drawRetryOp(s waitqueue.SessionID) machine.Op {
 	return oneOf(h, resize, resize, deleteOp(chanOf(dead)), deleteOp(chanOf(dead)), closeOp(oneOf(h, name, dead), -1, ""))
 }
 
-func (h *history) drawTimedOp(s waitqueue.SessionID) machine.Op {
+func (h *history) drawTimedOp(s core.SessionID) machine.Op {
 	duration := int64(1+h.intn(15)) * 100 * ms
-	switch n, c := h.intn(10), h.drawOwnCall(s, held, primitive.Once); {
+	switch n, c := h.intn(10), h.drawOwnCall(s, held, core.Once); {
 	case c.seq != 0 && n < 6:
 		return machine.Op{Type: machine.OpComplete, Target: c.seq, N: 1, Value: "result", Keep: mostly(h, duration, 0, -1, 11*year)}
 	case n < 3:
-		return h.drawWaitFor(s, waitqueue.Arm{On: h.drawObject(primitive.Once), N: 1})
+		return h.drawWaitFor(s, core.Arm{On: h.drawObject(core.Once), N: 1})
 	case n < 4:
-		return oneOf(h, h.drawCondWait(s, 0, 0), deleteOp(h.drawObject(primitive.Once)))
+		return oneOf(h, h.drawCondWait(s, 0, 0), deleteOp(h.drawObject(core.Once)))
 	}
-	op := h.drawWaitFor(s, waitqueue.Arm{On: h.drawObject(primitive.Lock), N: 1, Shared: h.intn(2) == 0, Delegated: h.intn(30) == 1})
+	op := h.drawWaitFor(s, core.Arm{On: h.drawObject(core.Lock), N: 1, Shared: h.intn(2) == 0, Delegated: h.intn(30) == 1})
 	op.Wait.MinHold = mostly(h, duration, 0, 0, 70_000*ms)
 	return op
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
@@ -32,11 +33,11 @@ var mustReachKeys = []string{
 }
 
 // drawKeyCall returns a key op, or a call for a lock that competes with keys.
-func (h *history) drawKeyCall(s waitqueue.SessionID) machine.Op {
+func (h *history) drawKeyCall(s core.SessionID) machine.Op {
 	if h.intn(5) > 0 {
 		return machine.Op{Type: machine.OpKey, KeyOp: h.drawKeyOp()}
 	}
-	op := h.drawWaitFor(s, waitqueue.Arm{On: lockOf(h.drawLockName()), N: 1, Shared: h.intn(3) == 0})
+	op := h.drawWaitFor(s, core.Arm{On: lockOf(h.drawLockName()), N: 1, Shared: h.intn(3) == 0})
 	if h.delegateSome(&op.Wait); len(op.Wait.Arms) > 1 && h.intn(2) == 0 {
 		op.Wait.Priority = -1
 	}
@@ -114,12 +115,12 @@ func (h *history) spoilKeyOp(op *keyop.Op) {
 }
 
 // drawKeySessions returns one to three sessions, mostly live key sessions.
-func (h *history) drawKeySessions() (ids []waitqueue.SessionID) {
+func (h *history) drawKeySessions() (ids []core.SessionID) {
 	for range 1 + h.intn(3) {
 		if all := h.model.keySessions(); len(all) > 0 && h.intn(3) > 0 {
 			ids = append(ids, oneOf(h, all...).id)
 		} else {
-			ids = append(ids, waitqueue.SessionID(h.intn(len(h.model.sessions)+2)))
+			ids = append(ids, core.SessionID(h.intn(len(h.model.sessions)+2)))
 		}
 	}
 	return ids
@@ -148,8 +149,8 @@ func (h *history) drawPlaceDeadlock() machine.Command {
 	c := h.anyClient()
 	read, all := lockOp("e"), lockOp("a")
 	read.Wait.Arms[0].Shared = true
-	all.Wait.Arms, all.Wait.Commit, all.Wait.Priority = append(all.Wait.Arms, read.Wait.Arms...), waitqueue.CommitAll, -1
-	all.Wait.Lineage = &waitqueue.Lineage{Holds: []waitqueue.NamedHold{{ID: waitqueue.ID{Session: c.id, Seq: c.last + 1}}}}
+	all.Wait.Arms, all.Wait.Commit, all.Wait.Priority = append(all.Wait.Arms, read.Wait.Arms...), core.CommitAll, -1
+	all.Wait.Lineage = &waitqueue.Lineage{Holds: []waitqueue.NamedHold{{ID: core.ID{Session: c.id, Seq: c.last + 1}}}}
 	f := &machine.Frame{Session: c.id, Epoch: c.epoch, Ops: []machine.Op{read, all, {
 		Type: machine.OpKey, KeyOp: &keyop.Op{Verb: keyop.Take, Names: []string{"e"}, Match: keyop.MatchNothing, Queue: true},
 	}}}
@@ -165,11 +166,11 @@ func (h *history) drawPlaceDeadlock() machine.Command {
 // op must have an effect, or polling would make the log grow.
 func (h *history) checkRefusals() {
 	with, without := h.restore(h.machine.Snapshot()), h.restore(h.machine.Snapshot())
-	s := waitqueue.SessionID(len(h.model.sessions) + 1)
+	s := core.SessionID(len(h.model.sessions) + 1)
 	for _, m := range []*machine.Machine{with, without} {
 		m.Apply(h.index, 0, []machine.Command{&machine.Attach{Instance: 1, Epoch: 1, TTL: minute}})
 	}
-	for seq := waitqueue.Seq(1); seq <= 20; seq++ {
+	for seq := core.Seq(1); seq <= 20; seq++ {
 		op := h.drawKeyOp()
 		due, _ := with.NextDue()
 		elapsed := oneOf(h, 0, min(int64(due-with.Clock())/ms/2, 1000)*ms) // nothing ends in this time

@@ -5,28 +5,28 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
 // These are the random ops on wait groups, onces, conds and maps.
 
 // drawLatchArm returns a wait for a wait group or a once. Few are invalid.
-func (h *history) drawLatchArm() waitqueue.Arm {
-	a := waitqueue.Arm{On: h.drawObject(primitive.WaitGroup), N: 1}
+func (h *history) drawLatchArm() core.Arm {
+	a := core.Arm{On: h.drawObject(core.WaitGroup), N: 1}
 	if h.intn(2) == 0 {
-		a.On.Kind = primitive.Once
+		a.On.Kind = core.Once
 		if h.intn(3) == 0 {
-			a.Side = waitqueue.SideRecv
+			a.Side = core.SideRecv
 		}
 	}
 	switch h.intn(150) {
 	case 0:
 		a.N = int64(h.intn(2) * 2)
 	case 1:
-		a.Side = waitqueue.Side(1 + h.intn(2))
+		a.Side = core.Side(1 + h.intn(2))
 	case 2:
 		a.Shared = true
 	case 3:
@@ -43,11 +43,11 @@ func (h *history) drawLatchArm() waitqueue.Arm {
 
 // drawLatchOp returns an Add, a completion or a deletion. If the session runs a once, the op is
 // mostly about it.
-func (h *history) drawLatchOp(s waitqueue.SessionID, seq, target waitqueue.Seq) machine.Op {
+func (h *history) drawLatchOp(s core.SessionID, seq, target core.Seq) machine.Op {
 	op := machine.Op{Seq: seq}
 	switch n := h.intn(20); {
 	case n < 11:
-		op.Type, op.On, op.N = machine.OpAdd, h.drawObject(primitive.WaitGroup), h.drawDelta()
+		op.Type, op.On, op.N = machine.OpAdd, h.drawObject(core.WaitGroup), h.drawDelta()
 		if h.intn(2) == 0 {
 			op.On.Name = "a"
 		}
@@ -57,7 +57,7 @@ func (h *history) drawLatchOp(s waitqueue.SessionID, seq, target waitqueue.Seq) 
 		if h.intn(60) == 0 {
 			op.On.Name = ""
 		} else if h.intn(60) == 0 {
-			op.On.Kind = primitive.Once
+			op.On.Kind = core.Once
 		}
 	case n < 17:
 		op.Type, op.Target, op.N, op.Value = machine.OpComplete, target, int64(1+h.intn(2)), fmt.Sprint("result ", h.intn(100))
@@ -68,13 +68,13 @@ func (h *history) drawLatchOp(s waitqueue.SessionID, seq, target waitqueue.Seq) 
 			op.Value = strings.Repeat("r", 65537)
 		}
 		runs := func(c *modelCall) bool {
-			return c.s.id == s && c.state == held && c.arms[0].On.Kind == primitive.Once
+			return c.s.id == s && c.state == held && c.arms[0].On.Kind == core.Once
 		}
 		if i := slices.IndexFunc(h.model.calls, runs); i >= 0 && h.intn(6) > 0 {
 			op.Target = h.model.calls[i].seq
 		}
 	default:
-		op.Type, op.On = machine.OpDelete, h.drawObject(primitive.Kind(int(primitive.WaitGroup)+h.intn(2)))
+		op.Type, op.On = machine.OpDelete, h.drawObject(core.Kind(int(core.WaitGroup)+h.intn(2)))
 		if h.intn(30) == 0 {
 			op.On.Name = ""
 		}
@@ -106,12 +106,12 @@ var mustReachLatches = []string{
 }
 
 // drawKind returns a random kind of object.
-func (h *history) drawKind() primitive.Kind {
-	return primitive.Kind(1 + h.intn(int(primitive.Channel)))
+func (h *history) drawKind() core.Kind {
+	return core.Kind(1 + h.intn(int(core.Channel)))
 }
 
 // drawOtherOp returns an op on one of the kinds that histories with onlyOldKinds do not use.
-func (h *history) drawOtherOp(s waitqueue.SessionID, seq, target waitqueue.Seq) machine.Op {
+func (h *history) drawOtherOp(s core.SessionID, seq, target core.Seq) machine.Op {
 	switch n := h.intn(8); {
 	case h.drawsChannel() && n < 6:
 		return h.drawChannelOp(s, seq, target)
@@ -122,7 +122,7 @@ func (h *history) drawOtherOp(s waitqueue.SessionID, seq, target waitqueue.Seq) 
 }
 
 // drawCondOrMapOp returns an op on a cond or a map, or a deletion.
-func (h *history) drawCondOrMapOp(s waitqueue.SessionID, seq, target waitqueue.Seq) machine.Op {
+func (h *history) drawCondOrMapOp(s core.SessionID, seq, target core.Seq) machine.Op {
 	switch n := h.intn(20); {
 	case n < 7:
 		return h.drawCondWait(s, seq, target)
@@ -131,9 +131,9 @@ func (h *history) drawCondOrMapOp(s waitqueue.SessionID, seq, target waitqueue.S
 	case n < 18:
 		return machine.Op{Seq: seq, Type: machine.OpMap, On: h.drawMap(), MapOp: h.drawMapOp()}
 	default:
-		kinds := []primitive.Kind{primitive.Map, primitive.Semaphore, primitive.Map, primitive.Semaphore, primitive.Lock, primitive.Election, primitive.Cond}
+		kinds := []core.Kind{core.Map, core.Semaphore, core.Map, core.Semaphore, core.Lock, core.Election, core.Cond}
 		on := h.drawObject(kinds[h.intn(len(kinds))])
-		if on.Kind == primitive.Cond {
+		if on.Kind == core.Cond {
 			on = h.drawCond()
 		}
 		return machine.Op{Seq: seq, Type: machine.OpDelete, On: on}
@@ -141,16 +141,16 @@ func (h *history) drawCondOrMapOp(s waitqueue.SessionID, seq, target waitqueue.S
 }
 
 // drawCondWait returns a wait for a cond, mostly with a lock that the session holds.
-func (h *history) drawCondWait(s waitqueue.SessionID, seq, target waitqueue.Seq) machine.Op {
-	lock := h.drawObject(primitive.Lock).Name
+func (h *history) drawCondWait(s core.SessionID, seq, target core.Seq) machine.Op {
+	lock := h.drawObject(core.Lock).Name
 	for _, c := range h.model.calls {
-		if c.s.id == s && c.state == held && len(c.arms) == 1 && c.arms[0].On.Kind == primitive.Lock && h.intn(8) > 0 {
+		if c.s.id == s && c.state == held && len(c.arms) == 1 && c.arms[0].On.Kind == core.Lock && h.intn(8) > 0 {
 			target, lock = c.seq, c.arms[0].On.Name
 		}
 	}
 	op := machine.Op{Seq: seq, Type: machine.OpCondWait, Target: target, Wait: machine.Wait{
-		Commit: waitqueue.CommitAny, Priority: []int32{0, 0, 0, 0, 0, 2, -1}[h.intn(7)],
-		Arms: []waitqueue.Arm{{On: h.drawObject(primitive.Cond), N: 1, Value: lock}},
+		Commit: core.CommitAny, Priority: []int32{0, 0, 0, 0, 0, 2, -1}[h.intn(7)],
+		Arms: []core.Arm{{On: h.drawObject(core.Cond), N: 1, Value: lock}},
 	}}
 	w := &op.Wait
 	w.Lineage = h.drawLineage(s)
@@ -175,15 +175,15 @@ func (h *history) drawCondWait(s waitqueue.SessionID, seq, target waitqueue.Seq)
 	case 4:
 		w.Arms = append(w.Arms, w.Arms[0])
 	case 5:
-		w.Arms = append(w.Arms, waitqueue.Arm{On: h.drawObject(primitive.Lock), N: 1})
+		w.Arms = append(w.Arms, core.Arm{On: h.drawObject(core.Lock), N: 1})
 	case 6:
-		w.Commit = waitqueue.CommitAll
+		w.Commit = core.CommitAll
 	case 7:
 		w.Try = true
 	case 8:
 		w.Trace = strings.Repeat("t", 65)
 	case 9:
-		w.Arms[0].On.Kind = primitive.Lock
+		w.Arms[0].On.Kind = core.Lock
 	case 10:
 		w.Arms = nil
 	}
@@ -191,18 +191,18 @@ func (h *history) drawCondWait(s waitqueue.SessionID, seq, target waitqueue.Seq)
 }
 
 // drawCond returns a cond, mostly one that has waiters.
-func (h *history) drawCond() waitqueue.Object {
-	on := h.drawObject(primitive.Cond)
+func (h *history) drawCond() core.Object {
+	on := h.drawObject(core.Cond)
 	for range 4 {
 		if len(h.model.queue(on)) > 0 {
 			break
 		}
-		on = h.drawObject(primitive.Cond)
+		on = h.drawObject(core.Cond)
 	}
 	return on
 }
 
-func (h *history) drawSignal(seq waitqueue.Seq) machine.Op {
+func (h *history) drawSignal(seq core.Seq) machine.Op {
 	op := machine.Op{Seq: seq, Type: machine.OpSignal, On: h.drawCond(), N: []int64{1, 1, 1, 1, 1, 100, 100, 2}[h.intn(8)]}
 	switch h.intn(40) {
 	case 0:
@@ -210,14 +210,14 @@ func (h *history) drawSignal(seq waitqueue.Seq) machine.Op {
 	case 1:
 		op.On.Name = ""
 	case 2:
-		op.On.Kind = primitive.Lock
+		op.On.Kind = core.Lock
 	}
 	return op
 }
 
 // drawMap returns one of three maps, mostly the first one, and rarely something that is not a map.
-func (h *history) drawMap() waitqueue.Object {
-	on := h.drawObject(primitive.Map)
+func (h *history) drawMap() core.Object {
+	on := h.drawObject(core.Map)
 	if h.intn(2) == 0 {
 		on.Name = "a"
 	}
@@ -225,7 +225,7 @@ func (h *history) drawMap() waitqueue.Object {
 	case 0:
 		on.Name = ""
 	case 1:
-		on.Kind = primitive.Lock
+		on.Kind = core.Lock
 	}
 	return on
 }
@@ -276,8 +276,8 @@ func (h *history) drawRead() machine.Command {
 // drawCondScenario returns a scenario: several sessions wait for one cond and are signalled while
 // the lock is held. Then some of them end their waits, so that their signals must reach the others.
 func (h *history) drawCondScenario() (out []machine.Command) {
-	on := waitqueue.Object{Kind: primitive.Cond, Name: "d"}
-	lock := machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: waitqueue.Object{Kind: primitive.Lock, Name: "d"}, N: 1}}}
+	on := core.Object{Kind: core.Cond, Name: "d"}
+	lock := machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{{On: core.Object{Kind: core.Lock, Name: "d"}, N: 1}}}
 	said := func(c *fakeClient, ops ...machine.Op) {
 		for i := range ops {
 			c.last++
@@ -288,7 +288,7 @@ func (h *history) drawCondScenario() (out []machine.Command) {
 	var waiting []*fakeClient
 	for range 2 + h.intn(4) {
 		c := h.clients[h.intn(len(h.clients))]
-		w := machine.Wait{Commit: waitqueue.CommitFirst, Arms: []waitqueue.Arm{{On: on, N: 1, Value: "d"}}}
+		w := machine.Wait{Commit: core.CommitFirst, Arms: []core.Arm{{On: on, N: 1, Value: "d"}}}
 		if w.Lineage = h.drawLineage(c.id); h.intn(3) == 0 {
 			w.TimeLimit = int64(h.intn(300)) * ms
 		}
@@ -299,7 +299,7 @@ func (h *history) drawCondScenario() (out []machine.Command) {
 	said(holder, machine.Op{Type: machine.OpWait, Wait: lock})
 	if h.intn(2) == 0 { // the holder waits for what the others may hold
 		w := h.drawWait()
-		w.Lineage = &waitqueue.Lineage{Holds: []waitqueue.NamedHold{{ID: waitqueue.ID{Session: holder.id, Seq: holder.last}}}}
+		w.Lineage = &waitqueue.Lineage{Holds: []waitqueue.NamedHold{{ID: core.ID{Session: holder.id, Seq: holder.last}}}}
 		said(holder, machine.Op{Type: machine.OpWait, Wait: w})
 	}
 	for range 1 + h.intn(2) {
@@ -308,7 +308,7 @@ func (h *history) drawCondScenario() (out []machine.Command) {
 	for _, c := range waiting {
 		switch h.intn(6) {
 		case 0, 1:
-			said(c, machine.Op{Type: machine.OpEnd, Target: c.last - min(c.last, waitqueue.Seq(h.intn(3)))})
+			said(c, machine.Op{Type: machine.OpEnd, Target: c.last - min(c.last, core.Seq(h.intn(3)))})
 		case 2:
 			if a := h.drawAttach(c); a != nil {
 				out = append(out, a)

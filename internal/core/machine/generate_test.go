@@ -5,9 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // The clients of a history draw random commands. Most are plausible, and some must be refused.
@@ -103,9 +102,9 @@ func (h *history) drawAttach(c *fakeClient) machine.Command {
 }
 
 // drawRanges returns random ranges between 1 and last.
-func (h *history) drawRanges(last waitqueue.Seq) (out []machine.Range) {
-	for seq := waitqueue.Seq(1); seq <= last; seq += waitqueue.Seq(1 + h.intn(3)) {
-		r := machine.Range{First: seq, Last: seq + waitqueue.Seq(h.intn(6))}
+func (h *history) drawRanges(last core.Seq) (out []machine.Range) {
+	for seq := core.Seq(1); seq <= last; seq += core.Seq(1 + h.intn(3)) {
+		r := machine.Range{First: seq, Last: seq + core.Seq(h.intn(6))}
 		out = append(out, r)
 		seq = r.Last + 1
 	}
@@ -125,7 +124,7 @@ func (h *history) drawFrame(c *fakeClient) machine.Command {
 		seq := c.last + 1
 		switch h.intn(30) {
 		case 0:
-			seq = 1 + waitqueue.Seq(h.intn(int(c.last)+1))
+			seq = 1 + core.Seq(h.intn(int(c.last)+1))
 		case 1:
 			seq = c.last + 2
 		}
@@ -137,15 +136,15 @@ func (h *history) drawFrame(c *fakeClient) machine.Command {
 	return f
 }
 
-func (h *history) drawOp(seq waitqueue.Seq, c *fakeClient) machine.Op {
+func (h *history) drawOp(seq core.Seq, c *fakeClient) machine.Op {
 	if h.drawsJob() {
 		op := h.drawJobOp(c.id)
 		op.Seq = seq
 		return op
 	}
 	op := machine.Op{Seq: seq}
-	recent := func() waitqueue.Seq {
-		return seq - min(seq, waitqueue.Seq(h.intn(8)))
+	recent := func() core.Seq {
+		return seq - min(seq, core.Seq(h.intn(8)))
 	}
 	kinds := 62
 	if h.onlyOldKinds {
@@ -165,7 +164,7 @@ func (h *history) drawOp(seq waitqueue.Seq, c *fakeClient) machine.Op {
 	case n < 35:
 		op.Type, op.Target, op.N = machine.OpRelease, recent(), int64(h.intn(3))
 	case n < 37:
-		op.Type, op.On, op.N = machine.OpResize, h.drawObject(primitive.Semaphore), int64(1+h.intn(4))
+		op.Type, op.On, op.N = machine.OpResize, h.drawObject(core.Semaphore), int64(1+h.intn(4))
 	case n < 38:
 		op.Type, op.On = machine.OpDescribe, h.drawObject(h.drawKind())
 	case n < 39:
@@ -179,34 +178,34 @@ func (h *history) drawOp(seq waitqueue.Seq, c *fakeClient) machine.Op {
 	return op
 }
 
-func (h *history) drawObject(kind primitive.Kind) waitqueue.Object {
-	return waitqueue.Object{Kind: kind, Name: string(rune('a' + h.intn(3)))}
+func (h *history) drawObject(kind core.Kind) core.Object {
+	return core.Object{Kind: kind, Name: string(rune('a' + h.intn(3)))}
 }
 
 func (h *history) drawWait() machine.Wait {
-	w := machine.Wait{Commit: waitqueue.CommitAny, Try: h.intn(6) == 0}
+	w := machine.Wait{Commit: core.CommitAny, Try: h.intn(6) == 0}
 	arms := 1
 	if h.intn(4) == 0 {
 		arms = 1 + h.intn(4)
-		w.Commit = waitqueue.Commit(1 + h.intn(3))
+		w.Commit = core.Commit(1 + h.intn(3))
 	}
 	for range arms {
-		if (w.Commit != waitqueue.CommitAll || h.intn(20) == 0) && h.drawsChannel() {
+		if (w.Commit != core.CommitAll || h.intn(20) == 0) && h.drawsChannel() {
 			w.Arms = append(w.Arms, h.drawChannelArm())
 			continue
 		}
-		if !h.onlyOldKinds && (w.Commit != waitqueue.CommitAll && h.intn(4) == 0 || h.intn(50) == 0) {
+		if !h.onlyOldKinds && (w.Commit != core.CommitAll && h.intn(4) == 0 || h.intn(50) == 0) {
 			w.Arms = append(w.Arms, h.drawLatchArm())
 			continue
 		}
-		a := waitqueue.Arm{On: h.drawObject(primitive.Lock), N: 1}
+		a := core.Arm{On: h.drawObject(core.Lock), N: 1}
 		if n := h.intn(9); n < 2 {
-			a = waitqueue.Arm{On: h.drawObject(primitive.Election), N: 1, Value: h.drawValue()}
+			a = core.Arm{On: h.drawObject(core.Election), N: 1, Value: h.drawValue()}
 			if h.intn(30) == 0 {
 				a.N++
 			}
 		} else if n < 5 {
-			a = waitqueue.Arm{On: h.drawObject(primitive.Semaphore), N: int64(1 + h.intn(3)), Limit: 3}
+			a = core.Arm{On: h.drawObject(core.Semaphore), N: int64(1 + h.intn(3)), Limit: 3}
 			if h.intn(10) == 0 {
 				a.Limit = int64(h.intn(4))
 			}
@@ -220,13 +219,13 @@ func (h *history) drawWait() machine.Wait {
 			a.Value = h.drawValue()
 		}
 		if h.intn(120) == 0 {
-			a.On.Kind = []primitive.Kind{primitive.Cond, primitive.Map}[h.intn(2)]
+			a.On.Kind = []core.Kind{core.Cond, core.Map}[h.intn(2)]
 		}
 		w.Arms = append(w.Arms, a)
 	}
-	if w.Commit == waitqueue.CommitAll && h.intn(10) > 0 {
-		slices.SortFunc(w.Arms, func(a, b waitqueue.Arm) int { return a.On.Compare(b.On) })
-		w.Arms = slices.CompactFunc(w.Arms, func(a, b waitqueue.Arm) bool { return a.On == b.On })
+	if w.Commit == core.CommitAll && h.intn(10) > 0 {
+		slices.SortFunc(w.Arms, func(a, b core.Arm) int { return a.On.Compare(b.On) })
+		w.Arms = slices.CompactFunc(w.Arms, func(a, b core.Arm) bool { return a.On == b.On })
 	}
 	if h.intn(4) == 0 {
 		w.Note = fmt.Sprint("note ", h.intn(9))
@@ -259,7 +258,7 @@ func (h *history) delegateSome(w *machine.Wait) {
 	switch {
 	case h.intn(100) == 0:
 		a.Delegated = true
-	case len(w.Arms) == 1 && w.Commit != waitqueue.CommitAll && a.On.Kind == primitive.Lock && !a.Shared && w.LockDelay == 0:
+	case len(w.Arms) == 1 && w.Commit != core.CommitAll && a.On.Kind == core.Lock && !a.Shared && w.LockDelay == 0:
 		a.Delegated = h.intn(2) == 0
 	}
 }
@@ -276,7 +275,7 @@ func (h *history) drawValue() string {
 }
 
 // anySession returns a random session, mostly a live one.
-func (h *history) anySession() waitqueue.SessionID {
+func (h *history) anySession() core.SessionID {
 	n := h.intn(len(h.clients) + len(h.callers))
 	if n < len(h.clients) {
 		return h.clients[n].id
@@ -286,7 +285,7 @@ func (h *history) anySession() waitqueue.SessionID {
 
 // drawLeaderOp returns a proclamation or a transfer. If the session leads and other sessions wait,
 // it is mostly about them.
-func (h *history) drawLeaderOp(s waitqueue.SessionID, seq, target waitqueue.Seq) machine.Op {
+func (h *history) drawLeaderOp(s core.SessionID, seq, target core.Seq) machine.Op {
 	op := machine.Op{Seq: seq, Type: machine.OpProclaim, Target: target, Value: h.drawValue()}
 	if h.intn(3) > 0 {
 		op.Type, op.Value, op.NewLeader = machine.OpTransfer, "", h.anySession()
@@ -309,11 +308,11 @@ func (h *history) drawLeaderOp(s waitqueue.SessionID, seq, target waitqueue.Seq)
 	return op
 }
 
-func isElection(a waitqueue.Arm) bool { return a.On.Kind == primitive.Election }
+func isElection(a core.Arm) bool { return a.On.Kind == core.Election }
 
 // drawList lists objects from a random one on.
 func (h *history) drawList() machine.Command {
-	l := &machine.List{Kind: h.drawKind() * primitive.Kind(h.intn(2)), Max: int64(h.intn(6))}
+	l := &machine.List{Kind: h.drawKind() * core.Kind(h.intn(2)), Max: int64(h.intn(6))}
 	if h.intn(2) == 0 {
 		l.After = h.drawObject(h.drawKind())
 	}

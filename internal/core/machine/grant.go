@@ -5,9 +5,9 @@ import (
 	"math"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/lock"
 )
 
@@ -32,27 +32,27 @@ func (a rank) Compare(b rank) int {
 func rankOf(w *waitqueue.Waiter) rank { return rank{w.Priority, w.Ticket} }
 
 // markRunnable marks the head of a queue, which may be able to proceed now.
-func (m *Machine) markRunnable(on waitqueue.Object, side waitqueue.Side) {
+func (m *Machine) markRunnable(on core.Object, side core.Side) {
 	if head, ok := m.queues.Head(on, side); ok {
 		m.markWaiter(head)
 	}
 }
 
 // markAllRunnable marks the heads of all queues of an object.
-func (m *Machine) markAllRunnable(on waitqueue.Object) {
+func (m *Machine) markAllRunnable(on core.Object) {
 	switch on.Kind {
-	case primitive.Channel:
-		m.markRunnable(on, waitqueue.SideSend)
-		m.markRunnable(on, waitqueue.SideRecv)
-	case primitive.Once:
-		m.markRunnable(on, waitqueue.SideNone)
-		m.markRunnable(on, waitqueue.SideRecv)
+	case core.Channel:
+		m.markRunnable(on, core.SideSend)
+		m.markRunnable(on, core.SideRecv)
+	case core.Once:
+		m.markRunnable(on, core.SideNone)
+		m.markRunnable(on, core.SideRecv)
 	default:
-		m.markRunnable(on, waitqueue.SideNone)
+		m.markRunnable(on, core.SideNone)
 	}
 }
 
-func (m *Machine) markWaiter(id waitqueue.ID) {
+func (m *Machine) markWaiter(id core.ID) {
 	if w, ok := m.queues.Get(id); ok {
 		m.runnable.Put(rankOf(&w), id)
 	}
@@ -68,7 +68,7 @@ func (m *Machine) serveRunnable() {
 		if m.queues.NumArmsOn(on) == 0 {
 			m.objects(on.Kind).Tidy(on)
 		}
-		if on.Kind == primitive.Channel {
+		if on.Kind == core.Channel {
 			m.moveDeadLetters(on)
 			m.grantRunnable()
 		}
@@ -101,8 +101,8 @@ func (m *Machine) grantRunnable() {
 
 // markChanged notes that a channel or a limiter, or one of its queues, has changed. Other objects do
 // not need this: those that may vanish do so with their last hold.
-func (m *Machine) markChanged(on waitqueue.Object) {
-	if on.Kind == primitive.Channel || on.Kind == primitive.Limiter {
+func (m *Machine) markChanged(on core.Object) {
+	if on.Kind == core.Channel || on.Kind == core.Limiter {
 		m.changed = append(m.changed, on)
 	}
 }
@@ -110,36 +110,36 @@ func (m *Machine) markChanged(on waitqueue.Object) {
 // refuseOverQuota refuses a call that would receive more data than its session may have: the
 // waiter, which is about to proceed, or the receiver at its rendezvous. If it returns true, the
 // waiter must be tried again, if it still waits. Nothing was taken from the channel.
-func (m *Machine) refuseOverQuota(id waitqueue.ID, w *waitqueue.Waiter, arm int) bool {
-	if arm == allArms || w.Arms[arm].On.Kind != primitive.Channel {
+func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool {
+	if arm == allArms || w.Arms[arm].On.Kind != core.Channel {
 		return false
 	}
 	receiver := id
 	if !receives(w.Arms[arm]) || !m.overQuota(id.Session) {
 		peer, _, ok := m.rendezvousPeer(id, &w.Arms[arm])
-		if !ok || w.Arms[arm].Side != waitqueue.SideSend || !m.overQuota(peer.Session) {
+		if !ok || w.Arms[arm].Side != core.SideSend || !m.overQuota(peer.Session) {
 			return false
 		}
 		receiver = peer
 	}
 	m.unpark(receiver)
-	m.answer(receiver, waitqueue.Full, session.MaxDataBytes)
+	m.answer(receiver, core.Full, session.MaxDataBytes)
 	return true
 }
 
 // commit gives a waiter the arm that try has found. parked says that the call had to wait; it has
 // left its queues already.
-func (m *Machine) commit(id waitqueue.ID, w *waitqueue.Waiter, arm int, parked bool) {
+func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) {
 	if arm == allArms {
 		for _, a := range w.Arms {
 			m.objects(a.On.Kind).Commit(id, a, w.Priority, nil)
 		}
-		m.grant(id, w, arm, waitqueue.Result{Code: waitqueue.Granted}, parked)
+		m.grant(id, w, arm, core.Result{Code: core.Granted}, parked)
 		return
 	}
 	a := w.Arms[arm]
-	onChannel := a.On.Kind == primitive.Channel
-	if onChannel && m.channels.Ready(a) == waitqueue.Rendezvous {
+	onChannel := a.On.Kind == core.Channel
+	if onChannel && m.channels.Ready(a) == core.Rendezvous {
 		m.rendezvous(id, w, arm, parked)
 		return
 	}
@@ -153,14 +153,14 @@ func (m *Machine) commit(id waitqueue.ID, w *waitqueue.Waiter, arm int, parked b
 // deliver gives a call the result of its arm. The result of a once stays in the once and is not
 // stored for each of its possibly many waiters (rule B3). The result of a wait group is stored,
 // because its counter may rise again.
-func (m *Machine) deliver(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitqueue.Result, parked bool) {
-	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} //nolint:gosec // below primitive.MaxArms
+func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
+	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} //nolint:gosec // below core.MaxArms
 	switch {
-	case r.Code == waitqueue.Granted:
+	case r.Code == core.Granted:
 		m.grant(id, w, arm, r, parked)
-	case r.Code == waitqueue.Done && w.Arms[arm].On.Kind != primitive.Once:
+	case r.Code == core.Done && w.Arms[arm].On.Kind != core.Once:
 		m.answerAndStore(id, stored)
-	case r.Code == waitqueue.Done:
+	case r.Code == core.Done:
 		m.answerResult(id, stored)
 		m.events[len(m.events)-1].ExpiresIn = m.dueIn(w.Arms[arm].On)
 	default:
@@ -169,10 +169,10 @@ func (m *Machine) deliver(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitq
 }
 
 // grant gives a call its hold.
-func (m *Machine) grant(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitqueue.Result, parked bool) {
+func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	h := session.Hold{Arms: w.Arms, Since: m.clock, Options: w.Options.Held()}
 	if arm != allArms {
-		h.Arms, h.ArmIndex = m.armForHold(w.Arms, arm), uint16(arm) //nolint:gosec // below primitive.MaxArms
+		h.Arms, h.ArmIndex = m.armForHold(w.Arms, arm), uint16(arm) //nolint:gosec // below core.MaxArms
 	}
 	if slices.ContainsFunc(h.Arms, m.isExclusive) {
 		if m.lastToken == maxToken {
@@ -204,14 +204,14 @@ func (m *Machine) grant(id waitqueue.ID, w *waitqueue.Waiter, arm int, r waitque
 	}
 	m.emitGrant(id, h, r, waitedFor)
 	if st, _ := m.sessions.State(id.Session); st.Revoked {
-		m.answer(id, waitqueue.Recalled, 0) // its other holds were recalled when it was revoked (rule A6)
+		m.answer(id, core.Recalled, 0) // its other holds were recalled when it was revoked (rule A6)
 	}
 }
 
 // armForHold returns the granted arm for the hold. The hold must not keep the waiter's other arms
 // in memory, and does not need what only waits use. It is not delegated if others wait for the
 // object (rule F2).
-func (m *Machine) armForHold(arms []waitqueue.Arm, arm int) []waitqueue.Arm {
+func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 	_, signalled := lock.TookSignal(arms[arm])
 	wanted := arms[arm].Delegated && m.queues.NumArmsOn(arms[arm].On) > 0
 	if len(arms) == 1 && !signalled && !wanted {
@@ -229,23 +229,23 @@ func (m *Machine) armForHold(arms []waitqueue.Arm, arm int) []waitqueue.Arm {
 
 // emitGrant tells a client that its call holds. waitedFor is the trace of the hold that the call
 // waited for.
-func (m *Machine) emitGrant(id waitqueue.ID, h session.Hold, r waitqueue.Result, waitedFor string) {
+func (m *Machine) emitGrant(id core.ID, h session.Hold, r core.Result, waitedFor string) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
-		Code: waitqueue.Granted, Token: h.Token, Delegated: h.Arms[0].Delegated, Arm: int(h.ArmIndex),
+		Code: core.Granted, Token: h.Token, Delegated: h.Arms[0].Delegated, Arm: int(h.ArmIndex),
 		Value: r.Value, Data: r.Data, WaitedFor: waitedFor, Slots: m.slotsOf(id, h.Arms...), DeadLetter: r.DeadLetter,
 	})
 }
 
 // emitHold tells a client once more that its call holds.
-func (m *Machine) emitHold(id waitqueue.ID, h session.Hold) {
+func (m *Machine) emitHold(id core.ID, h session.Hold) {
 	m.emitGrant(id, h, m.objects(h.Arms[0].On.Kind).Held(id, h.Arms[0]), "")
 }
 
 // elementBytes returns how many bytes of data a call got with its hold. Only elements of channels
 // have data.
-func (m *Machine) elementBytes(id waitqueue.ID, h *session.Hold) int {
-	if h.Arms[0].On.Kind != primitive.Channel { // a LockAll has no channels
+func (m *Machine) elementBytes(id core.ID, h *session.Hold) int {
+	if h.Arms[0].On.Kind != core.Channel { // a LockAll has no channels
 		return 0
 	}
 	r := m.channels.Held(id, h.Arms[0])
@@ -253,7 +253,7 @@ func (m *Machine) elementBytes(id waitqueue.ID, h *session.Hold) int {
 }
 
 // addChange records a change that concerns an arm of a call. The caller fills in the rest at once.
-func (m *Machine) addChange(t ChangeType, id waitqueue.ID, a waitqueue.Arm) *Change {
+func (m *Machine) addChange(t ChangeType, id core.ID, a core.Arm) *Change {
 	m.revision++
 	m.changes = append(m.changes, Change{
 		Revision: m.revision, Type: t, On: a.On, ID: id, Metadata: m.sessions.Metadata(id.Session),
@@ -263,7 +263,7 @@ func (m *Machine) addChange(t ChangeType, id waitqueue.ID, a waitqueue.Arm) *Cha
 }
 
 // addHoldChange records a change that concerns an arm of a hold.
-func (m *Machine) addHoldChange(t ChangeType, id waitqueue.ID, a waitqueue.Arm, h *session.Hold) *Change {
+func (m *Machine) addHoldChange(t ChangeType, id core.ID, a core.Arm, h *session.Hold) *Change {
 	c := m.addChange(t, id, a)
 	options := h.Options.Get()
 	c.Token, c.Note, c.Trace = h.Token, options.Note, options.Trace

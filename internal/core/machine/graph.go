@@ -1,8 +1,8 @@
 package machine
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A graph is the part of the wait-for graph that a search has explored. Its nodes are waits, holds,
@@ -18,10 +18,10 @@ type graph struct {
 
 // A nodeKey identifies a node. It is a wait unless hold or on is set.
 type nodeKey struct {
-	id   waitqueue.ID
-	hold bool             // the node is the hold of id
-	on   waitqueue.Object // the node is the place of id in a queue of this object
-	side waitqueue.Side
+	id   core.ID
+	hold bool        // the node is the hold of id
+	on   core.Object // the node is the place of id in a queue of this object
+	side core.Side
 }
 
 // A node is stuck while all its arms are stuck, or one of them if it needs all. Holds and places
@@ -36,7 +36,7 @@ type node struct {
 }
 
 // isWait reports whether the node is a wait.
-func (n *node) isWait() bool { return !n.hold && n.on == waitqueue.Object{} }
+func (n *node) isWait() bool { return !n.hold && n.on == core.Object{} }
 
 // An armState counts what blocks an arm and is stuck.
 type armState struct {
@@ -75,7 +75,7 @@ func (n *node) stuck() bool {
 // Either is enough, and often one needs a few edges and the other thousands, so the search tries
 // both with a small budget before it raises the budget. If both are too large, whole is false, and
 // the graph only shows whether each wait blocks itself.
-func (m *Machine) search(roots []waitqueue.ID) (g *graph, whole bool) {
+func (m *Machine) search(roots []core.ID) (g *graph, whole bool) {
 	for left := minSearchEdges; left <= maxSearchEdges; left *= 8 {
 		for _, from := range []func(*graph, int){(*graph).addDependencies, (*graph).addDependents} {
 			if g := m.buildGraph(roots, from, left); g.budget >= 0 {
@@ -89,7 +89,7 @@ func (m *Machine) search(roots []waitqueue.ID) (g *graph, whole bool) {
 // buildGraph explores the graph from the given waits and clears all nodes that are not stuck.
 // explore adds what it finds from one node. If the budget does not suffice, unexplored nodes count
 // as not stuck.
-func (m *Machine) buildGraph(roots []waitqueue.ID, from func(*graph, int), left int) *graph {
+func (m *Machine) buildGraph(roots []core.ID, from func(*graph, int), left int) *graph {
 	g := &graph{m: m, indexOf: map[nodeKey]int{}, budget: left}
 	for _, id := range roots {
 		g.node(nodeKey{id: id})
@@ -110,7 +110,7 @@ func (g *graph) node(r nodeKey) int {
 	n := node{nodeKey: r, arms: make([]armState, 1)}
 	if n.isWait() {
 		n.w, _ = g.m.queues.Get(r.id)
-		n.needsAll = n.w.Commit == waitqueue.CommitAll
+		n.needsAll = n.w.Commit == core.CommitAll
 		n.arms = g.arms(&n)
 	}
 	i = len(g.nodes)
@@ -129,7 +129,7 @@ func (g *graph) arms(n *node) []armState {
 		if arms[i].neverStuck = !kindCanDeadlock(a.On.Kind); arms[i].neverStuck && !n.needsAll {
 			return nil
 		}
-		if a.On.Kind == primitive.Semaphore {
+		if a.On.Kind == core.Semaphore {
 			s, _ := g.m.locks.Semaphore(a.On)
 			arms[i].sparePermits = s.Limit - a.N
 		}
@@ -138,9 +138,9 @@ func (g *graph) arms(n *node) []armState {
 }
 
 // kindCanDeadlock reports whether waits for a kind of object can be stuck.
-func kindCanDeadlock(k primitive.Kind) bool {
+func kindCanDeadlock(k core.Kind) bool {
 	switch k {
-	case primitive.Lock, primitive.Semaphore, primitive.Election, primitive.Once:
+	case core.Lock, core.Semaphore, core.Election, core.Once:
 		return true
 	default:
 		return false
@@ -162,11 +162,11 @@ func (g *graph) addEdge(from, arm, to int, held int64) {
 
 // conflictWeight returns how much of an object a hold keeps from an arm that waits for it: permits
 // of a semaphore, otherwise 1, or 0 if the two are compatible.
-func conflictWeight(a, of waitqueue.Arm) int64 {
+func conflictWeight(a, of core.Arm) int64 {
 	switch {
 	case a.Shared && of.Shared:
 		return 0
-	case a.On.Kind == primitive.Semaphore:
+	case a.On.Kind == core.Semaphore:
 		return of.N
 	}
 	return 1
@@ -174,7 +174,7 @@ func conflictWeight(a, of waitqueue.Arm) int64 {
 
 // holdCanBeStuck reports whether a hold can be stuck: a wait has promised to keep it, and its
 // session lives.
-func (g *graph) holdCanBeStuck(hold waitqueue.ID) bool {
+func (g *graph) holdCanBeStuck(hold core.ID) bool {
 	h, ok := g.m.sessions.Hold(hold)
 	return ok && h.DelayedUntil == 0 && g.m.queues.IsNamed(hold)
 }
@@ -189,7 +189,7 @@ func (g *graph) reduce() {
 }
 
 // remove takes a wait out of the graph.
-func (g *graph) remove(wait waitqueue.ID) {
+func (g *graph) remove(wait core.ID) {
 	if i, ok := g.indexOf[nodeKey{id: wait}]; ok {
 		g.clear(i)
 	}
@@ -259,7 +259,7 @@ func (g *graph) addArmDependencies(i, arm int) {
 }
 
 // addEdgeToAhead makes an arm depend on the place ahead of a waiter, if there is one.
-func (g *graph) addEdgeToAhead(i, arm int, on waitqueue.Object, side waitqueue.Side, w *waitqueue.Waiter) {
+func (g *graph) addEdgeToAhead(i, arm int, on core.Object, side core.Side, w *waitqueue.Waiter) {
 	if ahead, ok := g.m.queues.NextAhead(on, side, w.PlaceIn(on)); ok {
 		g.addEdge(i, arm, g.node(nodeKey{id: ahead, on: on, side: side}), 0)
 	}
@@ -290,13 +290,13 @@ func (g *graph) addDependents(i int) {
 		w, _ := g.m.queues.Get(n.id)
 		if behind, ok := g.m.queues.NextBehind(n.on, n.side, w.PlaceIn(n.on)); ok {
 			g.addEdge(g.node(nodeKey{id: behind, on: n.on, side: n.side}), 0, i, 0)
-			g.addArmEdges(behind, i, func(a waitqueue.Arm) (int64, bool) { return 0, a.On == n.on && a.Side == n.side })
+			g.addArmEdges(behind, i, func(a core.Arm) (int64, bool) { return 0, a.On == n.on && a.Side == n.side })
 		}
 	}
 }
 
 // addHoldDependents adds the waits that an arm of a hold blocks.
-func (g *graph) addHoldDependents(i int, a waitqueue.Arm) {
+func (g *graph) addHoldDependents(i int, a core.Arm) {
 	for id := range g.m.queues.OfObject(a.On) {
 		if g.budget--; g.budget < 0 {
 			return
@@ -329,11 +329,11 @@ func (g *graph) addOwnHolds(i int) {
 }
 
 // addEdgesToHold makes those arms of a wait depend on a hold that the given arm of the hold blocks.
-func (g *graph) addEdgesToHold(wait waitqueue.ID, hold int, of waitqueue.Arm) {
+func (g *graph) addEdgesToHold(wait core.ID, hold int, of core.Arm) {
 	if !kindCanDeadlock(of.On.Kind) {
 		return
 	}
-	g.addArmEdges(wait, hold, func(a waitqueue.Arm) (int64, bool) {
+	g.addArmEdges(wait, hold, func(a core.Arm) (int64, bool) {
 		if a.On != of.On {
 			return 0, false
 		}
@@ -343,7 +343,7 @@ func (g *graph) addEdgesToHold(wait waitqueue.ID, hold int, of waitqueue.Arm) {
 }
 
 // addArmEdges makes those arms of a wait depend on a node for which depends returns true.
-func (g *graph) addArmEdges(wait waitqueue.ID, to int, depends func(waitqueue.Arm) (held int64, ok bool)) {
+func (g *graph) addArmEdges(wait core.ID, to int, depends func(core.Arm) (held int64, ok bool)) {
 	from := g.node(nodeKey{id: wait})
 	for arm := range g.nodes[from].arms {
 		if held, ok := depends(g.nodes[from].w.Arms[arm]); ok {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 const ms = int64(1e6)
@@ -36,11 +36,11 @@ type history struct {
 
 // A fakeClient knows enough of a session to send plausible frames.
 type fakeClient struct {
-	id       waitqueue.SessionID
+	id       core.SessionID
 	secret   machine.Secret
 	instance uint64
 	epoch    uint64
-	last     waitqueue.Seq
+	last     core.Seq
 	ttl      int64
 }
 
@@ -54,7 +54,7 @@ func (h *history) run(entries int) {
 	if h.channelShare = []int{2, 12}[h.intn(2)]; h.onlyOldKinds {
 		h.channelShare = 0
 	}
-	h.apply(0, &machine.Bootstrap{Cluster: "c", Floor: waitqueue.Token(h.intn(1000))})
+	h.apply(0, &machine.Bootstrap{Cluster: "c", Floor: core.Token(h.intn(1000))})
 	if h.intn(3) > 0 {
 		h.apply(0, &machine.Upgrade{Version: machine.Version})
 	} else if h.focus == onKeys {
@@ -135,12 +135,12 @@ func (h *history) apply(increment int64, commands ...machine.Command) {
 	}
 	before := h.machine.Clock()
 	results, events := h.machine.Apply(h.index, increment, commands)
-	if h.machine.Clock() != before+waitqueue.Clock(increment) {
+	if h.machine.Clock() != before+core.Clock(increment) {
 		h.tb.Fatalf("entry %d: the clock was %d, is %d after %d", h.index, before, h.machine.Clock(), increment)
 	}
-	h.model.choice = func(id waitqueue.ID) int {
+	h.model.choice = func(id core.ID) int {
 		for _, e := range events {
-			if e.Type == machine.EventOutcome && e.Session == id.Session && e.Seq == id.Seq && e.Code != waitqueue.Recalled {
+			if e.Type == machine.EventOutcome && e.Session == id.Session && e.Seq == id.Seq && e.Code != core.Recalled {
 				return e.Arm
 			}
 		}
@@ -214,7 +214,7 @@ func (h *history) compareChanges(got []machine.Change) {
 // comparePlaces compares the key sessions, which may come and go without an event or a change.
 func (h *history) comparePlaces() {
 	h.tb.Helper()
-	var want []waitqueue.SessionID
+	var want []core.SessionID
 	keys := h.model.keySessions()
 	for _, s := range keys {
 		if s.key.place {
@@ -268,7 +268,7 @@ func (h *history) updateClients(results []any, events []machine.Event) {
 		if c.delayedUntil != 0 && c.s.hasEnded {
 			h.reached["lock-delay"]++
 		}
-		if c.state == parked && len(c.arms) > 1 && c.commit == waitqueue.CommitAll {
+		if c.state == parked && len(c.arms) > 1 && c.commit == core.CommitAll {
 			h.reached["parked LockAll"]++
 		}
 	}
@@ -301,7 +301,7 @@ func (h *history) updateCallers(results []any) {
 }
 
 // resyncClient tells a client whose stream was cut the last seq and epoch of its session.
-func (h *history) resyncClient(id waitqueue.SessionID) {
+func (h *history) resyncClient(id core.SessionID) {
 	s := h.model.session(id)
 	for _, c := range h.clients {
 		if s != nil && c.id == id && c.instance == s.instance {

@@ -9,11 +9,10 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 )
 
 // These are the tests of encodings, snapshots, restores and limits for what version 6 adds.
@@ -41,26 +40,26 @@ const jobHolds = "a 1 acquire s 3/4, 2 send q/4 v codec=json, 3 recvack q, 4 do 
 
 // jobOps returns an op for each single thing that needs version 6.
 func jobOps() []machine.Op {
-	l := waitqueue.Object{Kind: primitive.Limiter, Name: "l"}
+	l := core.Object{Kind: core.Limiter, Name: "l"}
 	group, minHold, fast, rate := permitsOp("s", 1, 4), lockOp("y"), lockOp("y"), lockOp("y")
-	group.Wait.Group, minHold.Wait.MinHold, fast.Wait.FailFast, rate.Wait.Arms[0].Rate = "tenant/ä", minute, true, waitqueue.InfiniteRate
+	group.Wait.Group, minHold.Wait.MinHold, fast.Wait.FailFast, rate.Wait.Arms[0].Rate = "tenant/ä", minute, true, core.InfiniteRate
 	later, await := sendArm("q", "v", 4), awaitOp(5, "c", "x")
 	later.After, await.Wait.MinHold = minute, -1
 	return []machine.Op{
 		group, minHold, fast, rate, await, chanOp(later),
-		chanOp(permitsOp("new", 1, 1).Wait.Arms[0], waitqueue.Arm{On: l, N: 2, Limit: waitqueue.AnyCapacity}),
+		chanOp(permitsOp("new", 1, 1).Wait.Arms[0], core.Arm{On: l, N: 2, Limit: core.AnyCapacity}),
 		{Type: machine.OpReleaseSlots, Target: 1, Slots: []int64{2, 0}},
-		{Type: machine.OpSetPolicy, On: chanOf("q"), N: 4, Codec: "json", Policy: &waitqueue.RetryPolicy{
+		{Type: machine.OpSetPolicy, On: chanOf("q"), N: 4, Codec: "json", Policy: &core.RetryPolicy{
 			MaxAttempts: 5, Backoff: ms, MaxBackoff: minute, DeadLetter: "q.dead",
 		}},
 		{Type: machine.OpNack, Target: 3, Value: "disk full", Permanent: true},
 		{Type: machine.OpRedrive, On: chanOf("q"), Value: "q.dead", N: 4_096},
 		{Type: machine.OpComplete, Target: 4, N: 1, Value: "result", Keep: minute},
 		{Type: machine.OpEnd, Target: 5, Unused: true},
-		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterReserve, Rate: waitqueue.NewRate(0.3), Burst: 3, Tokens: 2}},
+		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterReserve, Rate: core.NewRate(0.3), Burst: 3, Tokens: 2}},
 		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterCancel, Reservation: reservationName(7)}},
-		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterAdjust, Burst: waitqueue.AnyCapacity, Tokens: -1}},
-		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterSet, NewRate: new(waitqueue.NewRate(1.5)), NewBurst: new(int64(0))}},
+		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterAdjust, Burst: core.AnyCapacity, Tokens: -1}},
+		{Type: machine.OpLimiter, On: l, LimiterOp: &machine.LimiterOp{Verb: machine.LimiterSet, NewRate: new(core.NewRate(1.5)), NewBurst: new(int64(0))}},
 		{Type: machine.OpDescribe, On: l},
 		deleteOp(l),
 	}
@@ -69,7 +68,7 @@ func jobOps() []machine.Op {
 // nextFrame returns the frame of session 1 that follows jobHolds.
 func nextFrame(ops ...machine.Op) machine.Command {
 	for i := range ops {
-		ops[i].Seq = waitqueue.Seq(6 + i)
+		ops[i].Seq = core.Seq(6 + i)
 	}
 	return &machine.Frame{Session: 1, Epoch: 1, Ops: ops}
 }
@@ -279,9 +278,9 @@ func TestMaxOpenOfJobs(t *testing.T) {
 	s := r.open(1, minute)
 	r.frame(s, permitsOp("s", 2, 2), chanOp(sendArm("q", "v", 1)), chanOp(ackArm("q", 1)))
 	r.frame(s, slices.Repeat([]machine.Op{opOf(t, "adjust l/1/1 0")}, session.MaxOpenCalls-3)...)
-	for text, want := range map[string]waitqueue.Code{
-		"take l 1": waitqueue.Full, "reserve l 1": waitqueue.Full, "policy q": waitqueue.Full, "redrive q d 1": waitqueue.Full,
-		"releaseslots 1 0": waitqueue.Done, "nack 3": waitqueue.Done,
+	for text, want := range map[string]core.Code{
+		"take l 1": core.Full, "reserve l 1": core.Full, "policy q": core.Full, "redrive q d 1": core.Full,
+		"releaseslots 1 0": core.Done, "nack 3": core.Done,
 	} {
 		if got := r.code(s, opOf(t, text)); got != want {
 			t.Errorf("%s: code %d, should be %d", text, got, want)

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // This file decides what an op of a Redis client does. Nothing in it changes the state, so the leader can
@@ -25,7 +25,7 @@ type KeyCheck struct {
 
 	// For a refused Take with Queue: the place of its client or, if there is none, whether the Take would
 	// get one in the log.
-	Place    waitqueue.SessionID
+	Place    core.SessionID
 	MayQueue bool
 }
 
@@ -57,12 +57,12 @@ func (m *Machine) isDelegated(name string) bool {
 }
 
 // firstHold returns one of the holds of a lock.
-func (m *Machine) firstHold(name string) (waitqueue.ID, session.Hold, bool) {
+func (m *Machine) firstHold(name string) (core.ID, session.Hold, bool) {
 	for id := range m.locks.Holders(lockNamed(name)) {
 		h, _ := m.sessions.Hold(id)
 		return id, h, true
 	}
-	return waitqueue.ID{}, session.Hold{}, false
+	return core.ID{}, session.Hold{}, false
 }
 
 // planKeyOp returns the result that an op would have, without the sessions and tokens of new keys.
@@ -108,7 +108,7 @@ func (m *Machine) checkKeyLimits(op *keyop.Op, n int64) keyop.Status {
 	if op.Client != "" && m.sessions.NumKeysOf(op.Client)+n > keyop.MaxKeysPerClient {
 		return keyop.OverQuota
 	}
-	if code, _ := m.locks.Admit(waitqueue.Arm{On: lockNamed(op.Names[0]), N: 1}); code != 0 {
+	if code, _ := m.locks.Admit(core.Arm{On: lockNamed(op.Names[0]), N: 1}); code != 0 {
 		return keyop.ClusterIsFull
 	}
 	return keyop.OK
@@ -122,7 +122,7 @@ func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, 
 	}
 	l, _ := m.sessions.Lease(id.Session)
 	st, _ := m.sessions.State(id.Session)
-	k := keyop.Key{Holder: keyop.HolderOther, Session: id.Session, Token: h.Token, Remaining: holdRemaining(l, st, &h, m.clock+waitqueue.Clock(elapsed))}
+	k := keyop.Key{Holder: keyop.HolderOther, Session: id.Session, Token: h.Token, Remaining: holdRemaining(l, st, &h, m.clock+core.Clock(elapsed))}
 	if op.Reveal {
 		k.Metadata = l.Metadata
 	}
@@ -159,7 +159,7 @@ func (m *Machine) planFreeLock(op *keyop.Op, name string) keyop.Key {
 	if op.Verb != keyop.Take {
 		return keyop.Key{Holder: keyop.HolderNone}
 	}
-	first, waits := m.queues.Head(lockNamed(name), waitqueue.SideNone)
+	first, waits := m.queues.Head(lockNamed(name), core.SideNone)
 	if !waits {
 		return keyop.Key{Holder: keyop.HolderNone, Applied: true, Created: true}
 	}
@@ -174,7 +174,7 @@ func (m *Machine) planFreeLock(op *keyop.Op, name string) keyop.Key {
 const overdue = time.Nanosecond
 
 // holdRemaining returns how long after now a hold ends unless its session is renewed, or 0 if it never does.
-func holdRemaining(l session.Lease, st session.State, h *session.Hold, now waitqueue.Clock) time.Duration {
+func holdRemaining(l session.Lease, st session.State, h *session.Hold, now core.Clock) time.Duration {
 	switch {
 	case h.DelayedUntil != 0:
 		return max(time.Duration(h.DelayedUntil-now), overdue)

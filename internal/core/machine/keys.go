@@ -4,10 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This file changes the locks of Redis clients (rules R2 and R3). planKeyOp, in keyplan.go, decides what
@@ -19,7 +18,7 @@ const keySeq = 1
 // applyKeyOp executes an op of a Redis client. The answer is Done, and its data is the encoded result.
 // If the op has changed a key, the value of the answer is the index of the entry, and the answer is stored,
 // because the op must not be executed again.
-func (m *Machine) applyKeyOp(id waitqueue.ID, op *keyop.Op) {
+func (m *Machine) applyKeyOp(id core.ID, op *keyop.Op) {
 	if m.refuseKeyOpForLoad(id, op.Verb) {
 		return
 	}
@@ -36,7 +35,7 @@ func (m *Machine) applyKeyOp(id waitqueue.ID, op *keyop.Op) {
 	default:
 		m.leaveKeys(op, r.Keys)
 	}
-	answer := session.StoredResult{Code: waitqueue.Done, Data: string(r.Append(nil))}
+	answer := session.StoredResult{Code: core.Done, Data: string(r.Append(nil))}
 	if changed {
 		answer.Value = int64(m.index) //nolint:gosec // a log has fewer than 2^63 entries
 		m.answerAndStore(id, answer)
@@ -47,14 +46,14 @@ func (m *Machine) applyKeyOp(id waitqueue.ID, op *keyop.Op) {
 
 // refuseKeyOpForLoad refuses an op because its session has too many stored results, and reports whether it
 // did. Ops that extend or free keys have more room than a Take (rule H1).
-func (m *Machine) refuseKeyOpForLoad(id waitqueue.ID, verb keyop.Verb) bool {
+func (m *Machine) refuseKeyOpForLoad(id core.ID, verb keyop.Verb) bool {
 	switch {
 	case verb == keyop.Read, verb == keyop.Undo: // their results are not stored
 		return false
 	case verb != keyop.Take:
 		return m.tooManyCalls(id, 2*session.MaxOpenCalls)
 	case m.overQuota(id.Session):
-		m.answer(id, waitqueue.Full, session.MaxDataBytes)
+		m.answer(id, core.Full, session.MaxDataBytes)
 		return true
 	}
 	return m.tooManyCalls(id, session.MaxOpenCalls)
@@ -91,7 +90,7 @@ func keyLease(op *keyop.Op, name string) session.Lease {
 }
 
 // openKey opens a key session and grants it its lock, which must be free.
-func (m *Machine) openKey(l session.Lease) waitqueue.SessionID {
+func (m *Machine) openKey(l session.Lease) core.SessionID {
 	id := m.openKeySession(l)
 	w := m.newWaiter(keyWait(l.Key.Name))
 	m.commit(id, &w, 0, false)
@@ -99,19 +98,19 @@ func (m *Machine) openKey(l session.Lease) waitqueue.SessionID {
 }
 
 // openKeySession opens a key session and returns its call.
-func (m *Machine) openKeySession(l session.Lease) waitqueue.ID {
-	id := waitqueue.ID{Session: m.sessions.Open(l, 0, m.clock), Seq: keySeq}
+func (m *Machine) openKeySession(l session.Lease) core.ID {
+	id := core.ID{Session: m.sessions.Open(l, 0, m.clock), Seq: keySeq}
 	m.sessions.UseSeq(id)
 	return id
 }
 
 // keyWait returns the wait for the lock of a key.
 func keyWait(name string) *Wait {
-	return &Wait{Arms: []waitqueue.Arm{{On: lockNamed(name), N: 1}}, Commit: waitqueue.CommitAny}
+	return &Wait{Arms: []core.Arm{{On: lockNamed(name), N: 1}}, Commit: core.CommitAny}
 }
 
-func lockNamed(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.Lock, Name: name}
+func lockNamed(name string) core.Object {
+	return core.Object{Kind: core.Lock, Name: name}
 }
 
 // extendKey moves the end of a key, which may be sooner than before.
@@ -171,7 +170,7 @@ func (m *Machine) confirms(op *keyop.Op, k *keyop.Key) bool {
 }
 
 // undoTake frees keys of which no client knows (rule R6).
-func (m *Machine) undoTake(sessions []waitqueue.SessionID) {
+func (m *Machine) undoTake(sessions []core.SessionID) {
 	for _, s := range sessions {
 		if key := m.sessions.Key(s); key != nil && !key.Confirmed && !key.Place {
 			m.endSession(s, EndReleased)
@@ -187,29 +186,29 @@ func (m *Machine) mayHavePlace(op *keyop.Op) bool {
 }
 
 // startTurn limits the time for which the lock that a place was granted waits for its client (rule R9).
-func (m *Machine) startTurn(place waitqueue.SessionID) {
+func (m *Machine) startTurn(place core.SessionID) {
 	l, _ := m.sessions.Lease(place)
 	l.TTL = int64(keyop.PlaceTTL)
 	m.sessions.RestartKey(place, l, m.clock)
 }
 
 // endPlaces ends those of the sessions that are still places.
-func (m *Machine) endPlaces(c *EndPlaces) waitqueue.Code {
+func (m *Machine) endPlaces(c *EndPlaces) core.Code {
 	for _, s := range c.Sessions {
 		if key := m.sessions.Key(s); key != nil && key.Place {
 			m.endSession(s, EndExpired)
 		}
 	}
-	return waitqueue.Done
+	return core.Done
 }
 
 // Places returns the key sessions that are places.
-func (m *Machine) Places() []waitqueue.SessionID { return slices.Collect(m.sessions.Places()) }
+func (m *Machine) Places() []core.SessionID { return slices.Collect(m.sessions.Places()) }
 
 // A savedKey is a key of a backup.
 type savedKey struct {
 	lease   session.Lease
-	token   waitqueue.Token
+	token   core.Token
 	revoked bool
 }
 

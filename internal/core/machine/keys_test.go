@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/lock"
 )
 
@@ -30,13 +30,13 @@ func keyCommands() []machine.Command {
 		{Verb: keyop.ExtendBy, Names: []string{"forever"}, Match: keyop.MatchValue, Compare: "1", Value: "2", SetValue: true, If: keyop.IfNoTTL},
 		{Verb: keyop.Read, Names: []string{"p", "x"}, Match: keyop.MatchAnyOwner, Reveal: true},
 		{Verb: keyop.Free, Names: []string{"forever"}, Match: keyop.MatchAnyOwner, TTL: -1, If: keyop.IfLonger},
-		{Verb: keyop.Undo, Sessions: []waitqueue.SessionID{5, 6, 1 << 63}},
+		{Verb: keyop.Undo, Sessions: []core.SessionID{5, 6, 1 << 63}},
 	} {
 		ops = append(ops, machine.Op{Type: machine.OpKey, KeyOp: &op})
 	}
 	return []machine.Command{
 		&machine.Upgrade{Version: 7}, nextFrame(ops...), unaryCall("key", machine.Op{Type: machine.OpKey, KeyOp: ops[0].KeyOp}),
-		&machine.EndPlaces{Sessions: []waitqueue.SessionID{8, 9, 1 << 63}}, &machine.EndPlaces{},
+		&machine.EndPlaces{Sessions: []core.SessionID{8, 9, 1 << 63}}, &machine.EndPlaces{},
 	}
 }
 
@@ -77,7 +77,7 @@ func TestSnapshotOfKeys(t *testing.T) {
 // A restore brings back exactly the keys, with their tokens and their whole TTL, in sessions that no
 // client of the old cluster can name (rule R17).
 func TestRestoreKeepsKeys(t *testing.T) {
-	keysOf := func(m *machine.Machine) (keys []string, sessions []waitqueue.SessionID) {
+	keysOf := func(m *machine.Machine) (keys []string, sessions []core.SessionID) {
 		for _, s := range m.ListObjects(&machine.List{Max: 1000}).Objects {
 			if p := s.Holder; p != nil && p.Key && !p.Place {
 				keys = append(keys, fmt.Sprint(s.On.Name, p.Token, p.TTL, p.Metadata))
@@ -110,14 +110,14 @@ func TestRestoreKeepsKeys(t *testing.T) {
 }
 
 // newKeyHarness returns a machine of version 7 with one session.
-func newKeyHarness(tb testing.TB) (*harness, waitqueue.SessionID) {
+func newKeyHarness(tb testing.TB) (*harness, core.SessionID) {
 	r := newHarness(tb)
 	r.apply(0, &machine.Upgrade{Version: machine.VersionOfKeys})
 	return r, r.open(1, machine.MaxTTL)
 }
 
 // key applies a key op, acknowledges the earlier results of its session, and returns the result.
-func (r *harness) key(s waitqueue.SessionID, op *keyop.Op) keyop.Result {
+func (r *harness) key(s core.SessionID, op *keyop.Op) keyop.Result {
 	r.last[s]++
 	_, events := r.apply(0, &machine.Frame{
 		Session: s, Epoch: 1, Acked: []machine.Range{{First: 1, Last: r.last[s]}},
@@ -135,7 +135,7 @@ type keyStep struct {
 }
 
 // checkSteps also checks that the leader finds out each status other than OK without the log.
-func (r *harness) checkSteps(s waitqueue.SessionID, steps ...keyStep) {
+func (r *harness) checkSteps(s core.SessionID, steps ...keyStep) {
 	r.tb.Helper()
 	for _, step := range steps {
 		op := opOf(r.tb, "key "+step.op).KeyOp
@@ -151,7 +151,7 @@ func (r *harness) checkSteps(s waitqueue.SessionID, steps ...keyStep) {
 }
 
 // takeMany takes n keys, as many in each op as possible.
-func (r *harness) takeMany(s waitqueue.SessionID, n int, client string) {
+func (r *harness) takeMany(s core.SessionID, n int, client string) {
 	for first := 0; first < n; first += keyop.MaxKeys {
 		op := &keyop.Op{Verb: keyop.Take, Match: keyop.MatchNothing, Client: client}
 		for i := first; i < min(first+keyop.MaxKeys, n); i++ {
@@ -203,7 +203,7 @@ func TestKeysAtMaxHeld(t *testing.T) {
 		keyStep{"take x value=1 match=value:1", keyop.OK, 1, 0},
 		keyStep{"extendto x match=owner ttl=1s", keyop.OK, 1, 0},
 	)
-	if c := r.code(s, lockOp("y")); c != waitqueue.Limit {
+	if c := r.code(s, lockOp("y")); c != core.Limit {
 		t.Errorf("a native lock gets the code %d", c)
 	}
 	r.checkSteps(s, keyStep{"free x match=owner", keyop.OK, 1, 0}, keyStep{"take y", keyop.OK, 1, 0})
@@ -236,14 +236,14 @@ func TestKeysOfFullSession(t *testing.T) {
 		for calls, size := 1, 0; calls < session.MaxOpenCalls && size < session.MaxDataBytes; calls++ {
 			size += len(r.frame(s, machine.Op{Type: machine.OpKey, KeyOp: fill})[0].Data)
 		}
-		if c := r.code(s, opOf(t, "key take z")); c != waitqueue.Full {
+		if c := r.code(s, opOf(t, "key take z")); c != core.Full {
 			t.Errorf("at the limit of %s a Take gets the code %d", limit, c)
 		}
 		for _, op := range []machine.Op{
 			opOf(t, "key read x match=owner"), opOf(t, "key extendto x match=owner ttl=1s"), opOf(t, "key free x match=owner"),
 			{Type: machine.OpKey, KeyOp: &keyop.Op{Verb: keyop.Undo, Sessions: unconfirmed}},
 		} {
-			if c := r.code(s, op); c != waitqueue.Done {
+			if c := r.code(s, op); c != core.Done {
 				t.Errorf("at the limit of %s the verb %d gets the code %d", limit, op.KeyOp.Verb, c)
 			}
 		}

@@ -4,38 +4,37 @@ import (
 	"fmt"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/latch"
 )
 
 // These tests are about wait groups and onces.
 
-func groupOf(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.WaitGroup, Name: name}
+func groupOf(name string) core.Object {
+	return core.Object{Kind: core.WaitGroup, Name: name}
 }
 
-func onceOf(name string) waitqueue.Object {
-	return waitqueue.Object{Kind: primitive.Once, Name: name}
+func onceOf(name string) core.Object {
+	return core.Object{Kind: core.Once, Name: name}
 }
 
 func addOp(name string, n int64) machine.Op {
 	return machine.Op{Type: machine.OpAdd, On: groupOf(name), N: n}
 }
 
-func completeOp(to waitqueue.Seq, result string, how int64) machine.Op {
+func completeOp(to core.Seq, result string, how int64) machine.Op {
 	return machine.Op{Type: machine.OpComplete, Target: to, Value: result, N: how}
 }
 
-func deleteOp(on waitqueue.Object) machine.Op { return machine.Op{Type: machine.OpDelete, On: on} }
+func deleteOp(on core.Object) machine.Op { return machine.Op{Type: machine.OpDelete, On: on} }
 
 // latchOp waits for the first of some wait groups and onces.
-func latchOp(side waitqueue.Side, objects ...waitqueue.Object) machine.Op {
-	op := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: waitqueue.CommitFirst}}
+func latchOp(side core.Side, objects ...core.Object) machine.Op {
+	op := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: core.CommitFirst}}
 	for _, on := range objects {
-		op.Wait.Arms = append(op.Wait.Arms, waitqueue.Arm{On: on, Side: side, N: 1})
+		op.Wait.Arms = append(op.Wait.Arms, core.Arm{On: on, Side: side, N: 1})
 	}
 	return op
 }
@@ -44,11 +43,11 @@ func latchOp(side waitqueue.Side, objects ...waitqueue.Object) machine.Op {
 func latchCommands() []machine.Command {
 	ops := []machine.Op{
 		addOp("job/ä", 3), addOp("job/ä", -1<<63), completeOp(300, "forty-two", latch.Panicked),
-		deleteOp(onceOf("init")), latchOp(waitqueue.SideRecv, onceOf("init")),
-		latchOp(waitqueue.SideNone, onceOf("init"), groupOf("job/ä")),
+		deleteOp(onceOf("init")), latchOp(core.SideRecv, onceOf("init")),
+		latchOp(core.SideNone, onceOf("init"), groupOf("job/ä")),
 	}
 	for i := range ops {
-		ops[i].Seq = waitqueue.Seq(6 + i)
+		ops[i].Seq = core.Seq(6 + i)
 	}
 	return []machine.Command{
 		&machine.Frame{Session: 5, Epoch: 3, Ops: ops},
@@ -64,27 +63,27 @@ func machineWithLatches() *machine.Machine {
 	attach := &machine.Attach{Secret: machine.Secret{1}, Instance: 7, Epoch: 3, TTL: 10_000 * ms, Metadata: "somebody"}
 	entry(&machine.Bootstrap{Cluster: "4f2c", Floor: 1000}, attach, attach, attach,
 		&machine.Open{Secret: machine.Secret{2}, TTL: 10_000 * ms, Metadata: "caller"})
-	frame := func(s waitqueue.SessionID, ops ...machine.Op) machine.Command {
+	frame := func(s core.SessionID, ops ...machine.Op) machine.Command {
 		for i := range ops {
-			ops[i].Seq = waitqueue.Seq(i + 1)
+			ops[i].Seq = core.Seq(i + 1)
 		}
 		return &machine.Frame{Session: s, Epoch: 3, Ops: ops}
 	}
 	call := func(id string, op machine.Op) machine.Command {
 		return &machine.Call{Session: 4, Secret: machine.Secret{2}, Request: id, Op: op}
 	}
-	delayed := latchOp(waitqueue.SideNone, onceOf("delayed"))
+	delayed := latchOp(core.SideNone, onceOf("delayed"))
 	delayed.Wait.LockDelay, delayed.Wait.Trace = 30_000*ms, "trace"
 	entry(
-		frame(1, addOp("counts", 2), addOp("both", 1), addOp("zero", 300), latchOp(waitqueue.SideNone, onceOf("run")), delayed),
-		frame(2, addOp("counts", 1), addOp("both", 70_000), latchOp(waitqueue.SideNone, groupOf("counts"), groupOf("x")),
-			latchOp(waitqueue.SideNone, onceOf("run")), latchOp(waitqueue.SideRecv, onceOf("run"), onceOf("done")),
-			latchOp(waitqueue.SideNone, onceOf("done")), completeOp(6, "result", latch.Returned)),
-		frame(3, addOp("zero", 1), addOp("both", 1), delayed, latchOp(waitqueue.SideNone, onceOf("panicked")),
-			completeOp(4, "boom", latch.Panicked), latchOp(waitqueue.SideNone, onceOf("run"))),
-		call("waits", latchOp(waitqueue.SideNone, groupOf("counts"), onceOf("run"))),
-		call("runs", latchOp(waitqueue.SideNone, onceOf("unary"))),
-		call("reads", latchOp(waitqueue.SideRecv, onceOf("none"), onceOf("panicked"))),
+		frame(1, addOp("counts", 2), addOp("both", 1), addOp("zero", 300), latchOp(core.SideNone, onceOf("run")), delayed),
+		frame(2, addOp("counts", 1), addOp("both", 70_000), latchOp(core.SideNone, groupOf("counts"), groupOf("x")),
+			latchOp(core.SideNone, onceOf("run")), latchOp(core.SideRecv, onceOf("run"), onceOf("done")),
+			latchOp(core.SideNone, onceOf("done")), completeOp(6, "result", latch.Returned)),
+		frame(3, addOp("zero", 1), addOp("both", 1), delayed, latchOp(core.SideNone, onceOf("panicked")),
+			completeOp(4, "boom", latch.Panicked), latchOp(core.SideNone, onceOf("run"))),
+		call("waits", latchOp(core.SideNone, groupOf("counts"), onceOf("run"))),
+		call("runs", latchOp(core.SideNone, onceOf("unary"))),
+		call("reads", latchOp(core.SideRecv, onceOf("none"), onceOf("panicked"))),
 		call("adds", addOp("counts", 1)),
 	)
 	entry(&machine.Attach{
@@ -97,13 +96,13 @@ func machineWithLatches() *machine.Machine {
 // An old snapshot with wait groups and onces can be read, and has the same hash.
 func TestGoldenLatches(t *testing.T) {
 	old, _ := checkGoldenFile(t, "snapshot-3-latches", machineWithLatches())
-	for on, want := range map[waitqueue.Object]waitqueue.Traits{
+	for on, want := range map[core.Object]core.Traits{
 		groupOf("counts"):  {Held: 4},
-		groupOf("both"):    {Held: 70_001, State: waitqueue.WaitGroupCutShort},
-		groupOf("zero"):    {State: waitqueue.WaitGroupCutShort},
+		groupOf("both"):    {Held: 70_001, State: core.WaitGroupCutShort},
+		groupOf("zero"):    {State: core.WaitGroupCutShort},
 		onceOf("run"):      {},
-		onceOf("done"):     {Bytes: 6, State: waitqueue.OnceDone},
-		onceOf("panicked"): {Bytes: 4, State: waitqueue.OncePanicked},
+		onceOf("done"):     {Bytes: 6, State: core.OnceDone},
+		onceOf("panicked"): {Bytes: 4, State: core.OncePanicked},
 	} {
 		if d := old.Describe(on); !d.Stored || d.Traits != want {
 			t.Errorf("%v is %+v, should be %+v", on, d.Traits, want)
@@ -119,7 +118,7 @@ func TestDamagedLatches(t *testing.T) { checkDamageIsFound(t, writeSnapshot(t, m
 func TestMaxOpenOfLatches(t *testing.T) {
 	r := newHarness(t)
 	s := r.open(2, minute)
-	r.frame(s, latchOp(waitqueue.SideNone, onceOf("o")))
+	r.frame(s, latchOp(core.SideNone, onceOf("o")))
 	r.frame(s+1, addOp("g", 4*session.MaxOpenCalls))
 	ops := make([]machine.Op, 0, session.MaxOpenCalls)
 	for range session.MaxOpenCalls - 1 {
@@ -128,18 +127,18 @@ func TestMaxOpenOfLatches(t *testing.T) {
 	r.frame(s, ops...)
 	for name, c := range map[string]struct {
 		op   machine.Op
-		want waitqueue.Code
+		want core.Code
 	}{
-		"add":    {addOp("g", 1), waitqueue.Full},
-		"delete": {deleteOp(onceOf("other")), waitqueue.Full},
-		"read":   {latchOp(waitqueue.SideRecv, onceOf("other")), waitqueue.Full},
-		"settle": {addOp("g", -1), waitqueue.Done},
+		"add":    {addOp("g", 1), core.Full},
+		"delete": {deleteOp(onceOf("other")), core.Full},
+		"read":   {latchOp(core.SideRecv, onceOf("other")), core.Full},
+		"settle": {addOp("g", -1), core.Done},
 	} {
 		if got := r.code(s, c.op); got != c.want {
 			t.Errorf("%s with MaxOpenCalls calls: code %d, should be %d", name, got, c.want)
 		}
 	}
-	if c := r.code(s, completeOp(1, "result", latch.Returned)); c != waitqueue.Done {
+	if c := r.code(s, completeOp(1, "result", latch.Returned)); c != core.Done {
 		t.Errorf("complete with MaxOpenCalls calls: code %d", c)
 	}
 	r.check()
@@ -147,13 +146,13 @@ func TestMaxOpenOfLatches(t *testing.T) {
 		ops[n].Seq = 0
 	}
 	r.frame(s, ops[1:]...)
-	if c := r.code(s, addOp("g", -1)); c != waitqueue.Done {
+	if c := r.code(s, addOp("g", -1)); c != core.Done {
 		t.Errorf("the last call that fits: code %d", c)
 	}
-	if c := r.code(s, addOp("g", -1)); c != waitqueue.Full {
+	if c := r.code(s, addOp("g", -1)); c != core.Full {
 		t.Errorf("settle with twice MaxOpenCalls calls: code %d", c)
 	}
-	if c := r.code(s, completeOp(1, "result", latch.Returned)); c != waitqueue.Full {
+	if c := r.code(s, completeOp(1, "result", latch.Returned)); c != core.Full {
 		t.Errorf("complete with twice MaxOpenCalls calls: code %d", c)
 	}
 	r.check()
@@ -163,23 +162,23 @@ func TestMaxOpenOfLatches(t *testing.T) {
 func TestCompleteLimits(t *testing.T) {
 	r := newHarness(t)
 	s := r.open(1, minute)
-	r.frame(s, latchOp(waitqueue.SideNone, onceOf("o")))
+	r.frame(s, latchOp(core.SideNone, onceOf("o")))
 	for name, c := range map[string]struct {
 		op   machine.Op
-		want waitqueue.Code
+		want core.Code
 	}{
-		"no end":           {completeOp(1, "", 0), waitqueue.Invalid},
-		"an unknown end":   {completeOp(1, "", latch.Panicked+1), waitqueue.Invalid},
-		"a longer result":  {completeOp(1, string(make([]byte, latch.MaxResult+1)), 1), waitqueue.Invalid},
-		"of no call":       {completeOp(0, "", 1), waitqueue.NotFound},
-		"of a call to be":  {completeOp(1<<62, "", 1), waitqueue.NotFound},
-		"of all the lasts": {completeOp(1<<64-1, "", 1), waitqueue.NotFound},
+		"no end":           {completeOp(1, "", 0), core.Invalid},
+		"an unknown end":   {completeOp(1, "", latch.Panicked+1), core.Invalid},
+		"a longer result":  {completeOp(1, string(make([]byte, latch.MaxResult+1)), 1), core.Invalid},
+		"of no call":       {completeOp(0, "", 1), core.NotFound},
+		"of a call to be":  {completeOp(1<<62, "", 1), core.NotFound},
+		"of all the lasts": {completeOp(1<<64-1, "", 1), core.NotFound},
 	} {
 		if got := r.code(s, c.op); got != c.want {
 			t.Errorf("%s: code %d, should be %d", name, got, c.want)
 		}
 	}
-	if got := r.code(s, completeOp(1, string(make([]byte, latch.MaxResult)), 1)); got != waitqueue.Done {
+	if got := r.code(s, completeOp(1, string(make([]byte, latch.MaxResult)), 1)); got != core.Done {
 		t.Errorf("the longest result: code %d", got)
 	}
 	r.check()
@@ -190,24 +189,24 @@ func TestCompleteLimits(t *testing.T) {
 func TestManyReads(t *testing.T) {
 	r := newHarness(t)
 	s := r.open(1, minute)
-	r.frame(s, latchOp(waitqueue.SideNone, onceOf("o")), completeOp(1, string(make([]byte, latch.MaxResult)), 1))
-	kept := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{
-		{On: waitqueue.Object{Kind: primitive.Channel, Name: "c"}, N: 1, Side: waitqueue.SideRecv, Limit: 1},
+	r.frame(s, latchOp(core.SideNone, onceOf("o")), completeOp(1, string(make([]byte, latch.MaxResult)), 1))
+	kept := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{
+		{On: core.Object{Kind: core.Channel, Name: "c"}, N: 1, Side: core.SideRecv, Limit: 1},
 	}}}
 	send := kept
-	send.Wait.Arms = []waitqueue.Arm{{On: kept.Wait.Arms[0].On, N: 1, Side: waitqueue.SideSend, Limit: 1, Value: string(make([]byte, 1<<16))}}
+	send.Wait.Arms = []core.Arm{{On: kept.Wait.Arms[0].On, N: 1, Side: core.SideSend, Limit: 1, Value: string(make([]byte, 1<<16))}}
 	for range session.MaxDataBytes >> 16 {
 		r.frame(s, send, kept)
 	}
-	if c := r.code(s, kept); c != waitqueue.Full {
+	if c := r.code(s, kept); c != core.Full {
 		t.Fatalf("a session with MaxDataBytes of results receives: code %d", c)
 	}
 	for range 100 {
-		if c := r.code(s, latchOp(waitqueue.SideNone, onceOf("o"))); c != waitqueue.Done {
+		if c := r.code(s, latchOp(core.SideNone, onceOf("o"))); c != core.Done {
 			t.Fatalf("read: code %d", c)
 		}
 	}
-	if c := r.code(s, latchOp(waitqueue.SideNone, onceOf("other"))); c != waitqueue.Granted {
+	if c := r.code(s, latchOp(core.SideNone, onceOf("other"))); c != core.Granted {
 		t.Errorf("run: code %d", c)
 	}
 	r.check()
@@ -221,19 +220,19 @@ func TestMaxSharesOfSession(t *testing.T) {
 	for n := range latch.MaxShares {
 		r.frame(s, addOp(fmt.Sprint("g", n), 1))
 	}
-	if e := r.frame(s, addOp("another", 1))[0]; e.Code != waitqueue.Limit || e.Value != latch.MaxShares {
+	if e := r.frame(s, addOp("another", 1))[0]; e.Code != core.Limit || e.Value != latch.MaxShares {
 		t.Errorf("a count in another wait group: code %d (%d)", e.Code, e.Value)
 	}
-	if c := r.code(s+1, addOp("another", 1)); c != waitqueue.Done {
+	if c := r.code(s+1, addOp("another", 1)); c != core.Done {
 		t.Errorf("a count of another session: code %d", c)
 	}
 	r.check()
-	r.frame(s+1, latchOp(waitqueue.SideNone, groupOf("g77")))
+	r.frame(s+1, latchOp(core.SideNone, groupOf("g77")))
 	_, events := r.apply(0, &machine.Revoke{Session: s, Now: true})
 	if n := len(r.machine.Changes()); n != latch.MaxShares {
 		t.Errorf("%d wait groups are cut short", n)
 	}
-	if e := events[len(events)-1]; e.Session != s+1 || e.Code != waitqueue.CutShort {
+	if e := events[len(events)-1]; e.Session != s+1 || e.Code != core.CutShort {
 		t.Errorf("the waiting call got %+v", e)
 	}
 	r.check()
@@ -248,12 +247,12 @@ func TestSettleAll(t *testing.T) {
 	s := r.open(machine.MaxSessions, minute)
 	frames := make([]machine.Command, machine.MaxSessions)
 	for n := range frames {
-		frames[n] = &machine.Frame{Session: s + waitqueue.SessionID(n), Epoch: 1, Ops: []machine.Op{addOp("g", 1)}}
+		frames[n] = &machine.Frame{Session: s + core.SessionID(n), Epoch: 1, Ops: []machine.Op{addOp("g", 1)}}
 		frames[n].(*machine.Frame).Ops[0].Seq = 1
 	}
 	r.apply(0, frames...)
 	r.last[s] = 1
-	if e := r.frame(s, addOp("g", -machine.MaxSessions))[0]; e.Code != waitqueue.Done || e.Value != 0 {
+	if e := r.frame(s, addOp("g", -machine.MaxSessions))[0]; e.Code != core.Done || e.Value != 0 {
 		t.Errorf("code %d (%d)", e.Code, e.Value)
 	}
 	if !r.machine.Describe(groupOf("g")).Empty() {

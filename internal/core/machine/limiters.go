@@ -3,6 +3,7 @@ package machine
 import (
 	"encoding/binary"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
 )
@@ -10,13 +11,13 @@ import (
 // A LimiterOp is an op on a limiter that never waits.
 type LimiterOp struct {
 	Verb        LimiterVerb
-	Rate        waitqueue.Rate // with Burst, the settings that the caller expects
-	Burst       int64          // AnyCapacity accepts the stored settings
-	Tokens      int64          // for LimiterReserve and LimiterAdjust
-	Reservation string         // for LimiterCancel: the data of the result of LimiterReserve
+	Rate        core.Rate // with Burst, the settings that the caller expects
+	Burst       int64     // AnyCapacity accepts the stored settings
+	Tokens      int64     // for LimiterReserve and LimiterAdjust
+	Reservation string    // for LimiterCancel: the data of the result of LimiterReserve
 
 	// For LimiterSet; nil keeps the value.
-	NewRate  *waitqueue.Rate
+	NewRate  *core.Rate
 	NewBurst *int64
 }
 
@@ -34,12 +35,12 @@ const (
 const ReservationSize = 8
 
 // applyLimiterOp executes an op on a limiter (rule E10).
-func (m *Machine) applyLimiterOp(id waitqueue.ID, on waitqueue.Object, op *LimiterOp) {
+func (m *Machine) applyLimiterOp(id core.ID, on core.Object, op *LimiterOp) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
 	}
-	a := waitqueue.Arm{On: on, N: op.Tokens, Limit: op.Burst, Rate: op.Rate}
-	r := session.StoredResult{Code: waitqueue.Invalid}
+	a := core.Arm{On: on, N: op.Tokens, Limit: op.Burst, Rate: op.Rate}
+	r := session.StoredResult{Code: core.Invalid}
 	switch op.Verb {
 	case LimiterReserve:
 		ticket := m.queues.NextTicket()
@@ -48,31 +49,31 @@ func (m *Machine) applyLimiterOp(id waitqueue.ID, on waitqueue.Object, op *Limit
 		}
 	case LimiterCancel:
 		if len(op.Reservation) == ReservationSize {
-			r.Code, r.Value = waitqueue.Done, m.limiters.Cancel(on, binary.BigEndian.Uint64([]byte(op.Reservation)))
+			r.Code, r.Value = core.Done, m.limiters.Cancel(on, binary.BigEndian.Uint64([]byte(op.Reservation)))
 		}
 	case LimiterAdjust:
 		r.Code, r.Value = m.limiters.Adjust(a)
 	case LimiterSet:
-		if r.Code, r.Value = m.limiters.Set(a, op.NewRate, op.NewBurst); r.Code == waitqueue.Done {
+		if r.Code, r.Value = m.limiters.Set(a, op.NewRate, op.NewBurst); r.Code == core.Done {
 			m.limiterChanged(id, on)
 		}
 	}
 	m.markChanged(on)
-	if r.Code != waitqueue.Done {
+	if r.Code != core.Done {
 		m.answer(id, r.Code, r.Value)
 		return
 	}
-	m.markRunnable(on, waitqueue.SideNone)
+	m.markRunnable(on, core.SideNone)
 	m.answerAndStore(id, r)
 }
 
 // limiterChanged refuses the waiters that ask for more than the new settings allow.
-func (m *Machine) limiterChanged(id waitqueue.ID, on waitqueue.Object) {
+func (m *Machine) limiterChanged(id core.ID, on core.Object) {
 	t, _ := m.limiters.Traits(on)
-	if t.Rate != waitqueue.InfiniteRate {
+	if t.Rate != core.InfiniteRate {
 		m.refuseTooLarge(on, t.Limit)
 	}
-	m.addChange(ChangeResized, id, waitqueue.Arm{On: on, N: t.Limit})
+	m.addChange(ChangeResized, id, core.Arm{On: on, N: t.Limit})
 }
 
 // expectedWait returns in how many nanoseconds a new waiter of a limiter would get its tokens. If its
@@ -87,8 +88,8 @@ func (m *Machine) expectedWait(w *waitqueue.Waiter) int64 {
 
 // limiterDueAt returns when the first waiter or reservation of a limiter gets its tokens, or when the
 // limiter vanishes.
-func (m *Machine) limiterDueAt(on waitqueue.Object) waitqueue.Clock {
-	head, hasWaiters := m.queues.Head(on, waitqueue.SideNone)
+func (m *Machine) limiterDueAt(on core.Object) core.Clock {
+	head, hasWaiters := m.queues.Head(on, core.SideNone)
 	at := m.limiters.DueAt(on, hasWaiters)
 	w, _ := m.queues.Get(head)
 	for _, a := range w.Arms {
@@ -101,12 +102,12 @@ func (m *Machine) limiterDueAt(on waitqueue.Object) waitqueue.Clock {
 
 // fireLimiter settles a reservation that is due. If there is none, serveRunnable will serve the waiters
 // or remove the limiter, and set the timer again.
-func (m *Machine) fireLimiter(on waitqueue.Object) {
+func (m *Machine) fireLimiter(on core.Object) {
 	if m.limiters.Settle(on) {
 		m.updateTimer(on)
 		return
 	}
-	m.timers.set(on, waitqueue.Never)
-	m.markRunnable(on, waitqueue.SideNone)
+	m.timers.set(on, core.Never)
+	m.markRunnable(on, core.SideNone)
 	m.markChanged(on)
 }

@@ -7,23 +7,22 @@ import (
 	"testing"
 
 	"coordd.dev/election"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
 // These are the limits of requests, elections, lists, conds and maps.
 
 // call applies a call with a request id, and returns its result and the events.
-func (r *harness) call(s waitqueue.SessionID, id string, op machine.Op) (machine.CallResult, []machine.Event) {
+func (r *harness) call(s core.SessionID, id string, op machine.Op) (machine.CallResult, []machine.Event) {
 	results, events := r.apply(0, &machine.Call{Session: s, Request: id, Op: op})
 	return results[0].(machine.CallResult), events
 }
 
 // openUnary opens a session without a stream.
-func (r *harness) openUnary() waitqueue.SessionID {
+func (r *harness) openUnary() core.SessionID {
 	r.tb.Helper()
 	results, _ := r.apply(0, &machine.Open{TTL: minute, Metadata: "somebody"})
 	opened := results[0].(machine.OpenResult)
@@ -35,7 +34,7 @@ func (r *harness) openUnary() waitqueue.SessionID {
 
 func leadOp(name, value string) machine.Op {
 	return machine.Op{Type: machine.OpWait, Wait: machine.Wait{
-		Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: waitqueue.Object{Kind: primitive.Election, Name: name}, N: 1, Value: value}},
+		Commit: core.CommitAny, Arms: []core.Arm{{On: core.Object{Kind: core.Election, Name: name}, N: 1, Value: value}},
 	}}
 }
 
@@ -55,15 +54,15 @@ func TestLongestStrings(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		op   machine.Op
-		want waitqueue.Code
+		want core.Code
 	}{
-		{"the longest trace", traced, waitqueue.Granted},
-		{"a longer trace", longer, waitqueue.Invalid},
-		{"the longest value", leadOp("e", value), waitqueue.Granted},
-		{"a longer value", leadOp("f", value+"v"), waitqueue.Invalid},
-		{"a value of a lock", valued, waitqueue.Invalid},
-		{"proclaims the longest", machine.Op{Type: machine.OpProclaim, Target: led, Value: value}, waitqueue.Done},
-		{"proclaims a longer", machine.Op{Type: machine.OpProclaim, Target: led, Value: value + "v"}, waitqueue.Invalid},
+		{"the longest trace", traced, core.Granted},
+		{"a longer trace", longer, core.Invalid},
+		{"the longest value", leadOp("e", value), core.Granted},
+		{"a longer value", leadOp("f", value+"v"), core.Invalid},
+		{"a value of a lock", valued, core.Invalid},
+		{"proclaims the longest", machine.Op{Type: machine.OpProclaim, Target: led, Value: value}, core.Done},
+		{"proclaims a longer", machine.Op{Type: machine.OpProclaim, Target: led, Value: value + "v"}, core.Invalid},
 	} {
 		if got := r.code(s, c.op); got != c.want {
 			t.Errorf("%s: code %d, should be %d", c.name, got, c.want)
@@ -109,23 +108,23 @@ func TestMaxOpenUnary(t *testing.T) {
 	for _, c := range []struct {
 		id   string
 		op   machine.Op
-		want waitqueue.Code
+		want core.Code
 	}{
-		{"more", lockOp("more"), waitqueue.Full},
-		{"more", lockOp("more"), waitqueue.Full},
-		{"resize", machine.Op{Type: machine.OpResize, On: waitqueue.Object{Kind: primitive.Semaphore, Name: "s"}, N: 4}, waitqueue.Full},
-		{"noop", machine.Op{Type: machine.OpNoop}, waitqueue.Done},
+		{"more", lockOp("more"), core.Full},
+		{"more", lockOp("more"), core.Full},
+		{"resize", machine.Op{Type: machine.OpResize, On: core.Object{Kind: core.Semaphore, Name: "s"}, N: 4}, core.Full},
+		{"noop", machine.Op{Type: machine.OpNoop}, core.Done},
 	} {
 		if _, events := r.call(s, c.id, c.op); len(events) != 1 || events[0].Code != c.want {
 			t.Errorf("%s at MaxOpenCalls: %+v, should be code %d", c.id, events, c.want)
 		}
 	}
 	for _, id := range []string{"r0", "r1", "never"} {
-		if called, _ := r.call(s, id, endOp(0)); called.Code != waitqueue.Done {
+		if called, _ := r.call(s, id, endOp(0)); called.Code != core.Done {
 			t.Errorf("end of %s at MaxOpenCalls: %+v", id, called)
 		}
 	}
-	if _, events := r.call(s, "one more", lockOp("more")); len(events) != 1 || events[0].Code != waitqueue.Granted {
+	if _, events := r.call(s, "one more", lockOp("more")); len(events) != 1 || events[0].Code != core.Granted {
 		t.Errorf("below MaxOpenCalls: %+v", events)
 	}
 	r.check()
@@ -150,17 +149,17 @@ func TestListLimits(t *testing.T) {
 	if l := list(machine.List{Max: 1 << 40}); len(l.Objects) != 1_000 || !l.More {
 		t.Errorf("%d objects, more %v", len(l.Objects), l.More)
 	}
-	if l := list(machine.List{Max: 100, After: waitqueue.Object{Kind: primitive.Lock, Name: "x0999"}}); len(l.Objects) != 100 || l.More {
+	if l := list(machine.List{Max: 100, After: core.Object{Kind: core.Lock, Name: "x0999"}}); len(l.Objects) != 100 || l.More {
 		t.Errorf("the last page: %d objects, more %v", len(l.Objects), l.More)
 	}
 	for n := range 200 {
 		op := leadOp(fmt.Sprintf("e%04d", n), strings.Repeat("v", election.MaxValue))
-		op.Wait.Note = strings.Repeat("n", primitive.MaxNote)
+		op.Wait.Note = strings.Repeat("n", core.MaxNote)
 		r.frame(s, op)
 	}
 	told, pages := 0, 0
-	for after := (waitqueue.Object{}); ; pages++ {
-		l := list(machine.List{Kind: primitive.Election, Max: 1_000, After: after})
+	for after := (core.Object{}); ; pages++ {
+		l := list(machine.List{Kind: core.Election, Max: 1_000, After: after})
 		bytes := 0
 		for _, o := range l.Objects {
 			bytes += len(o.Holder.Note) + len(o.Holder.Value)
@@ -179,17 +178,17 @@ func TestListLimits(t *testing.T) {
 }
 
 func tableOp(verb table.Verb, key, value string) machine.Op {
-	return machine.Op{Type: machine.OpMap, On: waitqueue.Object{Kind: primitive.Map, Name: "m"}, MapOp: &table.Op{Verb: verb, Key: key, Value: value}}
+	return machine.Op{Type: machine.OpMap, On: core.Object{Kind: core.Map, Name: "m"}, MapOp: &table.Op{Verb: verb, Key: key, Value: value}}
 }
 
-func awaitOp(to waitqueue.Seq, cond, lock string) machine.Op {
+func awaitOp(to core.Seq, cond, lock string) machine.Op {
 	return machine.Op{Type: machine.OpCondWait, Target: to, Wait: machine.Wait{
-		Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: waitqueue.Object{Kind: primitive.Cond, Name: cond}, N: 1, Value: lock}},
+		Commit: core.CommitAny, Arms: []core.Arm{{On: core.Object{Kind: core.Cond, Name: cond}, N: 1, Value: lock}},
 	}}
 }
 
 func signalOp(cond string, n int64) machine.Op {
-	return machine.Op{Type: machine.OpSignal, On: waitqueue.Object{Kind: primitive.Cond, Name: cond}, N: n}
+	return machine.Op{Type: machine.OpSignal, On: core.Object{Kind: core.Cond, Name: cond}, N: n}
 }
 
 // When a session has MaxDataBytes of results, it can read maps, but change them only after it
@@ -200,7 +199,7 @@ func TestMapFull(t *testing.T) {
 	big := string(bytes.Repeat([]byte{'v'}, table.MaxValue))
 	r.frame(s, tableOp(table.Store, "k", big))
 	for range session.MaxDataBytes / table.MaxValue {
-		if c := r.code(s, tableOp(table.Swap, "k", big)); c != waitqueue.Done {
+		if c := r.code(s, tableOp(table.Swap, "k", big)); c != core.Done {
 			t.Fatalf("code %d", c)
 		}
 	}
@@ -210,11 +209,11 @@ func TestMapFull(t *testing.T) {
 		if verb == table.Clear || verb == table.Range {
 			op.MapOp.Key = ""
 		}
-		want := waitqueue.Full
+		want := core.Full
 		if verb == table.Load || verb == table.Range {
-			want = waitqueue.Done
+			want = core.Done
 		}
-		if e := r.frame(s, op)[0]; e.Code != want || want == waitqueue.Full && e.Value != session.MaxDataBytes {
+		if e := r.frame(s, op)[0]; e.Code != want || want == core.Full && e.Value != session.MaxDataBytes {
 			t.Errorf("verb %d: code %d (%d), should be %d", verb, e.Code, e.Value, want)
 		}
 	}
@@ -222,7 +221,7 @@ func TestMapFull(t *testing.T) {
 		t.Error("a refused op has changed the map")
 	}
 	r.apply(0, &machine.Frame{Session: s, Epoch: 1, Acked: []machine.Range{{First: 2, Last: 2}}})
-	if c := r.code(s, tableOp(table.Swap, "k", "v")); c != waitqueue.Done {
+	if c := r.code(s, tableOp(table.Swap, "k", "v")); c != core.Done {
 		t.Errorf("after an acknowledgement: code %d", c)
 	}
 	r.check()
@@ -230,7 +229,7 @@ func TestMapFull(t *testing.T) {
 	u := r.openUnary()
 	r.call(u, "store", tableOp(table.Store, "k", big))
 	for n := range 2 * session.MaxDataBytes / table.MaxValue {
-		if _, e := r.call(u, string(rune('a'+n)), tableOp(table.Swap, "k", big)); e[0].Code != waitqueue.Done {
+		if _, e := r.call(u, string(rune('a'+n)), tableOp(table.Swap, "k", big)); e[0].Code != core.Done {
 			t.Fatalf("code %d", e[0].Code)
 		}
 	}
@@ -252,12 +251,12 @@ func TestMaxOpenConds(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		op   machine.Op
-		want waitqueue.Code
+		want core.Code
 	}{
-		{"signal", signalOp("c", 1), waitqueue.Full},
-		{"store", tableOp(table.Store, "k", "v"), waitqueue.Full},
-		{"delete", deleteOp(waitqueue.Object{Kind: primitive.Semaphore, Name: "s"}), waitqueue.Full},
-		{"load", tableOp(table.Load, "k", ""), waitqueue.Done},
+		{"signal", signalOp("c", 1), core.Full},
+		{"store", tableOp(table.Store, "k", "v"), core.Full},
+		{"delete", deleteOp(core.Object{Kind: core.Semaphore, Name: "s"}), core.Full},
+		{"load", tableOp(table.Load, "k", ""), core.Done},
 	} {
 		if got := r.code(s, c.op); got != c.want {
 			t.Errorf("%s at MaxOpenCalls: code %d, should be %d", c.name, got, c.want)
@@ -285,22 +284,22 @@ func TestMaxWaitersOnCond(t *testing.T) {
 	const sessions = 2
 	s := r.open(sessions+1, minute)
 	for n := range machine.MaxWaiters {
-		id := s + waitqueue.SessionID(n%sessions)
+		id := s + core.SessionID(n%sessions)
 		r.frame(id, lockOp("x"), awaitOp(r.last[id]+1, "c", "x"))
 	}
 	r.check()
 	last := s + sessions
 	events := r.frame(last, lockOp("x"), awaitOp(1, "c", "x"))
-	if len(events) != 2 || events[1].Code != waitqueue.Limit || events[1].Value != machine.MaxWaiters {
+	if len(events) != 2 || events[1].Code != core.Limit || events[1].Value != machine.MaxWaiters {
 		t.Errorf("the call beyond the limit: %+v", events)
 	}
-	if e := r.frame(last, signalOp("c", 1<<40))[0]; e.Code != waitqueue.Done || e.Value != machine.MaxWaiters {
+	if e := r.frame(last, signalOp("c", 1<<40))[0]; e.Code != core.Done || e.Value != machine.MaxWaiters {
 		t.Errorf("broadcast: %+v", e)
 	}
 	if n := r.machine.NumWaiting(lockOp("x").Wait.Arms[0].On); n != machine.MaxWaiters {
 		t.Errorf("%d wait for the lock", n)
 	}
-	if e := r.frame(last, endOp(1)); len(e) != 2 || e[0].Code != waitqueue.Done || e[1].Session != s || e[1].Code != waitqueue.Granted {
+	if e := r.frame(last, endOp(1)); len(e) != 2 || e[0].Code != core.Done || e[1].Session != s || e[1].Code != core.Granted {
 		t.Errorf("released: %+v", e)
 	}
 	r.check()
@@ -316,10 +315,10 @@ func TestMapLimits(t *testing.T) {
 	}
 	revision := r.machine.Revision()
 	e := r.frame(s, tableOp(table.Store, "last", big))[0]
-	if e.Code != waitqueue.Limit || e.Value != table.MaxBytes || r.machine.Revision() != revision {
+	if e.Code != core.Limit || e.Value != table.MaxBytes || r.machine.Revision() != revision {
 		t.Errorf("a value that makes the map too large: %+v", e)
 	}
-	if e := r.frame(s, tableOp(table.Store, "small", "v"))[0]; e.Code != waitqueue.Done {
+	if e := r.frame(s, tableOp(table.Store, "small", "v"))[0]; e.Code != core.Done {
 		t.Errorf("a value that fits: %+v", e)
 	}
 	r.check()

@@ -4,10 +4,9 @@ import (
 	"fmt"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A harness applies commands to a machine without a model. Tests and benchmarks use it.
@@ -15,11 +14,11 @@ type harness struct {
 	tb      testing.TB
 	machine *machine.Machine
 	index   uint64
-	last    map[waitqueue.SessionID]waitqueue.Seq
+	last    map[core.SessionID]core.Seq
 }
 
 func newHarness(tb testing.TB) *harness {
-	r := &harness{tb: tb, machine: machine.New(), last: map[waitqueue.SessionID]waitqueue.Seq{}}
+	r := &harness{tb: tb, machine: machine.New(), last: map[core.SessionID]core.Seq{}}
 	r.apply(0, &machine.Bootstrap{Cluster: "c"})
 	return r
 }
@@ -30,7 +29,7 @@ func (r *harness) apply(increment int64, commands ...machine.Command) ([]any, []
 }
 
 // open opens n sessions with consecutive ids, and returns the first id.
-func (r *harness) open(n int, ttl int64) waitqueue.SessionID {
+func (r *harness) open(n int, ttl int64) core.SessionID {
 	r.tb.Helper()
 	commands := make([]machine.Command, n)
 	for i := range commands {
@@ -44,7 +43,7 @@ func (r *harness) open(n int, ttl int64) waitqueue.SessionID {
 }
 
 // frame applies ops of one session, numbers those without a seq, and returns the answers.
-func (r *harness) frame(s waitqueue.SessionID, ops ...machine.Op) []machine.Event {
+func (r *harness) frame(s core.SessionID, ops ...machine.Op) []machine.Event {
 	for i := range ops {
 		if ops[i].Seq == 0 {
 			r.last[s]++
@@ -56,7 +55,7 @@ func (r *harness) frame(s waitqueue.SessionID, ops ...machine.Op) []machine.Even
 }
 
 // code applies an op and returns the code of the last answer.
-func (r *harness) code(s waitqueue.SessionID, op machine.Op) waitqueue.Code {
+func (r *harness) code(s core.SessionID, op machine.Op) core.Code {
 	events := r.frame(s, op)
 	return events[len(events)-1].Code
 }
@@ -70,22 +69,22 @@ func (r *harness) check() {
 
 func lockOp(name string) machine.Op {
 	return machine.Op{Type: machine.OpWait, Wait: machine.Wait{
-		Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: waitqueue.Object{Kind: primitive.Lock, Name: name}, N: 1}},
+		Commit: core.CommitAny, Arms: []core.Arm{{On: core.Object{Kind: core.Lock, Name: name}, N: 1}},
 	}}
 }
 
 func permitsOp(name string, n, limit int64) machine.Op {
 	return machine.Op{Type: machine.OpWait, Wait: machine.Wait{
-		Commit: waitqueue.CommitAny,
-		Arms:   []waitqueue.Arm{{On: waitqueue.Object{Kind: primitive.Semaphore, Name: name}, N: n, Limit: limit}},
+		Commit: core.CommitAny,
+		Arms:   []core.Arm{{On: core.Object{Kind: core.Semaphore, Name: name}, N: n, Limit: limit}},
 	}}
 }
 
-func releaseOp(to waitqueue.Seq, n int64) machine.Op {
+func releaseOp(to core.Seq, n int64) machine.Op {
 	return machine.Op{Type: machine.OpRelease, Target: to, N: n}
 }
 
-func endOp(to waitqueue.Seq) machine.Op { return machine.Op{Type: machine.OpEnd, Target: to} }
+func endOp(to core.Seq) machine.Op { return machine.Op{Type: machine.OpEnd, Target: to} }
 
 const minute = 60_000 * ms
 
@@ -124,31 +123,31 @@ func TestMaxOpen(t *testing.T) {
 	for n := range session.MaxOpenCalls - 1 {
 		r.frame(s, lockOp(fmt.Sprint(n)))
 	}
-	if c := r.code(s, permitsOp("s", 3, 3)); c != waitqueue.Granted {
+	if c := r.code(s, permitsOp("s", 3, 3)); c != core.Granted {
 		t.Fatalf("call %d: code %d", session.MaxOpenCalls, c)
 	}
 	permits := r.last[s]
 	for name, op := range map[string]machine.Op{
 		"lock":   lockOp("more"),
-		"resize": {Type: machine.OpResize, On: waitqueue.Object{Kind: primitive.Semaphore, Name: "s"}, N: 4},
+		"resize": {Type: machine.OpResize, On: core.Object{Kind: core.Semaphore, Name: "s"}, N: 4},
 	} {
-		if c := r.code(s, op); c != waitqueue.Full {
+		if c := r.code(s, op); c != core.Full {
 			t.Errorf("%s at MaxOpenCalls: code %d, should be full", name, c)
 		}
 	}
-	if c := r.code(s, releaseOp(permits, 1)); c != waitqueue.Done {
+	if c := r.code(s, releaseOp(permits, 1)); c != core.Done {
 		t.Errorf("release at MaxOpenCalls: code %d", c)
 	}
-	if c := r.code(s, machine.Op{Type: machine.OpNoop}); c != waitqueue.Done {
+	if c := r.code(s, machine.Op{Type: machine.OpNoop}); c != core.Done {
 		t.Errorf("noop at MaxOpenCalls: code %d", c)
 	}
 	r.check()
-	for _, to := range []waitqueue.Seq{1, 2} {
-		if c := r.code(s, endOp(to)); c != waitqueue.Done {
+	for _, to := range []core.Seq{1, 2} {
+		if c := r.code(s, endOp(to)); c != core.Done {
 			t.Errorf("end at MaxOpenCalls: code %d", c)
 		}
 	}
-	if c := r.code(s, lockOp("more")); c != waitqueue.Granted {
+	if c := r.code(s, lockOp("more")); c != core.Granted {
 		t.Errorf("lock below MaxOpenCalls: code %d", c)
 	}
 	r.check()
@@ -160,19 +159,19 @@ func TestMaxKept(t *testing.T) {
 	s := r.open(1, minute)
 	r.frame(s, permitsOp("s", 1<<30, 1<<30))
 	for n := range 2*session.MaxOpenCalls - 1 {
-		if c := r.code(s, releaseOp(1, 1)); c != waitqueue.Done {
+		if c := r.code(s, releaseOp(1, 1)); c != core.Done {
 			t.Fatalf("release %d: code %d", n, c)
 		}
 	}
-	if c := r.code(s, releaseOp(1, 1)); c != waitqueue.Full {
+	if c := r.code(s, releaseOp(1, 1)); c != core.Full {
 		t.Errorf("release beyond: code %d, should be full", c)
 	}
-	if c := r.code(s, endOp(1)); c != waitqueue.Done {
+	if c := r.code(s, endOp(1)); c != core.Done {
 		t.Errorf("end: code %d", c)
 	}
 	r.check()
 	r.apply(0, &machine.Frame{Session: s, Epoch: 1, Acked: []machine.Range{{First: 1, Last: 1 << 62}}})
-	if c := r.code(s, permitsOp("s", 1, 0)); c != waitqueue.Granted {
+	if c := r.code(s, permitsOp("s", 1, 0)); c != core.Granted {
 		t.Errorf("acquire after all is acknowledged: code %d", c)
 	}
 	r.check()
@@ -185,17 +184,17 @@ func TestMaxWaiters(t *testing.T) {
 	s := r.open(2, minute)
 	r.frame(s, lockOp("x"))
 	for n := range machine.MaxWaiters {
-		r.frame(s+waitqueue.SessionID(n%2), lockOp("x"))
+		r.frame(s+core.SessionID(n%2), lockOp("x"))
 	}
-	if c := r.code(s, lockOp("x")); c != waitqueue.Limit {
+	if c := r.code(s, lockOp("x")); c != core.Limit {
 		t.Errorf("code %d, should be limit", c)
 	}
 	try := lockOp("x")
 	try.Wait.Try = true
-	if c := r.code(s, try); c != waitqueue.Busy {
+	if c := r.code(s, try); c != core.Busy {
 		t.Errorf("try: code %d, should be busy", c)
 	}
-	if c := r.code(s, lockOp("y")); c != waitqueue.Granted {
+	if c := r.code(s, lockOp("y")); c != core.Granted {
 		t.Errorf("another: code %d", c)
 	}
 	r.check()
@@ -210,17 +209,17 @@ func TestMaxParked(t *testing.T) {
 	s := r.open(1, minute)
 	r.frame(s, lockOp("x0000"))
 	all := lockOp("x0000")
-	for i := 1; i < primitive.MaxArms; i++ {
+	for i := 1; i < core.MaxArms; i++ {
 		all.Wait.Arms = append(all.Wait.Arms, lockOp(fmt.Sprintf("x%04d", i)).Wait.Arms...)
 	}
-	all.Wait.Commit = waitqueue.CommitAll
-	for range machine.MaxWaitingArms/primitive.MaxArms + 1 {
+	all.Wait.Commit = core.CommitAll
+	for range machine.MaxWaitingArms/core.MaxArms + 1 {
 		r.frame(s, all)
 	}
-	if c := r.code(s, lockOp("x0000")); c != waitqueue.Limit {
+	if c := r.code(s, lockOp("x0000")); c != core.Limit {
 		t.Errorf("code %d, should be limit", c)
 	}
-	if c := r.code(s, endOp(2)); c != waitqueue.Done {
+	if c := r.code(s, endOp(2)); c != core.Done {
 		t.Errorf("end: code %d", c)
 	}
 	if n := len(r.frame(s, lockOp("x0000"))); n != 0 {
@@ -237,11 +236,11 @@ func TestWaitLimits(t *testing.T) {
 		for i := 1; i < n; i++ {
 			op.Wait.Arms = append(op.Wait.Arms, lockOp(fmt.Sprintf("x%04d", i)).Wait.Arms[0])
 		}
-		op.Wait.Commit = waitqueue.CommitAll
+		op.Wait.Commit = core.CommitAll
 		return op
 	}
 	note := lockOp("n")
-	note.Wait.Note = string(make([]byte, primitive.MaxNote+1))
+	note.Wait.Note = string(make([]byte, core.MaxNote+1))
 	none := lockOp("n")
 	none.Wait.Commit = 0
 	armless := lockOp("n")
@@ -254,18 +253,18 @@ func TestWaitLimits(t *testing.T) {
 	kind.Wait.Arms[0].On.Kind = 99
 	for name, c := range map[string]struct {
 		op   machine.Op
-		want waitqueue.Code
+		want core.Code
 	}{
-		"as many arms as can be": {many(primitive.MaxArms), waitqueue.Granted},
-		"too many arms":          {many(primitive.MaxArms + 1), waitqueue.Invalid},
-		"no arms":                {armless, waitqueue.Invalid},
-		"no commit":              {none, waitqueue.Invalid},
-		"long note":              {note, waitqueue.Invalid},
-		"two permits of a lock":  {permits, waitqueue.Invalid},
-		"shared permits":         {shared, waitqueue.Invalid},
-		"unknown kind":           {kind, waitqueue.Invalid},
-		"unknown op":             {machine.Op{Type: 99}, waitqueue.Invalid},
-		"no name":                {lockOp(""), waitqueue.Invalid},
+		"as many arms as can be": {many(core.MaxArms), core.Granted},
+		"too many arms":          {many(core.MaxArms + 1), core.Invalid},
+		"no arms":                {armless, core.Invalid},
+		"no commit":              {none, core.Invalid},
+		"long note":              {note, core.Invalid},
+		"two permits of a lock":  {permits, core.Invalid},
+		"shared permits":         {shared, core.Invalid},
+		"unknown kind":           {kind, core.Invalid},
+		"unknown op":             {machine.Op{Type: 99}, core.Invalid},
+		"no name":                {lockOp(""), core.Invalid},
 	} {
 		if got := r.code(s, c.op); got != c.want {
 			t.Errorf("%s: code %d, should be %d", name, got, c.want)
@@ -287,10 +286,10 @@ func TestHostileNumbers(t *testing.T) {
 	r.apply(0, &machine.Frame{Session: s, Epoch: 1, Acked: []machine.Range{{First: 5, Last: 1}, {First: 0, Last: most}}})
 	r.apply(0, &machine.Attach{Session: s, Instance: 1, Epoch: most, Wanted: []machine.Range{{First: 1, Last: most}}})
 	r.apply(0, &machine.Attach{Session: s, Instance: 1, Epoch: 1<<64 - 1})
-	r.apply(-most-1, &machine.Renew{Sessions: []waitqueue.SessionID{0, s, s, 1<<64 - 1}})
+	r.apply(-most-1, &machine.Renew{Sessions: []core.SessionID{0, s, s, 1<<64 - 1}})
 	r.check()
 	for range 4 {
-		r.apply(most, &machine.Renew{Sessions: []waitqueue.SessionID{s}})
+		r.apply(most, &machine.Renew{Sessions: []core.SessionID{s}})
 		r.check()
 	}
 	if n := r.machine.Counts(); n.Sessions != 1 || n.Holds != 1 || n.Waiters != 0 {

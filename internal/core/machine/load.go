@@ -10,9 +10,8 @@ import (
 	"iter"
 	"slices"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -71,10 +70,10 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 		return err
 	}
 	m.index = d.Uint(maxUint)
-	m.clock = waitqueue.Clock(d.Int())
+	m.clock = core.Clock(d.Int())
 	m.cluster = d.String()
-	m.tokenFloor = waitqueue.Token(d.Uint(maxToken))
-	m.lastToken = waitqueue.Token(d.Uint(maxToken))
+	m.tokenFloor = core.Token(d.Uint(maxToken))
+	m.lastToken = core.Token(d.Uint(maxToken))
 	m.opCount = d.Uint(maxUint)
 	if err := d.Close(); err != nil {
 		return err
@@ -198,7 +197,7 @@ func (m *Machine) loadRestore(take func() (*wire.Decoder, error)) error {
 	if err != nil {
 		return err
 	}
-	m.opensAt = waitqueue.Clock(d.Int())
+	m.opensAt = core.Clock(d.Int())
 	m.staged = newStagedSnapshot(d.String())
 	m.staged.size = d.Int()
 	if err := d.Close(); err != nil {
@@ -249,7 +248,7 @@ func (m *Machine) loadSources(take func() (*wire.Decoder, error)) error {
 	if err := d.Close(); err != nil {
 		return err
 	}
-	if m.version < versionOfSources || slices.ContainsFunc(m.sources, func(id string) bool { return id == "" || len(id) > primitive.MaxName }) {
+	if m.version < versionOfSources || slices.ContainsFunc(m.sources, func(id string) bool { return id == "" || len(id) > core.MaxName }) {
 		return errors.New("invalid cluster id")
 	}
 	return nil
@@ -293,10 +292,10 @@ func (m *Machine) restoreHolders() error {
 	}
 	for _, r := range m.objectTables() {
 		derived, ok := r.(interface {
-			Rehold(n int, holds iter.Seq2[waitqueue.ID, waitqueue.Arm]) bool
+			Rehold(n int, holds iter.Seq2[core.ID, core.Arm]) bool
 		})
 		arms := 0
-		for kind := primitive.Lock; kind <= lastKind; kind++ {
+		for kind := core.Lock; kind <= lastKind; kind++ {
 			if m.objects(kind) == r {
 				arms += n[kind]
 			}
@@ -309,8 +308,8 @@ func (m *Machine) restoreHolders() error {
 }
 
 // holdsIn yields all held arms whose objects are in a table.
-func (m *Machine) holdsIn(r objectTable) iter.Seq2[waitqueue.ID, waitqueue.Arm] {
-	return func(yield func(waitqueue.ID, waitqueue.Arm) bool) {
+func (m *Machine) holdsIn(r objectTable) iter.Seq2[core.ID, core.Arm] {
+	return func(yield func(core.ID, core.Arm) bool) {
 		for id, h := range m.sessions.Holds() {
 			for _, a := range h.Arms {
 				if m.objects(a.On.Kind) == r && !yield(id, a) {

@@ -7,11 +7,11 @@ import (
 
 	"coordd.dev/channel"
 	"coordd.dev/election"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/latch"
 	"coordd.dev/limiter"
 	"coordd.dev/lock"
@@ -21,16 +21,16 @@ import (
 // Limits of this version of the machine. They are constants and not flags, because all nodes must
 // apply the same ones (rule H1).
 const (
-	MinTTL          = int64(primitive.MinTTL)       // of a session, in nanoseconds
-	MaxTTL          = int64(primitive.MaxTTL)       // of a session, in nanoseconds
-	MaxLockDelay    = int64(primitive.MaxLockDelay) // lock-delay of a hold, in nanoseconds
-	MaxTimeLimit    = int64(366 * 24 * time.Hour)   // time limit of a wait, in nanoseconds
-	MaxTrace        = 64                            // length of a trace context, in bytes
-	MaxSessions     = 100_000                       // live sessions
-	MaxWaiters      = 100_000                       // arms that wait for one object
-	MaxWaitingArms  = 1_000_000                     // arms of all waits
-	MaxNamedHolds   = 1_000_000                     // holds that the lineages of all waits name
-	MaxEndsPerEntry = 4_096                         // sessions that end in one entry; the rest end in the next one
+	MinTTL          = int64(core.MinTTL)          // of a session, in nanoseconds
+	MaxTTL          = int64(core.MaxTTL)          // of a session, in nanoseconds
+	MaxLockDelay    = int64(core.MaxLockDelay)    // lock-delay of a hold, in nanoseconds
+	MaxTimeLimit    = int64(366 * 24 * time.Hour) // time limit of a wait, in nanoseconds
+	MaxTrace        = 64                          // length of a trace context, in bytes
+	MaxSessions     = 100_000                     // live sessions
+	MaxWaiters      = 100_000                     // arms that wait for one object
+	MaxWaitingArms  = 1_000_000                   // arms of all waits
+	MaxNamedHolds   = 1_000_000                   // holds that the lineages of all waits name
+	MaxEndsPerEntry = 4_096                       // sessions that end in one entry; the rest end in the next one
 
 	// MaxTimersPerEntry limits the changes of objects that fall due in one entry. The rest follows in the
 	// next one.
@@ -50,11 +50,11 @@ const (
 
 	// MaxTokenFloor is the highest floor of the tokens: unix milliseconds << 20 in the year 2109. As
 	// many tokens are left above it, so that no floor can exhaust the counter.
-	MaxTokenFloor = waitqueue.Token(1) << 62
+	MaxTokenFloor = core.Token(1) << 62
 
 	// maxClock is where the cluster clock stops, after 146 years, so that adding a TTL, a time
 	// limit or a lock-delay never overflows.
-	maxClock = waitqueue.Clock(1) << 62
+	maxClock = core.Clock(1) << 62
 
 	maxToken = 1<<63 - 1
 
@@ -65,19 +65,19 @@ const (
 // A Machine is the replicated state of a cluster. Only one goroutine may use it. Create it with New
 // or Restore.
 type Machine struct {
-	index   uint64          // of the last entry
-	clock   waitqueue.Clock // after the last entry
-	cluster string          // id of the cluster; "" before Bootstrap
-	version uint64          // version of the machine that the cluster may use
+	index   uint64     // of the last entry
+	clock   core.Clock // after the last entry
+	cluster string     // id of the cluster; "" before Bootstrap
+	version uint64     // version of the machine that the cluster may use
 
-	tokenFloor waitqueue.Token // from Bootstrap or a restore
-	lastToken  waitqueue.Token // last token that was granted, at least tokenFloor
-	revision   uint64          // of the last change
-	opCount    uint64          // ops and attempts to grant so far; makes the choice between arms fair
+	tokenFloor core.Token // from Bootstrap or a restore
+	lastToken  core.Token // last token that was granted, at least tokenFloor
+	revision   uint64     // of the last change
+	opCount    uint64     // ops and attempts to grant so far; makes the choice between arms fair
 
-	opensAt waitqueue.Clock // no session opens before this time after a restore; 0 if there is no wait
-	staged  stagedSnapshot  // what a restore has brought so far
-	sources []string        // clusters whose backups were restored into this one, the latest first
+	opensAt core.Clock     // no session opens before this time after a restore; 0 if there is no wait
+	staged  stagedSnapshot // what a restore has brought so far
+	sources []string       // clusters whose backups were restored into this one, the latest first
 
 	sessions session.Table
 	queues   waitqueue.Queues
@@ -94,10 +94,10 @@ type Machine struct {
 	timers objectTimers
 
 	// These are only used during Apply.
-	runnable  cow.Index[rank, waitqueue.ID]    // waiters that may be able to proceed
-	releases  map[waitqueue.Object]releaseInfo // last release of each object; never iterated over
-	changed   []waitqueue.Object               // objects for serveRunnable to look at; see markChanged
-	shortened []waitqueue.Group                // groups that have lost a waiter
+	runnable  cow.Index[rank, core.ID]    // waiters that may be able to proceed
+	releases  map[core.Object]releaseInfo // last release of each object; never iterated over
+	changed   []core.Object               // objects for serveRunnable to look at; see markChanged
+	shortened []waitqueue.Group           // groups that have lost a waiter
 
 	events  []Event  // of the last entry
 	changes []Change // of the last entry
@@ -111,7 +111,7 @@ func New() *Machine {
 		sessions: session.NewTable(),
 		queues:   waitqueue.New(),
 		locks:    lock.NewRoom(),
-		runnable: cow.NewIndex[rank, waitqueue.ID](),
+		runnable: cow.NewIndex[rank, core.ID](),
 		staged:   newStagedSnapshot(""),
 
 		version: firstVersion,
@@ -146,14 +146,14 @@ const (
 //	Sessions                      SessionList
 //	commands of a restore         Restored
 //	Attach, Frame                 nil: events answer them
-//	all others                    waitqueue.Code
+//	all others                    core.Code
 //
 // The events must be sent in their order. They are valid until the next Apply, so a caller that keeps
 // one must copy it. Changes returns what happened to objects.
 func (m *Machine) Apply(index uint64, increment int64, commands []Command) ([]any, []Event) {
 	m.index = index
 	before := m.clock
-	m.clock += min(waitqueue.Clock(max(increment, 0)), maxClock-m.clock)
+	m.clock += min(core.Clock(max(increment, 0)), maxClock-m.clock)
 	m.shareClock()
 	results := make([]any, len(commands))
 	m.changes, m.events = reuse(m.changes), reuse(m.events)
@@ -196,7 +196,7 @@ func (m *Machine) applyCommand(c Command) any {
 	case *Upgrade:
 		return m.upgrade(c)
 	case *Checkpoint, *HashReport, *WallTime: // the node uses them; they do not change the state
-		return waitqueue.Done
+		return core.Done
 	case *Revoke:
 		return m.revoke(c)
 	case *RevokeHold:
@@ -230,24 +230,24 @@ func (m *Machine) applyCommand(c Command) any {
 }
 
 // bootstrap gives the cluster its id, or raises the floor of its tokens (rule C1).
-func (m *Machine) bootstrap(b *Bootstrap) waitqueue.Code {
-	if b.Cluster == "" || len(b.Cluster) > primitive.MaxName || b.Floor > MaxTokenFloor {
-		return waitqueue.Invalid
+func (m *Machine) bootstrap(b *Bootstrap) core.Code {
+	if b.Cluster == "" || len(b.Cluster) > core.MaxName || b.Floor > MaxTokenFloor {
+		return core.Invalid
 	}
 	if m.cluster == "" {
 		m.cluster = b.Cluster
 	} else if m.cluster != b.Cluster {
-		return waitqueue.Mismatch
+		return core.Mismatch
 	}
 	m.tokenFloor = max(m.tokenFloor, b.Floor)
 	m.lastToken = max(m.lastToken, b.Floor)
-	return waitqueue.Done
+	return core.Done
 }
 
 // renew renews leases at the clock, which includes this entry's increment (rule A2). before is the
 // clock without the increment. A session whose lease had run out by then has only survived because
 // too many sessions ended in one entry, so it is not renewed.
-func (m *Machine) renew(r *Renew, before waitqueue.Clock) []Renewal {
+func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	answers := make([]Renewal, len(r.Sessions))
 	for i, s := range r.Sessions {
 		st, live := m.sessions.Live(s)
@@ -291,9 +291,9 @@ func (m *Machine) expire() {
 }
 
 // expireCall ends a wait whose time limit has passed, or a hold whose lock-delay is over.
-func (m *Machine) expireCall(id waitqueue.ID) {
+func (m *Machine) expireCall(id core.ID) {
 	if m.cancelWait(id) {
-		m.answer(id, waitqueue.TimedOut, 0)
+		m.answer(id, core.TimedOut, 0)
 		return
 	}
 	m.release(id, EndDelayOver)
@@ -331,14 +331,14 @@ func (m *Machine) hasRestoreState() bool { return m.opensAt != 0 || m.staged.id 
 func (m *Machine) Index() uint64 { return m.index }
 
 // Clock returns the cluster clock after the last entry.
-func (m *Machine) Clock() waitqueue.Clock { return m.clock }
+func (m *Machine) Clock() core.Clock { return m.clock }
 
 // NextDue returns when the next session, wait or lock-delay ends, or the timer of an object fires, so
 // that the leader proposes an entry at that time. ok is false if nothing is pending. The time may be too
 // early, but is never too late.
-func (m *Machine) NextDue() (at waitqueue.Clock, ok bool) {
+func (m *Machine) NextDue() (at core.Clock, ok bool) {
 	at, ok = m.sessions.NextDue()
-	if t := m.timers.next(); t.at != waitqueue.Never && (!ok || t.at < at) {
+	if t := m.timers.next(); t.at != core.Never && (!ok || t.at < at) {
 		return t.at, true
 	}
 	return at, ok
@@ -357,7 +357,7 @@ func (m *Machine) Sources() []string { return m.sources }
 
 // OpensAt returns the time on the cluster clock before which no session opens, because the cluster
 // was restored from a backup. It returns 0 if sessions can open.
-func (m *Machine) OpensAt() waitqueue.Clock {
+func (m *Machine) OpensAt() core.Clock {
 	if m.clock >= m.opensAt {
 		return 0
 	}
@@ -370,7 +370,7 @@ func (m *Machine) Restored() bool { return m.revision >= restoredGap }
 
 // Lease returns what a leader needs for checking a renewal before it proposes it. The session may
 // have ended.
-func (m *Machine) Lease(s waitqueue.SessionID) (secret Secret, ttl int64, ok bool) {
+func (m *Machine) Lease(s core.SessionID) (secret Secret, ttl int64, ok bool) {
 	l, ok := m.sessions.Lease(s)
 	return l.Secret, l.TTL, ok
 }
@@ -390,7 +390,7 @@ func (m *Machine) Counts() Counts {
 }
 
 // NumWaiting returns the number of arms that wait for an object.
-func (m *Machine) NumWaiting(on waitqueue.Object) int64 { return m.queues.NumArmsOn(on) }
+func (m *Machine) NumWaiting(on core.Object) int64 { return m.queues.NumArmsOn(on) }
 
 // Changes returns what the last Apply changed, in order. The slice is valid until the next Apply,
 // so a caller that keeps changes must copy them.

@@ -1,9 +1,8 @@
 package machine
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
@@ -22,20 +21,20 @@ type ReadResult struct {
 
 // applyMapOp executes an op on a map. It stores the results of all ops that can change the map,
 // even if this one changed nothing, because a retry would find another map.
-func (m *Machine) applyMapOp(id waitqueue.ID, on waitqueue.Object, op *table.Op) {
+func (m *Machine) applyMapOp(id core.ID, on core.Object, op *table.Op) {
 	reads := op.Verb == table.Load || op.Verb == table.Range
 	if !reads && m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
 	}
 	if !reads && m.overQuota(id.Session) {
-		m.answer(id, waitqueue.Full, session.MaxDataBytes)
+		m.answer(id, core.Full, session.MaxDataBytes)
 		return
 	}
 	r := m.doMapOp(on, *op)
 	m.addEntryChanges(id, on, r.Changes)
 	k := session.StoredResult{Code: r.Code, Value: r.Value, Data: r.Data}
 	switch {
-	case r.Code != waitqueue.Done:
+	case r.Code != core.Done:
 		m.answer(id, r.Code, r.Value)
 	case reads:
 		m.answerRead(id, op.Verb, k, &Entries{Revision: m.revision, Pairs: r.Entries})
@@ -47,13 +46,13 @@ func (m *Machine) applyMapOp(id waitqueue.ID, on waitqueue.Object, op *table.Op)
 // answerRead answers a Load or a Range. The result is not stored, because the client can read
 // again. For a session without a stream the value of a Load is stored; the retry of a Range gets
 // Over, so that it does not look like an empty map.
-func (m *Machine) answerRead(id waitqueue.ID, verb table.Verb, k session.StoredResult, entries *Entries) {
+func (m *Machine) answerRead(id core.ID, verb table.Verb, k session.StoredResult, entries *Entries) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
 		Code: k.Code, Value: k.Value, Data: k.Data, Entries: entries,
 	})
 	if verb == table.Range {
-		k = session.StoredResult{Code: waitqueue.Over}
+		k = session.StoredResult{Code: core.Over}
 	}
 	m.recordEnd(id, k)
 }
@@ -62,7 +61,7 @@ func (m *Machine) answerRead(id waitqueue.ID, verb table.Verb, k session.StoredR
 func (m *Machine) Read(r *Read) ReadResult {
 	out := ReadResult{Index: m.index, Revision: m.revision}
 	if r.Op.Verb != table.Load && r.Op.Verb != table.Range {
-		out.Code = waitqueue.Invalid
+		out.Code = core.Invalid
 		return out
 	}
 	out.Result = m.doMapOp(r.On, r.Op)
@@ -70,7 +69,7 @@ func (m *Machine) Read(r *Read) ReadResult {
 }
 
 // doMapOp executes an op on a map by the rules of the cluster's version.
-func (m *Machine) doMapOp(on waitqueue.Object, op table.Op) table.Result {
+func (m *Machine) doMapOp(on core.Object, op table.Op) table.Result {
 	op.EmptyKey = m.version >= VersionOfEmptyKeys
 	return m.maps.Do(on, op, m.nextRevision)
 }
@@ -82,7 +81,7 @@ func (m *Machine) nextRevision() uint64 {
 }
 
 // addEntryChanges records changes of a map's entries, which have their revisions already.
-func (m *Machine) addEntryChanges(id waitqueue.ID, on waitqueue.Object, changes []table.Change) {
+func (m *Machine) addEntryChanges(id core.ID, on core.Object, changes []table.Change) {
 	metadata := m.sessions.Metadata(id.Session)
 	for i := range changes {
 		c := Change{
@@ -98,24 +97,24 @@ func (m *Machine) addEntryChanges(id waitqueue.ID, on waitqueue.Object, changes 
 
 // deleteObject deletes an object that is not in use (rule E9). The entries of a map are deleted one
 // by one before it, so that its watches see this.
-func (m *Machine) deleteObject(id waitqueue.ID, on waitqueue.Object) {
+func (m *Machine) deleteObject(id core.ID, on core.Object) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
 	}
 	if n := m.queues.NumArmsOn(on); n > 0 {
-		m.answer(id, waitqueue.Busy, n)
+		m.answer(id, core.Busy, n)
 		return
 	}
-	if on.Kind == primitive.Map {
+	if on.Kind == core.Map {
 		m.addEntryChanges(id, on, m.maps.Do(on, table.Op{Verb: table.Clear}, m.nextRevision).Changes)
 	}
 	code, value := m.objects(on.Kind).Delete(on)
-	if code != waitqueue.Done {
+	if code != core.Done {
 		m.answer(id, code, value)
 		return
 	}
 	m.updateTimer(on)
 	m.markChanged(on)
-	m.addChange(ChangeRemoved, id, waitqueue.Arm{On: on})
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+	m.addChange(ChangeRemoved, id, core.Arm{On: on})
+	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }

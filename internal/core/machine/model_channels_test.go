@@ -4,21 +4,20 @@ import (
 	"fmt"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This is the model of channels. Each is a list of elements in the order in which they were sent,
 // and every receive searches all of it.
 
 type modelChan struct {
-	on       waitqueue.Object
+	on       core.Object
 	capacity int64
 	codec    string
 	closed   bool
 	resized  bool
-	policy   waitqueue.RetryPolicy
+	policy   core.RetryPolicy
 	elements []*modelElement
 }
 
@@ -29,12 +28,12 @@ type modelElement struct {
 	holder   *modelCall // the call that has not acknowledged it yet
 	due      int64      // 0 unless it is delayed
 	aside    bool
-	dead     *waitqueue.DeadLetter
+	dead     *core.DeadLetter
 }
 
-func isChan(k primitive.Kind) bool { return k == primitive.Channel }
+func isChan(k core.Kind) bool { return k == core.Channel }
 
-func (m *model) findChannel(on waitqueue.Object) *modelChan {
+func (m *model) findChannel(on core.Object) *modelChan {
 	for _, ch := range m.allChannels {
 		if ch.on == on {
 			return ch
@@ -72,24 +71,24 @@ func (ch *modelChan) unacked() (n int64) {
 
 // admitChan checks whether a call may ask for an arm on a channel. The first arm that says a
 // capacity creates the channel.
-func (m *model) admitChan(commit waitqueue.Commit, a waitqueue.Arm) (waitqueue.Code, int64) {
+func (m *model) admitChan(commit core.Commit, a core.Arm) (core.Code, int64) {
 	switch {
-	case commit == waitqueue.CommitAll:
+	case commit == core.CommitAll:
 		m.reached["a channel in a LockAll refused"]++
-		return waitqueue.Invalid, 0
+		return core.Invalid, 0
 	case a.On.Name == "":
-		return waitqueue.Invalid, 256
-	case a.Side != waitqueue.SideSend && a.Side != waitqueue.SideRecv, a.Shared, a.N != 1,
-		a.Side == waitqueue.SideSend && a.Ack, a.Side == waitqueue.SideRecv && a.Value != "":
+		return core.Invalid, 256
+	case a.Side != core.SideSend && a.Side != core.SideRecv, a.Shared, a.N != 1,
+		a.Side == core.SideSend && a.Ack, a.Side == core.SideRecv && a.Value != "":
 		m.reached["a channel's arm refused"]++
-		return waitqueue.Invalid, 1
+		return core.Invalid, 1
 	case a.Limit < -1 || a.Limit > 65536:
-		return waitqueue.Invalid, 65536
+		return core.Invalid, 65536
 	case a.After < 0:
-		return waitqueue.Invalid, year
+		return core.Invalid, year
 	case len(a.Value) > 65536:
 		m.reached["an element too long"]++
-		return waitqueue.Invalid, 65536
+		return core.Invalid, 65536
 	}
 	if code, value := m.mismatch(a); code != 0 {
 		return code, value
@@ -102,7 +101,7 @@ func (m *model) admitChan(commit waitqueue.Commit, a waitqueue.Arm) (waitqueue.C
 
 // mismatches checks all arms of a wait again. A later arm may have created a channel that does not
 // fit an earlier one.
-func (m *model) mismatches(arms []waitqueue.Arm) (waitqueue.Code, int64) {
+func (m *model) mismatches(arms []core.Arm) (core.Code, int64) {
 	for _, a := range arms {
 		if !isChan(a.On.Kind) {
 			continue
@@ -116,23 +115,23 @@ func (m *model) mismatches(arms []waitqueue.Arm) (waitqueue.Code, int64) {
 }
 
 // mismatch returns why an arm does not fit the existing channel, or 0.
-func (m *model) mismatch(a waitqueue.Arm) (waitqueue.Code, int64) {
+func (m *model) mismatch(a core.Arm) (core.Code, int64) {
 	ch := m.findChannel(a.On)
 	if ch == nil {
 		if (a.Ack || a.After > 0) && a.Limit == 0 {
-			return waitqueue.Invalid, 1
+			return core.Invalid, 1
 		}
 		return 0, 0
 	}
 	switch {
 	case a.Limit == 0 && ch.capacity != 0, a.Limit > 0 && a.Limit != ch.capacity && !ch.resized:
-		return waitqueue.Mismatch, ch.capacity
+		return core.Mismatch, ch.capacity
 	case a.Codec != "" && a.Codec != ch.codec:
 		m.reached["another codec"]++
-		return waitqueue.Mismatch, -2
+		return core.Mismatch, -2
 	case (a.Ack || a.After > 0) && ch.capacity == 0:
 		m.reached["a delivery of a rendezvous refused"]++
-		return waitqueue.Invalid, 1
+		return core.Invalid, 1
 	}
 	return 0, 0
 }
@@ -159,9 +158,9 @@ func (m *model) createChannel(ch *modelChan) {
 }
 
 // queueOfSide returns the waiters on one side of a channel, in the order of service.
-func (m *model) queueOfSide(on waitqueue.Object, side waitqueue.Side) (q []*modelCall) {
+func (m *model) queueOfSide(on core.Object, side core.Side) (q []*modelCall) {
 	for _, c := range m.calls {
-		if c.state == parked && slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == on && a.Side == side }) {
+		if c.state == parked && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on && a.Side == side }) {
 			q = append(q, c)
 		}
 	}
@@ -169,12 +168,12 @@ func (m *model) queueOfSide(on waitqueue.Object, side waitqueue.Side) (q []*mode
 	return q
 }
 
-func otherSide(side waitqueue.Side) waitqueue.Side {
-	return waitqueue.SideSend + waitqueue.SideRecv - side
+func otherSide(side core.Side) core.Side {
+	return core.SideSend + core.SideRecv - side
 }
 
 // partner returns the call that an arm would meet at a rendezvous.
-func (m *model) partner(c *modelCall, a waitqueue.Arm) *modelCall {
+func (m *model) partner(c *modelCall, a core.Arm) *modelCall {
 	for _, o := range m.queueOfSide(a.On, otherSide(a.Side)) {
 		if o != c {
 			return o
@@ -184,21 +183,21 @@ func (m *model) partner(c *modelCall, a waitqueue.Arm) *modelCall {
 }
 
 // chanReady reports whether an arm on a channel could proceed now.
-func (m *model) chanReady(c *modelCall, a waitqueue.Arm) bool {
+func (m *model) chanReady(c *modelCall, a core.Arm) bool {
 	ch := m.findChannel(a.On)
 	if ch == nil {
 		return false
 	}
 	var meets *modelCall
 	switch {
-	case ch.closed && (a.Side == waitqueue.SideSend || ch.drained()):
+	case ch.closed && (a.Side == core.SideSend || ch.drained()):
 	case ch.capacity == 0:
 		if meets = m.partner(c, a); meets == nil {
 			return false
 		}
-	case a.Side == waitqueue.SideSend && ch.full():
+	case a.Side == core.SideSend && ch.full():
 		return false
-	case a.Side == waitqueue.SideRecv && ch.next() < 0:
+	case a.Side == core.SideRecv && ch.next() < 0:
 		return false
 	}
 	for _, o := range m.queueOfSide(a.On, a.Side) {
@@ -220,13 +219,13 @@ func (m *model) commitChannelArm(c *modelCall, arm int) bool {
 	}
 	ch := m.findChannel(a.On)
 	switch i := ch.next(); {
-	case ch.closed && (a.Side == waitqueue.SideSend || ch.drained()):
+	case ch.closed && (a.Side == core.SideSend || ch.drained()):
 		m.reachedWait(fmt.Sprintf("closed, side %d", a.Side), waited, len(c.arms) > 1)
 		c.state = closed
-		m.answerResult(c.s, c.seq, modelResult{code: waitqueue.Closed, arm: arm})
+		m.answerResult(c.s, c.seq, modelResult{code: core.Closed, arm: arm})
 	case ch.capacity == 0:
 		m.rendezvous(c, arm)
-	case a.Side == waitqueue.SideSend:
+	case a.Side == core.SideSend:
 		m.reachedWait("sent", waited, len(c.arms) > 1)
 		ch.elements = append(ch.elements, &modelElement{prio: c.prio, value: a.Value})
 		if a.After > 0 {
@@ -267,7 +266,7 @@ func (m *model) countOrder(ch *modelChan, i int) {
 
 func (m *model) finish(c *modelCall, arm int, value string) {
 	c.state = closed
-	m.storeResult(c.s, c.seq, modelResult{code: waitqueue.Done, arm: arm, data: value})
+	m.storeResult(c.s, c.seq, modelResult{code: core.Done, arm: arm, data: value})
 }
 
 // rendezvous commits an arm together with the first arm of its partner that is on the opposite
@@ -275,7 +274,7 @@ func (m *model) finish(c *modelCall, arm int, value string) {
 func (m *model) rendezvous(c *modelCall, arm int) {
 	a := c.arms[arm]
 	p := m.partner(c, a)
-	its := slices.IndexFunc(p.arms, func(b waitqueue.Arm) bool { return b.On == a.On && b.Side == otherSide(a.Side) })
+	its := slices.IndexFunc(p.arms, func(b core.Arm) bool { return b.On == a.On && b.Side == otherSide(a.Side) })
 	m.reachedWait("met", c.state == parked, len(c.arms) > 1)
 	for state, is := range map[string]bool{
 		"two selects met":                     len(c.arms) > 1 && len(p.arms) > 1,
@@ -283,7 +282,7 @@ func (m *model) rendezvous(c *modelCall, arm int) {
 		"met another arm than 0":              its > 0,
 		"unary met a stream":                  c.s.unary && !p.s.unary,
 		"met a call of lower priority":        c.prio > p.prio,
-		"met a select of other kinds":         slices.ContainsFunc(p.arms, func(b waitqueue.Arm) bool { return !isChan(b.On.Kind) }),
+		"met a select of other kinds":         slices.ContainsFunc(p.arms, func(b core.Arm) bool { return !isChan(b.On.Kind) }),
 		"met a call that waits on both sides": slices.Contains(m.queueOfSide(a.On, a.Side), p),
 	} {
 		if is {
@@ -293,8 +292,8 @@ func (m *model) rendezvous(c *modelCall, arm int) {
 	m.leaveGroups(p)
 	c.state, p.state = closed, closed
 	sent := a.Value + p.arms[its].Value // one of the two arms receives, and has no value
-	gets := func(side waitqueue.Side) string {
-		if side == waitqueue.SideRecv {
+	gets := func(side core.Side) string {
+		if side == core.SideRecv {
 			return sent
 		}
 		return ""
@@ -327,33 +326,33 @@ func (m *model) ack(s *modelSession, op *machine.Op) {
 	switch {
 	case c == nil || c.state != held:
 		m.reached["acknowledged without a hold"]++
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 		return
 	case !isChan(c.arms[0].On.Kind):
 		m.reached["acknowledged another kind"]++
-		m.answer(s, op.Seq, waitqueue.Invalid, 0)
+		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	}
 	m.reached["acknowledged"]++
 	m.reachedUnary(s, "unary acknowledged")
 	m.release(c, machine.EndAcked)
-	m.answerAndStore(s, op.Seq, waitqueue.Done, 0)
+	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
 func (m *model) closeChan(s *modelSession, op *machine.Op) {
-	a := waitqueue.Arm{On: op.On, Limit: op.N, Codec: op.Codec}
+	a := core.Arm{On: op.On, Limit: op.N, Codec: op.Codec}
 	ch := m.findChannel(op.On)
-	refused := func(code waitqueue.Code, value int64) { m.answer(s, op.Seq, code, value) }
+	refused := func(code core.Code, value int64) { m.answer(s, op.Seq, code, value) }
 	code, value := m.mismatch(a)
 	switch {
 	case op.On.Name == "":
-		refused(waitqueue.Invalid, 256)
+		refused(core.Invalid, 256)
 		return
 	case !isChan(op.On.Kind):
-		refused(waitqueue.Invalid, 1)
+		refused(core.Invalid, 1)
 		return
 	case op.N < -1 || op.N > 65536:
-		refused(waitqueue.Invalid, 65536)
+		refused(core.Invalid, 65536)
 		return
 	case code != 0:
 		m.reached["close with other properties"]++
@@ -361,22 +360,22 @@ func (m *model) closeChan(s *modelSession, op *machine.Op) {
 		return
 	case ch == nil && op.N < 0:
 		m.reached["close of a missing channel"]++
-		refused(waitqueue.NotFound, 0)
+		refused(core.NotFound, 0)
 		return
 	case ch == nil:
 		m.reached["created by a close"]++
 		m.createChannel(&modelChan{on: op.On, capacity: op.N, codec: op.Codec, closed: true})
 	case ch.closed:
 		m.reached["closed twice"]++
-		refused(waitqueue.Closed, 0)
+		refused(core.Closed, 0)
 		return
 	default:
 		m.reached["closed"]++
 		ch.closed = true
 	}
 	m.reachedUnary(s, "unary closed")
-	m.addChange(&modelCall{s: s, seq: op.Seq}, waitqueue.Arm{On: op.On}, machine.Change{Type: machine.ChangeClosed})
-	m.answerAndStore(s, op.Seq, waitqueue.Done, 0)
+	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeClosed})
+	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
 func (m *model) resizeChan(s *modelSession, op *machine.Op) {
@@ -384,29 +383,29 @@ func (m *model) resizeChan(s *modelSession, op *machine.Op) {
 	switch {
 	case m.version < 4:
 		m.reached["a channel resized too early"]++
-		m.answer(s, op.Seq, waitqueue.Invalid, 1<<40)
+		m.answer(s, op.Seq, core.Invalid, 1<<40)
 		return
 	case op.On.Name == "":
-		m.answer(s, op.Seq, waitqueue.Invalid, 256)
+		m.answer(s, op.Seq, core.Invalid, 256)
 		return
 	case op.N < 1 || op.N > 65536:
-		m.answer(s, op.Seq, waitqueue.Invalid, 65536)
+		m.answer(s, op.Seq, core.Invalid, 65536)
 		return
 	case ch == nil:
 		m.reached["no channel resized"]++
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 		return
 	case ch.capacity == 0:
 		m.reached["a rendezvous resized"]++
-		m.answer(s, op.Seq, waitqueue.Mismatch, 0)
+		m.answer(s, op.Seq, core.Mismatch, 0)
 		return
 	}
 	ch.capacity, ch.resized = op.N, true
 	if int64(len(ch.elements)) > op.N {
 		m.reached["a channel has more than its capacity"]++
 	}
-	m.addChange(&modelCall{s: s, seq: op.Seq}, waitqueue.Arm{On: op.On}, machine.Change{Type: machine.ChangeResized, N: op.N})
-	m.answerAndStore(s, op.Seq, waitqueue.Done, op.N)
+	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeResized, N: op.N})
+	m.answerAndStore(s, op.Seq, core.Done, op.N)
 	before := len(m.events)
 	if m.serveWaiters(); len(m.events) > before {
 		m.reached["sent because of a resize"]++

@@ -5,37 +5,37 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This is the model of conds and deadlocks. A wait for a cond is never ready, until a signal turns
 // it into a wait for the lock. Deadlocks are found by looking at all waits for each question.
 
-func isCond(a waitqueue.Arm) bool { return a.On.Kind == primitive.Cond }
+func isCond(a core.Arm) bool { return a.On.Kind == core.Cond }
 
 // admitWait checks the arms of OpWait, which may not contain a cond.
-func (m *model) admitWait(w *machine.Wait) (waitqueue.Code, int64) {
+func (m *model) admitWait(w *machine.Wait) (core.Code, int64) {
 	if slices.ContainsFunc(w.Arms, isCond) {
 		m.reached["a cond in a select refused"]++
-		return waitqueue.Invalid, 0
+		return core.Invalid, 0
 	}
 	return m.admit(w)
 }
 
 // admitOther checks an arm on a cond, which must be the only one, or on a map, which is always
 // refused.
-func admitOther(w *machine.Wait, a waitqueue.Arm) (waitqueue.Code, int64) {
+func admitOther(w *machine.Wait, a core.Arm) (core.Code, int64) {
 	switch {
-	case a.On.Kind == primitive.Map || w.Commit == waitqueue.CommitAll:
-		return waitqueue.Invalid, 0
+	case a.On.Kind == core.Map || w.Commit == core.CommitAll:
+		return core.Invalid, 0
 	case a.On.Name == "":
-		return waitqueue.Invalid, 256
+		return core.Invalid, 256
 	case a.N != 1 || a.Limit != 0 || a.Shared:
-		return waitqueue.Invalid, 1
+		return core.Invalid, 1
 	case a.Value == "":
-		return waitqueue.Invalid, 256
+		return core.Invalid, 256
 	}
 	return 0, 0
 }
@@ -45,14 +45,14 @@ func (m *model) condWait(s *modelSession, op *machine.Op) {
 	h := m.call(s, op.Target)
 	if h == nil || h.state != held {
 		m.reached["await without a hold"]++
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 		return
 	}
 	w := &op.Wait
 	if w.Try || len(w.Arms) != 1 || !isCond(w.Arms[0]) || len(h.arms) != 1 || h.arms[0].Shared || h.minHold > 0 ||
-		h.arms[0].On != (waitqueue.Object{Kind: primitive.Lock, Name: w.Arms[0].Value}) {
+		h.arms[0].On != (core.Object{Kind: core.Lock, Name: w.Arms[0].Value}) {
 		m.reached["await refused"]++
-		m.answer(s, op.Seq, waitqueue.Invalid, 0)
+		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	}
 	if code, value := m.admit(w); code != 0 {
@@ -79,9 +79,9 @@ func (m *model) condWait(s *modelSession, op *machine.Op) {
 
 // signal wakes one waiter of a cond or more.
 func (m *model) signal(s *modelSession, op *machine.Op) {
-	if op.On.Kind != primitive.Cond || op.On.Name == "" || op.N < 1 {
+	if op.On.Kind != core.Cond || op.On.Name == "" || op.N < 1 {
 		m.reached["signal refused"]++
-		m.answer(s, op.Seq, waitqueue.Invalid, 0)
+		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	}
 	n := m.wakeWaiters(op.On, op.N)
@@ -97,18 +97,18 @@ func (m *model) signal(s *modelSession, op *machine.Op) {
 	if len(m.queue(op.On)) > 0 && n > 0 {
 		m.reached["signalled some of the waiters"]++
 	}
-	m.answerAndStore(s, op.Seq, waitqueue.Done, n)
+	m.answerAndStore(s, op.Seq, core.Done, n)
 }
 
 // wakeWaiters turns the first waits for a cond into waits for their locks.
-func (m *model) wakeWaiters(on waitqueue.Object, n int64) int64 {
+func (m *model) wakeWaiters(on core.Object, n int64) int64 {
 	woken := int64(0)
 	for _, c := range m.queue(on) {
 		if woken == n {
 			break
 		}
 		m.ticket++
-		c.arms = []waitqueue.Arm{{On: waitqueue.Object{Kind: primitive.Lock, Name: c.arms[0].Value}, N: 1}}
+		c.arms = []core.Arm{{On: core.Object{Kind: core.Lock, Name: c.arms[0].Value}, N: 1}}
 		c.ticket, c.signal, c.woken = m.ticket, "", true
 		if n == 1 {
 			c.signal = on.Name
@@ -136,7 +136,7 @@ func (m *model) cancelWait(c *modelCall, why string) {
 	case isCond(c.arms[0]):
 		m.reached["not signalled, ended by "+why]++
 	case c.signal != "":
-		on := waitqueue.Object{Kind: primitive.Cond, Name: c.signal}
+		on := core.Object{Kind: core.Cond, Name: c.signal}
 		q := m.queue(on)
 		if len(q) > 0 && q[0].s == c.s {
 			m.reached["a Signal passed on within its session"]++
@@ -176,26 +176,26 @@ func (m *model) sessionWaits(s *modelSession) (waits []*modelCall) {
 	return waits
 }
 
-func (c *modelCall) id() waitqueue.ID { return waitqueue.ID{Session: c.s.id, Seq: c.seq} }
+func (c *modelCall) id() core.ID { return core.ID{Session: c.s.id, Seq: c.seq} }
 
 // admitLineage returns why a lineage is refused, or 0.
-func (m *model) admitLineage(l *waitqueue.Lineage) (waitqueue.Code, int64) {
+func (m *model) admitLineage(l *waitqueue.Lineage) (core.Code, int64) {
 	if l == nil {
 		return 0, 0
 	}
 	if len(l.Holds) > 64 {
-		return waitqueue.Invalid, 64
+		return core.Invalid, 64
 	}
-	seen := map[waitqueue.ID]bool{}
+	seen := map[core.ID]bool{}
 	if len(l.Site) > 256 {
-		return waitqueue.Invalid, 256
+		return core.Invalid, 256
 	}
 	for _, n := range l.Holds {
 		if len(n.Site) > 256 {
-			return waitqueue.Invalid, 256
+			return core.Invalid, 256
 		}
 		if seen[n.ID] || n.ID.Session == 0 || n.ID.Seq == 0 {
-			return waitqueue.Invalid, 0
+			return core.Invalid, 0
 		}
 		seen[n.ID] = true
 	}
@@ -203,7 +203,7 @@ func (m *model) admitLineage(l *waitqueue.Lineage) (waitqueue.Code, int64) {
 }
 
 // liveHolds returns the holds of a lineage that exist.
-func (m *model) liveHolds(l *waitqueue.Lineage) (names []waitqueue.ID) {
+func (m *model) liveHolds(l *waitqueue.Lineage) (names []core.ID) {
 	if l == nil {
 		return nil
 	}
@@ -238,7 +238,7 @@ func (m *model) stuckWaits() map[*modelCall]bool {
 					arms++
 				}
 			}
-			if arms == 0 || c.commit != waitqueue.CommitAll && arms < len(c.arms) {
+			if arms == 0 || c.commit != core.CommitAll && arms < len(c.arms) {
 				delete(set, c)
 			}
 		}
@@ -250,8 +250,8 @@ func (m *model) stuckWaits() map[*modelCall]bool {
 
 // blockers returns the waits of a stuck set that block an arm: those ahead of it, and those that
 // promise to keep what it needs.
-func (m *model) blockers(set map[*modelCall]bool, c *modelCall, a waitqueue.Arm) (all []*modelCall) {
-	if isCond(a) || a.On.Kind == primitive.WaitGroup || isChan(a.On.Kind) || isLimiter(a) { // no hold is in their way
+func (m *model) blockers(set map[*modelCall]bool, c *modelCall, a core.Arm) (all []*modelCall) {
+	if isCond(a) || a.On.Kind == core.WaitGroup || isChan(a.On.Kind) || isLimiter(a) { // no hold is in their way
 		return nil
 	}
 	var keepers []*modelCall
@@ -279,7 +279,7 @@ func (m *model) blockers(set map[*modelCall]bool, c *modelCall, a waitqueue.Arm)
 			}
 		}
 	}
-	if a.On.Kind != primitive.Semaphore || kept > m.limits[a.On].limit-a.N {
+	if a.On.Kind != core.Semaphore || kept > m.limits[a.On].limit-a.N {
 		all = append(all, keepers...)
 	}
 	return all
@@ -325,12 +325,12 @@ func (m *model) refuseDeadlock(c *modelCall) bool {
 		m.reached["deadlock by a wait without a lineage"]++
 	}
 	m.record("deadlock %v/%d %q of %d", c.s.id, c.seq, c.s.requestID(c.seq), n)
-	m.endRequestOf(c.s, c.seq, modelResult{code: waitqueue.Deadlock})
+	m.endRequestOf(c.s, c.seq, modelResult{code: core.Deadlock})
 	return true
 }
 
 // drawLineage returns a lineage, mostly with holds of the same session.
-func (h *history) drawLineage(s waitqueue.SessionID) *waitqueue.Lineage {
+func (h *history) drawLineage(s core.SessionID) *waitqueue.Lineage {
 	if h.intn(3) == 0 {
 		return nil
 	}
@@ -345,12 +345,12 @@ func (h *history) drawLineage(s waitqueue.SessionID) *waitqueue.Lineage {
 	}
 	switch h.intn(60) {
 	case 0:
-		l.Holds = append(l.Holds, waitqueue.NamedHold{ID: waitqueue.ID{Session: s, Seq: waitqueue.Seq(h.intn(9))}})
+		l.Holds = append(l.Holds, waitqueue.NamedHold{ID: core.ID{Session: s, Seq: core.Seq(h.intn(9))}})
 	case 1:
 		l.Site = strings.Repeat("s", 257)
 	case 2:
 		for n := range 65 - h.intn(2) {
-			l.Holds = append(l.Holds, waitqueue.NamedHold{ID: waitqueue.ID{Session: 1 << 40, Seq: waitqueue.Seq(n + 1)}})
+			l.Holds = append(l.Holds, waitqueue.NamedHold{ID: core.ID{Session: 1 << 40, Seq: core.Seq(n + 1)}})
 		}
 	}
 	if l.Empty() {

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This is how the model describes objects and sessions.
@@ -17,35 +16,35 @@ import (
 func (m *model) describe(s *modelSession, op *machine.Op) {
 	d := m.description(op.On, 100, 100)
 	if !m.exists(op.On) {
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 		return
 	}
 	if len(d.Holders) > 0 && len(d.Waiters) > 0 {
 		m.reached["described holders and waiters"]++
 	}
-	m.answerDescription(s, op.Seq, waitqueue.Done, 0, d)
+	m.answerDescription(s, op.Seq, core.Done, 0, d)
 }
 
 // exists reports whether an object has holders, waiters, or anything stored.
-func (m *model) exists(on waitqueue.Object) bool {
+func (m *model) exists(on core.Object) bool {
 	return m.limits[on] != nil || slices.Contains(m.storedObjects(), on) || slices.ContainsFunc(m.calls, func(c *modelCall) bool {
 		return (c.state == held || c.state == parked) &&
-			slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == on })
+			slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on })
 	})
 }
 
 // storedObjects returns all objects that may exist without holders and waiters, except semaphores.
-func (m *model) storedObjects() []waitqueue.Object {
+func (m *model) storedObjects() []core.Object {
 	return slices.Concat(m.latchObjects(), m.channelObjects(), m.mapObjects(), slices.Collect(maps.Keys(m.limiters)))
 }
 
-func (m *model) answerDescription(s *modelSession, seq waitqueue.Seq, code waitqueue.Code, arm int, d machine.Description) {
+func (m *model) answerDescription(s *modelSession, seq core.Seq, code core.Code, arm int, d machine.Description) {
 	m.record("outcome %v/%d %q code %d arm %d: %+v", s.id, seq, s.requestID(seq), code, arm, d)
 	m.endRequestOf(s, seq, modelResult{code: code})
 }
 
 // describeObject executes a Describe command.
-func (m *model) describeObject(on waitqueue.Object) {
+func (m *model) describeObject(on core.Object) {
 	if !m.exists(on) {
 		m.reached["described nothing"]++
 	}
@@ -55,7 +54,7 @@ func (m *model) describeObject(on waitqueue.Object) {
 
 // list executes a List command.
 func (m *model) list(l *machine.List) {
-	var all []waitqueue.Object
+	var all []core.Object
 	for _, c := range m.calls {
 		if c.state == held || c.state == parked {
 			for _, a := range c.arms {
@@ -67,12 +66,12 @@ func (m *model) list(l *machine.List) {
 		all = append(all, on)
 	}
 	all = append(all, m.storedObjects()...)
-	order := func(a, b waitqueue.Object) int {
+	order := func(a, b core.Object) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	}
 	slices.SortFunc(all, order)
 	all = slices.Compact(all)
-	all = slices.DeleteFunc(all, func(on waitqueue.Object) bool {
+	all = slices.DeleteFunc(all, func(on core.Object) bool {
 		return l.Kind != 0 && l.Kind != on.Kind || !strings.HasPrefix(on.Name, l.Prefix) || order(on, l.After) <= 0
 	})
 	out := machine.ObjectList{Index: m.index, Revision: m.revision}
@@ -96,7 +95,7 @@ func (m *model) list(l *machine.List) {
 
 // description describes the first holders by their ids, sorted by the age of their holds, and the
 // first waiters in the order of the queue.
-func (m *model) description(on waitqueue.Object, holders, waiters int) machine.Description {
+func (m *model) description(on core.Object, holders, waiters int) machine.Description {
 	d := machine.Description{On: on, Index: m.index, Revision: m.revision}
 	if l := m.limits[on]; l != nil {
 		d.Limit, d.Stored = l.limit, true
@@ -118,7 +117,7 @@ func (m *model) description(on waitqueue.Object, holders, waiters int) machine.D
 			case c.state == parked:
 				d.Waiting++
 			case c.state == held:
-				if on.Kind == primitive.Semaphore {
+				if on.Kind == core.Semaphore {
 					d.Held += a.N
 				}
 				if p := m.party(c, a); len(d.Holders) < holders {
@@ -132,13 +131,13 @@ func (m *model) description(on waitqueue.Object, holders, waiters int) machine.D
 		}
 	}
 	slices.SortStableFunc(d.Holders, func(a, b machine.Party) int { return cmp.Compare(b.Age, a.Age) })
-	for _, side := range []waitqueue.Side{waitqueue.SideNone, waitqueue.SideSend, waitqueue.SideRecv} {
+	for _, side := range []core.Side{core.SideNone, core.SideSend, core.SideRecv} {
 		for _, c := range m.queueOf(on, side) {
 			if len(d.Waiters) < waiters {
-				i := slices.IndexFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == on })
+				i := slices.IndexFunc(c.arms, func(a core.Arm) bool { return a.On == on })
 				p := m.party(c, c.arms[i])
 				p.Side = side
-				if p.Priority = c.prio; on.Kind == primitive.Election {
+				if p.Priority = c.prio; on.Kind == core.Election {
 					p.Value = c.arms[i].Value
 				}
 				d.Waiters = append(d.Waiters, p)
@@ -150,21 +149,21 @@ func (m *model) description(on waitqueue.Object, holders, waiters int) machine.D
 
 // queues returns the waiters of an object, one side after the other. A waiter on two sides is
 // returned twice.
-func (m *model) queues(on waitqueue.Object) (q []*modelCall) {
-	for _, side := range []waitqueue.Side{waitqueue.SideNone, waitqueue.SideSend, waitqueue.SideRecv} {
+func (m *model) queues(on core.Object) (q []*modelCall) {
+	for _, side := range []core.Side{core.SideNone, core.SideSend, core.SideRecv} {
 		q = append(q, m.queueOf(on, side)...)
 	}
 	return q
 }
 
 // queueOf returns the waiters on one side of an object.
-func (m *model) queueOf(on waitqueue.Object, side waitqueue.Side) []*modelCall {
+func (m *model) queueOf(on core.Object, side core.Side) []*modelCall {
 	return slices.DeleteFunc(m.queue(on), func(c *modelCall) bool {
-		return !slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == on && a.Side == side })
+		return !slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on && a.Side == side })
 	})
 }
 
-func (m *model) party(c *modelCall, a waitqueue.Arm) machine.Party {
+func (m *model) party(c *modelCall, a core.Arm) machine.Party {
 	return machine.Party{
 		Session: c.s.id, Seq: c.seq, Metadata: c.s.metadata, Note: c.note, Trace: c.trace, Shared: a.Shared, N: a.N, Age: m.clock - c.since,
 		Delegated:    c.state == held && a.Delegated,
@@ -209,24 +208,24 @@ func (m *model) deleteChan(s *modelSession, op *machine.Op) {
 	switch ch := m.findChannel(op.On); {
 	case waiting > 0:
 		m.reached["deletion of a channel that is waited for"]++
-		m.answer(s, op.Seq, waitqueue.Busy, waiting)
+		m.answer(s, op.Seq, core.Busy, waiting)
 	case ch == nil:
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 	case ch.unacked() > 0:
 		m.reached["deletion of a channel with deliveries"]++
-		m.answer(s, op.Seq, waitqueue.Busy, ch.unacked())
+		m.answer(s, op.Seq, core.Busy, ch.unacked())
 	default:
 		m.reached[cmp.Or(map[bool]string{true: "deleted a closed channel"}[ch.closed], "deleted a channel with elements")]++
 		m.allChannels = slices.DeleteFunc(m.allChannels, func(o *modelChan) bool { return o == ch })
-		m.addChange(&modelCall{s: s, seq: op.Seq}, waitqueue.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
-		m.answerAndStore(s, op.Seq, waitqueue.Done, 0)
+		m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
+		m.answerAndStore(s, op.Seq, core.Done, 0)
 	}
 }
 
 // removeIdleChannels removes channels that are no longer needed.
 func (m *model) removeIdleChannels() {
 	m.allChannels = slices.DeleteFunc(m.allChannels, func(ch *modelChan) bool {
-		idle := !ch.closed && !ch.resized && ch.policy == (waitqueue.RetryPolicy{}) && len(ch.elements) == 0 && len(m.queue(ch.on)) == 0
+		idle := !ch.closed && !ch.resized && ch.policy == (core.RetryPolicy{}) && len(ch.elements) == 0 && len(m.queue(ch.on)) == 0
 		if idle {
 			m.reached["a channel vanished"]++
 		}
@@ -234,7 +233,7 @@ func (m *model) removeIdleChannels() {
 	})
 }
 
-func (m *model) channelObjects() (all []waitqueue.Object) {
+func (m *model) channelObjects() (all []core.Object) {
 	for _, ch := range m.allChannels {
 		all = append(all, ch.on)
 	}
@@ -252,6 +251,6 @@ func (m *model) describeChan(d *machine.Description) {
 		d.Delayed, d.DueIn = int64(len(delayed)), m.until(delayed[0].due)
 	}
 	if d.Bytes, d.Codec = ch.bytes(), ch.codec; ch.closed {
-		d.State = waitqueue.ChannelClosed
+		d.State = core.ChannelClosed
 	}
 }

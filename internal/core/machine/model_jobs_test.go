@@ -5,21 +5,20 @@ import (
 	"fmt"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This is the model of the upgrade to version 6, of the options that it adds to waits, of minimum holds
 // (rule E1), and of results that expire (rule E5).
 
-func done(value int64) modelResult { return modelResult{code: waitqueue.Done, value: value} }
+func done(value int64) modelResult { return modelResult{code: core.Done, value: value} }
 
-func invalid(limit int64) modelResult { return modelResult{code: waitqueue.Invalid, value: limit} }
+func invalid(limit int64) modelResult { return modelResult{code: core.Invalid, value: limit} }
 
 // answerOp answers an op, and stores the result unless it is a refusal.
 func (m *model) answerOp(s *modelSession, op *machine.Op, r modelResult) {
-	if r.code == waitqueue.Done {
+	if r.code == core.Done {
 		m.storeResult(s, op.Seq, r)
 	} else {
 		m.answerResult(s, op.Seq, r)
@@ -49,9 +48,9 @@ func needsVersion6(op *machine.Op) bool {
 		return true
 	case machine.OpWait, machine.OpCondWait:
 		return op.Wait.Group != "" || op.Wait.MinHold != 0 || op.Wait.FailFast ||
-			slices.ContainsFunc(op.Wait.Arms, func(a waitqueue.Arm) bool { return isLimiter(a) || a.After != 0 })
+			slices.ContainsFunc(op.Wait.Arms, func(a core.Arm) bool { return isLimiter(a) || a.After != 0 })
 	default:
-		return op.Unused || op.Keep != 0 || op.On.Kind == primitive.Limiter
+		return op.Unused || op.Keep != 0 || op.On.Kind == core.Limiter
 	}
 }
 
@@ -65,7 +64,7 @@ func (m *model) admitOptions(w *machine.Wait) modelResult {
 		return invalid(day)
 	}
 	for i, a := range w.Arms {
-		if w.Group != "" && (i > 0 || !isSemaphore(a)) || w.FailFast && (i > 0 || !isLimiter(a)) || w.MinHold > 0 && a.On.Kind != primitive.Lock {
+		if w.Group != "" && (i > 0 || !isSemaphore(a)) || w.FailFast && (i > 0 || !isLimiter(a)) || w.MinHold > 0 && a.On.Kind != core.Lock {
 			m.reached["an option that does not fit the arms"]++
 			return invalid(0)
 		}
@@ -94,7 +93,7 @@ func (m *model) letGo(c *modelCall, how machine.Ending) {
 			m.addChange(c, a, machine.Change{Type: machine.ChangeDelayed, N: a.N, Held: m.clock - c.since, Ending: how})
 		}
 		m.reachedUnary(c.s, "unary lock-delay")
-		m.endRequestOf(c.s, c.seq, modelResult{code: waitqueue.Over})
+		m.endRequestOf(c.s, c.seq, modelResult{code: core.Over})
 	}
 }
 
@@ -102,14 +101,14 @@ func (m *model) expireResults() {
 	slices.SortFunc(m.doneOnces, func(a, b modelDone) int { return cmp.Or(cmp.Compare(a.expires, b.expires), a.on.Compare(b.on)) })
 	for ; len(m.doneOnces) > 0 && m.doneOnces[0].expires <= m.clock; m.doneOnces = m.doneOnces[1:] {
 		m.reached["a result expired"]++
-		m.addChange(&modelCall{s: &modelSession{}}, waitqueue.Arm{On: m.doneOnces[0].on}, machine.Change{Type: machine.ChangeRemoved})
+		m.addChange(&modelCall{s: &modelSession{}}, core.Arm{On: m.doneOnces[0].on}, machine.Change{Type: machine.ChangeRemoved})
 	}
 }
 
 // timeLeft returns what the retry of a request learns about the expiry of a once.
-func (m *model) timeLeft(r *modelRequest, arms []waitqueue.Arm) int64 {
+func (m *model) timeLeft(r *modelRequest, arms []core.Arm) int64 {
 	for i, a := range arms {
-		if i == r.arm && a.On.Kind == primitive.Once && r.code == waitqueue.Done && m.version >= 6 {
+		if i == r.arm && a.On.Kind == core.Once && r.code == core.Done && m.version >= 6 {
 			return m.until(cmp.Or(m.result(a.On), &modelDone{expires: m.clock + 1}).expires)
 		}
 	}

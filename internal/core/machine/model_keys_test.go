@@ -8,10 +8,9 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This is the model of the keys of Redis clients (rules R2 to R10). It uses only the types of package
@@ -25,12 +24,12 @@ type modelKey struct {
 	place, confirmed   bool
 }
 
-func lockOf(name string) waitqueue.Object { return waitqueue.Object{Kind: primitive.Lock, Name: name} }
+func lockOf(name string) core.Object { return core.Object{Kind: core.Lock, Name: name} }
 
-func (m *model) applyKeyOp(s *modelSession, seq waitqueue.Seq, op *keyop.Op) {
+func (m *model) applyKeyOp(s *modelSession, seq core.Seq, op *keyop.Op) {
 	if m.version < 7 {
 		m.reached["refused before version 7"]++
-		m.answer(s, seq, waitqueue.Invalid, 0)
+		m.answer(s, seq, core.Invalid, 0)
 		return
 	}
 	keys, status := m.lookAtKeys(op)
@@ -47,7 +46,7 @@ func (m *model) applyKeyOp(s *modelSession, seq waitqueue.Seq, op *keyop.Op) {
 	default:
 		m.changeNoKey(op, keys)
 	}
-	r := modelResult{code: waitqueue.Done, data: string(keyop.Result{Status: status, Keys: keys}.Append(nil))}
+	r := modelResult{code: core.Done, data: string(keyop.Result{Status: status, Keys: keys}.Append(nil))}
 	if changes {
 		r.value = int64(m.index)
 		m.storeResult(s, seq, r)
@@ -129,7 +128,7 @@ func (m *model) lookAtKeys(op *keyop.Op) (keys []keyop.Key, status keyop.Status)
 // firstHolder returns the hold of a lock with the lowest id, or nil.
 func (m *model) firstHolder(name string) (first *modelCall) {
 	for _, c := range m.calls {
-		holds := c.state == held && slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == lockOf(name) })
+		holds := c.state == held && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == lockOf(name) })
 		if holds && (first == nil || c.id().Compare(first.id()) < 0) {
 			first = c
 		}
@@ -272,7 +271,7 @@ func (m *model) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 // openKeySession returns the call of a new key session. It neither waits nor holds yet.
 func (m *model) openKeySession(op *keyop.Op, name string, place bool) *modelCall {
 	s := &modelSession{
-		id: waitqueue.SessionID(len(m.sessions) + 1), metadata: op.Metadata, renewedAt: m.clock, last: 1,
+		id: core.SessionID(len(m.sessions) + 1), metadata: op.Metadata, renewedAt: m.clock, last: 1,
 		key: &modelKey{lock: name, owner: op.Owner, value: op.Value, place: place},
 	}
 	if !place {
@@ -280,7 +279,7 @@ func (m *model) openKeySession(op *keyop.Op, name string, place bool) *modelCall
 	}
 	m.ticket++
 	c := &modelCall{
-		s: s, seq: 1, state: closed, arms: []waitqueue.Arm{{On: lockOf(name), N: 1}}, commit: waitqueue.CommitAny,
+		s: s, seq: 1, state: closed, arms: []core.Arm{{On: lockOf(name), N: 1}}, commit: core.CommitAny,
 		ticket: m.ticket, since: m.clock,
 	}
 	m.sessions, m.calls = append(m.sessions, s), append(m.calls, c)
@@ -294,7 +293,7 @@ func (m *model) changeNoKey(op *keyop.Op, keys []keyop.Key) {
 			m.session(k.Session).key.confirmed = true
 		}
 		if op.Verb == keyop.Take {
-			m.withdraw(&modelCall{arms: []waitqueue.Arm{{On: lockOf(op.Names[i])}}}, "withdrawn by a Take")
+			m.withdraw(&modelCall{arms: []core.Arm{{On: lockOf(op.Names[i])}}}, "withdrawn by a Take")
 		}
 	}
 	if !op.Queue {
@@ -330,7 +329,7 @@ func (m *model) grantKey(s *modelSession) {
 	}
 }
 
-func (m *model) undo(ids []waitqueue.SessionID) {
+func (m *model) undo(ids []core.SessionID) {
 	for _, id := range ids {
 		switch s := m.session(id); {
 		case s == nil || s.key == nil || s.key.place:
@@ -344,7 +343,7 @@ func (m *model) undo(ids []waitqueue.SessionID) {
 	}
 }
 
-func (m *model) endPlaces(ids []waitqueue.SessionID) {
+func (m *model) endPlaces(ids []core.SessionID) {
 	for _, id := range ids {
 		switch s := m.session(id); {
 		case s == nil || s.key == nil:

@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This is the model of wait groups and onces. It keeps one element for each count of a wait group,
@@ -15,30 +14,30 @@ import (
 
 type modelLatches struct {
 	added       []modelAdded
-	cutGroups   []waitqueue.Object
+	cutGroups   []core.Object
 	numAdds     int // number of Adds so far
 	doneOnces   []modelDone
-	failedOnces map[waitqueue.Object]bool // onces that were run in vain
+	failedOnces map[core.Object]bool // onces that were run in vain
 }
 
 // A modelAdded is one count of a wait group. since numbers the Add by which its session began to
 // have counts.
 type modelAdded struct {
-	on    waitqueue.Object
+	on    core.Object
 	s     *modelSession
 	since int
 }
 
 type modelDone struct {
-	on      waitqueue.Object
+	on      core.Object
 	how     int64
 	data    string
 	expires int64
 }
 
-func isLatch(k primitive.Kind) bool { return k == primitive.WaitGroup || k == primitive.Once }
+func isLatch(k core.Kind) bool { return k == core.WaitGroup || k == core.Once }
 
-func (l *modelLatches) count(on waitqueue.Object) (n int64) {
+func (l *modelLatches) count(on core.Object) (n int64) {
 	for _, a := range l.added {
 		if a.on == on {
 			n++
@@ -47,13 +46,13 @@ func (l *modelLatches) count(on waitqueue.Object) (n int64) {
 	return n
 }
 
-func (l *modelLatches) isCut(on waitqueue.Object) bool { return slices.Contains(l.cutGroups, on) }
+func (l *modelLatches) isCut(on core.Object) bool { return slices.Contains(l.cutGroups, on) }
 
-func (l *modelLatches) uncut(on waitqueue.Object) {
-	l.cutGroups = slices.DeleteFunc(l.cutGroups, func(o waitqueue.Object) bool { return o == on })
+func (l *modelLatches) uncut(on core.Object) {
+	l.cutGroups = slices.DeleteFunc(l.cutGroups, func(o core.Object) bool { return o == on })
 }
 
-func (l *modelLatches) result(on waitqueue.Object) *modelDone {
+func (l *modelLatches) result(on core.Object) *modelDone {
 	for i := range l.doneOnces {
 		if l.doneOnces[i].on == on {
 			return &l.doneOnces[i]
@@ -62,73 +61,73 @@ func (l *modelLatches) result(on waitqueue.Object) *modelDone {
 	return nil
 }
 
-func (m *model) holderOf(on waitqueue.Object) *modelCall {
+func (m *model) holderOf(on core.Object) *modelCall {
 	for _, c := range m.calls {
-		if c.state == held && slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == on }) {
+		if c.state == held && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on }) {
 			return c
 		}
 	}
 	return nil
 }
 
-func (m *model) admitLatch(commit waitqueue.Commit, a waitqueue.Arm) (waitqueue.Code, int64) {
-	plain := waitqueue.Arm{On: a.On, N: 1}
+func (m *model) admitLatch(commit core.Commit, a core.Arm) (core.Code, int64) {
+	plain := core.Arm{On: a.On, N: 1}
 	reads := plain
-	reads.Side = waitqueue.SideRecv
+	reads.Side = core.SideRecv
 	switch {
 	case !isLatch(a.On.Kind):
 		return 0, 0
-	case commit == waitqueue.CommitAll:
+	case commit == core.CommitAll:
 		m.reached["a latch in a LockAll refused"]++
-		return waitqueue.Invalid, 0
+		return core.Invalid, 0
 	case a.On.Name == "":
-		return waitqueue.Invalid, 256
-	case a == plain, a == reads && a.On.Kind == primitive.Once:
+		return core.Invalid, 256
+	case a == plain, a == reads && a.On.Kind == core.Once:
 		return 0, 0
 	}
 	m.reached["a latch's arm refused"]++
-	return waitqueue.Invalid, 1
+	return core.Invalid, 1
 }
 
 // latchReady reports whether a wait for a wait group or a once could proceed now. All waiters of a
 // wait group proceed together, and a call that only reads a once blocks no other.
-func (m *model) latchReady(c *modelCall, a waitqueue.Arm) bool {
-	if a.On.Kind == primitive.WaitGroup {
+func (m *model) latchReady(c *modelCall, a core.Arm) bool {
+	if a.On.Kind == core.WaitGroup {
 		return m.count(a.On) == 0
 	}
 	if m.result(a.On) != nil {
 		return true
 	}
 	first := !slices.ContainsFunc(m.calls, func(o *modelCall) bool {
-		return o != c && o.state == parked && before(o, c) < 0 && slices.ContainsFunc(o.arms, func(b waitqueue.Arm) bool {
-			return b.On == a.On && b.Side == waitqueue.SideNone
+		return o != c && o.state == parked && before(o, c) < 0 && slices.ContainsFunc(o.arms, func(b core.Arm) bool {
+			return b.On == a.On && b.Side == core.SideNone
 		})
 	})
-	return a.Side == waitqueue.SideNone && m.holderOf(a.On) == nil && first
+	return a.Side == core.SideNone && m.holderOf(a.On) == nil && first
 }
 
 // finishLatchWait ends a wait that leaves no hold: for a wait group, or for a once that is done.
 func (m *model) finishLatchWait(c *modelCall, arm int) bool {
 	a, waited, several := c.arms[arm], c.state == parked, len(c.arms) > 1
 	switch done := m.result(a.On); {
-	case a.On.Kind == primitive.WaitGroup && m.isCut(a.On):
+	case a.On.Kind == core.WaitGroup && m.isCut(a.On):
 		m.reachedWait("cut short", waited, several)
 		c.state = closed
-		m.answerResult(c.s, c.seq, modelResult{code: waitqueue.CutShort, arm: arm})
-	case a.On.Kind == primitive.WaitGroup:
+		m.answerResult(c.s, c.seq, modelResult{code: core.CutShort, arm: arm})
+	case a.On.Kind == core.WaitGroup:
 		m.reachedWait("at zero", waited, several)
 		c.state = closed
-		m.storeResult(c.s, c.seq, modelResult{code: waitqueue.Done, arm: arm})
-	case a.On.Kind == primitive.Once && done != nil:
+		m.storeResult(c.s, c.seq, modelResult{code: core.Done, arm: arm})
+	case a.On.Kind == core.Once && done != nil:
 		m.reachedWait("read", waited, several)
-		if waited && a.Side == waitqueue.SideNone {
+		if waited && a.Side == core.SideNone {
 			m.reached["read instead of running"]++
 		}
 		c.state = closed
-		m.answerResult(c.s, c.seq, modelResult{code: waitqueue.Done, value: done.how, arm: arm, data: done.data})
+		m.answerResult(c.s, c.seq, modelResult{code: core.Done, value: done.how, arm: arm, data: done.data})
 		m.events[len(m.events)-1] += expiryText(m.until(done.expires))
 	default:
-		if a.On.Kind == primitive.Once {
+		if a.On.Kind == core.Once {
 			m.reachedWait("ran", waited, several)
 			if m.failedOnces[a.On] {
 				m.reached["ran after a failed run"]++
@@ -154,17 +153,17 @@ func (m *model) add(s *modelSession, op *machine.Op) {
 	count, n := m.count(op.On), op.N
 	switch {
 	case op.On.Name == "":
-		m.answer(s, op.Seq, waitqueue.Invalid, 256)
+		m.answer(s, op.Seq, core.Invalid, 256)
 		return
-	case op.On.Kind != primitive.WaitGroup:
-		m.answer(s, op.Seq, waitqueue.Invalid, 0)
+	case op.On.Kind != core.WaitGroup:
+		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	case n > most-count:
-		m.answer(s, op.Seq, waitqueue.Invalid, most)
+		m.answer(s, op.Seq, core.Invalid, most)
 		return
 	case n < -count && !m.isCut(op.On):
 		m.reached["below zero"]++
-		m.answer(s, op.Seq, waitqueue.Invalid, count)
+		m.answer(s, op.Seq, core.Invalid, count)
 		return
 	case n < -count:
 		m.reached["below zero of a cut group"]++
@@ -176,10 +175,10 @@ func (m *model) add(s *modelSession, op *machine.Op) {
 		m.settleOne(s, op.On)
 	}
 	m.reachedUnary(s, "unary added")
-	m.answerAndStore(s, op.Seq, waitqueue.Done, m.count(op.On))
+	m.answerAndStore(s, op.Seq, core.Done, m.count(op.On))
 }
 
-func (m *model) increase(s *modelSession, on waitqueue.Object, n int64) {
+func (m *model) increase(s *modelSession, on core.Object, n int64) {
 	if m.count(on) == 0 && m.isCut(on) {
 		m.reached["a new round of a cut group"]++
 		m.uncut(on)
@@ -198,7 +197,7 @@ func (m *model) increase(s *modelSession, on waitqueue.Object, n int64) {
 
 // settleOne removes one count that the session itself has added, or else one of the session that
 // has had some for the longest time.
-func (m *model) settleOne(s *modelSession, on waitqueue.Object) {
+func (m *model) settleOne(s *modelSession, on core.Object) {
 	oldest := -1
 	for i, a := range m.added {
 		switch {
@@ -228,7 +227,7 @@ func (m *model) returnBalances(s *modelSession) {
 	}
 	slices.Sort(groups)
 	for _, name := range slices.Compact(groups) {
-		on := waitqueue.Object{Kind: primitive.WaitGroup, Name: name}
+		on := core.Object{Kind: core.WaitGroup, Name: name}
 		m.added = slices.DeleteFunc(m.added, func(a modelAdded) bool { return a.s == s && a.on == on })
 		m.uncut(on)
 		m.cutGroups = append(m.cutGroups, on)
@@ -236,7 +235,7 @@ func (m *model) returnBalances(s *modelSession) {
 			m.reached["cut, and others are left"]++
 		}
 		m.reachedUnary(s, "unary cut")
-		m.addChange(&modelCall{s: s}, waitqueue.Arm{On: on}, machine.Change{Type: machine.ChangeCutShort})
+		m.addChange(&modelCall{s: s}, core.Arm{On: on}, machine.Change{Type: machine.ChangeCutShort})
 	}
 }
 
@@ -245,21 +244,21 @@ func (m *model) complete(s *modelSession, op *machine.Op) {
 	switch {
 	case c == nil || c.state != held:
 		m.reached["completed by a call that does not run"]++
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 		return
-	case c.arms[0].On.Kind != primitive.Once:
+	case c.arms[0].On.Kind != core.Once:
 		m.reached["completed another kind"]++
-		m.answer(s, op.Seq, waitqueue.Invalid, 0)
+		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	case op.Keep < 0 || op.Keep > 10*year:
-		m.answer(s, op.Seq, waitqueue.Invalid, 10*year)
+		m.answer(s, op.Seq, core.Invalid, 10*year)
 		return
 	case op.N != 1 && op.N != 2:
-		m.answer(s, op.Seq, waitqueue.Invalid, 2)
+		m.answer(s, op.Seq, core.Invalid, 2)
 		return
 	case len(op.Value) > 65536:
 		m.reached["a result too long"]++
-		m.answer(s, op.Seq, waitqueue.Invalid, 65536)
+		m.answer(s, op.Seq, core.Invalid, 65536)
 		return
 	}
 	m.reached["completed"]++
@@ -269,17 +268,17 @@ func (m *model) complete(s *modelSession, op *machine.Op) {
 	}
 	m.doneOnces = append(m.doneOnces, modelDone{c.arms[0].On, op.N, op.Value, m.clock + cmp.Or(op.Keep, never)})
 	m.release(c, machine.EndCompleted)
-	m.answerAndStore(s, op.Seq, waitqueue.Done, 0)
+	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
 // noteFailedOnce remembers the onces whose hold ended without a result.
 func (m *model) noteFailedOnce(c *modelCall, why machine.Ending) {
 	for _, a := range c.arms {
-		if a.On.Kind != primitive.Once || why == machine.EndCompleted {
+		if a.On.Kind != core.Once || why == machine.EndCompleted {
 			continue
 		}
 		if m.failedOnces == nil {
-			m.failedOnces = map[waitqueue.Object]bool{}
+			m.failedOnces = map[core.Object]bool{}
 		}
 		m.failedOnces[a.On] = true
 		if why == machine.EndDelayOver {
@@ -302,27 +301,27 @@ func (m *model) deleteLatch(s *modelSession, op *machine.Op) {
 	switch {
 	case waiting > 0:
 		m.reached["deletion with waiters"]++
-		m.answer(s, op.Seq, waitqueue.Busy, waiting)
+		m.answer(s, op.Seq, core.Busy, waiting)
 	case count > 0:
 		m.reached["deletion of a wait group that counts"]++
-		m.answer(s, op.Seq, waitqueue.Busy, count)
+		m.answer(s, op.Seq, core.Busy, count)
 	case run:
 		m.reached["deletion of a running once"]++
-		m.answer(s, op.Seq, waitqueue.Busy, 1)
+		m.answer(s, op.Seq, core.Busy, 1)
 	case m.isCut(op.On) || slices.ContainsFunc(m.doneOnces, done):
 		m.reached[fmt.Sprintf("deleted kind %d", op.On.Kind)]++
 		m.uncut(op.On)
 		m.doneOnces = slices.DeleteFunc(m.doneOnces, done)
-		m.addChange(&modelCall{s: s, seq: op.Seq}, waitqueue.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
-		m.answerAndStore(s, op.Seq, waitqueue.Done, 0)
+		m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
+		m.answerAndStore(s, op.Seq, core.Done, 0)
 	default:
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 	}
 }
 
 // latchObjects returns all wait groups that count or were cut short, and all onces that run or are
 // done.
-func (m *model) latchObjects() (all []waitqueue.Object) {
+func (m *model) latchObjects() (all []core.Object) {
 	for _, a := range m.added {
 		all = append(all, a.on)
 	}
@@ -343,10 +342,10 @@ func (m *model) describeLatch(d *machine.Description) {
 	}
 	d.Stored, d.Held = true, m.count(d.On)
 	if m.isCut(d.On) {
-		d.State = waitqueue.WaitGroupCutShort
+		d.State = core.WaitGroupCutShort
 	}
 	if done := m.result(d.On); done != nil {
-		d.State, d.Bytes = [...]waitqueue.State{1: waitqueue.OnceDone, waitqueue.OncePanicked}[done.how], int64(len(done.data))
+		d.State, d.Bytes = [...]core.State{1: core.OnceDone, core.OncePanicked}[done.how], int64(len(done.data))
 		d.DueIn = m.until(done.expires)
 	}
 }

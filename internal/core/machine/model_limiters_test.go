@@ -4,9 +4,8 @@ import (
 	"math"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This is the model of limiters (rule E10). It has no timers: each entry refills all buckets. It also
@@ -20,7 +19,7 @@ const (
 )
 
 type modelLimiter struct {
-	rate         waitqueue.Rate
+	rate         core.Rate
 	burst        int64
 	wasSet       bool
 	level        int64 // in billionths of a token
@@ -34,7 +33,7 @@ type modelReservation struct {
 	n, at  int64
 }
 
-func isLimiter(a waitqueue.Arm) bool { return a.On.Kind == primitive.Limiter }
+func isLimiter(a core.Arm) bool { return a.On.Kind == core.Limiter }
 
 func (l *modelLimiter) infinite() bool { return l.rate.PerSecond() == math.MaxFloat64 }
 
@@ -106,7 +105,7 @@ func (m *model) removeIdleLimiters() {
 }
 
 // wanted returns the tokens of all arms that wait for a limiter.
-func (m *model) wanted(on waitqueue.Object) (n int64) {
+func (m *model) wanted(on core.Object) (n int64) {
 	for _, c := range m.queue(on) {
 		for _, a := range c.arms {
 			if a.On == on {
@@ -118,25 +117,25 @@ func (m *model) wanted(on waitqueue.Object) (n int64) {
 }
 
 // findLimiter returns the limiter that a request names. If it is new, the caller stores it.
-func (m *model) findLimiter(a waitqueue.Arm) (*modelLimiter, modelResult) {
+func (m *model) findLimiter(a core.Arm) (*modelLimiter, modelResult) {
 	switch l := m.limiters[a.On]; {
 	case a.On.Name == "":
 		return nil, invalid(256)
 	case a.Limit < -1 || a.Rate.PerSecond() < 0 || a.Shared:
 		return nil, invalid(0)
 	case l == nil && a.Limit == -1:
-		return nil, modelResult{code: waitqueue.NotFound}
+		return nil, modelResult{code: core.NotFound}
 	case l == nil:
 		return &modelLimiter{rate: a.Rate, burst: a.Limit, level: a.Limit * oneToken, clock: m.clock, fullSince: m.clock}, modelResult{}
 	case a.Limit == -1 || l.wasSet || a.Limit == l.burst && a.Rate == l.rate:
 		return l, modelResult{}
 	default:
 		m.reached["other settings of a limiter"]++
-		return l, modelResult{code: waitqueue.Mismatch, value: l.burst}
+		return l, modelResult{code: core.Mismatch, value: l.burst}
 	}
 }
 
-func (m *model) admitTokens(a waitqueue.Arm) modelResult {
+func (m *model) admitTokens(a core.Arm) modelResult {
 	l, refusal := m.findLimiter(a)
 	switch {
 	case a.N < 1:
@@ -151,7 +150,7 @@ func (m *model) admitTokens(a waitqueue.Arm) modelResult {
 	return modelResult{}
 }
 
-func (m *model) tokensReady(c *modelCall, a waitqueue.Arm) bool {
+func (m *model) tokensReady(c *modelCall, a core.Arm) bool {
 	l := m.limiters[a.On]
 	switch q := m.queue(a.On); {
 	case l.level < a.N*oneToken && !l.infinite(), len(q) > 0 && before(q[0], c) < 0:
@@ -173,7 +172,7 @@ func (m *model) takeTokens(c *modelCall, arm int) bool {
 	m.reachedUnary(c.s, "unary took tokens")
 	m.limiters[a.On].take(a.N)
 	c.state = closed
-	m.storeResult(c.s, c.seq, modelResult{code: waitqueue.Done, value: m.clock, arm: arm})
+	m.storeResult(c.s, c.seq, modelResult{code: core.Done, value: m.clock, arm: arm})
 	return true
 }
 
@@ -188,7 +187,7 @@ func (m *model) expectedWait(c *modelCall) int64 {
 
 func (m *model) applyLimiterOp(s *modelSession, op *machine.Op) modelResult {
 	o := op.LimiterOp
-	a := waitqueue.Arm{On: op.On, N: o.Tokens, Limit: o.Burst, Rate: o.Rate}
+	a := core.Arm{On: op.On, N: o.Tokens, Limit: o.Burst, Rate: o.Rate}
 	switch o.Verb {
 	case machine.LimiterReserve:
 		return m.reserve(a)
@@ -210,7 +209,7 @@ func (m *model) applyLimiterOp(s *modelSession, op *machine.Op) modelResult {
 	return invalid(0)
 }
 
-func (m *model) reserve(a waitqueue.Arm) modelResult {
+func (m *model) reserve(a core.Arm) modelResult {
 	m.ticket++
 	if refusal := m.admitTokens(a); refusal.code != 0 {
 		return refusal
@@ -224,15 +223,15 @@ func (m *model) reserve(a waitqueue.Arm) modelResult {
 		return done(0)
 	case delay > year:
 		m.reached["a reservation would never fall due"]++
-		return modelResult{code: waitqueue.TimedOut}
+		return modelResult{code: core.TimedOut}
 	case m.wanted(a.On) > 0:
 		m.reached["reserved behind waiters"]++
 	}
 	l.reservations = append(l.reservations, modelReservation{m.ticket, a.N, m.clock + delay})
-	return modelResult{code: waitqueue.Done, value: delay, data: reservationName(m.ticket)}
+	return modelResult{code: core.Done, value: delay, data: reservationName(m.ticket)}
 }
 
-func (m *model) cancelReservation(on waitqueue.Object, name string) modelResult {
+func (m *model) cancelReservation(on core.Object, name string) modelResult {
 	if len(name) != 8 {
 		return invalid(0)
 	}
@@ -248,7 +247,7 @@ func (m *model) cancelReservation(on waitqueue.Object, name string) modelResult 
 	return done(0)
 }
 
-func (m *model) setLimiter(s *modelSession, op *machine.Op, a waitqueue.Arm) modelResult {
+func (m *model) setLimiter(s *modelSession, op *machine.Op, a core.Arm) modelResult {
 	rate, burst := op.LimiterOp.NewRate, op.LimiterOp.NewBurst
 	if rate == nil && burst == nil || rate != nil && rate.PerSecond() < 0 || burst != nil && *burst < 0 {
 		return invalid(0)
@@ -268,13 +267,13 @@ func (m *model) setLimiter(s *modelSession, op *machine.Op, a waitqueue.Arm) mod
 	}
 	l.take(0)
 	for _, c := range m.queue(a.On) {
-		if !l.infinite() && slices.ContainsFunc(c.arms, func(b waitqueue.Arm) bool { return b.On == a.On && b.N > l.burst }) {
+		if !l.infinite() && slices.ContainsFunc(c.arms, func(b core.Arm) bool { return b.On == a.On && b.N > l.burst }) {
 			m.reached["refused by a lower burst"]++
 			m.cancelWait(c, "a resize")
-			m.answer(c.s, c.seq, waitqueue.Invalid, l.burst)
+			m.answer(c.s, c.seq, core.Invalid, l.burst)
 		}
 	}
-	m.addChange(&modelCall{s: s, seq: op.Seq}, waitqueue.Arm{On: a.On}, machine.Change{Type: machine.ChangeResized, N: l.burst})
+	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: a.On}, machine.Change{Type: machine.ChangeResized, N: l.burst})
 	return done(l.burst)
 }
 

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
@@ -26,9 +25,9 @@ type modelPair struct {
 }
 
 // findMap returns a map, or nil.
-func (m *model) findMap(on waitqueue.Object) *modelMap {
+func (m *model) findMap(on core.Object) *modelMap {
 	for _, h := range m.maps {
-		if on.Kind == primitive.Map && h.name == on.Name {
+		if on.Kind == core.Map && h.name == on.Name {
 			return h
 		}
 	}
@@ -84,21 +83,21 @@ func formatRead(r machine.ReadResult) string {
 }
 
 // checkMapOp returns why an op on a map is invalid whatever the map contains, or 0.
-func (m *model) checkMapOp(on waitqueue.Object, op *table.Op) (waitqueue.Code, int64) {
+func (m *model) checkMapOp(on core.Object, op *table.Op) (core.Code, int64) {
 	keyless := op.Verb == table.Clear || op.Verb == table.Range
 	switch h := m.findMap(on); {
 	case on.Name == "":
-		return waitqueue.Invalid, 256
-	case on.Kind != primitive.Map || op.Verb < 1 || op.Verb > 10:
-		return waitqueue.Invalid, 0
+		return core.Invalid, 256
+	case on.Kind != core.Map || op.Verb < 1 || op.Verb > 10:
+		return core.Invalid, 0
 	case len(op.Codec) > 64:
-		return waitqueue.Invalid, 64
+		return core.Invalid, 64
 	case !keyless && (op.Key == "" && m.version < 4 || len(op.Key) > 1024):
-		return waitqueue.Invalid, 1024
+		return core.Invalid, 1024
 	case len(op.Value) > 65536 || len(op.Old) > 65536:
-		return waitqueue.Invalid, 65536
+		return core.Invalid, 65536
 	case h != nil && op.Codec != "" && op.Codec != h.codec:
-		return waitqueue.Mismatch, waitqueue.CodecDiffers
+		return core.Mismatch, core.CodecDiffers
 	}
 	return 0, 0
 }
@@ -194,7 +193,7 @@ func (m *model) deleteEntry(s *modelSession, op *machine.Op, key string) {
 }
 
 func (m *model) entryChange(s *modelSession, op *machine.Op, key, value string, t machine.ChangeType) {
-	m.addChange(&modelCall{s: s, seq: op.Seq}, waitqueue.Arm{On: op.On, Value: value}, machine.Change{Type: t, N: 1, Key: key})
+	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On, Value: value}, machine.Change{Type: t, N: 1, Key: key})
 }
 
 // clearMap deletes all entries in the order of their keys, and returns how many there were.
@@ -216,24 +215,24 @@ func (m *model) clearMap(s *modelSession, op *machine.Op) (n int64) {
 // answerRead answers a read, whose result is not stored. A session without a stream remembers a
 // single value.
 func (m *model) answerRead(s *modelSession, op *machine.Op, value int64, data, entries string) {
-	r := modelResult{code: waitqueue.Done, value: value, data: data}
+	r := modelResult{code: core.Done, value: value, data: data}
 	m.record("%s%s", r.text(s, op.Seq), entries)
 	if op.MapOp.Verb == table.Range {
 		m.reachedUnary(s, "unary range")
-		r = modelResult{code: waitqueue.Over}
+		r = modelResult{code: core.Over}
 	}
 	m.endRequestOf(s, op.Seq, r)
 }
 
 // storeData answers a call and stores its result.
-func (m *model) storeData(s *modelSession, seq waitqueue.Seq, value int64, data string) {
-	m.storeResult(s, seq, modelResult{code: waitqueue.Done, value: value, data: data})
+func (m *model) storeData(s *modelSession, seq core.Seq, value int64, data string) {
+	m.storeResult(s, seq, modelResult{code: core.Done, value: value, data: data})
 }
 
 // mapObjects returns all maps.
-func (m *model) mapObjects() (all []waitqueue.Object) {
+func (m *model) mapObjects() (all []core.Object) {
 	for _, h := range m.maps {
-		all = append(all, waitqueue.Object{Kind: primitive.Map, Name: h.name})
+		all = append(all, core.Object{Kind: core.Map, Name: h.name})
 	}
 	return all
 }
@@ -254,12 +253,12 @@ func dataText(data string) string {
 // read executes a Read command.
 func (m *model) read(r *machine.Read) {
 	h := m.findMap(r.On)
-	out := func(code waitqueue.Code, value int64, data, pairs string) {
+	out := func(code core.Code, value int64, data, pairs string) {
 		m.record("read index %d revision %d code %d value %d%s:%s", m.index, m.revision, code, value, dataText(data), pairs)
 		m.reached[fmt.Sprintf("read code %d", code)]++
 	}
 	if r.Op.Verb != table.Load && r.Op.Verb != table.Range {
-		out(waitqueue.Invalid, 0, "", "")
+		out(core.Invalid, 0, "", "")
 		return
 	}
 	if code, value := m.checkMapOp(r.On, &r.Op); code != 0 {
@@ -268,11 +267,11 @@ func (m *model) read(r *machine.Read) {
 	}
 	switch i := h.find(r.Op.Key); {
 	case r.Op.Verb == table.Range && h != nil:
-		out(waitqueue.Done, int64(len(h.pairs)), "", h.text())
+		out(core.Done, int64(len(h.pairs)), "", h.text())
 	case r.Op.Verb == table.Load && i >= 0:
-		out(waitqueue.Done, 1, h.pairs[i].value, "")
+		out(core.Done, 1, h.pairs[i].value, "")
 	default:
-		out(waitqueue.Done, 0, "", "")
+		out(core.Done, 0, "", "")
 	}
 }
 
@@ -300,38 +299,38 @@ func (m *model) deleteObject(s *modelSession, op *machine.Op) {
 	}
 	if waiting > 0 {
 		m.reached[fmt.Sprintf("delete of kind %d waited for", op.On.Kind)]++
-		m.answer(s, op.Seq, waitqueue.Busy, waiting)
+		m.answer(s, op.Seq, core.Busy, waiting)
 		return
 	}
-	code, value := waitqueue.Done, int64(0)
+	code, value := core.Done, int64(0)
 	switch op.On.Kind {
-	case primitive.Map:
+	case core.Map:
 		if m.clearMap(s, op); m.findMap(op.On) == nil {
-			code = waitqueue.NotFound
+			code = core.NotFound
 		}
 		m.maps = slices.DeleteFunc(m.maps, func(h *modelMap) bool { return h.name == op.On.Name })
-	case primitive.Limiter:
+	case core.Limiter:
 		if m.limiters[op.On] == nil {
-			code = waitqueue.NotFound
+			code = core.NotFound
 		}
 		delete(m.limiters, op.On)
-	case primitive.Semaphore:
+	case core.Semaphore:
 		switch {
 		case m.limits[op.On] == nil:
-			code = waitqueue.NotFound
+			code = core.NotFound
 		case permits > 0:
-			code, value = waitqueue.Busy, permits
+			code, value = core.Busy, permits
 		default:
 			delete(m.limits, op.On)
 		}
 	default:
-		code = waitqueue.Invalid
+		code = core.Invalid
 	}
 	m.reached[fmt.Sprintf("delete of kind %d code %d", op.On.Kind, code)]++
-	if code != waitqueue.Done {
+	if code != core.Done {
 		m.answer(s, op.Seq, code, value)
 		return
 	}
-	m.addChange(&modelCall{s: s, seq: op.Seq}, waitqueue.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
-	m.answerAndStore(s, op.Seq, waitqueue.Done, 0)
+	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{Type: machine.ChangeRemoved})
+	m.answerAndStore(s, op.Seq, core.Done, 0)
 }

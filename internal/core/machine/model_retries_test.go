@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // This is the model of delayed elements, failed attempts and dead letters (rule E11). All elements stay
@@ -81,12 +81,12 @@ func (m *model) returnElement(c *modelCall, why machine.Ending) {
 	case why == machine.EndAcked:
 		ch.elements = slices.Delete(ch.elements, i, i+1)
 		return
-	case c.unused && p != waitqueue.RetryPolicy{}:
+	case c.unused && p != core.RetryPolicy{}:
 		m.reached["returned unused"]++
 		e.attempts--
 	case c.permanent || p.MaxAttempts != 0 && e.attempts >= p.MaxAttempts:
 		m.reached[fmt.Sprintf("given up, ending %d", why)]++
-		e.dead = &waitqueue.DeadLetter{Channel: ch.on.Name, Attempts: e.attempts, Reason: cmp.Or(c.reason, reasonOf(why))}
+		e.dead = &core.DeadLetter{Channel: ch.on.Name, Attempts: e.attempts, Reason: cmp.Or(c.reason, reasonOf(why))}
 		e.attempts, e.aside = 0, true
 		ch.move(e, ch)
 	case p.Backoff != 0:
@@ -118,7 +118,7 @@ func reasonOf(why machine.Ending) string {
 func (m *model) nack(s *modelSession, op *machine.Op) modelResult {
 	c := m.call(s, op.Target)
 	if c == nil || c.state != held {
-		return modelResult{code: waitqueue.NotFound}
+		return modelResult{code: core.NotFound}
 	}
 	ch, i := m.elementOf(c)
 	switch {
@@ -157,13 +157,13 @@ func (m *model) setPolicy(op *machine.Op) modelResult {
 	}
 	a := ackArm(op.On.Name, op.N)
 	a.Codec = op.Codec
-	if code, value := m.admitChan(waitqueue.CommitAny, a); code != 0 {
+	if code, value := m.admitChan(core.CommitAny, a); code != 0 {
 		return modelResult{code: code, value: value}
 	}
 	ch := m.findChannel(op.On)
 	switch {
 	case ch == nil:
-		return modelResult{code: waitqueue.NotFound}
+		return modelResult{code: core.NotFound}
 	case p.DeadLetter == "":
 		for _, e := range ch.aside() {
 			m.reached["revived by a policy"]++
@@ -173,7 +173,7 @@ func (m *model) setPolicy(op *machine.Op) modelResult {
 		m.findChannel(chanOf(p.DeadLetter)).resized = true
 	default:
 		m.reached["an unfit dead-letter channel"]++
-		return modelResult{code: waitqueue.Mismatch, value: -3}
+		return modelResult{code: core.Mismatch, value: -3}
 	}
 	ch.policy = p
 	return done(0)
@@ -209,11 +209,11 @@ func (m *model) redrive(op *machine.Op) modelResult {
 	case op.N < 1 || op.Value == op.On.Name:
 		return invalid(4096)
 	case ch == nil:
-		return modelResult{code: waitqueue.NotFound}
+		return modelResult{code: core.NotFound}
 	case ch.closed:
-		return modelResult{code: waitqueue.Closed}
+		return modelResult{code: core.Closed}
 	case len(from.buffer()) > 0 && from.codec != ch.codec:
-		return modelResult{code: waitqueue.Mismatch, value: -2}
+		return modelResult{code: core.Mismatch, value: -2}
 	}
 	letters := slices.DeleteFunc(from.buffer(), func(e *modelElement) bool { return e.dead == nil || e.dead.Channel != ch.on.Name })
 	moved := int64(0)
@@ -227,13 +227,13 @@ func (m *model) redrive(op *machine.Op) modelResult {
 	}
 	if moved == 0 && len(letters) > 0 {
 		m.reached["no room for a redrive"]++
-		return modelResult{code: waitqueue.Busy}
+		return modelResult{code: core.Busy}
 	}
 	return done(moved)
 }
 
 // deadLetters returns the dead letters among the next ten elements of a channel.
-func (m *model) deadLetters(on waitqueue.Object) (letters []waitqueue.DeadLetter) {
+func (m *model) deadLetters(on core.Object) (letters []core.DeadLetter) {
 	for i, e := range cmp.Or(m.findChannel(on), &modelChan{}).buffer() {
 		if i < 10 && e.dead != nil {
 			m.reached["described a dead letter"]++

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // This is the model of rule A9.
@@ -13,16 +13,16 @@ import (
 func (m *model) revokeHold(r *machine.RevokeHold) {
 	i := slices.IndexFunc(m.calls, func(c *modelCall) bool {
 		return c.s.id == r.Hold.Session && c.seq == r.Hold.Seq && c.state == held &&
-			slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == r.On })
+			slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == r.On })
 	})
 	var out machine.RevokeHoldResult
 	switch {
 	case m.version < 8:
-		out.Code = waitqueue.Invalid
+		out.Code = core.Invalid
 	case i < 0:
-		out.Code = waitqueue.NotFound
+		out.Code = core.NotFound
 	case m.calls[i].s.ttl == 0 && !r.Now:
-		out.Code = waitqueue.Busy
+		out.Code = core.Busy
 	default:
 		out = m.revokeCall(m.calls[i], r.Now)
 		m.reached[fmt.Sprintf("revoked a hold of kind %d", r.On.Kind)]++
@@ -32,7 +32,7 @@ func (m *model) revokeHold(r *machine.RevokeHold) {
 }
 
 func (m *model) revokeCall(c *modelCall, now bool) machine.RevokeHoldResult {
-	s, out := c.s, machine.RevokeHoldResult{Code: waitqueue.Done, OtherObjects: len(c.arms) - 1}
+	s, out := c.s, machine.RevokeHoldResult{Code: core.Done, OtherObjects: len(c.arms) - 1}
 	if c.delayedUntil != 0 {
 		m.reached[fmt.Sprintf("revoked in its delay, now %v, session ended %v", now, s.hasEnded)]++
 		if now {
@@ -59,7 +59,7 @@ func (m *model) revokeCall(c *modelCall, now bool) machine.RevokeHoldResult {
 		m.recallHolds(s)
 	default:
 		c.recalledUntil = m.clock + s.ttl
-		m.answer(s, c.seq, waitqueue.Recalled, 0)
+		m.answer(s, c.seq, core.Recalled, 0)
 	}
 	if out.SessionRevoked = s.revoked; !now {
 		lastRenewal := c.recalledUntil
@@ -75,16 +75,16 @@ func (m *model) takeHold(c *modelCall) {
 	c.reason = "an operator revoked the delivery"
 	m.release(c, machine.EndRevoked)
 	if !c.s.unary {
-		m.answerAndStore(c.s, c.seq, waitqueue.Revoked, 0)
+		m.answerAndStore(c.s, c.seq, core.Revoked, 0)
 		return
 	}
-	c.s.request(c.s.requestID(c.seq)).code, c.s.revoked = waitqueue.Revoked, true
+	c.s.request(c.s.requestID(c.seq)).code, c.s.revoked = core.Revoked, true
 	m.recallHolds(c.s)
 }
 
 // recalledCalls returns the holds that a session was asked for one by one, and still has.
 func (m *model) recalledCalls(s *modelSession) (calls []*modelCall) {
-	for seq := waitqueue.Seq(1); seq <= s.last; seq++ {
+	for seq := core.Seq(1); seq <= s.last; seq++ {
 		if c := m.call(s, seq); c != nil && c.state == held && c.recalledUntil != 0 {
 			calls = append(calls, c)
 		}
@@ -95,5 +95,5 @@ func (m *model) recalledCalls(s *modelSession) (calls []*modelCall) {
 // needsTakenHold reports whether an op is about a hold that an operator has taken away.
 func (m *model) needsTakenHold(s *modelSession, op *machine.Op) bool {
 	c := m.call(s, op.Target)
-	return op.Type != machine.OpEnd && c != nil && c.state == kept && c.code == waitqueue.Revoked
+	return op.Type != machine.OpEnd && c != nil && c.state == kept && c.code == core.Revoked
 }

@@ -4,9 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/lock"
 )
 
@@ -15,7 +14,7 @@ import (
 
 // A modelLevel is the part of a queue that has one priority.
 type modelLevel struct {
-	on   waitqueue.Object
+	on   core.Object
 	prio int32
 }
 
@@ -24,15 +23,15 @@ type modelGroup struct {
 	name string
 }
 
-func isSemaphore(a waitqueue.Arm) bool { return a.On.Kind == primitive.Semaphore }
+func isSemaphore(a core.Arm) bool { return a.On.Kind == core.Semaphore }
 
 // beforeAt compares the places of two calls in the queue of an object.
-func beforeAt(on waitqueue.Object, a, b *modelCall) int {
+func beforeAt(on core.Object, a, b *modelCall) int {
 	return cmp.Or(cmp.Compare(b.prio, a.prio), cmp.Compare(a.rounds[on], b.rounds[on]), cmp.Compare(a.ticket, b.ticket))
 }
 
 func (m *model) assignRounds(c *modelCall) {
-	c.rounds = map[waitqueue.Object]int{}
+	c.rounds = map[core.Object]int{}
 	for _, a := range c.arms {
 		if !isSemaphore(a) || m.version < 6 {
 			continue
@@ -87,7 +86,7 @@ func (m *model) moveUp() {
 
 // grantPermits notes the rounds in which a call was served, and gives it the lowest free slots.
 func (m *model) grantPermits(c *modelCall) {
-	c.slots = map[waitqueue.Object][]int64{}
+	c.slots = map[core.Object][]int64{}
 	for _, a := range c.arms {
 		if !isSemaphore(a) || m.version < 6 {
 			continue
@@ -105,7 +104,7 @@ func (m *model) grantPermits(c *modelCall) {
 	}
 }
 
-func (c *modelCall) slotRanges(arms ...waitqueue.Arm) (out []machine.SlotRange) {
+func (c *modelCall) slotRanges(arms ...core.Arm) (out []machine.SlotRange) {
 	for i, a := range arms {
 		for _, n := range c.slots[a.On] {
 			if slices.Contains(c.slots[a.On], n-1) {
@@ -123,7 +122,7 @@ func (m *model) releasePart(s *modelSession, op *machine.Op) modelResult {
 	c, n := m.call(s, op.Target), op.N+int64(len(op.Slots))
 	switch {
 	case c == nil || c.state != held:
-		return modelResult{code: waitqueue.NotFound}
+		return modelResult{code: core.NotFound}
 	case len(c.arms) != 1 || !isSemaphore(c.arms[0]) || n < 1 || n > c.arms[0].N:
 		return invalid(c.arms[0].N)
 	}
@@ -141,9 +140,9 @@ func (m *model) releasePart(s *modelSession, op *machine.Op) modelResult {
 	m.endHold(c, a, n, machine.EndReleased)
 	a.N -= n
 	c.slots[a.On] = slots[:min(len(slots), int(a.N))]
-	if c.arms = []waitqueue.Arm{a}; a.N == 0 {
+	if c.arms = []core.Arm{a}; a.N == 0 {
 		c.state = closed
-		m.endRequestOf(s, c.seq, modelResult{code: waitqueue.Over})
+		m.endRequestOf(s, c.seq, modelResult{code: core.Over})
 	}
 	return done(0)
 }
@@ -164,10 +163,10 @@ func (m *model) resize(s *modelSession, op *machine.Op) {
 		l.stored = 0
 	}
 	for _, c := range m.queue(op.On) {
-		if slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == op.On && a.N > op.N }) {
+		if slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == op.On && a.N > op.N }) {
 			m.cancelWait(c, "a resize")
 			m.reached["refused by a resize"]++
-			m.answer(c.s, c.seq, waitqueue.Invalid, op.N)
+			m.answer(c.s, c.seq, core.Invalid, op.N)
 		}
 	}
 	if q := m.queue(op.On); lower {
@@ -179,31 +178,31 @@ func (m *model) resize(s *modelSession, op *machine.Op) {
 			}
 		}
 	}
-	m.addChange(&modelCall{s: s, seq: op.Seq}, waitqueue.Arm{On: op.On}, machine.Change{
+	m.addChange(&modelCall{s: s, seq: op.Seq}, core.Arm{On: op.On}, machine.Change{
 		Type: machine.ChangeResized, N: op.N,
 	})
-	m.answerAndStore(s, op.Seq, waitqueue.Done, op.N)
+	m.answerAndStore(s, op.Seq, core.Done, op.N)
 	before := len(m.events)
 	if m.serveWaiters(); len(m.events) > before {
 		m.reached["granted by a resize"]++
 	}
 }
 
-func (m *model) admitPermits(a waitqueue.Arm) (waitqueue.Code, int64) {
+func (m *model) admitPermits(a core.Arm) (core.Code, int64) {
 	l := m.limits[a.On]
 	switch {
 	case l == nil && a.Limit == 0:
-		return waitqueue.NotFound, 0
+		return core.NotFound, 0
 	case l == nil && a.N > a.Limit:
-		return waitqueue.Invalid, a.Limit
+		return core.Invalid, a.Limit
 	case l == nil:
 		l = &modelLimit{a.Limit, a.Limit}
 		m.limits[a.On] = l
 	case a.Limit != 0 && l.stored != 0 && a.Limit != l.stored:
-		return waitqueue.Mismatch, l.stored
+		return core.Mismatch, l.stored
 	}
 	if a.N > l.limit {
-		return waitqueue.Invalid, l.limit
+		return core.Invalid, l.limit
 	}
 	return 0, 0
 }

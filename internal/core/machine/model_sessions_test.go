@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // This is the model of sessions, with and without a stream.
@@ -50,9 +50,9 @@ func (m *model) revoke(r *machine.Revoke) {
 }
 
 func (m *model) recallHolds(s *modelSession) {
-	for seq := waitqueue.Seq(1); seq <= s.last; seq++ {
+	for seq := core.Seq(1); seq <= s.last; seq++ {
 		if c := m.call(s, seq); c != nil && c.state == held {
-			m.answer(s, seq, waitqueue.Recalled, 0)
+			m.answer(s, seq, core.Recalled, 0)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (m *model) refuseAttach(a *machine.Attach, r machine.Refusal) {
 	m.record("refused %d/%d: %d", a.Instance, a.Epoch, r)
 }
 
-func listed(ranges []machine.Range, seq waitqueue.Seq) bool {
+func listed(ranges []machine.Range, seq core.Seq) bool {
 	return slices.ContainsFunc(ranges, func(r machine.Range) bool { return r.First <= seq && seq <= r.Last })
 }
 
@@ -101,7 +101,7 @@ func (m *model) attach(a *machine.Attach) {
 		}
 	}
 	m.record("attached %v to %d/%d last %d replaced %d gone %v []", s.id, a.Instance, a.Epoch, s.last, 0, false)
-	for seq := waitqueue.Seq(1); seq <= s.last; seq++ {
+	for seq := core.Seq(1); seq <= s.last; seq++ {
 		if listed(a.Wanted, seq) {
 			m.answerRetry(s, seq)
 		}
@@ -112,13 +112,13 @@ func (m *model) attach(a *machine.Attach) {
 	}
 	for _, c := range m.recalledCalls(s) {
 		m.reached["recalled again"]++
-		m.answer(s, c.seq, waitqueue.Recalled, 0)
+		m.answer(s, c.seq, core.Recalled, 0)
 	}
 }
 
 func (m *model) openSession(a *machine.Attach) {
 	var left []string
-	var last waitqueue.Seq
+	var last core.Seq
 	gone := false
 	if a.Replaces != 0 {
 		old := m.session(a.Replaces)
@@ -134,11 +134,11 @@ func (m *model) openSession(a *machine.Attach) {
 				}
 			}
 			last = old.last
-			for seq := waitqueue.Seq(1); seq <= last; seq++ {
+			for seq := core.Seq(1); seq <= last; seq++ {
 				if !listed(a.Wanted, seq) {
 					continue
 				}
-				r := modelResult{code: waitqueue.Over}
+				r := modelResult{code: core.Over}
 				if c := m.call(old, seq); c != nil && c.state == kept {
 					r = c.modelResult
 				}
@@ -153,17 +153,17 @@ func (m *model) openSession(a *machine.Attach) {
 		}
 	}
 	s := &modelSession{
-		id: waitqueue.SessionID(len(m.sessions) + 1), secret: a.Secret, instance: a.Instance,
+		id: core.SessionID(len(m.sessions) + 1), secret: a.Secret, instance: a.Instance,
 		epoch: a.Epoch, ttl: a.TTL, renewedAt: m.clock, metadata: a.Metadata,
 	}
 	m.sessions = append(m.sessions, s)
 	m.record("attached %v to %d/%d last %d replaced %d gone %v %v", s.id, a.Instance, a.Epoch, 0, last, gone, left)
 }
 
-func (m *model) answerRetry(s *modelSession, seq waitqueue.Seq) {
+func (m *model) answerRetry(s *modelSession, seq core.Seq) {
 	switch c := m.call(s, seq); {
 	case c == nil:
-		m.answer(s, seq, waitqueue.Over, 0)
+		m.answer(s, seq, core.Over, 0)
 	case c.state == parked:
 		m.reached["joined"]++
 	case c.state == held:
@@ -223,7 +223,7 @@ func (m *model) applyFrame(f *machine.Frame) {
 		case m.needsTakenHold(s, op):
 			m.reached["op about a taken hold"]++
 			s.last = op.Seq
-			m.answer(s, op.Seq, waitqueue.Over, 0)
+			m.answer(s, op.Seq, core.Over, 0)
 		default:
 			s.last = op.Seq
 			m.execute(s, op)
@@ -242,7 +242,7 @@ func (m *model) reachedUnary(s *modelSession, state string) {
 }
 
 // requestID returns the request id of a call.
-func (s *modelSession) requestID(seq waitqueue.Seq) string {
+func (s *modelSession) requestID(seq core.Seq) string {
 	for _, r := range s.requests {
 		if r.seq == seq {
 			return r.id
@@ -261,14 +261,14 @@ func (s *modelSession) request(id string) *modelRequest {
 }
 
 // addRequest gives a request the next seq.
-func (s *modelSession) addRequest(id string) waitqueue.Seq {
+func (s *modelSession) addRequest(id string) core.Seq {
 	s.last++
 	s.requests = append(s.requests, &modelRequest{id: id, seq: s.last})
 	return s.last
 }
 
 // endRequestOf records how a request ended, and forgets the oldest one if there are too many.
-func (m *model) endRequestOf(s *modelSession, seq waitqueue.Seq, result modelResult) {
+func (m *model) endRequestOf(s *modelSession, seq core.Seq, result modelResult) {
 	if !s.unary || s.hasEnded {
 		return
 	}
@@ -294,7 +294,7 @@ func (m *model) openUnary(o *machine.Open) {
 		return
 	}
 	s := &modelSession{
-		id: waitqueue.SessionID(len(m.sessions) + 1), secret: o.Secret, ttl: o.TTL, renewedAt: m.clock, metadata: o.Metadata,
+		id: core.SessionID(len(m.sessions) + 1), secret: o.Secret, ttl: o.TTL, renewedAt: m.clock, metadata: o.Metadata,
 		unary: true, forgotten: map[string]bool{},
 	}
 	m.sessions = append(m.sessions, s)
@@ -321,13 +321,13 @@ func (m *model) applyCall(c *machine.Call) {
 	switch r := s.request(c.Request); {
 	case c.Op.Type == machine.OpLeave:
 		m.reached["unary left"]++
-		m.record("called %+v", machine.CallResult{Code: waitqueue.Done})
+		m.record("called %+v", machine.CallResult{Code: core.Done})
 		m.endSession(s, machine.EndLeft)
-	case c.Op.Type == machine.OpEnd && r != nil && r.code == waitqueue.Revoked:
+	case c.Op.Type == machine.OpEnd && r != nil && r.code == core.Revoked:
 		m.reached["end of a taken request"]++
-		m.record("called %+v", machine.CallResult{Code: waitqueue.Revoked})
+		m.record("called %+v", machine.CallResult{Code: core.Revoked})
 	case c.Op.Type == machine.OpEnd:
-		m.record("called %+v", machine.CallResult{Code: waitqueue.Done})
+		m.record("called %+v", machine.CallResult{Code: core.Done})
 		m.endRequest(s, c.Request, r, c.Op.Unused && m.version >= 6)
 	case r != nil:
 		m.record("called %+v", machine.CallResult{})
@@ -355,12 +355,12 @@ func (m *model) startRequest(s *modelSession, c *machine.Call) {
 	m.execute(s, &op)
 }
 
-func (m *model) retryRequest(s *modelSession, r *modelRequest, arms []waitqueue.Arm) {
+func (m *model) retryRequest(s *modelSession, r *modelRequest, arms []core.Arm) {
 	c := m.call(s, r.seq)
 	switch {
 	case r.ended:
 		m.reached["request answered again"]++
-		if r.code == waitqueue.Over {
+		if r.code == core.Over {
 			m.reached["request after its end"]++
 		}
 		if r.data != "" {
@@ -379,7 +379,7 @@ func (m *model) retryRequest(s *modelSession, r *modelRequest, arms []waitqueue.
 func (m *model) endRequest(s *modelSession, id string, r *modelRequest, unused bool) {
 	if r == nil {
 		m.reached["end before its request"]++
-		m.endRequestOf(s, s.addRequest(id), modelResult{code: waitqueue.Over})
+		m.endRequestOf(s, s.addRequest(id), modelResult{code: core.Over})
 		return
 	}
 	switch c := m.call(s, r.seq); {
@@ -391,6 +391,6 @@ func (m *model) endRequest(s *modelSession, id string, r *modelRequest, unused b
 	default:
 		m.cancelWait(c, "a cancel")
 		m.reached["unary wait cancelled"]++
-		m.answer(s, r.seq, waitqueue.Over, 0)
+		m.answer(s, r.seq, core.Over, 0)
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // A model is a second implementation of the machine, as simple as possible: it stores everything in
@@ -15,35 +15,35 @@ import (
 type model struct {
 	index    uint64
 	clock    int64
-	token    waitqueue.Token
+	token    core.Token
 	ticket   int
 	revision uint64
 	version  uint64 // of the machine
 	sessions []*modelSession
 	calls    []*modelCall
 	changes  []machine.Change // of this entry
-	limits   map[waitqueue.Object]*modelLimit
+	limits   map[core.Object]*modelLimit
 	maps     []*modelMap
 	events   []string
 	reached  map[string]int // interesting states, for coverage
 	modelLatches
 	allChannels []*modelChan
-	limiters    map[waitqueue.Object]*modelLimiter
+	limiters    map[core.Object]*modelLimiter
 	served      map[modelLevel]int // the highest round that was served
 	leftGroups  []modelGroup       // by a waiter, since the last grant
 	undecided   bool               // the rules allow several results, so the machine may have another one
 
 	// choice is the arm that the machine took for a call that could take several.
-	choice func(waitqueue.ID) int
+	choice func(core.ID) int
 }
 
 type modelSession struct {
-	id                   waitqueue.SessionID
+	id                   core.SessionID
 	secret               machine.Secret
 	metadata             string
 	instance, epoch      uint64
 	ttl, renewedAt       int64
-	last                 waitqueue.Seq
+	last                 core.Seq
 	revoked, hasEnded    bool
 	forgetAt             int64
 	delayed, isForgotten bool
@@ -59,14 +59,14 @@ type modelSession struct {
 // A modelRequest is the call of a request id.
 type modelRequest struct {
 	id    string
-	seq   waitqueue.Seq
+	seq   core.Seq
 	ended bool
 	modelResult
 }
 
 // A modelResult is the result of a call that holds nothing.
 type modelResult struct {
-	code  waitqueue.Code
+	code  core.Code
 	value int64
 	arm   int
 	data  string
@@ -85,10 +85,10 @@ const (
 
 type modelCall struct {
 	s            *modelSession
-	seq          waitqueue.Seq
+	seq          core.Seq
 	state        callState
-	arms         []waitqueue.Arm
-	commit       waitqueue.Commit
+	arms         []core.Arm
+	commit       core.Commit
 	prio         int32
 	ticket       int
 	deadline     int64
@@ -97,16 +97,16 @@ type modelCall struct {
 	delayedUntil int64
 	note         string
 	trace        string
-	token        waitqueue.Token
-	namedHolds   []waitqueue.ID // holds that it promises to keep
+	token        core.Token
+	namedHolds   []core.ID // holds that it promises to keep
 	modelResult
 	signal          string // the cond whose Signal it took
 	woken           bool   // by a Signal or a Broadcast
 	gotPassedSignal bool   // another waiter had the signal before
 
 	group   string
-	rounds  map[waitqueue.Object]int
-	slots   map[waitqueue.Object][]int64
+	rounds  map[core.Object]int
+	slots   map[core.Object][]int64
 	minHold int64
 
 	recalledUntil int64 // 0 unless an operator has asked for this hold
@@ -120,17 +120,17 @@ type modelCall struct {
 
 // A modelRelease is the end of a hold while a call waits.
 type modelRelease struct {
-	on    waitqueue.Object
+	on    core.Object
 	trace string
 }
 
 func newModel(seen map[string]int) *model {
 	return &model{
-		limits: map[waitqueue.Object]*modelLimit{}, limiters: map[waitqueue.Object]*modelLimiter{}, served: map[modelLevel]int{}, reached: seen,
+		limits: map[core.Object]*modelLimit{}, limiters: map[core.Object]*modelLimiter{}, served: map[modelLevel]int{}, reached: seen,
 	}
 }
 
-func (m *model) session(id waitqueue.SessionID) *modelSession {
+func (m *model) session(id core.SessionID) *modelSession {
 	for _, s := range m.sessions {
 		if s.id == id && !s.isForgotten {
 			return s
@@ -139,7 +139,7 @@ func (m *model) session(id waitqueue.SessionID) *modelSession {
 	return nil
 }
 
-func (m *model) call(s *modelSession, seq waitqueue.Seq) *modelCall {
+func (m *model) call(s *modelSession, seq core.Seq) *modelCall {
 	for _, c := range m.calls {
 		if c.s == s && c.seq == seq && c.state != closed && c.delayedUntil == 0 {
 			return c
@@ -153,18 +153,18 @@ func (m *model) record(format string, args ...any) {
 }
 
 // answer records the answer to a call. Unless the code is Recalled, the call has ended.
-func (m *model) answer(s *modelSession, seq waitqueue.Seq, code waitqueue.Code, value int64) {
+func (m *model) answer(s *modelSession, seq core.Seq, code core.Code, value int64) {
 	m.answerResult(s, seq, modelResult{code: code, value: value})
 }
 
-func (m *model) answerResult(s *modelSession, seq waitqueue.Seq, r modelResult) {
+func (m *model) answerResult(s *modelSession, seq core.Seq, r modelResult) {
 	m.record("%s", r.text(s, seq))
-	if r.code != waitqueue.Recalled {
+	if r.code != core.Recalled {
 		m.endRequestOf(s, seq, r)
 	}
 }
 
-func (r *modelResult) text(s *modelSession, seq waitqueue.Seq) string {
+func (r *modelResult) text(s *modelSession, seq core.Seq) string {
 	return fmt.Sprintf("outcome %v/%d %q code %d value %d arm %d data %q", s.id, seq, s.requestID(seq), r.code, r.value, r.arm, r.data)
 }
 
@@ -174,24 +174,24 @@ func (m *model) recordGrant(c *modelCall, waited string) {
 }
 
 // addChange records a change that concerns an arm of a call.
-func (m *model) addChange(c *modelCall, a waitqueue.Arm, x machine.Change) {
+func (m *model) addChange(c *modelCall, a core.Arm, x machine.Change) {
 	m.revision++
-	x.Revision, x.On, x.ID, x.Metadata = m.revision, a.On, waitqueue.ID{Session: c.s.id, Seq: c.seq}, c.s.metadata
+	x.Revision, x.On, x.ID, x.Metadata = m.revision, a.On, core.ID{Session: c.s.id, Seq: c.seq}, c.s.metadata
 	x.Note, x.Token, x.Shared, x.Value, x.Trace = c.note, c.token, a.Shared, a.Value, c.trace
-	x.Clock = waitqueue.Clock(m.clock)
+	x.Clock = core.Clock(m.clock)
 	m.changes = append(m.changes, x)
 	m.reached[fmt.Sprintf("change %d", x.Type)]++
 	m.reached[fmt.Sprintf("ending %d", x.Ending)]++
 }
 
 // endHold takes n permits of an arm from a call that holds it, or all of them if n is 0.
-func (m *model) endHold(c *modelCall, a waitqueue.Arm, n int64, why machine.Ending) {
+func (m *model) endHold(c *modelCall, a core.Arm, n int64, why machine.Ending) {
 	if n == 0 {
 		n = a.N
 	}
 	m.addChange(c, a, machine.Change{Type: machine.ChangeEnded, N: n, Held: m.clock - c.since, Ending: why})
 	for _, w := range m.calls {
-		if w.state == parked && slices.ContainsFunc(w.arms, func(b waitqueue.Arm) bool { return b.On == a.On }) {
+		if w.state == parked && slices.ContainsFunc(w.arms, func(b core.Arm) bool { return b.On == a.On }) {
 			w.releasesSeen = append(w.releasesSeen, modelRelease{a.On, c.trace})
 		}
 	}
@@ -206,7 +206,7 @@ func (m *model) release(c *modelCall, why machine.Ending) {
 	m.noteFailedOnce(c, why)
 	m.returnElement(c, why)
 	if c.delayedUntil == 0 {
-		m.endRequestOf(c.s, c.seq, modelResult{code: waitqueue.Over})
+		m.endRequestOf(c.s, c.seq, modelResult{code: core.Over})
 	}
 }
 
@@ -262,7 +262,7 @@ func (m *model) apply(index uint64, increment int64, commands []machine.Command)
 	}
 }
 
-func (m *model) renew(id waitqueue.SessionID, before int64) {
+func (m *model) renew(id core.SessionID, before int64) {
 	s := m.session(id)
 	switch {
 	case s == nil || s.hasEnded || s.key != nil || s.renewedAt+s.ttl <= before:
@@ -284,7 +284,7 @@ func (m *model) renew(id waitqueue.SessionID, before int64) {
 func (m *model) expire() {
 	type item struct {
 		at  int64
-		id  waitqueue.ID
+		id  core.ID
 		end func()
 	}
 	var items []item
@@ -292,7 +292,7 @@ func (m *model) expire() {
 		switch {
 		case s.isForgotten, s.ttl == 0:
 		case !s.hasEnded && s.renewedAt+s.ttl <= m.clock:
-			items = append(items, item{s.renewedAt + s.ttl, waitqueue.ID{Session: s.id}, func() { m.endSession(s, machine.EndExpired) }})
+			items = append(items, item{s.renewedAt + s.ttl, core.ID{Session: s.id}, func() { m.endSession(s, machine.EndExpired) }})
 		case s.hasEnded && s.forgetAt <= m.clock:
 			s.isForgotten = true
 			m.reached["forgotten"]++
@@ -304,14 +304,14 @@ func (m *model) expire() {
 	for _, c := range m.calls {
 		switch {
 		case c.state == parked && c.deadline != 0 && c.deadline <= m.clock:
-			items = append(items, item{c.deadline, waitqueue.ID{Session: c.s.id, Seq: c.seq}, func() {
+			items = append(items, item{c.deadline, core.ID{Session: c.s.id, Seq: c.seq}, func() {
 				if c.state == parked {
 					m.cancelWait(c, "a limit")
-					m.answer(c.s, c.seq, waitqueue.TimedOut, 0)
+					m.answer(c.s, c.seq, core.TimedOut, 0)
 				}
 			}})
 		case c.state == held && c.delayedUntil != 0 && c.delayedUntil <= m.clock:
-			items = append(items, item{c.delayedUntil, waitqueue.ID{Session: c.s.id, Seq: c.seq}, func() {
+			items = append(items, item{c.delayedUntil, core.ID{Session: c.s.id, Seq: c.seq}, func() {
 				m.release(c, machine.EndDelayOver)
 			}})
 		}
@@ -341,7 +341,7 @@ func (m *model) lastDelay(s *modelSession) (at int64) {
 func (m *model) execute(s *modelSession, op *machine.Op) {
 	if m.version < 6 && needsVersion6(op) {
 		m.reached["refused before version 6"]++
-		m.answer(s, op.Seq, waitqueue.Invalid, 0)
+		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	}
 	switch op.Type {
@@ -362,11 +362,11 @@ func (m *model) execute(s *modelSession, op *machine.Op) {
 	case machine.OpResize:
 		m.resize(s, op)
 	case machine.OpNoop:
-		m.answer(s, op.Seq, waitqueue.Done, 0)
+		m.answer(s, op.Seq, core.Done, 0)
 	case machine.OpRefuse:
-		code := waitqueue.Limit
+		code := core.Limit
 		if op.N == 0 {
-			code = waitqueue.Forbidden
+			code = core.Forbidden
 		}
 		m.answer(s, op.Seq, code, op.N)
 	case machine.OpDescribe:
@@ -394,14 +394,14 @@ func (m *model) execute(s *modelSession, op *machine.Op) {
 	case machine.OpDelete:
 		m.deleteObject(s, op)
 	case machine.OpLeave:
-		m.answer(s, op.Seq, waitqueue.Done, 0)
+		m.answer(s, op.Seq, core.Done, 0)
 		m.endSession(s, machine.EndLeft)
 	}
 }
 
 func (m *model) end(s *modelSession, op *machine.Op) {
 	if op.Target == 0 || op.Target >= op.Seq {
-		m.answer(s, op.Seq, waitqueue.Invalid, 0)
+		m.answer(s, op.Seq, core.Invalid, 0)
 		return
 	}
 	switch c := m.call(s, op.Target); {
@@ -412,5 +412,5 @@ func (m *model) end(s *modelSession, op *machine.Op) {
 	case c.state == parked:
 		m.cancelWait(c, "a cancel")
 	}
-	m.answer(s, op.Seq, waitqueue.Done, 0)
+	m.answer(s, op.Seq, core.Done, 0)
 }

@@ -4,18 +4,17 @@ import (
 	"cmp"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // This is the model of waits and grants, and of ops on elections.
 
 // queue returns the waiters of an object, in the order of service.
-func (m *model) queue(on waitqueue.Object) []*modelCall {
+func (m *model) queue(on core.Object) []*modelCall {
 	var q []*modelCall
 	for _, c := range m.calls {
-		if c.state == parked && slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == on }) {
+		if c.state == parked && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == on }) {
 			q = append(q, c)
 		}
 	}
@@ -27,14 +26,14 @@ func before(a, b *modelCall) int {
 	return cmp.Or(cmp.Compare(b.prio, a.prio), cmp.Compare(a.ticket, b.ticket))
 }
 
-func (m *model) admit(w *machine.Wait) (waitqueue.Code, int64) {
+func (m *model) admit(w *machine.Wait) (core.Code, int64) {
 	if len(w.Trace) > 64 {
-		return waitqueue.Invalid, 64
+		return core.Invalid, 64
 	}
-	if w.Commit == waitqueue.CommitAll {
+	if w.Commit == core.CommitAll {
 		for i := 1; i < len(w.Arms); i++ {
 			if w.Arms[i-1].On.Compare(w.Arms[i].On) >= 0 {
-				return waitqueue.Invalid, 0
+				return core.Invalid, 0
 			}
 		}
 	}
@@ -54,27 +53,27 @@ func (m *model) admit(w *machine.Wait) (waitqueue.Code, int64) {
 			}
 			continue
 		}
-		if a.On.Kind == primitive.Cond || a.On.Kind == primitive.Map {
+		if a.On.Kind == core.Cond || a.On.Kind == core.Map {
 			return admitOther(w, a)
 		}
 		switch {
 		case isLatch(a.On.Kind):
-		case isLimiter(a) && w.Commit == waitqueue.CommitAll:
-			return waitqueue.Invalid, 0
+		case isLimiter(a) && w.Commit == core.CommitAll:
+			return core.Invalid, 0
 		case isLimiter(a):
 			if r := m.admitTokens(a); r.code != 0 {
 				return r.code, r.value
 			}
 		case a.On.Name == "":
-			return waitqueue.Invalid, 256
-		case a.On.Kind != primitive.Election && a.Value != "":
-			return waitqueue.Invalid, 0
-		case a.On.Kind == primitive.Election && (a.Shared || a.N != 1 || a.Limit != 0):
-			return waitqueue.Invalid, 1
+			return core.Invalid, 256
+		case a.On.Kind != core.Election && a.Value != "":
+			return core.Invalid, 0
+		case a.On.Kind == core.Election && (a.Shared || a.N != 1 || a.Limit != 0):
+			return core.Invalid, 1
 		case len(a.Value) > 4096:
-			return waitqueue.Invalid, 4096
+			return core.Invalid, 4096
 		}
-		if a.On.Kind != primitive.Semaphore {
+		if a.On.Kind != core.Semaphore {
 			continue
 		}
 		if code, value := m.admitPermits(a); code != 0 {
@@ -87,10 +86,10 @@ func (m *model) admit(w *machine.Wait) (waitqueue.Code, int64) {
 func (m *model) wait(s *modelSession, op *machine.Op) {
 	if slices.ContainsFunc(op.Wait.Arms, isDelegated) {
 		a := op.Wait.Arms[0]
-		if s.unary || len(op.Wait.Arms) > 1 || op.Wait.Commit == waitqueue.CommitAll || a.On.Kind != primitive.Lock || a.Shared ||
+		if s.unary || len(op.Wait.Arms) > 1 || op.Wait.Commit == core.CommitAll || a.On.Kind != core.Lock || a.Shared ||
 			op.Wait.LockDelay > 0 || op.Wait.MinHold != 0 {
 			m.reached["delegation refused"]++
-			m.answer(s, op.Seq, waitqueue.Invalid, 0)
+			m.answer(s, op.Seq, core.Invalid, 0)
 			return
 		}
 	}
@@ -110,14 +109,14 @@ func (m *model) wait(s *modelSession, op *machine.Op) {
 		return
 	}
 	if op.Wait.Try {
-		arm := slices.IndexFunc(c.arms, func(a waitqueue.Arm) bool { return !m.ready(c, a) })
-		m.answerDescription(s, op.Seq, waitqueue.Busy, arm, m.description(c.arms[arm].On, 8, 0))
+		arm := slices.IndexFunc(c.arms, func(a core.Arm) bool { return !m.ready(c, a) })
+		m.answerDescription(s, op.Seq, core.Busy, arm, m.description(c.arms[arm].On, 8, 0))
 		m.withdraw(c, "withdrawn by a try")
 		return
 	}
 	if op.Wait.FailFast && op.Wait.TimeLimit > 0 && m.expectedWait(c) > op.Wait.TimeLimit {
 		m.reached["failed fast"]++
-		m.answer(s, op.Seq, waitqueue.TimedOut, 0)
+		m.answer(s, op.Seq, core.TimedOut, 0)
 		return
 	}
 	c.state, c.namedHolds = parked, m.liveHolds(op.Wait.Lineage)
@@ -130,14 +129,14 @@ func (m *model) wait(s *modelSession, op *machine.Op) {
 	m.withdraw(c, "withdrawn by a wait")
 }
 
-func isDelegated(a waitqueue.Arm) bool { return a.Delegated }
+func isDelegated(a core.Arm) bool { return a.Delegated }
 
 // withdraw ends the delegation of all holds that are in the way of a call.
 func (m *model) withdraw(c *modelCall, reached string) {
 	for _, a := range c.arms {
 		for _, h := range m.calls {
 			if h.state == held && h.arms[0].On == a.On && h.arms[0].Delegated {
-				h.arms = []waitqueue.Arm{{On: a.On, N: 1}}
+				h.arms = []core.Arm{{On: a.On, N: 1}}
 				m.reached[reached]++
 				m.recordGrant(h, "")
 			}
@@ -147,14 +146,14 @@ func (m *model) withdraw(c *modelCall, reached string) {
 
 // ready reports whether an arm can be granted now: no earlier waiter wants the object, and the
 // holds of other calls leave room.
-func (m *model) ready(c *modelCall, a waitqueue.Arm) bool {
+func (m *model) ready(c *modelCall, a core.Arm) bool {
 	if isLatch(a.On.Kind) {
 		return m.latchReady(c, a)
 	}
 	if isChan(a.On.Kind) {
 		return m.chanReady(c, a)
 	}
-	if a.On.Kind == primitive.Cond {
+	if a.On.Kind == core.Cond {
 		return false
 	}
 	if isLimiter(a) {
@@ -169,21 +168,21 @@ func (m *model) ready(c *modelCall, a waitqueue.Arm) bool {
 			switch {
 			case o.state == parked && beforeAt(a.On, o, c) < 0:
 				return false
-			case o.state == held && a.On.Kind == primitive.Lock && !(a.Shared && b.Shared):
+			case o.state == held && a.On.Kind == core.Lock && !(a.Shared && b.Shared):
 				return false
-			case o.state == held && a.On.Kind == primitive.Election:
+			case o.state == held && a.On.Kind == core.Election:
 				return false
 			case o.state == held:
 				sum += b.N
 			}
 		}
 	}
-	return a.On.Kind != primitive.Semaphore || sum+a.N <= m.limits[a.On].limit
+	return a.On.Kind != core.Semaphore || sum+a.N <= m.limits[a.On].limit
 }
 
 // keepArm leaves a waiter only the arm that it is granted.
 func (m *model) keepArm(c *modelCall, arm int) {
-	if len(c.arms) > 1 && c.arms[arm].On.Kind == primitive.Election {
+	if len(c.arms) > 1 && c.arms[arm].On.Kind == core.Election {
 		m.reached["led with a select"]++
 	}
 	c.arms, c.arm = c.arms[arm:arm+1], arm
@@ -198,13 +197,13 @@ func (m *model) tryGrant(c *modelCall) bool {
 	}
 	arm := 0
 	switch {
-	case len(ready) == 0, c.commit == waitqueue.CommitAll && len(ready) < len(c.arms):
+	case len(ready) == 0, c.commit == core.CommitAll && len(ready) < len(c.arms):
 		return false
-	case c.commit == waitqueue.CommitAll:
-	case c.commit == waitqueue.CommitFirst || len(ready) == 1:
+	case c.commit == core.CommitAll:
+	case c.commit == core.CommitFirst || len(ready) == 1:
 		arm = ready[0]
 	default:
-		arm = m.choice(waitqueue.ID{Session: c.s.id, Seq: c.seq})
+		arm = m.choice(core.ID{Session: c.s.id, Seq: c.seq})
 		if !slices.Contains(ready, arm) {
 			m.record("the machine granted arm %d of %v, but only %v are ready", arm, c.arms, ready)
 			arm = ready[0]
@@ -216,9 +215,9 @@ func (m *model) tryGrant(c *modelCall) bool {
 	if m.takeTokens(c, arm) || m.finishLatchWait(c, arm) || m.commitChannelArm(c, arm) {
 		return true
 	}
-	if c.commit != waitqueue.CommitAll {
+	if c.commit != core.CommitAll {
 		m.keepArm(c, arm)
-	} else if len(c.arms) > 1 && slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On.Kind == primitive.Election }) {
+	} else if len(c.arms) > 1 && slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On.Kind == core.Election }) {
 		m.reached["led with a LockAll"]++
 	}
 	m.grant(c, c.since)
@@ -227,8 +226,8 @@ func (m *model) tryGrant(c *modelCall) bool {
 
 // grant gives a call the arms that it still has.
 func (m *model) grant(c *modelCall, waitedSince int64) {
-	alone := func(a waitqueue.Arm) bool {
-		return a.On.Kind == primitive.Election || a.On.Kind == primitive.Once || a.Ack || a.On.Kind == primitive.Lock && !a.Shared
+	alone := func(a core.Arm) bool {
+		return a.On.Kind == core.Election || a.On.Kind == core.Once || a.Ack || a.On.Kind == core.Lock && !a.Shared
 	}
 	waited := c.waitedFor(m.reached)
 	m.countWoken(c)
@@ -237,7 +236,7 @@ func (m *model) grant(c *modelCall, waitedSince int64) {
 		m.reached["delegated"]++
 		if len(m.queue(c.arms[0].On)) > 0 {
 			m.reached["granted while others wait, not delegated"]++
-			c.arms = []waitqueue.Arm{{On: c.arms[0].On, N: 1}}
+			c.arms = []core.Arm{{On: c.arms[0].On, N: 1}}
 		}
 	}
 	if slices.ContainsFunc(c.arms, alone) {
@@ -246,7 +245,7 @@ func (m *model) grant(c *modelCall, waitedSince int64) {
 	}
 	for _, a := range c.arms {
 		m.addChange(c, a, machine.Change{Type: machine.ChangeGranted, N: a.N, Waited: m.clock - waitedSince})
-		if a.On.Kind == primitive.Election {
+		if a.On.Kind == core.Election {
 			m.reached["led"]++
 		}
 	}
@@ -259,16 +258,16 @@ func (m *model) grant(c *modelCall, waitedSince int64) {
 	if c.s.revoked {
 		m.reached["recalled when granted"]++
 		m.reachedUnary(c.s, "unary recalled")
-		m.answer(c.s, c.seq, waitqueue.Recalled, 0)
+		m.answer(c.s, c.seq, core.Recalled, 0)
 	}
 }
 
 // waitedFor returns the trace of the hold for which a call waited: of those that ended in this
 // entry, the last one. For each object only the last hold counts.
 func (c *modelCall) waitedFor(seen map[string]int) string {
-	checked := map[waitqueue.Object]bool{}
+	checked := map[core.Object]bool{}
 	for _, f := range slices.Backward(c.releasesSeen) {
-		if checked[f.on] || !slices.ContainsFunc(c.arms, func(a waitqueue.Arm) bool { return a.On == f.on }) {
+		if checked[f.on] || !slices.ContainsFunc(c.arms, func(a core.Arm) bool { return a.On == f.on }) {
 			continue
 		}
 		if f.trace != "" {
@@ -303,11 +302,11 @@ func (m *model) serveWaiters() {
 	m.calls = slices.DeleteFunc(m.calls, func(c *modelCall) bool { return c.state == closed })
 }
 
-func (m *model) answerAndStore(s *modelSession, seq waitqueue.Seq, code waitqueue.Code, value int64) {
+func (m *model) answerAndStore(s *modelSession, seq core.Seq, code core.Code, value int64) {
 	m.storeResult(s, seq, modelResult{code: code, value: value})
 }
 
-func (m *model) storeResult(s *modelSession, seq waitqueue.Seq, r modelResult) {
+func (m *model) storeResult(s *modelSession, seq core.Seq, r modelResult) {
 	if !s.unary {
 		m.calls = append(m.calls, &modelCall{s: s, seq: seq, state: kept, modelResult: r})
 	}
@@ -319,13 +318,13 @@ func (m *model) leadershipOf(s *modelSession, op *machine.Op) *modelCall {
 	c := m.call(s, op.Target)
 	switch {
 	case c == nil || c.state != held:
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 		return nil
-	case len(c.arms) > 1 || c.arms[0].On.Kind != primitive.Election:
+	case len(c.arms) > 1 || c.arms[0].On.Kind != core.Election:
 		if len(c.arms) > 1 {
 			m.reached["a leadership in a LockAll refused"]++
 		}
-		m.answer(s, op.Seq, waitqueue.Invalid, 0)
+		m.answer(s, op.Seq, core.Invalid, 0)
 		return nil
 	}
 	return c
@@ -333,7 +332,7 @@ func (m *model) leadershipOf(s *modelSession, op *machine.Op) *modelCall {
 
 func (m *model) proclaim(s *modelSession, op *machine.Op) {
 	if len(op.Value) > 4096 {
-		m.answer(s, op.Seq, waitqueue.Invalid, 4096)
+		m.answer(s, op.Seq, core.Invalid, 4096)
 		return
 	}
 	c := m.leadershipOf(s, op)
@@ -342,11 +341,11 @@ func (m *model) proclaim(s *modelSession, op *machine.Op) {
 	}
 	a := c.arms[0]
 	a.Value = op.Value
-	c.arms = []waitqueue.Arm{a}
+	c.arms = []core.Arm{a}
 	m.reached["proclaimed"]++
 	m.reachedUnary(s, "unary proclaimed")
 	m.addChange(c, a, machine.Change{Type: machine.ChangeProclaimed, N: 1})
-	m.answerAndStore(s, op.Seq, waitqueue.Done, 0)
+	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
 // transfer gives a leadership to the first candidate of the given session that waits for nothing
@@ -361,7 +360,7 @@ func (m *model) transfer(s *modelSession, op *machine.Op) {
 	for _, w := range m.queue(on) {
 		switch {
 		case w.s.id != op.NewLeader:
-		case w.commit == waitqueue.CommitAll && len(w.arms) > 1:
+		case w.commit == core.CommitAll && len(w.arms) > 1:
 			m.reached["transfer past a LockAll"]++
 		default:
 			candidates = append(candidates, w)
@@ -369,7 +368,7 @@ func (m *model) transfer(s *modelSession, op *machine.Op) {
 	}
 	if len(candidates) == 0 {
 		m.reached["transfer without a candidate"]++
-		m.answer(s, op.Seq, waitqueue.NotFound, 0)
+		m.answer(s, op.Seq, core.NotFound, 0)
 		return
 	}
 	heir := candidates[0]
@@ -377,11 +376,11 @@ func (m *model) transfer(s *modelSession, op *machine.Op) {
 	m.release(c, machine.EndTransferred)
 	m.leaveGroups(heir)
 	since := heir.since
-	if heir.commit != waitqueue.CommitAll {
-		m.keepArm(heir, slices.IndexFunc(heir.arms, func(a waitqueue.Arm) bool { return a.On == on }))
+	if heir.commit != core.CommitAll {
+		m.keepArm(heir, slices.IndexFunc(heir.arms, func(a core.Arm) bool { return a.On == on }))
 	}
 	m.grant(heir, since)
-	m.answerAndStore(s, op.Seq, waitqueue.Done, 0)
+	m.answerAndStore(s, op.Seq, core.Done, 0)
 }
 
 // countTransfer counts which cases of a transfer were reached.

@@ -4,9 +4,8 @@ import (
 	"iter"
 
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // applyFrame executes the calls that a session's stream has sent. After each call it grants what
@@ -30,12 +29,12 @@ func (m *Machine) applyFrame(f *Frame) {
 			m.cutStream(f, RefusedGap)
 			return
 		case op.Seq <= st.LastSeq:
-			m.answerRetry(waitqueue.ID{Session: f.Session, Seq: op.Seq})
+			m.answerRetry(core.ID{Session: f.Session, Seq: op.Seq})
 		default:
-			id := waitqueue.ID{Session: f.Session, Seq: op.Seq}
+			id := core.ID{Session: f.Session, Seq: op.Seq}
 			m.sessions.UseSeq(id)
 			if m.isAboutTakenHold(f.Session, op) {
-				m.answer(id, waitqueue.Over, 0)
+				m.answer(id, core.Over, 0)
 				continue
 			}
 			m.execute(id, op)
@@ -64,10 +63,10 @@ func (m *Machine) cutStream(f *Frame, r Refusal) {
 }
 
 // execute executes one op. The seq of the call is already marked as used.
-func (m *Machine) execute(id waitqueue.ID, op *Op) {
+func (m *Machine) execute(id core.ID, op *Op) {
 	m.opCount++
 	if op.Version() > m.version {
-		m.answer(id, waitqueue.Invalid, 0)
+		m.answer(id, core.Invalid, 0)
 		return
 	}
 	switch op.Type {
@@ -84,9 +83,9 @@ func (m *Machine) execute(id waitqueue.ID, op *Op) {
 	case OpDescribe:
 		m.answerDescribe(id, op.On)
 	case OpNoop:
-		m.answer(id, waitqueue.Done, 0)
+		m.answer(id, core.Done, 0)
 	case OpLeave:
-		m.answer(id, waitqueue.Done, 0)
+		m.answer(id, core.Done, 0)
 		m.endSession(id.Session, EndLeft)
 	case OpProclaim:
 		m.proclaim(id, op.Target, op.Value)
@@ -120,17 +119,17 @@ func (m *Machine) execute(id waitqueue.ID, op *Op) {
 		m.deleteObject(id, op.On)
 	case OpRefuse:
 		if op.N != 0 {
-			m.answer(id, waitqueue.Limit, op.N)
+			m.answer(id, core.Limit, op.N)
 		} else {
-			m.answer(id, waitqueue.Forbidden, 0)
+			m.answer(id, core.Forbidden, 0)
 		}
 	default:
-		m.answer(id, waitqueue.Invalid, 0)
+		m.answer(id, core.Invalid, 0)
 	}
 }
 
 // answerRetry answers a call that was executed before, with what it has become (rule B2).
-func (m *Machine) answerRetry(id waitqueue.ID) {
+func (m *Machine) answerRetry(id core.ID) {
 	if _, waits := m.queues.Get(id); waits {
 		return // the answer to the first try comes later
 	}
@@ -142,28 +141,28 @@ func (m *Machine) answerRetry(id waitqueue.ID) {
 		m.answerResult(id, k)
 		return
 	}
-	m.answer(id, waitqueue.Over, 0)
+	m.answer(id, core.Over, 0)
 }
 
 // endCall cancels a wait or releases a hold (rule B4). A stored result stays until it is
 // acknowledged. If the call got anything, the client was told so before.
-func (m *Machine) endCall(id waitqueue.ID, to waitqueue.Seq, unused bool) {
+func (m *Machine) endCall(id core.ID, to core.Seq, unused bool) {
 	if to == 0 || to >= id.Seq {
-		m.answer(id, waitqueue.Invalid, 0)
+		m.answer(id, core.Invalid, 0)
 		return
 	}
-	target := waitqueue.ID{Session: id.Session, Seq: to}
+	target := core.ID{Session: id.Session, Seq: to}
 	if !m.cancelWait(target) {
 		m.giveUp(target, unused)
 	}
-	m.answer(id, waitqueue.Done, 0)
+	m.answer(id, core.Done, 0)
 }
 
 // tooManyCalls refuses a call if its session has reached a limit of open calls, and reports whether
 // it did.
-func (m *Machine) tooManyCalls(id waitqueue.ID, limit int32) bool {
+func (m *Machine) tooManyCalls(id core.ID, limit int32) bool {
 	if st, _ := m.sessions.State(id.Session); st.OpenCalls >= limit {
-		m.answer(id, waitqueue.Full, int64(limit))
+		m.answer(id, core.Full, int64(limit))
 		return true
 	}
 	return false
@@ -171,7 +170,7 @@ func (m *Machine) tooManyCalls(id waitqueue.ID, limit int32) bool {
 
 // answerAndStore answers a call and stores the answer until the client acknowledges it. For
 // sessions without a stream, recordEnd stores it.
-func (m *Machine) answerAndStore(id waitqueue.ID, k session.StoredResult) {
+func (m *Machine) answerAndStore(id core.ID, k session.StoredResult) {
 	if !m.sessions.Unary(id.Session) {
 		m.sessions.StoreResult(id, k)
 	}
@@ -179,24 +178,24 @@ func (m *Machine) answerAndStore(id waitqueue.ID, k session.StoredResult) {
 }
 
 // answer answers a call with a code and a value.
-func (m *Machine) answer(id waitqueue.ID, code waitqueue.Code, value int64) {
+func (m *Machine) answer(id core.ID, code core.Code, value int64) {
 	m.answerResult(id, session.StoredResult{Code: code, Value: value})
 }
 
 // answerResult answers a call. Unless the code is Recalled, which is about a hold that stays, the
 // call has ended.
-func (m *Machine) answerResult(id waitqueue.ID, k session.StoredResult) {
+func (m *Machine) answerResult(id core.ID, k session.StoredResult) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
 		Code: k.Code, Value: k.Value, Arm: int(k.ArmIndex), Data: k.Data,
 	})
-	if k.Code != waitqueue.Recalled {
+	if k.Code != core.Recalled {
 		m.recordEnd(id, k)
 	}
 }
 
 // recordEnd stores how a call of a session without a stream has ended, for its retries.
-func (m *Machine) recordEnd(id waitqueue.ID, k session.StoredResult) {
+func (m *Machine) recordEnd(id core.ID, k session.StoredResult) {
 	if !m.sessions.Unary(id.Session) {
 		return
 	}
@@ -214,62 +213,62 @@ type objectTable interface {
 	// Admit checks whether a call may ask for an arm. It returns 0, or why not, together with the
 	// limit that the arm breaks or the stored value that it contradicts. The first admitted arm of
 	// an object stores its limit or capacity.
-	Admit(a waitqueue.Arm) (waitqueue.Code, int64)
+	Admit(a core.Arm) (core.Code, int64)
 
 	// Ready says whether an arm can proceed if no other waiter is ahead of it.
-	Ready(a waitqueue.Arm) waitqueue.Readiness
+	Ready(a core.Arm) core.Readiness
 
 	// Commit gives a call what a ready arm asks for. peer is the arm on the opposite side of a
 	// rendezvous, otherwise nil. At a rendezvous both arms are committed, one after the other.
-	Commit(id waitqueue.ID, a waitqueue.Arm, prio int32, peer *waitqueue.Arm) waitqueue.Result
+	Commit(id core.ID, a core.Arm, prio int32, peer *core.Arm) core.Result
 
 	// Held returns the result that Commit returned for a hold.
-	Held(id waitqueue.ID, a waitqueue.Arm) waitqueue.Result
+	Held(id core.ID, a core.Arm) core.Result
 
 	// Release takes n permits of an arm back from its holder. n is 1 for all kinds except
 	// semaphores.
-	Release(id waitqueue.ID, a waitqueue.Arm, n int64)
+	Release(id core.ID, a core.Arm, n int64)
 
 	// Exclusive reports whether a hold of the arm excludes all other holds, so that it gets a
 	// token.
-	Exclusive(a waitqueue.Arm) bool
+	Exclusive(a core.Arm) bool
 
 	// Tidy removes an object for which no call waits, unless something of it must stay.
-	Tidy(on waitqueue.Object)
+	Tidy(on core.Object)
 
 	// Delete deletes an object for which no call waits. It returns Busy while the object is in use.
-	Delete(on waitqueue.Object) (waitqueue.Code, int64)
+	Delete(on core.Object) (core.Code, int64)
 
 	// First returns the first object, from the given one on.
-	First(from waitqueue.Object) (waitqueue.Object, bool)
+	First(from core.Object) (core.Object, bool)
 
 	// Objects yields the objects of the kind of from in order, from that one on. The table must not
 	// change meanwhile.
-	Objects(from waitqueue.Object) iter.Seq[waitqueue.Object]
+	Objects(from core.Object) iter.Seq[core.Object]
 
 	// Holders yields the calls that hold an object, ordered by ID.
-	Holders(on waitqueue.Object) iter.Seq[waitqueue.ID]
+	Holders(on core.Object) iter.Seq[core.ID]
 
 	// Traits returns the properties of an object. ok is false if nothing is stored for it.
-	Traits(on waitqueue.Object) (t waitqueue.Traits, ok bool)
+	Traits(on core.Object) (t core.Traits, ok bool)
 }
 
 // objects returns the table that has the objects of a kind.
-func (m *Machine) objects(k primitive.Kind) objectTable {
+func (m *Machine) objects(k core.Kind) objectTable {
 	switch k {
-	case primitive.Lock, primitive.Semaphore, primitive.Cond:
+	case core.Lock, core.Semaphore, core.Cond:
 		return &m.locks
-	case primitive.Election:
+	case core.Election:
 		return &m.elections
-	case primitive.WaitGroup:
+	case core.WaitGroup:
 		return &m.waitGroups
-	case primitive.Once:
+	case core.Once:
 		return &m.onces
-	case primitive.Map:
+	case core.Map:
 		return &m.maps
-	case primitive.Channel:
+	case core.Channel:
 		return &m.channels
-	case primitive.Limiter:
+	case core.Limiter:
 		return &m.limiters
 	default:
 		return unknownKind{}
@@ -277,7 +276,7 @@ func (m *Machine) objects(k primitive.Kind) objectTable {
 }
 
 // lastKind is the last of the kinds of objects.
-const lastKind = primitive.Kind(primitive.NumKinds)
+const lastKind = core.Kind(core.NumKinds)
 
 // objectTables returns all tables, each one once.
 func (m *Machine) objectTables() []objectTable {
@@ -287,43 +286,43 @@ func (m *Machine) objectTables() []objectTable {
 // unknownKind stands for the objects of kinds that this version does not know. It admits no arm.
 type unknownKind struct{}
 
-func (unknownKind) Admit(waitqueue.Arm) (waitqueue.Code, int64) { return waitqueue.Invalid, 0 }
+func (unknownKind) Admit(core.Arm) (core.Code, int64) { return core.Invalid, 0 }
 
-func (unknownKind) Ready(waitqueue.Arm) waitqueue.Readiness { return waitqueue.Blocked }
+func (unknownKind) Ready(core.Arm) core.Readiness { return core.Blocked }
 
-func (unknownKind) Commit(waitqueue.ID, waitqueue.Arm, int32, *waitqueue.Arm) waitqueue.Result {
+func (unknownKind) Commit(core.ID, core.Arm, int32, *core.Arm) core.Result {
 	panic("machine: unknown kind")
 }
 
-func (unknownKind) Held(waitqueue.ID, waitqueue.Arm) waitqueue.Result { panic("machine: unknown kind") }
+func (unknownKind) Held(core.ID, core.Arm) core.Result { panic("machine: unknown kind") }
 
-func (unknownKind) Release(waitqueue.ID, waitqueue.Arm, int64) { panic("machine: unknown kind") }
+func (unknownKind) Release(core.ID, core.Arm, int64) { panic("machine: unknown kind") }
 
-func (unknownKind) Exclusive(waitqueue.Arm) bool { return false }
+func (unknownKind) Exclusive(core.Arm) bool { return false }
 
-func (unknownKind) Tidy(waitqueue.Object) {}
+func (unknownKind) Tidy(core.Object) {}
 
-func (unknownKind) Delete(waitqueue.Object) (waitqueue.Code, int64) { return waitqueue.Invalid, 0 }
+func (unknownKind) Delete(core.Object) (core.Code, int64) { return core.Invalid, 0 }
 
-func (unknownKind) First(waitqueue.Object) (waitqueue.Object, bool) { return waitqueue.Object{}, false }
+func (unknownKind) First(core.Object) (core.Object, bool) { return core.Object{}, false }
 
-func (unknownKind) Objects(waitqueue.Object) iter.Seq[waitqueue.Object] {
-	return func(func(waitqueue.Object) bool) {}
+func (unknownKind) Objects(core.Object) iter.Seq[core.Object] {
+	return func(func(core.Object) bool) {}
 }
 
-func (unknownKind) Holders(waitqueue.Object) iter.Seq[waitqueue.ID] {
-	return func(func(waitqueue.ID) bool) {}
+func (unknownKind) Holders(core.Object) iter.Seq[core.ID] {
+	return func(func(core.ID) bool) {}
 }
 
-func (unknownKind) Traits(waitqueue.Object) (waitqueue.Traits, bool) {
-	return waitqueue.Traits{}, false
+func (unknownKind) Traits(core.Object) (core.Traits, bool) {
+	return core.Traits{}, false
 }
 
 // isExclusive reports whether a hold of the arm excludes all other holds, so that it gets a token.
-func (m *Machine) isExclusive(a waitqueue.Arm) bool { return m.objects(a.On.Kind).Exclusive(a) }
+func (m *Machine) isExclusive(a core.Arm) bool { return m.objects(a.On.Kind).Exclusive(a) }
 
 // AllowedInLockAll reports whether a LockAll may have arms of a kind. Only kinds that are held and have no
 // rendezvous are allowed (rule D4).
-func AllowedInLockAll(k primitive.Kind) bool {
-	return k == primitive.Lock || k == primitive.Semaphore || k == primitive.Election
+func AllowedInLockAll(k core.Kind) bool {
+	return k == core.Lock || k == core.Semaphore || k == core.Election
 }

@@ -1,46 +1,46 @@
 package machine
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // activeHold returns the hold of a call, unless it only stays for its lock-delay or minimum time.
-func (m *Machine) activeHold(id waitqueue.ID) (session.Hold, bool) {
+func (m *Machine) activeHold(id core.ID) (session.Hold, bool) {
 	h, ok := m.sessions.Hold(id)
 	return h, ok && h.DelayedUntil == 0
 }
 
 // giveUp ends the hold of a call, if it has one, because its client wants that. unused says that the
 // program has not seen the grant.
-func (m *Machine) giveUp(id waitqueue.ID, unused bool) {
+func (m *Machine) giveUp(id core.ID, unused bool) {
 	switch h, ok := m.activeHold(id); {
 	case !ok:
 	case !unused && m.keptUntil(&h, EndReleased) > m.clock:
 		m.startLockDelay(id, h, EndReleased)
-		m.recordEnd(id, session.StoredResult{Code: waitqueue.Over})
+		m.recordEnd(id, session.StoredResult{Code: core.Over})
 	default:
 		m.endHold(id, EndReleased, attempt{unused: unused})
 	}
 }
 
 // keptUntil returns until when a hold stays if its client loses or releases it now (rule E1).
-func (m *Machine) keptUntil(h *session.Hold, why Ending) waitqueue.Clock {
+func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 	o := h.Options.Get()
-	until := h.Since + waitqueue.Clock(o.MinHold)
+	until := h.Since + core.Clock(o.MinHold)
 	switch why {
 	case EndRevoked:
 		return m.clock
 	case EndExpired, EndReplaced:
-		return max(until, m.clock+waitqueue.Clock(o.Delay))
+		return max(until, m.clock+core.Clock(o.Delay))
 	default:
 		return until
 	}
 }
 
 // startLockDelay keeps a hold without its client, for its lock-delay or the rest of its minimum time.
-func (m *Machine) startLockDelay(id waitqueue.ID, h session.Hold, why Ending) {
+func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
 	h.DelayedUntil = m.keptUntil(&h, why)
 	m.sessions.UpdateHold(id, h)
 	m.sessions.SetTimer(h.DelayedUntil, id)
@@ -51,11 +51,11 @@ func (m *Machine) startLockDelay(id waitqueue.ID, h session.Hold, why Ending) {
 }
 
 // release gives back everything that a call holds, for the given reason.
-func (m *Machine) release(id waitqueue.ID, why Ending) { m.endHold(id, why, attempt{}) }
+func (m *Machine) release(id core.ID, why Ending) { m.endHold(id, why, attempt{}) }
 
 // endHold is release for a caller that knows how the attempt at an element has ended. It reports
 // whether an element has become a dead letter.
-func (m *Machine) endHold(id waitqueue.ID, why Ending, how attempt) (dead bool) {
+func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	h, ok := m.sessions.RemoveHold(id)
 	if !ok {
 		panic("machine: the call holds nothing")
@@ -69,7 +69,7 @@ func (m *Machine) endHold(id waitqueue.ID, why Ending, how attempt) (dead bool) 
 		case why == EndAcked:
 			m.channels.Ack(id, a.On)
 		case why == EndCompleted: // the once has released it already
-		case a.On.Kind == primitive.Channel:
+		case a.On.Kind == core.Channel:
 			dead = m.returnElement(id, a, why, how)
 		default:
 			m.objects(a.On.Kind).Release(id, a, a.N)
@@ -78,16 +78,16 @@ func (m *Machine) endHold(id waitqueue.ID, why Ending, how attempt) (dead bool) 
 	}
 	switch {
 	case how.revoked:
-		m.recordEnd(id, session.StoredResult{Code: waitqueue.Revoked})
+		m.recordEnd(id, session.StoredResult{Code: core.Revoked})
 	case h.DelayedUntil == 0: // otherwise the call was over when the delay began
-		m.recordEnd(id, session.StoredResult{Code: waitqueue.Over})
+		m.recordEnd(id, session.StoredResult{Code: core.Over})
 	}
 	return dead
 }
 
 // afterRelease records that an arm of a hold, or some of its permits, were given back, and marks
 // the waiters of the object.
-func (m *Machine) afterRelease(id waitqueue.ID, a waitqueue.Arm, h *session.Hold, why Ending) {
+func (m *Machine) afterRelease(id core.ID, a core.Arm, h *session.Hold, why Ending) {
 	c := m.addHoldChange(ChangeEnded, id, a, h)
 	c.Held, c.Ending = int64(m.clock-h.Since), why
 	if m.queues.NumArmsOn(a.On) > 0 {
@@ -107,20 +107,20 @@ type releaseInfo struct {
 
 // recordRelease remembers a release for traceWaitedFor. A hold without a trace only replaces the
 // one before.
-func (m *Machine) recordRelease(on waitqueue.Object, trace string) {
+func (m *Machine) recordRelease(on core.Object, trace string) {
 	if trace == "" {
 		delete(m.releases, on)
 		return
 	}
 	if m.releases == nil {
-		m.releases = map[waitqueue.Object]releaseInfo{}
+		m.releases = map[core.Object]releaseInfo{}
 	}
 	m.releases[on] = releaseInfo{trace, m.revision, m.queues.LastTicket()}
 }
 
 // traceWaitedFor returns the trace of the hold for which a waiter waited: of those that ended in
 // this entry, the last one. It returns "" if there is none.
-func (m *Machine) traceWaitedFor(w *waitqueue.Waiter, arms []waitqueue.Arm) string {
+func (m *Machine) traceWaitedFor(w *waitqueue.Waiter, arms []core.Arm) string {
 	if len(m.releases) == 0 {
 		return ""
 	}

@@ -5,9 +5,9 @@ import (
 	"io"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 	"github.com/cespare/xxhash/v2"
 )
@@ -96,16 +96,16 @@ const (
 // RestoreResult is the result of every command of a restore.
 type RestoreResult struct {
 	Code     RestoreCode
-	Reason   string           // for RestoreDamaged
-	On       waitqueue.Object // for RestoreInUse: an existing object; zero if there are only sessions
-	Sessions int64            // for RestoreInUse: live sessions; for RestoreFinish: sessions that it ended
+	Reason   string      // for RestoreDamaged
+	On       core.Object // for RestoreInUse: an existing object; zero if there are only sessions
+	Sessions int64       // for RestoreInUse: live sessions; for RestoreFinish: sessions that it ended
 
 	// For a successful RestoreFinish.
-	From     string          // id of the cluster in the backup
-	Token    waitqueue.Token // tokens continue above it
-	OpensIn  int64           // nanoseconds until sessions can open
-	Revision uint64          // revisions continue above it
-	Replaced bool            // the state was replaced
+	From     string     // id of the cluster in the backup
+	Token    core.Token // tokens continue above it
+	OpensIn  int64      // nanoseconds until sessions can open
+	Revision uint64     // revisions continue above it
+	Replaced bool       // the state was replaced
 }
 
 // A stagedSnapshot has the pieces of a restore. It is part of the replicated state, so that each
@@ -188,7 +188,7 @@ func (m *Machine) checkEmpty() RestoreResult {
 		return RestoreResult{Code: RestoreUnready}
 	}
 	live, _ := m.sessions.Len()
-	if on, any := m.firstObject(waitqueue.Object{}); any || live > 0 {
+	if on, any := m.firstObject(core.Object{}); any || live > 0 {
 		return RestoreResult{Code: RestoreInUse, On: on, Sessions: live}
 	}
 	return RestoreResult{Code: RestoreDone}
@@ -262,7 +262,7 @@ func (m *Machine) finishRestore(c *RestoreFinish) RestoreResult {
 // wait after a restore. Keys do not count, because a restore brings them back (rule R17).
 func (m *Machine) LongestHold() int64 {
 	longest := max(0, int64(m.opensAt-m.clock))
-	delays := map[waitqueue.SessionID]int64{}
+	delays := map[core.SessionID]int64{}
 	for id, h := range m.sessions.Holds() {
 		longest = max(longest, int64(h.Since-m.clock)+h.Options.Get().MinHold)
 		if h.DelayedUntil != 0 {
@@ -283,7 +283,7 @@ func (m *Machine) LongestHold() int64 {
 // returns how many were live, without key sessions. Nothing is granted, because all waiters end with their sessions.
 // Lock-delays end at once: no session opens until they would be over.
 func (m *Machine) endAllSessions() (ended int64) {
-	var all []waitqueue.SessionID
+	var all []core.SessionID
 	for s := range m.sessions.Sessions() {
 		all = append(all, s)
 	}
@@ -310,7 +310,7 @@ func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	if m.version < versionOfNumbers {
 		numbers = 0
 	}
-	m.sessions.SkipTo(max(from.sessions.LastID()+restoredGap, waitqueue.SessionID(numbers)))
+	m.sessions.SkipTo(max(from.sessions.LastID()+restoredGap, core.SessionID(numbers)))
 	m.locks, m.elections, m.waitGroups, m.onces = from.locks, from.elections, from.waitGroups, from.onces
 	m.maps, m.channels, m.limiters = from.maps, from.channels, from.limiters
 	m.onces.Rebase(from.clock, m.clock)
@@ -319,7 +319,7 @@ func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	m.shareClock()
 	m.timers = m.computeTimers()
 
-	m.tokenFloor = max(m.tokenFloor, waitqueue.Token(now<<floorShift))
+	m.tokenFloor = max(m.tokenFloor, core.Token(now<<floorShift))
 	m.lastToken = max(m.lastToken, from.lastToken, m.tokenFloor)
 	m.opCount = max(m.opCount, from.opCount)
 	m.revision = max(m.revision, from.revision+restoredGap, numbers)
@@ -348,7 +348,7 @@ func (m *Machine) beginRestoreWait(wait int64) {
 	if wait <= 0 {
 		return
 	}
-	until := m.clock + waitqueue.Clock(wait)
+	until := m.clock + core.Clock(wait)
 	if m.version >= versionOfSources {
 		until = max(until, m.opensAt)
 	}

@@ -8,9 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 	"github.com/cespare/xxhash/v2"
 	"github.com/google/go-cmp/cmp"
@@ -83,7 +82,7 @@ func sampleMachines(t testing.TB) map[string]*machine.Machine {
 // describeAll formats all stored objects without indexes and revisions.
 func describeAll(m *machine.Machine) string {
 	var b strings.Builder
-	var after waitqueue.Object
+	var after core.Object
 	for {
 		results, _ := m.Apply(m.Index()+1, 0, []machine.Command{&machine.List{After: after, Max: 1000}})
 		l := results[0].(machine.ObjectList)
@@ -91,7 +90,7 @@ func describeAll(m *machine.Machine) string {
 			d := *m.Describe(s.On)
 			d.Index, d.Revision = 0, 0
 			fmt.Fprintf(&b, "%+v\n", d)
-			if s.On.Kind == primitive.Map {
+			if s.On.Kind == core.Map {
 				read := m.Read(&machine.Read{On: s.On, Op: table.Op{Verb: table.Range}})
 				fmt.Fprintf(&b, "\t%+v\n", read.Result)
 			}
@@ -149,7 +148,7 @@ func TestRestoreWaitsForOldLeases(t *testing.T) {
 	held := old.frame(s, delayed)[0]
 	r := newHarness(t)
 	out := runRestore(t, r, restoreCommands(writeSnapshot(t, old.machine), 100))
-	if out.Code != machine.RestoreDone || out.OpensIn != 11_000*ms || out.Token != waitqueue.Token(restoreTime)<<20 || out.Token <= held.Token {
+	if out.Code != machine.RestoreDone || out.OpensIn != 11_000*ms || out.Token != core.Token(restoreTime)<<20 || out.Token <= held.Token {
 		t.Fatalf("restored: %+v", out)
 	}
 	attach := &machine.Attach{Instance: 2, Epoch: 1, TTL: 500 * ms}
@@ -172,7 +171,7 @@ func TestRestoreWaitsForOldLeases(t *testing.T) {
 	if opened := events[0].Session; opened < s+1<<32 {
 		t.Errorf("session id %v may have been used after the backup", opened)
 	}
-	if got := r.frame(events[0].Session, lockOp("x"))[0]; got.Code != waitqueue.Granted || got.Token != waitqueue.Token(restoreTime)<<20+1 {
+	if got := r.frame(events[0].Session, lockOp("x"))[0]; got.Code != core.Granted || got.Token != core.Token(restoreTime)<<20+1 {
 		t.Errorf("the lock request is answered with %+v", got)
 	}
 	r.check()
@@ -228,7 +227,7 @@ func TestRestoreNumbers(t *testing.T) {
 func TestRestoreTwice(t *testing.T) {
 	backup := writeSnapshot(t, machineWithRequests(2))
 	var revisions []uint64
-	var sessions []waitqueue.SessionID
+	var sessions []core.SessionID
 	for later := range int64(2) {
 		r := newHarness(t)
 		r.apply(0, &machine.Upgrade{Version: machine.Version})
@@ -309,7 +308,7 @@ func TestRestoreRefused(t *testing.T) {
 // A cluster that is in use refuses a restore.
 func TestRestoreIntoUse(t *testing.T) {
 	all := restoreCommands(writeSnapshot(t, machineWithRequests(2)), 100)
-	unready := &harness{tb: t, machine: machine.New(), last: map[waitqueue.SessionID]waitqueue.Seq{}}
+	unready := &harness{tb: t, machine: machine.New(), last: map[core.SessionID]core.Seq{}}
 	if out := runRestore(t, unready, all); out.Code != machine.RestoreUnready {
 		t.Errorf("before Bootstrap: %+v", out)
 	}

@@ -5,9 +5,8 @@ import (
 	"unicode/utf8"
 
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // These are the ops for elements whose attempts fail (rule E11).
@@ -28,11 +27,11 @@ type attempt struct {
 
 // returnElement takes an unacknowledged element from its holder, and reports whether it has become a
 // dead letter.
-func (m *Machine) returnElement(id waitqueue.ID, a waitqueue.Arm, why Ending, how attempt) (dead bool) {
+func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt) (dead bool) {
 	switch {
 	case m.version < VersionOfChannels:
 		m.channels.Release(id, a, a.N)
-	case how.unused && m.Traits(a.On).Policy != waitqueue.RetryPolicy{}:
+	case how.unused && m.Traits(a.On).Policy != core.RetryPolicy{}:
 		m.channels.Undeliver(id, a.On)
 	case m.channels.Fail(id, a.On, cmp.Or(how.reason, defaultReason(why)), how.permanent):
 		m.markChanged(channel.Named(m.Traits(a.On).Policy.DeadLetter))
@@ -57,16 +56,16 @@ func defaultReason(why Ending) string {
 }
 
 // nack ends the attempt at a received element.
-func (m *Machine) nack(id waitqueue.ID, to waitqueue.Seq, how attempt) {
+func (m *Machine) nack(id core.ID, to core.Seq, how attempt) {
 	target, on, ok := m.heldElement(id, to)
 	switch {
 	case !ok:
-	case len(how.reason) > primitive.MaxReason || !utf8.ValidString(how.reason):
-		m.answer(id, waitqueue.Invalid, primitive.MaxReason)
+	case len(how.reason) > core.MaxReason || !utf8.ValidString(how.reason):
+		m.answer(id, core.Invalid, core.MaxReason)
 	case how.permanent && m.Traits(on).Policy.DeadLetter == "":
-		m.answer(id, waitqueue.Invalid, 0)
+		m.answer(id, core.Invalid, 0)
 	default:
-		result := session.StoredResult{Code: waitqueue.Done, Value: NackRetry}
+		result := session.StoredResult{Code: core.Done, Value: NackRetry}
 		if m.endHold(target, EndReleased, how) {
 			result.Value = NackDead
 		}
@@ -75,7 +74,7 @@ func (m *Machine) nack(id waitqueue.ID, to waitqueue.Seq, how attempt) {
 }
 
 // setPolicy replaces the retry policy of a channel.
-func (m *Machine) setPolicy(id waitqueue.ID, op *Op) {
+func (m *Machine) setPolicy(id core.ID, op *Op) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
 	}
@@ -83,23 +82,23 @@ func (m *Machine) setPolicy(id waitqueue.ID, op *Op) {
 	code, value := m.channels.SetPolicy(op.On, op.N, op.Codec, *op.Policy)
 	created := m.channels.Len() > channels // also if the dead-letter channel does not fit
 	m.channelChanged(op.On, created)
-	if code != waitqueue.Done {
+	if code != core.Done {
 		m.answer(id, code, value)
 		return
 	}
 	if op.Policy.DeadLetter != "" {
 		m.channelChanged(channel.Named(op.Policy.DeadLetter), created)
 	}
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
 // redrive returns up to n dead letters of a channel to it.
-func (m *Machine) redrive(id waitqueue.ID, on, from waitqueue.Object, n int64) {
+func (m *Machine) redrive(id core.ID, on, from core.Object, n int64) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
 	}
 	code, value := m.channels.Redrive(on, from, n)
-	if code != waitqueue.Done {
+	if code != core.Done {
 		m.answer(id, code, value)
 		return
 	}
@@ -108,11 +107,11 @@ func (m *Machine) redrive(id waitqueue.ID, on, from waitqueue.Object, n int64) {
 	if name := m.Traits(on).Policy.DeadLetter; name != "" {
 		m.markChanged(channel.Named(name)) // the element that waits aside first may be a smaller one now
 	}
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done, Value: value})
+	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})
 }
 
 // moveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
-func (m *Machine) moveDeadLetters(to waitqueue.Object) {
+func (m *Machine) moveDeadLetters(to core.Object) {
 	channels := m.channels.Len()
 	sources := m.channels.MoveDeadLetters(to)
 	for _, on := range sources {
@@ -124,7 +123,7 @@ func (m *Machine) moveDeadLetters(to waitqueue.Object) {
 }
 
 // channelChanged marks a channel and its waiters. created says that the channel may be new.
-func (m *Machine) channelChanged(on waitqueue.Object, created bool) {
+func (m *Machine) channelChanged(on core.Object, created bool) {
 	if created {
 		m.channelCreated(on)
 	}

@@ -1,8 +1,8 @@
 package machine
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // This file takes a single hold away from its client (rule A9).
@@ -11,7 +11,7 @@ import (
 type RevokeHoldResult struct {
 	// Code is Done, NotFound if the call does not hold the object, Busy for a key without a TTL
 	// unless Now is set, or Invalid before VersionOfRevokeHold. Only Done changes anything.
-	Code waitqueue.Code
+	Code core.Code
 
 	EndsWithin     int64 // nanoseconds after which the hold has ended at the latest; 0 if it has ended
 	SessionRevoked bool  // the session of the hold is revoked as a whole
@@ -21,13 +21,13 @@ type RevokeHoldResult struct {
 // revokeHold takes a hold away, at once or by asking its client for it.
 func (m *Machine) revokeHold(r *RevokeHold) RevokeHoldResult {
 	if m.version < VersionOfRevokeHold {
-		return RevokeHoldResult{Code: waitqueue.Invalid}
+		return RevokeHoldResult{Code: core.Invalid}
 	}
 	h, ok := m.sessions.Hold(r.Hold)
 	if !ok || armOn(h.Arms, r.On) < 0 {
-		return RevokeHoldResult{Code: waitqueue.NotFound}
+		return RevokeHoldResult{Code: core.NotFound}
 	}
-	out := RevokeHoldResult{Code: waitqueue.Done, OtherObjects: len(h.Arms) - 1}
+	out := RevokeHoldResult{Code: core.Done, OtherObjects: len(h.Arms) - 1}
 	l, _ := m.sessions.Lease(r.Hold.Session)
 	switch {
 	case h.DelayedUntil != 0 && r.Now: // no client has it any more
@@ -37,7 +37,7 @@ func (m *Machine) revokeHold(r *RevokeHold) RevokeHoldResult {
 		out.EndsWithin = max(1, int64(h.DelayedUntil-m.clock))
 		return out
 	case l.Key != nil && l.TTL == 0 && !r.Now:
-		return RevokeHoldResult{Code: waitqueue.Busy}
+		return RevokeHoldResult{Code: core.Busy}
 	case l.Key != nil:
 		m.revoke(&Revoke{Session: r.Hold.Session, Now: r.Now})
 	case r.Now:
@@ -55,26 +55,26 @@ func (m *Machine) revokeHold(r *RevokeHold) RevokeHoldResult {
 
 // recallHold asks a client to give back one hold within a TTL. A second request does not move the
 // deadline.
-func (m *Machine) recallHold(id waitqueue.ID, ttl int64) {
+func (m *Machine) recallHold(id core.ID, ttl int64) {
 	switch {
 	case m.isRevoked(id):
 	case m.sessions.Unary(id.Session):
 		m.revoke(&Revoke{Session: id.Session})
 	default:
-		m.sessions.Recall(id, m.clock+waitqueue.Clock(ttl))
-		m.answer(id, waitqueue.Recalled, 0)
+		m.sessions.Recall(id, m.clock+core.Clock(ttl))
+		m.answer(id, core.Recalled, 0)
 	}
 }
 
 // takeHold ends a hold and leaves the result Revoked in its place, so that the client learns of it
 // after a lost stream too.
-func (m *Machine) takeHold(id waitqueue.ID) {
+func (m *Machine) takeHold(id core.ID) {
 	m.endHold(id, EndRevoked, attempt{reason: revokedAttempt, revoked: true})
 	if m.sessions.Unary(id.Session) {
 		m.revoke(&Revoke{Session: id.Session})
 		return
 	}
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Revoked})
+	m.answerAndStore(id, session.StoredResult{Code: core.Revoked})
 }
 
 // revokedAttempt is the reason of a dead letter whose hold was taken away. It is part of the
@@ -83,17 +83,17 @@ const revokedAttempt = "an operator revoked the delivery"
 
 // latestEnd returns when a revoked hold ends if its client renews for as long as it can, and never
 // gives the hold back.
-func (m *Machine) latestEnd(id waitqueue.ID, h *session.Hold, st session.State, ttl int64) waitqueue.Clock {
+func (m *Machine) latestEnd(id core.ID, h *session.Hold, st session.State, ttl int64) core.Clock {
 	lastRenewal := st.RenewedAt
 	if deadline, ok := m.sessions.Recalled(id); ok && !st.Revoked {
 		lastRenewal = deadline
 	}
 	o := h.Options.Get()
-	return max(lastRenewal+waitqueue.Clock(ttl+o.Delay), h.Since+waitqueue.Clock(o.MinHold))
+	return max(lastRenewal+core.Clock(ttl+o.Delay), h.Since+core.Clock(o.MinHold))
 }
 
 // isRevoked reports whether an operator has asked for a hold, or for all holds of its session.
-func (m *Machine) isRevoked(id waitqueue.ID) bool {
+func (m *Machine) isRevoked(id core.ID) bool {
 	st, _ := m.sessions.State(id.Session)
 	_, recalled := m.sessions.Recalled(id)
 	return st.Revoked || recalled
@@ -101,11 +101,11 @@ func (m *Machine) isRevoked(id waitqueue.ID) bool {
 
 // isAboutTakenHold reports whether an op of a stream needs a hold that takeHold has ended while the
 // op was under way. Its answer is Over, after which clients handle it like any call about a lost hold.
-func (m *Machine) isAboutTakenHold(s waitqueue.SessionID, op *Op) bool {
+func (m *Machine) isAboutTakenHold(s core.SessionID, op *Op) bool {
 	switch op.Type {
 	case OpRelease, OpReleaseSlots, OpProclaim, OpTransfer, OpComplete, OpAck, OpNack, OpCondWait:
-		r, _ := m.sessions.Result(waitqueue.ID{Session: s, Seq: op.Target})
-		return r.Code == waitqueue.Revoked
+		r, _ := m.sessions.Result(core.ID{Session: s, Seq: op.Target})
+		return r.Code == core.Revoked
 	default:
 		return false
 	}

@@ -5,9 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // These are the random commands, the encodings and the snapshot for what version 8 adds.
@@ -34,8 +33,8 @@ func (h *history) drawRevokeHold() machine.Command {
 	}
 	c := oneOf(h, calls...)
 	return &machine.RevokeHold{
-		Hold: waitqueue.ID{Session: c.s.id, Seq: c.seq},
-		On:   mostly(h, oneOf(h, c.arms...).On, h.drawObject(primitive.Lock)),
+		Hold: core.ID{Session: c.s.id, Seq: c.seq},
+		On:   mostly(h, oneOf(h, c.arms...).On, h.drawObject(core.Lock)),
 		Now:  h.intn(3) == 0,
 	}
 }
@@ -43,8 +42,8 @@ func (h *history) drawRevokeHold() machine.Command {
 func revokeCommands() []machine.Command {
 	return []machine.Command{
 		&machine.Upgrade{Version: 8},
-		&machine.RevokeHold{Hold: waitqueue.ID{Session: 1 << 63, Seq: 300}, On: waitqueue.Object{Kind: primitive.Semaphore, Name: "s"}},
-		&machine.RevokeHold{Hold: waitqueue.ID{Session: 1, Seq: 2}, On: waitqueue.Object{Kind: primitive.Lock, Name: "x"}, Now: true},
+		&machine.RevokeHold{Hold: core.ID{Session: 1 << 63, Seq: 300}, On: core.Object{Kind: core.Semaphore, Name: "s"}},
+		&machine.RevokeHold{Hold: core.ID{Session: 1, Seq: 2}, On: core.Object{Kind: core.Lock, Name: "x"}, Now: true},
 	}
 }
 
@@ -57,7 +56,7 @@ func machineWithRecalls(t testing.TB) *machine.Machine {
 // A snapshot of version 8 can be read, and damage to it is found.
 func TestGoldenSnapshotWithRecalls(t *testing.T) {
 	old, text := checkGoldenFile(t, "snapshot-8-version-8", machineWithRecalls(t))
-	if d := old.Describe(waitqueue.Object{Kind: primitive.Lock, Name: "x"}); len(d.Holders) != 1 || !d.Holders[0].Revoked {
+	if d := old.Describe(core.Object{Kind: core.Lock, Name: "x"}); len(d.Holders) != 1 || !d.Holders[0].Revoked {
 		t.Errorf("the restored lock has the holders %+v", d.Holders)
 	}
 	checkSomeDamageIsFound(t, text)

@@ -3,9 +3,8 @@ package machine
 import (
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/lock"
 )
 
@@ -15,12 +14,12 @@ type SlotRange struct {
 	lock.SlotRange
 }
 
-func isSemaphore(a waitqueue.Arm) bool { return a.On.Kind == primitive.Semaphore }
+func isSemaphore(a core.Arm) bool { return a.On.Kind == core.Semaphore }
 
 // assignSlots numbers the permits of a hold (rule E2). An arm that would bring the hold above
-// primitive.MaxSlots gets no slots.
-func (m *Machine) assignSlots(id waitqueue.ID, arms []waitqueue.Arm) {
-	left := int64(primitive.MaxSlots)
+// core.MaxSlots gets no slots.
+func (m *Machine) assignSlots(id core.ID, arms []core.Arm) {
+	left := int64(core.MaxSlots)
 	for _, a := range arms {
 		if isSemaphore(a) && a.N <= left {
 			m.locks.AssignSlots(id, a)
@@ -43,7 +42,7 @@ func (m *Machine) assignAllSlots() {
 }
 
 // slotsOf returns the slots of some arms of a hold.
-func (m *Machine) slotsOf(id waitqueue.ID, arms ...waitqueue.Arm) (slots []SlotRange) {
+func (m *Machine) slotsOf(id core.ID, arms ...core.Arm) (slots []SlotRange) {
 	for i, a := range arms {
 		if !isSemaphore(a) {
 			continue
@@ -57,18 +56,18 @@ func (m *Machine) slotsOf(id waitqueue.ID, arms ...waitqueue.Arm) (slots []SlotR
 
 // releasePart gives back n permits of a hold: those with the given slots or, if slots is nil, with the
 // highest. The result is stored, because a retry must not give back more permits.
-func (m *Machine) releasePart(id waitqueue.ID, to waitqueue.Seq, n int64, slots []int64) {
-	target := waitqueue.ID{Session: id.Session, Seq: to}
+func (m *Machine) releasePart(id core.ID, to core.Seq, n int64, slots []int64) {
+	target := core.ID{Session: id.Session, Seq: to}
 	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
 		return
 	}
 	h, ok := m.activeHold(target)
 	switch {
 	case !ok:
-		m.answer(id, waitqueue.NotFound, 0)
+		m.answer(id, core.NotFound, 0)
 		return
 	case len(h.Arms) != 1 || !isSemaphore(h.Arms[0]) || n < 1 || n > h.Arms[0].N:
-		m.answer(id, waitqueue.Invalid, h.Arms[0].N)
+		m.answer(id, core.Invalid, h.Arms[0].N)
 		return
 	case slots != nil:
 		if code, value := m.locks.DropSlots(target, h.Arms[0].On, slots); code != 0 {
@@ -81,21 +80,21 @@ func (m *Machine) releasePart(id waitqueue.ID, to waitqueue.Seq, n int64, slots 
 	} else {
 		a, part := h.Arms[0], h.Arms[0]
 		a.N, part.N = a.N-n, n
-		h.Arms = []waitqueue.Arm{a}
+		h.Arms = []core.Arm{a}
 		m.sessions.UpdateHold(target, h)
 		m.objects(a.On.Kind).Release(target, a, n)
 		m.afterRelease(target, part, &h, EndReleased)
 	}
-	m.answerAndStore(id, session.StoredResult{Code: waitqueue.Done})
+	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
 // closeGaps moves up the first waiter of each group that has lost one (rule D6), unless the waiters
 // that it overtakes might then be in a deadlock.
 func (m *Machine) closeGaps() {
 	for _, g := range m.shortened {
-		m.queues.MoveUp(g, func(id waitqueue.ID) bool {
+		m.queues.MoveUp(g, func(id core.ID) bool {
 			if m.queues.NumNamed() > 0 {
-				if graph, whole := m.search([]waitqueue.ID{id}); !whole || graph.cycle(id) != nil {
+				if graph, whole := m.search([]core.ID{id}); !whole || graph.cycle(id) != nil {
 					return false
 				}
 			}

@@ -4,9 +4,8 @@ import (
 	"iter"
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // Limits of the answer to an Attach that replaces a session. The answer is one message, which
@@ -69,14 +68,14 @@ func (m *Machine) resume(a *Attach) Refusal {
 		Last: st.LastSeq,
 	})
 	for seq := range wantedSeqs(a.Wanted, st.LastSeq) {
-		m.answerRetry(waitqueue.ID{Session: a.Session, Seq: seq})
+		m.answerRetry(core.ID{Session: a.Session, Seq: seq})
 	}
 	if st.Revoked {
 		m.recallHolds(a.Session)
 		return 0
 	}
 	for id := range m.sessions.RecallsOf(a.Session) {
-		m.answer(id, waitqueue.Recalled, 0)
+		m.answer(id, core.Recalled, 0)
 	}
 	return 0
 }
@@ -85,7 +84,7 @@ func (m *Machine) resume(a *Attach) Refusal {
 // even if there are MaxSessions sessions: a client that has lost its session must not be locked out
 // by it.
 func (m *Machine) openSession(a *Attach) Refusal {
-	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > primitive.MaxMetadata || a.Epoch == 0 {
+	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > core.MaxMetadata || a.Epoch == 0 {
 		return RefusedInvalid
 	}
 	old, known := m.sessions.State(a.Replaces) // session 0 does not exist
@@ -116,11 +115,11 @@ func (m *Machine) openSession(a *Attach) Refusal {
 
 // replacedOutcomes returns what became of the listed calls of a session that has ended: its stored
 // results, and Over for all other calls.
-func (m *Machine) replacedOutcomes(s waitqueue.SessionID, ranges []Range, last waitqueue.Seq) []Outcome {
+func (m *Machine) replacedOutcomes(s core.SessionID, ranges []Range, last core.Seq) []Outcome {
 	var out []Outcome
 	for seq := range wantedSeqs(ranges, last) {
-		o := Outcome{Seq: seq, StoredResult: session.StoredResult{Code: waitqueue.Over}}
-		if k, ok := m.sessions.Result(waitqueue.ID{Session: s, Seq: seq}); ok {
+		o := Outcome{Seq: seq, StoredResult: session.StoredResult{Code: core.Over}}
+		if k, ok := m.sessions.Result(core.ID{Session: s, Seq: seq}); ok {
 			o.StoredResult = k
 		}
 		out = append(out, o)
@@ -129,14 +128,14 @@ func (m *Machine) replacedOutcomes(s waitqueue.SessionID, ranges []Range, last w
 }
 
 // owns reports whether a client with this secret and instance owns a session.
-func (m *Machine) owns(s waitqueue.SessionID, secret Secret, instance uint64) bool {
+func (m *Machine) owns(s core.SessionID, secret Secret, instance uint64) bool {
 	l, ok := m.sessions.Lease(s)
 	return ok && instance != 0 && l.Instance == instance && l.Secret == secret
 }
 
 // releaseUnlisted ends all calls of a session that its client does not list. The client has ended
 // them, or never learned that they succeeded.
-func (m *Machine) releaseUnlisted(s waitqueue.SessionID, ranges []Range) {
+func (m *Machine) releaseUnlisted(s core.SessionID, ranges []Range) {
 	for _, id := range unlisted(m.queues.OfSession(s), ranges) {
 		m.cancelWait(id)
 	}
@@ -149,10 +148,10 @@ func (m *Machine) releaseUnlisted(s waitqueue.SessionID, ranges []Range) {
 }
 
 // unlisted returns the calls whose seqs are in none of the ranges.
-func unlisted[V any](calls iter.Seq2[waitqueue.ID, V], ranges []Range) []waitqueue.ID {
-	var ids []waitqueue.ID
+func unlisted[V any](calls iter.Seq2[core.ID, V], ranges []Range) []core.ID {
+	var ids []core.ID
 	for id := range calls {
-		_, in := slices.BinarySearchFunc(ranges, id.Seq, func(r Range, seq waitqueue.Seq) int {
+		_, in := slices.BinarySearchFunc(ranges, id.Seq, func(r Range, seq core.Seq) int {
 			switch {
 			case r.Last < seq:
 				return -1
@@ -171,7 +170,7 @@ func unlisted[V any](calls iter.Seq2[waitqueue.ID, V], ranges []Range) []waitque
 // validRanges reports whether ranges are ascending, begin above 0, and contain at most MaxWanted
 // seqs.
 func validRanges(ranges []Range) bool {
-	last, n := waitqueue.Seq(0), uint64(0)
+	last, n := core.Seq(0), uint64(0)
 	for _, r := range ranges {
 		if r.First <= last || r.Last < r.First || r.Last >= maxToken {
 			return false
@@ -185,8 +184,8 @@ func validRanges(ranges []Range) bool {
 }
 
 // wantedSeqs yields the seqs of the ranges up to last.
-func wantedSeqs(ranges []Range, last waitqueue.Seq) iter.Seq[waitqueue.Seq] {
-	return func(yield func(waitqueue.Seq) bool) {
+func wantedSeqs(ranges []Range, last core.Seq) iter.Seq[core.Seq] {
+	return func(yield func(core.Seq) bool) {
 		for _, r := range ranges {
 			for seq := r.First; seq <= min(r.Last, last); seq++ {
 				if !yield(seq) {
@@ -217,7 +216,7 @@ func (m *Machine) sessionOpened() {
 
 // overQuota reports whether a session may get no more data, because its client has not acknowledged
 // what it got before.
-func (m *Machine) overQuota(s waitqueue.SessionID) bool {
+func (m *Machine) overQuota(s core.SessionID) bool {
 	if m.sessions.AtByteLimit(s) {
 		return true
 	}
@@ -227,7 +226,7 @@ func (m *Machine) overQuota(s waitqueue.SessionID) bool {
 
 // endSession ends a live session. Its waits end. Its holds are released, or stay as keptUntil
 // says. Waiters that can proceed then are marked, but not granted anything yet.
-func (m *Machine) endSession(s waitqueue.SessionID, why Ending) {
+func (m *Machine) endSession(s core.SessionID, why Ending) {
 	for _, id := range unlisted(m.queues.OfSession(s), nil) {
 		m.cancelWait(id)
 	}
@@ -261,27 +260,27 @@ func (m *Machine) endSession(s waitqueue.SessionID, why Ending) {
 }
 
 // revoke takes a session away from its client, at once or by asking for its holds (rule A6).
-func (m *Machine) revoke(r *Revoke) waitqueue.Code {
+func (m *Machine) revoke(r *Revoke) core.Code {
 	if _, live := m.sessions.Live(r.Session); !live {
-		return waitqueue.NotFound
+		return core.NotFound
 	}
 	key := m.sessions.Key(r.Session)
 	if r.Now || key != nil && key.Place {
 		m.endSession(r.Session, EndRevoked)
-		return waitqueue.Done
+		return core.Done
 	}
 	m.sessions.Revoke(r.Session)
 	if key == nil { // a Redis client learns of it when it tries to extend its key
 		m.recallHolds(r.Session)
 	}
-	return waitqueue.Done
+	return core.Done
 }
 
 // recallHolds asks the client of a session to give back all its holds.
-func (m *Machine) recallHolds(s waitqueue.SessionID) {
+func (m *Machine) recallHolds(s core.SessionID) {
 	for id, h := range m.sessions.HoldsOf(s) {
 		if h.DelayedUntil == 0 {
-			m.answer(id, waitqueue.Recalled, 0)
+			m.answer(id, core.Recalled, 0)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -28,7 +28,7 @@ const (
 
 	latestFormat = 8
 
-	maxChunk = 16 << 20 // far more than the largest record, a waiter with primitive.MaxArms arms
+	maxChunk = 16 << 20 // far more than the largest record, a waiter with core.MaxArms arms
 	ioBuffer = 64 << 10
 )
 
@@ -66,10 +66,10 @@ func (s *Snapshot) Index() uint64 { return s.m.index }
 type SnapshotInfo struct {
 	Cluster     string
 	Index       uint64 // of the last entry
-	Clock       waitqueue.Clock
-	Token       waitqueue.Token // last token that was granted
-	Sessions    int64           // live sessions
-	LongestHold int64           // result of Longest
+	Clock       core.Clock
+	Token       core.Token // last token that was granted
+	Sessions    int64      // live sessions
+	LongestHold int64      // result of Longest
 	Hash        uint64
 }
 

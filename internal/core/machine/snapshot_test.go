@@ -11,10 +11,9 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -103,7 +102,7 @@ func TestSnapshotWhileApplying(t *testing.T) {
 	r := newHarness(t)
 	s := r.open(4, minute)
 	for n := range 2000 {
-		r.frame(s+waitqueue.SessionID(n%4), lockOp(fmt.Sprint("x", n/2)), permitsOp("s", 1, 10_000))
+		r.frame(s+core.SessionID(n%4), lockOp(fmt.Sprint("x", n/2)), permitsOp("s", 1, 10_000))
 	}
 	for range 5 {
 		snapshot, hash := r.machine.Snapshot(), r.machine.Hash()
@@ -116,8 +115,8 @@ func TestSnapshotWhileApplying(t *testing.T) {
 			done <- b.Bytes()
 		}()
 		for n := range 300 {
-			id := s + waitqueue.SessionID(n%4)
-			r.frame(id, endOp(waitqueue.Seq(1+n)), lockOp(fmt.Sprint("y", n)), permitsOp("s", 1, 0))
+			id := s + core.SessionID(n%4)
+			r.frame(id, endOp(core.Seq(1+n)), lockOp(fmt.Sprint("y", n)), permitsOp("s", 1, 0))
 		}
 		r.check()
 		again, err := machine.Restore(bytes.NewReader(<-done))
@@ -308,7 +307,7 @@ func machineOfFormat6(t testing.TB) *machine.Machine {
 	m.Apply(3, ms, []machine.Command{&machine.Attach{Instance: 1, Epoch: 1, TTL: 10_000 * ms}})
 	results, _ := m.Apply(4, ms, []machine.Command{&machine.Sessions{}})
 	m.Apply(5, ms, []machine.Command{&machine.Frame{Session: results[0].(machine.SessionList).Sessions[0].ID, Epoch: 1, Ops: []machine.Op{
-		{Seq: 1, Type: machine.OpResize, On: waitqueue.Object{Kind: primitive.Semaphore, Name: "s"}, N: 3},
+		{Seq: 1, Type: machine.OpResize, On: core.Object{Kind: core.Semaphore, Name: "s"}, N: 3},
 	}}})
 	return m
 }

@@ -4,21 +4,20 @@ import (
 	"cmp"
 	"math"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // objectTimers has a timer for each object that will change because time passes (rule A8). The timers
 // are derived from the objects and their queues: dueAt says how. Snapshots leave them out.
 type objectTimers struct {
 	byTime   cow.Index[objectTimer, struct{}]
-	byObject cow.Index[waitqueue.Object, int64]
+	byObject cow.Index[core.Object, int64]
 }
 
 type objectTimer struct {
-	at waitqueue.Clock
-	on waitqueue.Object
+	at core.Clock
+	on core.Object
 }
 
 func (a objectTimer) Compare(b objectTimer) int {
@@ -29,27 +28,27 @@ func (a objectTimer) Compare(b objectTimer) int {
 }
 
 func newObjectTimers() objectTimers {
-	return objectTimers{cow.NewIndex[objectTimer, struct{}](), cow.NewIndex[waitqueue.Object, int64]()}
+	return objectTimers{cow.NewIndex[objectTimer, struct{}](), cow.NewIndex[core.Object, int64]()}
 }
 
 func (t *objectTimers) copy() objectTimers { return objectTimers{t.byTime.Copy(), t.byObject.Copy()} }
 
 // get returns when the timer of an object fires, or Never.
-func (t *objectTimers) get(on waitqueue.Object) waitqueue.Clock {
+func (t *objectTimers) get(on core.Object) core.Clock {
 	if at, ok := t.byObject.Get(on); ok {
-		return waitqueue.Clock(at)
+		return core.Clock(at)
 	}
-	return waitqueue.Never
+	return core.Never
 }
 
 // set sets the timer of an object. Never stops it.
-func (t *objectTimers) set(on waitqueue.Object, at waitqueue.Clock) {
+func (t *objectTimers) set(on core.Object, at core.Clock) {
 	old := t.get(on)
 	if old == at {
 		return
 	}
 	t.byTime.Delete(objectTimer{old, on})
-	if at == waitqueue.Never {
+	if at == core.Never {
 		t.byObject.Delete(on)
 		return
 	}
@@ -62,34 +61,34 @@ func (t *objectTimers) next() objectTimer {
 	if first, _, ok := t.byTime.First(objectTimer{at: math.MinInt64}); ok {
 		return first
 	}
-	return objectTimer{at: waitqueue.Never}
+	return objectTimer{at: core.Never}
 }
 
 // dueAt returns when an object changes next if no call comes, or Never.
-func (m *Machine) dueAt(on waitqueue.Object) waitqueue.Clock {
+func (m *Machine) dueAt(on core.Object) core.Clock {
 	switch on.Kind {
-	case primitive.Limiter:
+	case core.Limiter:
 		return m.limiterDueAt(on)
-	case primitive.Channel:
+	case core.Channel:
 		return m.channels.DueAt(on)
-	case primitive.Once:
+	case core.Once:
 		return m.onces.DueAt(on)
 	default:
-		return waitqueue.Never
+		return core.Never
 	}
 }
 
 // dueIn returns the nanoseconds until the timer of an object fires, at least 1, or 0 if it has none.
-func (m *Machine) dueIn(on waitqueue.Object) int64 {
+func (m *Machine) dueIn(on core.Object) int64 {
 	at := m.timers.get(on)
-	if at == waitqueue.Never {
+	if at == core.Never {
 		return 0
 	}
 	return int64(max(at-m.clock, 1))
 }
 
 // updateTimer must be called after an object has changed.
-func (m *Machine) updateTimer(on waitqueue.Object) { m.timers.set(on, m.dueAt(on)) }
+func (m *Machine) updateTimer(on core.Object) { m.timers.set(on, m.dueAt(on)) }
 
 // fireTimers makes up to MaxTimersPerEntry changes that are due, and marks the waiters that they concern.
 func (m *Machine) fireTimers() {
@@ -99,13 +98,13 @@ func (m *Machine) fireTimers() {
 			return
 		}
 		switch t.on.Kind {
-		case primitive.Once:
+		case core.Once:
 			m.onces.Delete(t.on)
-			m.addChange(ChangeRemoved, waitqueue.ID{}, waitqueue.Arm{On: t.on})
+			m.addChange(ChangeRemoved, core.ID{}, core.Arm{On: t.on})
 			m.updateTimer(t.on)
-		case primitive.Channel:
+		case core.Channel:
 			m.channels.EndDelay(t.on)
-			m.markRunnable(t.on, waitqueue.SideRecv)
+			m.markRunnable(t.on, core.SideRecv)
 			m.updateTimer(t.on)
 		default:
 			m.fireLimiter(t.on)
@@ -117,7 +116,7 @@ func (m *Machine) fireTimers() {
 func (m *Machine) computeTimers() objectTimers {
 	timers := newObjectTimers()
 	for _, objects := range []objectTable{&m.onces, &m.channels, &m.limiters} {
-		for on, ok := objects.First(waitqueue.Object{}); ok; on, ok = objects.First(on.Next()) {
+		for on, ok := objects.First(core.Object{}); ok; on, ok = objects.First(on.Next()) {
 			timers.set(on, m.dueAt(on))
 		}
 	}

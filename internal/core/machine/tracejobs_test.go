@@ -7,26 +7,25 @@ import (
 	"strings"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // These functions parse and print what traces say about limiters, slots, retries and restores.
 
-func (w *parser) rate(s string) waitqueue.Rate {
+func (w *parser) rate(s string) core.Rate {
 	w.t.Helper()
 	perSecond, err := strconv.ParseFloat(s, 64)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return waitqueue.NewRate(perSecond)
+	return core.NewRate(perSecond)
 }
 
 // limiter parses NAME, which means the stored settings, or NAME/RATE/BURST.
-func (w *parser) limiter() waitqueue.Arm {
+func (w *parser) limiter() core.Arm {
 	parts := strings.Split(w.next(), "/")
-	a := waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Limiter, Name: parts[0]}, Limit: waitqueue.AnyCapacity}
+	a := core.Arm{On: core.Object{Kind: core.Limiter, Name: parts[0]}, Limit: core.AnyCapacity}
 	if len(parts) == 3 {
 		a.Rate, a.Limit = w.rate(parts[1]), w.number(parts[2])
 	}
@@ -59,8 +58,8 @@ func reservationName(ticket int) string {
 	return string(binary.BigEndian.AppendUint64(nil, uint64(ticket)))
 }
 
-func (w *parser) policy() *waitqueue.RetryPolicy {
-	return &waitqueue.RetryPolicy{
+func (w *parser) policy() *core.RetryPolicy {
+	return &core.RetryPolicy{
 		MaxAttempts: w.number(w.option("attempts", "0")), DeadLetter: w.option("dead", ""),
 		Backoff: w.duration(w.option("backoff", "0s")), MaxBackoff: w.duration(w.option("max", "0s")),
 	}
@@ -107,7 +106,7 @@ func slotsText(slots []machine.SlotRange) string {
 	return b.String()
 }
 
-func deadLetterText(d *waitqueue.DeadLetter) string {
+func deadLetterText(d *core.DeadLetter) string {
 	if d == nil {
 		return ""
 	}
@@ -121,7 +120,7 @@ func expiryText(in int64) string {
 	return fmt.Sprintf(", expires in %v", time.Duration(in))
 }
 
-func limiterText(t waitqueue.Traits) string {
+func limiterText(t core.Traits) string {
 	text := fmt.Sprintf("rate %.6g, burst %d, %.6g tokens, %d reserved", t.Rate.PerSecond(), t.Limit, t.Tokens, t.Reserved)
 	if t.Resized {
 		text += ", set"
@@ -130,7 +129,7 @@ func limiterText(t waitqueue.Traits) string {
 }
 
 // retryText formats the elements of a channel that cannot be received now, and its retry policy.
-func retryText(t waitqueue.Traits) (text string) {
+func retryText(t core.Traits) (text string) {
 	if t.Delayed > 0 {
 		text += fmt.Sprintf(", %d delayed", t.Delayed)
 	}

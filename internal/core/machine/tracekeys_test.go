@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -39,7 +39,7 @@ func (tr *trace) keyOp(w *parser) *keyop.Op {
 }
 
 // sessionIDs parses the remaining words as names of sessions.
-func (tr *trace) sessionIDs(w *parser) (ids []waitqueue.SessionID) {
+func (tr *trace) sessionIDs(w *parser) (ids []core.SessionID) {
 	for _, name := range w.rest {
 		for _, p := range tr.named(name) {
 			ids = append(ids, p.id)
@@ -50,8 +50,8 @@ func (tr *trace) sessionIDs(w *parser) (ids []waitqueue.SessionID) {
 
 // A traceCall names a call by its seq, or by its request id.
 type traceCall struct {
-	session waitqueue.SessionID
-	seq     waitqueue.Seq
+	session core.SessionID
+	seq     core.Seq
 	request string
 }
 

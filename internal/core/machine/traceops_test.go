@@ -6,9 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/table"
 )
 
@@ -50,33 +49,33 @@ func (tr *trace) call(w *parser) machine.Command {
 		c.Op.Type, c.Op.Unused = machine.OpEnd, w.flag("unused")
 		return c
 	}
-	c.Op = tr.op(w, func() waitqueue.Seq {
+	c.Op = tr.op(w, func() core.Seq {
 		c.Target = w.next()
 		return 0
 	})
 	return c
 }
 
-func kinds() map[string]primitive.Kind {
-	return map[string]primitive.Kind{
-		"lock": primitive.Lock, "semaphore": primitive.Semaphore, "election": primitive.Election,
-		"waitgroup": primitive.WaitGroup, "once": primitive.Once,
-		"cond": primitive.Cond, "map": primitive.Map, "chan": primitive.Channel, "limiter": primitive.Limiter,
+func kinds() map[string]core.Kind {
+	return map[string]core.Kind{
+		"lock": core.Lock, "semaphore": core.Semaphore, "election": core.Election,
+		"waitgroup": core.WaitGroup, "once": core.Once,
+		"cond": core.Cond, "map": core.Map, "chan": core.Channel, "limiter": core.Limiter,
 	}
 }
 
-func (w *parser) object() waitqueue.Object {
+func (w *parser) object() core.Object {
 	kind, ok := kinds()[w.next()]
 	if !ok {
 		w.t.Fatal("no kind of object")
 	}
-	return waitqueue.Object{Kind: kind, Name: w.next()}
+	return core.Object{Kind: kind, Name: w.next()}
 }
 
 func (w *parser) list() machine.Command {
 	l := &machine.List{Prefix: w.option("prefix", ""), Max: w.number(w.option("max", "100"))}
 	if kind, name, ok := strings.Cut(w.option("after", ""), ":"); ok {
-		l.After = waitqueue.Object{Kind: kinds()[kind], Name: name}
+		l.After = core.Object{Kind: kinds()[kind], Name: name}
 	}
 	if len(w.rest) > 0 {
 		l.Kind = kinds()[w.next()]
@@ -110,7 +109,7 @@ func (tr *trace) formatCalled(c *machine.Call, r machine.CallResult) string {
 	return ""
 }
 
-func kindName(k primitive.Kind) string {
+func kindName(k core.Kind) string {
 	return [...]string{"", "lock", "semaphore", "election", "waitgroup", "once", "cond", "map", "chan", "limiter"}[k]
 }
 
@@ -129,9 +128,9 @@ func (tr *trace) formatListed(l machine.ObjectList) (out []string) {
 		}
 		line += fmt.Sprintf("; %d wait", s.Waiting)
 		switch {
-		case s.On.Kind == primitive.Channel:
+		case s.On.Kind == core.Channel:
 			line += "; " + chanText(s.Traits)
-		case s.On.Kind == primitive.Limiter:
+		case s.On.Kind == core.Limiter:
 			line += "; " + limiterText(s.Traits)
 		case s.Traits.Limit != 0:
 			line += fmt.Sprintf("; %d of %d permits", s.Traits.Held, s.Traits.Limit)
@@ -139,7 +138,7 @@ func (tr *trace) formatListed(l machine.ObjectList) (out []string) {
 		if isLatch(s.On.Kind) {
 			line += "; " + latchText(s.On, s.Traits)
 		}
-		if s.On.Kind == primitive.Map {
+		if s.On.Kind == core.Map {
 			line += "; " + mapTraits(s.Traits)
 		}
 		out = append(out, line)
@@ -202,16 +201,16 @@ func changeText(c machine.Change) string {
 }
 
 // channel parses NAME, which means any capacity, or NAME/CAPACITY.
-func (w *parser) channel() (on waitqueue.Object, capacity int64) {
+func (w *parser) channel() (on core.Object, capacity int64) {
 	name, size, ok := strings.Cut(w.next(), "/")
-	if capacity = waitqueue.AnyCapacity; ok {
+	if capacity = core.AnyCapacity; ok {
 		capacity = w.number(size)
 	}
-	return waitqueue.Object{Kind: primitive.Channel, Name: name}, capacity
+	return core.Object{Kind: core.Channel, Name: name}, capacity
 }
 
 // chanOp parses an op on a channel. ok is false if it is another op.
-func (w *parser) chanOp(verb string, target func() waitqueue.Seq) (op machine.Op, ok bool) {
+func (w *parser) chanOp(verb string, target func() core.Seq) (op machine.Op, ok bool) {
 	switch verb {
 	case "ack":
 		op.Type, op.Target = machine.OpAck, target()
@@ -237,11 +236,11 @@ func (w *parser) chanOp(verb string, target func() waitqueue.Seq) (op machine.Op
 }
 
 // chanArm parses an arm on a channel. ok is false if it is another arm.
-func (w *parser) chanArm(verb string) (a waitqueue.Arm, ok bool) {
-	a.N, a.Side = 1, waitqueue.SideRecv
+func (w *parser) chanArm(verb string) (a core.Arm, ok bool) {
+	a.N, a.Side = 1, core.SideRecv
 	switch verb {
 	case "send":
-		a.Side = waitqueue.SideSend
+		a.Side = core.SideSend
 	case "recv":
 	case "recvack":
 		a.Ack = true
@@ -249,14 +248,14 @@ func (w *parser) chanArm(verb string) (a waitqueue.Arm, ok bool) {
 		return a, false
 	}
 	a.Codec, a.After = w.option("codec", ""), w.duration(w.option("after", "0s"))
-	if a.On, a.Limit = w.channel(); a.Side == waitqueue.SideSend {
+	if a.On, a.Limit = w.channel(); a.Side == core.SideSend {
 		a.Value = w.next()
 	}
 	return a, true
 }
 
 // chanText formats the properties of a channel.
-func chanText(t waitqueue.Traits) string {
+func chanText(t core.Traits) string {
 	text := fmt.Sprintf("capacity %d, %d buffered, %d unacknowledged, %d bytes", t.Limit, t.Held-t.Unacked-t.Delayed-t.Aside, t.Unacked, t.Bytes)
 	text += retryText(t)
 	if t.Codec != "" {
@@ -265,17 +264,17 @@ func chanText(t waitqueue.Traits) string {
 	if t.Resized {
 		text += ", resized"
 	}
-	if t.State == waitqueue.ChannelClosed {
+	if t.State == core.ChannelClosed {
 		text += ", closed"
 	}
 	return text
 }
 
 // latchOp parses an op on a wait group or a once. ok is false if it is another op.
-func (w *parser) latchOp(verb string, target func() waitqueue.Seq) (op machine.Op, ok bool) {
+func (w *parser) latchOp(verb string, target func() core.Seq) (op machine.Op, ok bool) {
 	switch verb {
 	case "add":
-		op.Type, op.On = machine.OpAdd, waitqueue.Object{Kind: primitive.WaitGroup, Name: w.next()}
+		op.Type, op.On = machine.OpAdd, core.Object{Kind: core.WaitGroup, Name: w.next()}
 		op.N = w.number(w.next())
 	case "complete":
 		op.Type, op.Target, op.N = machine.OpComplete, target(), 1
@@ -290,15 +289,15 @@ func (w *parser) latchOp(verb string, target func() waitqueue.Seq) (op machine.O
 }
 
 // latchArm parses an arm on a wait group or a once. ok is false if it is another arm.
-func (w *parser) latchArm(verb string) (a waitqueue.Arm, ok bool) {
+func (w *parser) latchArm(verb string) (a core.Arm, ok bool) {
 	a.N = 1
 	switch verb {
 	case "wait":
-		a.On = waitqueue.Object{Kind: primitive.WaitGroup, Name: w.next()}
+		a.On = core.Object{Kind: core.WaitGroup, Name: w.next()}
 	case "do":
-		a.On = waitqueue.Object{Kind: primitive.Once, Name: w.next()}
+		a.On = core.Object{Kind: core.Once, Name: w.next()}
 	case "result":
-		a.On, a.Side = waitqueue.Object{Kind: primitive.Once, Name: w.next()}, waitqueue.SideRecv
+		a.On, a.Side = core.Object{Kind: core.Once, Name: w.next()}, core.SideRecv
 	default:
 		return a, false
 	}
@@ -306,25 +305,25 @@ func (w *parser) latchArm(verb string) (a waitqueue.Arm, ok bool) {
 }
 
 // latchText formats the properties of a wait group or a once.
-func latchText(on waitqueue.Object, t waitqueue.Traits) string {
+func latchText(on core.Object, t core.Traits) string {
 	switch {
-	case on.Kind == primitive.WaitGroup:
-		return fmt.Sprintf("counts %d%s", t.Held, map[waitqueue.State]string{waitqueue.WaitGroupCutShort: ", cut"}[t.State])
-	case t.State == waitqueue.OnceDone:
+	case on.Kind == core.WaitGroup:
+		return fmt.Sprintf("counts %d%s", t.Held, map[core.State]string{core.WaitGroupCutShort: ", cut"}[t.State])
+	case t.State == core.OnceDone:
 		return fmt.Sprintf("done, with %d bytes", t.Bytes)
-	case t.State == waitqueue.OncePanicked:
+	case t.State == core.OncePanicked:
 		return fmt.Sprintf("panicked, with %d bytes", t.Bytes)
 	}
 	return "is not done"
 }
 
 // otherOp parses an op on a cond, a map, a limiter or slots, or a deletion.
-func (tr *trace) otherOp(w *parser, verb string, target func() waitqueue.Seq) (op machine.Op) {
-	cond := func() waitqueue.Object { return waitqueue.Object{Kind: primitive.Cond, Name: w.next()} }
+func (tr *trace) otherOp(w *parser, verb string, target func() core.Seq) (op machine.Op) {
+	cond := func() core.Object { return core.Object{Kind: core.Cond, Name: w.next()} }
 	switch verb {
 	case "await":
 		op.Type, op.Target = machine.OpCondWait, target()
-		op.Wait = w.wait(waitqueue.CommitAny)
+		op.Wait = w.wait(core.CommitAny)
 	case "signal":
 		op.Type, op.On, op.N = machine.OpSignal, cond(), 1
 	case "broadcast":
@@ -339,7 +338,7 @@ func (tr *trace) otherOp(w *parser, verb string, target func() waitqueue.Seq) (o
 	case "delete":
 		op.Type, op.On = machine.OpDelete, w.object()
 	case "map":
-		op.Type, op.On = machine.OpMap, waitqueue.Object{Kind: primitive.Map, Name: w.next()}
+		op.Type, op.On = machine.OpMap, core.Object{Kind: core.Map, Name: w.next()}
 		op.MapOp = w.table()
 	default:
 		w.t.Fatalf("unknown op %q", verb)
@@ -372,14 +371,14 @@ func (w *parser) table() *table.Op {
 }
 
 func (w *parser) read() machine.Command {
-	return &machine.Read{On: waitqueue.Object{Kind: primitive.Map, Name: w.next()}, Op: *w.table()}
+	return &machine.Read{On: core.Object{Kind: core.Map, Name: w.next()}, Op: *w.table()}
 }
 
 func readText(r machine.ReadResult) string {
 	return fmt.Sprintf("read %s (%d) at %d:%s%s", codeName(r.Code), r.Value, r.Revision, dataText(r.Data), formatPairs(r.Entries))
 }
 
-func mapTraits(t waitqueue.Traits) string {
+func mapTraits(t core.Traits) string {
 	s := fmt.Sprintf("%d entries of %d bytes", t.Held, t.Bytes)
 	if t.Codec != "" {
 		s += ", codec " + t.Codec

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A trace is a machine, and the names by which the trace calls the sessions.
@@ -21,7 +21,7 @@ type trace struct {
 	twin            *machine.Machine // restored from its own snapshot after every entry
 	index           uint64
 	sessions        map[string]*traceSession
-	byID            map[waitqueue.SessionID]*traceSession
+	byID            map[core.SessionID]*traceSession
 	openingSessions []*traceSession // by the entry under way, in the order of its commands
 	openingCallers  []*traceSession // by its Opens of sessions without a stream
 	changes         []machine.Change
@@ -32,10 +32,10 @@ type trace struct {
 // A traceSession is what the client of a session knows.
 type traceSession struct {
 	name  string
-	id    waitqueue.SessionID
+	id    core.SessionID
 	epoch uint64
 
-	replaces waitqueue.SessionID
+	replaces core.SessionID
 }
 
 func newTrace(t testing.TB) *trace {
@@ -46,7 +46,7 @@ func newTrace(t testing.TB) *trace {
 
 func (tr *trace) begin() {
 	tr.machine, tr.twin, tr.index = machine.New(), machine.New(), 0
-	tr.sessions, tr.byID = map[string]*traceSession{}, map[waitqueue.SessionID]*traceSession{}
+	tr.sessions, tr.byID = map[string]*traceSession{}, map[core.SessionID]*traceSession{}
 	tr.keyOps = map[traceCall]*keyop.Op{}
 	tr.apply(0, []machine.Command{&machine.Bootstrap{Cluster: "c"}})
 }
@@ -107,7 +107,7 @@ func (w *parser) duration(s string) int64 {
 	return int64(d)
 }
 
-func (w *parser) seq() waitqueue.Seq { return waitqueue.Seq(w.number(w.next())) }
+func (w *parser) seq() core.Seq { return core.Seq(w.number(w.next())) }
 
 // ranges parses ranges such as 1-3,5.
 func (w *parser) ranges(s string) (out []machine.Range) {
@@ -119,7 +119,7 @@ func (w *parser) ranges(s string) (out []machine.Range) {
 		if !ok {
 			last = first
 		}
-		out = append(out, machine.Range{First: waitqueue.Seq(w.number(first)), Last: waitqueue.Seq(w.number(last))})
+		out = append(out, machine.Range{First: core.Seq(w.number(first)), Last: core.Seq(w.number(last))})
 	}
 	return out
 }
@@ -203,7 +203,7 @@ func (tr *trace) commands(w *parser) (out []machine.Command) {
 	verb := w.next()
 	switch verb {
 	case "bootstrap":
-		return append(out, &machine.Bootstrap{Cluster: w.next(), Floor: waitqueue.Token(w.number(w.next()))})
+		return append(out, &machine.Bootstrap{Cluster: w.next(), Floor: core.Token(w.number(w.next()))})
 	case "upgrade":
 		return append(out, &machine.Upgrade{Version: uint64(w.number(w.next()))})
 	case "sessions":
@@ -215,7 +215,7 @@ func (tr *trace) commands(w *parser) (out []machine.Command) {
 	case "revoke":
 		return append(out, &machine.Revoke{Session: tr.named(w.next())[0].id, Now: w.flag("now")})
 	case "revokehold":
-		hold := waitqueue.ID{Session: tr.named(w.next())[0].id, Seq: w.seq()}
+		hold := core.ID{Session: tr.named(w.next())[0].id, Seq: w.seq()}
 		return append(out, &machine.RevokeHold{Hold: hold, On: w.object(), Now: w.flag("now")})
 	case "open":
 		return tr.open(w)
@@ -318,7 +318,7 @@ func (tr *trace) attach(w *parser) machine.Command {
 }
 
 // op parses one op of a frame or a call. target reads the word that names another call.
-func (tr *trace) op(w *parser, target func() waitqueue.Seq) (op machine.Op) {
+func (tr *trace) op(w *parser, target func() core.Seq) (op machine.Op) {
 	if l := tr.lineage(w); !l.Empty() {
 		defer func() { op.Wait.Lineage = l }()
 	}
@@ -332,16 +332,16 @@ func (tr *trace) op(w *parser, target func() waitqueue.Seq) (op machine.Op) {
 	switch verb {
 	case "lock", "rlock", "dlock", "acquire", "lead", "wait", "do", "result", "send", "recv", "recvack", "take":
 		w.rest = append([]string{verb}, w.rest...)
-		op.Type, op.Wait = machine.OpWait, w.wait(waitqueue.CommitAny)
+		op.Type, op.Wait = machine.OpWait, w.wait(core.CommitAny)
 	case "any", "first", "all":
-		commit := map[string]waitqueue.Commit{"any": waitqueue.CommitAny, "first": waitqueue.CommitFirst, "all": waitqueue.CommitAll}[verb]
+		commit := map[string]core.Commit{"any": core.CommitAny, "first": core.CommitFirst, "all": core.CommitAll}[verb]
 		op.Type, op.Wait = machine.OpWait, w.wait(commit)
 	case "end":
 		op.Type, op.Target, op.Unused = machine.OpEnd, target(), w.flag("unused")
 	case "release":
 		op.Type, op.Target, op.N = machine.OpRelease, target(), w.number(w.next())
 	case "resize":
-		op.Type, op.On, op.N = machine.OpResize, waitqueue.Object{Kind: primitive.Semaphore, Name: w.next()}, w.number(w.next())
+		op.Type, op.On, op.N = machine.OpResize, core.Object{Kind: core.Semaphore, Name: w.next()}, w.number(w.next())
 	case "describe":
 		op.Type, op.On = machine.OpDescribe, w.object()
 	case "proclaim":
@@ -370,7 +370,7 @@ func (tr *trace) lineage(w *parser) *waitqueue.Lineage {
 	for text := range strings.SplitSeq(named, ",") {
 		call, site, _ := strings.Cut(text, "@")
 		name, seq, _ := strings.Cut(call, "/")
-		id := waitqueue.ID{Seq: waitqueue.Seq(w.number(seq))}
+		id := core.ID{Seq: core.Seq(w.number(seq))}
 		if name != "-" {
 			id.Session = tr.named(name)[0].id
 		}
@@ -379,7 +379,7 @@ func (tr *trace) lineage(w *parser) *waitqueue.Lineage {
 	return l
 }
 
-func (w *parser) wait(commit waitqueue.Commit) machine.Wait {
+func (w *parser) wait(commit core.Commit) machine.Wait {
 	wait := machine.Wait{
 		Commit:    commit,
 		Try:       w.flag("try"),
@@ -394,7 +394,7 @@ func (w *parser) wait(commit waitqueue.Commit) machine.Wait {
 	}
 	for text := range strings.SplitSeq(strings.Join(w.rest, " "), "|") {
 		arm := &parser{w.t, strings.Fields(text)}
-		a := waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Lock}, N: 1}
+		a := core.Arm{On: core.Object{Kind: core.Lock}, N: 1}
 		a.Value = arm.option("value", "")
 		verb := arm.next()
 		if latch, ok := arm.latchArm(verb); ok {
@@ -410,13 +410,13 @@ func (w *parser) wait(commit waitqueue.Commit) machine.Wait {
 			a = arm.limiter()
 			a.N = w.number(arm.next())
 		case "lead":
-			a.On = waitqueue.Object{Kind: primitive.Election, Name: arm.next()}
+			a.On = core.Object{Kind: core.Election, Name: arm.next()}
 		case "cond":
-			a.On, a.Value = waitqueue.Object{Kind: primitive.Cond, Name: arm.next()}, arm.next()
+			a.On, a.Value = core.Object{Kind: core.Cond, Name: arm.next()}, arm.next()
 		case "lock", "rlock", "dlock": // dlock is a delegated lock
 			a.Shared, a.Delegated, a.On.Name = verb == "rlock", verb == "dlock", arm.next()
 		case "acquire":
-			a.On = waitqueue.Object{Kind: primitive.Semaphore, Name: arm.next()}
+			a.On = core.Object{Kind: core.Semaphore, Name: arm.next()}
 			n, limit, _ := strings.Cut(arm.next(), "/")
 			a.N = w.number(n)
 			if limit != "" {

@@ -7,9 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // restoreCopy returns a machine that was restored from a snapshot of m.
@@ -45,7 +44,7 @@ func (tr *trace) formatAnswers(commands []machine.Command, results []any, events
 				out = append(out, fmt.Sprintf("%s renewal: %s", tr.name(commands[i].(*machine.Renew).Sessions[j]),
 					[...]string{"", "renewed", "over", "revoked"}[a]))
 			}
-		case waitqueue.Code:
+		case core.Code:
 			out = append(out, fmt.Sprintf("%s: %s", verbOf(commands[i]), codeName(r)))
 		case machine.RevokeHoldResult:
 			out = append(out, formatRevokedHold(r))
@@ -137,7 +136,7 @@ func verbOf(c machine.Command) string {
 	return fmt.Sprintf("%T", c)
 }
 
-func codeName(c waitqueue.Code) string {
+func codeName(c core.Code) string {
 	names := [...]string{
 		"none", "granted", "done", "busy", "over", "invalid", "mismatch", "limit", "full",
 		"not found", "timed out", "recalled", "revoked", "ended", "closed", "cut short", "deadlock",
@@ -152,7 +151,7 @@ func refusalName(r machine.Refusal) string {
 	return names[r]
 }
 
-func (tr *trace) name(id waitqueue.SessionID) string {
+func (tr *trace) name(id core.SessionID) string {
 	if p := tr.byID[id]; p != nil {
 		return p.name
 	}
@@ -253,9 +252,9 @@ func (tr *trace) formatAttached(e machine.Event) string {
 func (tr *trace) formatDescription(d *machine.Description) string {
 	var b strings.Builder
 	switch {
-	case d.On.Kind == primitive.Channel && d.Stored:
+	case d.On.Kind == core.Channel && d.Stored:
 		b.WriteString("\n" + chanText(d.Traits))
-	case d.On.Kind == primitive.Limiter:
+	case d.On.Kind == core.Limiter:
 		b.WriteString("\n" + limiterText(d.Traits))
 	case d.Limit != 0:
 		fmt.Fprintf(&b, "\n%d of %d permits held", d.Held, d.Limit)
@@ -263,7 +262,7 @@ func (tr *trace) formatDescription(d *machine.Description) string {
 	if isLatch(d.On.Kind) && d.Stored {
 		b.WriteString("\n" + latchText(d.On, d.Traits))
 	}
-	if d.Stored && d.On.Kind == primitive.Map {
+	if d.Stored && d.On.Kind == core.Map {
 		b.WriteString("\n" + mapTraits(d.Traits))
 	}
 	if d.DueIn != 0 {

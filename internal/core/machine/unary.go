@@ -1,16 +1,15 @@
 package machine
 
 import (
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // Sessions without a stream make each call as one command under a request id (rule B6).
 
 // OpenResult is the result of an Open: the session, or why it was refused.
 type OpenResult struct {
-	Session waitqueue.SessionID
+	Session core.SessionID
 	Refusal Refusal
 	OpensIn int64 // for RefusedRestored: nanoseconds until sessions can open
 }
@@ -19,7 +18,7 @@ type OpenResult struct {
 // and OpLeave; all other calls are answered by an event.
 type CallResult struct {
 	Refusal Refusal
-	Code    waitqueue.Code
+	Code    core.Code
 }
 
 // openUnary opens a session without a stream. If the client does not get the answer, the session
@@ -29,7 +28,7 @@ func (m *Machine) openUnary(o *Open) OpenResult {
 	switch {
 	case m.cluster == "":
 		return OpenResult{Refusal: RefusedUnready}
-	case o.TTL < MinTTL || o.TTL > MaxTTL || len(o.Metadata) > primitive.MaxMetadata:
+	case o.TTL < MinTTL || o.TTL > MaxTTL || len(o.Metadata) > core.MaxMetadata:
 		return OpenResult{Refusal: RefusedInvalid}
 	case sessions >= MaxSessions:
 		return OpenResult{Refusal: RefusedLimit}
@@ -49,18 +48,18 @@ func (m *Machine) applyCall(c *Call) CallResult {
 	}
 	if c.Op.Type == OpLeave {
 		m.endSession(c.Session, EndLeft)
-		return CallResult{Code: waitqueue.Done}
+		return CallResult{Code: core.Done}
 	}
 	was, known := m.sessions.Request(c.Session, c.Request)
 	if c.Op.Type == OpEnd {
-		if was.Code == waitqueue.Revoked { // its client may not know yet
-			return CallResult{Code: waitqueue.Revoked}
+		if was.Code == core.Revoked { // its client may not know yet
+			return CallResult{Code: core.Revoked}
 		}
 		m.endRequest(c, was, known)
-		return CallResult{Code: waitqueue.Done}
+		return CallResult{Code: core.Done}
 	}
 	if known {
-		m.answerRequestRetry(waitqueue.ID{Session: c.Session, Seq: was.Seq}, was, c.Op.Wait.Arms)
+		m.answerRequestRetry(core.ID{Session: c.Session, Seq: was.Seq}, was, c.Op.Wait.Arms)
 		return CallResult{}
 	}
 	target, known := m.sessions.Request(c.Session, c.Target)
@@ -91,9 +90,9 @@ func (m *Machine) checkCall(c *Call) Refusal {
 }
 
 // startRequest gives a request the next seq of its session.
-func (m *Machine) startRequest(c *Call) waitqueue.ID {
+func (m *Machine) startRequest(c *Call) core.ID {
 	st, _ := m.sessions.State(c.Session)
-	id := waitqueue.ID{Session: c.Session, Seq: st.LastSeq + 1}
+	id := core.ID{Session: c.Session, Seq: st.LastSeq + 1}
 	m.sessions.UseSeq(id)
 	m.sessions.AddRequest(id, c.Request)
 	return id
@@ -103,12 +102,12 @@ func (m *Machine) startRequest(c *Call) waitqueue.ID {
 // on another connection. Then its id is used up, so that the late call has no effect.
 func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 	if !known {
-		m.sessions.EndRequest(m.startRequest(c), session.StoredResult{Code: waitqueue.Over})
+		m.sessions.EndRequest(m.startRequest(c), session.StoredResult{Code: core.Over})
 		return
 	}
-	id := waitqueue.ID{Session: c.Session, Seq: was.Seq}
+	id := core.ID{Session: c.Session, Seq: was.Seq}
 	if m.cancelWait(id) {
-		m.answer(id, waitqueue.Over, 0)
+		m.answer(id, core.Over, 0)
 		return
 	}
 	m.giveUp(id, c.Op.Unused)
@@ -116,7 +115,7 @@ func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 
 // answerRequestRetry answers a retry with what the request has become. While the request waits, the
 // retry waits with it.
-func (m *Machine) answerRequestRetry(id waitqueue.ID, was session.RequestRecord, arms []waitqueue.Arm) {
+func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms []core.Arm) {
 	if h, ok := m.activeHold(id); ok {
 		m.emitHold(id, h)
 		return
@@ -132,12 +131,12 @@ func (m *Machine) answerRequestRetry(id waitqueue.ID, was session.RequestRecord,
 
 // expiryOfRetry returns Event.ExpiresIn for a stored result. That does not name its once, but the arms
 // of the retry do. If the once has no result any more, the time is the shortest, because 0 is for ever.
-func (m *Machine) expiryOfRetry(r session.StoredResult, arms []waitqueue.Arm) int64 {
-	if m.version < VersionOfJobs || r.Code != waitqueue.Done || int(r.ArmIndex) >= len(arms) {
+func (m *Machine) expiryOfRetry(r session.StoredResult, arms []core.Arm) int64 {
+	if m.version < VersionOfJobs || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
 		return 0
 	}
 	switch on := arms[r.ArmIndex].On; {
-	case on.Kind != primitive.Once:
+	case on.Kind != core.Once:
 		return 0
 	case m.Traits(on).State == 0:
 		return 1

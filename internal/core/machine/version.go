@@ -1,9 +1,6 @@
 package machine
 
-import (
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
-)
+import "coordd.dev/internal/core"
 
 // Versions of the machine. A cluster uses a version once an Upgrade to it is in the log (rule H2).
 //
@@ -30,7 +27,7 @@ const (
 	VersionOfRevokeHold      = 8 // adds RevokeHold
 
 	// VersionOfJobs is in package primitive, because clients need it too.
-	VersionOfJobs = primitive.VersionOfJobs
+	VersionOfJobs = core.VersionOfJobs
 
 	versionOfNumbers  = 3 // continues session ids and revisions from the time of a restore
 	versionOfAnyLimit = 4 // accepts any limit for a semaphore after a resize
@@ -39,15 +36,15 @@ const (
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.
-func (m *Machine) upgrade(c *Upgrade) waitqueue.Code {
+func (m *Machine) upgrade(c *Upgrade) core.Code {
 	if c.Version < firstVersion || c.Version > Version {
-		return waitqueue.Invalid
+		return core.Invalid
 	}
 	if m.version < VersionOfJobs && c.Version >= VersionOfJobs {
 		m.assignAllSlots()
 	}
 	m.version = max(m.version, c.Version)
-	return waitqueue.Done
+	return core.Done
 }
 
 // Version returns VersionOfKeys or VersionOfJobs if the op uses anything of these, and otherwise the first one.
@@ -58,11 +55,11 @@ func (op *Op) Version() uint64 {
 		return VersionOfKeys
 	}
 	w := &op.Wait
-	jobs := op.Type >= OpLimiter || op.Unused || op.Keep != 0 || op.On.Kind == primitive.Limiter ||
+	jobs := op.Type >= OpLimiter || op.Unused || op.Keep != 0 || op.On.Kind == core.Limiter ||
 		w.Group != "" || w.MinHold != 0 || w.FailFast
 	for i := range w.Arms {
 		a := &w.Arms[i]
-		jobs = jobs || a.On.Kind == primitive.Limiter || a.Rate != 0 || a.After != 0
+		jobs = jobs || a.On.Kind == core.Limiter || a.Rate != 0 || a.After != 0
 	}
 	if jobs {
 		return VersionOfJobs

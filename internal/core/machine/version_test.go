@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 func versionCommands() []machine.Command {
@@ -28,7 +28,7 @@ func TestUpgrade(t *testing.T) {
 		&machine.Upgrade{Version: 0}, &machine.Upgrade{Version: machine.Version + 1},
 		&machine.Upgrade{Version: machine.Version}, &machine.Upgrade{Version: 1},
 	})
-	want := []any{waitqueue.Invalid, waitqueue.Invalid, waitqueue.Done, waitqueue.Done}
+	want := []any{core.Invalid, core.Invalid, core.Done, core.Done}
 	for i := range want {
 		if results[i] != want[i] {
 			t.Errorf("upgrade %d: %v, want %v", i, results[i], want[i])

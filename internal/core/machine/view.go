@@ -5,8 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // A View is a copy of a Machine for queries that may read all of it. One goroutine may use it while
@@ -18,7 +17,7 @@ type View struct{ m *Machine }
 // Calls are older in it and limiters have more tokens, but nothing has expired or been granted.
 func (m *Machine) View(elapsed int64) View {
 	c := &m.Snapshot().m
-	c.clock += min(waitqueue.Clock(max(elapsed, 0)), maxClock-c.clock)
+	c.clock += min(core.Clock(max(elapsed, 0)), maxClock-c.clock)
 	c.shareClock()
 	return View{c}
 }
@@ -28,17 +27,17 @@ func (v View) Index() uint64 { return v.m.index }
 
 // A Scope selects objects by kind and name.
 type Scope struct {
-	Kind   primitive.Kind // 0 for all kinds
+	Kind   core.Kind // 0 for all kinds
 	Prefix string
-	Hidden []primitive.Kind // kinds that are left out
+	Hidden []core.Kind // kinds that are left out
 }
 
 // Has reports whether the scope has an object.
-func (s *Scope) Has(on waitqueue.Object) bool {
+func (s *Scope) Has(on core.Object) bool {
 	return s.hasKind(on.Kind) && strings.HasPrefix(on.Name, s.Prefix)
 }
 
-func (s *Scope) hasKind(k primitive.Kind) bool {
+func (s *Scope) hasKind(k core.Kind) bool {
 	return k != 0 && (s.Kind == 0 || s.Kind == k) && !slices.Contains(s.Hidden, k)
 }
 

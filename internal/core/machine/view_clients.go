@@ -3,8 +3,7 @@ package machine
 import (
 	"slices"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 	"coordd.dev/lock"
 )
 
@@ -24,7 +23,7 @@ type Process struct {
 type clientGraph struct {
 	*waitList
 	v      View
-	latest waitqueue.Clock // holds and waits that began later are in no cycle
+	latest core.Clock // holds and waits that began later are in no cycle
 
 	clients   []graphClient
 	holds     []graphHold
@@ -61,7 +60,7 @@ type graphArm struct {
 }
 
 type graphHold struct {
-	id                  waitqueue.ID
+	id                  core.ID
 	permits             int64
 	client, queue, next int32
 	mayBeKept           bool
@@ -76,7 +75,7 @@ type graphObject struct {
 // buildClientGraph returns the graph of all waits, with all of them stuck.
 func (v View) buildClientGraph(l *waitList, minAge int64, processOf func(metadata string) Process) *clientGraph {
 	g := &clientGraph{
-		waitList: l, v: v, latest: v.m.clock - waitqueue.Clock(minAge),
+		waitList: l, v: v, latest: v.m.clock - core.Clock(minAge),
 		holds: make([]graphHold, 0, len(l.queues)), waitInfo: make([]graphWait, len(l.waits)),
 		armInfo: make([]graphArm, len(l.arms)), queueInfo: make([]graphObject, len(l.queues)), waitArms: make([]int32, len(l.arms)),
 	}
@@ -107,7 +106,7 @@ func (v View) buildClientGraph(l *waitList, minAge int64, processOf func(metadat
 }
 
 // lasts reports whether a hold is old enough for a cycle, and lasts until its program releases it.
-func (g *clientGraph) lasts(id waitqueue.ID) bool {
+func (g *clientGraph) lasts(id core.ID) bool {
 	h, _ := g.v.m.sessions.Hold(id)
 	return h.Since <= g.latest && h.DelayedUntil == 0 && !h.Arms[0].Delegated
 }
@@ -120,7 +119,7 @@ func (g *clientGraph) addHolds() {
 	}
 	for queue := next; int(queue) < len(g.queues); queue++ {
 		on := g.queues[queue].on
-		if on.Kind == primitive.Lock || on.Kind == primitive.Semaphore {
+		if on.Kind == core.Lock || on.Kind == core.Semaphore {
 			for id, share := range locks.Shares(on) {
 				g.addHold(queue, id, share)
 			}
@@ -152,7 +151,7 @@ func (g *clientGraph) scanHolders() (queue int32) {
 	return queue
 }
 
-func (g *clientGraph) addHold(queue int32, id waitqueue.ID, share lock.Share) {
+func (g *clientGraph) addHold(queue int32, id core.ID, share lock.Share) {
 	info := &g.queueInfo[queue]
 	if info.first == info.end {
 		info.first = int32(len(g.holds))
@@ -164,8 +163,8 @@ func (g *clientGraph) addHold(queue int32, id waitqueue.ID, share lock.Share) {
 // addClients adds the clients of all waits and holds, and returns their indexes by session. A session with a
 // stream is a client of its own, because such a client needs only one. Other sessions are one client if
 // their process is known and the same.
-func (g *clientGraph) addClients(processOf func(metadata string) Process) map[waitqueue.SessionID]int32 {
-	ids := make([]waitqueue.SessionID, 0, len(g.waits)+len(g.holds))
+func (g *clientGraph) addClients(processOf func(metadata string) Process) map[core.SessionID]int32 {
+	ids := make([]core.SessionID, 0, len(g.waits)+len(g.holds))
 	for i := range g.holds {
 		ids = append(ids, g.holds[i].id.Session)
 	}
@@ -174,7 +173,7 @@ func (g *clientGraph) addClients(processOf func(metadata string) Process) map[wa
 		ids = append(ids, g.waits[i].id.Session)
 	}
 	ids = slices.Compact(ids)
-	clientOf, byProcess := make(map[waitqueue.SessionID]int32, len(ids)), make(map[Process]int32)
+	clientOf, byProcess := make(map[core.SessionID]int32, len(ids)), make(map[Process]int32)
 	g.clients = make([]graphClient, 0, len(ids))
 	for s := range prefetch(g.v.unarySessions(ids), func(s *leasedSession) string { return s.lease.Metadata }) {
 		if p := processOf(s.lease.Metadata); p != (Process{}) {

@@ -3,6 +3,7 @@ package machine
 import (
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/waitqueue"
 )
 
@@ -26,14 +27,14 @@ type Contention struct {
 
 // A ContendingClient is a client in a Contention.
 type ContendingClient struct {
-	Session  waitqueue.SessionID // one of its sessions
+	Session  core.SessionID // one of its sessions
 	Metadata string
 	Key      bool // the session is a key session
 }
 
 // A ContendedObject is an object in a Contention.
 type ContendedObject struct {
-	On               waitqueue.Object
+	On               core.Object
 	Holders, Waiting int64
 	LongestWait      int64 // nanoseconds
 }
@@ -45,7 +46,7 @@ type ContentionEdge struct {
 	Cycle          int32 // from 1 on; 0 if the edge is in none
 
 	// These describe the oldest such call of the client.
-	Session waitqueue.SessionID
+	Session core.SessionID
 	Note    string
 	Age     int64 // nanoseconds
 }
@@ -111,7 +112,7 @@ func (b *contentionBuilder) findChains(shown []int32) {
 
 // A candidate is a call that may become an edge.
 type candidate struct {
-	id            waitqueue.ID
+	id            core.ID
 	client, cycle int32
 }
 
@@ -167,7 +168,7 @@ func (b *contentionBuilder) chooseClients(first, end int32, holds bool, call fun
 	return chosen
 }
 
-func (b *contentionBuilder) describeCall(id waitqueue.ID, holds bool) (since waitqueue.Clock, options *waitqueue.Options) {
+func (b *contentionBuilder) describeCall(id core.ID, holds bool) (since core.Clock, options *waitqueue.Options) {
 	if holds {
 		h, _ := b.v.m.sessions.Hold(id)
 		return h.Since, h.Options
@@ -177,7 +178,7 @@ func (b *contentionBuilder) describeCall(id waitqueue.ID, holds bool) (since wai
 }
 
 // showClient returns the index of a client in the result. If it is new, it is described by the session.
-func (b *contentionBuilder) showClient(client int32, s waitqueue.SessionID) int32 {
+func (b *contentionBuilder) showClient(client int32, s core.SessionID) int32 {
 	i, ok := b.indexes[client]
 	if !ok {
 		l, _ := b.v.m.sessions.Lease(s)

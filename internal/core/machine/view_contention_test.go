@@ -9,9 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // processNamed takes the metadata of a session as the name of its process. "?" is an unknown process.
@@ -34,9 +33,9 @@ func (r *harness) play(calls string) {
 			ttl = machine.MinTTL
 		}
 		opened, _ := r.apply(ms, &machine.Open{TTL: ttl, Metadata: words[0]})
-		s, wait := opened[0].(machine.OpenResult).Session, machine.Wait{Commit: waitqueue.CommitAny, Note: words[1]}
+		s, wait := opened[0].(machine.OpenResult).Session, machine.Wait{Commit: core.CommitAny, Note: words[1]}
 		if strings.Contains(words[1], "&") {
-			wait.Commit = waitqueue.CommitAll
+			wait.Commit = core.CommitAll
 		}
 		for arm := range strings.FieldsFuncSeq(words[1], func(c rune) bool { return c == '|' || c == '&' }) {
 			wait.Arms = append(wait.Arms, parsePlayedArm(arm))
@@ -45,7 +44,7 @@ func (r *harness) play(calls string) {
 			wait.LockDelay = minute
 		}
 		_, events := r.apply(0, &machine.Call{Session: s, Request: "1", Op: machine.Op{Type: machine.OpWait, Wait: wait}})
-		if len(events) > 0 && events[0].Code != waitqueue.Granted {
+		if len(events) > 0 && events[0].Code != core.Granted {
 			r.tb.Fatalf("%s: code %d", call, events[0].Code)
 		}
 		if len(words) > 2 {
@@ -54,18 +53,18 @@ func (r *harness) play(calls string) {
 	}
 }
 
-func parsePlayedArm(text string) waitqueue.Arm {
+func parsePlayedArm(text string) core.Arm {
 	name, mode, _ := strings.Cut(text, ":")
-	a := waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Lock, Name: name}, N: 1, Shared: mode == "r"}
+	a := core.Arm{On: core.Object{Kind: core.Lock, Name: name}, N: 1, Shared: mode == "r"}
 	switch mode {
 	case "1", "2", "3":
-		a.On.Kind, a.N, a.Limit = primitive.Semaphore, int64(mode[0]-'0'), 3
+		a.On.Kind, a.N, a.Limit = core.Semaphore, int64(mode[0]-'0'), 3
 	case "lead":
-		a.On.Kind = primitive.Election
+		a.On.Kind = core.Election
 	case "once":
-		a.On.Kind = primitive.Once
+		a.On.Kind = core.Once
 	case "recv":
-		a.On.Kind, a.Side = primitive.Channel, waitqueue.SideRecv
+		a.On.Kind, a.Side = core.Channel, core.SideRecv
 	}
 	return a
 }
@@ -239,7 +238,7 @@ func TestContentionOfScope(t *testing.T) {
 	if text := edgesText(got, inCycle); text != "A<team/x B>team/x" || got.Cycles != 1 || got.Contended != 1 || len(got.Clients) != 2 || len(got.Edges) != 2 {
 		t.Errorf("the cycle has the edges %s in %+v", text, got)
 	}
-	if got := r.contention(machine.Scope{Kind: primitive.Semaphore}); !cmp.Equal(got, machine.Contention{}) {
+	if got := r.contention(machine.Scope{Kind: core.Semaphore}); !cmp.Equal(got, machine.Contention{}) {
 		t.Errorf("the semaphores have %+v, want nothing", got)
 	}
 }

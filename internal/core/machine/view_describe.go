@@ -4,8 +4,7 @@ import (
 	"iter"
 
 	"coordd.dev/channel"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // keepDelayed corrects a lock-delay that is over by the clock of the view, but has not been ended by
@@ -17,7 +16,7 @@ func keepDelayed(p *Party) {
 }
 
 // Describe is Machine.Describe at the time of the view.
-func (v View) Describe(on waitqueue.Object) *Description {
+func (v View) Describe(on core.Object) *Description {
 	d := v.m.Describe(on)
 	for i := range d.Holders {
 		keepDelayed(&d.Holders[i])
@@ -26,7 +25,7 @@ func (v View) Describe(on waitqueue.Object) *Description {
 }
 
 // Traits is Machine.Traits at the time of the view.
-func (v View) Traits(on waitqueue.Object) waitqueue.Traits { return v.m.Traits(on) }
+func (v View) Traits(on core.Object) core.Traits { return v.m.Traits(on) }
 
 // A WaiterPage is a part of the waiters of an object.
 type WaiterPage struct {
@@ -38,10 +37,10 @@ type WaiterPage struct {
 }
 
 // Waiters returns a page of the waiters of an object, in the order of a Description.
-func (v View) Waiters(on waitqueue.Object, page Page) WaiterPage {
+func (v View) Waiters(on core.Object, page Page) WaiterPage {
 	var out WaiterPage
-	var last waitqueue.ID
-	var before waitqueue.Arm
+	var last core.ID
+	var before core.Arm
 	n, arms := int64(0), v.m.queues.NumArmsOn(on)
 	for id, arm := range v.m.queues.Arms(on) {
 		if arms--; arms < 0 || n >= page.Offset+page.Limit {
@@ -55,7 +54,7 @@ func (v View) Waiters(on waitqueue.Object, page Page) WaiterPage {
 		case page.has(n):
 			p := v.m.newParty(id, w.Options, w.Since)
 			p.Shared, p.N, p.Priority, p.Side = a.Shared, a.N, w.Priority, a.Side
-			if on.Kind == primitive.Election {
+			if on.Kind == core.Election {
 				p.Value = a.Value
 			}
 			out.Waiters = append(out.Waiters, p)
@@ -73,7 +72,7 @@ func (v View) Waiters(on waitqueue.Object, page Page) WaiterPage {
 
 // CountDeadLetters returns how many dead letters a channel has in its buffer, by the name of the
 // channel that gave them up.
-func (v View) CountDeadLetters(in waitqueue.Object) map[string]int64 {
+func (v View) CountDeadLetters(in core.Object) map[string]int64 {
 	counts := make(map[string]int64)
 	for letter := range v.m.channels.BufferedDeadLetters(in) {
 		counts[letter.Channel]++
@@ -83,10 +82,10 @@ func (v View) CountDeadLetters(in waitqueue.Object) map[string]int64 {
 
 // DeadLetters returns up to n dead letters of a channel in the order in which a redrive takes them:
 // those in its dead-letter channel, and then those that wait aside.
-func (v View) DeadLetters(of waitqueue.Object, n int) (letters []waitqueue.DeadLetter) {
+func (v View) DeadLetters(of core.Object, n int) (letters []core.DeadLetter) {
 	channels := &v.m.channels
 	in := channel.Named(v.Traits(of).Policy.DeadLetter)
-	for _, part := range []iter.Seq[*waitqueue.DeadLetter]{channels.BufferedDeadLetters(in), channels.AsideDeadLetters(of)} {
+	for _, part := range []iter.Seq[*core.DeadLetter]{channels.BufferedDeadLetters(in), channels.AsideDeadLetters(of)} {
 		for letter := range part {
 			if len(letters) == n {
 				return letters

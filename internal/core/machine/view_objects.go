@@ -5,16 +5,15 @@ import (
 	"slices"
 	"strings"
 
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // An ObjectSearch selects a page of objects.
 type ObjectSearch struct {
 	Scope
 	Page
-	Contains Substring           // a part of the name
-	Session  waitqueue.SessionID // unless it is 0, only objects that this session holds or waits for
+	Contains Substring      // a part of the name
+	Session  core.SessionID // unless it is 0, only objects that this session holds or waits for
 }
 
 // FoundObjects is the result of an ObjectSearch.
@@ -36,7 +35,7 @@ type FoundObject struct {
 // of kind and name.
 func (v View) SearchObjects(s *ObjectSearch) FoundObjects {
 	waits, own := v.listWaits(), v.objectsOfSession(s.Session)
-	contended := waits.matching(func(on waitqueue.Object) bool {
+	contended := waits.matching(func(on core.Object) bool {
 		return s.Has(on) && s.Contains.In(on.Name) && (s.Session == 0 || own.holds(on) || own.waitsFor(on))
 	})
 	found := FoundObjects{Total: int64(len(contended)), Contended: int64(len(contended))}
@@ -46,7 +45,7 @@ func (v View) SearchObjects(s *ObjectSearch) FoundObjects {
 		}
 	}
 	scan := idleScan{v: v, search: s, waits: waits, own: own, contended: contended, total: found.Total}
-	for kind := range primitive.Kinds() {
+	for kind := range core.Kinds() {
 		if s.hasKind(kind) {
 			scan.addKind(kind)
 		}
@@ -71,18 +70,18 @@ type idleScan struct {
 
 	contended []int32 // the matching queues that the scan has not passed yet
 	total     int64   // of the objects so far, after all that have waiters
-	page      []waitqueue.Object
+	page      []core.Object
 }
 
-func (c *idleScan) addKind(kind primitive.Kind) {
+func (c *idleScan) addKind(kind core.Kind) {
 	s, before := c.search, c.total
-	from := waitqueue.Object{Kind: kind, Name: s.Prefix}
+	from := core.Object{Kind: kind, Name: s.Prefix}
 	objects := c.v.m.objects(kind).Objects(from)
 	if s.Session != 0 {
 		objects = c.own.heldFrom(from)
 	}
-	allLocks := kind == primitive.Lock && s.Prefix == "" && s.Contains == Substring{} && s.Session == 0
-	for on := range prefetch(objects, func(on *waitqueue.Object) string { return on.Name }) {
+	allLocks := kind == core.Lock && s.Prefix == "" && s.Contains == Substring{} && s.Session == 0
+	for on := range prefetch(objects, func(on *core.Object) string { return on.Name }) {
 		switch {
 		case allLocks && c.total >= s.Offset+s.Limit:
 			c.total = before + c.v.m.locks.NumLocks() - c.heldLocksWithWaiters()
@@ -102,10 +101,10 @@ func (c *idleScan) addKind(kind primitive.Kind) {
 // is a LockAll, so no other lock has to be looked up.
 func (c *idleScan) heldLocksWithWaiters() (n int64) {
 	for _, q := range c.waits.queues {
-		if q.on.Kind != primitive.Lock {
+		if q.on.Kind != core.Lock {
 			break
 		}
-		if head := c.waits.arms[q.first].wait; !c.waits.waits[head].needsAll || c.v.m.locks.Ready(waitqueue.Arm{On: q.on}) == waitqueue.Blocked {
+		if head := c.waits.arms[q.first].wait; !c.waits.waits[head].needsAll || c.v.m.locks.Ready(core.Arm{On: q.on}) == core.Blocked {
 			n++
 		}
 	}
@@ -113,7 +112,7 @@ func (c *idleScan) heldLocksWithWaiters() (n int64) {
 }
 
 // skipTo passes the queues of all objects up to on, and reports whether on has one.
-func (c *idleScan) skipTo(on waitqueue.Object) bool {
+func (c *idleScan) skipTo(on core.Object) bool {
 	for len(c.contended) > 0 {
 		order := c.waits.queues[c.contended[0]].on.Compare(on)
 		if order > 0 {
@@ -128,16 +127,16 @@ func (c *idleScan) skipTo(on waitqueue.Object) bool {
 
 // sessionObjects are what one session holds or waits for, in sorted lists. A session may hold so many
 // locks that sorting them would take longer than picking them from all locks.
-type sessionObjects struct{ heldLocks, heldOthers, awaited []waitqueue.Object }
+type sessionObjects struct{ heldLocks, heldOthers, awaited []core.Object }
 
-func (v View) objectsOfSession(s waitqueue.SessionID) (own sessionObjects) {
+func (v View) objectsOfSession(s core.SessionID) (own sessionObjects) {
 	locks := 0
 	for id, h := range v.m.sessions.ScanHolds(s) {
 		if id.Session != s {
 			break
 		}
 		for i := range h.Arms {
-			if on := h.Arms[i].On; on.Kind == primitive.Lock {
+			if on := h.Arms[i].On; on.Kind == core.Lock {
 				locks++
 			} else {
 				own.heldOthers = append(own.heldOthers, on)
@@ -145,7 +144,7 @@ func (v View) objectsOfSession(s waitqueue.SessionID) (own sessionObjects) {
 		}
 	}
 	if locks > 0 {
-		own.heldLocks = slices.AppendSeq(make([]waitqueue.Object, 0, locks), v.m.locks.LocksOf(s, waitqueue.Object{}))
+		own.heldLocks = slices.AppendSeq(make([]core.Object, 0, locks), v.m.locks.LocksOf(s, core.Object{}))
 	}
 	for id, w := range v.m.queues.Scan(s) {
 		if id.Session != s {
@@ -155,41 +154,41 @@ func (v View) objectsOfSession(s waitqueue.SessionID) (own sessionObjects) {
 			own.awaited = append(own.awaited, w.Arms[i].On)
 		}
 	}
-	slices.SortFunc(own.heldOthers, waitqueue.Object.Compare)
+	slices.SortFunc(own.heldOthers, core.Object.Compare)
 	own.heldOthers = slices.Compact(own.heldOthers)
-	slices.SortFunc(own.awaited, waitqueue.Object.Compare)
+	slices.SortFunc(own.awaited, core.Object.Compare)
 	return own
 }
 
 // held returns the list that has the session's holds of a kind.
-func (o *sessionObjects) held(kind primitive.Kind) []waitqueue.Object {
-	if kind == primitive.Lock {
+func (o *sessionObjects) held(kind core.Kind) []core.Object {
+	if kind == core.Lock {
 		return o.heldLocks
 	}
 	return o.heldOthers
 }
 
-func (o *sessionObjects) holds(on waitqueue.Object) bool {
-	_, found := slices.BinarySearchFunc(o.held(on.Kind), on, waitqueue.Object.Compare)
+func (o *sessionObjects) holds(on core.Object) bool {
+	_, found := slices.BinarySearchFunc(o.held(on.Kind), on, core.Object.Compare)
 	return found
 }
 
-func (o *sessionObjects) waitsFor(on waitqueue.Object) bool {
-	_, found := slices.BinarySearchFunc(o.awaited, on, waitqueue.Object.Compare)
+func (o *sessionObjects) waitsFor(on core.Object) bool {
+	_, found := slices.BinarySearchFunc(o.awaited, on, core.Object.Compare)
 	return found
 }
 
 // heldFrom yields the held objects in order, from the given one on. Like an objectTable, it may leave out
 // those of later kinds.
-func (o *sessionObjects) heldFrom(first waitqueue.Object) iter.Seq[waitqueue.Object] {
+func (o *sessionObjects) heldFrom(first core.Object) iter.Seq[core.Object] {
 	list := o.held(first.Kind)
-	i, _ := slices.BinarySearchFunc(list, first, waitqueue.Object.Compare)
+	i, _ := slices.BinarySearchFunc(list, first, core.Object.Compare)
 	return slices.Values(list[i:])
 }
 
 // summarize returns the summary of an object with the oldest of its described holders, which explains the
 // waits best.
-func (v View) summarize(on waitqueue.Object) Summary {
+func (v View) summarize(on core.Object) Summary {
 	s := v.m.summarize(on)
 	if s.Holders > 1 {
 		s.Holder = &v.m.describe(on, maxParties, 0).Holders[0]

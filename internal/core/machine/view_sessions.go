@@ -3,14 +3,14 @@ package machine
 import (
 	"iter"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // SearchSessions returns a page of the live sessions that match, ordered by id, and the number of all
 // that do. It leaves out key sessions. If matches is nil, all sessions match.
-func (v View) SearchSessions(page Page, matches func(id waitqueue.SessionID, metadata string) bool) (found []SessionInfo, total int64) {
-	var ids []waitqueue.SessionID
+func (v View) SearchSessions(page Page, matches func(id core.SessionID, metadata string) bool) (found []SessionInfo, total int64) {
+	var ids []core.SessionID
 	sessions := v.liveSessions()
 	if matches != nil {
 		sessions = prefetch(sessions, func(s *leasedSession) string { return s.lease.Metadata })
@@ -36,7 +36,7 @@ func (v View) SearchSessions(page Page, matches func(id waitqueue.SessionID, met
 }
 
 type leasedSession struct {
-	id    waitqueue.SessionID
+	id    core.SessionID
 	lease *session.Lease
 }
 
@@ -53,7 +53,7 @@ func (v View) liveSessions() iter.Seq[leasedSession] {
 }
 
 // Session describes a session, which may be a key session. ok is false if it is not live.
-func (v View) Session(id waitqueue.SessionID) (info SessionInfo, ok bool) {
+func (v View) Session(id core.SessionID) (info SessionInfo, ok bool) {
 	st, live := v.m.sessions.Live(id)
 	if !live {
 		return SessionInfo{}, false
@@ -66,7 +66,7 @@ func (v View) Session(id waitqueue.SessionID) (info SessionInfo, ok bool) {
 }
 
 // countCalls returns how many of the first calls belong to a session.
-func countCalls[V any](calls iter.Seq2[waitqueue.ID, V], of waitqueue.SessionID) (n int64) {
+func countCalls[V any](calls iter.Seq2[core.ID, V], of core.SessionID) (n int64) {
 	for id := range calls {
 		if id.Session != of {
 			break
@@ -77,7 +77,7 @@ func countCalls[V any](calls iter.Seq2[waitqueue.ID, V], of waitqueue.SessionID)
 }
 
 // unarySessions yields those of the given sessions that have no stream. They may have ended.
-func (v View) unarySessions(ids []waitqueue.SessionID) iter.Seq[leasedSession] {
+func (v View) unarySessions(ids []core.SessionID) iter.Seq[leasedSession] {
 	return func(yield func(leasedSession) bool) {
 		for _, id := range ids {
 			if st, ok := v.m.sessions.State(id); ok && st.Epoch == 0 && !yield(leasedSession{id, st.Lease()}) {

@@ -1,6 +1,6 @@
 package machine
 
-import "coordd.dev/internal/primitive"
+import "coordd.dev/internal/core"
 
 // This file and view_cycles.go look for deadlocks among calls that promise nothing, which deadlock.go
 // cannot refuse. The result is a suspicion, because it assumes that a client releases nothing while one
@@ -59,7 +59,7 @@ func (g *clientGraph) review(queue int32) (steps int) {
 		}
 		g.clients[holds[i].client].ownHolds++
 	}
-	if q.on.Kind == primitive.Semaphore {
+	if q.on.Kind == core.Semaphore {
 		limit = g.v.Traits(q.on).Limit
 	}
 	ahead := int32(none) // the first arm whose wait is stuck

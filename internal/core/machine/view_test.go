@@ -8,9 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // In random histories, the searches of a view find what the commands List, Describe and Sessions show.
@@ -63,7 +62,7 @@ func drawSearch(h *history, all []machine.Summary) (s machine.ObjectSearch, text
 		s.Session = like.Holder.Session
 	}
 	if h.intn(3) == 0 {
-		s.Hidden = []primitive.Kind{primitive.Limiter}
+		s.Hidden = []core.Kind{core.Limiter}
 	}
 	s.Contains = machine.NewSubstring(text)
 	return s, text
@@ -165,9 +164,9 @@ func compareSessions(t *testing.T, h *history) {
 	t.Helper()
 	want := h.machine.ListSessions().Sessions
 	page := machine.Page{Offset: int64(h.intn(3)), Limit: int64(1 + h.intn(5))}
-	var matches func(waitqueue.SessionID, string) bool
+	var matches func(core.SessionID, string) bool
 	if h.intn(2) == 0 {
-		matches = func(id waitqueue.SessionID, metadata string) bool { return id%2 == 0 || metadata == "host-1" }
+		matches = func(id core.SessionID, metadata string) bool { return id%2 == 0 || metadata == "host-1" }
 		want = slices.DeleteFunc(want, func(s machine.SessionInfo) bool { return !matches(s.ID, s.Metadata) })
 	}
 	got, total := h.machine.View(0).SearchSessions(page, matches)

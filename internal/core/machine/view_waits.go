@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 )
 
 // A waitList has all waiting calls in flat slices, so that a query does not search a tree for each.
@@ -15,15 +15,15 @@ type waitList struct {
 }
 
 type listedWait struct {
-	id       waitqueue.ID
-	arms     []waitqueue.Arm
+	id       core.ID
+	arms     []core.Arm
 	began    waitStart
 	needsAll bool
 }
 
 // A waitStart sorts waits, the oldest first.
 type waitStart struct {
-	since  waitqueue.Clock
+	since  core.Clock
 	ticket uint64
 }
 
@@ -39,7 +39,7 @@ type listedArm struct{ wait, arm int32 }
 
 // A listedQueue has all arms that wait for one object.
 type listedQueue struct {
-	on         waitqueue.Object
+	on         core.Object
 	first, end int32 // its range of waitList.arms
 	oldest     waitStart
 }
@@ -49,14 +49,14 @@ func (v View) listWaits() *waitList {
 	q := &v.m.queues
 	l := &waitList{make([]listedWait, 0, q.Len()), make([]listedArm, 0, q.NumArms()), make([]listedQueue, 0, q.NumObjects())}
 	for id, w := range q.All() {
-		l.waits = append(l.waits, listedWait{id, w.Arms, waitStart{w.Since, w.Ticket}, w.Commit == waitqueue.CommitAll})
+		l.waits = append(l.waits, listedWait{id, w.Arms, waitStart{w.Since, w.Ticket}, w.Commit == core.CommitAll})
 	}
-	for id, arm := range q.Arms(waitqueue.Object{}) {
+	for id, arm := range q.Arms(core.Object{}) {
 		l.arms = append(l.arms, listedArm{l.indexOf(id), int32(arm)})
 	}
 	first := int32(0)
 	for on, arms := range q.Objects() {
-		queue := listedQueue{on, first, first + int32(arms), waitStart{since: waitqueue.Never}}
+		queue := listedQueue{on, first, first + int32(arms), waitStart{since: core.Never}}
 		for _, a := range l.arms[queue.first:queue.end] {
 			if began := l.waits[a.wait].began; began.Compare(queue.oldest) < 0 {
 				queue.oldest = began
@@ -68,7 +68,7 @@ func (v View) listWaits() *waitList {
 }
 
 // indexOf returns the index of a wait. slices.BinarySearchFunc would copy each wait that it compares.
-func (l *waitList) indexOf(id waitqueue.ID) int32 {
+func (l *waitList) indexOf(id core.ID) int32 {
 	low, high := 0, len(l.waits)
 	for low < high {
 		mid := (low + high) / 2
@@ -105,12 +105,12 @@ func (l *waitList) longestWaits(queues []int32, n int) []int32 {
 }
 
 // longestWait returns the age of the oldest wait of a queue, in nanoseconds.
-func (l *waitList) longestWait(queue int32, now waitqueue.Clock) int64 {
+func (l *waitList) longestWait(queue int32, now core.Clock) int64 {
 	return int64(now - l.queues[queue].oldest.since)
 }
 
 // matching returns in order the indexes of the queues whose objects match. It reads their names ahead.
-func (l *waitList) matching(matches func(waitqueue.Object) bool) []int32 {
+func (l *waitList) matching(matches func(core.Object) bool) []int32 {
 	all := func(yield func(int32) bool) {
 		for i := int32(0); int(i) < len(l.queues) && yield(i); i++ {
 		}

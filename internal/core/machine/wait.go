@@ -3,28 +3,28 @@ package machine
 import (
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/lock"
 )
 
 // wait executes a call that acquires or receives something. If the call cannot proceed now, it
 // waits in the queues of all its arms (rule D2).
-func (m *Machine) wait(id waitqueue.ID, op *Wait) {
+func (m *Machine) wait(id core.ID, op *Wait) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
 	}
 	if slices.ContainsFunc(op.Arms, receives) && m.overQuota(id.Session) {
-		m.answer(id, waitqueue.Full, session.MaxDataBytes)
+		m.answer(id, core.Full, session.MaxDataBytes)
 		return
 	}
 	if !m.mayDelegate(id, op) {
-		m.answer(id, waitqueue.Invalid, 0)
+		m.answer(id, core.Invalid, 0)
 		return
 	}
 	if slices.ContainsFunc(op.Arms, isCond) {
-		m.answer(id, waitqueue.Invalid, 0) // only condWait releases the lock that belongs to the wait
+		m.answer(id, core.Invalid, 0) // only condWait releases the lock that belongs to the wait
 		return
 	}
 	if code, value := m.admit(op); code != 0 {
@@ -45,21 +45,21 @@ func (m *Machine) wait(id waitqueue.ID, op *Wait) {
 	case op.Try:
 		m.answerBusy(id, &w)
 	case op.FailFast && op.TimeLimit > 0 && m.expectedWait(&w) > op.TimeLimit:
-		m.answer(id, waitqueue.TimedOut, 0)
+		m.answer(id, core.TimedOut, 0)
 	case m.exceedsValueLimit(op.Arms):
-		m.answer(id, waitqueue.Limit, MaxWaitingBytes)
+		m.answer(id, core.Limit, MaxWaitingBytes)
 	default:
 		m.park(id, w, op.TimeLimit)
 	}
 }
 
 // receives reports whether an arm receives from a channel, so that its result may have data.
-func receives(a waitqueue.Arm) bool {
-	return a.On.Kind == primitive.Channel && a.Side == waitqueue.SideRecv
+func receives(a core.Arm) bool {
+	return a.On.Kind == core.Channel && a.Side == core.SideRecv
 }
 
 // isCond reports whether an arm waits on a cond. Such a wait has no other arms.
-func isCond(a waitqueue.Arm) bool { return a.On.Kind == primitive.Cond }
+func isCond(a core.Arm) bool { return a.On.Kind == core.Cond }
 
 // newWaiter returns the waiter of a call, with a place at the end of all its queues.
 func (m *Machine) newWaiter(op *Wait) waitqueue.Waiter {
@@ -74,24 +74,24 @@ func (m *Machine) newWaiter(op *Wait) waitqueue.Waiter {
 
 // admit checks a wait before it is tried. It returns 0, or why the wait is refused and the limit
 // that it breaks.
-func (m *Machine) admit(op *Wait) (waitqueue.Code, int64) {
+func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	switch {
-	case len(op.Arms) == 0 || len(op.Arms) > primitive.MaxArms:
-		return waitqueue.Invalid, primitive.MaxArms
-	case op.Commit < waitqueue.CommitAny || op.Commit > waitqueue.CommitAll:
-		return waitqueue.Invalid, 0
-	case len(op.Note) > primitive.MaxNote:
-		return waitqueue.Invalid, primitive.MaxNote
+	case len(op.Arms) == 0 || len(op.Arms) > core.MaxArms:
+		return core.Invalid, core.MaxArms
+	case op.Commit < core.CommitAny || op.Commit > core.CommitAll:
+		return core.Invalid, 0
+	case len(op.Note) > core.MaxNote:
+		return core.Invalid, core.MaxNote
 	case len(op.Trace) > MaxTrace:
-		return waitqueue.Invalid, MaxTrace
+		return core.Invalid, MaxTrace
 	case op.LockDelay < 0 || op.LockDelay > MaxLockDelay:
-		return waitqueue.Invalid, MaxLockDelay
+		return core.Invalid, MaxLockDelay
 	case op.TimeLimit < 0 || op.TimeLimit > MaxTimeLimit:
-		return waitqueue.Invalid, MaxTimeLimit
-	case op.Commit == waitqueue.CommitAll && !ascending(op.Arms):
-		return waitqueue.Invalid, 0
-	case waitqueue.ValueBytes(op.Arms) > MaxValueBytes:
-		return waitqueue.Invalid, MaxValueBytes
+		return core.Invalid, MaxTimeLimit
+	case op.Commit == core.CommitAll && !ascending(op.Arms):
+		return core.Invalid, 0
+	case core.ValueBytes(op.Arms) > MaxValueBytes:
+		return core.Invalid, MaxValueBytes
 	}
 	if code, value := checkJobOptions(op); code != 0 {
 		return code, value
@@ -100,24 +100,24 @@ func (m *Machine) admit(op *Wait) (waitqueue.Code, int64) {
 		return code, value
 	}
 	for _, a := range op.Arms {
-		if op.Commit == waitqueue.CommitAll && !AllowedInLockAll(a.On.Kind) {
-			return waitqueue.Invalid, 0
+		if op.Commit == core.CommitAll && !AllowedInLockAll(a.On.Kind) {
+			return core.Invalid, 0
 		}
 		if code, value := m.admitArm(a); code != 0 {
 			return code, value
 		}
 		if m.queues.NumArmsOn(a.On) >= MaxWaiters && !op.Try {
-			return waitqueue.Limit, MaxWaiters
+			return core.Limit, MaxWaiters
 		}
 	}
 	if m.queues.NumArms() >= MaxWaitingArms && !op.Try {
-		return waitqueue.Limit, MaxWaitingArms
+		return core.Limit, MaxWaitingArms
 	}
 	if m.queues.NumNamed() >= MaxNamedHolds && !op.Try && !op.Lineage.Empty() {
-		return waitqueue.Limit, MaxNamedHolds
+		return core.Limit, MaxNamedHolds
 	}
 	for _, a := range op.Arms { // once more: a later arm may have created the channel of an earlier one, with another capacity
-		if a.On.Kind != primitive.Channel {
+		if a.On.Kind != core.Channel {
 			continue
 		}
 		if code, value := m.channels.Misfit(a); code != 0 {
@@ -128,8 +128,8 @@ func (m *Machine) admit(op *Wait) (waitqueue.Code, int64) {
 }
 
 // admitArm asks the table of the arm's object whether it accepts the arm.
-func (m *Machine) admitArm(a waitqueue.Arm) (waitqueue.Code, int64) {
-	if a.On.Kind != primitive.Channel {
+func (m *Machine) admitArm(a core.Arm) (core.Code, int64) {
+	if a.On.Kind != core.Channel {
 		m.markChanged(a.On) // a limiter needs its timer, whatever becomes of the call
 		return m.objects(a.On.Kind).Admit(a)
 	}
@@ -144,40 +144,40 @@ func (m *Machine) admitArm(a waitqueue.Arm) (waitqueue.Code, int64) {
 
 // checkJobOptions checks the options that only some waits may have. It returns 0, or Invalid and the
 // limit that the wait breaks.
-func checkJobOptions(op *Wait) (waitqueue.Code, int64) {
-	single := func(k primitive.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
-	noLock := func(a waitqueue.Arm) bool { return a.On.Kind != primitive.Lock }
+func checkJobOptions(op *Wait) (core.Code, int64) {
+	single := func(k core.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
+	noLock := func(a core.Arm) bool { return a.On.Kind != core.Lock }
 	switch {
-	case op.Group != "" && !primitive.ValidName(op.Group):
-		return waitqueue.Invalid, primitive.MaxName
-	case op.MinHold < 0 || op.MinHold > int64(primitive.MaxMinHold):
-		return waitqueue.Invalid, int64(primitive.MaxMinHold)
-	case op.Group != "" && !single(primitive.Semaphore), op.FailFast && !single(primitive.Limiter),
+	case op.Group != "" && !core.ValidName(op.Group):
+		return core.Invalid, core.MaxName
+	case op.MinHold < 0 || op.MinHold > int64(core.MaxMinHold):
+		return core.Invalid, int64(core.MaxMinHold)
+	case op.Group != "" && !single(core.Semaphore), op.FailFast && !single(core.Limiter),
 		op.MinHold > 0 && slices.ContainsFunc(op.Arms, noLock):
-		return waitqueue.Invalid, 0
+		return core.Invalid, 0
 	}
 	return 0, 0
 }
 
 // checkLineage checks the holds that a wait names. It returns 0, or why the wait is refused and the
 // limit that it breaks.
-func checkLineage(l *waitqueue.Lineage) (waitqueue.Code, int64) {
+func checkLineage(l *waitqueue.Lineage) (core.Code, int64) {
 	if l == nil {
 		return 0, 0
 	}
-	if len(l.Holds) > primitive.MaxLineage {
-		return waitqueue.Invalid, primitive.MaxLineage
+	if len(l.Holds) > core.MaxLineage {
+		return core.Invalid, core.MaxLineage
 	}
 	if len(l.Site) > waitqueue.MaxSite {
-		return waitqueue.Invalid, waitqueue.MaxSite
+		return core.Invalid, waitqueue.MaxSite
 	}
 	for i, n := range l.Holds {
 		if len(n.Site) > waitqueue.MaxSite {
-			return waitqueue.Invalid, waitqueue.MaxSite
+			return core.Invalid, waitqueue.MaxSite
 		}
 		again := slices.ContainsFunc(l.Holds[:i], func(o waitqueue.NamedHold) bool { return o.ID == n.ID })
 		if again || n.ID.Session == 0 || n.ID.Seq == 0 {
-			return waitqueue.Invalid, 0
+			return core.Invalid, 0
 		}
 	}
 	return 0, 0
@@ -201,13 +201,13 @@ func (m *Machine) liveLineage(l *waitqueue.Lineage) *waitqueue.Lineage {
 
 // exceedsValueLimit reports whether the values of the arms would exceed MaxWaitingBytes if the call
 // waited.
-func (m *Machine) exceedsValueLimit(arms []waitqueue.Arm) bool {
-	n := waitqueue.ValueBytes(arms)
+func (m *Machine) exceedsValueLimit(arms []core.Arm) bool {
+	n := core.ValueBytes(arms)
 	return n > 0 && m.queues.ValueBytes()+n > MaxWaitingBytes
 }
 
 // ascending reports whether the arms are sorted and distinct, as a LockAll requires (rule D4).
-func ascending(arms []waitqueue.Arm) bool {
+func ascending(arms []core.Arm) bool {
 	for i := 1; i < len(arms); i++ {
 		if arms[i-1].On.Compare(arms[i].On) >= 0 {
 			return false
@@ -220,24 +220,24 @@ func ascending(arms []waitqueue.Arm) bool {
 const allArms = -1
 
 // try returns the arm that a waiter can be granted now, or allArms.
-func (m *Machine) try(id waitqueue.ID, w *waitqueue.Waiter) (arm int, ok bool) {
+func (m *Machine) try(id core.ID, w *waitqueue.Waiter) (arm int, ok bool) {
 	m.opCount++
 	ready := 0
 	for i := range w.Arms {
 		switch free := m.canProceed(id, w, i); {
-		case free && w.Commit == waitqueue.CommitFirst:
+		case free && w.Commit == core.CommitFirst:
 			return i, true
 		case free:
 			ready++
 			arm = i
-		case w.Commit == waitqueue.CommitAll:
+		case w.Commit == core.CommitAll:
 			return 0, false
 		}
 	}
 	switch {
 	case ready == 0:
 		return 0, false
-	case w.Commit == waitqueue.CommitAll:
+	case w.Commit == core.CommitAll:
 		return allArms, true
 	case ready == 1:
 		return arm, true
@@ -246,8 +246,8 @@ func (m *Machine) try(id waitqueue.ID, w *waitqueue.Waiter) (arm int, ok bool) {
 }
 
 // chooseArm chooses fairly between several arms that can proceed (rule D3).
-func (m *Machine) chooseArm(id waitqueue.ID, w *waitqueue.Waiter, ready int) int {
-	nth := int(mix64(m.opCount) % uint64(ready)) //nolint:gosec // ready is at most primitive.MaxArms
+func (m *Machine) chooseArm(id core.ID, w *waitqueue.Waiter, ready int) int {
+	nth := int(mix64(m.opCount) % uint64(ready)) //nolint:gosec // ready is at most core.MaxArms
 	for i := range w.Arms {
 		if m.canProceed(id, w, i) {
 			if nth == 0 {
@@ -269,20 +269,20 @@ func mix64(z uint64) uint64 {
 
 // canProceed reports whether an arm can proceed now without overtaking another waiter. At a
 // rendezvous, the waiter on the opposite side does not count as overtaken (rule D2).
-func (m *Machine) canProceed(id waitqueue.ID, w *waitqueue.Waiter, arm int) bool {
+func (m *Machine) canProceed(id core.ID, w *waitqueue.Waiter, arm int) bool {
 	a := &w.Arms[arm]
-	var peer waitqueue.ID
+	var peer core.ID
 	switch m.objects(a.On.Kind).Ready(*a) {
-	case waitqueue.Ready:
-		if a.On.Kind == primitive.Limiter && m.limiters.ReservedAhead(a.On, w.Ticket) {
+	case core.Ready:
+		if a.On.Kind == core.Limiter && m.limiters.ReservedAhead(a.On, w.Ticket) {
 			return false
 		}
-	case waitqueue.Rendezvous:
+	case core.Rendezvous:
 		var ok bool
 		if peer, ok = m.queues.HeadExcept(a.On, oppositeSide(a.Side), id); !ok {
 			return false
 		}
-	case waitqueue.Blocked:
+	case core.Blocked:
 		return false
 	}
 	return !m.queues.AnyAhead(a.On, a.Side, w.Place(arm), peer)
@@ -290,7 +290,7 @@ func (m *Machine) canProceed(id waitqueue.ID, w *waitqueue.Waiter, arm int) bool
 
 // answerBusy answers a call that was not willing to wait. The answer describes the first object
 // that it cannot have.
-func (m *Machine) answerBusy(id waitqueue.ID, w *waitqueue.Waiter) {
+func (m *Machine) answerBusy(id core.ID, w *waitqueue.Waiter) {
 	arm := 0
 	for m.canProceed(id, w, arm) {
 		arm++
@@ -298,21 +298,21 @@ func (m *Machine) answerBusy(id waitqueue.ID, w *waitqueue.Waiter) {
 	d := m.describe(w.Arms[arm].On, busyParties, 0)
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
-		Code: waitqueue.Busy, Arm: arm, Description: d,
+		Code: core.Busy, Arm: arm, Description: d,
 	})
-	m.recordEnd(id, session.StoredResult{Code: waitqueue.Busy})
+	m.recordEnd(id, session.StoredResult{Code: core.Busy})
 	m.withdraw(w.Arms)
 }
 
 // park makes a call wait, unless the wait would be a deadlock (rule G2). limit is the time limit of
 // the wait in nanoseconds, or 0.
-func (m *Machine) park(id waitqueue.ID, w waitqueue.Waiter, limit int64) {
+func (m *Machine) park(id core.ID, w waitqueue.Waiter, limit int64) {
 	if limit > 0 {
-		w.Deadline = m.clock + waitqueue.Clock(limit)
+		w.Deadline = m.clock + core.Clock(limit)
 	}
 	m.queues.Add(id, w)
 	if cycle := m.findDeadlock(id, &w); cycle != nil {
-		m.queues.Remove(id, func(waitqueue.Object, waitqueue.Side) {}) // no other waiter moves up, as this one came last
+		m.queues.Remove(id, func(core.Object, core.Side) {}) // no other waiter moves up, as this one came last
 		m.answerDeadlock(id, cycle)
 		return
 	}
@@ -325,7 +325,7 @@ func (m *Machine) park(id waitqueue.ID, w waitqueue.Waiter, limit int64) {
 
 // unpark takes a call out of its queues, and marks the waiters that become the heads of these
 // queues. It returns false if the call does not wait.
-func (m *Machine) unpark(id waitqueue.ID) bool {
+func (m *Machine) unpark(id core.ID) bool {
 	w, ok := m.queues.Remove(id, m.markRunnable)
 	if !ok {
 		return false
@@ -345,7 +345,7 @@ func (m *Machine) unpark(id waitqueue.ID) bool {
 
 // cancelWait ends a wait that got nothing. If a single Signal of a cond had woken the waiter, the
 // Signal goes to the next waiter of the cond. It returns false if the call does not wait.
-func (m *Machine) cancelWait(id waitqueue.ID) bool {
+func (m *Machine) cancelWait(id core.ID) bool {
 	w, _ := m.queues.Get(id)
 	if !m.unpark(id) {
 		return false

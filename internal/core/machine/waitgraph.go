@@ -1,6 +1,6 @@
 package machine
 
-import "coordd.dev/internal/core/waitqueue"
+import "coordd.dev/internal/core"
 
 // maxBlockedEdges limits the answers of Blockers and KeptBy.
 const maxBlockedEdges = 100
@@ -8,17 +8,17 @@ const maxBlockedEdges = 100
 // An Edge of the wait-for graph says that a hold or another waiter is in the way of a wait. It
 // exists for all waits, not only for deadlocks.
 type Edge struct {
-	From waitqueue.ID     // the wait
-	On   waitqueue.Object // what it waits for
-	To   waitqueue.ID     // the hold, or the waiter ahead
-	Held bool             // To is a hold
-	Kept bool             // To is a hold that a wait promises to keep
+	From core.ID     // the wait
+	On   core.Object // what it waits for
+	To   core.ID     // the hold, or the waiter ahead
+	Held bool        // To is a hold
+	Kept bool        // To is a hold that a wait promises to keep
 }
 
 // Blockers returns what is in the way of a wait. For each arm these are the incompatible holds and
 // the next waiter ahead. more is true if some are left out. The result is empty if the call does
 // not wait.
-func (m *Machine) Blockers(id waitqueue.ID) (edges []Edge, more bool) {
+func (m *Machine) Blockers(id core.ID) (edges []Edge, more bool) {
 	w, ok := m.queues.Get(id)
 	if !ok {
 		return nil, false
@@ -45,7 +45,7 @@ func (m *Machine) Blockers(id waitqueue.ID) (edges []Edge, more bool) {
 
 // KeptBy returns the waits that promise to keep a hold, ordered by ID. more is true if some are
 // left out.
-func (m *Machine) KeptBy(hold waitqueue.ID) (waits []waitqueue.ID, more bool) {
+func (m *Machine) KeptBy(hold core.ID) (waits []core.ID, more bool) {
 	for wait := range m.queues.WaitsNaming(hold) {
 		if len(waits) == maxBlockedEdges {
 			return waits, true
@@ -67,15 +67,15 @@ type WaitGraph struct {
 // A GraphCall is a call that waits or holds.
 type GraphCall struct {
 	Party
-	ID      waitqueue.ID
+	ID      core.ID
 	Objects []ObjectRef // at most maxRefs
 	Waits   bool
 }
 
 // A GraphEdge leads from a call to one that has to proceed first.
 type GraphEdge struct {
-	From, To waitqueue.ID
-	On       waitqueue.Object
+	From, To core.ID
+	On       core.Object
 	Reason   EdgeReason
 }
 
@@ -93,15 +93,15 @@ type graphBuilder struct {
 	m         *Machine
 	maxEdges  int
 	graph     WaitGraph
-	seen      map[waitqueue.ID]bool // never iterated over
-	waitQueue []waitqueue.ID        // waits to continue from
-	textBytes int                   // size of all names, metadata and notes so far
+	seen      map[core.ID]bool // never iterated over
+	waitQueue []core.ID        // waits to continue from
+	textBytes int              // size of all names, metadata and notes so far
 }
 
 // WaitGraph returns the waits for an object and everything that they depend on, with at most
 // maxEdges edges. If the object has no name, the graph contains all waits.
-func (m *Machine) WaitGraph(on waitqueue.Object, most int) WaitGraph {
-	s := &graphBuilder{m: m, maxEdges: most, graph: WaitGraph{Index: m.index}, seen: make(map[waitqueue.ID]bool)}
+func (m *Machine) WaitGraph(on core.Object, most int) WaitGraph {
+	s := &graphBuilder{m: m, maxEdges: most, graph: WaitGraph{Index: m.index}, seen: make(map[core.ID]bool)}
 	waits := m.queues.OfObject(on)
 	if on.Name == "" {
 		waits = m.queues.All()
@@ -122,7 +122,7 @@ func (m *Machine) WaitGraph(on waitqueue.Object, most int) WaitGraph {
 
 // addCall adds a call that is not in the graph yet. It limits the number of calls too, because a
 // wait with nothing in its way has no edge.
-func (s *graphBuilder) addCall(id waitqueue.ID, waits bool) {
+func (s *graphBuilder) addCall(id core.ID, waits bool) {
 	if s.seen[id] {
 		return
 	}
@@ -132,7 +132,7 @@ func (s *graphBuilder) addCall(id waitqueue.ID, waits bool) {
 	}
 	s.seen[id] = true
 	c := GraphCall{ID: id, Waits: waits}
-	var arms []waitqueue.Arm
+	var arms []core.Arm
 	site := ""
 	if waits {
 		w, _ := s.m.queues.Get(id)
@@ -154,7 +154,7 @@ func (s *graphBuilder) addCall(id waitqueue.ID, waits bool) {
 }
 
 // expand adds what is in the way of a wait, and the waits that keep it there.
-func (s *graphBuilder) expand(wait waitqueue.ID) {
+func (s *graphBuilder) expand(wait core.ID) {
 	edges, more := s.m.Blockers(wait)
 	s.graph.Cut = s.graph.Cut || more
 	for _, e := range edges {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"github.com/google/go-cmp/cmp"
 )
 
@@ -17,12 +17,12 @@ func TestBlocked(t *testing.T) {
 	x, p := lockOp("x").Wait.Arms[0], permitsOp("p", 1, 2).Wait.Arms[0]
 	shared := x
 	shared.Shared = true
-	all := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: waitqueue.CommitAll, Arms: []waitqueue.Arm{shared, p}}}
+	all := machine.Op{Type: machine.OpWait, Wait: machine.Wait{Commit: core.CommitAll, Arms: []core.Arm{shared, p}}}
 	r.frame(s, lockOp("x"), permitsOp("p", 2, 2))            // 1, 2
 	r.frame(s, withLineage(lockOp("x"), s, 2))               // 3 waits
 	r.frame(s+1, lockOp("y"), lockOp("x"), all, lockOp("z")) // 2 and 3 wait
-	call := func(of waitqueue.SessionID, seq waitqueue.Seq) waitqueue.ID {
-		return waitqueue.ID{Session: of, Seq: seq}
+	call := func(of core.SessionID, seq core.Seq) core.ID {
+		return core.ID{Session: of, Seq: seq}
 	}
 	got, more := r.machine.Blockers(call(s+1, 3))
 	want := []machine.Edge{
@@ -36,7 +36,7 @@ func TestBlocked(t *testing.T) {
 	if got, more = r.machine.Blockers(call(s, 1)); got != nil || more {
 		t.Errorf("edges of a call that does not wait: %v", got)
 	}
-	if waits, more := r.machine.KeptBy(call(s, 2)); !slices.Equal(waits, []waitqueue.ID{call(s, 3)}) || more {
+	if waits, more := r.machine.KeptBy(call(s, 2)); !slices.Equal(waits, []core.ID{call(s, 3)}) || more {
 		t.Errorf("the permits are named by %v", waits)
 	}
 	if waits, _ := r.machine.KeptBy(call(s, 1)); waits != nil {
@@ -56,11 +56,11 @@ func TestBlockedByMany(t *testing.T) {
 	both := lockOp("x") // 1 of the other session
 	both.Wait.Arms = append(both.Wait.Arms, lockOp("x").Wait.Arms[0])
 	r.frame(s+1, both)
-	if edges, more := r.machine.Blockers(waitqueue.ID{Session: s + 1, Seq: 1}); len(edges) != 100 || !more {
+	if edges, more := r.machine.Blockers(core.ID{Session: s + 1, Seq: 1}); len(edges) != 100 || !more {
 		t.Errorf("%d edges, more %v", len(edges), more)
 	}
 	r.frame(s+1, read)
-	edges, more := r.machine.Blockers(waitqueue.ID{Session: s + 1, Seq: 2})
+	edges, more := r.machine.Blockers(core.ID{Session: s + 1, Seq: 2})
 	if len(edges) != 1 || edges[0].Held || edges[0].To.Seq != 1 || more {
 		t.Errorf("edges of a reader behind a writer: %v", edges)
 	}
@@ -68,7 +68,7 @@ func TestBlockedByMany(t *testing.T) {
 	for range 101 {
 		r.frame(s+1, withLineage(lockOp("y"), s, 1))
 	}
-	if waits, more := r.machine.KeptBy(waitqueue.ID{Session: s, Seq: 1}); len(waits) != 100 || !more {
+	if waits, more := r.machine.KeptBy(core.ID{Session: s, Seq: 1}); len(waits) != 100 || !more {
 		t.Errorf("%d waits keep the lock, more %v", len(waits), more)
 	}
 }
@@ -109,11 +109,11 @@ func TestWaitGraph(t *testing.T) {
 		t.Errorf("%d calls: %+v", n, g.Calls)
 	}
 	for _, c := range g.Calls {
-		if waits := c.ID == (waitqueue.ID{Session: s, Seq: 2}) || c.ID.Session == s+2; c.Waits != waits || len(c.Objects) != 1 {
+		if waits := c.ID == (core.ID{Session: s, Seq: 2}) || c.ID.Session == s+2; c.Waits != waits || len(c.Objects) != 1 {
 			t.Errorf("call %+v", c)
 		}
 	}
-	if all := r.machine.WaitGraph(waitqueue.Object{}, 100); len(all.Edges) != 6 || len(all.Calls) != 7 {
+	if all := r.machine.WaitGraph(core.Object{}, 100); len(all.Edges) != 6 || len(all.Calls) != 7 {
 		t.Errorf("the graph of all waits is %q", graphLines(all))
 	}
 }
@@ -133,7 +133,7 @@ func TestWaitGraphIsCut(t *testing.T) {
 	if g := r.machine.WaitGraph(on, 18); len(g.Edges) != 18 || !g.Cut {
 		t.Errorf("%d edges of 18, cut %v", len(g.Edges), g.Cut)
 	}
-	if g := r.machine.WaitGraph(waitqueue.Object{}, 3); len(g.Edges) > 3 || !g.Cut {
+	if g := r.machine.WaitGraph(core.Object{}, 3); len(g.Edges) > 3 || !g.Cut {
 		t.Errorf("%d edges of 3, cut %v", len(g.Edges), g.Cut)
 	}
 }

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 )
 
 // Check verifies the timers, the derived fields and the running hashes. calls has the expected
 // timers of waits and of holds in their lock-delay.
-func (t *Table) Check(calls map[waitqueue.ID]waitqueue.Clock) error {
+func (t *Table) Check(calls map[core.ID]core.Clock) error {
 	t.flush()
 	found := 0
 	for a := range t.timers.All() {
@@ -32,7 +32,7 @@ func (t *Table) Check(calls map[waitqueue.ID]waitqueue.Clock) error {
 	}
 	for s, st := range t.states.All() {
 		if l, ok := t.leases.Get(s); !ok || l != st.lease {
-			return fmt.Errorf("the state of session %v refers to a wrong lease", waitqueue.SessionID(s))
+			return fmt.Errorf("the state of session %v refers to a wrong lease", core.SessionID(s))
 		}
 	}
 	return errors.Join(t.leases.Check(), t.states.Check(), t.holds.Check(), t.results.Check(), t.recalls.Check(),
@@ -41,7 +41,7 @@ func (t *Table) Check(calls map[waitqueue.ID]waitqueue.Clock) error {
 
 // checkBytes verifies the number of bytes that is stored for each session.
 func (t *Table) checkBytes() error {
-	bytes := map[waitqueue.SessionID]int64{}
+	bytes := map[core.SessionID]int64{}
 	for id, k := range t.results.All() {
 		bytes[id.Session] += int64(len(k.Data))
 	}
@@ -60,12 +60,12 @@ func (t *Table) checkBytes() error {
 // requests should exist.
 func (t *Table) checkRequests() error {
 	r := &t.requests
-	done := map[waitqueue.SessionID]uint64{}
+	done := map[core.SessionID]uint64{}
 	for at, a := range r.records.All() {
 		if st, live := t.Live(at.session); !live || st.Epoch != 0 {
 			return fmt.Errorf("session %[2]v has request %[1]q, although it has ended or has a stream", at.id, at.session)
 		}
-		if name := t.RequestID(waitqueue.ID{Session: at.session, Seq: a.Seq}); name != at.id {
+		if name := t.RequestID(core.ID{Session: at.session, Seq: a.Seq}); name != at.id {
 			return fmt.Errorf("call %d of session %v is request %q, should be %q", a.Seq, at.session, name, at.id)
 		}
 		if a.EndNumber == 0 {

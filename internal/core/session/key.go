@@ -7,8 +7,8 @@ import (
 	"maps"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -41,7 +41,7 @@ func decodeKey(d *wire.Decoder) *Key {
 type keyIndex struct {
 	n        int64
 	byClient cow.Index[clientName, int64] // number of key sessions, never 0
-	places   cow.Index[placeKey, waitqueue.SessionID]
+	places   cow.Index[placeKey, core.SessionID]
 }
 
 type clientName string
@@ -56,12 +56,12 @@ func (a placeKey) Compare(b placeKey) int {
 }
 
 func newKeyIndex() keyIndex {
-	return keyIndex{byClient: cow.NewIndex[clientName, int64](), places: cow.NewIndex[placeKey, waitqueue.SessionID]()}
+	return keyIndex{byClient: cow.NewIndex[clientName, int64](), places: cow.NewIndex[placeKey, core.SessionID]()}
 }
 
 func (x *keyIndex) copy() keyIndex { return keyIndex{x.n, x.byClient.Copy(), x.places.Copy()} }
 
-func (x *keyIndex) add(s waitqueue.SessionID, k *Key) {
+func (x *keyIndex) add(s core.SessionID, k *Key) {
 	x.count(k, 1)
 	if k.Place {
 		x.places.Put(placeKey{k.Name, k.Owner, k.Value}, s)
@@ -91,7 +91,7 @@ func (x *keyIndex) count(k *Key, n int64) {
 func (s State) IsKey() bool { return s.lease != nil && s.lease.Key != nil }
 
 // Key returns the key of a key session, and nil for any other session.
-func (t *Table) Key(s waitqueue.SessionID) *Key {
+func (t *Table) Key(s core.SessionID) *Key {
 	if c := t.load(s); c != nil {
 		return c.state.lease.Key
 	}
@@ -99,7 +99,7 @@ func (t *Table) Key(s waitqueue.SessionID) *Key {
 }
 
 // UpdateKey replaces the key of a key session. The end of the session stays.
-func (t *Table) UpdateKey(s waitqueue.SessionID, k Key) {
+func (t *Table) UpdateKey(s core.SessionID, k Key) {
 	l := *t.modify(s).lease
 	l.Key = &k
 	t.replaceLease(s, l)
@@ -107,13 +107,13 @@ func (t *Table) UpdateKey(s waitqueue.SessionID, k Key) {
 
 // RestartKey gives a key session a new lease that begins at clock. The session may end sooner than
 // before, so its timer always moves (rule R3).
-func (t *Table) RestartKey(s waitqueue.SessionID, l Lease, clock waitqueue.Clock) {
+func (t *Table) RestartKey(s core.SessionID, l Lease, clock core.Clock) {
 	t.replaceLease(s, l)
 	t.modify(s).RenewedAt = clock
 	t.setLeaseTimer(s, t.dueAt(s))
 }
 
-func (t *Table) replaceLease(s waitqueue.SessionID, l Lease) {
+func (t *Table) replaceLease(s core.SessionID, l Lease) {
 	st := t.modify(s)
 	t.keys.remove(st.lease.Key)
 	t.keys.add(s, l.Key)
@@ -131,14 +131,14 @@ func (t *Table) NumKeysOf(client string) int64 {
 }
 
 // Place returns the place that an owner has for a lock with this value, or 0.
-func (t *Table) Place(name, owner, value string) waitqueue.SessionID {
+func (t *Table) Place(name, owner, value string) core.SessionID {
 	s, _ := t.keys.places.Get(placeKey{name, owner, value})
 	return s
 }
 
 // Places yields the key sessions that are places.
-func (t *Table) Places() iter.Seq[waitqueue.SessionID] {
-	return func(yield func(waitqueue.SessionID) bool) {
+func (t *Table) Places() iter.Seq[core.SessionID] {
+	return func(yield func(core.SessionID) bool) {
 		for _, s := range t.keys.places.All() {
 			if !yield(s) {
 				return
@@ -154,7 +154,7 @@ func (t *Table) checkKeys() error {
 		if l.Key == nil {
 			continue
 		}
-		want.add(waitqueue.SessionID(s), l.Key)
+		want.add(core.SessionID(s), l.Key)
 		if l.Key.Place {
 			places++
 		}

@@ -7,25 +7,25 @@ import (
 
 	"pgregory.net/rapid"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
 
 // A modelKey is a key session in the simplest implementation of the table.
 type modelKey struct {
 	session.Key
-	endsAt waitqueue.Clock
+	endsAt core.Clock
 }
 
 // A keyComparison does the same to a table and to a map of key sessions.
 type keyComparison struct {
 	table session.Table
-	keys  map[waitqueue.SessionID]modelKey
-	clock waitqueue.Clock
+	keys  map[core.SessionID]modelKey
+	clock core.Clock
 
 	copied     session.Table // an earlier copy, which must not change
-	copiedKeys map[waitqueue.SessionID]modelKey
+	copiedKeys map[core.SessionID]modelKey
 }
 
 var words = []string{"a", "b"}
@@ -41,12 +41,12 @@ func (r *keyComparison) drawLease(t *rapid.T) (session.Lease, modelKey) {
 	k.Place = rapid.Bool().Draw(t, "place") && placeOf(r.keys, k.Name, k.Owner, k.Value) == 0
 	l := session.Lease{TTL: rapid.Int64Range(0, 20).Draw(t, "ttl"), Key: &k}
 	if l.TTL == 0 {
-		return l, modelKey{k, waitqueue.Never}
+		return l, modelKey{k, core.Never}
 	}
-	return l, modelKey{k, r.clock + waitqueue.Clock(l.TTL)}
+	return l, modelKey{k, r.clock + core.Clock(l.TTL)}
 }
 
-func placeOf(keys map[waitqueue.SessionID]modelKey, name, owner, value string) waitqueue.SessionID {
+func placeOf(keys map[core.SessionID]modelKey, name, owner, value string) core.SessionID {
 	for s, k := range keys {
 		if k.Place && k.Name == name && k.Owner == owner && k.Value == value {
 			return s
@@ -55,7 +55,7 @@ func placeOf(keys map[waitqueue.SessionID]modelKey, name, owner, value string) w
 	return 0
 }
 
-func (r *keyComparison) anyKey(t *rapid.T) waitqueue.SessionID {
+func (r *keyComparison) anyKey(t *rapid.T) core.SessionID {
 	if len(r.keys) == 0 {
 		t.Skip("there is no key")
 	}
@@ -84,7 +84,7 @@ func (r *keyComparison) restart(t *rapid.T) {
 	r.keys[s] = k
 }
 
-func (r *keyComparison) end(t *rapid.T, s waitqueue.SessionID) {
+func (r *keyComparison) end(t *rapid.T, s core.SessionID) {
 	r.table.End(s, r.clock)
 	delete(r.keys, s)
 	if _, known := r.table.State(s); known || r.table.Key(s) != nil {
@@ -93,7 +93,7 @@ func (r *keyComparison) end(t *rapid.T, s waitqueue.SessionID) {
 }
 
 func (r *keyComparison) advance(t *rapid.T) {
-	r.clock += waitqueue.Clock(rapid.IntRange(1, 8).Draw(t, "time"))
+	r.clock += core.Clock(rapid.IntRange(1, 8).Draw(t, "time"))
 	for id, ok := r.table.Due(r.clock); ok; id, ok = r.table.Due(r.clock) {
 		if k := r.keys[id.Session]; k.endsAt > r.clock {
 			t.Fatalf("%+v is due at %d", k, r.clock)
@@ -124,12 +124,12 @@ func (r *keyComparison) restore(t *rapid.T) {
 }
 
 // compareKeys checks everything that a table says about its key sessions. Their timers must be exact.
-func compareKeys(t *rapid.T, table *session.Table, keys map[waitqueue.SessionID]modelKey) {
+func compareKeys(t *rapid.T, table *session.Table, keys map[core.SessionID]modelKey) {
 	if err := table.Check(nil); err != nil {
 		t.Fatal(err)
 	}
-	next, byClient := waitqueue.Never, map[string]int64{}
-	var places []waitqueue.SessionID
+	next, byClient := core.Never, map[string]int64{}
+	var places []core.SessionID
 	for _, s := range slices.Sorted(maps.Keys(keys)) {
 		k := keys[s]
 		if st, live := table.Live(s); !live || !st.IsKey() || table.Unary(s) || *table.Key(s) != k.Key {
@@ -153,14 +153,14 @@ func compareKeys(t *rapid.T, table *session.Table, keys map[waitqueue.SessionID]
 	if live, _ := table.Len(); live != 0 || all != int64(len(keys)) || numPlaces != int64(len(places)) || !slices.Equal(slices.Sorted(table.Places()), places) {
 		t.Fatalf("%d sessions, %d keys and %d places are counted for %+v", live, all, numPlaces, keys)
 	}
-	if at, ok := table.NextDue(); ok != (next != waitqueue.Never) || ok && at != next {
+	if at, ok := table.NextDue(); ok != (next != core.Never) || ok && at != next {
 		t.Fatalf("the next timer is at %d (%v), want %d", at, ok, next)
 	}
 }
 
 func TestKeysMatchModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		r := &keyComparison{table: session.NewTable(), copied: session.NewTable(), keys: map[waitqueue.SessionID]modelKey{}}
+		r := &keyComparison{table: session.NewTable(), copied: session.NewTable(), keys: map[core.SessionID]modelKey{}}
 		t.Repeat(map[string]func(*rapid.T){
 			"open": r.open, "open too": r.open, "update": r.update, "restart": r.restart, "advance": r.advance, "restore": r.restore,
 			"end":  func(t *rapid.T) { r.end(t, r.anyKey(t)) },

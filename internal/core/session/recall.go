@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"iter"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -12,25 +12,25 @@ import (
 // of their own instead of a field in every Hold.
 
 // A recall has the time by which the client must have given the hold back.
-type recall struct{ deadline waitqueue.Clock }
+type recall struct{ deadline core.Clock }
 
 func (r recall) Append(b []byte) []byte { return wire.AppendInt(b, r.deadline) }
 
 // Recall notes that the client must give back a hold by deadline. The note ends with RemoveHold, or
 // when UpdateHold begins a lock-delay.
-func (t *Table) Recall(id waitqueue.ID, deadline waitqueue.Clock) {
+func (t *Table) Recall(id core.ID, deadline core.Clock) {
 	t.recalls.Put(id, recall{deadline})
 }
 
 // Recalled returns the deadline of a hold. ok is false unless the hold was passed to Recall.
-func (t *Table) Recalled(id waitqueue.ID) (deadline waitqueue.Clock, ok bool) {
+func (t *Table) Recalled(id core.ID) (deadline core.Clock, ok bool) {
 	r, ok := t.recalls.Get(id)
 	return r.deadline, ok
 }
 
 // RecallsOf yields the recalled holds of a session with their deadlines, ordered by seq.
-func (t *Table) RecallsOf(s waitqueue.SessionID) iter.Seq2[waitqueue.ID, waitqueue.Clock] {
-	return func(yield func(waitqueue.ID, waitqueue.Clock) bool) {
+func (t *Table) RecallsOf(s core.SessionID) iter.Seq2[core.ID, core.Clock] {
+	return func(yield func(core.ID, core.Clock) bool) {
 		for id, r := range ofSession(&t.recalls, s) {
 			if !yield(id, r.deadline) {
 				return
@@ -40,7 +40,7 @@ func (t *Table) RecallsOf(s waitqueue.SessionID) iter.Seq2[waitqueue.ID, waitque
 }
 
 // RecallOverdue reports whether a session has a recalled hold whose deadline has come by clock.
-func (t *Table) RecallOverdue(s waitqueue.SessionID, clock waitqueue.Clock) bool {
+func (t *Table) RecallOverdue(s core.SessionID, clock core.Clock) bool {
 	if t.recalls.Len() == 0 {
 		return false
 	}
@@ -52,7 +52,7 @@ func (t *Table) RecallOverdue(s waitqueue.SessionID, clock waitqueue.Clock) bool
 	return false
 }
 
-func (t *Table) endRecall(id waitqueue.ID) {
+func (t *Table) endRecall(id core.ID) {
 	if t.recalls.Len() > 0 {
 		t.recalls.Delete(id)
 	}
@@ -63,8 +63,8 @@ func (t *Table) SaveRecalls(emit func([]byte) error) error { return t.recalls.Sa
 
 // RestoreRecalls reads what SaveRecalls emitted, after Restore.
 func (t *Table) RestoreRecalls(take func() (*wire.Decoder, error)) error {
-	err := t.recalls.Restore(take, func(d *wire.Decoder) (waitqueue.ID, recall) {
-		return waitqueue.DecodeID(d), recall{waitqueue.Clock(d.Int())}
+	err := t.recalls.Restore(take, func(d *wire.Decoder) (core.ID, recall) {
+		return core.DecodeID(d), recall{core.Clock(d.Int())}
 	})
 	if err != nil {
 		return err

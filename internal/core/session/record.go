@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
@@ -23,19 +24,19 @@ type Lease struct {
 
 // A State has the properties of a session that change. It is small, because every call writes it.
 type State struct {
-	Epoch     uint64          // epoch of the session's stream; 0 if it has none
-	RenewedAt waitqueue.Clock // last renewal
-	LastSeq   waitqueue.Seq   // seq of the last call
-	ForgetAt  waitqueue.Clock // when the ended session is forgotten; 0 while it is live
-	OpenCalls int32           // calls that wait, hold, or have a stored result
+	Epoch     uint64     // epoch of the session's stream; 0 if it has none
+	RenewedAt core.Clock // last renewal
+	LastSeq   core.Seq   // seq of the last call
+	ForgetAt  core.Clock // when the ended session is forgotten; 0 while it is live
+	OpenCalls int32      // calls that wait, hold, or have a stored result
 	Revoked   bool
 	Ended     bool
 
 	// These are derived, and not encoded.
-	timerAt     waitqueue.Clock // when the session's timer fires
-	resultBytes int64           // data of the stored results
-	heldBytes   int64           // data that the session got with its holds
-	lease       *Lease          // spares a renewal the search for the lease
+	timerAt     core.Clock // when the session's timer fires
+	resultBytes int64      // data of the stored results
+	heldBytes   int64      // data that the session got with its holds
+	lease       *Lease     // spares a renewal the search for the lease
 }
 
 // Lease returns the lease of the session, which the caller must not change.
@@ -50,24 +51,24 @@ func (s State) ResultBytes() int64 { return s.resultBytes }
 // A Hold is what a call has acquired. Copies of the table share Arms and Options, so neither may be
 // changed in place.
 type Hold struct {
-	Arms         []waitqueue.Arm
-	ArmIndex     uint16          // which arm of the call was granted; 0 if all were
-	Token        waitqueue.Token // 0 if others may hold the object too
-	Since        waitqueue.Clock
-	DelayedUntil waitqueue.Clock // when the hold ends, if its client has lost or released it; otherwise 0
+	Arms         []core.Arm
+	ArmIndex     uint16     // which arm of the call was granted; 0 if all were
+	Token        core.Token // 0 if others may hold the object too
+	Since        core.Clock
+	DelayedUntil core.Clock // when the hold ends, if its client has lost or released it; otherwise 0
 	Options      *waitqueue.Options
 }
 
 // A StoredResult is the result of a call that changed something and left no hold.
 type StoredResult struct {
-	Code     waitqueue.Code
+	Code     core.Code
 	Value    int64
 	ArmIndex uint16 // which arm of a wait was granted
 	Data     string
 }
 
 // A sessionKey is a SessionID as the key of a table.
-type sessionKey waitqueue.SessionID
+type sessionKey core.SessionID
 
 func (a sessionKey) Compare(b sessionKey) int {
 	switch {
@@ -120,9 +121,9 @@ func (s State) Append(b []byte) []byte {
 func decodeState(d *wire.Decoder) State {
 	return State{
 		Epoch:     d.Uint(maxUint),
-		RenewedAt: waitqueue.Clock(d.Int()),
-		LastSeq:   waitqueue.Seq(d.Uint(maxUint)),
-		ForgetAt:  waitqueue.Clock(d.Int()),
+		RenewedAt: core.Clock(d.Int()),
+		LastSeq:   core.Seq(d.Uint(maxUint)),
+		ForgetAt:  core.Clock(d.Int()),
 		OpenCalls: d.Int32(),
 		Revoked:   d.Bool(),
 		Ended:     d.Bool(),
@@ -134,7 +135,7 @@ const flagJobOptions = 1 << 16
 
 // Append appends the encoding of the hold.
 func (h Hold) Append(b []byte) []byte {
-	b = waitqueue.AppendArms(b, h.Arms)
+	b = core.AppendArms(b, h.Arms)
 	t, index := h.Options.Get(), uint32(h.ArmIndex)
 	if t.Group != "" || t.MinHold != 0 {
 		index |= flagJobOptions
@@ -148,14 +149,14 @@ func (h Hold) Append(b []byte) []byte {
 }
 
 func decodeHold(d *wire.Decoder) Hold {
-	h := Hold{Arms: waitqueue.DecodeArms(d)}
+	h := Hold{Arms: core.DecodeArms(d)}
 	index := d.Uint(2*flagJobOptions - 1)
 	var t waitqueue.Options
 	if index&flagJobOptions != 0 {
 		t.Group, t.MinHold = waitqueue.DecodeJobOptions(d)
 	}
-	h.ArmIndex, h.Token, h.Since = uint16(index), waitqueue.Token(d.Uint(maxUint)), waitqueue.Clock(d.Int())
-	t.Delay, h.DelayedUntil = d.Int(), waitqueue.Clock(d.Int())
+	h.ArmIndex, h.Token, h.Since = uint16(index), core.Token(d.Uint(maxUint)), core.Clock(d.Int())
+	t.Delay, h.DelayedUntil = d.Int(), core.Clock(d.Int())
 	t.Note, t.Trace = d.String(), d.Optional()
 	h.Options = waitqueue.NewOptions(t)
 	return h
@@ -163,7 +164,7 @@ func decodeHold(d *wire.Decoder) Hold {
 
 // flagMore is set in the encoded code if an arm index and data follow. Results that have neither
 // are encoded as in the first version, which had no such fields.
-const flagMore waitqueue.Code = 1 << 7
+const flagMore core.Code = 1 << 7
 
 // Append appends the encoding of the result.
 func (k StoredResult) Append(b []byte) []byte {
@@ -175,7 +176,7 @@ func (k StoredResult) Append(b []byte) []byte {
 }
 
 func decodeResult(d *wire.Decoder) StoredResult {
-	code := waitqueue.Code(d.Uint(255)) //nolint:gosec // bounded by the argument
+	code := core.Code(d.Uint(255)) //nolint:gosec // bounded by the argument
 	k := StoredResult{Code: code &^ flagMore, Value: d.Int()}
 	if code&flagMore == 0 {
 		return k
@@ -222,7 +223,7 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	if err != nil {
 		return err
 	}
-	t.lastID = waitqueue.SessionID(d.Uint(maxUint))
+	t.lastID = core.SessionID(d.Uint(maxUint))
 	if err := d.Close(); err != nil {
 		return err
 	}
@@ -239,14 +240,14 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	if err := t.states.Restore(take, func(d *wire.Decoder) (sessionKey, State) { return num(d), decodeState(d) }); err != nil {
 		return err
 	}
-	if err := t.holds.Restore(take, func(d *wire.Decoder) (waitqueue.ID, Hold) { return waitqueue.DecodeID(d), decodeHold(d) }); err != nil {
+	if err := t.holds.Restore(take, func(d *wire.Decoder) (core.ID, Hold) { return core.DecodeID(d), decodeHold(d) }); err != nil {
 		return err
 	}
-	if err := t.results.Restore(take, func(d *wire.Decoder) (waitqueue.ID, StoredResult) { return waitqueue.DecodeID(d), decodeResult(d) }); err != nil {
+	if err := t.results.Restore(take, func(d *wire.Decoder) (core.ID, StoredResult) { return core.DecodeID(d), decodeResult(d) }); err != nil {
 		return err
 	}
 	for _, n := range collectKeys(t.states.All()) {
-		s := waitqueue.SessionID(n)
+		s := core.SessionID(n)
 		l, ok := t.leases.Get(n)
 		if !ok {
 			return fmt.Errorf("session %v has no lease", s)

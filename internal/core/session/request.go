@@ -6,8 +6,8 @@ import (
 	"iter"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -26,33 +26,33 @@ type requests struct {
 	records cow.Table[requestKey, RequestRecord]
 
 	// These are derived from records.
-	ids   cow.Index[waitqueue.ID, string] // request id of each call
-	byEnd cow.Index[endKey, string]       // request ids of the ended calls
+	ids   cow.Index[core.ID, string] // request id of each call
+	byEnd cow.Index[endKey, string]  // request ids of the ended calls
 }
 
 type requestKey struct {
-	session waitqueue.SessionID
+	session core.SessionID
 	id      string
 }
 
 // A RequestRecord says which call a request became and how the call ended. If the call has a hold,
 // Hold returns it.
 type RequestRecord struct {
-	Seq       waitqueue.Seq
+	Seq       core.Seq
 	EndNumber uint64 // numbers the ended requests of a session from 1; 0 while the call waits or holds
 	StoredResult
 }
 
 // An endKey sorts the ended requests of a session by the time of their end, the last one first.
 type endKey struct {
-	session waitqueue.SessionID
+	session core.SessionID
 	number  uint64
 }
 
 func newRequests() requests {
 	return requests{
 		records: cow.NewTable[requestKey, RequestRecord](),
-		ids:     cow.NewIndex[waitqueue.ID, string](),
+		ids:     cow.NewIndex[core.ID, string](),
 		byEnd:   cow.NewIndex[endKey, string](),
 	}
 }
@@ -82,8 +82,8 @@ func (a RequestRecord) Append(b []byte) []byte {
 }
 
 func decodeRequest(d *wire.Decoder) (requestKey, RequestRecord) {
-	return requestKey{waitqueue.SessionID(d.Uint(maxUint)), d.Text()},
-		RequestRecord{waitqueue.Seq(d.Uint(maxUint)), d.Uint(maxUint), decodeResult(d)}
+	return requestKey{core.SessionID(d.Uint(maxUint)), d.Text()},
+		RequestRecord{core.Seq(d.Uint(maxUint)), d.Uint(maxUint), decodeResult(d)}
 }
 
 func (r *requests) copy() requests {
@@ -91,12 +91,12 @@ func (r *requests) copy() requests {
 }
 
 // Request returns the record of a session's request. ok is false if the request is unknown.
-func (t *Table) Request(s waitqueue.SessionID, id string) (RequestRecord, bool) {
+func (t *Table) Request(s core.SessionID, id string) (RequestRecord, bool) {
 	return t.requests.records.Get(requestKey{s, id})
 }
 
 // AddRequest assigns a request id to a call.
-func (t *Table) AddRequest(id waitqueue.ID, name string) {
+func (t *Table) AddRequest(id core.ID, name string) {
 	if _, had := t.requests.records.Put(requestKey{id.Session, name}, RequestRecord{Seq: id.Seq}); had {
 		panic("session: the request id is in use")
 	}
@@ -105,7 +105,7 @@ func (t *Table) AddRequest(id waitqueue.ID, name string) {
 
 // EndRequest stores how a call of a session without a stream ended. It forgets the oldest ended
 // requests if there are too many or their data is too large.
-func (t *Table) EndRequest(id waitqueue.ID, k StoredResult) {
+func (t *Table) EndRequest(id core.ID, k StoredResult) {
 	r := &t.requests
 	name, ok := r.ids.Get(id)
 	if !ok {
@@ -122,14 +122,14 @@ func (t *Table) EndRequest(id waitqueue.ID, k StoredResult) {
 		}
 		r.byEnd.Delete(first)
 		a, _ := r.records.Delete(requestKey{id.Session, name})
-		r.ids.Delete(waitqueue.ID{Session: id.Session, Seq: a.Seq})
+		r.ids.Delete(core.ID{Session: id.Session, Seq: a.Seq})
 		st.resultBytes -= int64(len(a.Data))
 	}
 }
 
 // Requests yields the records of a session's requests, ordered by request id.
-func (t *Table) Requests(s waitqueue.SessionID) iter.Seq2[waitqueue.Seq, RequestRecord] {
-	return func(yield func(waitqueue.Seq, RequestRecord) bool) {
+func (t *Table) Requests(s core.SessionID) iter.Seq2[core.Seq, RequestRecord] {
+	return func(yield func(core.Seq, RequestRecord) bool) {
 		for at, a := range t.requests.records.From(requestKey{session: s}) {
 			if at.session != s || !yield(a.Seq, a) {
 				return
@@ -139,7 +139,7 @@ func (t *Table) Requests(s waitqueue.SessionID) iter.Seq2[waitqueue.Seq, Request
 }
 
 // NumEnded returns how many calls of a session without a stream have ended.
-func (t *Table) NumEnded(s waitqueue.SessionID) uint64 {
+func (t *Table) NumEnded(s core.SessionID) uint64 {
 	last, _, ok := t.requests.byEnd.First(endKey{s, maxUint})
 	if !ok || last.session != s {
 		return 0
@@ -148,7 +148,7 @@ func (t *Table) NumEnded(s waitqueue.SessionID) uint64 {
 }
 
 // forgetRequests removes all requests of a session.
-func (t *Table) forgetRequests(s waitqueue.SessionID) {
+func (t *Table) forgetRequests(s core.SessionID) {
 	r := &t.requests
 	var names []string
 	for at := range r.records.From(requestKey{session: s}) {
@@ -159,7 +159,7 @@ func (t *Table) forgetRequests(s waitqueue.SessionID) {
 	}
 	for _, name := range names {
 		a, _ := r.records.Delete(requestKey{s, name})
-		r.ids.Delete(waitqueue.ID{Session: s, Seq: a.Seq})
+		r.ids.Delete(core.ID{Session: s, Seq: a.Seq})
 		t.modify(s).resultBytes -= int64(len(a.Data))
 		if a.EndNumber != 0 {
 			r.byEnd.Delete(endKey{s, a.EndNumber})
@@ -188,7 +188,7 @@ func (t *Table) RestoreRequests(take func() (*wire.Decoder, error)) error {
 
 // index adds a request to the fields that are derived from records.
 func (r *requests) index(at requestKey, a RequestRecord) {
-	r.ids.Put(waitqueue.ID{Session: at.session, Seq: a.Seq}, at.id)
+	r.ids.Put(core.ID{Session: at.session, Seq: a.Seq}, at.id)
 	if a.EndNumber != 0 {
 		r.byEnd.Put(endKey{at.session, a.EndNumber}, at.id)
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 	"pgregory.net/rapid"
 )
@@ -15,9 +15,9 @@ import (
 // A modelRequest is a request of a modelSession.
 type modelRequest struct {
 	id    string
-	seq   waitqueue.Seq
+	seq   core.Seq
 	ended bool
-	code  waitqueue.Code
+	code  core.Code
 	value int64
 	data  string
 }
@@ -32,7 +32,7 @@ func (a *modelSession) find(name string) *modelRequest {
 }
 
 // unarySession returns a live session, or nil if the drawn one has a stream.
-func (r *comparison) unarySession(t *rapid.T) (waitqueue.SessionID, *modelSession) {
+func (r *comparison) unarySession(t *rapid.T) (core.SessionID, *modelSession) {
 	s, a := r.liveSession(t)
 	if !a.unary {
 		return 0, nil
@@ -49,7 +49,7 @@ func (r *comparison) newRequest(t *rapid.T) {
 	r.addRequest(s, a, name)
 }
 
-func (r *comparison) addRequest(s waitqueue.SessionID, a *modelSession, name string) *modelRequest {
+func (r *comparison) addRequest(s core.SessionID, a *modelSession, name string) *modelRequest {
 	id := r.nextCall(s, a)
 	r.table.AddRequest(id, name)
 	e := &modelRequest{id: name, seq: id.Seq}
@@ -78,9 +78,9 @@ func drawData(t *rapid.T) string {
 
 // endOne ends a request. The model then forgets the oldest ended requests, if there are too many or
 // their data is too large.
-func (r *comparison) endOne(s waitqueue.SessionID, a *modelSession, e *modelRequest, value int64) {
-	e.ended, e.code, e.value = true, waitqueue.Done, value
-	r.table.EndRequest(waitqueue.ID{Session: s, Seq: e.seq}, session.StoredResult{Code: e.code, Value: e.value, Data: e.data})
+func (r *comparison) endOne(s core.SessionID, a *modelSession, e *modelRequest, value int64) {
+	e.ended, e.code, e.value = true, core.Done, value
+	r.table.EndRequest(core.ID{Session: s, Seq: e.seq}, session.StoredResult{Code: e.code, Value: e.value, Data: e.data})
 	a.ended = append(a.ended, e)
 	last, bytes := len(a.ended)-1, 0
 	for back := range a.ended {
@@ -103,11 +103,11 @@ func (r *comparison) endMany(t *rapid.T) {
 	}
 }
 
-func (r *comparison) checkRequests(t *rapid.T, s waitqueue.SessionID, a *modelSession) {
+func (r *comparison) checkRequests(t *rapid.T, s core.SessionID, a *modelSession) {
 	if got := r.table.Unary(s); got != a.unary {
 		t.Fatalf("Unary(%v) returned %v", s, got)
 	}
-	known := map[waitqueue.Seq]session.RequestRecord{}
+	known := map[core.Seq]session.RequestRecord{}
 	for seq, asked := range r.table.Requests(s) {
 		known[seq] = asked
 	}
@@ -122,7 +122,7 @@ func (r *comparison) checkRequests(t *rapid.T, s waitqueue.SessionID, a *modelSe
 		if !ok || asked != known[e.seq] || asked.Seq != e.seq || (asked.EndNumber != 0) != e.ended || asked.StoredResult != (session.StoredResult{Code: e.code, Value: e.value, Data: e.data}) {
 			t.Fatalf("request %s of session %v is %+v (%v), should be %+v", e.id, s, asked, ok, e)
 		}
-		if got := r.table.RequestID(waitqueue.ID{Session: s, Seq: e.seq}); got != e.id {
+		if got := r.table.RequestID(core.ID{Session: s, Seq: e.seq}); got != e.id {
 			t.Fatalf("call %d of session %v is request %q, should be %q", e.seq, s, got, e.id)
 		}
 	}
@@ -133,20 +133,20 @@ func (r *comparison) checkRequests(t *rapid.T, s waitqueue.SessionID, a *modelSe
 	}
 }
 
-func tableWithUnarySession() (session.Table, waitqueue.ID) {
+func tableWithUnarySession() (session.Table, core.ID) {
 	b := session.NewTable()
 	s := b.Open(session.Lease{TTL: 10}, 0, 0)
-	id := waitqueue.ID{Session: s, Seq: 1}
+	id := core.ID{Session: s, Seq: 1}
 	b.UseSeq(id)
 	return b, id
 }
 
 // The table panics if the machine uses requests in the wrong way.
 func TestBrokenRequestsPanic(t *testing.T) {
-	for name, broken := range map[string]func(b *session.Table, id waitqueue.ID){
-		"an id that is in use": func(b *session.Table, id waitqueue.ID) { b.AddRequest(id, "r") },
-		"an end without a request": func(b *session.Table, id waitqueue.ID) {
-			b.EndRequest(waitqueue.ID{Session: id.Session, Seq: 9}, session.StoredResult{Code: waitqueue.Done})
+	for name, broken := range map[string]func(b *session.Table, id core.ID){
+		"an id that is in use": func(b *session.Table, id core.ID) { b.AddRequest(id, "r") },
+		"an end without a request": func(b *session.Table, id core.ID) {
+			b.EndRequest(core.ID{Session: id.Session, Seq: 9}, session.StoredResult{Code: core.Done})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -164,19 +164,19 @@ func TestBrokenRequestsPanic(t *testing.T) {
 
 // Check finds requests that should not exist, and requests that ended twice.
 func TestCheckFindsBrokenRequests(t *testing.T) {
-	for name, broken := range map[string]func(b *session.Table, id waitqueue.ID){
-		"of a session with a stream": func(b *session.Table, _ waitqueue.ID) {
-			b.AddRequest(waitqueue.ID{Session: b.Open(session.Lease{TTL: 10}, 1, 0), Seq: 1}, "r")
+	for name, broken := range map[string]func(b *session.Table, id core.ID){
+		"of a session with a stream": func(b *session.Table, _ core.ID) {
+			b.AddRequest(core.ID{Session: b.Open(session.Lease{TTL: 10}, 1, 0), Seq: 1}, "r")
 		},
-		"of an unknown session": func(b *session.Table, _ waitqueue.ID) { b.AddRequest(waitqueue.ID{Session: 99, Seq: 1}, "r") },
-		"of an ended session": func(b *session.Table, id waitqueue.ID) {
+		"of an unknown session": func(b *session.Table, _ core.ID) { b.AddRequest(core.ID{Session: 99, Seq: 1}, "r") },
+		"of an ended session": func(b *session.Table, id core.ID) {
 			b.End(id.Session, 1)
 			b.AddRequest(id, "r")
 		},
-		"ended twice": func(b *session.Table, id waitqueue.ID) {
+		"ended twice": func(b *session.Table, id core.ID) {
 			b.AddRequest(id, "r")
-			b.EndRequest(id, session.StoredResult{Code: waitqueue.Done})
-			b.EndRequest(id, session.StoredResult{Code: waitqueue.Done})
+			b.EndRequest(id, session.StoredResult{Code: core.Done})
+			b.EndRequest(id, session.StoredResult{Code: core.Done})
 		},
 	} {
 		b, id := tableWithUnarySession()
@@ -193,7 +193,7 @@ func TestCheckFindsBrokenRequests(t *testing.T) {
 func TestRestoreRequestsRefuses(t *testing.T) {
 	b, id := tableWithUnarySession()
 	b.AddRequest(id, "r")
-	b.EndRequest(id, session.StoredResult{Code: waitqueue.Done, Value: 7})
+	b.EndRequest(id, session.StoredResult{Code: core.Done, Value: 7})
 	var records [][]byte
 	if err := b.SaveRequests(func(r []byte) error {
 		records = append(records, slices.Clone(r))

@@ -4,8 +4,8 @@ import (
 	"iter"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // Limits of this version of the machine. They are constants, because all nodes must apply the same
@@ -31,10 +31,10 @@ const cacheSize = 512
 type Table struct {
 	leases  cow.Table[sessionKey, *Lease]
 	states  cow.Table[sessionKey, State]
-	holds   cow.Table[waitqueue.ID, Hold]
-	results cow.Table[waitqueue.ID, StoredResult]
-	recalls cow.Table[waitqueue.ID, recall]
-	lastID  waitqueue.SessionID
+	holds   cow.Table[core.ID, Hold]
+	results cow.Table[core.ID, StoredResult]
+	recalls cow.Table[core.ID, recall]
+	lastID  core.SessionID
 	cache   []cachedState // a write-back cache of states; see load
 
 	requests requests // of the sessions without a stream
@@ -49,7 +49,7 @@ type Table struct {
 // session often makes the next call soon. With the cache, that costs neither writes to the table nor hashes.
 // Each method that reads the states table itself must call flush first.
 type cachedState struct {
-	session waitqueue.SessionID // 0 if the slot is empty
+	session core.SessionID // 0 if the slot is empty
 	state   State
 	dirty   bool // the table does not have this state yet
 }
@@ -59,9 +59,9 @@ func NewTable() Table {
 	return Table{
 		leases:  cow.NewTable[sessionKey, *Lease](),
 		states:  cow.NewTable[sessionKey, State](),
-		holds:   cow.NewTable[waitqueue.ID, Hold](),
-		results: cow.NewTable[waitqueue.ID, StoredResult](),
-		recalls: cow.NewTable[waitqueue.ID, recall](),
+		holds:   cow.NewTable[core.ID, Hold](),
+		results: cow.NewTable[core.ID, StoredResult](),
+		recalls: cow.NewTable[core.ID, recall](),
 		timers:  cow.NewIndex[timer, struct{}](),
 		keys:    newKeyIndex(),
 		cache:   make([]cachedState, cacheSize),
@@ -72,7 +72,7 @@ func NewTable() Table {
 
 // Open starts a session at clock and returns its id. epoch is the epoch of its stream, or 0 for a
 // session without a stream.
-func (t *Table) Open(l Lease, epoch uint64, clock waitqueue.Clock) waitqueue.SessionID {
+func (t *Table) Open(l Lease, epoch uint64, clock core.Clock) core.SessionID {
 	t.lastID++
 	t.leases.Put(sessionKey(t.lastID), &l)
 	c := t.slot(t.lastID)
@@ -84,7 +84,7 @@ func (t *Table) Open(l Lease, epoch uint64, clock waitqueue.Clock) waitqueue.Ses
 }
 
 // count counts a live session.
-func (t *Table) count(s waitqueue.SessionID, l *Lease) {
+func (t *Table) count(s core.SessionID, l *Lease) {
 	if l.Key != nil {
 		t.keys.add(s, l.Key)
 	} else {
@@ -93,13 +93,13 @@ func (t *Table) count(s waitqueue.SessionID, l *Lease) {
 }
 
 // LastID returns the id of the session that was opened last.
-func (t *Table) LastID() waitqueue.SessionID { return t.lastID }
+func (t *Table) LastID() core.SessionID { return t.lastID }
 
 // SkipTo makes the next session get an id above last.
-func (t *Table) SkipTo(last waitqueue.SessionID) { t.lastID = max(t.lastID, last) }
+func (t *Table) SkipTo(last core.SessionID) { t.lastID = max(t.lastID, last) }
 
 // Lease returns the lease of a session, which may have ended.
-func (t *Table) Lease(s waitqueue.SessionID) (Lease, bool) {
+func (t *Table) Lease(s core.SessionID) (Lease, bool) {
 	l, ok := t.leases.Get(sessionKey(s))
 	if !ok {
 		return Lease{}, false
@@ -108,7 +108,7 @@ func (t *Table) Lease(s waitqueue.SessionID) (Lease, bool) {
 }
 
 // Metadata returns what the client of a session says about itself. The session may have ended.
-func (t *Table) Metadata(s waitqueue.SessionID) string {
+func (t *Table) Metadata(s core.SessionID) string {
 	if c := t.slot(s); c.session == s && s != 0 {
 		return c.state.lease.Metadata
 	}
@@ -117,7 +117,7 @@ func (t *Table) Metadata(s waitqueue.SessionID) string {
 }
 
 // State returns the state of a session, which may have ended.
-func (t *Table) State(s waitqueue.SessionID) (State, bool) {
+func (t *Table) State(s core.SessionID) (State, bool) {
 	c := t.load(s)
 	if c == nil {
 		return State{}, false
@@ -126,20 +126,20 @@ func (t *Table) State(s waitqueue.SessionID) (State, bool) {
 }
 
 // Live returns the state of a session. ok is false if the session has ended.
-func (t *Table) Live(s waitqueue.SessionID) (State, bool) {
+func (t *Table) Live(s core.SessionID) (State, bool) {
 	st, ok := t.State(s)
 	return st, ok && !st.Ended
 }
 
 // Unary reports whether the client of a session makes calls without a stream, so that they have
 // request ids. The session may have ended.
-func (t *Table) Unary(s waitqueue.SessionID) bool {
+func (t *Table) Unary(s core.SessionID) bool {
 	c := t.load(s)
 	return c != nil && c.state.Epoch == 0 && c.state.lease.Key == nil
 }
 
 // RequestID returns the request id of a call, or "" if the session has a stream.
-func (t *Table) RequestID(id waitqueue.ID) string {
+func (t *Table) RequestID(id core.ID) string {
 	if !t.Unary(id.Session) {
 		return ""
 	}
@@ -148,15 +148,15 @@ func (t *Table) RequestID(id waitqueue.ID) string {
 }
 
 // Attach moves a session to the stream with the given epoch.
-func (t *Table) Attach(s waitqueue.SessionID, epoch uint64) { t.modify(s).Epoch = epoch }
+func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epoch }
 
 // UseSeq records that id.Seq is the last seq that the session has used.
-func (t *Table) UseSeq(id waitqueue.ID) { t.modify(id.Session).LastSeq = id.Seq }
+func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
 
 // Renew renews a lease at clock. It moves the session's timer only if less than half of the
 // remaining time lies before it. So most renewals leave the timer alone, and yet the timer of a
 // session that keeps renewing never fires, which would cost an entry of the log.
-func (t *Table) Renew(s waitqueue.SessionID, clock waitqueue.Clock) {
+func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	st := t.modify(s)
 	st.RenewedAt = clock
 	stands := st.timerAt
@@ -166,26 +166,26 @@ func (t *Table) Renew(s waitqueue.SessionID, clock waitqueue.Clock) {
 }
 
 // Expired reports whether a live session's lease had run out by clock.
-func (t *Table) Expired(s waitqueue.SessionID, clock waitqueue.Clock) bool {
+func (t *Table) Expired(s core.SessionID, clock core.Clock) bool {
 	_, live := t.Live(s)
 	return live && t.dueAt(s) <= clock
 }
 
 // Revoke marks a session as revoked: its renewals are refused from now on.
-func (t *Table) Revoke(s waitqueue.SessionID) { t.modify(s).Revoked = true }
+func (t *Table) Revoke(s core.SessionID) { t.modify(s).Revoked = true }
 
 // End ends a session at clock. The caller has removed its waits and released its holds; the
 // remaining holds are in their lock-delay. The session is forgotten after GracePeriod and after its
 // last lock-delay, so that a description of an object can say whose hold delays it. The time is
 // stored and not derived from the remaining holds, because a node that restores a snapshot in
 // between must come to the same time. A key session is forgotten at once.
-func (t *Table) End(s waitqueue.SessionID, clock waitqueue.Clock) {
+func (t *Table) End(s core.SessionID, clock core.Clock) {
 	if k := t.Key(s); k != nil {
 		t.keys.remove(k)
 		t.Forget(s)
 		return
 	}
-	forget := clock + waitqueue.Clock(GracePeriod)
+	forget := clock + core.Clock(GracePeriod)
 	for _, h := range t.HoldsOf(s) {
 		forget = max(forget, h.DelayedUntil+1) // the timer of the hold fires first
 	}
@@ -197,7 +197,7 @@ func (t *Table) End(s waitqueue.SessionID, clock waitqueue.Clock) {
 }
 
 // Forget removes an ended session and its stored results.
-func (t *Table) Forget(s waitqueue.SessionID) {
+func (t *Table) Forget(s core.SessionID) {
 	for _, id := range collectKeys(t.ResultsOf(s)) {
 		t.results.Delete(id)
 	}
@@ -208,13 +208,13 @@ func (t *Table) Forget(s waitqueue.SessionID) {
 }
 
 // AddWait counts a call that begins to wait.
-func (t *Table) AddWait(id waitqueue.ID) { t.addOpenCalls(id, 1) }
+func (t *Table) AddWait(id core.ID) { t.addOpenCalls(id, 1) }
 
 // RemoveWait counts a call that no longer waits.
-func (t *Table) RemoveWait(id waitqueue.ID) { t.addOpenCalls(id, -1) }
+func (t *Table) RemoveWait(id core.ID) { t.addOpenCalls(id, -1) }
 
 // AddHold stores the hold of a call.
-func (t *Table) AddHold(id waitqueue.ID, h Hold) {
+func (t *Table) AddHold(id core.ID, h Hold) {
 	if _, had := t.holds.Put(id, h); had {
 		panic("session: the call has a hold already")
 	}
@@ -222,7 +222,7 @@ func (t *Table) AddHold(id waitqueue.ID, h Hold) {
 }
 
 // UpdateHold replaces the hold of a call.
-func (t *Table) UpdateHold(id waitqueue.ID, h Hold) {
+func (t *Table) UpdateHold(id core.ID, h Hold) {
 	if _, had := t.holds.Put(id, h); !had {
 		panic("session: the call has no hold")
 	}
@@ -232,7 +232,7 @@ func (t *Table) UpdateHold(id waitqueue.ID, h Hold) {
 }
 
 // RemoveHold removes the hold of a call. ok is false if the call holds nothing.
-func (t *Table) RemoveHold(id waitqueue.ID) (Hold, bool) {
+func (t *Table) RemoveHold(id core.ID) (Hold, bool) {
 	h, ok := t.holds.Delete(id)
 	if ok {
 		t.addOpenCalls(id, -1)
@@ -242,7 +242,7 @@ func (t *Table) RemoveHold(id waitqueue.ID) (Hold, bool) {
 }
 
 // StoreResult stores the result of a call until the client acknowledges it.
-func (t *Table) StoreResult(id waitqueue.ID, k StoredResult) {
+func (t *Table) StoreResult(id core.ID, k StoredResult) {
 	if _, had := t.results.Put(id, k); had {
 		panic("session: the call has a result already")
 	}
@@ -252,19 +252,19 @@ func (t *Table) StoreResult(id waitqueue.ID, k StoredResult) {
 
 // AddHeldBytes counts n bytes of data that a call got with its hold. n is negative when the hold
 // ends. The data itself is stored with the object.
-func (t *Table) AddHeldBytes(id waitqueue.ID, n int) { t.modify(id.Session).heldBytes += int64(n) }
+func (t *Table) AddHeldBytes(id core.ID, n int) { t.modify(id.Session).heldBytes += int64(n) }
 
 // AtByteLimit reports whether a session has reached MaxDataBytes. A session without a stream never
 // does, because it is sent only what it asks for.
-func (t *Table) AtByteLimit(s waitqueue.SessionID) bool {
+func (t *Table) AtByteLimit(s core.SessionID) bool {
 	c := t.load(s)
 	return c != nil && c.state.Epoch != 0 && c.state.resultBytes+c.state.heldBytes >= MaxDataBytes
 }
 
 // Ack removes the stored results of a session's seqs from first to last.
-func (t *Table) Ack(s waitqueue.SessionID, first, last waitqueue.Seq) {
-	var ids []waitqueue.ID
-	for id := range t.results.From(waitqueue.ID{Session: s, Seq: first}) {
+func (t *Table) Ack(s core.SessionID, first, last core.Seq) {
+	var ids []core.ID
+	for id := range t.results.From(core.ID{Session: s, Seq: first}) {
 		if id.Session != s || id.Seq > last {
 			break
 		}
@@ -278,35 +278,35 @@ func (t *Table) Ack(s waitqueue.SessionID, first, last waitqueue.Seq) {
 }
 
 // Hold returns the hold of a call.
-func (t *Table) Hold(id waitqueue.ID) (Hold, bool) { return t.holds.Get(id) }
+func (t *Table) Hold(id core.ID) (Hold, bool) { return t.holds.Get(id) }
 
 // Result returns the stored result of a call.
-func (t *Table) Result(id waitqueue.ID) (StoredResult, bool) { return t.results.Get(id) }
+func (t *Table) Result(id core.ID) (StoredResult, bool) { return t.results.Get(id) }
 
 // HoldsOf yields the holds of a session, ordered by seq.
-func (t *Table) HoldsOf(s waitqueue.SessionID) iter.Seq2[waitqueue.ID, Hold] {
+func (t *Table) HoldsOf(s core.SessionID) iter.Seq2[core.ID, Hold] {
 	return ofSession(&t.holds, s)
 }
 
 // ResultsOf yields the stored results of a session, ordered by seq.
-func (t *Table) ResultsOf(s waitqueue.SessionID) iter.Seq2[waitqueue.ID, StoredResult] {
+func (t *Table) ResultsOf(s core.SessionID) iter.Seq2[core.ID, StoredResult] {
 	return ofSession(&t.results, s)
 }
 
 // Holds yields all holds, ordered by session and seq.
-func (t *Table) Holds() iter.Seq2[waitqueue.ID, Hold] { return t.holds.All() }
+func (t *Table) Holds() iter.Seq2[core.ID, Hold] { return t.holds.All() }
 
 // ScanHolds yields the holds from the given session on. The table must not change meanwhile.
-func (t *Table) ScanHolds(from waitqueue.SessionID) iter.Seq2[waitqueue.ID, Hold] {
-	return t.holds.Scan(waitqueue.ID{Session: from})
+func (t *Table) ScanHolds(from core.SessionID) iter.Seq2[core.ID, Hold] {
+	return t.holds.Scan(core.ID{Session: from})
 }
 
 // Sessions yields all sessions, including those that have ended.
-func (t *Table) Sessions() iter.Seq2[waitqueue.SessionID, State] {
+func (t *Table) Sessions() iter.Seq2[core.SessionID, State] {
 	t.flush()
-	return func(yield func(waitqueue.SessionID, State) bool) {
+	return func(yield func(core.SessionID, State) bool) {
 		for n, st := range t.states.All() {
-			if !yield(waitqueue.SessionID(n), st) {
+			if !yield(core.SessionID(n), st) {
 				return
 			}
 		}
@@ -317,10 +317,10 @@ func (t *Table) Sessions() iter.Seq2[waitqueue.SessionID, State] {
 func (t *Table) Len() (sessions, holds int64) { return t.numLive, int64(t.holds.Len()) }
 
 // slot returns the only slot in which the state of a session can be.
-func (t *Table) slot(s waitqueue.SessionID) *cachedState { return &t.cache[s%cacheSize] }
+func (t *Table) slot(s core.SessionID) *cachedState { return &t.cache[s%cacheSize] }
 
 // load puts the state of a session into its slot. It returns nil if there is no such session.
-func (t *Table) load(s waitqueue.SessionID) *cachedState {
+func (t *Table) load(s core.SessionID) *cachedState {
 	c := t.slot(s)
 	if c.session == s && s != 0 {
 		return c
@@ -336,7 +336,7 @@ func (t *Table) load(s waitqueue.SessionID) *cachedState {
 
 // modify returns the state of a session for a change. The pointer is valid until the next call of
 // any method.
-func (t *Table) modify(s waitqueue.SessionID) *State {
+func (t *Table) modify(s core.SessionID) *State {
 	c := t.load(s)
 	if c == nil {
 		panic("session: unknown session")
@@ -360,11 +360,11 @@ func (t *Table) write(c *cachedState) {
 	}
 }
 
-func (t *Table) addOpenCalls(id waitqueue.ID, n int32) { t.modify(id.Session).OpenCalls += n }
+func (t *Table) addOpenCalls(id core.ID, n int32) { t.modify(id.Session).OpenCalls += n }
 
-func ofSession[V cow.Record](t *cow.Table[waitqueue.ID, V], s waitqueue.SessionID) iter.Seq2[waitqueue.ID, V] {
-	return func(yield func(waitqueue.ID, V) bool) {
-		for id, v := range t.From(waitqueue.ID{Session: s}) {
+func ofSession[V cow.Record](t *cow.Table[core.ID, V], s core.SessionID) iter.Seq2[core.ID, V] {
+	return func(yield func(core.ID, V) bool) {
+		for id, v := range t.From(core.ID{Session: s}) {
 			if id.Session != s || !yield(id, v) {
 				return
 			}

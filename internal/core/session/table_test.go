@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
@@ -18,45 +19,45 @@ import (
 // A modelTable is the simplest implementation of a session table: maps that are searched for each
 // question.
 type modelTable struct {
-	sessions   map[waitqueue.SessionID]*modelSession
-	callTimers map[waitqueue.ID]waitqueue.Clock // timers of waits and holds
-	clock      waitqueue.Clock
+	sessions   map[core.SessionID]*modelSession
+	callTimers map[core.ID]core.Clock // timers of waits and holds
+	clock      core.Clock
 }
 
 type modelSession struct {
 	ttl       int64
-	renewedAt waitqueue.Clock
+	renewedAt core.Clock
 	hasEnded  bool
-	forgetAt  waitqueue.Clock
-	lastSeq   waitqueue.Seq
-	holds     map[waitqueue.Seq]session.Hold
-	results   map[waitqueue.Seq]session.StoredResult
-	waits     map[waitqueue.Seq]bool
+	forgetAt  core.Clock
+	lastSeq   core.Seq
+	holds     map[core.Seq]session.Hold
+	results   map[core.Seq]session.StoredResult
+	waits     map[core.Seq]bool
 
 	unary    bool
 	requests []*modelRequest // of a unary one, in the order of their calls
 	ended    []*modelRequest // those that ended, in that order
 }
 
-func (a *modelSession) due() waitqueue.Clock {
+func (a *modelSession) due() core.Clock {
 	if a.hasEnded {
 		return a.forgetAt
 	}
-	return a.renewedAt + waitqueue.Clock(a.ttl)
+	return a.renewedAt + core.Clock(a.ttl)
 }
 
 // due returns everything whose time has come, in order.
-func (l *modelTable) due() (ids []waitqueue.ID) {
+func (l *modelTable) due() (ids []core.ID) {
 	at := maps.Clone(l.callTimers)
 	for s, a := range l.sessions {
-		at[waitqueue.ID{Session: s}] = a.due()
+		at[core.ID{Session: s}] = a.due()
 	}
 	for id, due := range at {
 		if due <= l.clock {
 			ids = append(ids, id)
 		}
 	}
-	slices.SortFunc(ids, func(a, b waitqueue.ID) int { return cmp.Or(cmp.Compare(at[a], at[b]), a.Compare(b)) })
+	slices.SortFunc(ids, func(a, b core.ID) int { return cmp.Or(cmp.Compare(at[a], at[b]), a.Compare(b)) })
 	return ids
 }
 
@@ -66,7 +67,7 @@ type comparison struct {
 	model modelTable
 }
 
-func (r *comparison) anySession(t *rapid.T) (waitqueue.SessionID, *modelSession) {
+func (r *comparison) anySession(t *rapid.T) (core.SessionID, *modelSession) {
 	if len(r.model.sessions) == 0 {
 		r.open(t)
 	}
@@ -75,7 +76,7 @@ func (r *comparison) anySession(t *rapid.T) (waitqueue.SessionID, *modelSession)
 	return s, r.model.sessions[s]
 }
 
-func (r *comparison) liveSession(t *rapid.T) (waitqueue.SessionID, *modelSession) {
+func (r *comparison) liveSession(t *rapid.T) (core.SessionID, *modelSession) {
 	s, a := r.anySession(t)
 	if a.hasEnded {
 		s = r.open(t)
@@ -83,14 +84,14 @@ func (r *comparison) liveSession(t *rapid.T) (waitqueue.SessionID, *modelSession
 	return s, r.model.sessions[s]
 }
 
-func (r *comparison) nextCall(s waitqueue.SessionID, a *modelSession) waitqueue.ID {
+func (r *comparison) nextCall(s core.SessionID, a *modelSession) core.ID {
 	a.lastSeq++
-	id := waitqueue.ID{Session: s, Seq: a.lastSeq}
+	id := core.ID{Session: s, Seq: a.lastSeq}
 	r.table.UseSeq(id)
 	return id
 }
 
-func (r *comparison) open(t *rapid.T) waitqueue.SessionID {
+func (r *comparison) open(t *rapid.T) core.SessionID {
 	ttl := int64(rapid.IntRange(1, 20).Draw(t, "ttl"))
 	unary := rapid.Bool().Draw(t, "unary")
 	epoch := uint64(1)
@@ -105,8 +106,8 @@ func (r *comparison) open(t *rapid.T) waitqueue.SessionID {
 		t.Fatalf("session id %v was used twice", s)
 	}
 	r.model.sessions[s] = &modelSession{
-		ttl: ttl, renewedAt: r.model.clock, holds: map[waitqueue.Seq]session.Hold{},
-		results: map[waitqueue.Seq]session.StoredResult{}, waits: map[waitqueue.Seq]bool{}, unary: unary,
+		ttl: ttl, renewedAt: r.model.clock, holds: map[core.Seq]session.Hold{},
+		results: map[core.Seq]session.StoredResult{}, waits: map[core.Seq]bool{}, unary: unary,
 	}
 	return s
 }
@@ -123,7 +124,7 @@ func (r *comparison) wait(t *rapid.T) {
 	a.waits[id.Seq] = true
 	r.table.AddWait(id)
 	if limit := rapid.IntRange(0, 20).Draw(t, "limit"); limit > 0 {
-		r.model.callTimers[id] = r.model.clock + waitqueue.Clock(limit)
+		r.model.callTimers[id] = r.model.clock + core.Clock(limit)
 		r.table.SetTimer(r.model.callTimers[id], id)
 	}
 }
@@ -131,12 +132,12 @@ func (r *comparison) wait(t *rapid.T) {
 func (r *comparison) endWait(t *rapid.T) {
 	s, a := r.anySession(t)
 	for _, seq := range slices.Sorted(maps.Keys(a.waits)) {
-		r.removeWait(waitqueue.ID{Session: s, Seq: seq})
+		r.removeWait(core.ID{Session: s, Seq: seq})
 		return
 	}
 }
 
-func (r *comparison) removeWait(id waitqueue.ID) {
+func (r *comparison) removeWait(id core.ID) {
 	delete(r.model.sessions[id.Session].waits, id.Seq)
 	r.table.RemoveWait(id)
 	if at, ok := r.model.callTimers[id]; ok {
@@ -148,7 +149,7 @@ func (r *comparison) removeWait(id waitqueue.ID) {
 func (r *comparison) grant(t *rapid.T) {
 	s, a := r.liveSession(t)
 	id := r.nextCall(s, a)
-	h := session.Hold{Token: waitqueue.Token(id.Seq), Options: waitqueue.NewOptions(waitqueue.Options{
+	h := session.Hold{Token: core.Token(id.Seq), Options: waitqueue.NewOptions(waitqueue.Options{
 		Delay: int64(rapid.IntRange(0, 100).Draw(t, "delay")),
 	})}
 	a.holds[id.Seq] = h
@@ -157,13 +158,13 @@ func (r *comparison) grant(t *rapid.T) {
 
 func (r *comparison) release(t *rapid.T) {
 	s, a := r.anySession(t)
-	seq := waitqueue.Seq(rapid.IntRange(1, 8).Draw(t, "seq"))
+	seq := core.Seq(rapid.IntRange(1, 8).Draw(t, "seq"))
 	h, held := a.holds[seq]
 	if h.DelayedUntil != 0 {
 		return // its timer would have to be stopped
 	}
 	delete(a.holds, seq)
-	if _, ok := r.table.RemoveHold(waitqueue.ID{Session: s, Seq: seq}); ok != held {
+	if _, ok := r.table.RemoveHold(core.ID{Session: s, Seq: seq}); ok != held {
 		t.Fatalf("RemoveHold(%v/%d) returned %v", s, seq, ok)
 	}
 }
@@ -175,36 +176,36 @@ func (r *comparison) storeResult(t *rapid.T) {
 	}
 	id := r.nextCall(s, a)
 	a.results[id.Seq] = session.StoredResult{
-		Code: waitqueue.Done, Value: int64(id.Seq), ArmIndex: rapid.Uint16Range(0, 2).Draw(t, "arm"), Data: drawData(t),
+		Code: core.Done, Value: int64(id.Seq), ArmIndex: rapid.Uint16Range(0, 2).Draw(t, "arm"), Data: drawData(t),
 	}
 	r.table.StoreResult(id, a.results[id.Seq])
 }
 
 func (r *comparison) ack(t *rapid.T) {
 	s, a := r.anySession(t)
-	first, last := waitqueue.Seq(rapid.IntRange(0, 8).Draw(t, "first")), waitqueue.Seq(rapid.IntRange(0, 20).Draw(t, "last"))
+	first, last := core.Seq(rapid.IntRange(0, 8).Draw(t, "first")), core.Seq(rapid.IntRange(0, 20).Draw(t, "last"))
 	r.table.Ack(s, first, last)
-	maps.DeleteFunc(a.results, func(seq waitqueue.Seq, _ session.StoredResult) bool { return first <= seq && seq <= last })
+	maps.DeleteFunc(a.results, func(seq core.Seq, _ session.StoredResult) bool { return first <= seq && seq <= last })
 }
 
 // end ends a session as the machine does: its waits end, and its holds are released or begin their
 // lock-delay.
-func (r *comparison) end(s waitqueue.SessionID) {
+func (r *comparison) end(s core.SessionID) {
 	a := r.model.sessions[s]
 	for _, seq := range slices.Sorted(maps.Keys(a.waits)) {
-		r.removeWait(waitqueue.ID{Session: s, Seq: seq})
+		r.removeWait(core.ID{Session: s, Seq: seq})
 	}
 	a.requests, a.ended = nil, nil
-	a.hasEnded, a.forgetAt = true, r.model.clock+waitqueue.Clock(session.GracePeriod)
+	a.hasEnded, a.forgetAt = true, r.model.clock+core.Clock(session.GracePeriod)
 	for seq, h := range a.holds {
-		id := waitqueue.ID{Session: s, Seq: seq}
-		delay := waitqueue.Clock(h.Options.Get().Delay)
+		id := core.ID{Session: s, Seq: seq}
+		delay := core.Clock(h.Options.Get().Delay)
 		if delay == 0 {
 			delete(a.holds, seq)
 			r.table.RemoveHold(id)
 			continue
 		}
-		h.DelayedUntil = r.model.clock + delay*waitqueue.Clock(session.GracePeriod/50)
+		h.DelayedUntil = r.model.clock + delay*core.Clock(session.GracePeriod/50)
 		a.holds[seq] = h
 		a.forgetAt = max(a.forgetAt, h.DelayedUntil+1)
 		r.table.UpdateHold(id, h)
@@ -217,7 +218,7 @@ func (r *comparison) end(s waitqueue.SessionID) {
 // advance moves the clock, and handles everything whose time has come, in the order of the model.
 func (r *comparison) advance(t *rapid.T) {
 	step := rapid.SampledFrom([]int64{1, 5, 20, session.GracePeriod / 2, 2 * session.GracePeriod}).Draw(t, "step")
-	r.model.clock += waitqueue.Clock(step)
+	r.model.clock += core.Clock(step)
 	for {
 		want := r.model.due()
 		got, ok := r.table.Due(r.model.clock)
@@ -270,7 +271,7 @@ func (r *comparison) restore(t *rapid.T) {
 	}
 	for s, a := range r.model.sessions {
 		for seq := range a.waits {
-			id := waitqueue.ID{Session: s, Seq: seq}
+			id := core.ID{Session: s, Seq: seq}
 			if at, ok := r.model.callTimers[id]; ok {
 				again.SetTimer(at, id) // as the machine does, which knows the waits
 			}
@@ -337,7 +338,7 @@ func FuzzTable(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkAgainstModel)) }
 
 func checkAgainstModel(t *rapid.T) {
 	r := &comparison{session.NewTable(), modelTable{
-		sessions: map[waitqueue.SessionID]*modelSession{}, callTimers: map[waitqueue.ID]waitqueue.Clock{},
+		sessions: map[core.SessionID]*modelSession{}, callTimers: map[core.ID]core.Clock{},
 	}}
 	copied, sum := r.table.Copy(), r.table.Sum()
 	t.Repeat(map[string]func(*rapid.T){
@@ -359,7 +360,7 @@ func checkAgainstModel(t *rapid.T) {
 func TestLeaseTimers(t *testing.T) {
 	b := session.NewTable()
 	s := b.Open(session.Lease{TTL: 10}, 1, 0)
-	stands := func(when string, want waitqueue.Clock) {
+	stands := func(when string, want core.Clock) {
 		t.Helper()
 		if at, _ := b.NextDue(); at != want {
 			t.Errorf("%s, the timer is set to %d, should be %d", when, at, want)

@@ -4,15 +4,15 @@ import (
 	"cmp"
 	"math"
 
-	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/core"
 )
 
 // A timer fires at a time of the cluster clock. The id is a session with seq 0 for the end of its
 // lease or, if the session has ended, for the time to forget it; otherwise the id is a call, whose
 // wait times out or whose lock-delay is over.
 type timer struct {
-	at waitqueue.Clock
-	id waitqueue.ID
+	at core.Clock
+	id core.ID
 }
 
 func (a timer) Compare(b timer) int {
@@ -23,41 +23,41 @@ func (a timer) Compare(b timer) int {
 }
 
 // SetTimer sets the timer of a call that waits or holds.
-func (t *Table) SetTimer(at waitqueue.Clock, id waitqueue.ID) {
+func (t *Table) SetTimer(at core.Clock, id core.ID) {
 	t.timers.Put(timer{at, id}, struct{}{})
 }
 
 // StopTimer removes the timer that SetTimer set.
-func (t *Table) StopTimer(at waitqueue.Clock, id waitqueue.ID) { t.timers.Delete(timer{at, id}) }
+func (t *Table) StopTimer(at core.Clock, id core.ID) { t.timers.Delete(timer{at, id}) }
 
 // setLeaseTimer sets or moves the timer of a session.
-func (t *Table) setLeaseTimer(s waitqueue.SessionID, at waitqueue.Clock) {
+func (t *Table) setLeaseTimer(s core.SessionID, at core.Clock) {
 	t.stopLeaseTimer(s)
 	t.modify(s).timerAt = at
-	t.SetTimer(at, waitqueue.ID{Session: s})
+	t.SetTimer(at, core.ID{Session: s})
 }
 
-func (t *Table) stopLeaseTimer(s waitqueue.SessionID) {
+func (t *Table) stopLeaseTimer(s core.SessionID) {
 	if st, _ := t.State(s); st.timerAt != 0 {
-		t.StopTimer(st.timerAt, waitqueue.ID{Session: s})
+		t.StopTimer(st.timerAt, core.ID{Session: s})
 	}
 }
 
 // NextDue returns when the next timer fires. A lease may end later than its timer says.
-func (t *Table) NextDue() (waitqueue.Clock, bool) {
+func (t *Table) NextDue() (core.Clock, bool) {
 	a, _, ok := t.timers.First(timer{at: -1 << 63})
-	return a.at, ok && a.at != waitqueue.Never
+	return a.at, ok && a.at != core.Never
 }
 
 // Due returns the first session or call whose time has come by clock. The caller must deal with it,
 // or Due returns it again. If the timer of a lease is too early, Due moves it, even if the lease
 // has run out as well: the order in which sessions end must not depend on whether this node has
 // restored a snapshot, after which all timers are exact.
-func (t *Table) Due(clock waitqueue.Clock) (waitqueue.ID, bool) {
+func (t *Table) Due(clock core.Clock) (core.ID, bool) {
 	for {
 		next, _, ok := t.timers.First(timer{at: math.MinInt64})
 		if !ok || next.at > clock {
-			return waitqueue.ID{}, false
+			return core.ID{}, false
 		}
 		if next.id.Seq != 0 {
 			return next.id, true
@@ -71,7 +71,7 @@ func (t *Table) Due(clock waitqueue.Clock) (waitqueue.ID, bool) {
 }
 
 // dueAt returns when the lease of a live session ends, or when an ended session is forgotten.
-func (t *Table) dueAt(s waitqueue.SessionID) waitqueue.Clock {
+func (t *Table) dueAt(s core.SessionID) core.Clock {
 	st, ok := t.State(s)
 	if !ok {
 		panic("session: a timer of an unknown session")
@@ -80,7 +80,7 @@ func (t *Table) dueAt(s waitqueue.SessionID) waitqueue.Clock {
 	case st.Ended:
 		return st.ForgetAt
 	case st.lease.TTL == 0:
-		return waitqueue.Never
+		return core.Never
 	}
-	return st.RenewedAt + waitqueue.Clock(st.lease.TTL)
+	return st.RenewedAt + core.Clock(st.lease.TTL)
 }

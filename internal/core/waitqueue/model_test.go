@@ -8,9 +8,9 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 )
 
 // modelQueues is the simplest implementation of the queues: a slice that is sorted and scanned for
@@ -21,31 +21,31 @@ type modelQueues struct {
 }
 
 type waiting struct {
-	id waitqueue.ID
+	id core.ID
 	w  waitqueue.Waiter
 }
 
-func (l *modelQueues) find(id waitqueue.ID) int {
+func (l *modelQueues) find(id core.ID) int {
 	return slices.IndexFunc(l.waiting, func(w waiting) bool { return w.id == id })
 }
 
 // A queue is identified by its object and side.
 type queue struct {
-	on   waitqueue.Object
-	side waitqueue.Side
+	on   core.Object
+	side core.Side
 }
 
-func on(a waitqueue.Arm, o waitqueue.Object) bool { return a.On == o }
+func on(a core.Arm, o core.Object) bool { return a.On == o }
 
-func at(a waitqueue.Arm, q queue) bool { return a.On == q.on && a.Side == q.side }
+func at(a core.Arm, q queue) bool { return a.On == q.on && a.Side == q.side }
 
 // queue returns the waiters of one queue, in the order of service.
-func (l *modelQueues) queue(q queue) (ids []waitqueue.ID) {
+func (l *modelQueues) queue(q queue) (ids []core.ID) {
 	sorted := slices.SortedFunc(slices.Values(l.waiting), func(a, b waiting) int {
 		return cmp.Or(cmp.Compare(b.w.Priority, a.w.Priority), cmp.Compare(a.w.Ticket, b.w.Ticket))
 	})
 	for _, w := range sorted {
-		if slices.ContainsFunc(w.w.Arms, func(a waitqueue.Arm) bool { return at(a, q) }) {
+		if slices.ContainsFunc(w.w.Arms, func(a core.Arm) bool { return at(a, q) }) {
 			ids = append(ids, w.id)
 		}
 	}
@@ -53,13 +53,13 @@ func (l *modelQueues) queue(q queue) (ids []waitqueue.ID) {
 }
 
 // queues returns the waiters of an object, one queue after the other.
-func (l *modelQueues) queues(o waitqueue.Object) []waitqueue.ID {
+func (l *modelQueues) queues(o core.Object) []core.ID {
 	return slices.Concat(
-		l.queue(queue{o, waitqueue.SideNone}), l.queue(queue{o, waitqueue.SideSend}), l.queue(queue{o, waitqueue.SideRecv}),
+		l.queue(queue{o, core.SideNone}), l.queue(queue{o, core.SideSend}), l.queue(queue{o, core.SideRecv}),
 	)
 }
 
-func (l *modelQueues) arms(o waitqueue.Object) (n int64) {
+func (l *modelQueues) arms(o core.Object) (n int64) {
 	for _, w := range l.waiting {
 		for _, a := range w.w.Arms {
 			if on(a, o) {
@@ -70,10 +70,10 @@ func (l *modelQueues) arms(o waitqueue.Object) (n int64) {
 	return n
 }
 
-func (l *modelQueues) ahead(q queue, prio int32, ticket uint64, peer waitqueue.ID) bool {
+func (l *modelQueues) ahead(q queue, prio int32, ticket uint64, peer core.ID) bool {
 	for _, w := range l.waiting {
 		before := w.w.Priority > prio || w.w.Priority == prio && w.w.Ticket < ticket
-		if before && w.id != peer && slices.ContainsFunc(w.w.Arms, func(a waitqueue.Arm) bool { return at(a, q) }) {
+		if before && w.id != peer && slices.ContainsFunc(w.w.Arms, func(a core.Arm) bool { return at(a, q) }) {
 			return true
 		}
 	}
@@ -81,8 +81,8 @@ func (l *modelQueues) ahead(q queue, prio int32, ticket uint64, peer waitqueue.I
 }
 
 // first returns the first object that has waiters, from the given one on.
-func (l *modelQueues) first(from waitqueue.Object) (least waitqueue.Object, ok bool) {
-	after := func(a, b waitqueue.Object) bool { return a.Kind > b.Kind || a.Kind == b.Kind && a.Name >= b.Name }
+func (l *modelQueues) first(from core.Object) (least core.Object, ok bool) {
+	after := func(a, b core.Object) bool { return a.Kind > b.Kind || a.Kind == b.Kind && a.Name >= b.Name }
 	for _, w := range l.waiting {
 		for _, a := range w.w.Arms {
 			if after(a.On, from) && (!ok || !after(a.On, least)) {
@@ -93,26 +93,26 @@ func (l *modelQueues) first(from waitqueue.Object) (least waitqueue.Object, ok b
 	return least, ok
 }
 
-func drawObject(t *rapid.T) waitqueue.Object {
-	return waitqueue.Object{
-		Kind: primitive.Kind(rapid.IntRange(1, 2).Draw(t, "kind")),
+func drawObject(t *rapid.T) core.Object {
+	return core.Object{
+		Kind: core.Kind(rapid.IntRange(1, 2).Draw(t, "kind")),
 		Name: rapid.SampledFrom([]string{"a", "aa", "b"}).Draw(t, "name"),
 	}
 }
 
-func drawID(t *rapid.T) waitqueue.ID {
-	return waitqueue.ID{
-		Session: waitqueue.SessionID(rapid.IntRange(1, 4).Draw(t, "session")),
-		Seq:     waitqueue.Seq(rapid.IntRange(1, 8).Draw(t, "seq")),
+func drawID(t *rapid.T) core.ID {
+	return core.ID{
+		Session: core.SessionID(rapid.IntRange(1, 4).Draw(t, "session")),
+		Seq:     core.Seq(rapid.IntRange(1, 8).Draw(t, "seq")),
 	}
 }
 
 func drawWaiter(t *rapid.T, ticket uint64) waitqueue.Waiter {
 	w := waitqueue.Waiter{
-		Commit:   waitqueue.CommitAll,
+		Commit:   core.CommitAll,
 		Priority: rapid.SampledFrom([]int32{0, 0, 1, -1, 1<<31 - 1, -1 << 31}).Draw(t, "prio"),
 		Ticket:   ticket,
-		Since:    waitqueue.Clock(rapid.Int64().Draw(t, "since")),
+		Since:    core.Clock(rapid.Int64().Draw(t, "since")),
 		Options: waitqueue.NewOptions(waitqueue.Options{
 			Note:  rapid.StringN(0, 3, 9).Draw(t, "note"),
 			Trace: rapid.SampledFrom([]string{"", "span"}).Draw(t, "trace"),
@@ -132,9 +132,9 @@ func drawWaiter(t *rapid.T, ticket uint64) waitqueue.Waiter {
 		}
 	}
 	for range rapid.IntRange(1, 4).Draw(t, "arms") {
-		w.Arms = append(w.Arms, waitqueue.Arm{
+		w.Arms = append(w.Arms, core.Arm{
 			On: drawObject(t), Shared: rapid.Bool().Draw(t, "shared"), N: 1,
-			Side:  rapid.SampledFrom([]waitqueue.Side{waitqueue.SideNone, waitqueue.SideNone, waitqueue.SideSend, waitqueue.SideRecv}).Draw(t, "side"),
+			Side:  rapid.SampledFrom([]core.Side{core.SideNone, core.SideNone, core.SideSend, core.SideRecv}).Draw(t, "side"),
 			Ack:   rapid.Bool().Draw(t, "ack"),
 			Value: rapid.SampledFrom([]string{"", "", "here"}).Draw(t, "value"),
 			Codec: rapid.SampledFrom([]string{"", "json"}).Draw(t, "codec"),
@@ -181,7 +181,7 @@ func checkAgainstModel(t *rapid.T) {
 	})
 }
 
-func leave(t *rapid.T, queues *waitqueue.Queues, model *modelQueues, id waitqueue.ID) {
+func leave(t *rapid.T, queues *waitqueue.Queues, model *modelQueues, id core.ID) {
 	var want []queue
 	i := model.find(id)
 	if i >= 0 {
@@ -193,7 +193,7 @@ func leave(t *rapid.T, queues *waitqueue.Queues, model *modelQueues, id waitqueu
 		model.waiting = slices.Delete(model.waiting, i, i+1)
 	}
 	var headed []queue
-	_, ok := queues.Remove(id, func(o waitqueue.Object, side waitqueue.Side) { headed = append(headed, queue{o, side}) })
+	_, ok := queues.Remove(id, func(o core.Object, side core.Side) { headed = append(headed, queue{o, side}) })
 	if ok != (i >= 0) {
 		t.Fatalf("Remove(%v) returned %v", id, ok)
 	}
@@ -206,7 +206,7 @@ func compare(t *rapid.T, queues *waitqueue.Queues, model *modelQueues) {
 	if err := queues.Check(); err != nil {
 		t.Fatal(err)
 	}
-	for _, from := range []waitqueue.Object{{}, {Kind: 1, Name: "a"}, {Kind: 1, Name: "aa\x00"}, {Kind: 2, Name: "a"}, {Kind: 2, Name: "b"}, {Kind: 3}} {
+	for _, from := range []core.Object{{}, {Kind: 1, Name: "a"}, {Kind: 1, Name: "aa\x00"}, {Kind: 2, Name: "a"}, {Kind: 2, Name: "b"}, {Kind: 3}} {
 		got, ok := queues.NextObject(from)
 		if want, there := model.first(from); got != want || ok != there {
 			t.Fatalf("NextObject(%v) is %v (%v), should be %v (%v)", from, got, ok, want, there)
@@ -224,9 +224,9 @@ func compare(t *rapid.T, queues *waitqueue.Queues, model *modelQueues) {
 	if queues.Len() != len(model.waiting) {
 		t.Fatalf("Len is %d, should be %d", queues.Len(), len(model.waiting))
 	}
-	for _, o := range []waitqueue.Object{{Kind: 1, Name: "a"}, {Kind: 1, Name: "aa"}, {Kind: 2, Name: "a"}, {Kind: 2, Name: "b"}} {
+	for _, o := range []core.Object{{Kind: 1, Name: "a"}, {Kind: 1, Name: "aa"}, {Kind: 2, Name: "a"}, {Kind: 2, Name: "b"}} {
 		want := model.queues(o)
-		var got []waitqueue.ID
+		var got []core.ID
 		for id, w := range queues.OfObject(o) {
 			if stored, _ := queues.Get(id); !gocmp.Equal(stored, w) {
 				t.Fatalf("OfObject yields %+v for %v, but Get returns %+v", w, id, stored)
@@ -239,12 +239,12 @@ func compare(t *rapid.T, queues *waitqueue.Queues, model *modelQueues) {
 		if got, want := queues.NumArmsOn(o), model.arms(o); got != want {
 			t.Fatalf("%d arms wait on %v, should be %d", got, o, want)
 		}
-		for side := waitqueue.SideNone; side <= waitqueue.SideRecv; side++ {
+		for side := core.SideNone; side <= core.SideRecv; side++ {
 			compareQueue(t, queues, model, queue{o, side})
 		}
 	}
 	compareNames(t, queues, model)
-	for s := range waitqueue.SessionID(5) {
+	for s := range core.SessionID(5) {
 		want := 0
 		for _, w := range model.waiting {
 			if w.id.Session == s {
@@ -270,7 +270,7 @@ func compareQueue(t *rapid.T, queues *waitqueue.Queues, model *modelQueues, q qu
 		t.Fatalf("the head of %v is %v %v, should be %v", q, head, ok, want)
 	}
 	peer := drawID(t)
-	others := slices.DeleteFunc(want, func(id waitqueue.ID) bool { return id == peer })
+	others := slices.DeleteFunc(want, func(id core.ID) bool { return id == peer })
 	other, ok := queues.HeadExcept(q.on, q.side, peer)
 	if ok != (len(others) > 0) || ok && other != others[0] {
 		t.Fatalf("HeadExcept(%v) on %v is %v %v, should be the first of %v", peer, q, other, ok, others)
@@ -284,22 +284,22 @@ func compareQueue(t *rapid.T, queues *waitqueue.Queues, model *modelQueues, q qu
 
 // compareNeighbours compares the waiters directly ahead of and behind (prio, ticket).
 func compareNeighbours(t *rapid.T, queues *waitqueue.Queues, model *modelQueues, q queue, prio int32, ticket uint64) {
-	var before, behind waitqueue.ID // none is 0
+	var before, behind core.ID // none is 0
 	for _, id := range model.queue(q) {
 		w := model.waiting[model.find(id)].w
 		switch {
 		case w.Priority > prio || w.Priority == prio && w.Ticket < ticket:
 			before = id
-		case (w.Priority < prio || w.Ticket > ticket) && behind == waitqueue.ID{}:
+		case (w.Priority < prio || w.Ticket > ticket) && behind == core.ID{}:
 			behind = id
 		}
 	}
 	got, ok := queues.NextAhead(q.on, q.side, waitqueue.Place{Priority: prio, Ticket: ticket})
-	if ok != (before != waitqueue.ID{}) || ok && got != before {
+	if ok != (before != core.ID{}) || ok && got != before {
 		t.Fatalf("NextAhead of (%d, %d) on %v is %v %v, should be %v", prio, ticket, q, got, ok, before)
 	}
 	got, ok = queues.NextBehind(q.on, q.side, waitqueue.Place{Priority: prio, Ticket: ticket})
-	if ok != (behind != waitqueue.ID{}) || ok && got != behind {
+	if ok != (behind != core.ID{}) || ok && got != behind {
 		t.Fatalf("NextBehind of (%d, %d) on %v is %v %v, should be %v", prio, ticket, q, got, ok, behind)
 	}
 }
@@ -307,16 +307,16 @@ func compareNeighbours(t *rapid.T, queues *waitqueue.Queues, model *modelQueues,
 // compareNames compares which waits name which holds.
 func compareNames(t *rapid.T, queues *waitqueue.Queues, model *modelQueues) {
 	names := 0
-	for session := range waitqueue.SessionID(6) {
-		for seq := range waitqueue.Seq(10) {
-			hold := waitqueue.ID{Session: session, Seq: seq}
-			var want []waitqueue.ID
+	for session := range core.SessionID(6) {
+		for seq := range core.Seq(10) {
+			hold := core.ID{Session: session, Seq: seq}
+			var want []core.ID
 			for _, w := range model.waiting {
 				if l := w.w.Options.Get().Lineage; l != nil && slices.ContainsFunc(l.Holds, func(n waitqueue.NamedHold) bool { return n.ID == hold }) {
 					want = append(want, w.id)
 				}
 			}
-			slices.SortFunc(want, waitqueue.ID.Compare)
+			slices.SortFunc(want, core.ID.Compare)
 			if got := slices.Collect(queues.WaitsNaming(hold)); !slices.Equal(got, want) {
 				t.Fatalf("%v is named by %v, should be by %v", hold, got, want)
 			}

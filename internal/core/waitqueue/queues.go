@@ -5,20 +5,21 @@ import (
 	"iter"
 	"math"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
 )
 
 // Queues has all waiters of the cluster and the queues in which they stand. Create it with New.
 type Queues struct {
-	waiters    cow.Table[ID, Waiter]
+	waiters    cow.Table[core.ID, Waiter]
 	lastTicket uint64
 	served     cow.Table[level, Round] // the highest round that was served, while the level has waiters
 
 	// These are derived from waiters. Snapshots leave them out, and Restore builds them again.
-	positions  cow.Index[position, ID]
-	armsOn     cow.Index[Object, int64] // number of arms that wait for each object, never 0
-	demand     cow.Index[Object, int64] // tokens for which arms wait at each limiter, never 0
-	members    cow.Index[member, ID]
+	positions  cow.Index[position, core.ID]
+	armsOn     cow.Index[core.Object, int64] // number of arms that wait for each object, never 0
+	demand     cow.Index[core.Object, int64] // tokens for which arms wait at each limiter, never 0
+	members    cow.Index[member, core.ID]
 	named      cow.Index[naming, struct{}]
 	valueBytes int64
 }
@@ -26,8 +27,8 @@ type Queues struct {
 // A position is the place of one arm in its queue. Positions sort by queue first, then by the
 // order of service, so that each queue is a range of the tree.
 type position struct {
-	object   Object
-	side     Side
+	object   core.Object
+	side     core.Side
 	priority int32
 	round    Round
 	ticket   uint64
@@ -56,7 +57,7 @@ func (a position) Compare(b position) int {
 }
 
 // A naming is a pair of a hold and a wait that names it.
-type naming struct{ hold, wait ID }
+type naming struct{ hold, wait core.ID }
 
 func (a naming) Compare(b naming) int {
 	return cmp.Or(a.hold.Compare(b.hold), a.wait.Compare(b.wait))
@@ -65,12 +66,12 @@ func (a naming) Compare(b naming) int {
 // New returns empty queues.
 func New() Queues {
 	return Queues{
-		waiters:   cow.NewTable[ID, Waiter](),
-		positions: cow.NewIndex[position, ID](),
-		armsOn:    cow.NewIndex[Object, int64](),
+		waiters:   cow.NewTable[core.ID, Waiter](),
+		positions: cow.NewIndex[position, core.ID](),
+		armsOn:    cow.NewIndex[core.Object, int64](),
 		served:    cow.NewTable[level, Round](),
-		demand:    cow.NewIndex[Object, int64](),
-		members:   cow.NewIndex[member, ID](),
+		demand:    cow.NewIndex[core.Object, int64](),
+		members:   cow.NewIndex[member, core.ID](),
 		named:     cow.NewIndex[naming, struct{}](),
 	}
 }
@@ -85,7 +86,7 @@ func (q *Queues) NextTicket() uint64 {
 func (q *Queues) LastTicket() uint64 { return q.lastTicket }
 
 // Add puts a waiter into the queues of all its arms. It panics if the call waits already.
-func (q *Queues) Add(id ID, w Waiter) {
+func (q *Queues) Add(id core.ID, w Waiter) {
 	if _, waits := q.waiters.Put(id, w); waits {
 		panic("waitqueue: the call waits already")
 	}
@@ -93,7 +94,7 @@ func (q *Queues) Add(id ID, w Waiter) {
 }
 
 // enqueue adds a waiter to the fields that are derived from waiters.
-func (q *Queues) enqueue(id ID, w Waiter) {
+func (q *Queues) enqueue(id core.ID, w Waiter) {
 	for i, a := range w.Arms {
 		if _, taken := q.positions.Put(w.position(i), id); taken {
 			panic("waitqueue: two waiters have the same ticket")
@@ -106,18 +107,18 @@ func (q *Queues) enqueue(id ID, w Waiter) {
 	for _, n := range w.names() {
 		q.named.Put(naming{n.ID, id}, struct{}{})
 	}
-	q.valueBytes += ValueBytes(w.Arms)
+	q.valueBytes += core.ValueBytes(w.Arms)
 }
 
 // countArm counts an arm that enters its queue (n is 1) or leaves it (n is -1).
-func (q *Queues) countArm(a *Arm, n int64) {
+func (q *Queues) countArm(a *core.Arm, n int64) {
 	addCount(&q.armsOn, a.On, n)
 	if a.On.Kind.HasTokens() {
 		addCount(&q.demand, a.On, n*a.N)
 	}
 }
 
-func addCount(counts *cow.Index[Object, int64], obj Object, n int64) {
+func addCount(counts *cow.Index[core.Object, int64], obj core.Object, n int64) {
 	if old, _ := counts.Get(obj); old+n != 0 {
 		counts.Put(obj, old+n)
 	} else {
@@ -128,7 +129,7 @@ func addCount(counts *cow.Index[Object, int64], obj Object, n int64) {
 // Remove takes a waiter out of all its queues. It then calls headLeft for each arm that was the
 // head of its queue, because the next waiter there may be able to proceed now. ok is false if
 // the call does not wait.
-func (q *Queues) Remove(id ID, headLeft func(Object, Side)) (w Waiter, ok bool) {
+func (q *Queues) Remove(id core.ID, headLeft func(core.Object, core.Side)) (w Waiter, ok bool) {
 	w, ok = q.waiters.Delete(id)
 	if !ok {
 		return w, false
@@ -147,7 +148,7 @@ func (q *Queues) Remove(id ID, headLeft func(Object, Side)) (w Waiter, ok bool) 
 	for _, n := range w.names() {
 		q.named.Delete(naming{n.ID, id})
 	}
-	q.valueBytes -= ValueBytes(w.Arms)
+	q.valueBytes -= core.ValueBytes(w.Arms)
 	for _, i := range heads {
 		headLeft(w.Arms[i].On, w.Arms[i].Side)
 	}
@@ -155,19 +156,19 @@ func (q *Queues) Remove(id ID, headLeft func(Object, Side)) (w Waiter, ok bool) 
 }
 
 // Get returns the waiter of a call.
-func (q *Queues) Get(id ID) (Waiter, bool) { return q.waiters.Get(id) }
+func (q *Queues) Get(id core.ID) (Waiter, bool) { return q.waiters.Get(id) }
 
 // Head returns the first waiter of a queue.
-func (q *Queues) Head(obj Object, side Side) (ID, bool) {
+func (q *Queues) Head(obj core.Object, side core.Side) (core.ID, bool) {
 	p, id, ok := q.positions.First(queueStart(obj, side))
 	if !ok || p.object != obj || p.side != side {
-		return ID{}, false
+		return core.ID{}, false
 	}
 	return id, true
 }
 
 // HeadExcept returns the first waiter of a queue other than the given one.
-func (q *Queues) HeadExcept(obj Object, side Side, except ID) (ID, bool) {
+func (q *Queues) HeadExcept(obj core.Object, side core.Side, except core.ID) (core.ID, bool) {
 	for p, id := range q.positions.From(queueStart(obj, side)) {
 		if p.object != obj || p.side != side {
 			break
@@ -176,11 +177,11 @@ func (q *Queues) HeadExcept(obj Object, side Side, except ID) (ID, bool) {
 			return id, true
 		}
 	}
-	return ID{}, false
+	return core.ID{}, false
 }
 
 // AnyAhead reports whether a waiter other than except is ahead of a place in a queue.
-func (q *Queues) AnyAhead(obj Object, side Side, at Place, except ID) bool {
+func (q *Queues) AnyAhead(obj core.Object, side core.Side, at Place, except core.ID) bool {
 	here := at.position(obj, side, 0)
 	for p, id := range q.positions.From(queueStart(obj, side)) {
 		if p.Compare(here) >= 0 {
@@ -194,14 +195,14 @@ func (q *Queues) AnyAhead(obj Object, side Side, at Place, except ID) bool {
 }
 
 // NextAhead returns the waiter directly ahead of a place in a queue.
-func (q *Queues) NextAhead(obj Object, side Side, at Place) (ID, bool) {
+func (q *Queues) NextAhead(obj core.Object, side core.Side, at Place) (core.ID, bool) {
 	before := at.position(obj, side, -1)
 	p, id, ok := q.positions.Last(before)
 	return id, ok && p.object == obj && p.side == side
 }
 
 // NextBehind returns the waiter directly behind a place in a queue.
-func (q *Queues) NextBehind(obj Object, side Side, at Place) (ID, bool) {
+func (q *Queues) NextBehind(obj core.Object, side core.Side, at Place) (core.ID, bool) {
 	after := at.position(obj, side, math.MaxInt32)
 	p, id, ok := q.positions.First(after)
 	return id, ok && p.object == obj && p.side == side
@@ -209,11 +210,11 @@ func (q *Queues) NextBehind(obj Object, side Side, at Place) (ID, bool) {
 
 // OfObject yields the waiters of an object, one queue after the other, each in the order of
 // service. A waiter with arms in two of the queues is yielded for each.
-func (q *Queues) OfObject(obj Object) iter.Seq2[ID, Waiter] {
-	return func(yield func(ID, Waiter) bool) {
-		var last ID
-		var side Side
-		for p, id := range q.positions.From(queueStart(obj, SideNone)) {
+func (q *Queues) OfObject(obj core.Object) iter.Seq2[core.ID, Waiter] {
+	return func(yield func(core.ID, Waiter) bool) {
+		var last core.ID
+		var side core.Side
+		for p, id := range q.positions.From(queueStart(obj, core.SideNone)) {
 			if p.object != obj {
 				return
 			}
@@ -229,9 +230,9 @@ func (q *Queues) OfObject(obj Object) iter.Seq2[ID, Waiter] {
 }
 
 // OfSession yields the waiters of a session, in the order of its calls.
-func (q *Queues) OfSession(s SessionID) iter.Seq2[ID, Waiter] {
-	return func(yield func(ID, Waiter) bool) {
-		for id, w := range q.waiters.From(ID{Session: s}) {
+func (q *Queues) OfSession(s core.SessionID) iter.Seq2[core.ID, Waiter] {
+	return func(yield func(core.ID, Waiter) bool) {
+		for id, w := range q.waiters.From(core.ID{Session: s}) {
 			if id.Session != s || !yield(id, w) {
 				return
 			}
@@ -240,14 +241,14 @@ func (q *Queues) OfSession(s SessionID) iter.Seq2[ID, Waiter] {
 }
 
 // All yields all waiters, by session and call.
-func (q *Queues) All() iter.Seq2[ID, Waiter] { return q.waiters.All() }
+func (q *Queues) All() iter.Seq2[core.ID, Waiter] { return q.waiters.All() }
 
 // Arms yields the call and the index of each arm that waits, from the given object on: sorted by
 // object, then one queue after the other, each in the order of service. The queues must not change
 // meanwhile.
-func (q *Queues) Arms(from Object) iter.Seq2[ID, int] {
-	return func(yield func(ID, int) bool) {
-		for p, id := range q.positions.Scan(queueStart(from, SideNone)) {
+func (q *Queues) Arms(from core.Object) iter.Seq2[core.ID, int] {
+	return func(yield func(core.ID, int) bool) {
+		for p, id := range q.positions.Scan(queueStart(from, core.SideNone)) {
 			if !yield(id, p.arm) {
 				return
 			}
@@ -256,18 +257,20 @@ func (q *Queues) Arms(from Object) iter.Seq2[ID, int] {
 }
 
 // Objects yields the objects that have waiters in order, with the number of their arms.
-func (q *Queues) Objects() iter.Seq2[Object, int64] { return q.armsOn.All() }
+func (q *Queues) Objects() iter.Seq2[core.Object, int64] { return q.armsOn.All() }
 
 // NumObjects returns the number of objects that have waiters.
 func (q *Queues) NumObjects() int { return q.armsOn.Len() }
 
 // Scan yields the waiters by session and call, from the given session on. The queues must not change
 // meanwhile.
-func (q *Queues) Scan(from SessionID) iter.Seq2[ID, Waiter] { return q.waiters.Scan(ID{Session: from}) }
+func (q *Queues) Scan(from core.SessionID) iter.Seq2[core.ID, Waiter] {
+	return q.waiters.Scan(core.ID{Session: from})
+}
 
 // WaitsNaming yields the waits that name a hold, ordered by ID.
-func (q *Queues) WaitsNaming(hold ID) iter.Seq[ID] {
-	return func(yield func(ID) bool) {
+func (q *Queues) WaitsNaming(hold core.ID) iter.Seq[core.ID] {
+	return func(yield func(core.ID) bool) {
 		for n := range q.named.From(naming{hold: hold}) {
 			if n.hold != hold || !yield(n.wait) {
 				return
@@ -277,7 +280,7 @@ func (q *Queues) WaitsNaming(hold ID) iter.Seq[ID] {
 }
 
 // IsNamed reports whether any wait names a hold.
-func (q *Queues) IsNamed(hold ID) bool {
+func (q *Queues) IsNamed(hold core.ID) bool {
 	n, _, ok := q.named.First(naming{hold: hold})
 	return ok && n.hold == hold
 }
@@ -286,7 +289,7 @@ func (q *Queues) IsNamed(hold ID) bool {
 func (q *Queues) NumNamed() int { return q.named.Len() }
 
 // NextObject returns the first object that has waiters, from the given one on.
-func (q *Queues) NextObject(from Object) (Object, bool) {
+func (q *Queues) NextObject(from core.Object) (core.Object, bool) {
 	obj, _, ok := q.armsOn.First(from)
 	return obj, ok
 }
@@ -298,13 +301,13 @@ func (q *Queues) Len() int { return q.waiters.Len() }
 func (q *Queues) NumArms() int { return q.positions.Len() }
 
 // NumArmsOn returns the number of arms that wait for an object.
-func (q *Queues) NumArmsOn(obj Object) int64 {
+func (q *Queues) NumArmsOn(obj core.Object) int64 {
 	n, _ := q.armsOn.Get(obj)
 	return n
 }
 
 // Demand returns the number of tokens for which arms wait at a limiter.
-func (q *Queues) Demand(obj Object) int64 {
+func (q *Queues) Demand(obj core.Object) int64 {
 	n, _ := q.demand.Get(obj)
 	return n
 }
@@ -324,7 +327,7 @@ func (q *Queues) Copy() Queues {
 }
 
 // queueStart sorts before each position of a queue: tickets begin at one.
-func queueStart(obj Object, side Side) position {
+func queueStart(obj core.Object, side core.Side) position {
 	return position{object: obj, side: side, priority: math.MaxInt32}
 }
 
@@ -333,6 +336,6 @@ func (w *Waiter) position(arm int) position {
 	return w.Place(arm).position(a.On, a.Side, arm)
 }
 
-func (p Place) position(obj Object, side Side, arm int) position {
+func (p Place) position(obj core.Object, side core.Side, arm int) position {
 	return position{obj, side, p.Priority, p.Round, p.Ticket, arm}
 }

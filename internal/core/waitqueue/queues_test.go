@@ -5,18 +5,18 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 )
 
 var (
-	alice = waitqueue.ID{Session: 1, Seq: 1}
-	bob   = waitqueue.ID{Session: 2, Seq: 1}
-	carol = waitqueue.ID{Session: 3, Seq: 1}
+	alice = core.ID{Session: 1, Seq: 1}
+	bob   = core.ID{Session: 2, Seq: 1}
+	carol = core.ID{Session: 3, Seq: 1}
 
-	db   = waitqueue.Object{Kind: primitive.Lock, Name: "db"}
-	jobs = waitqueue.Object{Kind: primitive.Channel, Name: "jobs"}
+	db   = core.Object{Kind: core.Lock, Name: "db"}
+	jobs = core.Object{Kind: core.Channel, Name: "jobs"}
 )
 
 // Alice, Bob and Carol wait for a lock. They are served in the order in which they came.
@@ -67,14 +67,14 @@ func TestSelectLeavesAllQueues(t *testing.T) {
 func TestWaiterIgnoresItsOwnArms(t *testing.T) {
 	q := waitqueue.New()
 	ticket := wait(&q, alice, 0, send(jobs), receive(jobs))
-	if _, ok := q.HeadExcept(jobs, waitqueue.SideRecv, alice); ok {
+	if _, ok := q.HeadExcept(jobs, core.SideRecv, alice); ok {
 		t.Error("Alice is alone, but there is a receiver for her job")
 	}
-	if q.AnyAhead(jobs, waitqueue.SideSend, waitqueue.Place{Ticket: ticket}, waitqueue.ID{}) {
+	if q.AnyAhead(jobs, core.SideSend, waitqueue.Place{Ticket: ticket}, core.ID{}) {
 		t.Error("Alice is ahead of herself")
 	}
 	wait(&q, bob, 0, receive(jobs))
-	if id, _ := q.HeadExcept(jobs, waitqueue.SideRecv, alice); id != bob {
+	if id, _ := q.HeadExcept(jobs, core.SideRecv, alice); id != bob {
 		t.Errorf("the receiver for Alice's job is %v, want Bob", id)
 	}
 }
@@ -105,11 +105,11 @@ func TestAddTwicePanics(t *testing.T) {
 // A snapshot in which two waiters have the same ticket is damaged. Restore notices it if they wait
 // for the same object, and Check finds the rest.
 func TestSharedTicketIsFound(t *testing.T) {
-	record := func(id waitqueue.ID, obj waitqueue.Object) []byte {
-		w := waitqueue.Waiter{Arms: []waitqueue.Arm{lock(obj)}, Ticket: 1}
+	record := func(id core.ID, obj core.Object) []byte {
+		w := waitqueue.Waiter{Arms: []core.Arm{lock(obj)}, Ticket: 1}
 		return w.Append(id.Append(nil))
 	}
-	for obj, want := range map[waitqueue.Object]error{db: waitqueue.ErrSameTicket, jobs: nil} {
+	for obj, want := range map[core.Object]error{db: waitqueue.ErrSameTicket, jobs: nil} {
 		lastTicket, numWaiters := []byte{1}, []byte{2}
 		records := [][]byte{lastTicket, numWaiters, record(alice, db), record(bob, obj)}
 		q := waitqueue.New()
@@ -127,29 +127,29 @@ func TestSharedTicketIsFound(t *testing.T) {
 	}
 }
 
-func lock(obj waitqueue.Object) waitqueue.Arm { return waitqueue.Arm{On: obj, N: 1} }
+func lock(obj core.Object) core.Arm { return core.Arm{On: obj, N: 1} }
 
-func send(obj waitqueue.Object) waitqueue.Arm {
-	return waitqueue.Arm{On: obj, Side: waitqueue.SideSend, N: 1}
+func send(obj core.Object) core.Arm {
+	return core.Arm{On: obj, Side: core.SideSend, N: 1}
 }
 
-func receive(obj waitqueue.Object) waitqueue.Arm {
-	return waitqueue.Arm{On: obj, Side: waitqueue.SideRecv, N: 1}
+func receive(obj core.Object) core.Arm {
+	return core.Arm{On: obj, Side: core.SideRecv, N: 1}
 }
 
 // wait adds a waiter with the next ticket, which it returns.
-func wait(q *waitqueue.Queues, id waitqueue.ID, priority int32, arms ...waitqueue.Arm) uint64 {
-	w := waitqueue.Waiter{Arms: arms, Commit: waitqueue.CommitAny, Priority: priority, Ticket: q.NextTicket()}
+func wait(q *waitqueue.Queues, id core.ID, priority int32, arms ...core.Arm) uint64 {
+	w := waitqueue.Waiter{Arms: arms, Commit: core.CommitAny, Priority: priority, Ticket: q.NextTicket()}
 	q.Add(id, w)
 	return w.Ticket
 }
 
 // remove removes a waiter and returns the queues that lost their head.
-func remove(q *waitqueue.Queues, id waitqueue.ID) string {
+func remove(q *waitqueue.Queues, id core.ID) string {
 	var left []string
-	q.Remove(id, func(obj waitqueue.Object, side waitqueue.Side) {
-		queue := map[waitqueue.Side]string{
-			waitqueue.SideNone: "lock ", waitqueue.SideSend: "senders of ", waitqueue.SideRecv: "receivers of ",
+	q.Remove(id, func(obj core.Object, side core.Side) {
+		queue := map[core.Side]string{
+			core.SideNone: "lock ", core.SideSend: "senders of ", core.SideRecv: "receivers of ",
 		}[side]
 		left = append(left, queue+obj.Name)
 	})
@@ -157,9 +157,9 @@ func remove(q *waitqueue.Queues, id waitqueue.ID) string {
 }
 
 // wantOrder checks who waits for an object, the first to be served first.
-func wantOrder(t *testing.T, q *waitqueue.Queues, obj waitqueue.Object, want string) {
+func wantOrder(t *testing.T, q *waitqueue.Queues, obj core.Object, want string) {
 	t.Helper()
-	names := map[waitqueue.ID]string{alice: "alice", bob: "bob", carol: "carol"}
+	names := map[core.ID]string{alice: "alice", bob: "bob", carol: "carol"}
 	var got []string
 	for id := range q.OfObject(obj) {
 		got = append(got, names[id])

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -22,7 +23,7 @@ import (
 
 // A level is the part of a semaphore's queue that has one priority. Each level counts its own rounds.
 type level struct {
-	object   Object
+	object   core.Object
 	priority int32
 }
 
@@ -86,7 +87,7 @@ func (q *Queues) AssignRounds(w *Waiter) {
 }
 
 // Serve records that a waiter, which is not in the queues, was granted permits of a semaphore.
-func (q *Queues) Serve(w *Waiter, obj Object) {
+func (q *Queues) Serve(w *Waiter, obj core.Object) {
 	l, round := level{obj, w.Priority}, w.PlaceIn(obj).Round
 	if last, _ := q.served.Get(l); round > last && q.hasMembers(l) {
 		q.served.Put(l, round)
@@ -95,7 +96,7 @@ func (q *Queues) Serve(w *Waiter, obj Object) {
 
 // MoveUp moves the first waiter of a group into the next round, if cancelled waits have left it in a
 // later one. It then calls keep, and moves the waiter back unless keep returns true.
-func (q *Queues) MoveUp(g Group, keep func(ID) bool) {
+func (q *Queues) MoveUp(g Group, keep func(core.ID) bool) {
 	first, id, ok := q.members.First(member{group: g})
 	if !ok || first.group != g {
 		return
@@ -110,7 +111,7 @@ func (q *Queues) MoveUp(g Group, keep func(ID) bool) {
 	}
 }
 
-func (q *Queues) setRound(id ID, obj Object, round Round) {
+func (q *Queues) setRound(id core.ID, obj core.Object, round Round) {
 	w, _ := q.waiters.Get(id)
 	w.Rounds = slices.Clone(w.Rounds)
 	for i := range w.Arms {
@@ -144,7 +145,7 @@ func (q *Queues) SaveRounds(emit func([]byte) error) error { return q.served.Sav
 // RestoreRounds reads what SaveRounds emitted.
 func (q *Queues) RestoreRounds(take func() (*wire.Decoder, error)) error {
 	return q.served.Restore(take, func(d *wire.Decoder) (level, Round) {
-		return level{DecodeObject(d), d.Int32()}, Round(d.Uint(maxUint))
+		return level{core.DecodeObject(d), d.Int32()}, Round(d.Uint(maxUint))
 	})
 }
 

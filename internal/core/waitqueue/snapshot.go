@@ -5,18 +5,21 @@ import (
 	"fmt"
 	"maps"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
 )
 
+const maxUint = 1<<64 - 1
+
 // These flags are added to the encoded Commit of a waiter.
 const (
-	flagRounds     Commit = 4 << iota // a round for each arm follows
-	flagJobOptions                    // a group and a minimum hold follow
+	flagRounds     core.Commit = 4 << iota // a round for each arm follows
+	flagJobOptions                         // a group and a minimum hold follow
 )
 
 // Append appends the encoding of the waiter.
 func (w Waiter) Append(b []byte) []byte {
-	b = AppendArms(b, w.Arms)
+	b = core.AppendArms(b, w.Arms)
 	t, flags := w.Options.Get(), w.Commit
 	if w.Rounds != nil {
 		flags |= flagRounds
@@ -42,8 +45,8 @@ func (w Waiter) Append(b []byte) []byte {
 }
 
 func decodeWaiter(d *wire.Decoder) Waiter {
-	w := Waiter{Arms: DecodeArms(d)}
-	flags := Commit(d.Uint(uint64(CommitAll | flagRounds | flagJobOptions)))
+	w := Waiter{Arms: core.DecodeArms(d)}
+	flags := core.Commit(d.Uint(uint64(core.CommitAll | flagRounds | flagJobOptions)))
 	w.Commit = flags &^ (flagRounds | flagJobOptions)
 	if flags&flagRounds != 0 {
 		w.Rounds = make([]Round, len(w.Arms))
@@ -55,7 +58,7 @@ func decodeWaiter(d *wire.Decoder) Waiter {
 	if flags&flagJobOptions != 0 {
 		t.Group, t.MinHold = DecodeJobOptions(d)
 	}
-	w.Priority, w.Ticket, w.Since, w.Deadline = d.Int32(), d.Uint(maxUint), Clock(d.Int()), Clock(d.Int())
+	w.Priority, w.Ticket, w.Since, w.Deadline = d.Int32(), d.Uint(maxUint), core.Clock(d.Int()), core.Clock(d.Int())
 	w.Options = decodeOptions(d, t)
 	return w
 }
@@ -76,6 +79,49 @@ func decodeOptions(d *wire.Decoder, t Options) *Options {
 	return NewOptions(t)
 }
 
+// AppendLineage appends the encoding of a lineage, which must not be empty.
+func AppendLineage(b []byte, l *Lineage) []byte {
+	b = wire.AppendString(b, l.Site)
+	b = wire.AppendUint(b, uint64(len(l.Holds)))
+	for _, n := range l.Holds {
+		b = wire.AppendString(n.ID.Append(b), n.Site)
+	}
+	return b
+}
+
+// DecodeLineage decodes a lineage.
+func DecodeLineage(d *wire.Decoder) *Lineage {
+	l := &Lineage{Site: d.String()}
+	n := d.Len()
+	if n > 0 {
+		l.Holds = make([]NamedHold, 0, min(n, core.MaxLineage))
+	}
+	for i := 0; i < n && !d.Failed(); i++ {
+		l.Holds = append(l.Holds, NamedHold{core.DecodeID(d), d.String()})
+	}
+	if l.Empty() {
+		d.Fail("an empty lineage")
+	}
+	return l
+}
+
+// AppendJobOptions appends a group and a minimum hold, or nothing if there are none. A flag of the
+// record must say which.
+func AppendJobOptions(b []byte, group string, minHold int64) []byte {
+	if group == "" && minHold == 0 {
+		return b
+	}
+	return wire.AppendInt(wire.AppendString(b, group), minHold)
+}
+
+// DecodeJobOptions decodes a group and a minimum hold that a flag has announced.
+func DecodeJobOptions(d *wire.Decoder) (group string, minHold int64) {
+	if group, minHold = d.String(), d.Int(); group == "" && minHold == 0 {
+		d.Fail("a record without the options that it announces")
+	}
+	return group, minHold
+}
+
 // Save emits the waiters and the last ticket as records of a snapshot.
 func (q *Queues) Save(emit func([]byte) error) error {
 	if err := emit(wire.AppendUint(nil, q.lastTicket)); err != nil {
@@ -94,7 +140,7 @@ func (q *Queues) Restore(take func() (*wire.Decoder, error)) error {
 	if err := d.Close(); err != nil {
 		return err
 	}
-	err = q.waiters.Restore(take, func(d *wire.Decoder) (ID, Waiter) { return DecodeID(d), decodeWaiter(d) })
+	err = q.waiters.Restore(take, func(d *wire.Decoder) (core.ID, Waiter) { return core.DecodeID(d), decodeWaiter(d) })
 	if err != nil {
 		return err
 	}
@@ -114,8 +160,8 @@ var ErrSameTicket = errors.New("two waiters with the same ticket")
 
 // Check compares the fields that are derived from the waiters with a new computation.
 func (q *Queues) Check() error {
-	arms, armsOn, names, bytes := 0, map[Object]int64{}, 0, int64(0)
-	tickets := map[uint64]ID{}
+	arms, armsOn, names, bytes := 0, map[core.Object]int64{}, 0, int64(0)
+	tickets := map[uint64]core.ID{}
 	for id, w := range q.waiters.All() {
 		if other, taken := tickets[w.Ticket]; taken || w.Ticket == 0 || w.Ticket > q.lastTicket {
 			return fmt.Errorf("ticket %d of %v: also of %v; the last ticket is %d", w.Ticket, id, other, q.lastTicket)
@@ -134,7 +180,7 @@ func (q *Queues) Check() error {
 			}
 			names++
 		}
-		bytes += ValueBytes(w.Arms)
+		bytes += core.ValueBytes(w.Arms)
 	}
 	if q.positions.Len() != arms || q.armsOn.Len() != len(armsOn) {
 		return fmt.Errorf("there are %d positions in the queues of %d objects, should be %d of %d",
@@ -155,7 +201,7 @@ func (q *Queues) Check() error {
 }
 
 func (q *Queues) checkDemand() error {
-	demand := map[Object]int64{}
+	demand := map[core.Object]int64{}
 	for _, w := range q.waiters.All() {
 		for _, a := range w.Arms {
 			if a.On.Kind.HasTokens() {

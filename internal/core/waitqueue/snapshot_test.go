@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
@@ -31,8 +32,8 @@ func TestHeldOptions(t *testing.T) {
 // Records of waiters with and without a trace and a lineage can be read. Each waiter has one
 // encoding.
 func TestWaiterEncoding(t *testing.T) {
-	lineage := &waitqueue.Lineage{Holds: []waitqueue.NamedHold{{ID: waitqueue.ID{Session: 1, Seq: 2}}}}
-	arms := []waitqueue.Arm{{On: waitqueue.Object{Kind: 1, Name: "x"}, N: 1}}
+	lineage := &waitqueue.Lineage{Holds: []waitqueue.NamedHold{{ID: core.ID{Session: 1, Seq: 2}}}}
+	arms := []core.Arm{{On: core.Object{Kind: 1, Name: "x"}, N: 1}}
 	head := waitqueue.Waiter{Arms: arms, Ticket: 1}.Append(nil) // up to the note, which is empty
 	for name, c := range map[string]struct {
 		terms waitqueue.Options
@@ -52,7 +53,7 @@ func TestWaiterEncoding(t *testing.T) {
 		w := waitqueue.Waiter{Arms: arms, Ticket: 1, Options: waitqueue.NewOptions(c.terms)}
 		record := append(bytes.Clone(head), c.tail...)
 		queues := waitqueue.New()
-		records := [][]byte{{1}, {1}, append(waitqueue.ID{Session: 9, Seq: 9}.Append(nil), record...)}
+		records := [][]byte{{1}, {1}, append(core.ID{Session: 9, Seq: 9}.Append(nil), record...)}
 		err := queues.Restore(func() (*wire.Decoder, error) {
 			d := wire.NewDecoder(records[0])
 			records = records[1:]
@@ -67,7 +68,7 @@ func TestWaiterEncoding(t *testing.T) {
 		if got := w.Append(nil); !bytes.Equal(got, record) {
 			t.Errorf("%s is encoded as %x, should be %x", name, got, record)
 		}
-		got, _ := queues.Get(waitqueue.ID{Session: 9, Seq: 9})
+		got, _ := queues.Get(core.ID{Session: 9, Seq: 9})
 		if again := got.Append(nil); !bytes.Equal(again, record) {
 			t.Errorf("%s is decoded as %+v", name, got.Options.Get())
 		}

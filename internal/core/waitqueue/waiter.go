@@ -1,15 +1,17 @@
 package waitqueue
 
+import "coordd.dev/internal/core"
+
 // A Waiter is a call that waits. Copies of the queues share Arms, Rounds and Options, so none may be
 // changed in place.
 type Waiter struct {
-	Arms     []Arm
-	Commit   Commit
+	Arms     []core.Arm
+	Commit   core.Commit
 	Priority int32
-	Rounds   []Round // for each arm, from AssignRounds; nil if all are 0
-	Ticket   uint64  // from NextTicket; no two waiters have the same
-	Since    Clock   // when the call began to wait
-	Deadline Clock   // when the wait times out; 0 is never
+	Rounds   []Round    // for each arm, from AssignRounds; nil if all are 0
+	Ticket   uint64     // from NextTicket; no two waiters have the same
+	Since    core.Clock // when the call began to wait
+	Deadline core.Clock // when the wait times out; 0 is never
 	Options  *Options
 }
 
@@ -30,7 +32,7 @@ func (w *Waiter) Place(arm int) Place {
 }
 
 // PlaceIn returns the place of the waiter in the queues of an object.
-func (w *Waiter) PlaceIn(obj Object) Place {
+func (w *Waiter) PlaceIn(obj core.Object) Place {
 	for i := range w.Rounds {
 		if w.Arms[i].On == obj {
 			return w.Place(i)
@@ -92,7 +94,7 @@ type Lineage struct {
 
 // A NamedHold is a hold that a Lineage names.
 type NamedHold struct {
-	ID   ID
+	ID   core.ID
 	Site string // where the program acquired the hold, as file:line
 }
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 )
 
 // This file has the three changes that a user can make. Each has a page that asks, and one that acts.
@@ -214,7 +214,7 @@ func (c *Console) moveDeadLetters(ctx context.Context, channel, from string, cou
 	}
 	defer func() { _, _ = sessions.CloseSession(ctx, &coordv1.CloseSessionRequest{Lease: opened.GetLease()}) }() // or its lease ends it
 	for moved < count {
-		step := min(count-moved, primitive.MaxRedrive)
+		step := min(count-moved, core.MaxRedrive)
 		r, err := coordv1.NewChannelServiceClient(c.cfg.Conn).Redrive(ctx, &coordv1.RedriveRequest{
 			Lease: opened.GetLease(), RequestId: rand.Text(), Name: channel, DeadLetter: from, Count: step,
 		})

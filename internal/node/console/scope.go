@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/rights"
 )
 
@@ -106,7 +106,7 @@ type option struct {
 // Kinds returns the kinds for the search form.
 func (v *view) Kinds() []option {
 	var options []option
-	for k := range primitive.Kinds() {
+	for k := range core.Kinds() {
 		options = append(options, option{k.String(), v.scope != nil && v.scope.kind == coordv1.Kind(k)})
 	}
 	return options

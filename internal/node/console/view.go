@@ -10,10 +10,10 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/node/console/figure"
 	"coordd.dev/internal/node/console/signin"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/rights"
 )
 
@@ -162,7 +162,7 @@ func rowID(parts ...string) string {
 // kind returns the kind in the query, or KIND_UNSPECIFIED if there is none.
 func (v *view) kind() (coordv1.Kind, error) {
 	name := v.input.Get("kind")
-	for k := range primitive.Kinds() {
+	for k := range core.Kinds() {
 		if k.String() == name {
 			return coordv1.Kind(k), nil
 		}

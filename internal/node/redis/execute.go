@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strconv"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/telemetry"
 )
@@ -53,10 +53,10 @@ func (c *conn) lockName(key string) (string, error) {
 	if c.database != 0 {
 		name = "db" + strconv.FormatInt(c.database, 10) + ":" + key
 	}
-	if key != "" && primitive.ValidName(name) {
+	if key != "" && core.ValidName(name) {
 		return name, nil
 	}
-	most := primitive.MaxName - (len(name) - len(key))
+	most := core.MaxName - (len(name) - len(key))
 	reply := errorf("ERR invalid key %q: a key must be 1 to %d bytes of UTF-8 without control characters", key[:min(len(key), maxQuoted)], most)
 	if len(key) > most {
 		return "", c.tooLarge(reply)

@@ -21,8 +21,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/protocol"
@@ -36,8 +36,8 @@ type Config struct {
 	Audit          *audit.Log     // nil records nothing
 	Quota          Quota          // of each client
 	Logger         *slog.Logger
-	MachineVersion func() uint64                           // that the cluster uses now
-	Traits         func(waitqueue.Object) waitqueue.Traits // of an object in the state of this node
+	MachineVersion func() uint64                 // that the cluster uses now
+	Traits         func(core.Object) core.Traits // of an object in the state of this node
 	Refusals       *telemetry.Refusals
 }
 
@@ -155,7 +155,7 @@ func (c *Controller) served(ctx context.Context, method string, rule MethodRule,
 		return
 	}
 	if opened, ok := response.(*coordv1.OpenSessionResponse); rule.opensSession && err == nil && ok {
-		c.RecordOpening(caller, method, waitqueue.SessionID(opened.GetLease().GetSessionId()), caller.index.Load())
+		c.RecordOpening(caller, method, core.SessionID(opened.GetLease().GetSessionId()), caller.index.Load())
 	}
 	if method != coordv1.ChannelService_Redrive_FullMethodName { // an operator's change, although it needs no admin
 		permissions = c.audited(permissions)
@@ -181,7 +181,7 @@ func (c *Controller) RecordAllowed(caller *Caller, method string, permissions []
 }
 
 // RecordOpening records that the caller opened a session with the entry at index.
-func (c *Controller) RecordOpening(caller *Caller, method string, id waitqueue.SessionID, index uint64) {
+func (c *Controller) RecordOpening(caller *Caller, method string, id core.SessionID, index uint64) {
 	c.record(caller, method, Permission{on: rights.Resource{Kind: rights.Session, Name: id.String()}}, audit.Allowed, "", index)
 }
 

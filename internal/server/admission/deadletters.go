@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/rights"
 )
@@ -16,12 +16,12 @@ import (
 
 // appendDeadLetter appends the permission for the dead-letter channel of a channel, if it has one.
 func (c *Controller) appendDeadLetter(to []Permission, channel string) []Permission {
-	return appendChannel(to, c.cfg.Traits(protocol.Object(primitive.Channel, channel)).Policy.DeadLetter)
+	return appendChannel(to, c.cfg.Traits(protocol.Object(core.Channel, channel)).Policy.DeadLetter)
 }
 
 // appendChannel appends the permission to acquire a channel, unless the name is empty.
 func appendChannel(to []Permission, name string) []Permission {
-	p := Permission{rights.Acquire, resource(primitive.Channel, name)}
+	p := Permission{rights.Acquire, resource(core.Channel, name)}
 	if name == "" || slices.Contains(to, p) {
 		return to
 	}
@@ -34,7 +34,7 @@ func (c *Controller) appendDeadLettersOfOp(to []Permission, op *machine.Op) []Pe
 		return c.appendDeadLetter(to, op.On.Name)
 	}
 	for i := range op.Wait.Arms {
-		if a := &op.Wait.Arms[i]; a.Ack && a.On.Kind == primitive.Channel {
+		if a := &op.Wait.Arms[i]; a.Ack && a.On.Kind == core.Channel {
 			to = c.appendDeadLetter(to, a.On.Name)
 		}
 	}
@@ -51,7 +51,7 @@ func (c *Controller) appendDeadLettersOfRequest(to []Permission, req any) []Perm
 			to = c.appendDeadLetter(to, r.GetName())
 		}
 	case *coordv1.SelectRequest:
-		for _, a := range r.GetArms()[:min(len(r.GetArms()), primitive.MaxArms)] { // Select refuses more
+		for _, a := range r.GetArms()[:min(len(r.GetArms()), core.MaxArms)] { // Select refuses more
 			if a.GetAcknowledge() && a.GetKind() == coordv1.Kind_KIND_CHAN {
 				to = c.appendDeadLetter(to, a.GetName())
 			}
@@ -61,9 +61,9 @@ func (c *Controller) appendDeadLettersOfRequest(to []Permission, req any) []Perm
 }
 
 func retryPolicyPermissions(r *coordv1.SetRetryPolicyRequest) []Permission {
-	return appendChannel([]Permission{{rights.Acquire, resource(primitive.Channel, r.GetName())}}, r.GetPolicy().GetDeadLetter())
+	return appendChannel([]Permission{{rights.Acquire, resource(core.Channel, r.GetName())}}, r.GetPolicy().GetDeadLetter())
 }
 
 func redrivePermissions(r *coordv1.RedriveRequest) []Permission {
-	return appendChannel([]Permission{{rights.Acquire, resource(primitive.Channel, r.GetName())}}, r.GetDeadLetter())
+	return appendChannel([]Permission{{rights.Acquire, resource(core.Channel, r.GetName())}}, r.GetDeadLetter())
 }

@@ -8,9 +8,8 @@ import (
 	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha" // some clients still use it
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/rights"
 )
@@ -54,7 +53,7 @@ func isExempt(row MethodRule, req any) bool {
 }
 
 // namedObject is the rule of methods about the object of kind k that the request names.
-func namedObject(v rights.Verb, k primitive.Kind) MethodRule {
+func namedObject(v rights.Verb, k core.Kind) MethodRule {
 	return MethodRule{permissionsFor: func(req any) []Permission {
 		r, ok := req.(interface{ GetName() string })
 		if !ok {
@@ -110,16 +109,16 @@ func clusterAdmin() MethodRule {
 }
 
 // resource returns one object. A name that is too long is cut as in the log.
-func resource(k primitive.Kind, name string) rights.Resource {
-	return rights.Resource{Kind: rights.Kind(k), Name: protocol.Clip(name, primitive.MaxName)}
+func resource(k core.Kind, name string) rights.Resource {
+	return rights.Resource{Kind: rights.Kind(k), Name: protocol.Clip(name, core.MaxName)}
 }
 
 // withPrefix returns all objects of a kind, or of all kinds, whose names begin with prefix.
 func withPrefix(k coordv1.Kind, prefix string) rights.Resource {
 	if k == coordv1.Kind_KIND_UNSPECIFIED {
-		return rights.Resource{Kind: rights.AnyKind, Name: protocol.Clip(prefix, primitive.MaxName), Prefix: true}
+		return rights.Resource{Kind: rights.AnyKind, Name: protocol.Clip(prefix, core.MaxName), Prefix: true}
 	}
-	return rights.Resource{Kind: rights.Kind(protocol.ParseKind(k)), Name: protocol.Clip(prefix, primitive.MaxName), Prefix: true}
+	return rights.Resource{Kind: rights.Kind(protocol.ParseKind(k)), Name: protocol.Clip(prefix, core.MaxName), Prefix: true}
 }
 
 // methodRules returns the rules by full method name.
@@ -166,50 +165,50 @@ func otherMethods() map[string]MethodRule {
 
 // objectMethods returns the rules of methods about objects.
 func objectMethods() map[string]MethodRule {
-	acquire := func(k primitive.Kind) MethodRule { return namedObject(rights.Acquire, k) }
+	acquire := func(k core.Kind) MethodRule { return namedObject(rights.Acquire, k) }
 	return map[string]MethodRule{
 		coordv1.LockService_Lock_FullMethodName:   fromRequest(lockPermissions),
 		coordv1.LockService_Unlock_FullMethodName: neverLimited(),
 
-		coordv1.SemaphoreService_Acquire_FullMethodName: acquire(primitive.Semaphore),
+		coordv1.SemaphoreService_Acquire_FullMethodName: acquire(core.Semaphore),
 		coordv1.SemaphoreService_Release_FullMethodName: neverLimited(),
-		coordv1.SemaphoreService_Resize_FullMethodName:  namedObject(rights.Admin, primitive.Semaphore),
+		coordv1.SemaphoreService_Resize_FullMethodName:  namedObject(rights.Admin, core.Semaphore),
 
-		coordv1.ElectionService_Campaign_FullMethodName:           acquire(primitive.Election),
+		coordv1.ElectionService_Campaign_FullMethodName:           acquire(core.Election),
 		coordv1.ElectionService_Proclaim_FullMethodName:           anyPrincipal(),
 		coordv1.ElectionService_Resign_FullMethodName:             neverLimited(),
 		coordv1.ElectionService_TransferLeadership_FullMethodName: neverLimited(),
-		coordv1.ElectionService_GetLeader_FullMethodName:          namedObject(rights.Read, primitive.Election),
+		coordv1.ElectionService_GetLeader_FullMethodName:          namedObject(rights.Read, core.Election),
 
-		coordv1.ChannelService_Send_FullMethodName:           acquire(primitive.Channel),
-		coordv1.ChannelService_Receive_FullMethodName:        acquire(primitive.Channel),
+		coordv1.ChannelService_Send_FullMethodName:           acquire(core.Channel),
+		coordv1.ChannelService_Receive_FullMethodName:        acquire(core.Channel),
 		coordv1.ChannelService_Acknowledge_FullMethodName:    neverLimited(),
 		coordv1.ChannelService_GiveBack_FullMethodName:       neverLimited(),
-		coordv1.ChannelService_CloseChannel_FullMethodName:   {permissionsFor: acquire(primitive.Channel).permissionsFor, neverLimited: true},
-		coordv1.ChannelService_ResizeChannel_FullMethodName:  namedObject(rights.Admin, primitive.Channel),
+		coordv1.ChannelService_CloseChannel_FullMethodName:   {permissionsFor: acquire(core.Channel).permissionsFor, neverLimited: true},
+		coordv1.ChannelService_ResizeChannel_FullMethodName:  namedObject(rights.Admin, core.Channel),
 		coordv1.ChannelService_Nack_FullMethodName:           neverLimited(),
 		coordv1.ChannelService_SetRetryPolicy_FullMethodName: fromRequest(retryPolicyPermissions),
 		coordv1.ChannelService_Redrive_FullMethodName:        fromRequest(redrivePermissions),
 
-		coordv1.LimiterService_TakeTokens_FullMethodName:        acquire(primitive.Limiter),
-		coordv1.LimiterService_ReserveTokens_FullMethodName:     acquire(primitive.Limiter),
-		coordv1.LimiterService_CancelReservation_FullMethodName: {permissionsFor: acquire(primitive.Limiter).permissionsFor, neverLimited: true},
-		coordv1.LimiterService_AdjustTokens_FullMethodName:      acquire(primitive.Limiter),
-		coordv1.LimiterService_SetLimiter_FullMethodName:        namedObject(rights.Admin, primitive.Limiter),
+		coordv1.LimiterService_TakeTokens_FullMethodName:        acquire(core.Limiter),
+		coordv1.LimiterService_ReserveTokens_FullMethodName:     acquire(core.Limiter),
+		coordv1.LimiterService_CancelReservation_FullMethodName: {permissionsFor: acquire(core.Limiter).permissionsFor, neverLimited: true},
+		coordv1.LimiterService_AdjustTokens_FullMethodName:      acquire(core.Limiter),
+		coordv1.LimiterService_SetLimiter_FullMethodName:        namedObject(rights.Admin, core.Limiter),
 
-		coordv1.WaitGroupService_Add_FullMethodName:  acquire(primitive.WaitGroup),
-		coordv1.WaitGroupService_Wait_FullMethodName: acquire(primitive.WaitGroup),
+		coordv1.WaitGroupService_Add_FullMethodName:  acquire(core.WaitGroup),
+		coordv1.WaitGroupService_Wait_FullMethodName: acquire(core.WaitGroup),
 
-		coordv1.OnceService_Begin_FullMethodName:    acquire(primitive.Once),
+		coordv1.OnceService_Begin_FullMethodName:    acquire(core.Once),
 		coordv1.OnceService_Complete_FullMethodName: neverLimited(),
 		coordv1.OnceService_Abandon_FullMethodName:  neverLimited(),
 
 		coordv1.CondService_AwaitSignal_FullMethodName: fromRequest(awaitSignalPermissions),
-		coordv1.CondService_Signal_FullMethodName:      acquire(primitive.Cond),
-		coordv1.CondService_Broadcast_FullMethodName:   acquire(primitive.Cond),
+		coordv1.CondService_Signal_FullMethodName:      acquire(core.Cond),
+		coordv1.CondService_Broadcast_FullMethodName:   acquire(core.Cond),
 
-		coordv1.MapService_Load_FullMethodName:   namedObject(rights.Read, primitive.Map),
-		coordv1.MapService_Range_FullMethodName:  namedObject(rights.Read, primitive.Map),
+		coordv1.MapService_Load_FullMethodName:   namedObject(rights.Read, core.Map),
+		coordv1.MapService_Range_FullMethodName:  namedObject(rights.Read, core.Map),
 		coordv1.MapService_Update_FullMethodName: fromRequest(updatePermissions),
 
 		coordv1.SelectService_Select_FullMethodName:  eachArm(),
@@ -232,14 +231,14 @@ func objectMethods() map[string]MethodRule {
 }
 
 func revokePermissions(r *coordv1.RevokeSessionRequest) []Permission {
-	id := waitqueue.SessionID(r.GetSessionId()).String()
+	id := core.SessionID(r.GetSessionId()).String()
 	return []Permission{{rights.Admin, rights.Resource{Kind: rights.Session, Name: id}}}
 }
 
 func lockPermissions(r *coordv1.LockRequest) []Permission {
 	var out []Permission
 	for _, name := range r.GetNames() {
-		out = append(out, Permission{rights.Acquire, resource(primitive.Lock, name)})
+		out = append(out, Permission{rights.Acquire, resource(core.Lock, name)})
 	}
 	return out
 }
@@ -248,13 +247,13 @@ func lockPermissions(r *coordv1.LockRequest) []Permission {
 // signal.
 func awaitSignalPermissions(r *coordv1.AwaitSignalRequest) []Permission {
 	return []Permission{
-		{rights.Acquire, resource(primitive.Cond, r.GetName())},
-		{rights.Acquire, resource(primitive.Lock, r.GetLock())},
+		{rights.Acquire, resource(core.Cond, r.GetName())},
+		{rights.Acquire, resource(core.Lock, r.GetLock())},
 	}
 }
 
 func updatePermissions(r *coordv1.UpdateRequest) []Permission {
-	return []Permission{{mapVerb(r.GetOp().GetVerb()), resource(primitive.Map, r.GetOp().GetName())}}
+	return []Permission{{mapVerb(r.GetOp().GetVerb()), resource(core.Map, r.GetOp().GetName())}}
 }
 
 func mapVerb(v coordv1.MapVerb) rights.Verb {
@@ -265,7 +264,7 @@ func mapVerb(v coordv1.MapVerb) rights.Verb {
 }
 
 func searchSessionsPermissions(r *coordv1.SearchSessionsRequest) []Permission {
-	if id := waitqueue.SessionID(r.GetSessionId()); id != 0 {
+	if id := core.SessionID(r.GetSessionId()); id != 0 {
 		return []Permission{{rights.Read, rights.Resource{Kind: rights.Session, Name: id.String()}}}
 	}
 	return []Permission{{rights.Read, rights.All(rights.Session)}}
@@ -305,7 +304,7 @@ const noResource = rights.AnyKind + 1
 // opPermissions appends what an op of a stream needs to to. It looks at the op as it will be in the
 // log, so that the checked op is the one that is done. Nobody may do an op that is not listed here.
 func opPermissions(to []Permission, op *machine.Op) []Permission {
-	on := func(v rights.Verb, o waitqueue.Object) []Permission {
+	on := func(v rights.Verb, o core.Object) []Permission {
 		return append(to, Permission{v, rights.Resource{Kind: rights.Kind(o.Kind), Name: o.Name}})
 	}
 	switch op.Type {
@@ -319,7 +318,7 @@ func opPermissions(to []Permission, op *machine.Op) []Permission {
 			to = on(rights.Acquire, op.Wait.Arms[i].On)
 		}
 		if op.Type == machine.OpCondWait { // the value of its only arm is the name of the lock
-			to = append(to, Permission{rights.Acquire, rights.Resource{Kind: rights.Kind(primitive.Lock), Name: op.Wait.Arms[0].Value}})
+			to = append(to, Permission{rights.Acquire, rights.Resource{Kind: rights.Kind(core.Lock), Name: op.Wait.Arms[0].Value}})
 		}
 		return to
 	case machine.OpAdd, machine.OpClose, machine.OpSignal:

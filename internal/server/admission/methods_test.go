@@ -7,9 +7,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/table"
 )
 
@@ -39,8 +39,8 @@ func TestAllMethodsHaveRules(t *testing.T) {
 // to nobody.
 func TestPermissionsOfOps(t *testing.T) {
 	for typ := machine.OpType(1); typ < 255; typ++ {
-		op := machine.Op{Type: typ, MapOp: &table.Op{}, Wait: machine.Wait{Arms: []waitqueue.Arm{{Value: "lock"}}}}
-		op.LimiterOp, op.Policy, op.KeyOp = new(machine.LimiterOp), new(waitqueue.RetryPolicy), new(keyop.Op)
+		op := machine.Op{Type: typ, MapOp: &table.Op{}, Wait: machine.Wait{Arms: []core.Arm{{Value: "lock"}}}}
+		op.LimiterOp, op.Policy, op.KeyOp = new(machine.LimiterOp), new(core.RetryPolicy), new(keyop.Op)
 		permissions := opPermissions(nil, &op)
 		nobody := len(permissions) == 1 && permissions[0].on.Kind == noResource
 		if known := canEncode(&op); known == nobody {

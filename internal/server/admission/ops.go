@@ -7,9 +7,8 @@ import (
 	"sync"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/rights"
@@ -24,12 +23,12 @@ type WaiterQuota struct {
 
 	mu    sync.Mutex
 	arms  map[Client]int
-	waits map[waitqueue.SessionID]map[WaitKey]countedWait // only of sessions that have waits
+	waits map[core.SessionID]map[WaitKey]countedWait // only of sessions that have waits
 }
 
 // A WaitKey identifies a call of a session: by its seq on a stream, by its request id otherwise.
 type WaitKey struct {
-	Seq       waitqueue.Seq
+	Seq       core.Seq
 	RequestID string
 }
 
@@ -38,17 +37,17 @@ type WaitKey struct {
 type countedWait struct {
 	client Client
 	arms   int
-	ends   waitqueue.Seq
+	ends   core.Seq
 }
 
 // NewWaiterQuota returns a quota of limit arms for each client.
 func NewWaiterQuota(most int) *WaiterQuota {
-	return &WaiterQuota{max: most, arms: make(map[Client]int), waits: make(map[waitqueue.SessionID]map[WaitKey]countedWait)}
+	return &WaiterQuota{max: most, arms: make(map[Client]int), waits: make(map[core.SessionID]map[WaitKey]countedWait)}
 }
 
 // Add counts a wait, or returns false if the client would wait for too many arms. A retry of a wait
 // that is counted already is not counted again.
-func (q *WaiterQuota) Add(session waitqueue.SessionID, key WaitKey, of Client, arms int) bool {
+func (q *WaiterQuota) Add(session core.SessionID, key WaitKey, of Client, arms int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if old, ok := q.waits[session][key]; ok && old.arms > 0 {
@@ -63,7 +62,7 @@ func (q *WaiterQuota) Add(session waitqueue.SessionID, key WaitKey, of Client, a
 }
 
 // addEnding notes that the op with this seq ends the wait with the seq ends.
-func (q *WaiterQuota) addEnding(session waitqueue.SessionID, seq, ends waitqueue.Seq) {
+func (q *WaiterQuota) addEnding(session core.SessionID, seq, ends core.Seq) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if _, ok := q.waits[session][WaitKey{Seq: ends}]; ok {
@@ -72,7 +71,7 @@ func (q *WaiterQuota) addEnding(session waitqueue.SessionID, seq, ends waitqueue
 }
 
 // put requires mu.
-func (q *WaiterQuota) put(session waitqueue.SessionID, key WaitKey, c countedWait) {
+func (q *WaiterQuota) put(session core.SessionID, key WaitKey, c countedWait) {
 	if q.waits[session] == nil {
 		q.waits[session] = make(map[WaitKey]countedWait)
 	}
@@ -97,14 +96,14 @@ func (q *WaiterQuota) Answered(events []machine.Event) {
 }
 
 // forget removes a wait that is not in the log.
-func (q *WaiterQuota) forget(session waitqueue.SessionID, key WaitKey) {
+func (q *WaiterQuota) forget(session core.SessionID, key WaitKey) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.drop(session, key)
 }
 
 // drop requires mu.
-func (q *WaiterQuota) drop(session waitqueue.SessionID, key WaitKey) {
+func (q *WaiterQuota) drop(session core.SessionID, key WaitKey) {
 	c, ok := q.waits[session][key]
 	if !ok {
 		return
@@ -123,7 +122,7 @@ func (q *WaiterQuota) drop(session waitqueue.SessionID, key WaitKey) {
 
 // Keep removes the waits of a session that its Attach did not list. The machine has dropped them,
 // and no event says so.
-func (q *WaiterQuota) Keep(session waitqueue.SessionID, listed []machine.Range) {
+func (q *WaiterQuota) Keep(session core.SessionID, listed []machine.Range) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for key := range q.waits[session] { // order-free: each is checked by itself
@@ -135,7 +134,7 @@ func (q *WaiterQuota) Keep(session waitqueue.SessionID, listed []machine.Range) 
 }
 
 // EndSession removes all waits of a session.
-func (q *WaiterQuota) EndSession(session waitqueue.SessionID) {
+func (q *WaiterQuota) EndSession(session core.SessionID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for key := range q.waits[session] { // order-free: all are dropped
@@ -186,7 +185,7 @@ func (c *Controller) ForgetCallWaits(call *machine.Call) {
 // LimitWaits counts the waits of a frame, and replaces those that are too many for the client by
 // ops that the machine refuses. It returns the seqs that it counted. As long as a node of the
 // cluster does not know such ops, nothing is counted.
-func (c *Controller) LimitWaits(caller *Caller, f *machine.Frame) (counted []waitqueue.Seq) {
+func (c *Controller) LimitWaits(caller *Caller, f *machine.Frame) (counted []core.Seq) {
 	of := c.clientOf(caller)
 	if of == (Client{}) || c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
 		return nil
@@ -212,7 +211,7 @@ func (c *Controller) LimitWaits(caller *Caller, f *machine.Frame) (counted []wai
 
 // ForgetWaits removes the waits of a frame that was not committed. If it was committed all the
 // same, another node leads now and counts.
-func (c *Controller) ForgetWaits(session waitqueue.SessionID, counted []waitqueue.Seq) {
+func (c *Controller) ForgetWaits(session core.SessionID, counted []core.Seq) {
 	for _, seq := range counted {
 		c.Waits.forget(session, WaitKey{Seq: seq})
 	}
@@ -253,7 +252,7 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame) (allowed []Perm
 
 // refusedOp returns the op that replaces a refused one. As long as a node of the cluster does not
 // know OpRefuse, this is an invalid op, which the machine refuses too.
-func (c *Controller) refusedOp(seq waitqueue.Seq) machine.Op {
+func (c *Controller) refusedOp(seq core.Seq) machine.Op {
 	if c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
 		return machine.Op{Seq: seq, Type: machine.OpResize}
 	}
@@ -262,8 +261,8 @@ func (c *Controller) refusedOp(seq waitqueue.Seq) machine.Op {
 
 // isHidden reports whether the caller may neither read nor acquire an object, so that it must not
 // learn its name either.
-func (c *Controller) isHidden(caller *Caller, on waitqueue.Object) bool {
-	if c.cfg.Rights == nil || caller == nil || on == (waitqueue.Object{}) {
+func (c *Controller) isHidden(caller *Caller, on core.Object) bool {
+	if c.cfg.Rights == nil || caller == nil || on == (core.Object{}) {
 		return false
 	}
 	resource := rights.Resource{Kind: rights.Kind(on.Kind), Name: on.Name}
@@ -276,7 +275,7 @@ func (c *Controller) isHidden(caller *Caller, on waitqueue.Object) bool {
 }
 
 // MayRead reports whether the caller may read an object.
-func (c *Controller) MayRead(ctx context.Context, on waitqueue.Object) bool {
+func (c *Controller) MayRead(ctx context.Context, on core.Object) bool {
 	caller := CallerOf(ctx)
 	if c.cfg.Rights == nil || caller == nil {
 		return true
@@ -287,12 +286,12 @@ func (c *Controller) MayRead(ctx context.Context, on waitqueue.Object) bool {
 
 // HiddenKinds returns the kinds that an answer about all objects with a prefix must leave out: the optional
 // ones of which the caller may not read all such objects.
-func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []primitive.Kind) {
+func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []core.Kind) {
 	caller := CallerOf(ctx)
 	if c.cfg.Rights == nil || caller == nil {
 		return nil
 	}
-	for k := range primitive.Kinds() {
+	for k := range core.Kinds() {
 		if !k.Optional() {
 			continue
 		}

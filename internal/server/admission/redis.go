@@ -7,8 +7,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/rights"
@@ -96,7 +96,7 @@ func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r 
 	if r.Status == keyop.Forbidden {
 		n := Permission{verb: rights.Admin}
 		if len(op.Names) == 1 {
-			n.on = resource(primitive.Lock, op.Names[0])
+			n.on = resource(core.Lock, op.Names[0])
 		}
 		return c.forbidden(caller, method, n, "the key belongs to another principal, and to change it "+op.Owner+" needs the right admin")
 	}
@@ -125,7 +125,7 @@ func keyVerb(op *keyop.Op) rights.Verb {
 func keyPermissions(v rights.Verb, names []string) []Permission {
 	permissions := make([]Permission, len(names))
 	for i, name := range names {
-		permissions[i] = Permission{v, resource(primitive.Lock, name)}
+		permissions[i] = Permission{v, resource(core.Lock, name)}
 	}
 	return permissions
 }

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/raftstore"
 )
 
@@ -188,7 +188,7 @@ func NoLeader(action, leader string) error {
 
 // SessionRefused is the error that answers an Attach or ends a stream if the machine refuses the
 // session.
-func SessionRefused(session waitqueue.SessionID, r machine.Refusal) error {
+func SessionRefused(session core.SessionID, r machine.Refusal) error {
 	if session == 0 {
 		return Refused("attach", r)
 	}
@@ -262,7 +262,7 @@ func StreamFailed(leader string, nodes []string, err error) error {
 
 // CallRefused is the error of a call without a stream that the machine refused as a whole, or whose
 // session ended.
-func CallRefused(session waitqueue.SessionID, r machine.Refusal) error {
+func CallRefused(session core.SessionID, r machine.Refusal) error {
 	if r == machine.RefusedNotYours {
 		return New(coordv1.Reason_REASON_NOT_YOURS, "session "+session.String()+
 			": the secret is wrong, or the session uses a stream; give the lease that OpenSession returned", nil)

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/telemetry"
@@ -201,7 +201,7 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 
 func errInvalid() error {
 	return refuse(ErrInvalid, "a command may have %d keys, each 1 to %d bytes of UTF-8 without control characters, a value of %d bytes, and a TTL of %d days",
-		keyop.MaxKeys, primitive.MaxName, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
+		keyop.MaxKeys, core.MaxName, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
 }
 
 // warnOfTwins logs a warning if a take seems to come from a Redlock client with the addresses of several nodes

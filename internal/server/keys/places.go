@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/raftstore"
 )
 
@@ -27,7 +27,7 @@ type tries struct {
 	seed maphash.Seed
 
 	mu     sync.Mutex
-	places map[waitqueue.SessionID]time.Time // the last try of each
+	places map[core.SessionID]time.Time // the last try of each
 
 	// The last refusal of takes without a place, by the hash of their takeID. Each PlaceTTL, recent becomes older.
 	recent, older map[uint64]time.Time
@@ -35,7 +35,7 @@ type tries struct {
 }
 
 func newTries() tries {
-	return tries{seed: maphash.MakeSeed(), places: make(map[waitqueue.SessionID]time.Time)}
+	return tries{seed: maphash.MakeSeed(), places: make(map[core.SessionID]time.Time)}
 }
 
 // noteRefusal notes that a take was refused, and reports whether an equal one was within PlaceTTL.
@@ -57,7 +57,7 @@ func (t *tries) noteRefusal(op *keyop.Op, now time.Time) bool {
 }
 
 // notePlace notes that the client of a place has tried again.
-func (t *tries) notePlace(place waitqueue.SessionID, now time.Time) {
+func (t *tries) notePlace(place core.SessionID, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.places[place] = now
@@ -65,8 +65,8 @@ func (t *tries) notePlace(place waitqueue.SessionID, now time.Time) {
 
 // silent returns those of the places whose last try was PlaceTTL ago, as many as may end in one entry, and
 // forgets all others than the remaining ones. A place that it does not know counts as tried now.
-func (t *tries) silent(places []waitqueue.SessionID, now time.Time) (silent []waitqueue.SessionID) {
-	remaining := make(map[waitqueue.SessionID]time.Time, len(places))
+func (t *tries) silent(places []core.SessionID, now time.Time) (silent []core.SessionID) {
+	remaining := make(map[core.SessionID]time.Time, len(places))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range places {

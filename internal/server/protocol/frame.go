@@ -8,10 +8,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/raftstore"
 )
@@ -26,18 +25,18 @@ const (
 
 // Values for kinds, commits and sides that this version does not know. The machine refuses them.
 const (
-	UnknownKind   primitive.Kind   = 0
-	unknownCommit waitqueue.Commit = 255
-	unknownSide   waitqueue.Side   = 255
+	UnknownKind   core.Kind   = 0
+	unknownCommit core.Commit = 255
+	unknownSide   core.Side   = 255
 )
 
 // ParseAttach converts an Attach frame, or returns an error that says what is wrong with it.
 func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 	out := &machine.Attach{
-		Session:        waitqueue.SessionID(a.GetSessionId()),
+		Session:        core.SessionID(a.GetSessionId()),
 		Instance:       a.GetInstance(),
 		Epoch:          a.GetEpoch(),
-		Replaces:       waitqueue.SessionID(a.GetReplacesId()),
+		Replaces:       core.SessionID(a.GetReplacesId()),
 		Secret:         HashSecret(a.GetSecret()),
 		ReplacesSecret: HashSecret(a.GetReplacesSecret()),
 	}
@@ -84,8 +83,8 @@ func ParseTerms(action string, lease *durationpb.Duration, who *coordv1.Who) (tt
 	if err != nil {
 		return 0, "", apierror.Invalid("%s: who: %v; correct it", action, err)
 	}
-	if len(b) > primitive.MaxMetadata {
-		return 0, "", apierror.Invalid("%s: who has %d bytes, more than the allowed %d; shorten it", action, len(b), primitive.MaxMetadata)
+	if len(b) > core.MaxMetadata {
+		return 0, "", apierror.Invalid("%s: who has %d bytes, more than the allowed %d; shorten it", action, len(b), core.MaxMetadata)
 	}
 	return ttl, string(b), nil
 }
@@ -120,14 +119,14 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 			return nil, apierror.Invalid("%s: range %d to %d is empty, or does not begin after %d; sort and join the ranges",
 				field, first, end, last)
 		}
-		out[i], last = machine.Range{First: waitqueue.Seq(first), Last: waitqueue.Seq(end)}, end
+		out[i], last = machine.Range{First: core.Seq(first), Last: core.Seq(end)}, end
 	}
 	return out, nil
 }
 
 // ParseFrame converts the ops of a session's stream. It returns an error only if the frame makes no
 // sense as a whole. Call RestrictFrame before the frame is proposed.
-func ParseFrame(session waitqueue.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
+func ParseFrame(session core.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
 	if n := len(in.GetOps()); n > maxOps {
 		return nil, apierror.Invalid("frame: it has %d ops, more than the allowed %d; send the rest in another frame", n, maxOps)
 	}
@@ -139,7 +138,7 @@ func ParseFrame(session waitqueue.SessionID, epoch uint64, in *coordv1.Ops) (*ma
 	if len(in.GetOps()) == 0 {
 		return out, nil
 	}
-	arms := make([]waitqueue.Arm, 0, countArms(in.GetOps())) // one allocation for all ops
+	arms := make([]core.Arm, 0, countArms(in.GetOps())) // one allocation for all ops
 	out.Ops = make([]machine.Op, len(in.GetOps()))
 	for i, op := range in.GetOps() {
 		arms = parseOp(&out.Ops[i], op, arms)
@@ -150,7 +149,7 @@ func ParseFrame(session waitqueue.SessionID, epoch uint64, in *coordv1.Ops) (*ma
 func countArms(ops []*coordv1.Op) int {
 	n := 0
 	for _, op := range ops {
-		n += min(len(op.GetWait().GetArms()), primitive.MaxArms+1)
+		n += min(len(op.GetWait().GetArms()), core.MaxArms+1)
 		if op.GetCondWait() != nil {
 			n++
 		}
@@ -193,21 +192,21 @@ func OpUrgency(op *machine.Op) raftstore.Urgency {
 }
 
 // ParseKind returns UnknownKind for a kind that this version does not know.
-func ParseKind(k coordv1.Kind) primitive.Kind {
-	if k <= coordv1.Kind_KIND_UNSPECIFIED || k > coordv1.Kind(primitive.NumKinds) {
+func ParseKind(k coordv1.Kind) core.Kind {
+	if k <= coordv1.Kind_KIND_UNSPECIFIED || k > coordv1.Kind(core.NumKinds) {
 		return UnknownKind
 	}
-	return primitive.Kind(k) // both have the same values
+	return core.Kind(k) // both have the same values
 }
 
-func parseCommit(c coordv1.Commit) waitqueue.Commit {
+func parseCommit(c coordv1.Commit) core.Commit {
 	switch c {
 	case coordv1.Commit_COMMIT_UNSPECIFIED, coordv1.Commit_COMMIT_ANY:
-		return waitqueue.CommitAny
+		return core.CommitAny
 	case coordv1.Commit_COMMIT_FIRST:
-		return waitqueue.CommitFirst
+		return core.CommitFirst
 	case coordv1.Commit_COMMIT_ALL:
-		return waitqueue.CommitAll
+		return core.CommitAll
 	default:
 		return unknownCommit
 	}

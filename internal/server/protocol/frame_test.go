@@ -11,9 +11,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/raftstore"
 	"coordd.dev/table"
@@ -21,19 +20,19 @@ import (
 
 // The server converts enums by their numbers, so both sides must have the same names and numbers.
 func TestEnumsMatch(t *testing.T) {
-	wantSameEnum(t, coordv1.Code_name, map[string]waitqueue.Code{
-		"CODE_GRANTED": waitqueue.Granted, "CODE_DONE": waitqueue.Done, "CODE_BUSY": waitqueue.Busy,
-		"CODE_OVER": waitqueue.Over, "CODE_INVALID": waitqueue.Invalid, "CODE_MISMATCH": waitqueue.Mismatch,
-		"CODE_LIMIT": waitqueue.Limit, "CODE_FULL": waitqueue.Full, "CODE_NOT_FOUND": waitqueue.NotFound,
-		"CODE_TIMED_OUT": waitqueue.TimedOut, "CODE_RECALLED": waitqueue.Recalled,
-		"CODE_REVOKED": waitqueue.Revoked, "CODE_ENDED": waitqueue.Ended,
-		"CODE_CLOSED": waitqueue.Closed, "CODE_CUT_SHORT": waitqueue.CutShort, "CODE_DEADLOCK": waitqueue.Deadlock,
-		"CODE_FORBIDDEN": waitqueue.Forbidden,
+	wantSameEnum(t, coordv1.Code_name, map[string]core.Code{
+		"CODE_GRANTED": core.Granted, "CODE_DONE": core.Done, "CODE_BUSY": core.Busy,
+		"CODE_OVER": core.Over, "CODE_INVALID": core.Invalid, "CODE_MISMATCH": core.Mismatch,
+		"CODE_LIMIT": core.Limit, "CODE_FULL": core.Full, "CODE_NOT_FOUND": core.NotFound,
+		"CODE_TIMED_OUT": core.TimedOut, "CODE_RECALLED": core.Recalled,
+		"CODE_REVOKED": core.Revoked, "CODE_ENDED": core.Ended,
+		"CODE_CLOSED": core.Closed, "CODE_CUT_SHORT": core.CutShort, "CODE_DEADLOCK": core.Deadlock,
+		"CODE_FORBIDDEN": core.Forbidden,
 	})
-	wantSameEnum(t, coordv1.Kind_name, map[string]primitive.Kind{
-		"KIND_LOCK": primitive.Lock, "KIND_SEMAPHORE": primitive.Semaphore, "KIND_ELECTION": primitive.Election,
-		"KIND_WAIT_GROUP": primitive.WaitGroup, "KIND_ONCE": primitive.Once, "KIND_COND": primitive.Cond,
-		"KIND_MAP": primitive.Map, "KIND_CHAN": primitive.Channel, "KIND_LIMITER": primitive.Limiter,
+	wantSameEnum(t, coordv1.Kind_name, map[string]core.Kind{
+		"KIND_LOCK": core.Lock, "KIND_SEMAPHORE": core.Semaphore, "KIND_ELECTION": core.Election,
+		"KIND_WAIT_GROUP": core.WaitGroup, "KIND_ONCE": core.Once, "KIND_COND": core.Cond,
+		"KIND_MAP": core.Map, "KIND_CHAN": core.Channel, "KIND_LIMITER": core.Limiter,
 	})
 	wantSameEnum(t, coordv1.LimiterVerb_name, map[string]machine.LimiterVerb{
 		"LIMITER_VERB_RESERVE": machine.LimiterReserve, "LIMITER_VERB_CANCEL": machine.LimiterCancel,
@@ -54,19 +53,19 @@ func TestEnumsMatch(t *testing.T) {
 		"CHANGE_TYPE_DELETED": machine.ChangeDeleted, "CHANGE_TYPE_CLOSED": machine.ChangeClosed,
 		"CHANGE_TYPE_CUT": machine.ChangeCutShort, "CHANGE_TYPE_REMOVED": machine.ChangeRemoved,
 	})
-	wantSameEnum(t, coordv1.Side_name, map[string]waitqueue.Side{"SIDE_SEND": waitqueue.SideSend, "SIDE_RECEIVE": waitqueue.SideRecv})
+	wantSameEnum(t, coordv1.Side_name, map[string]core.Side{"SIDE_SEND": core.SideSend, "SIDE_RECEIVE": core.SideRecv})
 	wantSameEnum(t, coordv1.MapVerb_name, map[string]table.Verb{
 		"MAP_VERB_LOAD": table.Load, "MAP_VERB_STORE": table.Store, "MAP_VERB_LOAD_OR_STORE": table.LoadOrStore,
 		"MAP_VERB_LOAD_AND_DELETE": table.LoadAndDelete, "MAP_VERB_DELETE": table.Delete, "MAP_VERB_SWAP": table.Swap,
 		"MAP_VERB_COMPARE_AND_SWAP": table.CompareAndSwap, "MAP_VERB_COMPARE_AND_DELETE": table.CompareAndDelete,
 		"MAP_VERB_CLEAR": table.Clear, "MAP_VERB_RANGE": table.Range,
 	})
-	wantSameEnum(t, coordv1.ObjectState_name, map[string]waitqueue.State{
-		"OBJECT_STATE_CHANNEL_CLOSED": waitqueue.ChannelClosed, "OBJECT_STATE_ONCE_DONE": waitqueue.OnceDone,
-		"OBJECT_STATE_ONCE_PANICKED": waitqueue.OncePanicked, "OBJECT_STATE_GROUP_CUT": waitqueue.WaitGroupCutShort,
+	wantSameEnum(t, coordv1.ObjectState_name, map[string]core.State{
+		"OBJECT_STATE_CHANNEL_CLOSED": core.ChannelClosed, "OBJECT_STATE_ONCE_DONE": core.OnceDone,
+		"OBJECT_STATE_ONCE_PANICKED": core.OncePanicked, "OBJECT_STATE_GROUP_CUT": core.WaitGroupCutShort,
 	})
-	wantSameEnum(t, coordv1.Commit_name, map[string]waitqueue.Commit{
-		"COMMIT_ANY": waitqueue.CommitAny, "COMMIT_FIRST": waitqueue.CommitFirst, "COMMIT_ALL": waitqueue.CommitAll,
+	wantSameEnum(t, coordv1.Commit_name, map[string]core.Commit{
+		"COMMIT_ANY": core.CommitAny, "COMMIT_FIRST": core.CommitFirst, "COMMIT_ALL": core.CommitAll,
 	})
 	wantSameEnum(t, coordv1.Renewal_name, map[string]machine.Renewal{
 		"RENEWAL_RENEWED": machine.Renewed, "RENEWAL_OVER": machine.RenewalOver,
@@ -123,14 +122,14 @@ func TestParseFrame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, b := waitqueue.Object{Kind: primitive.Lock, Name: "a"}, waitqueue.Object{Kind: primitive.Semaphore, Name: "b"}
+	a, b := core.Object{Kind: core.Lock, Name: "a"}, core.Object{Kind: core.Semaphore, Name: "b"}
 	want := &machine.Frame{
 		Session: 7, Epoch: 8,
 		Acked: []machine.Range{{First: 1, Last: 2}, {First: 4, Last: 4}},
 		Ops: []machine.Op{
 			{Seq: 5, Type: machine.OpWait, Wait: machine.Wait{
-				Arms:   []waitqueue.Arm{{On: a, Shared: true, N: 1}, {On: b, N: 2, Limit: 3}},
-				Commit: waitqueue.CommitAll, Try: true, Priority: -4, LockDelay: 9, TimeLimit: 10, Note: "why",
+				Arms:   []core.Arm{{On: a, Shared: true, N: 1}, {On: b, N: 2, Limit: 3}},
+				Commit: core.CommitAll, Try: true, Priority: -4, LockDelay: 9, TimeLimit: 10, Note: "why",
 			}},
 			{Seq: 6, Type: machine.OpEnd, Target: 5},
 			{Seq: 7, Type: machine.OpRelease, Target: 5, N: 1},
@@ -268,7 +267,7 @@ func wantAnswered(t *testing.T, f *machine.Frame) {
 	f.Session = 1
 	f.Acked = nil
 	for i := range f.Ops {
-		f.Ops[i].Seq = waitqueue.Seq(i) + 1 //nolint:gosec // small
+		f.Ops[i].Seq = core.Seq(i) + 1 //nolint:gosec // small
 	}
 	_, events := m.Apply(3, 0, []machine.Command{f})
 	if err := m.Check(); err != nil {
@@ -278,11 +277,11 @@ func wantAnswered(t *testing.T, f *machine.Frame) {
 		if e.Type == machine.EventCut && e.Refusal != machine.RefusedOver {
 			t.Errorf("the machine refused the frame with %v", e.Refusal)
 		}
-		if e.Type != machine.EventOutcome || e.Code != waitqueue.Granted {
+		if e.Type != machine.EventOutcome || e.Code != core.Granted {
 			continue
 		}
 		for _, arm := range f.Ops[e.Seq-1].Wait.Arms {
-			if len(arm.On.Name) > primitive.MaxName {
+			if len(arm.On.Name) > core.MaxName {
 				t.Errorf("the machine granted a name of %d bytes", len(arm.On.Name))
 			}
 		}

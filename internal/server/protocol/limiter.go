@@ -5,23 +5,22 @@ import (
 	"math"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 )
 
 // This file converts and checks the calls of limiters, and explains their refusals.
 
 // parseBucket converts the settings that a call names. Without any, it accepts the stored ones.
-func parseBucket(b *coordv1.TokenBucket) (rate waitqueue.Rate, burst int64) {
+func parseBucket(b *coordv1.TokenBucket) (rate core.Rate, burst int64) {
 	switch {
 	case b == nil:
-		return 0, waitqueue.AnyCapacity
+		return 0, core.AnyCapacity
 	case b.GetBurst() < 0:
-		return 0, waitqueue.AnyCapacity - 1 // the machine refuses it
+		return 0, core.AnyCapacity - 1 // the machine refuses it
 	}
-	return waitqueue.NewRate(b.GetRate()), b.GetBurst()
+	return core.NewRate(b.GetRate()), b.GetBurst()
 }
 
 // ParseLimiterOp converts an op on a limiter.
@@ -33,10 +32,10 @@ func ParseLimiterOp(out *machine.Op, in *coordv1.LimiterOp) {
 	op.Rate, op.Burst = parseBucket(in.GetBucket())
 	if op.Verb == machine.LimiterSet {
 		if op.NewBurst = in.NewBurst; in.NewRate != nil {
-			op.NewRate = new(waitqueue.NewRate(in.GetNewRate()))
+			op.NewRate = new(core.NewRate(in.GetNewRate()))
 		}
 	}
-	out.Type, out.On, out.LimiterOp = machine.OpLimiter, Object(primitive.Limiter, in.GetName()), op
+	out.Type, out.On, out.LimiterOp = machine.OpLimiter, Object(core.Limiter, in.GetName()), op
 }
 
 // CheckLimiterOp checks an op on a limiter that comes from a call without a stream.
@@ -53,8 +52,8 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 		}
 		return nil
 	case coordv1.LimiterVerb_LIMITER_VERB_ADJUST:
-		if n < -primitive.MaxTokens || n > primitive.MaxTokens {
-			return apierror.Invalid("%s: delta is %d; choose -%[3]d to %[3]d", action, n, int64(primitive.MaxTokens))
+		if n < -core.MaxTokens || n > core.MaxTokens {
+			return apierror.Invalid("%s: delta is %d; choose -%[3]d to %[3]d", action, n, int64(core.MaxTokens))
 		}
 		return checkBucket(action, in.GetBucket())
 	default:
@@ -67,22 +66,22 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 
 // checkTokens checks a request for tokens. A count of 0 stands for 1.
 func checkTokens(action string, count int64, b *coordv1.TokenBucket) error {
-	if count < 0 || count > primitive.MaxTokens {
-		return apierror.Invalid("%s: count is %d; choose 1 to %d", action, count, int64(primitive.MaxTokens))
+	if count < 0 || count > core.MaxTokens {
+		return apierror.Invalid("%s: count is %d; choose 1 to %d", action, count, int64(core.MaxTokens))
 	}
 	return checkBucket(action, b)
 }
 
 func checkBucket(action string, b *coordv1.TokenBucket) error {
-	if !waitqueue.NewRate(b.GetRate()).Valid() {
+	if !core.NewRate(b.GetRate()).Valid() {
 		return apierror.Invalid("%s: rate is %v; choose 0 or more tokens a second", action, b.GetRate())
 	}
 	return CheckCount(action, "burst", b.GetBurst())
 }
 
 // EncodeBucket returns the settings of a limiter, or nil for another kind or if nothing is stored.
-func EncodeBucket(kind primitive.Kind, stored bool, t *waitqueue.Traits) *coordv1.TokenBucket {
-	if kind != primitive.Limiter || !stored {
+func EncodeBucket(kind core.Kind, stored bool, t *core.Traits) *coordv1.TokenBucket {
+	if kind != core.Limiter || !stored {
 		return nil
 	}
 	return &coordv1.TokenBucket{Rate: t.Rate.PerSecond(), Burst: t.Limit}
@@ -99,8 +98,8 @@ func limiterState(d *machine.Description) string {
 
 // bucketMismatchText returns what is wrong with the bucket of an arm, or "" if it does not contradict a
 // limiter that has this burst.
-func bucketMismatchText(a waitqueue.Arm, burst int64, stored func(waitqueue.Object) waitqueue.Traits) string {
-	if a.On.Kind != primitive.Limiter || a.Limit == waitqueue.AnyCapacity {
+func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.Traits) string {
+	if a.On.Kind != core.Limiter || a.Limit == core.AnyCapacity {
 		return ""
 	}
 	t := stored(a.On)

@@ -7,9 +7,9 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
 	"coordd.dev/election"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/latch"
 	"coordd.dev/table"
 )
@@ -17,8 +17,8 @@ import (
 // This file converts the ops of a frame. The machine checks their arguments.
 
 // parseOp fills out from in. It appends the arms of a wait to arms, and returns arms.
-func parseOp(out *machine.Op, in *coordv1.Op, arms []waitqueue.Arm) []waitqueue.Arm {
-	out.Seq = waitqueue.Seq(in.GetSeq())
+func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
+	out.Seq = core.Seq(in.GetSeq())
 	switch op := in.GetOp().(type) {
 	case *coordv1.Op_Wait:
 		out.Type = machine.OpWait
@@ -51,29 +51,29 @@ func parseOp(out *machine.Op, in *coordv1.Op, arms []waitqueue.Arm) []waitqueue.
 func parseOpOnCall(out *machine.Op, in *coordv1.Op) bool {
 	switch op := in.GetOp().(type) {
 	case *coordv1.Op_End:
-		out.Type, out.Target = machine.OpEnd, waitqueue.Seq(op.End.GetTarget())
+		out.Type, out.Target = machine.OpEnd, core.Seq(op.End.GetTarget())
 		out.Unused = op.End.GetUnused()
 	case *coordv1.Op_Release:
-		out.Type, out.Target, out.N = machine.OpRelease, waitqueue.Seq(op.Release.GetTarget()), op.Release.GetCount()
+		out.Type, out.Target, out.N = machine.OpRelease, core.Seq(op.Release.GetTarget()), op.Release.GetCount()
 	case *coordv1.Op_ReleaseSlots:
-		out.Type, out.Target = machine.OpReleaseSlots, waitqueue.Seq(op.ReleaseSlots.GetTarget())
+		out.Type, out.Target = machine.OpReleaseSlots, core.Seq(op.ReleaseSlots.GetTarget())
 		slots := op.ReleaseSlots.GetSlots()
-		out.Slots = slots[:min(len(slots), primitive.MaxSlots+1)]
+		out.Slots = slots[:min(len(slots), core.MaxSlots+1)]
 	case *coordv1.Op_Proclaim:
-		out.Type, out.Target = machine.OpProclaim, waitqueue.Seq(op.Proclaim.GetTarget())
+		out.Type, out.Target = machine.OpProclaim, core.Seq(op.Proclaim.GetTarget())
 		out.Value = Clip(op.Proclaim.GetValue(), election.MaxValue)
 	case *coordv1.Op_Transfer:
-		out.Type, out.Target = machine.OpTransfer, waitqueue.Seq(op.Transfer.GetTarget())
-		out.NewLeader = waitqueue.SessionID(op.Transfer.GetToSessionId())
+		out.Type, out.Target = machine.OpTransfer, core.Seq(op.Transfer.GetTarget())
+		out.NewLeader = core.SessionID(op.Transfer.GetToSessionId())
 	case *coordv1.Op_Complete:
-		out.Type, out.Target = machine.OpComplete, waitqueue.Seq(op.Complete.GetTarget())
+		out.Type, out.Target = machine.OpComplete, core.Seq(op.Complete.GetTarget())
 		out.Value, out.N = clipBytes(op.Complete.GetResult(), latch.MaxResult), int64(op.Complete.GetEnd())
 		out.Keep = Nanos(op.Complete.GetKeep())
 	case *coordv1.Op_Acknowledge:
-		out.Type, out.Target = machine.OpAck, waitqueue.Seq(op.Acknowledge.GetTarget())
+		out.Type, out.Target = machine.OpAck, core.Seq(op.Acknowledge.GetTarget())
 	case *coordv1.Op_Nack:
-		out.Type, out.Target = machine.OpNack, waitqueue.Seq(op.Nack.GetTarget())
-		out.Value, out.Permanent = Clip(op.Nack.GetReason(), primitive.MaxReason), op.Nack.GetPermanent()
+		out.Type, out.Target = machine.OpNack, core.Seq(op.Nack.GetTarget())
+		out.Value, out.Permanent = Clip(op.Nack.GetReason(), core.MaxReason), op.Nack.GetPermanent()
 	default:
 		return false
 	}
@@ -85,39 +85,39 @@ func parseOpOnObject(out *machine.Op, in *coordv1.Op) bool {
 	switch op := in.GetOp().(type) {
 	case *coordv1.Op_Resize:
 		out.Type, out.N = machine.OpResize, op.Resize.GetLimit()
-		out.On = Object(primitive.Semaphore, op.Resize.GetName())
+		out.On = Object(core.Semaphore, op.Resize.GetName())
 	case *coordv1.Op_ResizeChannel:
 		out.Type, out.N = machine.OpResize, op.ResizeChannel.GetCapacity()
-		out.On = Object(primitive.Channel, op.ResizeChannel.GetName())
+		out.On = Object(core.Channel, op.ResizeChannel.GetName())
 	case *coordv1.Op_Describe:
 		out.Type, out.On = machine.OpDescribe, Object(ParseKind(op.Describe.GetKind()), op.Describe.GetName())
 	case *coordv1.Op_Add:
 		out.Type, out.N = machine.OpAdd, op.Add.GetDelta()
-		out.On = Object(primitive.WaitGroup, op.Add.GetName())
+		out.On = Object(core.WaitGroup, op.Add.GetName())
 	case *coordv1.Op_CloseChannel:
 		out.Type, out.N = machine.OpClose, op.CloseChannel.GetCapacity()
-		out.On = Object(primitive.Channel, op.CloseChannel.GetName())
+		out.On = Object(core.Channel, op.CloseChannel.GetName())
 		out.Codec = Clip(op.CloseChannel.GetCodec(), channel.MaxCodec)
 	case *coordv1.Op_Signal:
 		out.Type, out.N = machine.OpSignal, 1
 		if op.Signal.GetAll() {
 			out.N = math.MaxInt64
 		}
-		out.On = Object(primitive.Cond, op.Signal.GetName())
+		out.On = Object(core.Cond, op.Signal.GetName())
 	case *coordv1.Op_MapOp:
-		out.Type, out.On = machine.OpMap, Object(primitive.Map, op.MapOp.GetName())
+		out.Type, out.On = machine.OpMap, Object(core.Map, op.MapOp.GetName())
 		out.MapOp = ParseMapOp(op.MapOp)
 	case *coordv1.Op_Delete:
 		out.Type, out.On = machine.OpDelete, Object(ParseKind(op.Delete.GetKind()), op.Delete.GetName())
 	case *coordv1.Op_LimiterOp:
 		ParseLimiterOp(out, op.LimiterOp)
 	case *coordv1.Op_SetRetryPolicy:
-		out.Type, out.On = machine.OpSetPolicy, Object(primitive.Channel, op.SetRetryPolicy.GetName())
+		out.Type, out.On = machine.OpSetPolicy, Object(core.Channel, op.SetRetryPolicy.GetName())
 		out.N, out.Codec = op.SetRetryPolicy.GetCapacity(), Clip(op.SetRetryPolicy.GetCodec(), channel.MaxCodec)
 		out.Policy = ParseRetryPolicy(op.SetRetryPolicy.GetPolicy())
 	case *coordv1.Op_Redrive:
-		out.Type, out.On = machine.OpRedrive, Object(primitive.Channel, op.Redrive.GetName())
-		out.N, out.Value = op.Redrive.GetCount(), Clip(op.Redrive.GetDeadLetter(), primitive.MaxName)
+		out.Type, out.On = machine.OpRedrive, Object(core.Channel, op.Redrive.GetName())
+		out.N, out.Value = op.Redrive.GetCount(), Clip(op.Redrive.GetDeadLetter(), core.MaxName)
 	default:
 		return false
 	}
@@ -126,19 +126,19 @@ func parseOpOnObject(out *machine.Op, in *coordv1.Op) bool {
 
 // Object returns the object with a kind and a name. A name that is too long is cut, and still too
 // long.
-func Object(kind primitive.Kind, name string) waitqueue.Object {
-	return waitqueue.Object{Kind: kind, Name: Clip(name, primitive.MaxName)}
+func Object(kind core.Kind, name string) core.Object {
+	return core.Object{Kind: kind, Name: Clip(name, core.MaxName)}
 }
 
 // parseCondWait converts the wait for a condition. The value of its arm is the name of the lock.
-func parseCondWait(out *machine.Op, in *coordv1.CondWait, arms []waitqueue.Arm) []waitqueue.Arm {
-	out.Type, out.Target = machine.OpCondWait, waitqueue.Seq(in.GetTarget())
-	arms = append(arms, waitqueue.Arm{
-		On: Object(primitive.Cond, in.GetName()), N: 1, Value: Clip(in.GetLock(), primitive.MaxName),
+func parseCondWait(out *machine.Op, in *coordv1.CondWait, arms []core.Arm) []core.Arm {
+	out.Type, out.Target = machine.OpCondWait, core.Seq(in.GetTarget())
+	arms = append(arms, core.Arm{
+		On: Object(core.Cond, in.GetName()), N: 1, Value: Clip(in.GetLock(), core.MaxName),
 	})
 	out.Wait = machine.Wait{
-		Arms: arms[len(arms)-1 : len(arms) : len(arms)], Commit: waitqueue.CommitAny,
-		TimeLimit: Nanos(in.GetWaitLimit()), Note: Clip(in.GetNote(), primitive.MaxNote), Trace: parseTrace(in.GetTrace()),
+		Arms: arms[len(arms)-1 : len(arms) : len(arms)], Commit: core.CommitAny,
+		TimeLimit: Nanos(in.GetWaitLimit()), Note: Clip(in.GetNote(), core.MaxNote), Trace: parseTrace(in.GetTrace()),
 		Lineage: parseLineage(in.GetLineage(), in.GetSite()),
 	}
 	return arms
@@ -162,8 +162,8 @@ func parseWaitOptions(out *machine.Wait, in *coordv1.Wait) {
 	out.Priority = in.GetPriority()
 	out.LockDelay = Nanos(in.GetLockDelay())
 	out.TimeLimit = Nanos(in.GetWaitLimit())
-	out.Note = Clip(in.GetNote(), primitive.MaxNote)
-	out.Group = Clip(in.GetGroup(), primitive.MaxName)
+	out.Note = Clip(in.GetNote(), core.MaxNote)
+	out.Group = Clip(in.GetGroup(), core.MaxName)
 	out.MinHold = Nanos(in.GetMinHold())
 	out.FailFast = in.GetFailFast()
 	out.Trace = parseTrace(in.GetTrace())
@@ -176,10 +176,10 @@ func parseLineage(holds []*coordv1.NamedHold, site string) *waitqueue.Lineage {
 	if len(holds) == 0 {
 		return nil
 	}
-	out := &waitqueue.Lineage{Site: clipSite(site), Holds: make([]waitqueue.NamedHold, 0, min(len(holds), primitive.MaxLineage+1))}
-	for _, h := range holds[:min(len(holds), primitive.MaxLineage+1)] {
+	out := &waitqueue.Lineage{Site: clipSite(site), Holds: make([]waitqueue.NamedHold, 0, min(len(holds), core.MaxLineage+1))}
+	for _, h := range holds[:min(len(holds), core.MaxLineage+1)] {
 		out.Holds = append(out.Holds, waitqueue.NamedHold{
-			ID:   waitqueue.ID{Session: waitqueue.SessionID(h.GetSessionId()), Seq: waitqueue.Seq(h.GetSeq())},
+			ID:   core.ID{Session: core.SessionID(h.GetSessionId()), Seq: core.Seq(h.GetSeq())},
 			Site: clipSite(h.GetSite()),
 		})
 	}
@@ -200,22 +200,22 @@ func parseTrace(trace []byte) string {
 	return string(trace)
 }
 
-func appendArms(arms []waitqueue.Arm, in []*coordv1.Arm) []waitqueue.Arm {
-	for _, arm := range in[:min(len(in), primitive.MaxArms+1)] {
+func appendArms(arms []core.Arm, in []*coordv1.Arm) []core.Arm {
+	for _, arm := range in[:min(len(in), core.MaxArms+1)] {
 		n := arm.GetCount()
 		kind := ParseKind(arm.GetKind())
-		if kind != primitive.Semaphore && kind != primitive.Limiter && n == 0 {
+		if kind != core.Semaphore && kind != core.Limiter && n == 0 {
 			n = 1 // locks and elections have no count in the API
 		}
 		value := Clip(arm.GetValue(), election.MaxValue) // of a candidate
-		if kind == primitive.Channel {
+		if kind == core.Channel {
 			value = clipBytes(arm.GetElement(), channel.MaxElement)
 		}
 		rate, limit := parseBucket(arm.GetBucket())
-		if kind != primitive.Limiter {
+		if kind != core.Limiter {
 			limit = arm.GetLimit()
 		}
-		arms = append(arms, waitqueue.Arm{
+		arms = append(arms, core.Arm{
 			On:     Object(kind, arm.GetName()),
 			Side:   parseSide(arm.GetSide()),
 			Shared: arm.GetShared(),
@@ -233,14 +233,14 @@ func appendArms(arms []waitqueue.Arm, in []*coordv1.Arm) []waitqueue.Arm {
 	return arms
 }
 
-func parseSide(s coordv1.Side) waitqueue.Side {
+func parseSide(s coordv1.Side) core.Side {
 	switch s {
 	case coordv1.Side_SIDE_UNSPECIFIED:
-		return waitqueue.SideNone
+		return core.SideNone
 	case coordv1.Side_SIDE_SEND:
-		return waitqueue.SideSend
+		return core.SideSend
 	case coordv1.Side_SIDE_RECEIVE:
-		return waitqueue.SideRecv
+		return core.SideRecv
 	default:
 		return unknownSide
 	}

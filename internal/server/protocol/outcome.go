@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // Limits of one AttachResponse. A frame ends with the outcome that reaches one of them.
@@ -30,19 +30,19 @@ const (
 // An Outcome is a machine.Event of a call without the fields that only other events have. It takes
 // much less space, because an outbox may have many.
 type Outcome struct {
-	Seq         waitqueue.Seq
-	Token       waitqueue.Token
+	Seq         core.Seq
+	Token       core.Token
 	Value       int64
 	Description *machine.Description
 	Entries     *machine.Entries
 	Cycle       []machine.CycleWait
 	Slots       []machine.SlotRange
-	DeadLetter  *waitqueue.DeadLetter
+	DeadLetter  *core.DeadLetter
 	ExpiresIn   int64
 	WaitedFor   string
 	Data        string
 	Arm         uint32
-	Code        waitqueue.Code
+	Code        core.Code
 	Delegated   bool
 }
 
@@ -290,14 +290,14 @@ func fitReplaced(out *coordv1.Attached, left []machine.Outcome) {
 	out.ReplacedLastSeq, out.Replaced = 0, out.Replaced[:0]
 	size := proto.Size(out)
 	for i := range left {
-		if left[i].Code != waitqueue.Over {
+		if left[i].Code != core.Over {
 			out.Replaced = append(out.Replaced, &coordv1.Outcome{Seq: uint64(left[i].Seq)})
 			size += ElementSize(out.Replaced[len(out.Replaced)-1])
 		}
 	}
 	named := out.Replaced
 	for i := range left {
-		if left[i].Code == waitqueue.Over {
+		if left[i].Code == core.Over {
 			continue
 		}
 		whole := encodeReplaced(&left[i])

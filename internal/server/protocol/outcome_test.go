@@ -9,9 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/lock"
 )
 
@@ -52,14 +51,14 @@ func largeBatch(n int, d *machine.Description) []Outcome {
 
 // Frames and outboxes are limited by the estimate, so it has to count slots and dead letters.
 func TestSizeOfOutcomes(t *testing.T) {
-	slots := slices.Repeat([]machine.SlotRange{{Arm: 1000, SlotRange: lock.SlotRange{First: lock.MaxPermits, N: 1}}}, primitive.MaxSlots)
-	letter := waitqueue.DeadLetter{Channel: strings.Repeat("c", primitive.MaxName), Reason: strings.Repeat("r", primitive.MaxReason)}
+	slots := slices.Repeat([]machine.SlotRange{{Arm: 1000, SlotRange: lock.SlotRange{First: lock.MaxPermits, N: 1}}}, core.MaxSlots)
+	letter := core.DeadLetter{Channel: strings.Repeat("c", core.MaxName), Reason: strings.Repeat("r", core.MaxReason)}
 	for i, o := range []Outcome{
 		{Slots: slots},
 		{DeadLetter: &letter},
 		{Description: &machine.Description{Holders: []machine.Party{{Slots: slots}}}},
 		{Description: &machine.Description{Waiters: []machine.Party{{Group: letter.Channel}}}},
-		{Description: &machine.Description{DeadLetters: []waitqueue.DeadLetter{letter, letter}}},
+		{Description: &machine.Description{DeadLetters: []core.DeadLetter{letter, letter}}},
 	} {
 		frame, _ := EncodeOutcomes([]Outcome{o})
 		if size := proto.Size(frame); size > o.Size() || size < o.Size()/2 {

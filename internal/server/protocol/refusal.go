@@ -13,9 +13,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -36,7 +35,7 @@ type explanation struct {
 // RefusalError returns the error of a call to which the machine gave another answer than the one
 // the caller needs. stored returns the present properties of an object, which the outcome does not
 // have.
-func RefusalError(action string, c *machine.Call, o *Outcome, stored func(waitqueue.Object) waitqueue.Traits) error {
+func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.Object) core.Traits) error {
 	u := explain(&c.Op, o, stored)
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {
 		return status.Errorf(codes.Internal, "%s: the machine answered %v", action, o.Code)
@@ -48,42 +47,42 @@ func RefusalError(action string, c *machine.Call, o *Outcome, stored func(waitqu
 }
 
 // explain has one line for each code.
-func explain(op *machine.Op, o *Outcome, stored func(waitqueue.Object) waitqueue.Traits) explanation {
+func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Traits) explanation {
 	value := map[string]string{apierror.MetaValue: strconv.FormatInt(o.Value, 10)}
 	switch o.Code {
-	case waitqueue.Busy:
+	case core.Busy:
 		return explainBusy(op, o)
-	case waitqueue.TimedOut:
+	case core.TimedOut:
 		return explanation{reason: coordv1.Reason_REASON_TIMED_OUT, text: timedOutText(op)}
-	case waitqueue.Mismatch:
+	case core.Mismatch:
 		return explainMismatch(op, o.Value, stored)
-	case waitqueue.Over:
+	case core.Over:
 		const why = "the call with this request_id has ended: its hold was released or its wait canceled; ask again"
 		return explanation{reason: coordv1.Reason_REASON_CALL_OVER, text: why}
-	case waitqueue.Revoked:
+	case core.Revoked:
 		const why = "an operator has taken the hold away, and another client may have had the object since; ask again in a new session"
 		return explanation{reason: coordv1.Reason_REASON_CALL_OVER, text: why}
-	case waitqueue.Invalid:
+	case core.Invalid:
 		return explanation{coordv1.Reason_REASON_INVALID, invalidText(op, o.Value), value, nil}
-	case waitqueue.NotFound:
+	case core.NotFound:
 		return explanation{reason: coordv1.Reason_REASON_NOT_FOUND, text: notFoundText(op)}
-	case waitqueue.Limit:
+	case core.Limit:
 		return explainLimit(op, o.Value)
-	case waitqueue.Full:
+	case core.Full:
 		value[apierror.MetaLimit] = apierror.LimitCalls
 		why := fmt.Sprintf("the session has %d calls that wait or hold, the most allowed; end some, then ask again", o.Value)
 		return explanation{coordv1.Reason_REASON_LIMIT, why, value, nil}
-	case waitqueue.Closed:
+	case core.Closed:
 		return explanation{coordv1.Reason_REASON_CLOSED, closedText(op, o.Arm), armMetadata(op, o), nil}
-	case waitqueue.CutShort:
+	case core.CutShort:
 		const why = "the counter is zero because a session ended before it called Done for all that it added; " +
 			"check which work is not finished, and use a wait group with another name"
 		return explanation{coordv1.Reason_REASON_CUT_SHORT, why, armMetadata(op, o), nil}
-	case waitqueue.Deadlock:
+	case core.Deadlock:
 		return explainDeadlock(o.Cycle)
-	case waitqueue.Forbidden: // only on streams; package admission refuses other calls
+	case core.Forbidden: // only on streams; package admission refuses other calls
 		return explanation{reason: coordv1.Reason_REASON_FORBIDDEN, text: "the caller has no right to do this"}
-	case waitqueue.Granted, waitqueue.Done:
+	case core.Granted, core.Done:
 		const why = "this request_id was used for another kind of call; ask again"
 		return explanation{reason: coordv1.Reason_REASON_INVALID, text: why}
 	default:
@@ -133,11 +132,11 @@ const (
 // obstacles returns a text such as ": held 2m by host-a pid 812 (billing), 3 ahead".
 func obstacles(d *machine.Description) string {
 	switch d.On.Kind {
-	case primitive.Channel:
+	case core.Channel:
 		return ": " + channelState(d)
-	case primitive.Limiter:
+	case core.Limiter:
 		return ": " + limiterState(d)
-	case primitive.WaitGroup:
+	case core.WaitGroup:
 		return fmt.Sprintf(": it counts %d", d.Held)
 	default:
 	}
@@ -208,7 +207,7 @@ func timedOutText(op *machine.Op) string {
 	switch {
 	case op.Type == machine.OpLimiter:
 		return "the limiter would not have the tokens within 366 days; raise its rate, or ask for fewer"
-	case len(op.Wait.Arms) == 1 && op.Wait.Arms[0].On.Kind == primitive.Limiter:
+	case len(op.Wait.Arms) == 1 && op.Wait.Arms[0].On.Kind == core.Limiter:
 		return "the limiter does not have the tokens within the wait limit, and none were taken; ask again"
 	case op.Type == machine.OpCondWait:
 		return "no signal came within the wait limit, or the lock was not free after it, so the lock is not held; lock it, and check the condition again"
@@ -220,7 +219,7 @@ func closedText(op *machine.Op, arm uint32) string {
 	switch arms := op.Wait.Arms; {
 	case op.Type == machine.OpClose:
 		return "it is closed already; receive what is left, or choose another name"
-	case int(arm) < len(arms) && arms[arm].Side == waitqueue.SideSend:
+	case int(arm) < len(arms) && arms[arm].Side == core.SideSend:
 		return "the channel " + arms[arm].On.Name + " is closed, and nothing was sent; send to another"
 	case int(arm) < len(arms):
 		return "the channel " + arms[arm].On.Name + " is closed, and nothing more comes; go on without it"
@@ -231,10 +230,10 @@ func closedText(op *machine.Op, arm uint32) string {
 
 // explainMismatch names the object that has another capacity, limit or codec. The object may have
 // changed or be gone by now; then only the value from the outcome is known.
-func explainMismatch(op *machine.Op, value int64, stored func(waitqueue.Object) waitqueue.Traits) explanation {
+func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.Traits) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_MISMATCH, metadata: map[string]string{}}
 	switch {
-	case value == waitqueue.DeadLetterUnfit:
+	case value == core.DeadLetterUnfit:
 		u.metadata[apierror.MetaValue] = strconv.FormatInt(value, 10)
 		u.text = "the dead-letter channel is closed, has capacity 0 or has another codec; name another one"
 		return u
@@ -242,7 +241,7 @@ func explainMismatch(op *machine.Op, value int64, stored func(waitqueue.Object) 
 		u.metadata[apierror.MetaCodec] = stored(channel.Named(op.Value)).Codec
 		u.text = "the two channels have different codecs; check name and dead_letter, then ask again"
 		return u
-	case value == waitqueue.CodecDiffers:
+	case value == core.CodecDiffers:
 		which, codec := "it", ""
 		for _, a := range armsOf(op) {
 			if t := stored(a.On); a.Codec != "" && a.Codec != t.Codec {
@@ -260,7 +259,7 @@ func explainMismatch(op *machine.Op, value int64, stored func(waitqueue.Object) 
 }
 
 // sizeMismatchText says which object has value as its capacity, limit or burst.
-func sizeMismatchText(op *machine.Op, value int64, stored func(waitqueue.Object) waitqueue.Traits) string {
+func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core.Traits) string {
 	if op.Type == machine.OpResize {
 		return "the channel was made with capacity 0, which cannot be changed; choose another name"
 	}
@@ -271,7 +270,7 @@ func sizeMismatchText(op *machine.Op, value int64, stored func(waitqueue.Object)
 		}
 	}
 	for _, a := range arms {
-		if a.On.Kind == primitive.Channel && a.Limit != waitqueue.AnyCapacity && a.Limit != value {
+		if a.On.Kind == core.Channel && a.Limit != core.AnyCapacity && a.Limit != value {
 			text := fmt.Sprintf("channel %s has capacity %d; use that capacity, or leave the capacity out", a.On.Name, value)
 			if a.Limit != 0 && value != 0 {
 				text += ", or change it with ResizeChannel"
@@ -279,25 +278,25 @@ func sizeMismatchText(op *machine.Op, value int64, stored func(waitqueue.Object)
 			return text
 		}
 	}
-	if hasKind(arms, primitive.Limiter) && !hasKind(arms, primitive.Semaphore) {
+	if hasKind(arms, core.Limiter) && !hasKind(arms, core.Semaphore) {
 		return fmt.Sprintf("the limiter had another bucket, with burst %d; leave the bucket out", value)
 	}
 	return fmt.Sprintf("its limit is %d; use that limit, or 0 for any limit", value)
 }
 
-func hasKind(arms []waitqueue.Arm, k primitive.Kind) bool {
-	return slices.ContainsFunc(arms, func(a waitqueue.Arm) bool { return a.On.Kind == k })
+func hasKind(arms []core.Arm, k core.Kind) bool {
+	return slices.ContainsFunc(arms, func(a core.Arm) bool { return a.On.Kind == k })
 }
 
 // armsOf returns the objects that an op would create, with their properties, as arms.
-func armsOf(op *machine.Op) []waitqueue.Arm {
+func armsOf(op *machine.Op) []core.Arm {
 	switch {
 	case op.Type == machine.OpLimiter && op.LimiterOp != nil:
-		return []waitqueue.Arm{{On: op.On, Limit: op.LimiterOp.Burst, Rate: op.LimiterOp.Rate}}
+		return []core.Arm{{On: op.On, Limit: op.LimiterOp.Burst, Rate: op.LimiterOp.Rate}}
 	case op.Type == machine.OpClose, op.Type == machine.OpSetPolicy:
-		return []waitqueue.Arm{{On: op.On, Limit: op.N, Codec: op.Codec}}
+		return []core.Arm{{On: op.On, Limit: op.N, Codec: op.Codec}}
 	case op.Type == machine.OpMap && op.MapOp != nil:
-		return []waitqueue.Arm{{On: op.On, Codec: op.MapOp.Codec}}
+		return []core.Arm{{On: op.On, Codec: op.MapOp.Codec}}
 	default:
 		return op.Wait.Arms
 	}
@@ -340,10 +339,10 @@ func invalidText(op *machine.Op, value int64) string {
 	}
 }
 
-func invalidWaitText(arms []waitqueue.Arm, value int64) string {
+func invalidWaitText(arms []core.Arm, value int64) string {
 	for _, a := range arms {
 		switch {
-		case a.On.Kind == primitive.Limiter && a.N > value:
+		case a.On.Kind == core.Limiter && a.N > value:
 			return fmt.Sprintf(aboveBurst, value)
 		case a.Ack && value == 1:
 			return "a channel with capacity 0 has no elements to acknowledge; receive without acknowledge"
@@ -358,9 +357,9 @@ func notFoundText(op *machine.Op) string {
 	switch op.Type {
 	case machine.OpWait:
 		switch {
-		case !hasKind(op.Wait.Arms, primitive.Limiter):
+		case !hasKind(op.Wait.Arms, core.Limiter):
 			return "there is no semaphore with this name, and the call has no limit to create one; give a limit"
-		case hasKind(op.Wait.Arms, primitive.Semaphore):
+		case hasKind(op.Wait.Arms, core.Semaphore):
 			return "a semaphore or a limiter does not exist; give each its limit or bucket"
 		}
 		return unknownLimiter
@@ -386,7 +385,7 @@ func notFoundText(op *machine.Op) string {
 }
 
 // ReadRefused returns the error of a read that the map refused.
-func ReadRefused(action string, r *machine.Read, result machine.ReadResult, stored func(waitqueue.Object) waitqueue.Traits) error {
+func ReadRefused(action string, r *machine.Read, result machine.ReadResult, stored func(core.Object) core.Traits) error {
 	op := &machine.Op{Type: machine.OpMap, On: r.On, MapOp: &r.Op}
 	u := explain(op, &Outcome{Code: result.Code, Value: result.Value}, stored)
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {

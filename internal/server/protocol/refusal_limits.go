@@ -6,9 +6,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/latch"
 	"coordd.dev/limiter"
@@ -59,7 +58,7 @@ func mapLimit(value int64) (where, why string) {
 
 // waitLimit returns the limit that a wait met. Some limits have the same value; then it is that of
 // the first arm that can have met it.
-func waitLimit(arms []waitqueue.Arm, value int64) (where, why string) {
+func waitLimit(arms []core.Arm, value int64) (where, why string) {
 	switch value {
 	case machine.MaxWaiters:
 		return apierror.LimitWaiters, "%d calls wait for this object, the most allowed; retry later"
@@ -68,17 +67,17 @@ func waitLimit(arms []waitqueue.Arm, value int64) (where, why string) {
 	}
 	for _, a := range arms {
 		switch {
-		case a.On.Kind == primitive.Channel && a.Side == waitqueue.SideSend && value == channel.MaxStored:
+		case a.On.Kind == core.Channel && a.Side == core.SideSend && value == channel.MaxStored:
 			return apierror.LimitElements, "the elements of all channels together may have at most %d bytes; receive some, then ask again"
-		case a.On.Kind == primitive.Once && value == latch.MaxStored:
+		case a.On.Kind == core.Once && value == latch.MaxStored:
 			return "cluster", "the results of all onces together may have at most %d bytes; delete some, then ask again"
-		case a.On.Kind == primitive.Once && value == latch.MaxOnces:
+		case a.On.Kind == core.Once && value == latch.MaxOnces:
 			return "cluster", "there are %d onces, the most allowed; delete some, then ask again"
-		case a.On.Kind == primitive.Channel && a.Limit != waitqueue.AnyCapacity && value == channel.MaxChannels:
+		case a.On.Kind == core.Channel && a.Limit != core.AnyCapacity && value == channel.MaxChannels:
 			return "cluster", noChannels
-		case a.On.Kind == primitive.Semaphore && a.Limit != 0 && value == lock.MaxSemaphores:
+		case a.On.Kind == core.Semaphore && a.Limit != 0 && value == lock.MaxSemaphores:
 			return "cluster", noSemaphores
-		case a.On.Kind == primitive.Limiter && a.Limit != waitqueue.AnyCapacity && value == limiter.MaxLimiters:
+		case a.On.Kind == core.Limiter && a.Limit != core.AnyCapacity && value == limiter.MaxLimiters:
 			return "cluster", noLimiters
 		}
 	}

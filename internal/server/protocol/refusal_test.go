@@ -11,9 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/lock"
 )
@@ -33,18 +32,18 @@ func trailerSize(st *status.Status) int {
 
 // Errors fit into the trailers that clients accept, and keep the most important details.
 func TestErrorsFitIntoTrailers(t *testing.T) {
-	longName := strings.Repeat("n", primitive.MaxName)
+	longName := strings.Repeat("n", core.MaxName)
 	busy := func(holders, note int) error {
-		d := &machine.Description{On: waitqueue.Object{Kind: primitive.Semaphore, Name: longName}}
+		d := &machine.Description{On: core.Object{Kind: core.Semaphore, Name: longName}}
 		for range holders {
 			d.Holders = append(d.Holders, describedParty(note))
 		}
 		op := machine.Op{Type: machine.OpWait}
-		return RefusalError("acquire", &machine.Call{Op: op}, &Outcome{Code: waitqueue.Busy, Description: d}, nil)
+		return RefusalError("acquire", &machine.Call{Op: op}, &Outcome{Code: core.Busy, Description: d}, nil)
 	}
 	cycle := make([]machine.CycleWait, 32)
 	for i := range cycle {
-		ref := machine.ObjectRef{On: waitqueue.Object{Kind: primitive.Lock, Name: longName}, Site: longName}
+		ref := machine.ObjectRef{On: core.Object{Kind: core.Lock, Name: longName}, Site: longName}
 		p := describedParty(4_000)
 		cycle[i] = machine.CycleWait{Metadata: p.Metadata, Note: p.Note, Wants: ref, Holds: []machine.ObjectRef{ref, ref}}
 	}
@@ -60,7 +59,7 @@ func TestErrorsFitIntoTrailers(t *testing.T) {
 		"eight holders with notes": {busy(8, 350), coordv1.Reason_REASON_BUSY},
 		"one holder, long note":    {busy(1, 3_000), coordv1.Reason_REASON_BUSY},
 		"a hundred holders":        {busy(100, 4_000), coordv1.Reason_REASON_BUSY},
-		"a deadlock":               {RefusalError("lock", &machine.Call{}, &Outcome{Code: waitqueue.Deadlock, Cycle: cycle}, nil), coordv1.Reason_REASON_DEADLOCK},
+		"a deadlock":               {RefusalError("lock", &machine.Call{}, &Outcome{Code: core.Deadlock, Cycle: cycle}, nil), coordv1.Reason_REASON_DEADLOCK},
 		"many nodes":               {apierror.Deposed("stream", nodes[0], nodes), coordv1.Reason_REASON_NO_LEADER},
 		"a long message":           {apierror.Invalid("%s; correct it", strings.Repeat("é", 10_000)), coordv1.Reason_REASON_INVALID},
 	} {
@@ -101,31 +100,31 @@ func checkDetails(t *testing.T, name string, st *status.Status, waiters int) {
 // Every code that refuses a call has a reason. The message tells the client to use another request id,
 // except for a closed channel and a wait group that was cut short, where that does not help.
 func TestReasonsOfOutcomes(t *testing.T) {
-	want := map[waitqueue.Code]coordv1.Reason{
-		waitqueue.Busy: coordv1.Reason_REASON_BUSY,
-		waitqueue.Over: coordv1.Reason_REASON_CALL_OVER, waitqueue.Revoked: coordv1.Reason_REASON_CALL_OVER,
-		waitqueue.Invalid:   coordv1.Reason_REASON_INVALID,
-		waitqueue.Mismatch:  coordv1.Reason_REASON_MISMATCH,
-		waitqueue.Limit:     coordv1.Reason_REASON_LIMIT,
-		waitqueue.Full:      coordv1.Reason_REASON_LIMIT,
-		waitqueue.NotFound:  coordv1.Reason_REASON_NOT_FOUND,
-		waitqueue.TimedOut:  coordv1.Reason_REASON_TIMED_OUT,
-		waitqueue.Closed:    coordv1.Reason_REASON_CLOSED,
-		waitqueue.CutShort:  coordv1.Reason_REASON_CUT_SHORT,
-		waitqueue.Deadlock:  coordv1.Reason_REASON_DEADLOCK,
-		waitqueue.Forbidden: coordv1.Reason_REASON_FORBIDDEN,
-		waitqueue.Granted:   coordv1.Reason_REASON_INVALID, // the call expected Done
-		waitqueue.Done:      coordv1.Reason_REASON_INVALID,
+	want := map[core.Code]coordv1.Reason{
+		core.Busy: coordv1.Reason_REASON_BUSY,
+		core.Over: coordv1.Reason_REASON_CALL_OVER, core.Revoked: coordv1.Reason_REASON_CALL_OVER,
+		core.Invalid:   coordv1.Reason_REASON_INVALID,
+		core.Mismatch:  coordv1.Reason_REASON_MISMATCH,
+		core.Limit:     coordv1.Reason_REASON_LIMIT,
+		core.Full:      coordv1.Reason_REASON_LIMIT,
+		core.NotFound:  coordv1.Reason_REASON_NOT_FOUND,
+		core.TimedOut:  coordv1.Reason_REASON_TIMED_OUT,
+		core.Closed:    coordv1.Reason_REASON_CLOSED,
+		core.CutShort:  coordv1.Reason_REASON_CUT_SHORT,
+		core.Deadlock:  coordv1.Reason_REASON_DEADLOCK,
+		core.Forbidden: coordv1.Reason_REASON_FORBIDDEN,
+		core.Granted:   coordv1.Reason_REASON_INVALID, // the call expected Done
+		core.Done:      coordv1.Reason_REASON_INVALID,
 	}
-	noTraits := func(waitqueue.Object) waitqueue.Traits { return waitqueue.Traits{} }
-	for code := waitqueue.Granted; code <= waitqueue.Forbidden; code++ {
+	noTraits := func(core.Object) core.Traits { return core.Traits{} }
+	for code := core.Granted; code <= core.Forbidden; code++ {
 		for op := machine.OpWait; op <= machine.OpRedrive; op++ {
 			err := RefusalError("call", &machine.Call{Op: machine.Op{Type: op}}, &Outcome{Code: code, Value: 5}, noTraits)
 			if got := apierror.ReasonOf(err); got != want[code] {
 				t.Errorf("code %d of op %d has the reason %v, want %v", code, op, got, want[code])
 			}
 			message := status.Convert(err).Message()
-			final := code == waitqueue.Closed || code == waitqueue.CutShort
+			final := code == core.Closed || code == core.CutShort
 			if _, ok := want[code]; ok && strings.HasSuffix(message, ", under another request_id") == final {
 				t.Errorf("code %d of op %d has the message %q", code, op, message)
 			}
@@ -135,12 +134,12 @@ func TestReasonsOfOutcomes(t *testing.T) {
 
 // A holder with more ranges of slots than an error can carry is described without them.
 func TestScatteredSlotsInTrailers(t *testing.T) {
-	for ranges, want := range map[int]int{3: 3, primitive.MaxSlots: 0} {
+	for ranges, want := range map[int]int{3: 3, core.MaxSlots: 0} {
 		p := describedParty(10)
 		for i := range ranges {
 			p.Slots = append(p.Slots, machine.SlotRange{SlotRange: lock.SlotRange{First: int64(2 * i), N: 1}})
 		}
-		o := &Outcome{Code: waitqueue.Busy, Description: &machine.Description{Holders: []machine.Party{p}}}
+		o := &Outcome{Code: core.Busy, Description: &machine.Description{Holders: []machine.Party{p}}}
 		st := status.Convert(RefusalError("acquire", &machine.Call{}, o, nil))
 		d, _ := st.Details()[len(st.Details())-1].(*coordv1.Description)
 		if len(d.GetHolders()) != 1 || len(d.GetHolders()[0].GetSlots()) != want || trailerSize(st) > 6<<10 {

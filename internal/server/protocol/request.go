@@ -13,10 +13,9 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
 	"coordd.dev/election"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/telemetry"
 	"coordd.dev/latch"
@@ -35,7 +34,7 @@ func ParseLease(action string, l *coordv1.Lease) (*machine.Call, error) {
 		return nil, apierror.Invalid("%s: the lease's secret has %d bytes, not %d; give the lease that OpenSession returned",
 			action, n, SecretSize)
 	}
-	return &machine.Call{Session: waitqueue.SessionID(l.GetSessionId()), Secret: HashSecret(l.GetSecret())}, nil
+	return &machine.Call{Session: core.SessionID(l.GetSessionId()), Secret: HashSecret(l.GetSecret())}, nil
 }
 
 // ParseCall returns a call for the session of a lease, with a request id.
@@ -78,14 +77,14 @@ func CheckName(action, name string) error { return checkNameIn(action, "name", n
 
 // checkNameIn checks a name that the request has in a field.
 func checkNameIn(action, field, name string) error {
-	if primitive.ValidName(name) {
+	if core.ValidName(name) {
 		return nil
 	}
 	const rule = "a name has 1 to 256 bytes of UTF-8 and no control characters; correct it"
 	switch {
 	case name == "":
 		return apierror.Invalid("%s: %s is empty; %s", action, field, rule)
-	case len(name) > primitive.MaxName:
+	case len(name) > core.MaxName:
 		return apierror.Invalid("%s: %s has %d bytes; %s", action, field, len(name), rule)
 	default:
 		return apierror.Invalid("%s: %s is %q; %s", action, field, name, rule)
@@ -132,16 +131,16 @@ type QueuedRequest interface {
 
 // ParseWait converts the fields that all calls that wait have in common. arms are the objects to
 // wait for.
-func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durationpb.Duration, arms ...waitqueue.Arm) (machine.Op, error) {
+func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durationpb.Duration, arms ...core.Arm) (machine.Op, error) {
 	w := machine.Wait{
-		Arms: arms, Commit: waitqueue.CommitAll,
+		Arms: arms, Commit: core.CommitAll,
 		Note: req.GetNote(), Trace: string(telemetry.EncodeContext(trace.SpanContextFromContext(ctx))),
 	}
 	if q, ok := req.(QueuedRequest); ok {
 		w.Try, w.Priority = q.GetTry(), q.GetPriority()
 	}
 	if len(arms) == 1 {
-		w.Commit = waitqueue.CommitAny
+		w.Commit = core.CommitAny
 	}
 	var err error
 	if w.TimeLimit, err = ParseDuration(action, "wait_limit", req.GetWaitLimit(), machine.MaxTimeLimit); err != nil {
@@ -153,7 +152,7 @@ func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durat
 	if w.LockDelay, err = ParseDuration(action, "lock_delay", delay, machine.MaxLockDelay); err != nil {
 		return machine.Op{}, err
 	}
-	if err := CheckSize(action, "note", len(w.Note), primitive.MaxNote); err != nil {
+	if err := CheckSize(action, "note", len(w.Note), core.MaxNote); err != nil {
 		return machine.Op{}, err
 	}
 	if err := parseHoldOptions(action, req, &w); err != nil {
@@ -165,7 +164,7 @@ func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durat
 // parseHoldOptions converts the group and the minimum hold, which only some requests have.
 func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err error) {
 	if r, ok := req.(interface{ GetMinHold() *durationpb.Duration }); ok {
-		if w.MinHold, err = ParseDuration(action, "min_hold", r.GetMinHold(), int64(primitive.MaxMinHold)); err != nil {
+		if w.MinHold, err = ParseDuration(action, "min_hold", r.GetMinHold(), int64(core.MaxMinHold)); err != nil {
 			return err
 		}
 	}
@@ -173,23 +172,23 @@ func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err erro
 		w.Group = r.GetGroup()
 	}
 	switch {
-	case w.MinHold != 0 && slices.ContainsFunc(w.Arms, func(a waitqueue.Arm) bool { return a.On.Kind != primitive.Lock }):
+	case w.MinHold != 0 && slices.ContainsFunc(w.Arms, func(a core.Arm) bool { return a.On.Kind != core.Lock }):
 		return apierror.Invalid("%s: min_hold applies only if all arms are locks; leave it out", action)
 	case w.Group == "":
 		return nil
-	case len(w.Arms) != 1 || w.Arms[0].On.Kind != primitive.Semaphore:
+	case len(w.Arms) != 1 || w.Arms[0].On.Kind != core.Semaphore:
 		return apierror.Invalid("%s: group applies only to a single arm of a semaphore; leave it out", action)
 	}
 	return checkNameIn(action, "group", w.Group)
 }
 
 // ParseLocks returns arms for locks, sorted by name. Each name may appear once.
-func ParseLocks(action string, names []string, shared bool) ([]waitqueue.Arm, error) {
-	if n := len(names); n == 0 || n > primitive.MaxArms {
-		return nil, apierror.Invalid("%s: the call has %d names; give 1 to %d", action, n, primitive.MaxArms)
+func ParseLocks(action string, names []string, shared bool) ([]core.Arm, error) {
+	if n := len(names); n == 0 || n > core.MaxArms {
+		return nil, apierror.Invalid("%s: the call has %d names; give 1 to %d", action, n, core.MaxArms)
 	}
 	names = slices.Sorted(slices.Values(names))
-	arms := make([]waitqueue.Arm, len(names))
+	arms := make([]core.Arm, len(names))
 	for i, name := range names {
 		if err := CheckName(action, name); err != nil {
 			return nil, err
@@ -197,25 +196,25 @@ func ParseLocks(action string, names []string, shared bool) ([]waitqueue.Arm, er
 		if i > 0 && names[i-1] == name {
 			return nil, apierror.Invalid("%s: %s is named twice; name each lock once", action, name)
 		}
-		arms[i] = waitqueue.Arm{On: waitqueue.Object{Kind: primitive.Lock, Name: name}, Shared: shared, N: 1}
+		arms[i] = core.Arm{On: core.Object{Kind: core.Lock, Name: name}, Shared: shared, N: 1}
 	}
 	return arms, nil
 }
 
 // CallName returns "verb name" for messages, or only the verb if the name is invalid.
 func CallName(verb, name string) string {
-	if !primitive.ValidName(name) {
+	if !core.ValidName(name) {
 		return verb
 	}
 	return verb + " " + name
 }
 
 // ParseSelectArms converts the arms of a Select and keeps their order.
-func ParseSelectArms(action string, in []*coordv1.Arm) ([]waitqueue.Arm, error) {
-	if n := len(in); n == 0 || n > primitive.MaxArms {
-		return nil, apierror.Invalid("%s: the call has %d arms; give 1 to %d", action, n, primitive.MaxArms)
+func ParseSelectArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
+	if n := len(in); n == 0 || n > core.MaxArms {
+		return nil, apierror.Invalid("%s: the call has %d arms; give 1 to %d", action, n, core.MaxArms)
 	}
-	arms := appendArms(make([]waitqueue.Arm, 0, len(in)), in)
+	arms := appendArms(make([]core.Arm, 0, len(in)), in)
 	for i := range arms {
 		arms[i].On.Name = in[i].GetName() // not clipped, for messages
 		if err := checkArm(action, i, in[i], &arms[i]); err != nil {
@@ -226,12 +225,12 @@ func ParseSelectArms(action string, in []*coordv1.Arm) ([]waitqueue.Arm, error) 
 }
 
 // ParseLockAllArms converts the arms of a LockAll and sorts them. Each object may appear once.
-func ParseLockAllArms(action string, in []*coordv1.Arm) ([]waitqueue.Arm, error) {
+func ParseLockAllArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	arms, err := ParseSelectArms(action, in)
 	if err != nil {
 		return nil, err
 	}
-	slices.SortFunc(arms, func(a, b waitqueue.Arm) int { return a.On.Compare(b.On) })
+	slices.SortFunc(arms, func(a, b core.Arm) int { return a.On.Compare(b.On) })
 	for i, a := range arms {
 		switch {
 		case !machine.AllowedInLockAll(a.On.Kind):
@@ -245,33 +244,33 @@ func ParseLockAllArms(action string, in []*coordv1.Arm) ([]waitqueue.Arm, error)
 
 // checkArm returns an error if an arm has an invalid field, or one that its kind does not have. a
 // is the converted arm; checkArm sets its default count.
-func checkArm(action string, i int, in *coordv1.Arm, a *waitqueue.Arm) error {
+func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 	if err := CheckName(action, a.On.Name); err != nil {
 		return err
 	}
-	only := waitqueue.Arm{On: a.On, N: 1} // with the fields that an arm of this kind may have
-	misplaced := in.GetBucket() != nil    // a field that the conversion has dropped
+	only := core.Arm{On: a.On, N: 1}   // with the fields that an arm of this kind may have
+	misplaced := in.GetBucket() != nil // a field that the conversion has dropped
 	var err error
 	switch a.On.Kind {
-	case primitive.Lock:
+	case core.Lock:
 		only.Shared = a.Shared
-	case primitive.Semaphore:
+	case core.Semaphore:
 		a.N = max(a.N, 1)
 		only.N, only.Limit = a.N, a.Limit
 		err = CheckPermits(action, in.GetCount(), a.Limit)
-	case primitive.Election:
+	case core.Election:
 		only.Value = a.Value
 		err = CheckSize(action, "value", len(in.GetValue()), election.MaxValue)
-	case primitive.WaitGroup:
-	case primitive.Once:
-		if only.Side = a.Side; a.Side != waitqueue.SideNone && a.Side != waitqueue.SideRecv {
+	case core.WaitGroup:
+	case core.Once:
+		if only.Side = a.Side; a.Side != core.SideNone && a.Side != core.SideRecv {
 			err = apierror.Invalid("%s: arm %d of a once has side %v; leave the side out, or use SIDE_RECEIVE to get only the result", action, i, in.GetSide())
 		}
-	case primitive.Channel:
+	case core.Channel:
 		only.Side, only.Ack, only.Value, only.Limit, only.Codec = a.Side, a.Ack, a.Value, a.Limit, a.Codec
 		err = cmp.Or(CheckChannelArm(action, in.GetElement(), a), ParseDelay(action, in.GetDelay(), a))
 		only.After = a.After
-	case primitive.Limiter:
+	case core.Limiter:
 		a.N = max(a.N, 1)
 		only.N, only.Limit, only.Rate = a.N, a.Limit, a.Rate
 		misplaced = in.GetLimit() != 0
@@ -297,8 +296,8 @@ func CheckPermits(action string, count, limit int64) error {
 }
 
 // ParseChannelArm returns the arm of a call for one channel.
-func ParseChannelArm(action, name string, side waitqueue.Side, capacity *int64, codec string) (waitqueue.Arm, error) {
-	a := waitqueue.Arm{On: Object(primitive.Channel, name), Side: side, N: 1, Limit: waitqueue.AnyCapacity, Codec: codec}
+func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec string) (core.Arm, error) {
+	a := core.Arm{On: Object(core.Channel, name), Side: side, N: 1, Limit: core.AnyCapacity, Codec: codec}
 	if capacity != nil {
 		a.Limit = *capacity
 	}
@@ -312,15 +311,15 @@ func ParseChannelArm(action, name string, side waitqueue.Side, capacity *int64, 
 }
 
 // CheckChannelArm checks the arm of a channel. element is the element to send.
-func CheckChannelArm(action string, element []byte, a *waitqueue.Arm) error {
+func CheckChannelArm(action string, element []byte, a *core.Arm) error {
 	switch {
-	case a.Side != waitqueue.SideSend && a.Side != waitqueue.SideRecv:
+	case a.Side != core.SideSend && a.Side != core.SideRecv:
 		return apierror.Invalid("%s: an arm of a channel has no side; choose SIDE_SEND or SIDE_RECEIVE", action)
-	case a.Limit < waitqueue.AnyCapacity || a.Limit > channel.MaxCapacity:
-		return apierror.Invalid("%s: capacity is %d; choose 0 to %d, or %d for any capacity", action, a.Limit, channel.MaxCapacity, waitqueue.AnyCapacity)
-	case a.Side == waitqueue.SideSend && a.Ack:
+	case a.Limit < core.AnyCapacity || a.Limit > channel.MaxCapacity:
+		return apierror.Invalid("%s: capacity is %d; choose 0 to %d, or %d for any capacity", action, a.Limit, channel.MaxCapacity, core.AnyCapacity)
+	case a.Side == core.SideSend && a.Ack:
 		return apierror.Invalid("%s: a send has acknowledge, which only a receive can have; leave it out", action)
-	case a.Side == waitqueue.SideRecv && len(element) > 0:
+	case a.Side == core.SideRecv && len(element) > 0:
 		return apierror.Invalid("%s: a receive has an element, which only a send can have; leave it out", action)
 	case a.Ack && a.Limit == 0:
 		return apierror.Invalid("%s: a channel with capacity 0 has no elements to acknowledge; choose a capacity of 1 or more", action)
@@ -333,17 +332,17 @@ func CheckChannelArm(action string, element []byte, a *waitqueue.Arm) error {
 
 // CheckCodec checks the name of a codec, which may be empty.
 func CheckCodec(action, codec string, limit int) error {
-	if len(codec) > limit || codec != "" && !primitive.ValidName(codec) {
+	if len(codec) > limit || codec != "" && !core.ValidName(codec) {
 		return apierror.Invalid("%s: codec is not at most %d bytes of UTF-8 without control characters; correct it", action, limit)
 	}
 	return nil
 }
 
 // OnceArm returns the arm of a call for one once.
-func OnceArm(name string, resultOnly bool) waitqueue.Arm {
-	a := waitqueue.Arm{On: Object(primitive.Once, name), N: 1}
+func OnceArm(name string, resultOnly bool) core.Arm {
+	a := core.Arm{On: Object(core.Once, name), N: 1}
 	if resultOnly {
-		a.Side = waitqueue.SideRecv
+		a.Side = core.SideRecv
 	}
 	return a
 }
@@ -361,15 +360,15 @@ func ParseOnceEnd(action string, end coordv1.OnceEnd) (int64, error) {
 }
 
 // ParseObject returns the object that a request names.
-func ParseObject(action string, kind coordv1.Kind, name string) (waitqueue.Object, error) {
-	on := waitqueue.Object{Kind: ParseKind(kind), Name: name}
+func ParseObject(action string, kind coordv1.Kind, name string) (core.Object, error) {
+	on := core.Object{Kind: ParseKind(kind), Name: name}
 	switch {
 	case kind == coordv1.Kind_KIND_UNSPECIFIED:
 		return on, apierror.Invalid("%s: kind is missing; give the kind of the object", action)
 	case on.Kind == UnknownKind:
 		return on, apierror.Invalid("%s: kind %d is not known to this version; choose another", action, kind)
-	case !primitive.ValidName(name):
-		return on, apierror.Invalid("%s: name is not 1 to %d bytes of UTF-8 without control characters; correct it", action, primitive.MaxName)
+	case !core.ValidName(name):
+		return on, apierror.Invalid("%s: name is not 1 to %d bytes of UTF-8 without control characters; correct it", action, core.MaxName)
 	}
 	return on, nil
 }

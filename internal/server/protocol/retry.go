@@ -4,28 +4,27 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/server/apierror"
 )
 
 // This file converts and checks retry policies, delays and dead letters.
 
 // ParseRetryPolicy converts a policy. No policy is the same as an empty one.
-func ParseRetryPolicy(p *coordv1.RetryPolicy) *waitqueue.RetryPolicy {
-	return &waitqueue.RetryPolicy{
+func ParseRetryPolicy(p *coordv1.RetryPolicy) *core.RetryPolicy {
+	return &core.RetryPolicy{
 		MaxAttempts: p.GetMaxAttempts(), Backoff: Nanos(p.GetBackoff()), MaxBackoff: Nanos(p.GetMaxBackoff()),
-		DeadLetter: Clip(p.GetDeadLetter(), primitive.MaxName),
+		DeadLetter: Clip(p.GetDeadLetter(), core.MaxName),
 	}
 }
 
 // CheckRetryPolicy checks the policy for the channel of an arm.
-func CheckRetryPolicy(action string, a *waitqueue.Arm, p *coordv1.RetryPolicy) error {
-	first, err := ParseDuration(action, "backoff", p.GetBackoff(), int64(primitive.MaxDelay))
+func CheckRetryPolicy(action string, a *core.Arm, p *coordv1.RetryPolicy) error {
+	first, err := ParseDuration(action, "backoff", p.GetBackoff(), int64(core.MaxDelay))
 	if err != nil {
 		return err
 	}
-	longest, err := ParseDuration(action, "max_backoff", p.GetMaxBackoff(), int64(primitive.MaxDelay))
+	longest, err := ParseDuration(action, "max_backoff", p.GetMaxBackoff(), int64(core.MaxDelay))
 	switch {
 	case err != nil:
 		return err
@@ -53,11 +52,11 @@ func CheckDeadLetter(action, name, deadLetter string) error {
 }
 
 // ParseDelay checks the delay of an arm of a channel, and stores it in the arm.
-func ParseDelay(action string, delay *durationpb.Duration, a *waitqueue.Arm) (err error) {
-	switch a.After, err = ParseDuration(action, "delay", delay, int64(primitive.MaxDelay)); {
+func ParseDelay(action string, delay *durationpb.Duration, a *core.Arm) (err error) {
+	switch a.After, err = ParseDuration(action, "delay", delay, int64(core.MaxDelay)); {
 	case a.After == 0:
 		return err
-	case a.Side != waitqueue.SideSend:
+	case a.Side != core.SideSend:
 		return apierror.Invalid("%s: a receive has a delay, which only a send can have; leave it out", action)
 	case a.Limit == 0:
 		return apierror.Invalid("%s: %s", action, delayWithoutBuffer)
@@ -71,8 +70,8 @@ const (
 	policyWithoutBuffer = "a channel with capacity 0 has no elements to retry; use a channel with a capacity of 1 or more"
 )
 
-func encodeRetryPolicy(p waitqueue.RetryPolicy) *coordv1.RetryPolicy {
-	if p == (waitqueue.RetryPolicy{}) {
+func encodeRetryPolicy(p core.RetryPolicy) *coordv1.RetryPolicy {
+	if p == (core.RetryPolicy{}) {
 		return nil
 	}
 	return &coordv1.RetryPolicy{
@@ -82,7 +81,7 @@ func encodeRetryPolicy(p waitqueue.RetryPolicy) *coordv1.RetryPolicy {
 }
 
 // EncodeDeadLetter converts a dead letter, which may be nil.
-func EncodeDeadLetter(d *waitqueue.DeadLetter) *coordv1.DeadLetter {
+func EncodeDeadLetter(d *core.DeadLetter) *coordv1.DeadLetter {
 	if d == nil {
 		return nil
 	}

@@ -4,16 +4,15 @@ import (
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/apierror"
 )
 
 // CheckSlots checks the slots that a call releases.
 func CheckSlots(action string, slots []int64) error {
-	if len(slots) > primitive.MaxSlots {
-		return apierror.Invalid("%s: the call names %d slots, and a hold has at most %d; name fewer", action, len(slots), primitive.MaxSlots)
+	if len(slots) > core.MaxSlots {
+		return apierror.Invalid("%s: the call names %d slots, and a hold has at most %d; name fewer", action, len(slots), core.MaxSlots)
 	}
 	sorted := slices.Sorted(slices.Values(slots))
 	for i, slot := range sorted {
@@ -29,7 +28,7 @@ func CheckSlots(action string, slots []int64) error {
 
 func encodeSlotRanges(ranges []machine.SlotRange) (out []*coordv1.SlotRange) {
 	for _, r := range ranges {
-		out = append(out, &coordv1.SlotRange{First: r.First, Count: r.N, Arm: uint32(r.Arm)}) //nolint:gosec // below primitive.MaxArms
+		out = append(out, &coordv1.SlotRange{First: r.First, Count: r.N, Arm: uint32(r.Arm)}) //nolint:gosec // below core.MaxArms
 	}
 	return out
 }
@@ -46,9 +45,9 @@ func ListSlots(ranges ...machine.SlotRange) (slots []int64) {
 
 // SlotsBySemaphore returns the slots of a LockAll with the names from its arms. A retry may have other
 // arms than the first call; slots whose arm is missing are then left out.
-func SlotsBySemaphore(ranges []machine.SlotRange, arms []waitqueue.Arm) (out []*coordv1.SemaphoreSlots) {
+func SlotsBySemaphore(ranges []machine.SlotRange, arms []core.Arm) (out []*coordv1.SemaphoreSlots) {
 	for i, r := range ranges {
-		if r.Arm >= len(arms) || arms[r.Arm].On.Kind != primitive.Semaphore {
+		if r.Arm >= len(arms) || arms[r.Arm].On.Kind != core.Semaphore {
 			continue
 		}
 		if i == 0 || ranges[i-1].Arm != r.Arm {

@@ -5,8 +5,8 @@ import (
 	"math"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -44,7 +44,7 @@ func neededVersion(op *machine.Op) uint64 {
 }
 
 // invalidOp returns an op that uses up its seq and is answered with INVALID: the resize of no object.
-func invalidOp(seq waitqueue.Seq) machine.Op { return machine.Op{Seq: seq, Type: machine.OpResize} }
+func invalidOp(seq core.Seq) machine.Op { return machine.Op{Seq: seq, Type: machine.OpResize} }
 
 // CheckVersion refuses a call without a stream if the cluster's version of the machine does not have it.
 func CheckVersion(action string, op *machine.Op, version uint64) error {

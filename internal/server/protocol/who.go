@@ -3,8 +3,8 @@ package protocol
 import (
 	"strconv"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // The functions of this file read the encoded descriptions of all sessions for one answer. They do not
@@ -75,14 +75,14 @@ func ProcessOf(who string) (p machine.Process) {
 // SessionMatcher returns a function that reports whether text is a part of a session's id in 16
 // hexadecimal digits, of the name in its encoded Who, or of a value of its metadata. It returns nil for
 // an empty text, which all sessions match.
-func SessionMatcher(text string) func(id waitqueue.SessionID, who string) bool {
+func SessionMatcher(text string) func(id core.SessionID, who string) bool {
 	if text == "" {
 		return nil
 	}
 	part := machine.NewSubstring(text)
 	digits, err := strconv.ParseUint(text, 16, 64)
 	bits, isHex := 4*len(text), err == nil
-	return func(id waitqueue.SessionID, who string) bool {
+	return func(id core.SessionID, who string) bool {
 		for shift := 0; isHex && shift+bits <= 64; shift += 4 {
 			if uint64(id)<<shift>>(64-bits) == digits {
 				return true

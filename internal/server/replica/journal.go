@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // Limits of the journal.
@@ -63,8 +63,8 @@ type Journal struct {
 	start        uint64 // revision of the first change since reset, which has slot 0
 	last         uint64 // revision of the latest
 	watchers     map[*Watcher]struct{}
-	wideWatchers map[*Watcher]struct{}                      // those of more than one object
-	byObject     map[waitqueue.Object]map[*Watcher]struct{} // all others
+	wideWatchers map[*Watcher]struct{}                 // those of more than one object
+	byObject     map[core.Object]map[*Watcher]struct{} // all others
 }
 
 func newJournal(limit uint64, most int) *Journal {
@@ -73,7 +73,7 @@ func newJournal(limit uint64, most int) *Journal {
 		maxTextBytes: most,
 		watchers:     make(map[*Watcher]struct{}),
 		wideWatchers: make(map[*Watcher]struct{}),
-		byObject:     make(map[waitqueue.Object]map[*Watcher]struct{}),
+		byObject:     make(map[core.Object]map[*Watcher]struct{}),
 	}
 }
 
@@ -164,7 +164,7 @@ func (j *Journal) LastRevision() uint64 {
 }
 
 // History returns the holds of an object that ended last, the latest first.
-func (j *Journal) History(on waitqueue.Object, most int) []KeptChange {
+func (j *Journal) History(on core.Object, most int) []KeptChange {
 	var out []KeptChange
 	j.mu.Lock()
 	next := j.last
@@ -189,8 +189,8 @@ func (j *Journal) History(on waitqueue.Object, most int) []KeptChange {
 // A Watcher is one watch. One goroutine reads it.
 type Watcher struct {
 	journal *Journal
-	On      waitqueue.Object // Name "" is all of the kind, Kind 0 all
-	Ready   chan struct{}    // of one
+	On      core.Object   // Name "" is all of the kind, Kind 0 all
+	Ready   chan struct{} // of one
 
 	// Guarded by the mutex of the journal.
 	seen   uint64 // all matching changes up to this revision were returned
@@ -200,7 +200,7 @@ type Watcher struct {
 
 // Watch returns a Watcher for all changes after a revision, or nil if the node has too many. Call
 // Close to end it.
-func (j *Journal) Watch(on waitqueue.Object, after uint64) *Watcher {
+func (j *Journal) Watch(on core.Object, after uint64) *Watcher {
 	w := &Watcher{journal: j, On: on, Ready: make(chan struct{}, 1), seen: after, behind: true}
 	w.Ready <- struct{}{}
 	j.mu.Lock()

@@ -9,9 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 )
 
 // A model is a simple journal: it keeps all changes in a slice and searches them from the beginning.
@@ -38,14 +37,14 @@ func (m *model) first() uint64 {
 // A reader reads a watch.
 type reader struct {
 	watcher *Watcher
-	on      waitqueue.Object
+	on      core.Object
 	at      uint64 // last revision that the reader knows
 }
 
 // drawObject draws an object, or with wide maybe all objects of a kind or all objects.
-func drawObject(t *rapid.T, wide bool) waitqueue.Object {
-	on := waitqueue.Object{
-		Kind: primitive.Kind(rapid.IntRange(1, 2).Draw(t, "kind")),
+func drawObject(t *rapid.T, wide bool) core.Object {
+	on := core.Object{
+		Kind: core.Kind(rapid.IntRange(1, 2).Draw(t, "kind")),
 		Name: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "name"),
 	}
 	if wide && rapid.Bool().Draw(t, "all of the kind") {
@@ -56,7 +55,7 @@ func drawObject(t *rapid.T, wide bool) waitqueue.Object {
 	return on
 }
 
-func covers(on waitqueue.Object, c *machine.Change) bool {
+func covers(on core.Object, c *machine.Change) bool {
 	return (on.Kind == 0 || on.Kind == c.On.Kind) && (on.Name == "" || on.Name == c.On.Name)
 }
 
@@ -181,7 +180,7 @@ func compareHistory(t *rapid.T, j *Journal, m *model) {
 // The queue of a watch that nobody reads is bounded. The watch still gets all changes that the journal
 // has.
 func TestUnreadWatchFallsBehind(t *testing.T) {
-	j, on := newJournal(10*maxQueuedChanges, maxTextBytes), waitqueue.Object{Kind: primitive.Lock, Name: "x"}
+	j, on := newJournal(10*maxQueuedChanges, maxTextBytes), core.Object{Kind: core.Lock, Name: "x"}
 	w := j.Watch(on, 0)
 	defer w.Close()
 	w.Take()
@@ -210,15 +209,15 @@ func TestUnreadWatchFallsBehind(t *testing.T) {
 // Watches are limited, and those of more than one object have a smaller limit of their own.
 func TestWatchLimits(t *testing.T) {
 	j := newJournal(1, maxTextBytes)
-	lock := waitqueue.Object{Kind: primitive.Lock}
+	lock := core.Object{Kind: core.Lock}
 	var wide *Watcher
 	for range MaxWideWatches {
 		wide = j.Watch(lock, 0)
 	}
-	if wide == nil || j.Watch(waitqueue.Object{}, 0) != nil {
+	if wide == nil || j.Watch(core.Object{}, 0) != nil {
 		t.Errorf("the limit of watches of many objects is not %d", MaxWideWatches)
 	}
-	one := waitqueue.Object{Kind: primitive.Lock, Name: "x"}
+	one := core.Object{Kind: core.Lock, Name: "x"}
 	var named *Watcher
 	for range MaxWatches - MaxWideWatches {
 		named = j.Watch(one, 0)

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // CheckKeyOp says what would become of the op of a Redis client in the state of this node.
@@ -17,7 +17,7 @@ func (r *Replica) CheckKeyOp(op *keyop.Op) machine.KeyCheck {
 }
 
 // Places returns the places of Redis clients in the state of this node.
-func (r *Replica) Places() []waitqueue.SessionID {
+func (r *Replica) Places() []core.SessionID {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.Places()

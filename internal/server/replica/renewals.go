@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/raftstore"
 )
@@ -45,7 +45,7 @@ type Renewals struct {
 
 // A renewalBatch becomes one command. Its results are valid once done is closed.
 type renewalBatch struct {
-	sessions []waitqueue.SessionID
+	sessions []core.SessionID
 	due      time.Time
 	timer    *time.Timer
 	done     chan struct{}
@@ -55,7 +55,7 @@ type renewalBatch struct {
 
 // Renew returns the result for each id, once the renewal is applied. The renewal waits for others,
 // at most for delay.
-func (r *Renewals) Renew(ctx context.Context, ids []waitqueue.SessionID, delay time.Duration) ([]machine.Renewal, error) {
+func (r *Renewals) Renew(ctx context.Context, ids []core.SessionID, delay time.Duration) ([]machine.Renewal, error) {
 	b, first := r.join(ids, delay)
 	select {
 	case <-b.done:
@@ -69,7 +69,7 @@ func (r *Renewals) Renew(ctx context.Context, ids []waitqueue.SessionID, delay t
 }
 
 // join adds ids to the present batch, and returns the position of the first of them.
-func (r *Renewals) join(ids []waitqueue.SessionID, delay time.Duration) (*renewalBatch, int) {
+func (r *Renewals) join(ids []core.SessionID, delay time.Duration) (*renewalBatch, int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	due := time.Now().Add(delay)

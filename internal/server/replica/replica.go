@@ -12,9 +12,8 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/telemetry"
 	"coordd.dev/raftstore"
 )
@@ -55,7 +54,7 @@ type Replica struct {
 	mu           sync.Mutex
 	machine      *machine.Machine    // only Apply and Restore change it
 	applied      time.Time           // local time of the last entry
-	announcedDue waitqueue.Clock     // what NextDue last returned; wake if something is due earlier
+	announcedDue core.Clock          // what NextDue last returned; wake if something is due earlier
 	changed      chan struct{}       // closed at the next entry; nil while nobody waits for one
 	firstPlace   chan struct{}       // closed and replaced when a place of a Redis client is the only one
 	stateHashes  []StateHash         // the latest, oldest first
@@ -342,9 +341,9 @@ func recordEntry(t *telemetry.Server, index uint64, began time.Time,
 			expired++
 		case e.Type == machine.EventRefused && e.Refusal == machine.RefusedLimit:
 			overSessions++
-		case e.Type == machine.EventOutcome && e.Code == waitqueue.Full:
+		case e.Type == machine.EventOutcome && e.Code == core.Full:
 			overCalls++
-		case e.Type == machine.EventOutcome && e.Code == waitqueue.Limit:
+		case e.Type == machine.EventOutcome && e.Code == core.Limit:
 			overObjects++
 		}
 	}
@@ -359,7 +358,7 @@ func recordEntry(t *telemetry.Server, index uint64, began time.Time,
 
 func recordChange(t *telemetry.Server, c *machine.Change) {
 	kind, mode := c.On.Kind, telemetry.Exclusive
-	if c.Shared || c.On.Kind == primitive.Semaphore {
+	if c.Shared || c.On.Kind == core.Semaphore {
 		mode = telemetry.Shared
 	}
 	switch c.Type {

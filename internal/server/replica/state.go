@@ -5,15 +5,15 @@ import (
 	"fmt"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/raftstore"
 )
 
 // A State is a summary of the replica after one entry.
 type State struct {
 	Index   uint64 // log index of the last entry; 0 before the first
-	Clock   waitqueue.Clock
+	Clock   core.Clock
 	Cluster string // "" before the cluster is founded
 	Version uint64 // of the machine, as the cluster uses it
 	Counts  machine.Counts
@@ -41,7 +41,7 @@ func (r *Replica) Hash() StateHash {
 func (r *Replica) hash() StateHash { return StateHash{r.machine.Index(), r.machine.Hash()} }
 
 // AwaitWaiters returns once at least n calls wait for the object, or ctx ends.
-func (r *Replica) AwaitWaiters(ctx context.Context, on waitqueue.Object, n int) error {
+func (r *Replica) AwaitWaiters(ctx context.Context, on core.Object, n int) error {
 	for {
 		enough, changed := r.hasWaiters(on, n)
 		if enough {
@@ -57,7 +57,7 @@ func (r *Replica) AwaitWaiters(ctx context.Context, on waitqueue.Object, n int) 
 
 // hasWaiters reports whether n calls wait for the object. If not, the channel is closed at the next
 // entry.
-func (r *Replica) hasWaiters(on waitqueue.Object, n int) (bool, <-chan struct{}) {
+func (r *Replica) hasWaiters(on core.Object, n int) (bool, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.machine.NumWaiting(on) >= int64(n) {
@@ -92,7 +92,7 @@ func (r *Replica) AwaitVersion(ctx context.Context, version uint64) uint64 {
 }
 
 // Describe returns the holders and waiters of an object in the state of this node.
-func (r *Replica) Describe(on waitqueue.Object) *machine.Description {
+func (r *Replica) Describe(on core.Object) *machine.Description {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.Describe(on)
@@ -106,7 +106,7 @@ func (r *Replica) List(l *machine.List) machine.ObjectList {
 }
 
 // Traits returns the stored properties of an object in the state of this node.
-func (r *Replica) Traits(on waitqueue.Object) waitqueue.Traits {
+func (r *Replica) Traits(on core.Object) core.Traits {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.Traits(on)
@@ -124,7 +124,7 @@ func (r *Replica) ClusterID() string { return r.state.Load().Cluster }
 
 // Leases calls f with a function that returns the secret and the TTL of a session. All its results
 // are from the same moment, because f runs under the mutex of the replica.
-func (r *Replica) Leases(f func(of func(waitqueue.SessionID) (secret machine.Secret, ttl int64, ok bool))) {
+func (r *Replica) Leases(f func(of func(core.SessionID) (secret machine.Secret, ttl int64, ok bool))) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f(r.machine.Lease)
@@ -133,7 +133,7 @@ func (r *Replica) Leases(f func(of func(waitqueue.SessionID) (secret machine.Sec
 // WaitGraph returns who waits for whom in the state of this node, with at most most edges.
 // unsearched is the number of waits that this node did not search for deadlocks, because they had
 // too many edges.
-func (r *Replica) WaitGraph(on waitqueue.Object, most int) (graph machine.WaitGraph, unsearched uint64) {
+func (r *Replica) WaitGraph(on core.Object, most int) (graph machine.WaitGraph, unsearched uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.WaitGraph(on, most), r.machine.Unsearched()

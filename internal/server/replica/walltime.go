@@ -3,8 +3,8 @@ package replica
 import (
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // maxClockOrigins is how many terms a node can date.
@@ -22,7 +22,7 @@ type clockOrigins []clockOrigin
 
 // set notes that the leader's wall clock showed now, in Unix milliseconds, when the cluster clock
 // showed clock. It replaces earlier values of the same term.
-func (e *clockOrigins) set(term uint64, clock waitqueue.Clock, now int64) {
+func (e *clockOrigins) set(term uint64, clock core.Clock, now int64) {
 	if now <= 0 || now > int64(machine.MaxTokenFloor>>TokensPerMilli) {
 		return // the clock of that leader was never set
 	}
@@ -37,7 +37,7 @@ func (e *clockOrigins) set(term uint64, clock waitqueue.Clock, now int64) {
 // latest returns the latest time at which something can have happened in a term. The origins of
 // later terms are bounds too, because an outage cannot have a negative length. Times are therefore
 // in the order of the log, even if the clocks of the leaders differ.
-func (e clockOrigins) latest(term uint64, clock waitqueue.Clock) (at time.Time, ok bool) {
+func (e clockOrigins) latest(term uint64, clock core.Clock) (at time.Time, ok bool) {
 	for i := len(e) - 1; i >= 0 && e[i].term >= term; i-- {
 		if !ok || e[i].at.Before(at) {
 			at, ok = e[i].at, true

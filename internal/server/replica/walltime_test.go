@@ -5,9 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/raftstore"
 )
 
@@ -51,16 +50,16 @@ func (l *recorder) replayed() *Replica {
 // later, although the clock of the cluster stood still while there was no leader.
 func TestHistoryTimesAfterOutages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		on := waitqueue.Object{Kind: primitive.Lock, Name: "x"}
+		on := core.Object{Kind: core.Lock, Name: "x"}
 		live, log := New(), &recorder{t: t}
 		log.add(live, 1, &machine.Bootstrap{Cluster: "c"}, &machine.Upgrade{Version: machine.Version},
 			&machine.Attach{Instance: 1, Epoch: 1, TTL: machine.MaxTTL})
-		seq := waitqueue.Seq(0)
-		const session = waitqueue.SessionID(1)
+		seq := core.Seq(0)
+		const session = core.SessionID(1)
 		hold := func(term uint64) time.Time {
 			time.Sleep(time.Minute)
 			log.add(live, term, &machine.Frame{Session: session, Epoch: 1, Ops: []machine.Op{
-				{Seq: seq + 1, Type: machine.OpWait, Wait: machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: on, N: 1}}}},
+				{Seq: seq + 1, Type: machine.OpWait, Wait: machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{{On: on, N: 1}}}},
 				{Seq: seq + 2, Type: machine.OpEnd, Target: seq + 1},
 			}})
 			seq += 2
@@ -105,7 +104,7 @@ func TestClockOrigins(t *testing.T) {
 	e.set(3, 0, start.Add(day).UnixMilli())
 	e.set(4, 0, 0)
 	for term, want := range map[uint64]time.Time{1: start, 2: start.Add(day), 3: start.Add(day)} {
-		if got, ok := e.latest(term, waitqueue.Clock(time.Hour)); !ok || !got.Equal(want.Add(time.Hour)) {
+		if got, ok := e.latest(term, core.Clock(time.Hour)); !ok || !got.Equal(want.Add(time.Hour)) {
 			t.Errorf("term %d: the time is %v, %t, want %v", term, got, ok, want.Add(time.Hour))
 		}
 	}
@@ -126,7 +125,7 @@ func TestEndTimeOfReplayedChange(t *testing.T) {
 	if _, err := r.Apply(1, raftstore.Entry{Increment: 10 * time.Second}); err != nil {
 		t.Fatal(err)
 	}
-	c := &KeptChange{Change: machine.Change{Clock: waitqueue.Clock(4 * time.Second)}, appliedAt: r.applied}
+	c := &KeptChange{Change: machine.Change{Clock: core.Clock(4 * time.Second)}, appliedAt: r.applied}
 	if got := r.EndTime(c); !got.Equal(r.applied.Add(-6 * time.Second)) {
 		t.Errorf("a replayed change ended %v ago, want 6s", r.applied.Sub(got))
 	}

@@ -15,14 +15,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // The kinds of objects that these tests use.
 const (
-	Lock    = Kind(primitive.Lock)
-	Map     = Kind(primitive.Map)
-	Channel = Kind(primitive.Channel)
+	Lock    = Kind(core.Lock)
+	Map     = Kind(core.Map)
+	Channel = Kind(core.Channel)
 )
 
 func hashOf(token string) string {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"coordd.dev/internal/primitive"
+	"coordd.dev/internal/core"
 )
 
 // A Verb is what a caller wants to do with a resource.
@@ -52,9 +52,9 @@ type Kind uint8
 
 // Kinds of resources that are not objects.
 const (
-	Session = Kind(primitive.NumKinds) + 1 + iota // its name is the id of the session
-	Cluster                                       // members and backups; it has no name
-	AnyKind                                       // in a rule all kinds, in a Resource all kinds of objects
+	Session = Kind(core.NumKinds) + 1 + iota // its name is the id of the session
+	Cluster                                  // members and backups; it has no name
+	AnyKind                                  // in a rule all kinds, in a Resource all kinds of objects
 )
 
 func (k Kind) String() string {
@@ -66,7 +66,7 @@ func (k Kind) String() string {
 	case AnyKind:
 		return "*"
 	default:
-		return primitive.Kind(k).String()
+		return core.Kind(k).String()
 	}
 }
 
@@ -227,7 +227,7 @@ func (r *ruleSet) decideName(v Verb, k Kind, name string) (allowed, denied bool)
 func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed, denied bool) {
 	if k == AnyKind {
 		allowed = true
-		for each := range primitive.Kinds() {
+		for each := range core.Kinds() {
 			if each.Optional() {
 				continue // the server leaves them out of the answer instead
 			}
@@ -275,7 +275,7 @@ func (r *ruleSet) readable(most int) []Resource {
 			}
 		}
 		for name, p := range r.byKind[k].names {
-			for each := range primitive.Kinds() {
+			for each := range core.Kinds() {
 				if p.allow.has(Read) && (kind == AnyKind || kind == Kind(each)) {
 					named = append(named, Resource{Kind: Kind(each), Name: name})
 				}

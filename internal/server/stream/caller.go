@@ -3,8 +3,8 @@ package stream
 import (
 	"slices"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
 )
@@ -12,7 +12,7 @@ import (
 // A Caller waits for the outcome of a call of a session without a stream. A retry of the call adds
 // another Caller for it.
 type Caller struct {
-	session waitqueue.SessionID
+	session core.SessionID
 	request string
 	term    uint64      // in which it called
 	Answers chan Answer // has room for one answer, the first
@@ -38,7 +38,7 @@ func (c *Caller) Deliver(a Answer) {
 }
 
 // callers are the waiting callers, by session and request id.
-type callers map[waitqueue.SessionID]map[string][]*Caller
+type callers map[core.SessionID]map[string][]*Caller
 
 // AddCaller has the hub answer c. Add the caller before its call is proposed, so that the answer
 // cannot come too early. AddCaller returns false if the hub is closed.
@@ -81,7 +81,7 @@ func (h *Hub) answerCallers(events []machine.Event) {
 	}
 	for i := range events {
 		e := &events[i]
-		if e.Code == waitqueue.Recalled {
+		if e.Code == core.Recalled {
 			continue // the call still holds; the client learns the rest from its renewals
 		}
 		for _, c := range of[e.Request] {

@@ -4,14 +4,14 @@ import (
 	"testing"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 )
 
 // newTestCaller adds a caller to the hub.
-func newTestCaller(t *testing.T, h *Hub, session waitqueue.SessionID, request string, term uint64) *Caller {
+func newTestCaller(t *testing.T, h *Hub, session core.SessionID, request string, term uint64) *Caller {
 	t.Helper()
 	c := NewCaller(&machine.Call{Session: session, Request: request}, term)
 	if !h.AddCaller(c) {
@@ -36,12 +36,12 @@ func TestCallersGetOutcome(t *testing.T) {
 	one, two := newTestCaller(t, h, 1, "a", 5), newTestCaller(t, h, 1, "a", 5)
 	other, stranger := newTestCaller(t, h, 1, "b", 5), newTestCaller(t, h, 2, "a", 5)
 	h.Dispatch([]machine.Event{
-		{Type: machine.EventOutcome, Session: 1, Request: "a", Code: waitqueue.Recalled},
-		{Type: machine.EventOutcome, Session: 1, Request: "a", Code: waitqueue.Granted, Token: 7},
-		{Type: machine.EventOutcome, Session: 1, Request: "a", Code: waitqueue.Over}, // after the outcome
+		{Type: machine.EventOutcome, Session: 1, Request: "a", Code: core.Recalled},
+		{Type: machine.EventOutcome, Session: 1, Request: "a", Code: core.Granted, Token: 7},
+		{Type: machine.EventOutcome, Session: 1, Request: "a", Code: core.Over}, // after the outcome
 	})
 	for _, c := range []*Caller{one, two} {
-		if a, ok := c.answered(); !ok || a.Code != waitqueue.Granted || a.Token != 7 {
+		if a, ok := c.answered(); !ok || a.Code != core.Granted || a.Token != 7 {
 			t.Errorf("the caller got %+v, %t, want GRANTED with token 7", a, ok)
 		}
 		h.RemoveCaller(c)

@@ -4,9 +4,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
@@ -25,7 +25,7 @@ type stream struct {
 	// Guarded by the mutex of the hub until bound is closed.
 	key     attachKey
 	term    uint64 // in which it was registered; 0 before
-	session waitqueue.SessionID
+	session core.SessionID
 }
 
 func newStream(all *backlog) *stream {
@@ -48,7 +48,7 @@ type Hub struct {
 	closed  bool // accepts no streams and callers
 	streams map[*stream]struct{}
 	pending map[attachKey]*stream // waiting for the answer to their Attach
-	bound   map[waitqueue.SessionID]*stream
+	bound   map[core.SessionID]*stream
 	callers callers
 	touched []*stream              // that Dispatch has to wake; kept to reuse the memory
 	backlog backlog                // does not need mu
@@ -60,7 +60,7 @@ func NewHub(waits *admission.WaiterQuota) *Hub {
 	return &Hub{
 		streams: make(map[*stream]struct{}),
 		pending: make(map[attachKey]*stream),
-		bound:   make(map[waitqueue.SessionID]*stream),
+		bound:   make(map[core.SessionID]*stream),
 		callers: make(callers),
 		waits:   waits,
 	}
@@ -267,7 +267,7 @@ func refusedAttach(e machine.Event) func() error {
 
 // refused returns a function that makes the error for a stream whose session ended. The stream
 // calls it in its own goroutine, because thousands of sessions may end in one entry.
-func refused(session waitqueue.SessionID, r machine.Refusal) func() error {
+func refused(session core.SessionID, r machine.Refusal) func() error {
 	return func() error { return apierror.SessionRefused(session, r) }
 }
 

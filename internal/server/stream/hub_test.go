@@ -6,10 +6,9 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/primitive"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 )
@@ -34,7 +33,7 @@ func TestAttachOfEndedStreamEndsEarlierOne(t *testing.T) {
 	h.remove(attach(2))
 	h.Dispatch([]machine.Event{
 		attached(2),
-		{Type: machine.EventOutcome, Session: session, Seq: 1, Code: waitqueue.Granted},
+		{Type: machine.EventOutcome, Session: session, Seq: 1, Code: core.Granted},
 	})
 	out := earlier.drain(nil)
 	if len(out.outcomes) != 0 {
@@ -49,7 +48,7 @@ func TestAttachOfEndedStreamEndsEarlierOne(t *testing.T) {
 // session only has a new stream, they still do.
 func TestWaitsOfRefusedFrame(t *testing.T) {
 	h, client := NewHub(admission.NewWaiterQuota(2)), admission.Client{Principal: "p"}
-	for _, s := range []waitqueue.SessionID{1, 2} {
+	for _, s := range []core.SessionID{1, 2} {
 		if !h.waits.Add(s, admission.WaitKey{Seq: 1}, client, 1) {
 			t.Fatal("the quota refuses the first waits")
 		}
@@ -81,10 +80,10 @@ func TestOutcomesOfLargestAttachFit(t *testing.T) {
 	opened := apply(&machine.Attach{Instance: 1, Epoch: 1, TTL: int64(time.Minute)})[0]
 	ops := make([]machine.Op, machine.MaxWanted)
 	for i := range ops {
-		ops[i] = machine.Op{Seq: waitqueue.Seq(i) + 1, Type: machine.OpNoop}
+		ops[i] = machine.Op{Seq: core.Seq(i) + 1, Type: machine.OpNoop}
 		if i < session.MaxOpenCalls {
-			on := waitqueue.Object{Kind: primitive.Lock, Name: fmt.Sprint(i)}
-			ops[i].Type, ops[i].Wait = machine.OpWait, machine.Wait{Commit: waitqueue.CommitAny, Arms: []waitqueue.Arm{{On: on, N: 1}}}
+			on := core.Object{Kind: core.Lock, Name: fmt.Sprint(i)}
+			ops[i].Type, ops[i].Wait = machine.OpWait, machine.Wait{Commit: core.CommitAny, Arms: []core.Arm{{On: on, N: 1}}}
 		}
 	}
 	apply(&machine.Frame{Session: opened.Session, Epoch: 1, Ops: ops})

@@ -1,14 +1,10 @@
-package waitqueue
+package core
 
 import (
 	"cmp"
 	"fmt"
 	"strings"
-
-	"coordd.dev/internal/primitive"
 )
-
-// This file has the types that the packages of the primitives share with the machine.
 
 // A SessionID identifies a session. Session ids come from a counter and are never used twice. 0
 // stands for no session.
@@ -45,7 +41,7 @@ const Never Clock = 1<<63 - 1
 
 // An Object is a named object of the cluster, such as a lock.
 type Object struct {
-	Kind primitive.Kind
+	Kind Kind
 	Name string
 }
 
@@ -175,7 +171,7 @@ func (d *DeadLetter) Size() int {
 type RetryPolicy struct {
 	MaxAttempts int64  // 0 for no limit
 	Backoff     int64  // pause after the first attempt, in nanoseconds; it doubles with each further one
-	MaxBackoff  int64  // longest pause, in nanoseconds; 0 for primitive.MaxDelay
+	MaxBackoff  int64  // longest pause, in nanoseconds; 0 for MaxDelay
 	DeadLetter  string // name of the channel for elements that are given up
 }
 

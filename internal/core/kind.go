@@ -1,10 +1,4 @@
-// Package primitive lists the kinds of objects that a cluster has, with their names and with the
-// limits that clients and nodes share. Whoever needs a list of all kinds takes it from here, so that
-// a new primitive is added in one place.
-//
-// The package knows nothing about how a primitive works: the packages lock, election, channel, latch,
-// limiter and table do.
-package primitive
+package core
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package primitive
+package core
 
 import (
 	"slices"

@@ -1,8 +1,7 @@
-package waitqueue
+package core
 
 import (
 	"coordd.dev/internal/core/wire"
-	"coordd.dev/internal/primitive"
 )
 
 const maxUint = 1<<64 - 1
@@ -24,7 +23,7 @@ func (a Object) Append(b []byte) []byte {
 
 // DecodeObject decodes an object. It accepts any kind and name.
 func DecodeObject(d *wire.Decoder) Object {
-	return Object{primitive.Kind(d.Uint(255)), d.String()}
+	return Object{Kind(d.Uint(255)), d.String()}
 }
 
 // AppendArms appends the encoding of a list of arms.
@@ -130,32 +129,6 @@ func DecodeArms(d *wire.Decoder) []Arm {
 	return arms
 }
 
-// AppendLineage appends the encoding of a lineage, which must not be empty.
-func AppendLineage(b []byte, l *Lineage) []byte {
-	b = wire.AppendString(b, l.Site)
-	b = wire.AppendUint(b, uint64(len(l.Holds)))
-	for _, n := range l.Holds {
-		b = wire.AppendString(n.ID.Append(b), n.Site)
-	}
-	return b
-}
-
-// DecodeLineage decodes a lineage.
-func DecodeLineage(d *wire.Decoder) *Lineage {
-	l := &Lineage{Site: d.String()}
-	n := d.Len()
-	if n > 0 {
-		l.Holds = make([]NamedHold, 0, min(n, primitive.MaxLineage))
-	}
-	for i := 0; i < n && !d.Failed(); i++ {
-		l.Holds = append(l.Holds, NamedHold{DecodeID(d), d.String()})
-	}
-	if l.Empty() {
-		d.Fail("an empty lineage")
-	}
-	return l
-}
-
 // Append appends the encoding of the policy.
 func (p RetryPolicy) Append(b []byte) []byte {
 	b = wire.AppendInt(wire.AppendInt(wire.AppendInt(b, p.MaxAttempts), p.Backoff), p.MaxBackoff)
@@ -165,21 +138,4 @@ func (p RetryPolicy) Append(b []byte) []byte {
 // DecodeRetryPolicy decodes a policy.
 func DecodeRetryPolicy(d *wire.Decoder) RetryPolicy {
 	return RetryPolicy{MaxAttempts: d.Int(), Backoff: d.Int(), MaxBackoff: d.Int(), DeadLetter: d.String()}
-}
-
-// AppendJobOptions appends a group and a minimum hold, or nothing if there are none. A flag of the
-// record must say which.
-func AppendJobOptions(b []byte, group string, minHold int64) []byte {
-	if group == "" && minHold == 0 {
-		return b
-	}
-	return wire.AppendInt(wire.AppendString(b, group), minHold)
-}
-
-// DecodeJobOptions decodes a group and a minimum hold that a flag has announced.
-func DecodeJobOptions(d *wire.Decoder) (group string, minHold int64) {
-	if group, minHold = d.String(), d.Int(); group == "" && minHold == 0 {
-		d.Fail("a record without the options that it announces")
-	}
-	return group, minHold
 }
