@@ -1,7 +1,18 @@
 # `make` without a target lists the targets.
 
-GO      ?= go
-TOOL    := $(GO) tool -modfile=tools/go.mod
+GO ?= go
+
+# All targets compile with the same flags, so that each finds in Go's cache what another has compiled.
+export GOFLAGS := $(GOFLAGS) -trimpath
+
+# go.work joins the modules of the product, the tests and the examples. SOLO is Go without it: for what users
+# get, for the module deploy, and for the tools, because Go refuses -modfile in a workspace.
+ALL  := ./... ./test/... ./examples/...
+SOLO := GOWORK=off $(GO)
+TOOL := $(SOLO) tool -modfile='$(CURDIR)/tools/go.mod'
+
+# Without debug information, linking takes two thirds of the time. go vet is part of `make lint`.
+GOTEST := $(GO) test -vet=off -ldflags=-s
 
 # The version of build and packages, such as v1.2.0. Without it, the programs tell the tag or the commit.
 VERSION ?=
@@ -52,13 +63,13 @@ ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build install uninstall packages run test test-clients test-packages test-redis test-console screenshots test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
+.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## build bin/coordd and bin/coordctl
-	$(GO) build -trimpath $(BUILDVCS) -ldflags '$(LDFLAGS)' -o bin/ ./cmd/coordd ./cmd/coordctl
+	$(SOLO) build $(BUILDVCS) -ldflags '$(LDFLAGS)' -o bin/ ./cmd/coordd ./cmd/coordctl
 
 # The script gets the paths in its environment, so that they may contain any character. After `make build` it
 # needs no Go, which root often lacks; so nothing outside a recipe of this file may run Go.
@@ -76,24 +87,29 @@ uninstall: ## remove what make install has installed
 	@sh deploy/install.sh uninstall
 
 packages: ## build the packages for which this machine has the tools into dist/
-	GOWORK=off $(GO) run -C deploy ./packages -out ../dist $(if $(VERSION),-version '$(VERSION)') \
+	$(SOLO) run -C deploy ./packages -out ../dist $(if $(VERSION),-version '$(VERSION)') \
 		$(if $(ONLY),-only '$(ONLY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(DIRTY),-dirty)
 
 run: build ## start a development cluster of three nodes
 	bin/coordd dev $(RUNFLAGS)
 
-# coordd and coordctl are linked once for all packages (see daemons.Build). The end-to-end tests mostly wait,
-# so they start first, together with one more package for each processor. The examples and other short
-# packages come last, so that no processor is idle at the end. -ldflags=-s leaves out debug information, which
-# saves a third of the time for linking, and -vet=off a check that is part of `make lint`. GOGC=200, the
-# default of coordd, saves the compiler and the tests time too. The module deploy is left to
-# `make test-packages`, because its libraries take long to compile.
+# The quick tier; package internal/testenv has its rules. It leaves out the commands, and the packages that
+# contain etcd, which take long to link. GOGC=200 saves the compiler and the tests time.
+QUICK = $(shell $(GO) list -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '^coordd.dev/cmd/|go.etcd.io/etcd/' | cut -d ' ' -f 1)
+
 test: export GOGC = 200
-test: export TEST_BINARIES = $(CURDIR)/bin/test
-test: ## run the tests; takes five to ten minutes
+test: build ## run the quick tests, which need only Go
+	RAPID_SEED=1 $(GOTEST) -short -skip '^Example' $(QUICK) ./test/sim
+
+# These programs are linked once for all packages; see daemons.Build.
+test-binaries:
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
-	$(GO) test -vet=off -ldflags=-s -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 15m \
-		./test/e2e ./client/... ./cmd/... ./internal/... ./raftstore/... ./test/... ./...
+
+# Many of these tests wait most of the time, so one more package runs than there are processors.
+test-system: export GOGC = 200
+test-system: export TEST_BINARIES = $(CURDIR)/bin/test
+test-system: test-binaries ## run all Go tests at full size, also those with real processes, ports and time
+	$(GOTEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 20m ./test/e2e ./cmd/... $(ALL)
 
 clients/typescript/node_modules: clients/typescript/package-lock.json
 	cd clients/typescript && npm ci --ignore-scripts --no-audit --no-fund
@@ -101,27 +117,26 @@ clients/typescript/node_modules: clients/typescript/package-lock.json
 
 test-clients: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
 test-clients: export TEST_BINARIES = $(CURDIR)/bin/test
-test-clients: clients/typescript/node_modules ## test the clients for Python and TypeScript, also under faults
-	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
+test-clients: test-binaries clients/typescript/node_modules ## test the clients for Python and TypeScript, also under faults
 	cd clients/python && $(PYTHON) -m pytest -q
 	cd clients/typescript && npm test
-	$(GO) test ./test/clients ./examples/recipes/go -count=1 -vet=off -ldflags=-s -timeout 15m -args -full
+	$(GOTEST) ./test/clients ./examples/recipes/go -count=1 -timeout 15m -args -full
 
 # -count=1: Go's cache of test results does not notice that the programs have changed.
 test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the nodes of the manifests; needs root
-	$(GO) test -C deploy -count=1 -v -p 1 -parallel 6 -timeout 20m ./install ./kubernetes -args -full
-	$(GO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
+	$(SOLO) test -C deploy -count=1 -v -p 1 -parallel 6 -timeout 20m ./install ./kubernetes -args -full
+	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
 
 # Without npm, the tests of the libraries for Node.js say that they are missing.
 test-redis: ## let Redis client libraries use a cluster whose leader is killed
 	if command -v npm >/dev/null; then cd test/redis/testdata/clients && npm ci --ignore-scripts --no-audit --no-fund; fi
-	$(GO) test ./test/redis -run TestClients -count=1 -v -vet=off -timeout 10m -args -full
+	$(GOTEST) ./test/redis -run TestClients -count=1 -v -timeout 10m -args -full
 
 test/console/testdata/axe/node_modules: test/console/testdata/axe/package-lock.json
 	cd test/console/testdata/axe && npm ci --ignore-scripts --no-audit --no-fund
 	touch $@
 
-CONSOLETEST = TEST_BINARIES='$(CURDIR)/bin/test' $(GO) test ./test/console -tags chromium -count=1 -vet=off -ldflags=-s -timeout 30m
+CONSOLETEST = TEST_BINARIES='$(CURDIR)/bin/test' $(GOTEST) ./test/console -tags chromium -count=1 -timeout 30m
 
 test-console: test/console/testdata/axe/node_modules ## test the console in headless Chromium
 	$(CONSOLETEST) -v
@@ -136,8 +151,8 @@ test-etcd: ## run the tests with real processes or real time on etcd
 # -cpu 1: with more processors, Go 1.26's race detector sometimes crashes when two timers of a
 # testing/synctest bubble fire at once. Packages still run in parallel.
 race: ## run the tests under the race detector
-	$(GO) test -race -cpu 1 -timeout 15m $$($(GO) list ./... | grep -Ev '^coordd.dev/($(PURE))$$')
-	$(GO) test -race -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
+	$(GOTEST) -race -cpu 1 -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(PURE))$$')
+	$(GOTEST) -race -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
 
 fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together
 	.ci/fuzz $(FUZZTIME)
@@ -169,9 +184,8 @@ compat: ## check that data, API, commands, nodes and clients of earlier releases
 
 lint: ## check format, golangci-lint and the .proto files
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted; run gofmt -w:"; echo "$$unformatted"; exit 1; fi
-	$(TOOL) golangci-lint run ./...
-	cd deploy && $(GO) tool -modfile=../tools/go.mod golangci-lint run ./...
-	cd api && $(GO) tool -modfile=../tools/go.mod buf lint
+	for module in . test examples deploy; do (cd $$module && $(TOOL) golangci-lint run ./...) || exit; done
+	cd api && $(TOOL) buf lint
 
 lint-clients: clients/typescript/node_modules ## check Python and TypeScript with their linters and type checkers
 	cd clients/python && $(PYTHON) -m flake8 . ../../test/clients ../../examples/recipes/python ../../deploy/install/testdata
@@ -179,7 +193,7 @@ lint-clients: clients/typescript/node_modules ## check Python and TypeScript wit
 	cd clients/typescript && npm run build && npm run lint
 
 generate: ## generate the Go code of the protocol
-	cd api && $(GO) tool -modfile=../tools/go.mod buf generate
+	cd api && $(TOOL) buf generate
 
 bench: ## measure everything in about ten minutes, and compare with other systems; results in bench-results/
 	$(GO) run ./test/bench -out bench-results
@@ -193,7 +207,7 @@ bench-scale: ## measure a million locks, snapshots, a restart, and 100,000 sessi
 bench-console: ## measure how fast the console's pages load, and what an open page costs a node
 	$(CONSOLETEST) -run '^$$' -bench . -benchtime 1x -args $(CONSOLEFLAGS)
 
-check: generate build lint lint-clients test test-clients race fuzz sim ## run these targets, then check that the tree is clean
+check: generate build lint lint-clients test test-system test-clients race fuzz sim ## run these targets, then check that the tree is clean
 	@dirty=$$(git status --porcelain); if [ -n "$$dirty" ]; then echo "the tree is not clean:"; echo "$$dirty"; exit 1; fi
 
 clean: ## remove the files of build, packages and run

@@ -1,16 +1,12 @@
 package main
 
 import (
-	"context"
-	"errors"
+	"bufio"
 	"fmt"
-	"net"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/rogpeppe/go-internal/testscript"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -23,21 +19,23 @@ import (
 //	redis ARGUMENT...   sends a command as the Redis client "billing", and prints the reply to stdout
 func redisCommand(t *testing.T, cluster *coordtest.Cluster) func(*testscript.TestScript, bool, []string) {
 	t.Helper()
-	c := redis.NewClient(&redis.Options{
-		ClientName: "billing", ReadTimeout: time.Minute, MaxRetries: 30,
-		Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) { return cluster.Node(0).DialRedis(ctx) },
-	})
-	t.Cleanup(func() { _ = c.Close() })
 	return func(ts *testscript.TestScript, _ bool, args []string) {
-		var command []any
-		for _, arg := range args {
-			command = append(command, arg)
-		}
-		reply, err := c.Do(t.Context(), command...).Result()
-		if !errors.Is(err, redis.Nil) {
+		conn, err := cluster.Node(0).DialRedis(t.Context())
+		ts.Check(err)
+		defer conn.Close()
+		in := bufio.NewReader(conn)
+		do := func(command string) string {
+			_, err := fmt.Fprintf(conn, "%s\r\n", command)
 			ts.Check(err)
+			reply, err := in.ReadString('\n')
+			ts.Check(err)
+			if reply[0] != '+' && reply[0] != ':' {
+				ts.Fatalf("%s: got %q, want a status or a number", command, reply)
+			}
+			return strings.TrimSpace(reply[1:])
 		}
-		fmt.Fprintln(ts.Stdout(), reply)
+		do("CLIENT SETNAME billing")
+		fmt.Fprintln(ts.Stdout(), do(strings.Join(args, " ")))
 	}
 }
 

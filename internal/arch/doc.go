@@ -8,6 +8,7 @@
 //  4. Only few packages depend on the kind of an object.
 //  5. Programs that import the client or the API get only the modules that light_test.go lists.
 //  6. Only commands, tests and examples import an SDK of OpenTelemetry.
+//  7. The root module needs neither the module test nor examples, and they do not raise its versions.
 //
 // Packages below testdata break the rules for pure packages, to show that the tests notice it.
 package arch

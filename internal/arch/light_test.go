@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 // lightModules are the modules that a program gets when it imports the client, the fence or the API. Each of
@@ -48,6 +50,7 @@ func TestCommandLineHasNoEngine(t *testing.T) {
 
 // coordd compiles with the tag noetcd, and then contains nothing of etcd except bbolt, which raft-wal needs too.
 func TestWithoutEtcd(t *testing.T) {
+	testenv.System(t) // it compiles coordd once more
 	const etcd = "go.etcd.io/etcd/"
 	has := func(m string) bool { return strings.HasPrefix(m, etcd) }
 	if m := modulesOf(t, "-export", "-tags=noetcd", "./cmd/coordd"); slices.ContainsFunc(m, has) {
@@ -88,7 +91,7 @@ var sdks = []string{
 }
 
 // sdkUsers are the packages that may import an SDK. Tests may import one too.
-var sdkUsers = []string{"cmd/coordd", "examples/sagaorchestrated", "internal/testenv/otlp"}
+var sdkUsers = []string{"cmd/coordd", "internal/node", "examples/sagaorchestrated", "internal/testenv/otlp"}
 
 func TestSDKInCommandsOnly(t *testing.T) {
 	seen := false

@@ -24,7 +24,7 @@ type listed struct {
 	Imports    []string
 	Standard   bool
 	DepOnly    bool
-	Module     *struct{ Path string }
+	Module     *struct{ Path, Version string }
 }
 
 // relativePath returns the path of the package within the module.

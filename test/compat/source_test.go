@@ -87,6 +87,7 @@ func run(t *testing.T, dir, name string, args ...string) string {
 func output(t *testing.T, dir, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	cmd.Dir = dir
+	cmd.Env = append(os.Environ(), "GOWORK=off") // only the root module counts, and Go refuses -modfile in a workspace
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); err != nil {

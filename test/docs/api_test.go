@@ -152,6 +152,7 @@ func requireProgram(t *testing.T, name string) {
 func linkTool(ctx context.Context, name, dir string) error {
 	build := exec.CommandContext(ctx, "go", "tool", "-modfile=tools/go.mod", "-n", name) // -n prints the path
 	build.Dir = "../.."
+	build.Env = append(os.Environ(), "GOWORK=off") // Go refuses -modfile in a workspace
 	var stderr bytes.Buffer
 	build.Stderr = &stderr
 	path, err := build.Output()

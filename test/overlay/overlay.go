@@ -13,7 +13,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -28,17 +27,16 @@ type Edit struct {
 	New  string
 }
 
-// Root returns the root directory of the module to which the working directory belongs.
+// Root returns the root directory of the module coordd.dev. The working directory must be in the checkout.
 func Root(ctx context.Context) (string, error) {
-	out, err := exec.CommandContext(ctx, "go", "env", "GOMOD").Output()
+	list := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "coordd.dev")
+	var stderr bytes.Buffer
+	list.Stderr = &stderr
+	out, err := list.Output()
 	if err != nil {
-		return "", fmt.Errorf("find module: %w", err)
+		return "", fmt.Errorf("find the checkout of coordd: %w: %s", err, &stderr)
 	}
-	mod := strings.TrimSpace(string(out))
-	if mod == "" || mod == os.DevNull {
-		return "", errors.New("find module: the working directory belongs to no module")
-	}
-	return filepath.Dir(mod), nil
+	return strings.TrimSpace(string(out)), nil
 }
 
 // Apply returns the new text of each edited file. The edits are made in their order, so a later one

@@ -1,4 +1,4 @@
-package coordtest_test
+package redis
 
 import (
 	"context"
@@ -11,20 +11,6 @@ import (
 
 	"coordd.dev/coordtest"
 )
-
-// A Redis client reaches a node through its function for dialing.
-func ExampleNode_DialRedis() {
-	_ = func(t *testing.T) { // your test
-		node := coordtest.New(t).Node(0)
-		rdb := redis.NewClient(&redis.Options{
-			Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) { return node.DialRedis(ctx) },
-		})
-		defer rdb.Close()
-		if taken, err := rdb.SetNX(t.Context(), "disk", "me", time.Minute).Result(); !taken {
-			t.Fatal("the lock was not taken:", err)
-		}
-	}
-}
 
 // A Redis client and a Go client share a lock, in virtual time and across a restart of the node.
 func TestDialRedis(t *testing.T) {
