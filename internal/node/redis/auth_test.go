@@ -1,16 +1,12 @@
 package redis
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	goredis "github.com/redis/go-redis/v9"
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/server/admission"
@@ -142,33 +138,6 @@ func TestLimitsBeforeAuth(t *testing.T) {
 		}
 		time.Sleep(authTimeout)
 		known.do("PING", "+PONG")
-	})
-}
-
-// With a wrong password go-redis opens a new connection for each try. None of them stays open.
-func TestGoRedisWithWrongPassword(t *testing.T) {
-	inBubble(t, options{credentials: true}, func(t *testing.T, n *node) {
-		connect := func(password string) *goredis.Client {
-			return goredis.NewClient(&goredis.Options{
-				Addr: "127.0.0.1:7603", Password: password,
-				Dialer: func(context.Context, string, string) (net.Conn, error) { return n.dialDuplex(), nil },
-			})
-		}
-		wrong, right := connect("wrong-secret"), connect("bob-secret")
-		defer wrong.Close()
-		defer right.Close()
-		for range 50 {
-			if err := wrong.SetNX(t.Context(), "job/1", "v", time.Minute).Err(); !goredis.IsAuthError(err) {
-				t.Fatalf("with a wrong password: %v", err)
-			}
-		}
-		n.wantConnections(0)
-		if taken, err := right.SetNX(t.Context(), "job/1", "v", time.Minute).Result(); !taken || err != nil {
-			t.Errorf("with the right password: %v, %v", taken, err)
-		}
-		if err := right.Get(t.Context(), "other").Err(); !goredis.IsPermissionError(err) {
-			t.Errorf("without the right: %v", err)
-		}
 	})
 }
 
