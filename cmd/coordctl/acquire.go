@@ -100,11 +100,11 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 		}
 		if r.nonblock || r.answerTimeout != 0 || left <= 0 {
 			fail := dialError(r.title(), r.targets, err, limit, exitCoordctl)
-			fail.hint = "try again: it is unknown whether anyone holds " + quote(r.claim.name)
+			fail.hint = "try again: it is unknown whether anyone holds " + humanize.Quote(r.claim.name)
 			return nil, fail
 		}
 		if !reported {
-			r.warnf("waiting for %s: %s", quote(r.claim.name), dialReason(err))
+			r.warnf("waiting for %s: %s", humanize.Quote(r.claim.name), dialReason(err))
 		}
 		c, err = r.dial(ctx, left)
 	}
@@ -234,7 +234,7 @@ func (r *runner) refusal(err error, status string) *failure {
 	reason := strings.TrimPrefix(err.Error(), r.claim.kind+" "+r.claim.name+": ")
 	if errors.Is(err, client.ErrMismatch) {
 		reason, _, _ = strings.Cut(reason, "; ") // the advice is for programs
-		hint = fmt.Sprintf("give that limit, or change it with coordctl sem --resize %d %s", r.claim.limit, quote(r.claim.name))
+		hint = fmt.Sprintf("give that limit, or change it with coordctl sem --resize %d %s", r.claim.limit, humanize.Quote(r.claim.name))
 		if r.claim.kind == kindChannel {
 			hint = mismatchHint(err, kindChannel, r.claim.name)
 		}
@@ -267,7 +267,7 @@ func deadlockText(err *client.DeadlockError) string {
 
 // refText names an object, and the line of the program that asked for it, if it is known.
 func refText(r client.Ref) string {
-	s := humanize.Kind(coordv1.Kind(r.Kind)) + " " + quote(r.Name)
+	s := humanize.Kind(coordv1.Kind(r.Kind)) + " " + humanize.Quote(r.Name)
 	if r.At != "" && !isOwnSite(r.At) {
 		s += " (" + humanize.Sanitize(r.At) + ")"
 	}

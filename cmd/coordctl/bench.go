@@ -15,6 +15,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
 )
 
 // Limits of a load. They only refuse what can hardly be meant.
@@ -117,7 +118,7 @@ func (o *benchOptions) validate() error {
 		return fmt.Errorf("--sessions %d needs as many --goroutines, or more; there are %d", o.sessions, o.goroutines)
 	}
 	if !core.ValidName(o.prefix) || len(o.prefix) > maxBenchPrefix {
-		return fmt.Errorf("--prefix %s cannot begin the name of a lock: use 1 to %d bytes of UTF-8 without control characters", quote(o.prefix), maxBenchPrefix)
+		return fmt.Errorf("--prefix %s cannot begin the name of a lock: use 1 to %d bytes of UTF-8 without control characters", humanize.Quote(o.prefix), maxBenchPrefix)
 	}
 	return nil
 }
@@ -213,9 +214,9 @@ func (a *app) checkBenchLocks(ctx context.Context, sessions []*client.Client, na
 		case !failed:
 			return nil
 		case errors.Is(err, client.ErrBusy):
-			f.reason, f.hint = "somebody else uses the lock "+quote(names[i]), "try again: the names change with each run"
+			f.reason, f.hint = "somebody else uses the lock "+humanize.Quote(names[i]), "try again: the names change with each run"
 		case errors.Is(err, client.ErrForbidden):
-			f.reason = "no right to acquire the lock " + quote(names[i])
+			f.reason = "no right to acquire the lock " + humanize.Quote(names[i])
 			f.hint = "choose other names with --prefix, or " + askAdminHint
 		}
 		return f

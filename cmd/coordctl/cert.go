@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/humanize"
 )
 
 const (
@@ -141,10 +142,10 @@ func (c *certIssuer) validate(cmd *cobra.Command, names []string) error {
 	}
 	for _, name := range names {
 		if !isFileName(name) {
-			return usageError(cmd, quote(name)+" is invalid: use letters, digits and . _ - @")
+			return usageError(cmd, humanize.Quote(name)+" is invalid: use letters, digits and . _ - @")
 		}
 		if _, port, err := net.SplitHostPort(name); err == nil && net.ParseIP(name) == nil {
-			return usageError(cmd, quote(name)+" is invalid: leave out the port "+port)
+			return usageError(cmd, humanize.Quote(name)+" is invalid: leave out the port "+port)
 		}
 	}
 	return nil
@@ -194,7 +195,7 @@ func (c *certIssuer) issue(name string, s certs.Subject) error {
 	ca, err := certs.ReadAuthority(c.path("ca"), c.keyPath("ca"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "make one: coordctl cert init --dir "+quoteFull(c.dir))
+		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "make one: coordctl cert init --dir "+humanize.QuoteFull(c.dir))
 	case err != nil:
 		return c.failure(err, "")
 	}
@@ -245,7 +246,7 @@ func (c *certIssuer) printInstructions(hosts []string, client string) error {
 		return c.printResult(files, nil)
 	}
 	quoted := func(v certJSON) certJSON {
-		return certJSON{CA: quoteFull(v.CA), Cert: quoteFull(v.Cert), Key: quoteFull(v.Key)}
+		return certJSON{CA: humanize.QuoteFull(v.CA), Cert: humanize.QuoteFull(v.Cert), Key: humanize.QuoteFull(v.Key)}
 	}
 	nodeFiles, clientFiles := quoted(files.Node), quoted(files.Client)
 	return c.printText(fmt.Sprintf(`Made in %s: a CA, a certificate for nodes at %s, and one for the client %q.

@@ -192,7 +192,7 @@ func exitStatus(err error) int {
 
 // startFailure returns why a command cannot be started. The exit code tells whether it exists.
 func startFailure(name string, err error) *failure {
-	f := &failure{action: "run " + quote(name), reason: "cannot be run", code: exitCannotRun}
+	f := &failure{action: "run " + humanize.Quote(name), reason: "cannot be run", code: exitCannotRun}
 	var path *fs.PathError
 	var lookup *exec.Error
 	switch {

@@ -18,6 +18,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/humanize"
 )
 
 const defaultEndpoint = endpoint.Default
@@ -36,7 +37,7 @@ func (a *app) targets() ([]string, error) {
 	for target := range strings.SplitSeq(list, ",") {
 		target = strings.TrimSpace(target)
 		if err := checkEndpoint(target, a.insecure || a.tls.source != nil, a.tokenPath() != "" && a.tls.source == nil); err != nil {
-			return nil, fmt.Errorf("%s: %s %w", from, quote(target), err)
+			return nil, fmt.Errorf("%s: %s %w", from, humanize.Quote(target), err)
 		}
 		out = append(out, target)
 	}
@@ -99,7 +100,7 @@ func (a *app) loadTLS(cmd *cobra.Command) error {
 	s, env := &a.tls, endpoint.ReadEnvironment(a.getenv)
 	s.cluster = cmp.Or(s.cluster, env.Cluster)
 	if _, err := endpoint.ParseCluster(s.cluster); err != nil {
-		return usageError(cmd, "--cluster "+quote(s.cluster)+": "+err.Error())
+		return usageError(cmd, "--cluster "+humanize.Quote(s.cluster)+": "+err.Error())
 	}
 	s.files.CA = cmp.Or(s.files.CA, env.CertFiles.CA)
 	s.files.Cert = cmp.Or(s.files.Cert, env.CertFiles.Cert)
@@ -159,7 +160,7 @@ func (a *app) connectionFlags() (line string) {
 		{"--token-file", a.tokenFile, ""},
 	} {
 		if f.value != f.env {
-			line += f.flag + " " + quoteFull(f.value) + " "
+			line += f.flag + " " + humanize.QuoteFull(f.value) + " "
 		}
 	}
 	if a.insecure {

@@ -11,6 +11,7 @@ import (
 
 	"coordd.dev/internal/cli/schedule"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
 )
 
 const cronHelp = `Run a command at each tick of a schedule, on one of all replicas that run coordctl cron
@@ -93,7 +94,7 @@ func (a *app) cron(cmd *cobra.Command, f *cronFlags, args []string) error {
 	}
 	rules := cronRules{schedule: s, all: f.missed == "all", catchUp: time.Duration(f.catchUp), maxAttempts: f.maxAttempts}
 	return a.withRunner(cmd.Context(), o, func(r *runner, ctx context.Context, _ *exec.Cmd) error {
-		r.subject = quote(name)
+		r.subject = humanize.Quote(name)
 		return (&cronReplica{runner: r, rules: rules, checked: wallClock()}).run(ctx)
 	})
 }
@@ -102,7 +103,7 @@ func (a *app) cron(cmd *cobra.Command, f *cronFlags, args []string) error {
 func (f *cronFlags) check(cmd *cobra.Command, args []string) error {
 	switch {
 	case f.missed != "latest" && f.missed != "all":
-		return usageError(cmd, "unknown rule --missed "+quote(f.missed)+": use latest or all, or a short --catch-up to skip missed ticks")
+		return usageError(cmd, "unknown rule --missed "+humanize.Quote(f.missed)+": use latest or all, or a short --catch-up to skip missed ticks")
 	case time.Duration(f.catchUp) < time.Second:
 		return usageError(cmd, "--catch-up "+f.catchUp.String()+" leaves no time to begin a tick: give at least 1s")
 	case f.maxAttempts < 1:

@@ -106,7 +106,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		r.checked = now
 		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
 			r.reportf("the last tick, %s, is %s ahead of this clock, and no tick before it will run; correct this clock, or if another one was wrong: coordctl delete map %s",
-				s.Format(last.Tick), humanize.Duration(ahead), quoteFull(r.claim.name))
+				s.Format(last.Tick), humanize.Duration(ahead), humanize.QuoteFull(r.claim.name))
 		}
 		// Timers notice neither that the clock is set nor that the machine is suspended.
 		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
@@ -157,9 +157,9 @@ func (r *cronReplica) reportStep(last, next cronRecord) {
 	}
 	switch {
 	case next.State == tickAbandoned:
-		r.reportf("tick %s was interrupted on %s, and is given up after %s", s.Format(last.Tick), quote(last.Host), humanize.Plural(last.Attempt, "attempt"))
+		r.reportf("tick %s was interrupted on %s, and is given up after %s", s.Format(last.Tick), humanize.Quote(last.Host), humanize.Plural(last.Attempt, "attempt"))
 	case last.State == tickRunning:
-		r.reportf("tick %s was interrupted on %s; attempt %d begins", s.Format(last.Tick), quote(last.Host), next.Attempt)
+		r.reportf("tick %s was interrupted on %s; attempt %d begins", s.Format(last.Tick), humanize.Quote(last.Host), next.Attempt)
 	case from.Equal(to):
 		r.reportf("skipped the missed tick %s", s.Format(from))
 	case from.Before(to):
@@ -189,9 +189,9 @@ func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cr
 	case fail != nil:
 		r.warnf("%s", fail)
 	case ended.State == tickRunning:
-		r.reportf("%s was interrupted, and exited with %d", quote(r.argv[0]), ended.ExitCode)
+		r.reportf("%s was interrupted, and exited with %d", humanize.Quote(r.argv[0]), ended.ExitCode)
 	case ended.State == tickFailed:
-		r.reportf("%s exited with %d", quote(r.argv[0]), ended.ExitCode)
+		r.reportf("%s exited with %d", humanize.Quote(r.argv[0]), ended.ExitCode)
 	}
 	if ended.State != tickRunning {
 		r.finish(ctx, running, ended)
@@ -230,7 +230,7 @@ func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 		}
 	})
 	if err != nil {
-		r.reportf("%s has ended, but the cluster has not confirmed that; the tick may run twice", quote(r.argv[0]))
+		r.reportf("%s has ended, but the cluster has not confirmed that; the tick may run twice", humanize.Quote(r.argv[0]))
 	}
 }
 
@@ -263,9 +263,9 @@ func (r *cronReplica) permanent(err error) *failure {
 	}
 	switch {
 	case errors.Is(err, errNotARecord), errors.Is(err, client.ErrMismatch):
-		return r.failure(errNotARecord.Error(), "choose another NAME, or run coordctl delete map "+quoteFull(r.claim.name), exitCoordctl)
+		return r.failure(errNotARecord.Error(), "choose another NAME, or run coordctl delete map "+humanize.QuoteFull(r.claim.name), exitCoordctl)
 	case errors.Is(err, client.ErrForbidden):
-		return r.failure(err.Error(), "it needs the rights read and acquire for the lock and the map "+quote(r.claim.name), exitCoordctl)
+		return r.failure(err.Error(), "it needs the rights read and acquire for the lock and the map "+humanize.Quote(r.claim.name), exitCoordctl)
 	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrDeadlock):
 		return r.refusal(err, "")
 	}

@@ -148,7 +148,7 @@ func shortCluster(nodes []nodeJSON) string {
 }
 
 func debugFailure(path string, err error) *failure {
-	f := &failure{action: "debug " + quote(path), reason: humanize.Sanitize(err.Error()), code: exitFailed}
+	f := &failure{action: "debug " + humanize.Quote(path), reason: humanize.Sanitize(err.Error()), code: exitFailed}
 	if errors.Is(err, fs.ErrExist) {
 		f.reason, f.hint = "the file exists already", "choose another name"
 	}
@@ -206,7 +206,7 @@ func (c *debugCollector) showNode(v *debugNodeJSON) {
 	case v.Error != "":
 		text += ": " + v.Error
 	}
-	fmt.Fprintf(c.stderr, "coordctl: %s: %s\n", quote(v.Node), text)
+	fmt.Fprintf(c.stderr, "coordctl: %s: %s\n", humanize.Quote(v.Node), text)
 }
 
 // report says where the archive is.
@@ -221,5 +221,5 @@ func (c *debugCollector) report(result debugJSON) error {
 		}
 	}
 	return c.printText(fmt.Sprintf("%s: %s, complete for %d of %s\nLook through it before you send it to anybody: tar -xzf %s\n",
-		quoteFull(c.path), humanize.Size(result.Bytes), complete, humanize.Plural(len(result.Nodes), "node"), quoteFull(c.path)))
+		humanize.QuoteFull(c.path), humanize.Size(result.Bytes), complete, humanize.Plural(len(result.Nodes), "node"), humanize.QuoteFull(c.path)))
 }

@@ -40,7 +40,7 @@ func (c *debugCollector) collectNode(ctx context.Context, v *nodeJSON) (result d
 	result.err = err
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		result.Error = "this node runs " + quote(v.Version) + ", which cannot collect; copy its log"
+		result.Error = "this node runs " + humanize.Quote(v.Version) + ", which cannot collect; copy its log"
 	case err != nil:
 		result.Error = callError("debug", target, err).reason
 	}
@@ -89,7 +89,7 @@ func (c *debugCollector) receiveFiles(ctx context.Context, service coordv1.Clust
 		if err == nil && part.GetFile() == file {
 			data.Write(part.GetData())
 			if data.Len() > maxDebugFile {
-				return fmt.Errorf("the node sends more than %s in %s", humanize.Size(maxDebugFile), quote(file))
+				return fmt.Errorf("the node sends more than %s in %s", humanize.Size(maxDebugFile), humanize.Quote(file))
 			}
 			continue
 		}

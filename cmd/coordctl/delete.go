@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 func (a *app) deleteCommand() *cobra.Command {
@@ -33,10 +34,10 @@ Exit codes: 0 deleted, 3 there is no such object, 4 it is held or waited for.`,
 				return usageError(cmd, "NAME is empty")
 			case t.name == kindLock, t.name == kindElection, t.name == "cond":
 				f := usageError(cmd, "the cluster keeps no "+t.name+" that nobody uses, so there is nothing to delete")
-				f.hint = "coordctl explain " + t.name + " " + quote(args[1]) + " shows who holds it, and how to take it away"
+				f.hint = "coordctl explain " + t.name + " " + humanize.Quote(args[1]) + " shows who holds it, and how to take it away"
 				return f
 			}
-			action := "delete " + t.name + " " + quote(args[1])
+			action := "delete " + t.name + " " + humanize.Quote(args[1])
 			return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 				ctx, cancel := a.withAnswerTimeout(ctx)
 				defer cancel()

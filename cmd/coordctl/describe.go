@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -56,7 +55,7 @@ Exit codes: 0 ok, 3 there is no such object.`,
 			case watch && stale:
 				return usageError(cmd, "-w and --stale cannot be combined")
 			}
-			d := &describer{app: a, resource: r, name: args[1], stale: stale, action: "describe " + r.name + " " + quote(args[1])}
+			d := &describer{app: a, resource: r, name: args[1], stale: stale, action: "describe " + r.name + " " + humanize.Quote(args[1])}
 			return d.run(cmd.Context(), watch)
 		},
 	}
@@ -164,7 +163,7 @@ func (d *describer) tables(desc *coordv1.Description, past []*coordv1.PastHold) 
 
 // writeObject writes the state of an object, with a table of its holders and one of its waiters.
 func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
-	fmt.Fprintf(b, "%s %s: %s\n", humanize.Kind(desc.GetKind()), quoteFull(desc.GetName()), stateText(desc))
+	fmt.Fprintf(b, "%s %s: %s\n", humanize.Kind(desc.GetKind()), humanize.QuoteFull(desc.GetName()), humanize.State(desc))
 	if d.stale {
 		fmt.Fprintf(b, "state of one node, at log index %d\n", desc.GetIndex())
 	}
@@ -199,7 +198,7 @@ func (d *describer) writeTable(b *bytes.Buffer, t *pagedTable) {
 }
 
 func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
-	renewed, left, delay := renewedCell(p), leaseCell(p, leaseLeft(p)), "-"
+	renewed, left, delay := renewedCell(p), leaseCell(p, humanize.LeaseLeft(p)), "-"
 	if p.GetDelayed() != nil {
 		left, delay = "gone", humanize.Duration(p.GetDelayed().AsDuration())+" left"
 	}
@@ -215,7 +214,7 @@ func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
 	return []string{
 		d.shortenText(humanize.Party(p)), humanize.Duration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
 		countCell(p.GetCount(), semaphore), d.shortenText(slotsText(p.GetSlots())), d.shortenText(p.GetGroup()), renewed, left, delay,
-		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
+		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), humanize.QuoteOrDash(p.GetTraceId()),
 	}
 }
 
@@ -225,22 +224,10 @@ func (d *describer) waiterRow(i int, p *coordv1.Party, kind coordv1.Kind) []stri
 		priority = strconv.Itoa(int(n))
 	}
 	return []string{
-		strconv.Itoa(i + 1), d.shortenText(humanize.Party(p)), sideName(p.GetSide()), humanize.Duration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
+		strconv.Itoa(i + 1), d.shortenText(humanize.Party(p)), humanize.Side(p.GetSide()), humanize.Duration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
 		countCell(p.GetCount(), kind == coordv1.Kind_KIND_SEMAPHORE), countCell(p.GetCount(), kind == coordv1.Kind_KIND_LIMITER),
-		d.shortenText(p.GetGroup()), leaseCell(p, leaseLeft(p)),
-		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), quoteOrDash(p.GetTraceId()),
-	}
-}
-
-// sideName returns what a waiter of a channel waits to do.
-func sideName(s coordv1.Side) string {
-	switch s {
-	case coordv1.Side_SIDE_SEND:
-		return "send"
-	case coordv1.Side_SIDE_RECEIVE:
-		return "receive"
-	default:
-		return "-"
+		d.shortenText(p.GetGroup()), leaseCell(p, humanize.LeaseLeft(p)),
+		d.shortenText(p.GetValue()), d.shortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), humanize.QuoteOrDash(p.GetTraceId()),
 	}
 }
 
@@ -292,9 +279,4 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 			countCell(p.GetCount(), d.resource.kind == coordv1.Kind_KIND_SEMAPHORE), end, d.shortenText(p.GetValue()), d.shortenText(p.GetNote()))
 	}
 	d.writeTable(b, t)
-}
-
-// leaseLeft returns when the lease of a party ends, unless it is renewed.
-func leaseLeft(p *coordv1.Party) time.Duration {
-	return max(0, p.GetTtl().AsDuration()-p.GetRenewed().AsDuration())
 }

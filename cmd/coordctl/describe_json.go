@@ -137,7 +137,7 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 		Priority: p.GetPriority(),
 		Renewed:  formatMillis(p.GetRenewed().AsDuration()),
 		TTL:      p.GetTtl().AsDuration().String(),
-		Left:     formatMillis(leaseLeft(p)),
+		Left:     formatMillis(humanize.LeaseLeft(p)),
 		TraceID:  p.GetTraceId(),
 		Group:    p.GetGroup(),
 	}
@@ -146,7 +146,7 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 			v.Slots = append(v.Slots, r.GetFirst()+i)
 		}
 	}
-	if !hasLease(p) {
+	if !humanize.HasLease(p) {
 		v.TTL, v.Left = "", ""
 	}
 	if p.GetDelayed() != nil {

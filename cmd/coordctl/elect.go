@@ -94,7 +94,7 @@ func (a *app) observeCommand(cmd *cobra.Command, args []string) error {
 	case cmd.ArgsLenAtDash() >= 0:
 		return observeUsageError(cmd, "--observe runs no command: leave out -- and what follows")
 	case len(args) > 1:
-		return observeUsageError(cmd, "more than one NAME: "+strings.Join(quoteAll(args), " "))
+		return observeUsageError(cmd, "more than one NAME: "+strings.Join(humanize.QuoteAll(args), " "))
 	}
 	limit := dialTimeout
 	if cmd.Flags().Changed("timeout") {
@@ -171,7 +171,7 @@ func cancelOnInterrupt(cancel context.CancelCauseFunc) (stop func()) {
 	}
 }
 
-func (o *observer) title() string { return "elect " + quote(o.name) }
+func (o *observer) title() string { return "elect " + humanize.Quote(o.name) }
 
 func (o *observer) warnf(format string, args ...any) {
 	fmt.Fprintf(o.stderr, "coordctl: "+o.title()+": "+format+"\n", args...)
@@ -241,7 +241,7 @@ func (o *observer) leaderText(l client.Leader) string {
 	if l.Term == 0 {
 		return v.State
 	}
-	return v.State + " " + v.Term + " " + quote(v.Value) + " " + humanize.Sanitize(l.Who.String())
+	return v.State + " " + v.Term + " " + humanize.Quote(v.Value) + " " + humanize.Sanitize(l.Who.String())
 }
 
 // A reachabilityLog takes the log of the client, and prints only whether the observer can reach the

@@ -39,7 +39,7 @@ there was none lately.`,
 		DisableFlagsInUseLine: true,
 		Args:                  argRange(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			e := &explainer{app: a, resources: objectResources(), name: args[len(args)-1], action: "explain " + strings.Join(quoteAll(args), " ")}
+			e := &explainer{app: a, resources: objectResources(), name: args[len(args)-1], action: "explain " + strings.Join(humanize.QuoteAll(args), " ")}
 			if e.name == "" {
 				return usageError(cmd, "NAME is empty")
 			}
@@ -146,7 +146,7 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 	}
 	return nil, &failure{
 		action: e.action, reason: "several objects have that name: a " + strings.Join(kinds, " and a "),
-		hint: "write coordctl explain " + kinds[0] + " " + quote(e.name), code: exitUsage,
+		hint: "write coordctl explain " + kinds[0] + " " + humanize.Quote(e.name), code: exitUsage,
 	}
 }
 
@@ -190,9 +190,9 @@ func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanati
 func (e *explainer) explainFree(r resource, past []*coordv1.PastHold) *explanation {
 	x := &explanation{Object: new(newDescriptionJSON(&coordv1.Description{Kind: r.kind, Name: e.name}, past))}
 	if grantedInTurn(r.kind) {
-		x.addf("Nobody holds %s %s, and nobody waits for it.", r.name, quoteFull(e.name))
+		x.addf("Nobody holds %s %s, and nobody waits for it.", r.name, humanize.QuoteFull(e.name))
 	} else {
-		x.addf("There is no %s %s, and nobody waits for it.", r.name, quoteFull(e.name))
+		x.addf("There is no %s %s, and nobody waits for it.", r.name, humanize.QuoteFull(e.name))
 	}
 	for _, p := range past {
 		end, reason := humanize.Ending(r.kind, p.GetEndReason())
@@ -234,7 +234,7 @@ func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 		x.Command = withNow(x.Command)
 		x.addf("Wait %s, or end it at once: %s", humanize.Duration(left), x.Command)
 		return x
-	case left < ttl/2:
+	case humanize.SessionMayBeDead(s):
 		x.addf("It may be dead: it should have renewed its lease of %s, which ends in %s.", humanize.Duration(ttl), humanize.Duration(left))
 	default:
 		x.addf("It is alive: its lease of %s ends in %s unless it renews it.", humanize.Duration(ttl), humanize.Duration(left))

@@ -48,7 +48,7 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string) *e
 
 // holderSentence says who holds the object.
 func holderSentence(d *coordv1.Description) string {
-	object := humanize.Kind(d.GetKind()) + " " + quoteFull(d.GetName())
+	object := humanize.Kind(d.GetKind()) + " " + humanize.QuoteFull(d.GetName())
 	n := len(d.GetHolders())
 	switch {
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && n == 0:
@@ -77,7 +77,7 @@ func holderSentence(d *coordv1.Description) string {
 	}
 	s += " by " + humanize.Party(p)
 	if v := p.GetValue(); v != "" {
-		s += " with the value " + quote(v)
+		s += " with the value " + humanize.Quote(v)
 	}
 	return s + sinceText(p) + "."
 }
@@ -93,7 +93,7 @@ func permitsText(p *coordv1.Party) string {
 		s = " with slots " + slots
 	}
 	if p.GetGroup() != "" {
-		s += " for group " + quote(p.GetGroup())
+		s += " for group " + humanize.Quote(p.GetGroup())
 	}
 	return s
 }
@@ -154,11 +154,11 @@ func (x *explanation) addMoreHolders(n int) {
 // addLiveness says whether a client is alive, judged by its last renewal.
 func (x *explanation) addLiveness(p *coordv1.Party) {
 	session := "session " + humanize.SessionID(p.GetSessionId())
-	renewed, ttl, left := p.GetRenewed().AsDuration(), p.GetTtl().AsDuration(), leaseLeft(p)
+	renewed, ttl, left := p.GetRenewed().AsDuration(), p.GetTtl().AsDuration(), humanize.LeaseLeft(p)
 	switch {
 	case left == 0:
 		x.addf("The holder is probably dead: its lease of %s ends now, without a renewal (%s).", humanize.Duration(ttl), session)
-	case renewed > ttl/2: // clients renew after a third of the TTL
+	case humanize.MayBeDead(p):
 		x.addf("The holder may be dead: its last renewal was %s ago. Without another one its lease of %s ends in %s, and with it the hold (%s).",
 			humanize.Duration(renewed), humanize.Duration(ttl), humanize.Duration(left), session)
 	default:
@@ -217,7 +217,7 @@ func (x *explanation) addGroups(d *coordv1.Description) {
 	for _, g := range groups[:min(len(groups), maxGroupsExplained)] {
 		name := "without a group"
 		if g != "" {
-			name = "of " + quote(g)
+			name = "of " + humanize.Quote(g)
 		}
 		counts = append(counts, fmt.Sprintf("%d %s", waiters[g], name))
 	}
@@ -325,7 +325,7 @@ func (e *explainer) addAdvice(x *explanation, d *coordv1.Description) {
 // explainContents explains channels, wait groups, onces, conds and maps.
 func (e *explainer) explainContents(x *explanation, r *coordv1.ExplainObjectResponse) {
 	d := r.GetDescription()
-	x.addf("%s %s: %s.", capitalize(humanize.Kind(d.GetKind())), quoteFull(d.GetName()), conditionText(d))
+	x.addf("%s %s: %s.", capitalize(humanize.Kind(d.GetKind())), humanize.QuoteFull(d.GetName()), humanize.Condition(d))
 	x.addRetries(d)
 	for i, p := range d.GetHolders() {
 		if i == maxHoldersExplained {
@@ -368,14 +368,14 @@ func (x *explanation) addWaiters(d *coordv1.Description, side coordv1.Side) {
 	}
 	toDo := ""
 	if side != coordv1.Side_SIDE_UNSPECIFIED {
-		toDo = " to " + sideName(side)
+		toDo = " to " + humanize.Side(side)
 	}
 	x.addFirstWaiter(n, toDo, first, "")
 }
 
 // addContentsAdvice says what the user can do, or what the waiters wait for.
 func (e *explainer) addContentsAdvice(x *explanation, d *coordv1.Description) {
-	name := quoteFull(d.GetName())
+	name := humanize.QuoteFull(d.GetName())
 	kind := humanize.Kind(d.GetKind())
 	switch {
 	case len(d.GetHolders()) > 0 && e.unlockLine(d, d.GetHolders()[0]) != "":

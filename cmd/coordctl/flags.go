@@ -227,7 +227,7 @@ func splitArgs(args []string, dash int) (name string, argv []string, err error) 
 	case dash == 0:
 		return "", nil, errors.New("the NAME before -- is missing")
 	case dash > 1:
-		return "", nil, fmt.Errorf("more than one NAME before --: %s", strings.Join(quoteAll(args[:dash]), " "))
+		return "", nil, fmt.Errorf("more than one NAME before --: %s", strings.Join(humanize.QuoteAll(args[:dash]), " "))
 	case dash == len(args):
 		return "", nil, errors.New("the COMMAND after -- is missing")
 	case args[0] == "":

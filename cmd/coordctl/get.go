@@ -74,7 +74,7 @@ Exit codes: 0 ok, also if the list is empty; 3 there is no object with that NAME
 			if len(args) == 2 && args[1] == "" {
 				return usageError(cmd, "NAME is empty")
 			}
-			g := &getter{app: a, resources: resources, names: parsePattern(args[1:]), action: strings.Join(append([]string{"get", args[0]}, quoteAll(args[1:])...), " ")}
+			g := &getter{app: a, resources: resources, names: parsePattern(args[1:]), action: strings.Join(append([]string{"get", args[0]}, humanize.QuoteAll(args[1:])...), " ")}
 			if watch && !resources[0].isObject() {
 				return usageError(cmd, "-w works for objects, not for "+resources[0].plural)
 			}
@@ -216,7 +216,7 @@ func (n *nodes) notFoundFailure(ctx context.Context, action, name string, resour
 		}
 	}
 	if similar := nearest(name, names); len(similar) > 0 {
-		f.hint = "did you mean " + strings.Join(quoteAll(similar), " or ") + "?"
+		f.hint = "did you mean " + strings.Join(humanize.QuoteAll(similar), " or ") + "?"
 	}
 	return f
 }
@@ -331,17 +331,17 @@ func (t *objectTable) addObject(o *coordv1.ObjectSummary) {
 			held += ", free in " + humanize.Duration(h.GetDelayed().AsDuration())
 		case h.GetPolling():
 			held += ", reserved"
-		case !hasLease(h):
+		case !humanize.HasLease(h):
 			held += ", no TTL"
 		case h.GetRedis():
-			held += ", expires in " + humanize.Duration(leaseLeft(h))
+			held += ", expires in " + humanize.Duration(humanize.LeaseLeft(h))
 		}
 		wide = []string{
 			humanize.SessionID(h.GetSessionId()), cmp.Or(formatNonZero(h.GetToken()), "-"), leaseCell(h, h.GetTtl().AsDuration()),
 			renewedCell(h), t.app.shortenText(h.GetValue()), t.app.shortenText(h.GetNote()),
 		}
 	}
-	t.addCells(humanize.Kind(o.GetKind()), t.app.shortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, contentText(o), wide)
+	t.addCells(humanize.Kind(o.GetKind()), t.app.shortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, humanize.Contents(o), wide)
 }
 
 // holderText names h, one of n holders.

@@ -18,7 +18,7 @@ const maxGraphEdges = 4_096
 
 // graphCommand carries out get --graph.
 func (a *app) graphCommand(cmd *cobra.Command, args []string, watch bool) error {
-	g := &graphPrinter{app: a, req: &coordv1.GetWaitGraphRequest{Limit: maxGraphEdges}, action: strings.Join(append([]string{"get --graph"}, quoteAll(args)...), " ")}
+	g := &graphPrinter{app: a, req: &coordv1.GetWaitGraphRequest{Limit: maxGraphEdges}, action: strings.Join(append([]string{"get --graph"}, humanize.QuoteAll(args)...), " ")}
 	switch {
 	case watch:
 		return usageError(cmd, "--graph and -w cannot be combined")
@@ -150,7 +150,7 @@ func graphNotes(r *coordv1.GetWaitGraphResponse) (notes []string) {
 
 // objectText names an object, and the line of the program that asked for it, if it is known.
 func objectText(r *coordv1.Ref) string {
-	s := humanize.Kind(r.GetKind()) + " " + quote(r.GetName())
+	s := humanize.Kind(r.GetKind()) + " " + humanize.Quote(r.GetName())
 	if at := r.GetSite(); at != "" && !isOwnSite(at) {
 		s += " (" + humanize.Sanitize(at) + ")"
 	}

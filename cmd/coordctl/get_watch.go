@@ -177,7 +177,7 @@ func (a *app) changeText(c *coordv1.ObjectChange) string {
 		}
 		return s + delayText(c)
 	case coordv1.ChangeType_CHANGE_TYPE_PROCLAIMED:
-		return "value set to " + quote(c.GetValue()) + " by " + by
+		return "value set to " + humanize.Quote(c.GetValue()) + " by " + by
 	case coordv1.ChangeType_CHANGE_TYPE_RESIZED:
 		return resizeText(c)
 	case coordv1.ChangeType_CHANGE_TYPE_STORED:
@@ -246,7 +246,7 @@ func grantText(c *coordv1.ObjectChange, by string) string {
 		s += ", shared"
 	}
 	if c.GetValue() != "" {
-		s += ", with value " + quote(c.GetValue())
+		s += ", with value " + humanize.Quote(c.GetValue())
 	}
 	if d := c.GetWaited().AsDuration(); d > 0 {
 		s += " after " + humanize.Duration(d)

@@ -165,7 +165,7 @@ func (a *app) changeLimiter(cmd *cobra.Command, f *limitFlags, args []string) er
 		return usageError(cmd, "--set needs --rate, --burst or both")
 	}
 	want.name = args[0]
-	action := "limit " + mode + " " + quote(want.name)
+	action := "limit " + mode + " " + humanize.Quote(want.name)
 	return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel := a.withAnswerTimeout(ctx)
 		defer cancel()
@@ -209,10 +209,10 @@ func (c claim) explainRefusal(ctx context.Context, cl *client.Client, cause, fai
 			stored = fmt.Sprintf("%v/s", float64(d.Rate))
 		}
 		f.reason = fmt.Sprintf("it exists with --rate %s --burst %d", stored, d.Burst)
-		f.hint = fmt.Sprintf("give these or neither, or change them with coordctl limit --set --rate %s --burst %d %s", &c.rate, c.limit, quote(c.name))
+		f.hint = fmt.Sprintf("give these or neither, or change them with coordctl limit --set --rate %s --burst %d %s", &c.rate, c.limit, humanize.Quote(c.name))
 	case c.count > int64(d.Burst):
 		f.reason = fmt.Sprintf("--weight %d is more than its burst of %d", c.count, d.Burst)
-		f.hint = fmt.Sprintf("take fewer tokens, or raise it with coordctl limit --set --burst %d %s", c.count, quote(c.name))
+		f.hint = fmt.Sprintf("take fewer tokens, or raise it with coordctl limit --set --burst %d %s", c.count, humanize.Quote(c.name))
 	}
 	return f
 }

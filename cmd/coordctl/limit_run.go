@@ -79,7 +79,7 @@ func (r *runner) runWithoutHold(cmd *exec.Cmd) error {
 		onLostSignal: r.reportLostSignal,
 	}.supervise(child)
 	if reason == maxRunOver {
-		return r.failure(tooLong+": "+quote(r.argv[0])+" "+child.outcome(), "", exitTimeout)
+		return r.failure(tooLong+": "+humanize.Quote(r.argv[0])+" "+child.outcome(), "", exitTimeout)
 	}
 	if status := exitStatus(err); status != 0 {
 		return exitCode(status)

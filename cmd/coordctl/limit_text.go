@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
 )
@@ -25,22 +23,11 @@ func newBucketJSON(b *coordv1.TokenBucket, tokens float64) *bucketJSON {
 	return &bucketJSON{humanize.Rate(b.GetRate()), min(b.GetRate(), float64(unlimited)), b.GetBurst(), tokens}
 }
 
-func limiterText(d *coordv1.Description) string {
-	if d.GetBucket() == nil { // a watched limiter may have been forgotten
-		return "does not exist yet"
-	}
-	s := humanize.Bucket(d.GetBucket().GetRate(), d.GetBucket().GetBurst(), d.GetTokens())
-	if n := d.GetReserved(); n > 0 {
-		s += fmt.Sprintf(", %d reserved", n)
-	}
-	return s
-}
-
 // explainLimiter says who waits for tokens, for how long, and what the user can do.
 func (x *explanation) explainLimiter(r *coordv1.ExplainObjectResponse) {
 	d := r.GetDescription()
-	name, rate := quoteFull(d.GetName()), d.GetBucket().GetRate()
-	x.addf("Limiter %s: %s.", name, limiterText(d))
+	name, rate := humanize.QuoteFull(d.GetName()), d.GetBucket().GetRate()
+	x.addf("Limiter %s: %s.", name, humanize.Condition(d))
 	x.addQueue(d)
 	switch {
 	case rate >= float64(unlimited), d.GetTokens() >= 1 && d.GetWaiting() == 0:

@@ -65,7 +65,7 @@ func parseLineage(s string) (lineage, error) {
 	for entry := range strings.FieldsSeq(s) {
 		c, err := parseClaim(entry)
 		if err != nil {
-			return nil, fmt.Errorf("entry %s: %w", quote(entry), err)
+			return nil, fmt.Errorf("entry %s: %w", humanize.Quote(entry), err)
 		}
 		l = append(l, c)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 func main() {
@@ -135,9 +136,9 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	case a.output == formatTable, a.output == formatJSON, wide && a.output == formatWide, graph && a.output == formatDot:
 		return a.prepareConnection(cmd)
 	case wide:
-		return usageError(cmd, "unknown format -o "+quote(a.output)+": use table, wide or json")
+		return usageError(cmd, "unknown format -o "+humanize.Quote(a.output)+": use table, wide or json")
 	}
-	return usageError(cmd, "unknown format -o "+quote(a.output)+": use table or json")
+	return usageError(cmd, "unknown format -o "+humanize.Quote(a.output)+": use table or json")
 }
 
 // prepareConnection reads the certificates and checks the token file, unless the command needs no

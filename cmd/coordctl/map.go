@@ -11,6 +11,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
 )
 
 func (a *app) mapCommand() *cobra.Command {
@@ -48,9 +49,9 @@ func (m *mapRun) withMap(cmd *cobra.Command, args []string, f func(ctx context.C
 	if args[0] == "" {
 		return usageError(cmd, "MAP is empty")
 	}
-	m.name, m.action = args[0], "map "+cmd.Name()+" "+quote(args[0])
+	m.name, m.action = args[0], "map "+cmd.Name()+" "+humanize.Quote(args[0])
 	if len(args) > 1 {
-		m.action += " " + quote(args[1])
+		m.action += " " + humanize.Quote(args[1])
 	}
 	return m.withSession(cmd.Context(), m.action, func(ctx context.Context, c *client.Client) error {
 		m.entries = client.NewMap[string, []byte](c, m.name, client.WithCodec(newRawCodec(m.codec)))
@@ -140,7 +141,7 @@ Exit codes: 0 ok, 1 the key exists, or its value is not OLD; 5 refused.`,
 			case compare:
 				swapped, err := m.entries.CompareAndSwapContext(ctx, args[1], []byte(old), value)
 				if err == nil && !swapped {
-					return m.failure(exitFailed, "its value is not "+quote(old))
+					return m.failure(exitFailed, "its value is not "+humanize.Quote(old))
 				}
 				return sessionError(m.action, err)
 			}
@@ -171,7 +172,7 @@ Exit codes: 0 deleted, 1 the value is not OLD, 3 the map has no such key.`,
 			if cmd.Flags().Changed("if") {
 				deleted, err := m.entries.CompareAndDeleteContext(ctx, args[1], []byte(old))
 				if err == nil && !deleted {
-					return m.failure(exitFailed, "its value is not "+quote(old))
+					return m.failure(exitFailed, "its value is not "+humanize.Quote(old))
 				}
 				return sessionError(m.action, err)
 			}
@@ -289,13 +290,13 @@ func (m *mapRun) printEvent(e client.Event[string, []byte]) error {
 	case e.Type == client.EventSynced:
 		return m.printText(event + " " + v.Revision + "\n")
 	}
-	return m.printText(event + " " + v.Revision + " " + quoteFull(v.Key) + " " + quoteFull(v.text()) + "\n")
+	return m.printText(event + " " + v.Revision + " " + humanize.QuoteFull(v.Key) + " " + humanize.QuoteFull(v.text()) + "\n")
 }
 
 // keyText returns a key of a map for people.
 func (a *app) keyText(key []byte) string {
 	if len(key) == 0 {
-		return quoteFull("")
+		return humanize.QuoteFull("")
 	}
 	return a.shortenText(string(key))
 }

@@ -76,7 +76,7 @@ func (a *app) listMembers(ctx context.Context, action string, names namePattern)
 func memberRows(t *table, members []memberJSON) {
 	t.row("MEMBER", "PEER", "VOTER", "LEADER", "NAME")
 	for _, m := range members {
-		t.row(quote(m.ID), m.Address, yesNo(m.Voter), yesNo(m.Leader), quoteOrDash(m.Name))
+		t.row(humanize.Quote(m.ID), m.Address, yesNo(m.Voter), yesNo(m.Leader), humanize.QuoteOrDash(m.Name))
 	}
 }
 
@@ -186,7 +186,7 @@ func (a *app) findMember(ctx context.Context, action, name, replacement string) 
 			return m.GetId(), m.GetPeerAddress(), nil
 		}
 	}
-	m, err := a.findMemberByName(ctx, action+" "+quote(name), name, replacement)
+	m, err := a.findMemberByName(ctx, action+" "+humanize.Quote(name), name, replacement)
 	return m.GetId(), m.GetPeerAddress(), err
 }
 
@@ -230,14 +230,14 @@ func (a *app) findMemberByName(ctx context.Context, action, name, replacement st
 func memberIDs(members []*coordv1.Member) string {
 	ids := make([]string, len(members))
 	for i, m := range members {
-		ids[i] = quote(m.GetId())
+		ids[i] = humanize.Quote(m.GetId())
 	}
 	return strings.Join(ids, " and ")
 }
 
 // addMember adds the node at an address and waits for its vote.
 func (a *app) addMember(ctx context.Context, address string, wait time.Duration) error {
-	action := "member add " + quote(address)
+	action := "member add " + humanize.Quote(address)
 	var added *coordv1.Member
 	err := a.callAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewClusterServiceClient(conn).AddMember(ctx, &coordv1.AddMemberRequest{PeerAddress: address})
@@ -349,7 +349,7 @@ func (a *app) replaceMember(ctx context.Context, old, address string, wait time.
 // check the member would be removed, and no node would take its place. If a new node does wait there,
 // the cluster refuses to add it, and names the member that has its address.
 func (a *app) checkReplacementWaits(ctx context.Context, action, id, address string) error {
-	action += " " + quote(address)
+	action += " " + humanize.Quote(address)
 	waits := false
 	err := a.callUntilAnswered(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := coordv1.NewClusterServiceClient(conn).AddMember(ctx, &coordv1.AddMemberRequest{PeerAddress: address})
@@ -376,7 +376,7 @@ func (a *app) transferLeader(ctx context.Context, to []string) error {
 			return err
 		}
 		req.NodeId = id
-		action += " " + quote(to[0])
+		action += " " + humanize.Quote(to[0])
 	}
 	var leader string
 	err := a.callUntilAnswered(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {

@@ -107,7 +107,7 @@ func (f *onceFlags) check(cmd *cobra.Command, name string) error {
 		return usageError(cmd, "--tolerance "+f.tolerance.String()+" is out of range: 0 to 24h")
 	case given("every") && !hasTick:
 		fail := usageError(cmd, "--every needs {tick} in NAME, so that each tick has a name of its own")
-		fail.hint = "write " + quote(name+"/"+tickPlaceholder)
+		fail.hint = "write " + humanize.Quote(name+"/"+tickPlaceholder)
 		return fail
 	case !given("every") && (hasTick || given("tz") || given("tolerance")):
 		return usageError(cmd, "{tick}, --tz and --tolerance need a schedule, such as --every day")
@@ -140,11 +140,11 @@ func (r *runner) runOnce(ctx context.Context, cmd *exec.Cmd, startBy time.Time) 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.answerLimit(dialTimeout))
 	defer cancel()
 	if err := once.complete(ctx); err != nil {
-		reason := quote(r.argv[0]) + " succeeded, but the cluster has not confirmed that it is done"
+		reason := humanize.Quote(r.argv[0]) + " succeeded, but the cluster has not confirmed that it is done"
 		if ctx.Err() == nil {
 			reason += ": " + err.Error()
 		}
-		return r.failure(reason, "it may run again: see coordctl describe once "+quoteFull(r.claim.name), exitCoordctl)
+		return r.failure(reason, "it may run again: see coordctl describe once "+humanize.QuoteFull(r.claim.name), exitCoordctl)
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"text/tabwriter"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/term"
@@ -138,7 +137,7 @@ func (t *pagedTable) dropEmpty() {
 // shortenName cuts the name of an object for a table, unless it is wide. The end stays, because similar
 // names usually differ there.
 func (a *app) shortenName(name string) string {
-	s := quoteFull(name)
+	s := humanize.QuoteFull(name)
 	runes := []rune(s)
 	if a.output == formatWide || len(runes) <= maxNameWidth {
 		return s
@@ -158,52 +157,6 @@ func (a *app) shortenText(text string) string {
 		return s
 	}
 	return string(runes[:maxTextWidth-3]) + "..."
-}
-
-// quote returns a string that came from elsewhere in a form that cannot act on the terminal, and cuts
-// it.
-func quote(s string) string {
-	const most = 64
-	runes := []rune(s)
-	if len(runes) <= most {
-		return quoteFull(s)
-	}
-	short := string(runes[:most]) + "..."
-	if isPlain(s) {
-		return short
-	}
-	return strconv.Quote(short)
-}
-
-// quoteFull is quote without the cut.
-func quoteFull(s string) string {
-	if isPlain(s) {
-		return s
-	}
-	return strconv.Quote(s)
-}
-
-func quoteAll(args []string) []string {
-	out := make([]string, len(args))
-	for i, arg := range args {
-		out[i] = quote(arg)
-	}
-	return out
-}
-
-// quoteOrDash returns quote(s), or "-" for the empty string.
-func quoteOrDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return quote(s)
-}
-
-// isPlain reports whether s is one word of printable characters, and so needs no quotes.
-func isPlain(s string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(r rune) bool {
-		return !unicode.IsGraphic(r) || unicode.IsSpace(r) || r == unicode.ReplacementChar
-	})
 }
 
 func isAre(n int) string {

@@ -17,25 +17,6 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// Names that users type or clients choose cannot act on the terminal.
-func TestQuote(t *testing.T) {
-	for in, want := range map[string]string{
-		"deploy":                 "deploy",
-		"orders/42":              "orders/42",
-		"größe":                  "größe",
-		"":                       `""`,
-		"a b":                    `"a b"`,
-		"a\nb":                   `"a\nb"`,
-		"\x1b[31m":               `"\x1b[31m"`,
-		"\xff":                   `"\xff"`,
-		strings.Repeat("x", 257): strings.Repeat("x", 64) + "...",
-	} {
-		if got := quote(in); got != want {
-			t.Errorf("quote(%q) = %s, want %s", in, got, want)
-		}
-	}
-}
-
 // Flags accept what humanize.Duration prints, except for days with hours.
 func TestFormatDurationParses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -82,7 +82,7 @@ func (p *waitProgress) print(status string, rewrite bool) {
 	if status == "" {
 		status = "no answer from the cluster"
 	}
-	line := "coordctl: waiting for " + quote(p.claim.name) + ": " + status + p.timeoutHint(p.wait > 0)
+	line := "coordctl: waiting for " + humanize.Quote(p.claim.name) + ": " + status + p.timeoutHint(p.wait > 0)
 	if rewrite {
 		fmt.Fprint(p.stderr, "\r"+line+"\x1b[K")
 		return

@@ -127,7 +127,7 @@ func (a *app) recvPrintCommand(cmd *cobra.Command, f *recvFlags, args []string) 
 	case f.follow && cmd.Flags().Changed("count"):
 		return usageError(cmd, "--follow and --count cannot be combined")
 	}
-	r := &receiver{app: a, recvFlags: f, waitFlags: w, name: args[0], action: "recv " + quote(args[0])}
+	r := &receiver{app: a, recvFlags: f, waitFlags: w, name: args[0], action: "recv " + humanize.Quote(args[0])}
 	return a.withSession(cmd.Context(), r.action, func(ctx context.Context, c *client.Client) error {
 		return a.untilReaderGone(ctx, func(ctx context.Context) error { return r.run(ctx, c) })
 	})
@@ -201,7 +201,7 @@ func (r *receiver) printDeadLetter(element []byte, l *client.DeadLetter) error {
 			DeadLetter deadLetterJSON `json:"dead_letter"`
 		}{newBytesJSON(element), deadLetterJSON{l.Channel, int64(l.Attempts), l.Reason}})
 	}
-	return r.printText(fmt.Sprintf("%s\tfrom %s after %s: %s\n", element, quoteFull(l.Channel), humanize.Plural(l.Attempts, "attempt"), reasonText(l.Reason)))
+	return r.printText(fmt.Sprintf("%s\tfrom %s after %s: %s\n", element, humanize.QuoteFull(l.Channel), humanize.Plural(l.Attempts, "attempt"), reasonText(l.Reason)))
 }
 
 func (r *receiver) print(element []byte) error {

@@ -169,9 +169,9 @@ func (r *runner) acknowledge(ctx context.Context, d elementHold) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, client.ErrUnknown):
-		return r.failure(quote(r.argv[0])+" succeeded, but the cluster has not confirmed the acknowledgement", "the element may be delivered again", exitCoordctl)
+		return r.failure(humanize.Quote(r.argv[0])+" succeeded, but the cluster has not confirmed the acknowledgement", "the element may be delivered again", exitCoordctl)
 	}
-	return r.failure(quote(r.argv[0])+" succeeded, but the element was lost before it was acknowledged", "it will be delivered again", exitLost)
+	return r.failure(humanize.Quote(r.argv[0])+" succeeded, but the element was lost before it was acknowledged", "it will be delivered again", exitLost)
 }
 
 // An elementWorker runs the command for one element after the other, and deals with its failures.
@@ -210,7 +210,7 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 
 // failureReason says how the command ended. err comes from runCommand.
 func (w *elementWorker) failureReason(c *child, err error) string {
-	name := quote(w.argv[0])
+	name := humanize.Quote(w.argv[0])
 	exit, exited := errors.AsType[exitCode](err)
 	switch {
 	case c == nil:
@@ -260,7 +260,7 @@ func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
 	case p.DeadLetter == "":
 		return s + "; the element goes to the dead-letter channel"
 	}
-	return s + "; the element goes to " + quote(p.DeadLetter)
+	return s + "; the element goes to " + humanize.Quote(p.DeadLetter)
 }
 
 // rest pauses after a failure, unless a signal comes.

@@ -13,14 +13,10 @@ import (
 // This file describes Redis clients. Their session stands for one key, or for one place in a queue. Nobody renews it,
 // and nothing tells its client that it was revoked.
 
-// hasLease reports whether a party ends by itself at a known time. A key may have no TTL, and a place that waits stays
-// as long as its client polls.
-func hasLease(p *coordv1.Party) bool { return !p.GetRedis() || p.GetTtl().AsDuration() > 0 }
-
 // leaseCell returns a time of the lease of a party for a table, or why there is none.
 func leaseCell(p *coordv1.Party, d time.Duration) string {
 	switch {
-	case hasLease(p):
+	case humanize.HasLease(p):
 		return humanize.Duration(d)
 	case p.GetPolling():
 		return "polling"
@@ -51,13 +47,13 @@ func keyText(h client.Holder) string {
 func (x *explanation) addKey(p *coordv1.Party) {
 	about := "session " + humanize.SessionID(p.GetSessionId())
 	if node := p.GetWho().GetMetadata()["node"]; node != "" {
-		about += ", through node " + quote(node)
+		about += ", through node " + humanize.Quote(node)
 	}
-	left := humanize.Duration(leaseLeft(p))
+	left := humanize.Duration(humanize.LeaseLeft(p))
 	switch {
 	case p.GetPolling():
 		x.addf("That client polls, and gets the lock with its next try. Without one it loses its turn in %s (%s).", left, about)
-	case !hasLease(p):
+	case !humanize.HasLease(p):
 		x.addf("Its key has no TTL: only a Redis client or an operator can end it, even if the holder is dead (%s).", about)
 	default:
 		x.addf("Its key expires in %s unless the client extends it; coordd cannot tell whether the client is alive (%s).", left, about)
@@ -69,7 +65,7 @@ func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
 	switch {
 	case p.GetPolling():
 		x.addf("Wait: the lock is taken or passed on within a second.")
-	case !hasLease(p):
+	case !humanize.HasLease(p):
 		x.Command = withNow(e.revokeCommand(p.GetSessionId()))
 		x.addf("Wait until the client frees the key, or end it at once, even if the holder is still writing: %s", x.Command)
 	default:

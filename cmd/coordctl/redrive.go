@@ -39,7 +39,7 @@ Exit codes:
 		case cmd.Flags().Changed("count") && count < 1:
 			return usageError(cmd, "--count must be at least 1")
 		}
-		action := "redrive " + quote(args[0])
+		action := "redrive " + humanize.Quote(args[0])
 		return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 			return a.redrive(ctx, c, action, args[0], count)
 		})
@@ -55,16 +55,16 @@ func (a *app) redrive(ctx context.Context, c *client.Client, action, name string
 	switch {
 	case !failed:
 		return a.printResult(map[string]int{"moved": moved}, func(t *table) {
-			t.row(humanize.Plural(moved, "dead letter") + " sent back to " + quoteFull(name))
+			t.row(humanize.Plural(moved, "dead letter") + " sent back to " + humanize.QuoteFull(name))
 		})
 	case errors.Is(err, client.ErrBusy):
-		f.reason, f.hint = "the channel is full", "try again later, or enlarge it with coordctl send --resize N "+quote(name)
+		f.reason, f.hint = "the channel is full", "try again later, or enlarge it with coordctl send --resize N "+humanize.Quote(name)
 	case errors.Is(err, client.ErrClosed):
 		f.reason, f.hint = "the channel is closed", "receive from its dead-letter channel instead"
 	case errors.Is(err, client.ErrNotFound):
 		f.reason, f.hint = "no channel of that name has a dead-letter channel", "name the channel of the workers; coordctl retry-policy restores a removed policy"
 		if d, err := c.Describe(ctx, client.KindChan, name); err == nil && len(d.DeadLetters) > 0 {
-			f.hint = "did you mean coordctl redrive " + quote(d.DeadLetters[0].Channel) + "?"
+			f.hint = "did you mean coordctl redrive " + humanize.Quote(d.DeadLetters[0].Channel) + "?"
 		}
 	}
 	if moved > 0 {

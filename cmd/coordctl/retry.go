@@ -72,9 +72,9 @@ func (f *retryFlags) policy(cmd *cobra.Command, channel string) (client.RetryPol
 	case p.MaxBackoff > core.MaxDelay:
 		return p, usageError(cmd, "--backoff and --max-backoff must be at most 366d")
 	case p.DeadLetter == channel:
-		return p, usageError(cmd, "--dead must be another channel than "+quote(channel))
+		return p, usageError(cmd, "--dead must be another channel than "+humanize.Quote(channel))
 	case (changed("dead") || p.MaxAttempts > 0) && !core.ValidName(p.DeadLetter):
-		return p, usageError(cmd, "--dead "+quote(p.DeadLetter)+" is no valid name: give 1 to 256 bytes without control characters")
+		return p, usageError(cmd, "--dead "+humanize.Quote(p.DeadLetter)+" is no valid name: give 1 to 256 bytes without control characters")
 	}
 	return p, nil
 }
@@ -112,7 +112,7 @@ Exit codes: 0 done, 3 there is no such channel, 5 refused by the cluster.`,
 				return err
 			}
 		}
-		action := "retry-policy " + quote(args[0])
+		action := "retry-policy " + humanize.Quote(args[0])
 		return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 			ctx, cancel := a.withAnswerTimeout(ctx)
 			defer cancel()
@@ -133,7 +133,7 @@ Exit codes: 0 done, 3 there is no such channel, 5 refused by the cluster.`,
 func policyError(action, channel string, p client.RetryPolicy, err error) error {
 	if _, own := errors.AsType[*client.MismatchError](err); !own && errors.Is(err, client.ErrMismatch) {
 		return &failure{
-			action: action, reason: "the dead-letter channel " + quote(p.DeadLetter) + " is closed, has capacity 0 or has another codec",
+			action: action, reason: "the dead-letter channel " + humanize.Quote(p.DeadLetter) + " is closed, has capacity 0 or has another codec",
 			hint: "delete it, or name another one with --dead", code: exitRefused,
 		}
 	}

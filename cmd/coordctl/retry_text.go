@@ -31,46 +31,10 @@ type deadLetterJSON struct {
 	Reason   string `json:"reason"`
 }
 
-// retryPolicyText says what becomes of an element after a failed attempt.
-func retryPolicyText(p *coordv1.RetryPolicy) string {
-	s := "any number of attempts"
-	if n := p.GetMaxAttempts(); n > 0 {
-		s = "at most " + humanize.Plural(int(n), "attempt")
-	}
-	switch first, most := p.GetBackoff().AsDuration(), p.GetMaxBackoff().AsDuration(); {
-	case p.GetMaxAttempts() == 1:
-	case first == 0:
-		s += ", without a pause"
-	case most == first:
-		s += ", with pauses of " + humanize.Duration(first)
-	default:
-		s += ", with pauses that double from " + humanize.Duration(first)
-		if most > 0 {
-			s += " up to " + humanize.Duration(most)
-		}
-	}
-	if dead := p.GetDeadLetter(); dead != "" {
-		s += "; dead letters go to " + quoteFull(dead)
-	}
-	return s
-}
-
-// unreadyText counts the elements of a channel that nobody has, and that cannot be received either.
-func unreadyText(delayed, setAside int64) string {
-	s := ""
-	if delayed > 0 {
-		s += fmt.Sprintf(", %d delayed", delayed)
-	}
-	if setAside > 0 {
-		s += fmt.Sprintf(", %d set aside", setAside)
-	}
-	return s
-}
-
 // writeRetries writes the retry policy of a channel, and a table of its first dead letters.
 func (d *describer) writeRetries(b *bytes.Buffer, desc *coordv1.Description) {
 	if p := desc.GetRetryPolicy(); p != nil {
-		fmt.Fprintf(b, "retry policy: %s\n", retryPolicyText(p))
+		fmt.Fprintf(b, "retry policy: %s\n", humanize.RetryPolicy(p))
 	}
 	if desc.GetDelayed() > 0 {
 		fmt.Fprintf(b, "the next delayed element is due in %s\n", humanize.Duration(desc.GetDueIn().AsDuration()))
@@ -88,9 +52,9 @@ func (d *describer) writeRetries(b *bytes.Buffer, desc *coordv1.Description) {
 
 // addRetries explains the retry policy of a channel, and its delayed and dead elements.
 func (x *explanation) addRetries(d *coordv1.Description) {
-	name := quoteFull(d.GetName())
+	name := humanize.QuoteFull(d.GetName())
 	if p := d.GetRetryPolicy(); p != nil {
-		x.addf("Its retry policy allows %s.", retryPolicyText(p))
+		x.addf("Its retry policy allows %s.", humanize.RetryPolicy(p))
 	}
 	if d.GetDelayed() > 0 {
 		x.addf("The next delayed element can be received in %s.", humanize.Duration(d.GetDueIn().AsDuration()))
@@ -103,7 +67,7 @@ func (x *explanation) addRetries(d *coordv1.Description) {
 		return
 	}
 	first := d.GetDeadLetters()[0]
-	from := quoteFull(first.GetChannel())
+	from := humanize.QuoteFull(first.GetChannel())
 	x.addf("Its first dead letter comes from channel %s, after %s: %s.", from, humanize.Plural(int(first.GetAttempts()), "attempt"), reasonText(first.GetReason()))
 	x.addf("When the cause is fixed, send the dead letters back: coordctl redrive %s", from)
 }

@@ -133,7 +133,7 @@ func (r *runner) runCommand(c *client.Client, hold heldObject, cmd *exec.Cmd) (*
 	case holdLost:
 		return child, r.lostError(hold, child.outcome())
 	case maxRunOver:
-		return child, r.failure("ran longer than "+humanize.Duration(r.maxRun)+": "+quote(r.argv[0])+" "+child.outcome(), "", exitTimeout)
+		return child, r.failure("ran longer than "+humanize.Duration(r.maxRun)+": "+humanize.Quote(r.argv[0])+" "+child.outcome(), "", exitTimeout)
 	case notStopped:
 	}
 	if status := exitStatus(err); status != 0 {
@@ -211,7 +211,9 @@ func (r *runner) release(ctx context.Context, c *client.Client, hold heldObject)
 }
 
 // title returns what the user asked for, such as "lock deploy".
-func (r *runner) title() string { return r.verb + " " + cmp.Or(r.subject, quote(r.claim.name)) }
+func (r *runner) title() string {
+	return r.verb + " " + cmp.Or(r.subject, humanize.Quote(r.claim.name))
+}
 
 // warnf writes a line to stderr.
 func (r *runner) warnf(format string, args ...any) {
@@ -225,7 +227,7 @@ func (r *runner) failure(reason, hint string, code int) *failure {
 // lostError returns the failure of a run whose hold was lost. outcome tells what happened to the
 // command.
 func (r *runner) lostError(hold heldObject, outcome string) *failure {
-	return r.failure(lossReason(hold)+"; "+quote(r.argv[0])+" "+outcome, "", exitLost)
+	return r.failure(lossReason(hold)+"; "+humanize.Quote(r.argv[0])+" "+outcome, "", exitLost)
 }
 
 // lossReason returns why a hold was lost.
@@ -261,7 +263,7 @@ func (r *runner) reportSurvivors(hold heldObject, reason stopReason, s remaining
 
 // reportLostSignal tells the user that the command did not get a signal.
 func (r *runner) reportLostSignal(sig syscall.Signal, err error) {
-	r.warnf("%s: cannot pass the signal %q on to %s: %s", r.title(), sig, quote(r.argv[0]), err)
+	r.warnf("%s: cannot pass the signal %q on to %s: %s", r.title(), sig, humanize.Quote(r.argv[0]), err)
 }
 
 // exposure returns what may happen while the command runs on after c was lost.

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 const semHelp = `Run a command while holding permits of the semaphore NAME.
@@ -104,7 +105,7 @@ func (a *app) resizeSemaphore(cmd *cobra.Command, args []string, limit int64) er
 	case limit < 1:
 		return withUsageCode(usageError(cmd, "--resize must be at least 1"))
 	}
-	action := "sem --resize " + quote(args[0])
+	action := "sem --resize " + humanize.Quote(args[0])
 	return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel := a.withAnswerTimeout(ctx)
 		defer cancel()

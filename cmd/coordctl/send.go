@@ -96,7 +96,7 @@ func (a *app) sendCommand() *cobra.Command {
 		case !f.lines && len(values) == 0:
 			return usageError(cmd, "VALUE is missing; write - or --lines to send the lines of the standard input")
 		}
-		s := &sender{app: a, sendFlags: &f, name: args[0], action: "send " + quote(args[0])}
+		s := &sender{app: a, sendFlags: &f, name: args[0], action: "send " + humanize.Quote(args[0])}
 		return a.withSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
 			if f.lines {
 				return s.withSentCount(s.sendLines(ctx, c))
@@ -122,7 +122,7 @@ func (a *app) resizeChannel(cmd *cobra.Command, args []string, capacity int) err
 	case capacity < 1 || capacity > core.MaxCapacity:
 		return usageError(cmd, "--resize must be 1 to 65536")
 	}
-	action := "send --resize " + quote(args[0])
+	action := "send --resize " + humanize.Quote(args[0])
 	return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel := a.withAnswerTimeout(ctx)
 		defer cancel()
@@ -212,7 +212,7 @@ func sendBlockedText(ctx context.Context, c *client.Client, name string) string 
 	if d.Unacked > 0 {
 		s += fmt.Sprintf(", %d of them not acknowledged yet", d.Unacked)
 	}
-	return s + unreadyText(d.Delayed, d.SetAside)
+	return s + humanize.Unready(d.Delayed, d.SetAside)
 }
 
 func (a *app) closeCommand() *cobra.Command {
@@ -236,7 +236,7 @@ capacity or codec.`,
 	cmd.Flags().IntVar(&capacity, "capacity", capacity, capacityHelp)
 	cmd.Flags().StringVar(&codec, "codec", codec, codecHelp)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		action := "close " + quote(args[0])
+		action := "close " + humanize.Quote(args[0])
 		return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 			ctx, cancel := a.withAnswerTimeout(ctx)
 			defer cancel()
@@ -264,7 +264,7 @@ func withMismatchHint(err error, kind, name string) error {
 // codec.
 func mismatchHint(err error, kind, name string) string {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok && m.Resizable {
-		return "give that, or change it with coordctl send --resize N " + quote(name)
+		return "give that, or change it with coordctl send --resize N " + humanize.Quote(name)
 	}
-	return "coordctl describe " + kind + " " + quote(name) + " shows what to give"
+	return "coordctl describe " + kind + " " + humanize.Quote(name) + " shows what to give"
 }

@@ -57,7 +57,7 @@ a TTL ends only with --now.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := humanize.ParseSessionID(args[0])
 			if err != nil {
-				fail := usageError(cmd, quote(args[0])+": "+err.Error())
+				fail := usageError(cmd, humanize.Quote(args[0])+": "+err.Error())
 				fail.hint = "see coordctl session ls"
 				return fail
 			}
@@ -144,7 +144,7 @@ func sessionRows(t *table, sessions []sessionJSON, wide bool) {
 			state = "revoked"
 		}
 		cells := []string{
-			v.ID, quoteOrDash(v.Name), quoteOrDash(v.Metadata["host"]), quoteOrDash(v.Metadata["pid"]), v.TTL, v.Remaining,
+			v.ID, humanize.QuoteOrDash(v.Name), humanize.QuoteOrDash(v.Metadata["host"]), humanize.QuoteOrDash(v.Metadata["pid"]), v.TTL, v.Remaining,
 			strconv.FormatInt(v.Holds, 10), strconv.FormatInt(v.Waits, 10), state,
 		}
 		if wide {
@@ -159,7 +159,7 @@ func metadataText(metadata map[string]string) string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(metadata)) {
 		if key != "host" && key != "pid" {
-			all = append(all, quoteFull(key)+"="+quoteFull(metadata[key]))
+			all = append(all, humanize.QuoteFull(key)+"="+humanize.QuoteFull(metadata[key]))
 		}
 	}
 	return cmp.Or(strings.Join(all, " "), "-")

@@ -79,7 +79,7 @@ func (a *app) inspectBackup(name string, from io.Reader) error {
 		t.row("SESSIONS OPEN", v.Wait+" after a restore")
 		t.row("GREATEST TOKEN", v.Token)
 		t.row("STATE HASH", v.Hash)
-		t.row("COORDD", quote(v.Version))
+		t.row("COORDD", humanize.Quote(v.Version))
 		t.row("SIZE", humanize.Size(v.Bytes))
 	})
 }
@@ -124,7 +124,7 @@ func (v backupJSON) String() string {
 
 // readFailure returns the failure to read a backup.
 func readFailure(verb, name string, err error) error {
-	f := &failure{action: "snapshot " + verb + " " + quote(name), reason: humanize.Sanitize(err.Error()), code: exitFailed}
+	f := &failure{action: "snapshot " + verb + " " + humanize.Quote(name), reason: humanize.Sanitize(err.Error()), code: exitFailed}
 	switch {
 	case errors.Is(err, backup.ErrDamaged):
 		f.hint = "use another backup"
@@ -136,7 +136,7 @@ func readFailure(verb, name string, err error) error {
 
 // writeFailure returns the failure to write a backup.
 func writeFailure(name string, err error) error {
-	return &failure{action: "snapshot save " + quote(name), reason: humanize.Sanitize(err.Error()), code: exitFailed}
+	return &failure{action: "snapshot save " + humanize.Quote(name), reason: humanize.Sanitize(err.Error()), code: exitFailed}
 }
 
 func (a *app) snapshotSaveCommand() *cobra.Command {
@@ -192,11 +192,11 @@ func (a *app) saveToStdout(ctx context.Context) error {
 
 func (a *app) saveToFile(ctx context.Context, path string, force bool) error {
 	if _, err := os.Lstat(path); err == nil && !force {
-		return &failure{action: "snapshot save " + quote(path), reason: "the file exists already", hint: "choose another name, or give --force", code: exitFailed}
+		return &failure{action: "snapshot save " + humanize.Quote(path), reason: "the file exists already", hint: "choose another name, or give --force", code: exitFailed}
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return writeFailure(path, err)
 	}
-	r, done, err := a.openSave(ctx, "snapshot save "+quote(path))
+	r, done, err := a.openSave(ctx, "snapshot save "+humanize.Quote(path))
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (a *app) saveToFile(ctx context.Context, path string, force bool) error {
 		return r.failure(path, err)
 	}
 	v := newBackupJSON(path, h, size)
-	fmt.Fprintf(a.stderr, "coordctl: saved %s: %s\n", quote(path), v)
+	fmt.Fprintf(a.stderr, "coordctl: saved %s: %s\n", humanize.Quote(path), v)
 	if a.output == formatJSON {
 		return a.printResult(v, nil)
 	}

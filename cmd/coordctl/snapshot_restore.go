@@ -123,7 +123,7 @@ func (a *app) restoreFile(ctx context.Context, path string, gone bool) error {
 	if err != nil {
 		return readFailure("restore", path, err)
 	}
-	out, err := a.sendBackup(ctx, "snapshot restore "+quote(path), f)
+	out, err := a.sendBackup(ctx, "snapshot restore "+humanize.Quote(path), f)
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (a *app) restoreFile(ctx context.Context, path string, gone bool) error {
 		opens = "sessions can be opened in " + wait.Round(time.Millisecond).String()
 	}
 	fmt.Fprintf(a.stderr, "coordctl: restored %s: %s\ncoordctl: %s ended; new fencing tokens are above %s; %s\n",
-		quote(path), v.Backup, humanize.Plural(int(v.Sessions), "session"), v.Token, opens)
+		humanize.Quote(path), v.Backup, humanize.Plural(int(v.Sessions), "session"), v.Token, opens)
 	if a.output == formatJSON {
 		if err := a.printResult(v, nil); err != nil {
 			return err

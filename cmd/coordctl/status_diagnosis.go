@@ -29,7 +29,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 		if v.Ready {
 			ready++
 		}
-		if v.Role == roleLeader {
+		if v.Role == humanize.Leader {
 			leader = v.label()
 		}
 		if v.member != nil {
@@ -105,7 +105,7 @@ func leads(leader string) string {
 }
 
 // label returns what to call a node: its name, else its id, else its endpoint.
-func (v *nodeJSON) label() string { return quote(cmp.Or(v.Node, v.NodeID, v.Endpoint)) }
+func (v *nodeJSON) label() string { return humanize.Quote(cmp.Or(v.Node, v.NodeID, v.Endpoint)) }
 
 // problem returns what is wrong with a node and what to do, or "".
 func (v *nodeJSON) problem() string {
@@ -114,10 +114,10 @@ func (v *nodeJSON) problem() string {
 		return v.Endpoint + " leads to no member of the cluster: correct the endpoints, or start coordd there"
 	case v.response == nil && v.heardByLeader:
 		return fmt.Sprintf("%s works according to %s, which heard from it %s ago, but this machine does not reach it: check the network, its --advertise-client and your flags",
-			v.label(), quote(v.HeardBy), v.HeardAgo)
+			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil && v.HeardAgo != "":
 		return fmt.Sprintf("%s does not answer, although %s heard from it %s ago: check whether coordd runs there, and whether this machine reaches it",
-			v.label(), quote(v.HeardBy), v.HeardAgo)
+			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil:
 		return fmt.Sprintf("%s does not answer: start coordd there, and read its log if it ends. If its data are lost: coordctl member replace %s NEW-PEER-ADDRESS",
 			v.label(), v.NodeID)
@@ -132,8 +132,8 @@ func (v *nodeJSON) problem() string {
 // versionsOf returns the versions that the nodes run.
 func versionsOf(nodes []nodeJSON) (versions []string) {
 	for _, v := range nodes {
-		if v.response != nil && !slices.Contains(versions, quote(v.Version)) {
-			versions = append(versions, quote(v.Version))
+		if v.response != nil && !slices.Contains(versions, humanize.Quote(v.Version)) {
+			versions = append(versions, humanize.Quote(v.Version))
 		}
 	}
 	slices.Sort(versions)
@@ -163,7 +163,7 @@ func statusTables(t *table, nodes []nodeJSON) {
 			t.row(v.label(), "-", "-", "-", "-", "-", cmp.Or(v.Endpoint, "-"), v.readyText())
 			continue
 		}
-		t.row(v.label(), v.Role, fmt.Sprint(v.Sessions), fmt.Sprint(v.Holds), fmt.Sprint(v.Waiters), quote(v.Version), v.Endpoint, v.readyText())
+		t.row(v.label(), v.Role, fmt.Sprint(v.Sessions), fmt.Sprint(v.Holds), fmt.Sprint(v.Waiters), humanize.Quote(v.Version), v.Endpoint, v.readyText())
 	}
 	logTable(t, nodes)
 }
@@ -196,12 +196,12 @@ func logTable(t *table, nodes []nodeJSON) {
 		}
 		cells := append([]string{v.label()}, memberCells(v.NodeID, v.member)...)
 		if v.Log == nil {
-			cells = append(cells, quoteOrDash(v.Engine), cmp.Or(v.Term, "-"), cmp.Or(v.Applied, "-"), "-", "-", "-", "-")
+			cells = append(cells, humanize.QuoteOrDash(v.Engine), cmp.Or(v.Term, "-"), cmp.Or(v.Applied, "-"), "-", "-", "-", "-")
 		} else {
 			cells = append(cells, v.Engine, v.Term, v.Applied, v.Log.Behind, v.Log.First+"-"+v.Log.Last, v.Log.Snapshot, humanize.Size(v.Log.Bytes))
 		}
 		if onEtcd && v.Log != nil {
-			cells = append(cells, quoteOrDash(v.Log.EtcdLeader))
+			cells = append(cells, humanize.QuoteOrDash(v.Log.EtcdLeader))
 		}
 		t.row(cells...)
 	}
@@ -209,9 +209,9 @@ func logTable(t *table, nodes []nodeJSON) {
 
 func memberCells(id string, m *coordv1.Member) []string {
 	if m == nil {
-		return []string{quoteOrDash(id), "-", "-"}
+		return []string{humanize.QuoteOrDash(id), "-", "-"}
 	}
-	return []string{quote(id), m.GetPeerAddress(), yesNo(m.GetVoter())}
+	return []string{humanize.Quote(id), m.GetPeerAddress(), yesNo(m.GetVoter())}
 }
 
 // firstEndpoint returns one of the endpoints that mergeEndpoints has joined.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 // statusJSON is the result of status.
@@ -17,8 +18,6 @@ type statusJSON struct {
 	Nodes    []nodeJSON `json:"nodes"`
 }
 
-const roleLeader = "leader"
-
 // nodeJSON is the state of one endpoint, or of a member that other nodes have named.
 type nodeJSON struct {
 	Endpoint string `json:"endpoint"` // "" if no node knows where the member serves clients
@@ -29,7 +28,7 @@ type nodeJSON struct {
 	Etcd     string `json:"engine_cluster_id,omitempty"` // id of the etcd cluster that stores the log
 	Version  string `json:"version,omitempty"`
 	Engine   string `json:"engine,omitempty"`
-	Role     string `json:"role,omitempty"` // roleLeader or follower
+	Role     string `json:"role,omitempty"` // humanize.Leader, or humanize.Follower also for a node without a vote
 	Ready    bool   `json:"ready"`
 	NotReady string `json:"not_ready_reason,omitempty"`
 	Leader   string `json:"leader_address,omitempty"`
@@ -91,9 +90,9 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 	v.Node, v.NodeID, v.Cluster = s.GetNodeName(), s.GetNodeId(), s.GetClusterId()
 	v.Etcd, v.RestoredFrom = s.GetEngineClusterId(), s.GetRestoredFrom()
 	v.Version, v.Engine = s.GetVersion(), s.GetEngine()
-	v.Role = "follower"
+	v.Role = humanize.Follower
 	if s.GetLeading() {
-		v.Role = roleLeader
+		v.Role = humanize.Leader
 	}
 	v.Ready, v.NotReady, v.Leader = s.GetReady(), s.GetNotReadyReason(), s.GetLeaderAddress()
 	v.Term = strconv.FormatUint(s.GetTerm(), 10)

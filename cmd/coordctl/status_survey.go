@@ -219,11 +219,11 @@ func combineMember(m *coordv1.Member, cluster string, answers []nodeJSON) knownM
 			known.Name = cmp.Or(known.Name, other.GetName())
 			known.ClientAddress = cmp.Or(known.ClientAddress, other.GetClientAddress())
 			if ago := other.GetHeardAgo(); !leaderKnows && ago != nil && (known.HeardAgo == nil || ago.AsDuration() < known.HeardAgo.AsDuration()) {
-				known.HeardAgo, known.heardBy, known.byLeader = ago, v.Node, v.Role == roleLeader
+				known.HeardAgo, known.heardBy, known.byLeader = ago, v.Node, v.Role == humanize.Leader
 			}
 		}
 		hears := func(m *coordv1.Member) bool { return m.GetHeardAgo() != nil }
-		leaderKnows = leaderKnows || v.Cluster == cluster && v.Role == roleLeader && slices.ContainsFunc(v.response.GetMembers(), hears)
+		leaderKnows = leaderKnows || v.Cluster == cluster && v.Role == humanize.Leader && slices.ContainsFunc(v.response.GetMembers(), hears)
 	}
 	return known
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/cli/schedule"
+	"coordd.dev/internal/humanize"
 )
 
 // This file has what once and cron share: schedules on the command line, and how a command learns its tick.
@@ -45,7 +46,7 @@ func registerZone(cmd *cobra.Command, zone *string) {
 func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedule, error) {
 	zone, err := schedule.Zone(zoneName)
 	if err != nil {
-		return nil, usageError(cmd, "--tz "+quote(zoneName)+": "+err.Error())
+		return nil, usageError(cmd, "--tz "+humanize.Quote(zoneName)+": "+err.Error())
 	}
 	var s *schedule.Schedule
 	interval, err := parseDuration(strings.TrimSpace(strings.TrimPrefix(spec, "@every ")))
@@ -58,7 +59,7 @@ func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedul
 		s, err = schedule.Every(interval)
 	}
 	if err != nil {
-		return nil, usageError(cmd, "schedule "+quote(spec)+": "+err.Error())
+		return nil, usageError(cmd, "schedule "+humanize.Quote(spec)+": "+err.Error())
 	}
 	return s, nil
 }

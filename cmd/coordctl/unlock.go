@@ -85,7 +85,7 @@ type unlocker struct {
 
 func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 	u.kind, u.name, u.limited = coordv1.Kind_KIND_LOCK, args[len(args)-1], cmd.Flags().Changed("wait")
-	u.action = "unlock " + strings.Join(quoteAll(args), " ")
+	u.action = "unlock " + strings.Join(humanize.QuoteAll(args), " ")
 	if len(args) == 2 {
 		t, err := parseObjectKind(args[0])
 		if err != nil {
@@ -97,7 +97,7 @@ func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 	}
 	if cmd.Flags().Changed("session") {
 		if u.session, err = humanize.ParseSessionID(u.sessionText); err != nil {
-			return usageError(cmd, "--session "+quote(u.sessionText)+": "+err.Error())
+			return usageError(cmd, "--session "+humanize.Quote(u.sessionText)+": "+err.Error())
 		}
 	}
 	switch {
@@ -107,7 +107,7 @@ func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 		return usageError(cmd, "--seq needs a number from 1, and --session")
 	case !u.force:
 		f := usageError(cmd, "only its holder releases a hold; taking it away interrupts the work of another client")
-		f.hint = "see who that is with coordctl explain " + humanize.Kind(u.kind) + " " + quote(u.name) + ", then add --force"
+		f.hint = "see who that is with coordctl explain " + humanize.Kind(u.kind) + " " + humanize.Quote(u.name) + ", then add --force"
 		return f
 	}
 	return nil
@@ -180,7 +180,7 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 	case len(holders) == 0:
 		return nil, &failure{
 			action: u.action, reason: "nobody holds a " + humanize.Kind(u.kind) + " with this name",
-			hint: "coordctl get all " + quote(u.name) + " shows objects of all kinds", code: exitNotFound,
+			hint: "coordctl get all " + humanize.Quote(u.name) + " shows objects of all kinds", code: exitNotFound,
 		}
 	case holders[0].GetSeq() == 0: // the leader does not number holds
 		return nil, u.notUpgradedError(holders[0])

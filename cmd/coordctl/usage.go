@@ -78,7 +78,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	f := usageError(cmd, "unknown command "+quote(args[0]))
+	f := usageError(cmd, "unknown command "+humanize.Quote(args[0]))
 	cmd.SuggestionsMinimumDistance = max(1, len(args[0])/3)
 	var names []string
 	for _, sub := range cmd.Commands() {
@@ -171,7 +171,7 @@ func kindAndNameArgs(likely string) cobra.PositionalArgs {
 			f.hint = "write " + cmd.CommandPath() + " " + t.name + " NAME"
 			return f
 		}
-		name := quote(args[0])
+		name := humanize.Quote(args[0])
 		f := usageError(cmd, "the KIND before the name "+name+" is missing")
 		f.hint = "write " + cmd.CommandPath() + " " + likely + " " + name + " if it is a " + likely + "; coordctl get all " + name + " shows its kind"
 		return f

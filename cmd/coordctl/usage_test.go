@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	coordv1 "coordd.dev/api/coord/v1"
 )
 
 func TestNearest(t *testing.T) {
@@ -70,16 +68,5 @@ func TestPatterns(t *testing.T) {
 		if !p.matches(c.yes) || c.no != "\x00" && p.matches(c.no) {
 			t.Errorf("%q matches %q: %v, and %q: %v", c.args, c.yes, p.matches(c.yes), c.no, p.matches(c.no))
 		}
-	}
-}
-
-// A watched semaphore may have been deleted. Its limit is then unknown, and not 0.
-func TestSemaphoreWithoutLimit(t *testing.T) {
-	d := &coordv1.Description{Kind: coordv1.Kind_KIND_SEMAPHORE}
-	if got := conditionText(d); got != "no permit held" {
-		t.Error(got)
-	}
-	if d.Limit = 4; conditionText(d) != "0 of 4 permits held" {
-		t.Error(conditionText(d))
 	}
 }

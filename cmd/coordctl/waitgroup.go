@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
 )
 
 const waitGroupHelp = `A wait group counts work that is not done yet. What a process adds belongs to its
@@ -126,7 +127,7 @@ Exit codes: 0 all is done, 1 the group was cut short, 128+n signal n ended it.`,
 			if err != nil {
 				return err
 			}
-			g := &groupRun{app: a, name: args[0], action: "waitgroup add " + quote(args[0])}
+			g := &groupRun{app: a, name: args[0], action: "waitgroup add " + humanize.Quote(args[0])}
 			return a.withSession(cmd.Context(), g.action, func(ctx context.Context, c *client.Client) error {
 				return g.add(ctx, c, n)
 			})
@@ -150,13 +151,13 @@ Exit codes: 0 ok, 5 the count is less than N.`,
 			if err != nil {
 				return err
 			}
-			action := "waitgroup done " + quote(args[0])
+			action := "waitgroup done " + humanize.Quote(args[0])
 			return a.withSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
 				ctx, cancel := a.withAnswerTimeout(ctx)
 				defer cancel()
 				err := c.WaitGroup(args[0]).AddContext(ctx, -n)
 				if errors.Is(err, client.ErrInvalid) && len(args[0]) <= 256 {
-					return &failure{action: action, reason: "the count is less than " + strconv.Itoa(n), hint: "see coordctl describe waitgroup " + quote(args[0]), code: exitRefused}
+					return &failure{action: action, reason: "the count is less than " + strconv.Itoa(n), hint: "see coordctl describe waitgroup " + humanize.Quote(args[0]), code: exitRefused}
 				}
 				return sessionError(action, err)
 			})
@@ -188,7 +189,7 @@ Exit codes:
 		if err := f.validate(cmd); err != nil {
 			return err
 		}
-		g := &groupRun{app: a, name: args[0], action: "waitgroup wait " + quote(args[0])}
+		g := &groupRun{app: a, name: args[0], action: "waitgroup wait " + humanize.Quote(args[0])}
 		return a.withSession(cmd.Context(), g.action, func(ctx context.Context, c *client.Client) error {
 			return g.wait(ctx, c, &f)
 		})
@@ -206,7 +207,7 @@ func parseGroupCount(cmd *cobra.Command, args []string) (int, error) {
 	}
 	n, err := strconv.Atoi(args[1])
 	if err != nil || n < 1 {
-		return 0, usageError(cmd, quote(args[1])+" is not a number of 1 or more")
+		return 0, usageError(cmd, humanize.Quote(args[1])+" is not a number of 1 or more")
 	}
 	return n, nil
 }

@@ -1,8 +1,13 @@
 package humanize
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coordv1 "coordd.dev/api/coord/v1"
 )
 
 func TestDuration(t *testing.T) {
@@ -46,6 +51,50 @@ func TestCount(t *testing.T) {
 	for n, want := range map[int64]string{0: "0", 999: "999", 1000: "1,000", 100_000: "100,000", -100: "-100", -1_234_567: "-1,234,567"} {
 		if got := Count(n); got != want {
 			t.Errorf("Count(%d) = %q, want %q", n, got, want)
+		}
+	}
+}
+
+// Names that users type or clients choose cannot act on the terminal.
+func TestQuote(t *testing.T) {
+	for in, want := range map[string]string{
+		"deploy":                 "deploy",
+		"orders/42":              "orders/42",
+		"größe":                  "größe",
+		"":                       `""`,
+		"a b":                    `"a b"`,
+		"a\nb":                   `"a\nb"`,
+		"\x1b[31m":               `"\x1b[31m"`,
+		"\xff":                   `"\xff"`,
+		strings.Repeat("x", 257): strings.Repeat("x", 64) + "...",
+	} {
+		if got := Quote(in); got != want {
+			t.Errorf("Quote(%q) = %s, want %s", in, got, want)
+		}
+	}
+}
+
+// A watched semaphore may have been deleted. Its limit is then unknown, and not 0.
+func TestSemaphoreWithoutLimit(t *testing.T) {
+	d := &coordv1.Description{Kind: coordv1.Kind_KIND_SEMAPHORE}
+	if got := Condition(d); got != "no permit held" {
+		t.Error(got)
+	}
+	if d.Limit = 4; Condition(d) != "0 of 4 permits held" {
+		t.Error(Condition(d))
+	}
+}
+
+func TestMayBeDead(t *testing.T) {
+	const ttl = 10 * time.Second
+	for renewed, want := range map[time.Duration]bool{0: false, ttl / 2: false, ttl/2 + time.Millisecond: true, 2 * ttl: true} {
+		p := &coordv1.Party{Ttl: durationpb.New(ttl), Renewed: durationpb.New(renewed)}
+		s := &coordv1.Session{Ttl: p.GetTtl(), Remaining: durationpb.New(LeaseLeft(p))}
+		if MayBeDead(p) != want || SessionMayBeDead(s) != want {
+			t.Errorf("renewed %v ago: got %v for the party and %v for the session, want %v", renewed, MayBeDead(p), SessionMayBeDead(s), want)
+		}
+		if p.Redis = true; MayBeDead(p) {
+			t.Errorf("renewed %v ago: a Redis client may be dead", renewed)
 		}
 	}
 }

@@ -1,0 +1,222 @@
+package humanize
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+// State describes an object and its waiters in a few words.
+func State(d *coordv1.Description) string {
+	s := Condition(d)
+	n := d.GetWaiting()
+	if n == 0 {
+		return s + ", nobody waits"
+	}
+	if d.GetKind() == coordv1.Kind_KIND_CHAN && int(n) == len(d.GetWaiters()) {
+		return s + ", " + channelWaiters(d)
+	}
+	return fmt.Sprintf("%s, %d waiting", s, n)
+}
+
+// channelWaiters returns how many wait to send, and how many to receive.
+func channelWaiters(d *coordv1.Description) string {
+	count := map[coordv1.Side]int{}
+	for _, p := range d.GetWaiters() {
+		count[p.GetSide()]++
+	}
+	var all []string
+	for _, s := range []coordv1.Side{coordv1.Side_SIDE_SEND, coordv1.Side_SIDE_RECEIVE} {
+		if count[s] > 0 {
+			all = append(all, strconv.Itoa(count[s])+" waiting to "+Side(s))
+		}
+	}
+	return strings.Join(all, ", ")
+}
+
+// Side returns what a waiter of a channel waits to do.
+func Side(s coordv1.Side) string {
+	switch s {
+	case coordv1.Side_SIDE_SEND:
+		return "send"
+	case coordv1.Side_SIDE_RECEIVE:
+		return "receive"
+	default:
+		return "-"
+	}
+}
+
+// Condition describes an object in a few words, without its waiters.
+func Condition(d *coordv1.Description) string {
+	switch d.GetKind() {
+	case coordv1.Kind_KIND_SEMAPHORE:
+		if d.GetLimit() == 0 { // a watched semaphore may have been deleted
+			return "no permit held"
+		}
+		return fmt.Sprintf("%d of %s held", d.GetHeld(), Plural(int(d.GetLimit()), "permit"))
+	case coordv1.Kind_KIND_CHAN:
+		return channelText(d)
+	case coordv1.Kind_KIND_LIMITER:
+		return limiterText(d)
+	case coordv1.Kind_KIND_WAIT_GROUP:
+		if d.GetState() == coordv1.ObjectState_OBJECT_STATE_GROUP_CUT {
+			return fmt.Sprintf("cut short, count %d", d.GetHeld())
+		}
+		return fmt.Sprintf("count %d", d.GetHeld())
+	case coordv1.Kind_KIND_ONCE:
+		return onceText(d)
+	case coordv1.Kind_KIND_MAP:
+		return entryCount(d.GetHeld()) + sizeText(d)
+	case coordv1.Kind_KIND_COND:
+		return "condition variable"
+	default:
+	}
+	switch n := len(d.GetHolders()); {
+	case n == 1 && d.GetHolders()[0].GetDelayed() != nil:
+		return "not held, but still in its lock-delay or minimum hold"
+	case n == 1 && d.GetHolders()[0].GetPolling():
+		return "reserved for the next try of a Redis client"
+	case n == 1:
+		return "held"
+	case n > 1:
+		return fmt.Sprintf("shared by %d", n)
+	}
+	return "not held"
+}
+
+func entryCount(n int64) string {
+	switch n {
+	case 0:
+		return "no entries"
+	case 1:
+		return "1 entry"
+	default:
+		return strconv.FormatInt(n, 10) + " entries"
+	}
+}
+
+func channelText(d *coordv1.Description) string {
+	s := "open"
+	switch {
+	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED:
+		s = "closed"
+	case !d.GetStored():
+		return "does not exist yet"
+	}
+	if d.GetLimit() == 0 {
+		return s + ", capacity 0"
+	}
+	s += fmt.Sprintf(", %d of %s", d.GetHeld(), Plural(int(d.GetLimit()), "element"))
+	if n := d.GetUnacknowledged(); n > 0 {
+		s += fmt.Sprintf(", %d of them not acknowledged yet", n)
+	}
+	return s + Unready(d.GetDelayed(), d.GetSetAside()) + sizeText(d)
+}
+
+func onceText(d *coordv1.Description) string {
+	result := sizeText(d)
+	if d.GetDueIn() != nil {
+		result += ", expires in " + Duration(d.GetDueIn().AsDuration())
+	}
+	switch {
+	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_ONCE_DONE:
+		return "done" + result
+	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_ONCE_PANICKED:
+		return "its function panicked" + result
+	case len(d.GetHolders()) > 0:
+		return "its function runs"
+	}
+	return "not started"
+}
+
+func limiterText(d *coordv1.Description) string {
+	if d.GetBucket() == nil { // a watched limiter may have been forgotten
+		return "does not exist yet"
+	}
+	s := Bucket(d.GetBucket().GetRate(), d.GetBucket().GetBurst(), d.GetTokens())
+	if n := d.GetReserved(); n > 0 {
+		s += fmt.Sprintf(", %d reserved", n)
+	}
+	return s
+}
+
+// Contents returns what an object in a list contains, or "-" if its kind has no content.
+func Contents(o *coordv1.ObjectSummary) string {
+	s := ""
+	switch o.GetKind() {
+	case coordv1.Kind_KIND_CHAN:
+		s = fmt.Sprintf("%d/%d", o.GetHeld(), o.GetLimit())
+	case coordv1.Kind_KIND_WAIT_GROUP:
+		s = strconv.FormatInt(o.GetHeld(), 10)
+	case coordv1.Kind_KIND_MAP:
+		return entryCount(o.GetHeld())
+	case coordv1.Kind_KIND_LIMITER:
+		if b := o.GetBucket(); b != nil {
+			return Bucket(b.GetRate(), b.GetBurst(), o.GetTokens())
+		}
+	default:
+	}
+	switch o.GetState() {
+	case coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED:
+		s += " closed"
+	case coordv1.ObjectState_OBJECT_STATE_GROUP_CUT:
+		s += " cut short"
+	case coordv1.ObjectState_OBJECT_STATE_ONCE_DONE:
+		s = "done"
+	case coordv1.ObjectState_OBJECT_STATE_ONCE_PANICKED:
+		s = "panicked"
+	default:
+	}
+	return cmp.Or(strings.TrimSpace(s), "-") + Unready(o.GetDelayed(), o.GetSetAside())
+}
+
+// sizeText returns the size and the codec of an object's content.
+func sizeText(d *coordv1.Description) string {
+	s := ""
+	if n := d.GetBytes(); n > 0 {
+		s += ", " + Plural(int(n), "byte")
+	}
+	if c := d.GetCodec(); c != "" {
+		s += ", codec " + Quote(c)
+	}
+	return s
+}
+
+// Unready counts the elements of a channel that nobody has, and that cannot be received either.
+func Unready(delayed, setAside int64) string {
+	s := ""
+	if delayed > 0 {
+		s += fmt.Sprintf(", %d delayed", delayed)
+	}
+	if setAside > 0 {
+		s += fmt.Sprintf(", %d set aside", setAside)
+	}
+	return s
+}
+
+// RetryPolicy says what becomes of an element after a failed attempt.
+func RetryPolicy(p *coordv1.RetryPolicy) string {
+	s := "any number of attempts"
+	if n := p.GetMaxAttempts(); n > 0 {
+		s = "at most " + Plural(int(n), "attempt")
+	}
+	switch first, most := p.GetBackoff().AsDuration(), p.GetMaxBackoff().AsDuration(); {
+	case p.GetMaxAttempts() == 1:
+	case first == 0:
+		s += ", without a pause"
+	case most == first:
+		s += ", with pauses of " + Duration(first)
+	default:
+		s += ", with pauses that double from " + Duration(first)
+		if most > 0 {
+			s += " up to " + Duration(most)
+		}
+	}
+	if dead := p.GetDeadLetter(); dead != "" {
+		s += "; dead letters go to " + QuoteFull(dead)
+	}
+	return s
+}
