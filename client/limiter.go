@@ -132,7 +132,7 @@ func (l *Limiter) OnWait(n int) *DoneCase {
 	r := newAcquireRequest(l.ref(), []*coordv1.Arm{
 		{Kind: coordv1.Kind_KIND_LIMITER, Name: l.name, Count: int64(n), Bucket: l.bucket},
 	}, l.cfg)
-	r.needsJobs = true
+	r.minVersion = core.VersionOfLimiters
 	if err := l.validateTake(n); err != nil {
 		r.invalid = err
 	}
@@ -222,7 +222,7 @@ func (l *Limiter) change(ctx context.Context, op string, body *coordv1.LimiterOp
 	if err := l.validate(); err != nil {
 		return nil, fmt.Errorf("%s: %w", op, err)
 	}
-	if err := l.session.requireJobs(ctx, op, waitTimers{}); err != nil {
+	if err := l.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
 		return nil, err
 	}
 	body.Name, body.Bucket = l.name, l.bucket
@@ -240,7 +240,7 @@ func (l *Limiter) validate() error {
 	if l.session == nil {
 		return errZeroLimiter
 	}
-	return errors.Join(checkName(l.name), checkBucket(l.bucket.GetRate(), l.bucket.GetBurst()), l.cfg.checkJobOptions(KindLimiter))
+	return errors.Join(checkName(l.name), checkBucket(l.bucket.GetRate(), l.bucket.GetBurst()), l.cfg.checkWaitOptions(KindLimiter))
 }
 
 // validateTake returns an error if no call of l can ask for n tokens.

@@ -211,8 +211,8 @@ func WithKeep(d time.Duration) HandleOption {
 	return handleOption(func(c *handleConfig) { c.keep = d })
 }
 
-// checkJobOptions returns an error if WithGroup, WithMinHold or WithKeep is invalid for a kind.
-func (h handleConfig) checkJobOptions(kind Kind) error {
+// checkWaitOptions returns an error if WithGroup, WithMinHold or WithKeep is invalid for a kind.
+func (h handleConfig) checkWaitOptions(kind Kind) error {
 	switch {
 	case h.group != "" && kind != KindSemaphore:
 		return fmt.Errorf("%w: WithGroup is only for a semaphore", ErrInvalid)

@@ -42,7 +42,7 @@ func (h *Hold) ReleaseSlots(ctx context.Context, slots ...int) error {
 	case len(slots) == 0:
 		return nil
 	case h.Slots() == nil: // a cluster that has sent slots can release them
-		if err := h.session.requireJobs(ctx, op, waitTimers{}); err != nil {
+		if err := h.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
 			return err
 		}
 	}

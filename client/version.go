@@ -6,19 +6,18 @@ import (
 	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
 )
 
-// requireJobs returns nil if the cluster uses core.VersionOfJobs. Call it before you send anything
-// of that version, because an older node ignores the fields that it does not know. The session does not
-// remember a refusal: the upgrade may be complete at the next call.
-func (s *session) requireJobs(ctx context.Context, op string, timers waitTimers) error {
-	if s.knowsJobs.Load() {
+// requireVersion returns nil if the cluster uses at least this version of the state machine. Call it before
+// you send anything of that version, because an older node ignores the fields that it does not know. The
+// session does not remember a refusal: the upgrade may be complete at the next call.
+func (s *session) requireVersion(ctx context.Context, op string, version uint64, timers waitTimers) error {
+	if s.version.Load() >= version {
 		return nil
 	}
 	c := &call{done: make(chan clientsession.Event, 1)}
-	body := &coordv1.Op{Op: &coordv1.Op_RequireVersion{RequireVersion: &coordv1.RequireVersion{Version: core.VersionOfJobs}}}
+	body := &coordv1.Op{Op: &coordv1.Op_RequireVersion{RequireVersion: &coordv1.RequireVersion{Version: version}}}
 	if err := s.startCall(clientsession.ClassRead, body, c); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
@@ -31,7 +30,7 @@ func (s *session) requireJobs(ctx context.Context, op string, timers waitTimers)
 	case errors.Is(err, ErrInvalid), errors.Is(err, ErrForbidden): // an old node that checks rights forbids unknown ops
 		return fmt.Errorf("%s: %w: the cluster has a node that is too old for this; upgrade all nodes", op, errors.ErrUnsupported)
 	case err == nil:
-		s.knowsJobs.Store(true)
+		s.version.Store(version)
 	}
 	return err
 }

@@ -36,9 +36,9 @@ const (
 	MaxRedrive   = 4_096    // dead letters that one call sends back
 )
 
-// VersionOfJobs is the version of the state machine that has limiters, slots, groups, minimum holds,
+// VersionOfLimiters is the version of the state machine that has limiters, slots, groups, minimum holds,
 // results of onces that expire, delayed elements and retry policies.
-const VersionOfJobs = 6
+const VersionOfLimiters = 6
 
 // ValidName reports whether an object may have that name: 1 to MaxName bytes of UTF-8 without
 // control characters.

@@ -91,7 +91,7 @@ func park[Request, Response any](a *api, kind coordv1.Kind, name string, n int64
 // for a snapshot before it makes the last objects, so that the data have both a snapshot and a log.
 func (a *api) fill(n *daemons.Node) (first, second *coordv1.Lease) {
 	a.awaitStatus(n, "version of the machine with limiters", func(st *coordv1.StatusResponse) bool {
-		return st.GetMachineVersion() >= core.VersionOfJobs
+		return st.GetMachineVersion() >= core.VersionOfLimiters
 	})
 	first, second = a.open("first"), a.open("second")
 	a.fillLocks(first, second)

@@ -104,7 +104,7 @@ func (g generator) wait(o *object) *request {
 		w.Priority = int32(g.r.IntN(3)) - 1 //nolint:gosec // small
 	}
 	if g.w.usesJobs() {
-		g.addJobOptions(&w)
+		g.addWaitOptions(&w)
 	}
 	return &request{opType: machine.OpWait, wait: w}
 }

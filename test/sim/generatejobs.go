@@ -10,17 +10,17 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// The functions in this file generate what needs machine.VersionOfJobs. They look at the model, because random
+// The functions in this file generate what needs machine.VersionOfLimiters. They look at the model, because random
 // calls would seldom get as far as a full dead-letter channel.
 
 // usesJobs reports whether programs use that version now. Only limiters are called before, and must be refused.
-func (w *world) usesJobs() bool { return w.Jobs && w.model.version >= machine.VersionOfJobs }
+func (w *world) usesJobs() bool { return w.Jobs && w.model.version >= machine.VersionOfLimiters }
 
 // duration returns a positive number of nanoseconds up to d.
 func (g generator) duration(d time.Duration) int64 { return int64(upTo(g.r, d)) + 1 }
 
-// addJobOptions adds a group, a minimum hold or fail-fast to some of the waits that may have them.
-func (g generator) addJobOptions(w *machine.Wait) {
+// addWaitOptions adds a group, a minimum hold or fail-fast to some of the waits that may have them.
+func (g generator) addWaitOptions(w *machine.Wait) {
 	switch kind := w.Arms[0].On.Kind; {
 	case len(w.Arms) == 1 && kind == core.Semaphore:
 		w.Group = []string{"", "a", "a", "a", "b", "c"}[g.r.IntN(6)]

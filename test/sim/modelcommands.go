@@ -157,7 +157,7 @@ func (m *logModel) isTooNew(op *machine.Op) bool {
 	if op.Type == machine.OpKey {
 		return m.version < machine.VersionOfKeys
 	}
-	return m.version < machine.VersionOfJobs && (op.On.Kind == core.Limiter ||
+	return m.version < machine.VersionOfLimiters && (op.On.Kind == core.Limiter ||
 		slices.ContainsFunc(op.Wait.Arms, func(a core.Arm) bool { return a.On.Kind == core.Limiter }))
 }
 
@@ -181,7 +181,7 @@ func (m *logModel) addWait(x *waiter) {
 }
 
 func (m *logModel) endCall(w *world, target core.ID, unused bool) {
-	m.attempt.unused = unused && m.version >= machine.VersionOfJobs
+	m.attempt.unused = unused && m.version >= machine.VersionOfLimiters
 	if x := m.waits[target]; x != nil {
 		x.ending = true
 	}

@@ -47,7 +47,7 @@ func (m *logModel) assignTurn(on *objectState, x *waiter) {
 	if on.turns == nil {
 		on.turns, on.servedRounds = map[*waiter]*turn{}, map[int32]int{}
 	}
-	if on.turns[x] = new(turn); m.version < machine.VersionOfJobs {
+	if on.turns[x] = new(turn); m.version < machine.VersionOfLimiters {
 		return
 	}
 	last := on.servedRounds[x.wait.Priority]

@@ -83,7 +83,7 @@ func appendWait(b []byte, w *Wait) []byte {
 	if !w.Lineage.Empty() {
 		b = waitqueue.AppendLineage(b, w.Lineage)
 	}
-	return waitqueue.AppendJobOptions(b, w.Group, w.MinHold)
+	return waitqueue.AppendWaitOptions(b, w.Group, w.MinHold)
 }
 
 func appendTable(b []byte, op *table.Op) []byte {
@@ -96,9 +96,9 @@ const (
 	flagTry        = 1 << iota
 	flagTrace      // a trace follows
 	flagLineage    // a lineage follows
-	flagJobOptions // a group and a minimum hold follow
+	flagWaitOptions // a group and a minimum hold follow
 	flagFailFast
-	allFlags = flagTry | flagTrace | flagLineage | flagJobOptions | flagFailFast
+	allFlags = flagTry | flagTrace | flagLineage | flagWaitOptions | flagFailFast
 )
 
 func (w *Wait) flags() (f uint8) {
@@ -112,7 +112,7 @@ func (w *Wait) flags() (f uint8) {
 		f |= flagLineage
 	}
 	if w.Group != "" || w.MinHold != 0 {
-		f |= flagJobOptions
+		f |= flagWaitOptions
 	}
 	if w.FailFast {
 		f |= flagFailFast
@@ -188,8 +188,8 @@ func decodeWait(d *wire.Decoder) Wait {
 	if f&flagLineage != 0 {
 		w.Lineage = waitqueue.DecodeLineage(d)
 	}
-	if f&flagJobOptions != 0 {
-		w.Group, w.MinHold = waitqueue.DecodeJobOptions(d)
+	if f&flagWaitOptions != 0 {
+		w.Group, w.MinHold = waitqueue.DecodeWaitOptions(d)
 	}
 	return w
 }

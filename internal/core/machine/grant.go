@@ -187,7 +187,7 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 			m.queues.Serve(w, a.On)
 		}
 	}
-	if m.version >= VersionOfJobs {
+	if m.version >= VersionOfLimiters {
 		m.assignSlots(id, h.Arms)
 	}
 	m.sessions.AddHold(id, h)

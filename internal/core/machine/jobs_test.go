@@ -122,7 +122,7 @@ func TestSnapshotOfJobs(t *testing.T) {
 
 // Before version 6, each op that needs it is refused, and leaves the same snapshot as any invalid op.
 func TestJobsNeedTheirVersion(t *testing.T) {
-	for version := 1; version < machine.VersionOfJobs; version++ {
+	for version := 1; version < machine.VersionOfLimiters; version++ {
 		start := machineOf(t, fmt.Sprintf("upgrade %d; %s", version, jobSessions), jobHolds)
 		apply := func(c machine.Command) string {
 			m := restoreCopy(t, start)

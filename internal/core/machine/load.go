@@ -258,7 +258,7 @@ func (m *Machine) loadSources(take func() (*wire.Decoder, error)) error {
 func (m *Machine) loadJobs(take func() (*wire.Decoder, error), format int) error {
 	keys, _ := m.sessions.NumKeys()
 	switch {
-	case (format >= 7) != (m.version >= VersionOfJobs), (format >= 8) != (m.version >= VersionOfKeys), format < 8 && keys > 0:
+	case (format >= 7) != (m.version >= VersionOfLimiters), (format >= 8) != (m.version >= VersionOfKeys), format < 8 && keys > 0:
 		return fmt.Errorf("version %d of the machine does not have format %d", m.version, format)
 	case format < 7:
 		return nil

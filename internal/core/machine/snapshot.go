@@ -99,7 +99,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	switch {
 	case m.version >= VersionOfKeys:
 		first = magic8
-	case m.version >= VersionOfJobs:
+	case m.version >= VersionOfLimiters:
 		first = magic7
 	case m.version >= versionOfSources:
 		first = magic6
@@ -172,7 +172,7 @@ func (m *Machine) saveSources(emit func([]byte) error) error {
 
 // saveJobs emits the tables that format 7 adds.
 func (m *Machine) saveJobs(emit func([]byte) error) error {
-	if m.version < VersionOfJobs {
+	if m.version < VersionOfLimiters {
 		return nil
 	}
 	return errors.Join(m.limiters.Save(emit), m.locks.SaveSlots(emit), m.queues.SaveRounds(emit), m.channels.SaveWithheld(emit))

@@ -132,7 +132,7 @@ func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms
 // expiryOfRetry returns Event.ExpiresIn for a stored result. That does not name its once, but the arms
 // of the retry do. If the once has no result any more, the time is the shortest, because 0 is for ever.
 func (m *Machine) expiryOfRetry(r session.StoredResult, arms []core.Arm) int64 {
-	if m.version < VersionOfJobs || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
+	if m.version < VersionOfLimiters || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
 		return 0
 	}
 	switch on := arms[r.ArmIndex].On; {

@@ -26,8 +26,8 @@ const (
 	VersionOfKeys            = 7 // adds OpKey and EndPlaces
 	VersionOfRevokeHold      = 8 // adds RevokeHold
 
-	// VersionOfJobs is in package primitive, because clients need it too.
-	VersionOfJobs = core.VersionOfJobs
+	// VersionOfLimiters is in package core, because clients need it too.
+	VersionOfLimiters = core.VersionOfLimiters
 
 	versionOfNumbers  = 3 // continues session ids and revisions from the time of a restore
 	versionOfAnyLimit = 4 // accepts any limit for a semaphore after a resize
@@ -40,14 +40,14 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 	if c.Version < firstVersion || c.Version > Version {
 		return core.Invalid
 	}
-	if m.version < VersionOfJobs && c.Version >= VersionOfJobs {
+	if m.version < VersionOfLimiters && c.Version >= VersionOfLimiters {
 		m.assignAllSlots()
 	}
 	m.version = max(m.version, c.Version)
 	return core.Done
 }
 
-// Version returns VersionOfKeys or VersionOfJobs if the op uses anything of these, and otherwise the first one.
+// Version returns VersionOfKeys or VersionOfLimiters if the op uses anything of these, and otherwise the first one.
 // An op must not enter the log before the cluster uses its version: older nodes would stop at it, or
 // get another result.
 func (op *Op) Version() uint64 {
@@ -55,14 +55,14 @@ func (op *Op) Version() uint64 {
 		return VersionOfKeys
 	}
 	w := &op.Wait
-	jobs := op.Type >= OpLimiter || op.Unused || op.Keep != 0 || op.On.Kind == core.Limiter ||
+	limiters := op.Type >= OpLimiter || op.Unused || op.Keep != 0 || op.On.Kind == core.Limiter ||
 		w.Group != "" || w.MinHold != 0 || w.FailFast
 	for i := range w.Arms {
 		a := &w.Arms[i]
-		jobs = jobs || a.On.Kind == core.Limiter || a.Rate != 0 || a.After != 0
+		limiters = limiters || a.On.Kind == core.Limiter || a.Rate != 0 || a.After != 0
 	}
-	if jobs {
-		return VersionOfJobs
+	if limiters {
+		return VersionOfLimiters
 	}
 	return firstVersion
 }

@@ -32,7 +32,7 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 		return
 	}
 	w := m.newWaiter(op)
-	if m.version >= VersionOfJobs {
+	if m.version >= VersionOfLimiters {
 		m.queues.AssignRounds(&w)
 	}
 	arm, ok := m.try(id, &w)
@@ -93,7 +93,7 @@ func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	case core.ValueBytes(op.Arms) > MaxValueBytes:
 		return core.Invalid, MaxValueBytes
 	}
-	if code, value := checkJobOptions(op); code != 0 {
+	if code, value := checkWaitOptions(op); code != 0 {
 		return code, value
 	}
 	if code, value := checkLineage(op.Lineage); code != 0 {
@@ -142,9 +142,9 @@ func (m *Machine) admitArm(a core.Arm) (core.Code, int64) {
 	return code, value
 }
 
-// checkJobOptions checks the options that only some waits may have. It returns 0, or Invalid and the
+// checkWaitOptions checks the options that only some waits may have. It returns 0, or Invalid and the
 // limit that the wait breaks.
-func checkJobOptions(op *Wait) (core.Code, int64) {
+func checkWaitOptions(op *Wait) (core.Code, int64) {
 	single := func(k core.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
 	noLock := func(a core.Arm) bool { return a.On.Kind != core.Lock }
 	switch {

@@ -130,17 +130,17 @@ func decodeState(d *wire.Decoder) State {
 	}
 }
 
-// flagJobOptions is added to the encoded ArmIndex of a hold if a group and a minimum hold follow.
-const flagJobOptions = 1 << 16
+// flagWaitOptions is added to the encoded ArmIndex of a hold if a group and a minimum hold follow.
+const flagWaitOptions = 1 << 16
 
 // Append appends the encoding of the hold.
 func (h Hold) Append(b []byte) []byte {
 	b = core.AppendArms(b, h.Arms)
 	t, index := h.Options.Get(), uint32(h.ArmIndex)
 	if t.Group != "" || t.MinHold != 0 {
-		index |= flagJobOptions
+		index |= flagWaitOptions
 	}
-	b = waitqueue.AppendJobOptions(wire.AppendUint(b, index), t.Group, t.MinHold)
+	b = waitqueue.AppendWaitOptions(wire.AppendUint(b, index), t.Group, t.MinHold)
 	b = wire.AppendUint(b, h.Token)
 	b = wire.AppendInt(b, h.Since)
 	b = wire.AppendInt(b, t.Delay)
@@ -150,10 +150,10 @@ func (h Hold) Append(b []byte) []byte {
 
 func decodeHold(d *wire.Decoder) Hold {
 	h := Hold{Arms: core.DecodeArms(d)}
-	index := d.Uint(2*flagJobOptions - 1)
+	index := d.Uint(2*flagWaitOptions - 1)
 	var t waitqueue.Options
-	if index&flagJobOptions != 0 {
-		t.Group, t.MinHold = waitqueue.DecodeJobOptions(d)
+	if index&flagWaitOptions != 0 {
+		t.Group, t.MinHold = waitqueue.DecodeWaitOptions(d)
 	}
 	h.ArmIndex, h.Token, h.Since = uint16(index), core.Token(d.Uint(maxUint)), core.Clock(d.Int())
 	t.Delay, h.DelayedUntil = d.Int(), core.Clock(d.Int())

@@ -14,7 +14,7 @@ const maxUint = 1<<64 - 1
 // These flags are added to the encoded Commit of a waiter.
 const (
 	flagRounds     core.Commit = 4 << iota // a round for each arm follows
-	flagJobOptions                         // a group and a minimum hold follow
+	flagWaitOptions                         // a group and a minimum hold follow
 )
 
 // Append appends the encoding of the waiter.
@@ -25,13 +25,13 @@ func (w Waiter) Append(b []byte) []byte {
 		flags |= flagRounds
 	}
 	if t.Group != "" || t.MinHold != 0 {
-		flags |= flagJobOptions
+		flags |= flagWaitOptions
 	}
 	b = wire.AppendUint(b, flags)
 	for _, r := range w.Rounds {
 		b = r.Append(b)
 	}
-	b = AppendJobOptions(b, t.Group, t.MinHold)
+	b = AppendWaitOptions(b, t.Group, t.MinHold)
 	b = wire.AppendInt(b, w.Priority)
 	b = wire.AppendUint(b, w.Ticket)
 	b = wire.AppendInt(b, w.Since)
@@ -46,8 +46,8 @@ func (w Waiter) Append(b []byte) []byte {
 
 func decodeWaiter(d *wire.Decoder) Waiter {
 	w := Waiter{Arms: core.DecodeArms(d)}
-	flags := core.Commit(d.Uint(uint64(core.CommitAll | flagRounds | flagJobOptions)))
-	w.Commit = flags &^ (flagRounds | flagJobOptions)
+	flags := core.Commit(d.Uint(uint64(core.CommitAll | flagRounds | flagWaitOptions)))
+	w.Commit = flags &^ (flagRounds | flagWaitOptions)
 	if flags&flagRounds != 0 {
 		w.Rounds = make([]Round, len(w.Arms))
 		for i := range w.Rounds {
@@ -55,8 +55,8 @@ func decodeWaiter(d *wire.Decoder) Waiter {
 		}
 	}
 	var t Options
-	if flags&flagJobOptions != 0 {
-		t.Group, t.MinHold = DecodeJobOptions(d)
+	if flags&flagWaitOptions != 0 {
+		t.Group, t.MinHold = DecodeWaitOptions(d)
 	}
 	w.Priority, w.Ticket, w.Since, w.Deadline = d.Int32(), d.Uint(maxUint), core.Clock(d.Int()), core.Clock(d.Int())
 	w.Options = decodeOptions(d, t)
@@ -105,17 +105,17 @@ func DecodeLineage(d *wire.Decoder) *Lineage {
 	return l
 }
 
-// AppendJobOptions appends a group and a minimum hold, or nothing if there are none. A flag of the
+// AppendWaitOptions appends a group and a minimum hold, or nothing if there are none. A flag of the
 // record must say which.
-func AppendJobOptions(b []byte, group string, minHold int64) []byte {
+func AppendWaitOptions(b []byte, group string, minHold int64) []byte {
 	if group == "" && minHold == 0 {
 		return b
 	}
 	return wire.AppendInt(wire.AppendString(b, group), minHold)
 }
 
-// DecodeJobOptions decodes a group and a minimum hold that a flag has announced.
-func DecodeJobOptions(d *wire.Decoder) (group string, minHold int64) {
+// DecodeWaitOptions decodes a group and a minimum hold that a flag has announced.
+func DecodeWaitOptions(d *wire.Decoder) (group string, minHold int64) {
 	if group, minHold = d.String(), d.Int(); group == "" && minHold == 0 {
 		d.Fail("a record without the options that it announces")
 	}

@@ -21,7 +21,7 @@ func RestrictFrame(f *machine.Frame, version uint64) {
 				op.Wait.Arms[k].Delegated = false
 			}
 		}
-		if version < machine.VersionOfJobs {
+		if version < machine.VersionOfLimiters {
 			op.Unused = false
 		}
 		if neededVersion(op) > version {
