@@ -19,6 +19,7 @@ import (
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
+	"coordd.dev/internal/endpoint"
 )
 
 // The server has one table that turns its reasons into gRPC errors. This file is the inverse of
@@ -26,7 +27,6 @@ import (
 // the client.
 
 const (
-	errorDomain = "coordd.dev"
 	metaLeader  = "leader"
 	metaNodes   = "nodes"
 	metaLimit   = "limit"
@@ -49,7 +49,7 @@ func newCallError(err error) *callError {
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
-			if d.GetDomain() == errorDomain {
+			if d.GetDomain() == endpoint.ErrorDomain {
 				r.reason = coordv1.Reason(coordv1.Reason_value["REASON_"+d.GetReason()])
 				r.metadata = d.GetMetadata()
 			}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"net/url"
 	"os"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/endpoint"
 )
 
 const (
@@ -153,14 +153,7 @@ func toLoopback(audience []string) bool {
 		return false
 	}
 	u, err := url.Parse(audience[0])
-	return err == nil && isLoopback(u.Hostname())
-}
-
-// isLoopback reports whether a host is this machine. The only name for which it returns true is
-// localhost.
-func isLoopback(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
+	return err == nil && endpoint.IsLoopback(u.Hostname())
 }
 
 // checkTransport returns an error if the client may not connect to addr in plain text. This also
@@ -173,7 +166,7 @@ func (n network) checkTransport(addr string) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: endpoint %q is not host:port", ErrInvalid, addr)
-	case isLoopback(host):
+	case endpoint.IsLoopback(host):
 		return nil
 	case n.insecure:
 		return fmt.Errorf("%w: %s is not a loopback address: %w", ErrInvalid, addr, errPlainText)

@@ -10,6 +10,10 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
+// ErrorDomain is the domain of the ErrorInfo in each error of a node. It tells these errors from those of
+// gRPC and of proxies.
+const ErrorDomain = "coordd.dev"
+
 // MetadataKey is the key of the request metadata in which a client names the cluster that a call is
 // for. The value is the text of a [Cluster].
 const MetadataKey = "coord-cluster"

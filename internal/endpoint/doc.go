@@ -1,6 +1,7 @@
 // Package endpoint helps the Go client and coordctl to find their cluster. It reads the COORD_
 // variables of the environment, identifies clusters, and checks that all endpoints belong to the same
-// one.
+// one. It also has what both ends of a connection must agree on: [MetadataKey], [ErrorDomain], and which
+// addresses may be used without TLS ([IsLoopback]).
 //
 // The package opens no connections. Its callers ask the nodes for their status and pass the answers.
 //

@@ -93,9 +93,9 @@ func appendTable(b []byte, op *table.Op) []byte {
 
 // These flags of an encoded wait say which optional fields follow.
 const (
-	flagTry        = 1 << iota
-	flagTrace      // a trace follows
-	flagLineage    // a lineage follows
+	flagTry         = 1 << iota
+	flagTrace       // a trace follows
+	flagLineage     // a lineage follows
 	flagWaitOptions // a group and a minimum hold follow
 	flagFailFast
 	allFlags = flagTry | flagTrace | flagLineage | flagWaitOptions | flagFailFast

@@ -13,7 +13,7 @@ const maxUint = 1<<64 - 1
 
 // These flags are added to the encoded Commit of a waiter.
 const (
-	flagRounds     core.Commit = 4 << iota // a round for each arm follows
+	flagRounds      core.Commit = 4 << iota // a round for each arm follows
 	flagWaitOptions                         // a group and a minimum hold follow
 )
 

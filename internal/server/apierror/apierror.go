@@ -19,6 +19,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/raftstore"
 )
 
@@ -34,9 +35,6 @@ const (
 	MetaMember  = "member"  // of UNFIT for AddMember: the member that has the address
 	MetaArm     = "arm"     // of CLOSED and CUT_SHORT: index of the arm, if the call has several
 )
-
-// errorDomain is the domain of all ErrorInfos.
-const errorDomain = "coordd.dev"
 
 // retryAfter returns after how long a refused client should try again, or 0 if waiting does not
 // help or the error has its own delay. Waiting helps with a limit if others make room in their
@@ -113,7 +111,7 @@ func codeOf(reason coordv1.Reason) codes.Code {
 func New(reason coordv1.Reason, message string, metadata map[string]string, more ...proto.Message) error {
 	st := status.New(codeOf(reason), shortMessage(message))
 	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{
-		Domain:   errorDomain,
+		Domain:   endpoint.ErrorDomain,
 		Reason:   strings.TrimPrefix(reason.String(), "REASON_"),
 		Metadata: maps.Clone(metadata),
 	}}
@@ -132,7 +130,7 @@ func HasReason(err error) bool { return ReasonOf(err) != coordv1.Reason_REASON_U
 // ReasonOf returns the reason of an error that New made, or REASON_UNSPECIFIED.
 func ReasonOf(err error) coordv1.Reason {
 	for _, d := range status.Convert(err).Details() {
-		if info, ok := d.(*errdetails.ErrorInfo); ok && info.Domain == errorDomain {
+		if info, ok := d.(*errdetails.ErrorInfo); ok && info.Domain == endpoint.ErrorDomain {
 			return coordv1.Reason(coordv1.Reason_value["REASON_"+info.Reason])
 		}
 	}
