@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"coordd.dev/internal/node"
 )
 
 const (
@@ -40,8 +42,15 @@ type devConfig struct {
 	program  string // path by which coordd was called
 }
 
+// A devNode is one node of the cluster, with the settings and ports that it was given.
+type devNode struct {
+	*node.Node
+	cfg   node.Config
+	ports *node.Ports
+}
+
 func devCommand(program string) *cobra.Command {
-	cfg := devConfig{program: program, logLevel: slog.LevelError, engine: engineRaft}
+	cfg := devConfig{program: program, logLevel: slog.LevelError, engine: node.EngineRaft}
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a whole cluster in one process, for development",
@@ -55,7 +64,7 @@ the command, it deletes their data, unless --data-dir says where to keep them.`,
 			if cfg.nodes < 1 || cfg.nodes > devMaxNodes {
 				return &usageError{fmt.Errorf("--nodes %d: must be from 1 to %d", cfg.nodes, devMaxNodes)}
 			}
-			if cfg.engine != engineRaft && cfg.engine != engineEtcd {
+			if cfg.engine != node.EngineRaft && cfg.engine != node.EngineEtcd {
 				return &usageError{fmt.Errorf("--engine %q: must be raft or etcd", cfg.engine)}
 			}
 			if most := 65535 - devPortStep*(cfg.nodes-1) - 2; cfg.port < 1 || cfg.port > most {
@@ -69,8 +78,8 @@ the command, it deletes their data, unless --data-dir says where to keep them.`,
 	f.IntVar(&cfg.nodes, "nodes", 3, "`number` of nodes")
 	f.StringVar(&cfg.dataDir, "data-dir", "", "keep the data in this `directory`. The nodes then need exactly the ports from --port on, and do not look for free ones")
 	f.IntVar(&cfg.port, "port", devPort, "client `port` of the first node; the ports of the other nodes are 10, 20, ... higher")
-	f.Var((*lowercaseFlag)(&cfg.engine), "engine", "what replicates the log: `raft|etcd`")
-	f.Var(&levelFlag{&cfg.logLevel}, "log-level", "lowest level that is logged: `debug|info|warn|error`")
+	node.AddEngineFlag(f, &cfg.engine)
+	node.AddLogLevelFlag(f, &cfg.logLevel)
 	return cmd
 }
 
@@ -87,14 +96,14 @@ func dev(ctx context.Context, cfg devConfig, stdout, stderr io.Writer) (err erro
 	if err != nil {
 		return err
 	}
-	logTelemetryErrors(nodes[0].logger)
+	nodes[0].LogTelemetryErrors()
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP) // the terminal was closed
 	defer stop()
 	var running sync.WaitGroup
 	ended := make(chan error, len(nodes))
 	for _, n := range nodes {
 		running.Go(func() {
-			if err := n.run(ctx); err != nil {
+			if err := n.Run(ctx); err != nil {
 				ended <- fmt.Errorf("node %s: %w", n.cfg.Name, err)
 			}
 			stop() // stop the others too, instead of running with fewer nodes than the user asked for
@@ -139,13 +148,13 @@ func devDir(cfg devConfig) (dir string, keep bool, err error) {
 
 // devNodes opens the ports of all nodes and then creates the nodes, because each --join has the
 // ports of all.
-func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []*node, err error) {
-	configs := make([]Config, cfg.nodes)
-	ports := make([]*listeners, 0, cfg.nodes)
+func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []devNode, err error) {
+	configs := make([]node.Config, cfg.nodes)
+	ports := make([]*node.Ports, 0, cfg.nodes)
 	defer func() {
 		if err != nil {
 			for _, p := range ports {
-				err = errors.Join(err, p.close())
+				err = errors.Join(err, p.Close())
 			}
 		}
 	}()
@@ -170,31 +179,31 @@ func devNodes(cfg devConfig, dir string, keep bool, stderr io.Writer) (nodes []*
 		c.DataDir = filepath.Join(dir, c.Name)
 		c.Join, c.BootstrapExpect = join, cfg.nodes
 		c.LogFormat, c.LogLevel = "text", cfg.logLevel
-		c.DiskStallLimit = devStallLimit
-		c.Engine, c.Etcd.Prefix = cfg.engine, etcdPrefix
-		n, err := newNode(c, ports[i], c.logger(stderr).With("node", c.Name))
+		c.DiskStallLimit, c.Version = devStallLimit, version
+		c.Engine, c.Etcd.Prefix = cfg.engine, node.DefaultEtcdPrefix
+		n, err := node.New(c, ports[i], c.Logger(stderr).With("node", c.Name))
 		if err != nil {
 			return nil, err
 		}
-		nodes = append(nodes, n)
+		nodes = append(nodes, devNode{n, c, ports[i]})
 	}
 	return nodes, nil
 }
 
 // devOpenPorts opens three ports for a node, the first free ones from port on. It also returns
 // where to look for the ports of the next node.
-func devOpenPorts(ports *[]*listeners, port, tries int) (Config, int, error) {
+func devOpenPorts(ports *[]*node.Ports, port, tries int) (node.Config, int, error) {
 	for {
 		address := func(offset int) string { return net.JoinHostPort("127.0.0.1", fmt.Sprint(port+offset)) }
-		c := Config{ListenClient: address(0), ListenPeer: address(1), ListenAdmin: address(2)}
-		l, err := c.listen()
+		c := node.Config{ListenClient: address(0), ListenPeer: address(1), ListenAdmin: address(2)}
+		l, err := c.Listen()
 		port, tries = port+devPortStep, tries-1
 		if err == nil {
 			*ports = append(*ports, l)
 			return c, port, nil
 		}
 		if tries == 0 || port+2 > 65535 || !errors.Is(err, syscall.EADDRINUSE) {
-			return Config{}, 0, fmt.Errorf("open ports (choose others with --port): %w", err)
+			return node.Config{}, 0, fmt.Errorf("open ports (choose others with --port): %w", err)
 		}
 	}
 }
@@ -202,24 +211,24 @@ func devOpenPorts(ports *[]*listeners, port, tries int) (Config, int, error) {
 // devOpenRedis adds a port for Redis clients to those of a node, and returns its address. That is the
 // port after the admin port, or else any free one: the data do not contain it, and it must not keep
 // the cluster from starting.
-func devOpenRedis(ports *listeners) (address string, err error) {
+func devOpenRedis(ports *node.Ports) (address string, err error) {
 	next := 0
-	if admin, ok := ports.admin.Addr().(*net.TCPAddr); ok {
+	if admin, ok := ports.Admin.Addr().(*net.TCPAddr); ok {
 		next = admin.Port + 1
 	}
 	for _, port := range []int{next, 0} {
-		if ports.redis, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err == nil {
-			return ports.redis.Addr().String(), nil
+		if ports.Redis, err = net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err == nil {
+			return ports.Redis.Addr().String(), nil
 		}
 	}
 	return "", fmt.Errorf("open port for Redis clients: %w", err)
 }
 
 // awaitAllReady waits until all nodes are ready. It returns false if ctx ends first.
-func awaitAllReady(ctx context.Context, nodes []*node) bool {
+func awaitAllReady(ctx context.Context, nodes []devNode) bool {
 	for _, n := range nodes {
 		select {
-		case <-n.ready:
+		case <-n.Ready():
 		case <-ctx.Done():
 			return false
 		}
@@ -228,14 +237,14 @@ func awaitAllReady(ctx context.Context, nodes []*node) bool {
 }
 
 // devPrintHelp prints the addresses of the nodes, and commands to try.
-func devPrintHelp(w io.Writer, cfg devConfig, nodes []*node, dir string, keep bool) error {
+func devPrintHelp(w io.Writer, cfg devConfig, nodes []devNode, dir string, keep bool) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\ncoordd dev: %d node(s) in one process, without TLS. FOR DEVELOPMENT ONLY: a crash ends all of them.\n\n", len(nodes))
 	fmt.Fprintf(&b, "  %-6s%-18s%-18s%-25s%s\n", "node", "clients", "peers", "admin", "Redis clients")
 	var endpoints []string
 	for _, n := range nodes {
-		fmt.Fprintf(&b, "  %-6s%-18s%-18shttp://%-18s%s\n", n.cfg.Name, n.clientAddress, n.peerAddress, n.cfg.ListenAdmin, n.cfg.ListenRedis)
-		endpoints = append(endpoints, n.clientAddress)
+		fmt.Fprintf(&b, "  %-6s%-18s%-18shttp://%-18s%s\n", n.cfg.Name, n.cfg.ListenClient, n.cfg.ListenPeer, n.cfg.ListenAdmin, n.cfg.ListenRedis)
+		endpoints = append(endpoints, n.cfg.ListenClient)
 	}
 	fate := "deleted at exit"
 	if keep {
@@ -253,7 +262,7 @@ func devPrintHelp(w io.Writer, cfg devConfig, nodes []*node, dir string, keep bo
 	fmt.Fprintf(&b, "  %s lock -w 1s demo -- true\n\n", coordctl)
 	fmt.Fprintf(&b, "The console shows who holds and who waits, and so does %s top:\n\n  http://%s/console/\n\n", coordctl, nodes[0].cfg.ListenAdmin)
 	fmt.Fprintf(&b, "The client ports serve gRPC and JSON. This shows the holder:\n\n")
-	fmt.Fprintf(&b, "  curl 'http://%s/v1/objects:describe?kind=lock&name=demo'\n\n", nodes[0].clientAddress)
+	fmt.Fprintf(&b, "  curl 'http://%s/v1/objects:describe?kind=lock&name=demo'\n\n", nodes[0].cfg.ListenClient)
 	fmt.Fprintf(&b, "Redis clients share the same locks. This answers nil while the lock is held, and otherwise OK:\n\n")
 	fmt.Fprintf(&b, "  redis-cli -u redis://%s SET demo me NX EX 30\n\nCtrl-C stops the cluster.\n", nodes[0].cfg.ListenRedis)
 	if _, err := io.WriteString(w, b.String()); err != nil {

@@ -1,20 +1,26 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"coordd.dev/internal/node"
+	"coordd.dev/internal/testenv"
 )
 
 func TestDev(t *testing.T) {
-	for _, engine := range []string{engineRaft, engineEtcd} {
+	for _, engine := range []string{node.EngineRaft, node.EngineEtcd} {
 		t.Run(engine, func(t *testing.T) { testDev(t, engine) })
 	}
 }
@@ -23,9 +29,9 @@ func testDev(t *testing.T, engine string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	out, log, ended := newLogBuffer(), newLogBuffer(), make(chan error, 1)
+	out, log, ended := new(logBuffer), new(logBuffer), make(chan error, 1)
 	port, busy := openDevPorts(t) // so that the first node has to try other ports
-	defer busy.close()
+	defer busy.Close()
 	cfg := devConfig{nodes: 3, port: port, engine: engine, logLevel: slog.LevelWarn, program: "bin/coordd"}
 	go func() { ended <- dev(ctx, cfg, out, log) }()
 	out.await(t, "Ctrl-C stops the cluster.")
@@ -41,7 +47,7 @@ func testDev(t *testing.T, engine string) {
 	_, redis, _ := strings.Cut(text, "redis-cli -u redis://")
 	redis, command, _ := strings.Cut(redis, " ")
 	command, _, _ = strings.Cut(command, "\n")
-	awaitRedis(t, redis, nil, command, "+OK")
+	awaitRedis(t, redis, command, "+OK")
 	_, dir, _ := strings.Cut(text, "data: ")
 	dir, _, _ = strings.Cut(dir, " ")
 	if _, err := os.Stat(filepath.Join(dir, "n3", "node.json")); err != nil {
@@ -61,10 +67,11 @@ func testDev(t *testing.T, engine string) {
 
 // openDevPorts opens the ports of one node as coordd dev would, and returns the first. They are
 // below the ports that the system assigns, so that no other process takes them soon.
-func openDevPorts(t *testing.T) (int, *listeners) {
+func openDevPorts(t *testing.T) (int, *node.Ports) {
 	t.Helper()
+	testenv.System(t)
 	for {
-		var ports []*listeners
+		var ports []*node.Ports
 		_, next, err := devOpenPorts(&ports, 10_000+devPortStep*rand.IntN(2_000), 1)
 		if err == nil {
 			return next - devPortStep, ports[0]
@@ -77,7 +84,7 @@ func openDevPorts(t *testing.T) (int, *listeners) {
 
 // With --data-dir, the same command finds the data again, and other settings are refused.
 func TestDevDataDir(t *testing.T) {
-	for engine, other := range map[string]string{engineRaft: engineEtcd, engineEtcd: engineRaft} {
+	for engine, other := range map[string]string{node.EngineRaft: node.EngineEtcd, node.EngineEtcd: node.EngineRaft} {
 		t.Run(engine, func(t *testing.T) { testDevDataDir(t, engine, other) })
 	}
 }
@@ -90,8 +97,8 @@ func testDevDataDir(t *testing.T, engine, other string) {
 	cfg := devConfig{nodes: 1, port: port, dataDir: dir, engine: engine, logLevel: slog.LevelWarn, program: "coordd"}
 	for range 2 {
 		ctx, cancel := context.WithCancel(t.Context())
-		out, ended := newLogBuffer(), make(chan error, 1)
-		go func() { ended <- dev(ctx, cfg, out, newLogBuffer()) }()
+		out, ended := new(logBuffer), make(chan error, 1)
+		go func() { ended <- dev(ctx, cfg, out, new(logBuffer)) }()
 		out.await(t, dir+" (kept)")
 		cancel()
 		if err := <-ended; err != nil {
@@ -99,11 +106,11 @@ func testDevDataDir(t *testing.T, engine, other string) {
 		}
 	}
 	cfg.engine = other
-	if err := dev(t.Context(), cfg, newLogBuffer(), newLogBuffer()); err == nil || !strings.Contains(err.Error(), "coordctl snapshot save") {
+	if err := dev(t.Context(), cfg, new(logBuffer), new(logBuffer)); err == nil || !strings.Contains(err.Error(), "coordctl snapshot save") {
 		t.Errorf("with another engine: %v", err)
 	}
 	cfg.nodes = 3
-	if err := dev(t.Context(), cfg, newLogBuffer(), newLogBuffer()); err == nil || !strings.Contains(err.Error(), "--nodes 1") {
+	if err := dev(t.Context(), cfg, new(logBuffer), new(logBuffer)); err == nil || !strings.Contains(err.Error(), "--nodes 1") {
 		t.Errorf("with another number of nodes: %v", err)
 	}
 }
@@ -112,12 +119,63 @@ func testDevDataDir(t *testing.T, engine, other string) {
 func TestDevToleratesSlowDisk(t *testing.T) {
 	port, ports := openDevPorts(t)
 	closePorts(t, ports)
-	nodes, err := devNodes(devConfig{nodes: 1, port: port}, t.TempDir(), false, newLogBuffer())
+	nodes, err := devNodes(devConfig{nodes: 1, port: port}, t.TempDir(), false, new(logBuffer))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer closePorts(t, nodes[0].ports)
 	if got := nodes[0].cfg.DiskStallLimit; got != devStallLimit {
 		t.Errorf("the disk stall limit is %v, want %v", got, devStallLimit)
+	}
+}
+
+// If the usual Redis port is in use, the node of coordd dev keeps its other ports and takes any free one.
+func TestDevRedisPort(t *testing.T) {
+	port, ports := openDevPorts(t)
+	closePorts(t, ports)
+	usual := fmt.Sprintf("127.0.0.1:%d", port+3)
+	open := func() node.Config {
+		nodes, err := devNodes(devConfig{nodes: 1, port: port}, t.TempDir(), true, new(logBuffer))
+		if err != nil {
+			t.Fatal(err)
+		}
+		closePorts(t, nodes[0].ports)
+		return nodes[0].cfg
+	}
+	busy, err := net.Listen("tcp", usual)
+	if err != nil {
+		t.Skipf("another process has the port: %v", err)
+	}
+	moved := open()
+	if err := busy.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if cfg := open(); cfg.ListenRedis != usual || moved.ListenRedis == usual || moved.ListenRedis == "" || moved.ListenClient != cfg.ListenClient {
+		t.Errorf("the ports are %s and %s, and beside another process %s and %s", cfg.ListenClient, cfg.ListenRedis, moved.ListenClient, moved.ListenRedis)
+	}
+}
+
+// awaitRedis repeats a command at a Redis port until the first line of the reply is want.
+func awaitRedis(t *testing.T, address, command, want string) {
+	t.Helper()
+	testenv.Eventually(t, func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(testenv.Patience)) // fails only if conn is closed
+		fmt.Fprint(conn, command+"\r\n")
+		if got, err := bufio.NewReader(conn).ReadString('\n'); strings.TrimSpace(got) != want {
+			return fmt.Errorf("%s: got %q, want %q: %w", command, got, want, err)
+		}
+		return nil
+	})
+}
+
+func closePorts(t *testing.T, ports *node.Ports) {
+	t.Helper()
+	if err := ports.Close(); err != nil {
+		t.Error(err)
 	}
 }

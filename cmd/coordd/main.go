@@ -145,57 +145,6 @@ node that keeps its data in ./coordd-data. To try a cluster of three nodes: coor
 	return root
 }
 
-func serveCommand(environ []string) *cobra.Command {
-	var cfg Config
-	cmd := &cobra.Command{
-		Use:     "serve",
-		Short:   "Run a node",
-		Long:    "Run a node.\n\n" + settingsHelp,
-		Example: serveExample,
-		Args:    noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			source := newSettingsSource(cmd.Flags(), environ)
-			warnings, err := mergeSettings(cmd.Flags(), environ)
-			if err != nil {
-				return &usageError{err}
-			}
-			if err := cfg.validate(); err != nil {
-				return &usageError{err}
-			}
-			source.level.Set(cfg.LogLevel)
-			cfg.Source = source
-			for _, w := range warnings {
-				cfg.logger(cmd.ErrOrStderr()).Warn(w)
-			}
-			if err := cfg.bypassProxy(); err != nil {
-				return err
-			}
-			return serve(cmd.Context(), cfg, cmd.ErrOrStderr())
-		},
-	}
-	cfg.flags(cmd.Flags())
-	return cmd
-}
-
-// serve runs a node until ctx ends or the node fails.
-func serve(ctx context.Context, cfg Config, stderr io.Writer) error {
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP) // at once, because SIGHUP would otherwise end the process
-	defer signal.Stop(hangups)
-	ports, err := cfg.listen()
-	if err != nil {
-		return err
-	}
-	logger := cfg.logger(stderr)
-	logTelemetryErrors(logger)
-	n, err := newNode(cfg, ports, logger)
-	if err != nil {
-		return errors.Join(err, ports.close())
-	}
-	n.hangups = hangups
-	return n.runAsService(ctx)
-}
-
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil

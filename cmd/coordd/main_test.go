@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -46,26 +45,6 @@ func TestExecute(t *testing.T) {
 				t.Errorf("exit %d\nstdout: %s\nstderr: %s", code, &stdout, &stderr)
 			}
 		})
-	}
-}
-
-// After SIGTERM a node stops in an orderly way.
-func TestSIGTERMStopsNode(t *testing.T) {
-	log, signals, code := newLogBuffer(), make(chan os.Signal, 2), make(chan int, 1)
-	args := []string{"coordd", "--data-dir", filepath.Join(t.TempDir(), "d"), "--name", "n1",
-		"--listen-client", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--listen-admin", "127.0.0.1:0"}
-	go func() {
-		code <- execute(signals, args, []string{"COORDD_SERVICE_HOST=10.0.0.1", "COORDD_LOG_FORMAT=json"}, newLogBuffer(), log)
-	}()
-	log.await(t, `"msg":"ready"`)
-	signals <- syscall.SIGTERM
-	if got := <-code; got != 0 {
-		t.Errorf("exit %d", got)
-	}
-	for _, want := range []string{"COORDD_SERVICE_HOST is not a setting", `"msg":"stopped"`} {
-		if !strings.Contains(log.String(), want) {
-			t.Errorf("the log does not contain %s:\n%s", want, log)
-		}
 	}
 }
 

@@ -91,7 +91,7 @@ var sdks = []string{
 }
 
 // sdkUsers are the packages that may import an SDK. Tests may import one too.
-var sdkUsers = []string{"cmd/coordd", "internal/node", "examples/sagaorchestrated", "internal/testenv/otlp"}
+var sdkUsers = []string{"internal/node", "examples/sagaorchestrated", "internal/testenv/otlp"}
 
 func TestSDKInCommandsOnly(t *testing.T) {
 	seen := false

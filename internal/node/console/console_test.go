@@ -21,7 +21,7 @@ import (
 	"coordd.dev/internal/server/apierror"
 )
 
-// The tests with a real node are in cmd/coordd, and those with a real browser in test/console.
+// The tests with a real node are in internal/node, and those with a real browser in test/console.
 
 func TestNextStaysInTheConsole(t *testing.T) {
 	for next, want := range map[string]string{

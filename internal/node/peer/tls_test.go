@@ -132,7 +132,7 @@ func dialAs(t *testing.T, from *node, p purpose, to *node) error {
 const certRefused = "does not accept this node's certificate"
 
 // alertLost reports whether the node lost the TLS alert that would have told it so. That happens
-// with connections in memory. The tests of cmd/coordd get the alert over TCP.
+// with connections in memory. The tests of internal/node get the alert over TCP.
 func alertLost(err error, want string) bool {
 	return want == certRefused && errors.Is(err, io.ErrClosedPipe)
 }

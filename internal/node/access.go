@@ -1,0 +1,65 @@
+package node
+
+import (
+	"fmt"
+	"os"
+	"sync"
+
+	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/rights"
+)
+
+// An access has the rights of clients and the audit log. Either may be nil.
+type access struct {
+	rights *rights.Rights
+	audit  *audit.Log
+
+	stop    chan struct{}  // closed by close
+	running sync.WaitGroup // the goroutine that waits for SIGHUP
+}
+
+// openAccess reads the credentials file and opens the audit log. From then on SIGHUP opens the
+// audit log again, whose file may have been renamed.
+func (n *Node) openAccess() (*access, error) {
+	a := &access{stop: make(chan struct{})}
+	if path := n.cfg.CredentialsFile; path != "" {
+		var err error
+		if a.rights, err = rights.Open(path, n.logger); err != nil {
+			return nil, fmt.Errorf("--credentials-file: %w", err)
+		}
+		if n.cfg.InsecureAllowRemote {
+			n.logger.Warn("clients may send their tokens in plain text, because of --insecure-allow-remote with --credentials-file")
+		}
+	}
+	if n.cfg.AuditLog != "" {
+		var err error
+		if a.audit, err = audit.Open(n.cfg.AuditLog, os.Stderr, n.cfg.AuditAll, n.logger); err != nil {
+			return nil, fmt.Errorf("--audit-log: %w", err)
+		}
+	}
+	a.running.Go(func() {
+		for {
+			select {
+			case <-n.hangups:
+				n.reload(a.audit)
+			case <-a.stop:
+				return
+			}
+		}
+	})
+	return a, nil
+}
+
+func (n *Node) reopenAuditLog(log *audit.Log) {
+	if err := log.Reopen(); err != nil {
+		n.logger.Error("cannot open the audit log again, so the old file is still in use", "err", err)
+		return
+	}
+	n.logger.Info("SIGHUP: opened the audit log again, if there is one. Changed certificates and credentials need no signal", "audit_log", n.cfg.AuditLog)
+}
+
+func (a *access) close() error {
+	close(a.stop)
+	a.running.Wait()
+	return a.audit.Close()
+}

@@ -1,0 +1,150 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"coordd.dev/internal/node/console"
+	"coordd.dev/internal/node/gateway"
+)
+
+// An httpServer serves the admin port, or the HTTP connections of the client port.
+type httpServer struct {
+	http    *http.Server
+	serving sync.WaitGroup
+}
+
+// openAdmin serves the admin port, with TLS if the client port has it. pages may be nil.
+func (n *Node) openAdmin(handler http.Handler, pages *console.Console) *httpServer {
+	handler = withConsole(pages, handler)
+	l := n.ports.Admin
+	if n.tls.admin != nil {
+		l = tls.NewListener(l, n.tls.admin)
+	}
+	if n.cfg.ClientCertAuth {
+		handler = requireCertificate(handler)
+	}
+	a := n.newHTTPServer(handler)
+	if pages != nil {
+		a.http.RegisterOnShutdown(pages.EndStreams)
+	}
+	a.start(l)
+	return a
+}
+
+func (n *Node) newHTTPServer(handler http.Handler) *httpServer {
+	return &httpServer{http: &http.Server{
+		Handler:           handler,
+		ErrorLog:          slog.NewLogLogger(n.logger.Handler(), slog.LevelDebug), // mistakes of clients
+		ReadHeaderTimeout: 5 * time.Second,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    16 << 10,
+	}}
+}
+
+func (a *httpServer) start(l net.Listener) {
+	a.serving.Go(func() { _ = a.http.Serve(l) }) // until close
+}
+
+// close lets requests finish for up to a second.
+func (a *httpServer) close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	err := a.http.Shutdown(ctx)
+	if errors.Is(err, context.DeadlineExceeded) { // for example, a request for a profile
+		err = a.http.Close()
+	}
+	a.serving.Wait()
+	if err != nil {
+		return fmt.Errorf("close HTTP server: %w", err)
+	}
+	return nil
+}
+
+// adminHandler serves /livez, /readyz, /metrics, the API as JSON below /v1/, and Go's profiles if
+// withPprof is true.
+//
+// /livez and /readyz follow the conventions of Kubernetes. A process is alive if it answers at all:
+// anything else would make a supervisor restart a node that a restart does not help.
+func adminHandler(h *health, metrics, api http.Handler, withPprof bool) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/v1/", whenServing(h, api))
+	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { reply(w, http.StatusOK, "ok\n") })
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) { readyz(w, r, h.checks()) })
+	mux.Handle("GET /metrics", metrics)
+	if withPprof {
+		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
+		mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
+		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
+		mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
+		mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	}
+	return mux
+}
+
+// whenServing answers API requests with an error while the node has no server: before it is ready
+// for the first time, and when it stops. In between, the server itself reports what it cannot do.
+func whenServing(h *health, api http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := h.serving(); err != nil {
+			gateway.WriteUnavailable(w, err)
+			return
+		}
+		api.ServeHTTP(w, r)
+	})
+}
+
+// requireCertificate refuses requests without a client certificate, except for /livez and /readyz.
+// Health checks have no certificate, and these two paths reveal nothing that needs one.
+func requireCertificate(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/livez" || r.URL.Path == "/readyz", r.TLS != nil && len(r.TLS.VerifiedChains) > 0:
+			next.ServeHTTP(w, r)
+		default:
+			gateway.WriteUnauthenticated(w)
+		}
+	})
+}
+
+// readyz answers with ok or the first check that failed. With ?verbose it lists all checks.
+func readyz(w http.ResponseWriter, r *http.Request, checks []check) {
+	status, result := http.StatusOK, "ok\n"
+	if i := slices.IndexFunc(checks, func(c check) bool { return c.err != nil }); i >= 0 {
+		status, result = http.StatusServiceUnavailable, fmt.Sprintf("not ready: %s: %v\n", checks[i].name, checks[i].err)
+	}
+	if r.URL.Query().Has("verbose") {
+		result = listChecks(checks) + result
+	}
+	reply(w, status, result)
+}
+
+// listChecks returns a line for each check.
+func listChecks(checks []check) string {
+	var list strings.Builder
+	for _, c := range checks {
+		if c.err == nil {
+			fmt.Fprintf(&list, "[+] %s ok\n", c.name)
+		} else {
+			fmt.Fprintf(&list, "[-] %s: %v\n", c.name, c.err)
+		}
+	}
+	return list.String()
+}
+
+func reply(w http.ResponseWriter, status int, text string) {
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	_, _ = w.Write([]byte(text)) // fails if the client has gone
+}

@@ -1,0 +1,138 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"coordd.dev/internal/backup"
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore/hraft"
+)
+
+// A BackupConfig says of which node [Backup] makes a backup, and where it writes it.
+type BackupConfig struct {
+	DataDir    string // of the stopped node
+	EtcdPrefix string // with which the node ran, if it has a member of etcd
+	File       string // replaced if it exists
+	Version    string // of this program, for the header of the backup
+
+	// Reading is called once the data directory is locked, before the slow part begins.
+	Reading func(nodeID string)
+}
+
+// Backup writes a backup of everything in the data directory of a stopped node, and returns its header. It
+// does not change that directory. While it runs, it keeps a copy of the data beside the file.
+func Backup(ctx context.Context, cfg BackupConfig) (backup.Header, error) {
+	stopped, err := peer.OpenStopped(cfg.DataDir)
+	if err != nil {
+		return backup.Header{}, err
+	}
+	defer func() { _ = stopped.Close() }() // it only unlocks the directory
+	copied, err := os.MkdirTemp(filepath.Dir(cfg.File), ".coordd-snapshot-")
+	if err != nil {
+		return backup.Header{}, fmt.Errorf("copy data: %w", err)
+	}
+	defer func() { _ = os.RemoveAll(copied) }() // only a copy would remain
+	cfg.Reading(stopped.NodeID)
+	replica, term, err := replay(ctx, stopped, copied, cfg.EtcdPrefix)
+	if err != nil {
+		return backup.Header{}, fmt.Errorf("read data directory %s: %w", cfg.DataDir, err)
+	}
+	header, _, err := backup.WriteFile(cfg.File, func(w io.Writer) error {
+		_, err := replica.WriteBackup(w, cfg.Version, term)
+		return err
+	})
+	if err != nil {
+		return backup.Header{}, fmt.Errorf("write backup: %w", err)
+	}
+	return header, nil
+}
+
+// replay applies the log to a new replica. It reads a copy of the data, because an engine changes
+// its data when it opens them.
+func replay(ctx context.Context, stopped *peer.StoppedNode, copied, etcdPrefix string) (*replica.Replica, uint64, error) {
+	hasRaft, hasEtcd := dirExists(stopped.RaftDir), dirExists(stopped.EtcdDir)
+	switch {
+	case hasRaft && !hasEtcd:
+		if err := copyTree(stopped.RaftDir, copied); err != nil {
+			return nil, 0, err
+		}
+		return replayRaft(copied)
+	case hasEtcd && !hasRaft:
+		if err := copyTree(stopped.EtcdDir, copied); err != nil {
+			return nil, 0, err
+		}
+		return replayEtcd(ctx, stopped, copied, etcdPrefix)
+	}
+	return nil, 0, errors.New("it has no log. With --etcd-endpoints the log is in that etcd: restore that etcd, and start the nodes again")
+}
+
+func replayRaft(dir string) (*replica.Replica, uint64, error) {
+	disk, err := hraft.OpenDisk(dir, nil)
+	if err != nil {
+		return nil, 0, err
+	}
+	replica := replica.New()
+	_, term, err := hraft.Replay(disk, replica)
+	if err := errors.Join(err, disk.Close()); err != nil {
+		return nil, 0, err
+	}
+	if replica.State().Cluster == "" {
+		return nil, 0, errors.New("its cluster stopped before it began to work, so there is nothing to save")
+	}
+	return replica, term, nil
+}
+
+// copyTree copies a directory with everything below it.
+func copyTree(from, to string) error {
+	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		rel, err := filepath.Rel(from, path)
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() {
+			return os.MkdirAll(filepath.Join(to, rel), 0o700)
+		}
+		return copyFile(path, filepath.Join(to, rel))
+	})
+}
+
+// copyFile copies a file. It leaves out blocks of zeros, so that the large empty parts of log files
+// take no space.
+func copyFile(from, to string) (err error) {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, out.Close()) }()
+	buf, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
+	for offset := int64(0); ; {
+		n, err := io.ReadFull(in, buf)
+		if n > 0 && string(buf[:n]) != string(zeros[:n]) {
+			if _, err := out.WriteAt(buf[:n], offset); err != nil {
+				return err
+			}
+		}
+		offset += int64(n)
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+			return out.Truncate(offset)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}

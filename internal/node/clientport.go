@@ -1,0 +1,36 @@
+package node
+
+import (
+	"net"
+	"net/http"
+
+	"coordd.dev/internal/node/clientport"
+	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/telemetry"
+)
+
+// openClientPort serves the API as JSON on the client port, and returns the listener for the port's
+// gRPC connections. Closing that listener closes the port.
+func (n *Node) openClientPort(api http.Handler, refusals *telemetry.Refusals) (net.Listener, *httpServer) {
+	limited := admission.LimitConnections(n.ports.Client, admission.ConnectionLimits{Logger: n.logger, Refusals: refusals})
+	port := clientport.Split(limited, n.tls.client)
+	s := n.newHTTPServer(whenServing(n.health, api))
+	clientport.Configure(s.http)
+	s.start(port.HTTP())
+	return port, s
+}
+
+// describe tells the gateway what this node knows about its cluster.
+func (n *Node) describe() gateway.Node {
+	srv := n.server.Load()
+	if srv == nil {
+		return gateway.Node{}
+	}
+	var self gateway.Node
+	self.Leader, self.HasLeader = srv.Leader()
+	if cluster := srv.Cluster(); cluster.ID != "" {
+		self.Cluster = cluster.String()
+	}
+	return self
+}

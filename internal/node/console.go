@@ -1,0 +1,56 @@
+package node
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net/http"
+	"regexp"
+
+	"coordd.dev/internal/node/console"
+	"coordd.dev/internal/node/gateway"
+)
+
+// newConsole returns the console of this node, or nil if it is turned off.
+func (n *Node) newConsole(api *gateway.Gateway, access *access) *console.Console {
+	if n.cfg.NoConsole {
+		return nil
+	}
+	cfg := console.Config{
+		Conn: api.Conn(), Serving: n.health.serving, NodeID: n.identity.NodeID(), NodeName: n.cfg.Name, Rights: access.rights, Logger: n.logger,
+		Hosts: append([]string{n.clientAddress, n.cfg.ListenAdmin}, n.cfg.ConsoleHosts...),
+	}
+	if n.tls.admin != nil {
+		cfg.InCertificate = n.inCertificate
+	}
+	return console.New(cfg)
+}
+
+// inCertificate reports whether the present certificate of the admin port is valid for a host.
+func (n *Node) inCertificate(host string) bool {
+	present, err := n.tls.admin.GetConfigForClient(&tls.ClientHelloInfo{})
+	return err == nil && present.Certificates[0].Leaf.VerifyHostname(host) == nil
+}
+
+// withConsole serves the console beside the other paths of the admin port. c may be nil.
+func withConsole(c *console.Console, others http.Handler) http.Handler {
+	if c == nil {
+		return others
+	}
+	mux := http.NewServeMux()
+	mux.Handle("/", others)
+	mux.Handle(console.Path, c)
+	mux.Handle("GET /{$}", http.RedirectHandler(console.Path, http.StatusFound))
+	return mux
+}
+
+// consoleErrors returns the faults of --console-hosts.
+func (c *Config) consoleErrors() (errs []error) {
+	name := regexp.MustCompile(`^[\w.-]+(:\d+)?$`)
+	for _, host := range c.ConsoleHosts {
+		if !name.MatchString(host) {
+			errs = append(errs, fmt.Errorf("--console-hosts %q: must be a host name such as coordd.example.org, without http://, a path or a *. "+
+				"IP addresses are always allowed", host))
+		}
+	}
+	return errs
+}

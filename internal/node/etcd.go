@@ -1,0 +1,269 @@
+//go:build !noetcd
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strings"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/etcdlog"
+)
+
+const (
+	etcdTimeout       = 3 * time.Second // for one attempt to reach an etcd at the start
+	etcdRetryInterval = time.Second
+
+	// endpointGrace is how long the other endpoints may take to answer once one has. An endpoint
+	// that is down cannot be checked, and delays the start by no more than this.
+	endpointGrace = time.Second
+)
+
+var (
+	errInvalidSetting = errors.New("invalid setting")
+	errNoLogInEtcd    = errors.New("etcd has no log of this cluster")
+	errDifferentEtcds = errors.New("--etcd-endpoints lead to different etcd clusters")
+)
+
+// openEtcd opens the engine that keeps its log in etcd, and what the engine uses: a client of an
+// external etcd, or this node's member of the cluster's own. If ctx has ended, both may be nil.
+func (n *Node) openEtcd(ctx context.Context) (raftstore.Engine, io.Closer, error) {
+	if n.cfg.Etcd.embedded() {
+		return n.openEmbeddedEtcd(ctx)
+	}
+	return n.openExternalEtcd(ctx)
+}
+
+func (n *Node) openExternalEtcd(ctx context.Context) (raftstore.Engine, io.Closer, error) {
+	if err := n.checkEngineDirs(n.identity.RaftDir(), n.identity.EtcdDir()); err != nil {
+		return nil, nil, err
+	}
+	if len(n.join) > 0 {
+		n.logger.Info("--join has no effect with --etcd-endpoints, because the nodes find each other in etcd")
+	}
+	lastIndex := uint64(math.MaxUint64) // the log is not in the data directory, so an old copy of that lacks no entries
+	n.lastIndex.Store(&lastIndex)
+	client, err := n.connectEtcd(ctx)
+	if err != nil || client == nil {
+		return nil, nil, err
+	}
+	n.etcdClusterID = client.clusterID()
+	engine, err := etcdlog.Open(etcdlog.Config{
+		Client: client.Client, Prefix: n.cfg.Etcd.Prefix, Compact: n.cfg.Etcd.Compact,
+		Self:    raftstore.Member{ID: n.identity.NodeID(), Address: n.peerAddress, Voter: true},
+		Machine: n.replica, Logger: n.engineLogger, SnapshotEntries: n.cfg.SnapshotEntries,
+	})
+	if err != nil {
+		return nil, nil, errors.Join(err, client.Close())
+	}
+	return engine, client, nil
+}
+
+// connectEtcd returns once etcd has answered and this node belongs to the cluster there. It returns
+// nil if ctx has ended.
+func (n *Node) connectEtcd(ctx context.Context) (*etcdClient, error) {
+	endpoints := strings.Join(n.cfg.Etcd.Endpoints, ", ")
+	for warned := false; ctx.Err() == nil; warned = true {
+		client, err := n.tryEtcd(ctx)
+		if err == nil {
+			n.health.setCluster(nil)
+			return client, nil
+		}
+		if isPermanent(err) {
+			return nil, fmt.Errorf("join the cluster in etcd at %s: %w%s", endpoints, err, n.cfg.Etcd.hint(err))
+		}
+		n.health.setCluster(fmt.Errorf("waiting for etcd at %s: %w", endpoints, err))
+		if !warned {
+			n.logger.Warn("etcd does not answer; trying again", "endpoints", endpoints, "err", err)
+		}
+		select {
+		case <-time.After(etcdRetryInterval):
+		case <-ctx.Done():
+		}
+	}
+	return nil, nil
+}
+
+// tryEtcd returns a client of the etcd to which all endpoints belong, after this node has joined
+// the cluster below the prefix, or founded it.
+func (n *Node) tryEtcd(ctx context.Context) (*etcdClient, error) {
+	client, err := n.cfg.Etcd.client(n.cfg.Etcd.Endpoints, 0, n.logger)
+	if err != nil {
+		return nil, err
+	}
+	etcdCluster, err := n.cfg.Etcd.commonCluster(ctx)
+	if err == nil {
+		client.cluster.Store(etcdCluster)
+		joining, cancel := context.WithTimeout(ctx, loginTimeout)
+		defer cancel()
+		err = n.joinEtcdCluster(joining, client)
+	}
+	if err == nil {
+		return client, nil
+	}
+	if errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.Unavailable {
+		err = explainSilence(ctx, client.Client)
+	}
+	return nil, errors.Join(err, client.Close())
+}
+
+func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdClient) error {
+	prefix := n.cfg.Etcd.Prefix
+	check := etcdlog.CheckCompaction
+	if n.cfg.Etcd.Compact {
+		check = etcdlog.CheckMayCompact
+	}
+	if err := check(ctx, client.Client, prefix); err != nil {
+		return err
+	}
+	if n.identity.ClusterID() == "" {
+		cluster, err := etcdlog.Found(ctx, client.Client, prefix, peer.NewClusterID())
+		if err != nil {
+			return err
+		}
+		// Only now can commonCluster tell two etcds apart that have the same id: just one of them
+		// has the new log.
+		if _, err := n.cfg.Etcd.commonCluster(ctx); err != nil {
+			return err
+		}
+		return n.identity.Adopt(cluster)
+	}
+	cluster, err := etcdlog.Cluster(ctx, client.Client, prefix)
+	if err == nil && cluster == "" {
+		err = fmt.Errorf("%w: directory %s belongs to cluster %s, and there are no keys below %s. Check --etcd-endpoints and --etcd-prefix. "+
+			"If etcd has lost its data, restore them, or begin a new cluster: empty the directory and start the node again",
+			errNoLogInEtcd, n.cfg.DataDir, n.identity.ClusterID(), prefix)
+	}
+	if err != nil {
+		return err
+	}
+	return n.identity.Adopt(cluster)
+}
+
+// explainSilence returns why etcd does not answer. clientv3 tries until ctx ends, and then returns
+// only that.
+func explainSilence(ctx context.Context, client *clientv3.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, etcdRetryInterval)
+	defer cancel()
+	_, err := etcdserverpb.NewMaintenanceClient(client.ActiveConnection()).
+		Status(ctx, &etcdserverpb.StatusRequest{}, grpc.WaitForReady(false))
+	if err == nil {
+		return errors.New("it answers but commits nothing, which happens if most of its members are down")
+	}
+	text := status.Convert(err).Message()
+	return errors.New(cmp.Or(string(certs.ParseFault(text)), text))
+}
+
+// isPermanent reports whether an error stays until somebody changes something.
+func isPermanent(err error) bool {
+	for _, e := range []error{
+		rpctypes.ErrAuthFailed, rpctypes.ErrPermissionDenied, rpctypes.ErrUserEmpty,
+		peer.ErrWrongCluster, etcdlog.ErrNeverCompacted, etcdlog.ErrMayNotCompact, errNoLogInEtcd, errDifferentEtcds, errInvalidSetting,
+	} {
+		if errors.Is(err, e) {
+			return true
+		}
+	}
+	return false
+}
+
+// hint says what to do about an error of etcd, whose own text does not.
+func (c *EtcdConfig) hint(err error) string {
+	switch {
+	case errors.Is(err, rpctypes.ErrAuthFailed), errors.Is(err, rpctypes.ErrUserEmpty):
+		return ": check --etcd-username and --etcd-password-file"
+	case errors.Is(err, rpctypes.ErrPermissionDenied):
+		return ": let the user read and write below the prefix: etcdctl role grant-permission ROLE readwrite --prefix " + c.Prefix
+	}
+	return ""
+}
+
+// An endpointState tells the etcd behind one endpoint from others. Two etcds that were started with
+// default flags have the same id, so the state includes coordd's log there.
+type endpointState struct {
+	cluster uint64
+	log     etcdlog.Founding
+}
+
+func (s endpointState) String() string {
+	if s.log.Cluster == "" {
+		return fmt.Sprintf("etcd cluster %s without a log of coordd", formatEtcdID(s.cluster))
+	}
+	return fmt.Sprintf("etcd cluster %s with the log of coordd's cluster %s", formatEtcdID(s.cluster), s.log.Cluster)
+}
+
+// commonCluster returns the id of the etcd cluster to which all endpoints belong. It returns an
+// error if none answers or if they belong to different clusters. It asks twice before it reports
+// that, because another node may have founded the log between two answers.
+func (c *EtcdConfig) commonCluster(ctx context.Context) (cluster uint64, err error) {
+	for range 2 {
+		if cluster, err = c.askEndpoints(ctx); !errors.Is(err, errDifferentEtcds) {
+			break
+		}
+	}
+	return cluster, err
+}
+
+func (c *EtcdConfig) askEndpoints(ctx context.Context) (cluster uint64, err error) {
+	states, errs := make([]endpointState, len(c.Endpoints)), make([]error, len(c.Endpoints))
+	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	var asking sync.WaitGroup
+	for i := range c.Endpoints {
+		asking.Go(func() {
+			if states[i], errs[i] = c.askEndpoint(ctx, c.Endpoints[i]); errs[i] == nil {
+				time.AfterFunc(endpointGrace, cancel)
+			}
+		})
+	}
+	asking.Wait()
+	var first *endpointState
+	var answers []string
+	same := true
+	for i, endpoint := range c.Endpoints {
+		switch {
+		case isPermanent(errs[i]):
+			return 0, fmt.Errorf("%s: %w", endpoint, errs[i])
+		case errs[i] != nil:
+			continue
+		case first == nil:
+			first = &states[i]
+		}
+		same = same && states[i] == *first
+		answers = append(answers, fmt.Sprintf("%s is %s", endpoint, states[i]))
+	}
+	switch {
+	case first == nil:
+		return 0, errs[0]
+	case !same:
+		return 0, fmt.Errorf("%w: %s. Name the members of only one etcd cluster", errDifferentEtcds, strings.Join(answers, "; "))
+	}
+	return first.cluster, nil
+}
+
+func (c *EtcdConfig) askEndpoint(ctx context.Context, endpoint string) (s endpointState, err error) {
+	client, err := c.client([]string{endpoint}, 0, nil)
+	if err != nil {
+		return s, err
+	}
+	defer func() { err = errors.Join(err, client.Close()) }()
+	s.log, err = etcdlog.FindFounding(ctx, client.Client, c.Prefix)
+	s.cluster = client.cluster.Load()
+	return s, err
+}

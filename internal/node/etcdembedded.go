@@ -1,0 +1,247 @@
+//go:build !noetcd
+
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"coordd.dev/internal/node/etcd"
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/etcdlog"
+)
+
+const (
+	// etcdHistoryTimeout bounds how long a node reads the history of its cluster before it starts.
+	etcdHistoryTimeout = 30 * time.Second
+
+	// replayTimeout bounds how long coordd snapshot reads etcd's data, which may be large.
+	replayTimeout = 10 * time.Minute
+)
+
+// openEmbeddedEtcd opens the engine on the cluster's own etcd, of which this node runs a member. If
+// ctx has ended, both results may be nil.
+func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Closer, error) {
+	if err := n.checkEngineDirs(n.identity.RaftDir()); err != nil {
+		return nil, nil, err
+	}
+	initial, err := n.joinCluster(ctx)
+	if err != nil || ctx.Err() != nil {
+		return nil, nil, err
+	}
+	lastIndex := uint64(math.MaxUint64) // etcd's connections carry no last seen index, so old copies are not detected
+	n.lastIndex.Store(&lastIndex)
+	member, err := n.startEtcdMember(ctx, initial)
+	if err != nil || member == nil {
+		return nil, nil, err
+	}
+	n.etcdClusterID = member.ClusterID()
+	for !n.foundEtcdLog(ctx, member) {
+		select {
+		case <-time.After(unreadyInterval):
+		case <-member.Failed():
+			return nil, nil, errors.Join(member.Err(), member.Close())
+		case <-ctx.Done():
+			return nil, nil, member.Close()
+		}
+	}
+	engine, err := etcdlog.Open(etcdlog.Config{
+		Client: member.Client(), Embedded: member, Prefix: n.cfg.Etcd.Prefix, Compact: true,
+		Self:    raftstore.Member{ID: n.identity.NodeID(), Address: n.peerAddress, Voter: true},
+		Machine: n.replica, Logger: n.engineLogger, SnapshotEntries: n.cfg.SnapshotEntries,
+	})
+	if err != nil {
+		return nil, nil, errors.Join(err, member.Close())
+	}
+	return engine, member, nil
+}
+
+// startEtcdMember starts this node's member of etcd, from its data if there are any. A new member
+// starts with the first configuration, if this node has decided it. Otherwise it waits until other
+// nodes know it as a member. If ctx has ended, startEtcdMember returns nil.
+func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) (*etcd.Member, error) {
+	cfg := etcd.Config{
+		Dir: n.identity.EtcdDir(), NodeID: n.identity.NodeID(), ClusterID: n.identity.ClusterID(), Members: initial,
+		Quota: n.cfg.Etcd.QuotaBytes, Logger: n.engineLogger,
+	}
+	if n.cfg.PeerCertFile != "" {
+		cfg.TLS = &etcd.TLS{CertFile: n.cfg.PeerCertFile, KeyFile: n.cfg.PeerKeyFile, TrustedCAFile: n.cfg.PeerTrustedCAFile}
+	}
+	switch {
+	case etcd.HasData(cfg.Dir):
+		cfg.Members = []raftstore.Member{{ID: cfg.NodeID, Address: n.peerAddress}}
+	case n.identity.Phase() == peer.PhaseMember:
+		return nil, fmt.Errorf("directory %s belongs to a member of cluster %s, but etcd's data in it are gone: "+
+			"restore them, or empty the whole directory and add the node as a new one", n.cfg.DataDir, n.identity.ClusterID())
+	case len(initial) == 0:
+		return n.joinEtcdMembers(ctx, cfg)
+	}
+	cfg.PeerListener = n.mux.Etcd()
+	return etcd.Start(cfg)
+}
+
+// joinEtcdMembers starts a member after other nodes have reported that this node is one. The start
+// may fail, because the members have changed again or too few of them run. Then it asks again.
+func (n *Node) joinEtcdMembers(ctx context.Context, cfg etcd.Config) (*etcd.Member, error) {
+	status := statusLog{when: time.Now()}
+	for {
+		membership, err := n.mux.AwaitMembership(ctx, func(joinCommand string) {
+			hint := n.membershipHint(func() string { return joinCommand })
+			n.health.setEngine(errors.New(hint))
+			if status.shouldLog(hint, time.Now()) {
+				n.logger.Log(ctx, status.level, "not ready: "+hint, "cluster", n.identity.ClusterID())
+			}
+		})
+		if ctx.Err() != nil {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		cfg.Members, cfg.Join, cfg.PeerListener = membership.Members, !membership.Initial, n.mux.Etcd()
+		member, err := etcd.Start(cfg)
+		if err == nil {
+			return member, nil
+		}
+		n.logger.Debug("etcd does not start as a member yet; trying again", "err", err)
+		n.health.setEngine(err)
+		select {
+		case <-time.After(unreadyInterval):
+		case <-ctx.Done():
+			return nil, nil
+		}
+	}
+}
+
+// foundEtcdLog reports whether etcd has coordd's log, and creates it if not. A member that has the
+// log does not need the others to know that.
+func (n *Node) foundEtcdLog(ctx context.Context, member *etcd.Member) bool {
+	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
+	defer cancel()
+	if known, err := etcdlog.Known(ctx, member.Client(), n.cfg.Etcd.Prefix); err == nil && known {
+		return true
+	}
+	_, err := etcdlog.Found(ctx, member.Client(), n.cfg.Etcd.Prefix, n.identity.ClusterID())
+	if err != nil {
+		n.health.setEngine(fmt.Errorf("waiting for most members of etcd: %w", err))
+	}
+	return err == nil
+}
+
+// readEtcdHistory returns the history of a cluster whose only member is this node. etcd has to run
+// for that. This is harmless, because no other member can notice it.
+func (n *Node) readEtcdHistory(ctx context.Context) clusterHistory {
+	ctx, cancel := context.WithTimeout(ctx, etcdHistoryTimeout)
+	defer cancel()
+	dir := n.identity.EtcdDir()
+	if !etcd.HasData(dir) {
+		return clusterHistory{}
+	}
+	member, err := etcd.StartOffline(etcd.Config{
+		Dir: dir, NodeID: n.identity.NodeID(), ClusterID: n.identity.ClusterID(), Logger: n.engineLogger, Quota: n.cfg.Etcd.QuotaBytes,
+	})
+	if err != nil {
+		return clusterHistory{}
+	}
+	unused := etcdIsUnused(ctx, member, n.identity.NodeID(), n.cfg.Etcd.Prefix)
+	alwaysSingle := member.AlwaysAlone() // asked last: by now etcd has applied all changes of its members
+	if err := member.Close(); err != nil {
+		return clusterHistory{}
+	}
+	return clusterHistory{alwaysSingle: alwaysSingle, unused: alwaysSingle && unused}
+}
+
+// etcdIsUnused reports whether etcd has only a log that nobody has used.
+func etcdIsUnused(ctx context.Context, member *etcd.Member, nodeID, prefix string) bool {
+	if _, err := replayEtcdLog(ctx, member, nodeID, prefix, unusedChecker{}); err != nil {
+		return false
+	}
+	all, err := member.Client().Get(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithCountOnly())
+	if err != nil {
+		return false
+	}
+	belowPrefix, err := member.Client().Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	return err == nil && all.Count == belowPrefix.Count
+}
+
+var errClusterUsed = errors.New("the cluster was used")
+
+// An unusedChecker is a machine that fails at the first entry that shows use of the cluster, or at
+// a snapshot, since only long use leads to one.
+type unusedChecker struct{}
+
+// Apply implements raftstore.Machine.
+func (unusedChecker) Apply(_ uint64, e raftstore.Entry) ([]any, error) {
+	if !replica.Unused(e) {
+		return nil, errClusterUsed
+	}
+	return make([]any, len(e.Commands)), nil
+}
+
+// Restore implements raftstore.Machine.
+func (unusedChecker) Restore(io.Reader) error { return errClusterUsed }
+
+// Snapshot implements raftstore.Machine.
+func (unusedChecker) Snapshot() raftstore.Snapshot { return noSnapshot{} }
+
+// A noSnapshot cannot be written.
+type noSnapshot struct{}
+
+// Persist implements raftstore.Snapshot.
+func (noSnapshot) Persist(io.Writer) error { return errClusterUsed }
+
+// replayEtcd reads the log from a copy of a stopped node's etcd data. It starts the member without
+// the others.
+func replayEtcd(ctx context.Context, stopped *peer.StoppedNode, copiedDir, prefix string) (_ *replica.Replica, term uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, replayTimeout)
+	defer cancel()
+	member, err := etcd.StartNewCluster(etcd.Config{Dir: copiedDir, NodeID: stopped.NodeID, ClusterID: stopped.ClusterID})
+	if err != nil {
+		return nil, 0, err
+	}
+	defer func() { err = errors.Join(err, member.Close()) }()
+	if known, err := etcdlog.Known(ctx, member.Client(), prefix); err != nil {
+		return nil, 0, err
+	} else if !known {
+		return nil, 0, errors.New("its etcd has no log below the prefix " + prefix + ": set --etcd-prefix to the value with which the node ran")
+	}
+	replica := replica.New()
+	term, err = replayEtcdLog(ctx, member, stopped.NodeID, prefix, replica)
+	if err != nil {
+		return nil, 0, err
+	}
+	return replica, term, nil
+}
+
+// replayEtcdLog applies the whole log to a machine. member must be the only member of its etcd.
+func replayEtcdLog(ctx context.Context, member *etcd.Member, nodeID, prefix string, to raftstore.Machine) (term uint64, err error) {
+	engine, err := etcdlog.Open(etcdlog.Config{
+		Client: member.Client(), Embedded: member, Prefix: prefix, Machine: to,
+		Self: raftstore.Member{ID: nodeID, Address: "127.0.0.1:1", Voter: true},
+	})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, engine.Close()) }()
+	for {
+		state, changed := engine.State()
+		if state.CaughtUp {
+			return state.Term, nil
+		}
+		select {
+		case <-changed:
+		case <-engine.Failed():
+			return 0, engine.Err()
+		case <-ctx.Done():
+			return 0, errors.Join(errors.New("its etcd does not start without the other members"), engine.Trouble(), ctx.Err())
+		}
+	}
+}

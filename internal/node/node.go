@@ -1,0 +1,289 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"coordd.dev/internal/buildinfo"
+	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/node/gateway"
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore"
+)
+
+const (
+	// drainTimeout bounds the first part of a stop, in which the server hands over its leadership
+	// and ends its streams.
+	drainTimeout = 8 * time.Second
+
+	// stopTimeout bounds the whole stop. If the disk hangs, the process would otherwise never end,
+	// and would keep the data directory locked.
+	stopTimeout = 20 * time.Second
+
+	// failTimeout is stopTimeout for a node that has failed. A leader whose disk hangs still sends
+	// heartbeats until its process ends, and no other node can lead meanwhile.
+	failTimeout = time.Second
+)
+
+// A Node is one node of a cluster. It connects the parts that other packages implement. [New] prepares it,
+// and [Node.Run] runs it once.
+type Node struct {
+	cfg          Config
+	ports        *Ports
+	tls          portTLS
+	logger       *slog.Logger
+	engineLogger *slog.Logger     // for the libraries below the engine
+	recentLog    logRing          // the last lines of logger
+	join         []string         // --join, sorted
+	hangups      <-chan os.Signal // receives each SIGHUP; nil unless Serve runs the node
+	service      *service         // reports to systemd; may be nil
+
+	processID                  string // random: a node on a copy of the data directory has another one
+	clientAddress, peerAddress string // at which others reach this node
+
+	health   *health
+	ready    chan struct{} // closed when the node is ready for the first time
+	stopping chan struct{} // closed when the node begins to stop
+	failure  error         // why the node stops by itself; set before stopping is closed
+
+	// runParts sets these in this order.
+	identity      *peer.Identity
+	replica       *replica.Replica
+	mux           *peer.Mux
+	lastIndex     atomic.Pointer[uint64] // last log index on disk at the start; nil until it is known
+	etcdClusterID string                 // id of the etcd cluster that has the log; empty with --engine raft
+	engine        atomic.Pointer[raftstore.Engine]
+	server        atomic.Pointer[server.Server]
+
+	alwaysSingle bool            // the cluster never had another member
+	conflicts    []peer.Conflict // with nodes that should be in the same cluster
+	blocked      *blockReason    // why the node accepts no clients, although its cluster works
+}
+
+// New prepares a node with valid settings and the ports that [Config.Listen] has opened for them. It reads the
+// certificates, but neither touches the data directory nor starts a goroutine. The caller must close the
+// ports unless it calls [Node.Run].
+func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
+	cfg.Version = cmp.Or(cfg.Version, buildinfo.Version())
+	n := &Node{
+		cfg: cfg, ports: ports, logger: logger, processID: rand.Text(), blocked: newBlockReason(),
+		health: newHealth(), ready: make(chan struct{}), stopping: make(chan struct{}),
+	}
+	n.logger = n.recentLog.tee(logger) // for CollectDebug
+	ports.logFailures(n.logger)
+	n.engineLogger = slog.New(newLimitedHandler(n.logger.Handler(), n.stopping))
+	var errs [3]error
+	n.clientAddress, errs[0] = advertisedAddress("client", cfg.AdvertiseClient, cfg.ListenClient, ports.Client)
+	n.peerAddress, errs[1] = advertisedAddress("peer", cfg.AdvertisePeer, cfg.ListenPeer, ports.Peer)
+	n.join, errs[2] = peer.ParseJoin(cfg.Join)
+	if err := errors.Join(errs[:]...); err != nil {
+		return nil, fmt.Errorf("configure node: %w", err)
+	}
+	var err error
+	if n.tls, err = cfg.openTLS(n.clientAddress, n.peerAddress, logger); err != nil {
+		return nil, fmt.Errorf("configure node: %w", err)
+	}
+	return n, nil
+}
+
+// Ready returns a channel that is closed when clients can use the node for the first time. It stays open if
+// the node stops before that.
+func (n *Node) Ready() <-chan struct{} { return n.ready }
+
+// Run runs the node until ctx ends or the node fails, and closes its ports. It returns nil after an orderly
+// stop. If a part of the node hangs while it stops, Run returns an error after a time limit and leaves that
+// part running; the process must end then.
+func (n *Node) Run(ctx context.Context) error {
+	stopped := make(chan error, 1)
+	go func() { stopped <- n.runParts(ctx) }()
+	var err error
+	select {
+	case err = <-stopped:
+	case <-ctx.Done():
+		err = waitStopped(stopped, stopTimeout)
+	case <-n.stopping:
+		timeout := stopTimeout
+		if n.failure != nil {
+			timeout = failTimeout
+		}
+		if err = waitStopped(stopped, timeout); errors.Is(err, errStopTimeout) {
+			err = errors.Join(n.failure, err)
+		}
+	}
+	if err == nil {
+		n.logger.Info("stopped")
+	}
+	return err
+}
+
+var errStopTimeout = errors.New("a part of the node did not stop in time")
+
+func waitStopped(stopped <-chan error, timeout time.Duration) error {
+	t := time.NewTimer(timeout)
+	defer t.Stop()
+	select {
+	case err := <-stopped:
+		return err
+	case <-t.C:
+		return fmt.Errorf("stop node: %w (%v)", errStopTimeout, timeout)
+	}
+}
+
+// runParts starts the parts of the node from top to bottom, and serves clients. Then the deferred
+// calls stop the parts in the reverse order:
+//
+//   - The Redis port and the server first. The server hands over its leadership, for which it needs
+//     all other parts. The client port then delivers the last answers in JSON.
+//   - The log fails the commands that still wait, the engine stops writing, and its files are
+//     closed.
+//   - The peer port closes, which raft needed until here, and then the admin port, which reported
+//     until here that the node stops.
+//   - Telemetry exports its last data.
+//   - The data directory is unlocked last, when nothing uses it any more.
+func (n *Node) runParts(ctx context.Context) (err error) {
+	closing := func(part string, closePart func() error) {
+		if e := closePart(); e != nil {
+			err = errors.Join(err, fmt.Errorf("stop %s: %w", part, e))
+		}
+	}
+	defer closing("ports", n.ports.Close)
+	if err := n.openIdentity(ctx); err != nil {
+		return err
+	}
+	defer closing("identity", n.identity.Close)
+	n.logStart()
+
+	telemetry, err := openTelemetry(ctx, n.identity.NodeID(), n.cfg.Version, n.logger)
+	if err != nil {
+		return err
+	}
+	defer telemetry.close()
+	defer closing("gauges", telemetry.observe(n.metricState).Close)
+	access, err := n.openAccess()
+	if err != nil {
+		return err
+	}
+	defer closing("audit log", access.close)
+	api, err := gateway.New(n.describe)
+	if err != nil {
+		return err
+	}
+	defer closing("gateway", api.Close)
+	admin := n.openAdmin(adminHandler(n.health, telemetry.metrics, api, n.cfg.Pprof), n.newConsole(api, access))
+	defer closing("admin port", admin.close)
+	acceptClients, acceptRedis := refuseConnections(n.ports.Client), refuseConnections(n.ports.Redis)
+	defer acceptClients()
+	defer acceptRedis()
+
+	n.replica = replica.New()
+	n.openPeerPort(access.audit)
+	defer closing("peer port", n.mux.Close)
+
+	engine, storage, err := n.openEngine(ctx) // waits until this node belongs to a cluster
+	if engine == nil {
+		return n.resetIfDamaged(err) // err is nil if ctx has ended
+	}
+	defer failpoint.Here(failpoint.StopDiskClosed)
+	defer closing("disk", storage.Close)
+	defer failpoint.Here(failpoint.StopEngineClosed)
+	defer closing("engine", engine.Close)
+	log := raftstore.NewLog(engine, raftstore.Config{TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters})
+	defer failpoint.Here(failpoint.StopLogClosed)
+	defer closing("log", log.Close)
+
+	n.checkConflicts(ctx, storage)
+	srv, err := server.New(n.serverConfig(log, access, telemetry))
+	if err != nil {
+		return err
+	}
+	n.server.Store(srv)
+	acceptClients()
+	acceptRedis()
+	// The ports accept connections first, so that a client can connect once /readyz reports on the server.
+	n.health.setServer(srv.Ready)
+	redis := n.openRedis(srv, telemetry)
+	defer redis.wait()
+	grpcClients, jsonClients := n.openClientPort(api, telemetry.refusals)
+	defer closing("client port", jsonClients.close)
+	return n.serve(ctx, srv, redis, log, []net.Listener{grpcClients, admission.FromGateway(api.Listener()), admission.FromNodes(n.mux.Calls())})
+}
+
+func (n *Node) logStart() {
+	facts := []any{
+		"version", n.cfg.Version, "name", n.cfg.Name, "node", n.identity.NodeID(),
+		"data", n.cfg.DataDir, "client", n.clientAddress, "peer", n.peerAddress, "admin", n.ports.Admin.Addr(),
+	}
+	if n.ports.Redis != nil {
+		facts = append(facts, "redis", n.ports.Redis.Addr())
+	}
+	n.logger.Info("coordd starts", append(facts, "tls", n.tls.client != nil, "peer_tls", n.tls.peer != nil)...)
+}
+
+func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *exporter) server.Config {
+	return server.Config{
+		NodeID: n.identity.NodeID(), NodeName: n.cfg.Name, ClusterID: n.identity.ClusterID(), ProcessID: n.processID, Version: n.cfg.Version,
+		EngineClusterID: n.etcdClusterID,
+		Replica:         n.replica, Log: log,
+		Rights: access.rights, Audit: access.audit, TLS: n.tls.client,
+		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
+		PerClient: admission.Quota{Streams: n.cfg.MaxStreamsPerClient, Calls: n.cfg.MaxCallsPerClient},
+		Locate:    n.mux.ClientAddress, Dial: n.mux.DialCalls, Ask: n.askPeer, Heard: n.mux.ReportedAddress, Contact: n.contact,
+		TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters, Propagator: telemetry.propagator,
+		Logger: n.logger, Debug: n.debugFiles(telemetry.metrics),
+	}
+}
+
+// serve runs the server until ctx ends or a part of the node fails, and then stops the server.
+func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, log *raftstore.Log, listeners []net.Listener) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	watching, stopWatching := context.WithCancel(ctx)
+	defer stopWatching()
+	watched := make(chan error, 2)
+	running.Go(func() { watched <- n.watchReadiness(watching, log) })
+	running.Go(func() { watched <- n.mux.TrackLastSeen(watching) })
+	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
+	served := make(chan error, len(listeners))
+	for _, l := range listeners {
+		running.Go(func() { served <- srv.Serve(l) })
+	}
+
+	var failure error
+	select {
+	case <-ctx.Done():
+		n.logger.Info("stopping: handing over leadership and ending streams")
+		failpoint.Here(failpoint.StopTold)
+	case <-log.Engine().Failed():
+		failure = fmt.Errorf("engine failed, this node cannot go on: %w", log.Engine().Err())
+		n.health.setEngine(failure)
+	case err := <-served:
+		failure = fmt.Errorf("server ended: %w", err)
+	case failure = <-watched:
+	}
+	n.health.stop()
+	n.failure = failure
+	close(n.stopping)
+	drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	defer cancel()
+	if failure != nil {
+		n.logger.Error("stopping", "err", failure)
+		cancel() // a node that has failed cannot hand over anything
+	}
+	if err := errors.Join(redis.stop(drain), srv.Stop(drain)); err != nil && failure == nil {
+		n.logger.Warn("some calls were cut off", "err", err)
+	}
+	failpoint.Here(failpoint.StopServed)
+	return n.resetIfDamaged(failure)
+}

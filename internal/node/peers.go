@@ -1,0 +1,94 @@
+package node
+
+import (
+	"context"
+
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server/audit"
+	"coordd.dev/internal/server/membership"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore"
+)
+
+// openPeerPort begins to serve the peer port. The audit log records the nodes that it refuses.
+func (n *Node) openPeerPort(log *audit.Log) {
+	n.mux = peer.NewMux(peer.MuxConfig{
+		Listener:  n.ports.Peer,
+		TLS:       n.tls.peer,
+		Etcd:      n.cfg.Engine == EngineEtcd && n.cfg.Etcd.embedded(),
+		Identity:  n.identity,
+		Address:   n.peerAddress,
+		Join:      n.join,
+		SelfInfo:  n.selfInfo,
+		Members:   n.members,
+		LastIndex: n.lastLogIndex,
+		OnRefused: log.RecordRefusedPeer,
+		Logger:    n.logger,
+	})
+}
+
+// selfInfo returns what this node tells other nodes about itself. The Mux adds the identity.
+func (n *Node) selfInfo() peer.NodeInfo {
+	progress := n.replica.Progress()
+	info := peer.NodeInfo{
+		Name: n.cfg.Name, ProcessID: n.processID, ClientAddress: n.clientAddress,
+		Applied: progress.Applied, MachineVersion: progress.Version,
+	}
+	for _, note := range progress.StateHashes {
+		info.StateHashes = append(info.StateHashes, peer.StateHash(note))
+	}
+	if e := n.engine.Load(); e != nil {
+		state, _ := (*e).State()
+		info.LeaderID = state.LeaderID
+	}
+	if srv := n.server.Load(); srv == nil {
+		info.NotReady = "starting"
+	} else if err := srv.Ready(); err != nil {
+		info.NotReady = err.Error()
+	}
+	return info
+}
+
+// members returns the configuration as the engine knows it. Until the engine is open, it returns
+// nil, and raft does not dial.
+func (n *Node) members() []raftstore.Member {
+	if e := n.engine.Load(); e != nil {
+		return (*e).Members()
+	}
+	return nil
+}
+
+// lastLogIndex returns the last log index that this node has. Other nodes remember the index that
+// this node had applied. If it applied that entry in an earlier process, the entry was on disk when
+// this process started.
+func (n *Node) lastLogIndex() (index uint64, known bool) {
+	onDisk := n.lastIndex.Load()
+	if onDisk == nil {
+		return 0, false
+	}
+	return max(*onDisk, n.replica.Progress().Applied), true
+}
+
+// askPeer asks the node at a peer address about itself, for the server.
+func (n *Node) askPeer(ctx context.Context, address string) (membership.Peer, error) {
+	info, err := n.mux.NodeInfo(ctx, address, "")
+	if err != nil {
+		return membership.Peer{}, err
+	}
+	p := membership.Peer{
+		NodeID: info.NodeID, ClusterID: info.ClusterID, Address: info.PeerAddress, Client: info.ClientAddress, Replaces: info.Replaces,
+		Member:   info.Phase == peer.PhaseMember,
+		NotReady: info.NotReady,
+		Progress: replica.Progress{Applied: info.Applied, Version: info.MachineVersion},
+	}
+	for _, hash := range info.StateHashes {
+		p.StateHashes = append(p.StateHashes, replica.StateHash(hash))
+	}
+	return p, nil
+}
+
+// contact returns what this node knows about another member, for the server.
+func (n *Node) contact(nodeID string) membership.Contact {
+	c, heard := n.mux.Contact(nodeID)
+	return membership.Contact{Name: c.Name, Client: c.ClientAddress, Heard: heard}
+}

@@ -1,0 +1,171 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+
+	"coordd.dev/internal/node/peer"
+)
+
+// Ports are the open ports of a node, before TLS.
+type Ports struct {
+	Client, Peer, Admin net.Listener
+	Redis               net.Listener // nil without --listen-redis
+}
+
+// Listen opens the ports. That is the first thing that a node does, so that a port in use is
+// reported at once and not after the node has joined a cluster.
+func (c *Config) Listen() (_ *Ports, err error) {
+	l := new(Ports)
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, l.Close())
+		}
+	}()
+	for _, p := range []struct {
+		listener      *net.Listener
+		flag, address string
+	}{
+		{&l.Client, "--listen-client", c.ListenClient},
+		{&l.Peer, "--listen-peer", c.ListenPeer},
+		{&l.Admin, "--listen-admin", c.ListenAdmin},
+		{&l.Redis, "--listen-redis", c.ListenRedis},
+	} {
+		if p.listener == &l.Redis && p.address == "" {
+			continue
+		}
+		opened, err := net.Listen("tcp", p.address)
+		if errors.Is(err, syscall.EADDRINUSE) {
+			return nil, fmt.Errorf("%s %s: the port is in use: stop the other coordd if one is running, or choose another port: %w", p.flag, p.address, err)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s %s: %w", p.flag, p.address, err)
+		}
+		*p.listener = opened
+	}
+	return l, nil
+}
+
+// Close closes the ports that are still open.
+func (l *Ports) Close() error {
+	var errs []error
+	for _, p := range []net.Listener{l.Client, l.Peer, l.Admin, l.Redis} {
+		if p == nil {
+			continue
+		}
+		if err := p.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// logFailures makes the ports log why they cannot accept connections.
+func (l *Ports) logFailures(logger *slog.Logger) {
+	l.Client = &loggedListener{Listener: l.Client, name: "client", logger: logger}
+	l.Peer = &loggedListener{Listener: l.Peer, name: "peer", logger: logger}
+	l.Admin = &loggedListener{Listener: l.Admin, name: "admin", logger: logger}
+	if l.Redis != nil {
+		l.Redis = &loggedListener{Listener: l.Redis, name: "Redis", logger: logger}
+	}
+}
+
+// acceptLogInterval bounds how often a port logs that it cannot accept connections. Servers try
+// again many times a second.
+const acceptLogInterval = 10 * time.Second
+
+// A loggedListener logs why it cannot accept connections, for example because the process has no
+// free file descriptor. The servers that use it try again, but log nothing.
+type loggedListener struct {
+	net.Listener
+	name   string
+	logger *slog.Logger
+
+	mu     sync.Mutex
+	logged time.Time // the last time
+	failed int       // number of failures since then
+}
+
+// Accept implements net.Listener.
+func (l *loggedListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, os.ErrDeadlineExceeded) {
+		l.logFailure(err)
+	}
+	return conn, err
+}
+
+func (l *loggedListener) logFailure(err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failed++
+	now := time.Now()
+	if !l.logged.IsZero() && now.Sub(l.logged) < acceptLogInterval {
+		return
+	}
+	text := "the " + l.name + " port cannot accept connections"
+	if errors.Is(err, syscall.EMFILE) {
+		text += ": raise the process's limit of open files (ulimit -n, or LimitNOFILE= in its systemd unit)"
+	}
+	l.logger.Error(text, "address", l.Addr(), "err", err, "times", l.failed)
+	l.logged, l.failed = now, 0
+}
+
+// SetDeadline lets refuseConnections interrupt Accept.
+func (l *loggedListener) SetDeadline(t time.Time) error {
+	if d, ok := l.Listener.(interface{ SetDeadline(time.Time) error }); ok {
+		return d.SetDeadline(t)
+	}
+	return errors.ErrUnsupported
+}
+
+// refuseConnections closes every new connection until stop is called. A port is open before its
+// server runs. A client that had to wait there would not try another node meanwhile.
+func refuseConnections(l net.Listener) (stop func()) {
+	d, ok := l.(interface{ SetDeadline(time.Time) error })
+	if !ok {
+		return func() {} // l is nil, or Accept could not be interrupted
+	}
+	var refusing sync.WaitGroup
+	refusing.Go(func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return // stop was called, or the port is closed
+			}
+			_ = conn.Close()
+		}
+	})
+	return sync.OnceFunc(func() {
+		_ = d.SetDeadline(time.Unix(1, 0)) // fails only if the port is closed, which ends Accept too
+		refusing.Wait()
+		_ = d.SetDeadline(time.Time{})
+	})
+}
+
+// advertisedAddress returns the address at which others reach a port: the value of its --advertise
+// flag, or else the listen address, with the real port in place of port 0.
+func advertisedAddress(port, advertise, listen string, l net.Listener) (string, error) {
+	if advertise != "" {
+		return advertise, nil // Validate has checked it
+	}
+	address := listen
+	if host, number, err := net.SplitHostPort(listen); err == nil && number == "0" {
+		_, number, err := net.SplitHostPort(l.Addr().String())
+		if err != nil {
+			return "", fmt.Errorf("read address of listener: %w", err)
+		}
+		address = net.JoinHostPort(host, number)
+	}
+	if err := peer.CheckAddress(address); err != nil {
+		return "", fmt.Errorf("--listen-%s: %w; if coordd is to listen on every interface, set --advertise-%s to the host:port at which others reach this node",
+			port, err, port)
+	}
+	return address, nil
+}

@@ -1,0 +1,130 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/hashicorp/raft"
+
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/hraft"
+)
+
+// openRaft opens raft and its data on this node's own disk.
+func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error) {
+	if err := n.checkEngineDirs(n.identity.EtcdDir()); err != nil {
+		return nil, nil, err
+	}
+	bootstrap, err := n.joinCluster(ctx)
+	if err != nil || ctx.Err() != nil {
+		return nil, nil, err
+	}
+	disk, err := n.openDisk(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	engine, err := hraft.Open(hraft.Config{
+		LocalID:       n.identity.NodeID(),
+		Machine:       n.replica,
+		Stream:        n.mux.Raft(),
+		LogStore:      disk.LogStore,
+		StableStore:   disk.StableStore,
+		SnapshotStore: disk.SnapshotStore,
+		Size:          disk.Size,
+		Bootstrap:     bootstrap,
+		Logger:        n.engineLogger,
+
+		SnapshotEntries:  n.cfg.SnapshotEntries,
+		SnapshotInterval: n.cfg.SnapshotInterval,
+		StallLimit:       n.cfg.DiskStallLimit,
+	})
+	if err != nil {
+		return nil, nil, errors.Join(err, disk.Close())
+	}
+	for _, m := range engine.Members() {
+		if m.ID == n.identity.NodeID() && m.Address != n.peerAddress {
+			n.logger.Info("this node has a new peer address; the leader will change it in the configuration", "from", m.Address, "to", n.peerAddress)
+		}
+	}
+	return engine, disk, nil
+}
+
+// joinCluster returns once this node belongs to a cluster or ctx has ended. It returns the first
+// configuration if this node has to start the cluster with it.
+func (n *Node) joinCluster(ctx context.Context) ([]raftstore.Member, error) {
+	if len(n.join) > 0 && n.identity.ClusterID() != "" {
+		n.logger.Info("this node already belongs to a cluster, so --join has no effect", "cluster", n.identity.ClusterID())
+	}
+	initial, err := peer.Form(ctx, peer.FormConfig{
+		Identity: n.identity, Mux: n.mux, Address: n.peerAddress,
+		Join: n.join, Expect: n.cfg.BootstrapExpect, Logger: n.logger,
+		Progress: func(reason string) { n.health.setCluster(errors.New(reason)) },
+	})
+	if ctx.Err() != nil {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	n.health.setCluster(nil)
+	return initial, nil
+}
+
+// openDisk opens raft's data. It refuses a member that has lost all or some of them, because such a
+// node could vote twice in one term.
+func (n *Node) openDisk(ctx context.Context) (*hraft.Disk, error) {
+	dir := n.identity.RaftDir()
+	missing := fmt.Errorf("directory %s belongs to a member of cluster %s, but raft's data in it are gone: "+
+		"restore them, or empty the whole directory and add the node as a new one", n.cfg.DataDir, n.identity.ClusterID())
+	member := n.identity.Phase() == peer.PhaseMember
+	if member && !dirExists(dir) {
+		// OpenDisk would create the directory, and then mv would put the old one into it.
+		return nil, fmt.Errorf("open disk: %w", missing)
+	}
+	if err := checkMachineFormat(dir); err != nil {
+		return nil, fmt.Errorf("open disk: %w", err)
+	}
+	disk, err := hraft.OpenDisk(dir, n.engineLogger)
+	if err != nil {
+		return nil, err
+	}
+	hasState, err := raft.HasExistingState(disk.LogStore, disk.StableStore, disk.SnapshotStore)
+	if err == nil && !hasState && member {
+		err = missing
+	}
+	if err == nil {
+		err = n.detectOldCopy(ctx, disk)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open disk: %w", err), disk.Close())
+	}
+	return disk, nil
+}
+
+// detectOldCopy asks the other members whether they have seen this node with entries that it does
+// not have.
+func (n *Node) detectOldCopy(ctx context.Context, disk *hraft.Disk) error {
+	lastIndex, err := disk.LastIndex()
+	if err != nil {
+		return err
+	}
+	n.lastIndex.Store(&lastIndex)
+	return n.mux.DetectOldCopy(ctx)
+}
+
+// checkMachineFormat returns raftstore.ErrNewerFormat if only a newer coordd can read the newest
+// snapshot. OpenDisk checks all other formats, but does not know that of the machine.
+func checkMachineFormat(raftDir string) error {
+	const headerSize = 64 // bytes that contain the format
+	err := hraft.CheckSnapshot(raftDir, func(r io.Reader) error {
+		return replica.New().Restore(io.LimitReader(r, headerSize))
+	})
+	if errors.Is(err, raftstore.ErrNewerFormat) {
+		return err
+	}
+	return nil // any other error is because the rest of the snapshot was left out
+}

@@ -1,0 +1,227 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/raftstore"
+)
+
+// A health knows whether the node can be used, and if not, why. The parts of the node report to it.
+// The admin port and the log read it.
+type health struct {
+	mu       sync.Mutex
+	cluster  error        // why the node has no cluster yet
+	engine   error        // why the engine does not run
+	server   func() error // why the server cannot be used; nil until there is a server
+	stopping bool
+}
+
+// What a health reports until the node knows more.
+var (
+	errStarting   = errors.New("starting")
+	errNotStarted = errors.New("not started")
+)
+
+func newHealth() *health {
+	return &health{cluster: errStarting, engine: errNotStarted}
+}
+
+// started reports whether the engine runs, or waits for something outside this node, or the node waits to
+// belong to a cluster.
+func (h *health) started() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.cluster != nil && !errors.Is(h.cluster, errStarting) || !errors.Is(h.engine, errNotStarted)
+}
+
+func (h *health) setCluster(err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.cluster = err
+}
+
+func (h *health) setEngine(err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.engine = err
+}
+
+func (h *health) setServer(ready func() error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.server = ready
+}
+
+func (h *health) stop() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.stopping = true
+}
+
+// A check is one condition for readiness. err is nil if it is met.
+type check struct {
+	name string
+	err  error
+}
+
+// checks returns all conditions. Each one depends on those before it.
+func (h *health) checks() []check {
+	h.mu.Lock()
+	server, checks := h.server, []check{{"cluster", h.cluster}, {"engine", h.engine}}
+	if h.stopping {
+		checks = append(checks, check{"running", errors.New("shutting down")})
+	}
+	h.mu.Unlock()
+	if server == nil {
+		return append(checks, check{"server", errors.New("not started")})
+	}
+	return append(checks, check{"server", server()})
+}
+
+// ready returns the first reason why the node cannot be used, or nil if it can.
+func (h *health) ready() error {
+	for _, c := range h.checks() {
+		if c.err != nil {
+			return fmt.Errorf("%s: %w", c.name, c.err)
+		}
+	}
+	return nil
+}
+
+// serving returns why there is no server, or nil if there is one. The server need not be ready.
+func (h *health) serving() error {
+	h.mu.Lock()
+	serving := h.server != nil && !h.stopping
+	h.mu.Unlock()
+	if serving {
+		return nil
+	}
+	return h.ready()
+}
+
+const (
+	readyInterval   = 10 * time.Second // between two checks while the node is ready
+	unreadyInterval = 250 * time.Millisecond
+
+	repeatAfter = 30 * time.Second // the log repeats a state that lasts
+	settleTime  = time.Second      // the log leaves out states that last less, such as an election
+)
+
+const stateReady = "ready"
+
+// watchReadiness logs whether the node is ready, closes n.ready when it is for the first time, and
+// stores changes of its membership. It checks when the leader changes, and regularly, because other
+// causes are not announced.
+func (n *Node) watchReadiness(ctx context.Context, log *raftstore.Log) error {
+	first := sync.OnceFunc(func() { close(n.ready) })
+	status := statusLog{when: time.Now()}
+	for {
+		_, leaderChanged := log.Leadership()
+		if err := n.storeMembership(log.Engine()); err != nil {
+			return err
+		}
+		state, interval := stateReady, readyInterval
+		if err := n.health.ready(); err != nil {
+			state, interval = err.Error(), unreadyInterval
+		} else {
+			first()
+		}
+		if status.shouldLog(state, time.Now()) {
+			n.logReadiness(ctx, status.level, state, log.Engine())
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-leaderChanged:
+		case <-time.After(interval):
+		}
+	}
+}
+
+// storeMembership stores in the data directory that this node is a member, and the other members.
+// It does so only while there is a leader: until then other nodes may still have to ask this one
+// for the first configuration.
+func (n *Node) storeMembership(engine raftstore.Engine) error {
+	if state, _ := engine.State(); state.LeaderID == "" || !isMember(engine, n.identity) {
+		return nil
+	}
+	// The members are stored first. Otherwise a crash between the two writes would leave a member that knows no others.
+	if err := n.identity.SetMembers(engine.Members()); err != nil {
+		return err
+	}
+	return n.identity.ConfirmMember()
+}
+
+func isMember(engine raftstore.Engine, identity *peer.Identity) bool {
+	return slices.ContainsFunc(engine.Members(), func(m raftstore.Member) bool { return m.ID == identity.NodeID() })
+}
+
+// A statusLog decides when to log the state of the node.
+type statusLog struct {
+	last  string // state that was logged last
+	when  time.Time
+	level slog.Level // for that state: INFO when it is new, WARN when it has lasted for repeatAfter
+}
+
+// shouldLog reports whether to log the state now, and remembers it if so. States that differ only
+// in digits are the same, for example while a time counts down.
+func (l *statusLog) shouldLog(state string, now time.Time) bool {
+	since := now.Sub(l.when)
+	same := withoutDigits(state) == withoutDigits(l.last)
+	switch {
+	case same && (state == stateReady || since < repeatAfter):
+		return false
+	case !same && state != stateReady && since < settleTime:
+		return false
+	}
+	l.last, l.when, l.level = state, now, slog.LevelInfo
+	if same {
+		l.level = slog.LevelWarn
+	}
+	return true
+}
+
+func withoutDigits(s string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsDigit(r) {
+			return -1
+		}
+		return r
+	}, s)
+}
+
+// logReadiness logs the state, and what an operator can do about it.
+func (n *Node) logReadiness(ctx context.Context, level slog.Level, state string, engine raftstore.Engine) {
+	switch {
+	case state == stateReady:
+		n.logger.Info("ready", "node", n.identity.NodeID(), "cluster", n.identity.ClusterID())
+	case len(engine.Members()) == 0 && n.identity.Phase() == peer.PhaseMember:
+		n.logger.Log(ctx, level, "not ready", "why", "the members of the cluster are not known yet")
+	case !isMember(engine, n.identity) && !n.cfg.usesExternalEtcd():
+		n.logger.Log(ctx, level, "not ready: "+n.membershipHint(func() string { return n.mux.JoinCommand(ctx) }), "cluster", n.identity.ClusterID())
+	default:
+		n.logger.Log(ctx, level, "not ready", "why", state)
+	}
+}
+
+// membershipHint says what a node that is no member waits for. joinCommand returns the command with
+// which an operator adds the node.
+func (n *Node) membershipHint(joinCommand func() string) string {
+	switch {
+	case n.identity.Phase() == peer.PhaseMember:
+		return "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node, and add it as a new one"
+	case n.identity.Replaces() != "":
+		return "this node has set its damaged data aside and replaces node " + n.identity.Replaces() + ": it waits until the leader adds it. If that takes long, run: " +
+			"coordctl member add " + n.peerAddress
+	}
+	return "this node is no member of its cluster and waits to be added: " + joinCommand()
+}

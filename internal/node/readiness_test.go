@@ -1,0 +1,112 @@
+package node
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/raftstore"
+)
+
+// A memberList is an engine that only has members.
+type memberList struct {
+	raftstore.Engine
+	members []raftstore.Member
+}
+
+func (r memberList) Members() []raftstore.Member { return r.members }
+
+// A node that restarts does not know the members at first. The log says that the node was removed
+// only once it knows them and is not among them.
+func TestRemovedNodeIsTold(t *testing.T) {
+	identity, err := peer.OpenIdentity(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(identity.Adopt("c1"), identity.ConfirmMember()); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		members []raftstore.Member
+		removed bool
+	}{
+		{nil, false},
+		{[]raftstore.Member{{ID: identity.NodeID()}}, false},
+		{[]raftstore.Member{{ID: "another"}}, true},
+	} {
+		var log bytes.Buffer
+		n := &Node{identity: identity, logger: slog.New(slog.NewTextHandler(&log, nil))}
+		n.logReadiness(t.Context(), slog.LevelWarn, "not yet", memberList{members: c.members})
+		if removed := strings.Contains(log.String(), "was removed"); removed != c.removed {
+			t.Errorf("with members %v the log is: %s", c.members, &log)
+		}
+	}
+	if err := identity.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// With an external etcd, no operator has to add a node.
+func TestExternalEtcdNeedsNoMemberAdd(t *testing.T) {
+	identity, err := peer.OpenIdentity(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer identity.Close()
+	var log bytes.Buffer
+	n := &Node{
+		identity: identity,
+		cfg:      Config{Engine: EngineEtcd, Etcd: EtcdConfig{Endpoints: []string{"etcd:2379"}}},
+		logger:   slog.New(slog.NewTextHandler(&log, nil)),
+	}
+	n.logReadiness(t.Context(), slog.LevelWarn, "server: no leader is known", memberList{})
+	if !strings.Contains(log.String(), "no leader is known") {
+		t.Errorf("the log is: %s", &log)
+	}
+}
+
+// After a restore a node may report for a day how long it has to wait. The log repeats that every
+// half minute.
+func TestCountdownIsLoggedRarely(t *testing.T) {
+	begin := time.Unix(0, 0)
+	status, lines := statusLog{when: begin}, 0
+	for left := 9 * time.Minute; left > 8*time.Minute; left -= time.Second {
+		if status.shouldLog("no session opens before 10:00, in "+left.String(), begin.Add(10*time.Minute-left)) {
+			lines++
+		}
+	}
+	if lines != 2 {
+		t.Errorf("the log has %d lines after a minute, want 2", lines)
+	}
+}
+
+func TestStatusLog(t *testing.T) {
+	now := time.Now()
+	status := statusLog{when: now}
+	for _, tt := range []struct {
+		after  time.Duration
+		state  string
+		logged bool
+		level  slog.Level
+	}{
+		{0, "no leader", false, 0},
+		{settleTime, "no leader", true, slog.LevelInfo},
+		{settleTime, "no leader", false, 0},
+		{repeatAfter, "no leader", true, slog.LevelWarn},
+		{0, stateReady, true, slog.LevelInfo},
+		{time.Hour, stateReady, false, 0},
+		{0, "no leader", true, slog.LevelInfo},
+	} {
+		now = now.Add(tt.after)
+		if got := status.shouldLog(tt.state, now); got != tt.logged {
+			t.Errorf("%v later the state %q is logged: %v", tt.after, tt.state, got)
+		}
+		if tt.logged && status.level != tt.level {
+			t.Errorf("%v later the state %q has the level %v", tt.after, tt.state, status.level)
+		}
+	}
+}

@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"coordd.dev/internal/node/redis"
+	"coordd.dev/internal/server"
+	"coordd.dev/internal/server/admission"
+)
+
+// redisStopTimeout is the part of drainTimeout that commands of Redis clients may take.
+const redisStopTimeout = 2 * time.Second
+
+// A redisPort serves Redis clients. Without --listen-redis its methods do nothing.
+type redisPort struct {
+	port    *redis.Port
+	serving sync.WaitGroup
+}
+
+// openRedis begins to serve the Redis port, with the certificates and limits of the client port.
+func (n *Node) openRedis(srv *server.Server, telemetry *exporter) *redisPort {
+	r := new(redisPort)
+	if n.ports.Redis == nil {
+		return r
+	}
+	r.port = redis.New(redis.Config{
+		Keys: srv.Keys(), Credentials: n.cfg.CredentialsFile != "", TLS: n.tls.redis, Version: n.cfg.Version,
+		Logger: n.logger, MeterProvider: telemetry.meters,
+	})
+	limits := admission.ConnectionLimits{Logger: n.logger.With("port", "redis"), Refusals: telemetry.refusals}
+	r.serving.Go(func() { r.port.Serve(admission.LimitConnections(n.ports.Redis, limits)) })
+	return r
+}
+
+// stop closes the port and its connections. Call it before the server stops.
+func (r *redisPort) stop(ctx context.Context) error {
+	if r.port == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, redisStopTimeout)
+	defer cancel()
+	return r.port.Stop(ctx)
+}
+
+// wait waits for the commands that stop has left. They end with the server.
+func (r *redisPort) wait() { r.serving.Wait() }

@@ -1,0 +1,92 @@
+package node
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"coordd.dev/internal/server/audit"
+)
+
+// reload does what SIGHUP asks for. The audit log is opened again even if the settings have a fault,
+// because its old file may have been renamed.
+func (n *Node) reload(log *audit.Log) {
+	n.service.reload(func() {
+		n.reopenAuditLog(log)
+		if n.cfg.source != nil {
+			n.cfg.source.reload(n.logger)
+		}
+	})
+}
+
+// A settingsSource reads the settings of a running node again. It applies a new log level, which is the
+// only setting that can change while the node runs.
+type settingsSource struct {
+	flags   *pflag.FlagSet // all settings with which the node was started
+	line    []string       // names of the flags that the command line had
+	environ []string
+	level   *slog.LevelVar // of the node's log
+}
+
+// newSettingsSource takes the flags of the command line, before mergeSettings adds the other settings.
+func newSettingsSource(flags *pflag.FlagSet, environ []string) *settingsSource {
+	s := &settingsSource{flags: flags, environ: environ, level: new(slog.LevelVar)}
+	flags.Visit(func(f *pflag.Flag) { s.line = append(s.line, f.Name) })
+	return s
+}
+
+func (s *settingsSource) reload(logger *slog.Logger) {
+	cfg, changed, err := s.read()
+	if err != nil {
+		logger.Error("SIGHUP: the settings have a fault, so all stay as they are", "err", strings.ReplaceAll(err.Error(), "\n", "; "))
+		return
+	}
+	if old := s.level.Level(); cfg.LogLevel != old {
+		s.level.Set(min(old, cfg.LogLevel)) // so that the next line is logged if either level allows it
+		logger.Info("SIGHUP: changed the log level", "from", old, "to", cfg.LogLevel)
+		s.level.Set(cfg.LogLevel)
+	}
+	if len(changed) > 0 {
+		logger.Warn("SIGHUP: some changed settings need a restart of this node", "settings", strings.Join(changed, ","))
+	}
+}
+
+// read returns the present settings, and the names of those that need a restart because they differ from
+// the ones with which the node was started.
+func (s *settingsSource) read() (cfg Config, changed []string, err error) {
+	fresh := pflag.NewFlagSet("", pflag.ContinueOnError)
+	cfg.AddFlags(fresh)
+	for _, name := range s.line {
+		if f := fresh.Lookup(name); f != nil {
+			if err := copyValue(f.Value, s.flags.Lookup(name).Value); err != nil {
+				return cfg, nil, err
+			}
+			f.Changed = true
+		}
+	}
+	if _, err := mergeSettings(fresh, s.environ); err != nil {
+		return cfg, nil, err
+	}
+	if err := cfg.Validate(); err != nil {
+		return cfg, nil, err
+	}
+	fresh.VisitAll(func(f *pflag.Flag) {
+		if f.Name != "log-level" && f.Value.String() != s.flags.Lookup(f.Name).Value.String() {
+			changed = append(changed, f.Name)
+		}
+	})
+	slices.Sort(changed)
+	return cfg, changed, nil
+}
+
+// copyValue sets a flag to the value of another one of the same type.
+func copyValue(to, from pflag.Value) error {
+	if list, ok := from.(pflag.SliceValue); ok {
+		if target, ok := to.(pflag.SliceValue); ok {
+			return target.Replace(list.GetSlice())
+		}
+	}
+	return to.Set(from.String())
+}

@@ -1,0 +1,144 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+)
+
+const (
+	// statusInterval is how often a service looks for a new state of the node.
+	statusInterval = 250 * time.Millisecond
+
+	// longestStart is when a service reports that the node has started, although it still reads its data.
+	// systemd would end it after 90 seconds.
+	longestStart = 30 * time.Second
+)
+
+// Serve runs a node as the only one of its process, until ctx ends or the node fails. It opens the ports, logs
+// to w, and reports the state of the node to systemd. At each signal from hangups, which may be nil, the node
+// opens its audit log and reads its settings again.
+//
+// Serve changes the whole process: it takes over OpenTelemetry's handler of errors, and sets NO_PROXY if the
+// node runs a member of etcd.
+func Serve(ctx context.Context, cfg Config, hangups <-chan os.Signal, w io.Writer) error {
+	if err := cfg.bypassProxy(); err != nil {
+		return err
+	}
+	ports, err := cfg.Listen()
+	if err != nil {
+		return err
+	}
+	logger := cfg.Logger(w)
+	logTelemetryErrors(logger)
+	n, err := New(cfg, ports, logger)
+	if err != nil {
+		return errors.Join(err, ports.Close())
+	}
+	n.hangups = hangups
+	return n.runAsService(ctx)
+}
+
+// runAsService runs the node, and reports its state to systemd.
+func (n *Node) runAsService(ctx context.Context) error {
+	n.service = &service{health: n.health, logger: n.logger}
+	watching, stop := context.WithCancel(ctx)
+	n.service.running.Go(func() { n.service.watch(watching, n.stopping) })
+	err := n.Run(ctx)
+	stop()
+	n.service.running.Wait()
+	if err != nil {
+		n.service.send(statusLine("Failed: " + err.Error()))
+	}
+	return err
+}
+
+// A service reports the state of its node to systemd, if systemd has set NOTIFY_SOCKET. A nil service does nothing.
+//
+// The node counts as started when its engine runs, or when all that is missing is other nodes or an
+// external etcd. So systemctl start fails for wrong settings and damaged data, and returns on the first
+// machine of a new cluster before the second one is started. Whether clients can use the node is in the
+// status, and at /readyz.
+//
+// coordd starts no other programs, so none of them inherits NOTIFY_SOCKET.
+type service struct {
+	health  *health
+	logger  *slog.Logger
+	started atomic.Bool // whether systemd knows that the node has started
+	running sync.WaitGroup
+}
+
+// watch reports the state of the node until ctx ends or the node stops by itself.
+func (s *service) watch(ctx context.Context, stopping <-chan struct{}) {
+	began, last := time.Now(), ""
+	tick := time.NewTicker(statusInterval)
+	defer tick.Stop()
+	for {
+		var news []string
+		if !s.started.Load() && (s.health.started() || time.Since(began) > longestStart) {
+			s.started.Store(true)
+			news = append(news, daemon.SdNotifyReady)
+		}
+		if status := s.status(); status != last {
+			last = status
+			news = append(news, status)
+		}
+		s.send(news...)
+		select {
+		case <-tick.C:
+			continue
+		case <-ctx.Done():
+		case <-stopping:
+		}
+		s.send(daemon.SdNotifyStopping, "STATUS=Stopping")
+		return
+	}
+}
+
+// status returns the line that systemctl status shows.
+func (s *service) status() string {
+	if err := s.health.ready(); err != nil {
+		return statusLine("Not ready: " + err.Error())
+	}
+	return statusLine("Ready")
+}
+
+// statusLine returns a status without line breaks, which would begin another message.
+func statusLine(text string) string {
+	return "STATUS=" + strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, text)
+}
+
+// reload runs f, and tells systemd that the node reads its settings again meanwhile.
+func (s *service) reload(f func()) {
+	if s == nil || !s.started.Load() {
+		f()
+		return
+	}
+	s.send(daemon.SdNotifyReloading, strings.TrimSpace(daemon.SdNotifyMonotonicUsec()))
+	f()
+	s.send(daemon.SdNotifyReady)
+}
+
+// send sends lines to systemd in one message.
+func (s *service) send(lines ...string) {
+	if len(lines) == 0 {
+		return
+	}
+	if _, err := daemon.SdNotify(false, strings.Join(lines, "\n")); err != nil {
+		s.logger.Warn("cannot tell systemd about the state of this node", "err", err)
+	}
+}

@@ -1,0 +1,155 @@
+package node
+
+import (
+	"log/slog"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/spf13/pflag"
+
+	"golang.org/x/net/http/httpproxy"
+)
+
+// The etcd members in the nodes connect to each other without a proxy. Traces and metrics still use
+// it.
+func TestEmbeddedEtcdBypassesProxy(t *testing.T) {
+	for _, c := range []struct{ engine, collector, to, through string }{
+		{EngineEtcd, "", "http://id@10.0.0.2:7601/raft", ""},
+		{EngineEtcd, "http://collector.example:4318", "http://id@10.0.0.2:7601/raft", ""},
+		{EngineEtcd, "http://collector.example:4318", "https://id@n3.example:7601/raft", ""},
+		{EngineEtcd, "http://collector.example:4318", "http://excepted.example/", ""},
+		{EngineEtcd, "http://collector.example:4318", "http://collector.example:4318/v1/traces", "http://proxy.example:3128"},
+		{EngineRaft, "", "http://collector.example:4318/v1/traces", "http://proxy.example:3128"},
+	} {
+		t.Run(c.engine+" "+c.collector+" "+c.to, func(t *testing.T) {
+			t.Setenv("HTTP_PROXY", "http://proxy.example:3128")
+			t.Setenv("HTTPS_PROXY", "http://proxy.example:3128")
+			t.Setenv("NO_PROXY", "")
+			t.Setenv("no_proxy", "excepted.example")
+			t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.collector)
+			cfg := Config{Engine: c.engine, Join: []string{"10.0.0.2:7601", "n3.example:7601"}}
+			if err := cfg.bypassProxy(); err != nil {
+				t.Fatal(err)
+			}
+			to, err := url.Parse(c.to)
+			if err != nil {
+				t.Fatal(err)
+			}
+			proxy, err := httpproxy.FromEnvironment().ProxyFunc()(to)
+			if err != nil {
+				t.Fatal(err)
+			}
+			through := ""
+			if proxy != nil {
+				through = proxy.String()
+			}
+			if through != c.through {
+				t.Errorf("the proxy is %q, want %q", through, c.through)
+			}
+		})
+	}
+}
+
+// settings merges a command line, an environment and a file, like Config.Load.
+func settings(t *testing.T, args, environ []string, file string) (Config, []string, error) {
+	t.Helper()
+	if file != "" {
+		path := filepath.Join(t.TempDir(), "coordd.json")
+		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		args = append(args, "--config", path)
+	}
+	var c Config
+	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	c.AddFlags(flags)
+	if err := flags.Parse(args); err != nil {
+		t.Fatal(err)
+	}
+	warnings, err := mergeSettings(flags, environ)
+	return c, warnings, err
+}
+
+func TestPrecedence(t *testing.T) {
+	file := `{"name": "file", "data-dir": "file", "listen-peer": "file:1", "join": ["x:1", "y:1"],
+		"bootstrap-expect": 2, "snapshot-entries": 7, "pprof": true, "log-level": "warn"}`
+	environ := []string{"HOME=/", "COORDD_NAME=env", "COORDD_DATA_DIR=env", "COORDD_JOIN=a:1,b:1", "COORDD_LOG_FORMAT="}
+	got, warnings, err := settings(t, []string{"--name", "flag"}, environ, file)
+	if err != nil || len(warnings) > 0 {
+		t.Fatal(err, warnings)
+	}
+	want := Config{
+		Name: "flag", DataDir: "env", ListenClient: "127.0.0.1:7600", ListenPeer: "file:1", ListenAdmin: "127.0.0.1:7602",
+		Join: []string{"a:1", "b:1"}, BootstrapExpect: 2, Engine: "raft", LogFormat: "text", LogLevel: slog.LevelWarn, Pprof: true,
+		MaxTTL:              24 * time.Hour,
+		Etcd:                EtcdConfig{Prefix: DefaultEtcdPrefix},
+		MaxStreamsPerClient: 8_192, MaxCallsPerClient: 4_096,
+		SnapshotEntries: 7, SnapshotInterval: 30 * time.Second, DiskStallLimit: 2 * time.Second,
+	}
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(Config{})); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestConfigByEnvironment(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "c.json")
+	if err := os.WriteFile(path, []byte(`{"name": "file"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	got, _, err := settings(t, nil, []string{"COORDD_CONFIG=" + path}, "")
+	if err != nil || got.Name != "file" {
+		t.Errorf("name %q, %v", got.Name, err)
+	}
+}
+
+// Kubernetes sets such variables if a Service is named coordd.
+func TestUnknownEnvironmentVariables(t *testing.T) {
+	_, warnings, err := settings(t, nil, []string{
+		"COORDD_SERVICE_HOST=10.0.0.1", "COORDD_PORT=tcp://10.0.0.1:7600", "COORDD_HELP=1", "COORD_ENDPOINTS=x",
+	}, "")
+	if err != nil || len(warnings) != 3 || !strings.Contains(warnings[1], "COORDD_PORT ") {
+		t.Errorf("%v, warnings %q", err, warnings)
+	}
+}
+
+func TestBadSettings(t *testing.T) {
+	tests := map[string]struct {
+		environ []string
+		file    string
+		want    string
+	}{
+		"env value":    {[]string{"COORDD_BOOTSTRAP_EXPECT=many"}, "", "COORDD_BOOTSTRAP_EXPECT"},
+		"empty file":   {nil, "\n", "the file is empty"},
+		"env level":    {[]string{"COORDD_LOG_LEVEL=loud"}, "", "must be debug, info, warn or error"},
+		"unknown key":  {nil, `{"nmae": "x"}`, `"nmae": no such setting`},
+		"config in it": {nil, `{"config": "x"}`, `"config": no such setting`},
+		"not json":     {nil, "{\n\"name\": \"x\",\n}", "line 3"},
+		"two objects":  {nil, `{} {}`, "more than one"},
+		"not object":   {nil, `["name"]`, "the file contains a JSON array"},
+		"wrong type":   {nil, `{"bootstrap-expect": "three"}`, `"bootstrap-expect"`},
+		"null":         {nil, `{"name": null}`, "must be a string, a number"},
+		"list of list": {nil, `{"join": [1]}`, "list of strings"},
+		"both":         {[]string{"COORDD_PPROF=maybe"}, `{"nmae": 1}`, "COORDD_PPROF"},
+	}
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			if _, _, err := settings(t, nil, tt.environ, tt.file); err == nil || !strings.Contains(err.Error(), tt.want) {
+				t.Errorf("got %v, want %q", err, tt.want)
+			}
+		})
+	}
+	if _, _, err := settings(t, []string{"--config", "/nowhere/coordd.json"}, nil, ""); err == nil {
+		t.Error("a missing file is no error")
+	}
+}
+
+func TestByteOrderMark(t *testing.T) {
+	if c, _, err := settings(t, nil, nil, "\ufeff{\"name\": \"x\"}\r\n"); err != nil || c.Name != "x" {
+		t.Errorf("%q, %v", c.Name, err)
+	}
+}

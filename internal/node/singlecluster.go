@@ -1,0 +1,230 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/hraft"
+)
+
+// This file handles nodes that formed a cluster by themselves and then get a --join that names
+// others. That happens when a package starts coordd at install, before it is configured. Clients
+// would take the clusters of such nodes for one, and each cluster would grant the same lock. If
+// nobody has used the cluster of a node, the node starts again as a new one and joins the others.
+// Otherwise it accepts no clients until an operator has decided which data to keep.
+
+// A clusterHistory is what the data of a cluster's only member tell about the cluster.
+type clusterHistory struct {
+	alwaysSingle bool // the cluster never had another member
+	unused       bool // and nobody ever opened a session or changed anything
+}
+
+// openIdentity opens the data directory. If the node is the only member of an unused cluster and
+// --join names others, it resets the node first.
+func (n *Node) openIdentity(ctx context.Context) (err error) {
+	if n.identity, err = peer.OpenIdentity(n.cfg.DataDir); err != nil {
+		return err
+	}
+	joinsOthers := slices.ContainsFunc(n.join, func(address string) bool { return address != n.peerAddress })
+	if !joinsOthers || !n.identity.IsOnlyMember() {
+		return nil
+	}
+	engineDir, history := n.readHistory(ctx)
+	n.alwaysSingle = history.alwaysSingle
+	if !history.unused {
+		return nil
+	}
+	n.logger.Info("this node formed a cluster by itself that nobody has used: it starts again as a new node, to be in one cluster with the nodes in --join",
+		"cluster", n.identity.ClusterID(), "join", strings.Join(n.join, ","))
+	aside, err := n.identity.ResetUnused(engineDir)
+	if err != nil {
+		return errors.Join(err, n.identity.Close())
+	}
+	if dirExists(engineDir) {
+		n.logger.Info("the unused data are set aside and can be removed", "directory", n.cfg.DataDir, "name", aside)
+	}
+	n.alwaysSingle = false
+	if err := n.identity.Close(); err != nil {
+		return err
+	}
+	n.identity, err = peer.OpenIdentity(n.cfg.DataDir)
+	return err
+}
+
+// readHistory returns the history of the cluster and the directory that has it. If it cannot read
+// the data, it returns an empty history: the engine reads them next and returns the error.
+func (n *Node) readHistory(ctx context.Context) (engineDir string, h clusterHistory) {
+	raftDir, etcdDir := n.identity.RaftDir(), n.identity.EtcdDir()
+	switch {
+	case n.cfg.usesExternalEtcd():
+		return raftDir, clusterHistory{}
+	case n.identity.Phase() == peer.PhaseDecided && !dirExists(raftDir) && !dirExists(etcdDir):
+		return raftDir, clusterHistory{alwaysSingle: true, unused: true} // the node stopped before it had a log
+	case n.cfg.Engine == EngineEtcd:
+		return etcdDir, n.readEtcdHistory(ctx)
+	case !dirExists(raftDir) || checkMachineFormat(raftDir) != nil:
+		return raftDir, clusterHistory{} // OpenDisk would change the directory
+	}
+	disk, err := hraft.OpenDisk(raftDir, n.engineLogger)
+	if err != nil {
+		return raftDir, clusterHistory{}
+	}
+	h, err = scanRaftLog(disk)
+	if closeErr := disk.Close(); err != nil || closeErr != nil {
+		return raftDir, clusterHistory{}
+	}
+	return raftDir, h
+}
+
+// scanRaftLog reads the whole log. Entry 1 has the first configuration of a cluster, and each
+// change of the configuration is an entry of its own. A snapshot has the index of its
+// configuration.
+func scanRaftLog(disk *hraft.Disk) (clusterHistory, error) {
+	snapshots, err := disk.SnapshotStore.List()
+	if err != nil {
+		return clusterHistory{}, err
+	}
+	for _, s := range snapshots {
+		if s.ConfigurationIndex != 1 || len(s.Configuration.Servers) != 1 {
+			return clusterHistory{}, nil
+		}
+	}
+	first, err := disk.LogStore.FirstIndex()
+	if err != nil {
+		return clusterHistory{}, err
+	}
+	last, err := disk.LogStore.LastIndex()
+	if err != nil {
+		return clusterHistory{}, err
+	}
+	h := clusterHistory{alwaysSingle: true, unused: len(snapshots) == 0 && first == 1}
+	for index := first; index <= last && index > 0; index++ {
+		var entry raft.Log
+		if err := disk.LogStore.GetLog(index, &entry); err != nil {
+			return clusterHistory{}, err
+		}
+		switch entry.Type {
+		case raft.LogConfiguration:
+			if index != 1 || len(raft.DecodeConfiguration(entry.Data).Servers) != 1 {
+				return clusterHistory{}, nil
+			}
+		case raft.LogCommand:
+			e, err := raftstore.DecodeEntry(entry.Data)
+			h.unused = h.unused && err == nil && replica.Unused(e)
+		default: // entries that only raft needs
+		}
+	}
+	return h, nil
+}
+
+// conflictInterval is how often a node that accepts no clients checks whether the conflict is over.
+const conflictInterval = time.Second
+
+// A blockReason is why a node accepts no clients, although its cluster works. The server waits for
+// changes of it.
+type blockReason struct {
+	mu      sync.Mutex
+	err     error         // nil if the node accepts clients
+	changed chan struct{} // closed when err changes
+}
+
+func newBlockReason() *blockReason { return &blockReason{changed: make(chan struct{})} }
+
+func (b *blockReason) get() (changed <-chan struct{}, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.changed, b.err
+}
+
+func (b *blockReason) set(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.err == nil && err == nil || b.err != nil && err != nil && b.err.Error() == err.Error() {
+		return
+	}
+	b.err = err
+	close(b.changed)
+	b.changed = make(chan struct{})
+}
+
+// checkConflicts blocks clients if this node is a cluster of its own, and a node at an address of
+// --join should be in it but is not.
+func (n *Node) checkConflicts(ctx context.Context, storage io.Closer) {
+	// With raft, openIdentity has read this from the log. A member of etcd knows it only while it
+	// runs.
+	if s, ok := storage.(interface{ AlwaysAlone() bool }); ok && len(n.join) > 0 {
+		n.alwaysSingle = s.AlwaysAlone()
+	}
+	if n.alwaysSingle {
+		n.conflicts = n.mux.FindConflicts(ctx, nil)
+		n.blocked.set(n.conflictError())
+	}
+}
+
+// watchConflicts accepts clients again once there is no conflict any more, or once the cluster has
+// another member.
+func (n *Node) watchConflicts(ctx context.Context, engine raftstore.Engine) {
+	tick := time.NewTicker(conflictInterval)
+	defer tick.Stop()
+	for len(n.conflicts) > 0 {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if len(engine.Members()) > 1 {
+			n.conflicts = nil
+		} else {
+			n.conflicts = n.mux.FindConflicts(ctx, n.conflicts)
+		}
+		n.blocked.set(n.conflictError())
+	}
+}
+
+// conflictError describes the conflicts and how to end them. It returns nil if there are none.
+func (n *Node) conflictError() error {
+	var others, copies, waiting, addCommands []string
+	formed := false // another cluster has several members
+	for _, c := range n.conflicts {
+		switch c.Kind {
+		case peer.ConflictCluster:
+			others = append(others, c.Address)
+			formed = formed || c.Members > 1
+		case peer.ConflictCopy:
+			copies = append(copies, c.Address)
+		case peer.ConflictWaiting:
+			waiting = append(waiting, c.Address)
+			addCommands = append(addCommands, fmt.Sprintf("coordctl --endpoints %s member add %s", n.clientAddress, c.Address))
+		}
+	}
+	keepOne := fmt.Sprintf("keep the data of one node. On each of the others stop coordd, remove its data directory (here: rm -r %s) and start it again", n.cfg.DataDir)
+	var reasons []string
+	switch {
+	case formed:
+		reasons = append(reasons, fmt.Sprintf("this node is a cluster of its own, but --join names nodes of another cluster, %s: to join that cluster, stop coordd "+
+			"here, remove its data directory (rm -r %s) and start it again", strings.Join(others, ", "), n.cfg.DataDir))
+	case len(others) > 0:
+		reasons = append(reasons, "--join names nodes of other clusters, "+strings.Join(others, ", ")+": "+keepOne)
+	}
+	if len(copies) > 0 {
+		reasons = append(reasons, "other nodes run on copies of this data directory, "+strings.Join(copies, ", ")+": "+keepOne)
+	}
+	if len(waiting) > 0 {
+		reasons = append(reasons, "nodes in --join wait to be added to this cluster, "+strings.Join(waiting, ", ")+": "+strings.Join(addCommands, "; "))
+	}
+	if len(reasons) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(reasons, "; "))
+}

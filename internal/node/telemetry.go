@@ -1,0 +1,212 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"go.opentelemetry.io/contrib/exporters/autoexport"
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	promexporter "go.opentelemetry.io/otel/exporters/prometheus"
+	"go.opentelemetry.io/otel/propagation"
+	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/trace"
+	"go.opentelemetry.io/otel/trace/noop"
+
+	"coordd.dev/internal/telemetry"
+)
+
+// flushTimeout bounds the last export, so that a collector that does not answer does not delay the
+// stop.
+const flushTimeout = 2 * time.Second
+
+// An exporter exports the traces and metrics of a node. Each node has its own, because coordd dev
+// runs several in one process. The libraries read the OTEL_ variables from the environment of the
+// process.
+type exporter struct {
+	logger     *slog.Logger
+	tracers    trace.TracerProvider
+	meters     *sdkmetric.MeterProvider
+	propagator propagation.TextMapPropagator
+	metrics    http.Handler // serves the metrics to Prometheus
+	refusals   *telemetry.Refusals
+	stops      []func(context.Context) error
+}
+
+// openTelemetry returns an error for invalid settings in the environment, but not for a collector
+// that cannot be reached.
+func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Logger) (_ *exporter, err error) {
+	t := &exporter{
+		logger:     logger,
+		propagator: propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}),
+	}
+	defer func() {
+		if err != nil {
+			t.close()
+			err = fmt.Errorf("open telemetry (see the OTEL_ variables): %w", err)
+		}
+	}()
+	res, err := resource.New(ctx,
+		resource.WithTelemetrySDK(),
+		resource.WithAttributes(
+			attribute.String("service.name", "coordd"),
+			attribute.String("service.version", version),
+			attribute.String("service.instance.id", nodeID),
+		),
+		resource.WithFromEnv(), // overrides the attributes above
+	)
+	if err != nil {
+		return nil, fmt.Errorf("describe node: %w", err)
+	}
+	if err := t.openTraces(ctx, res); err != nil {
+		return nil, fmt.Errorf("open traces: %w", err)
+	}
+	if err := t.openMetrics(ctx, res); err != nil {
+		return nil, fmt.Errorf("open metrics: %w", err)
+	}
+	return t, nil
+}
+
+// openTraces exports traces only if the environment names a collector or an exporter.
+func (t *exporter) openTraces(ctx context.Context, res *resource.Resource) error {
+	t.tracers = noop.NewTracerProvider()
+	if !anySet("OTEL_TRACES_EXPORTER", "OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
+		return nil
+	}
+	spans, err := autoexport.NewSpanExporter(ctx)
+	if err != nil {
+		return err
+	}
+	if autoexport.IsNoneSpanExporter(spans) {
+		return nil
+	}
+	tp := sdktrace.NewTracerProvider(sdktrace.WithBatcher(spans), sdktrace.WithResource(res))
+	t.tracers = tp
+	t.stops = append(t.stops, tp.Shutdown)
+	return nil
+}
+
+// openMetrics serves the metrics on the admin port, for Prometheus, and also exports them if the
+// environment says so. It ignores an exporter named prometheus, which would open another port for
+// the same metrics.
+func (t *exporter) openMetrics(ctx context.Context, res *resource.Resource) error {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+	reader, err := promexporter.New(promexporter.WithRegisterer(registry), promexporter.WithoutScopeInfo())
+	if err != nil {
+		return err
+	}
+	options := []sdkmetric.Option{sdkmetric.WithReader(reader), sdkmetric.WithResource(res)}
+	if name := os.Getenv("OTEL_METRICS_EXPORTER"); name != "" && name != "prometheus" {
+		reader, err := autoexport.NewMetricReader(ctx)
+		if err != nil {
+			return err
+		}
+		if !autoexport.IsNoneMetricReader(reader) {
+			options = append(options, sdkmetric.WithReader(reader))
+		}
+	}
+	t.meters = sdkmetric.NewMeterProvider(options...)
+	t.stops = append(t.stops, t.meters.Shutdown)
+	t.refusals = telemetry.NewRefusals(t.meters)
+	t.metrics = promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry})
+	return nil
+}
+
+// observe adds the metrics of the node, whose values read returns at each collection.
+func (t *exporter) observe(read func() telemetry.NodeState) *telemetry.Node {
+	return telemetry.NewNode(t.meters, read)
+}
+
+// anySet reports whether one of the environment variables is set and not empty.
+func anySet(names ...string) bool {
+	for _, name := range names {
+		if os.Getenv(name) != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// close exports the remaining data. An error is only logged, because it should not make the stop
+// fail.
+func (t *exporter) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
+	if err := t.stop(ctx); err != nil {
+		t.logger.Warn("some traces or metrics are lost", "err", err)
+	}
+}
+
+// stop exports the remaining data until ctx ends.
+func (t *exporter) stop(ctx context.Context) error {
+	var errs []error
+	for _, stop := range t.stops {
+		errs = append(errs, stop(ctx))
+	}
+	return errors.Join(errs...)
+}
+
+// LogTelemetryErrors makes this node's log the one that gets the errors of exports. OpenTelemetry has one
+// handler of errors for the whole process, so a program with several nodes calls it for one of them.
+func (n *Node) LogTelemetryErrors() { logTelemetryErrors(n.logger) }
+
+// logTelemetryErrors logs errors of exports for the whole process, and drops repetitions.
+func logTelemetryErrors(logger *slog.Logger) {
+	limited := slog.New(newLimitedHandler(logger.Handler(), nil))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { limited.Warn("telemetry", "err", err) }))
+}
+
+// metricState returns the values of the node's own metrics. It is called at each collection, from the
+// start of the process until telemetry closes, and must not wait for other nodes.
+func (n *Node) metricState() telemetry.NodeState {
+	s := telemetry.NodeState{Ready: n.health.ready() == nil, Expiry: make(map[telemetry.Port]time.Time)}
+	for port, source := range n.tls.certificates {
+		s.Expiry[port] = source.Expires()
+	}
+	var disk syscall.Statfs_t
+	if err := syscall.Statfs(n.cfg.DataDir, &disk); err == nil {
+		block := int64(disk.Bsize)
+		s.DiskAvailable, s.DiskSize = int64(disk.Bavail)*block, int64(disk.Blocks)*block //nolint:gosec // no disk has 2^63 bytes
+	}
+	if srv := n.server.Load(); srv != nil {
+		s.Unreachable = srv.UnreachableMembers()
+	}
+	engine := n.engine.Load()
+	if engine == nil {
+		return s
+	}
+	state, _ := (*engine).State()
+	s.LeaderKnown = state.LeaderID != ""
+	log, applied := (*engine).Stats(), n.replica.Progress().Applied
+	for _, m := range (*engine).Members() {
+		s.Members++
+		if m.Voter {
+			s.Voters++
+		}
+		// A node that waits for a snapshot learns only from the other nodes how far the log reaches.
+		if seen := n.identity.LastSeen(m.ID); seen > applied {
+			log.Behind = max(log.Behind, seen-applied)
+		}
+	}
+	if log.Last > 0 && log.First > 0 {
+		s.LogEntries = int64(log.Last + 1 - log.First) //nolint:gosec // a log has fewer than 2^63 entries
+	}
+	s.EntriesBehind = int64(log.Behind) //nolint:gosec // as above
+	s.StorageBytes, s.SnapshotBytes, s.SnapshotTime = log.Bytes, log.SnapshotBytes, log.SnapshotTime
+	return s
+}

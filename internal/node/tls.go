@@ -1,0 +1,76 @@
+package node
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/telemetry"
+)
+
+// A portTLS has the TLS configurations of a node's ports. A port without one is plain text.
+type portTLS struct {
+	client, admin, redis *tls.Config
+	peer                 *peer.TLS
+
+	certificates map[telemetry.Port]*certs.Source
+}
+
+// openTLS reads the certificates. It returns an error for a certificate that other nodes could not
+// use, instead of letting them fail later. clientAddress and peerAddress are the addresses at which
+// others reach this node.
+func (c *Config) openTLS(clientAddress, peerAddress string, logger *slog.Logger) (t portTLS, err error) {
+	t.certificates = make(map[telemetry.Port]*certs.Source)
+	var errs []error
+	if c.CertFile != "" {
+		source, err := certs.Open(certs.Files{Cert: c.CertFile, Key: c.KeyFile, CA: c.TrustedCAFile, Host: hostOf(clientAddress)}, logger)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("--cert-file: %w", err))
+		} else {
+			t.client, t.admin, t.redis = c.clientTLS(source)
+			t.certificates[telemetry.ClientPort], t.certificates[telemetry.AdminPort] = source, source
+			if err := source.Check(); err != nil {
+				logger.Warn("clients will not accept the certificate of this node at its advertised address: issue a certificate for that host, "+
+					"or set --advertise-client to a host in the certificate", "err", err)
+			}
+		}
+	}
+	if c.PeerCertFile != "" {
+		source, err := certs.Open(certs.Files{Cert: c.PeerCertFile, Key: c.PeerKeyFile, CA: c.PeerTrustedCAFile, Host: hostOf(peerAddress), ForPeers: true}, logger)
+		if err == nil {
+			err = source.Check()
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("--peer-cert-file: %w", err))
+		} else {
+			t.certificates[telemetry.PeerPort] = source
+			t.peer = &peer.TLS{Server: source.ServerConfig(tls.RequireAndVerifyClientCert), Client: source.ClientConfig}
+		}
+	}
+	return t, errors.Join(errs...)
+}
+
+// clientTLS returns the configurations of the client, admin and Redis ports. The admin port never
+// requires a certificate in the handshake, because health checks have none: see requireCertificate.
+func (c *Config) clientTLS(source *certs.Source) (client, admin, redis *tls.Config) {
+	clientAuth, adminAuth := tls.NoClientCert, tls.NoClientCert
+	if c.TrustedCAFile != "" {
+		clientAuth, adminAuth = tls.VerifyClientCertIfGiven, tls.VerifyClientCertIfGiven
+	}
+	if c.ClientCertAuth {
+		clientAuth = tls.RequireAndVerifyClientCert
+	}
+	return source.ServerConfig(clientAuth, "h2", "http/1.1"), source.ServerConfig(adminAuth, "http/1.1"), source.ServerConfig(clientAuth)
+}
+
+func hostOf(address string) string {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return address // no certificate is valid for it
+	}
+	return host
+}

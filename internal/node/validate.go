@@ -1,0 +1,170 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server"
+)
+
+const (
+	minSnapshotInterval = 5 * time.Millisecond   // raft's own limit
+	minStallLimit       = 100 * time.Millisecond // a healthy disk writes faster
+	minEtcdQuota        = 1 << 30                // the log alone may take a fifth of it
+)
+
+// Validate returns all errors in the settings that can be found before anything is opened.
+func (c *Config) Validate() error {
+	errs := slices.Concat(c.listenErrors(), c.tlsErrors(), c.etcdErrors(), c.consoleErrors())
+	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	for _, a := range []struct{ flag, address string }{
+		{"--advertise-client", c.AdvertiseClient},
+		{"--advertise-peer", c.AdvertisePeer},
+	} {
+		if a.address == "" {
+			continue
+		}
+		if err := peer.CheckAddress(a.address); err != nil {
+			fail("%s: %w", a.flag, err)
+		}
+	}
+	if _, err := peer.ParseJoin(c.Join); err != nil {
+		fail("--join: %w", err)
+	}
+	if c.Engine != EngineRaft && c.Engine != EngineEtcd {
+		fail("--engine %q: must be raft or etcd", c.Engine)
+	}
+	if c.LogFormat != "text" && c.LogFormat != "json" {
+		fail("--log-format %q: must be text or json", c.LogFormat)
+	}
+	if c.Name == "" {
+		fail("--name: must not be empty")
+	}
+	if c.DataDir == "" {
+		fail("--data-dir: must not be empty")
+	}
+	if c.SnapshotInterval != 0 && c.SnapshotInterval < minSnapshotInterval {
+		fail("--snapshot-interval %v: must be at least %v", c.SnapshotInterval, minSnapshotInterval)
+	}
+	if c.DiskStallLimit != 0 && c.DiskStallLimit < minStallLimit {
+		fail("--disk-stall-limit %v: must be at least %v", c.DiskStallLimit, minStallLimit)
+	}
+	if c.MaxTTL != 0 && (c.MaxTTL < server.DefaultTTL || c.MaxTTL > server.LongestTTL) {
+		fail("--max-ttl %v: must be from %v, which clients ask for by default, to %v", c.MaxTTL, server.DefaultTTL, server.LongestTTL)
+	}
+	if c.AuditAll && c.AuditLog == "" {
+		fail("--audit-all: there is no audit log; set --audit-log too")
+	}
+	if c.MaxStreamsPerClient < 0 {
+		fail("--max-streams-per-client %d: must not be negative; 0 is the default", c.MaxStreamsPerClient)
+	}
+	if c.MaxCallsPerClient < 0 {
+		fail("--max-calls-per-client %d: must not be negative; 0 is the default", c.MaxCallsPerClient)
+	}
+	if c.BootstrapExpect < 0 {
+		fail("--bootstrap-expect %d: must not be negative", c.BootstrapExpect)
+	}
+	return errors.Join(errs...)
+}
+
+// listenErrors refuses malformed addresses, and ports that other machines could use without TLS.
+func (c *Config) listenErrors() (errs []error) {
+	const certAndKey = "--cert-file and --key-file"
+	for _, l := range []struct {
+		flag, address, cert, tlsFlags string
+	}{
+		{"--listen-client", c.ListenClient, c.CertFile, certAndKey},
+		{"--listen-peer", c.ListenPeer, c.PeerCertFile, "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file"},
+		{"--listen-admin", c.ListenAdmin, c.CertFile, certAndKey},
+		{"--listen-redis", c.ListenRedis, c.CertFile, certAndKey},
+	} {
+		host, _, err := net.SplitHostPort(l.address)
+		switch {
+		case l.flag == "--listen-redis" && l.address == "": // this port is optional
+		case err != nil:
+			errs = append(errs, fmt.Errorf("%s: address %q is not host:port", l.flag, l.address))
+		case !isLoopback(host) && l.cert == "" && !c.InsecureAllowRemote:
+			errs = append(errs, fmt.Errorf("%s %s: not a loopback address, and without TLS anyone who can reach it could take "+
+				"every lock. Set %s, or listen on 127.0.0.1, or use --insecure-allow-remote in a network that you trust",
+				l.flag, l.address, l.tlsFlags))
+		}
+	}
+	return errs
+}
+
+// isLoopback reports whether only this machine can reach the host. Of all names it knows only
+// localhost.
+func isLoopback(host string) bool {
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip != nil && ip.IsLoopback()
+}
+
+// tlsErrors finds TLS flags that need others which are missing.
+func (c *Config) tlsErrors() (errs []error) {
+	// split takes pairs of a flag and its value, and returns which flags are set and which are not.
+	split := func(flags ...string) (set, missing []string) {
+		for i := 0; i < len(flags); i += 2 {
+			if flags[i+1] != "" {
+				set = append(set, flags[i])
+			} else {
+				missing = append(missing, flags[i])
+			}
+		}
+		return set, missing
+	}
+	fail := func(set, missing []string, hint string) {
+		errs = append(errs, fmt.Errorf("%s without %s: %s", strings.Join(set, ", "), strings.Join(missing, " and "), hint))
+	}
+	certAuth := ""
+	if c.ClientCertAuth {
+		certAuth = "true"
+	}
+	set, missing := split("--cert-file", c.CertFile, "--key-file", c.KeyFile)
+	if clientCerts, _ := split("--trusted-ca-file", c.TrustedCAFile, "--client-cert-auth", certAuth); len(missing) > 0 && len(set)+len(clientCerts) > 0 {
+		fail(append(set, clientCerts...), missing, "set these too; coordctl cert init creates a certificate and its key")
+	}
+	if c.ClientCertAuth && c.TrustedCAFile == "" {
+		fail([]string{"--client-cert-auth"}, []string{"--trusted-ca-file"}, "set it to the CA that signed the certificates of the clients")
+	}
+	set, missing = split("--peer-cert-file", c.PeerCertFile, "--peer-key-file", c.PeerKeyFile, "--peer-trusted-ca-file", c.PeerTrustedCAFile)
+	if len(set) > 0 && len(missing) > 0 {
+		fail(set, missing, "set these too, because nodes always check each other's certificates")
+	}
+	return errs
+}
+
+func (c *Config) etcdErrors() (errs []error) {
+	e := &c.Etcd
+	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	if c.Engine != EngineEtcd && len(e.Endpoints) > 0 {
+		fail("--etcd-endpoints: only with --engine etcd")
+	}
+	if e.QuotaBytes != 0 && e.QuotaBytes < minEtcdQuota {
+		fail("--etcd-quota-bytes %d: must be at least %d", e.QuotaBytes, minEtcdQuota)
+	}
+	if slices.Contains(e.Endpoints, "") {
+		fail("--etcd-endpoints: one of the addresses is empty")
+	}
+	if c.Engine == EngineEtcd && !strings.HasSuffix(e.Prefix, "/") {
+		fail("--etcd-prefix %q: must end in a slash", e.Prefix)
+	}
+	for _, f := range []struct{ flag, value string }{
+		{"--etcd-username", e.Username}, {"--etcd-cert-file", e.CertFile}, {"--etcd-trusted-ca-file", e.TrustedCAFile},
+	} {
+		if f.value != "" && len(e.Endpoints) == 0 {
+			fail("%s: only with --etcd-endpoints", f.flag)
+		}
+	}
+	if (e.Username == "") != (e.PasswordFile == "") {
+		fail("--etcd-username and --etcd-password-file: set both or neither")
+	}
+	if (e.CertFile == "") != (e.KeyFile == "") {
+		fail("--etcd-cert-file and --etcd-key-file: set both or neither")
+	}
+	return errs
+}
