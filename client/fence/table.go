@@ -47,8 +47,8 @@ const (
 //     transaction has read something and another one has written since. Call Check first, or begin
 //     the transaction with BEGIN IMMEDIATE.
 //   - MySQL: the storage engine must be InnoDB. Check needs two statements, because the result of
-//     the first does not say whether it changed the row. This dialect was tested by hand with
-//     MariaDB 10.11, but not with MySQL.
+//     the first does not say whether it changed the row. The tests run on PostgreSQL and
+//     SQLite only, so test this dialect with your database.
 type Table struct {
 	Dialect Dialect
 	Name    string // name of the table, which may begin with a schema and a dot; default coord_fence

@@ -2,7 +2,7 @@
 // compares it with other lock services. They take turns in one run, and only one of them runs at a time,
 // because on a shared machine only the ratios within a run are meaningful.
 //
-//	go run ./test/bench -out results               # everything, in nine minutes
+//	go run ./test/bench -out results               # everything, in about ten minutes
 //	go run ./test/bench -parts pairs -only 'coordd,|etcd'
 //	go run ./test/bench -scale                     # about six minutes, 6 GB of memory and 1 GB of disk
 //
@@ -17,8 +17,12 @@
 //   - queue: how much one job that always fails delays the other jobs of a work queue.
 //   - redis-pairs: how often redsync can Lock and Unlock with the Redis port, and with a redis-server.
 //   - redis-fairness: how Redis clients that poll share a lock with each other and with native waiters,
-//     with and without --redis-queue.
+//     with and without --redis-queue. The Redis clients are redsync, with the same value for each try
+//     and a random pause. Each client holds the lock for 5 ms, and then pauses as long.
 //   - redis-polling: what 1,000 Redis clients that poll a held lock do to the log and to renewals.
+//     They are spread over the nodes and try about every 100 ms. Half of them are redsync, which also
+//     sends its release script after each refusal. Meanwhile the holder extends its key, and ten native
+//     sessions renew their leases, all with a TTL of 2 s. The measurement fails if one of them is lost.
 //
 // With -scale, it measures one node instead:
 //

@@ -7,6 +7,9 @@
 //	go run ./test/jepsen-lite -delegation       lets the clients keep locks that nobody else wants
 //	go run ./test/jepsen-lite -list             lists the faults and the workloads
 //
+// It needs Linux and root, or the right to create namespaces, with /dev/net/tun and /dev/fuse. Faults
+// that the machine does not allow are skipped, with a message.
+//
 // # Parts
 //
 //	rig      the hosts, the network between them with its faults, and the clocks
@@ -28,6 +31,28 @@
 // comes alone, and only when all nodes are ready, because coordd does not promise to survive the loss
 // of a majority. Each fault is ended, and its damage repaired as an operator or a supervisor would do
 // it, before the next one begins.
+//
+// # Workloads that measure time
+//
+// These workloads start as soon as all nodes have what they need. Their checkers measure real time,
+// and allow for clocks that are 5% fast.
+//
+//	limiter  no window of up to a minute has more tokens than the burst and the rate allow
+//	slots    each permit has a number below the limit that no other hold has
+//	minhold  grants of a lock are at least its minimum hold apart, however the holder ends
+//	expiry   a once does not run again while its result is kept, and no handle reports an old result
+//	queue    no job is lost, comes before its delay or backoff, or has too many attempts
+//	redis    Redis clients and native ones exclude each other, no key ends early, and tokens rise
+//
+// The workload redis uses go-redis with its usual retries, and half of its clients have a timeout of
+// only 300 ms. They take turns as redsync, as a client of SET NX, SET IFEQ, DELEX and COORD.TOKEN, as
+// rivals that share one value, and as the Go client. The seed decides whether no node has
+// --redis-queue (a multiple of 3), all of them (1 more) or every second one (2 more). With
+// COORDD_REDIS_UNIQUE_VALUES=true in its environment a run must fail, because the rivals break that
+// promise.
+//
+// As in Redis, a release whose reply was lost may still be executed later, and then frees any key with
+// its value. The checkers leave these keys out.
 //
 // # What fails a run
 //
