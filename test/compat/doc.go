@@ -1,23 +1,41 @@
-// Package compat checks that the present source is compatible with earlier releases: with the data
-// that they have stored, their Go API, commands and flags, HTTP routes and messages.
+// Package compat checks that the present source is compatible with the releases, and with all formats in
+// which coordd has stored data.
 //
-// Each folder below testdata is named after the tag or commit of a release. It has data that the
-// binaries of this release have stored, with at least one object of every kind and state:
+// # Releases
+//
+// Users have programs and nodes of the releases, 0.1.0 and 0.2.0. `make compat` takes their source from the
+// git history. It compares their Go API, commands, flags, HTTP routes and messages with the present ones,
+// upgrades their clusters node by node while clients hold locks, and tests a mixed cluster under faults.
+//
+// # Recordings
+//
+// Each folder below testdata is a recording: data that the programs of one commit have stored, with at
+// least one object of every kind and state. There is one recording for each format. Only its data are
+// tested, unless the commit is also a release.
+//
+//	commit   version of the machine   format of snapshots   release
+//	b9daec5  3                        5                     0.1.0
+//	f7394d9  4                        6
+//	73b2ef2  5                        6
+//	eeede3b  6                        7
+//	eeaa824  7                        8
+//	ca6b221  8                        8                     0.2.0
+//
+// A recording has these files:
 //
 //	raft.tar.gz    the data directory of a node with the raft engine
 //	etcd.tar.gz    the same with an etcd in the node
 //	backup         a backup of the first
-//	raft.json      the objects of the first as the release described them, and the secrets of its sessions
+//	raft.json      the objects of the first as the node described them, and the secrets of its sessions
 //	etcd.json      the same for the second
-//	restored.json  the objects as the release described them after it had restored the backup
+//	restored.json  the objects as a node described them after it had restored the backup
 //
-// `go test` opens the data. `make compat` also compares the present source with that of each
-// release, which it takes from the git history, upgrades a cluster node by node while clients hold
-// locks, and tests a cluster with nodes of both under faults.
+// # Adding a format or a release
 //
-// To add a release, run
+// For a new version of the machine or of a stored format, let fill make the new state, and commit that. Then run
 //
-//	go test ./test/compat -run TestRecord -args -record TAG
+//	go test ./test/compat -run TestRecord -args -record COMMIT
 //
-// and commit the new folder. Recorded files are never written again.
+// and commit the new folder. Recorded files are never written again. For a release, add its commit to the
+// list in release_test.go, and record it if its format has no recording yet.
 package compat

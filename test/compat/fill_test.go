@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/test/daemons"
 )
 
@@ -37,6 +37,7 @@ type api struct {
 	inspect    coordv1.InspectServiceClient
 	limiters   coordv1.LimiterServiceClient
 	cluster    coordv1.ClusterServiceClient
+	objects    coordv1.ObjectServiceClient
 }
 
 func dial(t *testing.T, address string) *api {
@@ -53,7 +54,7 @@ func dial(t *testing.T, address string) *api {
 		coordv1.NewElectionServiceClient(cc), coordv1.NewChannelServiceClient(cc), coordv1.NewWaitGroupServiceClient(cc),
 		coordv1.NewOnceServiceClient(cc), coordv1.NewCondServiceClient(cc), coordv1.NewMapServiceClient(cc),
 		coordv1.NewSelectServiceClient(cc), coordv1.NewInspectServiceClient(cc), coordv1.NewLimiterServiceClient(cc),
-		coordv1.NewClusterServiceClient(cc),
+		coordv1.NewClusterServiceClient(cc), coordv1.NewObjectServiceClient(cc),
 	}
 }
 
@@ -87,11 +88,11 @@ func park[Request, Response any](a *api, kind coordv1.Kind, name string, n int64
 	}
 }
 
-// fill makes an object of every kind, in every state that is stored, with two sessions. It waits
+// fill makes an object of every kind, in every state that is stored, mostly with two sessions. It waits
 // for a snapshot before it makes the last objects, so that the data have both a snapshot and a log.
 func (a *api) fill(n *daemons.Node) (first, second *coordv1.Lease) {
-	a.awaitStatus(n, "version of the machine with limiters", func(st *coordv1.StatusResponse) bool {
-		return st.GetMachineVersion() >= core.VersionOfLimiters
+	a.awaitStatus(n, "version of the machine with revoked holds", func(st *coordv1.StatusResponse) bool {
+		return st.GetMachineVersion() >= machine.VersionOfRevokeHold
 	})
 	first, second = a.open("first"), a.open("second")
 	a.fillLocks(first, second)
@@ -99,9 +100,19 @@ func (a *api) fill(n *daemons.Node) (first, second *coordv1.Lease) {
 	a.fillChannels(first, second)
 	a.fillJobs(first, second)
 	a.fillKeys(n)
-	a.awaitStatus(n, "snapshot", func(st *coordv1.StatusResponse) bool { return st.GetLog().GetSnapshotIndex() > 0 })
+	a.fillRevoked(n)
+	a.awaitSnapshot(n, first)
 	a.fillMap(first)
 	return first, second
+}
+
+// awaitSnapshot waits until a snapshot has all objects that exist now. Renewals fill the log until one is due.
+func (a *api) awaitSnapshot(n *daemons.Node, lease *coordv1.Lease) {
+	filled := must(a, a.cluster.Status, &coordv1.StatusRequest{}).GetAppliedIndex()
+	a.awaitStatus(n, "snapshot", func(st *coordv1.StatusResponse) bool {
+		must(a, a.sessions.Renew, &coordv1.RenewRequest{Leases: []*coordv1.Lease{lease}})
+		return st.GetLog().GetSnapshotIndex() >= filled
+	})
 }
 
 // awaitStatus waits until the status of a node shows that it has something.

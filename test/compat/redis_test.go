@@ -17,15 +17,13 @@ import (
 	"coordd.dev/test/daemons"
 )
 
-// TestRollingUpgradeToRedis replaces the nodes of the last release without the Redis port by nodes that have
-// it. While an old member remains, the new nodes refuse commands under every leader, and no node stops. Then
+// TestRollingUpgradeToRedis replaces the nodes of the first release, which has no Redis port.
+// While an old member remains, the new nodes refuse commands under every leader, and no node stops. Then
 // the commands work, and see the holds from before the upgrade.
 func TestRollingUpgradeToRedis(t *testing.T) {
-	if !*full {
-		t.Skip("the test needs the git history: run `make compat`")
-	}
-	coordd, tree := present(t, "coordd.dev/cmd/coordd"), source(t, "eeede3b")
-	oldCoordd, oldCoordctl := build(t, tree, "./cmd/coordd"), build(t, tree, "./cmd/coordctl")
+	needHistory(t)
+	coordd := present(t, "coordd.dev/cmd/coordd")
+	oldCoordd, oldCoordctl := releases[0].programs(t)
 	for engine, flags := range engines {
 		t.Run(engine, func(t *testing.T) {
 			block, err := ports.Reserve(3)
@@ -73,9 +71,7 @@ func (u *upgrade) wantLoading(leader *daemons.Node, addresses []string) {
 
 // wantRedis checks that the Redis ports of all nodes share their locks with each other and with the Go client.
 func (u *upgrade) wantRedis(addresses []string) {
-	for _, n := range u.cluster.Nodes() {
-		u.await(n.Name+" uses the new version", func() bool { return u.status(n).GetMachineVersion() == machine.Version })
-	}
+	u.awaitVersion(machine.Version)
 	want := func(reply, address string, command ...string) {
 		u.t.Helper()
 		wantReply(u.ctx, u.t, reply, address, command...)

@@ -2,7 +2,6 @@ package compat
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -17,39 +16,15 @@ import (
 	"coordd.dev/test/overlay"
 )
 
-var (
-	full   = flag.Bool("full", false, "also compare the source with that of each release, from the git history")
-	record = flag.String("record", "", "store data with the binaries of a `release`, a tag or a commit")
-)
-
-// releases returns the names of the folders below testdata.
-func releases(t *testing.T) []string {
-	t.Helper()
-	entries, err := os.ReadDir("testdata")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var names []string
-	for _, e := range entries {
-		if e.IsDir() {
-			names = append(names, e.Name())
-		}
-	}
-	if len(names) == 0 {
-		t.Fatal("there is no release below testdata")
-	}
-	return names
-}
-
-// source writes the source of a release into a new directory.
-func source(t *testing.T, release string) string {
+// source writes the source of a commit into a new directory.
+func source(t *testing.T, commit string) string {
 	t.Helper()
 	root, err := overlay.Root(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := overlay.Checkout(t.Context(), root, release, dir); err != nil {
+	if err := overlay.Checkout(t.Context(), root, commit, dir); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -94,20 +69,6 @@ func output(t *testing.T, dir, name string, args ...string) (string, error) {
 		return stdout.String(), fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, &stderr)
 	}
 	return stdout.String(), nil
-}
-
-// eachRelease runs a check with the source tree of each release and the present one.
-func eachRelease(t *testing.T, check func(t *testing.T, old, now string)) {
-	if !*full {
-		t.Skip("the test needs the git history: run `make compat`")
-	}
-	now, err := overlay.Root(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, release := range releases(t) {
-		t.Run(release, func(t *testing.T) { check(t, source(t, release), now) })
-	}
 }
 
 // notAPI matches changes that break no program. The gRPC generator may add methods to its interfaces,

@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"math"
@@ -22,6 +23,26 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/test/daemons"
 )
+
+var record = flag.String("record", "", "store data with the programs of a `commit`")
+
+// recordings returns the commits whose data are below testdata.
+func recordings(t *testing.T) (commits []string) {
+	t.Helper()
+	entries, err := os.ReadDir("testdata")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		if e.IsDir() {
+			commits = append(commits, e.Name())
+		}
+	}
+	if len(commits) == 0 {
+		t.Fatal("there is no recording below testdata")
+	}
+	return commits
+}
 
 // A state has everything that a cluster reports about its objects.
 type state struct {
@@ -41,7 +62,7 @@ func (a *api) observe() state {
 		d.Tokens, d.DueIn = math.Round(d.GetTokens()), wholeHours(d.GetDueIn())
 		for _, p := range slices.Concat(d.GetHolders(), d.GetWaiters()) {
 			p.For, p.Renewed, p.Slots = nil, nil, nil
-			p.Seq = 0 // the first eight releases did not report it
+			p.Seq = 0 // nodes before version 8 of the machine did not report it
 			p.Delayed = wholeHours(p.GetDelayed())
 			if p.GetRedis() {
 				p.SessionId = 0 // a restore gives each key a new session
@@ -107,7 +128,7 @@ func (s state) write(t *testing.T, file string) {
 	}
 }
 
-// expect compares the state with the one that a release has recorded, and returns the recorded
+// expect compares the state with a recorded one, and returns the recorded
 // sessions.
 func (s state) expect(t *testing.T, file string) (first, second *coordv1.Lease) {
 	t.Helper()
@@ -135,12 +156,12 @@ func (s state) expect(t *testing.T, file string) (first, second *coordv1.Lease) 
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff(value, got[key]); diff != "" {
-			t.Errorf("%s differs (-release +now):\n%s", key, diff)
+			t.Errorf("%s differs (-recorded +now):\n%s", key, diff)
 		}
 	}
 	for key := range got {
 		if _, ok := want[key]; !ok {
-			t.Errorf("%s exists, but the release did not store it", key)
+			t.Errorf("%s exists, but the recording does not have it", key)
 		}
 	}
 	return first, second
@@ -176,20 +197,20 @@ func start(t *testing.T, binary, data string, flags ...string) (*daemons.Node, *
 // engines are the flags with which a node stored each data directory.
 var engines = map[string][]string{"raft": nil, "etcd": {"--engine", "etcd"}}
 
-// TestStoredData opens the data directories of each release. All objects must be there, and the
-// sessions must be able to continue. It also restores the backup of each release into a new
+// TestStoredData opens the data directories of each recording. All objects must be there, and the
+// sessions must be able to continue. It also restores the backup of each recording into a new
 // cluster.
 func TestStoredData(t *testing.T) {
 	coordd, coordctl := present(t, "coordd.dev/cmd/coordd"), present(t, "coordd.dev/cmd/coordctl")
-	for _, release := range releases(t) {
+	for _, commit := range recordings(t) {
 		for engine, flags := range engines {
-			t.Run(release+"/"+engine, func(t *testing.T) {
+			t.Run(commit+"/"+engine, func(t *testing.T) {
 				t.Parallel()
 				data := t.TempDir()
-				unpack(t, filepath.Join("testdata", release, engine+".tar.gz"), data)
+				unpack(t, filepath.Join("testdata", commit, engine+".tar.gz"), data)
 				n, a := start(t, coordd, data, flags...)
 				s := a.observe()
-				first, second := s.expect(t, filepath.Join("testdata", release, engine+".json"))
+				first, second := s.expect(t, filepath.Join("testdata", commit, engine+".json"))
 				a.useSessions(first, second)
 				if s.hasJobs() {
 					a.useJobs(first, second)
@@ -197,18 +218,21 @@ func TestStoredData(t *testing.T) {
 				if s.hasKeys() {
 					a.useKeys(n)
 				}
+				if s.hasRevoked() {
+					a.useRevoked(second)
+				}
 			})
 		}
-		t.Run(release+"/backup", func(t *testing.T) {
+		t.Run(commit+"/backup", func(t *testing.T) {
 			t.Parallel()
 			n, a := start(t, coordd, t.TempDir())
-			restore(t, coordctl, n, filepath.Join("testdata", release, "backup"))
-			a.observe().expect(t, filepath.Join("testdata", release, "restored.json"))
+			restore(t, coordctl, n, filepath.Join("testdata", commit, "backup"))
+			a.observe().expect(t, filepath.Join("testdata", commit, "restored.json"))
 		})
 	}
 }
 
-// useSessions uses the holds and waiting calls of the sessions that a release has stored.
+// useSessions uses the holds and waiting calls of the recorded sessions.
 func (a *api) useSessions(first, second *coordv1.Lease) {
 	a.t.Helper()
 	held := must(a, a.locks.Lock, &coordv1.LockRequest{Lease: first, RequestId: "held", Names: []string{"held"}}).GetToken()
@@ -239,10 +263,10 @@ func restore(t *testing.T, coordctl string, n *daemons.Node, file string) {
 	run(t, "", coordctl, "--endpoints", n.Client, "--timeout", "1m", "snapshot", "restore", file)
 }
 
-// TestRecord is not a test. It adds a release: see the package documentation.
+// TestRecord is not a test. It adds a recording: see the package documentation.
 func TestRecord(t *testing.T) {
 	if *record == "" {
-		t.Skip("this adds a release: see the package documentation")
+		t.Skip("this adds a recording: see the package documentation")
 	}
 	dir := filepath.Join("testdata", *record)
 	if err := os.Mkdir(dir, 0o755); err != nil { //nolint:gosec // it is committed

@@ -10,16 +10,14 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// TestRollingUpgradeToUnlock replaces the nodes of the last release without RevokeHold. While an old member
+// TestRollingUpgradeToUnlock replaces the nodes of the first release, which lacks RevokeHold. While an old member
 // remains, coordctl unlock is refused under every leader. Then it takes locks away from the coordctl of that
 // release, which reports the loss.
 func TestRollingUpgradeToUnlock(t *testing.T) {
-	if !*full {
-		t.Skip("the test needs the git history: run `make compat`")
-	}
+	needHistory(t)
 	coordd, coordctl := present(t, "coordd.dev/cmd/coordd"), present(t, "coordd.dev/cmd/coordctl")
-	tree := source(t, "aaeb808")
-	u := startUpgrade(t, build(t, tree, "./cmd/coordd"), build(t, tree, "./cmd/coordctl"), nil)
+	oldCoordd, oldCoordctl := releases[0].programs(t)
+	u := startUpgrade(t, oldCoordd, oldCoordctl, nil)
 	unlock := func(args ...string) (int, string) {
 		args = append([]string{"--endpoints", u.cluster.Target(), "--timeout", "1m", "unlock", "--force"}, args...)
 		out, err := exec.CommandContext(u.ctx, coordctl, args...).CombinedOutput()
@@ -36,9 +34,7 @@ func TestRollingUpgradeToUnlock(t *testing.T) {
 	}
 	u.replace(nodes[1], coordd)
 	u.replace(nodes[2], coordd)
-	for _, n := range nodes {
-		u.await(n.Name+" uses the new version", func() bool { return u.status(n).GetMachineVersion() == machine.Version })
-	}
+	u.awaitVersion(machine.Version)
 	for _, args := range [][]string{{"asked"}, {"taken", "--now"}} {
 		if code, out := unlock(args...); code != 0 {
 			t.Fatalf("unlock %s: exit code %d: %s", args, code, out)

@@ -22,35 +22,61 @@ import (
 	"coordd.dev/test/daemons"
 )
 
-// TestRollingUpgrade replaces the nodes of a release one by one, while clients hold locks and permits.
+// TestRollingUpgrade replaces the nodes of the first release one by one, while clients hold locks and permits.
 // Until the last node is replaced, leaders of both versions refuse all that old nodes could not apply.
 // Then all of it works, and the holds are still there and have slots.
 func TestRollingUpgrade(t *testing.T) {
-	if !*full {
-		t.Skip("the test needs the git history: run `make compat`")
-	}
+	needHistory(t)
 	coordd, coordctl := present(t, "coordd.dev/cmd/coordd"), present(t, "coordd.dev/cmd/coordctl")
-	for _, release := range []string{"b9daec5", "777b683"} { // the first and the last one without limiters
-		tree := source(t, release)
-		oldCoordd, oldCoordctl := build(t, tree, "./cmd/coordd"), build(t, tree, "./cmd/coordctl")
-		for engine, flags := range engines {
-			t.Run(release+"/"+engine, func(t *testing.T) {
-				u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
-				checkHolds := u.takeHolds()
-				nodes := u.cluster.Nodes()
-				last := nodes[len(nodes)-1]
-				u.wantListed(coordctl)
+	oldCoordd, oldCoordctl := releases[0].programs(t)
+	for engine, flags := range engines {
+		t.Run(engine, func(t *testing.T) {
+			u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
+			checkHolds := u.takeHolds()
+			nodes := u.cluster.Nodes()
+			last := nodes[len(nodes)-1]
+			u.wantListed(coordctl)
+			u.wantRefusals(last)
+			for _, n := range nodes[:len(nodes)-1] {
+				u.replace(n, coordd)
 				u.wantRefusals(last)
-				for _, n := range nodes[:len(nodes)-1] {
-					u.replace(n, coordd)
-					u.wantRefusals(last)
-					u.wantRefusals(n)
-				}
-				u.replace(last, coordd)
-				u.wantFeatures()
-				checkHolds()
-				u.wantListed(oldCoordctl)
-			})
+				u.wantRefusals(n)
+			}
+			u.replace(last, coordd)
+			u.awaitVersion(machine.Version)
+			u.wantFeatures()
+			checkHolds()
+			u.wantListed(oldCoordctl)
+		})
+	}
+}
+
+// TestRollingUpgradeOfLaterReleases replaces the nodes of the releases that have the features of
+// TestRollingUpgrade. These work while the cluster is mixed, under an old leader and under a new one, and all
+// nodes get the same state.
+func TestRollingUpgradeOfLaterReleases(t *testing.T) {
+	needHistory(t)
+	coordd, coordctl := present(t, "coordd.dev/cmd/coordd"), present(t, "coordd.dev/cmd/coordctl")
+	for _, r := range releases[1:] {
+		oldCoordd, oldCoordctl := r.programs(t)
+		for engine, flags := range engines {
+			for leader, kind := range []string{"new leader", "old leader"} {
+				t.Run(r.name+"/"+engine+"/"+kind, func(t *testing.T) {
+					u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
+					u.awaitVersion(r.machine)
+					checkHolds := u.takeHolds()
+					u.wantListed(coordctl)
+					nodes := u.cluster.Nodes()
+					u.replace(nodes[0], coordd)
+					u.makeLeader(nodes[leader])
+					u.wantFeatures()
+					u.replace(nodes[1], coordd)
+					u.replace(nodes[2], coordd)
+					u.awaitVersion(machine.Version)
+					checkHolds()
+					u.wantListed(oldCoordctl)
+				})
+			}
 		}
 	}
 }
@@ -212,15 +238,19 @@ func (u *upgrade) awaitSameState() {
 	})
 }
 
-// wantFeatures uses all new features, with the sessions and the request ids that were refused before.
-func (u *upgrade) wantFeatures() {
+// awaitVersion waits until all nodes use a version of the machine.
+func (u *upgrade) awaitVersion(version uint64) {
 	for _, n := range u.cluster.Nodes() {
-		u.await(n.Name+" uses the new version", func() bool { return u.status(n).GetMachineVersion() == machine.Version })
+		u.await(fmt.Sprint(n.Name, " uses version ", version), func() bool { return u.status(n).GetMachineVersion() == version })
 	}
+}
+
+// wantFeatures uses all new features, with the sessions and the request ids of wantRefusals.
+func (u *upgrade) wantFeatures() {
 	a := u.leaderAPI()
 	for _, f := range slices.Concat(clientFeatures(u.ctx, u.client), a.newMethods(u.lease), a.newFields(u.lease)) {
 		if err := f.use(); err != nil {
-			u.t.Errorf("%s after the upgrade: %v", f.name, err)
+			u.t.Errorf("%s: %v, want success", f.name, err)
 		}
 	}
 	u.awaitSameState()
