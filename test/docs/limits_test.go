@@ -137,10 +137,16 @@ func readCodeBase(t *testing.T) codeBase {
 // value returns the value of a constant, or the default of a field. Durations are in nanoseconds.
 func (b codeBase) value(source string) (int64, error) {
 	pkg, name, _ := strings.Cut(source, ".")
+	var lines strings.Builder // searching a whole package with the pattern would take seconds
+	for line := range strings.Lines(b[pkg]) {
+		if strings.Contains(line, name) {
+			lines.WriteString(line)
+		}
+	}
 	name = regexp.QuoteMeta(name)
 	// The forms are "name = value" with an optional comment, and {&name, value} in a table of defaults.
 	definition := regexp.MustCompile(`(?m)^\s*(?:const )?` + name + ` += ([^/#;\n]+)|\{&` + name + `, ([^}]+)\}`)
-	found := definition.FindAllStringSubmatch(b[pkg], -1)
+	found := definition.FindAllStringSubmatch(lines.String(), -1)
 	if len(found) != 1 {
 		return 0, fmt.Errorf("%s has %d definitions, want one", source, len(found))
 	}
