@@ -15,39 +15,10 @@ import (
 
 var base = flag.String("base", "", "`directory` for the base system, which later runs use again (default: a temporary one)")
 
-// need skips the test because something is missing, or fails it in CI.
-func need(t *testing.T, what string) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatal("this test needs " + what)
-	}
-	t.Skip("this test needs " + what)
-}
-
-// shared is the directory of the base system and the packages, which all tests use.
-var shared string
-
-func TestMain(m *testing.M) {
-	flag.Parse()
-	os.Exit(runTests(m))
-}
-
-func runTests(m *testing.M) int {
-	var err error
-	if shared, err = os.MkdirTemp("", "coordd-install-"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(shared)
-	return m.Run()
-}
-
 // baseSystem returns the root directory of a small Debian that no test changes.
 func baseSystem(t *testing.T) string {
 	t.Helper()
-	if !*full {
-		t.Skip("installs packages in a machine; run make test-packages")
-	}
+	needFull(t)
 	if os.Getuid() != 0 {
 		need(t, "root")
 	}

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -12,28 +13,19 @@ import (
 // python is the one that the Debian packages of mypy, pytest and flit belong to.
 const python = "/usr/bin/python3"
 
-// People install the wheel and the package for npm in an empty directory, as docs/install.md says. The first
+// People install the clients in an empty directory, as docs/install.md says. The first
 // programs of docs/python.md and docs/typescript.md then take a lock.
 func TestInstallClients(t *testing.T) {
-	if !*full {
-		t.Skip("builds and installs the clients; run make test-packages")
-	}
+	needFull(t)
 	if exec.Command(python, "-c", "import ensurepip, flit_core, mypy, pip, pytest").Run() != nil {
 		need(t, "the Debian packages flit, mypy, python3-pip, python3-pytest and python3-venv")
 	}
 	if _, err := exec.LookPath("npm"); err != nil {
 		need(t, "Node.js and npm")
 	}
-	checkout, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	programs, dist := t.TempDir(), t.TempDir()
-	environ := []string{
-		"COORD_ENDPOINTS=" + startNode(t, checkout, programs), "PATH=" + programs + ":/usr/bin:" + os.Getenv("PATH"), "PYTHONPATH=",
-	}
-	command(t, ".", nil, "go", "build", "-ldflags=-s", "-o", programs, "../packages")
-	build := filepath.Join(programs, "packages") + " -dirty -version v1.2.0-rc.1 -only wheel,npm -out "
+	dist, git := t.TempDir(), gitServer(t)
+	environ := []string{startNode(t, programs(t)), "PATH=" + programs(t) + ":/usr/bin:" + os.Getenv("PATH"), "PYTHONPATH="}
+	build := packagesCommand(t) + "-version v1.2.0-rc.1 -only wheel,npm -out "
 	pythonVersion, npmVersion := "1.2.0rc1", "1.2.0-rc.1"
 	if strings.Contains(shell(t, ".", nil, build+dist), "v1.2.0-rc.1.dirty") {
 		pythonVersion, npmVersion = pythonVersion+"+dirty", npmVersion+".dirty"
@@ -49,8 +41,12 @@ func TestInstallClients(t *testing.T) {
 	t.Run("python from the checkout", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
-		command(t, dir, nil, python, "-m", "pip", "install", "--no-index", "--no-build-isolation", "--target", ".", checkout+"/clients/python")
+		command(t, dir, nil, python, "-m", "pip", "install", "--no-index", "--no-build-isolation", "--target", ".", checkout(t)+"/clients/python")
 		wantLastLine(t, command(t, dir, nil, python, "-c", "import coordd; print(coordd.__version__)"), "0.0.0")
+	})
+	t.Run("python from git", func(t *testing.T) {
+		t.Parallel()
+		useGit(t, slices.Concat(environ, git))
 	})
 	t.Run("same files again", func(t *testing.T) {
 		t.Parallel()
@@ -62,8 +58,27 @@ func TestInstallClients(t *testing.T) {
 	})
 }
 
+// useGit installs the Python client from the URL of the repository. pip builds it with the flit_core that
+// pyproject.toml asks for, which it gets from a directory instead of an index.
+func useGit(t *testing.T, environ []string) {
+	dir, wheels := t.TempDir(), withCopy(t, "testdata", "flit_wheel.py")
+	command(t, wheels, nil, python, "flit_wheel.py")
+	environ = append(environ, "PIP_NO_INDEX=1", "PIP_FIND_LINKS="+wheels, "PIP_NO_CACHE_DIR=1")
+	lines := block(t, "python3 -m venv")
+	shell(t, dir, environ, lines)
+	write(t, dir, "first.py", firstProgram(t, "docs/python.md", "python"))
+	wantToken(t, command(t, dir, environ, ".venv/bin/python", "first.py"))
+
+	_, install, _ := strings.Cut(lines, "\n")
+	upgrade := strings.NewReplacer("pip install", "pip install --force-reinstall", ".git#", ".git@example#").Replace(install)
+	shell(t, dir, environ, upgrade)
+	wantLastLine(t, shell(t, dir, environ, `grep -o '"requested_revision": "[^"]*"' .venv/lib/*/site-packages/coordd-0.0.0.dist-info/direct_url.json`),
+		`"requested_revision": "example"`)
+}
+
 func useWheel(t *testing.T, dir string, environ []string, version string) {
-	shell(t, dir, environ, block(t, "docs/install.md", "python3 -m venv"))
+	venv, _, _ := strings.Cut(block(t, "python3 -m venv"), "\n")
+	shell(t, dir, environ, venv+"\n"+block(t, ".venv/bin/pip install --no-index"))
 	const installed = ".venv/bin/python"
 	const describe = `import coordd, importlib.metadata as m
 d = m.metadata("coordd")
@@ -84,7 +99,7 @@ print(coordd.__version__, d["Requires-Python"], m.requires("coordd"), "import co
 
 func useNPM(t *testing.T, dir string, environ []string, version string) {
 	// Without node_modules, npm would use any project that it finds above the directory.
-	shell(t, dir, environ, "mkdir node_modules\n"+block(t, "docs/install.md", "npm install"))
+	shell(t, dir, environ, "mkdir node_modules\n"+block(t, "npm install"))
 	wantLastLine(t, shell(t, dir, environ, `node -p 'require("./node_modules/coordd/package.json").version'`), version)
 	wantLastLine(t, shell(t, dir, environ, "echo node_modules/*"), "node_modules/coordd")
 
@@ -100,11 +115,11 @@ func useNPM(t *testing.T, dir string, environ []string, version string) {
 }
 
 // firstProgram returns the first code block of a page in a language, which is a regular expression.
-func firstProgram(t *testing.T, page, language string) string {
+func firstProgram(t *testing.T, file, language string) string {
 	t.Helper()
-	m := regexp.MustCompile("(?s)\n```(?:" + language + ")\n(.*?\n)```").FindStringSubmatch(read(t, "../../"+page))
+	m := regexp.MustCompile("(?s)\n```(?:" + language + ")\n(.*?\n)```").FindStringSubmatch(read(t, "../../"+file))
 	if m == nil {
-		t.Fatalf("%s has no code block in %s", page, language)
+		t.Fatalf("%s has no code block in %s", file, language)
 	}
 	return m[1]
 }
@@ -117,13 +132,6 @@ func wantToken(t *testing.T, out string) {
 	}
 }
 
-func wantLastLine(t *testing.T, out, want string) {
-	t.Helper()
-	if !strings.HasSuffix("\n"+out, "\n"+want+"\n") {
-		t.Errorf("got %q, want %q", out, want)
-	}
-}
-
 // withCopy returns a new directory that has only the named files of another one.
 func withCopy(t *testing.T, from string, names ...string) string {
 	t.Helper()
@@ -132,25 +140,4 @@ func withCopy(t *testing.T, from string, names ...string) string {
 		write(t, dir, name, read(t, filepath.Join(from, name)))
 	}
 	return dir
-}
-
-func shell(t *testing.T, dir string, environ []string, script string) string {
-	t.Helper()
-	return command(t, dir, environ, "bash", "-euc", script)
-}
-
-func read(t *testing.T, file string) string {
-	t.Helper()
-	content, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(content)
-}
-
-func write(t *testing.T, dir, name, content string) {
-	t.Helper()
-	if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
 }

@@ -13,26 +13,29 @@ func TestThreeNodes(t *testing.T) {
 	machines := []*machine{boot(t), boot(t), boot(t)}
 	connect(t, machines)
 	first := machines[0]
-	install, _, _ := strings.Cut(commands(t, "docs/install.md", "sudo dpkg -i"), "\n")
+	install, _, _ := strings.Cut(commands(t, "sudo dpkg -i"), "\n")
 	for _, m := range machines {
 		m.copyIn(build(t, "v1.0.0", "*.deb"))
 		m.run(install)
 	}
 
-	first.run(commands(t, "docs/install.md", "coordctl cert init"))
-	settings := block(t, "docs/install.md", "{\n  \"name\"")
+	first.run(commands(t, "coordctl cert init"))
+	settings := block(t, "{\n  \"name\"")
 	for i, m := range machines {
 		number := strconv.Itoa(i + 1)
 		for _, name := range []string{"ca.pem", "node.pem", "node-key.pem"} {
 			m.copyIn(first.root + "/root/certs/" + name)
 		}
-		m.run(commands(t, "docs/install.md", "sudo install -g coordd -m 640 ca.pem"))
+		m.run(commands(t, "sudo install -g coordd -m 640 ca.pem"))
 		own := strings.NewReplacer(`"n1"`, `"n`+number+`"`, `"listen-client": "10.0.0.1`, `"listen-client": "10.0.0.`+number,
 			`"listen-peer": "10.0.0.1`, `"listen-peer": "10.0.0.`+number, `"listen-admin": "10.0.0.1`, `"listen-admin": "10.0.0.`+number)
 		m.run("cat >/etc/coordd/coordd.json <<'END'\n" + own.Replace(settings) + "\nEND")
 		m.run("systemctl enable --now coordd")
 	}
-	first.contains(commands(t, "docs/install.md", "export COORD_ENDPOINTS"), "3 of 3 nodes are ready", "I have the lock")
+	use := commands(t, "export COORD_ENDPOINTS")
+	exports, _, _ := strings.Cut(use, "coordctl")
+	first.eventually(exports+"coordctl status", "3 of 3 nodes are ready")
+	first.contains(use, "3 of 3 nodes are ready", "I have the lock")
 }
 
 // connect puts the machines into one network, in which they are 10.0.0.1, 10.0.0.2 and so on. The first

@@ -1,117 +1,138 @@
 package install
 
 import (
-	_ "embed"
-	"net"
-	"net/http"
-	"os"
-	"os/exec"
+	"archive/zip"
+	"bytes"
+	"errors"
+	"io"
+	"path"
 	"path/filepath"
+	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 )
 
-//go:embed testdata/importing.go.txt
-var importingProgram string
+// goDist returns a directory in which `make packages ONLY=goproxy` has run, and the version that it has built.
+func goDist(t *testing.T) (dist, version string) {
+	t.Helper()
+	dist = once(t, "dist", func(dir string) { shell(t, ".", nil, packagesCommand(t)+"-version v1.2.0 -only goproxy -out "+dir) })
+	return dist, strings.TrimSpace(read(t, filepath.Join(dist, "goproxy/coordd.dev/@v/list")))
+}
 
-// A new module outside the checkout imports the client in each of the ways that README.md names, and its
+// goEnviron returns an environment in which Go looks for modules in the given proxies, and then in the user's
+// module cache. It has a module cache of its own, so that the user's never gets a module that a test has made up.
+func goEnviron(t *testing.T, proxies ...string) []string {
+	t.Helper()
+	setting := func(name string) string { return strings.TrimSpace(command(t, ".", nil, "go", "env", name)) }
+	proxies = append(proxies, "file://"+setting("GOMODCACHE")+"/cache/download", setting("GOPROXY"))
+	return []string{
+		"GOPROXY=" + strings.Join(proxies, ","), "GOMODCACHE=" + filepath.Join(shared, "modules"),
+		"GOFLAGS=" + goFlags + " -modcacherw -ldflags=-s", "GOSUMDB=off",
+	}
+}
+
+// importWays returns the commands of each way in which docs/install.md lets a module find the client, by title.
+func importWays(t *testing.T) map[string]string {
+	t.Helper()
+	dist, _ := goDist(t)
+	paths := strings.NewReplacer("/path/to/coordd/dist", dist, "/path/to/coordd", checkout(t))
+	ways := map[string]string{}
+	for way := range strings.SplitSeq(block(t, "# in a checkout"), "\n\n") {
+		title, lines, _ := strings.Cut(way, "\n")
+		ways[strings.TrimPrefix(title, "# ")] = paths.Replace(lines)
+	}
+	if len(ways) != 3 {
+		t.Fatalf("%s names %d ways to import the client, want 3", page, len(ways))
+	}
+	return ways
+}
+
+// takeLock makes the module in dir import the client in one way, and runs a program that takes a lock.
+func takeLock(t *testing.T, dir string, environ []string, way string) {
+	t.Helper()
+	write(t, dir, "main.go", read(t, "testdata/importing.go.txt"))
+	wantLastLine(t, shell(t, dir, environ, way+"\ngo mod tidy\ngo run ."), "holds the lock: true")
+}
+
+// A new module outside the checkout imports the client in each of the ways that docs/install.md names, and its
 // program takes a lock.
 func TestImportClient(t *testing.T) {
-	if !*full {
-		t.Skip("downloads modules; run make test-packages")
+	needFull(t)
+	environ := slices.Concat(goEnviron(t), gitServer(t), []string{startNode(t, programs(t))})
+	for title, way := range importWays(t) {
+		t.Run(title, func(t *testing.T) { takeLock(t, t.TempDir(), environ, "go mod init example.com/shop\n"+way) })
 	}
-	checkout, err := filepath.Abs("../..")
-	if err != nil {
+}
+
+// A module that imports the client keeps its versions of libraries that coordd's tests and examples use too. Go
+// would raise them to those in coordd's go.mod, even though the client does not import them.
+func TestImportKeepsVersions(t *testing.T) {
+	needFull(t)
+	libraries := map[string]string{"github.com/jackc/pgx/v5": "v5.7.5", "github.com/redis/go-redis/v9": "v9.7.3"}
+	dir, proxy := t.TempDir(), t.TempDir()
+	mod, imports := "module example.com/shop\n\ngo 1.26\n", "package main\n"
+	for module, version := range libraries {
+		writeStandIn(t, proxy, module, version)
+		mod += "require " + module + " " + version + "\n"
+		imports += `import _ "` + module + "\"\n"
+	}
+	write(t, dir, "go.mod", mod)
+	write(t, dir, "libraries.go", imports)
+
+	environ := append(goEnviron(t, "file://"+proxy), startNode(t, programs(t)))
+	takeLock(t, dir, environ, importWays(t)["in the files of `make packages`"])
+	for module, version := range libraries {
+		wantLastLine(t, command(t, dir, environ, "go", "list", "-m", module), module+" "+version)
+	}
+}
+
+// writeStandIn adds a module with one empty package to the directory of a proxy.
+func writeStandIn(t *testing.T, proxy, module, version string) {
+	t.Helper()
+	mod := "module " + module + "\n"
+	var archive bytes.Buffer
+	w := zip.NewWriter(&archive)
+	file, err := w.Create(module + "@" + version + "/empty.go")
+	if err == nil {
+		_, err = io.WriteString(file, "package empty\n")
+	}
+	if err := errors.Join(err, w.Close()); err != nil {
 		t.Fatal(err)
 	}
-	ways := strings.Split(strings.TrimSpace(block(t, "README.md", "# in a checkout")), "\n\n")
-	if len(ways) != 3 {
-		t.Fatalf("README.md names %d ways to import the client, want 3", len(ways))
-	}
-	dist := t.TempDir()
-	command(t, ".", nil, "go", "run", "../packages", "-dirty", "-out", dist, "-only", "goproxy")
-	// The checksum database knows no unpublished commits. The git server of README.md is this checkout.
-	environ := []string{"COORD_ENDPOINTS=" + startNode(t, checkout, t.TempDir()), "GOFLAGS=", "GOSUMDB=off", "GIT_CONFIG_GLOBAL=" + gitServer(t, checkout)}
-	for _, way := range ways {
-		title, lines, _ := strings.Cut(way, "\n")
-		t.Run(strings.TrimPrefix(title, "# "), func(t *testing.T) {
-			dir := t.TempDir()
-			if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(importingProgram), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			lines := strings.NewReplacer("/path/to/coordd/dist", dist, "/path/to/coordd", checkout, "@main", "@HEAD").Replace(lines)
-			out := command(t, dir, environ, "bash", "-euxc", "go mod init example.com/shop\n"+lines+"\ngo mod tidy\ngo run .")
-			if !strings.HasSuffix(out, "holds the lock: true\n") {
-				t.Errorf("the program printed\n%s", out)
-			}
-		})
-	}
+	name := path.Join(module, "@v", version)
+	write(t, proxy, name+".info", `{"Version": "`+version+`"}`)
+	write(t, proxy, name+".mod", mod)
+	write(t, proxy, name+".zip", archive.String())
 }
 
-// gitServer returns a configuration with which git finds the checkout at git.example.com/team/coordd.git.
-func gitServer(t *testing.T, checkout string) (file string) {
-	t.Helper()
-	file = filepath.Join(t.TempDir(), "gitconfig")
-	config := "[url \"file://" + checkout + "\"]\n\tinsteadOf = https://git.example.com/team/coordd\n" +
-		"[protocol \"file\"]\n\tallow = always\n[safe]\n\tdirectory = *\n"
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
+// go install builds both programs from the files of make packages, and they know their version.
+func TestGoInstall(t *testing.T) {
+	needFull(t)
+	dist, version := goDist(t)
+	bin := t.TempDir()
+	environ := append(goEnviron(t), "GOBIN="+bin)
+	lines := block(t, `export GOPROXY="file://$PWD`)
+	for _, query := range []string{"@latest", "@" + version} { // the second time Go finds the programs up to date
+		shell(t, dist, environ, strings.ReplaceAll(lines, "@latest", query))
+		wantVersion(t, bin, version)
 	}
-	return file
+	wantLock(t, bin)
 }
 
-// startNode builds the coordd of the checkout into a directory, starts it, and returns its address for clients.
-func startNode(t *testing.T, checkout, dir string) (endpoint string) {
+// wantVersion checks what both programs in a directory say about their version.
+func wantVersion(t *testing.T, bin, version string) {
 	t.Helper()
-	command(t, checkout, nil, "go", "build", "-ldflags=-s", "-o", dir, "./cmd/coordd")
-	addresses := freeAddresses(t, 3)
-	node := exec.Command(filepath.Join(dir, "coordd"), "--data-dir", filepath.Join(dir, "data"),
-		"--listen-client", addresses[0], "--listen-peer", addresses[1], "--listen-admin", addresses[2])
-	if err := node.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = node.Process.Signal(syscall.SIGTERM)
-		if err := node.Wait(); err != nil {
-			t.Errorf("coordd ended: %v", err)
-		}
-	})
-	for began := time.Now(); time.Since(began) < commandTimeout; time.Sleep(100 * time.Millisecond) {
-		if r, err := http.Get("http://" + addresses[2] + "/readyz"); err == nil {
-			_ = r.Body.Close()
-			if r.StatusCode == http.StatusOK {
-				return addresses[0]
-			}
+	for _, program := range []string{"coordd", "coordctl"} {
+		out := command(t, bin, nil, "./"+program, "version")
+		if words := strings.Fields(out); len(words) < 2 || words[0] != program || words[1] != version {
+			t.Errorf("%s version printed %q, want %s", program, out, version)
 		}
 	}
-	t.Fatal("coordd does not become ready")
-	return ""
 }
 
-// freeAddresses returns addresses with ports that no program uses.
-func freeAddresses(t *testing.T, n int) (addresses []string) {
+// wantLock checks that the coordctl in a directory takes a lock from the coordd there.
+func wantLock(t *testing.T, bin string) {
 	t.Helper()
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close() // after the last one, so that all differ
-		addresses = append(addresses, l.Addr().String())
-	}
-	return addresses
-}
-
-// command runs a program outside of the machines, and returns its output.
-func command(t *testing.T, dir string, environ []string, name string, args ...string) string {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), name, args...)
-	cmd.Dir, cmd.Env = dir, append(os.Environ(), environ...)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s", strings.Join(cmd.Args, " "), err, out)
-	}
-	return string(out)
+	environ := []string{startNode(t, bin)}
+	wantLastLine(t, shell(t, bin, environ, "./coordctl lock --timeout 1m --ttl 1m demo -- echo locked"), "locked")
 }

@@ -10,8 +10,7 @@ import (
 func TestDeb(t *testing.T) {
 	m := boot(t)
 	m.copyIn(build(t, "v1.0.0", "*.deb"))
-	m.run("mkdir dist && mv coordd_* dist") // README starts where make packages has run
-	install, start, _ := strings.Cut(commands(t, "README.md", "sudo dpkg -i"), "\n")
+	install, start, _ := strings.Cut(commands(t, "sudo dpkg -i"), "\n")
 	m.contains(install, "systemctl enable --now coordd\n", "/usr/share/doc/coordd/install.md\n")
 	m.checkNotStarted()
 	m.contains(start, "I have the lock")
@@ -34,7 +33,7 @@ func TestRPM(t *testing.T) {
 	m := boot(t)
 	m.copyIn(build(t, "v1.0.0", "*.rpm"))
 	// Debian's rpm knows no installed packages, so it misses the dependencies.
-	install, start, _ := strings.Cut(commands(t, "docs/install.md", "sudo rpm -i"), "\n")
+	install, start, _ := strings.Cut(commands(t, "sudo rpm -i"), "\n")
 	install = strings.Replace(install, "rpm -i", "rpm --force-debian --nodeps -i", 1)
 	m.contains(install, "systemctl enable --now coordd\n", "/usr/share/doc/coordd/install.md\n")
 	m.checkNotStarted()
@@ -67,9 +66,9 @@ func TestUpgradeOfStoppedService(t *testing.T) {
 func TestTarball(t *testing.T) {
 	m := boot(t)
 	m.copyIn(build(t, "v1.0.0", "*.tar.gz"))
-	m.contains(commands(t, "docs/install.md", "tar xzf"), "I have the lock")
+	m.contains(commands(t, "tar xzf"), "I have the lock")
 	m.run("pid=$(pidof coordd); kill $pid; tail --pid=$pid --follow /dev/null")
-	m.run("cd coordd-*-linux-" + runtime.GOARCH + " && " + commands(t, "docs/install.md", "sudo install coordd"))
+	m.run("cd coordd-*-linux-" + runtime.GOARCH + " && " + commands(t, "sudo install coordd"))
 	m.contains("coordctl lock demo -- echo 'I have the lock'", "I have the lock")
 	m.checkService()
 }

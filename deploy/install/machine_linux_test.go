@@ -87,12 +87,16 @@ func (m *machine) try(args ...string) (string, error) {
 	enter := []string{"--target", strconv.Itoa(m.init.Pid), "--mount", "--pid", "--net", "--uts", "--ipc", "--root", "--wd"}
 	cmd := exec.CommandContext(ctx, "nsenter", append(enter, args...)...)
 	cmd.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8", "DEBIAN_FRONTEND=noninteractive"}
-	cmd.WaitDelay = time.Second // a command may leave a daemon behind that has its output
-	out, err := cmd.CombinedOutput()
-	if errors.Is(err, exec.ErrWaitDelay) {
-		err = nil
+	// A command may leave a daemon behind that has its output, so that a pipe would never end.
+	output, err := os.CreateTemp(filepath.Dir(m.root), "output")
+	if err != nil {
+		return "", err
 	}
-	return string(out), err
+	defer output.Close()
+	cmd.Stdout, cmd.Stderr = output, output
+	err = cmd.Run()
+	out, readErr := os.ReadFile(output.Name())
+	return string(out), errors.Join(err, readErr)
 }
 
 // shell runs lines of shell in the home directory of root, until one fails.

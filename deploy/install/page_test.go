@@ -1,23 +1,21 @@
 package install
 
 import (
-	"os"
 	"regexp"
 	"runtime"
 	"strings"
 	"testing"
 )
 
-var codeBlock = regexp.MustCompile("(?s)\n```\n(.*?\n)```")
+var codeBlock = regexp.MustCompile("(?s)\n```[a-z]*\n(.*?\n)```")
 
-// block returns the code block of a page that begins with the given text.
-func block(t *testing.T, page, beginning string) string {
+// page is the page of the manual whose commands the tests run.
+const page = "docs/install.md"
+
+// block returns the code block of the page that begins with the given text.
+func block(t *testing.T, beginning string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, m := range codeBlock.FindAllStringSubmatch(string(text), -1) {
+	for _, m := range codeBlock.FindAllStringSubmatch(read(t, "../../"+page), -1) {
 		if strings.HasPrefix(m[1], beginning) {
 			return m[1]
 		}
@@ -27,22 +25,36 @@ func block(t *testing.T, page, beginning string) string {
 }
 
 // commands returns the lines of a block for root, who needs no sudo, and for this processor.
-func commands(t *testing.T, page, beginning string) string {
+func commands(t *testing.T, beginning string) string {
 	t.Helper()
 	r := strings.NewReplacer("sudo ", "")
 	if runtime.GOARCH == "arm64" {
 		r = strings.NewReplacer("sudo ", "", "amd64", "arm64", "x86_64", "aarch64")
 	}
-	return r.Replace(block(t, page, beginning))
+	return r.Replace(block(t, beginning))
 }
 
 // The example in the manual is the file that the packages have.
 func TestExampleOfCluster(t *testing.T) {
-	file, err := os.ReadFile("../packages/files/cluster.json")
-	if err != nil {
-		t.Fatal(err)
+	if shown := block(t, "{\n  \"name\""); shown != read(t, "../packages/files/cluster.json") {
+		t.Errorf("%s shows another cluster.json than the packages have:\n%s", page, shown)
 	}
-	if page := block(t, "docs/install.md", "{\n  \"name\""); page != string(file) {
-		t.Errorf("docs/install.md shows another cluster.json than the packages have:\n%s", page)
+}
+
+// README.md installs coordd only with commands of the page, so that the tests cover them too.
+func TestReadmeInstallsAsThePageDoes(t *testing.T) {
+	installing := regexp.MustCompile(`(?:sudo|go mod edit|go install|pip install|npm install|export GOP)[^\n]*`)
+	comment := regexp.MustCompile(` +#.*`)
+	manual, found := strings.ReplaceAll(read(t, "../../"+page), "dist/", ""), 0
+	for _, m := range codeBlock.FindAllStringSubmatch(read(t, "../../README.md"), -1) {
+		for _, line := range installing.FindAllString(m[1], -1) {
+			found++
+			if line = comment.ReplaceAllString(line, ""); !strings.Contains(manual, strings.ReplaceAll(line, "dist/", "")) {
+				t.Errorf("README.md has a command that %s does not have: %s", page, line)
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("README.md has no command that installs coordd")
 	}
 }

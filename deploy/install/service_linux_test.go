@@ -55,7 +55,7 @@ func (m *machine) checkService() {
 func (m *machine) use() string {
 	m.t.Helper()
 	m.run(`sed --in-place 's/^{/{\n  "name": "edited",/' /etc/coordd/coordd.json && systemctl restart coordd`)
-	m.run("coordctl map put test key value")
+	m.run("coordctl --timeout 1m map put test key value")
 	return m.mainPID()
 }
 
@@ -65,8 +65,8 @@ func (m *machine) checkUpgraded(oldPID, version string) {
 	if m.mainPID() == oldPID {
 		m.t.Error("the upgrade did not restart the service")
 	}
-	m.expect("coordctl map get test key", "value")
-	m.contains("coordctl status", "edited", version)
+	m.expect("coordctl --timeout 1m map get test key", "value")
+	m.contains("coordctl --timeout 1m status", "edited", version)
 }
 
 // checkRemoved checks that the service and its programs are gone, and that its data and settings remain.

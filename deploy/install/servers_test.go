@@ -1,0 +1,107 @@
+package install
+
+import (
+	"net"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// gitServer returns an environment in which git finds a repository at the URL that docs/install.md names. Its
+// branch main, and the tag example, have the present files of the checkout. git can reach nothing but files.
+func gitServer(t *testing.T) (environ []string) {
+	t.Helper()
+	config := filepath.Join(shared, "git", "config")
+	environ = []string{"GIT_CONFIG_GLOBAL=" + config}
+	once(t, "git", func(dir string) {
+		repository := filepath.Join(dir, "coordd.git")
+		write(t, dir, "config", `[url "file://`+dir+`/"]
+	insteadOf = https://git.example.com/team/
+[protocol]
+	allow = never
+[protocol "file"]
+	allow = always
+[user]
+	name = test
+	email = test@example.com
+[safe]
+	directory = *
+`)
+		shell(t, checkout(t), append([]string{"repository=" + repository}, environ...), `set -o pipefail
+git init --quiet --bare --initial-branch=main "$repository"
+server() { git --git-dir="$repository" --work-tree=. "$@"; }
+git ls-files -z --cached --others --exclude-standard | server update-index --add --remove -z --stdin
+server commit --quiet --message "The files of the checkout"
+server tag example`)
+	})
+	return environ
+}
+
+// programs returns a directory with the coordd of the checkout.
+func programs(t *testing.T) string {
+	t.Helper()
+	return once(t, "programs", func(dir string) {
+		command(t, checkout(t), nil, "go", "build", "-ldflags=-s", "-o", dir, "./cmd/coordd")
+	})
+}
+
+// startNode starts the coordd in a directory, and returns the variable with which clients find it.
+func startNode(t *testing.T, bin string) (variable string) {
+	t.Helper()
+	addresses := freeAddresses(t, 3)
+	node := exec.Command(filepath.Join(bin, "coordd"), "--data-dir", t.TempDir(),
+		"--listen-client", addresses[0], "--listen-peer", addresses[1], "--listen-admin", addresses[2])
+	var log strings.Builder
+	node.Stderr = &log
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		if err := node.Wait(); err != nil {
+			t.Errorf("coordd ended: %v\n%s", err, &log)
+		}
+	}()
+	t.Cleanup(func() {
+		_ = node.Process.Signal(syscall.SIGTERM)
+		<-ended
+	})
+	for timeout := time.After(commandTimeout); !isReady(addresses[2]); {
+		select {
+		case <-ended:
+			t.Fatal("coordd ended before it was ready")
+		case <-timeout:
+			t.Fatal("coordd does not become ready")
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	return "COORD_ENDPOINTS=" + addresses[0]
+}
+
+func isReady(admin string) bool {
+	r, err := (&http.Client{Timeout: commandTimeout}).Get("http://" + admin + "/readyz")
+	if err != nil {
+		return false
+	}
+	_ = r.Body.Close()
+	return r.StatusCode == http.StatusOK
+}
+
+// freeAddresses returns addresses with ports that no program uses.
+func freeAddresses(t *testing.T, n int) (addresses []string) {
+	t.Helper()
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close() // after the last one, so that all differ
+		addresses = append(addresses, l.Addr().String())
+	}
+	return addresses
+}
