@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"coordd.dev/client"
-	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv/engine"
 )
 
 // benchLocks returns the names of the locks that coordctl bench uses now.
@@ -19,7 +17,7 @@ func benchLocks(t *testing.T, target string) (names []string) {
 	t.Helper()
 	var out, errs bytes.Buffer
 	args := []string{"--endpoints", target, "--timeout", "60", "get", "locks", "coordctl-bench/*", "-o", "json"}
-	if code := run(t.Context(), args, nil, &out, &errs, nil); code != 0 {
+	if code := execute(t.Context(), args, nil, &out, &errs, nil); code != 0 {
 		t.Fatalf("exit code %d: %s", code, &errs)
 	}
 	var list struct {
@@ -36,7 +34,7 @@ func benchLocks(t *testing.T, target string) (names []string) {
 
 // Ctrl-C ends the load early. coordctl prints the result and leaves nothing behind.
 func TestBenchInterrupted(t *testing.T) {
-	target := coordtest.New(t, engine.FromEnv(t)).Target()
+	target := newCluster(t).Target()
 	screen, tty := openTerminal(t)
 	cmd := coordctl(target, "bench", "--duration", "1h")
 	screen.run(t, tty, cmd)
@@ -59,7 +57,7 @@ func TestBenchInterrupted(t *testing.T) {
 
 // If a call gets no answer, a second Ctrl-C ends coordctl at once. Here another client keeps the lock.
 func TestBenchInterruptedTwice(t *testing.T) {
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	screen, tty := openTerminal(t)
 	cmd := coordctl(cluster.Target(), "bench", "--duration", "1h", "--one-lock")
 	screen.run(t, tty, cmd)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cmdline/completion"
 	"coordd.dev/internal/humanize"
 )
@@ -31,7 +32,7 @@ const (
 
 // A nameSource returns the names that an argument can have. before are the arguments before it. The names
 // may have a tab and a description behind them.
-type nameSource func(ctx context.Context, n *nodes, before []string, prefix string) ([]string, error)
+type nameSource func(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error)
 
 // argumentSources returns what to offer for the arguments of each command.
 func argumentSources() map[string][]nameSource {
@@ -52,32 +53,27 @@ func argumentSources() map[string][]nameSource {
 }
 
 // registerCompletions tells cobra what to offer. Arguments of other commands are files.
-func (a *app) registerCompletions(root *cobra.Command) {
+func registerCompletions(a *app.App, root *cobra.Command) {
 	root.InitDefaultCompletionCmd()
 	for path, sources := range argumentSources() {
 		if cmd, rest, err := root.Find(strings.Fields(path)); err == nil && len(rest) == 0 {
-			cmd.ValidArgsFunction = a.completeArgument(sources)
+			cmd.ValidArgsFunction = completeArgument(a, sources)
 		}
 	}
-	a.registerFlagCompletions(root)
+	registerFlagCompletions(a, root)
 	completion.ImproveScripts(root, "commands, flags, files, and the\nnames of locks, channels and so on that the cluster has now")
 }
 
-// isCompletion reports whether a command prints a completion script, or what to offer.
-func isCompletion(cmd *cobra.Command) bool {
-	return cmd.Name() == cobra.ShellCompRequestCmd || cmd.HasParent() && cmd.Parent().Name() == "completion"
-}
-
 // completeArgument returns the function that completes the arguments of a command.
-func (a *app) completeArgument(sources []nameSource) cobra.CompletionFunc {
+func completeArgument(a *app.App, sources []nameSource) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if slices.Contains(a.args[:len(a.args)-1], "--") {
+		if slices.Contains(a.Args[:len(a.Args)-1], "--") {
 			return nil, cobra.ShellCompDirectiveDefault // the command that coordctl is to run
 		}
 		if len(args) >= len(sources) {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		names, err := a.namesFrom(cmd, sources[len(args)], args, prefix)
+		names, err := namesFrom(a, cmd, sources[len(args)], args, prefix)
 		if err != nil || len(names) > maxCompletions {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
@@ -86,41 +82,30 @@ func (a *app) completeArgument(sources []nameSource) cobra.CompletionFunc {
 }
 
 // namesFrom connects as the flags on the line say, and returns the names that begin with prefix and can be
-// inserted as they are.
-func (a *app) namesFrom(cmd *cobra.Command, source nameSource, before []string, prefix string) ([]string, error) {
+// inserted as they are: shells insert what several names have in common without quoting it.
+func namesFrom(a *app.App, cmd *cobra.Command, source nameSource, before []string, prefix string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	a.timeout = duration(completionTimeout)
-	if err := a.loadTLS(cmd); err != nil {
+	a.Timeout = app.Duration(completionTimeout)
+	if err := a.LoadTLS(cmd); err != nil {
 		return nil, err
 	}
-	nodes, err := a.openNodes()
+	nodes, err := a.OpenNodes()
 	if err != nil {
 		return nil, err
 	}
-	defer nodes.close()
+	defer nodes.Close()
 	names, err := source(ctx, nodes, before, prefix)
 	return slices.DeleteFunc(names, func(s string) bool {
 		name, _, _ := strings.Cut(s, "\t")
-		return !strings.HasPrefix(name, prefix) || !isShellWord(name)
+		return !strings.HasPrefix(name, prefix) || !app.IsShellWord(name)
 	}), err
-}
-
-// isShellWord reports whether every shell takes a name as it is. Others are not offered, because the
-// shells insert what several names have in common without quoting it.
-func isShellWord(name string) bool {
-	if name == "" || strings.HasPrefix(name, "-") {
-		return false
-	}
-	return !strings.ContainsFunc(name, func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_-./:+%", r)
-	})
 }
 
 // objectsOf offers the objects of a kind; of all kinds, if it is unspecified.
 func objectsOf(kind coordv1.Kind) nameSource {
-	return func(ctx context.Context, n *nodes, _ []string, prefix string) (names []string, err error) {
-		page, err := n.listObjects(ctx, "complete", &coordv1.ListObjectsRequest{Kind: kind, Prefix: prefix, PageSize: maxCompletions})
+	return func(ctx context.Context, n *app.Nodes, _ []string, prefix string) (names []string, err error) {
+		page, err := n.ListObjects(ctx, "complete", &coordv1.ListObjectsRequest{Kind: kind, Prefix: prefix, PageSize: maxCompletions})
 		for _, o := range page.GetObjects() {
 			names = append(names, o.GetName())
 		}
@@ -132,56 +117,56 @@ func objectsOf(kind coordv1.Kind) nameSource {
 }
 
 // namesOfKind offers the names of the kind that the argument before has.
-func namesOfKind(ctx context.Context, n *nodes, before []string, prefix string) ([]string, error) {
-	t, err := parseResource(before[0])
+func namesOfKind(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
+	t, err := app.ParseResource(before[0])
 	switch {
 	case before[0] == "all":
 		return objectsOf(coordv1.Kind_KIND_UNSPECIFIED)(ctx, n, before, prefix)
 	case err != nil:
 		return nil, err
-	case t.name == "session":
+	case t.Name == "session":
 		return sessionNames(ctx, n, before, prefix)
-	case t.name == "member":
+	case t.Name == "member":
 		return memberNames(ctx, n, before, prefix)
 	}
-	return objectsOf(t.kind)(ctx, n, before, prefix)
+	return objectsOf(t.Kind)(ctx, n, before, prefix)
 }
 
-func kindNames(context.Context, *nodes, []string, string) (names []string, err error) {
-	for _, t := range objectResources() {
-		names = append(names, t.name)
+func kindNames(context.Context, *app.Nodes, []string, string) (names []string, err error) {
+	for _, t := range app.ObjectResources() {
+		names = append(names, t.Name)
 	}
 	return names, nil
 }
 
-func kindPlurals(context.Context, *nodes, []string, string) ([]string, error) {
+func kindPlurals(context.Context, *app.Nodes, []string, string) ([]string, error) {
 	names := []string{"all"}
-	for _, t := range resources() {
-		names = append(names, t.plural)
+	for _, t := range app.Resources() {
+		names = append(names, t.Plural)
 	}
 	return names, nil
 }
 
-func kindsAndNames(ctx context.Context, n *nodes, before []string, prefix string) ([]string, error) {
+func kindsAndNames(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
 	kinds, _ := kindNames(ctx, n, before, prefix)
 	names, err := objectsOf(coordv1.Kind_KIND_UNSPECIFIED)(ctx, n, before, prefix)
 	return append(kinds, names...), err
 }
 
 // heldKindsAndLocks offers the kinds that have holders, and the names of locks.
-func heldKindsAndLocks(ctx context.Context, n *nodes, before []string, prefix string) ([]string, error) {
+func heldKindsAndLocks(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
 	names, err := objectsOf(coordv1.Kind_KIND_LOCK)(ctx, n, before, prefix)
-	for _, t := range objectResources() {
-		if hasHolds(t.kind) {
-			names = append(names, t.name)
+	for _, t := range app.ObjectResources() {
+		if app.HasHolds(t.Kind) {
+			names = append(names, t.Name)
 		}
 	}
 	return names, err
 }
 
 // mapKeys offers the keys of the map that the argument before names.
-func mapKeys(ctx context.Context, n *nodes, before []string, _ string) (names []string, err error) {
-	err = n.call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+func mapKeys(ctx context.Context, n *app.Nodes, before []string, _ string) (names []string, err error) {
+	err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewMapServiceClient(conn).Range(ctx, &coordv1.RangeRequest{Name: before[0]})
 		for _, e := range r.GetEntries() {
 			names = append(names, string(e.GetKey()))
@@ -192,8 +177,8 @@ func mapKeys(ctx context.Context, n *nodes, before []string, _ string) (names []
 }
 
 // sessionNames offers the ids of sessions, with the names of their clients.
-func sessionNames(ctx context.Context, n *nodes, _ []string, _ string) (ids []string, err error) {
-	err = n.call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+func sessionNames(ctx context.Context, n *app.Nodes, _ []string, _ string) (ids []string, err error) {
+	err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, &coordv1.ListSessionsRequest{PageSize: maxCompletions})
 		for _, s := range r.GetSessions() {
 			ids = append(ids, describedName(humanize.SessionID(s.GetSessionId()), humanize.Client(s.GetSessionId(), s.GetWho(), "")))
@@ -208,8 +193,8 @@ func sessionNames(ctx context.Context, n *nodes, _ []string, _ string) (ids []st
 
 // memberNames offers the names of members, with their peer addresses. A member without a known name has its
 // id.
-func memberNames(ctx context.Context, n *nodes, _ []string, _ string) (names []string, err error) {
-	err = n.call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+func memberNames(ctx context.Context, n *app.Nodes, _ []string, _ string) (names []string, err error) {
+	err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		s, err := coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
 		for _, m := range s.GetMembers() {
 			names = append(names, describedName(cmp.Or(m.GetName(), m.GetId()), m.GetPeerAddress()))

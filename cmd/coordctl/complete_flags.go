@@ -7,11 +7,12 @@ import (
 	"github.com/spf13/pflag"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
 )
 
 // registerFlagCompletions tells cobra what to offer for the values of flags. The placeholder in the help
 // text says what a value is: a file, a channel, or something that only the user knows.
-func (a *app) registerFlagCompletions(cmd *cobra.Command) {
+func registerFlagCompletions(a *app.App, cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if _, exists := cmd.GetFlagCompletionFunc(f.Name); exists {
 			return
@@ -23,12 +24,12 @@ func (a *app) registerFlagCompletions(cmd *cobra.Command) {
 			return // the shell completes files
 		case "channel":
 			complete = func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
-				return a.completeArgument([]nameSource{objectsOf(coordv1.Kind_KIND_CHAN)})(cmd, nil, prefix)
+				return completeArgument(a, []nameSource{objectsOf(coordv1.Kind_KIND_CHAN)})(cmd, nil, prefix)
 			}
 		case "id":
 			if f.Name == "session" {
 				complete = func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
-					return a.completeArgument([]nameSource{sessionNames})(cmd, nil, prefix)
+					return completeArgument(a, []nameSource{sessionNames})(cmd, nil, prefix)
 				}
 			}
 		case "format":
@@ -37,18 +38,18 @@ func (a *app) registerFlagCompletions(cmd *cobra.Command) {
 		_ = cmd.RegisterFlagCompletionFunc(f.Name, complete) // fails only for an unknown flag, or the second time
 	})
 	for _, sub := range cmd.Commands() {
-		a.registerFlagCompletions(sub)
+		registerFlagCompletions(a, sub)
 	}
 }
 
 // completeFormat offers the formats of -o that a command has.
 func completeFormat(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	formats := []string{formatTable, formatJSON}
-	if _, ok := cmd.Annotations[supportsWide]; ok {
-		formats = append(formats, formatWide)
+	formats := []string{app.FormatTable, app.FormatJSON}
+	if _, ok := cmd.Annotations[app.SupportsWide]; ok {
+		formats = append(formats, app.FormatWide)
 	}
-	if _, ok := cmd.Annotations[supportsDot]; ok {
-		formats = append(formats, formatDot)
+	if _, ok := cmd.Annotations[app.SupportsDot]; ok {
+		formats = append(formats, app.FormatDot)
 	}
 	return formats, cobra.ShellCompDirectiveNoFileComp
 }

@@ -14,8 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"coordd.dev/client"
-	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv/engine"
+	"coordd.dev/internal/endpoint"
 )
 
 const completionBudget = 100 // attempts, because a busy machine may need longer for an answer than a user would wait
@@ -25,7 +24,7 @@ func complete(t *testing.T, environ []string, want []string, words ...string) (g
 	t.Helper()
 	for range completionBudget {
 		var out strings.Builder
-		if code := run(t.Context(), append([]string{"__completeNoDesc"}, words...), nil, &out, io.Discard, environ); code != 0 {
+		if code := execute(t.Context(), append([]string{"__completeNoDesc"}, words...), nil, &out, io.Discard, environ); code != 0 {
 			t.Fatalf("%q: exit code %d", words, code)
 		}
 		got = strings.Split(strings.TrimSpace(out.String()), "\n")
@@ -37,7 +36,7 @@ func complete(t *testing.T, environ []string, want []string, words ...string) (g
 }
 
 func TestCompletion(t *testing.T) {
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	c := cluster.Dial()
 	for _, name := range []string{"deploy/a", "deploy/b", "orders:1", "größe", "my lock", "it's", "$(reboot)", "-x"} {
 		if _, err := c.Mutex(name).LockContext(t.Context()); err != nil {
@@ -57,7 +56,7 @@ func TestCompletion(t *testing.T) {
 		adding.Go(func() { c.WaitGroup(fmt.Sprint("many/", i)).Add(1) })
 	}
 	adding.Wait()
-	environ := []string{envEndpoints + "=" + cluster.Target()}
+	environ := []string{endpoint.EnvEndpoints + "=" + cluster.Target()}
 
 	const noFiles, files = ":4", ":0"
 	for line, want := range map[string][]string{
@@ -116,7 +115,7 @@ func TestBashCompletion(t *testing.T) {
 		}
 		t.Skip("install bash-completion: " + err.Error())
 	}
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	if _, err := cluster.Dial().Mutex("orders:42").LockContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +140,7 @@ printf '%s' "${COMPREPLY[0]}"`
 		got := ""
 		for range completionBudget {
 			cmd := exec.Command("bash", append([]string{"-c", script, "bash"}, c.words...)...)
-			cmd.Env = append(os.Environ(), envEndpoints+"="+cluster.Target())
+			cmd.Env = append(os.Environ(), endpoint.EnvEndpoints+"="+cluster.Target())
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Fatalf("%q: %v\n%s", c.words, err, out)

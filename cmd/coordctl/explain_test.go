@@ -3,216 +3,18 @@ package main
 import (
 	"context"
 	"io"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
-	"google.golang.org/protobuf/types/known/durationpb"
-
-	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv/engine"
 )
-
-// explain tells an operator what is going on and what to do, in these sentences.
-func TestExplainSentences(t *testing.T) {
-	clockTimes := regexp.MustCompile(`since [-0-9: ]+ \(`)
-	a := &app{endpoints: "10.0.0.1:7600", insecure: true}
-	past := &coordv1.HoldTimes{Count: 12, Median: seconds(30), P90: seconds(60), Longest: seconds(300)}
-	for _, c := range []struct {
-		name    string
-		r       *coordv1.ExplainObjectResponse
-		edit    func(r *coordv1.ExplainObjectResponse, d *coordv1.Description)
-		want    []string
-		command bool
-	}{
-		{
-			name: "held for long, two wait", r: busyLock(2),
-			edit: func(r *coordv1.ExplainObjectResponse, d *coordv1.Description) {
-				r.HoldTimes, r.ExpectedWaits, r.ExpectedWaitOfNext = past, []*durationpb.Duration{seconds(0), seconds(30)}, seconds(60)
-				d.Holders[0].Note = "nightly billing."
-			},
-			want: []string{
-				"Lock deploy is held by host-0 pid 812 (nightly billing.), since TIME (2m).",
-				"The holder's note says: nightly billing.",
-				"The holder is alive: it renewed its lease 3s ago, and has 7s for the next renewal (session 0000000000000001).",
-				"The holder has kept it for longer than 90% of the last 12 holds.",
-				"2 clients are waiting. The first is host-1 pid 812 (billing), which has waited 1m59s.",
-				"The last 12 holds took 30s (median), 90% of them at most 1m, and the longest 5m.",
-				"The present hold should have ended by now. Once it ends, the first waiter gets it in less than a second, waiter 2 in about 30s, a new waiter gets it in about 1m.",
-				"Wait, or revoke the session of the holder, with all its holds: coordctl --endpoints 10.0.0.1:7600 --insecure-allow-remote session revoke 0000000000000001",
-				"The holder is then told to stop, and the lock is free at the end of its lease at the latest. --now frees it at once, even if the holder is still writing.",
-			},
-			command: true,
-		},
-		{
-			name: "nobody waits, no history, not renewed", r: busyLock(0),
-			edit: func(_ *coordv1.ExplainObjectResponse, d *coordv1.Description) { d.Holders[0].Renewed = seconds(8) },
-			want: []string{
-				"Lock deploy is held by host-0 pid 812 (billing), since TIME (2m).",
-				"The holder has left no note that says why.",
-				"The holder may be dead: its last renewal was 8s ago. Without another one its lease of 10s ends in 2s, and with it the hold (session 0000000000000001).",
-				"Nobody waits.",
-				"No past holds are known, so there is no estimate of how long it will take.",
-			},
-			command: true,
-		},
-		{
-			name: "delegated", r: busyLock(0),
-			edit: func(_ *coordv1.ExplainObjectResponse, d *coordv1.Description) { d.Holders[0].Delegated = true },
-			want: []string{
-				"Lock deploy is held by host-0 pid 812 (billing), since TIME (2m).",
-				"The holder has left no note that says why.",
-				"The holder may have unlocked it already: its client keeps the lock for up to 20ms after that, unless others wait (client.WithDelegation).",
-				"The holder is alive: it renewed its lease 3s ago, and has 7s for the next renewal (session 0000000000000001).",
-				"Nobody waits.",
-				"No past holds are known, so there is no estimate of how long it will take.",
-			},
-			command: true,
-		},
-		{
-			name: "in its lock-delay", r: busyLock(1),
-			edit: func(r *coordv1.ExplainObjectResponse, d *coordv1.Description) {
-				d.Holders[0].Delayed = seconds(4)
-				r.HoldTimes, r.ExpectedWaits, r.ExpectedWaitOfNext = past, []*durationpb.Duration{seconds(4)}, seconds(34)
-			},
-			want: []string{
-				"Lock deploy is not held, but nobody can have it during its lock-delay or minimum hold.",
-				"The last holder was host-0 pid 812 (billing) (session 0000000000000001). It stays locked for another 4s.",
-				"1 client is waiting: host-1 pid 812 (billing), which has waited 1m59s.",
-				"The last 12 holds took 30s (median), 90% of them at most 1m, and the longest 5m.",
-				"At this rate, the first waiter gets it in about 4s, a new waiter gets it in about 34s.",
-				"Wait 4s.",
-			},
-		},
-		{
-			name: "an election", r: busyLock(0),
-			edit: func(_ *coordv1.ExplainObjectResponse, d *coordv1.Description) {
-				d.Kind, d.Name, d.Holders[0].Value = coordv1.Kind_KIND_ELECTION, "cron", "10.0.0.7:80"
-			},
-			want: []string{"Election cron is led by host-0 pid 812 (billing) with the value 10.0.0.7:80, since TIME (2m)."}, command: true,
-		},
-		{
-			name: "a semaphore with permits left", r: busyLock(0),
-			edit: func(_ *coordv1.ExplainObjectResponse, d *coordv1.Description) {
-				d.Kind, d.Name, d.Limit, d.Held = coordv1.Kind_KIND_SEMAPHORE, "gpu", 4, 1
-			},
-			want: []string{
-				"1 of 4 permits of semaphore gpu are held.",
-				"host-0 pid 812 (billing) holds it, since TIME (2m).",
-				"The holder has left no note that says why.",
-				"The holder is alive: it renewed its lease 3s ago, and has 7s for the next renewal (session 0000000000000001).",
-				"Nobody waits.",
-				"No past holds are known, so there is no estimate of how long it will take.",
-				"You can have 3 permits at once.",
-			},
-		},
-		{
-			name: "a semaphore that nobody uses", r: &coordv1.ExplainObjectResponse{Description: &coordv1.Description{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: "gpu", Limit: 4}},
-			want: []string{
-				"No permit of semaphore gpu is held; its limit is 4.",
-				"Nobody waits.",
-				"No past holds are known, so there is no estimate of how long it will take.",
-				"You can have it at once.",
-			},
-		},
-		{
-			name: "waited for and not held", r: busyLock(1),
-			edit: func(_ *coordv1.ExplainObjectResponse, d *coordv1.Description) { d.Holders = nil },
-			want: []string{
-				"Nobody holds lock deploy.",
-				"1 client is waiting: host-1 pid 812 (billing), which has waited 1m59s.",
-				"The first one also waits for another object, as LockAll does.",
-				"No past holds are known, so there is no estimate of how long it will take.",
-			},
-		},
-		{
-			name: "one past hold", r: busyLock(0),
-			edit: func(r *coordv1.ExplainObjectResponse, d *coordv1.Description) {
-				r.HoldTimes = &coordv1.HoldTimes{Count: 1, Median: seconds(5), P90: seconds(5), Longest: seconds(5)}
-				d.Kind, d.Holders[0].Note = coordv1.Kind_KIND_ELECTION, "n"
-			},
-			want: []string{
-				"Election deploy is led by host-0 pid 812 (n), since TIME (2m).",
-				"The holder's note says: n.",
-				"The holder is alive: it renewed its lease 3s ago, and has 7s for the next renewal (session 0000000000000001).",
-				"The holder has kept it for longer than the last hold.",
-				"Nobody waits.",
-				"The last hold took 5s.",
-			},
-			command: true,
-		},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			if c.edit != nil {
-				c.edit(c.r, c.r.GetDescription())
-			}
-			x := (&explainer{app: a}).explain(c.r, nil)
-			var got []string
-			for _, sentence := range x.Sentences {
-				got = append(got, clockTimes.ReplaceAllString(sentence, "since TIME ("))
-			}
-			got = got[:min(len(got), len(c.want))]
-			if d := cmp.Diff(c.want, got); d != "" {
-				t.Error(d)
-			}
-			if (x.Command != "") != c.command {
-				t.Errorf("the command is %q", x.Command)
-			}
-		})
-	}
-}
-
-// explain takes the id of a session too.
-func TestExplainSession(t *testing.T) {
-	e := &explainer{app: &app{}}
-	s := &coordv1.Session{
-		SessionId: 42, Who: &coordv1.Who{Name: "billing", Metadata: map[string]string{"host": "host-a", "pid": "812"}},
-		Ttl: seconds(10), Remaining: seconds(9), Holds: 1,
-	}
-	want := []string{
-		"Session 000000000000002a belongs to host-a pid 812 (billing).",
-		"It has 1 hold and no wait.",
-		"It is alive: its lease of 10s ends in 9s unless it renews it.",
-		"You can revoke it, with all its holds: coordctl session revoke 000000000000002a",
-	}
-	if d := cmp.Diff(want, e.explainSession(s).Sentences); d != "" {
-		t.Error(d)
-	}
-	s.Remaining = seconds(2)
-	if got := e.explainSession(s).Sentences[2]; got != "It may be dead: it should have renewed its lease of 10s, which ends in 2s." {
-		t.Error(got)
-	}
-	s.Revoked = true
-	if x := e.explainSession(s); x.Command != "coordctl session revoke --now 000000000000002a" || x.Sentences[3] != "Wait 2s, or end it at once: "+x.Command {
-		t.Errorf("%q %q", x.Command, x.Sentences)
-	}
-}
-
-// After the end of a hold, explain says who had it last.
-func TestExplainLastHolder(t *testing.T) {
-	node := &fakeNode{past: []*coordv1.PastHold{{
-		SessionId: 42, Held: seconds(90), EndReason: coordv1.EndReason_END_REASON_EXPIRED, Revision: 3,
-	}}}
-	code, out, errs := node.run(t, "explain", "lock", "deploy")
-	if code != 0 || !regexp.MustCompile(`^Nobody holds lock deploy, and nobody waits for it.
-The last holder was session 000000000000002a, for 1m30s: lost at [-0-9: ]+ \(its lease ran out\).
-You can have it at once`).MatchString(out) {
-		t.Errorf("exit code %d: %s%s", code, out, errs)
-	}
-	node.past = nil
-	if code, out, _ := node.run(t, "explain", "deploy"); code != exitNotFound || out != "" {
-		t.Errorf("without a last holder: exit code %d: %s", code, out)
-	}
-}
 
 // With -w, explain is repeated when the holder changes. With -o wide, the tables follow.
 func TestExplainWatch(t *testing.T) {
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	_, out, _ := startWatch(t, cluster.Target(), "explain", "lock", "x", "-w", "-o", "wide")
 	until := func(text string) {
 		t.Helper()
@@ -243,7 +45,7 @@ func TestExplainWatch(t *testing.T) {
 
 // Onces and conds, which only programs create, are described and explained too.
 func TestOncesAndCondsAreExplained(t *testing.T) {
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	c, other := cluster.Dial(client.WithName("runner")), cluster.Dial(client.WithName("waiter"))
 	output := func(args ...string) string {
 		t.Helper()
@@ -316,7 +118,7 @@ func BenchmarkDescribe(b *testing.B) {
 	for _, args := range [][]string{{"describe", "lock", "crowded"}, {"explain", "lock", "crowded"}} {
 		b.Run(args[0], func(b *testing.B) {
 			for b.Loop() {
-				if code := run(ctx, append([]string{"--endpoints", target}, args...), nil, io.Discard, io.Discard, nil); code != 0 {
+				if code := execute(ctx, append([]string{"--endpoints", target}, args...), nil, io.Discard, io.Discard, nil); code != 0 {
 					b.Fatal(code)
 				}
 			}

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+
+	"coordd.dev/internal/cli/app"
 )
 
 // groupCommands sorts the list of commands in coordctl --help by what a user wants to do.
@@ -33,12 +35,52 @@ func checkHelpTopic(root *cobra.Command) {
 	if err != nil {
 		return
 	}
-	help.Annotations = map[string]string{needsNoCluster: ""}
+	help.Annotations = map[string]string{app.NeedsNoCluster: ""}
 	help.Args = func(_ *cobra.Command, args []string) error {
 		topic, rest, err := root.Find(args)
 		if err == nil && topic.HasSubCommands() {
-			return unknownCommand(topic, rest)
+			return app.UnknownCommand(topic, rest)
 		}
 		return err
+	}
+}
+
+// commandSynonyms returns the names that other programs have for our commands, by command path.
+func commandSynonyms() map[string][]string {
+	return map[string][]string{
+		"coordctl lock":           {"flock", "mutex", "acquire", "run", "exec"},
+		"coordctl sem":            {"semaphore"},
+		"coordctl limit":          {"limiter", "rate", "ratelimit", "rate-limit", "throttle"},
+		"coordctl redrive":        {"requeue", "retry", "replay", "dlq"},
+		"coordctl retry-policy":   {"policy"},
+		"coordctl elect":          {"election", "leader", "campaign"},
+		"coordctl cron":           {"crontab", "schedule", "timer"},
+		"coordctl send":           {"publish", "push", "enqueue"},
+		"coordctl recv":           {"receive", "consume", "pop", "dequeue"},
+		"coordctl waitgroup":      {"wg"},
+		"coordctl get":            {"ls", "list", "show"},
+		"coordctl delete":         {"rm", "del", "remove"},
+		"coordctl status":         {"health", "info", "endpoint", "cluster"},
+		"coordctl bench":          {"benchmark", "perf", "load"},
+		"coordctl session":        {"lease", "sessions"},
+		"coordctl unlock":         {"release", "revoke", "break", "steal"},
+		"coordctl session ls":     {"list", "get"},
+		"coordctl session revoke": {"rm", "delete", "kill", "end", "unlock"},
+		"coordctl member":         {"node", "peer", "members"},
+		"coordctl member ls":      {"list", "get"},
+		"coordctl member rm":      {"remove", "delete", "leave"},
+		"coordctl member add":     {"join"},
+		"coordctl snapshot":       {"backup", "restore", "save"},
+		"coordctl map list":       {"ls", "keys"},
+		"coordctl map put":        {"set"},
+		"coordctl map delete":     {"rm", "del", "remove"},
+	}
+}
+
+// addSynonyms lets cobra suggest a command for its synonyms.
+func addSynonyms(cmd *cobra.Command) {
+	cmd.SuggestFor = commandSynonyms()[cmd.CommandPath()]
+	for _, sub := range cmd.Commands() {
+		addSynonyms(sub)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
-	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv/engine"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/endpoint"
 )
 
 var (
@@ -26,24 +26,24 @@ var (
 // Every example of every command can be pasted into a shell as it stands. Some name objects, nodes or
 // sessions that do not exist here, so an exit code that says this is accepted.
 func TestHelpExamplesRun(t *testing.T) {
-	cluster := coordtest.New(t, engine.FromEnv(t))
-	t.Setenv(envEndpoints, cluster.Target())
+	cluster := newCluster(t)
+	t.Setenv(endpoint.EnvEndpoints, cluster.Target())
 	t.Setenv(envLongTimeout, "yes")
 	t.Chdir(t.TempDir())
 
 	c := cluster.Dial()
-	lines := examples(new(app).rootCommand())
+	lines := examples(rootCommandOfTest())
 	slices.Sort(lines)
 	for _, line := range slices.Compact(lines) {
 		fillChannel(t, c, line)
 		line = strings.Replace(line, "coordctl bench", "coordctl bench --duration 1ms", 1) // not 10s
 		code, errs := runExample(t, line)
-		allowed := []int{0, exitFailed, exitNotFound, exitHeld, exitNotAcquired, exitSignal + int(syscall.SIGINT)}
+		allowed := []int{0, app.ExitFailed, app.ExitNotFound, app.ExitHeld, app.ExitNotAcquired, app.ExitSignal + int(syscall.SIGINT)}
 		if strings.Contains(line, "waitgroup done") {
-			allowed = append(allowed, exitRefused) // the count is 0
+			allowed = append(allowed, app.ExitRefused) // the count is 0
 		}
 		if strings.Contains(line, "member add") || strings.Contains(line, "member replace") {
-			allowed = append(allowed, exitRefused) // no node waits at the address; test/e2e has one
+			allowed = append(allowed, app.ExitRefused) // no node waits at the address; test/e2e has one
 		}
 		if !slices.Contains(allowed, code) {
 			t.Errorf("%s\nexit code %d: %s", line, code, errs)

@@ -2,70 +2,33 @@ package main
 
 import (
 	"context"
-	"errors"
-	"io"
 	"os"
 	"runtime"
-	"strings"
-	"time"
+	"slices"
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/client"
-	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/cli/admin"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/bench"
+	"coordd.dev/internal/cli/data"
+	"coordd.dev/internal/cli/inspect"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/cli/run"
 )
 
 func main() {
 	setVersion()
-	r := new(zombieReaper)
-	r.start()
-	a := &app{args: os.Args[1:], stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, environ: os.Environ(), reaper: r}
-	code := a.execute(context.Background())
-	r.stop()
+	reaper := new(process.Reaper)
+	reaper.Start()
+	a := &app.App{Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Version: version}
+	code := a.Execute(context.Background(), rootCommand(a, reaper))
+	reaper.Stop()
 	os.Exit(code)
 }
 
-// An app is one invocation of coordctl: its streams, its environment, and the flags that all commands
-// have.
-type app struct {
-	args           []string
-	stdin          io.Reader
-	stdout, stderr io.Writer
-	environ        []string
-	reaper         *zombieReaper
-
-	endpoints string
-	output    string
-	timeout   duration
-	insecure  bool
-	tls       tlsFlags
-	tokenFile string
-
-	timeoutSet bool // whether the command line has --timeout
-}
-
-// execute runs the command line and returns the exit code. Tests call it in their own process.
-func (a *app) execute(ctx context.Context) int {
-	root := a.rootCommand()
-	root.SetArgs(a.args)
-	root.SetIn(a.stdin)
-	root.SetOut(stdoutWriter{a.stdout})
-	root.SetErr(a.stderr)
-
-	err := root.ExecuteContext(ctx)
-	var exit exitCode
-	switch {
-	case err == nil:
-		return 0
-	case errors.As(err, &exit):
-		return int(exit)
-	}
-	f := a.withEndpointsHint(asFailure(err))
-	f.print(a.stderr, a.wantsJSON())
-	return f.code
-}
-
-func (a *app) rootCommand() *cobra.Command {
+// rootCommand returns the tree of all commands.
+func rootCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "coordctl",
 		Short: "Run commands under locks that many machines share",
@@ -96,105 +59,17 @@ Exit codes of all other commands:
   coordctl recv --ack jobs -- cat
   coordctl explain deploy
   coordctl status`,
-		Args:          unknownCommand,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-		SilenceErrors: true,
-		SilenceUsage:  true,
+		Args: app.UnknownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	a.timeout = duration(5 * time.Second)
-	flags := root.PersistentFlags()
-	flags.StringVar(&a.endpoints, "endpoints", "", "addresses of the nodes, as `host:port,...` (default $COORD_ENDPOINTS, else "+defaultEndpoint+")")
-	flags.StringVarP(&a.output, "output", "o", formatTable, "output `format`: table or json; get, describe and explain also have wide. With json, errors are JSON too")
-	flags.Var(&a.timeout, "timeout", "how long to wait for an answer of the cluster; commands that run another one wait 10s")
-	a.tls.register(flags)
-	flags.BoolVar(&a.insecure, "insecure-allow-remote", false, "connect to other machines without TLS; only for networks that you trust")
-	flags.StringVar(&a.tokenFile, "token-file", "", "`file` with the token that authenticates you (default $COORD_TOKEN_FILE)")
-	root.PersistentPreRunE = a.prepare
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return flagError(cmd, err) })
+	a.RegisterFlags(root)
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
-	root.AddCommand(a.lockCommand(), a.semCommand(), a.limitCommand(), a.electCommand(), a.onceCommand(), a.cronCommand(),
-		a.sendCommand(), a.recvCommand(), a.closeCommand(), a.retryPolicyCommand(), a.redriveCommand(),
-		a.waitGroupCommand(), a.mapCommand(), a.deleteCommand(), a.unlockCommand(),
-		a.getCommand(), a.describeCommand(), a.explainCommand(), a.topCommand(), a.statusCommand(), a.debugCommand(), a.benchCommand(), a.sessionCommand(),
-		a.memberCommand(), a.snapshotCommand(), a.certCommand(), a.tokenCommand(), a.versionCommand(), a.manCommand())
+	root.AddCommand(slices.Concat(run.Commands(a, reaper), data.Commands(a, reaper), inspect.Commands(a), admin.Commands(a), bench.Commands(a))...)
+	root.AddCommand(versionCommand(a), manCommand(a))
 	addSynonyms(root)
 	groupCommands(root)
 	checkHelpTopic(root)
-	a.registerCompletions(root)
+	registerCompletions(a, root)
 	return root
-}
-
-// prepare checks the global flags before a command runs.
-func (a *app) prepare(cmd *cobra.Command, _ []string) error {
-	if isCompletion(cmd) {
-		return nil // it reads the flags of the line that is being typed
-	}
-	_, wide := cmd.Annotations[supportsWide]
-	_, graph := cmd.Annotations[supportsDot]
-	switch {
-	case a.output == formatTable, a.output == formatJSON, wide && a.output == formatWide, graph && a.output == formatDot:
-		return a.prepareConnection(cmd)
-	case wide:
-		return usageError(cmd, "unknown format -o "+humanize.Quote(a.output)+": use table, wide or json")
-	}
-	return usageError(cmd, "unknown format -o "+humanize.Quote(a.output)+": use table or json")
-}
-
-// prepareConnection reads the certificates and checks the token file, unless the command needs no
-// cluster. A missing or invalid file is a usage error.
-func (a *app) prepareConnection(cmd *cobra.Command) error {
-	if _, ok := cmd.Annotations[needsNoCluster]; ok {
-		return nil
-	}
-	a.timeoutSet = cmd.Flags().Changed("timeout")
-	if err := a.loadTLS(cmd); err != nil {
-		return err
-	}
-	if _, err := a.targets(); err != nil || a.tokenPath() == "" {
-		return nil // the command itself reports wrong endpoints, with its own exit code
-	}
-	if _, err := client.TokenFile(a.tokenPath()); err != nil {
-		fail := usageError(cmd, err.Error())
-		fail.hint = "make one: coordctl token new FILE"
-		return fail
-	}
-	return nil
-}
-
-// Annotations of commands.
-const (
-	supportsWide   = "supports wide"    // the command has -o wide
-	supportsDot    = "supports dot"     // the command has -o dot
-	needsNoCluster = "needs no cluster" // the command works without certificates, token and nodes
-	runsCommand    = "runs a command"   // the exit code is that of another command, and 125 for coordctl's own failures
-)
-
-// getenv returns the value of an environment variable; of several with the same name, the last.
-func (a *app) getenv(key string) string {
-	for i := len(a.environ) - 1; i >= 0; i-- {
-		if v, ok := strings.CutPrefix(a.environ[i], key+"="); ok {
-			return v
-		}
-	}
-	return ""
-}
-
-// wantsJSON reports whether errors are printed as JSON. It looks at the arguments themselves, because
-// an error may come before all flags are parsed.
-func (a *app) wantsJSON() bool {
-	if a.output == formatJSON {
-		return true
-	}
-	for i, arg := range a.args {
-		switch {
-		case arg == "--":
-			return false
-		case arg == "-ojson", arg == "-o=json", arg == "--output=json":
-			return true
-		case (arg == "-o" || arg == "--output") && i+1 < len(a.args):
-			return a.args[i+1] == formatJSON
-		}
-	}
-	return false
 }

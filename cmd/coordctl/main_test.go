@@ -18,9 +18,15 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/engine"
 )
 
@@ -56,10 +62,10 @@ func (m signalResettingTests) Run() int {
 	return m.M.Run()
 }
 
-// run runs coordctl in the process of the test.
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, environ []string) int {
-	a := &app{args: args, stdin: stdin, stdout: stdout, stderr: stderr, environ: environ, reaper: new(zombieReaper)}
-	return a.execute(ctx)
+// execute runs coordctl in the process of the test.
+func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, environ []string) int {
+	a := &app.App{Args: args, Stdin: stdin, Stdout: stdout, Stderr: stderr, Environ: environ}
+	return a.Execute(ctx, rootCommand(a, new(process.Reaper)))
 }
 
 // coordctl returns a command that runs coordctl in a process of its own, with a minute for each answer.
@@ -69,19 +75,22 @@ func coordctl(target string, args ...string) *exec.Cmd {
 
 // TestUsage runs the scripts that need no cluster: wrong command lines, help and certificates.
 func TestUsage(t *testing.T) {
+	testenv.System(t)
 	testscript.Run(t, testscript.Params{Dir: "testdata/usage", Cmds: scriptCommands(), Setup: setup("127.0.0.1:1")})
 }
 
 // TestCluster runs the scripts that need a cluster. They share one.
 func TestCluster(t *testing.T) {
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	target := cluster.Target()
 	commands := scriptCommands()
 	// waiters KIND NAME N waits until N clients wait for an object.
 	commands["waiters"] = func(ts *testscript.TestScript, _ bool, args []string) {
 		n, err := strconv.Atoi(args[2])
 		ts.Check(err)
-		cluster.AwaitWaiters(clientKinds()[args[0]], args[1], n)
+		kind, err := app.ParseResource(args[0])
+		ts.Check(err)
+		cluster.AwaitWaiters(client.Kind(kind.Kind), args[1], n)
 	}
 	commands["redis"] = redisCommand(t, cluster)
 	testscript.Run(t, testscript.Params{
@@ -98,7 +107,7 @@ func TestCluster(t *testing.T) {
 // setup prepares a script: target is its endpoint.
 func setup(target string) func(*testscript.Env) error {
 	return func(env *testscript.Env) error {
-		env.Setenv(envEndpoints, target)
+		env.Setenv(endpoint.EnvEndpoints, target)
 		env.Values[jobs{}] = map[string]*job{}
 		return nil
 	}
@@ -200,7 +209,7 @@ func launch(ts *testscript.TestScript, name string, args []string) {
 	}
 	j := &job{cmd: exec.Command(path, args[1:]...)}
 	j.cmd.Dir = ts.Getenv("WORK")
-	for _, key := range []string{"PATH", "WORK", "HOME", "TMPDIR", envEndpoints, envLineage, envLongTimeout} {
+	for _, key := range []string{"PATH", "WORK", "HOME", "TMPDIR", endpoint.EnvEndpoints, "COORD_LINEAGE", envLongTimeout} {
 		if v := ts.Getenv(key); v != "" {
 			j.cmd.Env = append(j.cmd.Env, key+"="+v)
 		}
@@ -235,4 +244,14 @@ func wantCode(want string, exit *exec.ExitError) error {
 		return errors.New("exit code " + strconv.Itoa(got) + ", want " + want)
 	}
 	return nil
+}
+
+// rootCommandOfTest returns a tree of commands that is only looked at.
+func rootCommandOfTest() *cobra.Command { return rootCommand(new(app.App), new(process.Reaper)) }
+
+// newCluster starts a cluster of one node that runs in real time.
+func newCluster(t *testing.T) *coordtest.Cluster {
+	t.Helper()
+	testenv.System(t)
+	return coordtest.New(t, engine.FromEnv(t))
 }

@@ -10,8 +10,8 @@ import (
 func TestManualPages(t *testing.T) {
 	dir := t.TempDir()
 	var stderr strings.Builder
-	if code := run(t.Context(), []string{"man", dir}, nil, &stderr, &stderr, nil); code != 0 {
+	if code := execute(t.Context(), []string{"man", dir}, nil, &stderr, &stderr, nil); code != 0 {
 		t.Fatalf("exit code %d: %s", code, &stderr)
 	}
-	manpagetest.Check(t, new(app).rootCommand(), dir)
+	manpagetest.Check(t, rootCommandOfTest(), dir)
 }

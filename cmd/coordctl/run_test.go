@@ -2,8 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -11,91 +9,12 @@ import (
 	"os"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv/engine"
+	"coordd.dev/internal/cli/app"
 )
-
-func TestChildEnv(t *testing.T) {
-	outer := []string{
-		"PATH=/bin", "COORD_FENCING_TOKEN=1", "COORD_LOCK_NAME=outer", "COORD_LOCK_KIND=lock",
-		"COORD_SESSION_ID=000000000000000a", "COORD_LINEAGE=lock:x:outer", "COORD_ENDPOINTS=h:1",
-	}
-	ancestors := lineage{{kind: kindLock, name: "outer"}}
-
-	exclusive := childEnv(outer, claim{kind: kindLock, name: "a b"}, 7, "000000000000000b", ancestors)
-	if d := cmp.Diff([]string{
-		"PATH=/bin", "COORD_ENDPOINTS=h:1", "COORD_FENCING_TOKEN=7", "COORD_LOCK_NAME=a b", "COORD_LOCK_KIND=lock",
-		"COORD_SESSION_ID=000000000000000b", "COORD_LINEAGE=lock:x:outer lock:x:a%20b",
-	}, exclusive); d != "" {
-		t.Error(d)
-	}
-
-	// Permits have no token, and the command must not take an outer one for theirs.
-	shared := childEnv(outer, claim{kind: kindSemaphore, name: "pool", count: 2, limit: 4}, 0, "000000000000000b", ancestors)
-	if d := cmp.Diff([]string{
-		"PATH=/bin", "COORD_ENDPOINTS=h:1", "COORD_LOCK_NAME=pool", "COORD_LOCK_KIND=semaphore",
-		"COORD_SESSION_ID=000000000000000b", "COORD_LINEAGE=lock:x:outer semaphore:2:pool",
-	}, shared); d != "" {
-		t.Error(d)
-	}
-}
-
-// A holdLostOnUnlock is a hold that is lost while it is released.
-type holdLostOnUnlock struct{ heldObject }
-
-func (holdLostOnUnlock) Err() error { return nil }
-
-func (holdLostOnUnlock) Unlock(context.Context) error {
-	return &client.LostError{Reason: client.ReasonRevoked}
-}
-
-// If the hold is lost during the release, it is free, and coordctl needs no confirmation.
-func TestNoWarningIfLostDuringRelease(t *testing.T) {
-	var stderr bytes.Buffer
-	r := newTestRunner(runOptions{})
-	r.stderr = &stderr
-	r.release(t.Context(), coordtest.New(t, engine.FromEnv(t)).Dial(client.WithTTL(time.Hour)), holdLostOnUnlock{})
-	if stderr.Len() > 0 {
-		t.Error(&stderr)
-	}
-}
-
-// If the session of waitgroup run is lost during Done, the cluster has already taken off its 1.
-// coordctl must not take off a second one, which another process has added.
-func TestDoneAfterLostSessionKeepsOtherWork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const ttl = 2 * time.Second
-		cluster := coordtest.New(t)
-		c, other := cluster.Dial(client.WithTTL(ttl)), cluster.Dial()
-		h, err := newTestRunner(runOptions{claim: claim{kind: kindWaitGroup, name: "round"}}).addToGroup(t.Context(), c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		cluster.Pause(c)
-		done := make(chan error)
-		go func() { done <- h.Unlock(t.Context()) }()
-		time.Sleep(2 * ttl) // the group is cut short
-		other.WaitGroup("round").Add(1)
-		cluster.Resume(c)
-		if err := <-done; !errors.Is(err, client.ErrLost) {
-			t.Error(err)
-		}
-		time.Sleep(time.Minute) // by now the client has a new session
-		d, err := other.Describe(t.Context(), client.KindWaitGroup, "round")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if d.Held != 1 {
-			t.Errorf("the count is %d, want 1", d.Held)
-		}
-	})
-}
 
 // A cuttableProxy forwards bytes to target until it is cut. Then it drops them, and neither end
 // notices.
@@ -185,10 +104,7 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 // coordctl has about a tenth of the lease for that. If the machine stalls for longer, the attempt
 // proves nothing. The test therefore tries again with twice the lease. A real fault fails each time.
 func TestCommandEndsBeforeOthersGetTheLock(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a lease has to run out")
-	}
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	var errs []error
 	for _, ttl := range []string{"3s", "6s", "12s", "24s"} {
 		err := runAndLose(t, cluster, "lost/"+ttl, ttl)
@@ -253,7 +169,7 @@ func runAndLose(t *testing.T, cluster *coordtest.Cluster, name, ttl string) erro
 	if rest := <-gone; rest != "asked\n" {
 		err = errors.Join(err, fmt.Errorf("the command printed %q, so it was killed without TERM", rest))
 	}
-	if werr := cmd.Wait(); cmd.ProcessState.ExitCode() != exitLost {
+	if werr := cmd.Wait(); cmd.ProcessState.ExitCode() != app.ExitLost {
 		t.Errorf("coordctl: %v", werr) // an error also on a slow machine
 	}
 	return err

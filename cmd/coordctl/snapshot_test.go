@@ -16,13 +16,16 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv/engine"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/clitest"
+	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/testenv"
 )
 
 // TestSnapshot runs the scripts about backups. Each has three clusters, whose endpoints are $OLD, $NEW
 // and $OTHER.
 func TestSnapshot(t *testing.T) {
+	testenv.System(t)
 	commands := scriptCommands()
 	// flip FILE X... damages the byte that stands as many bytes before the end as the second argument
 	// is long.
@@ -42,7 +45,7 @@ func TestSnapshot(t *testing.T) {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv(envLongTimeout, "yes")
 			for _, name := range []string{"OLD", "NEW", "OTHER"} {
-				env.Setenv(name, coordtest.New(t, engine.FromEnv(t)).Target())
+				env.Setenv(name, newCluster(t).Target())
 			}
 			return setup(env.Getenv("OLD"))(env)
 		},
@@ -51,16 +54,16 @@ func TestSnapshot(t *testing.T) {
 
 // If the endpoints belong to several clusters, no backup is saved or restored.
 func TestSnapshotOfSeveralClusters(t *testing.T) {
-	full := coordtest.New(t, engine.FromEnv(t))
+	full := newCluster(t)
 	file := filepath.Join(t.TempDir(), "backup")
 	if out, err := coordctl(full.Target(), "snapshot", "save", file).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	a, _ := startSingleNode(t, "aaa")
-	b, _ := startSingleNode(t, "bbb")
+	a, _ := clitest.StartSingleNode(t, "aaa")
+	b, _ := clitest.StartSingleNode(t, "bbb")
 	for _, args := range [][]string{{"snapshot", "save", file + "2"}, {"snapshot", "restore", file}} {
 		out, err := coordctl(a+","+b, args...).CombinedOutput()
-		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != exitRefused || !bytes.Contains(out, []byte("belong to 2 clusters")) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != app.ExitRefused || !bytes.Contains(out, []byte("belong to 2 clusters")) {
 			t.Errorf("%s: %v, %s", args[1], err, out)
 		}
 	}
@@ -71,13 +74,13 @@ func TestSnapshotOfSeveralClusters(t *testing.T) {
 func TestSaveWithoutLeader(t *testing.T) {
 	refuse := func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
 		st, err := status.New(codes.Unavailable, "SaveSnapshot: no leader is known at this node; try again, or another node").
-			WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: "NO_LEADER"})
+			WithDetails(&errdetails.ErrorInfo{Domain: endpoint.ErrorDomain, Reason: "NO_LEADER"})
 		if err != nil {
 			return err
 		}
 		return st.Err()
 	}
-	addr := serve(t, func(s *grpc.Server) {
+	addr := clitest.Serve(t, func(s *grpc.Server) {
 		coordv1.RegisterClusterServiceServer(s, coordv1.UnimplementedClusterServiceServer{})
 	}, grpc.StreamInterceptor(refuse))
 	out, err := coordctl(addr+",127.0.0.1:1", "snapshot", "save", filepath.Join(t.TempDir(), "backup")).CombinedOutput()

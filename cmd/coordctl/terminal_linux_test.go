@@ -14,8 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coordd.dev/client"
-	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv/engine"
+	"coordd.dev/internal/testenv"
 )
 
 // A terminal is the controlling terminal of a command, as its user has it.
@@ -27,9 +26,10 @@ type terminal struct {
 // openTerminal returns a new terminal, and the file for the command.
 func openTerminal(t *testing.T) (*terminal, *os.File) {
 	t.Helper()
+	testenv.System(t)
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
-		t.Skipf("this machine has no pseudo-terminals: %v", err)
+		testenv.Missing(t, "this machine has no pseudo-terminals: %v", err)
 	}
 	t.Cleanup(func() { _ = master.Close() })
 	fd := int(master.Fd())
@@ -80,7 +80,7 @@ func (s *terminal) until(t *testing.T, text string) {
 // when coordctl has handled its signals, because it handles them in the order of their numbers.
 func TestKeyboardInterruptsOnce(t *testing.T) {
 	screen, tty := openTerminal(t)
-	cmd := coordctl(coordtest.New(t, engine.FromEnv(t)).Target(), "lock", "--ttl", "1h", "keyboard", "--", "sh", "-c",
+	cmd := coordctl(newCluster(t).Target(), "lock", "--ttl", "1h", "keyboard", "--", "sh", "-c",
 		`trap 'n=$((n+1)); echo "interrupt $n"' INT; trap 'echo acted' USR1; n=0; echo ready; while :; do sleep 0.01; done`)
 	screen.run(t, tty, cmd)
 	screen.until(t, "ready")
@@ -109,10 +109,7 @@ func TestKeyboardInterruptsOnce(t *testing.T) {
 
 // In a terminal, coordctl keeps the line about its wait up to date, and removes it at the end.
 func TestWaitLineIsRemovedFromTerminal(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a wait is shown after a second")
-	}
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	hold, err := cluster.Dial(client.WithTTL(time.Hour)).Mutex("shown").LockContext(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -136,7 +133,7 @@ func TestWaitLineIsRemovedFromTerminal(t *testing.T) {
 
 // In a terminal, describe -w rewrites the screen.
 func TestDescribeWatchRewritesTerminal(t *testing.T) {
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	screen, tty := openTerminal(t)
 	cmd := coordctl(cluster.Target(), "describe", "lock", "drawn", "-w")
 	screen.run(t, tty, cmd)

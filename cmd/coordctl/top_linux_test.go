@@ -14,8 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coordd.dev/client"
-	"coordd.dev/coordtest"
-	"coordd.dev/internal/testenv/engine"
+	"coordd.dev/internal/cli/app"
 )
 
 // A topTerminal is a pseudo-terminal of 80 by 24 cells in which coordctl top runs. top sends only the cells
@@ -111,7 +110,7 @@ func (s *topTerminal) endsWith(code int) {
 }
 
 func TestTopInTerminal(t *testing.T) {
-	cluster := coordtest.New(t, engine.FromEnv(t))
+	cluster := newCluster(t)
 	holder, waiter := cluster.Dial(client.WithTTL(time.Hour), client.WithName("ann\x1b[2J")), cluster.Dial(client.WithTTL(time.Hour), client.WithName("bob"))
 	if _, err := holder.Mutex("deploy").LockContext(t.Context()); err != nil {
 		t.Fatal(err)
@@ -141,7 +140,7 @@ func TestTopInTerminal(t *testing.T) {
 }
 
 func TestTopRestoresTerminalAfterSignals(t *testing.T) {
-	target := coordtest.New(t, engine.FromEnv(t)).Target()
+	target := newCluster(t).Target()
 	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
 		s := startTop(t, target, "NO_COLOR=1", "LC_ALL=en_US.ISO-8859-1")
 		s.press("", "q quit")
@@ -151,7 +150,7 @@ func TestTopRestoresTerminalAfterSignals(t *testing.T) {
 		} else if err := s.cmd.Process.Signal(sig); err != nil {
 			t.Fatal(err)
 		}
-		s.endsWith(exitSignal + int(sig))
+		s.endsWith(app.ExitSignal + int(sig))
 		if found := regexp.MustCompile(`\x1b\[[0-9;]*3[0-8][0-9;:]*m|[^\x00-\x7f]`).FindString(s.seen.String()); found != "" {
 			t.Errorf("the terminal got %q", found)
 		}

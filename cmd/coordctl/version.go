@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/buildinfo"
+	"coordd.dev/internal/cli/app"
 )
 
 // version is what users see as the version of this program. Build scripts may set it with -ldflags "-X
@@ -19,18 +20,18 @@ func setVersion() {
 	}
 }
 
-func (a *app) versionCommand() *cobra.Command {
+func versionCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Print the version",
 		Example: `  coordctl version`,
-		Args:    argRange(0, 0),
+		Args:    app.ArgRange(0, 0),
 
-		Annotations: map[string]string{needsNoCluster: ""},
+		Annotations: map[string]string{app.NeedsNoCluster: ""},
 		RunE: func(*cobra.Command, []string) error {
 			v := versionJSON{Version: version, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-			return a.printResult(v, func(t *table) {
-				t.row("coordctl "+v.Version, v.Go, v.Platform)
+			return a.PrintResult(v, func(t *app.Table) {
+				t.Row("coordctl "+v.Version, v.Go, v.Platform)
 			})
 		},
 	}

@@ -27,7 +27,7 @@ var skewedCoordctl = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	const file = "cmd/coordctl/tick.go"
+	const file = "internal/cli/run/tick.go"
 	list, err := overlay.Write(root, dir, []overlay.Edit{
 		{File: file, Old: "import (", New: `import ("coordd.dev/test/jepsen-lite/skew"`},
 		{File: file, Old: "time.Now()", New: "skew.Now()"},

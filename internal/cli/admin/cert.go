@@ -1,0 +1,273 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+const (
+	defaultCertDir = "coord-certs"
+	caLifetime     = 10 * 365 * 24 * time.Hour
+	certLifetime   = 365 * 24 * time.Hour // default of --lifetime
+	backdate       = 5 * time.Minute      // certificates begin earlier, for machines whose clocks are slow
+	firstClient    = "admin"
+)
+
+// isFileName reports whether the name of a principal or host can be part of a file name.
+func isFileName(s string) bool {
+	return regexp.MustCompile(`^[A-Za-z0-9_@][A-Za-z0-9._@:-]*$`).MatchString(s)
+}
+
+// A certIssuer carries out the cert commands.
+type certIssuer struct {
+	*app.App
+	action   string
+	dir      string
+	lifetime app.Duration // of all certificates but the CA's
+	now      time.Time
+}
+
+func certCommand(a *app.App) *cobra.Command {
+	c := &certIssuer{App: a, lifetime: app.Duration(certLifetime)}
+	group := &cobra.Command{
+		Use:   "cert",
+		Short: "Make certificates for development",
+		Long: `Make certificates for development and for small clusters. A directory has the CA with
+its key, and all certificates that it signs. No file is overwritten: to replace a
+certificate, move the old one away first. Programs that use it read the new one by
+themselves.`,
+		Example: `  coordctl cert init --hosts n1.example,10.0.0.1
+  coordctl cert client --lifetime 30d alice
+  coordctl cert node n4.example 10.0.0.4`,
+		Args: app.UnknownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	group.PersistentFlags().StringVar(&c.dir, "dir", defaultCertDir, "`directory` of the CA and its certificates")
+	group.PersistentFlags().Var(&c.lifetime, "lifetime", "lifetime of the certificates of nodes and clients, such as 90d or 12h; the CA is valid for ten years")
+	group.AddCommand(c.initCommand(), c.nodeCommand(), c.clientCommand())
+	for _, cmd := range append(group.Commands(), group) {
+		cmd.Annotations = map[string]string{app.NeedsNoCluster: ""}
+	}
+	return group
+}
+
+func (c *certIssuer) initCommand() *cobra.Command {
+	var hosts []string
+	cmd := &cobra.Command{
+		Use:   "init [--hosts HOST,...]",
+		Short: "Make a CA, and certificates for the nodes and a client",
+		Long: `Make a CA (ca.pem), a certificate for the nodes (node.pem) and one for the client
+"` + firstClient + `" (client-` + firstClient + `.pem), each with its key, and print how to use them.
+
+The certificate of the nodes is valid for the loopback addresses of this machine and for
+--hosts. All nodes can share it, or each can have its own (coordctl cert node). The host
+*.example stands for all names with one more part, such as n1.example.`,
+		Example: `  coordctl cert init
+  coordctl cert init --dir certs --hosts n1.example,n2.example,n3.example`,
+		Args: app.ArgRange(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := c.validate(cmd, withoutWildcards(hosts)); err != nil {
+				return err
+			}
+			for _, host := range []string{"localhost", "127.0.0.1", "::1"} {
+				if !slices.Contains(hosts, host) {
+					hosts = append(hosts, host)
+				}
+			}
+			return c.init(hosts)
+		},
+	}
+	cmd.Flags().StringSliceVar(&hosts, "hosts", nil, "names and addresses of the nodes, in addition to loopback")
+	return cmd
+}
+
+func (c *certIssuer) nodeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "node HOST...",
+		Short: "Make a certificate for a node",
+		Long: `Make a certificate for a node. HOST are the names and addresses at which clients and
+other nodes reach it, as in --advertise-client and --advertise-peer. All but the first
+may be wildcards such as *.example.`,
+		Example: `  coordctl cert node n4.example 10.0.0.4`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return app.UsageError(cmd, "HOST is missing: the name or address of the node")
+			}
+			// The first host is also the name of the file.
+			if err := c.validate(cmd, append(args[:1:1], withoutWildcards(args[1:])...)); err != nil {
+				return err
+			}
+			return c.issue("node-"+args[0], certs.Subject{Name: args[0], Hosts: args})
+		},
+	}
+}
+
+func (c *certIssuer) clientCommand() *cobra.Command {
+	var uri string
+	cmd := &cobra.Command{
+		Use:   "client NAME",
+		Short: "Make a certificate for a client",
+		Example: `  coordctl cert client alice
+  coordctl cert client billing --uri spiffe://example.org/billing`,
+		Args: app.ArgRange(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.validate(cmd, args); err != nil {
+				return err
+			}
+			return c.issue("client-"+args[0], certs.Subject{Name: args[0], URI: uri})
+		},
+	}
+	cmd.Flags().StringVar(&uri, "uri", "", "`URI` that names the principal instead of NAME, such as spiffe://example.org/billing")
+	return cmd
+}
+
+// validate checks --lifetime and the names, which also become names of files.
+func (c *certIssuer) validate(cmd *cobra.Command, names []string) error {
+	c.action, c.now = strings.TrimPrefix(cmd.CommandPath(), "coordctl "), time.Now()
+	if life := time.Duration(c.lifetime); life == 0 || life > caLifetime {
+		return app.UsageError(cmd, "--lifetime "+c.lifetime.String()+" is out of range: more than 0, and at most the ten years of the CA")
+	}
+	for _, name := range names {
+		if !isFileName(name) {
+			return app.UsageError(cmd, humanize.Quote(name)+" is invalid: use letters, digits and . _ - @")
+		}
+		if _, port, err := net.SplitHostPort(name); err == nil && net.ParseIP(name) == nil {
+			return app.UsageError(cmd, humanize.Quote(name)+" is invalid: leave out the port "+port)
+		}
+	}
+	return nil
+}
+
+// withoutWildcards returns hosts with example in place of *.example.
+func withoutWildcards(hosts []string) []string {
+	names := make([]string, len(hosts))
+	for i, host := range hosts {
+		names[i] = strings.TrimPrefix(host, "*.")
+	}
+	return names
+}
+
+func (c *certIssuer) path(name string) string { return filepath.Join(c.dir, name+".pem") }
+
+func (c *certIssuer) keyPath(name string) string { return filepath.Join(c.dir, name+"-key.pem") }
+
+// init makes all files, or none if one of them exists.
+func (c *certIssuer) init(hosts []string) error {
+	client := "client-" + firstClient
+	for _, name := range []string{"ca", "node", client} {
+		for _, path := range []string{c.path(name), c.keyPath(name)} {
+			if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+				return c.failure(fmt.Errorf("%s exists already", path), "choose another --dir, or move it away")
+			}
+		}
+	}
+	ca, err := certs.NewAuthority("coordd development CA", c.now.Add(-backdate), c.now.Add(caLifetime))
+	if err == nil {
+		err = ca.Write(c.path("ca"), c.keyPath("ca"))
+	}
+	if err != nil {
+		return c.failure(err, "")
+	}
+	if err := c.sign(ca, "node", certs.Subject{Name: "node", Hosts: hosts}); err != nil {
+		return err
+	}
+	if err := c.sign(ca, client, certs.Subject{Name: firstClient}); err != nil {
+		return err
+	}
+	return c.printInstructions(hosts, client)
+}
+
+// issue makes a certificate of the CA in the directory.
+func (c *certIssuer) issue(name string, s certs.Subject) error {
+	ca, err := certs.ReadAuthority(c.path("ca"), c.keyPath("ca"))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "make one: coordctl cert init --dir "+humanize.QuoteFull(c.dir))
+	case err != nil:
+		return c.failure(err, "")
+	}
+	if err := c.sign(ca, name, s); err != nil {
+		return err
+	}
+	until := c.now.Add(time.Duration(c.lifetime)).UTC().Format(time.RFC3339)
+	files := certJSON{CA: c.path("ca"), Cert: c.path(name), Key: c.keyPath(name), Until: until}
+	return c.PrintResult(files, func(t *app.Table) {
+		t.Row("CERTIFICATE", files.Cert)
+		t.Row("KEY", files.Key)
+		t.Row("VALID UNTIL", files.Until)
+	})
+}
+
+func (c *certIssuer) sign(ca *certs.Authority, name string, s certs.Subject) error {
+	s.NotBefore, s.NotAfter = c.now.Add(-backdate), c.now.Add(time.Duration(c.lifetime))
+	pair, err := ca.Issue(s)
+	if err == nil {
+		err = pair.Write(c.path(name), c.keyPath(name))
+	}
+	hint := ""
+	if errors.Is(err, fs.ErrExist) {
+		hint = "move it away first: no file is overwritten"
+	}
+	if err != nil {
+		return c.failure(err, hint)
+	}
+	return nil
+}
+
+func (c *certIssuer) failure(err error, hint string) error {
+	return &app.Failure{Action: c.action, Reason: err.Error(), Hint: hint, Code: app.ExitFailed}
+}
+
+// printInstructions tells the user what init has made, and how to use it.
+func (c *certIssuer) printInstructions(hosts []string, client string) error {
+	files := struct {
+		Node   certJSON `json:"node"`
+		Client certJSON `json:"client"`
+		Hosts  []string `json:"hosts"`
+	}{
+		certJSON{CA: c.path("ca"), Cert: c.path("node"), Key: c.keyPath("node")},
+		certJSON{CA: c.path("ca"), Cert: c.path(client), Key: c.keyPath(client)},
+		hosts,
+	}
+	if c.Output == app.FormatJSON {
+		return c.PrintResult(files, nil)
+	}
+	quoted := func(v certJSON) certJSON {
+		return certJSON{CA: humanize.QuoteFull(v.CA), Cert: humanize.QuoteFull(v.Cert), Key: humanize.QuoteFull(v.Key)}
+	}
+	nodeFiles, clientFiles := quoted(files.Node), quoted(files.Client)
+	return c.PrintText(fmt.Sprintf(`Made in %s: a CA, a certificate for nodes at %s, and one for the client %q.
+Keep ca-key.pem secret: with it, anyone can make certificates for nodes and clients.
+
+On each node, add these flags to its addresses:
+
+  coordd --cert-file %s --key-file %s --trusted-ca-file %s --client-cert-auth \
+    --peer-cert-file %s --peer-key-file %s --peer-trusted-ca-file %s
+
+For clients:
+
+  export COORD_CACERT=%s COORD_CERT=%s COORD_KEY=%s
+  coordctl status
+`, c.dir, strings.Join(hosts, ", "), firstClient, nodeFiles.Cert, nodeFiles.Key, nodeFiles.CA, nodeFiles.Cert, nodeFiles.Key, nodeFiles.CA, clientFiles.CA, clientFiles.Cert, clientFiles.Key))
+}
+
+type certJSON struct {
+	CA    string `json:"ca"`
+	Cert  string `json:"cert"`
+	Key   string `json:"key"`
+	Until string `json:"valid_until,omitempty"`
+}

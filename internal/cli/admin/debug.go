@@ -1,0 +1,226 @@
+package admin
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// debugTimeout is the default of --timeout for debug, which collects more than one answer.
+const debugTimeout = 30 * time.Second
+
+func debugCommand(a *app.App) *cobra.Command {
+	var names bool
+	cmd := &cobra.Command{
+		Use:   "debug [--names] [FILE]",
+		Short: "Collect what a maintainer needs to understand a fault",
+		Long: `Collect what a maintainer of coordd needs to understand a fault, from all nodes, into
+one archive. FILE is its name, such as fault.tar.gz. The default is coordd-debug-, the
+cluster and the time, in the present directory. A file that exists is not replaced.
+
+For each node, the archive has: status and version; the settings in force, with the
+paths of files; readiness checks; metrics; the last lines of the log; what each goroutine
+does, and a memory profile; figures of the log engine; subjects and expiry of
+certificates; processors, memory, free disk space, kernel and limits; the number of
+objects by kind, and the longest waits. For nodes that do not answer, it has the errors.
+
+It has no passwords, tokens or keys, and nothing that you store in maps and channels.
+Hashes replace the names of objects and clients, also in the log as far as coordctl
+recognizes them; --names includes the names. Names and addresses of nodes are always in
+it. Look through the archive before you send it; README.txt in it explains each file.
+
+It works without a leader, and while nodes are down. You need the right to administer
+the cluster. --timeout limits the whole command; its default here is 30s.
+
+Exit codes:
+
+  0  written, although nodes may be missing
+  1  not written
+  2  wrong command line
+  5  refused by the cluster
+  6  no node answers`,
+		Example: `  coordctl debug
+  coordctl debug --timeout 2m fault.tar.gz`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			targets, err := a.Targets()
+			if err != nil {
+				return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitUsage}
+			}
+			if !a.TimeoutSet {
+				a.Timeout = app.Duration(debugTimeout)
+			}
+			c := &debugCollector{App: a, targets: targets, names: names, key: []byte(rand.Text())}
+			if len(args) > 0 {
+				c.path = args[0]
+			}
+			return a.Interruptible(cmd.Context(), c.run)
+		},
+	}
+	cmd.Flags().BoolVar(&names, "names", false, "include the names of objects and clients")
+	return cmd
+}
+
+// A debugCollector carries out debug.
+type debugCollector struct {
+	*app.App
+	targets []string
+	path    string // of the archive; "" chooses one
+	names   bool
+	key     []byte // of the hashes in place of names; the archive does not have it
+
+	archive  *debugArchive
+	progress sync.Mutex // one line at a time
+}
+
+// debugJSON is the result of debug.
+type debugJSON struct {
+	File  string          `json:"file"`
+	Bytes int64           `json:"bytes"`
+	Nodes []debugNodeJSON `json:"nodes"`
+}
+
+// debugNodeJSON is what coordctl saw of a node. The archive has it too.
+type debugNodeJSON struct {
+	Node     string `json:"node"`
+	NodeID   string `json:"node_id,omitempty"`
+	Endpoint string `json:"endpoint"`
+	Folder   string `json:"folder,omitempty"` // in the archive
+	Files    int    `json:"files"`
+	Bytes    int64  `json:"bytes"`
+	Error    string `json:"error,omitempty"` // why files are missing
+
+	RoundTrip string `json:"round_trip,omitempty"`       // the shortest of a few
+	Clock     string `json:"clock_difference,omitempty"` // how far the node's clock is ahead, with half a round trip of error
+
+	err error
+}
+
+// run writes the archive. If ctx ends, it leaves none behind.
+func (c *debugCollector) run(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, time.Duration(c.Timeout))
+	defer cancel()
+	nodes := surveyNodes(limited, c.App, c.targets, time.Duration(c.Timeout)/3, nil)
+	if err := noAnswerFailure("debug", nodes, c.targets); err != nil {
+		return err
+	}
+	if err := checkOneCluster(limited, c.App, "debug", nodes[:len(c.targets)]); err != nil {
+		return err
+	}
+	nodes = mergeEndpoints(slices.DeleteFunc(nodes, foreignTo(c.NamedCluster())))
+	if c.path == "" {
+		c.path = "coordd-debug-" + shortCluster(nodes) + "-" + time.Now().Format("20060102-150405") + ".tar.gz"
+	}
+	var err error
+	if c.archive, err = createDebugArchive(c.path); err != nil {
+		return debugFailure(c.path, err)
+	}
+	result, err := c.collect(limited, nodes)
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		return errors.Join(err, c.archive.remove())
+	}
+	return c.report(result)
+}
+
+// shortCluster returns the beginning of the cluster's id.
+func shortCluster(nodes []nodeJSON) string {
+	for _, v := range nodes {
+		if id := safeFileName(v.Cluster); v.Cluster != "" {
+			return id[:min(len(id), 8)]
+		}
+	}
+	return "new"
+}
+
+func debugFailure(path string, err error) *app.Failure {
+	f := &app.Failure{Action: "debug " + humanize.Quote(path), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
+	if errors.Is(err, fs.ErrExist) {
+		f.Reason, f.Hint = "the file exists already", "choose another name"
+	}
+	return f
+}
+
+// collect asks all nodes at the same time and completes the archive.
+func (c *debugCollector) collect(ctx context.Context, nodes []nodeJSON) (result debugJSON, err error) {
+	fmt.Fprintf(c.Stderr, "coordctl: collecting from %s, for at most %s\n", humanize.Plural(len(nodes), "node"), humanize.Duration(time.Duration(c.Timeout)))
+	result = debugJSON{File: c.path, Nodes: make([]debugNodeJSON, len(nodes))}
+	var collecting sync.WaitGroup
+	for i := range nodes {
+		collecting.Go(func() {
+			result.Nodes[i] = c.collectNode(ctx, &nodes[i])
+			c.showNode(&result.Nodes[i])
+		})
+	}
+	collecting.Wait()
+	if refused := allRefused(result.Nodes); refused != nil {
+		return result, app.CallError("debug", strings.Join(c.targets, ","), refused)
+	}
+	status := diagnoseCluster(c.App, nodes)
+	if err := c.archive.addOwnFiles(c.App, &status, result.Nodes, c.names); err != nil {
+		return result, debugFailure(c.path, err)
+	}
+	if result.Bytes, err = c.archive.close(); err != nil {
+		return result, debugFailure(c.path, err)
+	}
+	return result, nil
+}
+
+// allRefused returns the error if the user has no right to collect from any node that has answered.
+func allRefused(nodes []debugNodeJSON) (refused error) {
+	for _, v := range nodes {
+		switch app.ReasonOf(v.err) {
+		case coordv1.Reason_REASON_FORBIDDEN, coordv1.Reason_REASON_UNAUTHENTICATED:
+			refused = v.err
+		default:
+			if v.Files > 0 {
+				return nil
+			}
+		}
+	}
+	return refused
+}
+
+// showNode prints the result of one node.
+func (c *debugCollector) showNode(v *debugNodeJSON) {
+	c.progress.Lock()
+	defer c.progress.Unlock()
+	text := humanize.Plural(v.Files, "file") + ", " + humanize.Size(v.Bytes)
+	switch {
+	case v.Files == 0:
+		text = v.Error
+	case v.Error != "":
+		text += ": " + v.Error
+	}
+	fmt.Fprintf(c.Stderr, "coordctl: %s: %s\n", humanize.Quote(v.Node), text)
+}
+
+// report says where the archive is.
+func (c *debugCollector) report(result debugJSON) error {
+	if c.Output == app.FormatJSON {
+		return c.PrintResult(result, nil)
+	}
+	complete := len(result.Nodes)
+	for _, v := range result.Nodes {
+		if v.Error != "" {
+			complete--
+		}
+	}
+	return c.PrintText(fmt.Sprintf("%s: %s, complete for %d of %s\nLook through it before you send it to anybody: tar -xzf %s\n",
+		humanize.QuoteFull(c.path), humanize.Size(result.Bytes), complete, humanize.Plural(len(result.Nodes), "node"), humanize.QuoteFull(c.path)))
+}

@@ -1,0 +1,240 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+func memberCommand(a *app.App) *cobra.Command {
+	group := &cobra.Command{
+		Use:   "member",
+		Short: "List, add, remove and replace nodes, or move the leadership",
+		Long: `List, add, remove and replace nodes, or move the leadership.
+
+To add a node, start it with --join and the peer addresses of the cluster, and then call
+member add. It gets a vote when it has caught up. Name a node by its id, its peer address
+or its name, which member ls shows.`,
+		Example: `  coordctl member ls
+  coordctl member add 10.0.0.4:7601
+  coordctl member replace 3f6a09c1d2e4b587 10.0.0.4:7601`,
+		Args: app.UnknownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	group.AddCommand(memberListCommand(a), memberAddCommand(a), memberRemoveCommand(a), memberReplaceCommand(a), memberTransferCommand(a))
+	return group
+}
+
+func memberListCommand(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "ls",
+		Short:   "List the nodes",
+		Example: `  coordctl member ls -o json`,
+		Args:    app.ArgRange(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return ListMembers(cmd.Context(), a, "member ls", app.ParsePattern(nil))
+		},
+	}
+}
+
+// ListMembers prints the members whose id or name matches.
+func ListMembers(ctx context.Context, a *app.App, action string, names app.NamePattern) error {
+	var s *coordv1.StatusResponse
+	err := a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		s, err = coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	members := make([]memberJSON, 0, len(s.GetMembers()))
+	for _, m := range s.GetMembers() {
+		if names.Matches(m.GetId()) || names.Matches(m.GetName()) {
+			members = append(members, newMemberJSON(m))
+		}
+	}
+	if len(members) == 0 && !names.Prefix {
+		return &app.Failure{Action: action, Reason: "there is no such member", Hint: "see coordctl get members", Code: app.ExitNotFound}
+	}
+	return a.PrintResult(struct {
+		Members []memberJSON `json:"members"`
+	}{members}, func(t *app.Table) { memberRows(t, members) })
+}
+
+func memberRows(t *app.Table, members []memberJSON) {
+	t.Row("MEMBER", "PEER", "VOTER", "LEADER", "NAME")
+	for _, m := range members {
+		t.Row(humanize.Quote(m.ID), m.Address, yesNo(m.Voter), yesNo(m.Leader), humanize.QuoteOrDash(m.Name))
+	}
+}
+
+func memberAddCommand(a *app.App) *cobra.Command {
+	wait := app.Duration(5 * time.Minute)
+	cmd := &cobra.Command{
+		Use:   "add [-w DUR] PEER-ADDRESS",
+		Short: "Add a new node",
+		Long: `Add the node at a peer address, and wait until it has caught up and has a vote. Start
+the node first:
+
+  coordd --join 10.0.0.1:7601,10.0.0.2:7601,10.0.0.3:7601 --listen-peer 10.0.0.4:7601 ...
+
+You can repeat the command: it does not change a node that is a member already.
+
+Exit codes:
+
+    0  the node has a vote
+    5  refused by the cluster
+    6  no node answers
+  124  the node was added, but has no vote after -w`,
+		Example: `  coordctl member add 10.0.0.4:7601`,
+		Args:    app.ArgRange(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return addMember(cmd.Context(), a, args[0], time.Duration(wait))
+		},
+	}
+	cmd.Flags().VarP(&wait, "wait", "w", "how long to wait for its vote; 0 does not wait")
+	return cmd
+}
+
+func memberRemoveCommand(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "rm NODE",
+		Short: "Remove a node for good",
+		Long: `Remove a node. To come back, it needs an empty data directory and has to be added as a
+new node. A leader hands over first. The cluster refuses if too few of the other nodes
+answer.`,
+		Example: `  coordctl member rm n3
+  coordctl member rm 3f6a09c1d2e4b587
+  coordctl member rm 10.0.0.3:7601`,
+		Args: app.ArgRange(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, _, err := findMember(cmd.Context(), a, "member rm", args[0], "")
+			if err != nil {
+				return err
+			}
+			return removeMember(cmd.Context(), a, "member rm", id)
+		},
+	}
+}
+
+func memberReplaceCommand(a *app.App) *cobra.Command {
+	wait := app.Duration(5 * time.Minute)
+	cmd := &cobra.Command{
+		Use:   "replace [-w DUR] NODE PEER-ADDRESS",
+		Short: "Replace a node by a new one",
+		Long: `Add the new node at PEER-ADDRESS, wait until it has a vote, and remove the old one. If
+the new node has the address of the old one, because the old one lost its data, the old
+one is removed first. If the command is interrupted, repeat it.`,
+		Example: `  coordctl member replace n3 10.0.0.4:7601`,
+		Args:    app.ArgRange(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return replaceMember(cmd.Context(), a, args[0], args[1], time.Duration(wait))
+		},
+	}
+	cmd.Flags().VarP(&wait, "wait", "w", "how long to wait for its vote")
+	return cmd
+}
+
+func memberTransferCommand(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "transfer [NODE]",
+		Short: "Move the leadership to another node",
+		Example: `  coordctl member transfer
+  coordctl member transfer n2`,
+		Args: app.ArgRange(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return transferLeader(cmd.Context(), a, args)
+		},
+	}
+}
+
+// fetchMembers returns the members of the cluster. It skips nodes that wait to be added, because they
+// know none.
+func fetchMembers(ctx context.Context, a *app.App, action string) ([]*coordv1.Member, error) {
+	var s *coordv1.StatusResponse
+	err := a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		s, err = coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
+		if err == nil && len(s.GetMembers()) == 0 {
+			return app.ErrNotMember
+		}
+		return err
+	})
+	return s.GetMembers(), err
+}
+
+// findMember finds a member by its id, its peer address or its name. If it is to be replaced by the node at
+// an address, that node can have the same name and be a member already.
+func findMember(ctx context.Context, a *app.App, action, name, replacement string) (id, address string, err error) {
+	members, err := fetchMembers(ctx, a, action)
+	if err != nil {
+		return "", "", err
+	}
+	for _, m := range members {
+		if m.GetId() == name || m.GetPeerAddress() == name {
+			return m.GetId(), m.GetPeerAddress(), nil
+		}
+	}
+	m, err := findMemberByName(ctx, a, action+" "+humanize.Quote(name), name, replacement)
+	return m.GetId(), m.GetPeerAddress(), err
+}
+
+// findMemberByName finds the only member with a name. It asks all members, because two can have the same
+// name, such as that of their host. A member whose name nobody knows could have the name too.
+func findMemberByName(ctx context.Context, a *app.App, action, name, replacement string) (*coordv1.Member, error) {
+	targets, err := a.Targets()
+	if err != nil {
+		return nil, err // fetchMembers would have failed
+	}
+	var named, nameless []*coordv1.Member
+	for _, v := range mergeEndpoints(surveyNodes(ctx, a, targets, memberWait, nil)) {
+		switch {
+		case v.member == nil:
+		case v.Node == name:
+			named = append(named, v.member)
+		case v.Node == "":
+			nameless = append(nameless, v.member)
+		}
+	}
+	if len(named) > 1 {
+		named = slices.DeleteFunc(named, func(m *coordv1.Member) bool { return m.GetPeerAddress() == replacement })
+	}
+	fail := &app.Failure{Action: action, Code: app.ExitRefused, Hint: "give the id of the one that you mean; see coordctl member ls"}
+	switch {
+	case len(named) == 0 && len(nameless) > 0:
+		fail.Reason = "no member is known by this name, but nobody knows the name of " + memberIDs(nameless)
+		return nil, fail
+	case len(named) == 0:
+		return nil, &app.Failure{Action: action, Reason: "there is no such member", Hint: "see coordctl member ls", Code: app.ExitNotFound}
+	case len(named) > 1:
+		fail.Reason = fmt.Sprintf("%d members have this name: %s", len(named), memberIDs(named))
+		return nil, fail
+	case len(nameless) > 0:
+		fail.Reason = fmt.Sprintf("%s has this name, but may not be the only one: nobody knows the name of %s", named[0].GetId(), memberIDs(nameless))
+		return nil, fail
+	}
+	return named[0], nil
+}
+
+func memberIDs(members []*coordv1.Member) string {
+	ids := make([]string, len(members))
+	for i, m := range members {
+		ids[i] = humanize.Quote(m.GetId())
+	}
+	return strings.Join(ids, " and ")
+}
+
+func yesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}

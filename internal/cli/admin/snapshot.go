@@ -1,0 +1,331 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/backup"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+func snapshotCommand(a *app.App) *cobra.Command {
+	group := &cobra.Command{
+		Use:   "snapshot",
+		Short: "Save, inspect and restore backups",
+		Example: `  coordctl snapshot save coordd.backup
+  coordctl snapshot inspect coordd.backup
+  coordctl snapshot restore coordd.backup`,
+		Args: app.UnknownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	group.AddCommand(snapshotSaveCommand(a), snapshotRestoreCommand(a), snapshotSkipWaitCommand(a), snapshotInspectCommand(a))
+	return group
+}
+
+// stdio stands for stdin or stdout in place of a file name.
+const stdio = "-"
+
+func snapshotInspectCommand(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "inspect FILE",
+		Short: "Verify a backup, and show what it contains",
+		Long: `Verify the backup in FILE, and show which cluster it is from and what it contains. If
+FILE is -, read the standard input.
+
+Exit codes: 0 the backup is complete, 1 it is damaged or cannot be read, 2 wrong command
+line.`,
+		Example: `  coordctl snapshot inspect coordd.backup
+  coordctl snapshot inspect -o json coordd.backup`,
+		Args:                  app.ArgRange(1, 1),
+		DisableFlagsInUseLine: true,
+		RunE: func(_ *cobra.Command, args []string) error {
+			from := a.Stdin
+			if args[0] != stdio {
+				file, err := os.Open(args[0])
+				if err != nil {
+					return readFailure("inspect", args[0], err)
+				}
+				defer file.Close()
+				from = file
+			}
+			return inspectBackup(a, args[0], from)
+		},
+	}
+}
+
+func inspectBackup(a *app.App, name string, from io.Reader) error {
+	h, size, err := backup.Inspect(from)
+	if err != nil {
+		return readFailure("inspect", name, err)
+	}
+	v := newBackupJSON(name, h, size)
+	return a.PrintResult(v, func(t *app.Table) {
+		t.Row("CLUSTER", v.Cluster)
+		t.Row("TAKEN", v.Taken)
+		t.Row("LOG INDEX", v.Index+" of term "+v.Term)
+		t.Row("CLUSTER CLOCK", v.Clock)
+		t.Row("SESSIONS", strconv.FormatInt(v.Sessions, 10))
+		t.Row("SESSIONS OPEN", v.Wait+" after a restore")
+		t.Row("GREATEST TOKEN", v.Token)
+		t.Row("STATE HASH", v.Hash)
+		t.Row("COORDD", humanize.Quote(v.Version))
+		t.Row("SIZE", humanize.Size(v.Bytes))
+	})
+}
+
+// backupJSON is a verified backup.
+type backupJSON struct {
+	File     string `json:"file"`
+	Bytes    int64  `json:"bytes"`
+	Cluster  string `json:"cluster_id"`
+	Taken    string `json:"taken"`
+	Index    string `json:"log_index"`
+	Term     string `json:"term"`
+	Clock    string `json:"cluster_clock"`
+	Sessions int64  `json:"sessions"`
+	Wait     string `json:"sessions_open_in"`
+	Token    string `json:"greatest_token"`
+	Hash     string `json:"state_hash"`
+	Version  string `json:"coordd_version"`
+}
+
+func newBackupJSON(name string, h backup.Header, size int64) backupJSON {
+	return backupJSON{
+		File:     name,
+		Bytes:    size,
+		Cluster:  humanize.Sanitize(h.Cluster),
+		Taken:    time.UnixMilli(h.TakenAt).UTC().Format(time.RFC3339),
+		Index:    strconv.FormatUint(h.Index, 10),
+		Term:     strconv.FormatUint(h.Term, 10),
+		Clock:    time.Duration(h.Clock).String(),
+		Sessions: h.Sessions,
+		Wait:     time.Duration(h.LongestLease).String(),
+		Token:    strconv.FormatUint(h.GreatestToken, 10),
+		Hash:     humanize.Sanitize(h.StateHash),
+		Version:  h.Version,
+	}
+}
+
+func (v backupJSON) String() string {
+	return fmt.Sprintf("%s of cluster %s at log index %s, taken %s, with %s", humanize.Size(v.Bytes), v.Cluster, v.Index, v.Taken,
+		humanize.Plural(int(v.Sessions), "session"))
+}
+
+// readFailure returns the failure to read a backup.
+func readFailure(verb, name string, err error) error {
+	f := &app.Failure{Action: "snapshot " + verb + " " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
+	switch {
+	case errors.Is(err, backup.ErrDamaged):
+		f.Hint = "use another backup"
+	case errors.Is(err, backup.ErrNewer):
+		f.Hint = "use a newer coordctl, and restore it with a newer coordd"
+	}
+	return f
+}
+
+// writeFailure returns the failure to write a backup.
+func writeFailure(name string, err error) error {
+	return &app.Failure{Action: "snapshot save " + humanize.Quote(name), Reason: humanize.Sanitize(err.Error()), Code: app.ExitFailed}
+}
+
+func snapshotSaveCommand(a *app.App) *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "save [--force] FILE",
+		Short: "Save the whole state of the cluster to a file",
+		Long: `Save the whole state of the cluster to FILE, or to the standard output if FILE is -. The
+backup has everything that the cluster confirmed before the command began. You can take
+it at any time; clients are not interrupted.
+
+coordctl writes FILE.partial first, and renames it when the backup is complete, verified
+and on disk. --timeout limits how long the cluster may send nothing.
+
+Exit codes:
+
+    0  saved
+    1  not written, or damaged on the way
+    2  wrong command line
+    5  refused by the cluster
+    6  no node answers
+  124  timeout`,
+		Example: `  coordctl snapshot save coordd.backup
+  coordctl snapshot save --force coordd.backup
+  coordctl snapshot save - | gzip > coordd.backup.gz`,
+		Args:                  app.ArgRange(1, 1),
+		DisableFlagsInUseLine: true,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == stdio {
+				return saveToStdout(cmd.Context(), a)
+			}
+			return saveToFile(cmd.Context(), a, args[0], force)
+		},
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "replace FILE if it exists")
+	return cmd
+}
+
+// saveToStdout verifies the backup while it writes it. If it is damaged, only the exit code can say so.
+func saveToStdout(ctx context.Context, a *app.App) error {
+	r, done, err := openSave(ctx, a, "snapshot save -")
+	if err != nil {
+		return err
+	}
+	defer done()
+	h, size, err := backup.Inspect(io.TeeReader(r, a.ResultWriter()))
+	if err != nil {
+		return r.failure(stdio, err)
+	}
+	fmt.Fprintf(a.Stderr, "coordctl: saved %s\n", newBackupJSON(stdio, h, size))
+	return nil
+}
+
+func saveToFile(ctx context.Context, a *app.App, path string, force bool) error {
+	if _, err := os.Lstat(path); err == nil && !force {
+		return &app.Failure{Action: "snapshot save " + humanize.Quote(path), Reason: "the file exists already", Hint: "choose another name, or give --force", Code: app.ExitFailed}
+	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return writeFailure(path, err)
+	}
+	r, done, err := openSave(ctx, a, "snapshot save "+humanize.Quote(path))
+	if err != nil {
+		return err
+	}
+	defer done()
+	h, size, err := backup.WriteFile(path, func(w io.Writer) error {
+		p := newProgress(a, "saving")
+		defer p.end()
+		_, err := io.Copy(w, io.TeeReader(r, p))
+		return err
+	})
+	if err != nil {
+		return r.failure(path, err)
+	}
+	v := newBackupJSON(path, h, size)
+	fmt.Fprintf(a.Stderr, "coordctl: saved %s: %s\n", humanize.Quote(path), v)
+	if a.Output == app.FormatJSON {
+		return a.PrintResult(v, nil)
+	}
+	return nil
+}
+
+// A saveReader reads a backup from a node.
+type saveReader struct {
+	action, target string
+	stream         grpc.ServerStreamingClient[coordv1.SaveSnapshotResponse]
+	stall          *stallTimer
+	ctx            context.Context //nolint:containedctx // context of the stream, whose cause tells why it ended
+	buffered       []byte
+	err            error // of the stream
+}
+
+// openSave asks one node after the other for a backup, until one begins to send. The caller must call
+// done.
+func openSave(ctx context.Context, a *app.App, action string) (r *saveReader, done func(), err error) {
+	n, err := a.OpenNodes()
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := n.CheckCluster(ctx, action); err != nil {
+		n.Close()
+		return nil, nil, err
+	}
+	var failed error // the most informative error; of several, the last
+	for left := n.Len(); left > 0; left-- {
+		conn, err := n.Conn()
+		if err != nil {
+			n.Close()
+			return nil, nil, err
+		}
+		r, cancel := startSave(ctx, a, conn, action, n.Target())
+		if r.err == nil {
+			return r, func() { cancel(nil); n.Close() }, nil
+		}
+		cancel(nil)
+		if failed == nil || !app.AnotherNodeMayHelp(r.err) || app.ErrorRank(r.err) >= app.ErrorRank(failed) {
+			failed = r.err
+		}
+		if left == 1 || !app.AnotherNodeMayHelp(r.err) {
+			n.Close()
+			return nil, nil, saveFailure(action, n.String(), failed)
+		}
+		n.Advance()
+	}
+	panic("coordctl: no endpoints") // OpenNodes returns at least one
+}
+
+// saveFailure returns the failure if no node begins to send.
+func saveFailure(action, targets string, err error) *app.Failure {
+	f := backupError(action, targets, err)
+	if app.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER {
+		f.Reason, _, _ = strings.Cut(f.Reason, "; ")
+		f.Hint = "try again; if most nodes are gone for good, make a backup from the data directory of another one with coordd snapshot"
+	}
+	return f
+}
+
+// startSave asks a node for a backup, and waits for the first message.
+func startSave(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, action, target string) (*saveReader, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	r := &saveReader{action: action, target: target, ctx: ctx, stall: newStallTimer(time.Duration(a.Timeout), cancel)}
+	r.stream, r.err = coordv1.NewClusterServiceClient(conn).SaveSnapshot(ctx, &coordv1.SaveSnapshotRequest{})
+	if r.err == nil {
+		r.receive()
+	}
+	return r, cancel
+}
+
+// receive waits for the next message. The timer only runs meanwhile, because a slow disk is not the
+// fault of the cluster.
+func (r *saveReader) receive() {
+	r.stall.start()
+	m, err := r.stream.Recv()
+	r.stall.stop()
+	r.buffered = m.GetData()
+	r.err = stallError(r.ctx, err)
+}
+
+// Read implements io.Reader.
+func (r *saveReader) Read(b []byte) (int, error) {
+	for len(r.buffered) == 0 && r.err == nil {
+		r.receive()
+	}
+	if len(r.buffered) == 0 {
+		return 0, r.err
+	}
+	n := copy(b, r.buffered)
+	r.buffered = r.buffered[n:]
+	return n, nil
+}
+
+// failure returns why there is no backup. If neither the cluster nor the disk failed, the backup is
+// damaged.
+func (r *saveReader) failure(path string, err error) error {
+	if f, ok := errors.AsType[*app.Failure](err); ok {
+		return f
+	}
+	if exit, ok := errors.AsType[app.ExitCode](err); ok {
+		return exit
+	}
+	if r.err != nil && !errors.Is(r.err, io.EOF) {
+		return backupError(r.action, r.target, r.err)
+	}
+	return writeFailure(path, err)
+}
+
+// backupError is app.CallError without the name of the call, because action already names the backup file.
+func backupError(action, targets string, err error) *app.Failure {
+	f := app.CallError(action, targets, err)
+	f.Reason = strings.TrimPrefix(strings.TrimPrefix(f.Reason, "save snapshot: "), "restore snapshot: ")
+	return f
+}

@@ -1,0 +1,146 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/endpoint"
+)
+
+func statusCommand(a *app.App) *cobra.Command {
+	var watch bool
+	interval := app.Duration(time.Second)
+	cmd := &cobra.Command{
+		Use:   "status [-w] [--interval DUR]",
+		Short: "Show each node, and whether the cluster works",
+		Long: `Say whether the cluster works and what to do if not, and show each node.
+
+One endpoint is enough: coordctl also asks the members that its answer names. Over a
+network without TLS, it does so only with --insecure-allow-remote and without a token.
+A member that does not answer is shown by its name, and with the address that was tried.
+"unknown" in the column READY means that other nodes hear from the member, but this
+machine does not reach it.
+
+In the second table, BEHIND is the number of entries that a node has not applied yet,
+LOG the entries that it stores, SNAPSHOT the last entry in its newest snapshot, and SIZE
+the disk space of both. If etcd stores the log, SIZE is that of all its data. These
+values may be some seconds old.
+
+With -w, show the state again every second until you interrupt it. With -o json, each
+state is one line.
+
+Exit codes:
+
+  0  a node is ready
+  1  nodes answer, but none is ready
+  5  the endpoints belong to several clusters
+  6  no node answers`,
+		Example: `  coordctl status
+  coordctl status -w
+  coordctl --endpoints 10.0.0.1:7600,10.0.0.2:7600 --cacert ca.pem status -o json`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			targets, err := a.Targets()
+			switch {
+			case err != nil:
+				return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitUsage}
+			case watch:
+				w := &statusWatcher{App: a, targets: targets, interval: time.Duration(interval)}
+				return a.Interruptible(cmd.Context(), w.run)
+			case cmd.Flags().Changed("interval"):
+				return app.UsageError(cmd, "--interval needs -w")
+			}
+			return showStatus(cmd.Context(), a, targets)
+		},
+	}
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, and show the state again every --interval")
+	cmd.Flags().Var(&interval, "interval", "time between two states with -w")
+	return cmd
+}
+
+func showStatus(ctx context.Context, a *app.App, targets []string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(a.Timeout))
+	defer cancel()
+	nodes := surveyNodes(ctx, a, targets, time.Duration(a.Timeout), nil)
+	if err := noAnswerFailure("status", nodes, targets); err != nil {
+		return err
+	}
+	result := diagnoseCluster(a, nodes)
+	if err := a.PrintResult(result, func(t *app.Table) { writeStatus(t, &result) }); err != nil {
+		return err
+	}
+	if err := checkOneCluster(ctx, a, "status", nodes[:len(targets)]); err != nil {
+		return err
+	}
+	if result.State == stateDown {
+		return app.ExitCode(app.ExitFailed)
+	}
+	return nil
+}
+
+// noAnswerFailure returns the most informative error if no node has answered.
+func noAnswerFailure(action string, nodes []nodeJSON, targets []string) error {
+	if slices.ContainsFunc(nodes, func(v nodeJSON) bool { return v.response != nil }) {
+		return nil
+	}
+	worst := slices.MaxFunc(nodes[:len(targets)], func(a, b nodeJSON) int { return cmp.Compare(app.ErrorRank(a.err), app.ErrorRank(b.err)) }) // of several, the first
+	fail := app.CallError(action, strings.Join(targets, ","), worst.err)
+	if app.ReasonOf(worst.err) != coordv1.Reason_REASON_UNAUTHENTICATED {
+		fail.Code = app.ExitUnavailable // also if something answers that is not a node
+	}
+	return fail
+}
+
+// checkOneCluster returns a failure if the endpoints do not belong to one cluster.
+func checkOneCluster(ctx context.Context, a *app.App, action string, endpoints []nodeJSON) error {
+	var answers []endpoint.NodeStatus
+	for _, v := range endpoints {
+		if v.response != nil {
+			answers = append(answers, endpoint.NodeStatus{Endpoint: v.Endpoint, Status: v.response})
+		}
+	}
+	own := a.NamedCluster()
+	if _, err := a.AnswersOfCluster(ctx, own, answers, len(answers)); err != nil {
+		return app.WrongClusterFailure(action, err)
+	}
+	return nil
+}
+
+// diagnoseCluster is diagnose for the nodes of the user's cluster. It keeps the others in the result.
+func diagnoseCluster(a *app.App, nodes []nodeJSON) statusJSON {
+	setBehind(nodes)
+	isForeign := foreignTo(a.NamedCluster())
+	result := diagnose(slices.DeleteFunc(slices.Clone(nodes), isForeign))
+	result.Nodes = nodes
+	clusters := make(map[string]bool)
+	for _, v := range nodes {
+		if v.Cluster != "" && !isForeign(v) {
+			clusters[v.Cluster+"/"+v.Etcd] = true
+		}
+	}
+	if len(clusters) > 1 {
+		result.State, result.Problems = stateDegraded, nil
+		result.Summary = fmt.Sprintf("the endpoints belong to %d clusters; name one with --cluster", len(clusters))
+	}
+	return result
+}
+
+// foreignTo returns a function that reports whether a node belongs to another cluster than own.
+func foreignTo(own endpoint.Cluster) func(nodeJSON) bool {
+	return func(v nodeJSON) bool { return v.response != nil && !own.Matches(endpoint.ClusterOf(v.response)) }
+}
+
+// writeStatus writes the diagnosis and the tables.
+func writeStatus(t *app.Table, s *statusJSON) {
+	t.Row(s.text())
+	statusTables(t, s.Nodes)
+}

@@ -1,0 +1,222 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// States of a cluster.
+const (
+	stateOK       = "ok"
+	stateDegraded = "degraded" // the cluster works, but an operator has something to do
+	stateDown     = "down"     // no node is ready
+)
+
+// diagnose says in one sentence whether the cluster works, and for each problem what to do next. nodes
+// are those of one cluster, and endpoints that lead to no node.
+func diagnose(nodes []nodeJSON) (result statusJSON) {
+	nodes = mergeEndpoints(nodes)
+	var voters, answering, working, ready, members int
+	leader, degraded := "", false
+	for i := range nodes {
+		v := &nodes[i]
+		degraded = degraded || v.isDown()
+		if v.Ready {
+			ready++
+		}
+		if v.Role == humanize.Leader {
+			leader = v.label()
+		}
+		if v.member != nil {
+			members++
+		}
+		if v.member.GetVoter() {
+			voters++
+			if v.response != nil || v.heardByLeader {
+				answering++
+			}
+			if v.Ready || v.heardByLeader {
+				working++
+			}
+		}
+		if problem := v.problem(); problem != "" {
+			result.Problems = append(result.Problems, problem)
+		}
+	}
+	if versions := versionsOf(nodes); len(versions) > 1 {
+		result.Problems = append(result.Problems, "the nodes run different versions, "+strings.Join(versions, " and ")+": finish the upgrade")
+	}
+	count := fmt.Sprintf("%d of %s", ready, humanize.Plural(max(members, ready), "node"))
+	spare := working - (voters/2 + 1) // voters that may fail
+	switch {
+	case ready == 0 && voters > 0 && answering < voters/2+1:
+		result.State = stateDown
+		result.Summary = fmt.Sprintf("the cluster needs %d of its %s, and %d %s", voters/2+1, humanize.Plural(voters, "voter"), answering, answers(answering))
+	case ready == 0:
+		result.State, result.Summary = stateDown, "no node is ready"
+	case degraded:
+		result.State, result.Summary = stateDegraded, count+" "+app.IsAre(ready)+" ready"+leads(leader)
+		if voters > 1 && spare <= 0 {
+			result.Summary += "; if one more node fails, the cluster stops"
+		}
+	default:
+		result.State, result.Summary = stateOK, count+" "+app.IsAre(ready)+" ready"+leads(leader)
+	}
+	return result
+}
+
+// mergeEndpoints returns each node once. If several endpoints lead to it, it has all of them.
+func mergeEndpoints(nodes []nodeJSON) (merged []nodeJSON) {
+	for _, v := range nodes {
+		same := func(n nodeJSON) bool {
+			return v.response != nil && n.response != nil && v.NodeID == n.NodeID && v.response.GetProcessId() == n.response.GetProcessId()
+		}
+		if i := slices.IndexFunc(merged, same); i >= 0 {
+			merged[i].Endpoint += "," + v.Endpoint
+			continue
+		}
+		merged = append(merged, v)
+	}
+	return merged
+}
+
+// isDown reports whether a member does not do its part for the cluster.
+func (v *nodeJSON) isDown() bool {
+	return v.response != nil && !v.Ready || v.response == nil && v.member != nil && !v.heardByLeader
+}
+
+func answers(n int) string {
+	if n == 1 {
+		return "answers"
+	}
+	return "answer"
+}
+
+func leads(leader string) string {
+	if leader == "" {
+		return ""
+	}
+	return ", " + leader + " leads"
+}
+
+// label returns what to call a node: its name, else its id, else its endpoint.
+func (v *nodeJSON) label() string { return humanize.Quote(cmp.Or(v.Node, v.NodeID, v.Endpoint)) }
+
+// problem returns what is wrong with a node and what to do, or "".
+func (v *nodeJSON) problem() string {
+	switch {
+	case v.response == nil && v.member == nil:
+		return v.Endpoint + " leads to no member of the cluster: correct the endpoints, or start coordd there"
+	case v.response == nil && v.heardByLeader:
+		return fmt.Sprintf("%s works according to %s, which heard from it %s ago, but this machine does not reach it: check the network, its --advertise-client and your flags",
+			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
+	case v.response == nil && v.HeardAgo != "":
+		return fmt.Sprintf("%s does not answer, although %s heard from it %s ago: check whether coordd runs there, and whether this machine reaches it",
+			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
+	case v.response == nil:
+		return fmt.Sprintf("%s does not answer: start coordd there, and read its log if it ends. If its data are lost: coordctl member replace %s NEW-PEER-ADDRESS",
+			v.label(), v.NodeID)
+	case !v.Ready:
+		return v.label() + " is not ready: " + v.NotReady
+	case v.member != nil && !v.member.GetVoter():
+		return v.label() + " has no vote yet: it gets one when it has caught up"
+	}
+	return ""
+}
+
+// versionsOf returns the versions that the nodes run.
+func versionsOf(nodes []nodeJSON) (versions []string) {
+	for _, v := range nodes {
+		if v.response != nil && !slices.Contains(versions, humanize.Quote(v.Version)) {
+			versions = append(versions, humanize.Quote(v.Version))
+		}
+	}
+	slices.Sort(versions)
+	return versions
+}
+
+// text returns the diagnosis for people.
+func (s *statusJSON) text() string {
+	var b strings.Builder
+	if s.Time != "" {
+		b.WriteString(s.Time + "  ")
+	}
+	b.WriteString(strings.ToUpper(s.State) + ": " + s.Summary + "\n")
+	for _, p := range s.Problems {
+		b.WriteString("  " + p + "\n")
+	}
+	return b.String()
+}
+
+// statusTables writes a table with the nodes, and one with their logs.
+func statusTables(t *app.Table, nodes []nodeJSON) {
+	nodes = mergeEndpoints(nodes)
+	slices.SortStableFunc(nodes, func(a, b nodeJSON) int { return cmp.Compare(a.label(), b.label()) })
+	t.Row("NAME", "ROLE", "SESSIONS", "HOLDS", "WAITERS", "VERSION", "ENDPOINT", "READY")
+	for _, v := range nodes {
+		if v.response == nil {
+			t.Row(v.label(), "-", "-", "-", "-", "-", cmp.Or(v.Endpoint, "-"), v.readyText())
+			continue
+		}
+		t.Row(v.label(), v.Role, fmt.Sprint(v.Sessions), fmt.Sprint(v.Holds), fmt.Sprint(v.Waiters), humanize.Quote(v.Version), v.Endpoint, v.readyText())
+	}
+	logTable(t, nodes)
+}
+
+func (v *nodeJSON) readyText() string {
+	switch {
+	case v.response == nil && v.HeardAgo != "" && !v.isRefused():
+		return "unknown: " + v.Error
+	case v.response == nil:
+		return "no: " + v.Error
+	case !v.Ready:
+		return "no: " + v.NotReady
+	}
+	return "yes"
+}
+
+// logTable writes the table about the logs. It has the ids and peer addresses too, by which other
+// commands name a member.
+func logTable(t *app.Table, nodes []nodeJSON) {
+	onEtcd := slices.ContainsFunc(nodes, func(v nodeJSON) bool { return v.Log != nil && v.Log.EtcdLeader != "" })
+	heads := []string{"NAME", "MEMBER", "PEER", "VOTER", "ENGINE", "TERM", "APPLIED", "BEHIND", "LOG", "SNAPSHOT", "SIZE"}
+	if onEtcd {
+		heads = append(heads, "ETCD LEADER")
+	}
+	t.Row()
+	t.Row(heads...)
+	for _, v := range nodes {
+		if v.response == nil && v.member == nil {
+			continue
+		}
+		cells := append([]string{v.label()}, memberCells(v.NodeID, v.member)...)
+		if v.Log == nil {
+			cells = append(cells, humanize.QuoteOrDash(v.Engine), cmp.Or(v.Term, "-"), cmp.Or(v.Applied, "-"), "-", "-", "-", "-")
+		} else {
+			cells = append(cells, v.Engine, v.Term, v.Applied, v.Log.Behind, v.Log.First+"-"+v.Log.Last, v.Log.Snapshot, humanize.Size(v.Log.Bytes))
+		}
+		if onEtcd && v.Log != nil {
+			cells = append(cells, humanize.QuoteOrDash(v.Log.EtcdLeader))
+		}
+		t.Row(cells...)
+	}
+}
+
+func memberCells(id string, m *coordv1.Member) []string {
+	if m == nil {
+		return []string{humanize.QuoteOrDash(id), "-", "-"}
+	}
+	return []string{humanize.Quote(id), m.GetPeerAddress(), yesNo(m.GetVoter())}
+}
+
+// firstEndpoint returns one of the endpoints that mergeEndpoints has joined.
+func firstEndpoint(endpoints string) string {
+	first, _, _ := strings.Cut(endpoints, ",")
+	return first
+}

@@ -1,0 +1,133 @@
+package admin
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// statusJSON is the result of status.
+type statusJSON struct {
+	Time     string     `json:"time,omitempty"` // with -w
+	State    string     `json:"state"`          // ok, degraded or down
+	Summary  string     `json:"summary"`
+	Problems []string   `json:"problems,omitempty"` // each with what to do next
+	Nodes    []nodeJSON `json:"nodes"`
+}
+
+// nodeJSON is the state of one endpoint, or of a member that other nodes have named.
+type nodeJSON struct {
+	Endpoint string `json:"endpoint"` // "" if no node knows where the member serves clients
+	Error    string `json:"error,omitempty"`
+	Node     string `json:"node,omitempty"`
+	NodeID   string `json:"node_id,omitempty"`
+	Cluster  string `json:"cluster_id,omitempty"`
+	Etcd     string `json:"engine_cluster_id,omitempty"` // id of the etcd cluster that stores the log
+	Version  string `json:"version,omitempty"`
+	Engine   string `json:"engine,omitempty"`
+	Role     string `json:"role,omitempty"` // humanize.Leader, or humanize.Follower also for a node without a vote
+	Ready    bool   `json:"ready"`
+	NotReady string `json:"not_ready_reason,omitempty"`
+	Leader   string `json:"leader_address,omitempty"`
+	Term     string `json:"term,omitempty"`
+	Applied  string `json:"applied_index,omitempty"`
+	Hash     string `json:"state_hash,omitempty"`
+	Clock    string `json:"clock,omitempty"`
+	Sessions int64  `json:"sessions"`
+	Holds    int64  `json:"holds"`
+	Waiters  int64  `json:"waiters"`
+
+	SessionsOpenIn string `json:"sessions_open_in,omitempty"` // only after a restore
+
+	Log     *logJSON     `json:"log,omitempty"`
+	Members []memberJSON `json:"members,omitempty"`
+
+	RestoredFrom []string `json:"restored_from,omitempty"` // clusters from whose backups this one was restored, the latest first
+
+	// Discovered is true for a member that no endpoint names. HeardAgo is the time since another node
+	// last heard from a member that has not answered here.
+	Discovered bool   `json:"discovered,omitempty"`
+	HeardAgo   string `json:"heard_ago,omitempty"`
+	HeardBy    string `json:"heard_by,omitempty"`
+
+	response *coordv1.StatusResponse // nil if the endpoint did not answer
+	member   *coordv1.Member         // of the cluster, as the other nodes see it; nil if it is none
+	err      error                   // of the call
+
+	heardByLeader bool // so the member works, although this machine does not reach it
+}
+
+// logJSON is the log of a node. It may be some seconds old.
+type logJSON struct {
+	First      string `json:"first_index"`
+	Last       string `json:"last_index"`
+	Snapshot   string `json:"snapshot_index"` // last entry in the newest snapshot; 0 if there is none
+	Behind     string `json:"behind"`         // entries that the node has not applied yet, as far as any endpoint knows
+	Bytes      int64  `json:"bytes"`
+	EtcdLeader string `json:"etcd_leader,omitempty"`
+
+	applied, last uint64
+}
+
+type memberJSON struct {
+	ID      string `json:"id"`
+	Address string `json:"peer_address"`
+	Client  string `json:"client_address,omitempty"` // if the node knows it
+	Voter   bool   `json:"voter"`
+	Leader  bool   `json:"leader"`
+	Name    string `json:"name,omitempty"` // if the node knows it
+}
+
+func newMemberJSON(m *coordv1.Member) memberJSON {
+	return memberJSON{m.GetId(), m.GetPeerAddress(), m.GetClientAddress(), m.GetVoter(), m.GetLeader(), m.GetName()}
+}
+
+func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
+	v.response = s
+	v.Node, v.NodeID, v.Cluster = s.GetNodeName(), s.GetNodeId(), s.GetClusterId()
+	v.Etcd, v.RestoredFrom = s.GetEngineClusterId(), s.GetRestoredFrom()
+	v.Version, v.Engine = s.GetVersion(), s.GetEngine()
+	v.Role = humanize.Follower
+	if s.GetLeading() {
+		v.Role = humanize.Leader
+	}
+	v.Ready, v.NotReady, v.Leader = s.GetReady(), s.GetNotReadyReason(), s.GetLeaderAddress()
+	v.Term = strconv.FormatUint(s.GetTerm(), 10)
+	v.Applied = strconv.FormatUint(s.GetAppliedIndex(), 10)
+	v.Hash = fmt.Sprintf("%016x", s.GetStateHash())
+	v.Clock = s.GetClock().AsDuration().String()
+	v.Sessions, v.Holds, v.Waiters = s.GetCounts().GetSessions(), s.GetCounts().GetHolds(), s.GetCounts().GetWaiters()
+	if wait := s.GetSessionsOpenIn(); wait != nil {
+		v.SessionsOpenIn = wait.AsDuration().Round(time.Millisecond).String()
+	}
+	if l := s.GetLog(); l != nil {
+		index := func(i uint64) string { return strconv.FormatUint(i, 10) }
+		v.Log = &logJSON{
+			First: index(l.GetFirstIndex()), Last: index(l.GetLastIndex()), Snapshot: index(l.GetSnapshotIndex()),
+			Bytes: l.GetBytes(), EtcdLeader: l.GetEtcdLeader(),
+			applied: s.GetAppliedIndex(), last: l.GetLastIndex(),
+		}
+	}
+	for _, m := range s.GetMembers() {
+		v.Members = append(v.Members, newMemberJSON(m))
+	}
+}
+
+// setBehind compares the nodes of each cluster. A node does not know how far it is behind, because its
+// own log may lack the latest entries.
+func setBehind(nodes []nodeJSON) {
+	ends := make(map[string]uint64) // by cluster
+	for _, v := range nodes {
+		if v.Log != nil {
+			ends[v.Cluster] = max(ends[v.Cluster], v.Log.applied, v.Log.last)
+		}
+	}
+	for _, v := range nodes {
+		if v.Log != nil {
+			v.Log.Behind = strconv.FormatUint(ends[v.Cluster]-v.Log.applied, 10)
+		}
+	}
+}

@@ -1,0 +1,244 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/humanize"
+)
+
+// memberWait is how long a member has to answer whose address another node has named. That address may
+// be of no use from this machine.
+const memberWait = 2 * time.Second
+
+// A survey asks the endpoints for their status, and all members that the answers name.
+//
+// It asks an address that a node has named as the Go client asks the address of the leader: over TLS, or
+// on this machine, or with --insecure-allow-remote if there is no token. The certificate must be valid
+// for the address. So a node cannot make coordctl send its token to another host.
+type survey struct {
+	*app.App
+	own     endpoint.Cluster // of the user; zero: any
+	results chan surveyed
+	pending int
+	known   []*coordv1.Member // from an earlier survey
+
+	endpoints []nodeJSON // in the order of the command line
+	members   []nodeJSON // other nodes, which the answers have named
+	asked     map[string]bool
+}
+
+// A surveyed is the answer of one address.
+type surveyed struct {
+	node  nodeJSON
+	place int // in endpoints; -1: another member
+}
+
+// surveyNodes returns the state of each endpoint, then of each other member by name. known are members that
+// an earlier survey has found; they are asked too.
+func surveyNodes(ctx context.Context, a *app.App, targets []string, wait time.Duration, known []*coordv1.Member) []nodeJSON {
+	own := a.NamedCluster()
+	s := &survey{App: a, own: own, results: make(chan surveyed), endpoints: make([]nodeJSON, len(targets)), asked: make(map[string]bool), known: known}
+	for i, target := range targets {
+		s.asked[target] = true
+		s.ask(ctx, surveyed{nodeJSON{Endpoint: target}, i}, wait)
+	}
+	for _, m := range known {
+		s.askMember(ctx, m)
+	}
+	for s.pending > 0 {
+		r := <-s.results
+		s.pending--
+		if r.place >= 0 {
+			s.endpoints[r.place] = r.node
+		} else {
+			r.node.checkMember()
+			s.members = append(s.members, r.node)
+		}
+		if r.node.response == nil || !own.Matches(endpoint.ClusterOf(r.node.response)) {
+			continue
+		}
+		for _, m := range r.node.response.GetMembers() {
+			if !s.hasAnswered(m.GetId()) {
+				s.askMember(ctx, m)
+			}
+		}
+	}
+	return s.result()
+}
+
+// ask starts a call whose result comes through s.results.
+func (s *survey) ask(ctx context.Context, r surveyed, wait time.Duration) {
+	s.pending++
+	go func() { // ends when surveyNodes has received the result
+		ctx, cancel := context.WithTimeout(ctx, min(wait, time.Duration(s.Timeout)))
+		defer cancel()
+		status, err := s.StatusOf(ctx, r.node.Endpoint)
+		if err != nil {
+			r.node.Error, r.node.err = app.CallError("status", r.node.Endpoint, err).Reason, err
+		} else {
+			r.node.fill(status)
+		}
+		s.results <- r
+	}()
+}
+
+// askMember asks a member at the address that another node has named, unless that is not allowed.
+func (s *survey) askMember(ctx context.Context, m *coordv1.Member) {
+	address := m.GetClientAddress()
+	if m == nil || address == "" || s.asked[address] {
+		return
+	}
+	s.asked[address] = true
+	node := nodeJSON{Endpoint: address, Discovered: true, member: m}
+	if err := s.CheckEndpoint(address); err != nil {
+		node.Error, node.err = "not asked: it "+err.Error(), err
+		s.members = append(s.members, node)
+		return
+	}
+	s.ask(ctx, surveyed{node, -1}, memberWait)
+}
+
+// checkMember discards the answer of a node that is not the member that another node has named. From this
+// machine, the address can lead to an unrelated cluster.
+func (v *nodeJSON) checkMember() {
+	if v.response != nil && v.NodeID != v.member.GetId() {
+		*v = nodeJSON{Endpoint: v.Endpoint, Discovered: true, member: v.member, Error: "another node answers there: " + v.label()}
+	}
+}
+
+func (s *survey) hasAnswered(nodeID string) bool {
+	return findNode(s.endpoints, nodeID) != nil || findNode(s.members, nodeID) != nil
+}
+
+// findNode returns the node with this id that has answered, or nil.
+func findNode(nodes []nodeJSON, id string) *nodeJSON {
+	i := slices.IndexFunc(nodes, func(v nodeJSON) bool { return v.response != nil && v.NodeID == id })
+	if i < 0 {
+		return nil
+	}
+	return &nodes[i]
+}
+
+// result returns the endpoints, and then each member that is none of them once, by name.
+func (s *survey) result() []nodeJSON {
+	var others []nodeJSON
+	for _, m := range s.knownMembers() {
+		if v := findNode(s.endpoints, m.GetId()); v != nil {
+			v.member = m.Member
+			continue
+		}
+		if v := findNode(s.members, m.GetId()); v != nil {
+			v.member = m.Member
+			others = append(others, *v)
+			continue
+		}
+		at := func(v nodeJSON) bool {
+			return v.response == nil && v.Endpoint != "" && v.Endpoint == m.GetClientAddress()
+		}
+		if i := slices.IndexFunc(s.endpoints, at); i >= 0 {
+			s.endpoints[i].fillSilent(m)
+			continue
+		}
+		v := nodeJSON{Endpoint: m.GetClientAddress(), Discovered: true, Error: "no other node knows its address for clients"}
+		if i := slices.IndexFunc(s.members, func(v nodeJSON) bool { return v.Endpoint == m.GetClientAddress() }); i >= 0 {
+			v = s.members[i]
+		}
+		v.fillSilent(m)
+		others = append(others, v)
+	}
+	slices.SortStableFunc(others, func(a, b nodeJSON) int { return cmp.Compare(a.Node, b.Node) })
+	return slices.Concat(s.endpoints, others)
+}
+
+// A knownMember is a member with what all nodes together know about it.
+type knownMember struct {
+	*coordv1.Member
+	heardBy  string // the name of the node that heard from it last; "" if none does
+	byLeader bool   // that node leads
+}
+
+// knownMembers returns the members of each cluster, from the answer of the node that knows them best.
+func (s *survey) knownMembers() (members []knownMember) {
+	answers := slices.DeleteFunc(slices.Concat(s.endpoints, s.members), func(v nodeJSON) bool {
+		return v.response == nil || !s.own.Matches(endpoint.ClusterOf(v.response))
+	})
+	slices.SortStableFunc(answers, func(a, b nodeJSON) int {
+		return cmp.Compare(b.memberRank(), a.memberRank())
+	})
+	clusters := make(map[string]bool)
+	for _, v := range answers {
+		if clusters[v.Cluster] || len(v.response.GetMembers()) == 0 {
+			continue
+		}
+		clusters[v.Cluster] = true
+		for _, m := range v.response.GetMembers() {
+			same := func(known knownMember) bool { return known.GetId() == m.GetId() }
+			if !slices.ContainsFunc(members, same) { // a node that starts does not know its cluster yet
+				members = append(members, combineMember(m, v.Cluster, answers))
+			}
+		}
+	}
+	if len(members) == 0 {
+		for _, m := range s.known {
+			members = append(members, combineMember(m, "", nil))
+		}
+	}
+	return members
+}
+
+// memberRank is higher for nodes whose view of the members is newer.
+func (v *nodeJSON) memberRank() int {
+	switch {
+	case v.response.GetLeading():
+		return 2
+	case v.Ready:
+		return 1
+	}
+	return 0
+}
+
+// combineMember adds to m what the other nodes of its cluster know. answers begins with that of the leader,
+// if it has answered. The leader alone says whether the member lives, because it asks more often.
+func combineMember(m *coordv1.Member, cluster string, answers []nodeJSON) knownMember {
+	known := knownMember{Member: proto.CloneOf(m)}
+	known.HeardAgo = nil
+	leaderKnows := false
+	for _, v := range answers {
+		for _, other := range v.response.GetMembers() {
+			if v.Cluster != cluster || other.GetId() != m.GetId() {
+				continue
+			}
+			known.Name = cmp.Or(known.Name, other.GetName())
+			known.ClientAddress = cmp.Or(known.ClientAddress, other.GetClientAddress())
+			if ago := other.GetHeardAgo(); !leaderKnows && ago != nil && (known.HeardAgo == nil || ago.AsDuration() < known.HeardAgo.AsDuration()) {
+				known.HeardAgo, known.heardBy, known.byLeader = ago, v.Node, v.Role == humanize.Leader
+			}
+		}
+		hears := func(m *coordv1.Member) bool { return m.GetHeardAgo() != nil }
+		leaderKnows = leaderKnows || v.Cluster == cluster && v.Role == humanize.Leader && slices.ContainsFunc(v.response.GetMembers(), hears)
+	}
+	return known
+}
+
+// isRefused reports whether the host has answered that nobody listens at the address. Then the node has most
+// likely ended a moment ago, although others have heard from it.
+func (v *nodeJSON) isRefused() bool { return strings.Contains(v.Error, "connection refused") }
+
+// fillSilent describes a member that has not answered as the other nodes know it.
+func (v *nodeJSON) fillSilent(m knownMember) {
+	v.member = m.Member
+	v.Node, v.NodeID = m.GetName(), m.GetId()
+	if m.HeardAgo != nil {
+		v.HeardAgo, v.HeardBy = humanize.Duration(m.GetHeardAgo().AsDuration()), m.heardBy
+		v.heardByLeader = m.byLeader && !v.isRefused()
+	}
+}

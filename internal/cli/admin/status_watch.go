@@ -1,0 +1,86 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+)
+
+// watchWait is how long an endpoint has to answer with -w, once a node has answered before. An endpoint
+// that is down must not delay the others.
+const watchWait = time.Second
+
+// A statusWatcher carries out status -w. It remembers the members, so that it shows them even while no
+// endpoint answers.
+type statusWatcher struct {
+	*app.App
+	targets  []string
+	interval time.Duration
+
+	known   []*coordv1.Member // of the last state
+	printed bool
+}
+
+// run shows the state again and again until ctx ends. Only the first time it is an error if no node
+// answers.
+func (w *statusWatcher) run(ctx context.Context) error {
+	return w.UntilReaderGone(ctx, func(ctx context.Context) error {
+		tick := time.NewTicker(max(w.interval, 100*time.Millisecond))
+		defer tick.Stop()
+		for {
+			if err := w.show(ctx); err != nil {
+				return err
+			}
+			select {
+			case <-tick.C:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	})
+}
+
+func (w *statusWatcher) show(ctx context.Context) error {
+	wait := time.Duration(w.Timeout)
+	if w.printed {
+		wait = watchWait
+	}
+	nodes := surveyNodes(ctx, w.App, w.targets, wait, w.known)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if !w.printed {
+		if err := noAnswerFailure("status", nodes, w.targets); err != nil {
+			return err
+		}
+		if err := checkOneCluster(ctx, w.App, "status", nodes[:len(w.targets)]); err != nil {
+			return err
+		}
+	}
+	w.known = nil
+	for _, v := range nodes {
+		if v.member != nil {
+			w.known = append(w.known, v.member)
+		}
+	}
+	result := diagnoseCluster(w.App, nodes)
+	result.Time = time.Now().Format(time.TimeOnly)
+	if w.Output == app.FormatJSON {
+		result.Time = time.Now().UTC().Format(time.RFC3339Nano)
+		w.printed = true
+		return w.PrintJSONLine(result)
+	}
+	var out bytes.Buffer
+	switch {
+	case app.IsTerminal(w.Stdout):
+		out.WriteString("\x1b[H\x1b[2J")
+	case w.printed:
+		out.WriteString("\n")
+	}
+	w.printed = true
+	_ = app.WriteTable(&out, func(t *app.Table) { writeStatus(t, &result) }) // a buffer accepts everything
+	return w.PrintText(out.String())
+}

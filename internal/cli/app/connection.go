@@ -1,0 +1,189 @@
+package app
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"google.golang.org/grpc"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/humanize"
+)
+
+const defaultEndpoint = endpoint.Default
+
+// Targets returns the addresses of the nodes, from the flag, the environment or the default. The error
+// names the first address that is wrong.
+func (a *App) Targets() ([]string, error) {
+	from, list := "--endpoints", a.Endpoints
+	if list == "" {
+		from, list = endpoint.EnvEndpoints, a.Getenv(endpoint.EnvEndpoints)
+	}
+	if list == "" {
+		return []string{defaultEndpoint}, nil
+	}
+	var out []string
+	for target := range strings.SplitSeq(list, ",") {
+		target = strings.TrimSpace(target)
+		if err := a.CheckEndpoint(target); err != nil {
+			return nil, fmt.Errorf("%s: %s %w", from, humanize.Quote(target), err)
+		}
+		out = append(out, target)
+	}
+	return out, nil
+}
+
+// CheckEndpoint returns an error if an address is malformed, or if the flags do not allow a connection to
+// it. The text of the error continues a sentence that begins with the address.
+func (a *App) CheckEndpoint(address string) error {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || host == "" || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r == '/' || r == 0x7f }) {
+		return errors.New("is not host:port")
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+		return errors.New("has a port that is not 1 to 65535")
+	}
+	if a.UsesTLS() || endpoint.IsLoopback(host) {
+		return nil
+	}
+	if !a.Insecure {
+		return errors.New("is on another machine, and there is no TLS: give --cacert, or --insecure-allow-remote in a network that you trust")
+	}
+	if a.UsesToken() {
+		return errors.New("is on another machine, and a token must not be sent there without TLS: give --cacert")
+	}
+	return nil
+}
+
+// tlsFlags are the flags that say how to connect, and to which cluster.
+type tlsFlags struct {
+	files      certs.Files
+	serverName string
+	source     *certs.Source // of files, once they are read; nil: no TLS
+	cluster    string        // id of the cluster; "" accepts any
+}
+
+func (s *tlsFlags) register(f *pflag.FlagSet) {
+	f.StringVar(&s.files.CA, "cacert", "", "use TLS, and trust the CA certificate in `file` (default $"+endpoint.EnvCA+")")
+	f.StringVar(&s.files.Cert, "cert", "", "`file` with your client certificate (default $"+endpoint.EnvCert+")")
+	f.StringVar(&s.files.Key, "key", "", "`file` with the key of the client certificate (default $"+endpoint.EnvKey+")")
+	f.StringVar(&s.cluster, "cluster", "", "`id` of the cluster; endpoints of other clusters are ignored (default $"+endpoint.EnvCluster+")")
+	f.StringVar(&s.serverName, "server-name", "", "`name` in the certificates of the nodes, if it differs from the endpoints")
+}
+
+// LoadTLS reads the certificates, if there are any. Flags have priority over the environment.
+func (a *App) LoadTLS(cmd *cobra.Command) error {
+	s, env := &a.tls, endpoint.ReadEnvironment(a.Getenv)
+	s.cluster = cmp.Or(s.cluster, env.Cluster)
+	if _, err := endpoint.ParseCluster(s.cluster); err != nil {
+		return UsageError(cmd, "--cluster "+humanize.Quote(s.cluster)+": "+err.Error())
+	}
+	s.files.CA = cmp.Or(s.files.CA, env.CertFiles.CA)
+	s.files.Cert = cmp.Or(s.files.Cert, env.CertFiles.Cert)
+	s.files.Key = cmp.Or(s.files.Key, env.CertFiles.Key)
+	if (s.files == certs.Files{}) {
+		if s.serverName != "" {
+			return UsageError(cmd, "--server-name needs --cacert: without TLS, nodes have no certificates")
+		}
+		return nil
+	}
+	source, err := endpoint.OpenCertificates(s.files, slog.New(slog.DiscardHandler))
+	switch {
+	case errors.Is(err, endpoint.ErrNoCert):
+		return UsageError(cmd, "--key needs --cert or "+endpoint.EnvCert)
+	case errors.Is(err, endpoint.ErrNoKey):
+		return UsageError(cmd, "--cert needs --key or "+endpoint.EnvKey)
+	case err != nil:
+		fail := UsageError(cmd, err.Error())
+		fail.Hint = ""
+		return fail
+	}
+	s.source = source
+	return nil
+}
+
+// clientConfig returns the configuration for a new connection. It has the certificates as they are now.
+func (s *tlsFlags) clientConfig() *tls.Config { return s.source.ClientConfig(s.serverName) }
+
+// connectionOptions returns the options with which a client connects as the flags say.
+func (a *App) connectionOptions() (options []client.Option) {
+	options = append(options, client.WithCluster(a.tls.cluster))
+	switch {
+	case a.tls.source != nil:
+		f := a.tls.files
+		options = append(options, client.WithTLSFiles(client.TLSFiles{
+			CA: f.CA, Cert: f.Cert, Key: f.Key, ServerName: a.tls.serverName,
+		}))
+	case a.Insecure:
+		options = append(options, client.WithInsecure())
+	}
+	if path := a.tokenPath(); path != "" {
+		options = append(options, client.WithCredentialsFile(path))
+	}
+	return options
+}
+
+// ConnectionFlags returns the flags for a command line that the user may run next, so that it connects
+// in the same way. Flags whose values come from the environment are left out. Each flag has a space
+// behind it.
+func (a *App) ConnectionFlags() (line string) {
+	for _, f := range []struct{ flag, value, env string }{
+		{"--cacert", a.tls.files.CA, a.Getenv(endpoint.EnvCA)},
+		{"--cert", a.tls.files.Cert, a.Getenv(endpoint.EnvCert)},
+		{"--key", a.tls.files.Key, a.Getenv(endpoint.EnvKey)},
+		{"--server-name", a.tls.serverName, ""},
+		{"--cluster", a.tls.cluster, a.Getenv(endpoint.EnvCluster)},
+		{"--token-file", a.tokenFile, ""},
+	} {
+		if f.value != f.env {
+			line += f.flag + " " + humanize.QuoteFull(f.value) + " "
+		}
+	}
+	if a.Insecure {
+		line += "--insecure-allow-remote "
+	}
+	return line
+}
+
+// tokenPath returns the file with the token, or "" if there is none.
+func (a *App) tokenPath() string {
+	if a.tokenFile != "" {
+		return a.tokenFile
+	}
+	return a.Getenv(endpoint.EnvTokenFile)
+}
+
+// addToken returns the options with one that adds the token to each call.
+func (a *App) addToken(options []grpc.DialOption) ([]grpc.DialOption, error) {
+	path := a.tokenPath()
+	if path == "" {
+		return options, nil
+	}
+	token, err := client.TokenFile(path)
+	if err != nil {
+		return nil, &Failure{Action: err.Error(), Hint: "make one: coordctl token new FILE", Code: ExitUsage}
+	}
+	return append(options, grpc.WithPerRPCCredentials(token)), nil
+}
+
+// UsesToken reports whether calls carry a token.
+func (a *App) UsesToken() bool { return a.tokenPath() != "" }
+
+// UsesTLS reports whether connections use TLS.
+func (a *App) UsesTLS() bool { return a.tls.source != nil }
+
+// NamedCluster returns the cluster that the user has named. It is zero if any cluster is accepted.
+func (a *App) NamedCluster() endpoint.Cluster {
+	own, _ := endpoint.ParseCluster(a.tls.cluster) // LoadTLS has checked it
+	return own
+}

@@ -1,0 +1,105 @@
+package app
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"coordd.dev/internal/endpoint"
+)
+
+// Exit codes. The first block is for commands that only talk to the cluster. The second is for commands
+// that run another command, whose own exit codes are passed on.
+const (
+	ExitFailed      = 1
+	ExitUsage       = 2
+	ExitNotFound    = 3
+	ExitHeld        = 4
+	ExitRefused     = 5
+	ExitUnavailable = 6
+
+	ExitNotAcquired = 75
+	ExitLost        = 79
+	ExitTimeout     = 124 // in both blocks
+	ExitCoordctl    = 125
+	ExitCannotRun   = 126
+	ExitNoCommand   = 127
+	ExitSignal      = 128 // plus the number of the signal that ended the command
+)
+
+// An ExitCode is an error that ends coordctl without a message.
+type ExitCode int
+
+func (c ExitCode) Error() string { return "exit " + strconv.Itoa(int(c)) }
+
+// A Failure is an error for the user: what was to be done, why it failed, and what to do next. Reason
+// and Hint may be empty.
+type Failure struct {
+	Action, Reason, Hint string
+	Code                 int
+	MaybeDone            bool  // a node may have carried out the call, although it did not answer
+	mismatch             error // the client's error if the object has another limit, capacity or codec, or nil
+}
+
+func (f *Failure) Error() string {
+	s := f.Action
+	if f.Reason != "" {
+		s += ": " + f.Reason
+	}
+	if f.Hint != "" {
+		s += "; " + f.Hint
+	}
+	return s
+}
+
+// print writes f to stderr, as one line of text or JSON.
+func (f *Failure) print(w io.Writer, asJSON bool) {
+	if !asJSON {
+		fmt.Fprintln(w, "coordctl: "+f.Error())
+		return
+	}
+	line, err := json.Marshal(struct {
+		Error string `json:"error"`
+		What  string `json:"what"`
+		Why   string `json:"why,omitempty"`
+		Next  string `json:"next,omitempty"`
+		Code  int    `json:"exit_code"`
+	}{f.Error(), f.Action, f.Reason, f.Hint, f.Code})
+	if err != nil { // strings and a number always marshal
+		panic(err)
+	}
+	fmt.Fprintln(w, string(line))
+}
+
+// AsFailure returns err as a failure. Errors of other types come from cobra, which found a wrong
+// command line.
+func AsFailure(err error) *Failure {
+	if f, ok := errors.AsType[*Failure](err); ok {
+		return f
+	}
+	return &Failure{Action: err.Error(), Hint: "see coordctl --help", Code: ExitUsage}
+}
+
+// Hints that several failures share.
+const (
+	AskAdminHint       = "ask the administrator of the credentials file for this right"
+	UpgradeHint        = "upgrade all nodes; coordctl status shows their versions"
+	OutcomeUnknownHint = "it may have happened or not: check before you repeat it"
+)
+
+// NotUpgraded is why a cluster refuses what a later release has added.
+const NotUpgraded = "the cluster has a node that is too old for this"
+
+// WithEndpointsHint extends the failure that no coordd answers, if the user named no endpoints:
+// services and cron jobs often lack an environment variable that a shell has.
+func (a *App) WithEndpointsHint(f *Failure) *Failure {
+	if !strings.HasPrefix(f.Action, "no coordd at ") || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
+		return f
+	}
+	f.Action = endpoint.EnvEndpoints + " is not set, and " + f.Action
+	f.Hint = "set it, give --endpoints, or " + f.Hint
+	return f
+}

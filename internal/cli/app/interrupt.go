@@ -1,0 +1,95 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// A SignalError is the cause of a context that ended because of a signal.
+type SignalError struct{ Sig syscall.Signal }
+
+func (e *SignalError) Error() string { return "interrupted by " + e.Sig.String() }
+
+// Interruptible runs f with a context that ends at a signal. The exit code is then 128 plus its number.
+func (a *App) Interruptible(ctx context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	signals := make(chan os.Signal, 1)
+	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
+		if !signal.Ignored(sig) {
+			signal.Notify(signals, sig)
+		}
+	}
+	defer signal.Stop(signals)
+	done := make(chan struct{})
+	go func() { // ends with ctx
+		defer close(done)
+		select {
+		case sig := <-signals:
+			if s, ok := sig.(syscall.Signal); ok {
+				cancel(&SignalError{s})
+			}
+		case <-ctx.Done():
+		}
+	}()
+	err := f(ctx)
+	cancel(nil)
+	<-done
+	if e, ok := errors.AsType[*SignalError](context.Cause(ctx)); ok {
+		return ExitCode(ExitSignal + int(e.Sig))
+	}
+	return err
+}
+
+// UntilReaderGone runs f with a context that ends when nobody reads stdout any more.
+func (a *App) UntilReaderGone(ctx context.Context, f func(ctx context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stopReaderWatch := OnReaderGone(a.Stdout, func() { cancel(WriteError(syscall.EPIPE)) })
+	defer stopReaderWatch()
+	err := f(ctx)
+	if gone, ok := errors.AsType[ExitCode](context.Cause(ctx)); ok {
+		return gone
+	}
+	return err
+}
+
+// OnReaderGone calls f when nobody reads w any more. It is for commands that may have nothing to write
+// for a long time, and would not notice otherwise. stop ends it, and waits for a call of f that has
+// begun.
+func OnReaderGone(w io.Writer, f func()) (stop func()) {
+	file, ok := w.(*os.File)
+	if !ok {
+		return func() {}
+	}
+	end, wake, err := os.Pipe() // closing wake ends the poll
+	if err != nil {
+		return func() {} // the next write will fail
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		fds := []unix.PollFd{{Fd: int32(file.Fd())}, {Fd: int32(end.Fd())}}
+		for {
+			_, err := unix.Poll(fds, -1)
+			if errors.Is(err, unix.EINTR) {
+				continue
+			}
+			if err == nil && fds[0].Revents != 0 && fds[1].Revents == 0 {
+				f()
+			}
+			return
+		}
+	}()
+	return func() {
+		_ = wake.Close() // fails only if it is closed already
+		<-done
+		_ = end.Close()
+	}
+}

@@ -1,0 +1,117 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/endpoint"
+)
+
+// CheckCluster returns a failure if the endpoints do not belong to one cluster.
+func (n *Nodes) CheckCluster(ctx context.Context, action string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout))
+	defer cancel()
+	if err := n.selectCluster(ctx); err != nil {
+		return WrongClusterFailure(action, err)
+	}
+	return nil
+}
+
+// selectCluster runs before the first call. It checks that the endpoints belong to one cluster. If the
+// user named a cluster, it leaves out the endpoints of others.
+func (n *Nodes) selectCluster(ctx context.Context) error {
+	own := n.app.NamedCluster()
+	if n.clusterSelected || len(n.targets) == 1 && own.ID == "" {
+		return nil
+	}
+	n.clusterSelected = true
+	deadline, _ := ctx.Deadline() // CheckCluster sets one
+	asking, cancel := context.WithTimeout(ctx, time.Until(deadline)/time.Duration(len(n.targets)+1))
+	defer cancel()
+	all := n.app.askStatusOfAll(asking, n.targets)
+	answers, err := n.app.AnswersOfCluster(asking, own, all, len(n.targets))
+	if err != nil {
+		return err
+	}
+	n.targets = slices.DeleteFunc(n.targets, func(target string) bool {
+		at := func(x endpoint.NodeStatus) bool { return x.Endpoint == target }
+		return slices.ContainsFunc(all, at) && !slices.ContainsFunc(answers, at)
+	})
+	n.conns = make([]*grpc.ClientConn, len(n.targets))
+	n.cluster, n.excludedSome = own, len(answers) < len(all)
+	for _, x := range answers {
+		if cluster := endpoint.ClusterOf(x.Status); cluster.ID != "" {
+			n.cluster, n.current = cluster, slices.Index(n.targets, x.Endpoint)
+			break
+		}
+	}
+	return nil
+}
+
+// AnswersOfCluster returns the answers of the nodes of own, which is the cluster that the user named.
+// If it is zero, all nodes must belong to one cluster. It is also an error if all endpoints answered,
+// and none of them belongs to own. asked is the number of endpoints that were asked.
+func (a *App) AnswersOfCluster(ctx context.Context, own endpoint.Cluster, answers []endpoint.NodeStatus, asked int) ([]endpoint.NodeStatus, error) {
+	ours := slices.DeleteFunc(slices.Clone(answers), func(x endpoint.NodeStatus) bool { return !own.Matches(endpoint.ClusterOf(x.Status)) })
+	if len(ours) == 0 && len(answers) == asked {
+		return nil, endpoint.MismatchError(own, answers)
+	}
+	return ours, endpoint.CheckSameCluster(ours, func(target string) (*coordv1.StatusResponse, error) { return a.StatusOf(ctx, target) })
+}
+
+// minAnswerWait is the least time that other endpoints get to say which cluster they belong to, once
+// one has answered. They get more if the first answer took longer.
+const minAnswerWait = 100 * time.Millisecond
+
+// askStatusOfAll asks all targets at the same time, and returns the answers in the order of the
+// targets.
+func (a *App) askStatusOfAll(ctx context.Context, targets []string) (answers []endpoint.NodeStatus) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		endpoint.NodeStatus
+		err error
+	}
+	results, began := make(chan result, len(targets)), time.Now()
+	late := time.AfterFunc(time.Duration(a.Timeout), cancel)
+	defer late.Stop()
+	for _, target := range targets {
+		go func() { // ends with ctx
+			s, err := a.StatusOf(ctx, target)
+			results <- result{endpoint.NodeStatus{Endpoint: target, Status: s}, err}
+		}()
+	}
+	for range targets {
+		r := <-results
+		if r.err != nil {
+			continue
+		}
+		if answers = append(answers, r.NodeStatus); len(answers) == 1 {
+			late.Reset(max(minAnswerWait, time.Since(began)))
+		}
+	}
+	place := func(x endpoint.NodeStatus) int { return slices.Index(targets, x.Endpoint) }
+	slices.SortFunc(answers, func(x, y endpoint.NodeStatus) int { return cmp.Compare(place(x), place(y)) })
+	return answers
+}
+
+// StatusOf asks one endpoint for its status.
+func (a *App) StatusOf(ctx context.Context, target string) (s *coordv1.StatusResponse, err error) {
+	err = a.CallNode(ctx, target, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		s, err = coordv1.NewClusterServiceClient(conn).Status(ctx, &coordv1.StatusRequest{})
+		return err
+	})
+	return s, err
+}
+
+// WrongClusterFailure returns the failure of a command whose endpoints do not belong to one cluster.
+func WrongClusterFailure(action string, err error) *Failure {
+	reason, hint, _ := strings.Cut(err.Error(), "; ")
+	return &Failure{Action: action, Reason: "wrong cluster: " + reason, Hint: hint, Code: ExitRefused}
+}

@@ -1,0 +1,139 @@
+package app
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"coordd.dev/internal/humanize"
+)
+
+// UsageError returns the failure for a wrong command line of cmd.
+func UsageError(cmd *cobra.Command, reason string) *Failure {
+	f := &Failure{Action: strings.TrimPrefix(cmd.CommandPath(), "coordctl "), Reason: reason, Code: ExitUsage}
+	if !strings.HasSuffix(reason, "?") { // a question already says what to write
+		f.Hint = "see " + cmd.CommandPath() + " --help"
+	}
+	if !cmd.HasParent() {
+		f.Action, f.Reason = reason, ""
+	}
+	if _, ok := cmd.Annotations[RunsCommand]; ok {
+		f.Code = ExitCoordctl
+	}
+	return f
+}
+
+// WithUsageCode is for commands that can run another command, but do not do so with these flags.
+func WithUsageCode(f *Failure) *Failure {
+	f.Code = ExitUsage
+	return f
+}
+
+// UnknownCommand is the Args function of commands that only have subcommands.
+func UnknownCommand(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	f := UsageError(cmd, "unknown command "+humanize.Quote(args[0]))
+	cmd.SuggestionsMinimumDistance = max(1, len(args[0])/3)
+	var names []string
+	for _, sub := range cmd.Commands() {
+		names = append(names, sub.Name())
+	}
+	similar := slices.Concat(Nearest(args[0], names), cmd.SuggestionsFor(args[0]))
+	if len(similar) > 0 {
+		f.Hint = didYouMean(cmd.CommandPath()+" ", similar)
+	}
+	return f
+}
+
+// FlagError returns the failure for flags that cobra could not parse. If the flag is mistyped, or
+// belongs to flock, timeout or consul lock, the hint names the flag to use instead.
+func FlagError(cmd *cobra.Command, err error) *Failure {
+	f := UsageError(cmd, err.Error())
+	if number, ok := errors.AsType[*strconv.NumError](err); ok {
+		f.Reason = strings.Replace(f.Reason, number.Error(), number.Err.Error(), 1) // leaves out the name of the Go function
+	}
+	flag, unknown := strings.CutPrefix(err.Error(), "unknown flag: --")
+	if !unknown {
+		if _, flag, unknown = strings.Cut(err.Error(), "unknown shorthand flag: "); !unknown {
+			return f
+		}
+		flag, _, _ = strings.Cut(strings.Trim(flag, "'"), "'")
+	}
+	if _, runs := cmd.Annotations[RunsCommand]; runs {
+		switch flag {
+		case "c", "command":
+			f.Hint = "coordctl runs the command without a shell: write -- sh -c 'COMMAND'"
+		case "count", "tokens", "cost":
+			if cmd.Flags().Lookup("weight") != nil {
+				f.Hint = "write --weight N"
+			}
+		case "k":
+			f.Hint = "write --kill-after DUR"
+		case "u", "unlock":
+			f.Hint = "leave it out: the lock is released when the command ends"
+		case "try":
+			f.Hint = "write -w DUR to wait that long, or -n not to wait"
+		case "child-exit-code", "pass-stdin":
+			f.Hint = "leave it out: coordctl always does that"
+		}
+		if f.Hint != UsageError(cmd, "").Hint {
+			return f
+		}
+	}
+	var names []string
+	cmd.Flags().VisitAll(func(known *pflag.Flag) { names = append(names, known.Name) })
+	if similar := Nearest(flag, names); len(flag) > 1 && len(similar) > 0 {
+		f.Hint = didYouMean("--", similar)
+	}
+	return f
+}
+
+// ArgRange accepts from least to most arguments.
+func ArgRange(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if least <= len(args) && len(args) <= most {
+			return nil
+		}
+		expected, got := humanize.Plural(most, "argument"), "none"
+		switch {
+		case len(args) < least && least < most:
+			expected = "at least " + humanize.Plural(least, "argument")
+		case least < most:
+			expected = "at most " + expected
+		}
+		if len(args) > 0 {
+			got = strconv.Itoa(len(args))
+		}
+		f := UsageError(cmd, "expected "+expected+", got "+got)
+		if most > 0 {
+			usage, _, _ := strings.Cut(cmd.Use, "\n")
+			f.Hint = "write " + cmd.Parent().CommandPath() + " " + usage
+		}
+		return f
+	}
+}
+
+// KindAndNameArgs accepts KIND NAME. If one of them is missing, it says which. likely is the kind to
+// suggest.
+func KindAndNameArgs(likely string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return ArgRange(2, 2)(cmd, args)
+		}
+		if t, err := ParseResource(args[0]); err == nil {
+			f := UsageError(cmd, "the NAME after the kind "+t.Name+" is missing")
+			f.Hint = "write " + cmd.CommandPath() + " " + t.Name + " NAME"
+			return f
+		}
+		name := humanize.Quote(args[0])
+		f := UsageError(cmd, "the KIND before the name "+name+" is missing")
+		f.Hint = "write " + cmd.CommandPath() + " " + likely + " " + name + " if it is a " + likely + "; coordctl get all " + name + " shows its kind"
+		return f
+	}
+}

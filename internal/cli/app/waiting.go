@@ -1,0 +1,52 @@
+package app
+
+import (
+	"context"
+	"time"
+
+	"coordd.dev/internal/humanize"
+)
+
+const (
+	// QuietPeriod is how long a command waits before it tells the user what it waits for.
+	QuietPeriod = time.Second
+
+	// StatusTimeout limits the call that asks who holds an object. -w may last longer by this.
+	StatusTimeout = time.Second
+)
+
+// RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
+func RunAfter(d time.Duration, f func()) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		timer := time.NewTimer(d)
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+			f()
+		case <-ctx.Done():
+		}
+	}()
+	return func() { cancel(); <-done }
+}
+
+// TimeoutHint returns a hint for users who gave --timeout and meant -w, because flock(1) calls it so.
+func (a *App) TimeoutHint(limited bool) string {
+	if !a.TimeoutSet || limited {
+		return ""
+	}
+	d := humanize.Duration(time.Duration(a.Timeout))
+	return "; --timeout " + d + " limits only the answers of the cluster: to give up after " + d + ", use -w " + d
+}
+
+// NewTimer returns a timer that fires after d. If d is 0 it never fires.
+func NewTimer(d time.Duration) *time.Timer {
+	if d > 0 {
+		return time.NewTimer(d)
+	}
+	t := time.NewTimer(time.Hour)
+	t.Stop()
+	return t
+}

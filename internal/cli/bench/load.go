@@ -1,0 +1,238 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"coordd.dev/client"
+)
+
+// A locker is the handle of one goroutine for a lock.
+type locker interface {
+	// Lock returns the fencing token, or 0 if the handle does not show it.
+	Lock(ctx context.Context) (client.Token, error)
+
+	// Unlock returns a client.LostError if the lock was lost before.
+	Unlock(ctx context.Context) error
+}
+
+// A committedLock waits until the cluster has committed each Lock and Unlock.
+type committedLock struct {
+	mutex *client.Mutex
+	hold  *client.Hold
+}
+
+func (l *committedLock) Lock(ctx context.Context) (client.Token, error) {
+	hold, err := l.mutex.LockContext(ctx)
+	if err != nil {
+		return 0, err
+	}
+	l.hold = hold
+	return hold.Token(), nil
+}
+
+func (l *committedLock) Unlock(ctx context.Context) error { return l.hold.Unlock(ctx) }
+
+// A delegatedLock uses the methods that client.WithDelegation makes fast. They have no context, and
+// panic where others return an error.
+type delegatedLock struct{ mutex *client.Mutex }
+
+func (l delegatedLock) Lock(context.Context) (_ client.Token, err error) {
+	defer recoverError(&err)
+	l.mutex.Lock()
+	return 0, nil
+}
+
+func (l delegatedLock) Unlock(context.Context) (err error) {
+	defer recoverError(&err)
+	l.mutex.Unlock()
+	return nil
+}
+
+// recoverError turns a panic of the client that has an error into this error.
+func recoverError(err *error) {
+	v := recover()
+	_, bug := v.(runtime.Error)
+	if e, ok := v.(error); ok && !bug {
+		*err = e
+	} else if v != nil {
+		panic(v)
+	}
+}
+
+// A workload lets goroutines lock and unlock in a loop.
+type workload struct {
+	options options
+	locks   []locker       // one for each goroutine
+	checks  []*lockCheck   // also one for each goroutine
+	tallies []latencyTally // which the goroutines share, so that memory does not grow with them
+	limiter *rate.Limiter  // nil: no limit
+	timeout time.Duration  // for calls that have no answer when the load ends
+	left    atomic.Int64   // goroutines that have not ended
+}
+
+const (
+	benchTallies = 64
+
+	// errorPause is how long a goroutine rests after an error, which may come at once each time.
+	errorPause = 100 * time.Millisecond
+)
+
+// newWorkload distributes the goroutines evenly over the sessions. names has one lock for each
+// goroutine, or one for all.
+func newWorkload(o options, sessions []*client.Client, names []string, timeout time.Duration) *workload {
+	locks := make([]locker, o.goroutines)
+	mutexes := make([]*client.Mutex, len(sessions)) // of the one lock
+	for i := range locks {
+		s := i % len(sessions)
+		if !o.oneLock || mutexes[s] == nil {
+			mutexes[s] = sessions[s].Mutex(names[i%len(names)])
+		}
+		if o.delegation {
+			locks[i] = delegatedLock{mutexes[s]}
+		} else {
+			locks[i] = &committedLock{mutex: mutexes[s]}
+		}
+	}
+	return loadOf(o, locks, timeout)
+}
+
+// loadOf returns a load with the given handles. They are for one lock if o says so.
+func loadOf(o options, locks []locker, timeout time.Duration) *workload {
+	l := &workload{
+		options: o, locks: locks, timeout: timeout, checks: make([]*lockCheck, len(locks)),
+		tallies: make([]latencyTally, min(len(locks), benchTallies)),
+	}
+	for i := range l.checks {
+		if l.checks[i] = new(lockCheck); o.oneLock {
+			l.checks[i] = l.checks[0]
+		}
+	}
+	if o.rate > 0 {
+		l.limiter = rate.NewLimiter(rate.Limit(o.rate), 1)
+	}
+	return l
+}
+
+// run returns after the duration of the load, or when ctx ends. Calls that have begun are measured to
+// their end. Goroutines whose calls get no answer go on until the sessions are closed, or the process
+// ends; what they do then does not count.
+func (l *workload) run(ctx context.Context) *loadResult {
+	load, cancel := context.WithTimeout(ctx, time.Duration(l.options.duration))
+	defer cancel()
+	began, done := time.Now(), make(chan struct{})
+	l.left.Store(int64(len(l.locks)))
+	for i := range l.locks {
+		go func() {
+			l.loop(load, i)
+			if l.left.Add(-1) == 0 {
+				close(done)
+			}
+		}()
+	}
+	<-load.Done()
+	l.awaitCalls(done)
+	return l.result(time.Since(began))
+}
+
+// awaitCalls waits until done is closed. It gives up when no call has ended for l.timeout.
+func (l *workload) awaitCalls(done <-chan struct{}) {
+	timer := time.NewTimer(l.timeout)
+	defer timer.Stop()
+	for before, _ := l.ended(); ; {
+		select {
+		case <-done:
+			return
+		case <-timer.C:
+		}
+		now, _ := l.ended()
+		if now == before {
+			return
+		}
+		before = now
+		timer.Reset(l.timeout)
+	}
+}
+
+// loop is goroutine i. It makes at least one pass, and begins none after the end of load.
+func (l *workload) loop(load context.Context, i int) {
+	tally := &l.tallies[i%len(l.tallies)]
+	calls := context.WithoutCancel(load)
+	for first := true; first || load.Err() == nil; first = false {
+		if l.limiter != nil && l.limiter.Wait(load) != nil {
+			return // the load ends before the next turn
+		}
+		took, err := l.pass(calls, i)
+		tally.add(took, err)
+		if err != nil {
+			select {
+			case <-load.Done():
+			case <-time.After(errorPause):
+			}
+		}
+	}
+}
+
+// pass locks and unlocks once, and returns how long Lock took.
+func (l *workload) pass(ctx context.Context, i int) (took time.Duration, err error) {
+	begin := time.Now()
+	token, err := l.locks[i].Lock(ctx)
+	took = time.Since(begin)
+	if err != nil {
+		return took, err
+	}
+	check := l.checks[i]
+	check.visit(token, l.options.oneLock)
+	err = l.locks[i].Unlock(ctx)
+	if errors.Is(err, client.ErrLost) {
+		check.lost.Store(true)
+	}
+	return took, err
+}
+
+// ended returns how many passes have ended, and how many of them without an error.
+func (l *workload) ended() (all, passes int64) {
+	for i := range l.tallies {
+		a, p := l.tallies[i].ended()
+		all, passes = all+a, passes+p
+	}
+	return all, passes
+}
+
+// A lockCheck shows whether two goroutines had a lock at the same time. Each holder visits it once.
+type lockCheck struct {
+	visits   atomic.Int64
+	counter  atomic.Int64  // incremented without atomicity, so two holders at once lose an increment
+	token    atomic.Uint64 // of the last holder
+	repeated atomic.Int64  // tokens that were not greater than the one before
+	lost     atomic.Bool   // a holder lost the lock, and may have visited beside the next one
+}
+
+// visit increments the counter as code does that relies on the lock. If yield is set, it gives others
+// an opportunity to interfere.
+func (c *lockCheck) visit(token client.Token, yield bool) {
+	n := c.counter.Load()
+	if last := c.token.Swap(uint64(token)); token != 0 && uint64(token) <= last {
+		c.repeated.Add(1)
+	}
+	if yield {
+		runtime.Gosched()
+	}
+	c.counter.Store(n + 1)
+	c.visits.Add(1)
+}
+
+// violations returns how often the lock was not exclusive, at least. It is 0 if a holder lost the
+// lock, because then nothing can be said.
+func (c *lockCheck) violations() int64 {
+	if c.lost.Load() {
+		return 0
+	}
+	visits := c.visits.Load() // before the counter, which goroutines without an answer may still increment
+	return max(0, visits-c.counter.Load()) + c.repeated.Load()
+}

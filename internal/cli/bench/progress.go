@@ -1,0 +1,63 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+const (
+	benchRefresh = 500 * time.Millisecond
+	benchBarSize = 20 // characters
+)
+
+// showProgress keeps a line about a load on the terminal, if standard error is one. end removes
+// it. ctx is that of the load, which a signal ends.
+func showProgress(ctx context.Context, a *app.App, l *workload) (end func()) {
+	if !app.IsTerminal(a.Stderr) {
+		return func() {}
+	}
+	stop, done := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(done)
+		ticker := time.NewTicker(benchRefresh)
+		defer ticker.Stop()
+		began, last, before := time.Now(), time.Now(), int64(0)
+		for {
+			select {
+			case <-ticker.C:
+			case <-stop:
+				fmt.Fprint(a.Stderr, "\r\x1b[K")
+				return
+			}
+			now := time.Now()
+			_, passes := l.ended()
+			rate := float64(passes-before) / now.Sub(last).Seconds()
+			last, before = now, passes
+			fmt.Fprintf(a.Stderr, "\rcoordctl: %s\x1b[K", l.options.progressText(now.Sub(began), rate, ctx.Err() != nil))
+		}
+	}()
+	return func() {
+		close(stop)
+		<-done
+	}
+}
+
+// progressText returns a bar with the present rate, or what the load waits for.
+func (o *options) progressText(elapsed time.Duration, rate float64, interrupted bool) string {
+	total := time.Duration(o.duration)
+	switch {
+	case interrupted:
+		return "waiting for the last calls; Ctrl-C ends coordctl at once"
+	case elapsed > total+benchRefresh:
+		return "waiting for the last calls"
+	}
+	elapsed = min(elapsed, total)
+	full := int(benchBarSize * elapsed.Seconds() / total.Seconds()) // a product of durations could overflow
+	return fmt.Sprintf("[%s%s] %s of %s, %s locks a second", strings.Repeat("#", full), strings.Repeat("-", benchBarSize-full),
+		humanize.Duration(elapsed.Truncate(time.Second)), humanize.Duration(total), formatRate(rate))
+}

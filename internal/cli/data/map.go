@@ -1,0 +1,295 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+func mapCommand(a *app.App) *cobra.Command {
+	group := &cobra.Command{
+		Use:   "map",
+		Short: "Read, change and watch a map",
+		Long: `Read, change and watch a map: a small set of keys and values that all clients share. A
+value has at most 64 KiB, a map at most 4,096 entries and 512 KiB. A map stays until you
+delete it with coordctl delete.`,
+		Example: `  coordctl map put config mode fast
+  coordctl map get config mode
+  coordctl map put --if slow config mode fast
+  coordctl map list config
+  coordctl map watch config`,
+		Args: app.UnknownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	m := &mapRun{App: a}
+	group.PersistentFlags().StringVar(&m.codec, "codec", "raw", codecHelp)
+	group.AddCommand(m.getCommand(), m.putCommand(), m.deleteCommand(), m.listCommand(), m.watchCommand())
+	return group
+}
+
+// A mapRun carries out one command of map.
+type mapRun struct {
+	*app.App
+	codec   string
+	name    string
+	action  string
+	entries *client.Map[string, []byte]
+}
+
+// withMap runs f with a session and the map that args[0] names.
+func (m *mapRun) withMap(cmd *cobra.Command, args []string, f func(ctx context.Context) error) error {
+	if args[0] == "" {
+		return app.UsageError(cmd, "MAP is empty")
+	}
+	m.name, m.action = args[0], "map "+cmd.Name()+" "+humanize.Quote(args[0])
+	if len(args) > 1 {
+		m.action += " " + humanize.Quote(args[1])
+	}
+	return m.WithSession(cmd.Context(), m.action, func(ctx context.Context, c *client.Client) error {
+		m.entries = client.NewMap[string, []byte](c, m.name, client.WithCodec(newRawCodec(m.codec)))
+		return app.WithMismatchHint(f(ctx), "map", m.name)
+	})
+}
+
+// failure returns a failure that is not an error of the cluster.
+func (m *mapRun) failure(code int, reason string) error {
+	return &app.Failure{Action: m.action, Reason: reason, Code: code}
+}
+
+func (m *mapRun) getCommand() *cobra.Command {
+	var raw bool
+	cmd := &cobra.Command{
+		Use:   "get MAP KEY",
+		Short: "Print the value of a key",
+		Long: `Print the value of a key, with a newline unless --raw is given.
+
+Exit codes: 0 ok, 3 the map has no such key.`,
+		Example:               `  coordctl map get config mode`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return m.withMap(cmd, args, func(ctx context.Context) error {
+				ctx, cancel := m.WithAnswerTimeout(ctx)
+				defer cancel()
+				value, ok, err := m.entries.LoadContext(ctx, args[1])
+				switch {
+				case err != nil:
+					return app.SessionError(m.action, err)
+				case !ok:
+					return m.failure(app.ExitNotFound, "the map has no such key")
+				case m.Output == app.FormatJSON:
+					return m.PrintJSONLine(app.NewBytesJSON(value))
+				case raw:
+					return m.PrintText(string(value))
+				}
+				return m.PrintText(string(value) + "\n")
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&raw, "raw", false, "print no newline after the value")
+	return cmd
+}
+
+func (m *mapRun) putCommand() *cobra.Command {
+	var absent bool
+	var old string
+	cmd := &cobra.Command{
+		Use:   "put [--if-absent|--if OLD] MAP KEY VALUE",
+		Short: "Set the value of a key",
+		Long: `Set the value of a key. If VALUE is -, take all of the standard input. With --if-absent,
+do so only if the key does not exist; with --if, only if its value is OLD.
+
+Exit codes: 0 ok, 1 the key exists, or its value is not OLD; 5 refused.`,
+		Example: `  coordctl map put config mode fast
+  coordctl map put --if-absent claims job-7 "$(hostname)"
+  coordctl map put --if slow config mode fast`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(3, 3),
+	}
+	cmd.Flags().BoolVar(&absent, "if-absent", false, "set it only if the key does not exist")
+	cmd.Flags().StringVar(&old, "if", "", "set it only if its value is `OLD`")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		compare := cmd.Flags().Changed("if")
+		if absent && compare {
+			return app.UsageError(cmd, "--if-absent and --if cannot be combined")
+		}
+		value := []byte(args[2])
+		if args[2] == "-" {
+			var err error
+			if value, err = io.ReadAll(io.LimitReader(m.Stdin, core.MaxElement+1)); err != nil {
+				return &app.Failure{Action: "map put", Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
+			}
+		}
+		return m.withMap(cmd, args, func(ctx context.Context) error {
+			ctx, cancel := m.WithAnswerTimeout(ctx)
+			defer cancel()
+			switch {
+			case absent:
+				_, exists, err := m.entries.LoadOrStoreContext(ctx, args[1], value)
+				if err == nil && exists {
+					return m.failure(app.ExitFailed, "the key exists already")
+				}
+				return app.SessionError(m.action, err)
+			case compare:
+				swapped, err := m.entries.CompareAndSwapContext(ctx, args[1], []byte(old), value)
+				if err == nil && !swapped {
+					return m.failure(app.ExitFailed, "its value is not "+humanize.Quote(old))
+				}
+				return app.SessionError(m.action, err)
+			}
+			return app.SessionError(m.action, m.entries.StoreContext(ctx, args[1], value))
+		})
+	}
+	return cmd
+}
+
+func (m *mapRun) deleteCommand() *cobra.Command {
+	var old string
+	cmd := &cobra.Command{
+		Use:   "delete [--if OLD] MAP KEY",
+		Short: "Delete a key",
+		Long: `Delete a key; with --if, only if its value is OLD. To delete the whole map, use coordctl
+delete map MAP.
+
+Exit codes: 0 deleted, 1 the value is not OLD, 3 the map has no such key.`,
+		Example:               `  coordctl map delete config mode`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(2, 2),
+	}
+	cmd.Flags().StringVar(&old, "if", "", "delete it only if its value is `OLD`")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return m.withMap(cmd, args, func(ctx context.Context) error {
+			ctx, cancel := m.WithAnswerTimeout(ctx)
+			defer cancel()
+			if cmd.Flags().Changed("if") {
+				deleted, err := m.entries.CompareAndDeleteContext(ctx, args[1], []byte(old))
+				if err == nil && !deleted {
+					return m.failure(app.ExitFailed, "its value is not "+humanize.Quote(old))
+				}
+				return app.SessionError(m.action, err)
+			}
+			_, exists, err := m.entries.LoadAndDeleteContext(ctx, args[1])
+			if err == nil && !exists {
+				return m.failure(app.ExitNotFound, "the map has no such key")
+			}
+			return app.SessionError(m.action, err)
+		})
+	}
+	return cmd
+}
+
+func (m *mapRun) listCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "list MAP",
+		Short: "Print all keys and values",
+		Long: `Print all keys and values of a map, as they are at one time, sorted by key.
+
+Exit codes: 0 ok, also if the map is empty.`,
+		Example:               `  coordctl map list config -o json`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return m.withMap(cmd, args, func(ctx context.Context) error {
+				ctx, cancel := m.WithAnswerTimeout(ctx)
+				defer cancel()
+				entries := []entryJSON{}
+				for e, err := range m.entries.All(ctx) {
+					if err != nil {
+						return app.SessionError(m.action, err)
+					}
+					entries = append(entries, newEntryJSON(e))
+				}
+				return m.PrintResult(struct {
+					Entries []entryJSON `json:"entries"`
+				}{entries}, func(t *app.Table) {
+					t.Row("KEY", "VALUE")
+					for _, e := range entries {
+						t.Row(m.ShortenName(e.Key), m.ShortenText(e.String()))
+					}
+				})
+			})
+		},
+	}
+}
+
+type entryJSON struct {
+	Key string `json:"key"`
+	app.BytesJSON
+	Revision string `json:"revision"`
+}
+
+func newEntryJSON(e client.Entry[string, []byte]) entryJSON {
+	return entryJSON{e.Key, app.NewBytesJSON(e.Value), strconv.FormatUint(uint64(e.Revision), 10)}
+}
+
+func (m *mapRun) watchCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "watch MAP",
+		Short: "Print all keys and values, and then every change",
+		Long: `Print all keys and values, then a line with "synced", and then each change, until you
+interrupt it. A line has "stored" or "deleted", the revision, the key and the value; of
+a deleted key, the value that it had. With -o json it is an object. If changes were
+missed, for example during an outage, standard error says so, and all keys and values
+are printed again.`,
+		Example: `  coordctl map watch config
+  coordctl map watch config -o json`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return m.withMap(cmd, args, func(ctx context.Context) error { return m.UntilReaderGone(ctx, m.watch) })
+		},
+	}
+}
+
+func (m *mapRun) watch(ctx context.Context) error {
+	for {
+		for e, err := range m.entries.Watch(ctx, 0) {
+			switch {
+			case errors.Is(err, client.ErrSkipped):
+				fmt.Fprintf(m.Stderr, "coordctl: %s: some changes were missed; the present entries follow\n", m.action)
+			case ctx.Err() != nil:
+				return context.Cause(ctx)
+			case err != nil:
+				return app.SessionError(m.action, err)
+			default:
+				if err := m.printEvent(e); err != nil {
+					return err
+				}
+			}
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+func (m *mapRun) printEvent(e client.Event[string, []byte]) error {
+	event := map[client.EventType]string{
+		client.EventStored: "stored", client.EventDeleted: "deleted", client.EventSynced: "synced",
+	}[e.Type]
+	v := newEntryJSON(e.Entry)
+	switch {
+	case m.Output == app.FormatJSON && e.Type == client.EventSynced:
+		return m.PrintJSONLine(struct {
+			Type     string `json:"type"`
+			Revision string `json:"revision"`
+		}{event, v.Revision})
+	case m.Output == app.FormatJSON:
+		return m.PrintJSONLine(struct {
+			Type string `json:"type"`
+			entryJSON
+		}{event, v})
+	case e.Type == client.EventSynced:
+		return m.PrintText(event + " " + v.Revision + "\n")
+	}
+	return m.PrintText(event + " " + v.Revision + " " + humanize.QuoteFull(v.Key) + " " + humanize.QuoteFull(v.String()) + "\n")
+}

@@ -1,0 +1,75 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+func redriveCommand(a *app.App) *cobra.Command {
+	var count int
+	cmd := &cobra.Command{
+		Use:   "redrive [--count N] CHANNEL",
+		Short: "Send the dead letters of a channel back to it",
+		Long: `Send the elements that CHANNEL has given up back to it, and print their number. They
+begin again with their first attempt. Name the channel of the workers: its retry policy
+says where the dead letters are. Other elements of the dead-letter channel stay there.
+
+Exit codes:
+
+  0  done, also if there were no dead letters
+  3  there is no such channel, or it has no dead-letter channel
+  4  the channel is full; standard error says how many were sent back
+  5  the channel is closed`,
+		Example: `  coordctl redrive jobs
+  coordctl redrive --count 1 jobs      # try one first`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(1, 1),
+	}
+	cmd.Flags().IntVar(&count, "count", 0, "send at most `N` back (default all)")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case args[0] == "":
+			return app.UsageError(cmd, "CHANNEL is empty")
+		case cmd.Flags().Changed("count") && count < 1:
+			return app.UsageError(cmd, "--count must be at least 1")
+		}
+		action := "redrive " + humanize.Quote(args[0])
+		return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
+			return redrive(ctx, a, c, action, args[0], count)
+		})
+	}
+	return cmd
+}
+
+func redrive(ctx context.Context, a *app.App, c *client.Client, action, name string, count int) error {
+	ctx, cancel := a.WithAnswerTimeout(ctx)
+	defer cancel()
+	moved, err := client.NewChan[[]byte](c, name, client.AnyCapacity).Redrive(ctx, count)
+	f, failed := errors.AsType[*app.Failure](app.SessionError(action, err))
+	switch {
+	case !failed:
+		return a.PrintResult(map[string]int{"moved": moved}, func(t *app.Table) {
+			t.Row(humanize.Plural(moved, "dead letter") + " sent back to " + humanize.QuoteFull(name))
+		})
+	case errors.Is(err, client.ErrBusy):
+		f.Reason, f.Hint = "the channel is full", "try again later, or enlarge it with coordctl send --resize N "+humanize.Quote(name)
+	case errors.Is(err, client.ErrClosed):
+		f.Reason, f.Hint = "the channel is closed", "receive from its dead-letter channel instead"
+	case errors.Is(err, client.ErrNotFound):
+		f.Reason, f.Hint = "no channel of that name has a dead-letter channel", "name the channel of the workers; coordctl retry-policy restores a removed policy"
+		if d, err := c.Describe(ctx, client.KindChan, name); err == nil && len(d.DeadLetters) > 0 {
+			f.Hint = "did you mean coordctl redrive " + humanize.Quote(d.DeadLetters[0].Channel) + "?"
+		}
+	}
+	if moved > 0 {
+		f.Reason += fmt.Sprintf(" (%d sent back before that)", moved)
+	}
+	return f
+}

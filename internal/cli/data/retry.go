@@ -1,0 +1,132 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/run"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+// Defaults of a retry policy.
+const (
+	defaultMaxAttempts = 5
+	defaultBackoff     = time.Second
+	defaultMaxBackoff  = 10 * time.Minute
+	deadSuffix         = ".dead"
+)
+
+const retryHelp = `A retry policy is stored with the channel, and applies to all its receivers. After a
+failed attempt, which includes a crash of the worker, the element pauses for --backoff,
+twice as long after the next one, and so on up to --max-backoff. After --max-attempts it
+moves to the channel --dead, with the reason. Any of these four flags replaces the whole
+policy; the others then have their defaults.`
+
+// retryFlags are the flags for a retry policy, of recv --ack and retry-policy.
+type retryFlags struct {
+	maxAttempts         int
+	backoff, maxBackoff app.Duration
+	dead                string
+}
+
+func retryFlagNames() []string { return []string{"max-attempts", "backoff", "max-backoff", "dead"} }
+
+func (f *retryFlags) register(cmd *cobra.Command) {
+	f.backoff, f.maxBackoff = app.Duration(defaultBackoff), app.Duration(defaultMaxBackoff)
+	flags := cmd.Flags()
+	flags.IntVar(&f.maxAttempts, "max-attempts", defaultMaxAttempts, "retry policy: give an element up after `N` attempts; 0 is never")
+	flags.Var(&f.backoff, "backoff", "retry policy: pause of an element after its first attempt")
+	flags.Var(&f.maxBackoff, "max-backoff", "retry policy: longest pause")
+	flags.StringVar(&f.dead, "dead", "", "retry policy: `channel` for elements that are given up (default CHANNEL"+deadSuffix+")")
+}
+
+// given reports whether the command line asks for a policy.
+func (f *retryFlags) given(cmd *cobra.Command) bool {
+	return slices.ContainsFunc(retryFlagNames(), cmd.Flags().Changed)
+}
+
+// policy checks the flags, and returns the policy for a channel.
+func (f *retryFlags) policy(cmd *cobra.Command, channel string) (client.RetryPolicy, error) {
+	p := client.RetryPolicy{MaxAttempts: f.maxAttempts, Backoff: time.Duration(f.backoff), MaxBackoff: time.Duration(f.maxBackoff), DeadLetter: f.dead}
+	changed := cmd.Flags().Changed
+	if !changed("max-backoff") {
+		p.MaxBackoff = max(p.MaxBackoff, p.Backoff)
+	}
+	if !changed("backoff") {
+		p.Backoff = min(p.Backoff, p.MaxBackoff)
+	}
+	if !changed("dead") && p.MaxAttempts > 0 {
+		p.DeadLetter = channel + deadSuffix
+	}
+	switch {
+	case p.MaxAttempts < 0:
+		return p, app.UsageError(cmd, "--max-attempts must not be negative")
+	case p.MaxBackoff < p.Backoff:
+		return p, app.UsageError(cmd, fmt.Sprintf("--max-backoff %s is less than --backoff %s", humanize.Duration(p.MaxBackoff), humanize.Duration(p.Backoff)))
+	case p.MaxBackoff > core.MaxDelay:
+		return p, app.UsageError(cmd, "--backoff and --max-backoff must be at most 366d")
+	case p.DeadLetter == channel:
+		return p, app.UsageError(cmd, "--dead must be another channel than "+humanize.Quote(channel))
+	case (changed("dead") || p.MaxAttempts > 0) && !core.ValidName(p.DeadLetter):
+		return p, app.UsageError(cmd, "--dead "+humanize.Quote(p.DeadLetter)+" is no valid name: give 1 to 256 bytes without control characters")
+	}
+	return p, nil
+}
+
+func retryPolicyCommand(a *app.App) *cobra.Command {
+	var f retryFlags
+	capacity, codec, remove := client.AnyCapacity, "raw", false
+	cmd := &cobra.Command{
+		Use:   "retry-policy [flags] CHANNEL\n  coordctl retry-policy --remove CHANNEL",
+		Short: "Set or remove the retry policy of a channel",
+		Long: `Set or remove the retry policy of a channel. coordctl describe channel shows it, and
+coordctl recv --ack can set it too. A channel with a policy stays until you delete it.
+
+` + retryHelp + `
+
+Exit codes: 0 done, 3 there is no such channel, 5 refused by the cluster.`,
+		Example: `  coordctl retry-policy --capacity 100 --max-attempts 10 --backoff 30s jobs
+  coordctl retry-policy --remove jobs`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(1, 1),
+	}
+	f.register(cmd)
+	cmd.Flags().BoolVar(&remove, "remove", false, "remove the policy: elements are delivered again at once, any number of times")
+	cmd.Flags().IntVar(&capacity, "capacity", capacity, "capacity of the channel, 1 to 65536, which creates it if necessary; -1 accepts any")
+	cmd.Flags().StringVar(&codec, "codec", codec, codecHelp)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		var p client.RetryPolicy
+		switch {
+		case args[0] == "":
+			return app.UsageError(cmd, "CHANNEL is empty")
+		case remove == f.given(cmd):
+			return app.UsageError(cmd, "give either a policy, such as --max-attempts 5, or --remove")
+		case !remove:
+			if p, err = f.policy(cmd, args[0]); err != nil {
+				return err
+			}
+		}
+		action := "retry-policy " + humanize.Quote(args[0])
+		return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
+			ctx, cancel := a.WithAnswerTimeout(ctx)
+			defer cancel()
+			err := client.NewChan[[]byte](c, args[0], capacity, client.WithCodec(newRawCodec(codec))).SetRetryPolicy(ctx, p)
+			switch missing := errors.Is(err, client.ErrNotFound); {
+			case missing && remove:
+				return &app.Failure{Action: action, Reason: "there is no such channel", Hint: "see coordctl get channels", Code: app.ExitNotFound}
+			case missing:
+				return &app.Failure{Action: action, Reason: noSuchChannel, Hint: "--capacity N creates it", Code: app.ExitNotFound}
+			}
+			return run.PolicyError(action, args[0], p, err)
+		})
+	}
+	return cmd
+}

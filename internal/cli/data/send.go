@@ -1,0 +1,252 @@
+package data
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+// sendFlags are the flags of send.
+type sendFlags struct {
+	waitFlags
+	lines              bool
+	capacity, priority int
+	after              app.Duration
+	resize             int
+	codec              string
+}
+
+const sendHelp = `Send each VALUE to the channel, in order. With --lines, or if the only VALUE is -, send
+each line of the standard input. A value has at most 64 KiB. If the buffer of the
+channel is full, send waits. If the channel has no buffer, because its capacity is 0,
+send waits for a receiver.
+
+The first command that gives --capacity creates the channel; all others must give the
+same capacity or none. Without --capacity, send waits until the channel exists. The
+cluster forgets a channel that is open, empty and not waited for.
+
+With --after, send returns as usual, but nobody can receive the values until that time
+has passed. They count towards the capacity, which must be 1 or more.
+
+--resize changes the capacity, and sends nothing. Elements in the channel stay, even if
+they are more than the new capacity. After it, any capacity but 0 is accepted, so that
+old and new versions of a program can run side by side, and the channel stays until you
+delete it.
+
+Exit codes:
+
+    0  sent
+    4  it would have to wait, and -n is set
+    5  the channel is closed, or has another capacity or codec
+  124  --wait is over
+
+Standard error says how many values were sent before a failure.`
+
+func sendCommand(a *app.App) *cobra.Command {
+	var f sendFlags
+	cmd := &cobra.Command{
+		Use:   "send [flags] CHANNEL VALUE...\n  coordctl send [flags] CHANNEL --lines\n  coordctl send --resize N CHANNEL",
+		Short: "Send to a channel",
+		Long:  sendHelp,
+		Example: `  coordctl send --capacity 100 jobs one two
+  ls | coordctl send --capacity 100 jobs --lines
+  coordctl send -n --priority 1 jobs urgent
+  coordctl send --capacity 100 --after 10m jobs reminder
+  coordctl send --resize 500 jobs`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(1, math.MaxInt),
+	}
+	flags := cmd.Flags()
+	f.register(cmd)
+	flags.BoolVar(&f.lines, "lines", false, "send each line of the standard input")
+	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
+	flags.IntVar(&f.priority, "priority", 0, "elements with a higher priority are received first")
+	flags.Var(&f.after, "after", "the values can be received only after `DUR`, at most 366d")
+	flags.IntVar(&f.resize, "resize", 0, "set the capacity to `N`, 1 to 65536, and send nothing")
+	flags.StringVar(&f.codec, "codec", "raw", codecHelp)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if flags.Changed("resize") {
+			return resizeChannel(a, cmd, args, f.resize)
+		}
+		if err := f.validate(cmd); err != nil {
+			return err
+		}
+		values := args[1:]
+		f.lines = f.lines || len(values) == 1 && values[0] == "-"
+		switch {
+		case args[0] == "":
+			return app.UsageError(cmd, "CHANNEL is empty")
+		case time.Duration(f.after) > core.MaxDelay:
+			return app.UsageError(cmd, "--after must be at most 366d")
+		case f.after > 0 && f.capacity == 0:
+			return app.UsageError(cmd, "--after needs a capacity of 1 or more")
+		case f.lines && len(values) > 0 && values[0] != "-":
+			return app.UsageError(cmd, "VALUE and --lines cannot be combined")
+		case !f.lines && len(values) == 0:
+			return app.UsageError(cmd, "VALUE is missing; write - or --lines to send the lines of the standard input")
+		}
+		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + humanize.Quote(args[0])}
+		return a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
+			if f.lines {
+				return s.withSentCount(s.sendLines(ctx, c))
+			}
+			return s.withSentCount(s.sendAll(ctx, c, values))
+		})
+	}
+	return cmd
+}
+
+const capacityHelp = "capacity of the channel, 0 to 65536; -1 accepts any"
+
+// resizeChannel carries out send --resize.
+func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) error {
+	for _, name := range []string{"lines", "after", "capacity", "priority", "codec", "nonblock", "wait"} {
+		if cmd.Flags().Changed(name) {
+			return app.UsageError(cmd, "--"+name+" cannot be combined with --resize, which sends nothing")
+		}
+	}
+	switch {
+	case len(args) != 1 || args[0] == "":
+		return app.UsageError(cmd, "expected one CHANNEL: --resize sends nothing")
+	case capacity < 1 || capacity > core.MaxCapacity:
+		return app.UsageError(cmd, "--resize must be 1 to 65536")
+	}
+	action := "send --resize " + humanize.Quote(args[0])
+	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
+		ctx, cancel := a.WithAnswerTimeout(ctx)
+		defer cancel()
+		err := app.SessionError(action, client.NewChan[[]byte](c, args[0], client.AnyCapacity).Resize(ctx, capacity))
+		if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
+			f.Reason = noSuchChannel
+			f.Hint = "give --capacity when you use it next"
+		}
+		return err
+	})
+}
+
+// noSuchChannel is why a channel that was used before is not found.
+const noSuchChannel = "there is no such channel: the cluster forgets an open channel when it is empty"
+
+// A sender carries out send.
+type sender struct {
+	*app.App
+	*sendFlags
+	name   string
+	action string
+	sent   int // values sent so far
+}
+
+func (s *sender) sendAll(ctx context.Context, c *client.Client, values []string) error {
+	for _, v := range values {
+		if err := s.send(ctx, c, []byte(v)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
+	in := bufio.NewScanner(s.Stdin)
+	in.Buffer(nil, core.MaxElement+1)
+	for in.Scan() {
+		if err := s.send(ctx, c, in.Bytes()); err != nil {
+			return err
+		}
+	}
+	switch err := in.Err(); {
+	case errors.Is(err, bufio.ErrTooLong):
+		return &app.Failure{Action: s.action, Reason: "line " + strconv.Itoa(s.sent+1) + " has more than 64 KiB", Code: app.ExitRefused}
+	case err != nil:
+		return &app.Failure{Action: s.action, Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
+	}
+	return nil
+}
+
+func (s *sender) send(ctx context.Context, c *client.Client, v []byte) error {
+	ch := client.NewChan[[]byte](c, s.name, s.capacity, client.WithCodec(newRawCodec(s.codec)), client.WithPriority(s.priority))
+	ok, err := s.selectCase(ctx, s.App, ch.OnSendAfter(v, time.Duration(s.after)), func(ctx context.Context) string { return sendBlockedText(ctx, c, s.name) }, s.action)
+	if ok && err == nil {
+		s.sent++
+	}
+	if f, failed := errors.AsType[*app.Failure](err); failed && f.Code == app.ExitRefused && s.after > 0 {
+		ctx, cancel := s.WithAnswerTimeout(ctx)
+		defer cancel()
+		if d, err := c.Describe(ctx, client.KindChan, s.name); err == nil && d.Limit == 0 && f.Hint == "" {
+			f.Reason = "--after needs a capacity of 1 or more, and the channel has no buffer"
+		}
+	}
+	return app.WithMismatchHint(err, "channel", s.name)
+}
+
+// withSentCount adds to a failure how many values were sent before it.
+func (s *sender) withSentCount(err error) error {
+	if f, ok := errors.AsType[*app.Failure](err); ok && s.sent > 0 {
+		f.Reason += fmt.Sprintf(" (%d sent before that)", s.sent)
+	}
+	return err
+}
+
+// sendBlockedText returns why a sender has to wait, or "" if the cluster does not answer.
+func sendBlockedText(ctx context.Context, c *client.Client, name string) string {
+	d, err := c.Describe(ctx, client.KindChan, name)
+	switch {
+	case errors.Is(err, client.ErrNotFound):
+		return "there is no such channel yet; --capacity N creates it"
+	case err != nil:
+		return ""
+	case d.Limit == 0:
+		return "nobody receives, and the channel has no buffer; if it is new, --capacity N gives it one"
+	}
+	s := fmt.Sprintf("the channel has %d of %s", d.Held, humanize.Plural(int(d.Limit), "element"))
+	if d.Unacked > 0 {
+		s += fmt.Sprintf(", %d of them not acknowledged yet", d.Unacked)
+	}
+	return s + humanize.Unready(d.Delayed, d.SetAside)
+}
+
+func closeCommand(a *app.App) *cobra.Command {
+	capacity, codec := client.AnyCapacity, "raw"
+	cmd := &cobra.Command{
+		Use:   "close [--capacity N] CHANNEL",
+		Short: "Close a channel",
+		Long: `Close a channel. Nobody can send to it any more; receivers get the elements that are
+left, also the delayed ones. It stays closed until you delete it with coordctl delete.
+
+The cluster forgets an open channel when it is empty. If all elements may have been
+received already, give --capacity: it creates the channel if necessary.
+
+Exit codes: 0 closed, 3 there is no such channel, 5 it is closed already, or has another
+capacity or codec.`,
+		Example: `  coordctl close jobs
+  coordctl close --capacity 100 jobs`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(1, 1),
+	}
+	cmd.Flags().IntVar(&capacity, "capacity", capacity, capacityHelp)
+	cmd.Flags().StringVar(&codec, "codec", codec, codecHelp)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		action := "close " + humanize.Quote(args[0])
+		return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
+			ctx, cancel := a.WithAnswerTimeout(ctx)
+			defer cancel()
+			err := client.NewChan[[]byte](c, args[0], capacity, client.WithCodec(newRawCodec(codec))).CloseContext(ctx)
+			err = app.WithMismatchHint(app.SessionError(action, err), "channel", args[0])
+			if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
+				f.Reason, f.Hint = noSuchChannel, "--capacity N creates and closes it"
+			}
+			return err
+		})
+	}
+	return cmd
+}

@@ -1,0 +1,83 @@
+package data
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// waitFlags are the flags -n and -w of commands that wait, but run no command.
+type waitFlags struct {
+	nonblock bool
+	wait     app.Duration
+}
+
+func (f *waitFlags) register(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&f.nonblock, "nonblock", "n", false, "give up at once if it has to wait")
+	cmd.Flags().VarP(&f.wait, "wait", "w", "give up after `DUR`")
+}
+
+func (f *waitFlags) validate(cmd *cobra.Command) error {
+	if cmd.Flags().Changed("wait") {
+		if f.nonblock {
+			return app.UsageError(cmd, "-n and -w cannot be combined")
+		}
+		f.nonblock = f.wait == 0 // as flock(1) does
+	}
+	return nil
+}
+
+// selectCase waits until c is ready, as long as the flags allow, and returns whether it was. If the
+// wait takes long, it tells the user what obstacle returns: why c is not ready, or "" if the cluster
+// does not answer.
+func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, obstacle func(context.Context) string, action string) (bool, error) {
+	cases := []client.Case{c}
+	switch {
+	case f.nonblock:
+		cases = append(cases, client.Default())
+	case f.wait > 0:
+		cases = append(cases, client.After(time.Duration(f.wait)))
+	}
+	obstacleText := func() string {
+		ctx, cancel := context.WithTimeout(ctx, app.StatusTimeout)
+		defer cancel()
+		if s := obstacle(ctx); s != "" {
+			return s
+		}
+		return "no answer from the cluster"
+	}
+	stopNotice := func() {}
+	if !f.nonblock {
+		stopNotice = app.RunAfter(app.QuietPeriod, func() {
+			fmt.Fprintf(a.Stderr, "coordctl: %s: waiting: %s%s\n", action, obstacleText(), a.TimeoutHint(f.wait > 0))
+		})
+	}
+	selectCtx := ctx
+	if f.nonblock {
+		var cancel context.CancelFunc
+		selectCtx, cancel = a.WithAnswerTimeout(ctx)
+		defer cancel()
+	}
+	selected, err := client.Select(selectCtx, cases...)
+	stopNotice()
+	switch done, ok := selected.(*client.DoneCase); {
+	case err != nil && ctx.Err() != nil && !errors.Is(err, client.ErrUnknown):
+		return false, context.Cause(ctx) // a signal, which has its own exit code
+	case err != nil:
+		return false, app.SessionError(action, err)
+	case selected == c && ok:
+		return true, app.SessionError(action, done.Err)
+	case selected == c:
+		return true, nil
+	case f.nonblock:
+		return false, &app.Failure{Action: action, Reason: "would have to wait: " + obstacleText(), Code: app.ExitHeld}
+	}
+	return false, &app.Failure{Action: action, Reason: "gave up after " + humanize.Duration(time.Duration(f.wait)) + ": " + obstacleText(), Code: app.ExitTimeout}
+}

@@ -1,0 +1,283 @@
+package inspect
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// maxHistory is how many past holds describe shows.
+const maxHistory = 10
+
+func describeCommand(a *app.App) *cobra.Command {
+	var watch, stale bool
+	cmd := &cobra.Command{
+		Use:   "describe KIND NAME [-w] [--stale] [-o table|wide|json]",
+		Short: "Show who holds an object, who waits for it, and who had it",
+		Long: `Show who holds an object, who waits for it in which order, and how its last holds ended.
+For a semaphore, this includes slots and groups; for a limiter its rate and tokens; for a
+channel its elements, senders, receivers, retry policy, and the reasons of its first ten
+dead letters; for a waitgroup the count; for a once who runs it, or when it expires; and
+for a map the number of entries. At most 100 holders and 100 waiters are shown. Empty
+columns are left out.
+
+With --stale, show the state of one node, which may be old, with its log index. This
+works without a leader, and shows no past holds.
+
+With -w, show the object again after each change of its holders, until you interrupt it.
+On a terminal, the screen is also updated every five seconds. With -o json, each state
+is one line.
+
+Exit codes: 0 ok, 3 there is no such object.`,
+		Example: `  coordctl describe lock deploy
+  coordctl describe semaphore build -w
+  coordctl describe channel jobs
+  coordctl describe election cron --stale -o json`,
+		Annotations:           map[string]string{app.SupportsWide: ""},
+		DisableFlagsInUseLine: true,
+		Args:                  app.KindAndNameArgs("lock"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r, err := app.ParseObjectKind(args[0])
+			switch {
+			case err != nil:
+				return app.UsageError(cmd, err.Error())
+			case args[1] == "":
+				return app.UsageError(cmd, "NAME is empty")
+			case watch && stale:
+				return app.UsageError(cmd, "-w and --stale cannot be combined")
+			}
+			d := &describer{App: a, resource: r, name: args[1], stale: stale, action: "describe " + r.Name + " " + humanize.Quote(args[1])}
+			return d.run(cmd.Context(), watch)
+		},
+	}
+	flags := cmd.Flags()
+	flags.BoolVarP(&watch, "watch", "w", false, "go on, and show it again after each change")
+	flags.BoolVar(&stale, "stale", false, "show the state of one node, which may be old")
+	return cmd
+}
+
+// A describer carries out describe.
+type describer struct {
+	*app.App
+	resource app.Resource
+	name     string
+	stale    bool
+	action   string
+	nodes    *app.Nodes
+}
+
+func (d *describer) run(ctx context.Context, watch bool) (err error) {
+	if d.nodes, err = d.App.OpenNodes(); err != nil {
+		return err
+	}
+	defer d.nodes.Close()
+	if watch {
+		return d.Interruptible(ctx, d.watch)
+	}
+	desc, err := d.fetch(ctx)
+	switch {
+	case isNotFound(err):
+		return notFoundFailure(ctx, d.nodes, d.action, d.name, []app.Resource{d.resource})
+	case err != nil:
+		return err
+	}
+	past, err := d.fetchPast(ctx)
+	if err != nil {
+		return err
+	}
+	return d.print(desc, past)
+}
+
+// fetch returns the present state of the object.
+func (d *describer) fetch(ctx context.Context) (desc *coordv1.Description, err error) {
+	err = d.nodes.Call(ctx, d.action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx,
+			&coordv1.DescribeObjectRequest{Kind: d.resource.Kind, Name: d.name, Stale: d.stale})
+		desc = r.GetDescription()
+		return err
+	})
+	return desc, err
+}
+
+// fetchPast fetches the last holds. Only the leader knows them, so there are none with --stale.
+func (d *describer) fetchPast(ctx context.Context) ([]*coordv1.PastHold, error) {
+	if d.stale {
+		return nil, nil
+	}
+	return fetchHistory(ctx, d.nodes, d.action, d.resource, d.name, maxHistory)
+}
+
+func fetchHistory(ctx context.Context, n *app.Nodes, action string, r app.Resource, name string, limit int32) (past []*coordv1.PastHold, err error) {
+	err = n.Call(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		response, err := coordv1.NewInspectServiceClient(conn).GetHistory(ctx,
+			&coordv1.GetHistoryRequest{Kind: r.Kind, Name: name, Limit: limit})
+		past = response.GetHolds()
+		return err
+	})
+	return past, err
+}
+
+func (d *describer) watch(ctx context.Context) error {
+	return (&displayWatcher{App: d.App, fetch: d.display}).run(ctx, d.nodes, d.resource, d.name, d.action)
+}
+
+// display returns the present state for -w. An object that does not exist is shown as empty, as of
+// revision.
+func (d *describer) display(ctx context.Context, revision uint64) (display, error) {
+	desc, err := d.fetch(ctx)
+	if isNotFound(err) {
+		desc, err = &coordv1.Description{Kind: d.resource.Kind, Name: d.name, Revision: revision}, nil
+	}
+	if err != nil {
+		return display{}, err
+	}
+	past, err := d.fetchPast(ctx)
+	return display{desc.GetRevision(), newDescriptionJSON(desc, past), d.tables(desc, past)}, err
+}
+
+// print prints the object in the format of -o.
+func (d *describer) print(desc *coordv1.Description, past []*coordv1.PastHold) error {
+	if d.Output == app.FormatJSON {
+		return d.PrintResult(newDescriptionJSON(desc, past), nil)
+	}
+	return d.PrintText(d.tables(desc, past))
+}
+
+func (d *describer) tables(desc *coordv1.Description, past []*coordv1.PastHold) string {
+	var b bytes.Buffer
+	d.writeObject(&b, desc)
+	if !d.stale {
+		d.writeHistory(&b, past)
+	}
+	return b.String()
+}
+
+// writeObject writes the state of an object, with a table of its holders and one of its waiters.
+func (d *describer) writeObject(b *bytes.Buffer, desc *coordv1.Description) {
+	fmt.Fprintf(b, "%s %s: %s\n", humanize.Kind(desc.GetKind()), humanize.QuoteFull(desc.GetName()), humanize.State(desc))
+	if d.stale {
+		fmt.Fprintf(b, "state of one node, at log index %d\n", desc.GetIndex())
+	}
+	d.writeRetries(b, desc)
+	semaphore := desc.GetKind() == coordv1.Kind_KIND_SEMAPHORE
+	if len(desc.GetHolders()) > 0 {
+		t := newPagedTable(b)
+		t.row("HOLDER", "HELD", "TOKEN", "MODE", "PERMITS", "SLOTS", "GROUP", "RENEWED", "LEASE LEFT", "LOCK-DELAY", "VALUE", "NOTE", "SESSION", "TRACE")
+		for _, p := range desc.GetHolders() {
+			t.row(d.holderRow(p, semaphore)...)
+		}
+		d.writeTable(b, t)
+	}
+	if len(desc.GetWaiters()) > 0 {
+		t := newPagedTable(b)
+		t.row("PLACE", "WAITER", "WAITS TO", "WAITED", "PRIORITY", "MODE", "PERMITS", "TOKENS", "GROUP", "LEASE LEFT", "VALUE", "NOTE", "SESSION", "TRACE")
+		for i, p := range desc.GetWaiters() {
+			t.row(d.waiterRow(i, p, desc.GetKind())...)
+		}
+		d.writeTable(b, t)
+	}
+	if more := desc.GetWaiting() - int64(len(desc.GetWaiters())); more > 0 {
+		fmt.Fprintf(b, "and %d more\n", more)
+	}
+}
+
+// writeTable writes a table after an empty line, without its empty columns.
+func (d *describer) writeTable(b *bytes.Buffer, t *pagedTable) {
+	b.WriteByte('\n')
+	t.dropEmpty()
+	_ = t.flush() // a buffer returns no error
+}
+
+func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
+	renewed, left, delay := renewedCell(p), leaseCell(p, humanize.LeaseLeft(p)), "-"
+	if p.GetDelayed() != nil {
+		left, delay = "gone", humanize.Duration(p.GetDelayed().AsDuration())+" left"
+	}
+	mode := modeName(p.GetShared())
+	switch {
+	case p.GetRevoked():
+		mode = "revoked"
+	case p.GetDelegated():
+		mode = "delegated"
+	case p.GetPolling():
+		mode = "reserved"
+	}
+	return []string{
+		d.ShortenText(humanize.Party(p)), humanize.Duration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
+		countCell(p.GetCount(), semaphore), d.ShortenText(slotsText(p.GetSlots())), d.ShortenText(p.GetGroup()), renewed, left, delay,
+		d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), humanize.QuoteOrDash(p.GetTraceId()),
+	}
+}
+
+func (d *describer) waiterRow(i int, p *coordv1.Party, kind coordv1.Kind) []string {
+	priority := "-"
+	if n := p.GetPriority(); n != 0 {
+		priority = strconv.Itoa(int(n))
+	}
+	return []string{
+		strconv.Itoa(i + 1), d.ShortenText(humanize.Party(p)), humanize.Side(p.GetSide()), humanize.Duration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
+		countCell(p.GetCount(), kind == coordv1.Kind_KIND_SEMAPHORE), countCell(p.GetCount(), kind == coordv1.Kind_KIND_LIMITER),
+		d.ShortenText(p.GetGroup()), leaseCell(p, humanize.LeaseLeft(p)),
+		d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), humanize.QuoteOrDash(p.GetTraceId()),
+	}
+}
+
+func modeName(shared bool) string {
+	if shared {
+		return "shared"
+	}
+	return "-"
+}
+
+// slotsText returns slots as a list such as "0-3,7".
+func slotsText(slots []*coordv1.SlotRange) string {
+	all := make([]string, len(slots))
+	for i, r := range slots {
+		all[i] = strconv.FormatInt(r.GetFirst(), 10)
+		if r.GetCount() > 1 {
+			all[i] += "-" + strconv.FormatInt(r.GetFirst()+r.GetCount()-1, 10)
+		}
+	}
+	return strings.Join(all, ",")
+}
+
+// countCell returns n for a column that applies only to some kinds.
+func countCell(n int64, applies bool) string {
+	if !applies {
+		return "-"
+	}
+	return strconv.FormatInt(n, 10)
+}
+
+// writeHistory writes a table of the last holds.
+func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
+	if len(past) == 0 && !app.HasHolds(d.resource.Kind) {
+		return
+	}
+	if len(past) == 0 {
+		b.WriteString("\nno past holds are known\n")
+		return
+	}
+	t := newPagedTable(b)
+	t.row("ENDED", "HOLDER", "HELD", "TOKEN", "MODE", "PERMITS", "END", "VALUE", "NOTE")
+	for _, p := range past {
+		end, reason := humanize.Ending(d.resource.Kind, p.GetEndReason())
+		if reason != "" {
+			end += ": " + reason
+		}
+		t.row(clockTime(p.GetEnded().AsTime()), d.ShortenText(humanize.Client(p.GetSessionId(), p.GetWho(), p.GetNote())),
+			humanize.Duration(p.GetHeld().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), modeName(p.GetShared()),
+			countCell(p.GetCount(), d.resource.Kind == coordv1.Kind_KIND_SEMAPHORE), end, d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()))
+	}
+	d.writeTable(b, t)
+}

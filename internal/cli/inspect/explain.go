@@ -1,0 +1,293 @@
+package inspect
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+func explainCommand(a *app.App) *cobra.Command {
+	var watch bool
+	cmd := &cobra.Command{
+		Use:   "explain [KIND] NAME [-w] [-o table|wide|json]",
+		Short: "Explain why an object is held, how long it may take, and what you can do",
+		Long: `Explain a lock, semaphore or election in sentences: who holds it, since when and why;
+whether the holder is alive; who waits; how long the wait may take, judged by the last
+holds; and what you can do. Objects of other kinds are described in sentences too.
+Without KIND, the name is looked up in all kinds. The id of a session explains the
+session. With -o wide, the tables of coordctl describe follow.
+
+With -w, which needs KIND, explain the object again after each change of its holders,
+until you interrupt it. On a terminal, the screen is also updated every five seconds.
+With -o json, each explanation is one line.
+
+Exit codes: 0 ok, 2 several kinds have an object with that name, 3 there is none, and
+there was none lately.`,
+		Example: `  coordctl explain deploy
+  coordctl explain election cron -w
+  coordctl explain 000000000000002a`,
+		Annotations:           map[string]string{app.SupportsWide: ""},
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			e := &explainer{App: a, resources: app.ObjectResources(), name: args[len(args)-1], action: "explain " + strings.Join(humanize.QuoteAll(args), " ")}
+			if e.name == "" {
+				return app.UsageError(cmd, "NAME is empty")
+			}
+			session := len(args) == 1
+			if len(args) == 2 {
+				t, err := app.ParseResource(args[0])
+				switch {
+				case err != nil:
+					return app.UsageError(cmd, err.Error())
+				case t.IsObject():
+					e.resources = []app.Resource{t}
+				case t.Name == "session":
+					e.resources, session = nil, true
+				default:
+					return app.UsageError(cmd, t.Plural+" cannot be explained; see coordctl status")
+				}
+			}
+			if watch && (len(args) < 2 || len(e.resources) == 0) {
+				return app.UsageError(cmd, "-w needs KIND and NAME of an object")
+			}
+			return e.run(cmd.Context(), session, watch)
+		},
+	}
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, and explain it again after each change")
+	return cmd
+}
+
+// An explainer carries out explain.
+type explainer struct {
+	*app.App
+	resources []app.Resource // kinds in which the name is looked up
+	name      string
+	action    string
+	nodes     *app.Nodes
+}
+
+func (e *explainer) run(ctx context.Context, session, watch bool) (err error) {
+	if e.nodes, err = e.App.OpenNodes(); err != nil {
+		return err
+	}
+	defer e.nodes.Close()
+	if watch {
+		return e.Interruptible(ctx, func(ctx context.Context) error {
+			return (&displayWatcher{App: e.App, fetch: e.display}).run(ctx, e.nodes, e.resources[0], e.name, e.action)
+		})
+	}
+	x, err := e.find(ctx, session)
+	if err != nil {
+		return err
+	}
+	if e.Output == app.FormatJSON {
+		return e.PrintResult(x, nil)
+	}
+	return e.PrintText(e.text(x))
+}
+
+// display returns the present explanation for -w. The object may not exist yet.
+func (e *explainer) display(ctx context.Context, revision uint64) (display, error) {
+	x, err := e.find(ctx, false)
+	if fail, ok := errors.AsType[*app.Failure](err); ok && fail.Code == app.ExitNotFound {
+		x, err = e.explainFree(e.resources[0], nil), nil
+	}
+	if err != nil {
+		return display{}, err
+	}
+	return display{max(revision, x.desc.GetRevision()), x, e.text(x)}, nil
+}
+
+// text returns the explanation for people.
+func (e *explainer) text(x *explanation) string {
+	s := strings.Join(x.Sentences, "\n") + "\n"
+	if e.Output != app.FormatWide || x.desc == nil {
+		return s
+	}
+	var b bytes.Buffer
+	(&describer{App: e.App}).writeObject(&b, x.desc)
+	return s + "\n" + b.String()
+}
+
+// find looks the name up. session allows it to be the id of a session.
+func (e *explainer) find(ctx context.Context, session bool) (*explanation, error) {
+	var found []*coordv1.ExplainObjectResponse
+	for _, t := range e.resources {
+		r, err := e.fetch(ctx, t)
+		switch {
+		case isNotFound(err), maySkip(t, e.resources, err):
+		case err != nil:
+			return nil, err
+		default:
+			found = append(found, r)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return e.explainAbsent(ctx, session)
+	case 1:
+		x := e.explain(found[0], e.waitChain(ctx, found[0].GetDescription()))
+		x.desc = found[0].GetDescription()
+		return x, nil
+	}
+	var kinds []string
+	for _, r := range found {
+		kinds = append(kinds, humanize.Kind(r.GetDescription().GetKind()))
+	}
+	return nil, &app.Failure{
+		Action: e.action, Reason: "several objects have that name: a " + strings.Join(kinds, " and a "),
+		Hint: "write coordctl explain " + kinds[0] + " " + humanize.Quote(e.name), Code: app.ExitUsage,
+	}
+}
+
+func (e *explainer) fetch(ctx context.Context, t app.Resource) (r *coordv1.ExplainObjectResponse, err error) {
+	err = e.nodes.Call(ctx, e.action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		r, err = coordv1.NewInspectServiceClient(conn).ExplainObject(ctx,
+			&coordv1.ExplainObjectRequest{Kind: t.Kind, Name: e.name})
+		return err
+	})
+	return r, err
+}
+
+// explainAbsent explains an object that nobody holds or waits for, by its last hold, or a session.
+func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanation, error) {
+	id, err := humanize.ParseSessionID(e.name)
+	switch {
+	case session && err == nil:
+		return e.explainSessionID(ctx, id)
+	case len(e.resources) == 0:
+		return nil, &app.Failure{Action: e.action, Reason: err.Error(), Hint: "see coordctl session ls", Code: app.ExitUsage}
+	}
+	var last *coordv1.PastHold
+	var kind app.Resource
+	for _, r := range e.resources {
+		past, err := fetchHistory(ctx, e.nodes, e.action, r, e.name, 1)
+		if err != nil && !maySkip(r, e.resources, err) {
+			return nil, err
+		}
+		if len(past) > 0 && past[0].GetRevision() > last.GetRevision() {
+			last, kind = past[0], r
+		}
+	}
+	if last == nil {
+		return nil, notFoundFailure(ctx, e.nodes, e.action, e.name, e.resources)
+	}
+	return e.explainFree(kind, []*coordv1.PastHold{last}), nil
+}
+
+// explainFree explains an object that nobody holds or waits for. past has its last hold, if that is
+// known.
+func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *explanation {
+	x := &explanation{Object: new(newDescriptionJSON(&coordv1.Description{Kind: r.Kind, Name: e.name}, past))}
+	if grantedInTurn(r.Kind) {
+		x.addf("Nobody holds %s %s, and nobody waits for it.", r.Name, humanize.QuoteFull(e.name))
+	} else {
+		x.addf("There is no %s %s, and nobody waits for it.", r.Name, humanize.QuoteFull(e.name))
+	}
+	for _, p := range past {
+		end, reason := humanize.Ending(r.Kind, p.GetEndReason())
+		if reason != "" {
+			reason = " (" + reason + ")"
+		}
+		x.addf("The last holder was %s, for %s: %s at %s%s.", humanize.Client(p.GetSessionId(), p.GetWho(), p.GetNote()),
+			humanize.Duration(p.GetHeld().AsDuration()), end, clockTime(p.GetEnded().AsTime()), reason)
+	}
+	x.addf("You can have it at once.")
+	return x
+}
+
+func (e *explainer) explainSessionID(ctx context.Context, id uint64) (*explanation, error) {
+	list, err := fetchSessions(ctx, e.App, e.action)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range list.GetSessions() {
+		if s.GetSessionId() == id {
+			return e.explainSession(s), nil
+		}
+	}
+	return nil, &app.Failure{
+		Action: e.action, Reason: "there is no such session: it has ended, and everything that it held is free, unless it stands for the key of a Redis client",
+		Hint: "see coordctl session ls, and for keys coordctl get locks -o wide", Code: app.ExitNotFound,
+	}
+}
+
+// explainSession explains a session.
+func (e *explainer) explainSession(s *coordv1.Session) *explanation {
+	x := &explanation{Session: new(newSessionJSON(s)), Command: e.revokeCommand(s.GetSessionId())}
+	id, ttl, left := humanize.SessionID(s.GetSessionId()), s.GetTtl().AsDuration(), s.GetRemaining().AsDuration()
+	x.addf("Session %s belongs to %s.", id, humanize.Client(s.GetSessionId(), s.GetWho(), ""))
+	x.addf("It has %s and %s.", humanize.Plural(int(s.GetHolds()), "hold"), humanize.Plural(int(s.GetWaits()), "wait"))
+	switch {
+	case s.GetRevoked():
+		x.addf("It was revoked and cannot renew its lease: it ends in %s, with all its holds.", humanize.Duration(left))
+		x.Command = withNow(x.Command)
+		x.addf("Wait %s, or end it at once: %s", humanize.Duration(left), x.Command)
+		return x
+	case humanize.SessionMayBeDead(s):
+		x.addf("It may be dead: it should have renewed its lease of %s, which ends in %s.", humanize.Duration(ttl), humanize.Duration(left))
+	default:
+		x.addf("It is alive: its lease of %s ends in %s unless it renews it.", humanize.Duration(ttl), humanize.Duration(left))
+	}
+	x.addf("You can revoke it, with all its holds: %s", x.Command)
+	return x
+}
+
+// revokeCommand returns the command line that revokes a session, with the connection flags of this one.
+func (e *explainer) revokeCommand(session uint64) string {
+	return e.commandPrefix() + "session revoke " + humanize.SessionID(session)
+}
+
+// commandPrefix returns the start of a command line with the connection flags of this one.
+func (e *explainer) commandPrefix() string {
+	s := "coordctl "
+	if e.Endpoints != "" {
+		s += "--endpoints " + e.Endpoints + " "
+	}
+	return s + e.ConnectionFlags()
+}
+
+// withNow adds --now to the result of revokeCommand.
+func withNow(command string) string { return strings.Replace(command, " revoke ", " revoke --now ", 1) }
+
+// An explanation is the result of explain.
+type explanation struct {
+	Object    *descriptionJSON `json:"object,omitempty"`
+	Session   *sessionJSON     `json:"session,omitempty"`
+	HoldTimes *holdTimesJSON   `json:"hold_times,omitempty"`
+	Waits     []string         `json:"expected_waits,omitempty"` // for each waiter, in order
+	Next      string           `json:"expected_wait_of_next,omitempty"`
+	Sentences []string         `json:"sentences"`
+	Command   string           `json:"command,omitempty"` // revokes the hold or its session
+
+	desc *coordv1.Description // nil if nobody holds the object or waits for it
+}
+
+type holdTimesJSON struct {
+	Count   int64  `json:"count"`
+	Median  string `json:"median"`
+	P90     string `json:"p90"`
+	Longest string `json:"longest"`
+}
+
+func newHoldTimesJSON(t *coordv1.HoldTimes) *holdTimesJSON {
+	if t == nil {
+		return nil
+	}
+	return &holdTimesJSON{t.GetCount(), formatMillis(t.GetMedian().AsDuration()), formatMillis(t.GetP90().AsDuration()), formatMillis(t.GetLongest().AsDuration())}
+}
+
+// addf adds a sentence.
+func (x *explanation) addf(format string, args ...any) {
+	x.Sentences = append(x.Sentences, fmt.Sprintf(format, args...))
+}

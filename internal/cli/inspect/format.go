@@ -1,0 +1,53 @@
+package inspect
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+func capitalize(s string) string {
+	if s == "" {
+		return s
+	}
+	return strings.ToUpper(s[:1]) + s[1:]
+}
+
+// formatNonZero returns n, or "" for 0, which JSON leaves out.
+func formatNonZero(n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return strconv.FormatUint(n, 10)
+}
+
+func formatMillis(d time.Duration) string { return d.Round(time.Millisecond).String() }
+
+// clockTime returns a local time for people, with the date if it is not recent.
+func clockTime(t time.Time) string {
+	t = t.Local()
+	if time.Since(t) < 20*time.Hour {
+		return t.Format(time.TimeOnly)
+	}
+	return t.Format("2006-01-02 15:04")
+}
+
+// stateName returns a state for JSON, or "" if there is none.
+func stateName(s coordv1.ObjectState) string {
+	if s == coordv1.ObjectState_OBJECT_STATE_UNSPECIFIED {
+		return ""
+	}
+	return enumName(s.String(), "OBJECT_STATE_")
+}
+
+// grantedInTurn reports whether the next waiter gets an object when a hold of it ends. explain can
+// estimate waits only for such kinds.
+func grantedInTurn(k coordv1.Kind) bool {
+	return k == coordv1.Kind_KIND_LOCK || k == coordv1.Kind_KIND_SEMAPHORE || k == coordv1.Kind_KIND_ELECTION
+}
+
+// enumName returns the name of a protobuf enum value for JSON. A value that only newer nodes know is a
+// number.
+func enumName(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }

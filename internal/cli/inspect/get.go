@@ -1,0 +1,355 @@
+package inspect
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/admin"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// pageSize is how many objects one call lists. coordctl keeps no more than one page, however long the
+// list is.
+const pageSize = 500
+
+func getCommand(a *app.App) *cobra.Command {
+	var watch, graph bool
+	cmd := &cobra.Command{
+		Use:   "get KINDS [NAME|PREFIX*] [-w] [-o table|wide|json]\n  coordctl get --graph [KIND NAME] [-o table|dot|json]",
+		Short: "List objects, sessions or members, or show who waits for whom",
+		Long: `List locks, semaphores, elections, channels, waitgroups, onces, conds, maps and limiters
+that are held, waited for or stored; or sessions; or members. KINDS is one of these words,
+several kinds of objects with commas between them, or all for all objects. Short forms
+such as sem, chan and wg work too.
+
+The list is sorted by kind and name. A long list is printed page by page, and the pages
+show different moments. Tables cut long names; -o wide and -o json do not.
+
+With -w, print the present objects and then each change, until you interrupt it. A
+change is a grant, the end of a hold, or another limit or value; clients that begin or
+stop to wait, tokens that are taken, and elements that are sent or received, are not
+reported. If changes were missed, for example during an outage, standard error says so,
+and the present objects are printed again. With -o json each line is an object; those of
+present objects have the type "present".
+
+With --graph, show who waits for whom. A client that holds one lock while it waits for
+another keeps the first until it gets the second, and the graph shows that too. -o dot
+is for Graphviz.
+
+Exit codes: 0 ok, also if the list is empty; 3 there is no object with that NAME.`,
+		Example: `  coordctl get locks
+  coordctl get locks 'orders/*' -o wide
+  coordctl get sem,elections -o json
+  coordctl get all -w
+  coordctl get sessions
+  coordctl get --graph lock deploy
+  coordctl get --graph -o dot > waits.dot`,
+		Annotations:           map[string]string{app.SupportsWide: "", app.SupportsDot: ""},
+		DisableFlagsInUseLine: true,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if graph {
+				return app.ArgRange(0, 2)(cmd, args)
+			}
+			return app.ArgRange(1, 2)(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case graph:
+				return graphCommand(a, cmd, args, watch)
+			case a.Output == app.FormatDot:
+				return app.UsageError(cmd, "-o dot needs --graph")
+			}
+			resources, err := app.ParseResources(args[0])
+			if err != nil {
+				return app.UsageError(cmd, err.Error())
+			}
+			if len(args) == 2 && args[1] == "" {
+				return app.UsageError(cmd, "NAME is empty")
+			}
+			g := &getter{App: a, resources: resources, names: app.ParsePattern(args[1:]), action: strings.Join(append([]string{"get", args[0]}, humanize.QuoteAll(args[1:])...), " ")}
+			if watch && !resources[0].IsObject() {
+				return app.UsageError(cmd, "-w works for objects, not for "+resources[0].Plural)
+			}
+			return g.run(cmd.Context(), watch)
+		},
+	}
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, and print each change")
+	cmd.Flags().BoolVar(&graph, "graph", false, "show who waits for whom")
+	return cmd
+}
+
+// A getter carries out get, except for --graph.
+type getter struct {
+	*app.App
+	resources []app.Resource
+	names     app.NamePattern
+	action    string
+	nodes     *app.Nodes
+}
+
+func (g *getter) run(ctx context.Context, watch bool) (err error) {
+	switch {
+	case g.resources[0].Plural == "sessions":
+		return listSessions(ctx, g.App, g.action, g.names)
+	case g.resources[0].Plural == "members":
+		return admin.ListMembers(ctx, g.App, g.action, g.names)
+	}
+	if g.nodes, err = g.App.OpenNodes(); err != nil {
+		return err
+	}
+	defer g.nodes.Close()
+	if watch {
+		return g.Interruptible(ctx, g.watch)
+	}
+	if g.Output == app.FormatJSON {
+		return g.printJSON(ctx)
+	}
+	t := newObjectTable(g.App, g.resources)
+	t.addHeader()
+	n := 0
+	if err := g.eachPage(ctx, func(page []*coordv1.ObjectSummary, _ uint64) error {
+		n += len(page)
+		return t.addPage(page)
+	}); err != nil {
+		return err
+	}
+	if n == 0 && !g.names.Prefix {
+		return notFoundFailure(ctx, g.nodes, g.action, g.names.Text, g.resources)
+	}
+	return t.flush()
+}
+
+// printJSON writes one JSON document page by page. If a page fails, the document ends in the middle,
+// and the exit code says so.
+func (g *getter) printJSON(ctx context.Context) error {
+	n, index := 0, uint64(0)
+	err := g.eachPage(ctx, func(page []*coordv1.ObjectSummary, at uint64) error {
+		index = at
+		var b bytes.Buffer
+		for _, o := range page {
+			b.WriteString([]string{"{\n  \"objects\": [\n    ", ",\n    "}[min(n, 1)])
+			n++
+			data, err := json.MarshalIndent(newObjectJSON(o), "    ", "  ")
+			if err != nil {
+				return app.WriteError(err)
+			}
+			b.Write(data)
+		}
+		return g.PrintText(b.String())
+	})
+	switch {
+	case err != nil:
+		return err
+	case n == 0 && !g.names.Prefix:
+		return notFoundFailure(ctx, g.nodes, g.action, g.names.Text, g.resources)
+	case n == 0:
+		return g.PrintText("{\n  \"objects\": [],\n  \"index\": \"" + strconv.FormatUint(index, 10) + "\"\n}\n")
+	}
+	return g.PrintText("\n  ],\n  \"index\": \"" + strconv.FormatUint(index, 10) + "\"\n}\n")
+}
+
+// eachPage calls each for every page of the list, one kind after the other.
+func (g *getter) eachPage(ctx context.Context, each func(page []*coordv1.ObjectSummary, index uint64) error) error {
+	for _, t := range g.resources {
+		req := &coordv1.ListObjectsRequest{Kind: t.Kind, Prefix: g.names.Text, PageSize: pageSize}
+		if !g.names.Prefix {
+			req.PageSize = 1 // the name itself sorts first among all names that begin with it
+		}
+		for {
+			page, err := g.nodes.ListObjects(ctx, g.action, req)
+			if maySkip(t, g.resources, err) {
+				break
+			}
+			if err != nil {
+				return err
+			}
+			objects := page.GetObjects()
+			if !g.names.Prefix && len(objects) > 0 && objects[0].GetName() != g.names.Text {
+				objects = nil
+			}
+			if err := each(objects, page.GetIndex()); err != nil {
+				return err
+			}
+			if req.PageToken = page.GetNextPageToken(); req.PageToken == "" || !g.names.Prefix {
+				break
+			}
+		}
+	}
+	return nil
+}
+
+// notFoundFailure returns the failure that no object has a name. If there are similar names, it
+// suggests them.
+func notFoundFailure(ctx context.Context, n *app.Nodes, action, name string, resources []app.Resource) *app.Failure {
+	f := &app.Failure{Action: action, Reason: "nobody holds it or waits for it", Hint: "see coordctl get " + resources[0].Plural, Code: app.ExitNotFound}
+	if len(resources) == 1 && !grantedInTurn(resources[0].Kind) {
+		f.Reason = "there is no such " + resources[0].Name
+	}
+	if len(resources) > 1 {
+		f.Hint = "see coordctl get all"
+	}
+	var names []string
+	for _, t := range resources {
+		page, err := n.ListObjects(ctx, action, &coordv1.ListObjectsRequest{Kind: t.Kind, Prefix: searchPrefix(name), PageSize: maxNamesCompared})
+		if err != nil {
+			break // the suggestion is only a help
+		}
+		for _, o := range page.GetObjects() {
+			names = append(names, o.GetName())
+		}
+	}
+	if similar := app.Nearest(name, names); len(similar) > 0 {
+		f.Hint = "did you mean " + strings.Join(humanize.QuoteAll(similar), " or ") + "?"
+	}
+	return f
+}
+
+// maxNamesCompared is how many names of a kind notFoundFailure looks at.
+const maxNamesCompared = 1_000
+
+// isNotFound reports whether a node answered that an object does not exist.
+func isNotFound(err error) bool {
+	f, ok := errors.AsType[*app.Failure](err)
+	return ok && f.Code == app.ExitNotFound
+}
+
+// maySkip reports whether a search in all kinds goes on although the cluster has refused the kind t. Nodes
+// and credentials files that are older than limiters refuse those.
+func maySkip(t app.Resource, searched []app.Resource, err error) bool {
+	f, ok := errors.AsType[*app.Failure](err)
+	return ok && f.Code == app.ExitRefused && t.Kind == coordv1.Kind_KIND_LIMITER && len(searched) == len(app.ObjectResources())
+}
+
+// searchPrefix returns the start of a name, which notFoundFailure takes to be typed correctly.
+func searchPrefix(name string) string {
+	runes := []rune(name)
+	return string(runes[:min((len(runes)+1)/2, 3)])
+}
+
+type objectJSON struct {
+	Kind    string     `json:"kind"`
+	Name    string     `json:"name"`
+	Holder  *partyJSON `json:"holder,omitempty"` // one of the holders
+	Holders int64      `json:"holders"`          // 100 means 100 or more
+	Waiting int64      `json:"waiting"`
+	Limit   int64      `json:"limit,omitempty"`
+	Held    int64      `json:"held,omitempty"`
+	State   string     `json:"state,omitempty"`
+
+	Bucket   *bucketJSON `json:"bucket,omitempty"`
+	Delayed  int64       `json:"delayed,omitempty"`
+	SetAside int64       `json:"set_aside,omitempty"`
+}
+
+func newObjectJSON(o *coordv1.ObjectSummary) *objectJSON {
+	return &objectJSON{
+		Kind: humanize.Kind(o.GetKind()), Name: o.GetName(), Holder: newPartyJSON(o.GetHolder()),
+		Holders: o.GetHolders(), Waiting: o.GetWaiting(), Limit: o.GetLimit(), Held: o.GetHeld(),
+		State: stateName(o.GetState()), Bucket: newBucketJSON(o.GetBucket(), o.GetTokens()),
+		Delayed: o.GetDelayed(), SetAside: o.GetSetAside(),
+	}
+}
+
+// An objectTable lists objects. It has only the columns that its kinds need.
+type objectTable struct {
+	*pagedTable
+	app          *app.App
+	showKinds    bool // there are several kinds
+	showPermits  bool // there may be semaphores
+	showContents bool // there may be objects with content, such as channels
+}
+
+func newObjectTable(a *app.App, resources []app.Resource) *objectTable {
+	t := &objectTable{app: a, pagedTable: newPagedTable(a.Stdout), showKinds: len(resources) > 1}
+	for _, o := range resources {
+		t.showPermits = t.showPermits || o.Kind == coordv1.Kind_KIND_SEMAPHORE
+		t.showContents = t.showContents || !grantedInTurn(o.Kind)
+	}
+	return t
+}
+
+// addPage adds a row for each object. It writes the rows when there are enough for a page.
+func (t *objectTable) addPage(objects []*coordv1.ObjectSummary) error {
+	for _, o := range objects {
+		t.addObject(o)
+	}
+	if t.buffered() < pageSize {
+		return nil
+	}
+	return t.flush()
+}
+
+func (t *objectTable) addHeader() {
+	t.addCells("KIND", "NAME", "HOLDER", "HELD", "WAITING", "PERMITS", "CONTENT", []string{"SESSION", "TOKEN", "TTL", "RENEWED", "VALUE", "NOTE"})
+}
+
+// addCells adds a row with the columns that this table has. wide are the columns of -o wide.
+func (t *objectTable) addCells(kind, name, holder, held, waiting, permits, content string, wide []string) {
+	cells := []string{name, holder, held, waiting}
+	if t.showKinds {
+		cells = append([]string{kind}, cells...)
+	}
+	if t.showPermits {
+		cells = append(cells, permits)
+	}
+	if t.showContents {
+		cells = append(cells, content)
+	}
+	if t.app.Output == app.FormatWide {
+		cells = append(cells, wide...)
+	}
+	t.row(cells...)
+}
+
+func (t *objectTable) addObject(o *coordv1.ObjectSummary) {
+	holder, held, permits := "-", "-", "-"
+	if o.GetKind() == coordv1.Kind_KIND_SEMAPHORE && o.GetLimit() > 0 {
+		permits = strconv.FormatInt(o.GetHeld(), 10) + "/" + strconv.FormatInt(o.GetLimit(), 10)
+	}
+	wide := []string{"-", "-", "-", "-", "-", "-"}
+	if h := o.GetHolder(); h != nil {
+		holder, held = holderText(t.app, h, o.GetHolders()), humanize.Duration(h.GetFor().AsDuration())
+		switch {
+		case h.GetDelayed() != nil:
+			held += ", free in " + humanize.Duration(h.GetDelayed().AsDuration())
+		case h.GetPolling():
+			held += ", reserved"
+		case !humanize.HasLease(h):
+			held += ", no TTL"
+		case h.GetRedis():
+			held += ", expires in " + humanize.Duration(humanize.LeaseLeft(h))
+		}
+		wide = []string{
+			humanize.SessionID(h.GetSessionId()), cmp.Or(formatNonZero(h.GetToken()), "-"), leaseCell(h, h.GetTtl().AsDuration()),
+			renewedCell(h), t.app.ShortenText(h.GetValue()), t.app.ShortenText(h.GetNote()),
+		}
+	}
+	t.addCells(humanize.Kind(o.GetKind()), t.app.ShortenName(o.GetName()), holder, held, strconv.FormatInt(o.GetWaiting(), 10), permits, humanize.Contents(o), wide)
+}
+
+// holderText names h, one of n holders.
+func holderText(a *app.App, h *coordv1.Party, n int64) string {
+	s := a.ShortenText(humanize.Party(h))
+	if h.GetDelayed() != nil {
+		s += ", gone"
+	}
+	switch {
+	case n >= maxCountedHolders:
+		s += ", " + strconv.Itoa(maxCountedHolders-1) + " or more others"
+	case n > 1:
+		s += " and " + strconv.FormatInt(n-1, 10) + " more"
+	}
+	return s
+}
+
+// maxCountedHolders is the number of holders to which a node counts in a list.
+const maxCountedHolders = 100

@@ -1,0 +1,259 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// maxGraphEdges is how many edges of the graph a node returns.
+const maxGraphEdges = 4_096
+
+// graphCommand carries out get --graph.
+func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) error {
+	g := &graphPrinter{App: a, req: &coordv1.GetWaitGraphRequest{Limit: maxGraphEdges}, action: strings.Join(append([]string{"get --graph"}, humanize.QuoteAll(args)...), " ")}
+	switch {
+	case watch:
+		return app.UsageError(cmd, "--graph and -w cannot be combined")
+	case a.Output == app.FormatWide:
+		return app.UsageError(cmd, "-o wide does not work with --graph: use table, dot or json")
+	case len(args) == 1:
+		return app.UsageError(cmd, "--graph needs KIND and NAME, or neither")
+	case len(args) == 2:
+		r, err := app.ParseObjectKind(args[0])
+		if err != nil {
+			return app.UsageError(cmd, err.Error())
+		}
+		if args[1] == "" {
+			return app.UsageError(cmd, "NAME is empty")
+		}
+		g.req.Kind, g.req.Name = r.Kind, args[1]
+	}
+	nodes, err := a.OpenNodes()
+	if err != nil {
+		return err
+	}
+	defer nodes.Close()
+	r, err := fetchWaitGraph(cmd.Context(), nodes, g.action, g.req)
+	if err != nil {
+		return err
+	}
+	return g.print(r)
+}
+
+// fetchWaitGraph fetches the graph of waits.
+func fetchWaitGraph(ctx context.Context, n *app.Nodes, action string, req *coordv1.GetWaitGraphRequest) (r *coordv1.GetWaitGraphResponse, err error) {
+	err = n.Call(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		r, err = coordv1.NewInspectServiceClient(conn).GetWaitGraph(ctx, req)
+		return err
+	})
+	return r, err
+}
+
+// A graphPrinter prints a graph of waits.
+type graphPrinter struct {
+	*app.App
+	req    *coordv1.GetWaitGraphRequest
+	action string
+}
+
+// A callID identifies a call in the graph.
+type callID struct{ session, seq uint64 }
+
+func (c callID) String() string {
+	return humanize.SessionID(c.session) + "." + strconv.FormatUint(c.seq, 10)
+}
+
+func callIDOf(c *coordv1.WaitGraphCall) callID {
+	return callID{c.GetParty().GetSessionId(), c.GetSeq()}
+}
+
+func fromOf(e *coordv1.WaitGraphEdge) callID { return callID{e.GetFromSessionId(), e.GetFromSeq()} }
+
+func toOf(e *coordv1.WaitGraphEdge) callID { return callID{e.GetToSessionId(), e.GetToSeq()} }
+
+// A waitGraph finds the calls and edges of an answer.
+type waitGraph struct {
+	calls map[callID]*coordv1.WaitGraphCall
+	from  map[callID][]*coordv1.WaitGraphEdge // edges by their start
+}
+
+func newWaitGraph(r *coordv1.GetWaitGraphResponse) waitGraph {
+	g := waitGraph{map[callID]*coordv1.WaitGraphCall{}, map[callID][]*coordv1.WaitGraphEdge{}}
+	for _, c := range r.GetCalls() {
+		g.calls[callIDOf(c)] = c
+	}
+	for _, e := range r.GetEdges() {
+		g.from[fromOf(e)] = append(g.from[fromOf(e)], e)
+	}
+	return g
+}
+
+// print prints the graph in the format of -o.
+func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
+	switch g.Output {
+	case app.FormatJSON:
+		return g.PrintResult(newGraphJSON(r), nil)
+	case app.FormatDot:
+		return g.PrintText(graphviz(r))
+	}
+	var b strings.Builder
+	graph := newWaitGraph(r)
+	for _, c := range r.GetCalls() {
+		if c.GetWaits() {
+			g.writeWait(&b, graph, c)
+		}
+	}
+	if len(r.GetCalls()) == 0 {
+		b.WriteString("nobody waits\n")
+	}
+	for _, note := range graphNotes(r) {
+		b.WriteString(note + "\n")
+	}
+	return g.PrintText(b.String())
+}
+
+// writeWait writes a call that waits, and below it what it waits for.
+func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1.WaitGraphCall) {
+	fmt.Fprintf(b, "%s has waited %s for %s\n", g.ShortenText(humanize.Party(c.GetParty())), humanize.Duration(c.GetParty().GetFor().AsDuration()), objectsText(c.GetObjects()))
+	for _, e := range graph.from[callIDOf(c)] {
+		to := graph.calls[toOf(e)]
+		if e.GetType() == coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_AHEAD {
+			fmt.Fprintf(b, "  behind %s\n", g.ShortenText(humanize.Party(to.GetParty())))
+			continue
+		}
+		fmt.Fprintf(b, "  %s has been held for %s by %s\n", objectText(e.GetOn()), humanize.Duration(to.GetParty().GetFor().AsDuration()), g.ShortenText(humanize.Party(to.GetParty())))
+		for _, kept := range graph.from[callIDOf(to)] {
+			next := graph.calls[toOf(kept)]
+			fmt.Fprintf(b, "    until %s gets %s\n", g.ShortenText(humanize.Party(next.GetParty())), objectsText(next.GetObjects()))
+		}
+	}
+}
+
+// graphNotes returns what the graph does not show.
+func graphNotes(r *coordv1.GetWaitGraphResponse) (notes []string) {
+	if r.GetCut() {
+		notes = append(notes, "the graph is too large to be shown in full: ask for one object")
+	}
+	if n := r.GetUnsearched(); n > 0 {
+		notes = append(notes, humanize.Plural(int(n), "wait")+" may be deadlocked: the graph was too large to be searched")
+	}
+	return notes
+}
+
+// objectText names an object, and the line of the program that asked for it, if it is known.
+func objectText(r *coordv1.Ref) string {
+	s := humanize.Kind(r.GetKind()) + " " + humanize.Quote(r.GetName())
+	if at := r.GetSite(); at != "" && !app.IsOwnSite(at) {
+		s += " (" + humanize.Sanitize(at) + ")"
+	}
+	return s
+}
+
+func objectsText(refs []*coordv1.Ref) string {
+	words := make([]string, len(refs))
+	for i, r := range refs {
+		words[i] = objectText(r)
+	}
+	return strings.Join(words, ", ")
+}
+
+// graphviz returns the graph in the language of Graphviz. Calls that wait are boxes, holds are
+// ellipses.
+func graphviz(r *coordv1.GetWaitGraphResponse) string {
+	var b strings.Builder
+	b.WriteString("digraph waits {\n\trankdir=LR;\n")
+	for _, c := range r.GetCalls() {
+		verb, shape := "holds", "ellipse"
+		if c.GetWaits() {
+			verb, shape = "waits for", "box"
+		}
+		label := humanize.Party(c.GetParty()) + "\n" + verb + " " + objectsText(c.GetObjects()) + "\n" + humanize.Duration(c.GetParty().GetFor().AsDuration())
+		fmt.Fprintf(&b, "\t%q [shape=%s, label=%s];\n", callIDOf(c), shape, quoteDot(label))
+	}
+	for _, e := range r.GetEdges() {
+		label := map[coordv1.WaitGraphEdgeType]string{
+			coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_HELD:  objectText(e.GetOn()),
+			coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_AHEAD: "behind",
+			coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_KEPT:  "kept until",
+		}[e.GetType()]
+		fmt.Fprintf(&b, "\t%q -> %q [label=%s];\n", fromOf(e), toOf(e), quoteDot(label))
+	}
+	for i, note := range graphNotes(r) {
+		fmt.Fprintf(&b, "\tnote%d [shape=note, label=%s];\n", i, quoteDot(note))
+	}
+	b.WriteString("}\n")
+	return b.String()
+}
+
+// quoteDot quotes a string for Graphviz, which escapes less than Go.
+func quoteDot(s string) string {
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(s) + `"`
+}
+
+type graphJSON struct {
+	Index      string          `json:"index"`
+	Calls      []graphCallJSON `json:"calls"`
+	Edges      []graphEdgeJSON `json:"edges"`
+	Cut        bool            `json:"cut"`
+	Unsearched string          `json:"unsearched"`
+}
+
+type graphCallJSON struct {
+	ID      string    `json:"id"`
+	Waits   bool      `json:"waits"`
+	Session string    `json:"session_id"`
+	Who     string    `json:"who"`
+	Note    string    `json:"note,omitempty"`
+	For     string    `json:"for"`
+	Objects []refJSON `json:"objects"`
+}
+
+type graphEdgeJSON struct {
+	Type string  `json:"type"` // held, ahead or kept
+	From string  `json:"from"`
+	To   string  `json:"to"`
+	On   refJSON `json:"on"`
+}
+
+type refJSON struct {
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+	Site string `json:"site,omitempty"`
+}
+
+func newRefJSON(r *coordv1.Ref) refJSON {
+	return refJSON{humanize.Kind(r.GetKind()), r.GetName(), r.GetSite()}
+}
+
+func newGraphJSON(r *coordv1.GetWaitGraphResponse) graphJSON {
+	v := graphJSON{
+		Index: strconv.FormatUint(r.GetIndex(), 10), Cut: r.GetCut(), Unsearched: strconv.FormatUint(r.GetUnsearched(), 10),
+		Calls: []graphCallJSON{}, Edges: []graphEdgeJSON{},
+	}
+	for _, c := range r.GetCalls() {
+		call := graphCallJSON{
+			ID: callIDOf(c).String(), Waits: c.GetWaits(), Session: humanize.SessionID(c.GetParty().GetSessionId()),
+			Who: humanize.Party(c.GetParty()), Note: c.GetParty().GetNote(), For: formatMillis(c.GetParty().GetFor().AsDuration()),
+			Objects: []refJSON{},
+		}
+		for _, o := range c.GetObjects() {
+			call.Objects = append(call.Objects, newRefJSON(o))
+		}
+		v.Calls = append(v.Calls, call)
+	}
+	for _, e := range r.GetEdges() {
+		v.Edges = append(v.Edges, graphEdgeJSON{
+			enumName(e.GetType().String(), "WAIT_GRAPH_EDGE_TYPE_"), fromOf(e).String(), toOf(e).String(), newRefJSON(e.GetOn()),
+		})
+	}
+	return v
+}

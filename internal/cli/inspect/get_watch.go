@@ -1,0 +1,254 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// watch carries out get -w.
+func (g *getter) watch(ctx context.Context) error {
+	req := new(coordv1.WatchRequest)
+	if len(g.resources) == 1 {
+		req.Kind = g.resources[0].Kind
+		if !g.names.Prefix {
+			req.Name = g.names.Text
+		}
+	}
+	return (&watcher{app: g.App, nodes: g.nodes, action: g.action, req: req, handle: g.handle}).run(ctx)
+}
+
+// handle prints what a message of the watch contains. If restarted is true, the present objects are
+// printed first.
+func (g *getter) handle(ctx context.Context, r *coordv1.WatchResponse, restarted bool) error {
+	if n := r.GetSkipped(); n > 0 {
+		if err := g.reportSkipped(n); err != nil {
+			return err
+		}
+	}
+	if restarted {
+		if err := g.printPresent(ctx, r.GetPresent()); err != nil {
+			return err
+		}
+	}
+	for _, c := range r.GetChanges() {
+		if err := g.printChange(c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reportSkipped tells the user that up to n changes were missed.
+func (g *getter) reportSkipped(n uint64) error {
+	fmt.Fprintf(g.Stderr, "coordctl: %s: up to %d changes were missed; the present objects follow\n", g.action, n)
+	if g.Output != app.FormatJSON {
+		return nil
+	}
+	return g.PrintJSONLine(changeJSON{Type: "skipped", Skipped: strconv.FormatUint(n, 10)})
+}
+
+// printPresent prints the present objects: only, if the watch is for one object, or a list. The list is
+// fetched after the watch has begun. A change in between is therefore printed twice, but never missed.
+func (g *getter) printPresent(ctx context.Context, only *coordv1.Description) error {
+	t := newObjectTable(g.App, g.resources)
+	printPage := func(page []*coordv1.ObjectSummary, _ uint64) error {
+		if g.Output != app.FormatJSON {
+			return t.addPage(page)
+		}
+		for _, o := range page {
+			if err := g.PrintJSONLine(changeJSON{Type: "present", Kind: humanize.Kind(o.GetKind()), Name: o.GetName(), Object: newObjectJSON(o)}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if g.Output != app.FormatJSON {
+		t.addHeader()
+	}
+	var err error
+	if only != nil {
+		err = printPage([]*coordv1.ObjectSummary{summaryOf(only)}, 0)
+	} else {
+		err = g.eachPage(ctx, printPage)
+	}
+	if err != nil {
+		return err
+	}
+	return t.flush()
+}
+
+// summaryOf returns the list entry for a description.
+func summaryOf(d *coordv1.Description) *coordv1.ObjectSummary {
+	summary := &coordv1.ObjectSummary{
+		Kind: d.GetKind(), Name: d.GetName(), Holders: int64(len(d.GetHolders())),
+		Waiting: d.GetWaiting(), Limit: d.GetLimit(), Held: d.GetHeld(), State: d.GetState(),
+		Bucket: d.GetBucket(), Tokens: d.GetTokens(), Delayed: d.GetDelayed(), SetAside: d.GetSetAside(),
+	}
+	if summary.Holders > 0 {
+		summary.Holder = d.GetHolders()[0]
+	}
+	return summary
+}
+
+func (g *getter) printChange(c *coordv1.ObjectChange) error {
+	if !g.names.Matches(c.GetName()) || !slices.ContainsFunc(g.resources, func(t app.Resource) bool { return t.Kind == c.GetKind() }) {
+		return nil
+	}
+	if g.Output == app.FormatJSON {
+		return g.PrintJSONLine(newChangeJSON(c))
+	}
+	return g.PrintText(fmt.Sprintf("#%d %s %s: %s\n", c.GetRevision(), humanize.Kind(c.GetKind()), g.ShortenName(c.GetName()), changeText(g.App, c)))
+}
+
+// changeJSON is a line of get -w -o json.
+type changeJSON struct {
+	Type     string            `json:"type"`
+	Revision string            `json:"revision,omitempty"`
+	Skipped  string            `json:"skipped,omitempty"` // how many changes were missed at most
+	Kind     string            `json:"kind,omitempty"`
+	Name     string            `json:"name,omitempty"`
+	Session  string            `json:"session_id,omitempty"`
+	WhoName  string            `json:"who,omitempty"`
+	Metadata map[string]string `json:"metadata,omitempty"`
+	Note     string            `json:"note,omitempty"`
+	Value    string            `json:"value,omitempty"`
+	Token    string            `json:"token,omitempty"`
+	Shared   bool              `json:"shared,omitempty"`
+	Count    int64             `json:"count,omitempty"`
+	Waited   string            `json:"waited,omitempty"`
+	Held     string            `json:"held,omitempty"`
+	Reason   string            `json:"reason,omitempty"`
+	Key      *string           `json:"key,omitempty"`    // in a map
+	Data     *app.BytesJSON    `json:"data,omitempty"`   // value of the key
+	Object   *objectJSON       `json:"object,omitempty"` // if the type is present
+}
+
+func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
+	v := changeJSON{
+		Type:     enumName(c.GetType().String(), "CHANGE_TYPE_"),
+		Revision: strconv.FormatUint(c.GetRevision(), 10),
+		Kind:     humanize.Kind(c.GetKind()),
+		Name:     c.GetName(),
+		Session:  humanize.SessionID(c.GetSessionId()),
+		WhoName:  c.GetWho().GetName(),
+		Metadata: c.GetWho().GetMetadata(),
+		Note:     c.GetNote(),
+		Value:    c.GetValue(),
+		Token:    formatNonZero(c.GetToken()),
+		Shared:   c.GetShared(),
+		Count:    c.GetCount(),
+	}
+	if c.GetWaited() != nil {
+		v.Waited = formatMillis(c.GetWaited().AsDuration())
+	}
+	if c.GetHeld() != nil {
+		v.Held = formatMillis(c.GetHeld().AsDuration())
+	}
+	if t := c.GetType(); t == coordv1.ChangeType_CHANGE_TYPE_STORED || t == coordv1.ChangeType_CHANGE_TYPE_DELETED {
+		v.Key, v.Data = new(string(c.GetKey())), new(app.NewBytesJSON(c.GetData()))
+	}
+	if c.GetEndReason() != 0 {
+		v.Reason = enumName(c.GetEndReason().String(), "END_REASON_")
+	}
+	return v
+}
+
+// changeText describes a change.
+func changeText(a *app.App, c *coordv1.ObjectChange) string {
+	by := a.ShortenText(humanize.Client(c.GetSessionId(), c.GetWho(), c.GetNote()))
+	switch c.GetType() {
+	case coordv1.ChangeType_CHANGE_TYPE_GRANTED:
+		return grantText(c, by)
+	case coordv1.ChangeType_CHANGE_TYPE_ENDED, coordv1.ChangeType_CHANGE_TYPE_DELAYED:
+		verb, reason := humanize.Ending(c.GetKind(), c.GetEndReason())
+		s := heldPart(c) + verb + " by " + by + " after " + humanize.Duration(c.GetHeld().AsDuration())
+		if reason != "" {
+			s += ": " + reason
+		}
+		return s + delayText(c)
+	case coordv1.ChangeType_CHANGE_TYPE_PROCLAIMED:
+		return "value set to " + humanize.Quote(c.GetValue()) + " by " + by
+	case coordv1.ChangeType_CHANGE_TYPE_RESIZED:
+		return resizeText(c)
+	case coordv1.ChangeType_CHANGE_TYPE_STORED:
+		return a.KeyText(c.GetKey()) + " set to " + a.ShortenText(app.NewBytesJSON(c.GetData()).String())
+	case coordv1.ChangeType_CHANGE_TYPE_DELETED:
+		return a.KeyText(c.GetKey()) + " deleted, was " + a.ShortenText(app.NewBytesJSON(c.GetData()).String())
+	case coordv1.ChangeType_CHANGE_TYPE_CUT:
+		return "cut short: a session ended before its work was done"
+	case coordv1.ChangeType_CHANGE_TYPE_CLOSED:
+		return "closed"
+	case coordv1.ChangeType_CHANGE_TYPE_REMOVED:
+		if c.GetKind() == coordv1.Kind_KIND_ONCE {
+			return "deleted or expired"
+		}
+		return "deleted"
+	default:
+		return enumName(c.GetType().String(), "CHANGE_TYPE_") + " by " + by
+	}
+}
+
+// delayText says why an object is not free although its holder has gone, or nothing if it is free.
+func delayText(c *coordv1.ObjectChange) string {
+	switch r := c.GetEndReason(); {
+	case c.GetType() != coordv1.ChangeType_CHANGE_TYPE_DELAYED:
+		return ""
+	case r == coordv1.EndReason_END_REASON_RELEASED, r == coordv1.EndReason_END_REASON_LEFT:
+		return "; it stays locked until its minimum hold is over"
+	}
+	return "; its lock-delay begins, or its minimum hold goes on"
+}
+
+func resizeText(c *coordv1.ObjectChange) string {
+	n := strconv.FormatInt(c.GetCount(), 10)
+	switch c.GetKind() {
+	case coordv1.Kind_KIND_CHAN:
+		return "capacity set to " + n
+	case coordv1.Kind_KIND_LIMITER:
+		return "settings changed; the burst is " + n
+	default:
+		return "limit set to " + n
+	}
+}
+
+// heldPart says which part of an object is held, if it is not the whole.
+func heldPart(c *coordv1.ObjectChange) string {
+	switch c.GetKind() {
+	case coordv1.Kind_KIND_SEMAPHORE:
+		return humanize.Plural(int(c.GetCount()), "permit") + " "
+	case coordv1.Kind_KIND_CHAN:
+		return "an element "
+	default:
+		return ""
+	}
+}
+
+func grantText(c *coordv1.ObjectChange, by string) string {
+	s := heldPart(c) + "granted to " + by
+	switch c.GetKind() {
+	case coordv1.Kind_KIND_CHAN:
+		s = heldPart(c) + "delivered to " + by
+	case coordv1.Kind_KIND_ONCE:
+		s = "started by " + by
+	default:
+	}
+	if c.GetShared() {
+		s += ", shared"
+	}
+	if c.GetValue() != "" {
+		s += ", with value " + humanize.Quote(c.GetValue())
+	}
+	if d := c.GetWaited().AsDuration(); d > 0 {
+		s += " after " + humanize.Duration(d)
+	}
+	if t := c.GetToken(); t != 0 {
+		s += ", token " + formatNonZero(t)
+	}
+	return s
+}

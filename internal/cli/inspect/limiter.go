@@ -1,0 +1,45 @@
+package inspect
+
+import (
+	"math"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// This file has what get, describe and explain say about a limiter.
+
+// bucketJSON is the state of a limiter.
+type bucketJSON struct {
+	Rate      string  `json:"rate"` // as --rate takes it
+	PerSecond float64 `json:"per_second"`
+	Burst     int64   `json:"burst"`
+	Tokens    float64 `json:"tokens"` // less those that are waited for or reserved, so it may be negative
+}
+
+func newBucketJSON(b *coordv1.TokenBucket, tokens float64) *bucketJSON {
+	if b == nil {
+		return nil
+	}
+	// JSON has no infinity.
+	return &bucketJSON{humanize.Rate(b.GetRate()), min(b.GetRate(), math.MaxFloat64), b.GetBurst(), tokens}
+}
+
+// explainLimiter says who waits for tokens, for how long, and what the user can do.
+func (x *explanation) explainLimiter(r *coordv1.ExplainObjectResponse) {
+	d := r.GetDescription()
+	name, rate := humanize.QuoteFull(d.GetName()), d.GetBucket().GetRate()
+	x.addf("Limiter %s: %s.", name, humanize.Condition(d))
+	x.addQueue(d)
+	switch {
+	case rate >= math.MaxFloat64, d.GetTokens() >= 1 && d.GetWaiting() == 0:
+		x.addf("You can have a token at once.")
+	case d.GetBucket().GetBurst() == 0:
+		x.addf("It refuses all calls until you raise its burst: coordctl limit --set --burst N %s", name)
+	case rate == 0:
+		x.addf("It gets no new tokens until you raise its rate: coordctl limit --set --rate RATE %s", name)
+	default:
+		x.addf("At this rate, %s.", expectedWaitsText(r, "goes on"))
+		x.addf("Wait, or raise the rate: coordctl limit --set --rate RATE %s", name)
+	}
+}

@@ -1,0 +1,74 @@
+package inspect
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// This file describes Redis clients. Their session stands for one key, or for one place in a queue. Nobody renews it,
+// and nothing tells its client that it was revoked.
+
+// leaseCell returns a time of the lease of a party for a table, or why there is none.
+func leaseCell(p *coordv1.Party, d time.Duration) string {
+	switch {
+	case humanize.HasLease(p):
+		return humanize.Duration(d)
+	case p.GetPolling():
+		return "polling"
+	}
+	return "no TTL"
+}
+
+// renewedCell returns the time since the last renewal for a table.
+func renewedCell(p *coordv1.Party) string {
+	if p.GetRedis() {
+		return "-"
+	}
+	return humanize.Duration(p.GetRenewed().AsDuration()) + " ago"
+}
+
+// addKey says when the hold of a Redis client ends.
+func (x *explanation) addKey(p *coordv1.Party) {
+	about := "session " + humanize.SessionID(p.GetSessionId())
+	if node := p.GetWho().GetMetadata()["node"]; node != "" {
+		about += ", through node " + humanize.Quote(node)
+	}
+	left := humanize.Duration(humanize.LeaseLeft(p))
+	switch {
+	case p.GetPolling():
+		x.addf("That client polls, and gets the lock with its next try. Without one it loses its turn in %s (%s).", left, about)
+	case !humanize.HasLease(p):
+		x.addf("Its key has no TTL: only a Redis client or an operator can end it, even if the holder is dead (%s).", about)
+	default:
+		x.addf("Its key expires in %s unless the client extends it; coordd cannot tell whether the client is alive (%s).", left, about)
+	}
+}
+
+// addKeyAdvice says what the user can do about a Redis client that holds a lock.
+func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
+	switch {
+	case p.GetPolling():
+		x.addf("Wait: the lock is taken or passed on within a second.")
+	case !humanize.HasLease(p):
+		x.Command = withNow(e.revokeCommand(p.GetSessionId()))
+		x.addf("Wait until the client frees the key, or end it at once, even if the holder is still writing: %s", x.Command)
+	default:
+		x.Command = e.revokeCommand(p.GetSessionId())
+		x.addf("Wait, or revoke the key: %s", x.Command)
+		x.addf("The client then cannot extend it, and the lock is free when the key expires. --now frees it at once, even if the holder is still writing.")
+	}
+}
+
+// isUnlisted reports whether the list of sessions leaves out a session, as it does those of Redis clients. It returns
+// false if the cluster does not answer within half of --timeout.
+func isUnlisted(ctx context.Context, a *app.App, action string, id uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(a.Timeout)/2)
+	defer cancel()
+	list, err := fetchSessions(ctx, a, action)
+	return err == nil && !slices.ContainsFunc(list.GetSessions(), func(s *coordv1.Session) bool { return s.GetSessionId() == id })
+}

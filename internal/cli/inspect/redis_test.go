@@ -1,0 +1,47 @@
+package inspect
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+)
+
+// One Redis client that polls has its turn, and another one waits behind it. The script
+// redis.txtar of cmd/coordctl has keys.
+func TestPlacesOfRedisClients(t *testing.T) {
+	r := busyLock(1)
+	d := r.GetDescription()
+	for i, p := range []*coordv1.Party{d.GetHolders()[0], d.GetWaiters()[0]} {
+		address := fmt.Sprintf("10.0.0.%d:4711", i+1)
+		p.Redis, p.Polling, p.For, p.Renewed, p.Ttl = true, true, seconds(0), seconds(0), seconds(1-i)
+		p.Who = &coordv1.Who{Name: "redis client " + address, Metadata: map[string]string{"address": address, "node": "n2"}}
+	}
+	r.HoldTimes = &coordv1.HoldTimes{Count: 1, Median: seconds(5), P90: seconds(5), Longest: seconds(5)}
+	a := &app.App{}
+	x := (&explainer{App: a}).explain(r, nil)
+	shown := strings.Join(x.Sentences, "\n") + "\n" + (&describer{App: a}).tables(d, nil)
+	for _, line := range []string{
+		`Lock deploy is reserved for Redis client 10.0.0.1:4711, since .*`,
+		`That client polls, and gets the lock with its next try. Without one it loses its turn in 1s \(session 0+1, through node n2\).`,
+		`1 client is waiting: Redis client 10.0.0.2:4711, which has waited 0s.`,
+		`That client polls: it keeps its place while it tries at least once a second, .*`,
+		`Wait: the lock is taken or passed on within a second.`,
+		`lock deploy: reserved for the next try of a Redis client.*`,
+		`Redis client 10.0.0.1:4711 +0s +17 +reserved +1s +0+1`,
+		`1 +Redis client 10.0.0.2:4711 +0s +polling +0+2`,
+	} {
+		if !regexp.MustCompile(`(?m)^` + line + `$`).MatchString(shown) {
+			t.Errorf("no line matches %q in:\n%s", line, shown)
+		}
+	}
+	if x.Command != "" || strings.Contains(strings.ToLower(shown), "renew") {
+		t.Errorf("a place needs neither a revocation (%q) nor renewals:\n%s", x.Command, shown)
+	}
+	if w := x.Object.Waiters[0]; !w.Redis || !w.Polling || w.TTL != "" || w.Left != "" {
+		t.Errorf("the waiter in JSON is %+v, want a Redis client that polls and has no lease", w)
+	}
+}

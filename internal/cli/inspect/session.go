@@ -1,0 +1,191 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+func sessionCommand(a *app.App) *cobra.Command {
+	group := &cobra.Command{
+		Use:   "session",
+		Short: "List or revoke sessions",
+		Example: `  coordctl session ls
+  coordctl session revoke 000000000000002a`,
+		Args: app.UnknownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	ls := &cobra.Command{
+		Use:         "ls",
+		Short:       "List the sessions",
+		Example:     `  coordctl session ls -o json`,
+		Annotations: map[string]string{app.SupportsWide: ""},
+		Args:        app.ArgRange(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return listSessions(cmd.Context(), a, "session ls", app.ParsePattern(nil))
+		},
+	}
+	var now bool
+	revoke := &cobra.Command{
+		Use:   "revoke [--now] ID",
+		Short: "End a session, with all that it holds",
+		Long: `Revoke a session. Its client is told to stop and cannot renew the lease, so the session
+ends with its lease at the latest. With --now it ends at once. Then the client may still
+be running, and only the fencing token protects the data that it writes.
+
+coordctl session ls, describe and COORD_SESSION_ID show the ID, which has 16 hexadecimal
+digits. A number with more or fewer digits is taken as decimal, as the HTTP API shows
+it.
+
+The key of a Redis client has a session of its own, which describe and explain show, but
+not session ls. That client is not told, but cannot extend a revoked key. A key without
+a TTL ends only with --now.`,
+		Example: `  coordctl session revoke 000000000000002a
+  coordctl session revoke --now 000000000000002a`,
+		Args:                  app.ArgRange(1, 1),
+		DisableFlagsInUseLine: true,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := humanize.ParseSessionID(args[0])
+			if err != nil {
+				fail := app.UsageError(cmd, humanize.Quote(args[0])+": "+err.Error())
+				fail.Hint = "see coordctl session ls"
+				return fail
+			}
+			return revokeSession(cmd.Context(), a, id, now)
+		},
+	}
+	revoke.Flags().BoolVar(&now, "now", false, "end the session at once, even if its client is still running")
+	group.AddCommand(ls, revoke)
+	return group
+}
+
+type sessionJSON struct {
+	ID        string            `json:"id"`
+	Name      string            `json:"name"`
+	Metadata  map[string]string `json:"metadata,omitempty"`
+	TTL       string            `json:"ttl"`
+	Remaining string            `json:"remaining"`
+	Holds     int64             `json:"holds"`
+	Waits     int64             `json:"waits"`
+	Revoked   bool              `json:"revoked"`
+}
+
+// listSessions prints the sessions whose id or name matches.
+func listSessions(ctx context.Context, a *app.App, action string, names app.NamePattern) error {
+	list, err := fetchSessions(ctx, a, action)
+	if err != nil {
+		return err
+	}
+	sessions := make([]sessionJSON, 0, len(list.GetSessions()))
+	for _, s := range list.GetSessions() {
+		if v := newSessionJSON(s); names.Matches(v.ID) || names.Matches(v.Name) {
+			sessions = append(sessions, v)
+		}
+	}
+	if len(sessions) == 0 && !names.Prefix {
+		return &app.Failure{Action: action, Reason: "there is no such session", Hint: "see coordctl session ls", Code: app.ExitNotFound}
+	}
+	return a.PrintResult(struct {
+		Index    string        `json:"index"`
+		Sessions []sessionJSON `json:"sessions"`
+	}{strconv.FormatUint(list.GetIndex(), 10), sessions}, func(t *app.Table) { sessionRows(t, sessions, a.Output == app.FormatWide) })
+}
+
+// fetchSessions returns all sessions. Nodes of the first release answer with a single page.
+func fetchSessions(ctx context.Context, a *app.App, action string) (list *coordv1.ListSessionsResponse, err error) {
+	err = a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		list = new(coordv1.ListSessionsResponse)
+		for req := (&coordv1.ListSessionsRequest{PageSize: 10_000}); ; {
+			page, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, req)
+			if err != nil {
+				return err
+			}
+			list.Index, list.Sessions = page.GetIndex(), append(list.GetSessions(), page.GetSessions()...)
+			if req.PageToken = page.GetNextPageToken(); req.GetPageToken() == "" {
+				return nil
+			}
+		}
+	})
+	return list, err
+}
+
+func newSessionJSON(s *coordv1.Session) sessionJSON {
+	return sessionJSON{
+		ID:        humanize.SessionID(s.GetSessionId()),
+		Name:      s.GetWho().GetName(),
+		Metadata:  s.GetWho().GetMetadata(),
+		TTL:       s.GetTtl().AsDuration().String(),
+		Remaining: formatMillis(s.GetRemaining().AsDuration()),
+		Holds:     s.GetHolds(),
+		Waits:     s.GetWaits(),
+		Revoked:   s.GetRevoked(),
+	}
+}
+
+func sessionRows(t *app.Table, sessions []sessionJSON, wide bool) {
+	head := []string{"ID", "NAME", "HOST", "PID", "TTL", "REMAINING", "HOLDS", "WAITS", "STATE"}
+	if wide {
+		head = append(head, "METADATA")
+	}
+	t.Row(head...)
+	for _, v := range sessions {
+		state := "live"
+		if v.Revoked {
+			state = "revoked"
+		}
+		cells := []string{
+			v.ID, humanize.QuoteOrDash(v.Name), humanize.QuoteOrDash(v.Metadata["host"]), humanize.QuoteOrDash(v.Metadata["pid"]), v.TTL, v.Remaining,
+			strconv.FormatInt(v.Holds, 10), strconv.FormatInt(v.Waits, 10), state,
+		}
+		if wide {
+			cells = append(cells, metadataText(v.Metadata))
+		}
+		t.Row(cells...)
+	}
+}
+
+// metadataText returns the metadata that has no column of its own.
+func metadataText(metadata map[string]string) string {
+	var all []string
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		if key != "host" && key != "pid" {
+			all = append(all, humanize.QuoteFull(key)+"="+humanize.QuoteFull(metadata[key]))
+		}
+	}
+	return cmp.Or(strings.Join(all, " "), "-")
+}
+
+func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
+	action := "session revoke " + humanize.SessionID(id)
+	redis := !now && isUnlisted(ctx, a, action, id) // before, because a native client may close its session at once
+	err := a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		_, err := coordv1.NewSessionServiceClient(conn).RevokeSession(ctx,
+			&coordv1.RevokeSessionRequest{SessionId: id, Now: now})
+		return err
+	})
+	if err != nil {
+		return app.WithOutcomeHint(err)
+	}
+	if redis {
+		fmt.Fprintf(a.Stderr, "coordctl: session %[1]s revoked; its Redis client is not told, but cannot extend the key, which ends with its TTL; "+
+			"to end it at once, or if it has no TTL: coordctl session revoke --now %[1]s\n", humanize.SessionID(id))
+		return nil
+	}
+	if now {
+		fmt.Fprintf(a.Stderr, "coordctl: session %s ended; its client may still run, and only the fencing token protects the data that it writes\n", humanize.SessionID(id))
+		return nil
+	}
+	fmt.Fprintf(a.Stderr, "coordctl: session %s revoked; its client is told to stop, and it ends with its lease at the latest\n", humanize.SessionID(id))
+	return nil
+}

@@ -1,0 +1,136 @@
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/top"
+)
+
+// minTopInterval keeps coordctl top from loading a node.
+const minTopInterval = 100 * time.Millisecond
+
+const topHelp = `Show live who holds what and who waits, as the console does: objects with the longest
+wait first, who waits for whom, limiters, queues, sessions, members, and the last hour.
+You can also revoke a session, release a hold, and send dead letters back; each asks
+first. The keys are at the bottom of the screen, and ? explains them. q quits.
+
+PREFIX* and --kind limit the views to some objects. Give both if you may read only those.
+
+Over ssh, ask for a terminal: ssh -t HOST coordctl top. Without a terminal, or with
+--once, top prints one report with the first 20 rows of each list, and exits.
+
+Exit codes:
+
+  0  done, also if some views are forbidden
+  5  the nodes are too old, or refuse the credentials
+  6  no node answers at the start; later, top says so and keeps trying`
+
+func topCommand(a *app.App) *cobra.Command {
+	var kind string
+	var once bool
+	interval := app.Duration(top.DefaultInterval)
+	cmd := &cobra.Command{
+		Use:   "top [--kind KIND] [--interval DUR] [--once] [PREFIX*]",
+		Short: "Show holds, waits and members live, in the terminal",
+		Long:  topHelp,
+		Example: `  coordctl top
+  coordctl top --kind lock 'deploy/*'
+  coordctl top --once`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(0, 1),
+	}
+	cmd.Flags().StringVar(&kind, "kind", "", "show only objects of this `KIND`, such as lock or channel")
+	cmd.Flags().Var(&interval, "interval", "update the screen every `DUR`")
+	cmd.Flags().BoolVar(&once, "once", false, "print one report and exit")
+	_ = cmd.RegisterFlagCompletionFunc("kind", completeObjectKinds) // fails only for an unknown flag
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		config := top.Config{Prefix: app.ParsePattern(args).Text, Interval: time.Duration(interval), ASCII: !localeIsUTF8(a)}
+		switch {
+		case a.Output == app.FormatJSON:
+			return app.UsageError(cmd, "top has no -o json: use coordctl get all -o json")
+		case config.Interval < minTopInterval:
+			return app.UsageError(cmd, "--interval must be at least "+minTopInterval.String())
+		case cmd.Flags().Changed("kind"):
+			r, err := app.ParseObjectKind(kind)
+			if err != nil {
+				return app.UsageError(cmd, "--kind: "+err.Error())
+			}
+			config.Kind = r.Kind
+		}
+		return runTop(cmd.Context(), a, config, once)
+	}
+	return cmd
+}
+
+func completeObjectKinds(*cobra.Command, []string, string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
+	for _, r := range app.ObjectResources() {
+		names = append(names, r.Name)
+	}
+	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+func runTop(ctx context.Context, a *app.App, config top.Config, once bool) error {
+	n, err := a.OpenNodes()
+	if err != nil {
+		return err
+	}
+	defer n.Close()
+	config.Cluster = &topCluster{app: a, reader: n}
+	if once || !hasScreen(a) {
+		return printTopReport(ctx, a, config, once)
+	}
+	lastAction, err := top.Run(ctx, config)
+	if lastAction != "" {
+		fmt.Fprintln(a.Stderr, "coordctl: "+strings.TrimSpace(lastAction))
+	}
+	return topFailure(err)
+}
+
+func printTopReport(ctx context.Context, a *app.App, config top.Config, once bool) error {
+	report, err := top.Report(ctx, config)
+	if err != nil {
+		return topFailure(err)
+	}
+	if err := a.PrintText(report); err != nil {
+		return err
+	}
+	if !once {
+		fmt.Fprintln(a.Stderr, "coordctl: top printed one report, because the live view needs a terminal and TERM; over ssh, use ssh -t")
+	}
+	return nil
+}
+
+func topFailure(err error) error {
+	if signal, ok := errors.AsType[*top.SignalError](err); ok {
+		return app.ExitCode(app.ExitSignal + int(signal.Signal))
+	}
+	if _, ok := errors.AsType[*app.Failure](err); ok || err == nil {
+		return err
+	}
+	if errors.Is(err, top.ErrTooOld) {
+		return &app.Failure{Action: "top", Reason: "the nodes are too old for it", Hint: app.UpgradeHint + ". Until then, use coordctl get all -w", Code: app.ExitRefused}
+	}
+	return &app.Failure{Action: "top", Reason: err.Error(), Hint: "coordctl top --once needs no terminal", Code: app.ExitFailed}
+}
+
+// hasScreen reports whether a user can see a screen and press keys.
+func hasScreen(a *app.App) bool {
+	keyboard, ok := a.Stdin.(*os.File)
+	term := a.Getenv("TERM")
+	return ok && app.IsTerminal(keyboard) && app.IsTerminal(a.Stdout) && term != "" && term != "dumb"
+}
+
+// localeIsUTF8 reads the variables of the locale in the order of POSIX.
+func localeIsUTF8(a *app.App) bool {
+	locale := strings.ToLower(cmp.Or(a.Getenv("LC_ALL"), a.Getenv("LC_CTYPE"), a.Getenv("LANG")))
+	return strings.Contains(locale, "utf-8") || strings.Contains(locale, "utf8")
+}

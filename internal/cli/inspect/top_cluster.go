@@ -1,0 +1,109 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/top"
+)
+
+// A topCluster is the top.Cluster of the command line. After the first answer it accepts only nodes of
+// that cluster, so that an action never reaches another cluster than the one on the screen.
+type topCluster struct {
+	app    *app.App
+	reader *app.Nodes                // used by Read and Discover only
+	route  atomic.Pointer[app.Route] // set by Discover, which runs before any action
+}
+
+func (c *topCluster) Read(ctx context.Context, call top.Call) error {
+	err := c.reader.Call(ctx, "top", call)
+	f, ok := errors.AsType[*app.Failure](err)
+	if !ok || c.route.Load() == nil {
+		return err
+	}
+	if f.Action == "top" && f.Reason != "" { // the screen needs no name of the command
+		f.Action, f.Reason = f.Reason, ""
+	}
+	if f.Hint == app.ConnectionHint("") { // the cluster exists, so nobody should start another one
+		f.Hint = "check the nodes and the network"
+	}
+	return f
+}
+
+func (c *topCluster) Discover(s *coordv1.StatusResponse) { c.route.Store(c.reader.Discover(s)) }
+
+func (c *topCluster) Change(ctx context.Context, call top.Call) error {
+	n := c.route.Load().OpenNodes()
+	defer n.Close()
+	unknown, tooOld := false, false
+	err := n.Call(ctx, "", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		err := call(ctx, conn)
+		unknown, tooOld = unknown || leavesOutcomeOpen(err), status.Code(err) == codes.Unimplemented
+		return err
+	})
+	if tooOld {
+		err = &app.Failure{Reason: app.NotUpgraded, Hint: app.UpgradeHint}
+	}
+	return actionError(err, unknown)
+}
+
+// leavesOutcomeOpen reports whether a call may have had its effect, although it failed or was cancelled.
+func leavesOutcomeOpen(err error) bool {
+	if reason := app.ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
+		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER // an idempotent call gets NO_LEADER also if it was carried out
+	}
+	code := status.Code(err)
+	return app.MayHaveHappened(err) || code == codes.Canceled || code == codes.Internal || code == codes.Unknown
+}
+
+func (c *topCluster) Redrive(ctx context.Context, channel, deadLetter string, count int64) (int64, error) {
+	session, err := c.route.Load().Dial(ctx, "top")
+	if err != nil {
+		return 0, actionError(err, false)
+	}
+	defer session.Close() // it holds nothing
+	ctx, cancel := c.app.WithAnswerTimeout(ctx)
+	defer cancel()
+	d, err := session.Describe(ctx, client.KindChan, channel)
+	if err != nil {
+		return 0, actionError(app.SessionError("", err), false)
+	}
+	if d.RetryPolicy.DeadLetter != deadLetter {
+		return 0, errors.New("it has another dead-letter channel now; look at it again")
+	}
+	moved, err := client.NewChan[[]byte](session, channel, client.AnyCapacity).Redrive(ctx, int(count))
+	return int64(moved), actionError(app.SessionError("", err), errors.Is(err, client.ErrUnknown) || ctx.Err() != nil)
+}
+
+// An unknownOutcomeError is top.ErrUnknown with its reason.
+type unknownOutcomeError struct{ reason string }
+
+func (e *unknownOutcomeError) Error() string { return e.reason }
+func (e *unknownOutcomeError) Unwrap() error { return top.ErrUnknown }
+
+// actionError rewords a failure for top, which names the action itself.
+func actionError(err error, unknown bool) error {
+	f, ok := errors.AsType[*app.Failure](err)
+	if !ok {
+		return err
+	}
+	text := f.Reason
+	if f.Action != "" && f.Action != "top" { // such as "no coordd at ADDRESS"
+		text = (&app.Failure{Action: f.Action, Reason: f.Reason}).Error()
+	}
+	switch {
+	case unknown:
+		return &unknownOutcomeError{text}
+	case f.Hint != "" && f.Hint != app.ConnectionHint(""):
+		text += "; " + f.Hint
+	}
+	return errors.New(text)
+}

@@ -1,0 +1,317 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+const unlockHelp = `Take one hold away from its client: a lock or, with KIND, permits of a semaphore, the
+leadership of an election, the run of a once, or an unacknowledged element of a channel.
+Objects that the client acquired in the same call are freed too. It needs the right admin.
+
+The client is told to stop, and unlock waits until it has given the hold back. Its other
+holds stay. If it still has the hold after its TTL, its whole session is revoked and ends
+with its lease. So two clients never believe that they hold the lock at the same time.
+Clients that use HTTP, such as those for Python and TypeScript, cannot be told about one
+hold: their session is revoked at once. A Redis key ends with its TTL.
+
+With --now, the hold ends at once, even if its client is still writing. Only fencing tokens
+protect the data then. --now also ends a lock-delay, a minimum hold, and a Redis key
+without a TTL.
+
+If there are several holds, unlock lists them. Choose one with --session, and also with
+--seq if that session has several.
+
+Exit codes: 0 the hold has ended, 2 --force or a choice is missing, 3 there is no such
+hold, 5 refused, 124 the hold is revoked but has not ended within -w.`
+
+func unlockCommand(a *app.App) *cobra.Command {
+	u := &unlocker{App: a}
+	cmd := &cobra.Command{
+		Use:   "unlock --force [--now] [--session ID [--seq N]] [-w DUR] [KIND] NAME",
+		Short: "Take a lock away from its holder",
+		Long:  unlockHelp,
+		Example: `  coordctl unlock --force deploy
+  coordctl unlock --force --now deploy
+  coordctl unlock --force semaphore build --session 000000000000002a`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if err := u.parse(cmd, args); err != nil {
+				return err
+			}
+			if u.nodes, err = a.OpenNodes(); err != nil {
+				return err
+			}
+			defer u.nodes.Close()
+			return a.Interruptible(cmd.Context(), u.run)
+		},
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&u.force, "force", false, "confirm that the holder is to be interrupted; required")
+	flags.BoolVar(&u.now, "now", false, "end the hold at once, even if its client is still running")
+	flags.StringVar(&u.sessionText, "session", "", "take only a hold of the session `ID`")
+	flags.Uint64Var(&u.seq, "seq", 0, "take only the hold with the number `N` in that session")
+	flags.VarP(&u.wait, "wait", "w", "stop waiting for the end of the hold after `DUR`; it stays revoked")
+	return cmd
+}
+
+// An unlocker carries out unlock.
+type unlocker struct {
+	*app.App
+	force, now  bool
+	sessionText string
+	seq         uint64 // 0 for any
+	wait        app.Duration
+
+	limited bool   // -w was given
+	session uint64 // 0 for any
+	kind    coordv1.Kind
+	name    string
+	action  string
+	nodes   *app.Nodes
+}
+
+func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
+	u.kind, u.name, u.limited = coordv1.Kind_KIND_LOCK, args[len(args)-1], cmd.Flags().Changed("wait")
+	u.action = "unlock " + strings.Join(humanize.QuoteAll(args), " ")
+	if len(args) == 2 {
+		t, err := app.ParseObjectKind(args[0])
+		if err != nil {
+			return app.UsageError(cmd, err.Error())
+		}
+		if u.kind = t.Kind; !app.HasHolds(u.kind) {
+			return app.UsageError(cmd, "a "+t.Name+" has no holders")
+		}
+	}
+	if cmd.Flags().Changed("session") {
+		if u.session, err = humanize.ParseSessionID(u.sessionText); err != nil {
+			return app.UsageError(cmd, "--session "+humanize.Quote(u.sessionText)+": "+err.Error())
+		}
+	}
+	switch {
+	case u.name == "":
+		return app.UsageError(cmd, "NAME is empty")
+	case cmd.Flags().Changed("seq") && (u.seq == 0 || u.session == 0):
+		return app.UsageError(cmd, "--seq needs a number from 1, and --session")
+	case !u.force:
+		f := app.UsageError(cmd, "only its holder releases a hold; taking it away interrupts the work of another client")
+		f.Hint = "see who that is with coordctl explain " + humanize.Kind(u.kind) + " " + humanize.Quote(u.name) + ", then add --force"
+		return f
+	}
+	return nil
+}
+
+func (u *unlocker) run(ctx context.Context) error {
+	holders, err := u.fetchHolders(ctx)
+	if err != nil {
+		return err
+	}
+	p, err := u.choose(holders)
+	if err != nil {
+		return err
+	}
+	r, err := u.revoke(ctx, p)
+	if err != nil {
+		return u.revokeError(p, err)
+	}
+	u.notef("%s", u.revokedText(p, r))
+	if within := r.GetEndsWithin().AsDuration(); within > 0 {
+		if err := u.awaitEnd(ctx, p, within); err != nil {
+			return err
+		}
+	}
+	if u.Output == app.FormatJSON {
+		return u.PrintResult(unlockJSON{
+			Kind: humanize.Kind(u.kind), Name: u.name, Holder: newPartyJSON(p), Seq: p.GetSeq(),
+			Now: u.now, SessionRevoked: r.GetSessionRevoked(), OtherObjects: r.GetOtherObjects(),
+		}, nil)
+	}
+	u.notef("the hold has ended")
+	return nil
+}
+
+// unlockJSON is the result of unlock, after the hold has ended.
+type unlockJSON struct {
+	Kind           string     `json:"kind"`
+	Name           string     `json:"name"`
+	Holder         *partyJSON `json:"holder"`
+	Seq            uint64     `json:"seq"`
+	Now            bool       `json:"now"`
+	SessionRevoked bool       `json:"session_revoked"` // at the time of the revocation
+	OtherObjects   int64      `json:"other_objects"`
+}
+
+// notef tells people what happens. With -o json, stderr has errors only.
+func (u *unlocker) notef(format string, args ...any) {
+	if u.Output != app.FormatJSON {
+		fmt.Fprintf(u.Stderr, "coordctl: %s: %s\n", u.action, fmt.Sprintf(format, args...))
+	}
+}
+
+func (u *unlocker) fetchHolders(ctx context.Context) (holders []*coordv1.Party, err error) {
+	err = u.nodes.Call(ctx, u.action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx, &coordv1.DescribeObjectRequest{Kind: u.kind, Name: u.name})
+		if holders = r.GetDescription().GetHolders(); app.ReasonOf(err) == coordv1.Reason_REASON_NOT_FOUND {
+			return nil
+		}
+		return err
+	})
+	return holders, err
+}
+
+// choose returns the only hold that the flags allow.
+func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
+	chosen := slices.DeleteFunc(slices.Clone(holders), func(p *coordv1.Party) bool {
+		return u.session != 0 && p.GetSessionId() != u.session || u.seq != 0 && p.GetSeq() != u.seq
+	})
+	switch {
+	case len(holders) == 0:
+		return nil, &app.Failure{
+			Action: u.action, Reason: "nobody holds a " + humanize.Kind(u.kind) + " with this name",
+			Hint: "coordctl get all " + humanize.Quote(u.name) + " shows objects of all kinds", Code: app.ExitNotFound,
+		}
+	case holders[0].GetSeq() == 0: // the leader does not number holds
+		return nil, u.notUpgradedError(holders[0])
+	case len(chosen) == 0:
+		f := &app.Failure{Action: u.action, Reason: "that hold has ended or never existed", Hint: "leave out --session and --seq only if you mean the present holder", Code: app.ExitNotFound}
+		if len(holders) >= minHoldersListed {
+			f.Reason, f.Hint = fmt.Sprintf("that hold is not among the %d that the cluster lists", len(holders)), "if it exists, revoke its session: coordctl session revoke "+humanize.SessionID(u.session)
+		}
+		return nil, f
+	case len(chosen) == 1:
+		return chosen[0], nil
+	}
+	if err := u.printChoices(chosen); err != nil {
+		return nil, err
+	}
+	return nil, &app.Failure{
+		Action: u.action, Reason: "there are several holds, and nothing was revoked",
+		Hint: "choose one with --session ID, and with --seq N if that session has several", Code: app.ExitUsage,
+	}
+}
+
+func (u *unlocker) printChoices(holders []*coordv1.Party) error {
+	type choiceJSON struct {
+		*partyJSON
+		Seq uint64 `json:"seq"`
+	}
+	var list struct {
+		Holders []choiceJSON `json:"holders"`
+	}
+	for _, p := range holders {
+		list.Holders = append(list.Holders, choiceJSON{newPartyJSON(p), p.GetSeq()})
+	}
+	return u.PrintResult(list, func(t *app.Table) {
+		t.Row("SESSION", "SEQ", "HELD", "HOLDER")
+		for _, p := range holders {
+			t.Row(humanize.SessionID(p.GetSessionId()), fmt.Sprint(p.GetSeq()), humanize.Duration(p.GetFor().AsDuration()), humanize.Party(p))
+		}
+	})
+}
+
+// errNoRevokeHold means that the leader is of a release without RevokeHold.
+var errNoRevokeHold = errors.New("the leader cannot revoke a hold")
+
+// revoke revokes a hold. If a node may have done so without saying it, the failure has MaybeDone.
+func (u *unlocker) revoke(ctx context.Context, p *coordv1.Party) (r *coordv1.RevokeHoldResponse, err error) {
+	var unknown, unimplemented bool
+	err = u.nodes.Call(ctx, u.action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		r, err = coordv1.NewObjectServiceClient(conn).RevokeHold(ctx,
+			&coordv1.RevokeHoldRequest{Kind: u.kind, Name: u.name, SessionId: p.GetSessionId(), Seq: p.GetSeq(), Now: u.now})
+		unknown = unknown || app.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER
+		unimplemented = status.Code(err) == codes.Unimplemented
+		return err
+	})
+	if unimplemented {
+		return nil, errNoRevokeHold
+	}
+	if f, ok := errors.AsType[*app.Failure](err); ok {
+		f.MaybeDone = f.MaybeDone || unknown
+		f.Reason = strings.TrimPrefix(f.Reason, "revoke a hold of "+u.name+": ") // as action says
+	}
+	return r, err
+}
+
+// revokeError says what the user can do after revoke has failed.
+func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
+	f, ok := errors.AsType[*app.Failure](err)
+	switch {
+	case errors.Is(err, errNoRevokeHold):
+		return u.notUpgradedError(p)
+	case !ok:
+		return err
+	case f.Code == app.ExitRefused && strings.HasSuffix(f.Reason, " with now"): // the field of the API
+		f.Reason = strings.TrimSuffix(f.Reason, "now") + "--now"
+	case f.Code == app.ExitNotFound && !f.MaybeDone:
+		f.Reason, f.Hint = "the hold of "+humanize.Party(p)+" has just ended, and nothing was revoked", ""
+	case f.Code == app.ExitNotFound:
+		f.Reason = "the hold of " + humanize.Party(p) + " has ended by itself"
+	}
+	return app.WithOutcomeHint(f)
+}
+
+func (u *unlocker) notUpgradedError(p *coordv1.Party) error {
+	return &app.Failure{
+		Action: u.action, Reason: app.NotUpgraded, Code: app.ExitRefused,
+		Hint: "upgrade all nodes, or revoke a whole session: coordctl session revoke " + humanize.SessionID(p.GetSessionId()),
+	}
+}
+
+// revokedText says from whom the hold was taken, and what that ends.
+func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) string {
+	s := "revoked the hold of " + humanize.Party(p)
+	if id := humanize.SessionID(p.GetSessionId()); !strings.Contains(s, id) { // a client without a name is named by it
+		s += ", session " + id
+	}
+	if n := int(r.GetOtherObjects()); n > 0 {
+		s += ", which includes " + humanize.Plural(n, "other object")
+	}
+	switch ended := r.GetEndsWithin().AsDuration() == 0; {
+	case p.GetDelayed() != nil && !ended:
+		return s + "; its client has given it up already, and only --now ends its lock-delay or minimum hold"
+	case p.GetDelayed() != nil:
+		return s + "; its client had given it up, and it stayed for its lock-delay or minimum hold"
+	case p.GetPolling():
+		return s + "; its client has lost its turn"
+	case ended:
+		s += "; its client may still run, and only the fencing token protects the data that it writes"
+	case p.GetRedis():
+		s += "; its client is not told, but cannot extend the key"
+	case !r.GetSessionRevoked():
+		s += "; its client is told to stop, and loses its whole session if it keeps the hold for " + humanize.Duration(p.GetTtl().AsDuration())
+	}
+	if r.GetSessionRevoked() && !p.GetRedis() {
+		s += "; the whole session is revoked, and its other holds end with its lease"
+	}
+	return s
+}
+
+// unlockLine returns the command line that revokes the hold of p, or "" if the leader cannot do that, or if
+// the name cannot be pasted into a shell as it is.
+func (e *explainer) unlockLine(d *coordv1.Description, p *coordv1.Party) string {
+	if p.GetSeq() == 0 || !app.IsShellWord(d.GetName()) {
+		return ""
+	}
+	s := e.commandPrefix() + "unlock --force "
+	if d.GetKind() != coordv1.Kind_KIND_LOCK {
+		s += humanize.Kind(d.GetKind()) + " "
+	}
+	s += d.GetName() + " --session " + humanize.SessionID(p.GetSessionId())
+	if len(d.GetHolders()) > 1 {
+		s += fmt.Sprint(" --seq ", p.GetSeq())
+	}
+	return s
+}

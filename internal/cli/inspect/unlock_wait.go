@@ -1,0 +1,102 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+const (
+	// The pause between two looks at a revoked hold doubles from firstUnlockPause to maxUnlockPause.
+	firstUnlockPause = 10 * time.Millisecond
+	maxUnlockPause   = time.Second
+
+	// minHoldersListed is how many holders a description lists at least, even if all their texts have the
+	// largest size. A shorter list is complete.
+	minHoldersListed = 16
+)
+
+// awaitEnd waits until a revoked hold has ended, which the cluster has promised within the given time. After
+// a second it says what it waits for, and again whenever that changes.
+func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.Duration) error {
+	start, answered, reported := time.Now(), time.Now(), ""
+	for pause := firstUnlockPause; ; pause = min(2*pause, maxUnlockPause) {
+		present, err := u.findHold(ctx, p)
+		waited := time.Since(start)
+		expired := u.limited && waited >= time.Duration(u.wait)
+		switch {
+		case ctx.Err() != nil:
+			u.notef("the hold stays revoked")
+			return context.Cause(ctx)
+		case err == nil && present == nil:
+			return nil
+		case err != nil && (expired || time.Since(answered) >= time.Duration(u.Timeout)):
+			f := app.AsFailure(err)
+			f.Action, f.Reason = u.action, "the hold is revoked, but it is unknown whether it has ended: "+f.Reason
+			return f
+		case expired:
+			return &app.Failure{
+				Action: u.action, Reason: "the hold is revoked, but has not ended yet: " + obstacleOf(present) + "; " + remainingText(within-waited),
+				Hint: "--now ends it at once", Code: app.ExitTimeout,
+			}
+		case err == nil:
+			if answered = time.Now(); waited >= app.QuietPeriod && obstacleOf(present) != reported {
+				reported = obstacleOf(present)
+				u.notef("waiting: %s; %s", reported, remainingText(within-waited))
+			}
+		}
+		if u.limited {
+			pause = min(pause, time.Duration(u.wait)-waited)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// findHold returns the present state of a hold, or nil if it has ended.
+func (u *unlocker) findHold(ctx context.Context, hold *coordv1.Party) (*coordv1.Party, error) {
+	holders, err := u.fetchHolders(ctx)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(holders, func(p *coordv1.Party) bool {
+		return p.GetSessionId() == hold.GetSessionId() && p.GetSeq() == hold.GetSeq()
+	})
+	switch {
+	case i >= 0:
+		return holders[i], nil
+	case len(holders) < minHoldersListed:
+		return nil, nil //nolint:nilnil // nil is the hold that has ended
+	}
+	_, err = u.revoke(ctx, hold) // the list may leave the hold out; revoking it again changes nothing
+	if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
+		return nil, nil //nolint:nilnil // as above
+	}
+	return hold, err
+}
+
+// obstacleOf says why a revoked hold has not ended.
+func obstacleOf(p *coordv1.Party) string {
+	switch {
+	case p.GetDelayed() != nil:
+		return "it stays for its lock-delay or minimum hold"
+	case p.GetRedis():
+		return "the key has not expired"
+	}
+	return "its client has not given it back"
+}
+
+// remainingText says when the hold ends. The cluster's clock is behind ours if there was no leader for a while.
+func remainingText(left time.Duration) string {
+	if left <= 0 {
+		return "its end is overdue"
+	}
+	return "it ends within " + humanize.Duration((left + time.Second - 1).Truncate(time.Second))
+}

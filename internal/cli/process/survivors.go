@@ -1,0 +1,55 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+
+	"coordd.dev/internal/humanize"
+)
+
+// notSignalable returns the processes that coordctl has no right to signal.
+func notSignalable(all []process) []process {
+	var denied []process
+	for _, p := range all {
+		if errors.Is(syscall.Kill(p.pid, 0), syscall.EPERM) {
+			denied = append(denied, p)
+		}
+	}
+	return denied
+}
+
+// Survivors still run although the command was to be stopped.
+type Survivors struct {
+	processes []process // at least one
+	cause     remainingCause
+}
+
+// A remainingCause is why processes still run.
+type remainingCause int
+
+const (
+	ofOtherUser  remainingCause = iota + 1 // they belong to another user
+	notKilledYet                           // KILL has had no effect yet, because they wait in the kernel
+	inOwnSession                           // they are daemons, which coordctl does not stop
+)
+
+func (s Survivors) String() string {
+	first := s.processes[0]
+	text := fmt.Sprintf("%s (process %d)", humanize.Sanitize(first.name), first.pid)
+	verb, object := "runs", "it"
+	if more := len(s.processes) - 1; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+		verb, object = "run", "them"
+	}
+	text += " still " + verb
+	switch s.cause {
+	case ofOtherUser:
+		return text + ", because this user may not stop " + object
+	case notKilledYet:
+		return text + " after KILL"
+	case inOwnSession:
+		return text + " as a daemon, which coordctl does not stop"
+	}
+	return text
+}

@@ -1,0 +1,131 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// errWaitOver is the cause of a context that ended because of -w.
+var errWaitOver = errors.New("--wait is over")
+
+// acquire waits until r.claim is held. It opens a session if c is nil, and returns the client also with
+// an error, so that the caller can close it. If a signal comes at the same time as the grant, the
+// signal counts: no command has run yet.
+func (r *runner) acquire(ctx context.Context, c *client.Client) (*client.Client, Hold, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	wait := r.cancelOnSignal(ctx, cancel)
+	var hold Hold
+	var err error
+	if c == nil {
+		c, err = r.connect(ctx)
+	}
+	if err == nil {
+		hold, err = r.waitForHold(ctx, cancel, c)
+	}
+	cancel(nil)
+	if e := wait(); e != nil {
+		return c, hold, app.ExitCode(app.ExitSignal + int(e.Sig))
+	}
+	return c, hold, err
+}
+
+// cancelOnSignal cancels ctx at the first signal. wait returns that signal, or nil if ctx ended for
+// another reason before it. It blocks until ctx has ended.
+func (r *runner) cancelOnSignal(ctx context.Context, cancel context.CancelCauseFunc) (wait func() *app.SignalError) {
+	first := make(chan *app.SignalError, 1)
+	go func() { // ends with ctx
+		defer close(first)
+		select {
+		case sig := <-r.signals:
+			if s, ok := sig.(syscall.Signal); ok {
+				first <- &app.SignalError{Sig: s}
+				cancel(&app.SignalError{Sig: s})
+			}
+		case <-ctx.Done():
+		}
+	}()
+	return func() *app.SignalError { return <-first }
+}
+
+// answerLimit returns how long to wait for an answer: --timeout, or d if it is not set.
+func (r *runner) answerLimit(d time.Duration) time.Duration {
+	if r.answerTimeout != 0 {
+		return r.answerTimeout
+	}
+	return d
+}
+
+// connect opens a session. It gives up soon if no node can be reached. If nodes answer but have no
+// leader, it goes on for as long as -w allows, as it would wait for a lock.
+func (r *runner) connect(ctx context.Context) (*client.Client, error) {
+	limit := r.answerLimit(dialTimeout)
+	if r.answerTimeout == 0 && r.wait > 0 { // -w limits the wait for other clients, so the cluster gets a second in any case
+		limit = min(limit, max(r.wait, app.QuietPeriod))
+	}
+	begin := time.Now()
+	stopNotice := app.RunAfter(app.QuietPeriod, func() {
+		r.warnf("no answer from %s yet; trying for %s", strings.Join(r.targets, ","), humanize.Duration(limit))
+	})
+	c, err := r.dial(ctx, limit)
+	stopNotice()
+	for reported := false; worthRetrying(err) && ctx.Err() == nil; reported = true {
+		left := dialTimeout
+		if r.wait > 0 {
+			left = min(left, r.wait-time.Since(begin))
+		}
+		if r.nonblock || r.answerTimeout != 0 || left <= 0 {
+			fail := app.DialError(r.title(), r.targets, err, limit, app.ExitCoordctl)
+			fail.Hint = "try again: it is unknown whether anyone holds " + humanize.Quote(r.claim.Name)
+			return nil, fail
+		}
+		if !reported {
+			r.warnf("waiting for %s: %s", humanize.Quote(r.claim.Name), app.DialReason(err))
+		}
+		c, err = r.dial(ctx, left)
+	}
+	if err != nil {
+		return nil, app.DialError(r.title(), r.targets, err, limit, app.ExitCoordctl)
+	}
+	return c, nil
+}
+
+func (r *runner) dial(ctx context.Context, limit time.Duration) (*client.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	name := "coordctl " + r.verb
+	if len(r.argv) > 0 {
+		name = filepath.Base(r.argv[0])
+	}
+	return client.Dial(ctx, strings.Join(r.targets, ","), r.DialOptions(name,
+		client.WithTTL(r.ttl), client.WithEndEarly(r.killAfter))...)
+}
+
+// worthRetrying reports whether a later dial may succeed: nodes answered, but none leads, or the
+// cluster opens no sessions yet because it is being restored. An address at which nobody listens is not
+// worth it.
+func worthRetrying(err error) bool {
+	return errors.Is(err, client.ErrNoLeader) || errors.Is(err, client.ErrRestoring)
+}
+
+// waitForHold acquires r.claim, and tells the user who holds it if that takes long.
+func (r *runner) waitForHold(ctx context.Context, cancel context.CancelCauseFunc, c *client.Client) (Hold, error) {
+	if r.nonblock {
+		limit := r.answerLimit(dialTimeout)
+		ctx, cancel := context.WithTimeoutCause(ctx, limit, errors.New("no answer in "+humanize.Duration(limit)))
+		defer cancel()
+		hold, err := r.claim.Acquire(ctx, c)
+		return hold, r.acquireError(err, "")
+	}
+	p := r.reportProgress(ctx, cancel, c)
+	hold, err := r.claim.Acquire(ctx, c)
+	return hold, r.acquireError(err, p.stop())
+}

@@ -1,0 +1,50 @@
+package run
+
+import (
+	"errors"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// NothingReadyText says why a channel has nothing to receive.
+func NothingReadyText(d *client.Description) string {
+	if n := int(d.Delayed); n > 0 {
+		return humanize.Plural(n, "element") + " " + app.IsAre(n) + " delayed, and the next is due in " + humanize.Duration(d.DueIn)
+	}
+	return EmptyChannelText(int(d.Unacked))
+}
+
+// EmptyChannelText says that a channel has nothing to receive. unacked elements may be delivered again.
+func EmptyChannelText(unacked int) string {
+	if unacked == 0 {
+		return "the channel is empty"
+	}
+	return "the channel is empty, but " + humanize.Plural(unacked, "element") + " " + app.IsAre(unacked) + " not acknowledged yet"
+}
+
+func channelWording(name string) wording {
+	return wording{
+		question:     "what is in it",
+		obstacle:     func(unacked []client.Holder) string { return EmptyChannelText(len(unacked)) },
+		mismatchHint: func(err error) string { return app.MismatchHint(err, client.KindChan.String(), name) },
+		status: func(d *client.Description, _ int) string {
+			if d.Delayed > 0 {
+				return NothingReadyText(d)
+			}
+			return ""
+		},
+	}
+}
+
+// PolicyError returns the failure to set the policy p for a channel, or nil if err is nil.
+func PolicyError(action, channel string, p client.RetryPolicy, err error) error {
+	if _, own := errors.AsType[*client.MismatchError](err); !own && errors.Is(err, client.ErrMismatch) {
+		return &app.Failure{
+			Action: action, Reason: "the dead-letter channel " + humanize.Quote(p.DeadLetter) + " is closed, has capacity 0 or has another codec",
+			Hint: "delete it, or name another one with --dead", Code: app.ExitRefused,
+		}
+	}
+	return app.WithMismatchHint(app.SessionError(action, err), "channel", channel)
+}

@@ -1,0 +1,132 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/humanize"
+)
+
+// A Claim is an object that coordctl wants to hold while it runs a command. It says how to acquire the
+// object and how to speak of it, so that the runner treats all kinds alike.
+type Claim struct {
+	Kind    client.Kind
+	Name    string
+	Acquire AcquireFunc
+
+	// Exposure tells the user what may happen while the command runs on after the hold was lost. token is 0
+	// if the hold had none.
+	Exposure func(token client.Token) string
+
+	words   wording
+	share   share         // how much of the object it takes
+	minHold time.Duration // the object stays held for this long, also after the release
+}
+
+// An AcquireFunc asks the cluster for an object, and waits for it unless -n is set. If it returns an error,
+// the hold must be nil.
+type AcquireFunc func(ctx context.Context, c *client.Client) (Hold, error)
+
+// A Hold is what a command runs under: a hold of a lock or semaphore, the leadership of an election, the
+// right to run a once, an element of a channel, or a place in a wait group. Its methods are those of
+// [client.Hold].
+type Hold interface {
+	Token() client.Token
+	Context() context.Context
+	Err() error
+	Lost() <-chan struct{}
+	Unlock(ctx context.Context) error
+}
+
+// An inputHold is a Hold that has something for the command, such as an element or the numbers of permits.
+type inputHold interface {
+	passTo(cmd *exec.Cmd)
+}
+
+// asHold converts the results of a method of the client, whose nil pointer would not be a nil Hold.
+func asHold(h *client.Hold, err error) (Hold, error) {
+	if err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// A wording has the parts of messages that differ between kinds. A field that is not set stands for the
+// words for a lock.
+type wording struct {
+	missed   string // "not acquired"
+	question string // "who holds it"
+	freed    string // "it is free"
+
+	obstacle     func(holders []client.Holder) string          // why coordctl has to wait
+	status       func(d *client.Description, ahead int) string // replaces obstacle during a wait, unless it returns ""
+	mismatchHint func(err error) string                        // what to do if the object has other settings
+}
+
+// obstacleText says why coordctl has to wait, and how many waiters are ahead of it.
+func (w wording) obstacleText(holders []client.Holder, ahead int) string {
+	s := holdersText("held", holders)
+	if w.obstacle != nil {
+		s = w.obstacle(holders)
+	}
+	if ahead > 0 {
+		s += ", " + humanize.Plural(ahead, "waiter") + " ahead"
+	}
+	return s
+}
+
+// statusText is obstacleText for an object that the cluster has described.
+func (w wording) statusText(d *client.Description, ahead int) string {
+	if w.status != nil {
+		if s := w.status(d, ahead); s != "" {
+			return s
+		}
+	}
+	return w.obstacleText(d.Holders, ahead)
+}
+
+// holdersText names the first of the holders. held is the verb, such as "held" or "led".
+func holdersText(held string, holders []client.Holder) string {
+	if len(holders) == 0 {
+		return held + " by nobody now"
+	}
+	first := holders[0]
+	s := held + " for " + humanize.Duration(first.For) + " by " + humanize.Sanitize(first.String())
+	switch {
+	case len(holders) > 1:
+		return s + fmt.Sprintf(" and %d more", len(holders)-1)
+	case first.Delayed > 0:
+		return s + ", whose hold stays for another " + humanize.Duration(first.Delayed)
+	case first.Redis:
+		return s + keyText(first)
+	}
+	return s
+}
+
+// KeyText continues a sentence that names a Redis client as the holder.
+func keyText(h client.Holder) string {
+	switch {
+	case h.Polling:
+		return ", which gets it with its next try"
+	case h.TTL == 0:
+		return ", whose key has no TTL"
+	}
+	return ", whose key expires in " + humanize.Duration(h.TTL-h.Renewed)
+}
+
+// exposedTo returns the Exposure of an object that others may get. rival says so, as in "another client may
+// lead".
+func exposedTo(rival string) func(client.Token) string {
+	return func(token client.Token) string {
+		if token == 0 {
+			return rival + " at any moment, and nothing protects the data that this command writes"
+		}
+		return rival + " at any moment, and only the fencing token protects the data that this command writes"
+	}
+}
+
+// ancestor returns the claim as the runs inside its command see it, without the id of its hold.
+func (c Claim) ancestor() ancestor { return ancestor{kind: c.Kind, name: c.Name, share: c.share} }

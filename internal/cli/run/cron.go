@@ -1,0 +1,134 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/cli/schedule"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+const cronHelp = `Run a command at each tick of a schedule, on one of all replicas that run coordctl cron
+with the same NAME. coordctl goes on until it gets a signal, also while the cluster is out
+of reach. The first replica that ever starts begins with the next tick.
+
+` + scheduleHelp + `
+
+COMMAND runs under the lock cron/NAME, as with coordctl lock, so runs never overlap. The
+map cron/NAME records the last tick and how it ended.
+
+  failed       COMMAND exited with another code than 0, or ran longer than --max-run.
+               coordctl reports that, and goes on with the next tick.
+  interrupted  The replica died or lost the lock, or COMMAND was killed. The tick begins
+               again, with a greater COORD_FENCING_TOKEN and COORD_ATTEMPT.
+  missed       No replica or no cluster was there, or an earlier tick still ran. Of the
+               ticks that are at most --catch-up old, the latest runs, or with
+               --missed all each in turn. The others are reported.
+
+Exit codes: 0 after a signal, 125 coordctl failed, 126 COMMAND cannot be run, 127 COMMAND
+was not found.`
+
+// cronPrefix comes before NAME in the names of the lock and the map of a job.
+const cronPrefix = "cron/"
+
+// cronFlags are the flags of cron, before they are checked.
+type cronFlags struct {
+	*Flags
+	zone, missed      string
+	catchUp           app.Duration
+	maxAttempts, next int
+}
+
+func cronCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+	f := cronFlags{catchUp: app.Duration(time.Hour)}
+	cmd := &cobra.Command{
+		Use:   "cron [flags] SCHEDULE NAME -- COMMAND [ARG...]",
+		Short: "Run a command on a schedule, each tick on one replica",
+		Long:  cronHelp,
+		Example: `  coordctl cron 2s demo -- echo "tick {tick}"
+  coordctl cron --tz Europe/Berlin '30 3 * * *' backup -- echo "backup"
+  coordctl cron --missed all --catch-up 7d @hourly invoices -- echo "invoices until {tick}"
+  coordctl cron --next 3 '0 9 * * mon-fri'   # only show the ticks`,
+		Annotations: map[string]string{app.RunsCommand: ""},
+		RunE:        func(cmd *cobra.Command, args []string) error { return runCron(a, cmd, &f, args) },
+	}
+	f.Flags = NewFlags(a, reaper, cmd)
+	cmd.SetFlagErrorFunc(nil) // --next needs no dashes
+	registerZone(cmd, &f.zone)
+	flags := cmd.Flags()
+	flags.StringVar(&f.missed, "missed", "latest", "`RULE` for several ticks that are due: run the latest, or all")
+	flags.Var(&f.catchUp, "catch-up", "skip a tick that could not begin within `DUR`")
+	flags.IntVar(&f.maxAttempts, "max-attempts", 3, "give up a tick that was interrupted `N` times")
+	flags.IntVar(&f.next, "next", 0, "print the next `N` ticks, and run nothing")
+	_ = cmd.RegisterFlagCompletionFunc("missed", cobra.FixedCompletions([]string{"latest", "all"}, cobra.ShellCompDirectiveNoFileComp))
+	return cmd
+}
+
+func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error {
+	if err := f.check(cmd, args); err != nil {
+		return err
+	}
+	s, err := parseSchedule(cmd, args[0], f.zone)
+	if err != nil {
+		return err
+	}
+	if f.next > 0 {
+		return printTicks(a, s, f.next)
+	}
+	name := args[1]
+	switch {
+	case strings.Contains(name, tickPlaceholder):
+		return app.UsageError(cmd, "NAME is the same for all ticks: leave out {tick}")
+	case name == "" || !core.ValidName(cronPrefix+name):
+		return app.UsageError(cmd, fmt.Sprintf("NAME must be text of 1 to %d bytes", core.MaxName-len(cronPrefix)))
+	}
+	o, err := f.options(cmd, args[2:])
+	if err != nil {
+		return err
+	}
+	rules := cronRules{schedule: s, all: f.missed == "all", catchUp: time.Duration(f.catchUp), maxAttempts: f.maxAttempts}
+	return withRunner(cmd.Context(), a, o, lockClaim(cronPrefix+name, false, false, 0), func(r *runner, ctx context.Context, _ *exec.Cmd) error {
+		r.subject = humanize.Quote(name)
+		return (&cronReplica{runner: r, rules: rules, checked: wallClock()}).run(ctx)
+	})
+}
+
+// check refuses wrong flags, and a wrong number of arguments.
+func (f *cronFlags) check(cmd *cobra.Command, args []string) error {
+	switch {
+	case f.missed != "latest" && f.missed != "all":
+		return app.UsageError(cmd, "unknown rule --missed "+humanize.Quote(f.missed)+": use latest or all, or a short --catch-up to skip missed ticks")
+	case time.Duration(f.catchUp) < time.Second:
+		return app.UsageError(cmd, "--catch-up "+f.catchUp.String()+" leaves no time to begin a tick: give at least 1s")
+	case f.maxAttempts < 1:
+		return app.UsageError(cmd, "--max-attempts must be at least 1")
+	case cmd.Flags().Changed("next") && (f.next < 1 || f.next > 10_000):
+		return app.UsageError(cmd, fmt.Sprintf("--next %d is out of range: 1 to 10000", f.next))
+	case f.next > 0 && len(args) == 1, cmd.ArgsLenAtDash() == 2 && len(args) > 2:
+		return nil
+	}
+	fail := app.UsageError(cmd, "it needs a SCHEDULE in quotes, a NAME, and a COMMAND after --")
+	fail.Hint = "write coordctl cron '30 3 * * *' NAME -- COMMAND"
+	return fail
+}
+
+// printTicks prints the next n ticks, one in each line.
+func printTicks(a *app.App, s *schedule.Schedule, n int) (err error) {
+	for tick := wallClock(); n > 0 && err == nil; n-- {
+		tick = s.Next(tick)
+		if a.Output == app.FormatJSON {
+			err = a.PrintJSONLine(map[string]string{"tick": s.Format(tick)})
+		} else {
+			err = a.PrintText(s.Format(tick) + "\n")
+		}
+	}
+	return err
+}

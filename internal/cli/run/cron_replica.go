@@ -1,0 +1,305 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/humanize"
+)
+
+// A cronReplica is one of the processes that share a job. When a tick is due by its own clock, it does this:
+//
+//  1. It waits for the lock of the job, and so stands by while another replica runs the command.
+//  2. It reads the record. If that says "running", the previous holder was interrupted.
+//  3. It stores "running", runs the command, stores how that ended, and releases the lock.
+//
+// A once for each tick would not do: it cannot tell an interrupted tick from a missed one, nor a missed one
+// from one before the job existed.
+type cronReplica struct {
+	*runner
+	rules  cronRules
+	client *client.Client // nil until the cluster has answered
+	store  cronStore
+
+	checked  time.Time // when it started, or last found that no tick is due
+	trouble  string    // the last reported reason for which it cannot go on; "" if it can
+	stopping bool      // a signal has come
+}
+
+// cronRetryPause is the time after a failed call to the cluster.
+const cronRetryPause = time.Second
+
+// run goes on until a signal comes, or an error that waiting does not cure.
+func (r *cronReplica) run(ctx context.Context) error {
+	defer func() {
+		if r.client != nil {
+			r.release(ctx, r.client, nil)
+		}
+	}()
+	r.reportf("the next tick is %s", r.rules.schedule.Format(r.rules.schedule.Next(r.checked)))
+	for !r.stopping && ctx.Err() == nil {
+		if err := r.takeTurn(ctx); err != nil && !r.stopping {
+			if fail := r.permanent(err); fail != nil {
+				return fail
+			}
+			r.reportTrouble(err)
+			_ = r.untilSignal(ctx, 0, func(ctx context.Context) error { return pauseFor(ctx, cronRetryPause) })
+		}
+	}
+	return nil
+}
+
+// takeTurn waits for a tick and the lock, and runs the command unless another replica has done so.
+func (r *cronReplica) takeTurn(ctx context.Context) error {
+	var hold *client.Hold
+	err := r.untilSignal(ctx, 0, func(ctx context.Context) (err error) {
+		if err = r.awaitTick(ctx); err == nil {
+			hold, err = r.client.Mutex(r.claim.Name).LockContext(ctx)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer func() {
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = hold.Unlock(ended) // the client goes on in the background
+	}()
+	var record cronRecord
+	err = r.untilSignal(client.ContextWithHold(ctx, hold), 0, func(ctx context.Context) (err error) {
+		record, err = r.advance(ctx, hold.Token())
+		return err
+	})
+	if err != nil || r.stopping || record.State != tickRunning {
+		return err
+	}
+	return r.runTick(ctx, hold, record)
+}
+
+// awaitTick returns when a tick is due or running.
+func (r *cronReplica) awaitTick(ctx context.Context) error {
+	if r.client == nil {
+		c, err := r.dial(ctx, r.answerLimit(dialTimeout))
+		if err != nil {
+			return err
+		}
+		r.client, r.store = c, newCronStore(c, r.claim.Name)
+	}
+	for s := r.rules.schedule; ; {
+		last, err := r.load(ctx)
+		if err != nil {
+			return err
+		}
+		now := wallClock()
+		if _, due := r.rules.next(last, now); due {
+			return nil
+		}
+		r.checked = now
+		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
+			r.reportf("the last tick, %s, is %s ahead of this clock, and no tick before it will run; correct this clock, or if another one was wrong: coordctl delete map %s",
+				s.Format(last.Tick), humanize.Duration(ahead), humanize.QuoteFull(r.claim.Name))
+		}
+		// Timers notice neither that the clock is set nor that the machine is suspended.
+		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
+			if err := pauseFor(ctx, min(tick.Sub(now), process.SuspendCheckInterval)); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// load reads the record. It gives up after --timeout, so that the user learns of an outage.
+func (r *cronReplica) load(ctx context.Context) (cronRecord, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, r.answerLimit(dialTimeout), app.ErrNoAnswer)
+	defer cancel()
+	last, err := r.store.load(ctx, slices.MinFunc([]time.Time{r.checked, wallClock()}, time.Time.Compare))
+	if err == nil && r.trouble != "" {
+		r.trouble = ""
+		r.reportf("the cluster answers again")
+	}
+	return last, err
+}
+
+// advance stores and returns the next record, or returns a zero one if nothing is due. The caller holds the
+// lock.
+func (r *cronReplica) advance(ctx context.Context, token client.Token) (cronRecord, error) {
+	last, err := r.load(ctx)
+	if err != nil {
+		return cronRecord{}, err
+	}
+	next, due := r.rules.next(last, wallClock())
+	if !due {
+		return cronRecord{}, nil
+	}
+	next.Token = token
+	next.Host, _ = os.Hostname() // it is only shown to people
+	if next, err = r.store.replace(ctx, last, next); err == nil {
+		r.reportStep(last, next)
+	}
+	return next, err
+}
+
+// reportStep tells the user about ticks that were interrupted or skipped between two records.
+func (r *cronReplica) reportStep(last, next cronRecord) {
+	s := r.rules.schedule
+	from, to := s.Next(last.Tick), next.Tick
+	if next.State == tickRunning {
+		to = s.Last(to.Add(-1))
+	}
+	switch {
+	case next.State == tickAbandoned:
+		r.reportf("tick %s was interrupted on %s, and is given up after %s", s.Format(last.Tick), humanize.Quote(last.Host), humanize.Plural(last.Attempt, "attempt"))
+	case last.State == tickRunning:
+		r.reportf("tick %s was interrupted on %s; attempt %d begins", s.Format(last.Tick), humanize.Quote(last.Host), next.Attempt)
+	case from.Equal(to):
+		r.reportf("skipped the missed tick %s", s.Format(from))
+	case from.Before(to):
+		r.reportf("skipped the missed ticks from %s to %s", s.Format(from), s.Format(to))
+	}
+}
+
+// runTick runs the command and stores how it ended. If it is interrupted, the record stays "running".
+func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cronRecord) error {
+	tick := r.rules.schedule.Format(running.Tick)
+	defer func(job string) { r.subject = job }(r.subject)
+	r.subject += ": tick " + tick
+	r.env = []string{envTick + "=" + tick, envAttempt + "=" + strconv.Itoa(running.Attempt)}
+	cmd, fail := process.LookUp(r.App, argvForTick(r.argv, tick))
+	if fail != nil {
+		return fail
+	}
+	child, err := r.runCommand(r.client, hold, cmd)
+	fail, _ = errors.AsType[*app.Failure](err)
+	if child == nil && fail.Code != app.ExitLost {
+		return fail // this replica cannot run the command, and leaves the job to the others
+	}
+	r.stopping = child != nil && child.AskedToEnd()
+	ended := running
+	ended.State, ended.ExitCode = tickOutcome(child, err)
+	switch {
+	case fail != nil:
+		r.warnf("%s", fail)
+	case ended.State == tickRunning:
+		r.reportf("%s was interrupted, and exited with %d", humanize.Quote(r.argv[0]), ended.ExitCode)
+	case ended.State == tickFailed:
+		r.reportf("%s exited with %d", humanize.Quote(r.argv[0]), ended.ExitCode)
+	}
+	if ended.State != tickRunning {
+		r.finish(ctx, running, ended)
+	}
+	return nil
+}
+
+// tickOutcome returns what the results of runCommand mean for a tick.
+func tickOutcome(c *process.Child, err error) (state tickState, code int) {
+	exit, exited := errors.AsType[app.ExitCode](err)
+	// A terminal or a service manager signals the command too, which may end before coordctl sees the signal.
+	killed := slices.Contains([]syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGKILL, syscall.SIGTERM}, syscall.Signal(exit-app.ExitSignal))
+	switch {
+	case err == nil, c != nil && c.SucceededBefore():
+		return tickDone, 0
+	case exited && (killed || c.AskedToEnd()):
+		return tickRunning, int(exit)
+	case exited:
+		return tickFailed, int(exit)
+	case app.AsFailure(err).Code == app.ExitTimeout:
+		return tickFailed, app.ExitTimeout
+	}
+	return tickRunning, app.ExitLost
+}
+
+// finish stores the end of a tick. It goes on through an outage, even if the lock is lost meanwhile,
+// because the tick would otherwise run again.
+func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
+	err := r.untilSignal(ctx, r.answerLimit(releaseTimeout), func(ctx context.Context) error {
+		defer app.RunAfter(r.answerLimit(dialTimeout), func() { r.reportf("waiting for the cluster to record its end") })()
+		for {
+			_, err := r.store.replace(ctx, running, ended)
+			if err == nil || errors.Is(err, errRecordChanged) || r.permanent(err) != nil || pauseFor(ctx, cronRetryPause) != nil {
+				return err
+			}
+		}
+	})
+	if err != nil {
+		r.reportf("%s has ended, but the cluster has not confirmed that; the tick may run twice", humanize.Quote(r.argv[0]))
+	}
+}
+
+// untilSignal calls f with a context that ends grace after coordctl is asked to end. It drops other signals,
+// which are meant for a command.
+func (r *cronReplica) untilSignal(ctx context.Context, grace time.Duration, f func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if r.stopping && grace == 0 {
+		return context.Canceled
+	}
+	done := make(chan error, 1)
+	go func() { done <- f(ctx) }()
+	for !r.stopping {
+		select {
+		case err := <-done:
+			return err
+		case sig := <-r.signals:
+			r.stopping = process.AsksToEnd(sig)
+		}
+	}
+	defer time.AfterFunc(grace, cancel).Stop()
+	return <-done
+}
+
+// permanent returns the failure for an error that needs a person, or nil if it makes sense to try again.
+func (r *cronReplica) permanent(err error) *app.Failure {
+	if fail, ok := errors.AsType[*app.Failure](err); ok {
+		return fail
+	}
+	switch {
+	case errors.Is(err, errNotARecord), errors.Is(err, client.ErrMismatch):
+		return r.failure(errNotARecord.Error(), "choose another NAME, or run coordctl delete map "+humanize.QuoteFull(r.claim.Name), app.ExitCoordctl)
+	case errors.Is(err, client.ErrForbidden):
+		return r.failure(err.Error(), "it needs the rights read and acquire for the lock and the map "+humanize.Quote(r.claim.Name), app.ExitCoordctl)
+	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrDeadlock):
+		return r.refusal(err, "")
+	}
+	return nil
+}
+
+// reportTrouble tells the user why the replica cannot go on, unless it has just said the same.
+func (r *cronReplica) reportTrouble(err error) {
+	text := err.Error()
+	switch {
+	case r.client == nil:
+		fail := r.WithEndpointsHint(app.DialError("open a session", r.targets, err, r.answerLimit(dialTimeout), app.ExitCoordctl))
+		text = strings.TrimSuffix(fail.Error(), "; try again")
+	case errors.Is(err, app.ErrNoAnswer):
+		text = "no answer from " + strings.Join(r.targets, ",")
+	}
+	if text != r.trouble {
+		r.trouble = text
+		r.reportf("%s; coordctl keeps trying", text)
+	}
+}
+
+func (r *cronReplica) reportf(format string, args ...any) {
+	r.warnf("%s: %s", r.title(), fmt.Sprintf(format, args...))
+}
+
+// pauseFor waits for d, or returns the error of ctx.
+func pauseFor(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,108 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+)
+
+func electCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+	var value string
+	var priority int
+	var observe bool
+	cmd := &cobra.Command{
+		Use:   "elect [flags] NAME -- COMMAND [ARG...]\n  coordctl elect --observe NAME",
+		Short: "Run a command while leading an election, or watch who leads",
+		Long: `Wait until you are elected the leader of the election NAME, and run a command while you
+lead.
+
+Others see the value of the leader, for example its address. COORD_FENCING_TOKEN is the
+term of the leader, which is higher than all earlier ones.
+
+With --observe, print who leads now and after each change, until you interrupt it. A
+line has "leader" or "vacant", the term, the value and the client; with -o json it is an
+object. If changes may have been missed, or the cluster cannot be reached for more than
+a second, standard error says so.
+
+` + Help,
+		Example: `  coordctl elect primary -- sh -c 'echo "leading in term $COORD_FENCING_TOKEN"'
+  coordctl elect --value 10.0.0.7:80 --priority 1 primary -- sleep 1
+  coordctl elect --observe primary
+  coordctl elect --observe -o json primary`,
+		Annotations: map[string]string{app.RunsCommand: ""},
+	}
+	f := NewFlags(a, reaper, cmd)
+	f.RegisterWait(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&value, "value", "", "what others see of this leader, at most 4 KiB (default: host and pid)")
+	flags.IntVar(&priority, "priority", 0, "a candidate with a higher priority is elected first")
+	flags.BoolVar(&observe, "observe", false, "run no command, and print who leads until interrupted")
+	onFlagError := cmd.FlagErrorFunc()
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if slices.Contains(a.Args, "--observe") {
+			return observeUsageError(cmd, err.Error())
+		}
+		return onFlagError(cmd, err)
+	})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if observe {
+			return observeCommand(a, cmd, args)
+		}
+		if !flags.Changed("value") {
+			value = processName()
+		}
+		name, argv, err := splitArgs(cmd, args)
+		if err != nil {
+			return err
+		}
+		if flags.Changed("wait") && f.Wait == 0 {
+			return app.UsageError(cmd, "--wait 0 leaves no time to be elected")
+		}
+		o, err := f.options(cmd, argv)
+		if err != nil {
+			return err
+		}
+		return Under(cmd.Context(), a, o, electionClaim(name, value, priority))
+	}
+	return cmd
+}
+
+// processName returns the default value of a leader.
+func processName() string {
+	host, err := os.Hostname()
+	if err != nil {
+		host = "unknown"
+	}
+	return fmt.Sprintf("%s pid %d", host, os.Getpid())
+}
+
+// electionClaim returns the claim of a candidate.
+func electionClaim(name, value string, priority int) Claim {
+	return Claim{
+		Kind: client.KindElection, Name: name,
+		Exposure: exposedTo("another client may lead"),
+		words: wording{
+			missed: "not elected", question: "who leads it", freed: "another candidate can lead",
+			obstacle: func(leaders []client.Holder) string { return holdersText("led", leaders) },
+		},
+		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) {
+			l, err := c.Election(name, client.WithPriority(priority)).Campaign(ctx, value)
+			if err != nil {
+				return nil, err
+			}
+			return electionHold{l}, nil
+		},
+	}
+}
+
+// An electionHold is the leadership of an election.
+type electionHold struct{ *client.Leadership }
+
+func (h electionHold) Unlock(ctx context.Context) error { return h.Resign(ctx) }

@@ -1,0 +1,171 @@
+package run
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/humanize"
+)
+
+// An ElementSource is the channel from which recv --ack takes elements.
+type ElementSource struct {
+	Name     string
+	Capacity int // or client.AnyCapacity
+	Codec    client.Codec
+	Policy   *client.RetryPolicy // to store with the channel, or nil
+	Follow   bool                // take one element after the other, until the channel is closed and empty
+}
+
+// ForElements is [Under] for the elements of a channel. It acknowledges an element if the command succeeds,
+// and gives it back otherwise.
+func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSource) error {
+	o.quiet = source.Follow // it is normal for a worker to wait for elements
+	w := &elementWorker{source: source, pause: minRetryPause}
+	claim := Claim{
+		Kind: client.KindChan, Name: source.Name, Acquire: w.receive,
+		Exposure: exposedTo("another client may get the element"), words: channelWording(source.Name),
+	}
+	return withRunner(ctx, a, o, claim, func(r *runner, ctx context.Context, cmd *exec.Cmd) error {
+		w.runner = r
+		return w.run(ctx, cmd)
+	})
+}
+
+// errDrained is returned when the channel will deliver no more elements.
+var errDrained = errors.New("the channel is closed, and all of its elements are acknowledged")
+
+// unreadStdinLimit is how long os/exec goes on to write the element to the standard input, if the
+// command has ended but left another process behind.
+const unreadStdinLimit = time.Second
+
+// An elementHold is an element that a command works on. Unlock gives it back.
+type elementHold struct{ *client.Delivery[[]byte] }
+
+func (h elementHold) Unlock(ctx context.Context) error { return h.Nack(ctx) }
+
+// passTo puts the element into the standard input and, if possible, the environment of the command.
+func (h elementHold) passTo(cmd *exec.Cmd) {
+	cmd.Stdin, cmd.WaitDelay = bytes.NewReader(h.Value), unreadStdinLimit
+	cmd.Env = append(cmd.Env, envAttempt+"="+strconv.Itoa(h.Attempt))
+	if !bytes.ContainsRune(h.Value, 0) {
+		cmd.Env = append(cmd.Env, envElement+"="+string(h.Value))
+	}
+	if l := h.DeadLetter; l != nil {
+		cmd.Env = append(cmd.Env, envDeadChannel+"="+l.Channel, envDeadAttempts+"="+strconv.Itoa(l.Attempts),
+			envDeadReason+"="+strings.ReplaceAll(l.Reason, "\x00", "\uFFFD"))
+	}
+}
+
+// An elementWorker runs the command for one element after the other, and deals with its failures.
+type elementWorker struct {
+	*runner
+	source       ElementSource
+	policyStored bool          // the channel has got the policy of source
+	pause        time.Duration // after the next failure, if the channel has no retry policy
+}
+
+// run runs the command for one element. With --follow it does so until the channel is closed
+// and empty.
+func (w *elementWorker) run(ctx context.Context, cmd *exec.Cmd) error {
+	var c *client.Client
+	var hold Hold // what to give back at the end
+	defer func() {
+		if c != nil {
+			w.release(ctx, c, hold)
+		}
+	}()
+	for {
+		var err error
+		c, hold, err = w.acquire(ctx, c)
+		element, ok := hold.(elementHold)
+		switch {
+		case errors.Is(err, errDrained) && w.source.Follow:
+			return nil
+		case errors.Is(err, errDrained):
+			return w.failure("nothing received: "+err.Error(), "", w.conflictCode)
+		case err != nil || !ok:
+			return err
+		}
+		if err := w.storePolicy(ctx, c); err != nil { // the channel may not have existed before
+			return err
+		}
+		hold = nil
+		if goOn, err := w.process(ctx, c, element, cmd); !goOn {
+			return err
+		}
+		var fail *app.Failure
+		if cmd, fail = process.LookUp(w.App, w.argv); fail != nil {
+			return fail
+		}
+	}
+}
+
+func (w *elementWorker) channel(c *client.Client) *client.Chan[[]byte] {
+	return client.NewChan[[]byte](c, w.claim.Name, w.source.Capacity, client.WithCodec(w.source.Codec))
+}
+
+// storePolicy stores the retry policy of the command line, unless that is done or there is no channel yet.
+func (w *elementWorker) storePolicy(ctx context.Context, c *client.Client) error {
+	if w.source.Policy == nil || w.policyStored {
+		return nil
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, w.answerLimit(dialTimeout), app.ErrNoAnswer)
+	defer cancel()
+	err := w.channel(c).SetRetryPolicy(ctx, *w.source.Policy)
+	w.policyStored = err == nil
+	f, failed := errors.AsType[*app.Failure](PolicyError(w.title(), w.claim.Name, *w.source.Policy, err))
+	switch {
+	case !failed, errors.Is(err, client.ErrNotFound):
+		return nil
+	case errors.Is(err, errWaitOver):
+		return err
+	}
+	return w.failure("cannot set the retry policy: "+f.Reason, f.Hint, app.ExitCoordctl)
+}
+
+// receive receives an element that has to be acknowledged.
+func (w *elementWorker) receive(ctx context.Context, c *client.Client) (Hold, error) {
+	if err := w.storePolicy(ctx, c); err != nil {
+		return nil, err
+	}
+	element := w.channel(c).OnRecvAck()
+	cases := []client.Case{element}
+	if w.nonblock {
+		cases = append(cases, client.Default())
+	}
+	selected, err := client.Select(ctx, cases...)
+	switch {
+	case err != nil:
+		return nil, err
+	case selected != client.Case(element):
+		if d, err := c.Describe(ctx, client.KindChan, w.claim.Name); err == nil && d.Delayed > 0 {
+			return nil, w.failure("not acquired: "+NothingReadyText(d), "", w.conflictCode)
+		}
+		return nil, &client.BusyError{Kind: client.KindChan, Name: w.claim.Name}
+	case element.Delivery == nil:
+		return nil, errDrained
+	}
+	return elementHold{element.Delivery}, nil
+}
+
+// acknowledge removes the element from the channel, because the command has succeeded.
+func (w *elementWorker) acknowledge(ctx context.Context, d elementHold) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(dialTimeout))
+	defer cancel()
+	err := d.Ack(ctx)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, client.ErrUnknown):
+		return w.failure(humanize.Quote(w.argv[0])+" succeeded, but the cluster has not confirmed the acknowledgement", "the element may be delivered again", app.ExitCoordctl)
+	}
+	return w.failure(humanize.Quote(w.argv[0])+" succeeded, but the element was lost before it was acknowledged", "it will be delivered again", app.ExitLost)
+}

@@ -1,0 +1,46 @@
+package run
+
+import (
+	"strings"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/core"
+)
+
+// Environment variables of the command.
+const (
+	envToken   = "COORD_FENCING_TOKEN"
+	envName    = "COORD_LOCK_NAME"
+	envKind    = "COORD_LOCK_KIND"
+	envSession = "COORD_SESSION_ID"
+	envLineage = "COORD_LINEAGE"
+	envElement = "COORD_ELEMENT"
+	envAttempt = "COORD_ATTEMPT"
+	envSlot    = "COORD_SLOT"
+
+	envDeadChannel  = "COORD_DEAD_CHANNEL"
+	envDeadAttempts = "COORD_DEAD_ATTEMPTS"
+	envDeadReason   = "COORD_DEAD_REASON"
+)
+
+// childEnv returns the environment of the command. It leaves out the variables of an outer coordctl, so
+// that the command does not take an outer fencing token for that of the inner lock.
+func childEnv(environ []string, held ancestor, token client.Token, session client.SessionID, ancestors lineage) []string {
+	env := make([]string, 0, len(environ)+7)
+	for _, kv := range environ {
+		switch key, _, _ := strings.Cut(kv, "="); key {
+		case envToken, envName, envKind, envSession, envLineage, envElement, envAttempt,
+			envSlot, envDeadChannel, envDeadAttempts, envDeadReason:
+		default:
+			env = append(env, kv)
+		}
+	}
+	if token != 0 {
+		env = append(env, envToken+"="+token.String())
+	}
+	return append(env,
+		envName+"="+held.name,
+		envKind+"="+core.Kind(held.kind).String(),
+		envSession+"="+string(session),
+		envLineage+"="+ancestors.with(held).String())
+}

@@ -1,0 +1,57 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"coordd.dev/client"
+)
+
+// JoinGroup returns the function that adds 1 to a wait group. Unlock of its hold takes the 1 off. If the
+// session is lost during the call, Err of the hold says so.
+func JoinGroup(name string) AcquireFunc {
+	return func(ctx context.Context, c *client.Client) (Hold, error) {
+		h := groupHold{client: c, group: c.WaitGroup(name), session: c.Session()}
+		if err := h.group.AddContext(ctx, 1); err != nil {
+			return nil, err
+		}
+		return h, nil
+	}
+}
+
+// A groupHold is the 1 that waitgroup run has added. It belongs to the session.
+type groupHold struct {
+	client  *client.Client
+	group   *client.WaitGroup
+	session client.Session
+}
+
+func (h groupHold) Token() client.Token { return 0 }
+
+func (h groupHold) Context() context.Context { return h.session.Context() }
+
+func (h groupHold) Lost() <-chan struct{} { return h.session.Context().Done() }
+
+// Err returns an error once the lease is over by the clock, also if the client has not noticed it yet.
+func (h groupHold) Err() error {
+	if cause := context.Cause(h.session.Context()); cause != nil {
+		return errors.Join(client.ErrLost, cause)
+	}
+	if now := h.client.Session(); now.ID != h.session.ID || !time.Now().Before(now.Deadline) {
+		return client.ErrLost
+	}
+	return nil
+}
+
+// Unlock takes the 1 off. If the session is lost, the cluster has done so already, and another Done
+// would take off what another process has added.
+func (h groupHold) Unlock(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(h.session.Context(), cancel)()
+	if err := h.Err(); err != nil {
+		return err
+	}
+	return errors.Join(h.group.AddContext(ctx, -1), h.Err())
+}

@@ -1,0 +1,228 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/humanize"
+)
+
+const limitHelp = `Wait for a token of the rate limiter NAME, then run COMMAND. Without a COMMAND, only wait.
+
+A limiter is a bucket that holds up to --burst tokens and refills at --rate, for all
+machines together. It begins full, and serves waiters in order. The first use stores
+--rate and --burst; all others must give the same, or neither. The cluster forgets a
+limiter that has been full for a minute.
+
+RATE is a number for a period: 10/s, 100/m, 5000/hour, 1000/day or 300/15m. With 0 the
+bucket does not refill, and unlimited allows everything.
+
+--set changes the rate, the burst or both, also for those who wait. After it, any --rate
+and --burst are accepted and ignored, so that old and new versions of a script can run
+side by side, and the limiter stays until you delete it.
+
+--adjust corrects a --weight that was an estimate. It takes N more tokens at once, even if
+that leaves a debt. A negative N returns tokens.
+
+COMMAND runs without a shell, with the standard streams and the environment of coordctl,
+and gets its signals. It holds nothing, so it goes on if the cluster fails. Its tokens are
+spent even if it fails. To limit how many run at the same time, use coordctl sem.
+
+Exit codes: the code of COMMAND (0 if there is none), or 128+n if signal n ended it, and
+
+   75  not enough tokens, with -n or -w
+  124  COMMAND ran longer than --max-run
+  125  coordctl failed
+  126  COMMAND cannot be run
+  127  COMMAND was not found
+
+With --set and --adjust: 0 done, 3 there is no such limiter, 5 refused by the cluster.`
+
+// storedBurst is the burst of a handle that uses the stored settings.
+const storedBurst = -1
+
+// limitFlags are the flags of limit.
+type limitFlags struct {
+	*Flags
+	rate          tokenRate
+	burst, weight int64
+	set           bool
+	adjust        int
+}
+
+func limitCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+	var f limitFlags
+	cmd := &cobra.Command{
+		Use: "limit [--rate RATE [--burst N]] [flags] NAME [-- COMMAND [ARG...]]\n" +
+			"  coordctl limit --set [--rate RATE] [--burst N] NAME\n  coordctl limit [--rate RATE [--burst N]] --adjust N NAME",
+		Short: "Run a command when a rate limit allows it",
+		Long:  limitHelp,
+		Example: `  coordctl limit --rate 100/m --burst 10 api -- echo "calling"
+  coordctl limit --rate 1/h -n alerts -- echo "paging"      # exit with 75 if it is too early
+  coordctl limit --rate 5/s crawl                           # only wait, as in a loop
+  coordctl limit --rate 90000/m --burst 90000 --weight 2000 llm -- echo "asking"
+  coordctl limit --rate 90000/m --burst 90000 --adjust -450 llm    # it took only 1550
+  coordctl limit --set --rate 500/m api`,
+		Annotations: map[string]string{app.RunsCommand: ""},
+	}
+	f.Flags = NewFlags(a, reaper, cmd)
+	f.RegisterWait(cmd)
+	f.RegisterNonblock(cmd)
+	flags := cmd.Flags()
+	flags.Var(&f.rate, "rate", "how fast the limiter gets tokens, such as 100/m; without it, the limiter must exist")
+	flags.Int64Var(&f.burst, "burst", 1, "the limiter holds at most `N` tokens")
+	flags.Int64Var(&f.weight, "weight", 1, "take `N` tokens")
+	flags.BoolVar(&f.set, "set", false, "change --rate or --burst, and take no token")
+	flags.IntVar(&f.adjust, "adjust", 0, "take `N` more tokens without waiting; a negative number returns tokens")
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if flags.NArg() > 1 && !slices.Contains(a.Args, "--") {
+			return missingDashes(cmd) // the flag probably belongs to the command
+		}
+		if slices.Contains(a.Args, "--set") || slices.Contains(a.Args, "--adjust") {
+			return app.WithUsageCode(app.FlagError(cmd, err))
+		}
+		return app.FlagError(cmd, err)
+	})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if f.set || flags.Changed("adjust") {
+			delete(cmd.Annotations, app.RunsCommand)
+			return changeLimiter(a, cmd, &f, args)
+		}
+		return limitRun(a, cmd, &f, args)
+	}
+	return cmd
+}
+
+// A tokenRequest names a limiter with its settings, and a number of its tokens.
+type tokenRequest struct {
+	name          string
+	rate          tokenRate
+	burst, weight int64
+}
+
+// request returns the tokens and the settings that the flags ask for, without the name.
+func (f *limitFlags) request(cmd *cobra.Command) (tokenRequest, error) {
+	t := tokenRequest{weight: f.weight, rate: f.rate, burst: f.burst}
+	switch hasRate := cmd.Flags().Changed("rate"); {
+	case f.burst < 0:
+		return t, app.UsageError(cmd, "--burst must not be negative")
+	case !hasRate && !f.set && cmd.Flags().Changed("burst"):
+		return t, app.UsageError(cmd, "--burst needs --rate; to change only the burst, add --set")
+	case !hasRate:
+		t.burst = storedBurst
+	}
+	return t, nil
+}
+
+func (t tokenRequest) limiter(c *client.Client) *client.Limiter {
+	return c.Limiter(t.name, client.Limit(t.rate), int(t.burst))
+}
+
+// limitRun carries out limit without --set and --adjust.
+func limitRun(a *app.App, cmd *cobra.Command, f *limitFlags, args []string) error {
+	t, err := f.request(cmd)
+	switch {
+	case err != nil:
+		return err
+	case t.weight < 1:
+		return app.UsageError(cmd, "--weight must be at least 1")
+	case t.weight > t.burst && t.burst != storedBurst && t.rate != unlimited:
+		return app.UsageError(cmd, fmt.Sprintf("--weight %d is more than --burst %d, so there are never enough tokens", t.weight, t.burst))
+	case len(args) == 0 || args[0] == "":
+		return app.UsageError(cmd, "NAME is missing")
+	}
+	var o *Options
+	if len(args) == 1 && cmd.ArgsLenAtDash() < 0 {
+		t.name = args[0]
+		o, err = f.options(cmd, nil)
+	} else {
+		t.name, o, err = f.Parse(cmd, args)
+	}
+	if err != nil {
+		return err
+	}
+	return runWithTokens(cmd.Context(), a, o, t)
+}
+
+// changeLimiter carries out limit --set and limit --adjust.
+func changeLimiter(a *app.App, cmd *cobra.Command, f *limitFlags, args []string) error {
+	mode, flags := "--adjust", cmd.Flags()
+	if f.set {
+		mode = "--set"
+	}
+	for _, name := range []string{"adjust", "weight", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run"} {
+		if flags.Changed(name) && "--"+name != mode {
+			return app.UsageError(cmd, "--"+name+" cannot be combined with "+mode)
+		}
+	}
+	want, err := f.request(cmd)
+	switch {
+	case err != nil:
+		return err
+	case cmd.ArgsLenAtDash() >= 0:
+		return app.UsageError(cmd, mode+" runs no command: leave out -- and what follows")
+	case len(args) != 1 || args[0] == "":
+		return app.UsageError(cmd, "expected one NAME")
+	case f.set && !flags.Changed("rate") && !flags.Changed("burst"):
+		return app.UsageError(cmd, "--set needs --rate, --burst or both")
+	}
+	want.name = args[0]
+	action := "limit " + mode + " " + humanize.Quote(want.name)
+	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
+		ctx, cancel := a.WithAnswerTimeout(ctx)
+		defer cancel()
+		err := f.change(ctx, flags, want.limiter(c))
+		return want.explainRefusal(ctx, c, err, app.SessionError(action, err))
+	})
+}
+
+func (f *limitFlags) change(ctx context.Context, flags *pflag.FlagSet, l *client.Limiter) error {
+	if !f.set {
+		return l.Adjust(ctx, f.adjust)
+	}
+	if flags.Changed("burst") {
+		if err := l.SetBurstContext(ctx, int(f.burst)); err != nil || !flags.Changed("rate") {
+			return err
+		}
+	}
+	return l.SetLimitContext(ctx, client.Limit(f.rate))
+}
+
+// explainRefusal rewrites fail, the failure for the client's error cause, in terms of the flags of limit.
+func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, cause, fail error) error {
+	f, ok := errors.AsType[*app.Failure](fail)
+	if !ok {
+		return fail
+	}
+	if errors.Is(cause, client.ErrNotFound) {
+		f.Reason, f.Hint = "there is no such limiter: the cluster forgets one that has been full for a minute", "give --rate, such as --rate 100/m"
+	}
+	busy, mismatch := errors.Is(cause, client.ErrBusy), errors.Is(cause, client.ErrMismatch)
+	if !busy && !mismatch && !errors.Is(cause, client.ErrInvalid) {
+		return f
+	}
+	switch d, err := c.Describe(ctx, client.KindLimiter, t.name); {
+	case err != nil: // the client's words will do
+	case busy:
+		f.Reason = "not acquired: " + tokensText(d, d.Waiting)
+	case mismatch:
+		stored := humanize.Rate(float64(d.Rate))
+		if stored == t.rate.String() && tokenRate(d.Rate) != t.rate { // they differ in the last digit
+			stored = fmt.Sprintf("%v/s", float64(d.Rate))
+		}
+		f.Reason = fmt.Sprintf("it exists with --rate %s --burst %d", stored, d.Burst)
+		f.Hint = fmt.Sprintf("give these or neither, or change them with coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, humanize.Quote(t.name))
+	case t.weight > int64(d.Burst):
+		f.Reason = fmt.Sprintf("--weight %d is more than its burst of %d", t.weight, d.Burst)
+		f.Hint = fmt.Sprintf("take fewer tokens, or raise it with coordctl limit --set --burst %d %s", t.weight, humanize.Quote(t.name))
+	}
+	return f
+}

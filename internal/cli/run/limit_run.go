@@ -1,0 +1,130 @@
+package run
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/humanize"
+)
+
+// runWithTokens takes the tokens, and then runs the command, if there is one. The command holds
+// nothing. So it keeps the variables of an outer coordctl, and does not depend on the session.
+func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) error {
+	targets, err := a.Targets()
+	if err != nil {
+		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitCoordctl}
+	}
+	var cmd *exec.Cmd
+	if len(o.argv) > 0 {
+		var fail *app.Failure
+		if cmd, fail = process.LookUp(a, o.argv); fail != nil {
+			return fail
+		}
+	}
+	r := &runner{App: a, Options: o, targets: targets, signals: make(chan os.Signal, 16)}
+	r.claim = r.tokenClaim(t)
+	r.catchSignals()
+	defer signal.Stop(r.signals)
+	c, _, err := r.acquire(ctx, nil)
+	if c != nil { // a slow cluster must not delay the start, or several commands could start together
+		var closing sync.WaitGroup
+		closing.Go(func() { r.release(ctx, c, nil) })
+		defer closing.Wait()
+	}
+	if err != nil || cmd == nil {
+		return err
+	}
+	return r.runWithoutHold(cmd)
+}
+
+// tokenClaim returns the claim of tokens. Nothing is held afterwards, so its hold is nil.
+func (r *runner) tokenClaim(t tokenRequest) Claim {
+	return Claim{
+		Kind: client.KindLimiter, Name: t.name,
+		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) { return nil, r.takeTokens(ctx, c, t) },
+		words: wording{
+			question: "what is in it",
+			obstacle: func([]client.Holder) string { return "not enough tokens" },
+			status:   func(d *client.Description, ahead int) string { return tokensText(d, ahead) + tokenWaitText(d, ahead) },
+		},
+	}
+}
+
+// takeTokens takes the tokens, and waits for them unless -n is set.
+func (r *runner) takeTokens(ctx context.Context, c *client.Client, t tokenRequest) error {
+	limiter, n := t.limiter(c), int(t.weight)
+	var err error
+	if r.nonblock {
+		err = limiter.AllowContext(ctx, n)
+	} else { // unlike WaitN, Select waits to learn whether a cancelled call has got its tokens
+		tokens := limiter.OnWait(n)
+		if _, err = client.Select(ctx, tokens); err == nil {
+			err = tokens.Err
+		}
+	}
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.answerLimit(app.StatusTimeout))
+	defer cancel()
+	return t.explainRefusal(ctx, c, err, r.refusal(err, ""))
+}
+
+// runWithoutHold runs a command that only --max-run stops.
+func (r *runner) runWithoutHold(cmd *exec.Cmd) error {
+	process.AdoptOrphans()
+	cmd.Env = r.Environ
+	child, err := process.Start(cmd, r.reaper)
+	if err != nil {
+		return process.StartFailure(r.argv[0], err)
+	}
+	signal.Notify(r.signals, syscall.SIGWINCH)
+	tooLong := "ran longer than " + humanize.Duration(r.maxRun)
+	reason, err := process.Supervisor{
+		Signals: r.signals, HoldErr: func() error { return nil },
+		KillAfter: r.killAfter, KillTimeout: time.Second, MaxRun: r.maxRun,
+		OnSurvivors:  func(_ process.StopReason, s process.Survivors) { r.warnf("%s: %s; %s", r.title(), tooLong, s) },
+		OnLostSignal: r.reportLostSignal,
+	}.Supervise(child)
+	if reason == process.MaxRunOver {
+		return r.failure(tooLong+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
+	}
+	if status := process.ExitStatus(err); status != 0 {
+		return app.ExitCode(status)
+	}
+	return nil
+}
+
+// tokensText returns the state of a limiter for a caller that has waiters ahead of it.
+func tokensText(d *client.Description, ahead int) string {
+	s := humanize.Bucket(float64(d.Rate), int64(d.Burst), d.Tokens)
+	if ahead > 0 {
+		s += ", " + humanize.Plural(ahead, "waiter") + " ahead"
+	}
+	return s
+}
+
+// tokenWaitText returns how long the waiter at a place of the queue has yet to wait, or "" if that is unknown.
+func tokenWaitText(d *client.Description, place int) string {
+	if d.Rate <= 0 || place >= len(d.Waiters) || d.Waiting > len(d.Waiters) {
+		return ""
+	}
+	missing := -d.Tokens
+	for _, behind := range d.Waiters[place+1:] {
+		missing -= float64(behind.Count)
+	}
+	const year = 365 * app.Day
+	seconds := missing / float64(d.Rate)
+	if seconds > year.Seconds() {
+		return ", more than a year to go"
+	}
+	return ", " + app.Approximately(time.Duration(seconds*float64(time.Second))) + " to go"
+}

@@ -1,0 +1,163 @@
+package run
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+// A lineage is what the coordctl processes hold inside which this one runs, the outermost first. It is
+// passed on in COORD_LINEAGE, and has two uses:
+//
+//   - With the ids, the cluster finds deadlocks between nested runs. Another cluster ignores ids that
+//     are not its own.
+//   - With the names, coordctl refuses a run that would wait for its own ancestor. Names do not say to
+//     which cluster they belong. To nest runs on two clusters, unset COORD_LINEAGE in between.
+//
+// The text is a list of entries with spaces between them:
+//
+//	lock:x:NAME  lock:s:NAME  semaphore:COUNT:NAME  election:x:NAME  channel:x:NAME  once:x:NAME
+//
+// x is an exclusive lock, s a shared one. NAME is escaped as in the path of a URL. A comma and the id
+// of the hold may follow.
+type lineage []ancestor
+
+// An ancestor is a hold of a coordctl process inside which another one runs.
+type ancestor struct {
+	kind client.Kind
+	name string
+	share
+	id client.HoldID // "" if it is not known
+}
+
+// A share is how much of an object a hold takes. The zero value is all of it.
+type share struct {
+	shared bool  // it is a shared lock
+	count  int64 // permits of a semaphore
+	limit  int64 // of that semaphore; a lineage does not have it
+}
+
+// lineageKinds returns the kinds that a lineage can have. Nobody can wait for a holder of the others.
+func lineageKinds() []client.Kind {
+	return []client.Kind{client.KindLock, client.KindSemaphore, client.KindElection, client.KindChan, client.KindOnce}
+}
+
+func parseLineage(s string) (lineage, error) {
+	var l lineage
+	for entry := range strings.FieldsSeq(s) {
+		c, err := parseAncestor(entry)
+		if err != nil {
+			return nil, fmt.Errorf("entry %s: %w", humanize.Quote(entry), err)
+		}
+		l = append(l, c)
+	}
+	if len(l) > core.MaxLineage {
+		return nil, fmt.Errorf("it has %d entries, more than %d", len(l), core.MaxLineage)
+	}
+	return l, nil
+}
+
+func parseAncestor(entry string) (ancestor, error) {
+	parts := strings.SplitN(entry, ":", 3)
+	if len(parts) != 3 {
+		return ancestor{}, errors.New("it must be kind:mode:name")
+	}
+	escaped, id, _ := strings.Cut(parts[2], ",")
+	name, err := url.PathUnescape(escaped)
+	if err != nil || name == "" {
+		return ancestor{}, errors.New("the name is invalid")
+	}
+	known := slices.IndexFunc(lineageKinds(), func(k client.Kind) bool { return k.String() == parts[0] })
+	if known < 0 {
+		return ancestor{}, errors.New("unknown kind")
+	}
+	c := ancestor{kind: lineageKinds()[known], name: name, id: client.HoldID(id)}
+	switch c.kind {
+	case client.KindLock:
+		c.shared = parts[1] == "s"
+		if !c.shared && parts[1] != "x" {
+			return ancestor{}, errors.New("the mode must be x or s")
+		}
+	case client.KindSemaphore:
+		c.count, err = strconv.ParseInt(parts[1], 10, 64)
+		if err != nil || c.count < 1 {
+			return ancestor{}, errors.New("the count is invalid")
+		}
+	default:
+		if parts[1] != "x" {
+			return ancestor{}, errors.New("the mode must be x")
+		}
+	}
+	return c, nil
+}
+
+func (l lineage) String() string {
+	entries := make([]string, len(l))
+	for i, c := range l {
+		mode := "x"
+		switch {
+		case c.kind == client.KindSemaphore:
+			mode = strconv.FormatInt(c.count, 10)
+		case c.shared:
+			mode = "s"
+		}
+		entries[i] = c.kind.String() + ":" + mode + ":" + url.PathEscape(c.name)
+		if c.id != "" {
+			entries[i] += "," + string(c.id)
+		}
+	}
+	return strings.Join(entries, " ")
+}
+
+// with returns a copy of l with c at its end. It returns l if a lineage cannot have the kind of c.
+func (l lineage) with(c ancestor) lineage {
+	if !slices.Contains(lineageKinds(), c.kind) {
+		return l
+	}
+	return append(l[:len(l):len(l)], c)
+}
+
+// ids returns the known ids, the innermost first.
+func (l lineage) ids() []client.HoldID {
+	var ids []client.HoldID
+	for _, c := range slices.Backward(l) {
+		if c.id != "" {
+			ids = append(ids, c.id)
+		}
+	}
+	return ids
+}
+
+// conflict returns why a run that wants c would wait for its own ancestor, or "" if it would not. It
+// only reports what is certain. Two shared locks can be held together, although a writer that queues
+// between them would block the second.
+func (l lineage) conflict(c ancestor) string {
+	mine := int64(0)
+	for _, held := range l {
+		if held.kind != c.kind || held.name != c.name {
+			continue
+		}
+		switch {
+		case c.kind == client.KindSemaphore:
+			mine += held.count
+		case c.kind == client.KindChan: // several elements can be held at the same time
+		case c.kind == client.KindElection:
+			return "an outer coordctl leads it"
+		case !held.shared:
+			return "an outer coordctl holds it"
+		case !c.shared:
+			return "an outer coordctl shares it, and a shared lock cannot become exclusive"
+		}
+	}
+	if mine > 0 && c.count > c.limit-mine {
+		return fmt.Sprintf("outer runs of coordctl hold %d of its %s", mine, humanize.Plural(int(c.limit), "permit"))
+	}
+	return ""
+}

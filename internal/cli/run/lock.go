@@ -1,0 +1,72 @@
+package run
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+func lockCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+	var shared, exclusive bool
+	var minHold app.Duration
+	cmd := &cobra.Command{
+		Use:   "lock [flags] NAME -- COMMAND [ARG...]",
+		Short: "Run a command under a lock",
+		Long:  "Run a command while holding the lock NAME. Without -s nobody else can hold it at the same time.\n\n" + Help,
+		Example: `  coordctl lock deploy -- sleep 1
+  coordctl lock -n backup -- echo "mine"           # exit with 75 if the lock is held
+  coordctl lock -w 30 -E 0 backup -- echo "mine"   # give up after 30 seconds, with 0
+  coordctl lock -s report -- echo "reading"        # hold it together with other readers
+  coordctl lock -n --hold-at-least 1m poll -- date # at most once a minute
+  coordctl lock demo -- sh -c 'echo $COORD_FENCING_TOKEN'`,
+		Annotations: map[string]string{app.RunsCommand: ""},
+	}
+	f := NewFlags(a, reaper, cmd)
+	f.RegisterWait(cmd)
+	f.RegisterNonblock(cmd)
+	flags := cmd.Flags()
+	flags.BoolVarP(&shared, "shared", "s", false, "share the lock with others that also use -s")
+	flags.BoolVarP(&exclusive, "exclusive", "x", false, "hold the lock alone (the default)")
+	flags.Var(&minHold, "hold-at-least", "the lock stays held until it is this old, also after coordctl has exited; up to 24h")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if shared && exclusive {
+			return app.UsageError(cmd, "-s and -x cannot be combined")
+		}
+		if time.Duration(minHold) > core.MaxMinHold {
+			return app.UsageError(cmd, "--hold-at-least "+humanize.Duration(time.Duration(minHold))+" is more than 24h: use coordctl once --keep")
+		}
+		name, o, err := f.Parse(cmd, args)
+		if err != nil {
+			return err
+		}
+		return Under(cmd.Context(), a, o, lockClaim(name, shared, o.nonblock, time.Duration(minHold)))
+	}
+	return cmd
+}
+
+// lockClaim returns the claim of a lock.
+func lockClaim(name string, shared, nonblock bool, minHold time.Duration) Claim {
+	return Claim{
+		Kind: client.KindLock, Name: name, share: share{shared: shared}, minHold: minHold,
+		Exposure: exposedTo("another client may get the lock"),
+		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) {
+			option := client.WithMinHold(minHold)
+			switch {
+			case shared && nonblock:
+				return asHold(c.RWMutex(name, option).TryRLockContext(ctx))
+			case shared:
+				return asHold(c.RWMutex(name, option).RLockContext(ctx))
+			case nonblock:
+				return asHold(c.Mutex(name, option).TryLockContext(ctx))
+			}
+			return asHold(c.Mutex(name, option).LockContext(ctx))
+		},
+	}
+}

@@ -1,0 +1,202 @@
+package run
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// observeCommand checks the command line of elect --observe, and runs it.
+func observeCommand(a *app.App, cmd *cobra.Command, args []string) error {
+	for _, name := range []string{"value", "priority", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run"} {
+		if cmd.Flags().Changed(name) {
+			return observeUsageError(cmd, "--"+name+" cannot be combined with --observe, which runs no command")
+		}
+	}
+	switch {
+	case len(args) == 0 || args[0] == "":
+		return observeUsageError(cmd, "NAME is missing")
+	case cmd.ArgsLenAtDash() >= 0:
+		return observeUsageError(cmd, "--observe runs no command: leave out -- and what follows")
+	case len(args) > 1:
+		return observeUsageError(cmd, "more than one NAME: "+strings.Join(humanize.QuoteAll(args), " "))
+	}
+	limit := dialTimeout
+	if cmd.Flags().Changed("timeout") {
+		limit = time.Duration(a.Timeout)
+	}
+	return observeElection(cmd.Context(), a, args[0], limit)
+}
+
+// observeUsageError is app.UsageError for elect --observe, which runs no command.
+func observeUsageError(cmd *cobra.Command, reason string) *app.Failure {
+	return app.WithUsageCode(app.UsageError(cmd, reason))
+}
+
+// An observer carries out elect --observe.
+type observer struct {
+	*app.App
+	name    string
+	targets []string
+}
+
+// observeElection prints who leads until a signal comes or nobody reads stdout any more. limit is for the first
+// answer of the cluster.
+func observeElection(ctx context.Context, a *app.App, name string, limit time.Duration) error {
+	targets, err := a.Targets()
+	if err != nil {
+		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitUsage}
+	}
+	o := &observer{App: a, name: name, targets: targets}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stop := cancelOnInterrupt(cancel)
+	defer stop()
+	stopReaderWatch := app.OnReaderGone(a.Stdout, func() { cancel(app.WriteError(syscall.EPIPE)) })
+	defer stopReaderWatch()
+	c, err := o.connect(ctx, limit)
+	if err == nil {
+		err = errors.Join(o.print(ctx, c), c.Close())
+	}
+	if e, ok := errors.AsType[*app.SignalError](context.Cause(ctx)); ok {
+		return app.ExitCode(app.ExitSignal + int(e.Sig))
+	}
+	if gone, ok := errors.AsType[app.ExitCode](context.Cause(ctx)); ok {
+		return gone
+	}
+	return err
+}
+
+// cancelOnInterrupt cancels a context at the first signal. It catches SIGPIPE, so that a write to a
+// pipe without a reader returns an error.
+func cancelOnInterrupt(cancel context.CancelCauseFunc) (stop func()) {
+	signals, pipes := make(chan os.Signal, 1), make(chan os.Signal, 1)
+	signal.Notify(pipes, syscall.SIGPIPE)
+	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
+		if !signal.Ignored(sig) {
+			signal.Notify(signals, sig)
+		}
+	}
+	done, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		select {
+		case sig := <-signals:
+			if s, ok := sig.(syscall.Signal); ok {
+				cancel(&app.SignalError{Sig: s})
+			}
+		case <-done:
+		}
+	}()
+	return func() {
+		signal.Stop(signals)
+		signal.Stop(pipes)
+		close(done)
+		<-stopped
+	}
+}
+
+func (o *observer) title() string { return "elect " + humanize.Quote(o.name) }
+
+func (o *observer) warnf(format string, args ...any) {
+	fmt.Fprintf(o.Stderr, "coordctl: "+o.title()+": "+format+"\n", args...)
+}
+
+// connect opens a session.
+func (o *observer) connect(ctx context.Context, limit time.Duration) (*client.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	stopNotice := app.RunAfter(app.QuietPeriod, func() {
+		fmt.Fprintf(o.Stderr, "coordctl: no answer from %s yet; trying for %s\n", strings.Join(o.targets, ","), humanize.Duration(limit))
+	})
+	defer stopNotice()
+	c, err := client.Dial(ctx, strings.Join(o.targets, ","),
+		o.DialOptions("coordctl elect --observe", client.WithLogger(slog.New(reachabilityLog{o})))...)
+	if err != nil {
+		return nil, app.DialError(o.title(), o.targets, err, limit, app.ExitUnavailable)
+	}
+	return c, nil
+}
+
+// print writes a line for each state of the election.
+func (o *observer) print(ctx context.Context, c *client.Client) error {
+	for l, err := range c.Election(o.name).Observe(ctx) {
+		if err != nil {
+			reason := strings.TrimPrefix(err.Error(), "observe election "+o.name+": ")
+			return &app.Failure{Action: o.title(), Reason: reason, Code: app.ExitRefused}
+		}
+		if l.Missed > 0 {
+			o.warnf("%s may have been missed before this", humanize.Plural(int(l.Missed), "change"))
+		}
+		if err := o.PrintText(o.leaderText(l) + "\n"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type leaderJSON struct {
+	State    string            `json:"state"` // leader or vacant
+	Term     string            `json:"term"`
+	Value    string            `json:"value"`
+	Session  string            `json:"session,omitempty"`
+	Name     string            `json:"name,omitempty"`
+	Note     string            `json:"note,omitempty"`
+	Metadata map[string]string `json:"metadata,omitempty"`
+	Missed   uint64            `json:"missed"`
+}
+
+// leaderText returns the line for a state. If nobody leads, the line names the last leader.
+func (o *observer) leaderText(l client.Leader) string {
+	v := leaderJSON{
+		State: "leader", Term: l.Term.String(), Value: l.Value,
+		Session: string(l.Who.Session), Name: l.Who.Name, Note: l.Who.Note, Metadata: l.Who.Metadata,
+		Missed: l.Missed,
+	}
+	if l.Vacant {
+		v.State = "vacant"
+	}
+	if o.Output == app.FormatJSON {
+		b, err := json.Marshal(v)
+		if err != nil { // strings and a number always marshal
+			panic(err)
+		}
+		return string(b)
+	}
+	if l.Term == 0 {
+		return v.State
+	}
+	return v.State + " " + v.Term + " " + humanize.Quote(v.Value) + " " + humanize.Sanitize(l.Who.String())
+}
+
+// A reachabilityLog takes the log of the client, and prints only whether the observer can reach the
+// cluster.
+type reachabilityLog struct{ observer *observer }
+
+func (reachabilityLog) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo
+}
+
+func (r reachabilityLog) Handle(_ context.Context, rec slog.Record) error {
+	if state, ok := strings.CutPrefix(rec.Message, "observer "); ok {
+		r.observer.warnf("%s", state)
+	}
+	return nil
+}
+
+func (r reachabilityLog) WithAttrs([]slog.Attr) slog.Handler { return r }
+
+func (r reachabilityLog) WithGroup(string) slog.Handler { return r }

@@ -1,0 +1,170 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+const onceHelp = `Run a command on one of all hosts that ask for NAME. When COMMAND exits with 0, NAME is
+done. The other hosts wait for that, say so, and exit with 0, as do those that come later.
+If COMMAND fails or its host dies, the next host runs it, with a greater fencing token.
+NAME stays done for --keep, or until coordctl delete once NAME.
+
+With --every, it runs once for each tick of a schedule: {tick} in NAME stands for the latest
+tick. once does not wait for ticks. Start it from a crontab or a timer, or use coordctl cron.`
+
+// onceFlags are the flags of once, before they are checked.
+type onceFlags struct {
+	*Flags
+	every, zone     string
+	keep, tolerance app.Duration
+	quiet           bool
+}
+
+func onceCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+	f := onceFlags{tolerance: app.Duration(5 * time.Second)}
+	cmd := &cobra.Command{
+		Use:   "once [flags] NAME -- COMMAND [ARG...]",
+		Short: "Run a command on one of many hosts, once or once a tick",
+		Long:  onceHelp + "\n\n" + scheduleHelp + "\n\n" + Help,
+		Example: `  coordctl once migrate/v42 -- echo "migrating"
+  coordctl once 'backup/{tick}' --every day --keep 48h -- echo "backup of {tick}"
+  coordctl once -q 'report/{tick}' --every '30 6 * * 1-5' --tz Europe/Berlin -- echo "report"
+  coordctl once -n -E 0 'sync/{tick}' --every 10m -- echo "sync"   # do not wait for another host`,
+		Annotations: map[string]string{app.RunsCommand: ""},
+	}
+	f.Flags = NewFlags(a, reaper, cmd)
+	f.RegisterWait(cmd)
+	f.RegisterNonblock(cmd)
+	registerZone(cmd, &f.zone)
+	flags := cmd.Flags()
+	flags.StringVar(&f.every, "every", "", "run once for each tick of `SCHEDULE`")
+	flags.Var(&f.keep, "keep", "forget NAME this long after COMMAND succeeded (default never; with --every, twice the time between ticks, at least 1h)")
+	flags.Var(&f.tolerance, "tolerance", "a start this long before a tick counts for that tick")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not say that another host runs COMMAND or has done so")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name, o, err := f.Parse(cmd, args)
+		if err != nil {
+			return err
+		}
+		o.quiet = f.quiet
+		job := &onceJob{name: name, keep: time.Duration(f.keep)}
+		if err := f.applySchedule(cmd, o, job, wallClock()); err != nil {
+			return err
+		}
+		return withRunner(cmd.Context(), a, o, job.claim(o.nonblock), func(r *runner, ctx context.Context, command *exec.Cmd) error {
+			return r.runOnce(ctx, command, job.startBy)
+		})
+	}
+	return cmd
+}
+
+// A onceJob is the once under which a command runs.
+type onceJob struct {
+	name    string
+	keep    time.Duration // 0: for ever
+	startBy time.Time     // after this time the cluster may have forgotten that the tick is done; zero without a schedule
+}
+
+// claim returns the claim of the right to run the job.
+func (j *onceJob) claim(nonblock bool) Claim {
+	return Claim{
+		Kind: client.KindOnce, Name: j.name,
+		Exposure: exposedTo("another client may run its command"),
+		Acquire:  func(ctx context.Context, c *client.Client) (Hold, error) { return j.request(ctx, c, nonblock) },
+	}
+}
+
+// applySchedule puts the tick for now into the job and the command, if there is a schedule.
+func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, now time.Time) error {
+	if err := f.check(cmd, job.name); err != nil || !cmd.Flags().Changed("every") {
+		return err
+	}
+	s, err := parseSchedule(cmd, f.every, f.zone)
+	if err != nil {
+		return err
+	}
+	tick := s.Current(now, time.Duration(f.tolerance))
+	gap := s.LongestGap(tick)
+	// Another host may complete the tick this long before its time on the clock of this one.
+	lead := time.Duration(f.tolerance) + maxClockDifference
+	least := (gap + lead + time.Minute - 1).Truncate(time.Minute)
+	if job.keep == 0 {
+		job.keep = min(max(2*gap, time.Hour, least), core.MaxKeep)
+	}
+	if job.keep < least {
+		fail := app.UsageError(cmd, fmt.Sprintf("with --keep %s a tick could run twice: ticks are up to %s apart, and clocks differ",
+			humanize.Duration(job.keep), humanize.Duration(gap)))
+		fail.Hint = "give at least " + strings.TrimSuffix(least.String(), "0s") + ", or leave out --keep"
+		return fail
+	}
+	name := s.Format(tick)
+	job.name = strings.ReplaceAll(job.name, tickPlaceholder, name)
+	o.argv, o.env = argvForTick(o.argv, name), []string{envTick + "=" + name}
+	job.startBy = tick.Add(job.keep - lead)
+	return nil
+}
+
+// check refuses flags that do not fit NAME or each other.
+func (f *onceFlags) check(cmd *cobra.Command, name string) error {
+	given := cmd.Flags().Changed
+	switch hasTick := strings.Contains(name, tickPlaceholder); {
+	case given("keep") && (time.Duration(f.keep) < time.Millisecond || time.Duration(f.keep) > core.MaxKeep):
+		return app.UsageError(cmd, "--keep "+f.keep.String()+" is out of range: 1ms to 3660d")
+	case time.Duration(f.tolerance) > app.Day:
+		return app.UsageError(cmd, "--tolerance "+f.tolerance.String()+" is out of range: 0 to 24h")
+	case given("every") && !hasTick:
+		fail := app.UsageError(cmd, "--every needs {tick} in NAME, so that each tick has a name of its own")
+		fail.Hint = "write " + humanize.Quote(name+"/"+tickPlaceholder)
+		return fail
+	case !given("every") && (hasTick || given("tz") || given("tolerance")):
+		return app.UsageError(cmd, "{tick}, --tz and --tolerance need a schedule, such as --every day")
+	}
+	return nil
+}
+
+// runOnce runs the command unless the once is done, and completes the once if the command succeeds.
+func (r *runner) runOnce(ctx context.Context, cmd *exec.Cmd, startBy time.Time) error {
+	c, hold, err := r.acquire(ctx, nil)
+	if c != nil {
+		defer r.release(ctx, c, hold)
+	}
+	once, ok := hold.(*onceHold)
+	switch {
+	case errors.Is(err, errOnceDone):
+		if !r.quiet {
+			r.warnf("%s: done already", r.title())
+		}
+		return nil
+	case err != nil || !ok:
+		return err
+	case !startBy.IsZero() && wallClock().After(startBy):
+		return r.failure("not started: the tick is so old by now that the cluster may have forgotten that it is done",
+			"give a --keep that is longer than hosts have to wait", app.ExitCoordctl)
+	}
+	if _, err := r.runCommand(c, once, cmd); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.answerLimit(dialTimeout))
+	defer cancel()
+	if err := once.complete(ctx); err != nil {
+		reason := humanize.Quote(r.argv[0]) + " succeeded, but the cluster has not confirmed that it is done"
+		if ctx.Err() == nil {
+			reason += ": " + err.Error()
+		}
+		return r.failure(reason, "it may run again: see coordctl describe once "+humanize.QuoteFull(r.claim.Name), app.ExitCoordctl)
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/core"
+)
+
+var (
+	errOnceDone     = errors.New("the once is done")
+	errNotCompleted = errors.New("the command has not succeeded")
+)
+
+// lossCheckInterval is how often Err looks whether the client has noticed the end of its lease.
+const lossCheckInterval = 20 * time.Millisecond
+
+// A onceHold is the right to run the command of a once. The client grants that by calling a function, so a
+// goroutine waits in this function until complete or Unlock is called.
+type onceHold struct {
+	client  *client.Client
+	ctx     context.Context //nolint:containedctx // of the function; Context returns it
+	token   client.Token
+	session client.SessionID
+
+	outcome  chan error         // what the function is to return
+	abandon  context.CancelFunc // ends the call
+	returned chan error         // the result of the call; closed afterwards
+}
+
+// request waits until this process may run the command. It returns errOnceDone if there is no need to.
+func (j *onceJob) request(ctx context.Context, c *client.Client, nonblock bool) (Hold, error) {
+	once := c.Once(j.name, client.WithKeep(j.keep))
+	do := once.DoContext
+	if nonblock {
+		do = once.TryDoContext
+	}
+	call, cancel := context.WithCancelCause(context.WithoutCancel(ctx)) // ctx ends with the wait
+	h := &onceHold{client: c, outcome: make(chan error, 1), abandon: func() { cancel(nil) }, returned: make(chan error, 1)}
+	granted := make(chan struct{})
+	go func() { // ends with the outcome and the answer to it, or with abandon
+		defer close(h.returned)
+		defer h.abandon()
+		// Without any deadline, TryDoContext would give the cluster a second instead of --timeout.
+		call, stop := context.WithTimeout(call, core.MaxKeep)
+		defer stop()
+		h.returned <- do(call, func(ctx context.Context, token client.Token) error {
+			if h.ctx != nil {
+				return nil // the command has succeeded, but the session ended before the cluster knew it
+			}
+			h.ctx, h.token, h.session = ctx, token, c.Session().ID
+			close(granted)
+			return <-h.outcome
+		})
+	}()
+	var err error
+	select {
+	case <-granted:
+		return h, nil
+	case err = <-h.returned:
+	case <-ctx.Done():
+		cancel(context.Cause(ctx))
+		h.outcome <- context.Cause(ctx) // in case the grant comes at the same time
+		err = <-h.returned
+	}
+	if err == nil {
+		err = errOnceDone
+	}
+	return nil, err
+}
+
+func (h *onceHold) Token() client.Token      { return h.token }
+func (h *onceHold) Context() context.Context { return h.ctx }
+func (h *onceHold) Lost() <-chan struct{}    { return h.ctx.Done() }
+
+// Err is correct also right after a pause of the process, when the context has not ended yet.
+func (h *onceHold) Err() error {
+	for h.ctx.Err() == nil {
+		if s := h.client.Session(); s.ID == h.session && time.Now().Before(s.Deadline) {
+			return nil
+		}
+		_ = pauseFor(h.ctx, lossCheckInterval) // until the client has noticed it too
+	}
+	return context.Cause(h.ctx)
+}
+
+// complete tells the cluster that the once is done.
+func (h *onceHold) complete(ctx context.Context) error { return h.end(ctx, nil) }
+
+// Unlock lets the next host run its command. After complete it does nothing.
+func (h *onceHold) Unlock(ctx context.Context) error {
+	if err := h.end(ctx, errNotCompleted); ctx.Err() != nil {
+		return err
+	}
+	return nil
+}
+
+func (h *onceHold) end(ctx context.Context, outcome error) error {
+	defer context.AfterFunc(ctx, h.abandon)()
+	h.outcome <- outcome
+	return <-h.returned
+}

@@ -1,0 +1,181 @@
+package run
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+const defaultTTL = 10 * time.Second
+
+// Options say how a command is to be run. They are the checked command line; [Flags.Parse] returns them.
+type Options struct {
+	verb          string // the command of coordctl, for messages
+	argv          []string
+	env           []string // further variables for the command
+	quiet         bool     // do not report a wait
+	nonblock      bool
+	wait          time.Duration // 0: without limit
+	conflictCode  int           // exit code if the claim is not acquired
+	ttl           time.Duration
+	killAfter     time.Duration // from TERM to KILL
+	maxRun        time.Duration // 0: without limit
+	answerTimeout time.Duration // --timeout; 0: it is not set, and each call has its own limit
+	reaper        *process.Reaper
+}
+
+// Flags are the flags of a command that runs another one, before they are checked. They have the names of
+// flock(1), if it has such a flag.
+type Flags struct {
+	Nonblock bool         // -n
+	Wait     app.Duration // -w
+
+	ttl, killAfter, maxRun app.Duration
+	conflictCode           int
+
+	app    *app.App
+	reaper *process.Reaper
+}
+
+// NewFlags adds to cmd the flags of all commands that run another command. reaper will start that command.
+func NewFlags(a *app.App, reaper *process.Reaper, cmd *cobra.Command) *Flags {
+	f := &Flags{app: a, reaper: reaper, ttl: app.Duration(defaultTTL), conflictCode: app.ExitNotAcquired}
+	flags := cmd.Flags()
+	flags.Var(&f.ttl, "ttl", "lease: if this machine dies, others can go on after this time; 500ms to 24h")
+	flags.Var(&f.killAfter, "kill-after", "time between TERM and KILL, at most a third of --ttl (default a fifth of it)")
+	flags.Var(&f.maxRun, "max-run", "stop the command after `DUR`")
+
+	cmd.DisableFlagsInUseLine = true
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if !slices.Contains(a.Args, "--") {
+			return missingDashes(cmd) // the flag probably belongs to the command
+		}
+		return app.FlagError(cmd, err)
+	})
+	return f
+}
+
+// RegisterWait adds -w and -E, for a command that may have to wait for its claim.
+func (f *Flags) RegisterWait(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.VarP(&f.Wait, "wait", "w", "give up after `DUR`; without this flag, coordctl waits as long as it takes")
+	flags.IntVarP(&f.conflictCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit `CODE` if it is not acquired")
+}
+
+// RegisterNonblock adds -n. An election does not have it, because nobody is elected without waiting.
+func (f *Flags) RegisterNonblock(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&f.Nonblock, "nonblock", "n", false, "give up at once if it has to wait")
+}
+
+// Parse checks the flags and the arguments NAME -- COMMAND, so that a mistake is reported before coordctl
+// asks the cluster.
+func (f *Flags) Parse(cmd *cobra.Command, args []string) (name string, o *Options, err error) {
+	name, argv, err := splitArgs(cmd, args)
+	if err != nil {
+		return "", nil, err
+	}
+	o, err = f.options(cmd, argv)
+	return name, o, err
+}
+
+// options checks the flags, and returns the options with which argv runs.
+func (f *Flags) options(cmd *cobra.Command, argv []string) (*Options, error) {
+	o := &Options{
+		verb: strings.TrimPrefix(cmd.CommandPath(), "coordctl "), argv: argv, reaper: f.reaper,
+		nonblock: f.Nonblock, wait: time.Duration(f.Wait), conflictCode: f.conflictCode,
+		ttl: time.Duration(f.ttl), killAfter: time.Duration(f.killAfter), maxRun: time.Duration(f.maxRun),
+	}
+	if cmd.Flags().Changed("wait") {
+		if f.Nonblock {
+			return nil, app.UsageError(cmd, "-n and -w cannot be combined")
+		}
+		o.nonblock = o.wait == 0 // as flock(1) does
+	}
+	if cmd.Flags().Changed("timeout") {
+		o.answerTimeout = time.Duration(f.app.Timeout)
+	}
+	if !cmd.Flags().Changed("kill-after") {
+		o.killAfter = o.ttl / 5
+	}
+	switch {
+	case o.ttl < core.MinTTL || o.ttl > core.MaxTTL:
+		return nil, app.UsageError(cmd, fmt.Sprintf("--ttl %s is out of range: 500ms to 24h", humanize.Duration(o.ttl)))
+	case o.killAfter > o.ttl/3:
+		return nil, app.UsageError(cmd, fmt.Sprintf("--kill-after %s is more than a third of --ttl %s", humanize.Duration(o.killAfter), humanize.Duration(o.ttl)))
+	case cmd.Flags().Changed("timeout") && o.answerTimeout == 0:
+		return nil, app.UsageError(cmd, "--timeout 0 leaves no time to answer")
+	case cmd.Flags().Changed("max-run") && o.maxRun == 0:
+		return nil, app.UsageError(cmd, "--max-run 0 leaves no time to run")
+	case o.conflictCode < 0 || o.conflictCode > 255:
+		return nil, app.UsageError(cmd, fmt.Sprintf("-E %d is out of range: 0 to 255", o.conflictCode))
+	}
+	return o, nil
+}
+
+// splitArgs splits NAME -- COMMAND ARG... .
+func splitArgs(cmd *cobra.Command, args []string) (name string, argv []string, err error) {
+	switch dash := cmd.ArgsLenAtDash(); {
+	case dash < 0 && len(args) > 0:
+		return "", nil, missingDashes(cmd)
+	case dash < 0:
+		return "", nil, app.UsageError(cmd, "NAME and COMMAND are missing")
+	case dash == 0:
+		return "", nil, app.UsageError(cmd, "the NAME before -- is missing")
+	case dash > 1:
+		return "", nil, app.UsageError(cmd, "more than one NAME before --: "+strings.Join(humanize.QuoteAll(args[:dash]), " "))
+	case dash == len(args):
+		return "", nil, app.UsageError(cmd, "the COMMAND after -- is missing")
+	case args[0] == "":
+		return "", nil, app.UsageError(cmd, "NAME is empty")
+	}
+	return args[0], args[1:], nil
+}
+
+// missingDashes returns the failure for the most frequent mistake: lock NAME COMMAND.
+func missingDashes(cmd *cobra.Command) *app.Failure {
+	f := app.UsageError(cmd, "no -- between NAME and the command")
+	form := cmd.CommandPath()
+	if cmd.Flags().Lookup("ack") != nil {
+		form += " --ack" // without --ack, recv runs no command
+	}
+	f.Hint = "write " + form + " NAME -- COMMAND"
+	return f
+}
+
+// Help ends the help of each command that runs another one under a claim.
+const Help = `COMMAND runs without a shell, with the standard input, output and error of coordctl. It
+gets the signals that coordctl gets, and its exit code becomes that of coordctl. Its
+environment has these variables:
+
+  COORD_FENCING_TOKEN  fencing token, unless others can hold the same at the same time
+  COORD_LOCK_NAME      the name
+  COORD_LOCK_KIND      lock, semaphore, election, once, channel or waitgroup
+  COORD_SESSION_ID     session, for coordctl explain and coordctl session revoke
+  COORD_LINEAGE        lets a coordctl inside COMMAND detect deadlocks
+
+coordctl can lose the lock, for example if it cannot reach the cluster or an operator
+revokes the session. It then stops COMMAND and all processes that it started: with TERM,
+and with KILL after --kill-after. Except for daemons and processes of other users, they
+are gone before another client can get the lock. coordctl does not stop daemons, and
+cannot stop processes of another user, such as a command that sudo runs as root. It names
+these on standard error, and waits for those of another user. Only the fencing token
+protects the data that they write to.
+
+Exit codes: the code of COMMAND, or 128+n if signal n ended it, and
+
+   75  not acquired
+   79  lost, and COMMAND was stopped; if it could not be stopped, standard error says so
+  124  COMMAND ran longer than --max-run
+  125  coordctl failed
+  126  COMMAND cannot be run
+  127  COMMAND was not found
+
+DUR is a duration such as 90s, 1m30s or 7d, or a number of seconds.`

@@ -1,0 +1,218 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+// A runner carries out a command of coordctl that runs another one: it acquires what the command line asks
+// for, runs the command, and releases it.
+type runner struct {
+	*app.App
+	*Options
+	claim     Claim
+	targets   []string
+	subject   string         // what messages are about, if not the name of the claim
+	ancestors lineage        // what the coordctl processes hold inside which this one runs
+	signals   chan os.Signal // for the command; before it runs, a signal ends the wait
+}
+
+const (
+	dialTimeout    = 10 * time.Second // for the first answer of the cluster
+	releaseTimeout = 5 * time.Second  // for its confirmation of the release, in which a new leader may be elected
+)
+
+// Under runs the command of o while it holds claim. It returns the exit code of the command as an error,
+// unless that is 0.
+func Under(ctx context.Context, a *app.App, o *Options, claim Claim) error {
+	return withRunner(ctx, a, o, claim, (*runner).acquireAndRun)
+}
+
+// withRunner checks the arguments first, then the command, and then calls run, which asks the cluster.
+func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run func(*runner, context.Context, *exec.Cmd) error) error {
+	targets, err := a.Targets()
+	if err != nil {
+		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitCoordctl}
+	}
+	ancestors, err := parseLineage(a.Getenv(envLineage))
+	if err != nil {
+		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset it", Code: app.ExitCoordctl}
+	}
+	r := &runner{App: a, Options: o, claim: claim, targets: targets, ancestors: ancestors, signals: make(chan os.Signal, 16)}
+	if len(ancestors) >= core.MaxLineage {
+		return r.failure(fmt.Sprintf("%d runs of coordctl are nested already", len(ancestors)), "", app.ExitCoordctl)
+	}
+	ctx, err = client.ContextWithLineage(ctx, ancestors.ids()...)
+	if err != nil {
+		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset it", Code: app.ExitCoordctl}
+	}
+	if reason := ancestors.conflict(claim.ancestor()); reason != "" {
+		return r.failure("would wait for itself: "+reason, "", app.ExitCoordctl)
+	}
+	cmd, fail := process.LookUp(a, o.argv)
+	if fail != nil {
+		return fail
+	}
+	r.catchSignals()
+	defer signal.Stop(r.signals)
+	process.AdoptOrphans()
+	return run(r, ctx, cmd)
+}
+
+// acquireAndRun acquires r.claim, runs the command, and releases the claim.
+func (r *runner) acquireAndRun(ctx context.Context, cmd *exec.Cmd) error {
+	c, hold, err := r.acquire(ctx, nil)
+	if c != nil {
+		defer r.release(ctx, c, hold)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = r.runCommand(c, hold, cmd)
+	return err
+}
+
+// catchSignals subscribes to the signals that are passed on to the command. A signal that coordctl was
+// started to ignore, as under nohup, stays ignored for both.
+func (r *runner) catchSignals() {
+	for _, sig := range append([]os.Signal{
+		syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
+	}, process.EndingSignals()...) {
+		if !signal.Ignored(sig) {
+			signal.Notify(r.signals, sig)
+		}
+	}
+}
+
+// runCommand runs the command until it ends. It returns no child if the command was not started.
+func (r *runner) runCommand(c *client.Client, hold Hold, cmd *exec.Cmd) (*process.Child, error) {
+	if hold.Err() != nil { // the process was paused after the grant
+		return nil, r.lostError(hold, "was not started")
+	}
+	held := r.claim.ancestor()
+	if ids := client.LineageFrom(hold.Context()); len(ids) > 0 {
+		held.id = ids[0]
+	}
+	cmd.Env = childEnv(r.Environ, held, hold.Token(), c.Session().ID, r.ancestors)
+	cmd.Env = append(cmd.Env, r.env...)
+	if d, ok := hold.(inputHold); ok {
+		d.passTo(cmd)
+	}
+	child, err := process.Start(cmd, r.reaper)
+	if err != nil {
+		return nil, process.StartFailure(r.argv[0], err)
+	}
+	// SIGWINCH is passed on, but must not end a wait. Only the command line knows what it means
+	// to the command: it stops Apache's httpd.
+	resizes := make(chan os.Signal, 1)
+	signal.Notify(resizes, syscall.SIGWINCH)
+	defer signal.Stop(resizes)
+	g := r.supervisor(hold)
+	g.Resizes = resizes
+	reason, err := g.Supervise(child)
+	switch reason {
+	case process.HoldLost:
+		return child, r.lostError(hold, child.Outcome())
+	case process.MaxRunOver:
+		return child, r.failure("ran longer than "+humanize.Duration(r.maxRun)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
+	case process.NotStopped:
+	}
+	if status := process.ExitStatus(err); status != 0 {
+		return child, app.ExitCode(status)
+	}
+	return child, nil
+}
+
+// release gives up the hold and closes the session. If the cluster does not confirm that in time, the
+// lease frees the hold.
+func (r *runner) release(ctx context.Context, c *client.Client, hold Hold) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	defer cancel()
+	var err error
+	known := hold == nil || errors.Is(hold.Err(), client.ErrLost) // the user knows about the loss already
+	if hold != nil {
+		err = hold.Unlock(ctx)
+		known = known || errors.Is(err, client.ErrLost) // it was lost during the release
+	}
+	closed := make(chan error, 1)
+	go func() { closed <- c.Close() }() // ends when the session is closed, or with the process
+	select {
+	case cerr := <-closed:
+		err = errors.Join(err, cerr)
+	case <-ctx.Done():
+		err = errors.Join(err, ctx.Err())
+	}
+	if err != nil && !known {
+		r.warnf("%s: the cluster has not confirmed the release; %s in %s at the latest",
+			r.title(), cmp.Or(r.claim.words.freed, "it is free"), humanize.Duration(max(r.ttl, r.claim.minHold)))
+	}
+}
+
+// title returns what the user asked for, such as "lock deploy".
+func (r *runner) title() string {
+	return r.verb + " " + cmp.Or(r.subject, humanize.Quote(r.claim.Name))
+}
+
+// warnf writes a line to stderr.
+func (r *runner) warnf(format string, args ...any) {
+	fmt.Fprintf(r.Stderr, "coordctl: "+format+"\n", args...)
+}
+
+func (r *runner) failure(reason, hint string, code int) *app.Failure {
+	return &app.Failure{Action: r.title(), Reason: reason, Hint: hint, Code: code}
+}
+
+// lostError returns the failure of a run whose hold was lost. outcome tells what happened to the
+// command.
+func (r *runner) lostError(hold Hold, outcome string) *app.Failure {
+	return r.failure(lossReason(hold)+"; "+humanize.Quote(r.argv[0])+" "+outcome, "", app.ExitLost)
+}
+
+// lossReason returns why a hold was lost.
+func lossReason(hold Hold) string {
+	lost, ok := errors.AsType[*client.LostError](hold.Err())
+	switch {
+	case !ok:
+		return "lost: the lease could not be renewed in time"
+	case lost.Detail != "":
+		return "lost: " + lost.Reason.String() + " (" + lost.Detail + ")"
+	}
+	return "lost: " + lost.Reason.String()
+}
+
+// supervisor returns the supervisor of a command that runs under hold.
+func (r *runner) supervisor(hold Hold) process.Supervisor {
+	return process.Supervisor{
+		Signals: r.signals, Lost: hold.Lost(), HoldErr: hold.Err,
+		KillAfter: r.killAfter, KillTimeout: min(r.ttl/20, time.Second), MaxRun: r.maxRun,
+		OnSurvivors:  func(reason process.StopReason, s process.Survivors) { r.reportSurvivors(hold, reason, s) },
+		OnLostSignal: r.reportLostSignal,
+	}
+}
+
+// reportSurvivors tells the user at once that processes run on without the lock, or after --max-run.
+func (r *runner) reportSurvivors(hold Hold, reason process.StopReason, s process.Survivors) {
+	if reason != process.HoldLost {
+		r.warnf("%s: ran longer than %s; %s; coordctl releases nothing until it ends", r.title(), humanize.Duration(r.maxRun), s)
+		return
+	}
+	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold), s, r.claim.Exposure(hold.Token()))
+}
+
+// reportLostSignal tells the user that the command did not get a signal.
+func (r *runner) reportLostSignal(sig syscall.Signal, err error) {
+	r.warnf("%s: cannot pass the signal %q on to %s: %s", r.title(), sig, humanize.Quote(r.argv[0]), err)
+}

@@ -1,0 +1,140 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/humanize"
+)
+
+const semHelp = `Run a command while holding permits of the semaphore NAME.
+
+--limit is the number of permits of the semaphore. The first use stores it, and all
+others must give the same. Permits have no fencing token, because several clients hold
+some at the same time.
+
+COORD_SLOT has the number of the permit, from 0 to the limit minus 1, which no other
+command has at the same time: use it to choose a GPU, a port or a worker id. For several
+permits it is a list such as 0,2,3. It is not set for more than 4096 permits, or if a
+node of the cluster is too old.
+
+With --group, waiters take turns by group, so that one tenant with many jobs does not
+delay the others. Waiters without --group are one group.
+
+--resize changes the limit, and runs no command. Permits that are held stay held, even
+if they are more than the new limit; requests that wait for more permits than that are
+refused. After it, any --limit is accepted, so that old and new versions of a program
+can run side by side.
+
+` + Help
+
+func semCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+	var limit, count, resize int64
+	var group string
+	cmd := &cobra.Command{
+		Use:   "sem --limit N [flags] NAME -- COMMAND [ARG...]\n  coordctl sem --resize N NAME",
+		Short: "Run a command with permits of a semaphore, or set its limit",
+		Long:  semHelp,
+		Example: `  coordctl sem --limit 4 build -- echo "one of four"
+  coordctl sem --limit 10 --count 3 -n bandwidth -- echo "three of ten"
+  coordctl sem --limit 8 --count 2 gpu -- sh -c 'echo "GPUs $COORD_SLOT"'
+  coordctl sem --limit 4 --group team-a build -- echo "in turn with other teams"
+  coordctl sem --resize 2 build`,
+		Annotations: map[string]string{app.RunsCommand: ""},
+	}
+	f := NewFlags(a, reaper, cmd)
+	f.RegisterWait(cmd)
+	f.RegisterNonblock(cmd)
+	flags := cmd.Flags()
+	flags.Int64Var(&limit, "limit", 0, "number of permits of the semaphore; required, and the same everywhere")
+	flags.Int64Var(&count, "count", 1, "number of permits to hold")
+	flags.StringVar(&group, "group", "", "take turns with other groups under this `name`, such as a tenant")
+	flags.Int64Var(&resize, "resize", 0, "set the limit to `N`, and run no command")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if flags.Changed("resize") {
+			return resizeSemaphore(a, cmd, args, resize)
+		}
+		switch {
+		case limit < 1:
+			return app.UsageError(cmd, "--limit N is required: the number of permits of the semaphore, at least 1")
+		case count < 1:
+			return app.UsageError(cmd, "--count must be at least 1")
+		case count > limit:
+			return app.UsageError(cmd, fmt.Sprintf("--count %d is more than --limit %d and can never be acquired", count, limit))
+		}
+		name, o, err := f.Parse(cmd, args)
+		if err != nil {
+			return err
+		}
+		return Under(cmd.Context(), a, o, semaphoreClaim(name, share{count: count, limit: limit}, group, o.nonblock))
+	}
+	return cmd
+}
+
+// semaphoreClaim returns the claim of permits of a semaphore.
+func semaphoreClaim(name string, permits share, group string, nonblock bool) Claim {
+	return Claim{
+		Kind: client.KindSemaphore, Name: name, share: permits,
+		Exposure: exposedTo("other clients may get its permits"),
+		words: wording{mismatchHint: func(error) string {
+			return fmt.Sprintf("give that limit, or change it with coordctl sem --resize %d %s", permits.limit, humanize.Quote(name))
+		}},
+		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) {
+			semaphore := c.Semaphore(name, permits.limit, client.WithGroup(group))
+			acquire := semaphore.AcquireHold
+			if nonblock {
+				acquire = semaphore.TryAcquireHold
+			}
+			hold, err := acquire(ctx, permits.count)
+			if err != nil {
+				return nil, err
+			}
+			return permitHold{hold}, nil
+		},
+	}
+}
+
+// A permitHold is a hold of permits of a semaphore.
+type permitHold struct{ *client.Hold }
+
+// passTo puts the numbers of the permits into the environment of the command, if they are known.
+func (h permitHold) passTo(cmd *exec.Cmd) {
+	var numbers []string
+	for _, slot := range h.Slots() {
+		numbers = append(numbers, strconv.Itoa(slot))
+	}
+	if len(numbers) > 0 {
+		cmd.Env = append(cmd.Env, envSlot+"="+strings.Join(numbers, ","))
+	}
+}
+
+// resizeSemaphore carries out sem --resize.
+func resizeSemaphore(a *app.App, cmd *cobra.Command, args []string, limit int64) error {
+	for _, name := range []string{"limit", "count", "group", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run"} {
+		if cmd.Flags().Changed(name) {
+			return app.WithUsageCode(app.UsageError(cmd, "--"+name+" cannot be combined with --resize, which runs no command"))
+		}
+	}
+	switch {
+	case cmd.ArgsLenAtDash() >= 0:
+		return app.WithUsageCode(app.UsageError(cmd, "--resize runs no command: leave out -- and what follows"))
+	case len(args) != 1 || args[0] == "":
+		return app.WithUsageCode(app.UsageError(cmd, "expected one NAME"))
+	case limit < 1:
+		return app.WithUsageCode(app.UsageError(cmd, "--resize must be at least 1"))
+	}
+	action := "sem --resize " + humanize.Quote(args[0])
+	return a.WithSession(cmd.Context(), action, func(ctx context.Context, c *client.Client) error {
+		ctx, cancel := a.WithAnswerTimeout(ctx)
+		defer cancel()
+		return app.SessionError(action, c.Semaphore(args[0], 0).Resize(ctx, limit))
+	})
+}

@@ -1,0 +1,75 @@
+package run
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/schedule"
+	"coordd.dev/internal/humanize"
+)
+
+// This file has what once and cron share: schedules on the command line, and how a command learns its tick.
+
+const (
+	tickPlaceholder = "{tick}"
+	envTick         = "COORD_TICK" // an inner coordctl passes it on, unless it has a schedule itself
+
+	// maxClockDifference is by how much the clocks of hosts with the same job may differ.
+	maxClockDifference = time.Minute
+)
+
+const scheduleHelp = `SCHEDULE is one of these:
+
+  '30 3 * * 1-5'      the fields of a crontab: minute, hour, day, month, day of the week
+  '*/10 * * * * *'    six fields, of which the first is the second
+  @daily              also @hourly, @weekly, @monthly and @yearly
+  day                 the start of each second, minute, hour, day, week, month or year
+  10m, '@every 10m'   an interval, counted from the start of 1970 in UTC
+
+Times are in UTC, or in the zone of --tz. If daylight saving skips a time of day, its tick
+is at the change; if it repeats one, only the first counts. A schedule for all hours keeps
+its pace. COMMAND finds its tick in COORD_TICK, and in place of {tick} in its arguments.`
+
+// wallClock returns the time that ticks are compared with. It has no monotonic reading, because ticks
+// follow the clock also if it is set.
+func wallClock() time.Time { return time.Now().Round(0) }
+
+func registerZone(cmd *cobra.Command, zone *string) {
+	cmd.Flags().StringVar(zone, "tz", "UTC", "time `ZONE` of the schedule, such as Europe/Berlin")
+}
+
+// parseSchedule reads SCHEDULE and --tz.
+func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedule, error) {
+	zone, err := schedule.Zone(zoneName)
+	if err != nil {
+		return nil, app.UsageError(cmd, "--tz "+humanize.Quote(zoneName)+": "+err.Error())
+	}
+	var s *schedule.Schedule
+	interval, err := app.ParseDuration(strings.TrimSpace(strings.TrimPrefix(spec, "@every ")))
+	switch {
+	case err != nil:
+		s, err = schedule.Parse(spec, zone)
+	case zone != time.UTC:
+		err = errors.New("an interval has no time zone: leave out --tz, or write a unit such as day, or five fields")
+	default:
+		s, err = schedule.Every(interval)
+	}
+	if err != nil {
+		return nil, app.UsageError(cmd, "schedule "+humanize.Quote(spec)+": "+err.Error())
+	}
+	return s, nil
+}
+
+// argvForTick returns a copy of a command line with the tick in its arguments.
+func argvForTick(argv []string, tick string) []string {
+	argv = slices.Clone(argv)
+	for i := 1; i < len(argv); i++ {
+		argv[i] = strings.ReplaceAll(argv[i], tickPlaceholder, tick)
+	}
+	return argv
+}
