@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -87,11 +88,31 @@ func runExamples(ctx context.Context, examples []example, env ...string) ([]stri
 	return outputs, nil
 }
 
-// The shell commands in docs/api.md, docs/cron.md and docs/recipes.md work with a real coordd.
+// The shell commands in docs/api.md, examples/curl/README.md, docs/cron.md and docs/recipes.md work with a real coordd.
 func TestCommands(t *testing.T) {
-	requireProgram(t, "curl")
+	testenv.Needs(t, "curl")
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
+	node, dir := startNode(ctx, t)
+	t.Run("api", func(t *testing.T) { testAPI(ctx, t, node, "docs/api.md", 6, os.Getenv("PATH")) })
+	t.Run("curl", func(t *testing.T) {
+		tools := filepath.Join(t.TempDir(), "tools")
+		if err := linkTool(ctx, "grpcurl", tools); err != nil {
+			t.Fatal(err)
+		}
+		testAPI(ctx, t, node, "examples/curl/README.md", 14, tools+":"+os.Getenv("PATH"))
+	})
+	t.Run("cron", func(t *testing.T) { testCron(ctx, t, dir, node.Client) })
+	t.Run("recipes", func(t *testing.T) { testRecipes(ctx, t, dir, node.Client) })
+}
+
+// startNode starts a real coordd until the test ends. It also returns a directory that has coordctl.
+func startNode(ctx context.Context, t *testing.T) (node *daemons.Node, dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	if _, err := daemons.Build(ctx, "coordd.dev/cmd/coordctl", dir); err != nil {
+		t.Fatal(err)
+	}
 	binary, err := daemons.Build(ctx, "coordd.dev/cmd/coordd", t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -100,52 +121,30 @@ func TestCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
+	t.Cleanup(func() {
 		if err := c.Stop(); err != nil {
 			t.Error(err)
 		}
-	}()
-	t.Run("api", func(t *testing.T) { testAPI(ctx, t, c.Nodes()[0]) })
-	dir := t.TempDir()
-	if _, err := daemons.Build(ctx, "coordd.dev/cmd/coordctl", dir); err != nil {
-		t.Fatal(err)
-	}
-	t.Run("cron", func(t *testing.T) { testCron(ctx, t, dir, c.Nodes()[0].Client) })
-	t.Run("recipes", func(t *testing.T) { testRecipes(ctx, t, dir, c.Nodes()[0].Client) })
+	})
+	return c.Nodes()[0], dir
 }
 
-// testAPI checks that the examples in docs/api.md print the output that the page shows.
-func testAPI(ctx context.Context, t *testing.T, n *daemons.Node) {
+// testAPI checks that a page has at least the given number of examples, and that they print the output that it shows.
+func testAPI(ctx context.Context, t *testing.T, n *daemons.Node, page string, atLeast int, path string) {
 	t.Helper()
-	examples, err := parseExamples(read(t, "docs/api.md"))
-	if err != nil || len(examples) < 10 {
-		t.Fatalf("docs/api.md has %d examples, error %v", len(examples), err)
+	examples, err := parseExamples(read(t, page))
+	if err != nil || len(examples) < atLeast {
+		t.Fatalf("%s has %d examples, error %v", page, len(examples), err)
 	}
-	tools := filepath.Join(t.TempDir(), "tools")
-	if err := linkTool(ctx, "grpcurl", tools); err != nil {
-		t.Fatal(err)
-	}
-	outputs, err := runExamples(ctx, examples, "HTTP=http://"+n.Client, "GRPC="+n.Client, "PATH="+tools+":"+os.Getenv("PATH"))
+	outputs, err := runExamples(ctx, examples, "HTTP=http://"+n.Client, "GRPC="+n.Client, "PATH="+path)
 	if err != nil {
 		t.Error(err)
 	}
 	for i, e := range examples[:len(outputs)] {
 		if !e.matches(outputs[i]) {
-			t.Errorf("docs/api.md:%d:\n%s\nprints\n%s\nbut the page shows\n%s", e.line, e.script, outputs[i], e.output)
+			t.Errorf("%s:%d:\n%s\nprints\n%s\nbut the page shows\n%s", page, e.line, e.script, outputs[i], e.output)
 		}
 	}
-}
-
-// requireProgram skips the test if a program is missing. In CI the test fails instead.
-func requireProgram(t *testing.T, name string) {
-	t.Helper()
-	if _, err := exec.LookPath(name); err == nil {
-		return
-	}
-	if os.Getenv("CI") != "" {
-		t.Fatalf("%s is not installed; run: apt-get install %s", name, name)
-	}
-	t.Skipf("SKIPPED: %s is not installed; run: apt-get install %s", name, name)
 }
 
 // linkTool builds a tool of tools/go.mod, and makes a link to it in the new directory dir.

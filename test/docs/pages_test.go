@@ -86,7 +86,8 @@ func TestLinks(t *testing.T) {
 // Every document that the code names exists.
 func TestCitedDocuments(t *testing.T) {
 	var documents int
-	for _, file := range tracked(t, "*.go", "*.proto", "Makefile", ".ci/*", "*.yml", "*.txtar") {
+	const exceptMadeUp = ":!deploy/packages/documents_test.go" // it writes documents of its own
+	for _, file := range tracked(t, "*.go", "*.proto", "Makefile", ".ci/*", "*.yml", "*.txtar", exceptMadeUp) {
 		for _, name := range cited.FindAllString(read(t, file), -1) {
 			documents++
 			if _, err := os.Stat(filepath.Join("../..", name)); err != nil {
@@ -96,6 +97,23 @@ func TestCitedDocuments(t *testing.T) {
 	}
 	if documents < 10 {
 		t.Errorf("only %d names of documents were found", documents)
+	}
+}
+
+// The figures that README.md repeats are those of docs/performance.md.
+func TestHeadlineFigures(t *testing.T) {
+	number := regexp.MustCompile(`\d+(?:[,.]\d+)*`)
+	measured := number.FindAllString(read(t, "docs/performance.md"), -1)
+	_, section, _ := strings.Cut(read(t, "README.md"), "\n## Speed\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	figures := number.FindAllString(section, -1)
+	if len(figures) < 3 {
+		t.Errorf("README.md has only the figures %q", figures)
+	}
+	for _, figure := range figures {
+		if !slices.Contains(measured, figure) {
+			t.Errorf("README.md has the figure %s, but docs/performance.md does not", figure)
+		}
 	}
 }
 
@@ -124,9 +142,10 @@ func TestPatterns(t *testing.T) {
 }
 
 // test/docs/sync.md has one row for each exported name of the packages sync, x/sync and x/time/rate. It names the
-// counterpart in coordd, and says how that differs.
+// counterpart in coordd, and says how that differs. docs/go.md has each name that differs.
 func TestSyncTableIsComplete(t *testing.T) {
 	row := regexp.MustCompile("(?m)^\\| `([^`]+)` \\| (.*) \\| (\\w+) \\| (.*) \\|$")
+	_, differences, _ := strings.Cut(read(t, "docs/go.md"), "\n## Differences from sync\n")
 	var rows []string
 	for _, m := range row.FindAllStringSubmatch(read(t, "test/docs/sync.md"), -1) {
 		name, counterpart, comparison, reason := m[1], m[2], m[3], m[4]
@@ -138,6 +157,8 @@ func TestSyncTableIsComplete(t *testing.T) {
 			t.Errorf("test/docs/sync.md says that %s is %s, but names no counterpart", name, comparison)
 		case comparison != "same" && reason == "":
 			t.Errorf("test/docs/sync.md says that %s is %s, but gives no reason", name, comparison)
+		case comparison == "different" && !strings.Contains(differences, "`"+name+"`"):
+			t.Errorf("test/docs/sync.md says that %s is different, but docs/go.md does not", name)
 		}
 	}
 	if build.Default.GOROOT == "" { // a test that was built with -trimpath does not know it

@@ -47,7 +47,7 @@ func testRecipes(ctx context.Context, t *testing.T, dir, endpoint string) {
 		"sync-payments.sh  has semaphore payments-api",
 		"geocode.sh  has", // nothing
 		"train.sh --gpus 0,1 has semaphore gpu/host-a",
-		"resize.sh  has channel images",
+		"resize.sh  has channel photos",
 		"deploy.sh  has lock deploy/production",
 		"terraform apply -lock=false has lock terraform/network",
 	} {

@@ -137,9 +137,9 @@ func processJobs(ctx context.Context, c *client.Client) error {
 			return err
 		}
 		if failure := work(job.Context(), fmt.Sprintf("resize %s, attempt %d", job.Value, job.Attempt)); failure != nil {
-			_, err = job.Fail(ctx, failure)
+			_, err = job.Fail(context.WithoutCancel(ctx), failure)
 		} else {
-			err = job.Ack(ctx)
+			err = job.Ack(context.WithoutCancel(ctx)) // also if ctx has ended during the work
 		}
 		if err != nil {
 			return err

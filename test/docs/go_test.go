@@ -1,0 +1,169 @@
+package docs
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
+)
+
+var (
+	goBlock = regexp.MustCompile("(?s)\n```go\n(.*?\n)```")
+
+	// goFile matches a block that is a whole file. Its first line names the file.
+	goFile = regexp.MustCompile(`^// (\w+\.go)\npackage `)
+)
+
+// samplesHead declares what the samples that are no whole files take for granted.
+const samplesHead = `package samples
+
+import (
+	"context"
+	"database/sql"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/client/fence"
+)
+
+var (
+	ctx               context.Context
+	db                *sql.DB
+	c                 *client.Client
+	a, b              *client.Mutex
+	pay, deploy, work func(context.Context, client.Token) error
+	readAndUpdate     func(context.Context, *sql.Tx) error
+)
+`
+
+// The worker of docs/go.md passes its test, and does a job from coordctl on a real node. The other samples compile.
+func TestWorkerInGo(t *testing.T) {
+	testenv.System(t)
+	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
+	defer cancel()
+	module := writeModule(ctx, t)
+	if out := runGo(ctx, t, module, "test", "-vet=off", "-ldflags=-s", "-count=1", "-v", "./..."); !strings.Contains(out, "--- PASS") {
+		t.Errorf("go test has run no test:\n%s", out)
+	}
+	runGo(ctx, t, module, "build", "-ldflags=-s", "-o", "worker", ".")
+
+	node, dir := startNode(ctx, t)
+	env := []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "COORD_ENDPOINTS=" + node.Client}
+	send := regexp.MustCompile("(?m)^coordctl send .*$").FindString(read(t, "docs/go.md"))
+	if _, err := runExamples(ctx, []example{{script: send}}, env...); err != nil || send == "" {
+		t.Fatalf("the command %q of docs/go.md: %v", send, err)
+	}
+	worker := exec.CommandContext(ctx, filepath.Join(module, "worker"))
+	worker.Env = append(os.Environ(), env...)
+	if log, err := stopAt(worker, "resizing cat.png"); err != nil || !strings.Contains(log, "resized cat.png") {
+		t.Fatalf("after SIGTERM, the worker must finish its job and exit with 0; its error is %v, and its log:\n%s", err, log)
+	}
+
+	c, err := client.Dial(ctx, node.Client)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if n, err := client.NewChan[string](c, "images", client.AnyCapacity).LenContext(ctx); n != 0 || err != nil {
+		t.Errorf("the worker has not acknowledged its job: %d are left, error %v", n, err)
+	}
+}
+
+// writeModule writes the Go code of the pages into a new module outside the checkout, and returns its directory. A
+// workspace stands for the replace directive of the page, because go mod tidy needs the network.
+func writeModule(ctx context.Context, t *testing.T) string {
+	t.Helper()
+	files := map[string]string{"samples/samples.go": samplesHead}
+	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md"} {
+		for _, block := range goBlock.FindAllStringSubmatch(read(t, page), -1) {
+			if name := goFile.FindStringSubmatch(block[1]); name != nil {
+				files[name[1]] = block[1]
+			} else {
+				files["samples/samples.go"] += fmt.Sprintf("\nfunc _() error { // %s\n%sreturn nil\n}\n", page, block[1])
+			}
+		}
+	}
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, "samples"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	checkout, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	runGo(ctx, t, dir, "mod", "init", "example.com/worker")
+	runGo(ctx, t, dir, "work", "init", ".", checkout)
+	return dir
+}
+
+// runGo runs the go command in dir, and returns its output.
+func runGo(ctx context.Context, t *testing.T, dir string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), "GOWORK=")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out)
+}
+
+// stopAt runs a program, and sends it SIGTERM when it logs a line with the given text. It returns the whole log.
+func stopAt(program *exec.Cmd, text string) (string, error) {
+	stderr, err := program.StderrPipe()
+	if err != nil {
+		return "", fmt.Errorf("read the log: %w", err)
+	}
+	if err := program.Start(); err != nil {
+		return "", fmt.Errorf("start the program: %w", err)
+	}
+	var log strings.Builder
+	for lines := bufio.NewScanner(stderr); lines.Scan(); {
+		fmt.Fprintln(&log, lines.Text())
+		if strings.Contains(lines.Text(), text) {
+			_ = program.Process.Signal(syscall.SIGTERM) // fails only if the program has ended, which Wait reports
+		}
+	}
+	return log.String(), program.Wait()
+}
+
+// Each function, method and error that the text of docs/go.md and docs/semantics.md names exists.
+func TestNamesInGoExist(t *testing.T) {
+	exists := map[string]bool{}
+	for _, pkg := range []string{"coordd.dev/client", "coordd.dev/client/fence", "coordd.dev/coordtest"} {
+		for _, name := range exportedNames(t, pkg) {
+			exists[name] = true
+			for part := range strings.SplitSeq(name, ".") {
+				exists[part] = true
+			}
+		}
+	}
+	// A name stands alone, or behind its package or a variable of the samples.
+	goName := regexp.MustCompile("`(?:(?:client|fence|c|cluster|hold|job|jobs)\\.)?([A-Z][a-z]\\w*(?:\\.[A-Z]\\w*)?)[`(\\[]")
+	for _, page := range []string{"docs/go.md", "docs/semantics.md"} {
+		names := goName.FindAllStringSubmatch(code.ReplaceAllString(read(t, page), ""), -1)
+		if len(names) < 50 {
+			t.Errorf("only %d names were found in %s", len(names), page)
+		}
+		for _, name := range names {
+			if !exists[name[1]] {
+				t.Errorf("%s names %s, which does not exist", page, name[1])
+			}
+		}
+	}
+}
