@@ -35,6 +35,13 @@ func (l *podLog) String() string {
 	return string(bytes.Clone(l.text))
 }
 
+// skip lets await ignore everything that has been printed so far.
+func (l *podLog) skip() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.seen = len(l.text)
+}
+
 // await waits until something in the log matches, after what the last await has found.
 func (l *podLog) await(t *testing.T, pattern string) string {
 	t.Helper()

@@ -160,6 +160,6 @@ func (m *machine) writeHosts() {
 func (m *machine) inPod(pod string, environ []string, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(m.ctx, "ip", slices.Concat([]string{"netns", "exec", pod, program}, args)...)
 	cmd.Env = environ
-	cmd.WaitDelay = time.Second
+	cmd.WaitDelay = time.Minute // for the output of a command that has ended; a busy machine copies it late
 	return cmd
 }

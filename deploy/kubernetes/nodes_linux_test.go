@@ -82,9 +82,12 @@ func startCluster(t *testing.T, dir, variant string) *cluster {
 	return c
 }
 
+// patience lets coordctl wait for the answer of a cluster on a busy machine.
+const patience = "--timeout=1m"
+
 // coordctl returns a command that runs coordctl in the program's pod.
 func (c *cluster) coordctl(args ...string) *exec.Cmd {
-	return c.inPod("program", c.environ, c.path("bin/coordctl"), slices.Concat(c.flags, args)...)
+	return c.inPod("program", c.environ, c.path("bin/coordctl"), slices.Concat(c.flags, []string{patience}, args)...)
 }
 
 // output runs a command and returns what it prints.
@@ -109,14 +112,12 @@ func testUpdate(c *cluster) {
 		if p.address == before {
 			c.t.Errorf("%s has the address %s again", p.name, before)
 		}
-		output(c.t, c.coordctl("lock", "-w", "20s", "other", "--", "true"))
+		output(c.t, c.coordctl("lock", "-w", "1m", "other", "--", "true"))
 	}
 	release()
 	// The commands with which docs/kubernetes.md checks a new cluster.
-	output(c.t, c.pods[0].exec("/usr/bin/coordctl", "lock", "demo", "--", "coordctl", "version"))
-	if status := output(c.t, c.pods[0].exec("/usr/bin/coordctl", append(c.flags, "status")...)); !strings.HasPrefix(status, "OK: 3 of 3 nodes are ready") {
-		c.t.Errorf("coordctl status: %s", status)
-	}
+	output(c.t, c.pods[0].exec("/usr/bin/coordctl", patience, "lock", "demo", "--", "coordctl", "version"))
+	c.repeatUntil("OK: 3 of 3 nodes are ready", append(c.flags, "status")...)
 }
 
 // holdLock starts a command under a lock. release ends the command, and fails the test if the lock was

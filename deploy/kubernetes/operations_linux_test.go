@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"context"
 	"os"
 	"slices"
 	"strings"
@@ -17,13 +18,19 @@ const memberCommand = `coordctl member (add|replace)( [\w.:-]+)+`
 func (c *cluster) runFromLog(p *pod) {
 	c.t.Helper()
 	command := strings.Fields(p.log.await(c.t, memberCommand))
+	c.repeatUntil("", command[1:]...)
+}
+
+// repeatUntil runs coordctl in the first pod until it succeeds, and its output begins with prefix.
+func (c *cluster) repeatUntil(prefix string, args ...string) {
+	c.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
-		out, err := c.pods[0].exec("/usr/bin/coordctl", command[1:]...).CombinedOutput()
-		if err == nil {
+		out, err := c.pods[0].exec("/usr/bin/coordctl", args...).CombinedOutput()
+		if err == nil && strings.HasPrefix(string(out), prefix) {
 			return
 		}
 		if time.Now().After(deadline) {
-			c.t.Fatalf("%s: %v: %s", strings.Join(command, " "), err, out)
+			c.t.Fatalf("coordctl %s: %v: %s", strings.Join(args, " "), err, out)
 		}
 	}
 }
@@ -61,18 +68,18 @@ func testScale(c *cluster) {
 		p.awaitReady()
 	}
 	for _, p := range slices.Backward(c.pods[3:]) {
-		output(c.t, c.pods[0].exec("/usr/bin/coordctl", "member", "rm", p.name+".coordd-nodes.default.svc:7601"))
+		output(c.t, c.pods[0].exec("/usr/bin/coordctl", patience, "member", "rm", p.name+".coordd-nodes.default.svc:7601"))
 	}
 	for _, p := range c.pods[3:] {
 		p.delete()
 	}
-	output(c.t, c.coordctl("lock", "-w", "20s", "other", "--", "true"))
+	output(c.t, c.coordctl("lock", "-w", "1m", "other", "--", "true"))
 }
 
 // testRestore restarts all nodes at once, and restores a backup into a new cluster.
 func testRestore(c *cluster) {
 	output(c.t, c.coordctl("map", "put", "config", "mode", "slow"))
-	backup, err := c.pods[0].exec("/usr/bin/coordctl", "snapshot", "save", "-").Output()
+	backup, err := c.pods[0].exec("/usr/bin/coordctl", patience, "snapshot", "save", "-").Output()
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -86,9 +93,14 @@ func testRestore(c *cluster) {
 	}
 	start(c.pods[0])
 	c.pods[0].log.await(c.t, "no leader is known")
-	if err := c.pods[0].get(c.ctx, c.manifests.container().LivenessProbe); err != nil {
-		c.t.Errorf("a node that waits for the others would be killed: %v", err)
-	}
+	probing, stop := context.WithCancel(c.ctx)
+	defer stop()
+	c.pods[0].ask(probing, c.manifests.container().LivenessProbe, func(err error) {
+		if err != nil {
+			c.t.Errorf("a node that waits for the others would be killed: %v", err)
+		}
+		stop()
+	})
 	start(c.pods[1:]...)
 	c.checkValue()
 
@@ -102,7 +114,7 @@ func testRestore(c *cluster) {
 	c.pods[0].log.await(c.t, "waits for a backup")
 	// `kubectl port-forward` connects from inside the pod too.
 	forwarded := slices.DeleteFunc(slices.Clone(c.environ), func(e string) bool { return strings.HasPrefix(e, "COORD_ENDPOINTS=") })
-	output(c.t, c.inPod(c.pods[0].name, forwarded, c.path("bin/coordctl"), "snapshot", "restore", "--old-cluster-gone", file))
+	output(c.t, c.inPod(c.pods[0].name, forwarded, c.path("bin/coordctl"), patience, "snapshot", "restore", "--old-cluster-gone", file))
 	c.checkValue()
 }
 

@@ -120,6 +120,7 @@ func (p *pod) run() {
 	t := p.machine.t
 	t.Helper()
 	args, _ := p.manifests.commandLine(t, p.name, namespace)
+	p.log.skip() // await is about this start
 	p.running = p.exec("/usr/bin/coordd", args...)
 	p.running.Stdout, p.running.Stderr = p.log, p.log
 	if err := p.running.Start(); err != nil {

@@ -198,11 +198,11 @@ func TestSettingsExist(t *testing.T) {
 	})
 }
 
-// goBuild builds a command of the module coordd.dev.
+// goBuild builds a command of the module coordd.dev. With -trimpath it shares what make build and make packages compile.
 func goBuild(t *testing.T, output, pkg string, environ ...string) {
 	t.Helper()
-	build := exec.Command("go", "build", "-ldflags=-s", "-o", output, pkg)
-	build.Dir, build.Env = "../..", append(os.Environ(), environ...)
+	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags=-s", "-o", output, pkg)
+	build.Dir, build.Env = "../..", slices.Concat(os.Environ(), []string{"GOWORK=off"}, environ)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build %s: %v\n%s", pkg, err, out)
 	}
