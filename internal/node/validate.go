@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server"
 )
@@ -88,20 +89,13 @@ func (c *Config) listenErrors() (errs []error) {
 		case l.flag == "--listen-redis" && l.address == "": // this port is optional
 		case err != nil:
 			errs = append(errs, fmt.Errorf("%s: address %q is not host:port", l.flag, l.address))
-		case !isLoopback(host) && l.cert == "" && !c.InsecureAllowRemote:
+		case !endpoint.IsLoopback(host) && l.cert == "" && !c.InsecureAllowRemote:
 			errs = append(errs, fmt.Errorf("%s %s: not a loopback address, and without TLS anyone who can reach it could take "+
 				"every lock. Set %s, or listen on 127.0.0.1, or use --insecure-allow-remote in a network that you trust",
 				l.flag, l.address, l.tlsFlags))
 		}
 	}
 	return errs
-}
-
-// isLoopback reports whether only this machine can reach the host. Of all names it knows only
-// localhost.
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
 // tlsErrors finds TLS flags that need others which are missing.
