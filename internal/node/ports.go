@@ -13,7 +13,7 @@ import (
 	"coordd.dev/internal/node/peer"
 )
 
-// Ports are the open ports of a node, before TLS.
+// Ports are the open ports of a node, before TLS. [Config.Listen] opens them; a test may use listeners in memory.
 type Ports struct {
 	Client, Peer, Admin net.Listener
 	Redis               net.Listener // nil without --listen-redis
@@ -129,7 +129,7 @@ func (l *loggedListener) SetDeadline(t time.Time) error {
 // server runs. A client that had to wait there would not try another node meanwhile.
 func refuseConnections(l net.Listener) (stop func()) {
 	d, ok := l.(interface{ SetDeadline(time.Time) error })
-	if !ok {
+	if !ok || d.SetDeadline(time.Time{}) != nil {
 		return func() {} // l is nil, or Accept could not be interrupted
 	}
 	var refusing sync.WaitGroup
