@@ -33,6 +33,7 @@ func testDev(t *testing.T, engine string) {
 	port, busy := openDevPorts(t) // so that the first node has to try other ports
 	defer busy.Close()
 	cfg := devConfig{nodes: 3, port: port, engine: engine, logLevel: slog.LevelWarn, program: "bin/coordd"}
+	stalled := watchForStalls(t)
 	go func() { ended <- dev(ctx, cfg, out, log) }()
 	out.await(t, "Ctrl-C stops the cluster.")
 	text := out.String()
@@ -57,11 +58,33 @@ func testDev(t *testing.T, engine string) {
 	if err := <-ended; err != nil {
 		t.Errorf("%v\n%s", err, log)
 	}
-	if text := log.String(); text != "" {
+	// A stall ends leases and causes elections, and the nodes are right to warn of that.
+	if text := log.String(); strings.Contains(text, "level=ERROR") || text != "" && !stalled() {
 		t.Errorf("the cluster logs warnings although nothing is wrong:\n%s", text)
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the directory after the stop: %v", err)
+	}
+}
+
+// watchForStalls returns a function that reports whether this process has got no processor time for a quarter of
+// a second, at any time since the call.
+func watchForStalls(t *testing.T) (stalled func() bool) {
+	const stall = 250 * time.Millisecond
+	answers, last := make(chan bool), time.Now()
+	go func() {
+		for seen := false; t.Context().Err() == nil; {
+			now := time.Now()
+			seen, last = seen || now.Sub(last) > stall, now
+			select {
+			case answers <- seen:
+			case <-time.After(stall / 10):
+			}
+		}
+	}()
+	return func() bool {
+		<-answers // it may be older than a stall that has just ended
+		return <-answers
 	}
 }
 

@@ -7,9 +7,11 @@ import (
 	"testing"
 
 	"coordd.dev/internal/cmdline/manpage/manpagetest"
+	"coordd.dev/internal/testenv"
 )
 
 func TestManualPages(t *testing.T) {
+	testenv.Needs(t, "man", "lexgrog")
 	dir := t.TempDir()
 	var stderr strings.Builder
 	if code := execute(nil, []string{"coordd", "man", dir}, nil, &stderr, &stderr); code != 0 {

@@ -4,22 +4,20 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/coordtest/onetcd"
+	"coordd.dev/internal/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const timeout = time.Minute
-
 func lock(t *testing.T, c *client.Client, name string) *client.Hold {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	h, err := c.Mutex(name).LockContext(ctx)
 	if err != nil {
@@ -31,8 +29,9 @@ func lock(t *testing.T, c *client.Client, name string) *client.Hold {
 // All nodes are killed and restarted, and the lock is still held. Then the leader is isolated, and
 // another node takes over.
 func TestClusterOnEtcdSurvivesFaults(t *testing.T) {
+	testenv.System(t)
 	cluster := coordtest.NewCluster(t, 3, onetcd.New(t))
-	c := cluster.Dial(client.WithTTL(time.Minute))
+	c := cluster.Dial(client.WithTTL(testenv.Patience))
 	h := lock(t, c, "m")
 	for i := range 3 {
 		cluster.Node(i).Kill()
@@ -40,7 +39,7 @@ func TestClusterOnEtcdSurvivesFaults(t *testing.T) {
 	for i := range 3 {
 		cluster.Node(i).Restart()
 	}
-	other := cluster.Dial()
+	other := cluster.Dial(client.WithTTL(testenv.Patience))
 	if _, err := other.Mutex("m").TryLockContext(t.Context()); !errors.Is(err, client.ErrBusy) {
 		t.Errorf("TryLockContext returned %v, want ErrBusy", err)
 	}

@@ -8,8 +8,10 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/testenv"
 )
 
 // A jsonClient calls the API at one port.
@@ -64,17 +66,18 @@ func (c jsonClient) lockRequest() string {
 	return fmt.Sprintf(`{"lease": %s, "request_id": "1", "names": ["x"], "wait_limit": "600s"}`, c.call("/v1/sessions:open", `{"ttl": "600s"}`).Lease)
 }
 
-func TestJSONOnTheClientPort(t *testing.T) {
-	cfg, ports := localConfig(t, "n1")
-	n := startNode(t, cfg, ports)
-	n.awaitReady(t)
-	transport := &http.Transport{}
+// The test runs in a bubble, because the header Prefer and the stop have short time limits.
+func TestJSONOnTheClientPort(t *testing.T) { synctest.Test(t, testJSONOnTheClientPort) }
+
+func testJSONOnTheClientPort(t *testing.T) {
+	n := startInBubble(t, nil)
+	cfg, transport := n.cfg, &http.Transport{DialContext: n.connect}
 	defer transport.CloseIdleConnections()
 	c := jsonClient{t, &http.Client{Transport: transport}, "http://" + cfg.ListenClient}
 
 	cluster := endpoint.ClusterOf(n.status(t)).String()
 	for _, at := range []jsonClient{c, {t, c.http, "http://" + cfg.ListenAdmin}} {
-		eventually(t, func() error { // the node looks up the address of a new leader
+		testenv.Eventually(t, func() error { // the node looks up the address of a new leader
 			a := at.call("/v1/sessions", "", "Coord-Cluster", cluster)
 			if a.header.Get("Coord-Cluster") != cluster || a.header.Get("Coord-Leader") != cfg.ListenClient {
 				return fmt.Errorf("%s answered %+v", at.base, a)
@@ -95,7 +98,7 @@ func TestJSONOnTheClientPort(t *testing.T) {
 		t.Errorf("with Prefer: %+v", a)
 	}
 	awaitWaiters := func(want int64) {
-		eventually(t, func() error {
+		testenv.Eventually(t, func() error {
 			if got := n.status(t).GetCounts().GetWaiters(); got < want {
 				return fmt.Errorf("%d calls wait, want %d", got, want)
 			}

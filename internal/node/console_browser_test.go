@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 // A browser uses the console as a browser without JavaScript does. test/console has a real one.
@@ -195,9 +197,9 @@ func startConsole(t *testing.T, rules map[string]string, change func(*Config, *c
 }
 
 // call makes a call as root in a session, whose lease it adds to the fields of the request.
-func (n consoleNode) call(lease []byte, path, id, fields string) jsonAnswer {
+func (n consoleNode) call(lease []byte, path, id, fields string, header ...string) jsonAnswer {
 	n.t.Helper()
-	a := n.api.call(path, fmt.Sprintf(`{"lease": %s, "request_id": %q, %s}`, lease, id, fields), "Authorization", "Bearer "+tokenOf("root"), "Prefer", "wait=0.5")
+	a := n.api.call(path, fmt.Sprintf(`{"lease": %s, "request_id": %q, %s}`, lease, id, fields), append(header, "Authorization", "Bearer "+tokenOf("root"))...)
 	if a.code != http.StatusOK && a.Error.Reason != "WAITING" {
 		n.t.Fatalf("%s: %+v", path, a.Error)
 	}
@@ -212,7 +214,14 @@ func (n consoleNode) open(client string) []byte {
 // lock holds a lock, or stands in its queue.
 func (n consoleNode) lock(lease []byte, name, note string) {
 	n.t.Helper()
-	n.call(lease, "/v1/locks:lock", name, fmt.Sprintf(`"names": [%q], "note": %q, "wait_limit": "600s"`, name, note))
+	fields, waiters := fmt.Sprintf(`"names": [%q], "note": %q, "wait_limit": "600s"`, name, note), n.replica.State().Counts.Waiters
+	testenv.Eventually(n.t, func() error { // the answer WAITING can come before the request has reached the log
+		a := n.call(lease, "/v1/locks:lock", name, fields, "Prefer", "wait=0.1")
+		if a.code != http.StatusOK && n.replica.State().Counts.Waiters == waiters {
+			return fmt.Errorf("the call for %s neither holds nor waits", name)
+		}
+		return nil
+	})
 }
 
 // holds returns the number of holds in the cluster.

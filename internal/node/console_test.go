@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 func TestConsoleKeepsTextsAsText(t *testing.T) {
@@ -22,7 +24,7 @@ func TestConsoleKeepsTextsAsText(t *testing.T) {
 	n.lock(first, "other", note)
 	b := newBrowser(t, n.admin, nil)
 
-	eventually(t, func() error { // a cycle must have lasted
+	testenv.Eventually(t, func() error { // a cycle must have lasted
 		if !strings.Contains(b.get("/console/object?kind=lock&name="+url.QueryEscape(name)).body, "part of a deadlock") {
 			return errors.New("the page shows no deadlock")
 		}
@@ -262,7 +264,7 @@ func TestConsoleExplainsBadAddresses(t *testing.T) {
 // awaitAudit waits until the audit log has a text.
 func (n consoleNode) awaitAudit(text string) {
 	n.t.Helper()
-	eventually(n.t, func() error {
+	testenv.Eventually(n.t, func() error {
 		log, err := os.ReadFile(n.dir.path("audit.log"))
 		if err == nil && !strings.Contains(string(log), text) {
 			err = fmt.Errorf("the audit log lacks %s:\n%s", text, log)

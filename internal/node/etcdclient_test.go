@@ -17,8 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"coordd.dev/internal/certs"
-
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -26,6 +24,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore/etcdlog"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
 )
@@ -47,6 +47,7 @@ type fakeEtcd struct {
 
 func newFakeEtcd(t *testing.T, cluster uint64) *fakeEtcd {
 	t.Helper()
+	testenv.System(t)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -169,7 +170,7 @@ func newEtcdClient(t *testing.T, c EtcdConfig, cluster uint64) *etcdClient {
 func TestEtcdLogin(t *testing.T) {
 	server := newFakeEtcd(t, 7)
 	client := newEtcdClient(t, EtcdConfig{Endpoints: []string{server.address}, Username: "coordd", PasswordFile: passwordFile(t, "secret")}, 0)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	for run := 1; run <= 3; run++ {
 		watching, stop := context.WithCancel(ctx)
@@ -205,7 +206,7 @@ func TestEtcdWrongPassword(t *testing.T) {
 func TestOtherEtcdClusterIsIgnored(t *testing.T) {
 	own, stray := newFakeEtcd(t, 7), newFakeEtcd(t, 8)
 	password := passwordFile(t, "secret")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	both := newEtcdClient(t, EtcdConfig{Endpoints: []string{stray.address, own.address}, Username: "coordd", PasswordFile: password}, 7)
 	for range 10 {
@@ -231,6 +232,7 @@ func TestOtherEtcdClusterIsIgnored(t *testing.T) {
 // Endpoints of two etcds are refused, and the error names them. That works although both have the
 // same id, because they were started with the same flags.
 func TestEndpointsOfTwoEtcdClusters(t *testing.T) {
+	testenv.System(t)
 	a, b := etcdtest.Start(t), etcdtest.Start(t)
 	c := EtcdConfig{Endpoints: []string{a.Endpoint(), b.Endpoint()}, Prefix: DefaultEtcdPrefix}
 	if _, err := c.commonCluster(t.Context()); err != nil {
@@ -256,6 +258,7 @@ func TestEndpointsOfTwoEtcdClusters(t *testing.T) {
 
 // A node that cannot reach etcd waits, and the log says why.
 func TestUnreachableEtcdIsExplained(t *testing.T) {
+	testenv.System(t)
 	t.Parallel() // it mostly waits
 	secure := httptest.NewUnstartedServer(nil)
 	secure.EnableHTTP2 = true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -15,11 +16,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
+	"coordd.dev/raftstore/hraft/hrafttest"
 )
-
-// testTimeout bounds everything that a test waits for.
-const testTimeout = time.Minute
 
 // A logBuffer collects a log, and lets tests wait for text in it.
 type logBuffer struct {
@@ -48,7 +48,7 @@ func (l *logBuffer) String() string {
 // await waits until the log contains the text.
 func (l *logBuffer) await(t *testing.T, text string) {
 	t.Helper()
-	timeout := time.After(testTimeout)
+	timeout := time.After(testenv.Patience)
 	for {
 		l.mu.Lock()
 		log, written := l.text.String(), l.written
@@ -64,18 +64,20 @@ func (l *logBuffer) await(t *testing.T, text string) {
 	}
 }
 
-// A process is a running node with its log.
+// A process is a node that runs inside the test, with its log.
 type process struct {
 	*Node
 	log    *logBuffer
 	cancel context.CancelFunc
 	ended  chan error
+
+	connect func(ctx context.Context, network, address string) (net.Conn, error) // to one of its ports
 }
 
 // startNode runs a node on ports that are already open.
 func startNode(t *testing.T, cfg Config, ports *Ports) *process {
 	t.Helper()
-	p := &process{log: newLogBuffer(), ended: make(chan error, 1)}
+	p := &process{log: newLogBuffer(), ended: make(chan error, 1), connect: new(net.Dialer).DialContext}
 	n, err := New(cfg, ports, cfg.Logger(p.log))
 	if err != nil {
 		t.Fatal(err)
@@ -85,6 +87,35 @@ func startNode(t *testing.T, cfg Config, ports *Ports) *process {
 	p.cancel = cancel
 	go func() { p.ended <- n.Run(ctx) }()
 	t.Cleanup(func() { p.stop(t) })
+	return p
+}
+
+// startInBubble runs a single node with ports in memory, so that a test in a synctest bubble can measure
+// time. change may be nil.
+func startInBubble(t *testing.T, change func(*Config)) *process {
+	t.Helper()
+	cfg := Config{
+		Name: "n1", DataDir: filepath.Join(t.TempDir(), "data"), Engine: EngineRaft, LogFormat: "text",
+		ListenClient: "127.0.0.1:1", ListenPeer: "127.0.0.1:2", ListenAdmin: "127.0.0.1:3", ListenRedis: "127.0.0.1:4",
+	}
+	if change != nil {
+		change(&cfg)
+	}
+	memory := hrafttest.NewNetwork()
+	listen := func(address string) net.Listener {
+		l, err := memory.Listen(address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return l
+	}
+	p := startNode(t, cfg, &Ports{
+		Client: listen(cfg.ListenClient), Peer: listen(cfg.ListenPeer), Admin: listen(cfg.ListenAdmin), Redis: listen(cfg.ListenRedis),
+	})
+	p.connect = func(ctx context.Context, _, address string) (net.Conn, error) {
+		return memory.Dial(ctx, "127.0.0.1:5", address)
+	}
+	p.awaitReady(t)
 	return p
 }
 
@@ -110,28 +141,8 @@ func (p *process) awaitReady(t *testing.T) {
 	case err := <-p.ended:
 		p.ended <- err // for stop
 		t.Fatalf("node %s ended: %v\n%s", p.cfg.Name, err, p.log)
-	case <-time.After(testTimeout):
+	case <-time.After(testenv.Patience):
 		t.Fatalf("node %s never got ready: %v\n%s", p.cfg.Name, p.health.ready(), p.log)
-	}
-}
-
-// eventually calls check until it succeeds. During an election no node may be ready, and the nodes
-// may name different leaders.
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	limit := time.After(testTimeout)
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("after %v: %v", testTimeout, err)
-		}
 	}
 }
 
@@ -140,7 +151,7 @@ func eventually(t *testing.T, check func() error) {
 func (p *process) get(t *testing.T, path string) (code int, body string) {
 	t.Helper()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	eventually(t, func() error {
+	testenv.Eventually(t, func() error {
 		r, err := client.Get("http://" + p.ports.Admin.Addr().String() + path)
 		if err != nil {
 			return err
@@ -156,7 +167,7 @@ func (p *process) get(t *testing.T, path string) (code int, body string) {
 // getReady waits until /readyz reports that the node is ready.
 func (p *process) getReady(t *testing.T) {
 	t.Helper()
-	eventually(t, func() error {
+	testenv.Eventually(t, func() error {
 		if code, body := p.get(t, "/readyz"); code != http.StatusOK || body != "ok\n" {
 			return fmt.Errorf("node %s is %d: %s", p.cfg.Name, code, body)
 		}
@@ -164,14 +175,23 @@ func (p *process) getReady(t *testing.T) {
 	})
 }
 
-func (p *process) status(t *testing.T) (got *coordv1.StatusResponse) {
+// dial returns a connection to the client port. It is closed at the end of the test.
+func (p *process) dial(t *testing.T) *grpc.ClientConn {
 	t.Helper()
-	conn, err := grpc.NewClient(p.clientAddress, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient("passthrough:///"+p.clientAddress, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return p.connect(ctx, "tcp", address) }))
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = conn.Close() }) // the test may have closed it already
+	return conn
+}
+
+func (p *process) status(t *testing.T) (got *coordv1.StatusResponse) {
+	t.Helper()
+	conn := p.dial(t)
 	defer conn.Close()
-	eventually(t, func() error {
+	testenv.Eventually(t, func() (err error) {
 		got, err = coordv1.NewClusterServiceClient(conn).Status(t.Context(), &coordv1.StatusRequest{})
 		return err
 	})
@@ -182,6 +202,7 @@ func (p *process) status(t *testing.T) (got *coordv1.StatusResponse) {
 // that is started again has the same ports.
 func localConfig(t *testing.T, name string) (Config, *Ports) {
 	t.Helper()
+	testenv.System(t)
 	block, err := ports.Reserve(3)
 	if err != nil {
 		t.Fatal(err)
@@ -195,7 +216,7 @@ func localConfig(t *testing.T, name string) (Config, *Ports) {
 	cfg := Config{
 		Name: name, DataDir: filepath.Join(t.TempDir(), "data"), Engine: "raft", LogFormat: "text",
 		ListenClient: addresses[0], ListenPeer: addresses[1], ListenAdmin: addresses[2],
-		DiskStallLimit: testTimeout, // other tests use the disk too
+		DiskStallLimit: testenv.Patience, // other tests use the disk too
 	}
 	if err := cfg.Validate(); err != nil {
 		t.Fatal(err)

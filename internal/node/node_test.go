@@ -14,11 +14,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/goleak"
+
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
-
-	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -60,7 +61,7 @@ func TestThreeNodes(t *testing.T) {
 // awaitStatus waits until all nodes report the same cluster, and returns the leader.
 func awaitStatus(t *testing.T, nodes []*process) (leader int) {
 	t.Helper()
-	eventually(t, func() (err error) {
+	testenv.Eventually(t, func() (err error) {
 		leader, err = checkStatus(t, nodes)
 		return err
 	})
@@ -113,7 +114,7 @@ func TestWipedNode(t *testing.T) {
 		!strings.Contains(body, "[+] cluster ok") || !strings.Contains(body, "[-] server: not a member") {
 		t.Errorf("the wiped node answers %d: %s", code, body)
 	}
-	eventually(t, func() error {
+	testenv.Eventually(t, func() error {
 		now := nodes[1].status(t)
 		if now.GetClusterId() != before.GetClusterId() || !now.GetReady() {
 			return fmt.Errorf("the status of another node is %v", now)

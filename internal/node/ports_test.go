@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 // An exhausted listener fails as if the process had no free file descriptor.
@@ -53,6 +55,7 @@ func TestAllPortsLogFailedAccepts(t *testing.T) {
 }
 
 func TestAdvertised(t *testing.T) {
+	testenv.System(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -16,10 +16,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/hashicorp/raft"
 
-	"coordd.dev/raftstore/hraft"
-
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/hraft"
 )
 
 // A node asks its known members before its raft starts. In this test the other member runs no raft
@@ -57,7 +57,7 @@ func TestOldCopyIsDetectedBeforeRaftStarts(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	err = Serve(ctx, cfg, nil, io.Discard)
 	if !errors.Is(err, peer.ErrOldCopy) || !strings.Contains(err.Error(), "ends at entry 0") || !strings.Contains(err.Error(), "with entry 7") {

@@ -8,7 +8,10 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 // askRedis sends a command and returns the first line of the reply. conf is nil for plain text.
@@ -21,7 +24,7 @@ func askRedis(address string, conf *tls.Config, command string) (string, error) 
 	if conf != nil {
 		conn = tls.Client(conn, conf)
 	}
-	_ = conn.SetDeadline(time.Now().Add(testTimeout))
+	_ = conn.SetDeadline(time.Now().Add(testenv.Patience))
 	if _, err := io.WriteString(conn, command+"\r\n"); err != nil {
 		return "", err
 	}
@@ -32,7 +35,7 @@ func askRedis(address string, conf *tls.Config, command string) (string, error) 
 // awaitRedis repeats a command until it gets this reply.
 func awaitRedis(t *testing.T, address string, conf *tls.Config, command, want string) {
 	t.Helper()
-	eventually(t, func() error {
+	testenv.Eventually(t, func() error {
 		if got, err := askRedis(address, conf, command); got != want {
 			return fmt.Errorf("%s: got %q, want %q: %w", command, got, want, err)
 		}
@@ -75,16 +78,27 @@ func TestRedisPort(t *testing.T) {
 	if got, err := askRedis(address, nil, "PING"); !strings.Contains(got, "use rediss://") {
 		t.Errorf("without TLS: got %q, %v", got, err)
 	}
+}
 
-	idle, err := tls.Dial("tcp", address, alice)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer idle.Close()
-	p.stop(t)
-	if log := p.log.String(); strings.Contains(log, "cut off") {
-		t.Errorf("an idle connection has delayed the stop:\n%s", log)
-	}
+func TestIdleRedisConnectionDoesNotDelayStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newCertDir(t)
+		w.issue(w.ca, "node", validFor, "127.0.0.1")
+		p := startInBubble(t, func(c *Config) { w.useTLS(c, "node") })
+		conn, err := p.connect(t.Context(), "tcp", p.cfg.ListenRedis)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if err := tls.Client(conn, w.clientConfig(w.issue(w.ca, "alice", validFor))).Handshake(); err != nil {
+			t.Fatal(err)
+		}
+		start := time.Now()
+		p.stop(t)
+		if log := p.log.String(); time.Since(start) >= redisStopTimeout || strings.Contains(log, "cut off") {
+			t.Errorf("the stop took %v:\n%s", time.Since(start), log)
+		}
+	})
 }
 
 // A client of a node without a cluster fails at once, so that it can try another node.

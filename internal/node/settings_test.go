@@ -11,7 +11,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/pflag"
-
 	"golang.org/x/net/http/httpproxy"
 )
 

@@ -1,121 +1,19 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/testenv"
 )
-
-// startNodes opens the ports of all nodes, and then starts the nodes.
-func startNodes(t *testing.T, cfgs ...Config) []*process {
-	t.Helper()
-	ports := make([]*Ports, len(cfgs))
-	for i, cfg := range cfgs {
-		ports[i] = openPorts(t, cfg)
-	}
-	nodes := make([]*process, len(cfgs))
-	for i, cfg := range cfgs {
-		nodes[i] = startNode(t, cfg, ports[i])
-	}
-	return nodes
-}
-
-// runAlone runs a node once without --join. If used is true, it opens a session.
-func runAlone(t *testing.T, cfg Config, used bool) {
-	t.Helper()
-	cfg.Join, cfg.BootstrapExpect = nil, 0
-	p := startNode(t, cfg, openPorts(t, cfg))
-	p.awaitReady(t)
-	if used {
-		if err := p.openSession(t); err != nil {
-			t.Fatal(err)
-		}
-	}
-	p.stop(t)
-}
-
-func (p *process) dial(t *testing.T) *grpc.ClientConn {
-	t.Helper()
-	conn, err := grpc.NewClient(p.clientAddress, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	return conn
-}
-
-func (p *process) openSession(t *testing.T) error {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	_, err := coordv1.NewSessionServiceClient(p.dial(t)).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(10 * time.Second)})
-	return err
-}
-
-// addMember adds a member like coordctl member add. It tries again while the cluster is busy with
-// another change.
-func (p *process) addMember(t *testing.T, address string) {
-	t.Helper()
-	conn := p.dial(t)
-	eventually(t, func() error {
-		_, err := coordv1.NewClusterServiceClient(conn).AddMember(t.Context(), &coordv1.AddMemberRequest{PeerAddress: address})
-		return err
-	})
-}
-
-// wantBlocked checks that a node opens no session, and that /readyz says why.
-func (p *process) wantBlocked(t *testing.T, texts ...string) {
-	t.Helper()
-	eventually(t, func() error {
-		_, body := p.get(t, "/readyz")
-		for _, w := range texts {
-			if !strings.Contains(body, w) {
-				return fmt.Errorf("/readyz of %s does not contain %q: %s", p.cfg.Name, w, body)
-			}
-		}
-		return nil
-	})
-	if err := p.openSession(t); err == nil || !strings.Contains(err.Error(), texts[0]) {
-		t.Errorf("node %s opens a session: %v", p.cfg.Name, err)
-	}
-}
-
-func wantOneCluster(t *testing.T, nodes []*process) {
-	t.Helper()
-	for _, n := range nodes {
-		n.awaitReady(t)
-	}
-	eventually(t, func() error {
-		_, err := checkStatus(t, nodes)
-		return err
-	})
-	for _, n := range nodes {
-		if err := n.openSession(t); err != nil {
-			t.Errorf("node %s: %v", n.cfg.Name, err)
-		}
-	}
-}
-
-// copyDataDir copies the data directory of one node to another.
-func copyDataDir(t *testing.T, from, to Config) {
-	t.Helper()
-	if err := os.CopyFS(to.DataDir, os.DirFS(from.DataDir)); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // Three nodes ran once without --join, as after the installation of a package. Nobody used their
 // clusters, so they form one cluster once they have their --join. The same holds for copies of one
@@ -227,13 +125,15 @@ func testUsedClusters(t *testing.T, engine string) {
 		n.wantBlocked(t, "--join names nodes of other clusters", other, "rm -r "+cfgs[i].DataDir)
 	}
 	kept := nodes[0].status(t).GetClusterId()
+	// The nodes restart one by one, because the conflict would end if nothing ran at both addresses.
 	for i := 1; i < 3; i++ {
 		nodes[i].stop(t)
 		if err := os.RemoveAll(cfgs[i].DataDir); err != nil {
 			t.Fatal(err)
 		}
+		nodes[i] = startNodes(t, cfgs[i])[0]
+		nodes[0].wantBlocked(t, "wait to be added", "member add "+cfgs[i].ListenPeer)
 	}
-	copy(nodes[1:], startNodes(t, cfgs[1:]...))
 	nodes[0].wantBlocked(t, "wait to be added", "coordctl --endpoints "+cfgs[0].ListenClient+" member add "+cfgs[1].ListenPeer,
 		"member add "+cfgs[2].ListenPeer)
 	nodes[0].addMember(t, cfgs[1].ListenPeer)
@@ -287,7 +187,7 @@ func TestShrunkClusterServes(t *testing.T) {
 	api := coordv1.NewClusterServiceClient(nodes[0].dial(t))
 	for _, n := range nodes[1:] {
 		id := n.status(t).GetNodeId()
-		eventually(t, func() error {
+		testenv.Eventually(t, func() error {
 			_, err := api.RemoveMember(t.Context(), &coordv1.RemoveMemberRequest{NodeId: id})
 			if status.Code(err) == codes.NotFound { // an earlier attempt has lost only its answer
 				return nil
@@ -307,9 +207,7 @@ func TestShrunkClusterServes(t *testing.T) {
 	nodes = startNodes(t, cfgs...)
 	nodes[1].log.await(t, "waits to be added")
 	nodes[0].awaitReady(t)
-	if err := nodes[0].openSession(t); err != nil {
-		t.Error(err)
-	}
+	nodes[0].wantSession(t)
 }
 
 // A cluster grows from one node to three as described in docs/operations.md. The address of the first
@@ -328,13 +226,11 @@ func TestGrowFromOne(t *testing.T) {
 	nodes := append([]*process{first}, startNodes(t, cfgs[1:]...)...)
 	for _, n := range nodes[1:] {
 		n.log.await(t, "coordctl member add "+n.peerAddress)
-		if err := first.openSession(t); err != nil {
-			t.Errorf("while %s waits: %v", n.cfg.Name, err)
-		}
+		first.wantSession(t) // while the other node waits
 		first.addMember(t, n.peerAddress)
 	}
 	wantOneCluster(t, nodes)
-	eventually(t, func() error {
+	testenv.Eventually(t, func() error {
 		for _, m := range nodes[2].status(t).GetMembers() {
 			if m.GetId() == first.status(t).GetNodeId() && m.GetPeerAddress() != cfgs[0].ListenPeer {
 				return fmt.Errorf("the other nodes still have address %s for the first node", m.GetPeerAddress())

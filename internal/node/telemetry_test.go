@@ -17,13 +17,12 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 	"go.opentelemetry.io/otel"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/buildinfo"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/otlp"
 )
 
@@ -76,11 +75,7 @@ func TestMetrics(t *testing.T) {
 	if _, err := mu.LockContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	conn, err := grpc.NewClient(p.clientAddress, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
+	conn := p.dial(t)
 	for _, method := range []string{"/coord.v1.SessionService/method-" + chosen, "/service-" + chosen + "/x"} {
 		if err := conn.Invoke(t.Context(), method, &coordv1.StatusRequest{}, &coordv1.StatusResponse{}); err == nil {
 			t.Errorf("%s was served", method)
@@ -151,7 +146,7 @@ func TestMetricsOfSeveralNodes(t *testing.T) {
 	for _, n := range nodes {
 		n.awaitReady(t)
 	}
-	eventually(t, func() error {
+	testenv.Eventually(t, func() error {
 		leading, led := 0.0, -1
 		for i, n := range nodes {
 			all, status := n.families(t), n.status(t)
@@ -181,6 +176,7 @@ func TestMetricsOfSeveralNodes(t *testing.T) {
 // startCollector starts a collector, and sets the environment so that this process exports to it.
 func startCollector(t *testing.T) *otlp.Collector {
 	t.Helper()
+	testenv.System(t)
 	c := otlp.New(t)
 	for _, kv := range c.Environ() {
 		name, value, _ := strings.Cut(kv, "=")
@@ -199,7 +195,7 @@ func TestStopExportsLastSpans(t *testing.T) {
 	}
 	_, span := tel.tracers.Tracer("test").Start(t.Context(), "last")
 	span.End()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	if err := tel.stop(ctx); err != nil {
 		t.Fatal(err)
@@ -217,11 +213,7 @@ func TestTraces(t *testing.T) {
 	p := startNode(t, cfg, ports)
 	p.awaitReady(t)
 	node := p.status(t).GetNodeId()
-	conn, err := grpc.NewClient(p.clientAddress, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
+	conn := p.dial(t)
 	const traceID, parent = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", "00-"+traceID+"-"+parent+"-01")
 	if _, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, &coordv1.ListSessionsRequest{}); err != nil {

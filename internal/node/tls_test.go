@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -18,6 +19,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 )
 
 // A certDir is a directory with certificates that one CA has signed.
@@ -196,7 +198,7 @@ func TestThreeNodesWithTLS(t *testing.T) {
 	}
 	alice := w.issue(w.ca, "alice", validFor)
 	for _, n := range nodes { // all but the leader forward the call
-		eventually(t, func() error { return n.statusOver(t.Context(), w.clientConfig(alice)) })
+		testenv.Eventually(t, func() error { return n.statusOver(t.Context(), w.clientConfig(alice)) })
 	}
 	expired := w.issue(w.ca, "expired", expired)
 	other, err := certs.NewAuthority("other", time.Now().Add(-time.Hour), time.Now().Add(time.Hour))
@@ -247,15 +249,22 @@ func checkAdmin(t *testing.T, p *process, w *certDir, alice tls.Certificate) {
 		}
 		return r.StatusCode, string(b)
 	}
-	for path, want := range map[string]int{"/livez": 200, "/readyz": 200, "/metrics": 401, "/v1/sessions": 401, "/": 401, "/livez/": 401} {
+	// After a stall of the machine, these two fail until the cluster has a leader again.
+	for path, pairs := range map[string][]tls.Certificate{"/readyz": nil, "/v1/sessions": {alice}} {
+		testenv.Eventually(t, func() error {
+			if code, body := get(path, pairs...); code != http.StatusOK {
+				return fmt.Errorf("%s with %d certificates: %d %s", path, len(pairs), code, body)
+			}
+			return nil
+		})
+	}
+	for path, want := range map[string]int{"/livez": 200, "/metrics": 401, "/v1/sessions": 401, "/": 401, "/livez/": 401} {
 		if code, body := get(path); code != want || code == 401 && !strings.Contains(body, "client certificate") {
 			t.Errorf("%s without a certificate: %d %s", path, code, body)
 		}
 	}
-	for path, want := range map[string]int{"/metrics": 200, "/v1/sessions": 200} {
-		if code, body := get(path, alice); code != want {
-			t.Errorf("%s with a certificate: %d %s", path, code, body)
-		}
+	if code, body := get("/metrics", alice); code != http.StatusOK {
+		t.Errorf("/metrics with a certificate: %d %s", code, body)
 	}
 	if r, err := http.Get("http://" + p.ports.Admin.Addr().String() + "/livez"); err == nil {
 		_ = r.Body.Close()

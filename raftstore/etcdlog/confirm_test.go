@@ -11,7 +11,7 @@ import (
 
 // Confirm writes nothing to etcd. It fails once the key leader is deleted, also if the same node leads again.
 func TestConfirm(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	e, _ := startLeader(t, client, etcdlog.Config{})
 	state, _ := e.State()
 	revision := func() int64 {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
@@ -92,7 +91,7 @@ func (emptySnapshot) Persist(io.Writer) error { return nil }
 // leads etcd.
 func startEmbedded(t *testing.T, ids ...string) (*fakeEtcd, map[string]*etcdlog.Engine) {
 	t.Helper()
-	server := etcdtest.Start(t)
+	server := startEtcd(t)
 	if _, err := etcdlog.Found(t.Context(), server.Client(etcdtest.NewLink()), "/own/", "own"); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +103,7 @@ func startEmbedded(t *testing.T, ids ...string) (*fakeEtcd, map[string]*etcdlog.
 	for i, id := range ids {
 		e, err := etcdlog.Open(etcdlog.Config{
 			Client: server.Client(etcdtest.NewLink()), Prefix: "/own/", Self: own.members[i], Machine: &entryCounter{}, Embedded: fakeMember{own, id},
-			TTL: 10 * time.Second, // so that no lease ends on a busy machine
+			TTL: longTTL,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -122,18 +121,8 @@ func startEmbedded(t *testing.T, ids ...string) (*fakeEtcd, map[string]*etcdlog.
 // awaitLeader waits until all nodes know that the given node leads.
 func awaitLeader(t *testing.T, engines map[string]*etcdlog.Engine, id string) {
 	t.Helper()
-	for _, e := range engines {
-		for {
-			state, changed := e.State()
-			if state.LeaderID == id {
-				break
-			}
-			select {
-			case <-changed:
-			case <-t.Context().Done():
-				t.Fatalf("%s does not lead", id)
-			}
-		}
+	for name, e := range engines {
+		awaitState(t, e, func(s raftstore.State) bool { return s.LeaderID == id && s.Leader == (name == id) })
 	}
 }
 

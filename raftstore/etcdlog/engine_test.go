@@ -1,11 +1,9 @@
 package etcdlog_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -15,110 +13,19 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
 )
 
-// A commandRecorder is a Machine that counts its commands and remembers the last eight.
-type commandRecorder struct {
-	mu    sync.Mutex
-	count int
-	last  []string
-}
-
-func (m *commandRecorder) Apply(_ uint64, e raftstore.Entry) ([]any, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	results := make([]any, len(e.Commands))
-	for i, c := range e.Commands {
-		m.count++
-		results[i] = m.count
-		m.last = append(m.last, string(c))
-	}
-	m.last = m.last[max(0, len(m.last)-8):]
-	return results, nil
-}
-
-func (m *commandRecorder) Snapshot() raftstore.Snapshot {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return countSnapshot(m.count)
-}
-
-func (m *commandRecorder) Restore(r io.Reader) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	_, err := fmt.Fscan(r, &m.count)
-	return err
-}
-
-func (m *commandRecorder) String() string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return strings.Join(m.last, " ")
-}
-
-type countSnapshot int
-
-func (c countSnapshot) Persist(w io.Writer) error {
-	_, err := fmt.Fprintln(w, int(c))
-	return err
-}
-
-const prefix = "/test/"
-
-// startLeader starts a node and waits until it leads. The test may manipulate its client. The default
-// TTL is long, so that the node keeps leading on a busy machine.
-func startLeader(t *testing.T, client *clientv3.Client, cfg etcdlog.Config) (*etcdlog.Engine, *commandRecorder) {
-	t.Helper()
-	if _, err := etcdlog.Found(t.Context(), client, prefix, "test"); err != nil {
-		t.Fatal(err)
-	}
-	m := new(commandRecorder)
-	cfg.Client, cfg.Prefix, cfg.Machine = client, prefix, m
-	cfg.TTL = cmp.Or(cfg.TTL, 10*time.Second)
-	cfg.Self = raftstore.Member{ID: "n0", Address: "n0:1", Voter: true}
-	e, err := etcdlog.Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = e.Close() }) // never fails
-	awaitState(t, e, func(s raftstore.State) bool { return s.Leader })
-	return e, m
-}
-
-func awaitState(t *testing.T, e *etcdlog.Engine, is func(raftstore.State) bool) raftstore.State {
-	t.Helper()
-	late := time.After(time.Minute)
-	for {
-		s, changed := e.State()
-		if is(s) {
-			return s
-		}
-		select {
-		case <-changed:
-		case <-late:
-			t.Fatalf("the state is still %+v after a minute", s)
-		}
-	}
-}
-
-// appendCommand appends an entry with one command.
-func appendCommand(t *testing.T, e *etcdlog.Engine, command string) error {
-	t.Helper()
-	s, _ := e.State()
-	_, _, err := e.Append(t.Context(), raftstore.AppendEntry(nil, raftstore.Entry{Term: s.Term, Commands: [][]byte{[]byte(command)}}))
-	return err
-}
-
 // An append seems to be lost, but is only late. It arrives after the leader has repeated it and has
 // appended further entries (steps 2 and 3 of the protocol in doc.go).
 func TestLateAppend(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	var lose atomic.Bool
 	var late etcdtest.Commit
-	etcdtest.Meddle(client, func(ctx context.Context, commit etcdtest.Commit) (*clientv3.TxnResponse, error) {
+	meddleWithAppends(client, func(ctx context.Context, commit etcdtest.Commit) (*clientv3.TxnResponse, error) {
 		if lose.CompareAndSwap(true, false) {
 			late = commit
 			return nil, etcdtest.ErrLost
@@ -154,15 +61,15 @@ func TestLateAppend(t *testing.T) {
 func TestLostAnswer(t *testing.T) {
 	for _, deposed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("deposed=%v", deposed), func(t *testing.T) {
-			client := etcdtest.Start(t).Client(etcdtest.NewLink())
+			client := startEtcd(t).Client(etcdtest.NewLink())
 			var lose atomic.Bool
-			etcdtest.Meddle(client, func(ctx context.Context, commit etcdtest.Commit) (*clientv3.TxnResponse, error) {
+			meddleWithAppends(client, func(ctx context.Context, commit etcdtest.Commit) (*clientv3.TxnResponse, error) {
 				res, err := commit(ctx)
 				if !lose.CompareAndSwap(true, false) {
 					return res, err
 				}
 				if deposed {
-					_, err = client.Delete(ctx, prefix+"leader")
+					_, err = client.Delete(t.Context(), prefix+"leader")
 				}
 				return nil, errors.Join(etcdtest.ErrLost, err)
 			})
@@ -178,21 +85,22 @@ func TestLostAnswer(t *testing.T) {
 // An append is lost and the term ends, so that it can never be committed. The caller gets ErrNotLeader,
 // which is certain, and not ErrUnknown.
 func TestRefusedAppend(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	var lose atomic.Bool
-	etcdtest.Meddle(client, func(ctx context.Context, commit etcdtest.Commit) (*clientv3.TxnResponse, error) {
+	meddleWithAppends(client, func(ctx context.Context, commit etcdtest.Commit) (*clientv3.TxnResponse, error) {
 		if !lose.CompareAndSwap(true, false) {
 			return commit(ctx)
 		}
-		_, err := client.Delete(ctx, prefix+"leader")
+		_, err := client.Delete(t.Context(), prefix+"leader")
 		return nil, errors.Join(etcdtest.ErrLost, err)
 	})
 	e, m := startLeader(t, client, etcdlog.Config{})
+	first, _ := e.State()
 	lose.Store(true)
 	if err := appendCommand(t, e, "a"); !errors.Is(err, raftstore.ErrNotLeader) || errors.Is(err, raftstore.ErrUnknown) {
 		t.Errorf("the append returned %v, want only ErrNotLeader", err)
 	}
-	awaitState(t, e, func(s raftstore.State) bool { return s.Leader })
+	awaitState(t, e, func(s raftstore.State) bool { return s.Leader && s.Term > first.Term })
 	if err := appendCommand(t, e, "b"); err != nil || m.String() != "b" {
 		t.Errorf("the append returned %v, and the node applied %q", err, m)
 	}
@@ -201,7 +109,7 @@ func TestRefusedAppend(t *testing.T) {
 // All transactions of a snapshot arrive a second time, while newer snapshots exist or are being
 // written. They damage neither these nor the log.
 func TestLateSnapshot(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	var mu sync.Mutex
 	var late []etcdtest.Commit
 	etcdtest.Meddle(client, func(_ context.Context, commit etcdtest.Commit) (*clientv3.TxnResponse, error) {
@@ -246,7 +154,7 @@ func TestLateSnapshot(t *testing.T) {
 // The manifest of an abandoned snapshot may be written late. The leader notices it when its next
 // snapshot fails, and the snapshot after that succeeds.
 func TestUnknownSnapshot(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	e, _ := startLeader(t, client, etcdlog.Config{})
 	if err := errors.Join(appendCommand(t, e, "a"), e.Snapshot(t.Context()), appendCommand(t, e, "b")); err != nil {
 		t.Fatal(err)
@@ -283,7 +191,7 @@ func TestLogGone(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			client := etcdtest.Start(t).Client(etcdtest.NewLink())
+			client := startEtcd(t).Client(etcdtest.NewLink())
 			e, _ := startLeader(t, client, etcdlog.Config{})
 			for range 3 {
 				if err := appendCommand(t, e, "a"); err != nil {
@@ -299,8 +207,8 @@ func TestLogGone(t *testing.T) {
 			select {
 			case <-e.Failed():
 				t.Log(e.Err())
-			case <-time.After(time.Minute):
-				t.Error("the node has not failed after a minute")
+			case <-time.After(testenv.Patience):
+				t.Error("the node has not failed in time")
 			}
 		})
 	}
@@ -310,7 +218,7 @@ func TestLogGone(t *testing.T) {
 // is busy.
 func TestFewReads(t *testing.T) {
 	const entries = 1000
-	server := etcdtest.Start(t)
+	server := startEtcd(t)
 	e, _ := startLeader(t, server.Client(etcdtest.NewLink()), etcdlog.Config{})
 	for range entries {
 		if err := appendCommand(t, e, "a"); err != nil {
@@ -346,7 +254,7 @@ func (c *readCounter) Get(ctx context.Context, key string, opts ...clientv3.OpOp
 // commands do, and etcd never has more than some thousand keys.
 func TestBounded(t *testing.T) {
 	const commands, look, window = 1_000_000, 100_000, 10_000
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	e, m := startLeader(t, client, etcdlog.Config{SnapshotEntries: 500, TrailingEntries: 100, Compact: true})
 	log := raftstore.NewLog(e, raftstore.Config{MaxEntryBytes: 1 << 10})
 	defer log.Close()
@@ -386,8 +294,8 @@ func awaitLeading(t *testing.T, log *raftstore.Log) {
 		}
 		select {
 		case <-changed:
-		case <-time.After(time.Minute):
-			t.Fatal("the log does not lead after a minute")
+		case <-time.After(testenv.Patience):
+			t.Fatal("the log does not lead in time")
 		}
 	}
 }

@@ -14,8 +14,16 @@ import (
 	"go.etcd.io/etcd/client/v3/namespace"
 	"go.uber.org/zap"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
 )
+
+// startEtcd starts a real etcd, which has sockets and runs in real time.
+func startEtcd(t *testing.T) *etcdtest.Server {
+	t.Helper()
+	testenv.System(t)
+	return etcdtest.Start(t)
+}
 
 // writeRevisions writes to etcd until it has had the given number of revisions.
 func writeRevisions(t *testing.T, client *clientv3.Client, revisions int) {
@@ -37,7 +45,7 @@ func writeRevisions(t *testing.T, client *clientv3.Client, revisions int) {
 // CheckCompaction accepts a new etcd, whose compactor has had nothing to do yet. It refuses one with a
 // long history until the history is compacted.
 func TestCheckCompaction(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	if err := CheckCompaction(t.Context(), client, "/test/"); err != nil {
 		t.Errorf("a new etcd is refused: %v", err)
 	}
@@ -56,7 +64,7 @@ func TestCheckCompaction(t *testing.T) {
 // With authentication, only root may compact the history of etcd 3.7. CheckMayCompact tells other users
 // before they rely on it.
 func TestCheckMayCompact(t *testing.T) {
-	server := etcdtest.Start(t)
+	server := startEtcd(t)
 	admin := server.Client(etcdtest.NewLink())
 	ctx := t.Context()
 	if err := CheckMayCompact(ctx, admin, ""); err != nil {
@@ -88,7 +96,7 @@ func TestCheckMayCompact(t *testing.T) {
 // A node logs one warning if nobody compacts etcd's history. After a compaction it may log the next
 // one.
 func TestHistoryMonitor(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	var log bytes.Buffer
 	e := &Engine{cfg: Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, kv: namespace.NewKV(client.KV, "/test/")}
 	var h historyMonitor
@@ -117,7 +125,7 @@ func TestHistoryMonitor(t *testing.T) {
 // must confirm it. The member to which the node is connected may have been suspended too, or be cut
 // off, and not know the next leader.
 func TestConfirmNeedsMajority(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	won, err := client.Put(t.Context(), keyLeader, "{}")
 	if err != nil {
 		t.Fatal(err)

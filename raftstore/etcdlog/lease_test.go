@@ -8,6 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore/etcdlog"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
 )
@@ -37,14 +38,14 @@ func (h *hangingLease) KeepAliveOnce(ctx context.Context, id clientv3.LeaseID) (
 // A member of etcd hangs while a lease is renewed. The next attempt goes to another member, and the
 // lease is kept.
 func TestHangingRenewal(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	lease := &hangingLease{Lease: client.Lease, renewed: make(chan struct{}, 1)}
 	client.Lease = lease
 	startLeader(t, client, etcdlog.Config{TTL: 2 * time.Second})
 	select {
 	case <-lease.renewed:
-	case <-time.After(time.Minute):
-		t.Error("no renewal after a minute")
+	case <-time.After(testenv.Patience):
+		t.Error("no renewal in time")
 	}
 }
 
@@ -64,7 +65,7 @@ func (k *hangingKV) Get(ctx context.Context, key string, opts ...clientv3.OpOpti
 
 // A read also continues with another member if the first one hangs.
 func TestHangingRead(t *testing.T) {
-	client := etcdtest.Start(t).Client(etcdtest.NewLink())
+	client := startEtcd(t).Client(etcdtest.NewLink())
 	client.KV = &hangingKV{KV: client.KV}
 	startLeader(t, client, etcdlog.Config{})
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 	"coordd.dev/raftstore/etcdlog/etcdtest"
@@ -16,13 +16,13 @@ import (
 // The response to the removal of a member is lost, and another program writes to etcd before the leader
 // repeats the removal. The second attempt removes nothing, and the leader must not wait for an event.
 func TestMemberRemovedTwice(t *testing.T) {
-	server := etcdtest.Start(t)
+	server := startEtcd(t)
 	client, others := server.Client(etcdtest.NewLink()), server.Client(etcdtest.NewLink())
 	var losing atomic.Bool
 	etcdtest.Meddle(client, func(ctx context.Context, commit etcdtest.Commit) (*clientv3.TxnResponse, error) {
 		res, err := commit(ctx)
 		if err == nil && losing.CompareAndSwap(true, false) {
-			if _, err := others.Put(ctx, "another program's", "value"); err != nil {
+			if _, err := others.Put(t.Context(), "another program's", "value"); err != nil {
 				return nil, err
 			}
 			return nil, etcdtest.ErrLost
@@ -35,7 +35,7 @@ func TestMemberRemovedTwice(t *testing.T) {
 		t.Fatal(err)
 	}
 	losing.Store(true)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	if err := e.RemoveMember(ctx, "gone"); err != nil {
 		t.Fatal(err)

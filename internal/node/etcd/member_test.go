@@ -19,14 +19,12 @@ import (
 	"go.uber.org/goleak"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/raftstore"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// testTimeout bounds everything that a test waits for.
-const testTimeout = time.Minute
 
 // A testCluster has the members of one cluster, which run on reserved ports of this machine.
 type testCluster struct {
@@ -77,6 +75,7 @@ func (w *testCluster) listen(address string) net.Listener {
 
 func newTestCluster(t *testing.T, ids ...string) *testCluster {
 	t.Helper()
+	testenv.System(t)
 	block, err := ports.Reserve(ports.MaxPorts)
 	if err != nil {
 		t.Fatal(err)
@@ -133,22 +132,26 @@ func (w *testCluster) stop(id string) {
 	delete(w.running, id)
 }
 
-func (w *testCluster) put(id, value string) {
-	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), testTimeout)
-	defer cancel()
-	err := retry(ctx, func() error { // the leader may just have stopped
-		_, err := w.running[id].Client().Put(ctx, "key", value)
+// put writes a value. It repeats the write while etcd elects a leader, because one has stopped or stalled.
+func put(ctx context.Context, m *Member, key, value string) error {
+	return retry(ctx, func() error {
+		_, err := m.Client().Put(ctx, key, value)
 		return err
 	})
-	if err != nil {
+}
+
+func (w *testCluster) put(id, value string) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), testenv.Patience)
+	defer cancel()
+	if err := put(ctx, w.running[id], "key", value); err != nil {
 		w.t.Fatalf("put at %s: %v", id, err)
 	}
 }
 
 func (w *testCluster) get(id, want string) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(w.t.Context(), testenv.Patience)
 	defer cancel()
 	var res *clientv3.GetResponse
 	err := retry(ctx, func() (err error) { // unlike a client with a connection, this one does not retry by itself
@@ -226,7 +229,7 @@ func (w *testCluster) leader() string {
 		}
 		select {
 		case <-changes[0]: // all members notice a change
-		case <-time.After(testTimeout):
+		case <-time.After(testenv.Patience):
 			w.t.Fatal("no member leads")
 		}
 	}
@@ -237,7 +240,7 @@ func TestChangeMembers(t *testing.T) {
 	w := newTestCluster(t, "a")
 	w.start("a", false)
 	w.put("a", "1")
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 
 	a := w.running["a"]

@@ -9,13 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"go.etcd.io/etcd/server/v3/storage/backend"
 	"go.etcd.io/etcd/server/v3/storage/datadir"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
+
+	"coordd.dev/internal/testenv"
 )
 
 // A member installs a database from the leader. Then a power failure brings the old database back,
@@ -100,7 +101,8 @@ func TestStartNewCluster(t *testing.T) {
 	w.start("b", false)
 	w.put("a", "confirmed")
 	leader := w.leader()
-	w.stop(map[string]string{"a": "b", "b": "a"}[leader])
+	// A stop of the other member could take so long that the leader steps down before it gets the entry.
+	w.running[leader].etcd.Server.PauseSending()
 
 	ctx, cancel := context.WithCancel(t.Context())
 	put := make(chan error, 1)
@@ -114,6 +116,7 @@ func TestStartNewCluster(t *testing.T) {
 	if err := <-put; err == nil {
 		t.Fatal("one of two members confirmed an entry by itself")
 	}
+	w.stop(map[string]string{"a": "b", "b": "a"}[leader])
 	w.stop(leader)
 
 	member, err := StartNewCluster(Config{Dir: dir, NodeID: leader, ClusterID: "test"})
@@ -127,16 +130,16 @@ func TestStartNewCluster(t *testing.T) {
 // awaitLog waits until the files of a member's log contain a text.
 func awaitLog(t *testing.T, dir, text string) {
 	t.Helper()
-	for end := time.Now().Add(testTimeout); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	testenv.Eventually(t, func() error {
 		logs, err := filepath.Glob(filepath.Join(datadir.ToWALDir(dir), "*.wal"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range logs {
 			if b, err := os.ReadFile(name); err == nil && bytes.Contains(b, []byte(text)) {
-				return
+				return nil
 			}
 		}
-	}
-	t.Fatalf("%q is not in the log", text)
+		return fmt.Errorf("%q is not in the log", text)
+	})
 }

@@ -8,9 +8,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"coordd.dev/internal/testenv"
 )
 
 // fill writes large values until the database is full, and returns how many writes etcd
@@ -19,7 +21,7 @@ func fill(ctx context.Context, t *testing.T, m *Member, key func(i int) string) 
 	t.Helper()
 	padding := strings.Repeat("x", 256<<10)
 	for {
-		_, err := m.Client().Put(ctx, key(written), fmt.Sprintf("%d %s", written, padding))
+		err := put(ctx, m, key(written), fmt.Sprintf("%d %s", written, padding))
 		if errors.Is(err, rpctypes.ErrNoSpace) {
 			return written
 		}
@@ -33,26 +35,23 @@ func fill(ctx context.Context, t *testing.T, m *Member, key func(i int) string) 
 // awaitRoom waits until etcd accepts writes again.
 func awaitRoom(ctx context.Context, t *testing.T, m *Member) {
 	t.Helper()
-	for {
-		_, err := m.Client().Put(ctx, "room", "")
-		if err == nil {
-			return
-		}
-		if !errors.Is(err, rpctypes.ErrNoSpace) {
+	testenv.Eventually(t, func() error {
+		err := put(ctx, m, "room", "")
+		if err != nil && !errors.Is(err, rpctypes.ErrNoSpace) {
 			t.Fatal(err)
 		}
-		select {
-		case <-time.After(retryInterval):
-		case <-ctx.Done():
-			t.Fatal("the database stays full")
-		}
-	}
+		return err
+	})
 }
 
 // wantNumber checks that the value of a key begins with one of some numbers.
 func wantNumber(ctx context.Context, t *testing.T, m *Member, key string, numbers ...int) {
 	t.Helper()
-	res, err := m.Client().Get(ctx, key)
+	var res *clientv3.GetResponse
+	err := retry(ctx, func() (err error) {
+		res, err = m.Client().Get(ctx, key)
+		return err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +72,7 @@ func TestDatabaseFullOfHistory(t *testing.T) {
 	for _, m := range w.members {
 		w.start(m.ID, false)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	m := w.running[w.leader()]
 	written := fill(ctx, t, m, func(int) string { return "key" })
@@ -88,7 +87,7 @@ func TestDatabaseFullOfData(t *testing.T) {
 	w := newTestCluster(t, "a")
 	w.quota = 8 << 20
 	w.start("a", false)
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	key := func(i int) string { return fmt.Sprintf("key%d", i) }
 	written := fill(ctx, t, w.running["a"], key)

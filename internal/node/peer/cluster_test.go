@@ -16,6 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 )
 
@@ -181,7 +182,7 @@ func (w *testCluster) wipe(at string) {
 func TestFormWithRandomRestarts(t *testing.T) {
 	lists := [][]string{threeAddresses(), {"b:1", "c:1", "d:1"}, {"a:1", "b:1", "c:1", "d:1"}}
 	decided, wiped := 0, 0
-	for seed := range uint64(40) {
+	for seed := range uint64(testenv.Size(6, 40)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rnd := rand.New(rand.NewPCG(seed, 1))
@@ -242,7 +243,7 @@ func TestFormWithRandomRestarts(t *testing.T) {
 			})
 		})
 	}
-	if decided < 20 || wiped < 60 {
+	if !testing.Short() && (decided < 20 || wiped < 60) {
 		t.Errorf("only %d clusters were decided and %d nodes wiped: too few for this test to find anything", decided, wiped)
 	}
 }

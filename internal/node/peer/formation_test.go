@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"coordd.dev/internal/testenv"
 )
 
 func threeAddresses() []string { return []string{"a:1", "b:1", "c:1"} }
@@ -22,7 +24,7 @@ func TestFormInAnyOrder(t *testing.T) {
 		{"a:1", "b:1", "c:1"}, {"a:1", "c:1", "b:1"}, {"b:1", "a:1", "c:1"},
 		{"b:1", "c:1", "a:1"}, {"c:1", "a:1", "b:1"}, {"c:1", "b:1", "a:1"},
 	} {
-		for _, apart := range []time.Duration{0, time.Hour} {
+		for _, apart := range []time.Duration{0, time.Duration(testenv.Size(1, 60)) * time.Minute} {
 			t.Run(fmt.Sprint(order, apart), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newTestCluster(t)
