@@ -11,19 +11,20 @@ import (
 	"strings"
 )
 
-// EtcdPackage is the command etcd, in the version that go.mod names.
-const EtcdPackage = "go.etcd.io/etcd/server/v3"
+// The packages of the commands that tests run.
+const (
+	CoorddPackage   = "coordd.dev/cmd/coordd"
+	CoordctlPackage = "coordd.dev/cmd/coordctl"
+	EtcdPackage     = "go.etcd.io/etcd/server/v3" // in the version that go.mod names
+)
 
 // Build builds a command with the flags of go build and returns the path of the binary, which is in
-// dir.
+// dir. Tests call [BuildForTest], unless they need flags.
 //
 // If the environment variable TEST_BINARIES names a directory that has the command, Build begins with a copy
 // of it. go build then links the command only if the copy is out of date.
 func Build(ctx context.Context, pkg, dir string, flags ...string) (string, error) {
-	name := path.Base(pkg)
-	if pkg == EtcdPackage {
-		name = "etcd"
-	}
+	name := commandName(pkg)
 	out := filepath.Join(dir, name)
 	if shared := os.Getenv("TEST_BINARIES"); shared != "" && len(flags) == 0 {
 		// If the test opened the file itself, go test would not repeat its result: see statSources.
@@ -31,15 +32,27 @@ func Build(ctx context.Context, pkg, dir string, flags ...string) (string, error
 			_ = os.Remove(out) // go build makes the binary
 		}
 	}
+	return out, buildTo(ctx, pkg, out, flags...)
+}
+
+func commandName(pkg string) string {
+	if pkg == EtcdPackage {
+		return "etcd"
+	}
+	return path.Base(pkg)
+}
+
+// buildTo builds a command, unless the file out is up to date.
+func buildTo(ctx context.Context, pkg, out string, flags ...string) error {
 	// Without debug information, linking takes two thirds of the time.
 	build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-ldflags=-s", "-o", out}, flags, []string{pkg})...)
 	if b, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w\n%s", pkg, err, b)
+		return fmt.Errorf("build %s: %w\n%s", pkg, err, b)
 	}
-	return out, statSources(ctx, pkg, flags)
+	return statSources(ctx, pkg, flags)
 }
 
-// statSources looks at all source files of this module that a command is built from. `go test`
+// statSources looks at all source files of the checkout that a command is built from. `go test`
 // repeats the result of an earlier run if no file has changed that the test itself has looked at.
 // It does not know what go build reads, so without this it would repeat results of an older coordd.
 // It only notices files that are looked at after TestMain has called Run.
@@ -50,8 +63,16 @@ func statSources(ctx context.Context, pkg string, flags []string) error {
 	if err != nil {
 		return fmt.Errorf("list the sources of %s: %w", pkg, err)
 	}
-	for _, file := range strings.Fields(string(out)) {
-		_, _ = os.Stat(file) // an overlay may have files that do not exist
+	wd, err := os.Getwd()
+	if err != nil {
+		return fmt.Errorf("list the sources of %s: %w", pkg, err)
+	}
+	for file := range strings.Lines(string(out)) {
+		// go test ignores a path unless it begins with the directory of the test's own module. So the path
+		// leads from there through "..", which filepath.Join would remove.
+		if rel, err := filepath.Rel(wd, strings.TrimSpace(file)); err == nil {
+			_, _ = os.Stat(wd + "/" + rel) // an overlay may have files that do not exist
+		}
 	}
 	return nil
 }

@@ -1,17 +1,21 @@
 package daemons
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 // startBusyProcess starts a process that uses all the time that it gets.
 func startBusyProcess(t *testing.T) *Process {
 	t.Helper()
+	testenv.System(t)
 	p := &Process{
 		Name: "busy", Binary: "/bin/sh", Args: []string{"-c", "while :; do :; done"},
 		LogFile: filepath.Join(t.TempDir(), "log"),
@@ -65,11 +69,12 @@ func TestStarve(t *testing.T) {
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
-	for began := time.Now(); isStopped(t, p); <-tick.C {
-		if time.Since(began) > 10*time.Second {
-			t.Fatal("the process is still stopped after Starve has ended")
+	testenv.Eventually(t, func() error {
+		if isStopped(t, p) {
+			return errors.New("the process is still stopped after Starve has ended")
 		}
-	}
+		return nil
+	})
 }
 
 func TestUsage(t *testing.T) {

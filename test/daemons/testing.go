@@ -1,0 +1,127 @@
+package daemons
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"testing"
+
+	"coordd.dev/internal/testenv"
+	"coordd.dev/test/overlay"
+)
+
+// StartForTest starts n nodes of the present coordd and waits until they are ready. The end of the test
+// stops them: see [Cluster.StopAfter].
+func StartForTest(t testing.TB, n int, flags ...string) *Cluster {
+	t.Helper()
+	c := NewForTest(t, BuildForTest(t, CoorddPackage), n, flags...)
+	if err := c.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// NewForTest is [StartForTest] for a test that starts the nodes itself, or needs another binary.
+func NewForTest(t testing.TB, binary string, n int, flags ...string) *Cluster {
+	t.Helper()
+	c, err := New(binary, t.TempDir(), n, flags...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.StopAfter(t)
+	return c
+}
+
+// StopAfter stops the cluster at the end of the test, which fails unless all nodes exit with 0. If the test
+// has failed, it prints the logs.
+func (c *Cluster) StopAfter(t testing.TB) {
+	t.Cleanup(func() {
+		if err := c.Stop(); err != nil {
+			t.Error(err)
+		}
+		PrintLogsIfFailed(t, c.dir)
+	})
+}
+
+// PrintLogsIfFailed prints the end of each file *.log in dir, if the test has failed.
+func PrintLogsIfFailed(t testing.TB, dir string) {
+	if !t.Failed() {
+		return
+	}
+	logs, _ := filepath.Glob(filepath.Join(dir, "*.log")) // the only possible error is a malformed pattern
+	for _, name := range logs {
+		b, err := os.ReadFile(name)
+		if err != nil {
+			t.Error(err)
+		}
+		t.Logf("%s:\n%s", filepath.Base(name), b[max(0, len(b)-8<<10):])
+	}
+}
+
+// builds has a func() (string, error) for each command that the tests of this process have asked for.
+var builds sync.Map //nolint:gochecknoglobals // all tests of a package share it
+
+// BuildForTest returns the path of a command that is built from the present source with these edits. It
+// skips the test under -short.
+//
+// All packages and all runs share the binaries, so that a command is only linked when its source has
+// changed. They are in the directory that the environment variable TEST_BINARIES names, or else in bin/test.
+// Commands without edits lie side by side, so that a test can add their directory to the PATH.
+func BuildForTest(t testing.TB, pkg string, edits ...overlay.Edit) string {
+	t.Helper()
+	testenv.System(t)
+	build, _ := builds.LoadOrStore(fmt.Sprint(pkg, edits), sync.OnceValues(func() (string, error) {
+		return buildShared(context.Background(), pkg, edits) // other tests may wait for it
+	}))
+	binary, err := build.(func() (string, error))()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return binary
+}
+
+func buildShared(ctx context.Context, pkg string, edits []overlay.Edit) (string, error) {
+	root, err := overlay.Root(ctx)
+	if err != nil {
+		return "", err
+	}
+	dir := cmp.Or(os.Getenv("TEST_BINARIES"), filepath.Join(root, "bin", "test"))
+	if len(edits) > 0 {
+		dir = filepath.Join(dir, fmt.Sprintf("edited-%.4x", sha256.Sum256(fmt.Append(nil, pkg, edits))))
+	}
+	out := filepath.Join(dir, commandName(pkg))
+	lock, err := lockFile(out + ".lock") // the tests of another package may be building the same command
+	if err != nil {
+		return "", fmt.Errorf("build %s: %w", pkg, err)
+	}
+	defer lock.Close()
+	if len(edits) == 0 {
+		return out, buildTo(ctx, pkg, out)
+	}
+	list, err := overlay.Write(root, dir, edits)
+	if err != nil {
+		return "", err
+	}
+	return out, buildTo(ctx, pkg, out, "-overlay", list)
+}
+
+// lockFile creates a file and waits until no other process has locked it. Close releases the lock.
+func lockFile(path string) (*os.File, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+		return nil, err
+	}
+	f, err := os.Create(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
