@@ -53,7 +53,7 @@ func frontend(ctx context.Context, p demo.Env) error {
 	if err != nil {
 		return err
 	}
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(ttl))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(ttl))
 	if err != nil {
 		return err
 	}

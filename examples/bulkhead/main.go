@@ -38,7 +38,7 @@ func main() {
 // frontend makes a call for each of its arguments, all at the same time. An argument is the time that
 // the backend needs for that call.
 func frontend(ctx context.Context, p demo.Env) error {
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(ttl))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(ttl))
 	if err != nil {
 		return err
 	}
@@ -61,6 +61,9 @@ func frontend(ctx context.Context, p demo.Env) error {
 
 // call makes a call through the bulkhead and prints the result or the rejection.
 func call(ctx context.Context, b *bulkhead, p demo.Env, name string, takes time.Duration) error {
+	// Without a deadline, the attempt to get a permit would give the cluster only a second to answer.
+	ctx, cancel := context.WithTimeout(ctx, takes+time.Minute)
+	defer cancel()
 	start := time.Now()
 	err := b.do(ctx, func(ctx context.Context) error {
 		p.Say("%s is with the backend", name)

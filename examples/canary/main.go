@@ -41,7 +41,7 @@ func play() demo.Program {
 }
 
 func operatorRole(ctx context.Context, p demo.Env) error {
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(lease))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(lease))
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func operatorRole(ctx context.Context, p demo.Env) error {
 // replicaRole serves a thousand users in turn. Version v3 fails once it gets more than a few
 // percent.
 func replicaRole(ctx context.Context, p demo.Env) error {
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(lease))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(lease))
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/engine"
 )
 
@@ -68,6 +69,7 @@ func (p *process) await(begins string) (passed []string) {
 
 // After SIGTERM the leader finishes its job and resigns, and the other replica leads.
 func TestSIGTERM(t *testing.T) {
+	testenv.System(t)
 	cluster := coordtest.New(t, engine.FromEnv(t))
 	target := cluster.Target()
 	a := launch(t, target, "a")

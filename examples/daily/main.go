@@ -45,7 +45,7 @@ func writeReport(ctx context.Context, c *client.Client, p demo.Env, takes time.D
 // host returns the main function of a host that needs this time for the report.
 func host(takes time.Duration) demo.Role {
 	return func(ctx context.Context, p demo.Env) error {
-		c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(ttl))
+		c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(ttl))
 		if err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func main() {
 
 // workerRole is the main function of a worker. With the argument "hang", it never finishes a job.
 func workerRole(ctx context.Context, p demo.Env) error {
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(ttl))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(ttl))
 	if err != nil {
 		return err
 	}

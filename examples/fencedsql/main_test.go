@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"coordd.dev/internal/testenv"
+	"coordd.dev/test/daemons"
 )
 
 func TestMain(m *testing.M) {
@@ -23,11 +26,13 @@ func TestMain(m *testing.M) {
 // The output is what the documentation describes, with and without the fencing token.
 func TestExample(t *testing.T) {
 	needSQLite(t)
+	coordd := daemons.BuildForTest(t, daemons.CoorddPackage)
 	for name, c := range map[string]struct {
-		args []string
-		want string
+		args   []string
+		coordd string // if it is empty, the example builds coordd, as it does for a user
+		want   string
 	}{
-		"fenced": {nil, `^building and starting coordd \.\.\.
+		"fenced": {nil, "", `^building and starting coordd \.\.\.
 A holds orders/42, with token \d+
 A is stopped .*
 B holds orders/42, with token (\d+)
@@ -36,7 +41,7 @@ A goes on .*
 A is refused: orders/42: stale fencing token \d+: (\d+) was seen(?s:.*)
 the order is paid by B; payments in the ledger: 1
 $`},
-		"unfenced": {[]string{"-unfenced"}, `^building and starting coordd \.\.\.
+		"unfenced": {[]string{"-unfenced"}, coordd, `^building and starting coordd \.\.\.
 A holds orders/42, with token \d+
 A is stopped .*
 B holds orders/42, with token \d+
@@ -52,7 +57,7 @@ $`},
 			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute) // the example may have to compile coordd
 			defer cancel()
 			cmd := exec.CommandContext(ctx, os.Args[0], c.args...)
-			cmd.Env = append(os.Environ(), "FENCEDSQL_TEST=1")
+			cmd.Env = append(os.Environ(), "FENCEDSQL_TEST=1", "COORDD_BINARY="+c.coordd)
 			cmd.WaitDelay = time.Minute
 			var stderr bytes.Buffer
 			cmd.Stderr = &stderr
@@ -80,8 +85,8 @@ func needSQLite(t *testing.T) {
 	}
 	defer db.Close()
 	if err := db.PingContext(t.Context()); err != nil {
-		if strings.Contains(err.Error(), "requires cgo") && os.Getenv("CI") == "" {
-			t.Skip(err)
+		if strings.Contains(err.Error(), "requires cgo") {
+			testenv.Missing(t, "%v", err)
 		}
 		t.Fatal(err)
 	}

@@ -41,7 +41,7 @@ func play() demo.Program {
 }
 
 func serve(ctx context.Context, p demo.Env, name string) error {
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(lease))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(lease))
 	if err != nil {
 		return err
 	}

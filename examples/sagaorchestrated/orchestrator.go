@@ -13,7 +13,7 @@ import (
 const capacity = 64
 
 func orchestratorRole(ctx context.Context, p demo.Env) error {
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(lease))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(lease))
 	if err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func services() map[string]func(order) string {
 
 // serviceRole runs the service with the name of this process.
 func serviceRole(ctx context.Context, p demo.Env) error {
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(lease))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(lease))
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func main() {
 // tenant returns the main function of a process that starts n jobs at once.
 func tenant(n int, takes time.Duration) demo.Role {
 	return func(ctx context.Context, p demo.Env) error {
-		c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(ttl))
+		c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(ttl))
 		if err != nil {
 			return err
 		}

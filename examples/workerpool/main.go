@@ -49,7 +49,7 @@ func workerRole(ctx context.Context, p demo.Env) error {
 	if err != nil {
 		return err
 	}
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), client.WithTTL(ttl))
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(ttl))
 	if err != nil {
 		return err
 	}

@@ -34,10 +34,9 @@ func StartCluster(ctx context.Context) (c *Cluster, err error) {
 			err = errors.Join(err, os.RemoveAll(dir))
 		}
 	}()
-	binary := filepath.Join(dir, "coordd")
-	build := exec.CommandContext(ctx, "go", "build", "-o", binary, "coordd.dev/cmd/coordd")
-	if b, err := build.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("build coordd: %w\n%s", err, b)
+	binary, err := buildCoordd(ctx, dir)
+	if err != nil {
+		return nil, err
 	}
 	cmd := exec.Command(binary, "dev", "--nodes", "1", "--engine", cmp.Or(os.Getenv("COORDD_ENGINE"), "raft"))
 	cmd.Stderr = os.Stderr
@@ -60,6 +59,19 @@ func StartCluster(ctx context.Context) (c *Cluster, err error) {
 		}
 	}
 	return nil, fmt.Errorf("start coordd: the process ended: %w", errors.Join(lines.Err(), cmd.Wait(), context.Cause(ctx)))
+}
+
+// buildCoordd builds coordd in dir, unless COORDD_BINARY names the program.
+func buildCoordd(ctx context.Context, dir string) (binary string, err error) {
+	if built := os.Getenv("COORDD_BINARY"); built != "" {
+		return built, nil
+	}
+	binary = filepath.Join(dir, "coordd")
+	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s", "-o", binary, "coordd.dev/cmd/coordd")
+	if b, err := build.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build coordd: %w\n%s", err, b)
+	}
+	return binary, nil
 }
 
 // Stop ends the cluster and removes its data.

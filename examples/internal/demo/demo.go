@@ -35,7 +35,7 @@ import (
 )
 
 // cleanupTimeout limits the time for deleting the objects of a run.
-const cleanupTimeout = 5 * time.Second
+const cleanupTimeout = 15 * time.Second
 
 // The environment variables of a process with a role.
 const (
@@ -174,6 +174,19 @@ func (s *Runner) Start(ctx context.Context, role, name string, args ...string) (
 	}
 	s.processes = append(s.processes, p)
 	return p, nil
+}
+
+// EnvTTL names the environment variable with a duration that overrides the argument of [WithTTL].
+const EnvTTL = "STAGE_TTL"
+
+// WithTTL is [client.WithTTL] for the short leases that the examples choose, so that nobody waits long for
+// the lease of a killed process. On a machine that stalls for seconds, such leases also end while their
+// processes run. Set [EnvTTL] there.
+func WithTTL(ttl time.Duration) client.Option {
+	if longer, err := time.ParseDuration(os.Getenv(EnvTTL)); err == nil {
+		ttl = longer
+	}
+	return client.WithTTL(ttl)
 }
 
 // Work stands for work that takes d. It returns early if ctx ends.

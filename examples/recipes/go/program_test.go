@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // A fixture has what the check of one recipe in one language needs. The checks of a language share a node.
@@ -50,9 +50,12 @@ func (f *fixture) describe(kind client.Kind, name string) *client.Description {
 // awaitWaiter returns when a call waits for an object that the other client holds.
 func (f *fixture) awaitWaiter(kind client.Kind, name string) {
 	f.Helper()
-	for f.describe(kind, name).Waiting == 0 {
-		time.Sleep(20 * time.Millisecond) // describe fails the test when its time is over
-	}
+	testenv.Eventually(f.T, func() error {
+		if f.describe(kind, name).Waiting == 0 {
+			return fmt.Errorf("no call waits for %s", name)
+		}
+		return nil
+	})
 }
 
 // wantHolders checks the names of the clients that hold an object, in alphabetical order.

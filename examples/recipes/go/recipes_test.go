@@ -18,6 +18,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -36,13 +37,12 @@ var checks = map[string]func(*fixture){
 }
 
 func TestRecipes(t *testing.T) {
-	dir := t.TempDir()
-	build := sync.OnceValues(func() (string, error) { return daemons.Build(t.Context(), "coordd.dev/cmd/coordd", dir) })
+	testenv.System(t)
 	for _, l := range languages {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
-			command, endpoint := l.prepare(t), startNode(t, build)
-			other, err := client.Dial(t.Context(), endpoint, client.WithName("other"))
+			command, endpoint := l.prepare(t), startNode(t)
+			other, err := client.Dial(t.Context(), endpoint, client.WithName("other"), client.WithTTL(time.Hour))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -51,7 +51,7 @@ func TestRecipes(t *testing.T) {
 			for title, check := range checks {
 				running.Go(func() {
 					t.Run(title, func(t *testing.T) {
-						ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+						ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 						defer cancel()
 						check(&fixture{t, ctx, endpoint, other, command})
 					})
@@ -64,24 +64,11 @@ func TestRecipes(t *testing.T) {
 
 // startNode starts a node and returns its endpoint. Only Python and TypeScript need a coordd process, because
 // coordtest does not serve JSON.
-func startNode(t *testing.T, buildCoordd func() (string, error)) string {
+func startNode(t *testing.T) string {
 	if !*full {
 		return coordtest.New(t).Target()
 	}
-	coordd, err := buildCoordd()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cluster, err := daemons.Start(t.Context(), coordd, t.TempDir(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := cluster.Stop(); err != nil {
-			t.Error(err)
-		}
-	})
-	return cluster.Target()
+	return daemons.StartForTest(t, 1).Target()
 }
 
 func checkRunUnderLock(f *fixture) {

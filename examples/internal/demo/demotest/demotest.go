@@ -10,14 +10,16 @@ import (
 	"time"
 
 	"coordd.dev/coordtest"
+	"coordd.dev/examples/internal/demo"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/engine"
 )
 
 // env is set if the test binary shall run the example instead of the tests.
 const env = "STAGE_PLAY"
 
-// limit ends a run that hangs.
-const limit = 2 * time.Minute
+// ttl replaces the short leases of the examples, which a stall of the machine would end.
+const ttl = "10s"
 
 // Main is for TestMain. In a process that Run has started it runs main, otherwise the tests.
 func Main(m *testing.M, main func()) {
@@ -31,10 +33,11 @@ func Main(m *testing.M, main func()) {
 // Run runs the example and returns its output. The test fails if the example does.
 func Run(t *testing.T, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	testenv.System(t)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], args...)
-	cmd.Env = append(os.Environ(), env+"=yes", "COORD_ENDPOINTS="+coordtest.New(t, engine.FromEnv(t)).Target())
+	cmd.Env = append(os.Environ(), env+"=yes", demo.EnvTTL+"="+ttl, "COORD_ENDPOINTS="+coordtest.New(t, engine.FromEnv(t)).Target())
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	cmd.WaitDelay = time.Minute
