@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -18,10 +19,14 @@ import (
 type localMutex struct {
 	mu          sync.Mutex
 	token       atomic.Uint64
+	calls       atomic.Int64
 	open, stuck bool
 }
 
 func (l *localMutex) Lock(context.Context) (uint64, error) {
+	if l.calls.Add(1)%100 == 0 { // virtual time passes only while all goroutines sleep
+		time.Sleep(time.Millisecond)
+	}
 	if !l.open {
 		l.mu.Lock()
 	}
@@ -48,11 +53,13 @@ func TestChecker(t *testing.T) {
 		"lock whose tokens do not rise": {&localMutex{stuck: true}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &system{mutex: func(int, string) mutex { return c.lock }}
-			r, err := s.measurePairs(t.Context(), workload{Goroutines: 8, Sessions: 8, OneLock: true}, 0, 20*time.Millisecond)
-			if r.N == 0 || (err != nil) != c.found {
-				t.Errorf("measured %d pairs, error %v; want an error: %v", r.N, err, c.found)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				s := &system{mutex: func(int, string) mutex { return c.lock }}
+				r, err := s.measurePairs(t.Context(), workload{Goroutines: 8, Sessions: 8, OneLock: true}, 0, 20*time.Millisecond)
+				if r.N == 0 || (err != nil) != c.found {
+					t.Errorf("measured %d pairs, error %v; want an error: %v", r.N, err, c.found)
+				}
+			})
 		})
 	}
 }

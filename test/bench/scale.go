@@ -221,7 +221,7 @@ func roundOf(w snapshotTime, s roundLatencies) roundReport {
 
 // restart terminates the node, starts it again, and measures both.
 func (f *lockReport) restart(ctx context.Context, node *daemons.Node) error {
-	st, err := node.Status(ctx)
+	st, err := node.AwaitStatus(ctx)
 	if err != nil {
 		return err
 	}

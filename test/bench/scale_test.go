@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"coordd.dev/internal/testenv"
 )
 
 // The holder process runs this test binary, which then behaves like the command.
@@ -30,9 +32,7 @@ func TestMain(m *testing.M) {
 
 // Runs everything that -scale measures, with small numbers.
 func TestScale(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	testenv.System(t)
 	dir, results := t.TempDir(), t.TempDir()
 	var out strings.Builder
 	err := run(t.Context(), []string{

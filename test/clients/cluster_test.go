@@ -3,33 +3,16 @@ package clients_test
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
 // capacity is that of a queue whose program names none.
 const capacity = 65536
-
-// newCluster makes a cluster without starting it. The end of the test stops it.
-func newCluster(t *testing.T, nodes int, flags ...string) *daemons.Cluster {
-	t.Helper()
-	check(t, build())
-	c, err := daemons.New(filepath.Join(binaries, "coordd"), t.TempDir(), nodes, flags...)
-	check(t, err)
-	t.Cleanup(func() { check(t, c.Stop()) })
-	return c
-}
-
-func startCluster(t *testing.T, nodes int) *daemons.Cluster {
-	t.Helper()
-	c := newCluster(t, nodes)
-	check(t, c.Start(testContext(t)))
-	return c
-}
 
 // killLeader kills the leader, waits until another node leads, and starts the killed one again.
 func killLeader(ctx context.Context, t *testing.T, c *daemons.Cluster) {
@@ -61,7 +44,7 @@ func describe(ctx context.Context, t *testing.T, c *client.Client, name string) 
 
 func awaitWaiter(ctx context.Context, t *testing.T, c *client.Client, name string) {
 	t.Helper()
-	eventually(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		if n := describe(ctx, t, c, name).Waiting; n != 1 {
 			return fmt.Errorf("%d calls wait for %s, want 1", n, name)
 		}

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 // An object is a JSON object: a command, a result, or a body.
@@ -69,11 +71,9 @@ func probe(command, advice string) func() error {
 // need skips the test, or fails it if CI is set, unless the driver can run.
 func (l language) need(t *testing.T) {
 	t.Helper()
+	testenv.System(t)
 	if err := l.missing(); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip(err)
+		testenv.Missing(t, "%v", err)
 	}
 }
 

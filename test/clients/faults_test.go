@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
+	"coordd.dev/test/daemons"
 )
 
 const (
@@ -36,7 +38,7 @@ type scene struct {
 func TestFaults(t *testing.T) {
 	needFull(t)
 	t.Parallel()
-	cluster := startCluster(t, 3)
+	cluster := daemons.StartForTest(t, 3)
 	for name, test := range map[string]func(scene){
 		"connection cut briefly":          testBriefCut,
 		"connection cut past the lease":   testLongCut,
@@ -118,7 +120,7 @@ func (s scene) makeManyCalls(d *driver) {
 
 func (s scene) awaitElement() {
 	s.t.Helper()
-	eventually(s.ctx, s.t, func() error {
+	testenv.Eventually(s.t, func() error {
 		n, err := client.NewChan[int](s.rival, s.name, capacity).LenContext(s.ctx)
 		if err == nil && n == 0 {
 			return fmt.Errorf("%s is empty", s.name)

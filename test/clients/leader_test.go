@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -57,7 +58,7 @@ func awaitRounds(ctx context.Context, t *testing.T, loops []*loop) {
 	t.Helper()
 	for _, l := range loops {
 		want := l.rounds.Load() + 5
-		eventually(ctx, t, func() error {
+		testenv.Eventually(t, func() error {
 			select {
 			case <-l.done:
 				t.Fatalf("%s: %v", l.name, l.err)
@@ -86,7 +87,7 @@ func killLeaders(ctx context.Context, t *testing.T, c *daemons.Cluster, loops []
 func TestLeaderFails(t *testing.T) {
 	needFull(t)
 	t.Parallel()
-	installed, cluster, ctx := installedLanguages(t), startCluster(t, 3), testContext(t)
+	installed, cluster, ctx := installedLanguages(t), daemons.StartForTest(t, 3), testContext(t)
 	rival := dial(ctx, t, cluster)
 	var loops []*loop
 	var afterwards []func()
@@ -149,7 +150,7 @@ func expectCount(t *testing.T, name string, got []int, counter *loop) {
 func TestOneLock(t *testing.T) {
 	needFull(t)
 	t.Parallel()
-	installed, cluster, ctx := installedLanguages(t), startCluster(t, 3), testContext(t)
+	installed, cluster, ctx := installedLanguages(t), daemons.StartForTest(t, 3), testContext(t)
 	file := filepath.Join(t.TempDir(), "counter")
 	check(t, os.WriteFile(file, []byte("0"), 0o600))
 	var tokens sync.Map // by the number that was written

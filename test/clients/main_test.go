@@ -10,8 +10,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"coordd.dev/test/daemons"
 )
 
 var (
@@ -25,15 +23,6 @@ const (
 	stepTimeout = time.Minute     // for one result or request
 )
 
-// binaries is the directory of coordd, coordctl and compiled Python, which TestMain makes and removes.
-var binaries string
-
-var build = sync.OnceValue(func() error {
-	_, errNode := daemons.Build(context.Background(), "coordd.dev/cmd/coordd", binaries)
-	_, errCtl := daemons.Build(context.Background(), "coordd.dev/cmd/coordctl", binaries)
-	return errors.Join(errNode, errCtl)
-})
-
 func TestMain(m *testing.M) {
 	code, err := runTests(m)
 	if err != nil {
@@ -44,12 +33,13 @@ func TestMain(m *testing.M) {
 }
 
 func runTests(m *testing.M) (code int, err error) {
-	if binaries, err = os.MkdirTemp("", "coordd-clients-"); err != nil {
+	compiled, err := os.MkdirTemp("", "coordd-clients-")
+	if err != nil {
 		return 0, err
 	}
-	defer os.RemoveAll(binaries)
+	defer os.RemoveAll(compiled)
 	// Python compiles its modules only once, and leaves nothing in the repository.
-	if err := errors.Join(os.Setenv("PYTHONPYCACHEPREFIX", binaries), os.Unsetenv("PYTHONDONTWRITEBYTECODE")); err != nil {
+	if err := errors.Join(os.Setenv("PYTHONPYCACHEPREFIX", compiled), os.Unsetenv("PYTHONDONTWRITEBYTECODE")); err != nil {
 		return 0, err
 	}
 	// The tests mostly wait. The flag -parallel still overrides this.
@@ -79,17 +69,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// eventually calls try until it returns nil. If ctx ends first, the test fails with the last error.
-func eventually(ctx context.Context, t *testing.T, try func() error) {
-	t.Helper()
-	for err := try(); err != nil; err = try() {
-		if pause(ctx, 25*time.Millisecond) != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// pause lets time pass. Besides polling, it is for tests of what a client does, or does not do, in that time.
+// pause lets time pass. It is for tests of what a client does, or does not do, in that time.
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

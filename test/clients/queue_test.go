@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"coordd.dev/client"
+	"coordd.dev/test/daemons"
 )
 
 // A job is an element of the queue that all languages share.
@@ -62,7 +63,7 @@ func driverWorker(d *driver) worker {
 func TestOneQueue(t *testing.T) {
 	needFull(t)
 	t.Parallel()
-	installed, cluster, ctx := installedLanguages(t), startCluster(t, 3), testContext(t)
+	installed, cluster, ctx := installedLanguages(t), daemons.StartForTest(t, 3), testContext(t)
 	queue := client.NewChan[job](dial(ctx, t, cluster), "jobs", capacity)
 	workers := []worker{goWorker(ctx, queue)}
 	for _, l := range installed {

@@ -6,13 +6,15 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+
+	"coordd.dev/test/daemons"
 )
 
 // A real node gives the replies of the vectors: those that a few calls can provoke.
 func TestRepliesOfRealNode(t *testing.T) {
 	needFull(t)
 	t.Parallel()
-	node, ctx := startCluster(t, 1).Nodes()[0], testContext(t)
+	node, ctx := daemons.StartForTest(t, 1).Nodes()[0], testContext(t)
 	p, replies := startProxy(t, node.Client), readReplies(t)
 	post := func(path string, body object, header http.Header) (answer *http.Response, fields object) {
 		answer, text, err := p.deliver(ctx, message{path: path, header: header, body: []byte(encode(body))})

@@ -10,13 +10,13 @@ import (
 	"testing"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/test/daemons"
 )
 
 // coordctl runs coordctl in a directory, and returns its output.
 func coordctl(t *testing.T, dir string, args ...string) []byte {
 	t.Helper()
-	check(t, build())
-	cmd := exec.CommandContext(t.Context(), filepath.Join(binaries, "coordctl"), args...)
+	cmd := exec.CommandContext(t.Context(), daemons.BuildForTest(t, daemons.CoordctlPackage), args...)
 	cmd.Dir = dir
 	out, err := cmd.Output()
 	if err != nil {
@@ -41,7 +41,7 @@ func TestTLS(t *testing.T) {
 	check(t, os.WriteFile(file("credentials.json"), credentials, 0o600))
 
 	ca, cert, key := file("own/ca.pem"), file("own/client-alice.pem"), file("own/client-alice-key.pem")
-	cluster := newCluster(t, 1, "--cert-file", file("own/node.pem"), "--key-file", file("own/node-key.pem"),
+	cluster := daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), 1, "--cert-file", file("own/node.pem"), "--key-file", file("own/node-key.pem"),
 		"--trusted-ca-file", ca, "--client-cert-auth", "--credentials-file", file("credentials.json"))
 	source, err := certs.Open(certs.Files{Cert: cert, Key: key, CA: ca}, slog.New(slog.DiscardHandler))
 	check(t, err)

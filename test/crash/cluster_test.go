@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +16,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -33,20 +33,7 @@ type cluster struct {
 // newCluster makes a cluster without starting it. The victim is the first node.
 func newCluster(ctx context.Context, t *testing.T, binary string, crash crash) *cluster {
 	t.Helper()
-	nodes, err := daemons.New(binary, t.TempDir(), crash.nodes, "--snapshot-entries", "50", "--snapshot-interval", "100ms")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := nodes.Stop(); err != nil {
-			t.Error(err)
-		}
-		for _, n := range nodes.Nodes() {
-			if log, err := os.ReadFile(n.LogFile); t.Failed() {
-				t.Logf("%s: %v\n%s", filepath.Base(n.LogFile), err, log[max(0, len(log)-8<<10):])
-			}
-		}
-	})
+	nodes := daemons.NewForTest(t, binary, crash.nodes, "--snapshot-entries", "50", "--snapshot-interval", "100ms")
 	return &cluster{
 		Cluster: nodes, t: t, ctx: ctx, victim: nodes.Nodes()[0], failpoint: fmt.Sprintf("%s=kill@%d", crash.point, crash.nth),
 	}
@@ -148,7 +135,8 @@ func (c *cluster) awaitCrash() {
 	c.must(err)
 	log, err := os.ReadFile(c.victim.LogFile)
 	c.must(err)
-	if code != -1 || !strings.HasSuffix(string(log), "failpoint: "+c.failpoint+"\n") {
+	// Other goroutines may log between this line and the end of the process.
+	if code != -1 || !strings.Contains(string(log), "failpoint: "+c.failpoint+"\n") {
 		c.t.Fatalf("the node ended with %d, and not at the point", code)
 	}
 }
@@ -167,21 +155,21 @@ func (c *cluster) checkRecovery() {
 	c.startWriting()
 	c.writes.await(20)
 	c.writes.finish()
-	for {
+	testenv.Eventually(c.t, func() error {
 		indexes, hashes := map[uint64]bool{}, map[uint64]bool{}
 		for _, n := range c.Nodes() {
 			st, err := n.AwaitStatus(c.ctx)
 			c.must(err)
 			indexes[st.GetAppliedIndex()], hashes[st.GetStateHash()] = true, true
 		}
-		if len(indexes) == 1 {
-			if len(hashes) != 1 {
-				c.t.Fatalf("the nodes have %d different states after the same entry", len(hashes))
-			}
-			return
+		if len(indexes) != 1 {
+			return fmt.Errorf("the nodes have applied different entries: %v", indexes)
 		}
-		c.must(c.ctx.Err())
-	}
+		if len(hashes) != 1 {
+			c.t.Fatalf("the nodes have %d different states after the same entry", len(hashes))
+		}
+		return nil
+	})
 }
 
 const (
@@ -255,11 +243,13 @@ func key(writer, k int) string { return fmt.Sprintf("%d-%d", writer, k) }
 // await waits until that many more writes are acknowledged, and the lock is held.
 func (w *writes) await(more int64) {
 	w.c.t.Helper()
-	for want := w.n.Load() + more; w.n.Load() < want; time.Sleep(5 * time.Millisecond) {
-		if w.c.ctx.Err() != nil {
-			w.c.t.Fatalf("%d writes are acknowledged, want %d", w.n.Load(), want)
+	want := w.n.Load() + more
+	testenv.Eventually(w.c.t, func() error {
+		if n := w.n.Load(); n < want {
+			return fmt.Errorf("%d writes are acknowledged, want %d", n, want)
 		}
-	}
+		return nil
+	})
 	select {
 	case <-w.locked:
 	case <-w.c.ctx.Done():
@@ -293,5 +283,7 @@ func (w *writes) finish() {
 	}
 	if other, err := cl.Mutex("held").TryLockContext(ctx); err == nil {
 		t.Errorf("the lock is held with token %d, but was granted again with token %d", w.hold.Token(), other.Token())
+	} else if !errors.Is(err, client.ErrBusy) {
+		t.Error(err)
 	}
 }

@@ -4,13 +4,12 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/overlay"
 )
@@ -19,27 +18,9 @@ var full = flag.Bool("full", false, "crash at all points, not only at some")
 
 const testTimeout = 5 * time.Minute // for one crash
 
-// dir is where build puts the binary. TestMain makes and removes it.
-var dir string
-
-func TestMain(m *testing.M) {
-	os.Exit(runTests(m))
-}
-
-func runTests(m *testing.M) int {
-	var err error
-	if dir, err = os.MkdirTemp("", "coordd-crash-"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	return m.Run()
-}
-
-// build builds a coordd with failpoints, once for all tests. It keeps only 20 entries before a
-// snapshot, so the leader soon has to send a snapshot to a node that does not run.
-var build = sync.OnceValues(func() (binary string, err error) {
-	ctx := context.Background()
+// build builds a coordd with failpoints. It keeps only 20 entries before a snapshot, so the leader
+// soon has to send a snapshot to a node that does not run.
+func build(ctx context.Context, dir string) (binary string, err error) {
 	root, err := overlay.Root(ctx)
 	if err != nil {
 		return "", err
@@ -50,8 +31,8 @@ var build = sync.OnceValues(func() (binary string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return daemons.Build(ctx, "coordd.dev/cmd/coordd", dir, "-tags", "failpoints", "-overlay", list)
-})
+	return daemons.Build(ctx, daemons.CoorddPackage, dir, "-tags", "failpoints", "-overlay", list)
+}
 
 // A crash kills a node when it reaches a point for the nth time.
 type crash struct {
@@ -130,7 +111,8 @@ var crashes = []crash{
 }
 
 func TestCrashes(t *testing.T) {
-	binary, err := build()
+	testenv.System(t)
+	binary, err := build(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

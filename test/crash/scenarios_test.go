@@ -14,6 +14,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -191,9 +192,7 @@ func addMember(c *cluster) {
 	}
 	_ = c.call(c.victim, add) // the victim may crash before it answers
 	c.awaitCrash()
-	for c.call(c.Nodes()[1], add) != nil { // it is harmless to ask again
-		c.must(c.ctx.Err())
-	}
+	testenv.Eventually(c.t, func() error { return c.call(c.Nodes()[1], add) }) // it is harmless to ask again
 }
 
 // In restoreBackup, the victim is alone and has lost its data. It crashes while it restores a
@@ -205,7 +204,11 @@ func restoreBackup(c *cluster) {
 		c.must(err)
 		m := client.NewMap[int, int](cl, "backup")
 		for i := range elements {
-			c.must(call(m, i))
+			err := call(m, i)
+			for errors.Is(err, client.ErrUnknown) && c.ctx.Err() == nil { // the short lease has ended
+				err = call(m, i)
+			}
+			c.must(err)
 		}
 		c.must(cl.Close())
 	}

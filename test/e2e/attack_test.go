@@ -19,7 +19,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -40,7 +42,7 @@ func TestAttack(t *testing.T) {
 		scale, clients, ttl = 1, 100, 10*time.Second
 	}
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	leader, err := c.Leader(ctx)
 	must(t, err)
 	honest := startHonestClients(ctx, t, c, clients, ttl)
@@ -50,12 +52,8 @@ func TestAttack(t *testing.T) {
 	for line := p.expect(""); line != attackUnderWay; line = p.expect("") {
 		t.Log(line)
 	}
-	tick := time.NewTicker(500 * time.Millisecond)
-	defer tick.Stop()
-	for last := int64(0); ; <-tick.C { // until the leader has worked through the calls
-		st, err := leader.AwaitStatus(ctx)
-		must(t, err)
-		waiters := st.GetCounts().GetWaiters()
+	for last := int64(0); ; time.Sleep(500 * time.Millisecond) { // until the leader has worked through the calls
+		waiters := leaderStatus(ctx, t, c).GetCounts().GetWaiters()
 		if waiters > 0 && waiters == last {
 			t.Logf("%d calls wait", waiters)
 			break
@@ -161,7 +159,7 @@ func attack(ctx context.Context) error {
 		return err
 	}
 	clientPort, peerPort := os.Getenv("E2E_CLIENT"), os.Getenv("E2E_PEER")
-	a := new(attacker)
+	a := &attacker{nodes: append([]string{clientPort}, strings.Split(os.Getenv("COORD_ENDPOINTS"), ",")...)}
 	a.ctx, a.stop = context.WithCancel(ctx)
 	defer a.running.Wait()
 	defer a.stop()
@@ -175,10 +173,10 @@ func attack(ctx context.Context) error {
 		{4_000, "silent connections", func(n int) error { return a.connect(n, clientPort, "") }},
 		{1_000, "connections that are silent after the greeting", func(n int) error { return a.connect(n, clientPort, greeting) }},
 		{1_000, "silent connections to the peer port", func(n int) error { return a.connect(n, peerPort, "") }},
-		{200, "streams whose answers are not read", func(n int) error { return a.askWithoutReading(n, clientPort) }},
+		{200, "streams whose answers are not read", a.askWithoutReading},
 		{100, "messages of 2 MiB", func(n int) error { return a.sendLargeMessages(n, clientPort) }},
 		{10_000, "streams that are reset at once", func(n int) error { return a.resetStreams(n, clientPort) }},
-		{1_000_000, "waiting calls", func(n int) error { return a.wait(n, clientPort) }},
+		{1_000_000, "waiting calls", a.wait},
 	} {
 		began := time.Now()
 		if err := phase.run(phase.n / scale); err != nil {
@@ -193,6 +191,8 @@ func attack(ctx context.Context) error {
 }
 
 type attacker struct {
+	nodes []string // client addresses; the first one led when the attack began
+
 	ctx     context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -241,6 +241,17 @@ func (a *attacker) dial(address string) (*grpc.ClientConn, error) {
 
 type stream = grpc.BidiStreamingClient[coordv1.AttachRequest, coordv1.AttachResponse]
 
+// atLeader repeats a call on the next node while the cluster is unavailable. On a busy machine, another node
+// may begin to lead during the attack.
+func (a *attacker) atLeader(call func(address string) error) error {
+	for i := 0; ; i++ {
+		if err := call(a.nodes[i%len(a.nodes)]); status.Code(err) != codes.Unavailable {
+			return err
+		}
+		time.Sleep(100 * time.Millisecond) // when a.ctx ends, the call returns another code
+	}
+}
+
 // openSession opens a session and its stream on a new connection.
 func (a *attacker) openSession(address string) (stream, error) {
 	conn, err := a.dial(address)
@@ -260,7 +271,7 @@ func (a *attacker) openSession(address string) (stream, error) {
 	err = s.Send(&coordv1.AttachRequest{Frame: &coordv1.AttachRequest_Attach{Attach: &coordv1.Attach{
 		Secret: secret, Instance: instance.Uint64(), Epoch: 1, Ttl: durationpb.New(time.Hour), Who: &coordv1.Who{Name: "attacker"},
 	}}})
-	if err != nil {
+	if err != nil && !errors.Is(err, io.EOF) { // Recv returns the reason of an early end
 		return nil, err
 	}
 	_, err = s.Recv()
@@ -272,12 +283,16 @@ func sendOps(s stream, ops []*coordv1.Op) error {
 }
 
 // askWithoutReading asks on each of n streams as much as the node accepts, and reads no answer.
-func (a *attacker) askWithoutReading(n int, address string) error {
+func (a *attacker) askWithoutReading(n int) error {
 	var opening sync.WaitGroup
 	opening.Add(n)
 	for range n {
 		a.running.Go(func() {
-			s, err := a.openSession(address)
+			var s stream
+			err := a.atLeader(func(address string) (err error) {
+				s, err = a.openSession(address)
+				return err
+			})
 			opening.Done()
 			for seq := uint64(1); err == nil; {
 				ops := make([]*coordv1.Op, 256)
@@ -299,11 +314,22 @@ func (a *attacker) askWithoutReading(n int, address string) error {
 
 // wait sends n calls that have to wait for a lock. It spreads them over as many sessions as the
 // limits of a session require. An answer is an error of the call.
-func (a *attacker) wait(n int, address string) error {
-	const perSession, perMessage = 60_000, 500
+func (a *attacker) wait(n int) error {
+	const perSession = 60_000
 	var sending sync.WaitGroup
 	for i := range (n + perSession - 1) / perSession {
-		s, err := a.openSession(address)
+		name, last := fmt.Sprintf("attacked-%d", i), min(perSession, n-i*perSession)
+		var s stream
+		err := a.atLeader(func(address string) (err error) { // until the first calls are in the log
+			if s, err = a.openSession(address); err != nil {
+				return err
+			}
+			_ = sendOps(s, waitOps(name, 1, last)) // Recv returns the reason of a failure
+			for r := new(coordv1.AttachResponse); err == nil && r.GetOutcomes() == nil; {
+				r, err = s.Recv()
+			}
+			return err
+		})
 		if err != nil {
 			return fmt.Errorf("open session: %w", err)
 		}
@@ -317,14 +343,8 @@ func (a *attacker) wait(n int, address string) error {
 			}
 		})
 		sending.Go(func() {
-			last := min(perSession, n-i*perSession)
-			for seq := 1; seq <= last; {
-				var ops []*coordv1.Op
-				for ; seq <= last && len(ops) < perMessage; seq++ {
-					arm := &coordv1.Arm{Kind: coordv1.Kind_KIND_LOCK, Name: fmt.Sprintf("attacked-%d", i)}
-					ops = append(ops, &coordv1.Op{Seq: uint64(seq), Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{Arms: []*coordv1.Arm{arm}}}})
-				}
-				if sendOps(s, ops) != nil {
+			for seq := 1 + opsPerMessage; seq <= last; seq += opsPerMessage {
+				if sendOps(s, waitOps(name, seq, last)) != nil {
 					a.closed.Add(1)
 					return
 				}
@@ -333,6 +353,17 @@ func (a *attacker) wait(n int, address string) error {
 	}
 	sending.Wait()
 	return nil
+}
+
+const opsPerMessage = 500
+
+// waitOps returns the next message of the calls from first to last, which all want one lock.
+func waitOps(name string, first, last int) (ops []*coordv1.Op) {
+	for seq := first; seq <= last && len(ops) < opsPerMessage; seq++ {
+		arm := &coordv1.Arm{Kind: coordv1.Kind_KIND_LOCK, Name: name}
+		ops = append(ops, &coordv1.Op{Seq: uint64(seq), Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{Arms: []*coordv1.Arm{arm}}}})
+	}
+	return ops
 }
 
 // sendLargeMessages sends messages that are larger than a node accepts.

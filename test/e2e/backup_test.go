@@ -18,6 +18,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -28,20 +29,20 @@ import (
 func TestRestoreAfterLosingEverything(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	old := startCluster(ctx, t, 3)
+	old := daemons.StartForTest(t, 3)
 	store(ctx, t, old)
 	load := startLockLoad(ctx, t, old)
-	load.await(ctx, 20)
+	load.await(20)
 	file := filepath.Join(t.TempDir(), "all.backup")
 	snapshot(ctx, t, old, "save", file)
-	load.await(ctx, 20) // the backup does not know these tokens
+	load.await(20) // the backup does not know these tokens
 	oldID := leaderStatus(ctx, t, old).GetClusterId()
 	for _, n := range old.Nodes() {
 		must(t, n.Kill(), os.RemoveAll(n.Data))
 	}
 	last := load.stop()
 
-	restored := startCluster(ctx, t, 3)
+	restored := daemons.StartForTest(t, 3)
 	var report struct {
 		Sessions int    `json:"sessions_ended"`
 		Wait     string `json:"sessions_open_in"`
@@ -49,11 +50,11 @@ func TestRestoreAfterLosingEverything(t *testing.T) {
 	}
 	began := time.Now()
 	must(t, json.Unmarshal(snapshot(ctx, t, restored, "restore", file), &report))
-	if report.Sessions != lockLoadClients+1 || report.Wait != shortTTL.String() || client.Token(report.Token) <= last {
+	if report.Sessions != lockLoadClients+1 || report.Wait != awaitedTTL.String() || client.Token(report.Token) <= last {
 		t.Errorf("coordctl reports %+v; the last token was %d", report, last)
 	}
 	c := dial(ctx, t, restored)
-	if waited := time.Since(began); waited < shortTTL {
+	if waited := time.Since(began); waited < awaitedTTL {
 		t.Errorf("a session opened %v after the restore began, before all leases of the old cluster had ended", waited)
 	}
 	checkRestored(ctx, t, restored, c, oldID, last)
@@ -84,16 +85,14 @@ func checkRestored(ctx context.Context, t *testing.T, restored *daemons.Cluster,
 func TestAwaitRestore(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	old := startCluster(ctx, t, 1)
+	old := daemons.StartForTest(t, 1)
 	store(ctx, t, old)
 	file := filepath.Join(t.TempDir(), "all.backup")
 	snapshot(ctx, t, old, "save", file)
 	must(t, old.Stop())
 
 	c := startAwaitingRestore(ctx, t, 3)
-	leader, err := c.Leader(ctx)
-	must(t, err)
-	waitForText(ctx, t, "waits for a backup", func() string { // the first attempt may get no answer
+	waitForText(t, "waits for a backup", func() string { // the first attempt may get no answer
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		early, err := client.Dial(ctx, c.Target())
@@ -103,10 +102,14 @@ func TestAwaitRestore(t *testing.T) {
 		}
 		return fmt.Sprint(err)
 	})
-	waitForText(ctx, t, "waits for a backup: coordctl snapshot restore FILE", func() string { return fmt.Sprint(leader.Ready(ctx)) })
+	waitForText(t, "waits for a backup: coordctl snapshot restore FILE", func() string {
+		leader, err := c.Leader(ctx)
+		must(t, err)
+		return fmt.Sprint(leader.Ready(ctx))
+	})
 	waiting := make(chan error, 1)
 	go func() {
-		cl, err := client.Dial(ctx, c.Target(), client.WithTTL(shortTTL))
+		cl, err := client.Dial(ctx, c.Target(), client.WithTTL(longTTL))
 		if err == nil {
 			err = errors.Join(cl.Mutex("early").Do(ctx, func(context.Context, client.Token) error { return nil }), cl.Close())
 		}
@@ -125,9 +128,9 @@ func TestAwaitRestore(t *testing.T) {
 
 	// Without the flag, a client may come first. Then the cluster is not empty, and refuses the
 	// backup.
-	used := startCluster(ctx, t, 1)
+	used := daemons.StartForTest(t, 1)
 	dial(ctx, t, used)
-	out, err := coordctl(ctx, used, "snapshot", "restore", file)
+	out, err := coordctl(ctx, t, used, "snapshot", "restore", file)
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 5 || !strings.Contains(out, "the cluster is in use") {
 		t.Errorf("restore into a used cluster: %v\n%s", err, out)
 	}
@@ -136,7 +139,7 @@ func TestAwaitRestore(t *testing.T) {
 // startAwaitingRestore starts a cluster that waits for a backup. Its nodes are not ready.
 func startAwaitingRestore(ctx context.Context, t *testing.T, n int, flags ...string) *daemons.Cluster {
 	t.Helper()
-	c := newCluster(t, n, append(flags, "--await-restore")...)
+	c := daemons.NewForTest(t, coorddBinary(t), n, append(flags, "--await-restore")...)
 	for _, node := range c.Nodes() {
 		must(t, node.Start())
 	}
@@ -150,16 +153,16 @@ func startAwaitingRestore(ctx context.Context, t *testing.T, n int, flags ...str
 func TestMoveBetweenEngines(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	from := startCluster(ctx, t, 1)
+	from := daemons.StartForTest(t, 1)
 	store(ctx, t, from)
-	lock(ctx, t, dial(ctx, t, from), "moved")
+	lock(ctx, t, dialBeforeBackup(ctx, t, from), "moved")
 	for _, flags := range [][]string{onEtcd(startEtcd(ctx, t, 1, nil)), {"--engine", "raft"}} {
 		file := filepath.Join(t.TempDir(), "all.backup")
 		snapshot(ctx, t, from, "save", file)
-		last := lock(ctx, t, dial(ctx, t, from), "after the backup").Token()
+		last := lock(ctx, t, dialBeforeBackup(ctx, t, from), "after the backup").Token()
 		to := startAwaitingRestore(ctx, t, 1, flags...)
 		snapshot(ctx, t, to, "restore", file)
-		if token := lock(ctx, t, dial(ctx, t, to), "moved").Token(); token <= last {
+		if token := lock(ctx, t, dialBeforeBackup(ctx, t, to), "moved").Token(); token <= last {
 			t.Errorf("token %d comes after %d", token, last)
 		}
 		from = to
@@ -175,14 +178,14 @@ func TestOneSurvivor(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
-			old := startCluster(ctx, t, 3, "--engine", engine)
+			old := daemons.StartForTest(t, 3, "--engine", engine)
 			store(ctx, t, old)
 			load := startLockLoad(ctx, t, old)
-			load.await(ctx, 20)
+			load.await(20)
 			last := load.stop()
 
 			leader, survivor := leaderStatus(ctx, t, old), old.Nodes()[0]
-			waitUntil(ctx, t, func() error { // until it has the whole log
+			testenv.Eventually(t, func() error { // until it has the whole log
 				st, err := survivor.Status(ctx)
 				if err == nil && st.GetAppliedIndex() < leader.GetAppliedIndex() {
 					err = fmt.Errorf("entry %d of %d is applied", st.GetAppliedIndex(), leader.GetAppliedIndex())
@@ -219,7 +222,7 @@ func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluste
 		line := strings.NewReplacer("/var/lib/coordd-new", filepath.Join(dir, "new"), "/var/lib/coordd", data).Replace(commands[i])
 		cmd := exec.CommandContext(ctx, "bash", "-c", "exec "+line)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), append(env, "PATH="+binaries+":"+os.Getenv("PATH"))...)
+		cmd.Env = append(os.Environ(), append(env, "PATH="+filepath.Dir(coorddBinary(t))+":"+os.Getenv("PATH"))...)
 		return cmd
 	}
 	before := checksums(t, data)
@@ -229,7 +232,7 @@ func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluste
 	if diff := cmp.Diff(before, checksums(t, data)); diff != "" {
 		t.Errorf("the first command changed the survivor's data (-before +after):\n%s", diff)
 	}
-	c := newCluster(t, 1)
+	c := daemons.NewForTest(t, coorddBinary(t), 1)
 	n := c.Nodes()[0]
 	n.Launch = func(cmd *exec.Cmd) error {
 		from := command(1, "COORDD_LISTEN_CLIENT="+n.Client, "COORDD_LISTEN_PEER="+n.Peer, "COORDD_LISTEN_ADMIN="+n.Admin)
@@ -248,7 +251,7 @@ func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluste
 // snapshot runs a command of `coordctl snapshot` and returns the JSON that it prints.
 func snapshot(ctx context.Context, t *testing.T, c *daemons.Cluster, args ...string) []byte {
 	t.Helper()
-	cmd := exec.CommandContext(ctx, binary("coordctl"),
+	cmd := exec.CommandContext(ctx, coordctlBinary(t),
 		append([]string{"--endpoints", c.Target(), "--timeout", "60", "-o", "json", "snapshot"}, args...)...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
@@ -258,10 +261,17 @@ func snapshot(ctx context.Context, t *testing.T, c *daemons.Cluster, args ...str
 	return out
 }
 
+// dialBeforeBackup returns a client of a cluster whose backup will be restored. The restored cluster opens no
+// session before the leases of the old one have ended.
+func dialBeforeBackup(ctx context.Context, t *testing.T, c *daemons.Cluster) *client.Client {
+	t.Helper()
+	return dial(ctx, t, c, client.WithTTL(awaitedTTL))
+}
+
 // store makes objects of each kind that a backup keeps, and a hold, which it does not keep.
 func store(ctx context.Context, t *testing.T, c *daemons.Cluster) {
 	t.Helper()
-	cl := dial(ctx, t, c)
+	cl := dialBeforeBackup(ctx, t, c)
 	must(t, client.NewMap[string, string](cl, "m").StoreContext(ctx, "color", "red"))
 	jobs := client.NewChan[string](cl, "jobs", 5)
 	for i := range 3 {
@@ -291,7 +301,7 @@ func checkStored(ctx context.Context, t *testing.T, cl *client.Client) {
 		t.Error("the Once runs a second time")
 		return nil
 	}))
-	if !cl.Mutex("held").TryLock() {
+	if !isFree(ctx, t, cl, "held") {
 		t.Error("a lock of the old cluster is still held")
 	}
 }
@@ -314,7 +324,7 @@ func startLockLoad(ctx context.Context, t *testing.T, c *daemons.Cluster) *lockL
 	l := &lockLoad{t: t}
 	ctx, l.cancel = context.WithCancel(ctx)
 	for range lockLoadClients {
-		mutex := dial(ctx, t, c).Mutex("load")
+		mutex := dialBeforeBackup(ctx, t, c).Mutex("load")
 		l.running.Go(func() {
 			for {
 				h, err := mutex.LockContext(ctx)
@@ -335,7 +345,7 @@ func startLockLoad(ctx context.Context, t *testing.T, c *daemons.Cluster) *lockL
 }
 
 // await waits until the lock has been granted that many more times.
-func (l *lockLoad) await(ctx context.Context, more int) {
+func (l *lockLoad) await(more int) {
 	l.t.Helper()
 	grants := func() int {
 		l.mu.Lock()
@@ -343,7 +353,7 @@ func (l *lockLoad) await(ctx context.Context, more int) {
 		return l.grants
 	}
 	want := grants() + more
-	waitUntil(ctx, l.t, func() error {
+	testenv.Eventually(l.t, func() error {
 		if n := grants(); n < want {
 			return fmt.Errorf("the lock was granted %d times, want %d", n, want)
 		}

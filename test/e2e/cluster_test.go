@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -22,10 +23,10 @@ func TestFormationInAnyOrder(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	for _, order := range [][]int{{0, 1, 2}, {2, 1, 0}, {1, 2, 0}} {
-		c := newCluster(t, 3)
+		c := daemons.NewForTest(t, coorddBinary(t), 3)
 		first := c.Nodes()[order[0]]
 		must(t, first.Start())
-		waitUntil(ctx, t, func() error { // until it answers that it is not ready
+		testenv.Eventually(t, func() error { // until it answers that it is not ready
 			err := first.Ready(ctx)
 			if err == nil {
 				t.Fatal("one node of three is ready alone")
@@ -54,7 +55,7 @@ func TestFormationInAnyOrder(t *testing.T) {
 func TestGarbageOnAllPorts(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	random := make([]byte, 64<<10)
 	rand.Read(random) // it never fails
 	for _, n := range c.Nodes() {
@@ -66,7 +67,7 @@ func TestGarbageOnAllPorts(t *testing.T) {
 			}
 		}
 	}
-	if out, err := coordctl(ctx, c, "lock", "after", "--", "true"); err != nil {
+	if out, err := coordctl(ctx, t, c, "lock", "after", "--", "true"); err != nil {
 		t.Errorf("lock after the garbage: %v\n%s", err, out)
 	}
 	for _, n := range c.Nodes() {
@@ -94,7 +95,7 @@ func sendGarbage(ctx context.Context, t *testing.T, address string, b []byte) {
 func TestReplaceInPlace(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	members := func() (ids []string) {
 		for _, m := range leaderStatus(ctx, t, c).GetMembers() {
 			ids = append(ids, m.GetId())
@@ -105,7 +106,7 @@ func TestReplaceInPlace(t *testing.T) {
 	before := members()
 	expectRefusal := func(n *daemons.Node, reason string) {
 		t.Helper()
-		out, err := coordctl(ctx, c, "member", "replace", n.Peer, n.Peer)
+		out, err := coordctl(ctx, t, c, "member", "replace", n.Peer, n.Peer)
 		if err == nil || !strings.Contains(out, reason) {
 			t.Errorf("member replace: %v, want %q:\n%s", err, reason, out)
 		}
@@ -123,9 +124,7 @@ func TestReplaceInPlace(t *testing.T) {
 	must(t, os.RemoveAll(n.Data))
 	must(t, n.Start())
 	must(t, n.AwaitServing(ctx))
-	if out, err := coordctl(ctx, c, "member", "replace", n.Peer, n.Peer); err != nil {
-		t.Fatalf("%v:\n%s", err, out)
-	}
+	replaceMember(ctx, t, c, n.Peer, n)
 	must(t, n.AwaitReady(ctx))
 	if after := members(); slices.Equal(before, after) || len(after) != 3 {
 		t.Errorf("the members were %v, and are %v after the replacement", before, after)
@@ -144,11 +143,11 @@ func TestStoppedNodeCatchesUpBeforeItIsReady(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
-			c := startCluster(ctx, t, 3, flags(ctx, t)...)
+			c := daemons.StartForTest(t, 3, flags(ctx, t)...)
 			leader, err := c.Leader(ctx)
 			must(t, err)
 			stopped := c.Nodes()[slices.IndexFunc(c.Nodes(), func(n *daemons.Node) bool { return n != leader })]
-			busy := dial(ctx, t, c, client.WithTTL(time.Minute)).Mutex("busy")
+			busy := dial(ctx, t, c).Mutex("busy")
 
 			must(t, stopped.Signal(syscall.SIGSTOP))
 			// The stop is so long that the leader gives up its calls to the node and makes new

@@ -7,36 +7,24 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/jepsen-lite/skew"
 	"coordd.dev/test/overlay"
 )
 
 // skewedCoordctl builds a coordctl whose schedules follow the clock of package skew.
-var skewedCoordctl = sync.OnceValues(func() (string, error) {
-	root, err := overlay.Root(context.Background())
-	if err != nil {
-		return "", err
-	}
-	dir, err := os.MkdirTemp(binaries, "skewed")
-	if err != nil {
-		return "", err
-	}
+func skewedCoordctl(t *testing.T) string {
 	const file = "internal/cli/run/tick.go"
-	list, err := overlay.Write(root, dir, []overlay.Edit{
+	return daemons.BuildForTest(t, daemons.CoordctlPackage, []overlay.Edit{
 		{File: file, Old: "import (", New: `import ("coordd.dev/test/jepsen-lite/skew"`},
 		{File: file, Old: "time.Now()", New: "skew.Now()"},
-	})
-	if err != nil {
-		return "", err
-	}
-	return daemons.Build(context.Background(), "coordd.dev/cmd/coordctl", dir, "-overlay", list)
-})
+	}...)
+}
 
 // hosts run coordctl in one directory. Each has a clock of its own, and writes its messages to HOST.log.
 type hosts struct {
@@ -45,16 +33,11 @@ type hosts struct {
 	program, dir string
 }
 
-func newHosts(ctx context.Context, t *testing.T, nodes int) *hosts {
+func newHosts(t *testing.T, nodes int) *hosts {
 	t.Helper()
-	program, err := skewedCoordctl()
-	must(t, err)
-	h := &hosts{t, startCluster(ctx, t, nodes), program, t.TempDir()}
-	t.Cleanup(func() {
-		if t.Failed() {
-			printLogs(t, h.dir)
-		}
-	})
+	program := skewedCoordctl(t)
+	h := &hosts{t, daemons.StartForTest(t, nodes), program, t.TempDir()}
+	t.Cleanup(func() { daemons.PrintLogsIfFailed(t, h.dir) })
 	return h
 }
 
@@ -83,9 +66,9 @@ func (h *hosts) read(file string) string {
 }
 
 // await waits until a file has a text n times.
-func (h *hosts) await(ctx context.Context, file, text string, n int) {
+func (h *hosts) await(file, text string, n int) {
 	h.t.Helper()
-	waitUntil(ctx, h.t, func() error {
+	testenv.Eventually(h.t, func() error {
 		if got := strings.Count(h.read(file), text); got < n {
 			return fmt.Errorf("%s has %q %d times, want %d", file, text, got, n)
 		}
@@ -107,31 +90,31 @@ echo "end $COORD_TICK $COORD_FENCING_TOKEN $HOST" >> jobs.log`
 // leader of the cluster, is killed in the middle of a job.
 func TestCronCompletesEachTickOnce(t *testing.T) {
 	t.Parallel()
+	h := newHosts(t, 3)
 	ctx := testContext(t)
-	h := newHosts(ctx, t, 3)
 	replica := func(host string, ahead time.Duration, ttl string) *exec.Cmd {
 		h.setClock(host, ahead)
 		return h.start(ctx, host, "cron", "--ttl", ttl, "--missed", "all", "* * * * * *", "job", "--", "sh", "-c", tickJob)
 	}
 	// The survivors have long leases, which even a very slow election does not end.
-	early := replica("early", 500*time.Millisecond, "8s")
+	early := replica("early", 500*time.Millisecond, awaitedTTL.String())
 	survivors := []*exec.Cmd{replica("exact", 0, "2m"), replica("late", -500*time.Millisecond, "2m")}
 	trap := func(file string) {
 		must(t, os.WriteFile(h.path(file), nil, 0o600))
-		h.await(ctx, "trapped", file, 1)
+		h.await("trapped", file, 1)
 	}
 
-	h.await(ctx, "jobs.log", "end", 4)
+	h.await("jobs.log", "end", 4)
 	trap("early.trap")
 	must(t, early.Process.Kill())
 
-	h.await(ctx, "jobs.log", "end", 14)
+	h.await("jobs.log", "end", 14)
 	trap("any.trap")
 	leader, err := h.cluster.Leader(ctx)
 	must(t, err)
 	must(t, leader.Kill(), os.Remove(h.path("any.trap"))) // the job ends while nobody leads
 
-	h.await(ctx, "jobs.log", "end", max(20, strings.Count(h.read("jobs.log"), "end")+3))
+	h.await("jobs.log", "end", max(20, strings.Count(h.read("jobs.log"), "end")+3))
 	completed, again := checkTicks(t, h.read("jobs.log"))
 	t.Logf("%d ticks were completed once each; %d began again with a greater token", completed, again)
 	if again == 0 {
@@ -175,8 +158,8 @@ func checkTicks(t *testing.T, log string) (completed, again int) {
 
 func TestTicksWithWrongClocks(t *testing.T) {
 	t.Parallel()
+	h := newHosts(t, 1)
 	ctx := testContext(t)
-	h := newHosts(ctx, t, 1)
 	midnight := time.Date(2031, time.March, 1, 0, 0, 0, 0, time.UTC)
 	setTime := func(host string, d time.Duration) { h.setClock(host, time.Until(midnight.Add(d))) }
 
@@ -192,12 +175,12 @@ func TestTicksWithWrongClocks(t *testing.T) {
 	setTime("b", 48*time.Hour)
 	must(t, os.WriteFile(h.path("a.trap"), nil, 0o600))
 	first := h.start(ctx, "a", once...)
-	h.await(ctx, "trapped", "a.trap", 1)
+	h.await("trapped", "a.trap", 1)
 	h.start(ctx, "b", once...)
 	waitForWaiters(ctx, t, h.cluster, 1)
 	setTime("b", 96*time.Hour)
 	must(t, first.Process.Signal(syscall.SIGTERM))
-	h.await(ctx, "b.log", "not started: the tick is so old", 1)
+	h.await("b.log", "not started: the tick is so old", 1)
 	if got, want := h.read("once.log"), "2031-03-01\n2031-03-02\n2031-03-03\n"; got != want {
 		t.Errorf("once ran for %q, want %q", got, want)
 	}
@@ -205,15 +188,15 @@ func TestTicksWithWrongClocks(t *testing.T) {
 	// cron: the clock jumps forward, as after a suspend, then back, and then passes an old tick.
 	setTime("c", time.Minute)
 	h.start(ctx, "c", "cron", "--ttl", "2m", "day", "job", "--", "sh", "-c", "echo {tick} >> cron.log")
-	h.await(ctx, "c.log", "the next tick is 2031-03-02", 1)
+	h.await("c.log", "the next tick is 2031-03-02", 1)
 	setTime("c", 72*time.Hour)
-	h.await(ctx, "c.log", "skipped the missed ticks from 2031-03-02 to 2031-03-03", 1)
+	h.await("c.log", "skipped the missed ticks from 2031-03-02 to 2031-03-03", 1)
 	setTime("c", 47*time.Hour)
-	h.await(ctx, "c.log", "ahead of this clock", 1)
+	h.await("c.log", "ahead of this clock", 1)
 	setTime("c", 48*time.Hour)
-	h.await(ctx, "c.log", "ahead of this clock", 2)
+	h.await("c.log", "ahead of this clock", 2)
 	setTime("c", 96*time.Hour)
-	h.await(ctx, "cron.log", "2031-03-05", 1)
+	h.await("cron.log", "2031-03-05", 1)
 	if got, want := h.read("cron.log"), "2031-03-04\n2031-03-05\n"; got != want {
 		t.Errorf("cron ran for %q, want %q", got, want)
 	}

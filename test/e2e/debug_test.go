@@ -13,9 +13,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
+	"coordd.dev/test/daemons"
 )
 
 // Secrets and names of users, none of which may be in the archive of coordctl debug.
@@ -40,18 +41,17 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 		return path
 	}
 	certs, tokenFile := newCerts(ctx, t), filepath.Join(dir, "token")
-	hash, err := run(ctx, "token", "new", tokenFile)
+	hash, err := run(ctx, t, "token", "new", tokenFile)
 	must(t, err)
 	credentials := write("credentials.json", `{"principals":[{"name":"root","tokens":[`+hash+`],"rules":[{"kind":"*","name":"*","verbs":["read","acquire","admin"]}]}]}`)
 	e := startEtcd(ctx, t, 1, nil)
-	c := newCluster(t, 3, slices.Concat(certs.nodeFlags()[:4], onEtcd(e, "--credentials-file", credentials,
+	c := daemons.NewForTest(t, coorddBinary(t), 3, slices.Concat(certs.nodeFlags()[:4], onEtcd(e, "--credentials-file", credentials,
 		"--etcd-username", "coordd", "--etcd-password-file", write("password", etcdPassword+"\n")))...)
 	c.Setenv("OTEL_EXPORTER_OTLP_HEADERS=authorization=Basic%20"+headerSecret, "OTEL_TRACES_EXPORTER=none")
 	c.UseTLS(certs.open(t, "client-admin").ClientConfig("localhost"))
 	must(t, c.Start(ctx))
 
-	// The node that is killed below may be the leader, and the sessions must outlast the election.
-	options := []client.Option{client.WithTTL(time.Minute), client.WithCredentialsFile(tokenFile), client.WithTLSFiles(client.TLSFiles{CA: certs.file("ca")})}
+	options := []client.Option{client.WithCredentialsFile(tokenFile), client.WithTLSFiles(client.TLSFiles{CA: certs.file("ca")})}
 	cl := dial(ctx, t, c, options...)
 	lock(ctx, t, cl, lockName)
 	must(t, client.NewMap[string, string](cl, "settings").StoreContext(ctx, "key", mapValue))
@@ -66,8 +66,8 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 		defer close(ended)
 		_, _ = other.Mutex(lockName).LockContext(waiting) // the archive has the longest waits
 	}()
-	waitUntil(ctx, t, func() error {
-		out, err := coordctl(ctx, c, "--cacert", certs.file("ca"), "--token-file", tokenFile, "describe", "lock", lockName)
+	testenv.Eventually(t, func() error {
+		out, err := coordctl(ctx, t, c, "--cacert", certs.file("ca"), "--token-file", tokenFile, "describe", "lock", lockName)
 		if !strings.Contains(out, "WAITER") {
 			return fmt.Errorf("nobody waits yet: %s", out)
 		}
@@ -87,7 +87,7 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 	}
 	archive := filepath.Join(dir, "debug.tar.gz")
 	flags := []string{"--cacert", certs.file("ca"), "--token-file", tokenFile}
-	out, err := coordctl(ctx, c, append(flags, "debug", archive)...)
+	out, err := coordctl(ctx, t, c, append(flags, "debug", archive)...)
 	// If the third node was killed before the others learned its address, they count it besides its endpoint.
 	if err != nil || !strings.Contains(out, "complete for 2 of ") {
 		t.Fatalf("coordctl debug: %v\n%s", err, out)
@@ -109,7 +109,7 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 
 	// With --names, the names are there, and still no secret.
 	withNames := filepath.Join(dir, "names.tar.gz")
-	out, err = coordctl(ctx, c, append(flags, "debug", "--names", withNames)...)
+	out, err = coordctl(ctx, t, c, append(flags, "debug", "--names", withNames)...)
 	must(t, err)
 	files = unpack(t, withNames)
 	if found := filesWith(files, lockName); len(found) == 0 {

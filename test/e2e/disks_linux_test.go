@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -95,7 +96,7 @@ func testDamagedSnapshot(ctx context.Context, t *testing.T, n *faultyNode) {
 	n.write(ctx, t, 20)
 	// The kill may interrupt a snapshot. Its directory then ends in .tmp, and the node never reads it.
 	finished := filepath.Join(n.Data, "raft", "snapshots", "*[0-9]", "state.bin")
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		snapshots, err := filepath.Glob(finished)
 		if err == nil && len(snapshots) == 0 {
 			err = errors.New("there is no snapshot")
@@ -118,7 +119,9 @@ func testDamagedSnapshot(ctx context.Context, t *testing.T, n *faultyNode) {
 // Every write to the disk of the leader hangs. With raft, the node ends as far as the kernel lets
 // it, and another node leads. With etcd another node leads too, and the node may go on later.
 func TestStalledDisk(t *testing.T) {
-	ctx := testContext(t) // not parallel: other tests that use the disk would delay its writes too
+	t.Parallel()
+	const stallLimit = "10s" // a stall of the machine must not end the node before its disk hangs
+	ctx := testContext(t)
 	image := filepath.Join(t.TempDir(), "image")
 	n := startFaultyNode(ctx, t, func(path string) error {
 		out, err := exec.CommandContext(ctx, "sh", "-c", `truncate -s 200M "$1" && mkfs.ext4 -q "$1" && mount -o loop "$1" "$2"`, "sh", image, path).CombinedOutput()
@@ -126,7 +129,7 @@ func TestStalledDisk(t *testing.T) {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return os.RemoveAll(filepath.Join(path, "lost+found"))
-	}, "--disk-stall-limit", "3s")
+	}, "--disk-stall-limit", stallLimit)
 	for {
 		leader, err := n.cluster.Leader(ctx)
 		must(t, err)
@@ -150,11 +153,11 @@ func TestStalledDisk(t *testing.T) {
 	t.Cleanup(thawOnce) // the cluster cannot be stopped before
 	n.write(ctx, t, 3)
 	if onRaft() { // another node may lead before this one notices the stall
-		waitForText(ctx, t, "the disk does not answer for 3s", func() string { return n.newLog(t) })
+		waitForText(t, "the disk does not answer for "+stallLimit, func() string { return n.newLog(t) })
 	}
 	thawOnce()
 	if onRaft() {
-		n.expectExit(ctx, t, "engine failed, this node cannot go on:", "the disk does not answer for 3s")
+		n.expectExit(ctx, t, "engine failed, this node cannot go on:", "the disk does not answer for "+stallLimit)
 	} else {
 		must(t, n.AwaitReady(ctx), n.Terminate())
 	}
@@ -198,7 +201,7 @@ func startFaultyNode(ctx context.Context, t *testing.T, mount func(path string) 
 	if mount != nil && os.Geteuid() != 0 {
 		t.Skip("only root can mount the file system that the test needs")
 	}
-	c := newCluster(t, 3, "--snapshot-entries", "20", "--snapshot-interval", "100ms")
+	c := daemons.NewForTest(t, coorddBinary(t), 3, "--snapshot-entries", "20", "--snapshot-interval", "100ms")
 	nodes := c.Nodes()
 	n := &faultyNode{Node: nodes[2], cluster: c, others: nodes[:2]}
 	n.Args = append(n.Args, flags...)
@@ -258,7 +261,7 @@ func (n *faultyNode) newLog(t *testing.T) string {
 // expectExit waits until the node exits with 1. Its last message must contain all texts.
 func (n *faultyNode) expectExit(ctx context.Context, t *testing.T, texts ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
+	ctx, cancel := context.WithTimeout(ctx, testenv.Patience)
 	defer cancel()
 	code, err := n.AwaitExit(ctx)
 	must(t, err)
@@ -343,7 +346,7 @@ func (n *faultyNode) damageFile(ctx context.Context, t *testing.T, file string, 
 // waitUntilVoter waits until the node, whatever its id is now, is one of three voters.
 func (n *faultyNode) waitUntilVoter(ctx context.Context, t *testing.T) {
 	t.Helper()
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		st, err := n.Status(ctx)
 		if err != nil {
 			return err

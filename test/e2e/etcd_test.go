@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -23,16 +24,14 @@ func startEtcd(ctx context.Context, t *testing.T, n int, conf *tls.Config, flags
 	t.Helper()
 	dir := t.TempDir()
 	// etcd need not sync its files: the operating system keeps what a killed process has written.
-	e, err := daemons.NewEtcd(binary("etcd"), dir, n, append(flags, "--unsafe-no-fsync")...)
+	e, err := daemons.NewEtcd(daemons.BuildForTest(t, daemons.EtcdPackage), dir, n, append(flags, "--unsafe-no-fsync")...)
 	must(t, err)
 	e.UseTLS(conf)
 	t.Cleanup(func() {
 		if err := e.Stop(); err != nil {
 			t.Error(err)
 		}
-		if t.Failed() {
-			printLogs(t, dir)
-		}
+		daemons.PrintLogsIfFailed(t, dir)
 	})
 	must(t, e.Start(ctx))
 	return e
@@ -49,7 +48,7 @@ func TestCounterOnEtcd(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 3, nil)
-	c := startCluster(ctx, t, 3, onEtcd(e)...)
+	c := daemons.StartForTest(t, 3, onEtcd(e)...)
 
 	compacting, stop := context.WithCancel(ctx)
 	defer stop()
@@ -83,14 +82,14 @@ func TestPrefixes(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 1, nil)
-	a := startCluster(ctx, t, 1, onEtcd(e, "--etcd-prefix", "/a/")...)
-	b := startCluster(ctx, t, 1, onEtcd(e, "--etcd-prefix", "/b/")...)
+	a := daemons.StartForTest(t, 1, onEtcd(e, "--etcd-prefix", "/a/")...)
+	b := daemons.StartForTest(t, 1, onEtcd(e, "--etcd-prefix", "/b/")...)
 	if id := leaderStatus(ctx, t, a).GetClusterId(); id == leaderStatus(ctx, t, b).GetClusterId() {
 		t.Errorf("both clusters have the id %s", id)
 	}
 	store(ctx, t, a)
 	c := dial(ctx, t, b)
-	if !c.Mutex("held").TryLock() {
+	if !isFree(ctx, t, c, "held") {
 		t.Error("a lock that is held in one cluster is held in the other")
 	}
 	if color, ok, err := client.NewMap[string, string](c, "m").LoadContext(ctx, "color"); ok || err != nil {
@@ -104,7 +103,8 @@ func TestEtcdWithPassword(t *testing.T) {
 	ctx := testContext(t)
 	certs := newCerts(ctx, t)
 	conf := certs.open(t, "client-admin").ClientConfig("localhost")
-	e := startEtcd(ctx, t, 1, conf,
+	// At the default cost, a busy machine needs longer to check a password than coordd waits.
+	e := startEtcd(ctx, t, 1, conf, "--bcrypt-cost", "4",
 		"--cert-file", certs.file("node"), "--key-file", certs.file("node-key"), "--trusted-ca-file", certs.file("ca"), "--client-cert-auth")
 	requirePassword(ctx, t, e, conf)
 
@@ -114,7 +114,7 @@ func TestEtcdWithPassword(t *testing.T) {
 		return onEtcd(e, "--etcd-username", "coordd", "--etcd-password-file", file, "--etcd-trusted-ca-file", certs.file("ca"),
 			"--etcd-cert-file", certs.file("client-alice"), "--etcd-key-file", certs.file("client-alice-key"))
 	}
-	dial(ctx, t, startCluster(ctx, t, 1, flags("right")...))
+	dial(ctx, t, daemons.StartForTest(t, 1, flags("right")...))
 	expectExit(ctx, t, "check --etcd-username and --etcd-password-file", flags("wrong")...)
 	expectExit(ctx, t, "let the user read and write below the prefix", append(flags("right"), "--etcd-prefix", "/other/")...)
 	expectExit(ctx, t, "only users with the role root", append(flags("right"), "--etcd-compact")...)
@@ -145,15 +145,13 @@ func requirePassword(ctx context.Context, t *testing.T, e *daemons.Etcd, conf *t
 // expectExit starts a node that has to end by itself and log the reason.
 func expectExit(ctx context.Context, t *testing.T, reason string, flags ...string) {
 	t.Helper()
-	c, err := daemons.New(binary("coordd"), t.TempDir(), 1, flags...)
-	must(t, err)
-	n := c.Nodes()[0]
+	n := daemons.NewForTest(t, coorddBinary(t), 1, flags...).Nodes()[0]
 	must(t, n.Start())
-	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
+	ctx, cancel := context.WithTimeout(ctx, testenv.Patience)
 	defer cancel()
 	code, err := n.AwaitExit(ctx)
 	log, read := os.ReadFile(n.LogFile)
-	if err := errors.Join(err, read, c.Stop()); err != nil {
+	if err := errors.Join(err, read); err != nil {
 		t.Error(err)
 	}
 	if code == 0 || !strings.Contains(string(log), reason) {
@@ -167,12 +165,12 @@ func TestNewEtcd(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 1, nil, "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "5m")
-	c := startCluster(ctx, t, 1, onEtcd(e)...)
+	c := daemons.StartForTest(t, 1, onEtcd(e)...)
 	dial(ctx, t, c)
 	if id := leaderStatus(ctx, t, c).GetEngineClusterId(); id == "" || id == "0" {
 		t.Errorf("the status has the id %q for the etcd cluster", id)
 	}
-	dial(ctx, t, startCluster(ctx, t, 1, onEtcd(e, "--etcd-compact", "--etcd-prefix", "/other/")...))
+	dial(ctx, t, daemons.StartForTest(t, 1, onEtcd(e, "--etcd-compact", "--etcd-prefix", "/other/")...))
 }
 
 // A node refuses endpoints that lead to different etcd clusters.
@@ -190,8 +188,8 @@ func TestEtcdDownAndBack(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 3, nil)
-	c := startCluster(ctx, t, 3, onEtcd(e)...)
-	short := lock(ctx, t, dial(ctx, t, c), "short")
+	c := daemons.StartForTest(t, 3, onEtcd(e)...)
+	short := lock(ctx, t, dial(ctx, t, c, client.WithTTL(shortTTL)), "short")
 	long := lock(ctx, t, dial(ctx, t, c, client.WithTTL(time.Hour)), "long")
 	rival, granted := dial(ctx, t, c), make(chan error, 1)
 	go func() {
@@ -206,17 +204,24 @@ func TestEtcdDownAndBack(t *testing.T) {
 		must(t, m.Kill())
 	}
 	for _, n := range c.Nodes() {
-		waitForText(ctx, t, "not ready: server: etcd: ", func() string { return fmt.Sprint(n.Ready(ctx)) })
+		waitForText(t, "not ready: server: etcd: ", func() string { return fmt.Sprint(n.Ready(ctx)) })
 	}
-	if out, err := run(ctx, "--endpoints", c.Target(), "status"); err == nil || strings.Count(out, "no: etcd: ") != 3 {
-		t.Errorf("status without etcd: %v\n%s", err, out)
-	}
+	testenv.Eventually(t, func() error { // status does not wait long for a node
+		out, err := run(ctx, t, "--endpoints", c.Target(), "status")
+		if err == nil {
+			t.Fatalf("status succeeds without etcd:\n%s", out)
+		}
+		if strings.Count(out, "no: etcd: ") != 3 {
+			return fmt.Errorf("status without etcd: %w\n%s", err, out)
+		}
+		return nil
+	})
 	<-short.Lost()
 	for _, m := range e.Members() {
 		must(t, m.Start())
 	}
 	must(t, <-granted)
-	if err := long.Err(); err != nil || dial(ctx, t, c).Mutex("long").TryLock() {
+	if err := long.Err(); err != nil || isFree(ctx, t, dial(ctx, t, c), "long") {
 		t.Errorf("the hold with a TTL of an hour is lost: %v", err)
 	}
 	for _, n := range c.Nodes() {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -24,7 +25,7 @@ import (
 func TestCounterWhileLeadersAreKilled(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	kill := func() { killLeader(ctx, t, c) }
 	countDuring(ctx, t, c, kill, kill)
 }
@@ -51,13 +52,13 @@ func countDuring(ctx context.Context, t *testing.T, c *daemons.Cluster, faults .
 	script := fmt.Sprintf(`i=0; while [ $i -lt %d ]; do
 		until [ -e %s$((i/%d)) ]; do sleep 0.1; done
 		%s --timeout 60 lock --ttl 30s counter -- sh -c '%s' || exit; i=$((i+1)); done`,
-		total/loops, stage, perStage, binary("coordctl"), increment)
+		total/loops, stage, perStage, coordctlBinary(t), increment)
 	ended := make(chan error, loops)
 	for range loops {
 		go func() { ended <- shell(ctx, c, script) }()
 	}
 	for i, fault := range faults {
-		waitUntil(ctx, t, func() error {
+		testenv.Eventually(t, func() error {
 			b, err := os.ReadFile(tokens)
 			if n := bytes.Count(b, []byte("\n")); err == nil && n < loops*perStage*i+loops*perStage/2 {
 				err = fmt.Errorf("%d of %d increments are done", n, total)
@@ -111,14 +112,14 @@ func TestExclusionOfProcesses(t *testing.T) {
 	t.Parallel()
 	const electionTimeout = 300 * time.Millisecond // the default of coordd
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	inside := sections{dir: t.TempDir()}
 	ended := make(chan error, 4)
 	for range cap(ended) {
 		p := startRole(ctx, t, c, "exclude", "E2E_SECTIONS="+inside.dir)
 		go func() { ended <- p.cmd.Wait() }()
 	}
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		_, err := os.Stat(inside.path("mutex.token"))
 		return err
 	})

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/test/daemons"
 )
 
 // A client is stopped for longer than its TTL. When it goes on, its first call knows that the hold
@@ -22,14 +23,14 @@ import (
 func TestStoppedClientLosesItsHold(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	p := startRole(ctx, t, c, "lose")
 	session := p.expect("session ")
 	token := p.expect("token ")
 
 	must(t, p.cmd.Process.Signal(syscall.SIGSTOP))
 	stopped := time.Now()
-	next := lock(ctx, t, dial(ctx, t, c, client.WithTTL(time.Minute)), "lost")
+	next := lock(ctx, t, dial(ctx, t, c), "lost")
 	t.Logf("the next client got the lock %v after the stop, with a TTL of 1s", time.Since(stopped).Round(time.Millisecond))
 	if next.Token().String() <= token { // both have 19 digits
 		t.Errorf("token %v comes after %s", next.Token(), token)
@@ -47,7 +48,7 @@ func TestStoppedClientLosesItsHold(t *testing.T) {
 		t.Errorf("the client locks again in the session that it lost, %s", session)
 	}
 	p.expect("token ")
-	if list, err := coordctl(ctx, c, "session", "ls"); err != nil || strings.Contains(list, session) {
+	if list, err := coordctl(ctx, t, c, "session", "ls"); err != nil || strings.Contains(list, session) {
 		t.Errorf("the lost session %s is still listed (%v):\n%s", session, err, list)
 	}
 	must(t, p.cmd.Wait())
@@ -106,7 +107,7 @@ func lose(ctx context.Context) error {
 func TestDeadlockOfProcesses(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	one := startRole(ctx, t, c, "lock both", "E2E_NAME=one", "E2E_FIRST=A", "E2E_SECOND=B")
 	two := startRole(ctx, t, c, "lock both", "E2E_NAME=two", "E2E_FIRST=B", "E2E_SECOND=A")
 	one.expect("holds A")
@@ -172,23 +173,22 @@ func lockBoth(ctx context.Context) error {
 // the next candidate is elected. An observer sees each change once, with rising terms.
 func TestElectedProcessIsKilled(t *testing.T) {
 	t.Parallel()
-	const ttl = 5 * time.Second
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
-	observer := startClient(t, c, exec.CommandContext(ctx, binary("coordctl"), "--timeout", "60", "-o", "json", "elect", "--observe", "primary"))
+	c := daemons.StartForTest(t, 3)
+	observer := startClient(t, c, exec.CommandContext(ctx, coordctlBinary(t), "--timeout", "60", "-o", "json", "elect", "--observe", "primary"))
 	observer.expectElection("vacant", "", "0")
 
-	a := startRole(ctx, t, c, "campaign", "E2E_NAME=a", "E2E_TTL="+ttl.String())
+	a := startRole(ctx, t, c, "campaign", "E2E_NAME=a", "E2E_TTL="+awaitedTTL.String())
 	first := a.expect("elected in term ")
 	observer.expectElection("leader", "a", first)
-	b := startRole(ctx, t, c, "campaign", "E2E_NAME=b", "E2E_TTL=1h")
+	b := startRole(ctx, t, c, "campaign", "E2E_NAME=b", "E2E_TTL="+longTTL.String())
 	waitForWaiters(ctx, t, c, 1)
 
 	must(t, a.cmd.Process.Kill())
 	killed := time.Now()
 	killLeader(ctx, t, c)
 	second := b.expect("elected in term ")
-	t.Logf("b was elected %v after a was killed, with a TTL of %v", time.Since(killed).Round(time.Millisecond), ttl)
+	t.Logf("b was elected %v after a was killed, with a TTL of %v", time.Since(killed).Round(time.Millisecond), awaitedTTL)
 	if second <= first { // both have 19 digits
 		t.Errorf("term %s comes after %s", second, first)
 	}
@@ -248,20 +248,20 @@ func campaign(ctx context.Context) error {
 func TestWorkerIsKilledBeforeItAcknowledges(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
-	sender := dial(ctx, t, c, client.WithTTL(time.Minute))
+	c := daemons.StartForTest(t, 3)
+	sender := dial(ctx, t, c)
 	jobs := client.NewChan[int](sender, "jobs", 3)
 	for i := range 3 {
 		must(t, jobs.SendContext(ctx, i))
 	}
-	first := startRole(ctx, t, c, "consume", "E2E_TTL=5s", "E2E_UNACKNOWLEDGED=3")
+	first := startRole(ctx, t, c, "consume", "E2E_TTL="+awaitedTTL.String(), "E2E_UNACKNOWLEDGED=3")
 	for i := range 3 {
 		first.expect(fmt.Sprintf("job %d, attempt 1", i))
 	}
 	sent := make(chan error, 1)
 	go func() { sent <- jobs.SendContext(ctx, 3) }() // it waits: unacknowledged jobs fill the channel
 	waitForWaiters(ctx, t, c, 1)
-	second := startRole(ctx, t, c, "consume", "E2E_TTL=1m", "E2E_UNACKNOWLEDGED=0")
+	second := startRole(ctx, t, c, "consume", "E2E_TTL="+longTTL.String(), "E2E_UNACKNOWLEDGED=0")
 	waitForWaiters(ctx, t, c, 2)
 
 	must(t, first.cmd.Process.Kill())
@@ -271,7 +271,7 @@ func TestWorkerIsKilledBeforeItAcknowledges(t *testing.T) {
 	for i := range 3 {
 		second.expect(fmt.Sprintf("job %d, attempt 2", i))
 		if i == 0 {
-			t.Logf("the next worker got the jobs %v after the kill, with a TTL of 5s", time.Since(killed).Round(time.Millisecond))
+			t.Logf("the next worker got the jobs %v after the kill, with a TTL of %v", time.Since(killed).Round(time.Millisecond), awaitedTTL)
 		}
 	}
 	second.expect("job 3, attempt 1")

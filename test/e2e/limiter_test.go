@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/test/daemons"
 )
 
 const (
@@ -34,7 +35,7 @@ func TestRateOfProcesses(t *testing.T) {
 	t.Parallel()
 	const load = 10 * time.Second
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	began := time.Now()
 	takers := []*process{startRole(ctx, t, c, "take tokens"), startRole(ctx, t, c, "take tokens"), startRole(ctx, t, c, "take tokens")}
 	var grants []time.Duration // on the cluster clock

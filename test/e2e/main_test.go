@@ -9,69 +9,54 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
 const (
 	testTimeout = 8 * time.Minute // ends a test that hangs
-	exitTimeout = time.Minute     // for a node that has to end by itself
 
-	// shortTTL is the TTL of clients in tests that wait for leases to end. A cluster that is
-	// restored from a backup opens no session before the leases of the old cluster have ended.
+	// longTTL is the TTL of clients whose leases must not end.
+	longTTL = time.Minute
+
+	// awaitedTTL is the TTL of a client that must keep its session until the test kills it or its
+	// cluster, after which the test waits for the end of the lease. It outlasts a stall of the machine
+	// and the election that follows.
+	awaitedTTL = 15 * time.Second
+
+	// shortTTL is the TTL of a client whose lease may end earlier than the test intends.
 	shortTTL = 3 * time.Second
 )
 
-// binaries is the directory of coordd, coordctl and etcd, which TestMain makes and removes.
-var binaries string
-
-func binary(name string) string { return filepath.Join(binaries, name) }
-
-// build builds the binaries once. The first test calls it, and not TestMain: `go test` only knows
-// which files a result depends on if they are looked at during a test (see daemons.Build).
-var build = sync.OnceValue(func() error {
-	for _, pkg := range []string{"coordd.dev/cmd/coordd", "coordd.dev/cmd/coordctl", daemons.EtcdPackage} {
-		if _, err := daemons.Build(context.Background(), pkg, binaries); err != nil {
-			return err
-		}
-	}
-	return nil
-})
-
 func TestMain(m *testing.M) {
-	run := runTests
 	if role := os.Getenv("E2E_ROLE"); role != "" {
-		run = func(*testing.M) (int, error) { return 0, play(role) }
+		exitOnError(play(role))
+		return
 	}
-	code, err := run(m)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		code = 1
-	}
-	os.Exit(code)
-}
-
-func runTests(m *testing.M) (code int, err error) {
-	if binaries, err = os.MkdirTemp("", "coordd-e2e-"); err != nil {
-		return 0, err
-	}
-	defer os.RemoveAll(binaries)
 	// The tests mostly wait, so more of them can run at once than there are processors. The flag
 	// -parallel still overrides this.
-	if err := flag.Set("test.parallel", strconv.Itoa(2*runtime.NumCPU())); err != nil {
-		return 0, err
-	}
-	return m.Run(), nil
+	exitOnError(flag.Set("test.parallel", strconv.Itoa(2*runtime.NumCPU())))
+	m.Run()
 }
+
+func exitOnError(err error) {
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func coorddBinary(t *testing.T) string { return daemons.BuildForTest(t, daemons.CoorddPackage) }
+
+func coordctlBinary(t *testing.T) string { return daemons.BuildForTest(t, daemons.CoordctlPackage) }
 
 // play runs a role in a process that startRole has started.
 func play(role string) error {
@@ -105,7 +90,9 @@ func onRaft() bool {
 // that hangs.
 func testContext(t *testing.T) context.Context {
 	t.Helper()
-	must(t, build())
+	coorddBinary(t)
+	coordctlBinary(t)
+	daemons.BuildForTest(t, daemons.EtcdPackage)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
@@ -119,74 +106,15 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// waitUntil calls check until it returns nil. If ctx ends first, the test fails with the last
-// error.
-func waitUntil(ctx context.Context, t *testing.T, check func() error) {
-	t.Helper()
-	tick := time.NewTicker(25 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("%v: %v", context.Cause(ctx), err)
-		}
-	}
-}
-
 // waitForText calls get until the text that it returns contains want.
-func waitForText(ctx context.Context, t *testing.T, want string, get func() string) {
+func waitForText(t *testing.T, want string, get func() string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
-	defer cancel()
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		if text := get(); !strings.Contains(text, want) {
 			return fmt.Errorf("%q is not in: %s", want, text)
 		}
 		return nil
 	})
-}
-
-// newCluster makes a cluster without starting it. The end of the test stops its nodes, which must
-// exit with 0, and prints their logs if the test failed.
-func newCluster(t *testing.T, n int, flags ...string) *daemons.Cluster {
-	t.Helper()
-	dir := t.TempDir()
-	c, err := daemons.New(binary("coordd"), dir, n, flags...)
-	must(t, err)
-	t.Cleanup(func() {
-		if err := c.Stop(); err != nil {
-			t.Error(err)
-		}
-		if t.Failed() {
-			printLogs(t, dir)
-		}
-	})
-	return c
-}
-
-// startCluster starts a cluster and waits until all of its nodes are ready.
-func startCluster(ctx context.Context, t *testing.T, n int, flags ...string) *daemons.Cluster {
-	t.Helper()
-	c := newCluster(t, n, flags...)
-	must(t, c.Start(ctx))
-	return c
-}
-
-// printLogs prints the end of each log below dir.
-func printLogs(t *testing.T, dir string) {
-	logs, _ := filepath.Glob(filepath.Join(dir, "*.log"))
-	for _, name := range logs {
-		b, err := os.ReadFile(name)
-		if err != nil {
-			t.Error(err)
-		}
-		t.Logf("%s:\n%s", filepath.Base(name), b[max(0, len(b)-8<<10):])
-	}
 }
 
 // killLeader kills the leader of a cluster of coordd or etcd with SIGKILL, waits until another node
@@ -232,7 +160,7 @@ func counts(ctx context.Context, c *daemons.Cluster) (*coordv1.Counts, error) {
 
 func waitForWaiters(ctx context.Context, t *testing.T, c *daemons.Cluster, n int64) {
 	t.Helper()
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		got, err := counts(ctx, c)
 		if err == nil && got.GetWaiters() != n {
 			err = fmt.Errorf("%d calls wait, want %d", got.GetWaiters(), n)
@@ -245,7 +173,7 @@ func waitForWaiters(ctx context.Context, t *testing.T, c *daemons.Cluster, n int
 // not close its session in time leaves it to the end of the lease.
 func waitUntilEmpty(ctx context.Context, t *testing.T, c *daemons.Cluster) {
 	t.Helper()
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		n, err := counts(ctx, c)
 		if err == nil && (n.GetHolds() != 0 || n.GetWaiters() != 0 || n.GetSessions() != 0) {
 			err = fmt.Errorf("the cluster still has %v", n)
@@ -254,11 +182,11 @@ func waitUntilEmpty(ctx context.Context, t *testing.T, c *daemons.Cluster) {
 	})
 }
 
-// dial returns a client with a TTL of shortTTL, unless the options set another. At the end of the
+// dial returns a client with a TTL of longTTL, unless the options set another. At the end of the
 // test it is closed without waiting for the cluster, which may not exist any more.
 func dial(ctx context.Context, t *testing.T, c *daemons.Cluster, options ...client.Option) *client.Client {
 	t.Helper()
-	cl, err := client.Dial(ctx, c.Target(), append([]client.Option{client.WithTTL(shortTTL)}, options...)...)
+	cl, err := client.Dial(ctx, c.Target(), append([]client.Option{client.WithTTL(longTTL)}, options...)...)
 	must(t, err)
 	t.Cleanup(func() {
 		ended, cancel := context.WithCancel(context.Background())
@@ -275,14 +203,24 @@ func lock(ctx context.Context, t *testing.T, c *client.Client, name string) *cli
 	return h
 }
 
+// isFree reports whether a client gets a lock without waiting. Mutex.TryLock would give up after a second.
+func isFree(ctx context.Context, t *testing.T, c *client.Client, name string) bool {
+	t.Helper()
+	_, err := c.Mutex(name).TryLockContext(ctx)
+	if !errors.Is(err, client.ErrBusy) {
+		must(t, err)
+	}
+	return err == nil
+}
+
 // coordctl runs coordctl on a cluster and returns what it prints on both streams.
-func coordctl(ctx context.Context, c *daemons.Cluster, args ...string) (string, error) {
-	return run(ctx, append([]string{"--endpoints", c.Target(), "--timeout", "60s"}, args...)...)
+func coordctl(ctx context.Context, t *testing.T, c *daemons.Cluster, args ...string) (string, error) {
+	return run(ctx, t, append([]string{"--endpoints", c.Target(), "--timeout", "60s"}, args...)...)
 }
 
 // run runs coordctl with exactly these arguments.
-func run(ctx context.Context, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, binary("coordctl"), args...).CombinedOutput()
+func run(ctx context.Context, t *testing.T, args ...string) (string, error) {
+	out, err := exec.CommandContext(ctx, coordctlBinary(t), args...).CombinedOutput()
 	return string(out), err
 }
 

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -92,7 +93,7 @@ func (n *faultyNode) waitUntilSeen(ctx context.Context, t *testing.T, others ...
 	t.Helper()
 	st, err := n.AwaitStatus(ctx)
 	must(t, err)
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		for _, other := range others {
 			var record struct {
 				Seen map[string]uint64 `json:"floors"` // the last entry of each node
@@ -118,9 +119,7 @@ func (n *faultyNode) oldCopyTexts(id string) []string {
 func (n *faultyNode) repair(ctx context.Context, t *testing.T, id string) {
 	t.Helper()
 	must(t, os.RemoveAll(n.Data), n.Start(), n.AwaitServing(ctx))
-	if out, err := coordctl(ctx, n.cluster, "member", "replace", id, n.Peer); err != nil {
-		t.Fatalf("member replace: %v\n%s", err, out)
-	}
+	replaceMember(ctx, t, n.cluster, id, n.Node)
 	n.waitUntilVoter(ctx, t)
 	must(t, n.Terminate())
 	n.checkRecovery(ctx, t)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -19,8 +18,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -35,7 +36,7 @@ func TestPythonRetries(t *testing.T) {
 	if out, err := exec.CommandContext(ctx, "sh", "../../examples/python/stubs.sh", stubs).CombinedOutput(); err != nil {
 		t.Fatalf("generate Python code: %v\n%s", err, out)
 	}
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	changeSemaphore(ctx, t, c, "first") // a watch begins after a change, so it cannot report the first one
 
 	var outputs [processes]syncBuffer
@@ -48,26 +49,24 @@ func TestPythonRetries(t *testing.T) {
 		must(t, cmd.Start())
 		commands[i] = cmd
 	}
-	awaitRounds := func(more int) {
-		rounds := func() (n int) {
-			for i := range outputs {
-				n += strings.Count(outputs[i].String(), "\nround ")
-			}
-			return n
+	awaitRounds := func() {
+		const more = 4 // lines of each process
+		for i := range outputs {
+			rounds := func() int { return strings.Count(outputs[i].String(), "\nround ") }
+			want := rounds() + more
+			testenv.Eventually(t, func() error {
+				if n := rounds(); n < want {
+					return fmt.Errorf("process %d has printed %d lines of rounds, want %d:\n%s", i, n, want, outputs[i].String())
+				}
+				return nil
+			})
 		}
-		want := rounds() + more
-		waitUntil(ctx, t, func() error {
-			if n := rounds(); n < want {
-				return fmt.Errorf("the processes have printed %d lines of rounds, want %d", n, want)
-			}
-			return nil
-		})
 	}
 	for range 2 {
-		awaitRounds(10)
+		awaitRounds()
 		killLeader(ctx, t, c)
 	}
-	awaitRounds(10)
+	awaitRounds()
 	for _, cmd := range commands {
 		must(t, cmd.Process.Signal(syscall.SIGTERM))
 	}
@@ -83,29 +82,16 @@ func TestPythonRetries(t *testing.T) {
 	t.Logf("%d rounds", all.rounds)
 }
 
-// findPython returns an interpreter that has grpcio. If something is missing, the test is skipped,
-// or fails if CI is set.
+// findPython returns an interpreter that has grpcio.
 func findPython(t *testing.T) string {
 	t.Helper()
-	missing := func(program string) {
-		text := "examples/python needs " + program +
-			": apt-get install python3-grpcio python3-protobuf protobuf-compiler protobuf-compiler-grpc libprotobuf-dev"
-		if os.Getenv("CI") != "" {
-			t.Fatal(text)
-		}
-		t.Skip(text)
-	}
-	for _, tool := range []string{"protoc", "grpc_python_plugin"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			missing(tool)
-		}
-	}
+	testenv.Needs(t, "protoc", "grpc_python_plugin")
 	for _, name := range []string{"/usr/bin/python3", "python3"} {
 		if exec.CommandContext(t.Context(), name, "-c", "import grpc, google.protobuf").Run() == nil {
 			return name
 		}
 	}
-	missing("python3 with grpc and google.protobuf")
+	testenv.Missing(t, "examples/python needs grpc and google.protobuf: apt-get install python3-grpcio python3-protobuf")
 	return ""
 }
 
@@ -128,19 +114,25 @@ func (s *syncBuffer) String() string {
 }
 
 // changeSemaphore acquires a semaphore and returns the revision of that change.
-func changeSemaphore(ctx context.Context, t *testing.T, c *daemons.Cluster, name string) uint64 {
+func changeSemaphore(ctx context.Context, t *testing.T, c *daemons.Cluster, name string) (revision uint64) {
 	t.Helper()
-	conn := connectToLeader(ctx, t, c)
-	opened, err := coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{})
-	must(t, err)
-	_, err = coordv1.NewSemaphoreServiceClient(conn).Acquire(ctx, &coordv1.AcquireRequest{
-		Lease: opened.GetLease(), RequestId: "1", Name: name, Count: 1, Limit: 1,
-	})
-	must(t, err)
-	r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx,
-		&coordv1.DescribeObjectRequest{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: name})
-	must(t, err)
-	return r.GetDescription().GetRevision()
+	caller := &unaryCaller{nodes: []*grpc.ClientConn{connectToLeader(ctx, t, c)}} // it forwards if another node leads
+	request := &coordv1.AcquireRequest{RequestId: "1", Name: name, Count: 1, Limit: 1}
+	must(t, caller.retry(ctx, func(conn *grpc.ClientConn) error {
+		opened, err := coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(testTimeout)})
+		request.Lease = opened.GetLease()
+		return err
+	}))
+	must(t, caller.retry(ctx, func(conn *grpc.ClientConn) error {
+		if _, err := coordv1.NewSemaphoreServiceClient(conn).Acquire(ctx, request); err != nil {
+			return err
+		}
+		r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx,
+			&coordv1.DescribeObjectRequest{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: name})
+		revision = r.GetDescription().GetRevision()
+		return err
+	}))
+	return revision
 }
 
 func connectToLeader(ctx context.Context, t *testing.T, c *daemons.Cluster) *grpc.ClientConn {

@@ -12,9 +12,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -51,14 +51,12 @@ func TestRights(t *testing.T) {
 			{"reader", "get locks", 0, ""},
 			{"root", "session revoke " + session, 3, ""},
 		} {
-			args := append([]string{"--endpoints", n.Client}, strings.Fields(test.command)...)
+			args := append([]string{"--endpoints", n.Client, "--timeout", "60"}, strings.Fields(test.command)...)
 			if test.principal != "" {
 				args = append([]string{"--token-file", c.tokenFile(test.principal)}, args...)
 			}
-			cmd := exec.CommandContext(ctx, binary("coordctl"), args...)
-			out, err := cmd.CombinedOutput()
-			if code := cmd.ProcessState.ExitCode(); code != test.exitCode || !strings.Contains(string(out), test.output) {
-				t.Errorf("%q: coordctl %s exits with %d (%v), want %d and %q: %s", test.principal, test.command, code, err, test.exitCode, test.output, out)
+			if code, out := runWhenAvailable(ctx, t, args...); code != test.exitCode || !strings.Contains(out, test.output) {
+				t.Errorf("%q: coordctl %s exits with %d, want %d and %q: %s", test.principal, test.command, code, test.exitCode, test.output, out)
 			}
 		}
 		for principal, want := range map[string]int{"": http.StatusUnauthorized, "deployer": http.StatusForbidden, "reader": http.StatusOK} {
@@ -69,6 +67,22 @@ func TestRights(t *testing.T) {
 	}
 	c.testGoClient(ctx)
 	c.checkAuditLog("root allowed admin session/" + session)
+}
+
+// runWhenAvailable runs coordctl, and again while it reports that the cluster does not answer. That is no
+// decision about rights.
+func runWhenAvailable(ctx context.Context, t *testing.T, args ...string) (code int, output string) {
+	t.Helper()
+	const exitUnavailable = 6
+	testenv.Eventually(t, func() error {
+		cmd := exec.CommandContext(ctx, coordctlBinary(t), args...)
+		out, err := cmd.CombinedOutput()
+		if code, output = cmd.ProcessState.ExitCode(), string(out); code == exitUnavailable {
+			return fmt.Errorf("coordctl %v: %w: %s", args, err, out)
+		}
+		return nil
+	})
+	return code, output
 }
 
 // A clusterWithRights knows principals by tokens.
@@ -86,20 +100,20 @@ func startWithRights(ctx context.Context, t *testing.T, rules map[string]string)
 	c.auditLog = filepath.Join(c.dir, "audit")
 	var principals []string
 	for name, rule := range rules {
-		token, err := exec.CommandContext(ctx, binary("coordctl"), "token", "new", c.tokenFile(name)).Output()
+		token, err := exec.CommandContext(ctx, coordctlBinary(t), "token", "new", c.tokenFile(name)).Output()
 		must(t, err)
 		principals = append(principals, fmt.Sprintf(`{"name":%q,"tokens":[%s],"rules":[%s]}`, name, token, rule))
 	}
 	file := filepath.Join(c.dir, "credentials.json")
 	must(t, os.WriteFile(file, []byte(`{"principals":[`+strings.Join(principals, ",")+`]}`), 0o600))
-	c.Cluster = startCluster(ctx, t, 3, "--credentials-file", file, "--audit-log", c.auditLog)
+	c.Cluster = daemons.StartForTest(t, 3, "--credentials-file", file, "--audit-log", c.auditLog)
 	return c
 }
 
 func (c *clusterWithRights) tokenFile(name string) string { return filepath.Join(c.dir, name+".token") }
 
-// listLocksOverHTTP returns the HTTP status.
-func (c *clusterWithRights) listLocksOverHTTP(ctx context.Context, n *daemons.Node, principal string) int {
+// listLocksOverHTTP returns the HTTP status. It waits while the cluster has no leader.
+func (c *clusterWithRights) listLocksOverHTTP(ctx context.Context, n *daemons.Node, principal string) (code int) {
 	c.t.Helper()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Admin+"/v1/objects?kind=lock", nil)
 	must(c.t, err)
@@ -108,10 +122,16 @@ func (c *clusterWithRights) listLocksOverHTTP(ctx context.Context, n *daemons.No
 		must(c.t, err)
 		req.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(token)))
 	}
-	resp, err := http.DefaultClient.Do(req)
-	must(c.t, err)
-	_ = resp.Body.Close()
-	return resp.StatusCode
+	testenv.Eventually(c.t, func() error {
+		resp, err := http.DefaultClient.Do(req)
+		must(c.t, err)
+		_ = resp.Body.Close()
+		if code = resp.StatusCode; code == http.StatusServiceUnavailable {
+			return errors.New(resp.Status)
+		}
+		return nil
+	})
+	return code
 }
 
 func (c *clusterWithRights) testGoClient(ctx context.Context) {
@@ -120,7 +140,7 @@ func (c *clusterWithRights) testGoClient(ctx context.Context) {
 	if _, err := client.Dial(ctx, c.Target()); !errors.Is(err, client.ErrForbidden) {
 		t.Errorf("Dial without a token returns %v", err)
 	}
-	cl := dial(ctx, t, c.Cluster, client.WithTTL(time.Minute), client.WithCredentialsFile(c.tokenFile("deployer")))
+	cl := dial(ctx, t, c.Cluster, client.WithCredentialsFile(c.tokenFile("deployer")))
 	hold := lock(ctx, t, cl, "deploy/b")
 	if _, err := cl.Mutex("other").LockContext(ctx); !errors.Is(err, client.ErrForbidden) {
 		t.Errorf("LockContext without the right returns %v", err)

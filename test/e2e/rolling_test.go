@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/overlay"
 )
@@ -26,13 +27,13 @@ import (
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	load := startCounters(ctx, t, c)
-	load.await(ctx, "without restarts")
+	load.await("without restarts")
 	handedOver := false
 	for _, n := range slices.Clone(c.Nodes()) {
 		what := restart(ctx, t, c, n, &handedOver)
-		load.await(ctx, what)
+		load.await(what)
 	}
 	checkHandover(ctx, t, c, handedOver)
 	for _, old := range slices.Clone(c.Nodes()) {
@@ -40,32 +41,45 @@ func TestRollingRestart(t *testing.T) {
 		must(t, err)
 		must(t, next.Start())
 		must(t, next.AwaitServing(ctx))
-		out, err := coordctl(ctx, c, "member", "replace", old.Peer, next.Peer)
-		if err != nil && strings.Contains(out, "it may have happened or not") { // another node began to lead
-			waitUntil(ctx, t, func() error { return removeMember(ctx, t, c, old) })
-		} else if err != nil {
-			t.Fatalf("member replace: %v\n%s", err, out)
-		}
+		replaceMember(ctx, t, c, old.Peer, next)
 		must(t, old.Terminate())
 		c.Remove(old)
 		must(t, next.AwaitReady(ctx))
-		load.await(ctx, old.Name+" replaced")
+		load.await(old.Name + " replaced")
 	}
 	load.finish(ctx)
 }
 
-// removeMember removes a node from the members, unless that has already happened.
-func removeMember(ctx context.Context, t *testing.T, c *daemons.Cluster, n *daemons.Node) error {
+// replaceMember replaces a member, which is named by its id or peer address, by a node that waits to be added.
+// If another node begins to lead meanwhile, coordctl cannot tell what has happened. Then replaceMember does as
+// coordctl advises: it looks at the members, and makes the changes that are missing.
+func replaceMember(ctx context.Context, t *testing.T, c *daemons.Cluster, old string, next *daemons.Node) {
 	t.Helper()
-	for _, m := range leaderStatus(ctx, t, c).GetMembers() {
-		if m.GetPeerAddress() == n.Peer {
-			out, err := coordctl(ctx, c, "member", "rm", n.Peer)
-			if err != nil {
-				return fmt.Errorf("member rm: %w\n%s", err, out)
+	out, err := coordctl(ctx, t, c, "member", "replace", old, next.Peer)
+	if err == nil {
+		return
+	}
+	if !strings.Contains(out, "it may have happened or not") {
+		t.Fatalf("member replace: %v\n%s", err, out)
+	}
+	t.Logf("member replace: %s", out)
+	change := func(verb, node string) error {
+		if out, err := coordctl(ctx, t, c, "member", verb, node); err != nil {
+			return fmt.Errorf("member %s: %w\n%s", verb, err, out)
+		}
+		return nil
+	}
+	testenv.Eventually(t, func() error {
+		st, _ := next.Status(ctx) // nil while a node with an etcd of its own waits to be added
+		for _, m := range leaderStatus(ctx, t, c).GetMembers() {
+			if (m.GetId() == old || m.GetPeerAddress() == old) && m.GetId() != st.GetNodeId() {
+				if err := change("rm", m.GetId()); err != nil {
+					return err
+				}
 			}
 		}
-	}
-	return nil
+		return change("add", next.Peer)
+	})
 }
 
 // restart ends a node with SIGTERM and starts it again. It sets *handedOver if the node was the
@@ -117,15 +131,12 @@ const (
 // entry that it does not know (rule H2).
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
+	old := daemons.BuildForTest(t, daemons.CoorddPackage, overlay.Edit{File: "internal/core/machine/version.go", Old: "\tVersion = ", New: "\tVersion = 1 // instead of "})
 	ctx := testContext(t)
-	old := buildEdited(ctx, t, overlay.Edit{File: "internal/core/machine/version.go", Old: "\tVersion = ", New: "\tVersion = 1 // instead of "})
-	c := newCluster(t, 3)
-	for _, n := range c.Nodes() {
-		n.Binary = old
-	}
+	c := daemons.NewForTest(t, old, 3)
 	must(t, c.Start(ctx))
 	load := startCounters(ctx, t, c)
-	load.await(ctx, "before the upgrade")
+	load.await("before the upgrade")
 	often := startFrequentUser(ctx, t, c)
 	handedOver := false
 	for _, n := range c.Nodes() {
@@ -135,37 +146,37 @@ func TestRollingUpgrade(t *testing.T) {
 		if often.isDelegated(ctx) {
 			t.Error("a lock is delegated, and an old node cannot read that")
 		}
-		n.Binary = binary("coordd")
+		n.Binary = coorddBinary(t)
 		what := restart(ctx, t, c, n, &handedOver)
-		load.await(ctx, what+" with the new version")
+		load.await(what + " with the new version")
 	}
 	checkHandover(ctx, t, c, handedOver)
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		if !hasLogged(t, c, newVersionInUse) {
 			return errors.New("the cluster does not use the new version, although all members know it")
 		}
 		return nil
 	})
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		if !often.isDelegated(ctx) {
 			return errors.New("the lock is not delegated after the upgrade")
 		}
 		return nil
 	})
 	often.finish()
-	load.await(ctx, "after the upgrade")
+	load.await("after the upgrade")
 	load.finish(ctx)
 
 	n := c.Nodes()[0]
 	must(t, n.Terminate())
 	n.Binary = old
 	must(t, n.Start())
-	exit, cancel := context.WithTimeout(ctx, exitTimeout)
+	exit, cancel := context.WithTimeout(ctx, testenv.Patience)
 	defer cancel()
 	if code, err := n.AwaitExit(exit); err != nil || code != 1 || !hasLogged(t, c, tooOld) {
 		t.Errorf("the old version exits with %d (%v), and has to log %q", code, err, tooOld)
 	}
-	n.Binary = binary("coordd")
+	n.Binary = coorddBinary(t)
 	must(t, n.Start())
 	must(t, n.AwaitReady(ctx))
 }
@@ -181,7 +192,7 @@ type frequentUser struct {
 
 func startFrequentUser(ctx context.Context, t *testing.T, c *daemons.Cluster) *frequentUser {
 	t.Helper()
-	u := &frequentUser{t: t, client: dial(ctx, t, c, client.WithTTL(10*time.Second), client.WithDelegation())}
+	u := &frequentUser{t: t, client: dial(ctx, t, c, client.WithDelegation())}
 	ctx, u.stop = context.WithCancel(ctx)
 	u.running.Go(func() {
 		for m := u.client.Mutex("often"); ctx.Err() == nil; time.Sleep(time.Millisecond) {
@@ -220,19 +231,16 @@ func (u *frequentUser) finish() {
 func TestLaterFormat(t *testing.T) {
 	needRaft(t)
 	t.Parallel()
+	later := daemons.BuildForTest(t, daemons.CoorddPackage, overlay.Edit{File: "raftstore/hraft/stores.go", Old: "\tchecksumVersion = 1\n", New: "\tchecksumVersion = 2\n"})
 	ctx := testContext(t)
-	later := buildEdited(ctx, t, overlay.Edit{File: "raftstore/hraft/stores.go", Old: "\tchecksumVersion = 1\n", New: "\tchecksumVersion = 2\n"})
-	c := newCluster(t, 3)
-	for _, n := range c.Nodes() {
-		n.Binary = later
-	}
+	c := daemons.NewForTest(t, later, 3)
 	must(t, c.Start(ctx))
 	for _, n := range c.Nodes() {
 		must(t, n.Terminate())
 	}
 	for _, n := range c.Nodes() {
 		before := checksums(t, n.Data)
-		n.Binary = binary("coordd")
+		n.Binary = coorddBinary(t)
 		must(t, n.Start())
 		if code, err := n.AwaitExit(ctx); err != nil || code != 1 {
 			t.Errorf("%s exits with %d, %v", n.Name, code, err)
@@ -246,19 +254,6 @@ func TestLaterFormat(t *testing.T) {
 		t.Errorf("no node has logged %q", tooOld)
 	}
 	must(t, c.Start(ctx))
-}
-
-// buildEdited builds a coordd of another version by editing the present source.
-func buildEdited(ctx context.Context, t *testing.T, edit overlay.Edit) (file string) {
-	t.Helper()
-	root, err := overlay.Root(ctx)
-	must(t, err)
-	dir := t.TempDir()
-	list, err := overlay.Write(root, dir, []overlay.Edit{edit})
-	must(t, err)
-	file, err = daemons.Build(ctx, "coordd.dev/cmd/coordd", dir, "-overlay", list)
-	must(t, err)
-	return file
 }
 
 // hasLogged reports whether a node has logged the text.
@@ -305,7 +300,7 @@ type counters struct {
 
 func startCounters(ctx context.Context, t *testing.T, c *daemons.Cluster) *counters {
 	t.Helper()
-	l := &counters{t: t, client: dial(ctx, t, c, client.WithTTL(10*time.Second))}
+	l := &counters{t: t, client: dial(ctx, t, c)}
 	ctx, l.stop = context.WithCancel(ctx)
 	for i := range counterWorkers {
 		l.running.Go(func() { l.work(ctx, i) })
@@ -345,12 +340,12 @@ func (l *counters) work(ctx context.Context, i int) {
 
 // await waits until every worker has done 20 more increments, and logs the longest since the last
 // await.
-func (l *counters) await(ctx context.Context, what string) {
+func (l *counters) await(what string) {
 	l.t.Helper()
 	l.mu.Lock()
 	from := l.counts
 	l.mu.Unlock()
-	waitUntil(ctx, l.t, func() error {
+	testenv.Eventually(l.t, func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		must(l.t, l.err)

@@ -16,7 +16,7 @@ import (
 func TestSlotsOfCommands(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	c := startCluster(ctx, t, 3)
+	c := daemons.StartForTest(t, 3)
 	s := &slotHolders{t: t, cluster: c, holders: map[string]*process{}}
 	shortLease := "--ttl=" + shortTTL.String()
 
@@ -74,7 +74,7 @@ func (s *slotHolders) start(ctx context.Context, flags ...string) *process {
 	s.t.Helper()
 	args := append([]string{"--timeout=60s", "sem", "--limit=4", "--ttl=1m"}, flags...)
 	args = append(args, "gpu", "--", "sh", "-c", `echo "slots $COORD_SLOT"; read line`)
-	return startClient(s.t, s.cluster, exec.CommandContext(ctx, binary("coordctl"), args...))
+	return startClient(s.t, s.cluster, exec.CommandContext(ctx, coordctlBinary(s.t), args...))
 }
 
 // expect waits until the command of p runs, and checks its slots.
@@ -117,7 +117,7 @@ func (s *slotHolders) awaitExit(p *process) error {
 
 func (s *slotHolders) resize(ctx context.Context, limit string) {
 	s.t.Helper()
-	if out, err := coordctl(ctx, s.cluster, "sem", "--resize", limit, "gpu"); err != nil {
+	if out, err := coordctl(ctx, s.t, s.cluster, "sem", "--resize", limit, "gpu"); err != nil {
 		s.t.Fatalf("resize to %s: %v\n%s", limit, err, out)
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -29,7 +30,7 @@ func newCerts(ctx context.Context, t *testing.T) certDir {
 	t.Helper()
 	dir := certDir(filepath.Join(t.TempDir(), "certs"))
 	for _, args := range [][]string{{"cert", "init"}, {"cert", "client", "alice"}} {
-		if out, err := run(ctx, append(args, "--dir", string(dir))...); err != nil {
+		if out, err := run(ctx, t, append(args, "--dir", string(dir))...); err != nil {
 			t.Fatalf("coordctl %v: %v\n%s", args, err, out)
 		}
 	}
@@ -71,7 +72,7 @@ func (d certDir) issue(t *testing.T, name string, from, until time.Duration) {
 // startTLSCluster starts three nodes that use TLS on all ports and ask clients for certificates.
 func startTLSCluster(ctx context.Context, t *testing.T, d certDir, flags ...string) *daemons.Cluster {
 	t.Helper()
-	c := newCluster(t, 3, append(d.nodeFlags(), flags...)...)
+	c := daemons.NewForTest(t, coorddBinary(t), 3, append(d.nodeFlags(), flags...)...)
 	c.UseTLS(d.open(t, "client-admin").ClientConfig("localhost"))
 	must(t, c.Start(ctx))
 	return c
@@ -87,14 +88,14 @@ func TestMutualTLS(t *testing.T) {
 	alice := own.clientFlags("client-alice")
 	lockDemo := func() {
 		t.Helper()
-		out, err := coordctl(ctx, c, slices.Concat(alice, []string{"lock", "-w", "60", "demo", "--", "printenv", "COORD_LOCK_NAME"})...)
+		out, err := coordctl(ctx, t, c, slices.Concat(alice, []string{"lock", "-w", "60", "demo", "--", "printenv", "COORD_LOCK_NAME"})...)
 		if err != nil || !strings.Contains(out, "demo\n") {
 			t.Errorf("lock: %v\n%s", err, out)
 		}
 	}
 	lockDemo()
 	for _, n := range c.Nodes() { // followers forward the call to the leader
-		if out, err := run(ctx, slices.Concat([]string{"--endpoints", n.Client, "--timeout", "60", "session", "ls"}, alice)...); err != nil {
+		if out, err := run(ctx, t, slices.Concat([]string{"--endpoints", n.Client, "--timeout", "60", "session", "ls"}, alice)...); err != nil {
 			t.Errorf("session ls at %s: %v\n%s", n.Name, err, out)
 		}
 	}
@@ -128,7 +129,7 @@ func TestMutualTLS(t *testing.T) {
 		},
 	} {
 		for _, command := range [][]string{{"session", "ls"}, {"lock", "-w", "5", "demo", "--", "true"}, {"map", "get", "m", "k"}} {
-			out, err := run(ctx, slices.Concat([]string{"--endpoints", c.Target()}, tt.flags, command)...)
+			out, err := run(ctx, t, slices.Concat([]string{"--endpoints", c.Target()}, tt.flags, command)...)
 			// The faults of other nodes may stand between the two.
 			if err == nil || !strings.Contains(out, tt.fault) || !strings.Contains(out, "; "+tt.advice) {
 				t.Errorf("%s, %v: %v\n%s\nwant %q and %q", name, command, err, out, tt.fault, tt.advice)
@@ -138,7 +139,7 @@ func TestMutualTLS(t *testing.T) {
 	own.issue(t, "old", -2*time.Hour, -time.Hour)
 	own.issue(t, "soon", time.Hour, 2*time.Hour)
 	for name, want := range map[string]string{"old": "old.pem: it expired on", "soon": "soon.pem: it is not valid before"} {
-		if out, err := coordctl(ctx, c, append(own.clientFlags(name), "status")...); err == nil || !strings.Contains(out, want) {
+		if out, err := coordctl(ctx, t, c, append(own.clientFlags(name), "status")...); err == nil || !strings.Contains(out, want) {
 			t.Errorf("certificate %s: %v, want %q\n%s", name, err, want, out)
 		}
 	}
@@ -146,9 +147,7 @@ func TestMutualTLS(t *testing.T) {
 
 // testCurl reads JSON from a client port with TLS, with each set of protocols that curl can offer.
 func testCurl(ctx context.Context, t *testing.T, d certDir, address string) {
-	if _, err := exec.LookPath("curl"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("SKIPPED: curl is not installed; run: apt-get install curl")
-	}
+	testenv.Needs(t, "curl")
 	for _, protocols := range []string{"--http2", "--http1.1", "--no-alpn"} {
 		args := append(d.clientFlags("client-alice"), protocols, "-sS", "--noproxy", "*", "https://"+address+"/v1/status")
 		if out, err := exec.CommandContext(ctx, "curl", args...).CombinedOutput(); err != nil || !strings.Contains(string(out), `"cluster_id"`) {
@@ -162,9 +161,9 @@ func TestTLSClientOfPlainNode(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	flags := newCerts(ctx, t).clientFlags("client-alice")
-	c := startCluster(ctx, t, 1)
+	c := daemons.StartForTest(t, 1)
 	for _, command := range [][]string{{"session", "ls"}, {"status"}, {"lock", "-w", "5", "demo", "--", "true"}} {
-		out, err := run(ctx, slices.Concat([]string{"--endpoints", c.Target()}, flags, command)...)
+		out, err := run(ctx, t, slices.Concat([]string{"--endpoints", c.Target()}, flags, command)...)
 		if err == nil || !strings.Contains(out, "it speaks plain text, and not TLS; leave out --cacert and --cert, or start the node with --cert-file") {
 			t.Errorf("%v: %v\n%s", command, err, out)
 		}
@@ -180,23 +179,23 @@ func TestReplaceCA(t *testing.T) {
 	own, next := newCerts(ctx, t), newCerts(ctx, t)
 	c := startTLSCluster(ctx, t, own)
 
-	const ttl = 10 * time.Second // a restart must not take longer
-	command := exec.CommandContext(ctx, binary("coordctl"), slices.Concat([]string{"--endpoints", c.Target()}, own.clientFlags("client-alice"),
+	const ttl = time.Hour // longer than the test: only a release frees such a lock
+	command := exec.CommandContext(ctx, coordctlBinary(t), slices.Concat([]string{"--endpoints", c.Target()}, own.clientFlags("client-alice"),
 		[]string{"lock", "--ttl", ttl.String(), "command", "--", "sleep", "600"})...)
 	var output strings.Builder
 	command.Stderr = &output
 	must(t, command.Start())
 	ended := make(chan error, 1)
 	go func() { ended <- command.Wait() }()
-	t.Cleanup(func() {
-		_ = command.Process.Signal(os.Interrupt) // it fails if the command has ended
-		if err := <-ended; err == nil {
-			t.Error("the interrupted command succeeded")
-		}
-	})
+	t.Cleanup(func() { _ = command.Process.Signal(os.Interrupt) }) // it fails if the command has ended
 	files := client.TLSFiles{CA: own.file("ca"), Cert: own.file("client-alice"), Key: own.file("client-alice-key")}
-	rereads := lock(ctx, t, dial(ctx, t, c, client.WithTTL(ttl), client.WithTLSFiles(files)), "rereads")
-	fixed := lock(ctx, t, dial(ctx, t, c, client.WithTTL(ttl), client.WithTLS(own.open(t, "client-alice").ClientConfig(""))), "fixed")
+	rereading := dial(ctx, t, c, client.WithTTL(ttl), client.WithTLSFiles(files))
+	rereads := lock(ctx, t, rereading, "rereads")
+	testenv.Eventually(t, func() error { // until coordctl holds its lock
+		_, err := rereading.Describe(ctx, client.KindLock, "command")
+		return err
+	})
+	fixed := lock(ctx, t, dial(ctx, t, c, client.WithTTL(awaitedTTL), client.WithTLS(own.open(t, "client-alice").ClientConfig(""))), "fixed")
 
 	read := func(d certDir, name string) string {
 		b, err := os.ReadFile(d.file(name))
@@ -230,15 +229,19 @@ func TestReplaceCA(t *testing.T) {
 	if cause := context.Cause(fixed.Context()); !strings.Contains(cause.Error(), "its certificate is of a CA that is not trusted here") {
 		t.Errorf("the hold was lost with %v, which does not name the certificate", cause)
 	}
-	if err := rereads.Err(); err != nil {
+	if err := errors.Join(rereads.Err(), rereads.Unlock(ctx)); err != nil {
 		t.Errorf("a client that reads its files again has lost its hold: %v", err)
 	}
 	select {
 	case err := <-ended:
-		ended <- err
-		t.Errorf("coordctl lock ended: %v\n%s", err, &output)
+		t.Fatalf("coordctl lock ended: %v\n%s", err, &output)
 	default:
 	}
+	must(t, command.Process.Signal(os.Interrupt))
+	if err := <-ended; err == nil {
+		t.Error("the interrupted command succeeded")
+	}
+	lock(ctx, t, rereading, "command") // coordctl has reached the cluster to release it
 }
 
 // The peer port refuses everything that is not a member with a valid certificate, and writes the
@@ -271,7 +274,7 @@ func TestPeerPort(t *testing.T) {
 		if errors.Is(err, errAccepted) || err == nil && !strings.Contains(answer, test.reason) {
 			t.Errorf("%s: the node answers %q, %v, want %q", name, answer, err, test.reason)
 		}
-		waitForAudit(ctx, t, node, len(log), test.reason)
+		waitForAudit(t, node, len(log), test.reason)
 	}
 }
 
@@ -298,7 +301,7 @@ func greetPeer(ctx context.Context, to string, conf *tls.Config, cluster, node, 
 		return "", err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(testenv.Patience)); err != nil {
 		return "", err
 	}
 	const version, raft = 1, 1
@@ -335,9 +338,9 @@ func greetPeer(ctx context.Context, to string, conf *tls.Config, cluster, node, 
 
 // waitForAudit waits until the log of a node has a line about its peer port with this reason, after
 // the first so many bytes.
-func waitForAudit(ctx context.Context, t *testing.T, n *daemons.Node, from int, reason string) {
+func waitForAudit(t *testing.T, n *daemons.Node, from int, reason string) {
 	t.Helper()
-	waitUntil(ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		log, err := os.ReadFile(n.LogFile)
 		must(t, err)
 		for line := range strings.Lines(string(log[from:])) {

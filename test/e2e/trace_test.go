@@ -16,6 +16,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/testenv/otlp"
+	"coordd.dev/test/daemons"
 )
 
 // Two processes want one lock. Each has a trace from its call to the application of the log entry
@@ -24,7 +25,7 @@ func TestTraceOfContendedLock(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	collector := otlp.New(t)
-	c := newCluster(t, 3)
+	c := daemons.NewForTest(t, coorddBinary(t), 3)
 	c.Setenv(collector.Environ()...)
 	must(t, c.Start(ctx))
 	start := func(service string) *process {

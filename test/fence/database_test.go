@@ -15,6 +15,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
+	"coordd.dev/internal/testenv"
 )
 
 const testTimeout = 5 * time.Minute // ends a test that hangs
@@ -54,7 +55,7 @@ func newSQLite(t *testing.T) database {
 	}
 	if err := d.open(t).PingContext(t.Context()); err != nil {
 		if strings.Contains(err.Error(), "requires cgo") {
-			skipOrFail(t, err)
+			testenv.Missing(t, "%v", err)
 		}
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/engine"
 )
 
@@ -37,6 +38,7 @@ func TestMain(m *testing.M) {
 // ends, and another client gets the lock. Then the process goes on and writes. Fencing refuses this
 // write. Without fencing it takes effect.
 func TestLateWriteIsRefused(t *testing.T) {
+	testenv.System(t)
 	cluster := coordtest.New(t, engine.FromEnv(t))
 	t.Run("stores", func(t *testing.T) { // the cluster stops after all of them
 		for name, open := range map[string]func(context.Context, *testing.T) testStore{

@@ -3,19 +3,20 @@ package fence_test
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/postgres"
 )
 
 // startPostgres starts a server that runs until the end of the test.
 func startPostgres(tb testing.TB) *postgres.Server {
 	tb.Helper()
+	testenv.System(tb)
 	s, err := postgres.Start(tb.Context())
 	if errors.Is(err, postgres.ErrNotInstalled) {
-		skipOrFail(tb, err)
+		testenv.Missing(tb, "%v", err)
 	}
 	if err != nil {
 		tb.Fatal(err)
@@ -29,16 +30,6 @@ func startPostgres(tb testing.TB) *postgres.Server {
 		}
 	})
 	return s
-}
-
-// skipOrFail skips a test that lacks a program. If CI is set, all tests have to run, so it fails
-// instead.
-func skipOrFail(tb testing.TB, err error) {
-	tb.Helper()
-	if os.Getenv("CI") != "" {
-		tb.Fatalf("%v", err)
-	}
-	tb.Skipf("%v", err)
 }
 
 // panicTB panics instead of ending a test.
@@ -59,7 +50,7 @@ func TestMissingPostgres(t *testing.T) {
 					t.Errorf("with CI=%q the test is %s, want %s", ci, text, want)
 				}
 			}()
-			skipOrFail(panicTB{}, postgres.ErrNotInstalled)
+			testenv.Missing(panicTB{}, "%v", postgres.ErrNotInstalled)
 		}()
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
+	"coordd.dev/internal/testenv"
 )
 
 func TestTable(t *testing.T) {
@@ -321,13 +321,15 @@ func checkWhileLocked(ctx context.Context, t *testing.T, db *sql.DB, f fence.Tab
 	pid := queryOne[int](ctx, t, second, "SELECT pg_backend_pid()")
 	checked := make(chan error, 1)
 	go func() { checked <- f.Check(ctx, second, "a", token) }()
-	for !queryOne[bool](ctx, t, db, "SELECT cardinality(pg_blocking_pids($1)) > 0", pid) {
-		select {
-		case err := <-checked:
-			t.Fatalf("the check did not wait: %v", err)
-		case <-time.After(2 * time.Millisecond):
+	testenv.Eventually(t, func() error {
+		if len(checked) > 0 {
+			t.Fatalf("the check did not wait: %v", <-checked)
 		}
-	}
+		if !queryOne[bool](ctx, t, db, "SELECT cardinality(pg_blocking_pids($1)) > 0", pid) {
+			return errors.New("the check does not wait yet")
+		}
+		return nil
+	})
 	if commit {
 		must(t, first.Commit())
 	} else {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/overlay"
 )
 
@@ -48,6 +49,7 @@ func TestWrite(t *testing.T) {
 
 func run(t *testing.T, root string, flags ...string) (string, error) {
 	t.Helper()
+	testenv.System(t)
 	cmd := exec.CommandContext(t.Context(), "go", append(append([]string{"run"}, flags...), ".")...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()

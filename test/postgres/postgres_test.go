@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 func TestFindNewest(t *testing.T) {
@@ -29,9 +31,10 @@ func TestMissing(t *testing.T) {
 }
 
 func TestStopLeavesNothing(t *testing.T) {
+	testenv.System(t)
 	s, err := Start(t.Context(), "max_connections=7")
 	if errors.Is(err, ErrNotInstalled) {
-		t.Skip(err)
+		testenv.Missing(t, "%v", err)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -52,9 +55,10 @@ func TestStopLeavesNothing(t *testing.T) {
 }
 
 func TestInvalidSetting(t *testing.T) {
+	testenv.System(t)
 	s, err := Start(t.Context(), "no_such_setting=1")
 	if errors.Is(err, ErrNotInstalled) {
-		t.Skip(err)
+		testenv.Missing(t, "%v", err)
 	}
 	if err == nil {
 		t.Error("Start accepts an unknown setting", s.Stop())

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -51,7 +52,7 @@ func testOneLock(t *testing.T, b testbed) {
 		t.Helper()
 		before := l.numRounds()
 		for name, node := range nodeOf {
-			eventually(b.ctx, t, func() error {
+			testenv.Eventually(t, func() error {
 				if node != down && l.numRounds()[name] < before[name]+2 {
 					return fmt.Errorf("%s does not get the lock; its last error: %w", name, l.lastError(name))
 				}

@@ -17,6 +17,7 @@ import (
 	"github.com/redis/rueidis/rueidislock"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // This file has the lockers that are Go libraries.
@@ -126,7 +127,7 @@ func testRueidislock(t *testing.T, b testbed) {
 		t.Fatalf("the second locker got %v, want a refusal", err)
 	}
 	shortest := 2 * time.Minute
-	eventually(b.ctx, t, func() error {
+	testenv.Eventually(t, func() error {
 		remaining, err := observer.PTTL(b.ctx, "rueidislock:0:report").Result()
 		if err != nil || remaining > shortest {
 			return err

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 // This file has the lockers that are other programs.
@@ -25,11 +27,7 @@ func need(t *testing.T, advice string, command ...string) {
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Dir = programs
 	if err := cmd.Run(); err != nil {
-		text := fmt.Sprintf("%s: %v; run %s", strings.Join(command, " "), err, advice)
-		if os.Getenv("CI") != "" {
-			t.Fatal(text)
-		}
-		t.Skip(text)
+		testenv.Missing(t, "%s: %v; run %s", strings.Join(command, " "), err, advice)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -81,19 +82,15 @@ func TestClients(t *testing.T) {
 			installed = append(installed, k)
 		})
 	}
-	dir := t.TempDir()
-	coordd, err := daemons.Build(t.Context(), "coordd.dev/cmd/coordd", dir)
-	check(t, err)
-	coordctl, err := daemons.Build(t.Context(), "coordd.dev/cmd/coordctl", dir)
-	check(t, err)
+	coordd, coordctl := daemons.BuildForTest(t, daemons.CoorddPackage), daemons.BuildForTest(t, daemons.CoordctlPackage)
 
 	run := func(name string, test func(*testing.T, testbed)) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
-			cluster, err := daemons.StartWithRedis(ctx, coordd, t.TempDir(), 3)
-			check(t, err)
-			t.Cleanup(func() { check(t, cluster.Stop()) })
+			cluster := daemons.NewForTest(t, coordd, 3)
+			check(t, cluster.ListenRedis())
+			check(t, cluster.Start(ctx))
 			test(t, testbed{ctx: ctx, cluster: cluster, coordctl: coordctl, kinds: installed})
 		})
 	}
@@ -137,7 +134,7 @@ func testLocksOutliveLeader(t *testing.T, b testbed) {
 		return taken
 	}
 	for name, l := range lockers {
-		eventually(b.ctx, t, func() error { // its connection may have been to the killed node
+		testenv.Eventually(t, func() error { // its connection may have been to the killed node
 			_, err := l(b.ctx, token)
 			return err
 		})
@@ -147,7 +144,7 @@ func testLocksOutliveLeader(t *testing.T, b testbed) {
 			t.Fatalf("a rival has taken the lock of %s", name)
 		}
 		expect(name, release, yes)
-		eventually(b.ctx, t, func() error { // a native client may release in the background
+		testenv.Eventually(t, func() error { // a native client may release in the background
 			if !rivalTakes(name) {
 				return fmt.Errorf("the lock of %s is not free", name)
 			}
@@ -160,19 +157,5 @@ func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eventually calls try until it returns nil. If ctx ends first, the test fails with the last error.
-func eventually(ctx context.Context, t *testing.T, try func() error) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for err := try(); err != nil; err = try() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatal(err)
-		}
 	}
 }

@@ -1,7 +1,6 @@
 package redis_test
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"io"
@@ -52,19 +51,13 @@ func TestGoRedisWithWrongPassword(t *testing.T) {
 // startWithCredentials starts a single node on which the token bob-secret may take the locks job/*.
 func startWithCredentials(t *testing.T) *daemons.Node {
 	t.Helper()
-	testenv.System(t)
-	dir := t.TempDir()
-	coordd, err := daemons.Build(t.Context(), "coordd.dev/cmd/coordd", dir)
-	check(t, err)
-	credentials := filepath.Join(dir, "credentials.json")
+	credentials := filepath.Join(t.TempDir(), "credentials.json")
 	check(t, os.WriteFile(credentials, fmt.Appendf(nil, `{"principals": [{"name": "bob", "tokens": [{"sha256": "%x"}],
 		"rules": [{"kind": "lock", "name": "job/*", "verbs": ["read", "acquire"]}]}]}`, sha256.Sum256([]byte("bob-secret"))), 0o600))
 
-	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
-	defer cancel()
-	cluster, err := daemons.StartWithRedis(ctx, coordd, dir, 1, "--credentials-file", credentials)
-	check(t, err)
-	t.Cleanup(func() { check(t, cluster.Stop()) })
+	cluster := daemons.NewForTest(t, daemons.BuildForTest(t, daemons.CoorddPackage), 1, "--credentials-file", credentials)
+	check(t, cluster.ListenRedis())
+	check(t, cluster.Start(t.Context()))
 	return cluster.Nodes()[0]
 }
 

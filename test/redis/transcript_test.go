@@ -25,6 +25,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 var redisServer = flag.String("redis-server", "redis-server", "`program` with which the transcripts are compared, such as valkey-server")
@@ -45,13 +46,9 @@ func startCoordd(t *testing.T) *server {
 // startRedis starts a real server. Without one the test is skipped, or fails in CI.
 func startRedis(t *testing.T) *server {
 	t.Helper()
+	testenv.Needs(t, *redisServer)
 	banner, err := exec.Command(*redisServer, "--version").Output()
-	if err != nil && os.Getenv("CI") != "" {
-		t.Fatalf("redis-server is not installed; run: apt-get install redis-server: %v", err)
-	}
-	if err != nil {
-		t.Skip("SKIPPED: redis-server is not installed; run: apt-get install redis-server")
-	}
+	noError(t, err)
 	m := regexp.MustCompile(`^(\w+) server v=([\d.]+)`).FindStringSubmatch(string(banner))
 	if m == nil {
 		t.Fatalf("%s has no version: %s", *redisServer, banner)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/jepsen-lite/disk"
@@ -23,7 +24,7 @@ import (
 const (
 	keys    = 16
 	holdTTL = time.Hour        // long, so that no lease expires in a test
-	timeout = 60 * time.Second // for a restart of a node, or for one op
+	timeout = testenv.Patience // for a restart of a node, or for one op
 )
 
 // A testCluster is a cluster whose nodes have disks with injected faults, and one client of it.
@@ -47,7 +48,7 @@ func newTestCluster(t *testing.T, binary string, nodes int, flags ...string) *te
 		must(t, err)
 	}
 	t.Logf("POWER_SEED=%d", seed)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*timeout+extraTime(t))
+	ctx, cancel := context.WithTimeout(t.Context(), 5*timeout+extraTime(t))
 	t.Cleanup(cancel)
 	c := &testCluster{t: t, ctx: ctx, random: rand.New(rand.NewPCG(seed, 1))}
 	dir := t.TempDir()
@@ -64,18 +65,10 @@ func newTestCluster(t *testing.T, binary string, nodes int, flags ...string) *te
 		configs = append(configs, daemons.NodeConfig{Name: name, Data: filepath.Join(dir, name, "data"), Client: at[0], Peer: at[1], Admin: at[2]})
 	}
 	c.cluster = daemons.NewFromConfigs(binary, dir, configs, append([]string{
-		// The stall limit is long enough for a busy machine.
-		"--snapshot-entries", "200", "--snapshot-interval", "100ms", "--disk-stall-limit", "30s",
+		"--snapshot-entries", "200", "--snapshot-interval", "100ms",
 	}, flags...)...)
 	c.nodes = c.cluster.Nodes()
-	t.Cleanup(func() {
-		if err := c.cluster.Stop(); err != nil {
-			t.Error(err)
-		}
-		if t.Failed() {
-			c.printLogs()
-		}
-	})
+	c.cluster.StopAfter(t)
 	return c
 }
 
@@ -92,12 +85,6 @@ func extraTime(t *testing.T) time.Duration {
 	d, err := time.ParseDuration(cmp.Or(os.Getenv("POWER_TIME"), "0s"))
 	must(t, err)
 	return d
-}
-
-func (c *testCluster) printLogs() {
-	for _, n := range c.nodes {
-		c.t.Logf("%s:\n%s", n.Name, logTail(c.t, n))
-	}
 }
 
 // logTail returns the end of a node's log.

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore/hraft"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/jepsen-lite/disk"
@@ -29,9 +30,7 @@ func TestNodes(t *testing.T) {
 	}
 	binary := os.Getenv("POWER_COORDD")
 	if binary == "" {
-		var err error
-		binary, err = daemons.Build(t.Context(), "coordd.dev/cmd/coordd", t.TempDir())
-		must(t, err)
+		binary = daemons.BuildForTest(t, daemons.CoorddPackage)
 	}
 	for _, test := range []struct {
 		name string
@@ -100,9 +99,15 @@ func testKillAtSync(t *testing.T, binary string) {
 			moment.Ops, moment.Stall = disk.Sync, true
 			removeFault := c.disks[0].Inject(moment)
 			must(t, c.nodes[0].Start())
-			// The last syncs may belong to the calls of the user.
-			if !awaitFaults(c.disks[0], 1) && moment.After == 0 {
-				t.Error("the node did not sync")
+			if moment.After == 0 {
+				awaitFaults(t, c.disks[0], 1)
+			} else { // the last syncs belong to the calls of the user, and do not come before the node is ready
+				testenv.Eventually(t, func() error {
+					if c.disks[0].Stats().Faults > 0 {
+						return nil
+					}
+					return c.nodes[0].Ready(c.ctx)
+				})
 			}
 			must(t, c.nodes[0].Kill())
 			removeFault()
@@ -148,7 +153,7 @@ func testSyncFailure(t *testing.T, binary, says string, flags ...string) {
 // testOneOfThree lets the disk of one node after the other fail in a way that must end the node.
 // The other nodes continue, and the node returns after the fault.
 func testOneOfThree(t *testing.T, binary string) {
-	const stallLimit = "3s"
+	const stallLimit = "10s" // a stall of the machine must not end the node before its disk hangs
 	c := newTestCluster(t, binary, 3)
 	// This is the node whose disk stalls.
 	c.nodes[2].Args = append(c.nodes[2].Args, "--disk-stall-limit", stallLimit)
@@ -271,18 +276,15 @@ func (c *testCluster) stopNode(i int) {
 
 func (c *testCluster) awaitOps(ops int64) {
 	c.t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for c.acknowledged.Load() < ops {
-		select {
-		case <-tick.C:
-		case <-c.ctx.Done():
-			c.t.Fatalf("the users did %d ops, want %d", c.acknowledged.Load(), ops)
-		}
+	testenv.Eventually(c.t, func() error {
 		if c.t.Failed() {
 			c.t.FailNow()
 		}
-	}
+		if done := c.acknowledged.Load(); done < ops {
+			return fmt.Errorf("the users did %d ops, want %d", done, ops)
+		}
+		return nil
+	})
 }
 
 func TestMain(m *testing.M) {

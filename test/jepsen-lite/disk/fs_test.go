@@ -3,22 +3,24 @@ package disk_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/jepsen-lite/disk"
 )
 
 // mountDisk mounts a disk for one test, or skips the test.
 func mountDisk(t testing.TB) (*disk.FS, string) {
 	t.Helper()
+	testenv.System(t)
 	if err := disk.Available(); err != nil {
 		t.Skip(err)
 	}
@@ -36,19 +38,15 @@ func mountDisk(t testing.TB) (*disk.FS, string) {
 	return f, at
 }
 
-// awaitFaults waits until faults have applied to the given number of operations. It returns false
-// if that takes too long.
-func awaitFaults(f *disk.FS, faults uint64) bool {
-	tick, tooLate := time.NewTicker(time.Millisecond), time.After(timeout)
-	defer tick.Stop()
-	for f.Stats().Faults < faults {
-		select {
-		case <-tick.C:
-		case <-tooLate:
-			return false
+// awaitFaults waits until faults have applied to the given number of operations.
+func awaitFaults(t *testing.T, f *disk.FS, want uint64) {
+	t.Helper()
+	testenv.Eventually(t, func() error {
+		if got := f.Stats().Faults; got < want {
+			return fmt.Errorf("faults have applied to %d operations, want %d", got, want)
 		}
-	}
-	return true
+		return nil
+	})
 }
 
 func must(t testing.TB, errs ...error) {
@@ -272,7 +270,7 @@ func TestStall(t *testing.T) {
 	}
 	removeFault := f.Inject(disk.Stalled(disk.Sync))
 	killed, waits := sync("/a"), sync("/b")
-	awaitFaults(f, 2)
+	awaitFaults(t, f, 2)
 	must(t, waits.Process.Signal(syscall.SIGSTOP), waits.Process.Signal(syscall.SIGCONT), killed.Process.Kill())
 	if err := killed.Wait(); err == nil {
 		t.Error("the killed process exited with code 0")
@@ -282,7 +280,7 @@ func TestStall(t *testing.T) {
 
 	f.Inject(disk.Stalled(disk.Sync))
 	left := sync("/c")
-	awaitFaults(f, 3)
+	awaitFaults(t, f, 3)
 	must(t, f.Unmount())
 	if err := left.Wait(); err == nil {
 		t.Error("sync succeeded on a disk that was unmounted")

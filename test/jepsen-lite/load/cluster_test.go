@@ -3,6 +3,7 @@ package load
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -16,6 +17,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/engine"
 	"coordd.dev/test/jepsen-lite/history"
 )
@@ -46,9 +48,11 @@ func TestWorkloads(t *testing.T) {
 	for _, work := range workers {
 		running.Go(work)
 	}
+	stop := func() { cancel(); running.Wait() }
+	defer stop()
+	r.awaitProgress() // so that the faults hit all workloads
 	r.causeFaults(processes[0])
-	cancel()
-	running.Wait()
+	stop()
 	r.finalReads()
 	reportViolations(t, r.ops())
 }
@@ -67,7 +71,7 @@ func TestLateWrite(t *testing.T) {
 		t.Run(c.w.Name, func(t *testing.T) {
 			r := newTestRun(t, 1)
 			newClient := func(seed uint64) *registerClient {
-				return newRegisterClient(r.newWorker(r.cluster.Dial(client.WithTTL(ttlOf(c.w))), c.w, seed), c.fenced)
+				return newRegisterClient(r.newWorker(r.cluster.Dial(client.WithTTL(time.Hour)), c.w, seed), c.fenced)
 			}
 			late, other := newClient(0), newClient(1)
 			defer late.close()
@@ -107,6 +111,7 @@ type testRun struct {
 
 func newTestRun(t *testing.T, nodes int) *testRun {
 	t.Helper()
+	testenv.System(t)
 	register := httptest.NewServer(NewRegister())
 	t.Cleanup(register.Close)
 	path := filepath.Join(t.ArtifactDir(), "ops.jsonl")
@@ -135,6 +140,25 @@ func (r *testRun) newWorker(c *client.Client, w Workload, seed uint64) *Worker {
 	}
 }
 
+// awaitProgress waits until an operation of each workload has succeeded. CheckProgress would need a fast machine.
+func (r *testRun) awaitProgress() {
+	r.t.Helper()
+	testenv.Eventually(r.t, func() error {
+		ops, err := history.Read(r.path)
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		for _, w := range Workloads() {
+			if !slices.ContainsFunc(ops, func(o *history.Op) bool {
+				return o.Outcome == history.OK && workloadOf([]*history.Op{o}) == w.Name
+			}) {
+				return fmt.Errorf("no operation of the workload %s succeeded", w.Name)
+			}
+		}
+		return nil
+	})
+}
+
 // causeFaults kills the leader once, and pauses a client for longer than its leases.
 func (r *testRun) causeFaults(paused *client.Client) {
 	steps := []func(){
@@ -152,13 +176,13 @@ func (r *testRun) causeFaults(paused *client.Client) {
 }
 
 func (r *testRun) finalReads() {
-	ctx, cancel := context.WithTimeout(r.t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(r.t.Context(), testenv.Patience)
 	defer cancel()
 	for _, w := range Workloads() {
 		if w.Final == nil {
 			continue
 		}
-		if err := w.Final(ctx, r.newWorker(r.cluster.Dial(client.WithTTL(ttlOf(w))), w, 99)); err != nil {
+		if err := w.Final(ctx, r.newWorker(r.cluster.Dial(client.WithTTL(time.Hour)), w, 99)); err != nil {
 			r.t.Errorf("final reads of workload %s: %v", w.Name, err)
 		}
 	}
@@ -189,10 +213,6 @@ func reportViolations(t *testing.T, ops []*history.Op) {
 		begin := time.Now()
 		verdicts := w.Check(byWorkload[w.Name])
 		t.Logf("%s: %d operations checked in %v", w.Name, len(byWorkload[w.Name]), time.Since(begin))
-		// CheckProgress would need a fast machine.
-		if !slices.ContainsFunc(byWorkload[w.Name], func(o *history.Op) bool { return o.Outcome == history.OK }) {
-			t.Errorf("no operation of the workload %s succeeded", w.Name)
-		}
 		for _, v := range verdicts {
 			t.Logf("  %s of %s: %d operations %v", v.Checker, v.Object, v.Checked, v.Counts)
 			for _, violation := range v.Violations {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/overlay"
 )
@@ -56,16 +57,7 @@ import (
 )
 
 ` + leaderClock + "\n"})
-	dir := t.TempDir()
-	list, err := overlay.Write(root, dir, edits)
-	if err != nil {
-		t.Fatal(err)
-	}
-	binary, err := daemons.Build(t.Context(), "coordd.dev/"+pkg, dir, "-overlay", list)
-	if err != nil {
-		t.Fatal(err)
-	}
-	testClock(t, binary, filepath.Join(dir, "clock"))
+	testClock(t, daemons.BuildForTest(t, "coordd.dev/"+pkg, edits...), filepath.Join(t.TempDir(), "clock"))
 }
 
 func testClock(t *testing.T, binary, file string) {
@@ -111,7 +103,7 @@ func testClock(t *testing.T, binary, file string) {
 	}
 	since, before := time.Now(), began+time.Hour
 	for client, leader := ask(); client < before+10*time.Second || leader < 10*time.Second; client, leader = ask() {
-		if time.Since(since) > timeout {
+		if time.Since(since) > testenv.Patience {
 			t.Fatalf("the clocks run 1000 times as fast, but advanced only by %v (client) and %v (leader)", client, leader)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"coordd.dev/internal/testenv"
 )
 
 // orphanVariable turns the test binary into a program that starts a process, leaves it behind as an
@@ -65,6 +67,7 @@ func runCaller(address string) int {
 // When the first process ends, all others end with it, including orphans. All of them have the
 // write end of a pipe open, so the test reads EOF from the pipe only after the last one has ended.
 func TestNamespacesEndWithProcess(t *testing.T) {
+	testenv.System(t)
 	if !Isolated() {
 		t.Skip("namespaces are not available; the first line of the output has the reason")
 	}
@@ -85,7 +88,7 @@ func testNamespacesEnd(t *testing.T, signal syscall.Signal, want int) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	timer := time.AfterFunc(timeout, func() { _ = out.Close() })
+	timer := time.AfterFunc(testenv.Patience, func() { _ = out.Close() })
 	defer timer.Stop()
 	lines := bufio.NewReader(out)
 	line, err := lines.ReadString('\n')

@@ -2,15 +2,15 @@ package rig
 
 import (
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"slices"
 	"testing"
 	"time"
-)
 
-// timeout limits the wait for events that must happen.
-const timeout = time.Minute
+	"coordd.dev/internal/testenv"
+)
 
 // twoHosts returns a network with the hosts a and b in namespaces, or skips the test.
 func twoHosts(t testing.TB) (n *Network, a, b *Host) {
@@ -24,6 +24,7 @@ func twoHosts(t testing.TB) (n *Network, a, b *Host) {
 
 func newNetwork(t testing.TB, c Config) *Network {
 	t.Helper()
+	testenv.System(t)
 	n := New(c)
 	t.Cleanup(func() {
 		if err := n.Close(); err != nil {
@@ -80,21 +81,18 @@ func (p *udpStream) send(n int) {
 // awaitForwarded waits until the switch has processed all packets that were sent.
 func (p *udpStream) awaitForwarded(n *Network) {
 	p.t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for began := time.Now(); ; <-tick.C {
-		if c := countsOf(p.t, n, "a", "b"); c.Packets >= int64(p.sent) {
-			return
-		} else if time.Since(began) > timeout {
-			p.t.Fatalf("the switch processed %+v, want %d packets", c, p.sent)
+	testenv.Eventually(p.t, func() error {
+		if c := countsOf(p.t, n, "a", "b"); c.Packets < int64(p.sent) {
+			return fmt.Errorf("the switch processed %+v, want %d packets", c, p.sent)
 		}
-	}
+		return nil
+	})
 }
 
 // receive waits for n packets and returns their numbers.
 func (p *udpStream) receive(n int) (numbers []uint32) {
 	p.t.Helper()
-	if err := p.server.SetReadDeadline(time.Now().Add(timeout)); err != nil {
+	if err := p.server.SetReadDeadline(time.Now().Add(testenv.Patience)); err != nil {
 		p.t.Fatal(err)
 	}
 	for range n {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
 )
 
@@ -95,7 +97,7 @@ func wantSilence(t *testing.T, from net.Conn) {
 	if n, err := from.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("read %d bytes, %v; want none", n, err)
 	}
-	_ = from.SetReadDeadline(time.Now().Add(timeout))
+	_ = from.SetReadDeadline(time.Now().Add(testenv.Patience))
 }
 
 func TestPartitionedConnection(t *testing.T) {
@@ -116,8 +118,8 @@ func TestDelayedConnection(t *testing.T) {
 	forEachBackend(t, func(t *testing.T, n *Network, a, b *Host) {
 		c := connect(t, a, b)
 		for _, rule := range []Rule{{Delay: delay}, {Hold: delay}, {Rate: 250}} {
+			began := time.Now() // Hold counts from setRule
 			setRule(t, n, rule, Link{"a", "b"})
-			began := time.Now()
 			write(t, c.process, "ten bytes!")
 			wantRead(t, c.server, "ten bytes!")
 			if took := time.Since(began); took < delay*3/4 {
@@ -140,7 +142,7 @@ func TestReset(t *testing.T) {
 		if rest, err := io.ReadAll(c.process); err != nil || len(rest) > 0 {
 			t.Errorf("the process read %q, %v; want nothing", rest, err)
 		}
-		_ = c.server.SetReadDeadline(time.Now().Add(timeout))
+		_ = c.server.SetReadDeadline(time.Now().Add(testenv.Patience))
 		// The kernel reports the reset once, either to the writer or to the reader.
 		if _, err := io.ReadAll(c.server); wrote == nil && err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("read returned %v, want a reset", err)
@@ -153,7 +155,7 @@ func TestHarnessIsNotAffected(t *testing.T) {
 	forEachBackend(t, func(t *testing.T, n *Network, a, b *Host) {
 		setRule(t, n, Rule{Loss: 1}, Link{"a", "b"}, Link{"b", "a"})
 		listener := listen(t, b)
-		conn, err := net.DialTimeout("tcp", cmp.Or(b.config.AdvertiseClient, b.config.Client), timeout)
+		conn, err := net.DialTimeout("tcp", cmp.Or(b.config.AdvertiseClient, b.config.Client), testenv.Patience)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -180,10 +182,7 @@ func TestUnsupportedRule(t *testing.T) {
 // The other nodes elect a new leader when the leader is cut off, and the old leader learns about it
 // after the partition.
 func TestCluster(t *testing.T) {
-	binary, err := daemons.Build(t.Context(), "coordd.dev/cmd/coordd", t.TempDir(), "-ldflags", "-w")
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := daemons.BuildForTest(t, daemons.CoorddPackage)
 	forEachBackend(t, func(t *testing.T, n *Network, _, _ *Host) { testCluster(t, n, binary) })
 }
 
@@ -195,11 +194,7 @@ func testCluster(t *testing.T, n *Network, binary string) {
 		configs = append(configs, addHost(t, n, name).NodeConfig(""))
 	}
 	c := daemons.NewFromConfigs(binary, t.TempDir(), configs)
-	defer func() {
-		if err := c.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
+	c.StopAfter(t)
 	if err := c.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -210,30 +205,29 @@ func testCluster(t *testing.T, n *Network, binary string) {
 	others := slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *daemons.Node) bool { return n == old })
 	setRule(t, n, Rule{Loss: 1}, LinksOf(old.Name, []string{others[0].Name, others[1].Name})...)
 	began := time.Now()
+	var term uint64
 	for _, node := range others {
-		awaitLeader(ctx, t, node, others)
+		term = max(term, awaitLeader(ctx, t, node, others, 0))
 	}
 	t.Logf("%s was cut off; the others had a new leader after %v", old.Name, time.Since(began))
 	n.Heal()
 	began = time.Now()
-	awaitLeader(ctx, t, old, others)
-	t.Logf("the old leader knew the new one %v after the partition had ended", time.Since(began))
+	awaitLeader(ctx, t, old, c.Nodes(), term) // after a stall of the machine, any node may lead in a later term
+	t.Logf("the old leader knew a new one %v after the partition had ended", time.Since(began))
 }
 
-// awaitLeader waits until a node knows that one of the given nodes is the leader.
-func awaitLeader(ctx context.Context, t *testing.T, node *daemons.Node, leaders []*daemons.Node) {
+// awaitLeader waits until a node knows that one of the given nodes leads, in minTerm or a later term. It
+// returns the term.
+func awaitLeader(ctx context.Context, t *testing.T, node *daemons.Node, leaders []*daemons.Node, minTerm uint64) (term uint64) {
 	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for {
+	testenv.Eventually(t, func() error {
 		st, err := node.Status(ctx)
-		if err == nil && slices.ContainsFunc(leaders, func(n *daemons.Node) bool { return n.Client == st.GetLeaderAddress() }) {
-			return
+		term = st.GetTerm()
+		known := slices.ContainsFunc(leaders, func(n *daemons.Node) bool { return n.Client == st.GetLeaderAddress() })
+		if err == nil && (!known || term < minTerm) {
+			err = fmt.Errorf("%s does not know another leader: %v", node.Name, st)
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("%s does not know another leader: %v, %v", node.Name, st, err)
-		}
-	}
+		return err
+	})
+	return term
 }
