@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"strconv"
 	"strings"
@@ -40,6 +41,11 @@ func TestMain(m *testing.M) {
 	if role := os.Getenv("E2E_ROLE"); role != "" {
 		exitOnError(play(role))
 		return
+	}
+	// A shell starts background jobs with SIGINT ignored. Programs would inherit that, and tests could not
+	// interrupt them. They do not inherit a handler.
+	if signal.Ignored(os.Interrupt) {
+		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	}
 	// The tests mostly wait, so more of them can run at once than there are processors. The flag
 	// -parallel still overrides this.
