@@ -10,6 +10,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // delegate locks and unlocks mu until its hold is delegated and idle.
@@ -378,8 +379,9 @@ func TestTryLockOfDelegatedLock(t *testing.T) {
 
 // Shutdown waits for the present use of a delegated lock, and not for an idle one.
 func TestShutdownWithDelegatedLock(t *testing.T) {
+	testenv.System(t)
 	cluster := coordtest.New(t) // not in a bubble, because Lock of a closed client blocks forever
-	a, b := cluster.Dial(client.WithDelegation()), cluster.Dial()
+	a, b := cluster.Dial(client.WithDelegation(), client.WithTTL(time.Hour)), cluster.Dial(client.WithTTL(time.Hour))
 	mu := a.Mutex("m")
 	delegate(t, b, mu)
 	var inside atomic.Int32

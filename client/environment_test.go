@@ -18,11 +18,13 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/testenv"
 )
 
 // Dial reads the environment if the target is empty. Options take precedence, and a target turns
 // the environment off.
 func TestDialReadsTheEnvironment(t *testing.T) {
+	testenv.System(t)
 	dir := t.TempDir()
 	path := func(name string) string { return filepath.Join(dir, name) }
 	from, until := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)

@@ -225,13 +225,13 @@ func ExampleHold() {
 	// hold already released context canceled
 }
 
-// A session with a short TTL frees its locks sooner if the process dies. The other work of the
-// program keeps its own session.
+// A session has a TTL, a name and a reaction to a loss of its own. The other work of the program keeps
+// the session of the client.
 func ExampleClient_NewSession() {
 	c, stop := dial()
 	defer stop()
 
-	s, err := c.NewSession(context.Background(), client.WithTTL(5*time.Second), client.WithName("failover"),
+	s, err := c.NewSession(context.Background(), client.WithTTL(30*time.Second), client.WithName("failover"),
 		client.WithOnLost(func(e *client.LostError) { panic(e) }))
 	if err != nil {
 		fmt.Println(err)
@@ -247,7 +247,7 @@ func ExampleClient_NewSession() {
 	}
 	fmt.Println(d.Holders[0].Name, d.Holders[0].Note, s.Session().TTL)
 	vip.Unlock()
-	// Output: failover 10.0.0.7 5s
+	// Output: failover 10.0.0.7 30s
 }
 
 // A program that starts together with its cluster calls Dial again while the nodes elect a leader or

@@ -11,12 +11,14 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/engine"
 )
 
 // Many goroutines of several processes use one lock in real time, like the tests of package sync.
 // The leases are long, because Unlock panics after a loss, and the machine may be slow.
 func TestHammerMutex(t *testing.T) {
+	testenv.System(t)
 	cluster := coordtest.New(t, engine.FromEnv(t))
 	const clients, workers, rounds = 3, 8, 50
 	counter := 0 // only the lock protects it, so that the race detector notices a mistake
@@ -46,6 +48,7 @@ func TestHammerMutex(t *testing.T) {
 }
 
 func TestHammerRWMutex(t *testing.T) {
+	testenv.System(t)
 	cluster := coordtest.New(t, engine.FromEnv(t))
 	const clients, readers, writers, rounds = 3, 4, 2, 30
 	var activity atomic.Int32 // a writer adds 10,000 and a reader 1
@@ -81,6 +84,7 @@ func TestHammerRWMutex(t *testing.T) {
 }
 
 func TestHammerSemaphore(t *testing.T) {
+	testenv.System(t)
 	cluster := coordtest.New(t, engine.FromEnv(t))
 	const clients, workers, rounds, limit = 3, 5, 30, 7
 	var held atomic.Int64

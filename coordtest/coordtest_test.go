@@ -11,6 +11,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/engine"
 )
 
@@ -27,19 +28,23 @@ func lock(t *testing.T, c *client.Client, name string) *client.Hold {
 	return h
 }
 
-// Clusters of several sizes work inside a bubble, and one works outside of it.
+// Clusters of several sizes work inside a bubble.
 func TestClusterSizes(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 5, 7} {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := coordtest.NewCluster(t, n)
 			lock(t, cluster.Dial(), "m")
-			time.Sleep(10 * time.Minute)
+			time.Sleep(time.Duration(testenv.Size(10, 600)) * time.Second)
 			if got := cluster.Node(n - 1).Name(); got != string([]byte{'n', '0' + byte(n)}) {
 				t.Errorf("the last of %d nodes has the name %s", n, got)
 			}
 		})
 	}
-	lock(t, coordtest.NewCluster(t, 3, engine.FromEnv(t)).Dial(), "m")
+}
+
+func TestClusterOutsideOfBubble(t *testing.T) {
+	testenv.System(t)
+	lock(t, coordtest.NewCluster(t, 3, engine.FromEnv(t)).Dial(client.WithTTL(time.Hour)), "m")
 }
 
 // All nodes are killed and restarted. The lock is still held, because it is on their disks.
@@ -119,6 +124,7 @@ func TestPauseClient(t *testing.T) {
 }
 
 func TestTarget(t *testing.T) {
+	testenv.System(t)
 	cluster := coordtest.NewCluster(t, 3, engine.FromEnv(t))
 	target := cluster.Target()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

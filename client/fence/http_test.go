@@ -14,6 +14,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/client/fence"
+	"coordd.dev/internal/testenv"
 )
 
 // A recorder is a RoundTripper that keeps the request instead of sending it.
@@ -105,6 +106,7 @@ func TestHandler(t *testing.T) {
 
 // A token travels over a real connection.
 func TestTransportToHandler(t *testing.T) {
+	testenv.System(t)
 	srv := httptest.NewServer(fence.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		token, _ := client.TokenFrom(r.Context())
 		fmt.Fprint(w, token)

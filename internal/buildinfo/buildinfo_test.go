@@ -9,6 +9,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 // The program of these tests is a module with the path of the real one, because nothing else may import
@@ -32,6 +34,7 @@ func main() {
 )
 
 func TestVersionByWayOfBuilding(t *testing.T) {
+	testenv.System(t)
 	dir := writeModule(t)
 	environ := []string{"GOENV=off", "GOFLAGS=", "GOWORK=off", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_SYSTEM=/dev/null"}
 	git := func(args ...string) {
@@ -64,6 +67,7 @@ func TestVersionByWayOfBuilding(t *testing.T) {
 
 // go install gets the module from a proxy, here a directory.
 func TestVersionOfInstalledModule(t *testing.T) {
+	testenv.System(t)
 	dir, proxy, bin := writeModule(t), t.TempDir(), t.TempDir()
 	versions := filepath.Join(proxy, "coordd.dev", "@v")
 	writeFile(t, filepath.Join(versions, "list"), "v1.5.0\n")

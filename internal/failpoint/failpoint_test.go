@@ -13,11 +13,13 @@ import (
 	"testing"
 
 	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/testenv"
 )
 
 // buildPasser builds the program in testdata.
 func buildPasser(t *testing.T, flags ...string) string {
 	t.Helper()
+	testenv.System(t)
 	out := filepath.Join(t.TempDir(), "passer")
 	build := exec.CommandContext(t.Context(), "go", append(append([]string{"build", "-o", out}, flags...), "./testdata/passer")...)
 	if b, err := build.CombinedOutput(); err != nil {

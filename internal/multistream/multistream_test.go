@@ -19,6 +19,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/multistream"
+	"coordd.dev/internal/testenv"
 )
 
 // connect connects two links until the test ends, and returns the one that opens the streams. serve gets each
@@ -411,6 +412,7 @@ func TestCloseEndsStreams(t *testing.T) {
 // Close waits until a stream that just begins is accepted, so that whoever serves the streams can wait for all
 // of them afterwards.
 func TestNoStreamBeginsAfterClose(t *testing.T) {
+	testenv.System(t) // a goroutine that waits for a mutex would stop the time of a bubble
 	link, accepting, closed := multistream.New(), make(chan struct{}), make(chan struct{})
 	go func() {
 		<-accepting

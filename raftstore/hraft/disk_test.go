@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/enginetest"
@@ -15,9 +16,7 @@ import (
 )
 
 func TestConformanceOnDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("writes to disk")
-	}
+	testenv.System(t)
 	enginetest.Suite{New: newDiskCluster, Uncut: true}.Run(t)
 }
 

@@ -14,6 +14,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"go.uber.org/goleak"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/otlp"
 )
 
@@ -21,6 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // Spans that are exported with the variables of Environ arrive with all of their fields.
 func TestCollector(t *testing.T) {
+	testenv.System(t)
 	c := otlp.New(t)
 	for _, kv := range c.Environ() {
 		name, value, _ := strings.Cut(kv, "=")

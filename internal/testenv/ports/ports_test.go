@@ -3,6 +3,8 @@ package ports
 import (
 	"net"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 func reserve(t *testing.T, n int) *Block {
@@ -20,6 +22,7 @@ func reserve(t *testing.T, n int) *Block {
 }
 
 func TestBlocksShareNoPort(t *testing.T) {
+	testenv.System(t)
 	seen := map[string]bool{}
 	for range 20 {
 		b := reserve(t, MaxPorts)
@@ -36,6 +39,7 @@ func TestBlocksShareNoPort(t *testing.T) {
 }
 
 func TestReservedBlockIsNotReservedAgain(t *testing.T) {
+	testenv.System(t)
 	b := reserve(t, 2)
 	first := b.guard.Addr().(*net.TCPAddr).Port
 	if _, err := reserveBlock(first, 2); err == nil {
@@ -44,6 +48,7 @@ func TestReservedBlockIsNotReservedAgain(t *testing.T) {
 }
 
 func TestBlockWithPortInUseIsNotReserved(t *testing.T) {
+	testenv.System(t)
 	b, err := Reserve(2)
 	if err != nil {
 		t.Fatal(err)

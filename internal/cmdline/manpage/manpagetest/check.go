@@ -9,22 +9,19 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"coordd.dev/internal/testenv"
 )
 
 // Check checks the pages in a directory, which belong to root and its subcommands: man prints them
-// without a warning, apropos can index them, and tables and examples look as they do in --help. The test
-// is skipped if there is no man, but fails if CI is set.
+// without a warning, apropos can index them, and tables and examples look as they do in --help.
 func Check(t *testing.T, root *cobra.Command, dir string) {
 	t.Helper()
 	pages, err := filepath.Glob(filepath.Join(dir, "*.[18]"))
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("there are no pages: %v", err)
 	}
-	for _, program := range []string{"man", "lexgrog"} {
-		if _, err := exec.LookPath(program); err != nil && os.Getenv("CI") == "" {
-			t.Skip("install man-db: " + err.Error())
-		}
-	}
+	testenv.Needs(t, "man", "lexgrog")
 	output(t, "lexgrog", pages...) // reads the names for apropos
 	text := output(t, "man", append([]string{"--warnings", "--local-file"}, pages...)...)
 	checkLiteralLines(t, root, text)
