@@ -46,8 +46,8 @@ HISTORIES ?= 1000000
 DURATION ?= 20m
 ENGINE   ?= raft
 
-# The release whose nodes and clients `make compat` runs together with the present ones.
-RELEASE  ?= b9daec5
+# The releases whose nodes and clients `make compat` runs together with the present ones.
+RELEASE  ?= b9daec5 ca6b221
 
 # Where `make install` puts its files. DESTDIR is put before each path, for those who build packages of their own.
 PREFIX  ?= /usr/local
@@ -100,6 +100,7 @@ QUICK = $(shell $(GO) list -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '^coo
 test: export GOGC = 200
 test: build ## run the quick tests, which need only Go
 	RAPID_SEED=1 $(GOTEST) -short -skip '^Example' $(QUICK) ./test/sim
+	$(GOTEST) -count=1 ./test/quickstart -args -bin '$(CURDIR)/bin'
 
 # These programs are linked once for all packages; see daemons.Build.
 test-binaries:
@@ -180,7 +181,9 @@ jepsen-soak: ## the same with five nodes for DURATION=20m; writes a report to je
 
 compat: ## check that data, API, commands, nodes and clients of earlier releases still work
 	$(GO) test ./test/compat -count=1 -timeout 30m -args -full
-	$(GO) run ./test/jepsen-lite -release $(RELEASE) -seed 1 -faults 'process: *,network: leader alone'
+	for release in $(RELEASE); do \
+		$(GO) run ./test/jepsen-lite -release $$release -seed 1 -faults 'process: *,network: leader alone' || exit; \
+	done
 
 lint: ## check format, golangci-lint and the .proto files
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted; run gofmt -w:"; echo "$$unformatted"; exit 1; fi

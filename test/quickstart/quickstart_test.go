@@ -1,0 +1,95 @@
+package quickstart
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"coordd.dev/internal/testenv"
+	"coordd.dev/test/daemons"
+)
+
+var bin = flag.String("bin", "", "directory with coordd and coordctl; without it the test builds them")
+
+// A lock stays with its holder when the leader is killed, and the next holder gets a greater token.
+func TestLockSurvivesLeader(t *testing.T) {
+	coordd, coordctl := program(t, "coordd"), program(t, "coordctl")
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+	defer cancel()
+	cluster, err := daemons.Start(ctx, coordd, t.TempDir(), 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := cluster.Stop(); err != nil {
+			t.Error(err)
+		}
+	}()
+	lock := func(args ...string) *exec.Cmd {
+		cmd := exec.CommandContext(ctx, coordctl, append([]string{"lock", "--ttl", "10m", "--timeout", "1m"}, args...)...)
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "COORD_ENDPOINTS=" + cluster.Target()} // none of the user's settings
+		return cmd
+	}
+
+	first, release := hold(t, lock("demo", "--", "sh", "-c", "echo $COORD_FENCING_TOKEN; cat"))
+	leader, err := cluster.Leader(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := leader.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	out, err := lock("-n", "demo", "--", "true").CombinedOutput()
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 75 || !strings.Contains(string(out), "held for") {
+		t.Errorf("a second client got %v: %s; want exit code 75 and the holder", err, out)
+	}
+	release()
+
+	second, release := hold(t, lock("demo", "--", "sh", "-c", "echo $COORD_FENCING_TOKEN; cat"))
+	release()
+	if second <= first {
+		t.Errorf("token %d follows token %d", second, first)
+	}
+}
+
+// hold starts a coordctl whose command prints its token and then reads its input. release ends the input,
+// and fails the test unless the lock was held until then.
+func hold(t *testing.T, cmd *exec.Cmd) (token uint64, release func()) {
+	t.Helper()
+	cmd.Stderr = t.Output()
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() }) // after a failure; the end of the context has killed it
+	if _, err := fmt.Fscanln(out, &token); err != nil {
+		t.Fatalf("read the token: %v", err)
+	}
+	return token, func() {
+		t.Helper()
+		if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
+			t.Errorf("the holder of token %d ended with %v", token, err)
+		}
+	}
+}
+
+// program returns the path of a command.
+func program(t *testing.T, name string) string {
+	t.Helper()
+	if *bin != "" {
+		return filepath.Join(*bin, name)
+	}
+	testenv.System(t)
+	path, err := daemons.Build(t.Context(), "coordd.dev/cmd/"+name, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
