@@ -74,7 +74,7 @@ class Table:
     - PostgreSQL: use the isolation level READ COMMITTED, which is the default. With a higher one, `check` fails with
       SQLSTATE 40001 if another transaction has checked the same resource since this one began.
     - SQLite: `check` locks the whole database for writing. Call it first, or begin with BEGIN IMMEDIATE.
-    - MySQL: the storage engine must be InnoDB. This dialect was tested by hand with MariaDB 10.11, but not with MySQL.
+    - MySQL: the storage engine must be InnoDB. No automatic test covers this dialect.
     """
 
     def __init__(self, dialect: Dialect, name: str = "coord_fence") -> None:
