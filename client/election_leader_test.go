@@ -11,6 +11,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
+	"coordd.dev/internal/testenv"
 )
 
 // A journal records events in their order.
@@ -77,7 +78,7 @@ func TestRunLeadsAgainAfterALoss(t *testing.T) {
 					wantErr(t, e.IsLeader(t.Context()), client.ErrLost)
 					d.add("lost")
 					mend()
-					time.Sleep(time.Hour) // f takes long to stop
+					time.Sleep(time.Duration(testenv.Size(1, 60)) * time.Minute) // f takes long to stop
 					d.add("returns")
 					return errors.New("ignored")
 				})

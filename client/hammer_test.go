@@ -153,7 +153,7 @@ func TestHammerWithFaults(t *testing.T) {
 				})
 			}
 		}
-		for i := range 6 {
+		for i := range testenv.Size(3, 6) {
 			time.Sleep(3 * time.Second)
 			victim := cs[i%clients]
 			switch i % 3 {

@@ -18,6 +18,7 @@ import (
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
@@ -161,7 +162,7 @@ func TestRivalsWithAConstantValue(t *testing.T) {
 			c := startRedisCluster(t, options)
 			var holders, grants atomic.Int64
 			var rivals sync.WaitGroup
-			end := time.Now().Add(30 * time.Second)
+			end := time.Now().Add(time.Duration(testenv.Size(7, 30)) * time.Second)
 			for seed := range uint64(2) {
 				rivals.Go(func() {
 					random := rand.New(rand.NewPCG(seed, 1))
@@ -188,7 +189,7 @@ func TestRivalsWithAConstantValue(t *testing.T) {
 				c.network.Heal()
 			}
 			rivals.Wait()
-			if grants.Load() < 50 {
+			if grants.Load() < int64(testenv.Size(1, 50)) {
 				t.Errorf("there were only %d grants", grants.Load())
 			}
 		})

@@ -14,6 +14,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/testenv"
 )
 
 // These tests lock and unlock while the leader changes again and again. No lock may have two holders,
@@ -37,7 +38,7 @@ func leaderFailures() map[string]func(c *raftCluster, leader int) {
 // changeLeaders makes the leader change three times.
 func (c *raftCluster) changeLeaders(change func(c *raftCluster, leader int)) {
 	c.t.Helper()
-	for range 3 {
+	for range testenv.Size(1, 3) {
 		leader := c.leader()
 		time.Sleep(100 * time.Millisecond)
 		change(c, leader)
