@@ -95,7 +95,8 @@ run: build ## start a development cluster of three nodes
 
 # The quick tier; package internal/testenv has its rules. It leaves out the commands, and the packages that
 # contain etcd, which take long to link. GOGC=200 saves the compiler and the tests time.
-QUICK = $(shell $(GO) list -f '{{.ImportPath}} {{.Deps}}' ./... | grep -Ev '^coordd.dev/cmd/|go.etcd.io/etcd/' | cut -d ' ' -f 1)
+QUICK = $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Deps}}{{end}}' ./... \
+	| grep -Ev '^coordd.dev/cmd/|go.etcd.io/etcd/' | cut -d ' ' -f 1)
 
 test: export GOGC = 200
 test: build ## run the quick tests, which need only Go
