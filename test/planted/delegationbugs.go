@@ -8,7 +8,7 @@ func delegationBugs() []bug {
 			machine + "grant.go", "	if wanted {\n		granted[0].Delegated = false\n	}\n", "",
 		}}},
 		{"delegation-signal", "a signal makes a call wait for a delegated lock without withdrawing the delegation", simulation, []edit{{
-			machine + "kinds.go", "		m.withdraw(w.Arms)\n", "",
+			machine + "conds.go", "		m.withdraw(w.Arms)\n", "",
 		}}},
 		{"delegation-try", "a try that finds a delegated lock in use does not withdraw the delegation", tests + "TestTryLockOfDelegatedLock", []edit{{
 			machine + "wait.go", "	m.recordEnd(id, session.StoredResult{Code: core.Busy})\n	m.withdraw(w.Arms)\n",

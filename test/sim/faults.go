@@ -43,7 +43,7 @@ func (w *world) scheduleFaults() {
 // commonVersion returns the latest version of the machine that all nodes know now.
 func (w *world) commonVersion() uint64 {
 	switch early := w.now < w.Upgrade; {
-	case w.Seed%4 == 0 && (early || !w.Jobs && w.Redis == 0):
+	case w.Seed%4 == 0 && (early || !w.Version6 && w.Redis == 0):
 		return 1
 	case early:
 		return machine.VersionOfLimiters - 1

@@ -103,7 +103,7 @@ func (g generator) wait(o *object) *request {
 	if chance(g.r, 6) {
 		w.Priority = int32(g.r.IntN(3)) - 1 //nolint:gosec // small
 	}
-	if g.w.usesJobs() {
+	if g.w.usesVersion6() {
 		g.addWaitOptions(&w)
 	}
 	return &request{opType: machine.OpWait, wait: w}
@@ -134,7 +134,7 @@ func (g generator) arm(o *object) core.Arm {
 		} else {
 			a.Ack = o.limit > 0 && chance(g.r, 2)
 		}
-		if g.w.usesJobs() {
+		if g.w.usesVersion6() {
 			g.adaptChannelArm(o, &a)
 		}
 	case core.Limiter:
@@ -194,8 +194,8 @@ func (g generator) mapOp(o *object) *request {
 
 // change returns a change of a hold of n permits of an arm, or nil if there is none.
 func (g generator) change(a core.Arm, n int64, slots []slot) *request {
-	if g.w.usesJobs() && !chance(g.r, 3) {
-		if r := g.jobChange(a, slots); r != nil {
+	if g.w.usesVersion6() && !chance(g.r, 3) {
+		if r := g.version6Change(a, slots); r != nil {
 			return r
 		}
 	}

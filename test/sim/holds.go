@@ -217,7 +217,7 @@ func (s *streamCall) granted(e clientsession.Event) {
 	for _, a := range s.arms {
 		c.w.object(a.On).recordGrant(c.w, s, a, r.token)
 	}
-	if c.w.Jobs && chance(c.rand, 12) {
+	if c.w.Version6 && chance(c.rand, 12) {
 		c.later(0, s.end) // the program has given up just before the grant reaches it
 		return
 	}
@@ -230,7 +230,7 @@ func (s *streamCall) granted(e clientsession.Event) {
 	if chance(c.rand, 8) {
 		hold *= 4
 	}
-	if c.w.healed || c.w.Jobs && s.arms[0].On.Kind == core.Channel && chance(c.rand, 2) { // so that elements have more attempts
+	if c.w.healed || c.w.Version6 && s.arms[0].On.Kind == core.Channel && chance(c.rand, 2) { // so that elements have more attempts
 		hold /= 8
 	}
 	switch {

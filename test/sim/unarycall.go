@@ -261,7 +261,7 @@ func (u *unaryCall) sendEnd() {
 		return
 	}
 	call := &machine.Call{Session: u.session, Secret: u.secret, Request: u.requestID, Op: machine.Op{Type: machine.OpEnd}}
-	call.Op.Unused = u.state == stateWaiting && u.caller.w.usesJobs()
+	call.Op.Unused = u.state == stateWaiting && u.caller.w.usesVersion6()
 	u.caller.send(call, func(r unaryReply) {
 		switch {
 		case !u.inCurrentSession() || u.state == stateOver:

@@ -70,7 +70,7 @@ func (w *world) start() {
 		}[r.IntN(4)])
 	}
 	w.objects = newObjects(w.Objects, w.Kinds, r)
-	if w.Jobs && w.Kinds.has(core.Channel) {
+	if w.Version6 && w.Kinds.has(core.Channel) {
 		w.objects = append(w.objects, &object{on: channel.Named(deadLetterName), limit: 1 + r.Int64N(2)})
 	}
 	w.model.init()

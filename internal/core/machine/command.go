@@ -83,7 +83,7 @@ type Call struct {
 	Secret  Secret
 	Request string // request id, at most session.MaxRequestID bytes; for OpEnd, that of the call to end
 	Target  string // request id of the call that Op is about, except for OpEnd
-	Op      Op     // the machine sets Seq and To
+	Op      Op     // the machine sets Seq and Target
 }
 
 // Describe describes an object.
@@ -123,7 +123,7 @@ type NodeHash struct {
 	Hash uint64
 }
 
-// MaxHashes limits the hashes of a Verdict. No cluster has as many nodes.
+// MaxHashes limits the hashes of a HashReport. No cluster has as many nodes.
 const MaxHashes = 64
 
 // A WallTime contains the leader's wall clock, for people who read the history of an object. The
@@ -198,24 +198,24 @@ type Op struct {
 	Permanent bool              // for OpNack: give up the element
 }
 
-// A OpType is the type of an op. The log contains the values: never reorder them.
+// An OpType is the type of an op. The log contains the values: never reorder them.
 type OpType uint8
 
 const (
 	OpWait     OpType = iota + 1 // acquire or receive something
-	OpEnd                        // cancel the wait or release the hold of To
-	OpRelease                    // release N permits of the hold of To
+	OpEnd                        // cancel the wait or release the hold of Target
+	OpRelease                    // release N permits of the hold of Target
 	OpResize                     // set the limit or capacity of On to N
 	OpDescribe                   // describe On
 	OpNoop                       // use up the seq
 	OpLeave                      // end the session
-	OpProclaim                   // change the value of the leadership To
-	OpTransfer                   // hand the leadership To over to a candidate of Heir
+	OpProclaim                   // change the value of the leadership Target
+	OpTransfer                   // hand the leadership Target over to a candidate of NewLeader
 	OpAdd                        // add N to the wait group On
-	OpComplete                   // store the result of the once that To runs; N says how its function ended
-	OpAck                        // acknowledge the element that To has received
+	OpComplete                   // store the result of the once that Target runs; N says how its function ended
+	OpAck                        // acknowledge the element that Target has received
 	OpClose                      // close the channel On of capacity N
-	OpCondWait                   // release the lock To, and wait for a cond
+	OpCondWait                   // release the lock Target, and wait for a cond
 	OpSignal                     // wake up to N waiters of the cond On
 	OpMap                        // read or change the map On
 	OpDelete                     // delete On

@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// This file and graph.go search for deadlocks (rule G). A wait that names holds promises to keep
-// them until it ends. So a set of waits can be stuck for ever, each of them blocked by another one:
+// This file and deadlock_graph.go search for deadlocks (rule G). A wait that names holds promises to
+// keep them until it ends. So a set of waits can be stuck for ever, each of them blocked by another one:
 //
 //   - A hold is stuck if a stuck wait names it. A hold in its lock-delay is never stuck.
 //   - An arm on a lock, an election or a once is stuck if an incompatible hold is stuck, or any

@@ -32,12 +32,11 @@
 //	revoke.go               how an operator takes one hold away
 //	timers.go               objects that change because time passes
 //	sessions.go, unary.go   sessions with and without a stream
-//	kinds.go, channels.go,  ops that exist for some kinds of objects only
-//	maps.go, limiters.go,
-//	semaphores.go, retries.go
+//	semaphores.go, maps.go  ops that exist for one kind of object only; so are those in channels.go,
+//	                        retries.go, conds.go, elections.go, latches.go and limiters.go
 //	keyplan.go, keys.go     locks of Redis clients: what an op would do, and how it is done
 //	delegate.go             locks that a client keeps while nobody else wants them
-//	deadlock.go, graph.go   the search for deadlocks
+//	deadlock.go             the search for deadlocks; deadlock_graph.go has the graph that it explores
 //	snapshot.go, load.go    snapshots; restore.go puts one from a backup into a new cluster
 //
 // Package session stores leases, holds, results and timers. Package waitqueue stores the waiters.
@@ -233,7 +232,7 @@
 // H3. Records refer to each other by id and never by pointer, in tables that are copied on write,
 // so that a snapshot takes O(1). The state hash is a running sum of the hashes of all records.
 // Every 10 s, a leader that has applied anything proposes a Checkpoint, gathers the hashes of all
-// members, and proposes the list as a Verdict. A node that differs from the majority stops.
+// members, and proposes the list as a HashReport. A node that differs from the majority stops.
 //
 // # Rules: what Check verifies
 //

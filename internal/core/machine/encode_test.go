@@ -23,7 +23,7 @@ import (
 // sampleCommands returns every command and every op, with every field set.
 func sampleCommands() []machine.Command {
 	return slices.Concat(sessionCommands(), latchCommands(), channelCommands(), condCommands(), restoreSampleCommands(), versionCommands(), refuseCommands(),
-		[]machine.Command{&machine.WallTime{Now: restoreTime}}, jobCommands(), keyCommands(), revokeCommands())
+		[]machine.Command{&machine.WallTime{Now: restoreTime}}, version6Commands(), keyCommands(), revokeCommands())
 }
 
 func refuseCommands() []machine.Command {
@@ -184,7 +184,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range sampleCommands() {
 		f.Add(machine.AppendCommand(nil, c), int64(0))
 	}
-	snapshots := [][]byte{writeSnapshot(f, machineWithJobs(f)), writeSnapshot(f, machineWithKeys(f))}
+	snapshots := [][]byte{writeSnapshot(f, machineOfVersion6(f)), writeSnapshot(f, machineWithKeys(f))}
 	f.Fuzz(func(t *testing.T, b []byte, increment int64) {
 		c, err := machine.DecodeCommand(b)
 		if err != nil {

@@ -74,8 +74,8 @@ func (h *history) drawNewCall(c *fakeCaller) machine.Call {
 		kinds = 22
 	}
 	switch n := h.intn(kinds); {
-	case h.drawsJob():
-		out.Op = h.drawJobOp(c.id)
+	case h.drawsOnFocus():
+		out.Op = h.drawFocusedOp(c.id)
 	case n < 12:
 		out.Op = machine.Op{Type: machine.OpWait, Wait: h.drawWait()}
 		if h.intn(10) > 0 { // else it is refused

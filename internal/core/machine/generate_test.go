@@ -137,8 +137,8 @@ func (h *history) drawFrame(c *fakeClient) machine.Command {
 }
 
 func (h *history) drawOp(seq core.Seq, c *fakeClient) machine.Op {
-	if h.drawsJob() {
-		op := h.drawJobOp(c.id)
+	if h.drawsOnFocus() {
+		op := h.drawFocusedOp(c.id)
 		op.Seq = seq
 		return op
 	}

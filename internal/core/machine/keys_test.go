@@ -43,7 +43,7 @@ func keyCommands() []machine.Command {
 // machineWithKeys returns a machine with every field that format 8 of snapshots adds: keys that are new,
 // confirmed, revoked and without TTL, a place that waits, and one whose turn it is.
 func machineWithKeys(t testing.TB) *machine.Machine {
-	return machineOf(t, "upgrade 7; "+jobSessions, jobHolds,
+	return machineOf(t, "upgrade 7; "+baseSessions, baseHolds,
 		"+1ms b 1 key take p q value=v ttl=1m owner=ann client=c1 who=first, 2 key take forever value=1, 3 lock y",
 		"b 4 key take x value=w queue owner=ann client=c1, 5 key take y value=w queue, 6 key extendto q match=value:v ttl=1h owner=ann",
 		"+1ms b 7 end 3; revoke k2",

@@ -112,7 +112,7 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 			return fmt.Errorf("sources: %w", err)
 		}
 	}
-	if err := m.loadJobs(take, version); err != nil {
+	if err := m.loadFormat7(take, version); err != nil {
 		return err
 	}
 	if m.version >= VersionOfRevokeHold {
@@ -254,8 +254,8 @@ func (m *Machine) loadSources(take func() (*wire.Decoder, error)) error {
 	return nil
 }
 
-// loadJobs reads what saveJobs emitted.
-func (m *Machine) loadJobs(take func() (*wire.Decoder, error), format int) error {
+// loadFormat7 reads what saveFormat7 emitted.
+func (m *Machine) loadFormat7(take func() (*wire.Decoder, error), format int) error {
 	keys, _ := m.sessions.NumKeys()
 	switch {
 	case (format >= 7) != (m.version >= VersionOfLimiters), (format >= 8) != (m.version >= VersionOfKeys), format < 8 && keys > 0:

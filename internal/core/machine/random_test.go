@@ -57,8 +57,8 @@ var seeds = flag.Uint64("seeds", 150, "how many random histories each comparison
 func TestMachineAgainstModel(t *testing.T) { compareWithModel(t, *seeds, mustReach, 0) }
 
 // The same holds for histories that use what version 6 adds, some of them before the upgrade.
-func TestJobsAgainstModel(t *testing.T) {
-	compareWithModel(t, *seeds, mustReachJobs, onLimiters, onSemaphores, onRetries, onTimes, onAllJobs, onSemaphores, onRetries)
+func TestVersion6AgainstModel(t *testing.T) {
+	compareWithModel(t, *seeds, mustReachVersion6, onLimiters, onSemaphores, onRetries, onTimes, onVersion6, onSemaphores, onRetries)
 }
 
 // The same holds for histories with the keys of Redis clients.

@@ -104,3 +104,47 @@ func (m *Machine) closeGaps() {
 	}
 	m.shortened = reuse(m.shortened)
 }
+
+// resize sets the limit of a semaphore or the capacity of a channel. It refuses waiters that ask
+// for more permits than the new limit.
+func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
+	if m.tooManyCalls(id, session.MaxOpenCalls) {
+		return
+	}
+	if m.resizeChannel(id, on, limit) {
+		return
+	}
+	was, _ := m.locks.Semaphore(on)
+	code, value := m.locks.Resize(on, limit)
+	if code != core.Done {
+		m.answer(id, code, value)
+		return
+	}
+	if m.version >= versionOfAnyLimit {
+		m.locks.AcceptAnyLimit(on)
+	}
+	m.refuseTooLarge(on, limit)
+	if limit < was.Limit {
+		m.refuseStuckAfterResize(on)
+	}
+	m.addChange(ChangeResized, id, core.Arm{On: on, N: limit})
+	m.markRunnable(on, core.SideNone)
+	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})
+}
+
+// refuseTooLarge refuses the waiters that ask an object for more permits or tokens than limit.
+func (m *Machine) refuseTooLarge(on core.Object, limit int64) {
+	var tooLarge []core.ID
+	for waiter, w := range m.queues.OfObject(on) {
+		for _, a := range w.Arms {
+			if a.On == on && a.N > limit {
+				tooLarge = append(tooLarge, waiter)
+				break
+			}
+		}
+	}
+	for _, waiter := range tooLarge {
+		m.cancelWait(waiter)
+		m.answer(waiter, core.Invalid, limit)
+	}
+}

@@ -116,7 +116,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		m.sessions.Save(emit), m.queues.Save(emit), m.locks.Save(emit),
 		emit(wire.AppendUint(nil, m.revision)), m.sessions.SaveRequests(emit),
 		m.waitGroups.Save(emit), m.onces.Save(emit), m.maps.Save(emit), m.channels.Save(emit),
-		m.saveVersion(emit), m.saveRestore(emit), m.saveSources(emit), m.saveJobs(emit), m.saveRecalls(emit),
+		m.saveVersion(emit), m.saveRestore(emit), m.saveSources(emit), m.saveFormat7(emit), m.saveRecalls(emit),
 		emit(binary.LittleEndian.AppendUint64(nil, m.Hash())),
 		buf.Flush(),
 	)
@@ -170,8 +170,8 @@ func (m *Machine) saveSources(emit func([]byte) error) error {
 	return emit(m.appendSources(nil))
 }
 
-// saveJobs emits the tables that format 7 adds.
-func (m *Machine) saveJobs(emit func([]byte) error) error {
+// saveFormat7 emits the tables that format 7 adds.
+func (m *Machine) saveFormat7(emit func([]byte) error) error {
 	if m.version < VersionOfLimiters {
 		return nil
 	}

@@ -227,8 +227,8 @@ func FuzzRestore(f *testing.F) {
 	f.Add(empty[:len(empty)-8])
 	halfway := writeSnapshot(f, machineInRestore())
 	f.Add(halfway[:len(halfway)-8])
-	jobs := writeSnapshot(f, machineWithJobs(f))
-	f.Add(jobs[:len(jobs)-8])
+	format7 := writeSnapshot(f, machineOfVersion6(f))
+	f.Add(format7[:len(format7)-8])
 	keys := writeSnapshot(f, machineWithKeys(f))
 	f.Add(keys[:len(keys)-8])
 	f.Fuzz(func(t *testing.T, body []byte) {

@@ -4,7 +4,7 @@ import "coordd.dev/internal/core"
 
 // Versions of the machine. A cluster uses a version once an Upgrade to it is in the log (rule H2).
 //
-//	2  adds Checkpoint, Verdict, restores and OpRefuse; snapshots name their version
+//	2  adds Checkpoint, HashReport, restores and OpRefuse; snapshots name their version
 //	3  after a restore, session ids and revisions continue from the time of the restore
 //	4  several additions: see the constants below
 //	5  delegates locks
@@ -47,9 +47,9 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 	return core.Done
 }
 
-// Version returns VersionOfKeys or VersionOfLimiters if the op uses anything of these, and otherwise the first one.
-// An op must not enter the log before the cluster uses its version: older nodes would stop at it, or
-// get another result.
+// Version returns VersionOfKeys or VersionOfLimiters if the op uses a feature of that version, and otherwise
+// the first version. An op must not enter the log before the cluster uses its version: older nodes would
+// stop at it, or get another result.
 func (op *Op) Version() uint64 {
 	if op.Type == OpKey {
 		return VersionOfKeys

@@ -47,7 +47,7 @@ type verbSet uint8
 func (s verbSet) has(v Verb) bool { return s&(1<<v) != 0 }
 func (s *verbSet) add(v Verb)     { *s |= 1 << v }
 
-// A Kind is a kind of resource. The kinds of objects have the values of package primitive.
+// A Kind is a kind of resource. The kinds of objects have the values of package core.
 type Kind uint8
 
 // Kinds of resources that are not objects.

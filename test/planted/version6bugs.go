@@ -61,7 +61,7 @@ func minHoldAndExpiryBugs() []bug {
 			"internal/core/machine/restore.go", "int64(h.Since-m.clock)+h.Options.Get().MinHold", "0",
 		}}},
 		{"keep-from-start", "the time for which a result is kept counts from the start of its function", catcher, []edit{{
-			"internal/core/machine/kinds.go", "m.clock+core.Clock(keep)", "h.Since+core.Clock(keep)",
+			"internal/core/machine/latches.go", "m.clock+core.Clock(keep)", "h.Since+core.Clock(keep)",
 		}}},
 		{"keep-old-clock", "a restored result expires by the clock of the old cluster", catcher + " faults=restore", []edit{{
 			"internal/core/machine/restore.go", "\tm.onces.Rebase(from.clock, m.clock)\n", "",

@@ -32,14 +32,14 @@ func opOf(t testing.TB, text string) machine.Op {
 	return newTrace(t).op(w, w.seq)
 }
 
-// jobSessions open session 1, on which jobOps have an effect, and session 2 without a stream.
-const jobSessions = "open a; caller u; open b; open dying ttl=500ms"
+// baseSessions open session 1, on which version6Ops have an effect, and session 2 without a stream.
+const baseSessions = "open a; caller u; open b; open dying ttl=500ms"
 
-// jobHolds are the calls of session 1 that jobOps are about.
-const jobHolds = "a 1 acquire s 3/4, 2 send q/4 v codec=json, 3 recvack q, 4 do o, 5 lock x"
+// baseHolds are the calls of session 1 that version6Ops are about.
+const baseHolds = "a 1 acquire s 3/4, 2 send q/4 v codec=json, 3 recvack q, 4 do o, 5 lock x"
 
-// jobOps returns an op for each single thing that needs version 6.
-func jobOps() []machine.Op {
+// version6Ops returns an op for each single thing that needs version 6.
+func version6Ops() []machine.Op {
 	l := core.Object{Kind: core.Limiter, Name: "l"}
 	group, minHold, fast, rate := permitsOp("s", 1, 4), lockOp("y"), lockOp("y"), lockOp("y")
 	group.Wait.Group, minHold.Wait.MinHold, fast.Wait.FailFast, rate.Wait.Arms[0].Rate = "tenant/ä", minute, true, core.InfiniteRate
@@ -65,7 +65,7 @@ func jobOps() []machine.Op {
 	}
 }
 
-// nextFrame returns the frame of session 1 that follows jobHolds.
+// nextFrame returns the frame of session 1 that follows baseHolds.
 func nextFrame(ops ...machine.Op) machine.Command {
 	for i := range ops {
 		ops[i].Seq = core.Seq(6 + i)
@@ -77,15 +77,15 @@ func unaryCall(request string, op machine.Op) machine.Command {
 	return &machine.Call{Session: 2, Secret: secretOf("u"), Request: request, Op: op}
 }
 
-func jobCommands() []machine.Command {
+func version6Commands() []machine.Command {
 	return []machine.Command{
-		&machine.Upgrade{Version: 6}, nextFrame(jobOps()...), unaryCall("held", machine.Op{Type: machine.OpEnd, Unused: true}),
+		&machine.Upgrade{Version: 6}, nextFrame(version6Ops()...), unaryCall("held", machine.Op{Type: machine.OpEnd, Unused: true}),
 	}
 }
 
-// machineWithJobs returns a machine with every record and field that format 7 of snapshots adds.
-func machineWithJobs(t testing.TB) *machine.Machine {
-	return machineOf(t, "upgrade 6; "+jobSessions, jobHolds,
+// machineOfVersion6 returns a machine with every record and field that format 7 of snapshots adds.
+func machineOfVersion6(t testing.TB) *machine.Machine {
+	return machineOf(t, "upgrade 6; "+baseSessions, baseHolds,
 		"+1ms b 1 take l/0.3/3 3, 2 reserve l 1, 3 take l/0.3/3 2, 4 set kept/1/1 rate=Inf",
 		"b 5 acquire t 3/3, 6 acquire t 1 group=g, 7 acquire t 1 group=g, 8 any lock x | acquire t 1, 9 releaseslots 5 1",
 		"b 10 lock m min=1m, 11 end 10, 12 lock m min=1s, 13 do p, 14 complete 13 v keep=1h",
@@ -97,7 +97,7 @@ func machineWithJobs(t testing.TB) *machine.Machine {
 
 // A snapshot of format 7 can be read, and damage to it is found.
 func TestGoldenSeventhSnapshot(t *testing.T) {
-	old, text := checkGoldenFile(t, "snapshot-7", machineWithJobs(t))
+	old, text := checkGoldenFile(t, "snapshot-7", machineOfVersion6(t))
 	if !bytes.HasPrefix(text, []byte("coordd snapshot 7\n")) {
 		t.Errorf("the snapshot begins with %q", text[:18])
 	}
@@ -109,10 +109,10 @@ func TestGoldenSeventhSnapshot(t *testing.T) {
 }
 
 // A snapshot does not change while the machine continues and its timers fire.
-func TestSnapshotOfJobs(t *testing.T) {
-	m := machineWithJobs(t)
+func TestSnapshotOfVersion6(t *testing.T) {
+	m := machineOfVersion6(t)
 	before, s := writeSnapshot(t, m), m.Snapshot()
-	m.Apply(m.Index()+1, 0, jobCommands())
+	m.Apply(m.Index()+1, 0, version6Commands())
 	m.Apply(m.Index()+1, year, nil)
 	var b bytes.Buffer
 	if _, err := s.WriteTo(&b); err != nil || !bytes.Equal(b.Bytes(), before) {
@@ -121,16 +121,16 @@ func TestSnapshotOfJobs(t *testing.T) {
 }
 
 // Before version 6, each op that needs it is refused, and leaves the same snapshot as any invalid op.
-func TestJobsNeedTheirVersion(t *testing.T) {
+func TestOpsNeedVersion6(t *testing.T) {
 	for version := 1; version < machine.VersionOfLimiters; version++ {
-		start := machineOf(t, fmt.Sprintf("upgrade %d; %s", version, jobSessions), jobHolds)
+		start := machineOf(t, fmt.Sprintf("upgrade %d; %s", version, baseSessions), baseHolds)
 		apply := func(c machine.Command) string {
 			m := restoreCopy(t, start)
 			_, events := m.Apply(m.Index()+1, 0, []machine.Command{c})
 			return fmt.Sprintf("%+v %x", events, writeSnapshot(t, m))
 		}
 		refused := signalOp("", 0)
-		for _, op := range jobOps() {
+		for _, op := range version6Ops() {
 			if apply(nextFrame(op)) != apply(nextFrame(refused)) {
 				t.Errorf("version %d accepts %+v on a stream", version, op)
 			}
@@ -156,7 +156,7 @@ func TestUnusedNeedsAPolicy(t *testing.T) {
 // Version 5 writes no slots, rounds or other new fields. The golden file comes from a build that does not
 // know version 6.
 func TestGoldenFifthVersion(t *testing.T) {
-	m := machineOf(t, "upgrade 5; "+jobSessions, jobHolds,
+	m := machineOf(t, "upgrade 5; "+baseSessions, baseHolds,
 		"b 1 acquire s 2, 2 acquire s 1, 3 all lock x | acquire s 1, 4 acquire s 1 prio=-1, 5 dlock y",
 		"a 6 release 1 1, 7 complete 4 v, 8 end 3; b 6 end 2; dying 1 recvack q, 2 lock z delay=1m",
 		"+500ms call u r recvack q; call u o do o",
@@ -179,10 +179,10 @@ func TestEmptyOptions(t *testing.T) {
 
 // What a restore leaves does not depend on the clock of the new cluster, at once or later.
 func TestRestoreAtAnyClock(t *testing.T) {
-	backups := [][]byte{writeSnapshot(t, machineWithJobs(t))}
+	backups := [][]byte{writeSnapshot(t, machineOfVersion6(t))}
 	for seed := range 20 {
 		h := newHistory(t, rand.New(rand.NewPCG(uint64(seed), 9)).IntN, map[string]int{})
-		h.focus = 1 + focus(seed)%onAllJobs
+		h.focus = 1 + focus(seed)%onVersion6
 		h.run(60)
 		backups = append(backups, writeSnapshot(t, h.machine))
 	}
@@ -272,7 +272,7 @@ func TestExtremeLimiters(t *testing.T) {
 }
 
 // A session with MaxOpenCalls calls can still release things, but not add to its stored results otherwise.
-func TestMaxOpenOfJobs(t *testing.T) {
+func TestMaxOpenOfVersion6(t *testing.T) {
 	r := newHarness(t)
 	r.apply(0, &machine.Upgrade{Version: machine.Version})
 	s := r.open(1, minute)

@@ -13,8 +13,10 @@ import (
 // The functions in this file generate what needs machine.VersionOfLimiters. They look at the model, because random
 // calls would seldom get as far as a full dead-letter channel.
 
-// usesJobs reports whether programs use that version now. Only limiters are called before, and must be refused.
-func (w *world) usesJobs() bool { return w.Jobs && w.model.version >= machine.VersionOfLimiters }
+// usesVersion6 reports whether programs use that version now. Only limiters are called before, and must be refused.
+func (w *world) usesVersion6() bool {
+	return w.Version6 && w.model.version >= machine.VersionOfLimiters
+}
 
 // duration returns a positive number of nanoseconds up to d.
 func (g generator) duration(d time.Duration) int64 { return int64(upTo(g.r, d)) + 1 }
@@ -71,7 +73,7 @@ func (g generator) limiterOp(o *object) *request {
 func (g generator) retryOp(o *object) *request {
 	dead := g.w.model.state(channel.Named(deadLetterName))
 	switch on := g.w.model.state(o.on); {
-	case !g.w.usesJobs() || o.limit == 0:
+	case !g.w.usesVersion6() || o.limit == 0:
 	case o.on.Name == deadLetterName:
 		if on.capacity == channel.MaxCapacity || chance(g.r, 12) {
 			return &request{opType: machine.OpResize, on: o.on, n: 1 + g.r.Int64N(2)}
@@ -98,7 +100,7 @@ func (g generator) policy() *core.RetryPolicy {
 
 // sends chooses the side of an arm. With retries it prefers the one that keeps elements moving.
 func (g generator) sends(o *object) bool {
-	if !g.w.usesJobs() || o.limit == 0 || chance(g.r, 3) {
+	if !g.w.usesVersion6() || o.limit == 0 || chance(g.r, 3) {
 		return chance(g.r, 2)
 	}
 	return len(g.w.model.state(o.on).buffer()) == 0 && o.on.Name != deadLetterName
@@ -114,8 +116,8 @@ func (g generator) adaptChannelArm(o *object, a *core.Arm) {
 	}
 }
 
-// jobChange is like change. It returns nil if the hold has no change of this version.
-func (g generator) jobChange(a core.Arm, slots []slot) *request {
+// version6Change is like change. It returns nil if the hold has no change of this version.
+func (g generator) version6Change(a core.Arm, slots []slot) *request {
 	switch {
 	case len(slots) > 1:
 		return &request{opType: machine.OpReleaseSlots, slots: []int64{slots[g.r.IntN(len(slots))].number}}

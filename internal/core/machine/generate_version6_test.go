@@ -20,7 +20,7 @@ const (
 	onSemaphores
 	onRetries
 	onTimes // minimum holds, and results that expire
-	onAllJobs
+	onVersion6
 	onKeys        // needs version 7
 	onRevocations // needs version 8
 )
@@ -36,11 +36,11 @@ func mostly[T any](h *history, usual T, rare ...T) T {
 	return usual
 }
 
-func (h *history) drawsJob() bool { return h.focus != 0 && h.intn(5) > 0 }
+func (h *history) drawsOnFocus() bool { return h.focus != 0 && h.intn(5) > 0 }
 
-func (h *history) drawJobOp(s core.SessionID) machine.Op {
+func (h *history) drawFocusedOp(s core.SessionID) machine.Op {
 	f := h.focus
-	if f == onAllJobs {
+	if f == onVersion6 {
 		f = oneOf(h, onLimiters, onSemaphores, onRetries, onTimes)
 	} else if f == onRevocations {
 		f = oneOf(h, onSemaphores, onRetries, onTimes, onKeys)
@@ -238,8 +238,8 @@ func (h *history) drawTimedOp(s core.SessionID) machine.Op {
 	return op
 }
 
-// mustReachJobs is mustReach for histories with a focus.
-var mustReachJobs = []string{
+// mustReachVersion6 is mustReach for histories with a focus.
+var mustReachVersion6 = []string{
 	"refused before version 6", "slots by the upgrade", "an option that does not fit the arms",
 
 	"took tokens", "took tokens, waited", "took tokens, in a select", "unary took tokens", "failed fast",

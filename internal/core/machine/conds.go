@@ -1,0 +1,76 @@
+package machine
+
+import (
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/lock"
+)
+
+// These are the ops of conds.
+
+// condWait releases a lock and waits for a signal of its cond, in one step. Once signalled, the
+// call waits for the lock, so its result is a hold of the lock.
+func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
+	target := core.ID{Session: id.Session, Seq: to}
+	h, ok := m.activeHold(target)
+	switch {
+	case !ok:
+		m.answer(id, core.NotFound, 0)
+		return
+	case op.Try || len(op.Arms) != 1 || !isCond(op.Arms[0]) || h.Options.Get().MinHold > 0,
+		len(h.Arms) != 1 || !lock.Exclusive(h.Arms[0]) || h.Arms[0].On != lock.Woken(op.Arms[0]).On:
+		m.answer(id, core.Invalid, 0)
+		return
+	}
+	if code, value := m.admit(op); code != 0 {
+		m.answer(id, code, value)
+		return
+	}
+	if m.exceedsValueLimit(op.Arms) {
+		m.answer(id, core.Limit, MaxWaitingBytes)
+		return
+	}
+	m.release(target, EndReleased)
+	m.park(id, m.newWaiter(op), op.TimeLimit)
+}
+
+// signal wakes up to n waiters of a cond, in tnewLeader order.
+func (m *Machine) signal(id core.ID, on core.Object, n int64) {
+	if on.Kind != core.Cond || !core.ValidName(on.Name) || n < 1 {
+		m.answer(id, core.Invalid, 0)
+		return
+	}
+	if m.tooManyCalls(id, session.MaxOpenCalls) {
+		return
+	}
+	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: m.wakeWaiters(on, n)})
+}
+
+// wakeWaiters moves up to n waiters from the queue of a cond to the queue of tnewLeader lock, and
+// returns how many it moved. If n is 1, the waiter remembers the cond, so that the signal can go to
+// another waiter if it ends before it has the lock.
+func (m *Machine) wakeWaiters(on core.Object, n int64) (woken int64) {
+	for woken < n {
+		id, ok := m.queues.Head(on, core.SideNone)
+		if !ok {
+			break
+		}
+		w, _ := m.queues.Remove(id, func(core.Object, core.Side) {}) // the waiters behind it wait for a signal too
+		a := lock.Woken(w.Arms[0])
+		if n == 1 {
+			a = lock.Signalled(w.Arms[0])
+		}
+		w.Arms = []core.Arm{a}
+		w.Ticket = m.queues.NextTicket()
+		m.queues.Add(id, w)
+		if cycle := m.findDeadlock(id, &w); cycle != nil {
+			m.unpark(id) // the next waiter gets the signal
+			m.answerDeadlock(id, cycle)
+			continue
+		}
+		m.withdraw(w.Arms)
+		m.markWaiter(id)
+		woken++
+	}
+	return woken
+}

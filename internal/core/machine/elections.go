@@ -1,0 +1,81 @@
+package machine
+
+import (
+	"coordd.dev/election"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// These are the ops with which a leader changes or hands over its leadership.
+
+// electionHold returns the leadership that another call of the session holds. If there is none, it
+// answers the call.
+func (m *Machine) electionHold(id core.ID, to core.Seq) (session.Hold, bool) {
+	if m.tooManyCalls(id, session.MaxOpenCalls) {
+		return session.Hold{}, false
+	}
+	h, ok := m.activeHold(core.ID{Session: id.Session, Seq: to})
+	switch {
+	case !ok:
+		m.answer(id, core.NotFound, 0)
+	case len(h.Arms) != 1 || h.Arms[0].On.Kind != core.Election:
+		m.answer(id, core.Invalid, 0)
+	default:
+		return h, true
+	}
+	return session.Hold{}, false
+}
+
+// proclaim changes the value of a leadership within its term.
+func (m *Machine) proclaim(id core.ID, to core.Seq, value string) {
+	if len(value) > election.MaxValue {
+		m.answer(id, core.Invalid, election.MaxValue)
+		return
+	}
+	h, ok := m.electionHold(id, to)
+	if !ok {
+		return
+	}
+	target := core.ID{Session: id.Session, Seq: to}
+	a := h.Arms[0]
+	a.Value = value
+	h.Arms = []core.Arm{a}
+	m.sessions.UpdateHold(target, h)
+	m.addHoldChange(ChangeProclaimed, target, a, &h)
+	m.answerAndStore(id, session.StoredResult{Code: core.Done})
+}
+
+// transfer gives a leadership to the first candidate of the session newLeader, ahead of all other
+// candidates. If the session has no candidate, the leader stays.
+func (m *Machine) transfer(id core.ID, to core.Seq, newLeader core.SessionID) {
+	h, ok := m.electionHold(id, to)
+	if !ok {
+		return
+	}
+	on := h.Arms[0].On
+	next, w, arm, ok := m.firstCandidate(on, newLeader)
+	if !ok {
+		m.answer(id, core.NotFound, 0)
+		return
+	}
+	m.release(core.ID{Session: id.Session, Seq: to}, EndTransferred)
+	m.unpark(next)
+	m.commit(next, &w, arm, true)
+	m.answerAndStore(id, session.StoredResult{Code: core.Done})
+}
+
+// firstCandidate returns the first wait of a session that the leadership alone would end, and its
+// arm. It searches the waits of the session, which are fewer than those of a long queue.
+func (m *Machine) firstCandidate(on core.Object, of core.SessionID) (id core.ID, w waitqueue.Waiter, arm int, ok bool) {
+	for waits, x := range m.queues.OfSession(of) {
+		i := armOn(x.Arms, on)
+		if i < 0 || x.Commit == core.CommitAll && len(x.Arms) > 1 {
+			continue
+		}
+		if !ok || rankOf(&x).Compare(rankOf(&w)) < 0 {
+			id, w, arm, ok = waits, x, i, true
+		}
+	}
+	return id, w, arm, ok
+}

@@ -1,0 +1,68 @@
+package machine
+
+import (
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/session"
+)
+
+// These are the ops of wait groups and onces.
+
+// addToWaitGroup adds delta to the counter of a wait group. A negative delta releases something, so
+// it is allowed for sessions with up to twice MaxOpenCalls.
+func (m *Machine) addToWaitGroup(id core.ID, on core.Object, delta int64) {
+	limit := int32(session.MaxOpenCalls)
+	if delta < 0 {
+		limit *= 2
+	}
+	if m.tooManyCalls(id, limit) {
+		return
+	}
+	code, count := m.waitGroups.Add(id.Session, on, delta, m.opCount)
+	if code != core.Done {
+		m.answer(id, code, count)
+		return
+	}
+	if count == 0 {
+		m.markRunnable(on, core.SideNone)
+	}
+	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: count})
+}
+
+// returnBalances takes back what a session has added to wait groups and no call has settled.
+func (m *Machine) returnBalances(s core.SessionID) {
+	for _, on := range m.waitGroups.Leave(s) {
+		m.addChange(ChangeCutShort, core.ID{Session: s}, core.Arm{On: on})
+		m.markRunnable(on, core.SideNone)
+	}
+}
+
+// completeOnce stores the result of a once, which only the call that runs it can do. The result is
+// also sent to all calls that wait for the once. It expires after keep nanoseconds, unless keep is 0.
+func (m *Machine) completeOnce(id core.ID, to core.Seq, result string, how, keep int64) {
+	if m.tooManyCalls(id, 2*session.MaxOpenCalls) {
+		return
+	}
+	target := core.ID{Session: id.Session, Seq: to}
+	h, ok := m.activeHold(target)
+	switch {
+	case !ok:
+		m.answer(id, core.NotFound, 0)
+		return
+	case h.Arms[0].On.Kind != core.Once:
+		m.answer(id, core.Invalid, 0)
+		return
+	case keep < 0 || keep > int64(core.MaxKeep):
+		m.answer(id, core.Invalid, int64(core.MaxKeep))
+		return
+	}
+	if code, value := m.onces.Complete(target, h.Arms[0].On, result, how); code != core.Done {
+		m.answer(id, code, value)
+		return
+	}
+	if keep > 0 {
+		m.onces.ExpireAt(h.Arms[0].On, m.clock+core.Clock(keep))
+		m.updateTimer(h.Arms[0].On)
+	}
+	m.release(target, EndCompleted)
+	m.answerAndStore(id, session.StoredResult{Code: core.Done})
+}
