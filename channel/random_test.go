@@ -41,6 +41,10 @@ func requiredSituations() []string {
 // missing.
 func TestRoomMatchesModel(t *testing.T) {
 	seen := situations{}
+	if testing.Short() { // one round does not reach all situations, and with a fixed seed all rounds are the same
+		rapid.Check(t, func(t *rapid.T) { checkRoom(t, seen) })
+		return
+	}
 	missing := requiredSituations()
 	for round := 0; round < 5 || len(missing) > 0 && round < 1_000; round++ {
 		rapid.Check(t, func(t *rapid.T) { checkRoom(t, seen) })

@@ -9,17 +9,22 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"coordd.dev/internal/testenv"
 )
 
 // The seeds are fixed, so that a test run reaches the same situations until the code changes.
 func TestSeeds(t *testing.T) {
 	var total coverage
-	for seed := range uint64(2_000) {
+	for seed := range uint64(testenv.Size(100, 2_000)) {
 		c := caseOf(seed)
 		if err := run(c, &total, nil); err != nil {
 			small, err := shrink(c, err, silent)
 			t.Fatalf("%v\nrun it again: go run ./test/sim -case '%v' -trace", err, small)
 		}
+	}
+	if testing.Short() {
+		return // there are too few seeds for all situations
 	}
 	t.Logf("\n%v", &total)
 	for _, name := range total.missing() {
@@ -54,7 +59,7 @@ func TestCases(t *testing.T) {
 
 // A case determines its run. The run may not depend on the order of a map or on a real clock.
 func TestSameSeedSameRun(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range uint64(testenv.Size(5, 20)) {
 		c := caseOf(seed)
 		var first, second bytes.Buffer
 		if err := errors.Join(run(c, new(coverage), &first), run(c, new(coverage), &second)); err != nil {
@@ -98,7 +103,8 @@ func TestParseCaseRefuses(t *testing.T) {
 
 func TestCommand(t *testing.T) {
 	var out bytes.Buffer
-	if err := mainErr([]string{"-duration", "50ms", "-seed", "1", "-workers", "1"}, &out); err != nil {
+	duration := fmt.Sprint(testenv.Size(0, 50), "ms") // of real time
+	if err := mainErr([]string{"-duration", duration, "-seed", "1", "-workers", "1"}, &out); err != nil {
 		t.Fatal(err)
 	}
 	var seeds int

@@ -15,6 +15,10 @@ import (
 // never reach one of the situations below, because it would no longer test that situation.
 func TestAnyHistory(t *testing.T) {
 	seen := map[string]int{}
+	if testing.Short() { // one round does not reach all situations, and with a fixed seed all rounds are the same
+		rapid.Check(t, func(t *rapid.T) { anyHistory(t, seen) })
+		return
+	}
 	missing := func() (states []string) {
 		for _, state := range []string{
 			"sent again in its session", "sent again in the next session",

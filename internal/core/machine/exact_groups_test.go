@@ -8,6 +8,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv"
 )
 
 // In a small world with groups, the queue of the semaphore has rounds (rule D6). Whether a waiter may move
@@ -16,21 +17,16 @@ import (
 // The search for deadlocks is exact in such worlds too.
 func TestDeadlocksAreExactWithGroups(t *testing.T) {
 	seen := map[string]int{}
-	for seed := range uint64(*histories / 4) {
+	for seed := range uint64(testenv.Size(200, *histories/4)) {
 		w := newSmallWorld(t, rand.New(rand.NewPCG(seed, 9)), seen)
 		w.apply(&machine.Upgrade{Version: machine.Version})
 		w.hasGroups, w.served = true, map[int32]int{}
 		w.run(seed)
 	}
-	for _, state := range []string{
+	checkReached(t, seen,
 		"overtook another group", "overtook a LockAll", "refused for its early round", "refused by a resize",
 		"moved up", "a LockAll moved up", "did not move up", "through a LockAll", "through a select",
-	} {
-		if seen[state] == 0 {
-			t.Errorf("state %q was never reached", state)
-		}
-	}
-	t.Log(seen)
+	)
 }
 
 func (c *worldCall) wantsPermits() bool { return !c.holds && slices.ContainsFunc(c.arms, isSemaphore) }

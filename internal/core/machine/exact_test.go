@@ -11,6 +11,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
+	"coordd.dev/internal/testenv"
 )
 
 var histories = flag.Int("histories", 20_000, "how many tiny worlds TestDeadlocksAreExact goes through")
@@ -20,22 +21,17 @@ var histories = flag.Int("histories", 20_000, "how many tiny worlds TestDeadlock
 // rule G1; see futures_test.go. "make exact" tests a million worlds.
 func TestDeadlocksAreExact(t *testing.T) {
 	seen := map[string]int{}
-	for seed := range uint64(*histories) {
+	for seed := range uint64(testenv.Size(500, *histories)) {
 		newSmallWorld(t, rand.New(rand.NewPCG(seed, 7)), seen).run(seed)
 	}
-	for _, state := range []string{
+	checkReached(t, seen,
 		"granted", "parked", "parked with a lineage", "deadlock", "a cycle of 1", "a cycle of 2", "a cycle of 3",
 		"a cycle of 4", "through a queue", "through a hold", "through a semaphore", "through an election", "through a LockAll", "through a select",
 		"through a wait without a lineage", "through another session's hold", "an upgrade",
 		"a reader behind a writer behind itself", "refused without a lineage", "refused by a resize", "passed by a resize",
 		"a select that one arm saves", "a semaphore with permits enough for others", "a select ahead that can use another arm",
 		"a named hold ended", "a wait cancelled", "named a hold that was over",
-	} {
-		if seen[state] == 0 {
-			t.Errorf("state %q was never reached", state)
-		}
-	}
-	t.Log(seen)
+	)
 }
 
 // The same holds if one lock has so many readers that the search cannot follow everything that the
@@ -54,7 +50,7 @@ func TestDeadlocksAreExactInACrowd(t *testing.T) {
 	})
 	snapshot := writeSnapshot(t, crowd)
 	seen := map[string]int{}
-	for seed := range uint64(max(*histories/100, 100)) {
+	for seed := range uint64(testenv.Size(5, max(*histories/100, 100))) {
 		m, err := machine.Restore(bytes.NewReader(snapshot))
 		if err != nil {
 			t.Fatal(err)
@@ -69,7 +65,17 @@ func TestDeadlocksAreExactInACrowd(t *testing.T) {
 			t.Fatalf("%d waits were not searched", n)
 		}
 	}
-	for _, state := range []string{"parked in a crowd", "refused in a crowd", "a cycle of 1", "a cycle of 2", "through a queue"} {
+	checkReached(t, seen, "parked in a crowd", "refused in a crowd", "a cycle of 1", "a cycle of 2", "through a queue")
+}
+
+// checkReached fails the test if its worlds have not reached all these states. Under -short there are too few
+// worlds for that.
+func checkReached(t *testing.T, seen map[string]int, states ...string) {
+	t.Helper()
+	if testing.Short() {
+		return
+	}
+	for _, state := range states {
 		if seen[state] == 0 {
 			t.Errorf("state %q was never reached", state)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/table"
 	"github.com/cespare/xxhash/v2"
 	"github.com/google/go-cmp/cmp"
@@ -70,7 +71,7 @@ func sampleMachines(t testing.TB) map[string]*machine.Machine {
 	all := map[string]*machine.Machine{
 		"requests": machineWithRequests(2), "lineages": machineWithLineages(), "latches": machineWithLatches(), "channels": machineWithChannels(), "conds": machineWithConds(),
 	}
-	for seed := range uint64(20) {
+	for seed := range uint64(testenv.Size(3, 20)) {
 		h := newHistory(t, rand.New(rand.NewPCG(seed, 7)).IntN, map[string]int{})
 		h.onlyOldKinds = false
 		h.run(120)

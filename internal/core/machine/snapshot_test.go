@@ -14,6 +14,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/testenv"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -153,9 +154,9 @@ func checkDamageIsFound(t *testing.T, good []byte) {
 	}
 	for i := range good {
 		refused("cut", i, good[:i])
-		for bit := range 8 {
+		for bit := range testenv.Size(1, 8) {
 			bad := bytes.Clone(good)
-			bad[i] ^= 1 << bit
+			bad[i] ^= 1 << ((i + bit) % 8)
 			refused("a flipped bit", i, bad)
 			if i < len(body) {
 				refused("a flipped bit, with checksum", i, withChecksum(bad[:len(body)]))

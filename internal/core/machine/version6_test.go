@@ -13,6 +13,7 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/wire"
+	"coordd.dev/internal/testenv"
 )
 
 // These are the tests of encodings, snapshots, restores and limits for what version 6 adds.
@@ -180,7 +181,7 @@ func TestEmptyOptions(t *testing.T) {
 // What a restore leaves does not depend on the clock of the new cluster, at once or later.
 func TestRestoreAtAnyClock(t *testing.T) {
 	backups := [][]byte{writeSnapshot(t, machineOfVersion6(t))}
-	for seed := range 20 {
+	for seed := range testenv.Size(5, 20) {
 		h := newHistory(t, rand.New(rand.NewPCG(uint64(seed), 9)).IntN, map[string]int{})
 		h.focus = 1 + focus(seed)%onVersion6
 		h.run(60)
