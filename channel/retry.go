@@ -60,7 +60,8 @@ func validatePolicy(obj core.Object, p core.RetryPolicy) (core.Code, int64) {
 
 // Fail ends a hold whose attempt has failed, and reports whether the element is given up: because
 // that was its last attempt, or because the failure is permanent, which needs a dead-letter channel.
-// Such an element waits aside for MoveDeadLetters. Any other returns after its backoff.
+// Such an element waits aside for MoveDeadLetters. Any other element returns to the buffer after its
+// backoff.
 func (r *Room) Fail(id core.ID, obj core.Object, reason string, permanent bool) (dead bool) {
 	c, d := r.takeDelivery(id, obj)
 	switch p := c.policy; {

@@ -21,8 +21,8 @@
 //
 // # Invariants of onces
 //
-//   - A once has a runner, which is an exclusive hold, or a result, and never both. Onces knows no
-//     others.
+//   - A once has a runner, which is an exclusive hold, or a result, and never both. Onces stores nothing
+//     about a once that has neither.
 //   - A result never changes. It stays until it expires or the once is deleted.
 //
 // # Rules

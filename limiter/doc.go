@@ -35,7 +35,7 @@
 //     happens if an entry comes late, after Adjust, or if a cancelled call has left tokens unused.
 //   - When the rate changes, all reservations take their tokens at once, so that a time that was
 //     computed from the old rate does not hold up the queue.
-//   - Adjust takes or returns tokens at once, whoever waits.
+//   - Adjust takes or returns tokens at once, even if calls wait.
 //   - A limiter vanishes when it has been full and unused for a minute, unless it was Set. So a
 //     program can have one for each of its users.
 package limiter

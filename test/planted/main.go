@@ -124,7 +124,7 @@ func tryAll(ctx context.Context, r *runner, chosen []bug, out io.Writer) error {
 	return nil
 }
 
-// shorten returns the first line of a text, cut off so that the report matches into a terminal of 130
+// shorten returns the first line of a text, cut off so that the report fits into a terminal of 130
 // columns.
 func shorten(text string) string {
 	const maxLength = 90

@@ -28,7 +28,8 @@ func (s *streamCall) useDelegated() {
 }
 
 // unlock ends a use of the hold. The client keeps the hold unless others want it. Some programs always
-// lock again, or the end of idle holds would hide that a withdrawal was lost.
+// lock again. Otherwise every idle hold would soon end by itself, and a lost withdrawal would go
+// unnoticed.
 func (s *streamCall) unlock() {
 	c := s.user.client
 	if s.state != stateHolding || s.endRequested || !s.usage.InProgram() {

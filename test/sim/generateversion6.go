@@ -13,7 +13,8 @@ import (
 // The functions in this file generate what needs machine.VersionOfLimiters. They look at the model, because random
 // calls would seldom get as far as a full dead-letter channel.
 
-// usesVersion6 reports whether programs use that version now. Only limiters are called before, and must be refused.
+// usesVersion6 reports whether programs use that version now. Before the upgrade they only call
+// limiters, and the cluster must refuse these calls.
 func (w *world) usesVersion6() bool {
 	return w.Version6 && w.model.version >= machine.VersionOfLimiters
 }

@@ -157,7 +157,7 @@ func (m *logModel) checkKeyOp(w *world, id core.ID, op *keyop.Op, e *machine.Eve
 	}
 }
 
-// checkKeyResult reports whether an op was applied to the right keys, and tells their tokens.
+// checkKeyResult reports whether an op was applied to the right keys, and its result has their tokens.
 func (m *logModel) checkKeyResult(w *world, op *keyop.Op, r keyop.Result) bool {
 	all := !slices.ContainsFunc(op.Names, func(name string) bool { return !m.appliesTo(op, name) })
 	for i, name := range op.Names {
@@ -176,7 +176,8 @@ func (m *logModel) checkKeyResult(w *world, op *keyop.Op, r keyop.Result) bool {
 	return true
 }
 
-// appliesTo reports whether an op would apply to a lock if it had no others. The simulation matches only by value.
+// appliesTo reports whether an op would apply to a lock if that were its only one. The simulation
+// matches only by value.
 func (m *logModel) appliesTo(op *keyop.Op, name string) bool {
 	k, on := m.keyHolding(name), m.state(lockNamed(name))
 	switch {

@@ -57,8 +57,8 @@ func (m *logModel) assignTurn(on *objectState, x *waiter) {
 	on.turns[x].round = last + 1
 }
 
-// serveTurn records a grant, and checks what the rounds are for: the first waiter of a group sees another group
-// served at most twice, in the present round and in its own.
+// serveTurn records a grant, and checks the purpose of rounds: the first waiter of a group sees another
+// group served at most twice, in the present round and in its own.
 func (o *objectState) serveTurn(w *world, x *waiter) {
 	round := o.turns[x].round
 	if round == 0 {

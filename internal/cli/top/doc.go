@@ -14,7 +14,7 @@
 //  2. Every line passes through layout.clean, so no text of a client acts on the terminal.
 //  3. A question copies the session, the hold or the number of dead letters when it opens. The
 //     answer applies to that copy, whatever the views show by then.
-//  4. Colour repeats what the words say, and never says anything alone.
+//  4. Colour only repeats what the text says, so a terminal without colours shows the same facts.
 //
 // The package does not choose nodes and knows no credentials; a [Cluster] does that.
 package top

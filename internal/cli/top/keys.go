@@ -130,7 +130,8 @@ func (m *model) back() {
 	}
 }
 
-// pressInQuestion takes only y for a yes, so that neither Enter nor the key that asked confirms.
+// pressInQuestion takes only y for a yes, so that a second press of Enter or of the key that opened the
+// question confirms nothing.
 func (m *model) pressInQuestion(k key) request {
 	switch q := m.question; {
 	case k == "y" && q.complete():

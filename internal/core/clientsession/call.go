@@ -296,7 +296,8 @@ func (s *Session) loseHold(c *call, reason Reason) {
 	s.events = append(s.events, Event{Call: c.id, Status: Lost, Reason: reason})
 }
 
-// loseOneHold loses a hold of a session that goes on. If the user has called End, that is done too.
+// loseOneHold reports one hold as lost while its session goes on. If the user has called End, the call
+// also gets Ended.
 func (s *Session) loseOneHold(c *call, reason Reason) {
 	ending := c.ending
 	s.loseHold(c, reason)

@@ -89,19 +89,20 @@
 // clocks too, because it has to report a loss.
 //
 // F6. An idle hold does not count as locked: a second Unlock panics. If it is lost, nobody is told,
-// and the next session need not rest (A5), because no work depends on it.
+// and the client opens the next session without the pause of rule A5, because no work depends on it.
 //
 // F7. An idle hold is released after 10 to 20 ms, because others wait for the lease if its process
 // dies. A handle asks for a delegated hold only if it locks within 10 ms after its last Unlock. If
-// others want an idle hold, the handle does not ask for the next 2 times, so that a Try gets the lock
-// when it asks again (F10). If that happens before the hold was taken up again, these are 4 the next
-// time, and so on up to 64.
+// others want an idle hold, the handle does not ask for a delegation in its next 2 calls, so that a Try
+// gets the lock when it asks again (F10). If others want the hold before the program has locked it a
+// second time, that number doubles: 4 the next time, and so on up to 64.
 //
 // F8. A hold that others want may pass between the goroutines of its handle for 1 ms. Handing it to
-// another client takes a commit, so a lock that everybody wants is passed on far more often.
+// another client takes a commit, so this lets a contended lock be taken far more often in a second.
 //
 // F9. LockContext and TryLockContext of a handle release its idle hold in the same frame, and Signal
-// and Broadcast have it released after the next Unlock. Otherwise the cluster would have to ask.
+// and Broadcast have it released after the next Unlock. Otherwise the cluster would first have to
+// withdraw the delegation.
 //
 // F10. A Try of another client is refused while a hold is idle. If the answer says that the holder's
 // lock is delegated, the client asks once more after 5 ms.

@@ -63,8 +63,8 @@ type currentSession struct {
 	bySeq     map[uint64]*call // outstanding and held calls; a call with an End has two seqs
 }
 
-// New returns a Session that has not been opened yet. Without TTL left after the margin and
-// cfg.EndEarly, each session would be lost at once.
+// New returns a Session that has not been opened yet. The TTL must be longer than the margin and
+// cfg.EndEarly together, or each session would be lost at once.
 func New(cfg Config) *Session {
 	return &Session{
 		cfg:     cfg,
@@ -74,8 +74,8 @@ func New(cfg Config) *Session {
 	}
 }
 
-// Current returns the id of the open session, 0 if there is none, and its deadline. Before the
-// deadline, and not at it, the cluster keeps all holds of the session.
+// Current returns the id of the open session, 0 if there is none, and its deadline. The cluster keeps
+// all holds of the session at any time before the deadline. At the deadline itself they count as lost.
 func (s *Session) Current() (id uint64, deadline time.Duration) {
 	return s.current.id, s.current.deadline
 }

@@ -2,8 +2,8 @@ package clientsession
 
 // A Usage says what a program does with a hold that its client may keep for it (rule F4). Its lower
 // bits are one of the constants below, and the rest counts how often the program has taken the hold
-// up again. A client stores it in one atomic word and changes it by one method at a time. Whoever
-// changes it to Gone has to release the hold.
+// up again. A client stores it in one atomic word and changes it by one method at a time. The goroutine
+// that changes it to Gone has to release the hold.
 type Usage uint64
 
 const (

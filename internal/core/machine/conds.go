@@ -34,7 +34,7 @@ func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 	m.park(id, m.newWaiter(op), op.TimeLimit)
 }
 
-// signal wakes up to n waiters of a cond, in tnewLeader order.
+// signal wakes up to n waiters of a cond, in their order.
 func (m *Machine) signal(id core.ID, on core.Object, n int64) {
 	if on.Kind != core.Cond || !core.ValidName(on.Name) || n < 1 {
 		m.answer(id, core.Invalid, 0)
@@ -46,7 +46,7 @@ func (m *Machine) signal(id core.ID, on core.Object, n int64) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: m.wakeWaiters(on, n)})
 }
 
-// wakeWaiters moves up to n waiters from the queue of a cond to the queue of tnewLeader lock, and
+// wakeWaiters moves up to n waiters from the queue of a cond to the queue of their lock, and
 // returns how many it moved. If n is 1, the waiter remembers the cond, so that the signal can go to
 // another waiter if it ends before it has the lock.
 func (m *Machine) wakeWaiters(on core.Object, n int64) (woken int64) {

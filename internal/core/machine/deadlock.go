@@ -22,16 +22,16 @@ import (
 //   - An arm on any other kind is never stuck.
 //   - A LockAll is stuck if one of its arms is; any other wait is stuck if all its arms are.
 //
-// Time limits do not count as a way out, and neither does anything that somebody might do for
-// another reason: a resize, a transfer, a revocation, a cancelled call. Nor does it count that a
-// waiter may move up later, into a gap that cancelled calls have left in its group (rule D6).
+// A wait is stuck even if it has a time limit, and even if a later resize, transfer, revocation or
+// cancelled call might end it. The search also uses the present order of each queue, although a waiter
+// may move up later when calls of its group are cancelled (rule D6).
 //
 // If every client keeps its promise, the search is exact. Waits that are not stuck can be granted
 // one after the other, in the order in which the search clears them, and no wait names what they
 // hold then.
 //
-// The machine never lets a stuck wait wait, except for those that were too costly to search. So a
-// new stuck set contains its cause, and the search only has to start there:
+// The machine refuses every wait that is stuck, unless the search was too costly. So a new stuck set
+// contains its cause, and the search only has to start there:
 //
 //   - A new wait adds itself. All other waits of the set could still proceed before, so the new one
 //     is refused. The same holds for a waiter that a signal moves from the queue of a cond to that
@@ -45,10 +45,10 @@ import (
 //   - Nothing else can make waits stuck: a wait that ends names no hold any more, and no wait can
 //     name a hold before it exists.
 //
-// Some part of a new stuck set depends on nothing outside it. This part is new as well, so the new
-// wait is in it and in a cycle, which is what the client is told. Therefore all of this part can be
-// found from the wait in two ways: by following what the wait depends on, or what depends on the
-// wait. One of them may be much shorter than the other.
+// Every stuck set has a part whose waits depend only on each other. If the set is new, so is this part.
+// It therefore contains the new wait, in a cycle, and the machine reports that cycle to the client.
+// Therefore all of this part can be found from the wait in two ways: by following what the wait depends
+// on, or what depends on the wait. One of them may be much shorter than the other.
 
 // Limits of one search, in edges of the wait-for graph that it follows in each direction. They are
 // constants of this version of the machine (rule H1).

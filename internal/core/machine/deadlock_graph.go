@@ -24,8 +24,8 @@ type nodeKey struct {
 	side core.Side
 }
 
-// A node is stuck while all its arms are stuck, or one of them if it needs all. Holds and places
-// have one arm, which is stuck while anything is that they depend on.
+// A node is stuck while all its arms are stuck, or one of them if it needs all. A hold or a place has
+// one arm, which is stuck while it depends on a stuck node.
 type node struct {
 	nodeKey
 	w        waitqueue.Waiter // if the node is a wait
@@ -328,7 +328,7 @@ func (g *graph) addOwnHolds(i int) {
 	}
 }
 
-// addEdgesToHold makes those arms of a wait depend on a hold that the given arm of the hold blocks.
+// addEdgesToHold adds an edge to a hold from each arm of a wait that the given arm of the hold blocks.
 func (g *graph) addEdgesToHold(wait core.ID, hold int, of core.Arm) {
 	if !kindCanDeadlock(of.On.Kind) {
 		return

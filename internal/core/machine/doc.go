@@ -164,9 +164,9 @@
 // a session with a stream. A hold that is granted while others wait for the lock is not delegated.
 //
 // F3. When a call begins to wait for a delegated lock, or is refused as busy, the machine withdraws
-// the delegation, and tells the client of the hold the grant again, without it. Since this is state,
-// and an Attach repeats all grants, the message is not lost with a stream or a leader. It names the
-// call of the hold, so a late one never concerns a later hold.
+// the delegation, and sends the grant to the holder again, now as not delegated. Since the withdrawal is
+// part of the state, and an Attach repeats all grants, the message is not lost with a stream or a
+// leader. It names the call of the hold, so a late one never concerns a later hold.
 //
 // Package clientsession has the other rules of F, about what a client does with an idle hold.
 //
@@ -184,8 +184,8 @@
 // the queue of a lock. After a semaphore's limit was lowered, it refuses the youngest wait in a
 // cycle until there is none. The comment in deadlock.go says when a wait counts as stuck. The
 // search follows at most 4,096 edges of what the wait depends on, then as many of what depends on
-// the wait, and then looks only at the wait and its own holds. Waits that this leaves open are
-// allowed and counted.
+// the wait, and then looks only at the wait and its own holds. If the search has no answer by then, the
+// machine allows the wait, and counts it in Unsearched.
 //
 // # Rules: keys of Redis clients
 //
@@ -198,11 +198,12 @@
 //
 // R3. OpKey takes, extends, reads or frees up to 100 keys in one step. It is a call of an ordinary
 // session, whose stored result makes it take effect once. Unlike other leases, that of a key may be
-// shortened, because only the client that counts by it does so. A revoked key cannot be extended, and
-// ends with its TTL. If it has none, the operator needs Revoke.Now.
+// shortened. This is safe because only the client that relies on the lease can shorten it. A revoked key
+// cannot be extended, and ends with its TTL. If it has none, the operator needs Revoke.Now.
 //
 // R4. A TTL counts on the cluster clock from the entry, which is after the client has sent its command.
-// So a client that counts from sending stops in time, and without a leader a key lasts longer.
+// So a client that counts the TTL from when it sent the command stops before its key ends. The cluster
+// clock stands still while there is no leader, so a key lasts longer then.
 //
 // R8. A Take succeeds only if nobody waits for the lock, whatever the priority of the waiter.
 //

@@ -65,8 +65,9 @@ func (m *Machine) transfer(id core.ID, to core.Seq, newLeader core.SessionID) {
 	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
 
-// firstCandidate returns the first wait of a session that the leadership alone would end, and its
-// arm. It searches the waits of the session, which are fewer than those of a long queue.
+// firstCandidate returns the first wait of a session for an election, and its arm. It skips a LockAll
+// that also needs other objects. It searches the waits of the session, which are fewer than those of a
+// long queue.
 func (m *Machine) firstCandidate(on core.Object, of core.SessionID) (id core.ID, w waitqueue.Waiter, arm int, ok bool) {
 	for waits, x := range m.queues.OfSession(of) {
 		i := armOn(x.Arms, on)

@@ -163,8 +163,8 @@ func (m *Machine) leaveKeys(op *keyop.Op, keys []keyop.Key) {
 	}
 }
 
-// confirms reports whether the answer to an op that changes no key may be the first by which a client
-// learns that it has the key k (rule R6).
+// confirms reports whether a client may learn that it has the key k from the answer to an op that
+// changes no key. That happens if the answer to its Take was lost (rule R6).
 func (m *Machine) confirms(op *keyop.Op, k *keyop.Key) bool {
 	return k.Holder == keyop.HolderKey && (k.Applied || op.Reveal) && !m.sessions.Key(k.Session).Confirmed
 }
@@ -185,7 +185,8 @@ func (m *Machine) mayHavePlace(op *keyop.Op) bool {
 		m.queues.NumArmsOn(lockNamed(name)) < MaxWaiters && m.queues.NumArms() < MaxWaitingArms
 }
 
-// startTurn limits the time for which the lock that a place was granted waits for its client (rule R9).
+// startTurn starts the lease of a place that was granted its lock. The client must take the lock before
+// that lease ends (rule R9).
 func (m *Machine) startTurn(place core.SessionID) {
 	l, _ := m.sessions.Lease(place)
 	l.TTL = int64(keyop.PlaceTTL)

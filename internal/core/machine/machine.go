@@ -140,11 +140,11 @@ const (
 // since the entry before, in nanoseconds. Every command has a result in every state of the machine:
 //
 //	Renew                         []Renewal
-//	Open, Call                    Opened, Called
+//	Open, Call                    OpenResult, CallResult
 //	Describe, List, Read          *Description, ObjectList, ReadResult
 //	RevokeHold                    RevokeHoldResult
 //	Sessions                      SessionList
-//	commands of a restore         Restored
+//	commands of a restore         RestoreResult
 //	Attach, Frame                 nil: events answer them
 //	all others                    core.Code
 //

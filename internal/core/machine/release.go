@@ -118,8 +118,8 @@ func (m *Machine) recordRelease(on core.Object, trace string) {
 	m.releases[on] = releaseInfo{trace, m.revision, m.queues.LastTicket()}
 }
 
-// traceWaitedFor returns the trace of the hold for which a waiter waited: of those that ended in
-// this entry, the last one. It returns "" if there is none.
+// traceWaitedFor returns the trace of the hold for which a waiter waited. If several such holds ended in
+// this entry, it takes the last one. It returns "" if there is none.
 func (m *Machine) traceWaitedFor(w *waitqueue.Waiter, arms []core.Arm) string {
 	if len(m.releases) == 0 {
 		return ""

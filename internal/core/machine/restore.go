@@ -64,7 +64,7 @@ type RestoreFinish struct {
 type RestoreAbort struct{ ID string }
 
 // SkipRestoreWait lets sessions open at once after a restore. It is for operators who know that the
-// old cluster and its clients no longer run. Its result is a Restored whose Wait is the skipped
+// old cluster and its clients no longer run. Its result is a RestoreResult whose Wait is the skipped
 // time.
 type SkipRestoreWait struct{}
 

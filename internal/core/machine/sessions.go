@@ -12,8 +12,8 @@ import (
 // contains all results that are stored for the session, and clients refuse messages of more than 4
 // MiB.
 const (
-	// maxReplacedBytes is the size of that message from which on the session gets no more data. It
-	// leaves room for one more value or element, and for results without data.
+	// maxReplacedBytes limits that message: once it has this size, the session gets no more data. It leaves
+	// room for one more value or element, and for results without data.
 	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
 
 	// replacedOverhead is how many bytes a result takes in that message besides its data.

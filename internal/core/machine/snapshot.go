@@ -69,7 +69,7 @@ type SnapshotInfo struct {
 	Clock       core.Clock
 	Token       core.Token // last token that was granted
 	Sessions    int64      // live sessions
-	LongestHold int64      // result of Longest
+	LongestHold int64      // result of Machine.LongestHold
 	Hash        uint64
 }
 

@@ -113,7 +113,7 @@ func (m *Machine) endRequest(c *Call, was session.RequestRecord, known bool) {
 	m.giveUp(id, c.Op.Unused)
 }
 
-// answerRequestRetry answers a retry with what the request has become. While the request waits, the
+// answerRequestRetry answers a retry with the present state of its request. While the request waits, the
 // retry waits with it.
 func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms []core.Arm) {
 	if h, ok := m.activeHold(id); ok {
@@ -129,8 +129,9 @@ func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms
 	}
 }
 
-// expiryOfRetry returns Event.ExpiresIn for a stored result. That does not name its once, but the arms
-// of the retry do. If the once has no result any more, the time is the shortest, because 0 is for ever.
+// expiryOfRetry returns Event.ExpiresIn for a stored result. A stored result does not name its once, so
+// the name comes from the arms of the retry. If the once has no result any more, expiryOfRetry returns
+// the shortest possible time, because 0 would mean that the result never expires.
 func (m *Machine) expiryOfRetry(r session.StoredResult, arms []core.Arm) int64 {
 	if m.version < VersionOfLimiters || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
 		return 0

@@ -151,8 +151,8 @@ func (g *cycleGraph) findComponents() {
 	}
 }
 
-// mark sets the arms, holds and queues of all cycles to 1. It joins the clients and objects of each
-// cycle in groups, and so also the cycles that share one of them.
+// mark sets the arms, holds and queues of all cycles to 1. It puts the clients and objects of each cycle
+// into one group. So cycles that share a client or an object are in the same group.
 func (g *cycleGraph) mark(set *cycleSet, groups unionFind) {
 	isCycle := g.componentsOfSeveralClients()
 	inCycle := func(from, to int32) bool { return isCycle[g.component[from]] && g.component[from] == g.component[to] }

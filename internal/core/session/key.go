@@ -20,7 +20,8 @@ type Key struct {
 	Owner  string // principal
 	Client string // to whom the key counts; "" for nobody
 
-	// Place says that the session waits for the lock, or has it and waits for the client to come (rule R9).
+	// Place says that the session waits for the lock, or has been granted it and keeps it for the next Take
+	// of its client (rule R9).
 	Place bool
 
 	// Confirmed says that a client may rely on the key even if the answer to its Take was lost (rule R6).

@@ -153,9 +153,9 @@ func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epo
 // UseSeq records that id.Seq is the last seq that the session has used.
 func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
 
-// Renew renews a lease at clock. It moves the session's timer only if less than half of the
-// remaining time lies before it. So most renewals leave the timer alone, and yet the timer of a
-// session that keeps renewing never fires, which would cost an entry of the log.
+// Renew renews a lease at clock. It moves the session's timer only if the timer would fire in the first
+// half of the new lease. So most renewals leave the timer alone, and yet the timer of a session that
+// keeps renewing never fires, which would cost an entry of the log.
 func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	st := t.modify(s)
 	st.RenewedAt = clock

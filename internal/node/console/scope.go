@@ -11,8 +11,8 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// A list needs the right to read everything that it could contain. This file finds the lists that a user
-// with fewer rights can open.
+// A user may open a list only with the right to read every object that it could contain. This file finds
+// the lists that a user with fewer rights can open.
 
 // maxReadable is how many prefixes and names a page offers.
 const maxReadable = 100

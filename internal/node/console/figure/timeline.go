@@ -98,7 +98,7 @@ func timelineLanes(r *coordv1.GetObjectResponse, links Links) []*lane {
 			add(p.GetSessionId(), p.GetWho(), p.GetRedis(), p.GetNote(), &bar{Kind: kind, Title: verb + duration(age), from: age})
 		}
 	}
-	// The first clients get lanes of their own, so a long queue must leave some of them to the past.
+	// Only the first clients get lanes of their own, so a long queue must leave some lanes for past holds.
 	d := r.GetExplanation().GetDescription()
 	holders, waiters := min(len(d.GetHolders()), maxLanes/2), min(len(d.GetWaiters()), maxLanes/3)
 	present(d.GetHolders()[:holders], presentHold, "Has held for ")

@@ -182,8 +182,8 @@ func (g *Guard) session(cookie string) *session {
 	return g.sessions[hashOf(cookie)]
 }
 
-// checkSession returns an error if the console session of a cookie is over, and forgets it then. So it does
-// not return if its token does.
+// checkSession returns an error if the console session of a cookie is over, and forgets it then. So the
+// session stays over even if its token becomes valid again.
 func (g *Guard) checkSession(cookie string) error {
 	s := g.session(cookie)
 	err := ErrSignedOut
