@@ -27,6 +27,14 @@ func Duration(d time.Duration) string {
 	}
 }
 
+// Approximately returns an estimated duration, such as "about 2m" and "less than a second".
+func Approximately(d time.Duration) string {
+	if d < time.Second {
+		return "less than a second"
+	}
+	return "about " + Duration(d.Round(time.Second))
+}
+
 func twoUnits(big int64, unit string, small int64, sub string) string {
 	if small == 0 {
 		return fmt.Sprintf("%d%s", big, unit)

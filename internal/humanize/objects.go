@@ -9,6 +9,24 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
+// MaxHolders is the number at which the nodes stop counting and listing the holders of an object.
+const MaxHolders = 100
+
+const notCreated = "does not exist yet"
+
+// Exists reports whether an object is stored, held or waited for.
+func Exists(d *coordv1.Description) bool {
+	return d.GetStored() || len(d.GetHolders()) > 0 || d.GetWaiting() > 0
+}
+
+// Holders counts the holders of an object, for example "2 holders" and "100 or more holders".
+func Holders(n int64) string {
+	if n >= MaxHolders {
+		return fmt.Sprintf("%d or more holders", n)
+	}
+	return Plural(int(n), "holder")
+}
+
 // State describes an object and its waiters in a few words.
 func State(d *coordv1.Description) string {
 	s := Condition(d)
@@ -53,19 +71,13 @@ func Side(s coordv1.Side) string {
 func Condition(d *coordv1.Description) string {
 	switch d.GetKind() {
 	case coordv1.Kind_KIND_SEMAPHORE:
-		if d.GetLimit() == 0 { // a watched semaphore may have been deleted
-			return "no permit held"
-		}
-		return fmt.Sprintf("%d of %s held", d.GetHeld(), Plural(int(d.GetLimit()), "permit"))
+		return permitsText(d.GetHeld(), d.GetLimit())
 	case coordv1.Kind_KIND_CHAN:
 		return channelText(d)
 	case coordv1.Kind_KIND_LIMITER:
 		return limiterText(d)
 	case coordv1.Kind_KIND_WAIT_GROUP:
-		if d.GetState() == coordv1.ObjectState_OBJECT_STATE_GROUP_CUT {
-			return fmt.Sprintf("cut short, count %d", d.GetHeld())
-		}
-		return fmt.Sprintf("count %d", d.GetHeld())
+		return waitGroupText(d.GetHeld(), d.GetState())
 	case coordv1.Kind_KIND_ONCE:
 		return onceText(d)
 	case coordv1.Kind_KIND_MAP:
@@ -87,6 +99,20 @@ func Condition(d *coordv1.Description) string {
 	return "not held"
 }
 
+func permitsText(held, limit int64) string {
+	if limit == 0 { // a watched semaphore may have been deleted
+		return "no permit held"
+	}
+	return fmt.Sprintf("%d of %s held", held, Plural(int(limit), "permit"))
+}
+
+func waitGroupText(count int64, state coordv1.ObjectState) string {
+	if state == coordv1.ObjectState_OBJECT_STATE_GROUP_CUT {
+		return fmt.Sprintf("cut short, count %d", count)
+	}
+	return fmt.Sprintf("count %d", count)
+}
+
 func entryCount(n int64) string {
 	switch n {
 	case 0:
@@ -104,7 +130,7 @@ func channelText(d *coordv1.Description) string {
 	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED:
 		s = "closed"
 	case !d.GetStored():
-		return "does not exist yet"
+		return notCreated
 	}
 	if d.GetLimit() == 0 {
 		return s + ", capacity 0"
@@ -134,7 +160,7 @@ func onceText(d *coordv1.Description) string {
 
 func limiterText(d *coordv1.Description) string {
 	if d.GetBucket() == nil { // a watched limiter may have been forgotten
-		return "does not exist yet"
+		return notCreated
 	}
 	s := Bucket(d.GetBucket().GetRate(), d.GetBucket().GetBurst(), d.GetTokens())
 	if n := d.GetReserved(); n > 0 {
@@ -171,6 +197,24 @@ func Contents(o *coordv1.ObjectSummary) string {
 	default:
 	}
 	return cmp.Or(strings.TrimSpace(s), "-") + Unready(o.GetDelayed(), o.GetSetAside())
+}
+
+// Summary is Contents for a list that has one column for the state of all kinds. It also counts the permits of
+// a semaphore, and says what the number of a wait group is, both in the words of Condition. It is empty for
+// an object that only has holders.
+func Summary(o *coordv1.ObjectSummary) string {
+	switch kind := o.GetKind(); {
+	case kind == coordv1.Kind_KIND_SEMAPHORE:
+		return permitsText(o.GetHeld(), o.GetLimit())
+	case kind == coordv1.Kind_KIND_WAIT_GROUP:
+		return waitGroupText(o.GetHeld(), o.GetState())
+	case kind == coordv1.Kind_KIND_CHAN && !o.GetStored():
+		return notCreated
+	}
+	if s := Contents(o); s != "-" {
+		return s
+	}
+	return ""
 }
 
 // sizeText returns the size and the codec of an object's content.

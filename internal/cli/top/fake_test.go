@@ -94,7 +94,7 @@ var busyCluster = map[string]string{
 		explanation {
 			hold_times {count: 12 median {seconds: 40} p90 {seconds: 90} longest {seconds: 200}}
 			expected_waits {seconds: 10} expected_waits {seconds: 50} expected_wait_of_next {seconds: 90}
-			description {waiting: 2
+			description {kind: KIND_LOCK waiting: 2
 				holders {session_id: 10 seq: 3 token: 41 ANN note: "release 1.4$" for {seconds: 300} ttl {seconds: 15} renewed {seconds: 2}}
 				waiters {session_id: 11 seq: 1 BOB for {seconds: 125} priority: 5 group: "night$"}
 				waiters {session_id: 12 seq: 1 EVE for {seconds: 4} shared: true value: "v$"}}}

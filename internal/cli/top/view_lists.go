@@ -108,11 +108,8 @@ func foundSubject(f *coordv1.FoundObject) *subject {
 	return about
 }
 
-// maxHolders is the number at which the nodes stop counting and listing the holders of an object.
-const maxHolders = 100
-
 func holderCount(o *coordv1.ObjectSummary) string {
-	if o.GetHolders() >= maxHolders {
+	if o.GetHolders() >= humanize.MaxHolders {
 		return count(o.GetHolders()) + "+"
 	}
 	return count(o.GetHolders())
@@ -120,10 +117,10 @@ func holderCount(o *coordv1.ObjectSummary) string {
 
 // holderOrState names the only holder of an object, and says what else there is to know about it.
 func holderOrState(o *coordv1.ObjectSummary) string {
-	state, holder := stateText(o), ""
+	state, holder := humanize.Summary(o), ""
 	switch h := o.GetHolder(); {
 	case o.GetHolders() > 1:
-		holder = holderCount(o) + " holders"
+		holder = humanize.Holders(o.GetHolders())
 	case h.GetDelayed() != nil:
 		holder = "free in " + duration(h.GetDelayed())
 	case h.GetRevoked():
@@ -132,33 +129,6 @@ func holderOrState(o *coordv1.ObjectSummary) string {
 		holder = humanize.Party(h)
 	}
 	return cmp.Or(joinWords(state, holder), "-")
-}
-
-// stateText says what an object contains. It is empty for kinds that only have holders.
-func stateText(o *coordv1.ObjectSummary) string {
-	held := humanize.Count(o.GetHeld())
-	content := ""
-	switch o.GetKind() {
-	case coordv1.Kind_KIND_SEMAPHORE:
-		content = held + " of " + plural(o.GetLimit(), "permit")
-	case coordv1.Kind_KIND_CHAN:
-		content = held + "/" + humanize.Count(o.GetLimit()) + " elements"
-	case coordv1.Kind_KIND_WAIT_GROUP:
-		content = "count " + held
-	case coordv1.Kind_KIND_MAP:
-		content = plural(o.GetHeld(), "key")
-	case coordv1.Kind_KIND_LIMITER:
-		if b := o.GetBucket(); b != nil {
-			content = humanize.Bucket(b.GetRate(), b.GetBurst(), o.GetTokens())
-		}
-	default:
-	}
-	return joinWords(content, map[coordv1.ObjectState]string{
-		coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED: "closed",
-		coordv1.ObjectState_OBJECT_STATE_GROUP_CUT:      "cut short",
-		coordv1.ObjectState_OBJECT_STATE_ONCE_DONE:      "done",
-		coordv1.ObjectState_OBJECT_STATE_ONCE_PANICKED:  "panicked",
-	}[o.GetState()])
 }
 
 // joinWords joins the parts that are not empty with commas.
@@ -185,13 +155,7 @@ func (p *page) members(s *snapshot) {
 	var problems []string
 	for _, h := range s.members.GetMembers() {
 		m := h.GetMember()
-		role, health, lag, applied, st := "follower", "healthy", "-", "-", stylePlain
-		switch {
-		case m.GetLeader():
-			role = "leader"
-		case !m.GetVoter():
-			role = "non-voter"
-		}
+		role, health, lag, applied, st := humanize.MemberRole(m), "healthy", "-", "-", stylePlain
 		if h.GetAnswers() {
 			lag, applied = fmt.Sprint(h.GetLag()), fmt.Sprint(h.GetAppliedIndex())
 		}

@@ -15,10 +15,8 @@ func (p *page) object(s *snapshot) {
 	p.total = d.GetWaiting()
 	p.about = &subject{kind: q.kind, name: q.name, deadLetter: d.GetRetryPolicy().GetDeadLetter(), deadLetters: s.object.GetDeadLetters()}
 	state := "nobody holds it or waits for it"
-	if d.GetStored() || d.GetWaiting() > 0 || len(d.GetHolders()) > 0 {
-		state = joinWords(stateText(&coordv1.ObjectSummary{
-			Kind: q.kind, Limit: d.GetLimit(), Held: d.GetHeld(), State: d.GetState(), Bucket: d.GetBucket(), Tokens: d.GetTokens(),
-		}), when(d.GetDelayed() > 0, count(d.GetDelayed())+" delayed"), humanize.Count(d.GetWaiting())+" waiting")
+	if humanize.Exists(d) {
+		state = humanize.State(d)
 	}
 	p.print(styleHeading, capitalize(objectName(q.kind, q.name))+": "+state)
 	if t := x.GetHoldTimes(); t != nil {
@@ -26,7 +24,7 @@ func (p *page) object(s *snapshot) {
 			duration(t.GetMedian()), duration(t.GetP90()), duration(t.GetLongest()), plural(t.GetCount(), "hold")))
 	}
 	if next := x.GetExpectedWaitOfNext(); next != nil {
-		p.print(stylePlain, "A new call would wait about "+duration(next)+".")
+		p.print(stylePlain, "A new call would wait "+humanize.Approximately(next.AsDuration())+".")
 	}
 	p.holders(d.GetHolders())
 	p.queue(q, x)
@@ -52,7 +50,7 @@ func (p *page) holders(holders []*coordv1.Party) {
 	if len(holders) == 0 {
 		return
 	}
-	p.heading("Holders" + when(len(holders) >= maxHolders, fmt.Sprintf(" (the first %d)", len(holders))))
+	p.heading("Holders" + when(len(holders) >= humanize.MaxHolders, fmt.Sprintf(" (the first %d)", len(holders))))
 	var rows []tableRow
 	for _, h := range holders {
 		about, st := p.partySubject(h), stylePlain
@@ -61,8 +59,8 @@ func (p *page) holders(holders []*coordv1.Party) {
 			st = styleWarning
 		}
 		lease, token := "-", "-"
-		if ttl := h.GetTtl().AsDuration(); ttl > 0 && h.GetDelayed() == nil {
-			lease = humanize.Duration(ttl - h.GetRenewed().AsDuration())
+		if humanize.HasLease(h) && h.GetDelayed() == nil {
+			lease = humanize.Duration(humanize.LeaseLeft(h))
 		}
 		if h.GetToken() != 0 {
 			token = fmt.Sprint(h.GetToken())

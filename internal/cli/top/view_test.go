@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 )
 
 var update = flag.Bool("update", false, "write the screens in testdata again")
@@ -120,12 +121,23 @@ func TestForbiddenViewsSaySo(t *testing.T) {
 	}
 }
 
+// coordctl get prints humanize.Contents, and coordctl describe humanize.State.
+func TestSameWordsAsGetAndDescribe(t *testing.T) {
+	node := newNode("")
+	node.answers["SearchObjects"] = `total: 1 objects {summary {kind: KIND_MAP name: "config" held: 2 stored: true}}`
+	node.answers["GetObject"] = `explanation {description {kind: KIND_MAP held: 2 bytes: 4 stored: true}}`
+	u := newUser(t, Config{}, node)
+	u.sees(humanize.Contents(&coordv1.ObjectSummary{Kind: coordv1.Kind_KIND_MAP, Held: 2}))
+	u.types("Enter")
+	u.sees("Map config: " + humanize.State(&coordv1.Description{Kind: coordv1.Kind_KIND_MAP, Held: 2, Bytes: 4, Stored: true}))
+}
+
 func TestObjectShowsDeadLetters(t *testing.T) {
 	u := newUser(t, Config{}, newNode(""))
 	u.node.answers["GetObject"] = `dead_letters: 30 first_dead_letters {attempts: 5 reason: "exit 1"}
-		explanation {description {stored: true limit: 100 held: 7 retry_policy {dead_letter: "failed"}}}`
+		explanation {description {kind: KIND_CHAN stored: true limit: 100 held: 7 retry_policy {dead_letter: "failed"}}}`
 	u.types("4 End Enter")
-	u.sees("Channel jobs: 7/100 elements", "30 dead letters in failed (1 to 1 shown)", "5 exit 1")
+	u.sees("Channel jobs: open, 7 of 100 elements, nobody waits", "30 dead letters in failed (1 to 1 shown)", "5 exit 1")
 	u.types("d")
 	u.sees("Send 30 dead letters back to channel jobs?")
 }

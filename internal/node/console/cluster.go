@@ -65,15 +65,9 @@ func (c *Console) loadMembers(ctx context.Context, v *view) error {
 	for _, h := range r.GetMembers() {
 		m := h.GetMember()
 		row := memberRow{
-			ID: m.GetId(), Name: memberName(m), Role: "non-voter", Own: m.GetId() == c.cfg.NodeID,
+			ID: m.GetId(), Name: memberName(m), Role: humanize.MemberRole(m), Own: m.GetId() == c.cfg.NodeID,
 			Answers: h.GetAnswers(), Problem: humanize.Sanitize(h.GetProblem()), Applied: int64(h.GetAppliedIndex()), Lag: int64(h.GetLag()),
 			Client: m.GetClientAddress(), Peer: m.GetPeerAddress(),
-		}
-		switch {
-		case m.GetLeader():
-			row.Role = "leader"
-		case m.GetVoter():
-			row.Role = "follower"
 		}
 		if m.GetVoter() {
 			list.Voters++

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -38,6 +39,18 @@ func TestNextStaysInTheConsole(t *testing.T) {
 		if got := (&view{input: url.Values{"next": {next}}}).Next(); got != want {
 			t.Errorf("%q leads to %q, want %q", next, got, want)
 		}
+	}
+}
+
+// coordctl get prints humanize.Contents, and coordctl describe humanize.Condition.
+func TestSameWordsAsGetAndDescribe(t *testing.T) {
+	summary := &coordv1.ObjectSummary{Kind: coordv1.Kind_KIND_MAP, Name: "config", Held: 2, Stored: true}
+	if got, want := new(view).newObjectRow(&coordv1.FoundObject{Summary: summary}).State, humanize.Contents(summary); got != want {
+		t.Errorf("the list says %q, want %q", got, want)
+	}
+	d := &coordv1.Description{Kind: coordv1.Kind_KIND_CHAN, Limit: 10, Held: 2, Stored: true}
+	if got, want := new(view).factsOf(&coordv1.ExplainObjectResponse{Description: d})[0].Value.Text, humanize.Condition(d); got != want {
+		t.Errorf("the page of the object says %q, want %q", got, want)
 	}
 }
 

@@ -28,7 +28,7 @@ func findingf(level, format string, args ...any) finding {
 // diagnose returns what is remarkable about an object. graph may be nil.
 func (v *view) diagnose(x *coordv1.ExplainObjectResponse, graph *coordv1.GetContentionResponse) []finding {
 	d := x.GetDescription()
-	if !exists(d) {
+	if !humanize.Exists(d) {
 		return []finding{findingf("info", "Nobody holds or waits for this %s, and it has stored nothing.", humanize.Kind(d.GetKind()))}
 	}
 	findings := v.diagnoseChains(d, graph)
@@ -76,7 +76,7 @@ func (v *view) diagnoseChains(d *coordv1.Description, graph *coordv1.GetContenti
 // diagnoseHolder returns the most important thing to know about a holder, if there is any.
 func diagnoseHolder(p *coordv1.Party, x *coordv1.ExplainObjectResponse) (f finding, ok bool) {
 	who, times := shorten(humanize.Client(p.GetSessionId(), p.GetWho(), "")), x.GetHoldTimes()
-	held, renewed, ttl := p.GetFor().AsDuration(), p.GetRenewed().AsDuration(), p.GetTtl().AsDuration()
+	held, renewed := p.GetFor().AsDuration(), p.GetRenewed().AsDuration()
 	switch {
 	case p.GetDelayed() != nil:
 		return findingf("info", "%s has let go, but its lock-delay or minimum hold keeps others out for another %s.", who, humanize.Duration(p.GetDelayed().AsDuration())), true
@@ -84,11 +84,11 @@ func diagnoseHolder(p *coordv1.Party, x *coordv1.ExplainObjectResponse) (f findi
 		return findingf("warning", "An operator has revoked the hold of %s, which has not given it back yet.", who), true
 	case p.GetPolling():
 		return findingf("info", "It is reserved for %s, which gets it with its next try.", who), true
-	case p.GetRedis() && ttl == 0:
+	case !humanize.HasLease(p):
 		return findingf("warning", "The key of %s has no TTL. If that client is gone, only an operator can free the lock.", who), true
-	case !p.GetRedis() && renewed > ttl/2: // clients renew after a third of the TTL
+	case humanize.MayBeDead(p):
 		return findingf("warning", "%s may be dead: its last renewal was %s ago. Without another one, its hold ends in %s.",
-			who, humanize.Duration(renewed), humanize.Duration(leaseLeft(p))), true
+			who, humanize.Duration(renewed), humanize.Duration(humanize.LeaseLeft(p))), true
 	case times != nil && held > time.Second && held > 2*times.GetLongest().AsDuration() && x.GetDescription().GetWaiting() > 0:
 		return findingf("warning", "%s has held it for %s, far longer than any recent hold. The expected waits count from its release.", who, humanize.Duration(held)), true
 	}
@@ -117,17 +117,4 @@ func whyWaiting(d *coordv1.Description) string {
 		return "Nobody holds it. The first waiter also waits for something else, as LockAll does, and the others do not overtake it."
 	}
 	return ""
-}
-
-// leaseLeft returns the time until the session of a holder ends unless it is renewed.
-func leaseLeft(p *coordv1.Party) time.Duration {
-	return max(0, p.GetTtl().AsDuration()-p.GetRenewed().AsDuration())
-}
-
-// approximately returns an estimated wait.
-func approximately(d time.Duration) string {
-	if d < time.Second {
-		return "under 1s"
-	}
-	return "about " + humanize.Duration(d.Round(time.Second))
 }

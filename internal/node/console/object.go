@@ -96,7 +96,7 @@ func (c *Console) loadObject(ctx context.Context, v *view) error {
 		row := v.newPartyRow(d.GetKind(), p)
 		row.Place = int64(offset) + int64(i) + 1
 		if waits := x.GetExpectedWaits(); i < len(waits) {
-			row.Expected = approximately(waits[i].AsDuration())
+			row.Expected = humanize.Approximately(waits[i].AsDuration())
 		}
 		page.Waiters = append(page.Waiters, row)
 	}
@@ -140,13 +140,14 @@ func (v *view) factsOf(x *coordv1.ExplainObjectResponse) []fact {
 		}
 	}
 	d, times := x.GetDescription(), x.GetHoldTimes()
-	state := stateText(&coordv1.ObjectSummary{
-		Kind: d.GetKind(), Holders: int64(len(d.GetHolders())), Limit: d.GetLimit(), Held: d.GetHeld(), State: d.GetState(),
+	state := humanize.Condition(&coordv1.Description{ // without the numbers that are facts of their own
+		Kind: d.GetKind(), Holders: d.GetHolders(), Limit: d.GetLimit(), Held: d.GetHeld(), State: d.GetState(),
 		Stored: d.GetStored(), Bucket: d.GetBucket(), Tokens: d.GetTokens(),
 	})
-	add(state != "" && exists(d), "State", state)
+	add(humanize.Exists(d), "State", state)
+	add(len(d.GetHolders()) >= humanize.MaxHolders, "Held by", humanize.Holders(int64(len(d.GetHolders()))))
 	add(true, "Waiting", humanize.Count(d.GetWaiting()))
-	add(x.GetExpectedWaitOfNext() != nil, "Expected wait of a new call", approximately(x.GetExpectedWaitOfNext().AsDuration()))
+	add(x.GetExpectedWaitOfNext() != nil, "Expected wait of a new call", humanize.Approximately(x.GetExpectedWaitOfNext().AsDuration()))
 	add(times != nil, "Median hold", humanize.Duration(times.GetMedian().AsDuration()))
 	add(times != nil, fmt.Sprintf("Longest of %s", humanize.Plural(int(times.GetCount()), "hold")), humanize.Duration(times.GetLongest().AsDuration()))
 	add(d.GetUnacknowledged() > 0, "Unacknowledged", humanize.Count(d.GetUnacknowledged()))
@@ -160,10 +161,6 @@ func (v *view) factsOf(x *coordv1.ExplainObjectResponse) []fact {
 		facts = append(facts, fact{"Dead-letter channel", v.objectLink(coordv1.Kind_KIND_CHAN, name)})
 	}
 	return facts
-}
-
-func exists(d *coordv1.Description) bool {
-	return d.GetStored() || len(d.GetHolders()) > 0 || d.GetWaiting() > 0
 }
 
 func (v *view) newPartyRow(kind coordv1.Kind, p *coordv1.Party) partyRow {
@@ -197,10 +194,10 @@ func (v *view) newHolderRow(d *coordv1.Description, p *coordv1.Party) partyRow {
 	switch {
 	case p.GetDelayed() != nil:
 		row.Lease = "the hold stays for " + humanize.Duration(p.GetDelayed().AsDuration())
-	case p.GetTtl().AsDuration() == 0:
+	case !humanize.HasLease(p):
 		row.Lease = "never ends"
 	default:
-		row.Lease = humanize.Duration(leaseLeft(p)) + " left of " + humanize.Duration(p.GetTtl().AsDuration())
+		row.Lease = humanize.Duration(humanize.LeaseLeft(p)) + " left of " + humanize.Duration(p.GetTtl().AsDuration())
 	}
 	if p.GetRevoked() {
 		row.Lease += ", revoked"

@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"fmt"
 	"html/template"
 	"math"
 	"strings"
@@ -34,7 +33,7 @@ type objectRow struct {
 	Holder      link   // the oldest one
 	Note        string
 	HeldFor     string
-	State       string // see stateText
+	State       string // see stateCell
 	Waiting     int64
 	LongestWait string
 	Deadlocked  bool
@@ -109,7 +108,7 @@ func (v *view) newObjectRow(o *coordv1.FoundObject) objectRow {
 	s := o.GetSummary()
 	row := objectRow{
 		ID: rowID(humanize.Kind(s.GetKind()), s.GetName()), Name: v.objectLink(s.GetKind(), s.GetName()), Kind: humanize.Kind(s.GetKind()),
-		Role: humanize.Role(o), State: stateText(s), Waiting: s.GetWaiting(), Limit: s.GetLimit(), Held: s.GetHeld(), Delayed: s.GetDelayed(),
+		Role: humanize.Role(o), State: stateCell(s), Waiting: s.GetWaiting(), Limit: s.GetLimit(), Held: s.GetHeld(), Delayed: s.GetDelayed(),
 		DeadLetter: v.objectLink(coordv1.Kind_KIND_CHAN, o.GetDeadLetter()), DeadLetters: o.GetDeadLetters(),
 	}
 	if p := s.GetHolder(); p != nil {
@@ -138,41 +137,17 @@ func (v *view) redriveURL(channel, deadLetter string) string {
 	return pageURL("redrive", "name", channel)
 }
 
-// stateText describes an object apart from its oldest holder. It is empty for a lock with one holder.
-func stateText(s *coordv1.ObjectSummary) string {
-	var parts []string
-	add := func(format string, args ...any) { parts = append(parts, fmt.Sprintf(format, args...)) }
-	switch n := s.GetHolders(); {
-	case n >= maxHolders:
-		add("%d or more holders", n)
-	case n > 1:
-		add("%d holders", n)
+// stateCell describes an object apart from its oldest holder. It is empty for a lock with one holder.
+func stateCell(s *coordv1.ObjectSummary) string {
+	state := humanize.Summary(s)
+	switch {
+	case s.GetHolders() < 2:
+		return state
+	case state == "":
+		return humanize.Holders(s.GetHolders())
 	}
-	switch held := humanize.Count(s.GetHeld()); {
-	case s.GetKind() == coordv1.Kind_KIND_SEMAPHORE:
-		add("%s of %s permits", held, humanize.Count(s.GetLimit()))
-	case s.GetKind() == coordv1.Kind_KIND_CHAN && s.GetStored():
-		add("%s of %s elements", held, humanize.Count(s.GetLimit()))
-	case s.GetKind() == coordv1.Kind_KIND_WAIT_GROUP:
-		add("counter %s", held)
-	case s.GetKind() == coordv1.Kind_KIND_MAP:
-		add("entries: %s", held)
-	case s.GetBucket() != nil:
-		add("%s", humanize.Bucket(s.GetBucket().GetRate(), s.GetBucket().GetBurst(), s.GetTokens()))
-	}
-	if state := map[coordv1.ObjectState]string{
-		coordv1.ObjectState_OBJECT_STATE_CHANNEL_CLOSED: "closed",
-		coordv1.ObjectState_OBJECT_STATE_ONCE_DONE:      "done",
-		coordv1.ObjectState_OBJECT_STATE_ONCE_PANICKED:  "panicked",
-		coordv1.ObjectState_OBJECT_STATE_GROUP_CUT:      "cut short",
-	}[s.GetState()]; state != "" {
-		add("%s", state)
-	}
-	return strings.Join(parts, ", ")
+	return humanize.Holders(s.GetHolders()) + ", " + state
 }
-
-// maxHolders is how many holders of an object the server counts and describes.
-const maxHolders = 100
 
 // maxRefused is how many refused deadlocks are drawn.
 const maxRefused = 5

@@ -64,7 +64,7 @@ func (v *view) newSessionRow(s *coordv1.Session) sessionRow {
 	}
 	if ttl > 0 {
 		row.Remaining, row.TTL = humanize.Duration(remaining), humanize.Duration(ttl)
-		row.Late = remaining < ttl/2 && !humanize.LooksLikeRedis(s.GetWho()) // clients renew after a third of the TTL
+		row.Late = humanize.SessionMayBeDead(s) && !humanize.LooksLikeRedis(s.GetWho())
 	}
 	if v.may(rights.Admin, sessionResource(id)) {
 		row.RevokeURL = pageURL("revoke", "id", row.ID.Text)
