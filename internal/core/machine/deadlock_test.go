@@ -205,7 +205,7 @@ func TestGoldenLineages(t *testing.T) {
 	}
 	_, text := checkGoldenFile(t, "snapshot-3-lineages", m)
 	body := text[:len(text)-8]
-	for i := range body {
+	for i := 0; i < len(body); i += damageStep() {
 		for bit := range 8 {
 			bad := bytes.Clone(body)
 			bad[i] ^= 1 << bit

@@ -371,7 +371,7 @@ func TestDamagedConds(t *testing.T) {
 // checkSomeDamageIsFound is a shorter checkDamageIsFound, for large snapshots.
 func checkSomeDamageIsFound(t *testing.T, good []byte) {
 	body := good[:len(good)-8]
-	for i := range body {
+	for i := 0; i < len(body); i += damageStep() {
 		bad := bytes.Clone(body)
 		bad[i] ^= 1 << (i % 8)
 		if _, err := machine.Restore(bytes.NewReader(withChecksum(bad))); !errors.Is(err, machine.ErrSnapshot) {

@@ -12,6 +12,7 @@ import (
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/lock"
 )
 
@@ -87,7 +88,7 @@ func TestRestoreKeepsKeys(t *testing.T) {
 		return keys, sessions
 	}
 	backups := []*machine.Machine{machineWithKeys(t)}
-	for seed := range uint64(10) {
+	for seed := range uint64(testenv.Size(3, 10)) {
 		h := newHistory(t, rand.New(rand.NewPCG(seed, 7)).IntN, map[string]int{})
 		h.focus = onKeys
 		h.run(40)

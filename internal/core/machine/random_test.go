@@ -65,10 +65,11 @@ func TestVersion6AgainstModel(t *testing.T) {
 func TestKeysAgainstModel(t *testing.T) { compareWithModel(t, *seeds/4, mustReachKeys, onKeys) }
 
 // compareWithModel runs histories with each focus in turn, and goes on until all states were reached, since
-// some are rare. Under -short it runs a tenth of them, and at least one with each focus, and requires no states.
+// some are rare. Under -short it runs a twentieth of them, and at least one with each focus, and
+// requires no states.
 func compareWithModel(t *testing.T, atLeast uint64, states []string, focuses ...focus) {
 	if testing.Short() {
-		atLeast, states = max(atLeast/10, uint64(len(focuses))), nil
+		atLeast, states = max(atLeast/20, uint64(len(focuses))), nil
 	}
 	seen := map[string]int{}
 	missing := func() []string {

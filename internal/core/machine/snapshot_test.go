@@ -141,6 +141,10 @@ func TestDamagedSnapshot(t *testing.T) {
 	checkDamageIsFound(t, writeSnapshot(t, machineWithRequests(2)))
 }
 
+// damageStep returns the distance between the bytes that tests damage. Under -short it is a prime, so that the
+// damage does not always hit the same field of a record.
+func damageStep() int { return testenv.Size(31, 1) }
+
 func checkDamageIsFound(t *testing.T, good []byte) {
 	body := good[:len(good)-8]
 	if !bytes.Equal(withChecksum(body), good) {
@@ -152,11 +156,11 @@ func checkDamageIsFound(t *testing.T, good []byte) {
 			t.Errorf("%s at %d: error is %v", what, at, err)
 		}
 	}
-	for i := range good {
+	for i := 0; i < len(good); i += damageStep() {
 		refused("cut", i, good[:i])
-		for bit := range testenv.Size(1, 8) {
+		for bit := range 8 {
 			bad := bytes.Clone(good)
-			bad[i] ^= 1 << ((i + bit) % 8)
+			bad[i] ^= 1 << bit
 			refused("a flipped bit", i, bad)
 			if i < len(body) {
 				refused("a flipped bit, with checksum", i, withChecksum(bad[:len(body)]))

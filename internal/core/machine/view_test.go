@@ -10,12 +10,13 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/testenv"
 )
 
 // In random histories, the searches of a view find what the commands List, Describe and Sessions show.
 func TestViewAgainstModel(t *testing.T) {
 	reached := map[string]int{}
-	for seed := range uint64(12) {
+	for seed := range uint64(testenv.Size(3, 12)) {
 		r := rand.New(rand.NewPCG(seed, 25))
 		h := newHistory(t, r.IntN, map[string]int{})
 		h.focus = focus(seed % uint64(onKeys+1))
@@ -35,6 +36,9 @@ func TestViewAgainstModel(t *testing.T) {
 				t.Fatalf("seed %d, entry %d: the hash was %x and is %x", seed, h.index, hash, h.machine.Hash())
 			}
 		}
+	}
+	if testing.Short() {
+		return // there are too few histories for all states
 	}
 	for _, state := range []string{"both sorts on a page", "later page", "of a session", "with a text"} {
 		if reached[state] == 0 {
