@@ -101,6 +101,7 @@ type shutdown struct {
 	child     *Child
 	reason    StopReason
 	grace     countdown   // until KILL
+	killed    time.Time   // when KILL was first sent; after a pause of coordctl, that is later than the end of grace
 	nextCheck *time.Timer // fires when check is to be called
 
 	reported StopReason // the reason for which survivors were reported last
@@ -121,6 +122,9 @@ func (s *shutdown) start(reason StopReason, from time.Time) {
 func (s *shutdown) check(ended bool) (gone bool) {
 	if s.grace.over() {
 		s.child.signalAll(syscall.SIGKILL)
+		if s.killed.IsZero() {
+			s.killed = time.Now()
+		}
 	}
 	attached, daemons := s.child.runningProcesses()
 	if ended && len(attached) == 0 {
@@ -135,7 +139,7 @@ func (s *shutdown) check(ended bool) (gone bool) {
 	if denied := notSignalable(attached); s.reported < s.reason && len(denied) > 0 {
 		s.report(Survivors{denied, ofOtherUser})
 	}
-	if s.reported < s.reason && len(attached) > 0 && s.grace.left() <= -s.KillTimeout {
+	if s.reported < s.reason && len(attached) > 0 && !s.killed.IsZero() && time.Since(s.killed) >= s.KillTimeout {
 		s.report(Survivors{attached, notKilledYet})
 	}
 	switch {

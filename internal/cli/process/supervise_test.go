@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -140,9 +141,10 @@ func TestLossSendsTermThenKill(t *testing.T) {
 }
 
 // The time until KILL begins with the loss, even if the loss is noticed later. After a pause of the
-// machine the lease may be long over, and KILL follows at once.
+// machine the lease may be long over, and KILL follows at once. The command still has KillTimeout
+// to end before it is reported. It often ends before the first look, hence the repetitions.
 func TestKillAfterCountsFromTheLoss(t *testing.T) {
-	for _, reason := range []client.Reason{client.ReasonExpired, client.ReasonPaused} {
+	for _, reason := range slices.Repeat([]client.Reason{client.ReasonExpired, client.ReasonPaused}, 5) {
 		c := startTestChild(t, ignoresTerm)
 		c.awaitReady(t)
 		c.holdErr = &client.LostError{Reason: reason, At: time.Now().Add(-2 * never)}
