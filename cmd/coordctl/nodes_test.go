@@ -2,12 +2,18 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+	"google.golang.org/grpc"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/clitest"
 	"coordd.dev/internal/endpoint"
@@ -84,4 +90,46 @@ func TestNoProxy(t *testing.T) {
 			return setup(node)(env)
 		},
 	})
+}
+
+// A slowMember is a node that tells the test of each call of Status, and answers when the test allows it.
+type slowMember struct {
+	coordv1.UnimplementedClusterServiceServer
+	status        *coordv1.StatusResponse
+	asked, answer chan struct{}
+}
+
+func (n slowMember) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
+	n.asked <- struct{}{}
+	<-n.answer
+	return n.status, nil
+}
+
+// A member has two seconds to answer. The time in which coordctl itself does not run is not counted.
+func TestStatusSurvivesOwnStall(t *testing.T) {
+	t.Parallel()
+	start := func(status *coordv1.StatusResponse) (slowMember, string) {
+		n := slowMember{status: status, asked: make(chan struct{}, 10), answer: make(chan struct{})}
+		return n, clitest.Serve(t, func(s *grpc.Server) { coordv1.RegisterClusterServiceServer(s, n) })
+	}
+	member, address := start(&coordv1.StatusResponse{ClusterId: "aaa", NodeId: "id2", Ready: true})
+	first, target := start(&coordv1.StatusResponse{
+		ClusterId: "aaa", NodeId: "id1", Ready: true, Leading: true, Members: []*coordv1.Member{{Id: "id1"}, {Id: "id2", ClientAddress: address}},
+	})
+	close(first.answer)
+	var out bytes.Buffer
+	cmd := coordctl(target, "status")
+	cmd.Stdout = &out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	<-member.asked
+	err := cmd.Process.Signal(syscall.SIGSTOP)
+	time.Sleep(3 * time.Second)
+	err = errors.Join(err, cmd.Process.Signal(syscall.SIGCONT))
+	time.Sleep(100 * time.Millisecond) // so that a limit that is over would end the call first
+	close(member.answer)
+	if err := errors.Join(err, cmd.Wait()); err != nil || !strings.Contains(out.String(), "2 of 2 nodes are ready") {
+		t.Errorf("%v\n%s", err, &out)
+	}
 }

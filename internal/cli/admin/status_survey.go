@@ -3,10 +3,13 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -79,13 +82,18 @@ func surveyNodes(ctx context.Context, a *app.App, targets []string, wait time.Du
 func (s *survey) ask(ctx context.Context, r surveyed, wait time.Duration) {
 	s.pending++
 	go func() { // ends when surveyNodes has received the result
-		ctx, cancel := context.WithTimeout(ctx, min(wait, time.Duration(s.Timeout)))
-		defer cancel()
-		status, err := s.StatusOf(ctx, r.node.Endpoint)
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		stopLimit := app.RunAfterRunning(min(wait, time.Duration(s.Timeout)), func() { cancel(app.ErrNoAnswer) })
+		response, err := s.StatusOf(ctx, r.node.Endpoint)
+		stopLimit()
+		if status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), app.ErrNoAnswer) {
+			err = status.Error(codes.DeadlineExceeded, app.ErrNoAnswer.Error())
+		}
 		if err != nil {
 			r.node.Error, r.node.err = app.CallError("status", r.node.Endpoint, err).Reason, err
 		} else {
-			r.node.fill(status)
+			r.node.fill(response)
 		}
 		s.results <- r
 	}()

@@ -79,8 +79,8 @@ func (a *App) askStatusOfAll(ctx context.Context, targets []string) (answers []e
 		err error
 	}
 	results, began := make(chan result, len(targets)), time.Now()
-	late := time.AfterFunc(time.Duration(a.Timeout), cancel)
-	defer late.Stop()
+	stopLimit := RunAfter(time.Duration(a.Timeout), cancel)
+	defer func() { stopLimit() }()
 	for _, target := range targets {
 		go func() { // ends with ctx
 			s, err := a.StatusOf(ctx, target)
@@ -93,7 +93,8 @@ func (a *App) askStatusOfAll(ctx context.Context, targets []string) (answers []e
 			continue
 		}
 		if answers = append(answers, r.NodeStatus); len(answers) == 1 {
-			late.Reset(max(minAnswerWait, time.Since(began)))
+			stopLimit()
+			stopLimit = RunAfterRunning(max(minAnswerWait, time.Since(began)), cancel)
 		}
 	}
 	place := func(x endpoint.NodeStatus) int { return slices.Index(targets, x.Endpoint) }

@@ -16,21 +16,7 @@ const (
 )
 
 // RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
-func RunAfter(d time.Duration, f func()) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		timer := time.NewTimer(d)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-			f()
-		case <-ctx.Done():
-		}
-	}()
-	return func() { cancel(); <-done }
-}
+func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
 
 // TimeoutHint returns a hint for users who gave --timeout and meant -w, because flock(1) calls it so.
 func (a *App) TimeoutHint(limited bool) string {
@@ -49,4 +35,28 @@ func NewTimer(d time.Duration) *time.Timer {
 	t := time.NewTimer(time.Hour)
 	t.Stop()
 	return t
+}
+
+// RunAfterRunning is [RunAfter] for a short limit on the answer of a node. A stall of this process counts as
+// a tenth of d at most, so that an answer that has arrived in the meantime is still read.
+func RunAfterRunning(d time.Duration, f func()) (stop func()) {
+	return runAfterSteps(10, d/10, f)
+}
+
+// runAfterSteps calls f after it has waited n times for step.
+func runAfterSteps(n int, step time.Duration, f func()) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for range n {
+			select {
+			case <-time.After(step):
+			case <-ctx.Done():
+				return
+			}
+		}
+		f()
+	}()
+	return func() { cancel(); <-done }
 }
