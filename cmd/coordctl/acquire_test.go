@@ -46,6 +46,7 @@ func TestLockReportsMissingLeader(t *testing.T) {
 
 // coordctl waits for a lock while a restored cluster does not open sessions yet.
 func TestLockWaitsForRestoredCluster(t *testing.T) {
+	t.Parallel() // it mostly waits
 	old, restored := newCluster(t), newCluster(t)
 	old.Dial(client.WithTTL(time.Hour))
 	file := filepath.Join(t.TempDir(), "backup")
@@ -75,7 +76,7 @@ func TestLockWaitsForRestoredCluster(t *testing.T) {
 	t.Errorf("coordctl gives up: %q", seen)
 }
 
-// In flock(1), --timeout is what is called -w here. Who gives it gets a hint during the wait.
+// In flock(1), --timeout is what is called -w here. A user who gives it gets a hint during the wait.
 func TestTimeoutHint(t *testing.T) {
 	cluster := newCluster(t)
 	c := cluster.Dial(client.WithTTL(time.Hour))
@@ -83,7 +84,7 @@ func TestTimeoutHint(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("coordctl", "--endpoints", cluster.Target(), "lock", "--timeout", "1m", "busy", "--", "true")
+	cmd := exec.Command("coordctl", "--endpoints", cluster.Target(), "lock", "--timeout", "1m", "--ttl", "1h", "busy", "--", "true")
 	stderr, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +92,11 @@ func TestTimeoutHint(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	message, err := bufio.NewReader(stderr).ReadString('\n')
+	lines := bufio.NewReader(stderr)
+	message, err := lines.ReadString('\n')
+	if strings.HasPrefix(message, "coordctl: no answer from ") { // the session took more than a second
+		message, err = lines.ReadString('\n')
+	}
 	if want := "; --timeout 1m limits only the answers of the cluster: to give up after 1m, use -w 1m\n"; err != nil || !strings.HasSuffix(message, want) {
 		t.Errorf("the message is %q, %v", message, err)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
 	"strings"
 	"syscall"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/testenv"
 )
 
 // benchLocks returns the names of the locks that coordctl bench uses now.
@@ -62,10 +64,13 @@ func TestBenchInterruptedTwice(t *testing.T) {
 	cmd := coordctl(cluster.Target(), "bench", "--duration", "1h", "--one-lock")
 	screen.run(t, tty, cmd)
 	screen.until(t, " of 1h, ")
-	names := benchLocks(t, cluster.Target())
-	if len(names) != 1 {
-		t.Fatalf("the locks are %q", names)
-	}
+	var names []string
+	testenv.Eventually(t, func() error { // the lock exists only while a goroutine holds it or waits for it
+		if names = benchLocks(t, cluster.Target()); len(names) != 1 {
+			return fmt.Errorf("the locks are %q, want one", names)
+		}
+		return nil
+	})
 	if _, err := cluster.Dial(client.WithTTL(time.Hour)).Mutex(names[0]).LockContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -10,34 +10,29 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
+	"time"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/testenv"
 )
 
-const completionBudget = 100 // attempts, because a busy machine may need longer for an answer than a user would wait
-
-// complete returns what coordctl offers for the last word. It asks again until that is what the test wants.
-func complete(t *testing.T, environ []string, want []string, words ...string) (got []string) {
+// complete returns what coordctl offers for the last word. That is nothing if the cluster takes longer than
+// a user would wait, so the tests ask until they get an answer.
+func complete(t *testing.T, environ []string, words ...string) []string {
 	t.Helper()
-	for range completionBudget {
-		var out strings.Builder
-		if code := execute(t.Context(), append([]string{"__completeNoDesc"}, words...), nil, &out, io.Discard, environ); code != 0 {
-			t.Fatalf("%q: exit code %d", words, code)
-		}
-		got = strings.Split(strings.TrimSpace(out.String()), "\n")
-		if slices.Equal(got, want) {
-			break
-		}
+	var out strings.Builder
+	if code := execute(t.Context(), append([]string{"__completeNoDesc"}, words...), nil, &out, io.Discard, environ); code != 0 {
+		t.Fatalf("%q: exit code %d", words, code)
 	}
-	return got
+	return strings.Split(strings.TrimSpace(out.String()), "\n")
 }
 
-func TestCompletion(t *testing.T) {
+// clusterWithNames returns the endpoint of a cluster that has objects of several kinds.
+func clusterWithNames(t *testing.T) string {
+	t.Helper()
 	cluster := newCluster(t)
-	c := cluster.Dial()
+	c := cluster.Dial(client.WithTTL(time.Hour))
 	for _, name := range []string{"deploy/a", "deploy/b", "orders:1", "größe", "my lock", "it's", "$(reboot)", "-x"} {
 		if _, err := c.Mutex(name).LockContext(t.Context()); err != nil {
 			t.Fatal(err)
@@ -56,8 +51,11 @@ func TestCompletion(t *testing.T) {
 		adding.Go(func() { c.WaitGroup(fmt.Sprint("many/", i)).Add(1) })
 	}
 	adding.Wait()
-	environ := []string{endpoint.EnvEndpoints + "=" + cluster.Target()}
+	return cluster.Target()
+}
 
+func TestCompletion(t *testing.T) {
+	environ := []string{endpoint.EnvEndpoints + "=" + clusterWithNames(t)}
 	const noFiles, files = ":4", ":0"
 	for line, want := range map[string][]string{
 		"lock |":                        {"deploy/a", "deploy/b", "größe", "orders:1", noFiles},
@@ -96,27 +94,31 @@ func TestCompletion(t *testing.T) {
 		"--token-file /nowhere lock d|": {noFiles},
 	} {
 		words := strings.Split(strings.TrimSuffix(line, "|"), " ")
-		if diff := cmp.Diff(want, complete(t, environ, want, words...)); diff != "" {
-			t.Errorf("%s: %s", line, diff)
-		}
+		testenv.Eventually(t, func() error {
+			if got := complete(t, environ, words...); !slices.Equal(got, want) {
+				return fmt.Errorf("%s: got %q, want %q", line, got, want)
+			}
+			return nil
+		})
 	}
 	// Only the client of this test has a session.
-	if sessions := complete(t, environ, nil, "session", "revoke", ""); len(sessions) != 2 || len(sessions[0]) != 16 {
-		t.Errorf("the sessions are %q", sessions)
-	}
+	testenv.Eventually(t, func() error {
+		if sessions := complete(t, environ, "session", "revoke", ""); len(sessions) != 2 || len(sessions[0]) != 16 {
+			return fmt.Errorf("the sessions are %q, want one", sessions)
+		}
+		return nil
+	})
 }
 
 // Bash inserts what coordctl offers, completes the command behind --, and runs nothing that the line contains.
 func TestBashCompletion(t *testing.T) {
 	const library = "/usr/share/bash-completion/bash_completion"
+	testenv.Needs(t, "bash")
 	if _, err := os.Stat(library); err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip("install bash-completion: " + err.Error())
+		testenv.Missing(t, "install bash-completion: %v", err)
 	}
 	cluster := newCluster(t)
-	if _, err := cluster.Dial().Mutex("orders:42").LockContext(t.Context()); err != nil {
+	if _, err := cluster.Dial(client.WithTTL(time.Hour)).Mutex("orders:42").LockContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	t.Chdir(t.TempDir())
@@ -137,21 +139,18 @@ COMP_LINE="$*"; COMP_LINE=${COMP_LINE// : /:}; COMP_POINT=${#COMP_LINE}
 compopt() { :; } # it works only while readline completes
 __start_coordctl 2>&1
 printf '%s' "${COMPREPLY[0]}"`
-		got := ""
-		for range completionBudget {
+		testenv.Eventually(t, func() error {
 			cmd := exec.Command("bash", append([]string{"-c", script, "bash"}, c.words...)...)
 			cmd.Env = append(os.Environ(), endpoint.EnvEndpoints+"="+cluster.Target())
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Fatalf("%q: %v\n%s", c.words, err, out)
 			}
-			if got = string(out); got == c.want {
-				break
+			if string(out) != c.want {
+				return fmt.Errorf("%q: bash inserts %q, want %q", c.words, out, c.want)
 			}
-		}
-		if got != c.want {
-			t.Errorf("%q: bash inserts %q, want %q", c.words, got, c.want)
-		}
+			return nil
+		})
 	}
 	if files, err := filepath.Glob("*"); err != nil || len(files) > 0 {
 		t.Errorf("bash has run a command of the line: %q, %v", files, err)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"syscall"
 	"testing"
+	"time"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
@@ -31,7 +32,7 @@ func TestObserverSurvivesOutage(t *testing.T) {
 	wantLine(t, errs, "coordctl: elect cron: out of reach of the cluster")
 	cluster.Node(0).Restart()
 	wantLine(t, errs, "coordctl: elect cron: in reach of the cluster again")
-	c := cluster.Dial()
+	c := cluster.Dial(client.WithTTL(time.Hour))
 	l, err := c.Election("cron", client.WithNote("n")).Campaign(t.Context(), "v")
 	if err != nil {
 		t.Fatal(err)

@@ -46,7 +46,7 @@ func TestExplainWatch(t *testing.T) {
 // Onces and conds, which only programs create, are described and explained too.
 func TestOncesAndCondsAreExplained(t *testing.T) {
 	cluster := newCluster(t)
-	c, other := cluster.Dial(client.WithName("runner")), cluster.Dial(client.WithName("waiter"))
+	c, other := cluster.Dial(client.WithTTL(time.Hour), client.WithName("runner")), cluster.Dial(client.WithTTL(time.Hour), client.WithName("waiter"))
 	output := func(args ...string) string {
 		t.Helper()
 		out, err := coordctl(cluster.Target(), args...).CombinedOutput()

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -28,10 +29,10 @@ var (
 func TestHelpExamplesRun(t *testing.T) {
 	cluster := newCluster(t)
 	t.Setenv(endpoint.EnvEndpoints, cluster.Target())
-	t.Setenv(envLongTimeout, "yes")
+	t.Setenv(envPatient, "yes")
 	t.Chdir(t.TempDir())
 
-	c := cluster.Dial()
+	c := cluster.Dial(client.WithTTL(time.Hour))
 	lines := examples(rootCommandOfTest())
 	slices.Sort(lines)
 	for _, line := range slices.Compact(lines) {

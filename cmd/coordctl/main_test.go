@@ -15,7 +15,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/spf13/cobra"
@@ -36,17 +35,25 @@ func TestMain(m *testing.M) {
 		// terminal. Under ttyin it already leads a session with a terminal, and Setsid fails.
 		"coordctl": func() {
 			_, _ = syscall.Setsid()
-			if os.Getenv(envLongTimeout) != "" {
-				os.Args = slices.Insert(os.Args, 1, "--timeout", "60")
+			if os.Getenv(envPatient) != "" {
+				os.Args = append(os.Args[:1:1], patient(os.Args[1:])...)
 			}
 			main()
 		},
 	})
 }
 
-// envLongTimeout gives coordctl a minute for each answer, because a busy test machine may pause for
-// some seconds.
-const envLongTimeout = "COORDCTL_TEST_LONG_TIMEOUT"
+// envPatient makes coordctl apply patient to its arguments.
+const envPatient = "COORDCTL_TEST_PATIENT"
+
+// patient returns a command line that a stall of the machine does not disturb: coordctl waits a minute for
+// each answer, and runs a command with a lease of an hour. Flags that args has take precedence.
+func patient(args []string) []string {
+	if dashes := slices.Index(args, "--"); dashes >= 0 && !slices.Contains(args[:dashes], "--ttl") {
+		args = slices.Concat(args[:dashes], []string{"--ttl", "1h"}, args[dashes:])
+	}
+	return append([]string{"--timeout", "60"}, args...)
+}
 
 // signalResettingTests lets the commands of the tests begin with no signal ignored, even if the tests
 // were started under nohup or in the background of a script. A signal that the parent catches has its
@@ -68,9 +75,9 @@ func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr
 	return a.Execute(ctx, rootCommand(a, new(process.Reaper)))
 }
 
-// coordctl returns a command that runs coordctl in a process of its own, with a minute for each answer.
+// coordctl returns a command that runs coordctl in a process of its own, with patient arguments.
 func coordctl(target string, args ...string) *exec.Cmd {
-	return exec.Command("coordctl", append([]string{"--endpoints", target, "--timeout", "60"}, args...)...)
+	return exec.Command("coordctl", append([]string{"--endpoints", target}, patient(args)...)...)
 }
 
 // TestUsage runs the scripts that need no cluster: wrong command lines, help and certificates.
@@ -97,7 +104,7 @@ func TestCluster(t *testing.T) {
 		Dir:  "testdata/cluster",
 		Cmds: commands,
 		Setup: func(env *testscript.Env) error {
-			env.Setenv(envLongTimeout, "yes")
+			env.Setenv(envPatient, "yes")
 			env.Setenv("LONG", strings.Repeat("x", 257))
 			return setup(target)(env)
 		},
@@ -209,13 +216,13 @@ func launch(ts *testscript.TestScript, name string, args []string) {
 	}
 	j := &job{cmd: exec.Command(path, args[1:]...)}
 	j.cmd.Dir = ts.Getenv("WORK")
-	for _, key := range []string{"PATH", "WORK", "HOME", "TMPDIR", endpoint.EnvEndpoints, "COORD_LINEAGE", envLongTimeout} {
+	for _, key := range []string{"PATH", "WORK", "HOME", "TMPDIR", endpoint.EnvEndpoints, "COORD_LINEAGE", envPatient} {
 		if v := ts.Getenv(key); v != "" {
 			j.cmd.Env = append(j.cmd.Env, key+"="+v)
 		}
 	}
 	j.cmd.Stdout, j.cmd.Stderr = &j.out, &j.err
-	j.cmd.WaitDelay = time.Minute // grandchildren may keep the pipes open
+	j.cmd.WaitDelay = testenv.Patience // grandchildren may keep the pipes open
 	ts.Check(j.cmd.Start())
 	all, _ := ts.Value(jobs{}).(map[string]*job)
 	all[name] = j

@@ -55,7 +55,7 @@ func TestEndpointsOfSeveralClusters(t *testing.T) {
 		t.Errorf("status of a cluster that does not exist: exit code %d", code)
 	}
 	errs.Reset()
-	code := execute(t.Context(), []string{"--endpoints", a + ",127.0.0.1:1", "--cluster", "ddd", "session", "ls"}, nil, &out, &errs, nil)
+	code := execute(t.Context(), []string{"--timeout", "60", "--endpoints", a + ",127.0.0.1:1", "--cluster", "ddd", "session", "ls"}, nil, &out, &errs, nil)
 	if code != app.ExitUnavailable || !strings.Contains(errs.String(), "127.0.0.1:1 (other endpoints do not belong to cluster ddd)") {
 		t.Errorf("with an endpoint that does not answer: exit code %d: %s", code, &errs)
 	}

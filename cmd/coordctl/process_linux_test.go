@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -50,13 +52,13 @@ func TestSurvivorOfAnotherUserIsReported(t *testing.T) {
 	}
 	program := forAnyUser(t)
 	cluster := newCluster(t)
-	c := cluster.Dial()
+	c := cluster.Dial(client.WithTTL(time.Hour))
 	send(t, c)
 	for name, args := range runCommands() {
 		t.Run(name, func(t *testing.T) {
 			ttl := "5m"
 			if name == "waitgroup" {
-				ttl = "9s" // it has no hold, so it learns of the revocation only by its next renewal, after a third of this
+				ttl = "24s" // it has no hold, so it learns of the revocation only by its next renewal, after a third of this
 			}
 			cmd := coordctl(cluster.Target(), append(args, "--ttl", ttl, "--",
 				"setpriv", "--reuid", "65533", "sh", "-c", "echo $$ $COORD_SESSION_ID; exec sleep 1000")...)
@@ -78,6 +80,12 @@ func TestSurvivorOfAnotherUserIsReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = syscall.Kill(command, syscall.SIGKILL) })
+			testenv.Eventually(t, func() error {
+				if name, err := os.ReadFile("/proc/" + pid + "/comm"); string(name) != "sleep\n" {
+					return errors.Join(fmt.Errorf("the command is %q, want sleep", name), err)
+				}
+				return nil
+			})
 
 			revoke(t, cluster.Target(), session)
 			if message := readLine(t, stderr); !strings.Contains(message, "lost: revoked by an operator; sleep (process "+pid+") still runs") {
@@ -142,19 +150,24 @@ func closeWriters(cmd *exec.Cmd) {
 	}
 }
 
+// readLine returns the next line. It skips messages about a slow cluster.
 func readLine(t *testing.T, r *bufio.Reader) string {
 	t.Helper()
-	s, err := r.ReadString('\n')
-	if err != nil {
-		t.Fatalf("%q, %v", s, err)
+	for {
+		s, err := r.ReadString('\n')
+		if err != nil {
+			t.Fatalf("%q, %v", s, err)
+		}
+		if !slowClusterMessages.MatchString(s) {
+			return strings.TrimSuffix(s, "\n")
+		}
 	}
-	return strings.TrimSuffix(s, "\n")
 }
 
 func revoke(t *testing.T, target, session string) {
 	t.Helper()
 	var errs bytes.Buffer
-	if code := execute(t.Context(), []string{"--endpoints", target, "session", "revoke", session}, nil, io.Discard, &errs, nil); code != 0 {
+	if code := execute(t.Context(), []string{"--endpoints", target, "--timeout", "60", "session", "revoke", session}, nil, io.Discard, &errs, nil); code != 0 {
 		t.Fatal(&errs)
 	}
 }
@@ -184,15 +197,16 @@ func TestHiddenSurvivorIsReported(t *testing.T) {
 	}
 	cluster := newCluster(t)
 	inner := coordctl(cluster.Target(), "lock", "--ttl", "5m", "name", "--",
-		"setpriv", "--reuid", "65533", "sh", "-c", "echo session=$COORD_SESSION_ID; exec sleep 10")
+		"setpriv", "--reuid", "65533", "sh", "-c", "echo session=$COORD_SESSION_ID ready; exec sleep 1000")
 	args := append(clitest.NewPIDNamespace(t), "setsid", "--ctty", "sh", "-c", `mount -o remount,hidepid=2 /proc && exec "$@"`, "sh",
 		"setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", "--inh-caps", "+setuid", "--ambient-caps", "+setuid", forAnyUser(t))
 	cmd := exec.Command(args[0], append(args[1:], inner.Args[1:]...)...)
 	cmd.Env = inner.Env
 	screen, tty := openTerminal(t)
 	screen.run(t, tty, cmd)
-	screen.until(t, "\n")
-	_, session, _ := strings.Cut(strings.TrimSpace(screen.seen.String()), "session=")
+	screen.until(t, " ready")
+	_, session, _ := strings.Cut(screen.seen.String(), "session=")
+	session, _, _ = strings.Cut(session, " ")
 	revoke(t, cluster.Target(), session)
 	screen.until(t, "still runs, because this user may not stop it")
 	if _, err := screen.WriteString("\x03"); err != nil { // unlike coordctl, the terminal may signal the command
@@ -207,9 +221,9 @@ func TestProcessOneLeavesNoZombies(t *testing.T) {
 	container := clitest.NewPIDNamespace(t)
 	// The orphans are gone when coordctl and the shell are the only processes.
 	const script = `for n in 1 2 3 4 5 6 7 8 9 10; do sh -c 'true &'; done
-		while set -- /proc/[0-9]*; [ $# -gt 2 ]; do n=$((n+1)); [ $n -lt 500 ] || exit 8; sleep 0.01; done; exit 7`
+		while set -- /proc/[0-9]*; [ $# -gt 2 ]; do n=$((n+1)); [ $n -lt 12000 ] || exit 8; sleep 0.01; done; exit 7`
 	cluster := newCluster(t)
-	send(t, cluster.Dial())
+	send(t, cluster.Dial(client.WithTTL(time.Hour)))
 	for name, args := range runCommands() {
 		t.Run(name, func(t *testing.T) {
 			inner := coordctl(cluster.Target(), append(args, "--", "sh", "-c", script)...)

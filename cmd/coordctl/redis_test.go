@@ -32,6 +32,7 @@ func redisCommand(t *testing.T, cluster *coordtest.Cluster) func(*testscript.Tes
 			return strings.TrimSpace(reply[1:])
 		}
 		do("CLIENT SETNAME billing")
+		do("CLIENT SETINFO LIB-NAME go-redis")
 		fmt.Fprintln(ts.Stdout(), do(strings.Join(args, " ")))
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/coordtest"
 	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/testenv"
 )
 
 // A cuttableProxy forwards bytes to target until it is cut. Then it drops them, and neither end
@@ -139,7 +140,7 @@ func runAndLose(t *testing.T, cluster *coordtest.Cluster, name, ttl string) erro
 		return fmt.Errorf("the command printed %q: %w", line, err)
 	}
 
-	rival := cluster.Dial()
+	rival := cluster.Dial(client.WithTTL(time.Hour))
 	granted := make(chan error, 1)
 	go func() {
 		_, err := rival.Mutex(name).LockContext(t.Context())
@@ -164,7 +165,7 @@ func runAndLose(t *testing.T, cluster *coordtest.Cluster, name, ttl string) erro
 	default:
 		err = errors.New("another client has the lock, and the command still runs")
 	}
-	late := time.AfterFunc(30*time.Second, func() { _ = cmd.Process.Kill() })
+	late := time.AfterFunc(testenv.Patience, func() { _ = cmd.Process.Kill() })
 	defer late.Stop()
 	if rest := <-gone; rest != "asked\n" {
 		err = errors.Join(err, fmt.Errorf("the command printed %q, so it was killed without TERM", rest))

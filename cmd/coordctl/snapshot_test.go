@@ -43,7 +43,7 @@ func TestSnapshot(t *testing.T) {
 		Dir:  "testdata/snapshot",
 		Cmds: commands,
 		Setup: func(env *testscript.Env) error {
-			env.Setenv(envLongTimeout, "yes")
+			env.Setenv(envPatient, "yes")
 			for _, name := range []string{"OLD", "NEW", "OTHER"} {
 				env.Setenv(name, newCluster(t).Target())
 			}

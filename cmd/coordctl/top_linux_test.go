@@ -15,6 +15,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/testenv"
 )
 
 // A topTerminal is a pseudo-terminal of 80 by 24 cells in which coordctl top runs. top sends only the cells
@@ -75,7 +76,7 @@ func (s *topTerminal) press(keys, pattern string) {
 	if _, err := io.WriteString(s, keys); err != nil {
 		s.t.Fatal(err)
 	}
-	hangs := time.AfterFunc(2*time.Minute, func() { _ = s.cmd.Process.Kill() })
+	hangs := time.AfterFunc(testenv.Patience, func() { _ = s.cmd.Process.Kill() })
 	defer hangs.Stop()
 	for want, b := regexp.MustCompile(pattern), make([]byte, 4096); !want.MatchString(s.screen()); {
 		n, err := s.Read(b)

@@ -76,7 +76,7 @@ func TestWatchSurvivesLeaderChange(t *testing.T) {
 	mu := cluster.Dial(client.WithTTL(time.Hour)).Mutex("watched")
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, stop := context.WithTimeout(t.Context(), testenv.Patience)
 	defer stop()
 	lockOnce := func() {
 		hold, err := mu.LockContext(ctx)
@@ -123,8 +123,10 @@ func TestWatchSurvivesLeaderChange(t *testing.T) {
 	}
 }
 
-// If a node accepts the connection but does not answer, the watch goes on to the next node.
+// If a node accepts the connection but does not answer, the watch goes on to the next node. Each node
+// gets half of --timeout.
 func TestWatchSkipsSilentNode(t *testing.T) {
+	t.Parallel() // it mostly waits
 	cluster := newCluster(t)
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -133,16 +135,16 @@ func TestWatchSkipsSilentNode(t *testing.T) {
 	defer silent.Close()
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	ctx, stop := context.WithTimeout(t.Context(), testenv.Patience)
 	defer stop()
 	r, w := io.Pipe()
 	defer r.Close()
 	watching.Go(func() {
 		var errs bytes.Buffer
-		code := execute(ctx, []string{"--endpoints", silent.Addr().String() + "," + cluster.Target(), "--timeout", "6", "get", "locks", "-w", "-o", "json"}, nil, w, &errs, nil)
+		code := execute(ctx, []string{"--endpoints", silent.Addr().String() + "," + cluster.Target(), "--timeout", "20", "get", "locks", "-w", "-o", "json"}, nil, w, &errs, nil)
 		_ = w.CloseWithError(fmt.Errorf("coordctl ended: %d: %s", code, &errs))
 	})
-	if _, err := cluster.Dial().Mutex("watched").LockContext(ctx); err != nil {
+	if _, err := cluster.Dial(client.WithTTL(time.Hour)).Mutex("watched").LockContext(ctx); err != nil {
 		t.Fatal(err)
 	}
 	if line, err := bufio.NewReader(r).ReadString('\n'); err != nil {

@@ -130,45 +130,49 @@ func TestBenchRate(t *testing.T) {
 
 // A lock that lets everybody in is found out, and so is one whose tokens do not rise.
 func TestBenchFindsViolations(t *testing.T) {
-	for name, lock := range map[string]func(pass int) client.Token{
-		"no exclusion":   func(int) client.Token { return 0 },
-		"repeated token": func(pass int) client.Token { return client.Token(1 + pass/2) },
-	} {
-		ctx, cancel := context.WithCancel(t.Context())
-		var mu sync.Mutex
-		passes := 0
-		r := runFake(ctx, 4, fakeLock{lock: func() (client.Token, error) {
-			mu.Lock()
-			defer mu.Unlock()
-			if passes++; passes == 10_000 {
-				cancel()
+	synctest.Test(t, func(t *testing.T) {
+		for name, lock := range map[string]func(pass int) client.Token{
+			"no exclusion":   func(int) client.Token { return 0 },
+			"repeated token": func(pass int) client.Token { return client.Token(1 + pass/2) },
+		} {
+			ctx, cancel := context.WithCancel(t.Context())
+			var mu sync.Mutex
+			passes := 0
+			r := runFake(ctx, 4, fakeLock{lock: func() (client.Token, error) {
+				mu.Lock()
+				defer mu.Unlock()
+				if passes++; passes == 10_000 {
+					cancel()
+				}
+				return lock(passes), nil
+			}})
+			f, ok := errors.AsType[*app.Failure](r.failure())
+			if r.violations == 0 || !ok || f.Code != app.ExitFailed || !strings.Contains(f.Error(), "NOT EXCLUSIVE") {
+				t.Errorf("%s: %d violations, %v", name, r.violations, r.failure())
 			}
-			return lock(passes), nil
-		}})
-		f, ok := errors.AsType[*app.Failure](r.failure())
-		if r.violations == 0 || !ok || f.Code != app.ExitFailed || !strings.Contains(f.Error(), "NOT EXCLUSIVE") {
-			t.Errorf("%s: %d violations, %v", name, r.violations, r.failure())
 		}
-	}
+	})
 }
 
 // If a holder loses its lock, the next one may have it at the same time. That is no violation, but the
 // result says that the check is incomplete.
 func TestBenchLostLock(t *testing.T) {
-	c := new(lockCheck)
-	c.visit(2, false)
-	c.visit(1, false)
-	if c.violations() != 1 {
-		t.Errorf("%d violations", c.violations())
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	r := runFake(ctx, 1, fakeLock{
-		lock:   func() (client.Token, error) { return 1, nil }, // the same each time
-		unlock: func() error { cancel(); return &client.LostError{Reason: client.ReasonExpired} },
+	synctest.Test(t, func(t *testing.T) {
+		c := new(lockCheck)
+		c.visit(2, false)
+		c.visit(1, false)
+		if c.violations() != 1 {
+			t.Errorf("%d violations", c.violations())
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		r := runFake(ctx, 1, fakeLock{
+			lock:   func() (client.Token, error) { return 1, nil }, // the same each time
+			unlock: func() error { cancel(); return &client.LostError{Reason: client.ReasonExpired} },
+		})
+		if r.violations != 0 || !r.unchecked || r.tally.failed != 1 {
+			t.Errorf("%d violations, unchecked: %v, %d errors", r.violations, r.unchecked, r.tally.failed)
+		}
 	})
-	if r.violations != 0 || !r.unchecked || r.tally.failed != 1 {
-		t.Errorf("%d violations, unchecked: %v, %d errors", r.violations, r.unchecked, r.tally.failed)
-	}
 }
 
 // A load goes on after an error. The exit code is that of the first one.
@@ -235,7 +239,7 @@ func TestBenchSurvivesLeader(t *testing.T) {
 	testenv.System(t)
 	cluster := coordtest.NewCluster(t, 3, engine.FromEnv(t))
 	o := options{duration: app.Duration(time.Hour), goroutines: 4, sessions: 2, oneLock: true}
-	load := newWorkload(o, []*client.Client{cluster.Dial(), cluster.Dial()}, []string{"bench"}, time.Minute)
+	load := newWorkload(o, []*client.Client{cluster.Dial(client.WithTTL(time.Hour)), cluster.Dial(client.WithTTL(time.Hour))}, []string{"bench"}, time.Minute)
 	passed := make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
 	for i, lock := range load.locks {

@@ -3,20 +3,22 @@ package run
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/clitest"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -32,7 +34,7 @@ func newTestRunner(o Options, claim Claim) *runner {
 	return &runner{App: &app.App{}, Options: &o, claim: claim, targets: []string{"127.0.0.1:7600"}}
 }
 
-// A nodeWithoutSessions refuses to open sessions, for a reason.
+// A nodeWithoutSessions leads the cluster aaa, but refuses to open sessions, for a reason.
 type nodeWithoutSessions struct {
 	reason error
 	coordv1.UnimplementedClusterServiceServer
@@ -40,7 +42,7 @@ type nodeWithoutSessions struct {
 }
 
 func (nodeWithoutSessions) Status(context.Context, *coordv1.StatusRequest) (*coordv1.StatusResponse, error) {
-	return &coordv1.StatusResponse{ClusterId: "c", NodeId: "n1", Leading: true}, nil
+	return &coordv1.StatusResponse{ClusterId: "aaa", NodeId: "n1", Leading: true}, nil
 }
 
 func (c nodeWithoutSessions) Attach(grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]) error {
@@ -56,38 +58,45 @@ func TestWaitsForRestoreAndNewLeader(t *testing.T) {
 		"no leader answers": apierror.New(coordv1.Reason_REASON_NO_LEADER,
 			"forward to leader 2a: connection refused; try again", nil),
 	} {
-		t.Run(want, func(t *testing.T) { testDialIsRetried(t, nodeWithoutSessions{reason: reason}, want) })
+		synctest.Test(t, func(t *testing.T) {
+			err := nodeWithoutSessions{reason: reason}.dialError(t, nodeAddress)
+			if !worthRetrying(err) || app.DialReason(err) != want {
+				t.Errorf("coordctl gives up, or does not say %q: %v", want, err)
+			}
+		})
 	}
 }
 
-// testDialIsRetried checks that coordctl dials a node again after the given reason.
-func testDialIsRetried(t *testing.T, node nodeWithoutSessions, want string) {
+const nodeAddress = "127.0.0.1:2"
+
+// dialError returns the error of a dial in a bubble. The node answers at nodeAddress, and nobody listens
+// at other addresses.
+func (n nodeWithoutSessions) dialError(t *testing.T, endpoints string, options ...client.Option) error {
 	t.Helper()
-	addr := clitest.Serve(t, func(s *grpc.Server) {
-		coordv1.RegisterClusterServiceServer(s, node)
-		coordv1.RegisterSessionServiceServer(s, node)
-	})
-	var err error
-	for _, limit := range []time.Duration{time.Second, 10 * time.Second, time.Minute} { // the node may answer too late
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
-		_, err = client.Dial(ctx, addr)
-		cancel()
-		if worthRetrying(err) && app.DialReason(err) == want {
-			return
+	listener, server := bufconn.Listen(1<<16), grpc.NewServer()
+	coordv1.RegisterClusterServiceServer(server, n)
+	coordv1.RegisterSessionServiceServer(server, n)
+	go func() { _ = server.Serve(listener) }() // ends with Stop
+	defer server.Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_, err := client.Dial(ctx, endpoints, append(options, client.WithDialer(func(ctx context.Context, address string) (net.Conn, error) {
+		if address != nodeAddress {
+			return nil, syscall.ECONNREFUSED
 		}
-	}
-	t.Errorf("coordctl gives up: %v", err)
+		return listener.DialContext(ctx)
+	}))...)
+	return err
 }
 
 // If only nodes of other clusters answer, waiting does not help.
 func TestDoesNotWaitForOtherClusters(t *testing.T) {
-	a, _ := clitest.StartSingleNode(t, "aaa")
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, err := client.Dial(ctx, a+",127.0.0.1:1", client.WithCluster("bbb"))
-	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "it belongs to cluster aaa, not bbb") || worthRetrying(err) {
-		t.Errorf("worthRetrying(%v) = %v", err, worthRetrying(err))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		err := nodeWithoutSessions{}.dialError(t, nodeAddress+",127.0.0.1:1", client.WithCluster("bbb"))
+		if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "it belongs to cluster aaa, not bbb") || worthRetrying(err) {
+			t.Errorf("worthRetrying(%v) = %v", err, worthRetrying(err))
+		}
+	})
 }
 
 // If a signal comes at the same time as the grant or the end of -w, either it ends the run, or the
