@@ -126,7 +126,7 @@ test-clients: test-binaries clients/typescript/node_modules ## test the clients 
 
 # -count=1: Go's cache of test results does not notice that the programs have changed.
 test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the nodes of the manifests; needs root
-	$(SOLO) test -C deploy -count=1 -v -p 1 -parallel 6 -timeout 20m ./install ./kubernetes -args -full
+	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -v -p 1 -parallel 6 -timeout 20m ./install ./kubernetes -args -full
 	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
 
 # Without npm, the tests of the libraries for Node.js say that they are missing.
