@@ -107,11 +107,12 @@ test: build ## run the quick tests, which need only Go
 test-binaries:
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
 
-# Many of these tests wait most of the time, so one more package runs than there are processors.
+# Many of these tests wait most of the time, so one more package runs than there are processors. -count=1: each
+# run has new seeds, and Go's cache of results does not notice changes outside the module of a test.
 test-system: export GOGC = 200
 test-system: export TEST_BINARIES = $(CURDIR)/bin/test
 test-system: test-binaries ## run all Go tests at full size, also those with real processes, ports and time
-	$(GOTEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 20m ./test/e2e ./cmd/... $(ALL)
+	$(GOTEST) -count=1 -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 20m ./test/e2e ./cmd/... $(ALL)
 
 clients/typescript/node_modules: clients/typescript/package-lock.json
 	cd clients/typescript && npm ci --ignore-scripts --no-audit --no-fund
@@ -153,8 +154,8 @@ test-etcd: ## run the tests with real processes or real time on etcd
 # -cpu 1: with more processors, Go 1.26's race detector sometimes crashes when two timers of a
 # testing/synctest bubble fire at once. Packages still run in parallel.
 race: ## run the tests under the race detector
-	$(GOTEST) -race -cpu 1 -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(PURE))$$')
-	$(GOTEST) -race -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
+	$(GOTEST) -race -count=1 -cpu 1 -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(PURE))$$')
+	$(GOTEST) -race -count=1 -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
 
 fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together
 	.ci/fuzz $(FUZZTIME)

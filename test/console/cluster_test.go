@@ -70,10 +70,8 @@ func newCluster(t testing.TB) *cluster {
 	t.Helper()
 	_, err := findChromium()
 	need(t, err, "install the package chromium, or set CHROMIUM to the path of the browser")
-	daemon, err := buildDaemon()
-	must(t, err)
 	c := &cluster{t: t, ctx: t.Context(), dir: t.TempDir(), ttl: time.Hour}
-	c.Cluster, err = daemons.New(daemon, c.dir, 3)
+	c.Cluster, err = daemons.New(daemons.BuildForTest(t, daemons.CoorddPackage), c.dir, 3)
 	must(t, err)
 	return c
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"coordd.dev/test/daemons"
+	"coordd.dev/internal/testenv"
 )
 
 const (
@@ -24,15 +24,7 @@ const (
 	pollInterval = 50 * time.Millisecond
 )
 
-var (
-	binaries     string // a directory, which TestMain makes and removes
-	stopChromium = func() {}
-)
-
-// buildDaemon returns the path of coordd.
-var buildDaemon = sync.OnceValues(func() (string, error) {
-	return daemons.Build(context.Background(), "coordd.dev/cmd/coordd", binaries)
-})
+var stopChromium = func() {}
 
 // startChromium starts the browser that all tests share, with a new profile. TestMain stops it.
 var startChromium = sync.OnceValues(func() (context.Context, error) {
@@ -67,10 +59,6 @@ func TestMain(m *testing.M) {
 }
 
 func runTests(m *testing.M) (code int, err error) {
-	if binaries, err = os.MkdirTemp("", "coordd-console-"); err != nil {
-		return 0, err
-	}
-	defer os.RemoveAll(binaries)
 	defer func() { stopChromium() }()
 	// The tests mostly wait for the next update of a page. The flag -parallel still overrides this.
 	if err := flag.Set("test.parallel", "3"); err != nil {
@@ -82,13 +70,9 @@ func runTests(m *testing.M) (code int, err error) {
 // need skips a test for which something is not installed, or fails it if CI is set.
 func need(t testing.TB, missing error, advice string) {
 	t.Helper()
-	if missing == nil {
-		return
+	if missing != nil {
+		testenv.Missing(t, "%v; %s", missing, advice)
 	}
-	if os.Getenv("CI") != "" {
-		t.Fatalf("%v; %s", missing, advice)
-	}
-	t.Skipf("%v; %s", missing, advice)
 }
 
 // must ends the test if one of the errors is not nil.

@@ -6,6 +6,8 @@
 //	err = leader.Kill() // with SIGKILL; leader.Start starts it again with the same flags
 //	err = c.Stop()
 //
+// A test calls [StartForTest], which also builds coordd, stops the nodes and prints their logs after a failure.
+//
 // A cluster keeps its ports until Stop, so a node that is started again always gets its old ones.
 // The package does not restart a process that ends, and does not remove data.
 package daemons

@@ -93,7 +93,7 @@ func TestCommands(t *testing.T) {
 	testenv.Needs(t, "curl")
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
-	node, dir := startNode(ctx, t)
+	node, dir := startNode(t)
 	t.Run("api", func(t *testing.T) { testAPI(ctx, t, node, "docs/api.md", 6, os.Getenv("PATH")) })
 	t.Run("curl", func(t *testing.T) {
 		tools := filepath.Join(t.TempDir(), "tools")
@@ -107,26 +107,13 @@ func TestCommands(t *testing.T) {
 }
 
 // startNode starts a real coordd until the test ends. It also returns a directory that has coordctl.
-func startNode(ctx context.Context, t *testing.T) (node *daemons.Node, dir string) {
+func startNode(t *testing.T) (node *daemons.Node, dir string) {
 	t.Helper()
 	dir = t.TempDir()
-	if _, err := daemons.Build(ctx, "coordd.dev/cmd/coordctl", dir); err != nil {
+	if err := os.Symlink(daemons.BuildForTest(t, daemons.CoordctlPackage), filepath.Join(dir, "coordctl")); err != nil {
 		t.Fatal(err)
 	}
-	binary, err := daemons.Build(ctx, "coordd.dev/cmd/coordd", t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := daemons.Start(ctx, binary, t.TempDir(), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.Stop(); err != nil {
-			t.Error(err)
-		}
-	})
-	return c.Nodes()[0], dir
+	return daemons.StartForTest(t, 1).Nodes()[0], dir
 }
 
 // testAPI checks that a page has at least the given number of examples, and that they print the output that it shows.

@@ -56,7 +56,7 @@ func TestWorkerInGo(t *testing.T) {
 	}
 	runGo(ctx, t, module, "build", "-ldflags=-s", "-o", "worker", ".")
 
-	node, dir := startNode(ctx, t)
+	node, dir := startNode(t)
 	env := []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "COORD_ENDPOINTS=" + node.Client}
 	send := regexp.MustCompile("(?m)^coordctl send .*$").FindString(read(t, "docs/go.md"))
 	if _, err := runExamples(ctx, []example{{script: send}}, env...); err != nil || send == "" {

@@ -68,7 +68,8 @@ func TestRestartLogsNoAlarm(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
-			c := startCluster(ctx, t, 3, "--engine", engine)
+			c := newCluster(t, 3, "--engine", engine)
+			must(t, c.Start(ctx))
 			stop := load(ctx, t, c)
 			for _, n := range c.Nodes() {
 				must(t, n.Terminate())

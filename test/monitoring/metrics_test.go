@@ -122,8 +122,7 @@ func TestMetrics(t *testing.T) {
 	files, flags := writeCertificate(t)
 	source, err := certs.Open(files, slog.New(slog.DiscardHandler))
 	must(t, err)
-	c, err := newCluster(t, 1, flags...)
-	must(t, err)
+	c := newCluster(t, 1, flags...)
 	c.UseTLS(source.ClientConfig("127.0.0.1"))
 	must(t, c.Start(ctx))
 

@@ -22,15 +22,10 @@ func TestLockSurvivesLeader(t *testing.T) {
 	coordd, coordctl := program(t, "coordd"), program(t, "coordctl")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
-	cluster, err := daemons.Start(ctx, coordd, t.TempDir(), 3)
-	if err != nil {
+	cluster := daemons.NewForTest(t, coordd, 3)
+	if err := cluster.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	defer func() {
-		if err := cluster.Stop(); err != nil {
-			t.Error(err)
-		}
-	}()
 	lock := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, coordctl, append([]string{"lock", "--ttl", "10m", "--timeout", "1m"}, args...)...)
 		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "COORD_ENDPOINTS=" + cluster.Target()} // none of the user's settings
@@ -86,10 +81,5 @@ func program(t *testing.T, name string) string {
 	if *bin != "" {
 		return filepath.Join(*bin, name)
 	}
-	testenv.System(t)
-	path, err := daemons.Build(t.Context(), "coordd.dev/cmd/"+name, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return daemons.BuildForTest(t, "coordd.dev/cmd/"+name)
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"coordd.dev/internal/testenv"
 )
 
 var full = flag.Bool("full", false, "also check and run the recipes in Python and TypeScript")
@@ -111,13 +113,9 @@ func need(t *testing.T, what string, command ...string) {
 	if !*full {
 		t.Skip("run the test with -args -full")
 	}
-	if exec.CommandContext(t.Context(), command[0], command[1:]...).Run() == nil {
-		return
+	if exec.CommandContext(t.Context(), command[0], command[1:]...).Run() != nil {
+		testenv.Missing(t, "this test needs %s", what)
 	}
-	if os.Getenv("CI") != "" {
-		t.Fatal("this test needs " + what)
-	}
-	t.Skip("this test needs " + what)
 }
 
 func mustRun(t *testing.T, command ...string) {
