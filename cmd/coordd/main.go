@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"regexp"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -98,13 +99,19 @@ func exitCode(err error, stderr io.Writer) int {
 // A usageError is a mistake in the command line or the settings.
 type usageError struct{ err error }
 
-// Error replaces pflag's words for what a value must look like by those of the help texts.
+// Error replaces the texts of Go's parsers, which name Go functions, by what a value must look
+// like.
 func (e *usageError) Error() string {
-	return strings.NewReplacer(
-		"must be an integer", "must be a whole number",
-		"must be a non-negative integer", "must be a whole number",
-		`must be a duration like "30s" or "5m"`, "must be a time such as 500ms, 10s or 5m",
-	).Replace(e.err.Error())
+	text := e.err.Error()
+	for _, r := range []struct{ parser, want string }{
+		{`strconv\.ParseBool: parsing "([^"\\]|\\.)*": invalid syntax`, "must be true or false"},
+		{`strconv\.\w+: parsing "([^"\\]|\\.)*": invalid syntax`, "must be a whole number"},
+		{`strconv\.\w+: parsing "([^"\\]|\\.)*": `, ""},
+		{`time: (invalid|missing unit in|unknown unit .* in) duration "([^"\\]|\\.)*"`, "must be a time such as 500ms, 10s or 5m"},
+	} {
+		text = regexp.MustCompile(r.parser).ReplaceAllString(text, r.want)
+	}
+	return text
 }
 
 func (e *usageError) Unwrap() error { return e.err }

@@ -55,10 +55,8 @@ func UnknownCommand(cmd *cobra.Command, args []string) error {
 // belongs to flock, timeout or consul lock, the hint names the flag to use instead.
 func FlagError(cmd *cobra.Command, err error) *Failure {
 	f := UsageError(cmd, err.Error())
-	if invalid, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		if number, ok := errors.AsType[*strconv.NumError](parseError(invalid)); ok {
-			f.Reason = strings.TrimSuffix(f.Reason, invalid.Unwrap().Error()) + number.Err.Error()
-		}
+	if number, ok := errors.AsType[*strconv.NumError](err); ok {
+		f.Reason = strings.Replace(f.Reason, number.Error(), number.Err.Error(), 1) // leaves out the name of the Go function
 	}
 	flag, unknown := strings.CutPrefix(err.Error(), "unknown flag: --")
 	if !unknown {
@@ -94,22 +92,6 @@ func FlagError(cmd *cobra.Command, err error) *Failure {
 		f.Hint = didYouMean("--", similar)
 	}
 	return f
-}
-
-// parseError returns why a value does not fit the type of its flag. pflag itself says "must be an integer"
-// also for an integer that is too large.
-func parseError(invalid *pflag.InvalidValueError) (err error) {
-	switch value := invalid.GetValue(); invalid.GetFlag().Value.Type() {
-	case "int":
-		_, err = strconv.ParseInt(value, 0, strconv.IntSize)
-	case "int64":
-		_, err = strconv.ParseInt(value, 0, 64)
-	case "uint64":
-		_, err = strconv.ParseUint(value, 0, 64)
-	case "bool":
-		_, err = strconv.ParseBool(value)
-	}
-	return err
 }
 
 // ArgRange accepts from least to most arguments.
