@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -56,14 +55,6 @@ func ReasonText(reason string) string {
 		return "no reason was given"
 	}
 	return humanize.Sanitize(reason)
-}
-
-// Approximately returns an estimated duration.
-func Approximately(d time.Duration) string {
-	if d < time.Second {
-		return "less than a second"
-	}
-	return "about " + humanize.Duration(d.Round(time.Second))
 }
 
 // IsAre returns the verb for a subject that counts n things.

@@ -256,12 +256,12 @@ func expectedWaitsText(r *coordv1.ExplainObjectResponse, verb string) string {
 	var all []string
 	waits := r.GetExpectedWaits()
 	if len(waits) > 0 {
-		all = append(all, "the first waiter "+verb+" in "+app.Approximately(waits[0].AsDuration()))
+		all = append(all, "the first waiter "+verb+" in "+humanize.Approximately(waits[0].AsDuration()))
 	}
 	if n := len(waits); n > 1 {
-		all = append(all, fmt.Sprintf("waiter %d in %s", n, app.Approximately(waits[n-1].AsDuration())))
+		all = append(all, fmt.Sprintf("waiter %d in %s", n, humanize.Approximately(waits[n-1].AsDuration())))
 	}
-	all = append(all, "a new waiter "+verb+" in "+app.Approximately(r.GetExpectedWaitOfNext().AsDuration()))
+	all = append(all, "a new waiter "+verb+" in "+humanize.Approximately(r.GetExpectedWaitOfNext().AsDuration()))
 	return strings.Join(all, ", ")
 }
 

@@ -126,5 +126,5 @@ func tokenWaitText(d *client.Description, place int) string {
 	if seconds > year.Seconds() {
 		return ", more than a year to go"
 	}
-	return ", " + app.Approximately(time.Duration(seconds*float64(time.Second))) + " to go"
+	return ", " + humanize.Approximately(time.Duration(seconds*float64(time.Second))) + " to go"
 }
