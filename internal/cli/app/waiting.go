@@ -15,9 +15,6 @@ const (
 	StatusTimeout = time.Second
 )
 
-// RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
-func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
-
 // TimeoutHint returns a hint for users who gave --timeout and meant -w, because flock(1) calls it so.
 func (a *App) TimeoutHint(limited bool) string {
 	if !a.TimeoutSet || limited {
@@ -36,6 +33,9 @@ func NewTimer(d time.Duration) *time.Timer {
 	t.Stop()
 	return t
 }
+
+// RunAfter calls f after d. stop prevents the call, or waits for it if it has begun.
+func RunAfter(d time.Duration, f func()) (stop func()) { return runAfterSteps(1, d, f) }
 
 // RunAfterRunning is [RunAfter] for a short limit on the answer of a node. A stall of this process counts as
 // a tenth of d at most, so that an answer that has arrived in the meantime is still read.

@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -142,11 +141,14 @@ func TestLossSendsTermThenKill(t *testing.T) {
 
 // The time until KILL begins with the loss, even if the loss is noticed later. After a pause of the
 // machine the lease may be long over, and KILL follows at once. The command still has KillTimeout
-// to end before it is reported. It often ends before the first look, hence the repetitions.
+// to end before it is reported. A killed process needs a processor to end, so a low priority delays that.
 func TestKillAfterCountsFromTheLoss(t *testing.T) {
-	for _, reason := range slices.Repeat([]client.Reason{client.ReasonExpired, client.ReasonPaused}, 5) {
+	for _, reason := range []client.Reason{client.ReasonExpired, client.ReasonPaused} {
 		c := startTestChild(t, ignoresTerm)
 		c.awaitReady(t)
+		if err := syscall.Setpriority(syscall.PRIO_PROCESS, c.pid(), 19); err != nil {
+			t.Fatal(err)
+		}
 		c.holdErr = &client.LostError{Reason: reason, At: time.Now().Add(-2 * never)}
 		close(c.lost)
 		if status, _ := c.superviseUntil(t, never, 0, HoldLost); status != 128+9 {

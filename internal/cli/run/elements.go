@@ -72,8 +72,7 @@ type elementWorker struct {
 	pause        time.Duration // after the next failure, if the channel has no retry policy
 }
 
-// run runs the command for one element. With --follow it does so until the channel is closed
-// and empty.
+// run runs the command for one element. With --follow it does so until the channel is closed and empty.
 func (w *elementWorker) run(ctx context.Context, cmd *exec.Cmd) error {
 	var c *client.Client
 	var hold Hold // what to give back at the end

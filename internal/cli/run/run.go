@@ -108,21 +108,21 @@ func (r *runner) runCommand(c *client.Client, hold Hold, cmd *exec.Cmd) (*proces
 	}
 	cmd.Env = childEnv(r.Environ, held, hold.Token(), c.Session().ID, r.ancestors)
 	cmd.Env = append(cmd.Env, r.env...)
-	if d, ok := hold.(inputHold); ok {
-		d.passTo(cmd)
+	if input, ok := hold.(inputHold); ok {
+		input.passTo(cmd)
 	}
 	child, err := process.Start(cmd, r.reaper)
 	if err != nil {
 		return nil, process.StartFailure(r.argv[0], err)
 	}
-	// SIGWINCH is passed on, but must not end a wait. Only the command line knows what it means
-	// to the command: it stops Apache's httpd.
+	// SIGWINCH is passed on, but must not end a wait. coordctl cannot know what it means to the command:
+	// Apache's httpd, for example, stops.
 	resizes := make(chan os.Signal, 1)
 	signal.Notify(resizes, syscall.SIGWINCH)
 	defer signal.Stop(resizes)
-	g := r.supervisor(hold)
-	g.Resizes = resizes
-	reason, err := g.Supervise(child)
+	s := r.supervisor(hold)
+	s.Resizes = resizes
+	reason, err := s.Supervise(child)
 	switch reason {
 	case process.HoldLost:
 		return child, r.lostError(hold, child.Outcome())
