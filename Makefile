@@ -34,8 +34,9 @@ CONSOLEFLAGS ?=
 # The Python that has pytest, mypy and flake8. Debian's packages are for the one in /usr/bin.
 PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 
-# The pure packages and their simulation have no goroutines, so `make race` leaves them out.
-PURE := channel|election|latch|limiter|lock|table|test/sim|internal/core(/.*)?
+# `make race` leaves out the pure packages and their simulation, which have no goroutines, and the tests that
+# only read sources or run programs that are built without the race detector.
+NORACE := channel|election|latch|limiter|lock|table|internal/(core(/.*)?|arch|buildinfo)|test/(sim|docs|overlay|planted|quickstart)
 
 .DEFAULT_GOAL := help
 # Number of random cases that `make exact` checks.
@@ -149,12 +150,13 @@ screenshots: ## make the pictures of the console in docs/images; takes three min
 
 # -count=1: Go's cache of test results does not notice a change of COORDD_ENGINE.
 test-etcd: ## run the tests with real processes or real time on etcd
-	COORDD_ENGINE=etcd $(GO) test -tags onetcd -count=1 -timeout 15m ./test/e2e ./test/fence ./test/docs ./test/jepsen-lite/load ./client ./cmd/coordctl ./coordtest ./examples/...
+	COORDD_ENGINE=etcd $(GOTEST) -tags onetcd -count=1 -timeout 20m ./test/e2e ./test/fence ./test/docs ./test/jepsen-lite/load \
+		./client ./cmd/coordctl ./internal/cli/... ./coordtest ./examples/...
 
 # -cpu 1: with more processors, Go 1.26's race detector sometimes crashes when two timers of a
 # testing/synctest bubble fire at once. Packages still run in parallel.
 race: ## run the tests under the race detector
-	$(GOTEST) -race -count=1 -cpu 1 -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(PURE))$$')
+	$(GOTEST) -race -count=1 -cpu 1 -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE))$$')
 	$(GOTEST) -race -count=1 -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
 
 fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together
@@ -182,7 +184,7 @@ jepsen-soak: ## the same with five nodes for DURATION=20m; writes a report to je
 	$(GO) run ./test/jepsen-lite -engine $(ENGINE) -duration $(DURATION) -nodes 5 -out jepsen-soak $(if $(SEED),-seed $(SEED)) $(JEPSENFLAGS)
 
 compat: ## check that data, API, commands, nodes and clients of earlier releases still work
-	$(GO) test ./test/compat -count=1 -timeout 30m -args -full
+	$(GOTEST) ./test/compat -count=1 -timeout 30m -args -full
 	for release in $(RELEASE); do \
 		$(GO) run ./test/jepsen-lite -release $$release -seed 1 -faults 'process: *,network: leader alone' || exit; \
 	done

@@ -66,7 +66,7 @@ Exit codes of all other commands:
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
 	root.AddCommand(slices.Concat(run.Commands(a, reaper), data.Commands(a, reaper), inspect.Commands(a), admin.Commands(a), bench.Commands(a))...)
-	root.AddCommand(versionCommand(a), manCommand(a))
+	root.AddCommand(versionCommand(a), manCommand())
 	addSynonyms(root)
 	groupCommands(root)
 	checkHelpTopic(root)

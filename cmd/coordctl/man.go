@@ -8,7 +8,7 @@ import (
 )
 
 // manCommand writes the manual pages for packages. It is hidden, because users read the pages with man.
-func manCommand(a *app.App) *cobra.Command {
+func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:         "man DIR",
 		Short:       "Write the manual pages to a directory",

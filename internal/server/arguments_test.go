@@ -309,7 +309,7 @@ func updateWith(change func(*coordv1.MapOp)) func(*unaryClient) error {
 }
 
 // The message names the field that is wrong, and the call does not reach the log.
-func TestInvalidArgumentsOfJobs(t *testing.T) {
+func TestInvalidArgumentsOfVersion6(t *testing.T) {
 	runScript(t, func(n *node, s *script) {
 		entries := n.engine.numEntries()
 		for _, test := range [][2]string{

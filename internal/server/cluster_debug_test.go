@@ -108,7 +108,7 @@ func TestCollectDebugOnce(t *testing.T) {
 }
 
 // CollectDebug counts limiters and delayed elements, and hides groups like other names.
-func TestCollectDebugOfJobs(t *testing.T) {
+func TestCollectDebugOfVersion6(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeaderWith(t, func(c *server.Config, _ *raftstore.Config) {
 			c.Debug = func(_ context.Context, r *redact.Redactor, add func(string, []byte) error) error {

@@ -45,8 +45,8 @@ func (nodeWithoutSessions) Status(context.Context, *coordv1.StatusRequest) (*coo
 	return &coordv1.StatusResponse{ClusterId: "aaa", NodeId: "n1", Leading: true}, nil
 }
 
-func (c nodeWithoutSessions) Attach(grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]) error {
-	return c.reason
+func (n nodeWithoutSessions) Attach(grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]) error {
+	return n.reason
 }
 
 // coordctl waits for a lock while a new cluster waits for its backup, and when the leader has just

@@ -106,7 +106,7 @@ func holdersText(held string, holders []client.Holder) string {
 	return s
 }
 
-// KeyText continues a sentence that names a Redis client as the holder.
+// keyText continues a sentence that names a Redis client as the holder.
 func keyText(h client.Holder) string {
 	switch {
 	case h.Polling:
