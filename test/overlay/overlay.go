@@ -73,7 +73,7 @@ func Write(root, dir string, edits []Edit) (string, error) {
 	}
 	replace := map[string]string{}
 	for file, text := range texts {
-		to := filepath.Join(dir, strings.ReplaceAll(file, "/", "-"))
+		to := filepath.Join(dir, strings.ReplaceAll(file, "/", "-")+".edited") // dir must not become a package of the checkout
 		if err := os.WriteFile(to, []byte(text), 0o600); err != nil {
 			return "", fmt.Errorf("write edited file: %w", err)
 		}
