@@ -154,7 +154,9 @@ test-etcd: ## run the tests with real processes or real time on etcd
 		./client ./cmd/coordctl ./internal/cli/... ./coordtest ./examples/...
 
 # -cpu 1: with more processors, Go 1.26's race detector sometimes crashes when two timers of a
-# testing/synctest bubble fire at once. Packages still run in parallel.
+# testing/synctest bubble fire at once. Packages still run in parallel. Tests start their own binary hundreds of
+# times, and by default the race detector lets each process sleep for a second when it exits.
+race: export GORACE = atexit_sleep_ms=0
 race: ## run the tests under the race detector
 	$(GOTEST) -race -count=1 -cpu 1 -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE))$$')
 	$(GOTEST) -race -count=1 -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
