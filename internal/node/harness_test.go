@@ -94,14 +94,28 @@ func startNode(t *testing.T, cfg Config, ports *Ports) *process {
 // time. change may be nil.
 func startInBubble(t *testing.T, change func(*Config)) *process {
 	t.Helper()
-	cfg := Config{
-		Name: "n1", DataDir: filepath.Join(t.TempDir(), "data"), Engine: EngineRaft, LogFormat: "text",
-		ListenClient: "127.0.0.1:1", ListenPeer: "127.0.0.1:2", ListenAdmin: "127.0.0.1:3", ListenRedis: "127.0.0.1:4",
-	}
+	cfg := memoryConfig(t, 1)
 	if change != nil {
 		change(&cfg)
 	}
-	memory := hrafttest.NewNetwork()
+	p := startInMemory(t, hrafttest.NewNetwork(), cfg)
+	p.awaitReady(t)
+	return p
+}
+
+// memoryConfig returns the configuration of the node with this number for startInMemory.
+func memoryConfig(t *testing.T, number int) Config {
+	t.Helper()
+	address := func(port int) string { return fmt.Sprintf("127.0.0.%d:%d", number, port) }
+	return Config{
+		Name: fmt.Sprintf("n%d", number), DataDir: filepath.Join(t.TempDir(), "data"), Engine: EngineRaft, LogFormat: "text",
+		ListenClient: address(1), ListenPeer: address(2), ListenAdmin: address(3), ListenRedis: address(4),
+	}
+}
+
+// startInMemory runs a node whose ports are on a network in memory.
+func startInMemory(t *testing.T, memory *hrafttest.Network, cfg Config) *process {
+	t.Helper()
 	listen := func(address string) net.Listener {
 		l, err := memory.Listen(address)
 		if err != nil {
@@ -111,11 +125,13 @@ func startInBubble(t *testing.T, change func(*Config)) *process {
 	}
 	p := startNode(t, cfg, &Ports{
 		Client: listen(cfg.ListenClient), Peer: listen(cfg.ListenPeer), Admin: listen(cfg.ListenAdmin), Redis: listen(cfg.ListenRedis),
+		DialPeer: func(ctx context.Context, address string) (net.Conn, error) {
+			return memory.Dial(ctx, cfg.ListenPeer, address)
+		},
 	})
 	p.connect = func(ctx context.Context, _, address string) (net.Conn, error) {
 		return memory.Dial(ctx, "127.0.0.1:5", address)
 	}
-	p.awaitReady(t)
 	return p
 }
 

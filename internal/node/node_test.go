@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -20,6 +21,7 @@ import (
 	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
+	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -56,6 +58,35 @@ func TestThreeNodes(t *testing.T) {
 	// Any node may lead now, also the old leader if the machine is busy. The server's own tests
 	// check that a leader hands over when it stops.
 	awaitStatus(t, nodes)
+}
+
+// Three nodes that start together, run for a minute and stop together, as those of coordd dev do, log no
+// warning. In virtual time no stall of the machine gives them a reason to.
+func TestHealthyClusterLogsNoWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfgs := []Config{memoryConfig(t, 1), memoryConfig(t, 2), memoryConfig(t, 3)}
+		join := []string{cfgs[0].ListenPeer, cfgs[1].ListenPeer, cfgs[2].ListenPeer}
+		memory := hrafttest.NewNetwork()
+		var nodes []*process
+		for _, cfg := range cfgs {
+			cfg.Join, cfg.BootstrapExpect, cfg.LogLevel = join, len(cfgs), slog.LevelWarn
+			nodes = append(nodes, startInMemory(t, memory, cfg))
+		}
+		for _, n := range nodes {
+			n.awaitReady(t)
+		}
+		awaitStatus(t, nodes)
+		time.Sleep(time.Minute)
+		for _, n := range nodes {
+			n.cancel()
+		}
+		for _, n := range nodes {
+			n.stop(t)
+			if log := n.log.String(); log != "" {
+				t.Errorf("node %s warns although nothing is wrong:\n%s", n.cfg.Name, log)
+			}
+		}
+	})
 }
 
 // awaitStatus waits until all nodes report the same cluster, and returns the leader.

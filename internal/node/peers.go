@@ -14,6 +14,7 @@ import (
 func (n *Node) openPeerPort(log *audit.Log) {
 	n.mux = peer.NewMux(peer.MuxConfig{
 		Listener:  n.ports.Peer,
+		Dial:      n.ports.DialPeer,
 		TLS:       n.tls.peer,
 		Etcd:      n.cfg.Engine == EngineEtcd && n.cfg.Etcd.embedded(),
 		Identity:  n.identity,

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +18,9 @@ import (
 type Ports struct {
 	Client, Peer, Admin net.Listener
 	Redis               net.Listener // nil without --listen-redis
+
+	// DialPeer connects to the peer port of another node, on the network of these ports. The default is TCP.
+	DialPeer func(ctx context.Context, address string) (net.Conn, error)
 }
 
 // Listen opens the ports. That is the first thing that a node does, so that a port in use is

@@ -13,10 +13,10 @@ import (
 // Without a parent that waits for them they would stay in the process table as zombies.
 //
 // os/exec waits for the command itself, because it needs the exit status. The zero value reaps nothing
-// until start is called.
+// until Start is called.
 type Reaper struct {
 	childSignals chan os.Signal // SIGCHLD
-	done         chan struct{}  // closed when the goroutine of start has returned
+	done         chan struct{}  // closed when the goroutine of Start has returned
 
 	// startCommand holds mu until it has set commandPID, so that reap never takes the command for an
 	// orphan.
