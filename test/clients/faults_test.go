@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	shortTTL  = 3.0 // seconds, where a lease has to end
-	steadyTTL = 5.0 // where a client has to keep its lease for several TTLs, even on a loaded machine
+	// shortTTL is for the cases that wait for one TTL or more, in seconds. It outlasts a stall of some seconds.
+	shortTTL = 12.0
 
 	// manyCalls is more than the finished calls of a session that the cluster remembers.
 	manyCalls = 140
@@ -138,7 +138,7 @@ func (s scene) expectOneElement() {
 
 // The connection is away until a renewal has failed.
 func testBriefCut(s scene) {
-	d, p := s.connect(1, object{"ttl": steadyTTL}), s.proxies[0]
+	d, p := s.connect(1, object{"ttl": shortTTL}), s.proxies[0]
 	held := d.must(lock(s.name), "held")
 	var failed atomic.Bool
 	p.decide(func(m message) verdict {
@@ -149,7 +149,7 @@ func testBriefCut(s scene) {
 		return cut
 	})
 	p.server.CloseClientConnections()
-	check(s.t, pause(s.ctx, seconds(1.2*steadyTTL)))
+	check(s.t, pause(s.ctx, seconds(1.2*shortTTL)))
 	if !failed.Load() {
 		s.t.Error("no renewal has failed")
 	}
@@ -168,12 +168,12 @@ func testLongCut(s scene) {
 }
 
 func testSilentNode(s scene) {
-	d := s.connect(3, object{"ttl": steadyTTL})
+	d := s.connect(3, object{"ttl": shortTTL})
 	held := d.must(lock(s.name), "held")
 	s.proxies[0].always(swallow)
 	d.must(put(s.name, 7), "ok")
 	s.expectOneElement()
-	check(s.t, pause(s.ctx, time.Until(held.at.Add(seconds(1.5*steadyTTL)))))
+	check(s.t, pause(s.ctx, time.Until(held.at.Add(seconds(1.5*shortTTL)))))
 	s.expectKept(d, held)
 }
 
@@ -196,14 +196,14 @@ func testKilledProcess(s scene) {
 }
 
 func testBlockedProgram(s scene) {
-	d := s.connect(3, object{"ttl": steadyTTL})
+	d := s.connect(3, object{"ttl": shortTTL})
 	held := d.must(lock(s.name), "held")
-	d.must(object{"do": "block", "id": "block", "seconds": 2.2 * steadyTTL}, "ok")
+	d.must(object{"do": "block", "id": "block", "seconds": 2.2 * shortTTL}, "ok")
 	s.expectKept(d, held)
 }
 
 func testRevokedSession(s scene) {
-	d := s.connect(3, object{"ttl": steadyTTL})
+	d := s.connect(3, object{"ttl": shortTTL})
 	held := d.must(lock(s.name), "held")
 	session, err := strconv.ParseUint(string(s.expectHolder(held).Session), 16, 64)
 	check(s.t, err)

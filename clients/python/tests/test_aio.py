@@ -49,7 +49,7 @@ async def test_a_blocked_event_loop_does_not_stop_the_renewals(coordd_endpoints,
     def since_renewal():
         return float(operator.holders("lock", name)[0]["renewed"].rstrip("s"))
 
-    async with coordd.AsyncClient(coordd_endpoints, ttl=6, cluster="") as client, client.lock(name):
+    async with coordd.AsyncClient(coordd_endpoints, ttl=10, cluster="") as client, client.lock(name):
         start = time.monotonic()
         until(lambda: time.monotonic() - start > 1 + since_renewal())
 

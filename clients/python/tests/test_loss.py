@@ -25,7 +25,7 @@ def test_a_revoked_hold_stays_until_the_work_has_ended(connect, client, operator
     holders_in_clean_up, entered = [], []
 
     def run():
-        with connect(ttl=6).lock(name):
+        with connect(ttl=10).lock(name):
             try:
                 entered.append(True)
                 work()

@@ -9,6 +9,9 @@ import { after } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { Client } from "coordd";
 
+/** A TTL for tests that wait for a renewal or for the end of a lease. It outlasts a stall of some seconds. */
+export const shortTTL = 10_000;
+
 /** Starts `coordd dev`, which stops after the tests of the file. */
 export async function startNode() {
   const binary = process.env.COORDD_BINARY || "coordd";

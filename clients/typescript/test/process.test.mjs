@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import { HoldLostError } from "coordd";
-import { aborted, startNode, until } from "./cluster.mjs";
+import { aborted, shortTTL, startNode, until } from "./cluster.mjs";
 
 const { connect, api, run } = await startNode();
 const holderOf = async (kind, name) => (await api(`objects:describe?kind=${kind}&name=${name}`)).description.holders[0];
@@ -21,7 +21,7 @@ describe("a program", { concurrency: true, timeout: 120_000 }, () => {
   test("stays alive while it waits and while it leads, and ends after a loss", async (t) => {
     const first = await connect(t).election("alive").campaign("first");
     const { line, exit } = run(t, `import { Client } from "coordd";
-      const { signal } = await new Client({ ttl: 3000 }).election("alive").campaign("second");
+      const { signal } = await new Client({ ttl: ${shortTTL} }).election("alive").campaign("second");
       console.log("leads");
       signal.onabort = () => console.log(signal.reason.name);`);
     await until(async () => (await api("objects:describe?kind=election&name=alive")).description.waiters.length === 1);
@@ -33,8 +33,8 @@ describe("a program", { concurrency: true, timeout: 120_000 }, () => {
 
   test("keeps its lock while its event loop is blocked for three TTLs", async (t) => {
     const { line, exit } = run(t, `import { Client } from "coordd";
-      await new Client({ ttl: 2000 }).locks.request("blocked", (lock) => {
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 6000);
+      await new Client({ ttl: ${shortTTL} }).locks.request("blocked", (lock) => {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${3 * shortTTL});
         console.log(lock.lost);
       });`);
     assert.deepEqual([await line(), await exit], ["false", 0]);
@@ -43,7 +43,7 @@ describe("a program", { concurrency: true, timeout: 120_000 }, () => {
   test("sees a loss in its first statement after a pause", async (t) => {
     const { child, line, exit } = run(t, `import { writeSync } from "node:fs";
       import { Client } from "coordd";
-      await new Client({ ttl: 2000 }).locks.request("paused", (lock) => {
+      await new Client({ ttl: ${shortTTL} }).locks.request("paused", (lock) => {
         writeSync(1, "held\\n");
         process.kill(process.pid, "SIGSTOP");
         writeSync(1, lock.lost + "\\n");

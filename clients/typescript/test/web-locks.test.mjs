@@ -8,7 +8,7 @@ import { createRequire } from "node:module";
 import { describe, test } from "node:test";
 import { Worker } from "node:worker_threads";
 import { Client, ClientClosedError, HoldLostError, locks, UnavailableError } from "coordd";
-import { aborted, deferred, domException, startNode, unreachable, until } from "./cluster.mjs";
+import { aborted, deferred, domException, shortTTL, startNode, unreachable, until } from "./cluster.mjs";
 
 const { connect, api, run, endpoint } = await startNode();
 const require = createRequire(import.meta.url);
@@ -132,7 +132,7 @@ const cases = {
   },
   async "2.6 agent"({ t, a, name }) {
     const { child, line } = run(t, `import { Client } from "coordd";
-      console.log(String((await new Client({ ttl: 2000 }).locks.acquire("${name}")).token));`);
+      console.log(String((await new Client({ ttl: ${shortTTL} }).locks.acquire("${name}")).token));`);
     const token = BigInt(await line());
     child.kill("SIGKILL");
     assert((await a.locks.acquire(name)).token > token);
@@ -244,13 +244,13 @@ const cases = {
     await assert.rejects(result, domException("AbortError"));
   },
   async "4.1 step 3.4.1.1.1"({ t, b, name }) {
-    const a = connect(t, { ttl: 3000 });
+    const a = connect(t, { ttl: shortTTL });
     const holders = [1, 2].map(() => start(a, name, { ...shared, stubborn: true }));
     const victims = await Promise.all(holders.map(({ granted }) => granted));
     assert.deepEqual(await b.locks.request(name, { steal: true }, () => victims.map(({ lost }) => lost)), [true, true]);
   },
   async "4.1 step 3.4.1.1.2"({ t, name }) {
-    const a = connect(t, { ttl: 4000 });
+    const a = connect(t, { ttl: shortTTL });
     const holder = start(a, name, { stubborn: true });
     const lock = await holder.granted;
     const thief = start(a, name, { steal: true });
@@ -262,7 +262,7 @@ const cases = {
     await thief.finish();
   },
   async "4.1 step 3.4.2"({ t, b, name }) {
-    const [a, c] = [connect(t, { ttl: 4000 }), connect(t, { ttl: 4000 })];
+    const [a, c] = [connect(t, { ttl: shortTTL }), connect(t, { ttl: shortTTL })];
     const order = [];
     const hold = await a.locks.acquire(name);
     const waiter = b.locks.request(name, () => order.push("waiter"));
