@@ -111,7 +111,7 @@ func parse(args []string) (settings, error) {
 	}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&names, "parts", strings.Join(all, ","), "what to measure, separated by commas")
-	f.StringVar(&only, "only", "", "measure only pairs whose system and workload match this regular expression, such as 'raft.*own'")
+	f.StringVar(&only, "only", "", "measure only pairs whose system and workload match this regular expression, such as 'coordd.*own'")
 	f.IntVar(&s.rounds, "rounds", 3, "number of rounds in which the systems take turns; the tables have the medians")
 	f.DurationVar(&s.warm, "warm", 300*time.Millisecond, "time before a measurement")
 	f.DurationVar(&s.measure, "measure", 1200*time.Millisecond, "time of a measurement")
