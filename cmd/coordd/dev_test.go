@@ -59,7 +59,7 @@ func testDev(t *testing.T, engine string) {
 		t.Errorf("%v\n%s", err, log)
 	}
 	// A stall ends leases and causes elections, and the nodes are right to warn of that.
-	// TestHealthyClusterLogsNoWarning in package node has the same check in virtual time, without the exception.
+	// For raft, TestHealthyClusterLogsNoWarning in package node checks in virtual time that there is no warning.
 	if text := log.String(); strings.Contains(text, "level=ERROR") || text != "" && !stalled() {
 		t.Errorf("the cluster logs warnings although nothing is wrong:\n%s", text)
 	}
