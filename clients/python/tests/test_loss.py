@@ -2,12 +2,15 @@
 
 import itertools
 import queue
+import threading
 import time
 
 import pytest
 
 import coordd
-from support import PATIENCE, Job, renew_now, until
+from coordd._core.runner import wait_for_release
+from coordd._core.waiting import Deadline
+from support import PATIENCE, Job, renew_now, results, until
 
 
 def work():
@@ -105,6 +108,23 @@ def test_a_loss_ends_a_wait_for_another_lock(client, connect, operator, name):
         with pytest.raises(coordd.HoldLost):
             job.result()
         until(lambda: not operator.waiters("lock", f"{name}/busy"))
+
+
+def test_blocked_threads_leave_the_gil_to_the_client():
+    class Lock:
+        def acquire(self, timeout):
+            intervals.append(timeout)
+            return released.wait()
+
+    intervals, released = [], threading.Event()
+    jobs = [Job(wait_for_release, Lock(), Deadline(None)) for _ in range(1_000)]
+    until(lambda: len(intervals) == len(jobs))
+    released.set()
+    results(jobs)
+    assert max(intervals) >= 2
+
+    wait_for_release(Lock(), Deadline(None))
+    assert intervals[-1] == 0.1
 
 
 def test_a_session_lost_in_a_wait_is_a_wake_up_with_the_lock(client, operator, name):

@@ -21,13 +21,24 @@ from .waiting import Deadline
 T = TypeVar("T")
 Work = Callable[[Calls], Coroutine[Any, Any, T]]
 
-_WAKE_INTERVAL = 0.1  # seconds
+# A blocked thread gets an interrupt only when it wakes. Each one that wakes needs the GIL, so a thousand threads at
+# the shortest interval would starve the client's thread, which renews the leases.
+_SHORTEST_WAKE_INTERVAL = 0.1  # seconds
+_MAX_WAKES_PER_SECOND = 500  # of all threads together
+
+_blocked: set[threading.Lock] = set()  # the locks for which threads wait
 
 
 def wait_for_release(lock: threading.Lock, deadline: Deadline) -> None:
     """Block until the lock is released or the deadline passes. The thread wakes now and then to get interrupts."""
-    while (left := deadline.left()) > 0 and not lock.acquire(timeout=min(left, _WAKE_INTERVAL)):
-        pass
+    try:
+        _blocked.add(lock)
+        while (left := deadline.left()) > 0:
+            interval = max(_SHORTEST_WAKE_INTERVAL, len(_blocked) / _MAX_WAKES_PER_SECOND)
+            if lock.acquire(timeout=min(left, interval)):
+                return
+    finally:
+        _blocked.discard(lock)
 
 
 def call_in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
