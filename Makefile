@@ -34,9 +34,13 @@ CONSOLEFLAGS ?=
 # The Python that has pytest, mypy and flake8. Debian's packages are for the one in /usr/bin.
 PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 
-# `make race` leaves out the pure packages and their simulation, which have no goroutines, and the tests that
-# only read sources or run programs that are built without the race detector.
-NORACE := channel|election|latch|limiter|lock|table|internal/(core(/.*)?|arch|buildinfo)|test/(sim|docs|overlay|planted|quickstart)
+# `make race` leaves out packages that have no goroutines, and the tests that only read sources or run programs
+# that are built without the race detector.
+NORACE := channel|election|latch|limiter|lock|table|internal/core(/.*)?|test/(sim|jepsen-lite/report)
+NORACE := $(NORACE)|internal/(arch|buildinfo)|test/(compat|docs|overlay|planted|quickstart)
+
+# Many tests wait most of the time, so one more package runs than there are processors.
+OVERLAP = -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
 .DEFAULT_GOAL := help
 # Number of random cases that `make exact` checks.
@@ -108,12 +112,11 @@ test: build ## run the quick tests, which need only Go
 test-binaries:
 	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
 
-# Many of these tests wait most of the time, so one more package runs than there are processors. -count=1: each
-# run has new seeds, and Go's cache of results does not notice changes outside the module of a test.
+# -count=1: each run has new seeds, and Go's cache of results does not notice changes outside the module of a test.
 test-system: export GOGC = 200
 test-system: export TEST_BINARIES = $(CURDIR)/bin/test
 test-system: test-binaries ## run all Go tests at full size, also those with real processes, ports and time
-	$(GOTEST) -count=1 -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) -timeout 20m ./test/e2e ./cmd/... $(ALL)
+	$(GOTEST) -count=1 $(OVERLAP) -timeout 20m ./test/e2e ./cmd/... $(ALL)
 
 clients/typescript/node_modules: clients/typescript/package-lock.json
 	cd clients/typescript && npm ci --ignore-scripts --no-audit --no-fund
@@ -157,8 +160,9 @@ test-etcd: ## run the tests with real processes or real time on etcd
 # testing/synctest bubble fire at once. Packages still run in parallel. Tests start their own binary hundreds of
 # times, and by default the race detector lets each process sleep for a second when it exits.
 race: export GORACE = atexit_sleep_ms=0
-race: ## run the tests under the race detector
-	$(GOTEST) -race -count=1 -cpu 1 -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE))$$')
+race: export GOGC = 200
+race: ## run the tests under the race detector, with fewer rounds
+	$(GOTEST) -race -count=1 -cpu 1 $(OVERLAP) -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE))$$')
 	$(GOTEST) -race -count=1 -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
 
 fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together

@@ -59,10 +59,10 @@ func Eventually(t testing.TB, check func() error) {
 	}
 }
 
-// Size returns full, or short under -short. A test that is slow only because of its size takes its number of
-// rounds or objects from here.
+// Size returns full, or short under -short and under the race detector, which makes code about ten times as
+// slow. A test that is slow only because of its size takes its number of rounds or objects from here.
 func Size(short, full int) int {
-	if testing.Short() {
+	if testing.Short() || raceDetector {
 		return short
 	}
 	return full

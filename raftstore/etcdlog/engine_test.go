@@ -253,7 +253,8 @@ func (c *readCounter) Get(ctx context.Context, key string, opts ...clientv3.OpOp
 // What etcd stores below the prefix is limited, however much goes through the log. Here a million
 // commands do, and etcd never has more than some thousand keys.
 func TestBounded(t *testing.T) {
-	const commands, look, window = 1_000_000, 100_000, 10_000
+	const look, window = 100_000, 10_000
+	commands := testenv.Size(200_000, 1_000_000)
 	client := startEtcd(t).Client(etcdtest.NewLink())
 	e, m := startLeader(t, client, etcdlog.Config{SnapshotEntries: 500, TrailingEntries: 100, Compact: true})
 	log := raftstore.NewLog(e, raftstore.Config{MaxEntryBytes: 1 << 10})

@@ -243,7 +243,7 @@ func TestFormWithRandomRestarts(t *testing.T) {
 			})
 		})
 	}
-	if !testing.Short() && (decided < 20 || wiped < 60) {
+	if decided < testenv.Size(0, 20) || wiped < testenv.Size(0, 60) {
 		t.Errorf("only %d clusters were decided and %d nodes wiped: too few for this test to find anything", decided, wiped)
 	}
 }

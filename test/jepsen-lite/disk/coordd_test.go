@@ -179,10 +179,7 @@ func testOneOfThree(t *testing.T, binary string) {
 	u.workTimes(keys)
 }
 
-const (
-	users  = 4
-	rounds = 5 // unless POWER_TIME is set
-)
+const users = 4
 
 // testPowerFailures cuts the power of one node or of all nodes at random moments. Each time, the
 // nodes must start again by themselves, and everything that they acknowledged must still be there.
@@ -212,7 +209,7 @@ func testPowerFailures(t *testing.T, binary string, nodes int, flags ...string) 
 		})
 	}
 	until := time.Now().Add(extraTime(t))
-	for round := 0; (round < rounds || time.Now().Before(until)) && !t.Failed(); round++ {
+	for round := 0; (round < testenv.Size(2, 5) || time.Now().Before(until)) && !t.Failed(); round++ {
 		c.failPower()
 	}
 	stop()

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"coordd.dev/internal/testenv"
 	"coordd.dev/test/jepsen-lite/history"
 )
 
@@ -103,14 +104,14 @@ func TestSimulatedHistories(t *testing.T) {
 		"lock": checkLocks, "rwlock": checkLocks, "semaphore": semaphoreWorkload().Check,
 	} {
 		t.Run(kind, func(t *testing.T) {
-			ops := (&simulation{kind: kind, rand: rand.New(rand.NewPCG(1, 2))}).run(12, 30_000)
+			ops := (&simulation{kind: kind, rand: rand.New(rand.NewPCG(1, 2))}).run(12, testenv.Size(3_000, 30_000))
 			for _, v := range check(ops) {
 				t.Logf("%s: %d operations %v", v.Checker, v.Checked, v.Counts)
 				if len(v.Violations) > 0 {
 					t.Errorf("%s found violations in a correct history: %q", v.Checker, v.Violations)
 				}
 			}
-			for seed := range uint64(20) {
+			for seed := range uint64(testenv.Size(2, 20)) {
 				ops := (&simulation{kind: kind, rand: rand.New(rand.NewPCG(seed, 2)), earlyEnd: 800}).run(12, 2_000)
 				const want = "exclusion, linearizable holds"
 				if got := violated(kind+"/x", check(ops)); got != want {
