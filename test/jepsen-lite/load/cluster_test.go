@@ -31,7 +31,7 @@ func TestWorkloads(t *testing.T) {
 	var workers []func() // started together, because it takes long to open a session while others work
 	for i, process := range processes {
 		for _, w := range Workloads() {
-			for thread := range w.Threads {
+			for thread := range testenv.Size(1, w.Threads) {
 				session, err := process.NewSession(ctx, client.WithTTL(ttlOf(w)))
 				if err != nil {
 					t.Fatal(err)
@@ -125,7 +125,11 @@ func newTestRun(t *testing.T, nodes int) *testRun {
 	}
 }
 
-func ttlOf(w Workload) time.Duration { return cmp.Or(w.TTL, time.Second) }
+// slowly stretches a time under the race detector. With it, the nodes and all workers can overload their one process
+// until no lease is renewed in time.
+func slowly(d time.Duration) time.Duration { return d * time.Duration(testenv.Size(3, 1)) }
+
+func ttlOf(w Workload) time.Duration { return slowly(cmp.Or(w.TTL, time.Second)) }
 
 func (r *testRun) newWorker(c *client.Client, w Workload, seed uint64) *Worker {
 	return &Worker{
@@ -136,11 +140,12 @@ func (r *testRun) newWorker(c *client.Client, w Workload, seed uint64) *Worker {
 		DialRedis: func(ctx context.Context) (net.Conn, error) {
 			return r.cluster.Node(rand.IntN(r.nodes)).DialRedis(ctx)
 		},
-		Register: r.register, Pace: 10 * time.Millisecond,
+		Register: r.register, Pace: slowly(10 * time.Millisecond),
 	}
 }
 
-// awaitProgress waits until an operation of each workload has succeeded. CheckProgress would need a fast machine.
+// awaitProgress waits until an operation of each workload has succeeded, and each kind of Redis client has had its lock.
+// Checks that expect this within a time would need a fast machine.
 func (r *testRun) awaitProgress() {
 	r.t.Helper()
 	testenv.Eventually(r.t, func() error {
@@ -155,6 +160,10 @@ func (r *testRun) awaitProgress() {
 				return fmt.Errorf("no operation of the workload %s succeeded", w.Name)
 			}
 		}
+		verdicts := checkRedis(slices.DeleteFunc(ops, func(o *history.Op) bool { return o.Object != redisLock }))
+		if holds := verdicts[len(verdicts)-1].Counts; len(holds) < len(clientKinds()) { // from checkProgressOfKinds
+			return fmt.Errorf("the Redis clients had only %v", holds)
+		}
 		return nil
 	})
 }
@@ -167,7 +176,7 @@ func (r *testRun) causeFaults(paused *client.Client) {
 		r.cluster.Heal,
 		func() {}, // the paused client has time to continue
 	}
-	tick := time.NewTicker(1200 * time.Millisecond)
+	tick := time.NewTicker(slowly(1200 * time.Millisecond))
 	defer tick.Stop()
 	for _, step := range steps {
 		<-tick.C
