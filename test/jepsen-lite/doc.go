@@ -57,8 +57,8 @@
 // # What fails a run
 //
 //   - A checker finds an answer that the documentation does not allow.
-//   - A write with an old fencing token is accepted. Or no update is lost without fencing: then the
-//     faults were too weak to show anything.
+//   - A write with an old fencing token is accepted. Or no update is lost without fencing, although
+//     the run ends with up to 20 more pauses of clients: then the faults were too weak to show anything.
 //   - With -delegation, no lock was locked again without a commit. Or without it, one was.
 //   - No operation succeeds within the recovery limit of the engine after a fault, or a node does not
 //     become ready again.

@@ -67,6 +67,7 @@ func (h *harness) run(ctx context.Context) (*report.Run, error) {
 		return nil, context.Cause(ctx)
 	}
 	h.makeFaults(ctx, schedule, history.Now()+int64(h.duration))
+	h.pauseUntilUpdateIsLost(ctx, schedule)
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"coordd.dev/test/jepsen-lite/disk"
 	"coordd.dev/test/jepsen-lite/history"
+	"coordd.dev/test/jepsen-lite/load"
 	"coordd.dev/test/jepsen-lite/report"
 )
 
@@ -184,6 +185,28 @@ func (h *harness) makeFaults(ctx context.Context, s *schedule, until int64) {
 		}
 		h.makeTogether(ctx, faults)
 		h.awaitAllReady(ctx)
+	}
+}
+
+// maxLastPauses is how often pauseUntilUpdateIsLost tries.
+const maxLastPauses = 20
+
+// pauseUntilUpdateIsLost pauses more clients if the run has to show a lost update, and has had none.
+func (h *harness) pauseUntilUpdateIsLost(ctx context.Context, s *schedule) {
+	i := slices.IndexFunc(s.faults, func(f fault) bool { return f.kind == clientPaused })
+	if i < 0 || !slices.ContainsFunc(h.selectedWorkloads(), func(l load.Workload) bool { return l.Name == "unfenced" }) {
+		return
+	}
+	for range maxLastPauses {
+		select {
+		case <-time.After(time.Second): // clients take locks again, and the one that was paused writes
+		case <-ctx.Done():
+			return
+		}
+		if h.register.LostUpdate() {
+			return
+		}
+		h.makeTogether(ctx, s.faults[i:i+1])
 	}
 }
 

@@ -229,6 +229,7 @@ func (h *harness) startClient(c *clientProcess) error {
 
 // A register is a server outside the cluster. It has the data that clients change under their locks.
 type register struct {
+	*load.Register
 	address string
 	server  *http.Server
 	served  chan error
@@ -239,10 +240,8 @@ func startRegister(ip string) (*register, error) {
 	if err != nil {
 		return nil, fmt.Errorf("serve register: %w", err)
 	}
-	r := &register{
-		address: l.Addr().String(), served: make(chan error, 1),
-		server: &http.Server{Handler: load.NewRegister(), ReadHeaderTimeout: time.Minute},
-	}
+	r := &register{Register: load.NewRegister(), address: l.Addr().String(), served: make(chan error, 1)}
+	r.server = &http.Server{Handler: r.Register, ReadHeaderTimeout: time.Minute}
 	go func() { r.served <- r.server.Serve(l) }()
 	return r, nil
 }

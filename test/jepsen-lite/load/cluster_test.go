@@ -65,8 +65,8 @@ func TestLateWrite(t *testing.T) {
 		fenced bool
 		want   map[string]int
 	}{
-		{fencedRegisterWorkload(), true, map[string]int{CountUpdates: 1, CountLostUpdates: 0, CountLateWrites: 1, CountFenceViolations: 0}},
-		{unfencedRegisterWorkload(), false, map[string]int{CountUpdates: 2, CountLostUpdates: 1, CountLateWrites: 0}},
+		{fencedRegisterWorkload(), true, map[string]int{CountUpdates: 2, CountLostUpdates: 0, CountLateWrites: 1, CountFenceViolations: 0}},
+		{unfencedRegisterWorkload(), false, map[string]int{CountUpdates: 3, CountLostUpdates: 1, CountLateWrites: 0}},
 	} {
 		t.Run(c.w.Name, func(t *testing.T) {
 			r := newTestRun(t, 1)
@@ -77,6 +77,7 @@ func TestLateWrite(t *testing.T) {
 			defer late.close()
 			defer other.close()
 			object := c.w.Name + "/a"
+			other.update(t.Context(), object)
 			_, locked, ok := late.lock(t.Context(), object)
 			if !ok {
 				t.Fatalf("lock %s: %s", object, locked.Error)
@@ -88,6 +89,9 @@ func TestLateWrite(t *testing.T) {
 			r.cluster.Expire(late.Client)
 			other.update(t.Context(), object)
 			late.write(t.Context(), locked, old)
+			if r.store.LostUpdate() == c.fenced {
+				t.Errorf("LostUpdate returned %v", c.fenced)
+			}
 			if err := c.w.Final(t.Context(), other.Worker); err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +108,8 @@ type testRun struct {
 	t        *testing.T
 	cluster  *coordtest.Cluster
 	nodes    int
-	register string // address
+	store    *Register
+	register string // address of store
 	path     string // of the history
 	history  *history.Recorder
 }
@@ -112,7 +117,8 @@ type testRun struct {
 func newTestRun(t *testing.T, nodes int) *testRun {
 	t.Helper()
 	testenv.System(t)
-	register := httptest.NewServer(NewRegister())
+	store := NewRegister()
+	register := httptest.NewServer(store)
 	t.Cleanup(register.Close)
 	path := filepath.Join(t.ArtifactDir(), "ops.jsonl")
 	recorder, err := history.NewRecorder(path, "test")
@@ -121,7 +127,7 @@ func newTestRun(t *testing.T, nodes int) *testRun {
 	}
 	return &testRun{
 		t: t, cluster: coordtest.NewCluster(t, nodes, engine.FromEnv(t)), register: register.Listener.Addr().String(),
-		nodes: nodes, path: path, history: recorder,
+		store: store, nodes: nodes, path: path, history: recorder,
 	}
 }
 

@@ -19,7 +19,8 @@ import (
 	"coordd.dev/test/jepsen-lite/history"
 )
 
-// A registerServer stores data outside the cluster: one value for each key. No fault affects it.
+// A Register is the server for [Worker.Register]. It stores data outside the cluster: one value for each key. No
+// fault affects it.
 //
 //	GET /fenced/KEY, GET /plain/KEY    returns the value
 //	PUT /fenced/KEY, PUT /plain/KEY    sets the value and returns it
@@ -27,42 +28,50 @@ import (
 // Requests to /fenced need a fencing token, and fail with status 409 if the server has seen a greater one.
 // Reads need the token too. Otherwise the previous holder of the lock could still write between the read
 // and the write of the present one. Requests to /plain always succeed.
-type registerServer struct {
+type Register struct {
+	http.Handler
 	mu     sync.Mutex  // held during the check of a token and the write that follows
 	guard  fence.Guard // protected by mu
 	values map[string]registerValue
 	writes int64
+	lost   bool
 }
 
 type registerValue struct {
 	Write string `json:"write"` // the ID of the operation that wrote the value, or ""
 	N     int64  `json:"n"`     // the number of this write among all writes of the server
+	Old   string `json:"old"`   // the ID of the write that the writer had read; clients of the releases leave it out
 }
 
-// NewRegister returns the handler of a server for [Worker.Register].
-func NewRegister() http.Handler {
-	s := &registerServer{values: map[string]registerValue{}}
+// NewRegister returns a Register without values.
+func NewRegister() *Register {
 	mux := http.NewServeMux()
+	s := &Register{Handler: mux, values: map[string]registerValue{}}
 	mux.Handle("/plain/", s.handler(func(*http.Request) error { return nil }))
 	mux.Handle("/fenced/", fence.Handler(s.handler(func(req *http.Request) error {
 		token, _ := client.TokenFrom(req.Context())
 		return s.guard.Check(req.URL.Path, token)
 	})))
-	return mux
+	return s
 }
 
-func (s *registerServer) handler(authorize func(*http.Request) error) http.Handler {
+// LostUpdate reports whether a writer has replaced a value that it had not read.
+func (s *Register) LostUpdate() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lost
+}
+
+func (s *Register) handler(authorize func(*http.Request) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		var write string
+		var put registerValue
 		if req.Method == http.MethodPut {
-			var v registerValue
-			if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 1024)).Decode(&v); err != nil {
+			if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 1024)).Decode(&put); err != nil {
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			}
-			write = v.Write
 		}
-		v, err := s.access(req, authorize, write)
+		v, err := s.access(req, authorize, put)
 		switch {
 		case errors.Is(err, fence.ErrStale):
 			http.Error(w, err.Error(), http.StatusConflict)
@@ -74,16 +83,17 @@ func (s *registerServer) handler(authorize func(*http.Request) error) http.Handl
 	})
 }
 
-// access writes a value unless write is "", and returns the value that the key has then.
-func (s *registerServer) access(req *http.Request, authorize func(*http.Request) error, write string) (registerValue, error) {
+// access writes a value unless put.Write is "", and returns the value that the key has then.
+func (s *Register) access(req *http.Request, authorize func(*http.Request) error, put registerValue) (registerValue, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := authorize(req); err != nil {
 		return registerValue{}, err
 	}
-	if write != "" {
+	if put.Write != "" {
 		s.writes++
-		s.values[req.URL.Path] = registerValue{Write: write, N: s.writes}
+		s.lost = s.lost || put.Old != "" && put.Old != s.values[req.URL.Path].Write
+		s.values[req.URL.Path] = registerValue{Write: put.Write, N: s.writes}
 	}
 	return s.values[req.URL.Path], nil
 }
@@ -196,7 +206,7 @@ func (r *registerClient) read(ctx context.Context, verb string, locked *history.
 func (r *registerClient) write(ctx context.Context, locked *history.Op, old string) {
 	o := history.Op{Object: locked.Object, Verb: "write", Parent: locked.ID, Token: locked.Token, Old: old}
 	_, _ = r.recordCautiously(o, func(o *history.Op) error {
-		v, err := r.request(context.WithoutCancel(ctx), http.MethodPut, o, registerValue{Write: string(o.ID)})
+		v, err := r.request(context.WithoutCancel(ctx), http.MethodPut, o, registerValue{Write: string(o.ID), Old: old})
 		o.N = v.N
 		return err
 	})

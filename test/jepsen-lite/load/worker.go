@@ -26,7 +26,7 @@ type Worker struct {
 	// DialRedis connects to the Redis port of a random node.
 	DialRedis func(ctx context.Context) (net.Conn, error)
 
-	// Register is the address (host:port) of a server with the handler that [NewRegister] returns.
+	// Register is the address (host:port) of a server with a [Register] as its handler.
 	Register string
 
 	// Pace is the average pause between two steps of a worker. It limits the load on the machine.
