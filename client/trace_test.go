@@ -64,6 +64,28 @@ func TestCallsAreTraced(t *testing.T) {
 	}
 }
 
+// slowProcessor takes a second for each span coord.hold.
+type slowProcessor struct{ *tracetest.SpanRecorder }
+
+func (p slowProcessor) OnEnd(s sdktrace.ReadOnlySpan) {
+	if s.Name() == "coord.hold" {
+		time.Sleep(time.Second)
+		p.SpanRecorder.OnEnd(s)
+	}
+}
+
+// A program that flushes its spans right after Unlock has that of the hold.
+func TestSpanOfHoldEndsBeforeUnlockReturns(t *testing.T) {
+	spans := recorder(t)
+	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(slowProcessor{spans})))
+	synctest.Test(t, func(t *testing.T) {
+		err := coordtest.New(t).Dial().Mutex("m").Do(t.Context(), func(context.Context, client.Token) error { return nil })
+		if n := len(spans.Ended()); err != nil || n != 1 {
+			t.Errorf("Do returned %v after %d spans coord.hold, want nil and 1", err, n)
+		}
+	})
+}
+
 // A send, receive or Select inside a span is a child span, with the attributes in
 // docs/monitoring.md. Outside of a span it records nothing.
 func TestChannelsAreTraced(t *testing.T) {

@@ -80,7 +80,6 @@ func holdTraced(ctx context.Context) error {
 	}
 	fmt.Println("holds the lock")
 	err = errors.Join(waitForTest(), h.Unlock(ctx))
-	<-h.Context().Done()
 	span.End()
 	return errors.Join(err, c.Close(), tp.Shutdown(ctx))
 }
