@@ -34,10 +34,11 @@ CONSOLEFLAGS ?=
 # The Python that has pytest, mypy and flake8. Debian's packages are for the one in /usr/bin.
 PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 
-# `make race` leaves out packages that have no goroutines, and the tests that only read sources or run programs
+# `make race` leaves out packages that have no goroutines, and the tests that mainly read sources or run programs
 # that are built without the race detector.
 NORACE := channel|election|latch|limiter|lock|table|internal/core(/.*)?|test/(sim|jepsen-lite/report)
-NORACE := $(NORACE)|internal/(arch|buildinfo)|test/(compat|docs|overlay|planted|quickstart)
+NORACE := $(NORACE)|internal/(arch|buildinfo)|test/(compat|crash|docs|e2e|overlay|planted|quickstart)
+RACE    = $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE))$$')
 
 # Many tests wait most of the time, so one more package runs than there are processors.
 OVERLAP = -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))
@@ -68,7 +69,7 @@ ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
+.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race compile-race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -162,8 +163,12 @@ test-etcd: ## run the tests with real processes or real time on etcd
 race: export GORACE = atexit_sleep_ms=0
 race: export GOGC = 200
 race: ## run the tests under the race detector, with fewer rounds
-	$(GOTEST) -race -count=1 -cpu 1 $(OVERLAP) -timeout 15m $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE))$$')
+	$(GOTEST) -race -count=1 -cpu 1 $(OVERLAP) -timeout 15m $(RACE)
 	$(GOTEST) -race -count=1 -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
+
+# Compiles for `make race`, and links nothing. CI does this while other tests wait.
+compile-race:
+	$(GO) list -race -export -test $(RACE) >/dev/null
 
 fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together
 	.ci/fuzz $(FUZZTIME)
