@@ -250,8 +250,8 @@ func (c *readCounter) Get(ctx context.Context, key string, opts ...clientv3.OpOp
 	return c.KV.Get(ctx, key, opts...)
 }
 
-// What etcd stores below the prefix is limited, however much goes through the log. Here a million
-// commands do, and etcd never has more than some thousand keys.
+// What etcd stores below the prefix is limited, however much goes through the log. Here up to a
+// million commands do, and etcd never has more than some thousand keys.
 func TestBounded(t *testing.T) {
 	const look, window = 100_000, 10_000
 	commands := testenv.Size(200_000, 1_000_000)
