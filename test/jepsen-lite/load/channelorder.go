@@ -224,7 +224,7 @@ func (c *channelHistory) modelSteps() (steps []porcupine.Operation) {
 		case e.neverSent():
 			continue
 		case len(e.receives) > 0:
-			add(e.send, min(e.send.Return, e.receives[0].Return), "send", name)
+			add(e.send, min(effectiveBy(e.send), e.receives[0].Return), "send", name)
 			add(e.receives[0], e.receives[0].Return, "recv", name)
 		case e.sent():
 			add(e.send, e.send.Return, "send", name)
@@ -247,7 +247,7 @@ func (c *channelHistory) modelSteps() (steps []porcupine.Operation) {
 		}
 	}
 	if o := c.effectiveClose(); o != nil && (o.Outcome == history.OK || closedBy < history.Never) {
-		add(o, min(o.Return, closedBy), "close", "")
+		add(o, min(effectiveBy(o), closedBy), "close", "")
 	}
 	return steps
 }

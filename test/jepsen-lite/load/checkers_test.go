@@ -116,6 +116,8 @@ func TestMapHistories(t *testing.T) {
 		{"a stale read returns a value that nobody wrote", "s stale 1-2 key=k n=1 value=a", "stale reads"},
 		{"a stale read returns an older value than that of its revision",
 			"a store 1-2 key=k; b store 3-4 key=k; s stale 5-6 key=k n=7 value=a; c range 7-8 +k=b@2", "stale reads"},
+		{"a stale read returns the value of a store with an unknown outcome that took effect later",
+			"a store 1-2 key=k info; b store 3-4 key=k; c range 5-6 +k=b@2; s stale 7-8 key=k n=3 value=a", ""},
 		{"a stale read returns a newer value than that of its revision",
 			"b store 3-4 key=k; s stale 5-6 key=k n=1 value=b; c range 7-8 +k=b@2", "stale reads"},
 		{"stale reads return an old value again after a newer one",
@@ -153,6 +155,8 @@ func TestWaitGroupHistories(t *testing.T) {
 		{"a wait does not report that it was cut short", "a add 1-2 n=1 session=dead sure=1; w wait 5-6", "waits"},
 		{"a wait is not cut short if another session added something since",
 			"a add 1-2 n=1 session=dead sure=1; b add 3-4 n=1 session=s sure=3; d done 4-5 of=b; w wait 6-7" + alive, ""},
+		{"an Add with an unknown outcome may come after the end of another session",
+			"b add 1-2 n=1 session=s sure=1 info; a add 3-4 n=1 session=dead sure=3; d done 5-6 of=b session=s sure=9; w wait 7-8", ""},
 		{"an ended session does not explain a missing Done of another",
 			"a add 1-2 n=1 session=dead sure=1; b add 1-2 n=1 session=s sure=1; c add 3-4 n=1 session=s sure=3; " +
 				"w wait 6-7" + alive, "waits"},
@@ -196,6 +200,7 @@ func TestCondHistories(t *testing.T) {
 	checkHistories(t, "cond/a", condWorkload().Check, []historyCase{
 		{"a wait returns after a signal", begin + "w wait 3-10 of=a sure=2 token=3 session=s n=99; s signal 6-7 of=b token=2 sure=7", ""},
 		{"a wait returns without a signal", begin + "w wait 3-10 of=a sure=2 token=3 session=s n=99", "signals"},
+		{"a signal with an unknown outcome takes effect later", begin + "s signal 1-2 info; w wait 3-10 of=a sure=2 token=3 session=s n=99", ""},
 		{"a wait gets the signal of another wait that was given up",
 			begin + "v wait 1-9 fail of=a; s signal 6-7 of=b token=2 sure=7; d unlock 7-8 of=b sure=7; c lock 8-9 token=3; " +
 				"w wait 9-12 of=c sure=9 token=4 session=s n=99", ""},

@@ -171,9 +171,10 @@ func (c *condHistory) signalsAfter(t int64) []*history.Op {
 	return c.signals[sort.Search(len(c.signals), func(i int) bool { return c.signals[i].Return > t }):]
 }
 
-// mayHaveSignal reports whether a signal may have taken effect between two times.
+// mayHaveSignal reports whether a signal may have taken effect between two times. One with an unknown outcome
+// counts until forwardTime after its return, so that it does not explain every later wait.
 func (c *condHistory) mayHaveSignal(from, to int64) bool {
-	return slices.ContainsFunc(c.signalsAfter(from), func(s *history.Op) bool { return s.Call < to })
+	return slices.ContainsFunc(c.signalsAfter(from-forwardTime), func(s *history.Op) bool { return s.Call < to && effectiveBy(s) > from })
 }
 
 // checkWoken checks that a wait returned only after a signal. A lost session also ends a wait.

@@ -267,7 +267,7 @@ func (k *keyHistory) checkStale(v *Verdict) {
 			v.violationf("%s, although %s had returned another value at revision %d.", result, replaced[o.Value], replaced[o.Value].N)
 		case revision > o.N:
 			v.violationf("%s, but the value was written at revision %d.", result, revision)
-		case k.writes[current.Value] != nil && write.Return < k.writes[current.Value].Call:
+		case k.writes[current.Value] != nil && effectiveBy(write) < k.writes[current.Value].Call:
 			v.violationf("%s, but the value was %s since revision %d.", result, current.Value, current.N)
 		}
 	}

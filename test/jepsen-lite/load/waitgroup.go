@@ -164,7 +164,7 @@ func (g *groupHistory) endedAdds(by int64) (adds []*groupAdd, n int64) {
 func (g *groupHistory) mayHaveRestarted(ended []*groupAdd, by int64) bool {
 	return slices.ContainsFunc(ended, func(e *groupAdd) bool {
 		return slices.ContainsFunc(g.adds, func(a *groupAdd) bool {
-			return a.Return > e.validUntil && a.Call < by && (a.Session != e.Session || a.Session == "")
+			return effectiveBy(a.Op) > e.validUntil && a.Call < by && (a.Session != e.Session || a.Session == "")
 		})
 	})
 }
