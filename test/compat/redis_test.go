@@ -22,8 +22,8 @@ import (
 // the commands work, and see the holds from before the upgrade.
 func TestRollingUpgradeToRedis(t *testing.T) {
 	needHistory(t)
-	coordd := present(t, "coordd.dev/cmd/coordd")
-	oldCoordd, oldCoordctl := releases[0].programs(t)
+	coordd, _ := present(t)
+	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
 	for engine, flags := range engines {
 		t.Run(engine, func(t *testing.T) {
 			block, err := ports.Reserve(3)

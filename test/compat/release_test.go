@@ -3,8 +3,6 @@ package compat
 import (
 	"flag"
 	"testing"
-
-	"coordd.dev/test/overlay"
 )
 
 var full = flag.Bool("full", false, "also run the tests that take the releases from the git history")
@@ -22,29 +20,20 @@ var releases = []release{
 	{"0.2.0", "ca6b221", 8},
 }
 
-// needHistory skips a test that takes minutes because it builds the releases, unless -full is set.
+// needHistory skips a test that takes minutes because it builds the releases, unless -full is set. Such
+// tests run in parallel, because rolling upgrades wait most of the time.
 func needHistory(t *testing.T) {
 	t.Helper()
 	if !*full {
 		t.Skip("the test needs the git history: run `make compat`")
 	}
-}
-
-// programs builds the programs of a release.
-func (r release) programs(t *testing.T) (coordd, coordctl string) {
-	t.Helper()
-	tree := source(t, r.commit)
-	return build(t, tree, "./cmd/coordd"), build(t, tree, "./cmd/coordctl")
+	t.Parallel()
 }
 
 // eachRelease runs a check with the source tree of each release and the present one.
 func eachRelease(t *testing.T, check func(t *testing.T, old, now string)) {
 	needHistory(t)
-	now, err := overlay.Root(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, r := range releases {
-		t.Run(r.name, func(t *testing.T) { check(t, source(t, r.commit), now) })
+		t.Run(r.name, func(t *testing.T) { check(t, source(t, r.commit), checkout(t)) })
 	}
 }

@@ -10,42 +10,56 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"coordd.dev/test/daemons"
 	"coordd.dev/test/overlay"
 )
 
-// source writes the source of a commit into a new directory.
-func source(t *testing.T, commit string) string {
+// checkout returns the root of the present source.
+func checkout(t *testing.T) string {
 	t.Helper()
 	root, err := overlay.Root(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
+	return root
+}
+
+// source writes the source of a commit into a new directory.
+func source(t *testing.T, commit string) string {
+	t.Helper()
 	dir := t.TempDir()
-	if err := overlay.Checkout(t.Context(), root, commit, dir); err != nil {
+	if err := overlay.Checkout(t.Context(), checkout(t), commit, dir); err != nil {
 		t.Fatal(err)
 	}
 	return dir
 }
 
-// build builds a command from the source tree in dir, and returns the binary's path.
-func build(t *testing.T, dir, pkg string) string {
+// built has the commits whose programs are in bin/test.
+var built = struct {
+	sync.Mutex
+	commits map[string]bool
+}{commits: map[string]bool{}}
+
+// programs returns the programs of a commit. It builds them once for all tests.
+func programs(t *testing.T, commit string) (coordd, coordctl string) {
 	t.Helper()
-	binary := filepath.Join(t.TempDir(), filepath.Base(pkg))
-	run(t, dir, "go", "build", "-trimpath", "-o", binary, pkg)
-	return binary
+	dir := filepath.Join(checkout(t), "bin", "test", commit)
+	built.Lock()
+	defer built.Unlock()
+	if !built.commits[commit] {
+		run(t, source(t, commit), "go", "build", "-trimpath", "-ldflags=-s", "-o", dir+"/", "./cmd/coordd", "./cmd/coordctl")
+		built.commits[commit] = true
+	}
+	return filepath.Join(dir, "coordd"), filepath.Join(dir, "coordctl")
 }
 
-// present builds a command of the present source.
-func present(t *testing.T, pkg string) string {
+// present returns the programs of the present source.
+func present(t *testing.T) (coordd, coordctl string) {
 	t.Helper()
-	binary, err := daemons.Build(t.Context(), pkg, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return binary
+	return daemons.BuildForTest(t, daemons.CoorddPackage), daemons.BuildForTest(t, daemons.CoordctlPackage)
 }
 
 // run returns what a command prints on its standard output, and fails the test if the command
@@ -159,26 +173,30 @@ func TestAPIFilters(t *testing.T) {
 
 // TestCommands compares the commands and flags of coordctl and coordd, as their help lists them.
 func TestCommands(t *testing.T) {
-	is := usage{} // of both present programs, read once
-	eachRelease(t, func(t *testing.T, old, now string) {
-		for _, pkg := range []string{"./cmd/coordctl", "./cmd/coordd"} {
-			was := usage{}
-			was.read(t, build(t, old, pkg))
-			if is[filepath.Base(pkg)] == "" {
-				is.read(t, build(t, now, pkg))
-			}
-			if len(was) < 10 {
-				t.Fatalf("the test could read only %d commands and flags of %s", len(was), pkg)
-			}
-			for _, name := range slices.Sorted(maps.Keys(was)) {
-				if now, ok := is[name]; !ok {
-					t.Errorf("%s does not exist now", name)
-				} else if now != was[name] {
-					t.Errorf("%s was %s, and is %s now", name, was[name], now)
+	needHistory(t)
+	is := usage{}
+	coordd, coordctl := present(t)
+	is.read(t, coordd)
+	is.read(t, coordctl)
+	for _, r := range releases {
+		t.Run(r.name, func(t *testing.T) {
+			oldCoordd, oldCoordctl := programs(t, r.commit)
+			for _, program := range []string{oldCoordd, oldCoordctl} {
+				was := usage{}
+				was.read(t, program)
+				if len(was) < 10 {
+					t.Fatalf("the test could read only %d commands and flags of %s", len(was), program)
+				}
+				for _, name := range slices.Sorted(maps.Keys(was)) {
+					if now, ok := is[name]; !ok {
+						t.Errorf("%s does not exist now", name)
+					} else if now != was[name] {
+						t.Errorf("%s was %s, and is %s now", name, was[name], now)
+					}
 				}
 			}
-		}
-	})
+		})
+	}
 }
 
 // usage has the commands and flags of a program by their full names. A flag says whether it takes

@@ -201,7 +201,7 @@ var engines = map[string][]string{"raft": nil, "etcd": {"--engine", "etcd"}}
 // sessions must be able to continue. It also restores the backup of each recording into a new
 // cluster.
 func TestStoredData(t *testing.T) {
-	coordd, coordctl := present(t, "coordd.dev/cmd/coordd"), present(t, "coordd.dev/cmd/coordctl")
+	coordd, coordctl := present(t)
 	for _, commit := range recordings(t) {
 		for engine, flags := range engines {
 			t.Run(commit+"/"+engine, func(t *testing.T) {
@@ -272,8 +272,7 @@ func TestRecord(t *testing.T) {
 	if err := os.Mkdir(dir, 0o755); err != nil { //nolint:gosec // it is committed
 		t.Fatalf("recorded files must not be written again: %v", err)
 	}
-	tree := source(t, *record)
-	coordd, coordctl := build(t, tree, "./cmd/coordd"), build(t, tree, "./cmd/coordctl")
+	coordd, coordctl := programs(t, *record)
 	backup := filepath.Join(dir, "backup")
 	for engine, flags := range engines {
 		data := t.TempDir()

@@ -15,8 +15,8 @@ import (
 // release, which reports the loss.
 func TestRollingUpgradeToUnlock(t *testing.T) {
 	needHistory(t)
-	coordd, coordctl := present(t, "coordd.dev/cmd/coordd"), present(t, "coordd.dev/cmd/coordctl")
-	oldCoordd, oldCoordctl := releases[0].programs(t)
+	coordd, coordctl := present(t)
+	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
 	u := startUpgrade(t, oldCoordd, oldCoordctl, nil)
 	unlock := func(args ...string) (int, string) {
 		args = append([]string{"--endpoints", u.cluster.Target(), "--timeout", "1m", "unlock", "--force"}, args...)

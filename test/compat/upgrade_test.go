@@ -27,8 +27,8 @@ import (
 // Then all of it works, and the holds are still there and have slots.
 func TestRollingUpgrade(t *testing.T) {
 	needHistory(t)
-	coordd, coordctl := present(t, "coordd.dev/cmd/coordd"), present(t, "coordd.dev/cmd/coordctl")
-	oldCoordd, oldCoordctl := releases[0].programs(t)
+	coordd, coordctl := present(t)
+	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
 	for engine, flags := range engines {
 		t.Run(engine, func(t *testing.T) {
 			u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
@@ -56,9 +56,9 @@ func TestRollingUpgrade(t *testing.T) {
 // nodes get the same state.
 func TestRollingUpgradeOfLaterReleases(t *testing.T) {
 	needHistory(t)
-	coordd, coordctl := present(t, "coordd.dev/cmd/coordd"), present(t, "coordd.dev/cmd/coordctl")
+	coordd, coordctl := present(t)
 	for _, r := range releases[1:] {
-		oldCoordd, oldCoordctl := r.programs(t)
+		oldCoordd, oldCoordctl := programs(t, r.commit)
 		for engine, flags := range engines {
 			for leader, kind := range []string{"new leader", "old leader"} {
 				t.Run(r.name+"/"+engine+"/"+kind, func(t *testing.T) {
