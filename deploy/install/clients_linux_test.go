@@ -16,6 +16,7 @@ const python = "/usr/bin/python3"
 // People install the clients in an empty directory, as docs/install.md says. The first
 // programs of docs/python.md and docs/typescript.md then take a lock.
 func TestInstallClients(t *testing.T) {
+	t.Parallel()
 	needFull(t)
 	if exec.Command(python, "-c", "import ensurepip, flit_core, mypy, pip, pytest").Run() != nil {
 		need(t, "the Debian packages flit, mypy, python3-pip, python3-pytest and python3-venv")

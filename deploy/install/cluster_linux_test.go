@@ -10,6 +10,7 @@ import (
 
 // Three machines form a cluster with TLS as docs/install.md describes it.
 func TestThreeNodes(t *testing.T) {
+	t.Parallel()
 	machines := []*machine{boot(t), boot(t), boot(t)}
 	connect(t, machines)
 	first := machines[0]

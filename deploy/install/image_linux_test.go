@@ -14,6 +14,7 @@ import (
 // The programs of the image run with nothing but its files, as the user and with the environment that
 // the image names.
 func TestImage(t *testing.T) {
+	t.Parallel()
 	m := boot(t)
 	img, err := tarball.ImageFromPath(build(t, "v1.0.0", "*-image.tar"), nil)
 	if err != nil {

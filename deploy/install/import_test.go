@@ -57,6 +57,7 @@ func takeLock(t *testing.T, dir string, environ []string, way string) {
 // A new module outside the checkout imports the client in each of the ways that docs/install.md names, and its
 // program takes a lock.
 func TestImportClient(t *testing.T) {
+	t.Parallel()
 	needFull(t)
 	environ := slices.Concat(goEnviron(t), gitServer(t), []string{startNode(t, programs(t))})
 	for title, way := range importWays(t) {
@@ -67,6 +68,7 @@ func TestImportClient(t *testing.T) {
 // A module that imports the client keeps its versions of libraries that coordd's tests and examples use too. Go
 // would raise them to those in coordd's go.mod, even though the client does not import them.
 func TestImportKeepsVersions(t *testing.T) {
+	t.Parallel()
 	needFull(t)
 	libraries := map[string]string{"github.com/jackc/pgx/v5": "v5.7.5", "github.com/redis/go-redis/v9": "v9.7.3"}
 	dir, proxy := t.TempDir(), t.TempDir()
@@ -107,6 +109,7 @@ func writeStandIn(t *testing.T, proxy, module, version string) {
 
 // go install builds both programs from the files of make packages, and they know their version.
 func TestGoInstall(t *testing.T) {
+	t.Parallel()
 	needFull(t)
 	dist, version := goDist(t)
 	bin := t.TempDir()

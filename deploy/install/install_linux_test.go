@@ -8,6 +8,7 @@ import (
 )
 
 func TestDeb(t *testing.T) {
+	t.Parallel()
 	m := boot(t)
 	m.copyIn(build(t, "v1.0.0", "*.deb"))
 	install, start, _ := strings.Cut(commands(t, "sudo dpkg -i"), "\n")
@@ -30,6 +31,7 @@ func TestDeb(t *testing.T) {
 }
 
 func TestRPM(t *testing.T) {
+	t.Parallel()
 	m := boot(t)
 	m.copyIn(build(t, "v1.0.0", "*.rpm"))
 	// Debian's rpm knows no installed packages, so it misses the dependencies.
@@ -54,6 +56,7 @@ func TestRPM(t *testing.T) {
 
 // An upgrade starts no service that was stopped.
 func TestUpgradeOfStoppedService(t *testing.T) {
+	t.Parallel()
 	m := boot(t)
 	for _, version := range []string{"v1.0.0", "v1.1.0"} {
 		file := build(t, version, "*.deb")
@@ -64,6 +67,7 @@ func TestUpgradeOfStoppedService(t *testing.T) {
 }
 
 func TestTarball(t *testing.T) {
+	t.Parallel()
 	m := boot(t)
 	m.copyIn(build(t, "v1.0.0", "*.tar.gz"))
 	m.contains(commands(t, "tar xzf"), "I have the lock")

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -56,10 +57,15 @@ func need(t *testing.T, what string) {
 	t.Skip("this test needs " + what)
 }
 
-// once returns a directory that all tests share. The first test that asks for it fills it. Parallel tests must
-// not call it.
+// filling has a *sync.Mutex for each name of once.
+var filling sync.Map
+
+// once returns a directory that all tests share. The first test that asks for it fills it, and the others wait.
 func once(t *testing.T, name string, fill func(dir string)) string {
 	t.Helper()
+	mu, _ := filling.LoadOrStore(name, new(sync.Mutex))
+	mu.(*sync.Mutex).Lock()
+	defer mu.(*sync.Mutex).Unlock()
 	dir := filepath.Join(shared, name)
 	if _, err := os.Stat(dir + ".done"); err != nil {
 		if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o755)); err != nil {

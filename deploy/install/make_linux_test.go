@@ -24,6 +24,7 @@ const sudo = `sudo() (
 
 // People clone the repository, build it, and install it with sudo, as docs/install.md says. All paths have spaces.
 func TestMakeInstall(t *testing.T) {
+	t.Parallel()
 	needFull(t)
 	top := filepath.Join(t.TempDir(), "it's my home")
 	write(t, top, "without-go/go", "#!/bin/sh\ntouch \"$0.ran\"; exit 127\n")
