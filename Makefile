@@ -132,7 +132,7 @@ test-clients: test-binaries clients/typescript/node_modules ## test the clients 
 
 # -count=1: Go's cache of test results does not notice that the programs have changed.
 test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the nodes of the manifests; needs root
-	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -v -p 1 -parallel 6 -timeout 20m ./install ./kubernetes -args -full
+	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -v -p 1 -parallel 12 -timeout 20m ./install ./kubernetes -args -full
 	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
 
 # Without npm, the tests of the libraries for Node.js say that they are missing.
@@ -195,7 +195,7 @@ jepsen-soak: ## the same with five nodes for DURATION=20m; writes a report to je
 	$(GO) run ./test/jepsen-lite -engine $(ENGINE) -duration $(DURATION) -nodes 5 -out jepsen-soak $(if $(SEED),-seed $(SEED)) $(JEPSENFLAGS)
 
 compat: ## check that data, API, commands, nodes and clients of earlier releases still work
-	$(GOTEST) ./test/compat -count=1 -timeout 30m -args -full
+	$(GOTEST) ./test/compat -count=1 -parallel 4 -timeout 30m -args -full
 	for release in $(RELEASE); do \
 		$(GO) run ./test/jepsen-lite -release $$release -seed 1 -faults 'process: *,network: leader alone' || exit; \
 	done

@@ -22,18 +22,18 @@ func baseSystem(t *testing.T) string {
 	if os.Getuid() != 0 {
 		need(t, "root")
 	}
-	if _, err := exec.LookPath("debootstrap"); err != nil {
-		need(t, "the Debian package debootstrap")
+	if _, err := exec.LookPath("mmdebstrap"); err != nil {
+		need(t, "the Debian package mmdebstrap")
 	}
-	root, err := debootstrap()
+	root, err := mmdebstrap()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return root
 }
 
-// debootstrap installs the base system from the package source of this machine. rpm is for the .rpm.
-var debootstrap = sync.OnceValues(func() (string, error) {
+// mmdebstrap installs the base system from the package source of this machine. rpm is for the .rpm.
+var mmdebstrap = sync.OnceValues(func() (string, error) {
 	mirror, suite, err := packageSource()
 	if err != nil {
 		return "", err
@@ -44,9 +44,10 @@ var debootstrap = sync.OnceValues(func() (string, error) {
 	} else if _, err := os.Stat(root); err == nil {
 		return root, nil
 	}
-	out, err := exec.Command("debootstrap", "--variant=minbase", "--include=systemd-sysv,dbus,rpm", suite, root, mirror).CombinedOutput()
+	out, err := exec.Command("mmdebstrap", "--variant=minbase", "--include=systemd-sysv,dbus,rpm", "--dpkgopt=force-unsafe-io",
+		suite, root, mirror).CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("debootstrap: %w\n%s", err, out)
+		return "", fmt.Errorf("mmdebstrap: %w\n%s", err, out)
 	}
 	return root, nil
 })
