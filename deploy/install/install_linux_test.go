@@ -9,8 +9,9 @@ import (
 
 func TestDeb(t *testing.T) {
 	t.Parallel()
+	first, next := build(t, "v1.0.0", "*.deb"), build(t, "v1.1.0", "*.deb")
 	m := boot(t)
-	m.copyIn(build(t, "v1.0.0", "*.deb"))
+	m.copyIn(first)
 	install, start, _ := strings.Cut(commands(t, "sudo dpkg -i"), "\n")
 	m.contains(install, "systemctl enable --now coordd\n", "/usr/share/doc/coordd/install.md\n")
 	m.checkNotStarted()
@@ -18,7 +19,6 @@ func TestDeb(t *testing.T) {
 	m.checkService()
 
 	pid := m.use()
-	next := build(t, "v1.1.0", "*.deb")
 	m.copyIn(next)
 	m.run("dpkg -i " + filepath.Base(next))
 	m.checkUpgraded(pid, "v1.1.0")

@@ -10,6 +10,7 @@ import (
 // only once.
 func build(t *testing.T, version, pattern string) string {
 	t.Helper()
+	needFull(t)
 	dir := once(t, version, func(dir string) {
 		shell(t, ".", nil, packagesCommand(t)+"-only deb,rpm,tarball,image -platforms linux/"+runtime.GOARCH+" -version "+version+" -out "+dir)
 	})
