@@ -194,10 +194,11 @@ jepsen: ## run a cluster under faults for two minutes and check the answers; ENG
 jepsen-soak: ## the same with five nodes for DURATION=20m; writes a report to jepsen-soak/
 	$(GO) run ./test/jepsen-lite -engine $(ENGINE) -duration $(DURATION) -nodes 5 -out jepsen-soak $(if $(SEED),-seed $(SEED)) $(JEPSENFLAGS)
 
+# In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for half a minute more.
 compat: ## check that data, API, commands, nodes and clients of earlier releases still work
 	$(GOTEST) ./test/compat -count=1 -parallel 4 -timeout 30m -args -full
 	for release in $(RELEASE); do \
-		$(GO) run ./test/jepsen-lite -release $$release -seed 1 -faults 'process: *,network: leader alone' || exit; \
+		$(GO) run ./test/jepsen-lite -release $$release -seed 1 -duration 75s -faults 'process: *,network: leader alone' || exit; \
 	done
 
 lint: ## check format, golangci-lint and the .proto files
