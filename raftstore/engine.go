@@ -22,6 +22,10 @@ var (
 	// ErrNoVoter is returned by Engine.Transfer if the cluster has no such node, or the node has no vote.
 	ErrNoVoter = errors.New("no voter of the cluster")
 
+	// ErrBehind is returned by Engine.Transfer if the node does not answer, or lacks too many entries. The
+	// leadership has not changed.
+	ErrBehind = errors.New("the node does not answer, or is behind")
+
 	// ErrNewerFormat is returned for stored data, or messages of a peer, in a format that only a later
 	// version of coordd knows. The data are intact and must not be changed.
 	ErrNewerFormat = errors.New("written by a later version of coordd: start a newer coordd here")
@@ -94,7 +98,8 @@ type Engine interface {
 	// Snapshot takes a snapshot now and truncates the log behind it.
 	Snapshot(ctx context.Context) error
 
-	// Transfer transfers the leadership from this node to a voter, or to any voter if id is empty.
+	// Transfer transfers the leadership from this node to a voter, or to any voter if id is empty. The error
+	// may wrap ErrNoVoter, ErrBehind, and those of Append.
 	Transfer(ctx context.Context, id string) error
 
 	// Name returns "raft" or "etcd".

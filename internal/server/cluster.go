@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -246,7 +247,12 @@ func (c *cluster) handTo(ctx context.Context, action, to string) (leader string,
 	limited, cancel := context.WithTimeout(ctx, transferLimit)
 	defer cancel()
 	failpoint.Here(failpoint.TransferUnasked)
-	if err := c.cfg.Log.Engine().Transfer(limited, to); err != nil {
+	switch err := c.cfg.Log.Engine().Transfer(limited, to); {
+	case errors.Is(err, raftstore.ErrBehind) && to == "":
+		return "", unsuited("%s: no other member with a vote answers and is up to date, so the leader stays; see coordctl member ls", action)
+	case errors.Is(err, raftstore.ErrBehind):
+		return "", unsuited("%s: the member does not answer or is behind, so the leader stays; see coordctl member ls", action)
+	case err != nil:
 		return "", c.changeFailed(ctx, action, err)
 	}
 	failpoint.Here(failpoint.TransferDone)

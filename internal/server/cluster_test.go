@@ -95,7 +95,7 @@ func TestNewMemberBehind(t *testing.T) {
 			t.Error("n4 has a vote, but no entries")
 		}
 		c.network.Heal()
-		time.Sleep(time.Minute) // raft tries less and less often
+		time.Sleep(time.Minute)
 		c.waitForMembers("n1 n2 n3 n4")
 	})
 }
@@ -146,6 +146,17 @@ func TestMemberChangesRefused(t *testing.T) {
 		if _, err := service.RemoveMember(t.Context(), &coordv1.RemoveMemberRequest{NodeId: silent}); err != nil {
 			t.Errorf("remove the member that does not answer: %v", err)
 		}
+	})
+}
+
+// A transfer to a member that is down is refused, and not reported as an unknown outcome.
+func TestTransferToMemberThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startManagedCluster(t)
+		leader := c.leader()
+		down := c.crash((leader + 1) % 3)
+		_, err := c.clusterService(leader).TransferLeader(t.Context(), &coordv1.TransferLeaderRequest{NodeId: down.id})
+		wantReason(t, err, coordv1.Reason_REASON_UNFIT)
 	})
 }
 

@@ -117,8 +117,8 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// maxAppendEntries limits the number of entries in one message to a follower. Each entry already has a
-// batch of commands.
+// maxAppendEntries limits the number of entries that raft puts into one request to a follower. Each entry already
+// has a batch of commands. See checkedTransport.extend for followers that are far behind.
 const maxAppendEntries = 64
 
 // raft returns the configuration of the library.

@@ -22,13 +22,13 @@ var _ raftstore.Confirmer = (*Engine)(nil)
 // raft's VerifyLeader cannot be used: it also counts answers to heartbeats that were sent before the call. A
 // leader that was suspended finds such answers in its connections, although another node has led since.
 func (e *Engine) Confirm(ctx context.Context, term uint64) error {
-	servers := e.raft.GetConfiguration().Configuration().Servers
-	if !e.leadsIn(term) { // checked afterwards, so that the configuration is one of this term
+	members := servers(e.raft)
+	if !leadsIn(e.raft, term) { // checked afterwards, so that the configuration is one of this term
 		return raftstore.ErrNotLeader
 	}
 	var others []raft.Server
 	voters := 0
-	for _, s := range servers {
+	for _, s := range members {
 		if s.Suffrage != raft.Voter {
 			continue
 		}
@@ -57,19 +57,10 @@ func (e *Engine) Confirm(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// leadsIn reports whether raft leads in a term that it has entered before. See readState for the order of the
-// reads.
-func (e *Engine) leadsIn(term uint64) bool {
-	return e.raft.State() == raft.Leader && e.raft.CurrentTerm() == term
-}
-
 // askVoters calls askVoter for each of the voters, and returns a channel that gets the results.
 func (e *Engine) askVoters(ctx context.Context, term uint64, voters []raft.Server) (<-chan bool, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.draining { // Close may be waiting for background already
-		return nil, fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errClosed)
-	}
 	answers := make(chan bool, len(voters))
 	inFlight := make(map[raft.Server]chan struct{}, len(voters)) // without the voters that were removed
 	for _, s := range voters {
@@ -78,7 +69,9 @@ func (e *Engine) askVoters(ctx context.Context, term uint64, voters []raft.Serve
 			busy = make(chan struct{}, 1)
 		}
 		inFlight[s] = busy
-		e.background.Go(func() { answers <- e.askVoter(ctx, term, s, busy) })
+		if !e.spawn(func() { answers <- e.askVoter(ctx, term, s, busy) }) {
+			return nil, fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errClosed)
+		}
 	}
 	e.confirmsInFlight = inFlight
 	return answers, nil
@@ -96,12 +89,8 @@ func (e *Engine) askVoter(ctx context.Context, term uint64, voter raft.Server, b
 	case <-ctx.Done():
 		return false
 	}
-	self := e.transport.EncodePeer(raft.ServerID(e.cfg.LocalID), e.transport.LocalAddr())
-	heartbeat := &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.cfg.LocalID), Addr: self},
-		Term:      term,
-	}
-	for ctx.Err() == nil && e.leadsIn(term) {
+	heartbeat := e.heartbeat(term)
+	for ctx.Err() == nil && leadsIn(e.raft, term) {
 		var r raft.AppendEntriesResponse
 		if e.transport.AppendEntries(voter.ID, voter.Address, heartbeat, &r) == nil {
 			return r.Success && r.Term == term
@@ -113,4 +102,15 @@ func (e *Engine) askVoter(ctx context.Context, term uint64, voter raft.Server, b
 		}
 	}
 	return false
+}
+
+// heartbeat returns a heartbeat of this node as the leader of a term.
+func (e *Engine) heartbeat(term uint64) *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{RPCHeader: e.header(), Term: term}
+}
+
+// header returns the header of this node's requests.
+func (e *Engine) header() raft.RPCHeader {
+	self := e.transport.EncodePeer(raft.ServerID(e.cfg.LocalID), e.transport.LocalAddr())
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.cfg.LocalID), Addr: self}
 }

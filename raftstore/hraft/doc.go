@@ -38,19 +38,22 @@
 //  9. Data of a later version of coordd are not damage. OpenDisk checks the versions of all data before it
 //     changes anything (checkFormats), and checkedTransport those of all messages before raft stores
 //     them. Both errors wrap raftstore.ErrNewerFormat. Each new format needs such a check.
+//  10. An entry that this node has applied is never overwritten. If a leader names another entry at its
+//     index, the node fails with ErrDamaged before raft gets the request (checkApplied).
 //
 // # Faults of the libraries, and the guards against them
 //
 // Each guard is a wrapper, so that a test can leave it out. A test with a number in its name shows the
-// fault without the guard, and that the guard prevents it.
+// fault without the guard, and that the guard prevents it. Each guard is also a bug in
+// test/planted/raftbugs.go.
 //
 //	    fault                                     guard                   test
 //	 1  a late InstallSnapshot deletes a newer    checkedTransport        TestFault1LateSnapshot
 //	    log
 //	 2  a crash between the two writes of a vote  voteStore               TestFault2TornVote
 //	    leaves half of it
-//	 3  stale entries behind a snapshot keep out  checkedTransport; if    TestFault3SnapshotLivelock
-//	    the entries that follow it                only a restart helps,
+//	 3  entries are refused if the one before     corrected; if only a    TestFault3SnapshotLivelock,
+//	    them is only in a snapshot                restart helps,          TestEntriesBeforeASnapshot (2)
 //	                                              errStaleLogEnd
 //	 4  a leader whose disk hangs keeps leading   stallTimer              TestFault4StalledDisk
 //	 4  a pipeline hangs after a bad response     checkedTransport has    (1)
@@ -58,9 +61,10 @@
 //	 5  a failed write is retried, or panics      failStopLog,            TestFault5WriteError
 //	                                              failStopStable
 //	 6  a failed proposal may be on disk          translateError          conformance: Deposed, LostBatch (2)
-//	 7  some futures never complete               Engine.await, drain     TestFault7LostFuture
-//	 8  after a transfer that does not end, a     transferMonitor         TestFault8StuckTransfer
-//	    leader refuses all entries
+//	 7  some futures never complete               Engine.await, drain,    TestFault7LostFuture,
+//	                                              Engine.result           TestCloseEndsAbandonedCalls (2)
+//	 8  after a transfer that fails, a leader     Engine.Transfer does    TestFault8StuckTransfer,
+//	    refuses all entries, also in later terms  not use raft's          TestFailedTransfersLeaveNothing (2)
 //	 9  the channel that reports leadership       updateState: uses       conformance: Flapping (2)
 //	    blocks raft                               observations, which
 //	                                              raft may drop
@@ -81,8 +85,23 @@
 //	15  VerifyLeader counts answers to            Engine.Confirm sends    TestFault15LateAnswers
 //	    heartbeats from before the call, and      its own heartbeats      TestConfirmNeedsVoters (2)
 //	    answers of nodes without a vote
-//	16  a follower commits entries of its own     checkedTransport        TestFault16StaleCommit
+//	16  a follower commits entries of its own     corrected               TestFault16StaleCommit
 //	    that the leader does not have
+//	17  a follower that returns gets no entries   probe, extend           TestReturningFollowerGetsEntries,
+//	    for up to 10 s, and then 64 at a time                             TestCatchUpInLargeSteps (2)
+//	18  a snapshot that is finished late takes    machineSnapshot         TestOwnSnapshotEndsLate (2)
+//	    the place of a newer, installed one
+//	19  a deposed leader sends a mixture of its   send                    TestFault19TornRequest
+//	    own log and that of its successor
+//	20  a candidate that installs a snapshot      RequestVote             TestFault20ElectedByMinority
+//	    counts votes by its old configuration
+//	21  a node that has missed a new voter        asVoter                 TestFault21UnknownCandidate
+//	    refuses to vote for it
+//	22  a node whose removal is not committed     awaitRemoval            TestLeaderFailsWhileItRemovesANode (2)
+//	    neither campaigns nor votes for others
+//	23  a late request to campaign is obeyed      mayCampaign             TestFault23LateTimeoutNow
+//	 -  a dead connection in the pool costs an    skipDeadConns           TestTransferAfterRestarts (2)
+//	    election
 //	 -  a follower waits for minutes for the      acceptedConn            TestLeaderLostWithinSnapshot
 //	    rest of a snapshot whose leader is gone
 //	 -  a crash after a snapshot was installed    deleteStaleLog          TestCrashWithinInstall

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,7 +41,6 @@ type Engine struct {
 	state     *latest.Value[raftstore.State]
 	failure   *failure
 	catchUp   *catchUpTracker
-	transfers transferMonitor
 
 	// Each of these channels holds one value, which wakes the goroutine that reads it.
 	observations chan raft.Observation // the leadership may have changed
@@ -60,13 +60,13 @@ type Engine struct {
 
 	closing      sync.Once
 	closeStarted chan struct{} // closed by Close
+	raftEnded    chan struct{} // closed by Close when the goroutines of raft have ended
 
-	mu           sync.Mutex
-	draining     bool          // new calls of raft are refused
-	pendingCalls int           // calls of raft without an answer
-	drained      chan struct{} // closed when draining is true and pendingCalls is 0
+	calls     gate // of raft; closed by drain
+	proposals gate // of entries and configurations; closed during a transfer of the leadership
 
-	confirmsInFlight map[raft.Server]chan struct{} // see askVoter; guarded by mu
+	mu               sync.Mutex
+	confirmsInFlight map[raft.Server]chan struct{} // see askVoter
 }
 
 var _ raftstore.Engine = (*Engine)(nil)
@@ -88,13 +88,14 @@ func Open(cfg Config) (*Engine, error) {
 		connClosed:   make(chan struct{}, 1),
 		isAhead:      make(chan struct{}, 1),
 		closeStarted: make(chan struct{}),
-		drained:      make(chan struct{}),
+		raftEnded:    make(chan struct{}),
 	}
 	if cfg.Stream != nil {
 		stream := &trackedStream{StreamLayer: cfg.Stream, onClosed: func() { signal(e.connClosed) }}
 		e.cfg.Transport = newTransport(stream, cfg.Logger)
 	}
-	e.fsm = &fsm{machine: cfg.Machine, failure: e.failure, onApplied: e.onApplied, unthrottled: e.closeStarted}
+	e.fsm = newFSM(cfg.Machine, e.failure)
+	e.fsm.onApplied, e.fsm.unthrottled = e.onApplied, e.closeStarted
 	if err := e.start(); err != nil {
 		return nil, fmt.Errorf("open raft: %w", err)
 	}
@@ -145,7 +146,7 @@ func (e *Engine) start() (err error) {
 		return err
 	}
 	e.started.Store(true)
-	e.transport.serve(raftState{log, snapshots, e.raft.AppliedIndex, e.raft.LastIndex, e.raft.CurrentTerm}, e.failure.report, e.consents)
+	e.transport.serve(raftState{raft.ServerID(e.cfg.LocalID), e.raft, log, snapshots}, e.failure.report, e.consents)
 	return nil
 }
 
@@ -174,7 +175,7 @@ func (e *Engine) numVoters() int {
 		return 0
 	}
 	n := 0
-	for _, s := range e.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range servers(e.raft) {
 		if s.Suffrage == raft.Voter {
 			n++
 		}
@@ -188,13 +189,10 @@ func (e *Engine) Name() string { return "raft" }
 // Append is part of raftstore.Engine.
 func (e *Engine) Append(ctx context.Context, data []byte) (uint64, []any, error) {
 	var future raft.ApplyFuture
-	err := e.await(ctx, func() raft.Future {
+	err := e.propose(ctx, func() raft.Future {
 		future = e.raft.Apply(data, enqueueTimeout)
 		return future
 	})
-	if stuck := e.transfers.observe(err); stuck != nil {
-		e.failure.report(stuck)
-	}
 	if err != nil {
 		return 0, nil, fmt.Errorf("append: %w", err)
 	}
@@ -214,7 +212,7 @@ func (e *Engine) Append(ctx context.Context, data []byte) (uint64, []any, error)
 func (e *Engine) Snapshot(ctx context.Context) error {
 	err := e.await(ctx, func() raft.Future {
 		// raft.Snapshot itself blocks while another snapshot is taken.
-		return futureFunc(func() error { return e.raft.Snapshot().Error() })
+		return futureFunc(func() error { return e.result(e.raft.Snapshot()) })
 	})
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return fmt.Errorf("take snapshot: %w", err)
@@ -222,18 +220,27 @@ func (e *Engine) Snapshot(ctx context.Context) error {
 	return nil
 }
 
+// propose is await for a call that adds an entry to the log.
+func (e *Engine) propose(ctx context.Context, call func() raft.Future) error {
+	if !e.proposals.enter() {
+		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errTransferring)
+	}
+	defer e.proposals.leave()
+	return e.await(ctx, call)
+}
+
 // await calls raft and waits for the result, until ctx ends or this node fails. raft never completes
 // some futures.
 func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
-	if err := e.beginCall(); err != nil {
-		return err
+	if !e.calls.enter() {
+		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errClosed)
 	}
 	var err error
 	answered := make(chan struct{})
 	future := call()
-	go func() { // Close waits for it, see beginCall
-		defer e.endCall()
-		err = future.Error()
+	go func() { // Close waits for it
+		defer e.calls.leave()
+		err = e.result(future)
 		close(answered)
 	}()
 	select {
@@ -244,6 +251,16 @@ func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
 	case <-e.failure.failed:
 		return fmt.Errorf("%w: %w", raftstore.ErrUnknown, e.failure.get())
 	}
+}
+
+// result waits for a future, but not beyond the end of raft, which abandons the futures in its queues (fault 7).
+// Each future has an exported field for that purpose. raft sets it only for its own calls, and does not export
+// the type.
+func (e *Engine) result(f raft.Future) error {
+	if v := reflect.ValueOf(f); v.Kind() == reflect.Pointer { // the others have failed already, or are a futureFunc
+		v.Elem().FieldByName("ShutdownCh").Set(reflect.ValueOf(e.raftEnded))
+	}
+	return f.Error()
 }
 
 // A futureFunc is a raft.Future whose function is called when somebody waits for it.
@@ -257,33 +274,20 @@ func translateError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, raft.ErrNotLeader),
-		errors.Is(err, raft.ErrEnqueueTimeout),
-		errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout):
 		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, err)
 	}
 	return fmt.Errorf("%w: %w", raftstore.ErrUnknown, err)
 }
 
-// beginCall counts a call of raft, or refuses it if the engine is closing: when raft shuts down it never
-// completes the calls in its queue, and their callers would wait forever.
-func (e *Engine) beginCall() error {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.draining {
-		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errClosed)
+// spawn runs f on a goroutine for which Close waits. It returns false if the engine is closing.
+func (e *Engine) spawn(f func()) bool {
+	if !e.calls.enter() {
+		return false
 	}
-	e.pendingCalls++
-	return nil
-}
-
-func (e *Engine) endCall() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.pendingCalls--
-	if e.draining && e.pendingCalls == 0 {
-		close(e.drained)
-	}
+	defer e.calls.leave()
+	e.background.Go(f)
+	return true
 }
 
 // Failed is part of raftstore.Engine.
@@ -309,6 +313,9 @@ func (e *Engine) close() error {
 	shutdown := e.shutdown()
 	err := e.transport.Close()
 	err = errors.Join(err, shutdown.Error())
+	close(e.raftEnded)
+	drained, _ := e.calls.close()
+	<-drained
 	e.cancel()
 	e.background.Wait()
 	e.log.close()
@@ -317,18 +324,11 @@ func (e *Engine) close() error {
 
 // drain refuses further calls of raft, and waits at most closeGrace for those without an answer.
 func (e *Engine) drain() {
-	e.mu.Lock()
-	if !e.draining {
-		e.draining = true
-		if e.pendingCalls == 0 {
-			close(e.drained)
-		}
-	}
-	e.mu.Unlock()
+	drained, _ := e.calls.close()
 	grace := time.NewTimer(closeGrace)
 	defer grace.Stop()
 	select {
-	case <-e.drained:
+	case <-drained:
 	case <-grace.C:
 	}
 }

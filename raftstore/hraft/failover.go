@@ -112,7 +112,7 @@ func (e *Engine) refusesConnections(ctx context.Context, address raft.ServerAddr
 // cannot win, and its campaign would depose the next leader.
 func (e *Engine) campaignAgainst(ctx context.Context, dead deadLeader) {
 	isVoter, voters, others, place := false, 0, []raft.Server(nil), 0
-	for _, s := range e.raft.GetConfiguration().Configuration().Servers {
+	for _, s := range servers(e.raft) {
 		if s.Suffrage != raft.Voter {
 			continue
 		}
@@ -141,7 +141,7 @@ func (e *Engine) campaignAgainst(ctx context.Context, dead deadLeader) {
 			return
 		}
 		if 1+e.countConsents(dead, others) > voters/2 {
-			e.transport.campaign()
+			e.transport.campaign(dead.id)
 			return
 		}
 	}
@@ -199,12 +199,12 @@ func (e *Engine) consents(c *raft.RequestPreVoteRequest) bool {
 	return true
 }
 
-// campaign makes raft a candidate, as the request of a leader that transfers its leadership does, and
-// returns when raft is one.
-func (t *checkedTransport) campaign() {
+// campaign makes raft a candidate, as a request of its leader to take over does, and returns when raft is one or
+// has another leader.
+func (t *checkedTransport) campaign(leader raft.ServerID) {
 	done := make(chan raft.RPCResponse, 1)
 	request := raft.RPC{
-		Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}},
+		Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader)}},
 		RespChan: done,
 	}
 	select {

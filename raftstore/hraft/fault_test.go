@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,80 +39,42 @@ func TestFault7LostFuture(t *testing.T) {
 	})
 }
 
-// A silentTransport never delivers the request to take over the leadership, and does not return from
-// it.
-type silentTransport struct {
-	*raft.NetworkTransport
-	closed chan struct{}
+// A slowMachine takes a minute for each entry.
+type slowMachine struct{ noopMachine }
+
+func (m slowMachine) Apply(index uint64, e raftstore.Entry) ([]any, error) {
+	time.Sleep(time.Minute)
+	return m.noopMachine.Apply(index, e)
 }
 
-func (m *silentTransport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse) error {
-	<-m.closed
-	return raft.ErrTransportShutdown
-}
-
-func (m *silentTransport) Close() error {
-	select {
-	case <-m.closed:
-	default:
-		close(m.closed)
-	}
-	return m.NetworkTransport.Close()
-}
-
-// Fault 8: a leader whose transfer does not end refuses all entries and keeps leading, so that no other
-// node can lead. After a while the Engine fails.
-func TestFault8StuckTransfer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newMemCluster(t, 3).(*memCluster)
-		c.tune = func(_ int, cfg *hraft.Config) {
-			cfg.Transport = &silentTransport{hraft.NewTransport(cfg.Stream, nil), make(chan struct{})}
-			cfg.Stream = nil
-		}
-		for i := range 3 {
-			if _, err := c.Start(i, noopMachine{}); err != nil {
+// When raft shuts down, it abandons the calls that wait for its main loop or for the Machine. Their callers return,
+// and no goroutine stays behind, which the bubble would report.
+func TestCloseEndsAbandonedCalls(t *testing.T) {
+	for _, slow := range []string{"disk", "machine"} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := singleNode(t, new(hrafttest.Disk))
+			cfg.Machine, cfg.StallLimit = slowMachine{}, time.Hour
+			if slow == "disk" {
+				cfg.LogStore = &slowDisk{Stores: cfg.LogStore.(*hrafttest.Stores), write: time.Minute}
+			}
+			e, err := hraft.Open(cfg)
+			if err != nil {
 				t.Fatal(err)
 			}
-		}
-		n := awaitLeader(c.engines)
-		leader := c.engines[n]
-		state, _ := leader.State()
-		entry := raftstore.AppendEntry(nil, raftstore.Entry{Term: state.Term})
-		if _, _, err := leader.Append(t.Context(), entry); err != nil {
-			t.Fatal(err)
-		}
-		if err := leader.Transfer(t.Context(), ""); err == nil {
-			t.Error("the transfer succeeded")
-		}
-		for range 60 { // through raft alone, so that transferMonitor sees no refusal
-			time.Sleep(time.Second)
-			if err := leader.Raft().Apply(entry, time.Second).Error(); !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-				t.Fatalf("raft alone returned %v", err)
+			state := awaitState(e, isLeader)
+			var callers sync.WaitGroup
+			for range 30 { // raft chooses at random between the next call and its end
+				callers.Go(func() {
+					if _, _, err := e.Append(t.Context(), raftstore.AppendEntry(nil, raftstore.Entry{Term: state.Term})); err != nil && !errors.Is(err, raftstore.ErrUnknown) {
+						t.Errorf("slow %s: %v", slow, err)
+					}
+				})
+				synctest.Wait()
 			}
-		}
-		if state, _ := leader.State(); !state.Leader {
-			t.Error("the node no longer leads")
-		}
-		for began := time.Now(); leader.Err() == nil; time.Sleep(time.Second) {
-			if _, _, err := leader.Append(t.Context(), entry); !errors.Is(err, raftstore.ErrNotLeader) {
-				t.Fatalf("append: %v", err)
-			}
-			if time.Since(began) > 20*time.Second { // of the bubble's time
-				t.Fatal("the node still refuses entries and has not failed")
-			}
-		}
-		if err := leader.Err(); !strings.Contains(err.Error(), "transfer of leadership that never ends") {
-			t.Errorf("the node failed with %v", err)
-		}
-		c.engines[n] = c.engines[(n+1)%3] // another node must lead now
-		awaitLeader(c.engines)
-		c.engines[n] = leader
-		for _, e := range c.engines {
-			if err := e.Close(); err != nil {
-				t.Error(err)
-			}
-		}
-	})
+			closeAll(t, []*hraft.Engine{e})
+			callers.Wait()
+		})
+	}
 }
 
 // No wrapper notices that a node's disk was replaced by an old copy, because everything on the copy is

@@ -95,10 +95,19 @@ func (f *follower) installIn(term, index uint64) <-chan raft.RPCResponse {
 
 // installEntry sends, in a term, the snapshot at an entry of an earlier term.
 func (f *follower) installEntry(term, index, of uint64) <-chan raft.RPCResponse {
+	return f.installWith(term, index, of, "n0")
+}
+
+// installWith is installEntry for a snapshot with these voters.
+func (f *follower) installWith(term, index, of uint64, voters ...raft.ServerID) <-chan raft.RPCResponse {
+	var c raft.Configuration
+	for _, id := range voters {
+		c.Servers = append(c.Servers, raft.Server{ID: id, Address: raft.ServerAddress(id + ":1")})
+	}
 	data := framed(f.t, []byte("state"))
 	return f.send(&raft.InstallSnapshotRequest{
 		RPCHeader: f.header(), SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: index, LastLogTerm: of,
-		Configuration:      raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "n0", Address: "n0:1"}}}),
+		Configuration:      raft.EncodeConfiguration(c),
 		ConfigurationIndex: 1, Size: int64(len(data)),
 	}, data)
 }
@@ -147,6 +156,9 @@ func newFollower(t *testing.T, disk *hrafttest.Disk) (*follower, Config) {
 	}
 	return f, cfg
 }
+
+// An opener is withFollowerConfig or withRaftAloneConfig.
+type opener func(*testing.T, *hrafttest.Disk, func(*follower, *Config), func(*follower))
 
 // withFollower opens a node, which may have used the disk before, and calls do with it.
 func withFollower(t *testing.T, disk *hrafttest.Disk, do func(f *follower)) {
@@ -200,7 +212,7 @@ func withRaftAloneConfig(t *testing.T, disk *hrafttest.Disk, change func(*follow
 		t.Fatal(err)
 	}
 	f.Engine = &Engine{failure: newFailure()}
-	machine := &fsm{machine: f.machine, failure: f.failure, onApplied: func(int64) {}, onUnreadable: func(error) {}}
+	machine := newFSM(f.machine, f.failure)
 	var err error
 	f.raft, err = raft.NewRaft(cfg.raft(), machine, cfg.LogStore, cfg.StableStore, positionedStore{f.stores, func(error) {}}, cfg.Transport)
 	if err != nil {

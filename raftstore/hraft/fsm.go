@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -27,8 +28,16 @@ type fsm struct {
 	unthrottled  <-chan struct{} // closed when snapshots must be written at full speed
 	onUnreadable func(error)     // gets the reason if a snapshot cannot be restored
 
+	// finishing holds a value while raft makes a snapshot of this node the newest one. Restore waits for that.
+	finishing chan struct{}
+	restores  atomic.Uint64 // the number of calls of Restore
+
 	mu   sync.Mutex
 	last position // the last entry that was applied or skipped
+}
+
+func newFSM(machine raftstore.Machine, f *failure) *fsm {
+	return &fsm{machine: machine, failure: f, onApplied: func(int64) {}, onUnreadable: func(error) {}, finishing: make(chan struct{}, 1)}
 }
 
 // An applyResult is what the proposer of an entry gets.
@@ -98,7 +107,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.failure.get(); err != nil {
 		return nil, err
 	}
-	return machineSnapshot{f.machine.Snapshot(), f.unthrottled}, nil
+	return &machineSnapshot{fsm: f, state: f.machine.Snapshot(), restores: f.restores.Load()}, nil
 }
 
 // Restore is part of raft.FSM. If the Machine finds an error it keeps its old state, with which raft
@@ -107,6 +116,9 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 	if err := f.failure.get(); err != nil {
 		return err
 	}
+	f.finishing <- struct{}{}
+	f.restores.Add(1)
+	<-f.finishing
 	at := positionOf(source)
 	if err := f.machine.Restore(newFrameReader(source)); err != nil {
 		err = fmt.Errorf("restore snapshot at entry %d: %w", at.index, err)
@@ -121,26 +133,42 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 	return nil
 }
 
+var errSuperseded = errors.New("the leader has sent a newer one meanwhile")
+
 // A machineSnapshot writes a snapshot of the Machine to raft's snapshot store.
+//
+// raft takes the snapshot that was finished last for the newest, even if it has installed a later one meanwhile
+// (fault 18). So a snapshot either fails, or raft is done with it before the next Restore begins.
 type machineSnapshot struct {
-	state       raftstore.Snapshot
-	unthrottled <-chan struct{}
+	fsm      *fsm
+	state    raftstore.Snapshot
+	restores uint64 // of the fsm when the snapshot began
+	written  bool   // and fsm.finishing has the value of this snapshot
 }
 
 // Persist is part of raft.FSMSnapshot. raft closes the sink, or cancels it after an error.
-func (s machineSnapshot) Persist(sink raft.SnapshotSink) error {
-	w := newFrameWriter(&throttledWriter{w: sink, unthrottled: s.unthrottled, busySince: time.Now()})
+func (s *machineSnapshot) Persist(sink raft.SnapshotSink) error {
+	w := newFrameWriter(&throttledWriter{w: sink, unthrottled: s.fsm.unthrottled, busySince: time.Now()})
 	if err := s.state.Persist(w); err != nil {
 		return fmt.Errorf("persist snapshot: %w", err)
 	}
 	if err := w.finish(); err != nil {
 		return fmt.Errorf("persist snapshot: %w", err)
 	}
+	s.fsm.finishing <- struct{}{}
+	s.written = true
+	if s.fsm.restores.Load() != s.restores {
+		return errSuperseded
+	}
 	return nil
 }
 
-// Release is part of raft.FSMSnapshot.
-func (machineSnapshot) Release() {}
+// Release is part of raft.FSMSnapshot. raft calls it after it has recorded the snapshot and truncated the log.
+func (s *machineSnapshot) Release() {
+	if s.written {
+		<-s.fsm.finishing
+	}
+}
 
 // Replay applies everything on a disk to a new machine, first the newest snapshot and then the whole log.
 // It returns the index and the term of the last entry. Use it to recover the data of a node whose cluster
@@ -150,7 +178,8 @@ func (machineSnapshot) Release() {}
 // No Engine may be open on the disk.
 func Replay(disk *Disk, machine raftstore.Machine) (index, term uint64, err error) {
 	failure := newFailure()
-	f := &fsm{machine: machine, failure: failure, onApplied: func(int64) {}, onUnreadable: failure.report}
+	f := newFSM(machine, failure)
+	f.onUnreadable = failure.report
 	log, snapshots := checksumLog{disk.LogStore}, positionedStore{disk.SnapshotStore, failure.report}
 	if err := deleteStaleLog(log, snapshots); err != nil {
 		return 0, 0, fmt.Errorf("replay: %w", err)

@@ -63,9 +63,9 @@ func commandsOf(term uint64, commands ...string) raftstore.Entry {
 	return e
 }
 
-func newFSM() (*commandRecorder, *fsm) {
+func recordingFSM() (*commandRecorder, *fsm) {
 	machine := new(commandRecorder)
-	return machine, &fsm{machine: machine, failure: newFailure(), onApplied: func(int64) {}, onUnreadable: func(error) {}}
+	return machine, newFSM(machine, newFailure())
 }
 
 // After an entry that the node cannot apply, it applies no later entry, also not of the same batch, and
@@ -84,7 +84,7 @@ func TestFSMStops(t *testing.T) {
 		"refused": {logOf(5, 2, commandsOf(2, "bad")), errBad},
 	} {
 		t.Run(name, func(t *testing.T) {
-			machine, f := newFSM()
+			machine, f := recordingFSM()
 			outcomes := f.ApplyBatch([]*raft.Log{
 				logOf(4, 2, commandsOf(2, "before")),
 				test.entry,
@@ -117,7 +117,7 @@ func TestFSMStops(t *testing.T) {
 
 // An entry that was stored in another term than it was proposed in is skipped.
 func TestFSMOtherTerm(t *testing.T) {
-	machine, f := newFSM()
+	machine, f := recordingFSM()
 	outcomes := f.ApplyBatch([]*raft.Log{
 		logOf(4, 3, commandsOf(2, "stray")),
 		{Index: 5, Term: 3, Type: raft.LogConfiguration},
@@ -137,7 +137,7 @@ func TestFSMOtherTerm(t *testing.T) {
 
 // After Restore the position is that of the snapshot. A damaged snapshot changes nothing.
 func TestFSMRestore(t *testing.T) {
-	machine, f := newFSM()
+	machine, f := recordingFSM()
 	frozen, err := f.Snapshot()
 	if err != nil {
 		t.Fatal(err)
@@ -150,6 +150,7 @@ func TestFSMRestore(t *testing.T) {
 	if err := frozen.Persist(sink); err != nil {
 		t.Fatal(err)
 	}
+	frozen.Release()
 	_, source, err := store.Open(sink.ID())
 	if err != nil {
 		t.Fatal(err)
@@ -178,7 +179,7 @@ func (olderMachine) Restore(io.Reader) error {
 // A snapshot in a later format stops the node, which would otherwise continue without its data. It must
 // not count as damage, because the node would then delete its data.
 func TestNewerSnapshotEndsTheNode(t *testing.T) {
-	machine, f := newFSM()
+	machine, f := recordingFSM()
 	f.machine = olderMachine{machine}
 	err := f.Restore(io.NopCloser(bytes.NewReader([]byte(frameMagic))))
 	if !errors.Is(err, raftstore.ErrNewerFormat) || errors.Is(err, ErrDamaged) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -14,9 +13,9 @@ import (
 
 // Members is part of raftstore.Engine.
 func (e *Engine) Members() []raftstore.Member {
-	servers := e.raft.GetConfiguration().Configuration().Servers
-	members := make([]raftstore.Member, len(servers))
-	for i, s := range servers {
+	all := servers(e.raft)
+	members := make([]raftstore.Member, len(all))
+	for i, s := range all {
 		members[i] = raftstore.Member{
 			ID:      string(s.ID),
 			Address: string(s.Address),
@@ -32,9 +31,9 @@ func (e *Engine) SetMember(ctx context.Context, m raftstore.Member) error {
 	if m.Voter {
 		change = e.raft.AddVoter
 	}
-	err := e.await(ctx, func() raft.Future {
+	err := e.propose(ctx, func() raft.Future {
 		return futureFunc(func() error {
-			return change(raft.ServerID(m.ID), raft.ServerAddress(m.Address), 0, enqueueTimeout).Error()
+			return e.result(change(raft.ServerID(m.ID), raft.ServerAddress(m.Address), 0, enqueueTimeout))
 		})
 	})
 	if err != nil {
@@ -45,30 +44,11 @@ func (e *Engine) SetMember(ctx context.Context, m raftstore.Member) error {
 
 // RemoveMember is part of raftstore.Engine.
 func (e *Engine) RemoveMember(ctx context.Context, id string) error {
-	err := e.await(ctx, func() raft.Future {
-		return futureFunc(func() error { return e.raft.RemoveServer(raft.ServerID(id), 0, enqueueTimeout).Error() })
+	err := e.propose(ctx, func() raft.Future {
+		return futureFunc(func() error { return e.result(e.raft.RemoveServer(raft.ServerID(id), 0, enqueueTimeout)) })
 	})
 	if err != nil {
 		return fmt.Errorf("remove member %s: %w", id, err)
-	}
-	return nil
-}
-
-// Transfer is part of raftstore.Engine.
-func (e *Engine) Transfer(ctx context.Context, id string) error {
-	transfer := e.raft.LeadershipTransfer
-	if id != "" {
-		members := e.Members()
-		i := slices.IndexFunc(members, func(m raftstore.Member) bool { return m.ID == id && m.Voter })
-		if i < 0 {
-			return fmt.Errorf("transfer leadership to %s: %w", id, raftstore.ErrNoVoter)
-		}
-		transfer = func() raft.Future {
-			return e.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(members[i].Address))
-		}
-	}
-	if err := e.await(ctx, transfer); err != nil {
-		return fmt.Errorf("transfer leadership: %w", err)
 	}
 	return nil
 }

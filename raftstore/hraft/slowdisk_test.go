@@ -34,16 +34,15 @@ func (s *slowDisk) Create(v raft.SnapshotVersion, index, term uint64, c raft.Con
 // startSlow starts three nodes on slow disks, and returns the number of the leader.
 func startSlow(t *testing.T, write, snapshot time.Duration) (c *memCluster, leader int) {
 	c = newMemCluster(t, 3).(*memCluster)
-	c.tune = func(_ int, cfg *hraft.Config) {
+	c.tune = withSlowDisk(write, snapshot)
+	return c, startAll(t, c)
+}
+
+func withSlowDisk(write, snapshot time.Duration) func(int, *hraft.Config) {
+	return func(_ int, cfg *hraft.Config) {
 		disk := &slowDisk{cfg.LogStore.(*hrafttest.Stores), write, snapshot}
 		cfg.LogStore, cfg.SnapshotStore = disk, disk
 	}
-	for i := range 3 {
-		if _, err := c.Start(i, new(entryCounter)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return c, awaitLeader(c.engines)
 }
 
 // appendAs appends an entry in a term, and fails the test if the leader has lost that term.

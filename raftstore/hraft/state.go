@@ -2,7 +2,6 @@ package hraft
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -22,9 +21,6 @@ const (
 	// staleMessageWindow is the time after such a silence in which messages do not count. They may have
 	// waited in the buffer of a connection, with a commit index that is long out of date.
 	staleMessageWindow = 300 * time.Millisecond
-
-	// maxTransferTime is many times longer than a successful transfer of the leadership takes.
-	maxTransferTime = 10 * time.Second
 )
 
 // State is part of raftstore.Engine.
@@ -253,30 +249,4 @@ func (c *catchUpTracker) isCaughtUp() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.caughtUp
-}
-
-var errTransferStuck = errors.New("raft refuses entries because of a transfer of leadership that never ends")
-
-// A transferMonitor notices that raft refuses all entries because of a transfer of the leadership that
-// failed long ago. A leader that is suspended at the wrong moment never resets the flag of the transfer.
-// Only a restart of the process helps, and until then no other node can lead.
-type transferMonitor struct {
-	mu    sync.Mutex
-	since time.Time // when the present series of refusals began; zero if the last append was not refused
-}
-
-// observe records the result of an append. It returns errTransferStuck if raft has refused all entries for
-// longer than maxTransferTime.
-func (m *transferMonitor) observe(err error) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	switch {
-	case !errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		m.since = time.Time{}
-	case m.since.IsZero():
-		m.since = time.Now()
-	case time.Since(m.since) > maxTransferTime:
-		return errTransferStuck
-	}
-	return nil
 }

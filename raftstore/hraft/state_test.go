@@ -1,7 +1,6 @@
 package hraft
 
 import (
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -90,30 +89,5 @@ func TestPausingDiskStaysCaughtUp(t *testing.T) {
 				}
 			}
 		})
-	})
-}
-
-// Only a long series of refusals that no other result interrupts is a transfer that never ends.
-func TestStuckTransfer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var s transferMonitor
-		refused := translateError(raft.ErrLeadershipTransferInProgress)
-		for range 3 {
-			began := time.Now()
-			for time.Since(began) <= maxTransferTime {
-				if err := s.observe(refused); err != nil {
-					t.Fatalf("the transfer counts as stuck after %v", time.Since(began))
-				}
-				time.Sleep(time.Second)
-			}
-			if err := s.observe(nil); err != nil { // the transfer was slow, but ended
-				t.Fatal(err)
-			}
-		}
-		_ = s.observe(refused)
-		time.Sleep(maxTransferTime + 1)
-		if err := s.observe(refused); !errors.Is(err, errTransferStuck) {
-			t.Errorf("after %v of refusals the result is %v, want errTransferStuck", maxTransferTime, err)
-		}
 	})
 }

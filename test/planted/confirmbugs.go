@@ -29,11 +29,11 @@ func confirmBugs() []bug {
 			hraft, "return r.Success && r.Term == term", "return true",
 		}}},
 		{"confirm-nonvoter", "the answer of a node without a vote counts", onRaft + "TestConfirmNeedsVoters", []edit{{
-			hraft, "		if s.Suffrage != raft.Voter {\n", "		if s.Suffrage != raft.Voter && len(servers) == 0 {\n",
+			hraft, "		if s.Suffrage != raft.Voter {\n", "		if s.Suffrage != raft.Voter && len(members) == 0 {\n",
 		}}},
 		{"confirm-verify", "raft's VerifyLeader confirms the leadership", onRaft + "TestFault15LateAnswers", []edit{{
 			hraft, "	var others []raft.Server\n",
-			"	if len(servers) > 0 {\n		return e.await(ctx, e.raft.VerifyLeader)\n	}\n	var others []raft.Server\n",
+			"	if len(members) > 0 {\n		return e.await(ctx, e.raft.VerifyLeader)\n	}\n	var others []raft.Server\n",
 		}}},
 		{"confirm-etcd", "the key leader of another term confirms the leadership", onEtcd + "TestConfirm", []edit{{
 			etcdlog, "len(leader) == 0 || uint64(leader[0].CreateRevision) != term", "len(leader) == 0",

@@ -1,0 +1,81 @@
+package hraft
+
+import (
+	"errors"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// The checks of checkedTransport that concern elections.
+
+var (
+	errLogChanged = errors.New("the log has changed since the pre-vote")
+	errNoCampaign = errors.New("refuse to campaign: this node is no voter that follows the sender")
+)
+
+// RequestPreVote is part of raft.WithPreVote.
+func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
+	if !isConsentRequest(a) {
+		t.preVoted.Store(&position{a.LastLogIndex, a.LastLogTerm})
+	}
+	return skipDeadConns(func() error { return t.WithPreVote.RequestPreVote(id, to, a, r) })
+}
+
+// RequestVote is part of raft.Transport. It asks for no vote if the log has changed since the pre-vote. raft
+// computes the size of a majority before the pre-vote, and remains a candidate when it installs a snapshot of its
+// leader. With the larger configuration of that snapshot, it would be elected by a minority (fault 20).
+func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
+	if then := t.preVoted.Load(); then != nil && *then != (position{a.LastLogIndex, a.LastLogTerm}) {
+		return errLogChanged
+	}
+	return skipDeadConns(func() error { return t.Transport.RequestVote(id, to, a, r) })
+}
+
+// TimeoutNow is part of raft.Transport.
+func (t *checkedTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, a *raft.TimeoutNowRequest, r *raft.TimeoutNowResponse) error {
+	return skipDeadConns(func() error { return t.Transport.TimeoutNow(id, to, a, r) })
+}
+
+// skipDeadConns repeats a request that fails at once. raft's pool may have connections to an earlier process of
+// the node, and each of them would cost an election.
+func skipDeadConns(send func() error) error {
+	began := time.Now()
+	for dead := 0; ; dead++ {
+		err := send()
+		if err == nil || dead == poolSize || errors.Is(err, syscall.ECONNREFUSED) || time.Since(began) > probeTimeout {
+			return err
+		}
+	}
+}
+
+// mayCampaign reports whether this node obeys a request to campaign at once. The request has no term, and raft
+// obeys it in any state: one that arrives late would depose the next leader, or elect a node that was removed
+// (fault 23).
+func (t *checkedTransport) mayCampaign(c *raft.TimeoutNowRequest) bool {
+	// Such a campaign has no pre-vote. If another one begins after the check of the state, it records its own.
+	recorded := t.preVoted.Swap(nil)
+	_, leader := t.state.raft.LeaderWithID()
+	if t.state.raft.State() == raft.Follower && leader != "" && string(leader) == string(c.ID) && t.state.isVoter(t.state.self) {
+		return true
+	}
+	t.preVoted.CompareAndSwap(nil, recorded)
+	return false
+}
+
+// asVoter returns the id under which raft must see a candidate. raft refuses a candidate that has no vote in the
+// configuration of this node, although that may be out of date and only the candidate can win (fault 21). raft uses
+// the id for nothing else. It still refuses a candidate while it knows a leader, and one that lacks entries, such as
+// a node that has missed its removal.
+func (s raftState) asVoter(candidate []byte) []byte {
+	if all := voters(s.raft); len(all) > 0 && !s.isVoter(raft.ServerID(candidate)) {
+		return []byte(all[0].ID)
+	}
+	return candidate
+}
+
+func (s raftState) isVoter(id raft.ServerID) bool {
+	return slices.ContainsFunc(voters(s.raft), func(v raft.Server) bool { return v.ID == id })
+}

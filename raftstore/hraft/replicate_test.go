@@ -1,0 +1,230 @@
+package hraft_test
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/hraft"
+)
+
+// startAll starts all nodes, and returns the number of the leader.
+func startAll(t *testing.T, c *memCluster) int {
+	t.Helper()
+	for i := range c.engines {
+		restart(t, c, i)
+	}
+	return awaitLeader(c.engines)
+}
+
+func restart(t *testing.T, c *memCluster, i int) {
+	t.Helper()
+	if _, err := c.Start(i, new(entryCounter)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// timeToCatchUp waits until a follower has the last entry of the leader.
+func timeToCatchUp(follower, leader *hraft.Engine) time.Duration {
+	began := time.Now()
+	for follower.Raft().LastIndex() < leader.Raft().LastIndex() {
+		time.Sleep(time.Millisecond)
+	}
+	return time.Since(began)
+}
+
+// Fault 17: raft pauses for up to 10 s between two attempts to send entries or a snapshot to a follower.
+func TestReturningFollowerGetsEntries(t *testing.T) {
+	for _, needsSnapshot := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, n := startSlow(t, 0, 0)
+			defer closeAll(t, c.engines)
+			state, _ := c.engines[n].State()
+			late := (n + 1) % 3
+			c.Kill(late)
+			for range 20 { // eight stay in the log after a snapshot
+				appendAs(t, c.engines[n], state.Term)
+			}
+			if needsSnapshot {
+				if err := c.engines[n].Snapshot(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(12 * time.Second)
+			restart(t, c, late)
+			if d := timeToCatchUp(c.engines[late], c.engines[n]); d > 200*time.Millisecond {
+				t.Errorf("needsSnapshot %v: the follower got its entries after %v", needsSnapshot, d)
+			}
+		})
+	}
+}
+
+// A follower takes much longer for a snapshot than the leader waits for the response. It gets the following entries
+// as soon as it is done.
+func TestEntriesFollowASlowInstall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const install = 50 * time.Second
+		c, n := startSlow(t, 0, 0)
+		defer closeAll(t, c.engines)
+		state, _ := c.engines[n].State()
+		late := (n + 1) % 3
+		c.Kill(late)
+		for range 20 {
+			appendAs(t, c.engines[n], state.Term)
+		}
+		if err := c.engines[n].Snapshot(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		appendAs(t, c.engines[n], state.Term)
+		c.tune = withSlowDisk(0, install)
+		restart(t, c, late)
+		if d := timeToCatchUp(c.engines[late], c.engines[n]); d > install+300*time.Millisecond {
+			t.Errorf("the follower got its entries after %v", d)
+		}
+	})
+}
+
+// A follower that is far behind needs few writes of its disk.
+func TestCatchUpInLargeSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemCluster(t, 3).(*memCluster)
+		n := startAll(t, c)
+		defer closeAll(t, c.engines)
+		state, _ := c.engines[n].State()
+		late := (n + 1) % 3
+		c.Kill(late)
+		for range 640 {
+			appendAs(t, c.engines[n], state.Term)
+		}
+		const write = time.Second
+		c.tune = withSlowDisk(write, 0)
+		restart(t, c, late)
+		if d := timeToCatchUp(c.engines[late], c.engines[n]); d >= 3*write {
+			t.Errorf("the follower needed %d writes", d/write)
+		}
+	})
+}
+
+// The next leader has connections to the earlier process of a follower in its pool. It commits at once nevertheless.
+func TestFirstCommitAfterARestart(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *memCluster, n int, _ raftstore.State) {
+		for range 3 { // so that each node has led, and has connections to the others
+			next := (n + 1) % 3
+			if err := c.engines[n].Transfer(t.Context(), host(next)); err != nil {
+				t.Fatal(err)
+			}
+			n = next
+			appendAs(t, c.engines[n], awaitState(c.engines[n], isLeader).Term)
+			time.Sleep(time.Second)
+		}
+		restarted := max((n+1)%3, (n+2)%3) // the other one campaigns first
+		c.Kill(restarted)
+		time.Sleep(3 * time.Second)
+		restart(t, c, restarted)
+		time.Sleep(1500 * time.Millisecond)
+		began := time.Now()
+		c.Kill(n)
+		next := c.engines[3-n-restarted]
+		appendAs(t, next, awaitState(next, isLeader).Term)
+		if d := time.Since(began); d > 10*time.Millisecond {
+			t.Errorf("the first commit came after %v", d)
+		}
+	})
+}
+
+// A leader whose follower is down sends to its new address.
+func TestFollowerThatIsDownMoves(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *memCluster, n int, state raftstore.State) {
+		moved := (n + 1) % 3
+		c.Kill(moved)
+		appendAs(t, c.engines[n], state.Term)
+		time.Sleep(time.Second)
+		address := host(moved) + ":7701"
+		c.tune = func(_ int, cfg *hraft.Config) {
+			var err error
+			if err = cfg.Stream.Close(); err == nil {
+				cfg.Stream, err = c.network.Stream(address)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		restart(t, c, moved)
+		if err := c.engines[n].SetMember(t.Context(), raftstore.Member{ID: host(moved), Address: address, Voter: true}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(500 * time.Millisecond)
+		if got, want := c.engines[moved].Raft().LastIndex(), c.engines[n].Raft().LastIndex(); got != want {
+			t.Errorf("the follower has %d of %d entries", got, want)
+		}
+	})
+}
+
+// Fault 22: only the node that is to be removed would get the entry that removes it, and then the leader fails. The
+// three nodes that are left elect another one.
+func TestLeaderFailsWhileItRemovesANode(t *testing.T) {
+	withCluster(t, 4, func(t *testing.T, c *memCluster, n int, _ raftstore.State) {
+		removed := (n + 1) % 4
+		c.Partition([]int{n, removed}, []int{(n + 2) % 4, (n + 3) % 4})
+		if err := c.engines[n].RemoveMember(t.Context(), host(removed)); !errors.Is(err, raftstore.ErrUnknown) {
+			t.Errorf("remove: %v", err)
+		}
+		c.Kill(n)
+		c.Heal()
+		time.Sleep(5 * time.Second)
+		if state, _ := c.engines[removed].State(); state.LeaderID == "" {
+			t.Error("three of four nodes have no leader")
+		}
+	})
+}
+
+// A node learns that it was removed.
+func TestRemovedNodeGetsItsRemoval(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *memCluster, n int, _ raftstore.State) {
+		removed := (n + 1) % 3
+		if err := c.engines[n].RemoveMember(t.Context(), host(removed)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if members := c.engines[removed].Members(); len(members) != 2 {
+			t.Errorf("the node has the members %v", members)
+		}
+	})
+}
+
+// A leader that has just started knows of no committed entry. It needs a new voter for its majority, and sends it
+// the configurations from before that node was added.
+func TestNewVoterGetsEarlierConfigurations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemCluster(t, 3).(*memCluster)
+		defer closeAll(t, c.engines)
+		c.tune = func(i int, cfg *hraft.Config) {
+			if cfg.Bootstrap = cfg.Bootstrap[:2]; i == 2 {
+				cfg.Bootstrap = nil
+			}
+		}
+		restart(t, c, 0)
+		restart(t, c, 1)
+		leader := c.engines[awaitLeader(c.engines[:2])]
+		state, _ := leader.State()
+		for range 70 { // more than fit into one request
+			entry := raftstore.Entry{Term: state.Term, Commands: [][]byte{make([]byte, 17<<10)}}
+			if _, _, err := leader.Append(t.Context(), raftstore.AppendEntry(nil, entry)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := leader.SetMember(t.Context(), raftstore.Member{ID: host(2), Address: host(2) + ":7601", Voter: true}); err != nil {
+			t.Fatal(err)
+		}
+		c.Kill(0)
+		c.Kill(1)
+		restart(t, c, 0)
+		restart(t, c, 2)
+		time.Sleep(3 * time.Second)
+		if c.engines[0].Raft().CommitIndex() == 0 {
+			t.Error("two of three voters have committed nothing")
+		}
+	})
+}

@@ -1,0 +1,109 @@
+package hraft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"coordd.dev/raftstore"
+)
+
+var (
+	errTransferring = errors.New("a transfer of the leadership is in progress")
+	errNoTakeover   = errors.New("the node has not taken over")
+)
+
+// Transfer is part of raftstore.Engine. It follows section 3.10 of Ongaro's dissertation: the leader stops
+// proposing, waits until the target has its whole log, and tells the target to campaign. Each step may take
+// Config.ElectionTimeout. Before all that, the target must show that it has the present log, so that a
+// transfer to a node that is down or far behind delays no entry.
+//
+// raft's LeadershipTransfer cannot be used: a transfer that fails can leave its flag set, and the node then
+// refuses all entries whenever it leads (fault 8).
+func (e *Engine) Transfer(ctx context.Context, id string) error {
+	if err := e.transfer(ctx, raft.ServerID(id)); err != nil {
+		return fmt.Errorf("transfer leadership: %w", err)
+	}
+	return nil
+}
+
+func (e *Engine) transfer(ctx context.Context, id raft.ServerID) error {
+	term := e.raft.CurrentTerm()
+	targets := slices.DeleteFunc(voters(e.raft), func(s raft.Server) bool {
+		return string(s.ID) == e.cfg.LocalID || id != "" && s.ID != id
+	})
+	switch {
+	case !leadsIn(e.raft, term):
+		return raftstore.ErrNotLeader
+	case len(targets) == 0:
+		return raftstore.ErrNoVoter
+	}
+	target, err := e.awaitUpToDate(ctx, term, targets)
+	if err != nil {
+		return err
+	}
+	idle, wasOpen := e.proposals.close()
+	if !wasOpen {
+		return fmt.Errorf("%w: %w", raftstore.ErrNotLeader, errTransferring)
+	}
+	defer e.proposals.open()
+	select {
+	case <-idle:
+	case <-time.After(e.cfg.ElectionTimeout): // the entries are in the log by now, and only their results are late
+	case <-ctx.Done():
+	}
+	if _, err := e.awaitUpToDate(ctx, term, []raft.Server{target}); err != nil {
+		return err
+	}
+	return e.handOver(ctx, term, target)
+}
+
+// awaitUpToDate returns the first of the nodes that confirms that it has all entries that are now in the log.
+func (e *Engine) awaitUpToDate(ctx context.Context, term uint64, nodes []raft.Server) (raft.Server, error) {
+	limited, cancel := context.WithTimeout(ctx, e.cfg.ElectionTimeout)
+	defer cancel()
+	found := make(chan raft.Server, len(nodes))
+	for _, s := range nodes {
+		e.spawn(func() {
+			if e.transport.awaitLog(limited, s, e.heartbeat(term)) {
+				found <- s
+			}
+		})
+	}
+	select {
+	case s := <-found:
+		return s, nil
+	case <-limited.Done():
+	}
+	switch {
+	case ctx.Err() != nil:
+		return raft.Server{}, fmt.Errorf("%w: %w", raftstore.ErrUnknown, context.Cause(ctx))
+	case !leadsIn(e.raft, term):
+		return raft.Server{}, raftstore.ErrNotLeader
+	}
+	return raft.Server{}, raftstore.ErrBehind
+}
+
+// handOver tells a node to campaign, and waits until this one no longer leads in the term.
+func (e *Engine) handOver(ctx context.Context, term uint64, to raft.Server) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, e.cfg.ElectionTimeout, errNoTakeover)
+	defer cancel()
+	e.spawn(func() { // the state shows whether the request arrived
+		_ = e.transport.TimeoutNow(to.ID, to.Address, &raft.TimeoutNowRequest{RPCHeader: e.header()}, new(raft.TimeoutNowResponse))
+	})
+	for {
+		_, changed := e.state.Get()
+		if !leadsIn(e.raft, term) {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", raftstore.ErrUnknown, context.Cause(ctx))
+		}
+	}
+}
