@@ -2,6 +2,7 @@
 
     sync, aio            the public classes, in the program's threads and event loops
     shared, runner       what these have in common; hands work to the client's thread, and results back
+    blocks               tells which `with` block ends
     operations, barrier  the calls of each primitive
     calls, grant         one call and its end (K8 to K10); what a call holds
     sessions             opens, renews and loses sessions (K4 to K7)

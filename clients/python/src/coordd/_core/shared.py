@@ -12,11 +12,13 @@ import sys
 import threading
 import unicodedata
 from collections.abc import Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Generic, TypeVar
 
 from ..errors import ReentrantUse
 from . import settings
+from .blocks import Block
 from .grant import Grant
 from .nodes import Json, format_duration
 from .operations import Channel, Holdable
@@ -127,41 +129,72 @@ class BaseDelivery(BaseHold):
         return int(self._grant.answer.get("attempt", 1))
 
 
+@dataclass
+class Origin:
+    """How a hold was acquired."""
+
+    handle: object  # the Lock or the Semaphore
+    owner: object  # the thread or the task
+    block: Block | None  # None after a plain `acquire`
+
+    @property
+    def paired(self) -> bool:
+        """Whether one method `__exit__` is known to end the hold."""
+        return self.block is not None and self.block.paired
+
+
 class Holdings(Generic[H]):
-    """The holds of a client's locks and semaphores, each with the thread or task that acquired it."""
+    """The holds of a client's locks and semaphores, each with its origin."""
 
     def __init__(self) -> None:
         """Begin without holds."""
-        self._owners: dict[str, dict[H, object]] = {}  # by Holdable.what, in the order of acquisition
+        self._origins: dict[str, dict[H, Origin]] = {}  # by Holdable.what, in the order of acquisition
         self._mutex = threading.RLock()
 
-    def add(self, hold: H, owner: object) -> None:
+    def add(self, hold: H, origin: Origin) -> None:
         """Remember a hold."""
         with self._mutex:
-            self._owners.setdefault(hold._grant.what, {})[hold] = owner
+            self._origins.setdefault(hold._grant.what, {})[hold] = origin
 
     def remove(self, hold: H) -> None:
         """Forget a hold, if it is known."""
         with self._mutex:
-            owners = self._owners.get(hold._grant.what, {})
-            owners.pop(hold, None)
-            if not owners:
-                self._owners.pop(hold._grant.what, None)
+            origins = self._origins.get(hold._grant.what, {})
+            origins.pop(hold, None)
+            if not origins:
+                self._origins.pop(hold._grant.what, None)
 
-    def find(self, target: Holdable, owner: object, *, entered: bool = False) -> list[H]:
-        """Return the holds of an object, first those that the owner most likely means."""
+    def find(self, target: Holdable, handle: object, owner: object) -> list[H]:
+        """Return the holds of an object, first those that the owner most likely means with this handle."""
+        holds = self._latest_first(target)
+        return sorted((hold for hold in holds if not hold._grant.ended or hold.lost), key=lambda hold: (
+            holds[hold].handle is not handle, holds[hold].owner is not owner, hold._entered, hold.lost))
+
+    def claim(self, target: Holdable, handle: object, owner: object, end: Block) -> H | None:
+        """Return the hold that the end of a block releases, whether it is lost or not.
+
+        A paired block gets its own hold. If it has given that up with `release`, it gets one that was acquired again,
+        but never that of another paired block. Other calls of `__exit__` get the latest hold that fits them best.
+        """
+        def fit(hold: H) -> tuple[bool, ...]:
+            origin = holds[hold]
+            same_frame = not end.paired and origin.block is not None and origin.block.frame is end.frame
+            return (origin.block is end, origin.handle is handle, same_frame or origin.owner is owner,
+                    not origin.paired, same_frame, hold._entered)
+
         with self._mutex:
-            owners = self._owners.get(target.what, {})
-            holds = [hold for hold in reversed(owners) if entered or not hold._grant.ended or hold.lost]
-            # Blocks end in the reverse order of their start, whether their holds are lost or not.
-            return sorted(holds, key=lambda hold: (
-                owners[hold] is not owner, hold._entered != entered, not entered and hold.lost))
+            holds = {hold: origin for hold, origin in self._latest_first(target).items()
+                     if origin.block is end or not (origin.paired and end.paired)}
+            hold = max(holds, key=fit, default=None)
+            if hold:
+                end.pair()
+                holds[hold].block = end  # so that an end in another thread prefers another hold
+            return hold
 
     def own(self, target: Holdable, owner: object) -> H | None:
         """Return the latest hold of the owner that is not released."""
-        with self._mutex:
-            owners = self._owners.get(target.what, {})
-            return next((hold for hold in reversed(owners) if owners[hold] is owner and not hold._grant.ended), None)
+        holds = self._latest_first(target)
+        return next((hold for hold in holds if holds[hold].owner is owner and not hold._grant.ended), None)
 
     def refuse_reentry(self, target: Holdable, owner: object, owner_kind: str) -> None:
         """Raise ReentrantUse if the owner holds the lock."""
@@ -169,6 +202,10 @@ class Holdings(Generic[H]):
         if hold and not hold.lost:
             raise ReentrantUse(f"{target.what}: this {owner_kind} holds it already, and locks are not re-entrant; "
                                "pass the hold to the inner code instead of acquiring the lock again")
+
+    def _latest_first(self, target: Holdable) -> dict[H, Origin]:
+        with self._mutex:
+            return dict(reversed(self._origins.get(target.what, {}).copy().items()))
 
 
 def check_name(name: str, reserve: int = 0) -> str:

@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import TypeVar, cast
 
-from .._core import operations, shared
+from .._core import blocks, operations, shared
+from .._core.blocks import Block
 from .._core.grant import Grant
 from .._core.operations import Holdable
 from .._core.runner import Runner
@@ -41,15 +42,17 @@ class _Acquirable:
 
     async def __aenter__(self) -> Hold:
         """Acquire, and return the hold. Raises NotAcquired after the timeout that the object was made with."""
+        block = blocks.begin()
         self._holdings.refuse_reentry(self._target, asyncio.current_task(), "task")
         grant = await self._runner.run_async(lambda calls: self._target.require(calls, self._timeout))
-        return await self._keep(grant).__aenter__()
+        return await self._keep(grant, block).__aenter__()
 
+    @blocks.ends_block
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+        self, block: Block, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
-        """Release. Raises HoldLost if the hold was lost, unless the block has raised something else."""
-        await self._find(1, entered=True)[0].__aexit__(kind, error, at)
+        """Release the block's hold. Raises HoldLost if it was lost, unless the block has raised something else."""
+        await self._claim(block).__aexit__(kind, error, at)
 
     @property
     def name(self) -> str:
@@ -58,7 +61,7 @@ class _Acquirable:
 
     @property
     def hold(self) -> Hold:
-        """The hold of this task, or else one of this client. Raises an error like `release` if there is none."""
+        """A hold of this client, if possible of this object and this task. Without one, it raises like `release`."""
         return self._find(1)[0]
 
     async def holders(self) -> list[Holder]:
@@ -77,17 +80,23 @@ class _Acquirable:
         grant = await self._runner.run_async(lambda calls: self._target.acquire(calls, deadline))
         return bool(grant and self._keep(grant))
 
-    def _keep(self, grant: Grant) -> Hold:
+    def _keep(self, grant: Grant, block: Block | None = None) -> Hold:
         hold = Hold(self._runner, grant, self._interrupt, self._holdings)
-        self._holdings.add(hold, asyncio.current_task())
+        self._holdings.add(hold, shared.Origin(self, asyncio.current_task(), block))
         return hold
 
-    def _find(self, count: int, *, entered: bool = False) -> list[Hold]:
-        holds = self._holdings.find(self._target, asyncio.current_task(), entered=entered)
+    def _find(self, count: int) -> list[Hold]:
+        holds = self._holdings.find(self._target, self, asyncio.current_task())
         if len(holds) < count:
             raise self._NOT_HELD(f"{self._target.what}: this client holds it {len(holds)} times, not {count}; "
                                  "a client can release only what it has acquired")
         return holds[:count]
+
+    def _claim(self, block: Block) -> Hold:
+        if hold := self._holdings.claim(self._target, self, asyncio.current_task(), block):
+            return hold
+        raise self._NOT_HELD(f"{self._target.what}: the block has no hold to release; "
+                             "after a `release` inside the block, acquire again before its end")
 
 
 class Lock(_Acquirable):
@@ -139,11 +148,12 @@ class Condition:
         """Acquire the lock, and return the hold."""
         return await self._lock.__aenter__()
 
+    @blocks.ends_block
     async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+        self, block: Block, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
         """Release the lock."""
-        await self._lock.__aexit__(kind, error, at)
+        await self._lock._claim(block).__aexit__(kind, error, at)
 
     async def acquire(self, *, timeout: float | None = None) -> bool:
         """Acquire the lock; see `Lock.acquire`."""
@@ -209,7 +219,7 @@ class Condition:
 
     def _own_hold(self) -> Hold:
         # As in asyncio, any task may use the lock: asyncio.wait_for runs a wait in a task of its own.
-        holds = self._lock._holdings.find(self._lock._target, asyncio.current_task())
+        holds = self._lock._holdings.find(self._lock._target, self._lock, asyncio.current_task())
         if not holds:
             raise RuntimeError(f"condition {self.name}: its lock is not held; use `async with condition:`")
         hold = holds[0]

@@ -9,7 +9,8 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import TypeVar
 
-from .._core import operations, shared
+from .._core import blocks, operations, shared
+from .._core.blocks import Block
 from .._core.grant import Grant
 from .._core.operations import Holdable
 from .._core.runner import Runner
@@ -40,12 +41,17 @@ class _Acquirable:
 
     def __enter__(self) -> Hold:
         """Acquire, and return the hold. Raises NotAcquired after the timeout that the object was made with."""
+        block = blocks.begin()
         self._holdings.refuse_reentry(self._target, threading.current_thread(), "thread")
-        return self._keep(self._runner.run(lambda calls: self._target.require(calls, self._timeout))).__enter__()
+        grant = self._runner.run(lambda calls: self._target.require(calls, self._timeout))
+        return self._keep(grant, block).__enter__()
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
-        """Release. Raises HoldLost if the hold was lost, unless the block has raised something else."""
-        self._find(1, entered=True)[0].__exit__(kind, error, at)
+    @blocks.ends_block
+    def __exit__(
+        self, block: Block, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        """Release the block's hold. Raises HoldLost if it was lost, unless the block has raised something else."""
+        self._claim(block).__exit__(kind, error, at)
 
     @property
     def name(self) -> str:
@@ -54,7 +60,7 @@ class _Acquirable:
 
     @property
     def hold(self) -> Hold:
-        """The hold of this thread, or else one of this client. Raises an error like `release` if there is none."""
+        """A hold of this client, if possible of this object and this thread. Without one, it raises like `release`."""
         return self._find(1)[0]
 
     def holders(self) -> list[Holder]:
@@ -66,17 +72,23 @@ class _Acquirable:
         grant = self._runner.run(lambda calls: self._target.acquire(calls, deadline))
         return bool(grant and self._keep(grant))
 
-    def _keep(self, grant: Grant) -> Hold:
+    def _keep(self, grant: Grant, block: Block | None = None) -> Hold:
         hold = Hold(self._runner, grant, self._interrupt, self._holdings)
-        self._holdings.add(hold, threading.current_thread())
+        self._holdings.add(hold, shared.Origin(self, threading.current_thread(), block))
         return hold
 
-    def _find(self, count: int, *, entered: bool = False) -> list[Hold]:
-        holds = self._holdings.find(self._target, threading.current_thread(), entered=entered)
+    def _find(self, count: int) -> list[Hold]:
+        holds = self._holdings.find(self._target, self, threading.current_thread())
         if len(holds) < count:
             raise self._NOT_HELD(f"{self._target.what}: this client holds it {len(holds)} times, not {count}; "
                                  "a client can release only what it has acquired")
         return holds[:count]
+
+    def _claim(self, block: Block) -> Hold:
+        if hold := self._holdings.claim(self._target, self, threading.current_thread(), block):
+            return hold
+        raise self._NOT_HELD(f"{self._target.what}: the block has no hold to release; "
+                             "after a `release` inside the block, acquire again before its end")
 
 
 class Lock(_Acquirable):
@@ -147,9 +159,12 @@ class Condition:
         """Acquire the lock, and return the hold."""
         return self._lock.__enter__()
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    @blocks.ends_block
+    def __exit__(
+        self, block: Block, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
         """Release the lock."""
-        self._lock.__exit__(kind, error, at)
+        self._lock._claim(block).__exit__(kind, error, at)
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         """Acquire the lock; see `Lock.acquire`."""
