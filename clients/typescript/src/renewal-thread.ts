@@ -17,6 +17,9 @@ export type Report = string[];
 /** Bounds the number of unanswered requests if the TTL is long. */
 const LONGEST_REQUEST = 60_000;
 
+/** Timers stand still while the machine is suspended, so only a look at the wall clock shows that a lease is over (rule K7). */
+const LONGEST_SLEEP = 1000;
+
 const settings = workerData as Settings;
 const interval = settings.ttl / 3;
 const patience = Math.min(settings.ttl / 10, 1000);
@@ -27,8 +30,9 @@ const sessions = new Map<string, { lease: Lease; deadline: Deadline }>();
 let unanswered: { node: number; began: number } | undefined;
 let alarm: { at: number; timer: NodeJS.Timeout } | undefined;
 
-/** Makes sure that tick runs after at most this delay. */
-function wakeWithin(delay: number): void {
+/** Makes sure that tick runs after at most this many ms. */
+function wakeWithin(ms: number): void {
+  const delay = Math.min(ms, LONGEST_SLEEP);
   const at = now().monotonic + delay;
   if (alarm && alarm.at <= at) return;
   clearTimeout(alarm?.timer);

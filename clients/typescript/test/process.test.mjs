@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
+import { Worker } from "node:worker_threads";
 import { HoldLostError } from "coordd";
 import { aborted, shortTTL, startNode, until } from "./cluster.mjs";
 
@@ -89,4 +90,16 @@ test("a hold is lost when only the wall clock passes its deadline, and stays los
   assert.equal(hold.lost, true);
   clock.mock.restore();
   assert.throws(() => hold.throwIfLost(), /not renewed in time/);
+});
+
+test("the signal aborts after a suspension, although no renewal is due and the program does not look (rule K7)", async (t) => {
+  const orders = t.mock.method(Worker.prototype, "postMessage");
+  const { locks } = connect(t, { ttl: 3_600_000 });
+  const { signal } = await locks.acquire("asleep");
+  await locks.acquire("meanwhile"); // the renewal thread sets its timer in this time
+  // A test cannot move the wall clock of that thread, so it moves the wall time of the last renewal back.
+  const wall = 1; // its cell in deadline.ts
+  Atomics.sub(new BigInt64Array(orders.mock.calls[0].arguments[0].memory), wall, 3_600_000n);
+  await until(() => signal.aborted);
+  assert.match(signal.reason.message, /not renewed in time/);
 });
