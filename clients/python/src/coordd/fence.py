@@ -2,7 +2,8 @@
 
 A process can be paused after it has acquired a lock, lose the lock, and then continue and write. Only the database can
 refuse that write. It remembers the greatest fencing token that it has seen, and compares it with the token of each
-write in one atomic step. Use `changed` for one row, and a `Table` for several rows in one transaction.
+write in one atomic step. Use `changed` for one UPDATE that depends on no earlier read. Use a `Table` if you read and
+then write, or change several rows.
 
 Only exclusive holds have a token. Shared locks and permits have the token 0, which means none.
 """
@@ -48,6 +49,10 @@ def changed(cursor: Cursor) -> None:
                        (state, hold.token, order, hold.token))
         fence.changed(cursor)
 
+    This is not enough if the new values come from an earlier read, because a former holder can still write between
+    that read and the UPDATE. Present the token before you read: with `Table.check`, or with an UPDATE like this one
+    that sets only the column fence.
+
     Declare the column as BIGINT NOT NULL DEFAULT 0. If it were NULL, the condition would never be true. MySQL drivers
     need the client flag FOUND_ROWS, because they do not count rows that already have the new values otherwise.
 
@@ -59,7 +64,7 @@ def changed(cursor: Cursor) -> None:
 
 
 class Table:
-    """Checks tokens in a database transaction. Use it if one transaction changes several rows.
+    """Checks tokens in a database transaction. Use it to read and then write, or to change several rows.
 
     It keeps the greatest token of each resource in a table of its own. The table and the statements are those of the
     Go package client/fence, so programs in both languages can guard the same data.
