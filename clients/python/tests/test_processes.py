@@ -105,8 +105,23 @@ def test_exit_without_close_releases_everything(start, operator, name):
     assert_ends_quietly(start("""
         assert client.lock(name).acquire()
         assert asyncio.run(aclient.semaphore(name).acquire())
+        client.election(name).campaign().__enter__()  # no thread is left that could continue this block
     """))
-    until(lambda: not operator.holders("lock", name) and not operator.holders("semaphore", name))
+    until(lambda: not any(operator.holders(kind, name) for kind in ("lock", "semaphore", "election")))
+
+
+def test_exit_leaves_a_hold_to_the_block_of_a_daemon_thread(start, operator, name):
+    assert_ends_quietly(start("""
+        def work():
+            with client.lock(name, interrupt=False):
+                entered.set()
+                time.sleep(3600)
+
+        entered = threading.Event()
+        threading.Thread(target=work, daemon=True).start()
+        entered.wait()
+    """))
+    assert operator.holders("lock", name)
 
 
 def test_a_forked_child_has_its_own_holds_and_leaves_those_of_its_parent(start, operator, name):

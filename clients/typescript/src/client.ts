@@ -46,8 +46,9 @@ export class Client {
   }
 
   /**
-   * Rejects waiting calls with a ClientClosedError, and ends all holds as lost. Others get a hold at once, or when
-   * the callback that runs under it has ended. It waits for that at most two seconds, and never rejects.
+   * Rejects waiting calls with a ClientClosedError, and ends all holds as lost. Others get a hold at once or, if a
+   * callback, an `await using` block or the body of `for await` runs under it, when that or the lease has ended.
+   * It waits for that at most two seconds, and never rejects.
    */
   close(): Promise<void> {
     return (this.#closed ??= this.#calls.close());

@@ -36,6 +36,7 @@ export abstract class Hold {
   /** Whether a method has thrown the loss at the program. */
   #lossThrown = false;
   #released: Promise<void> | undefined;
+  #workEnded = ignore;
   /** The end of the latest change. A session serves one call at a time (rule K4). */
   #lastChange: Promise<unknown> = Promise.resolve();
 
@@ -79,8 +80,14 @@ export abstract class Hold {
   }
 
   /** Releases the hold at the end of `await using`. It throws a loss unless another method has thrown it. */
-  async [Symbol.asyncDispose](): Promise<void> {
-    await (this.#lossThrown ? this.#end(true) : this.release());
+  get [Symbol.asyncDispose](): () => Promise<void> {
+    this.beginWork(); // `await using` reads this property at the start of its block
+    return () => (this.#lossThrown ? this.#end(true) : this.release());
+  }
+
+  /** @internal Notes that a block or a callback will end the hold, so that closing the client does not free it (rule K7). */
+  beginWork(): void {
+    if (!this.#released) this.#grant.session.work ??= new Promise<void>((resolve) => (this.#workEnded = resolve));
   }
 
   /**
@@ -88,8 +95,7 @@ export abstract class Hold {
    * but the session stays until the callback has ended (rule K7).
    */
   run<T>(callback: () => T, signal?: AbortSignal): Promise<Awaited<T>> {
-    let ended = ignore;
-    this.#grant.session.work = new Promise<void>((resolve) => (ended = resolve));
+    this.beginWork();
     const work = async (): Promise<Awaited<T>> => {
       try {
         signal?.throwIfAborted();
@@ -105,7 +111,7 @@ export abstract class Hold {
         const loss = this.#loss;
         if (loss) void this.#lastChange.then(() => reject(this.#unknown ?? loss));
       });
-      void work().then(resolve, reject).then(ended);
+      void work().then(resolve, reject);
     });
   }
 
@@ -169,7 +175,7 @@ export abstract class Hold {
   /** Ends the hold for the program at once, and then in the cluster. */
   #end(needsRelease: boolean): Promise<void> {
     if (!this.#released) {
-      this.#released = briefly(this.#finish(needsRelease));
+      this.#released = briefly(this.#finish(needsRelease).finally(this.#workEnded));
       this.#abort(new DOMException(`${this.#grant.what} was released`, "AbortError"));
     }
     return this.#released;

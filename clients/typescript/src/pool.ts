@@ -72,7 +72,7 @@ export class Pool {
     this.#closing.delete(closing);
   }
 
-  /** Ends all sessions. One under which a callback runs is closed only when that has ended (rule K7). */
+  /** Ends all sessions. One under which a block or a callback runs is closed only when that has ended (rule K7). */
   async close(): Promise<void> {
     const sessions = [...this.#live.values()];
     for (const session of sessions) session.lose("closed");

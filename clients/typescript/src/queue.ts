@@ -150,6 +150,7 @@ export class Queue<T = unknown> {
         throw error;
       }
       try {
+        delivery.beginWork();
         yield delivery;
       } finally {
         // A lost element is delivered again, so its loss need not end the loop.

@@ -13,7 +13,7 @@ export class SessionLost extends Error {}
 export class Session {
   /** Whether one of its requests was ever in doubt. Such a session is not used again (rule K4). */
   doubtful = false;
-  /** Set while a callback of the program runs under the session's hold. It resolves when the hold has ended. */
+  /** Set while a block or a callback of the program runs under the session's hold. It resolves when the hold has ended. */
   work: Promise<unknown> | undefined;
   readonly #lost = new AbortController();
   #requests = 0;

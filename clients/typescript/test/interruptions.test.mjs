@@ -62,3 +62,26 @@ test("a callback that closes its client keeps the lock until it ends", async (t)
   assert.equal(await tried.promise, null);
   await other.locks.acquire("closing");
 });
+
+test("close leaves a hold to its `await using` block", async (t) => {
+  const [client, other] = [connect(t, { ttl: 600_000 }), connect(t)];
+  const hold = await client.locks.acquire("using");
+  const dispose = hold[Symbol.asyncDispose]; // as the statement does, which Node 20 lacks
+  await client.close();
+  assert.equal(hold.signal.aborted, true);
+  assert.equal(await other.locks.acquire("using", { ifAvailable: true }), null);
+  await assert.rejects(dispose.call(hold), { name: "HoldLostError" });
+  await other.locks.acquire("using", { timeout: 60_000 });
+});
+
+test("close leaves a delivery to the body of its loop", async (t) => {
+  const [client, other] = [connect(t, { ttl: 600_000 }), connect(t).queue("loop")];
+  await other.put(1);
+  for await (const job of client.queue("loop")) {
+    await client.close();
+    assert.equal(job.lost, true);
+    assert.equal(await other.get({ ifAvailable: true }), null);
+    break;
+  }
+  assert.equal((await other.get({ timeout: 60_000 })).attempt, 2);
+});

@@ -68,8 +68,8 @@ class Rounds:
         self._parties = parties
         self._permits = Holdable("semaphore", self._name, "semaphores:acquire", {"name": self._name, "limit": parties})
 
-    async def arrive(self, calls: Calls, deadline: Deadline) -> Arrival:
-        """Wait for the other parties. Call `leave` afterwards."""
+    async def arrive(self, calls: Calls, deadline: Deadline, worker: object) -> Arrival:
+        """Wait for the other parties. `worker` is the thread or task that would run the action. Call `leave` next."""
         permit = await self._permits.acquire(calls, deadline)
         if permit is None:
             return Arrival(await self.abort(calls), BROKEN)
@@ -80,7 +80,11 @@ class Rounds:
         once, result = self._once(present), None
         with contextlib.suppress(HoldLost, Stopped):  # a party that does not count any more breaks the barrier
             if await self._count(calls, present, permit, 1) == self._parties:
-                return Arrival(present, await once.begin(calls), permit)
+                run = await once.begin(calls)
+                if isinstance(run, Grant):
+                    run.begin_work(worker)
+                    permit.begin_work(worker)
+                return Arrival(present, run, permit)
             result = await within(once.wait(calls, deadline), math.inf, permit.session.lost)
         return Arrival(present, result or await once.store(calls, BROKEN, _KEEP_RESULT), permit)
 

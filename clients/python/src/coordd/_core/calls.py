@@ -89,7 +89,8 @@ class Calls:
         except Refused as refusal:
             if refusal.reason != "NOT_FOUND":
                 raise
-        self.abandon(grant, "the cluster does not know it any more")
+        if not grant.ended:  # the session stays open until the work under the hold has ended (rule K7)
+            self.sessions.lose(grant.session, "the cluster does not know it any more")
         raise grant.error()
 
     def grant(self, what: str, session: Session, request_id: str, answer: Json) -> Grant:
@@ -103,9 +104,9 @@ class Calls:
         if grant.end():
             self.sessions.put(grant.session)
 
-    def abandon(self, grant: Grant, loss: str = "") -> None:
+    def abandon(self, grant: Grant) -> None:
         """End a hold, whatever its state in the cluster is."""
-        if grant.end(loss):
+        if grant.end():
             self.sessions.drop(grant.session)
 
     async def release(self, grant: Grant) -> None:

@@ -45,13 +45,23 @@ class Grant:
         if self.loss() or self.ended:
             raise self.error()
 
-    def end(self, loss: str = "") -> bool:
+    def begin_work(self, worker: object) -> None:
+        """Note that a thread or a task runs a block under the hold, so that closing the client does not free it.
+
+        Look for a loss afterwards, because the client may have been closed just before.
+        """
+        with self._mutex:
+            if not self.ended:
+                self.session.worker = worker
+
+    def end(self) -> bool:
         """End the hold for the program. The caller that gets True must return or drop the session."""
         with self._mutex:
             if self.ended:
                 return False
-            self._loss = self.loss() or loss
+            self.loss()  # the last look at the clocks
             self.ended = True
+            self.session.worker = None
         self._tell_listeners()
         return True
 

@@ -26,6 +26,8 @@ Work = Callable[[Calls], Coroutine[Any, Any, T]]
 _SHORTEST_WAKE_INTERVAL = 0.1  # seconds
 _MAX_WAKES_PER_SECOND = 500  # of all threads together
 
+_BLOCK_WAIT = 2.0  # seconds after which `close` returns although a block still runs
+
 _blocked: set[threading.Lock] = set()  # the locks for which threads wait
 
 
@@ -60,7 +62,7 @@ class Runner:
         """Block until the work is done. If this thread is interrupted, undo it, unless it must run to the end."""
         done = threading.Lock()
         done.acquire()
-        job = _Job(self._thread(), work, done.release)
+        job = _Job(self._thread(to_the_end), work, done.release, to_the_end)
         try:
             job.start()
             wait_for_release(done, Deadline(None))
@@ -73,7 +75,7 @@ class Runner:
     async def run_async(self, work: Work[T], *, to_the_end: bool = False) -> T:
         """Wait until the work is done. If this task is cancelled, undo it, unless it must run to the end."""
         loop, done = asyncio.get_running_loop(), asyncio.Event()
-        job = _Job(self._thread(), work, lambda: call_in_loop(loop, done.set))
+        job = _Job(self._thread(to_the_end), work, lambda: call_in_loop(loop, done.set), to_the_end)
         try:
             job.start()
             await done.wait()
@@ -83,23 +85,37 @@ class Runner:
                 job.abandon()
             raise
 
-    def close(self) -> None:
-        """Close the sessions, and stop the thread."""
-        self._closed = True
-        atexit.unregister(self.close)
-        if thread := self._threads.get(os.getpid()):
-            thread.stop()
+    def close(self, caller: object, *, blocks_can_run: bool = True) -> None:
+        """Close the sessions, and wait briefly for the blocks of threads or tasks other than the caller.
 
-    def _thread(self) -> _Thread:
-        if self._closed:
-            raise ClientClosed(CLOSED)
+        The client's thread ends when all blocks or their leases have.
+        """
+        self._closed = True
+        if os.getpid() in self._threads:
+            thread = self._threads[os.getpid()]
+            with contextlib.suppress(ClientClosed):  # the thread is ending
+                if self.run(lambda _: thread.close(caller, blocks_can_run), to_the_end=True):
+                    return
+            if thread.is_alive():
+                thread.join()
+        atexit.unregister(self._close_at_exit)
+
+    def _close_at_exit(self) -> None:
+        # Daemon threads still run. Without any, a block that is open now will never continue.
+        me = threading.current_thread()
+        others = [thread for thread in threading.enumerate() if thread is not me and not isinstance(thread, _Thread)]
+        self.close(me, blocks_can_run=bool(others))
+
+    def _thread(self, to_the_end: bool) -> _Thread:
         thread = self._threads.get(os.getpid())
+        if self._closed and not (thread and to_the_end):  # a block still ends its hold
+            raise ClientClosed(CLOSED)
         if thread is None:
             new = _Thread(self._settings)
             thread = self._threads.setdefault(os.getpid(), new)
             if thread is new:
                 new.start()
-                atexit.register(self.close)
+                atexit.register(self._close_at_exit)
             else:
                 new.loop.close()
         return thread
@@ -113,9 +129,11 @@ class _Thread(threading.Thread):
         # A child process would share an epoll or a kqueue with its parent, and could remove sockets from it.
         self.loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.DefaultSelector)())
         self.calls = Calls(settings)
+        self.cancellable: set[asyncio.Task[Any]] = set()  # the jobs that need not run to the end
+        self._ttl = settings.ttl
         self._accepting = True
         self._mutex = threading.Lock()  # for _accepting, so that no job arrives after the last round of the loop
-        self._stop_now = self.loop.create_future()
+        self._closing = self.loop.create_future()
 
     def run(self) -> None:
         try:
@@ -129,18 +147,25 @@ class _Thread(threading.Thread):
                 raise ClientClosed(CLOSED)
             self.loop.call_soon_threadsafe(begin)
 
-    def stop(self) -> None:
-        def begin() -> None:
-            if not self._stop_now.done():
-                self._stop_now.set_result(None)
-
-        call_in_loop(self.loop, begin)
-        if self.is_alive():
-            self.join()
+    async def close(self, caller: object, blocks_can_run: bool) -> bool:
+        """Begin the end of the thread. Report whether it stays for blocks that still run."""
+        sessions = self.calls.sessions
+        sessions.close(blocks_can_run)
+        if not self._closing.done():
+            self._closing.set_result(None)
+        await sessions.await_blocks(_BLOCK_WAIT, caller)
+        await sessions.await_endings(RELEASE_WAIT)
+        return sessions.has_blocks()
 
     async def _serve(self) -> None:
-        await self._stop_now
-        await self.calls.sessions.close(RELEASE_WAIT)
+        sessions = self.calls.sessions
+        await self._closing
+        await sessions.await_endings(RELEASE_WAIT)
+        if sessions.has_blocks():
+            for task in self.cancellable:  # a block may wait for one of them
+                task.cancel()
+            await sessions.await_blocks(self._ttl)
+            await sessions.await_endings(RELEASE_WAIT)
         with self._mutex:
             self._accepting = False
         await asyncio.sleep(0)  # the last jobs begin
@@ -155,10 +180,11 @@ class _Thread(threading.Thread):
 class _Job(Generic[T]):
     """One piece of work. It either hands its grants to the program, or abandons them."""
 
-    def __init__(self, thread: _Thread, work: Work[T], on_done: Callable[[], object]) -> None:
+    def __init__(self, thread: _Thread, work: Work[T], on_done: Callable[[], object], to_the_end: bool) -> None:
         self._thread = thread
         self._work = work
         self._on_done = on_done
+        self._to_the_end = to_the_end
         self._grants: list[Grant] = []
         self._task: asyncio.Task[T] | None = None
 
@@ -181,12 +207,15 @@ class _Job(Generic[T]):
     def _begin(self) -> None:
         self._task = asyncio.ensure_future(self._run())
         self._task.add_done_callback(self._end)
+        if not self._to_the_end:
+            self._thread.cancellable.add(self._task)
 
     async def _run(self) -> T:
         job_grants.set(self._grants)
         return await self._work(self._thread.calls)
 
     def _end(self, task: asyncio.Task[T]) -> None:
+        self._thread.cancellable.discard(task)
         if task.cancelled() or task.exception():
             self._abandon_grants()
         self._on_done()

@@ -34,6 +34,7 @@ class Session:
         self.renewing = True
         self.renewed = opened
         self.on_lost: Callable[[], None] | None = None
+        self.worker: object = None  # the thread or task that runs a block under its hold; that one sets the field
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._lifetime = ttl - max(ttl / 10, 0.05)
         self._pid = os.getpid()
@@ -80,6 +81,7 @@ class Sessions:
         self._who = {"name": settings.name, "metadata": metadata}
         self._live: dict[Session, None] = {}  # a set in the order of opening
         self._idle: dict[Session, float] = {}  # since when
+        self._in_use: dict[Session, asyncio.Future[None]] = {}  # left to their blocks by `close`, until `drop`
         self._opening = Turns(_MAX_OPENING)
         self._closed = False
         self._keeper: asyncio.Task[None] | None = None
@@ -110,6 +112,8 @@ class Sessions:
         """Give up a session with everything in it (rule K5). The task ends when the cluster knows it, or never will."""
         session.on_lost = None
         self.lose(session, "it was given up")
+        if ended := self._in_use.pop(session, None):
+            ended.set_result(None)
         return self.in_background(self._send_close(session))
 
     def lose(self, session: Session, why: str) -> None:
@@ -119,16 +123,31 @@ class Sessions:
         session.lose(why)
 
     def in_background(self, ending: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run a release or a close in a task that `close` waits for."""
+        """Run a release or a close in a task that `await_endings` waits for."""
         return _start(ending, self._endings)
 
-    async def close(self, seconds: float) -> None:
-        """Lose and close all sessions, and wait for the answers until none has come for that many seconds."""
+    def close(self, blocks_can_run: bool) -> None:
+        """Lose all sessions, and close them. One under which a block runs is left for that block to drop (rule K7)."""
         self._closed = True
         for session in list(self._live):
             if session.renewing:  # the others are being released
                 self.lose(session, "the client was closed")
+                self._in_use[session] = asyncio.get_running_loop().create_future()
+        for session in list(self._in_use):
+            if session.worker is None or not blocks_can_run:
                 self.drop(session)
+
+    def has_blocks(self) -> bool:
+        """Report whether a session that `close` has left to its block is still open."""
+        return bool(self._in_use)
+
+    async def await_blocks(self, seconds: float, caller: object = None) -> None:
+        """Wait at most that long for the blocks that were running at `close`, except for those of the caller."""
+        if blocks := [ended for session, ended in self._in_use.items() if not caller or session.worker is not caller]:
+            await asyncio.wait(blocks, timeout=seconds)
+
+    async def await_endings(self, seconds: float) -> None:
+        """Wait for the answers to releases and closes, until none has come for that many seconds."""
         while self._endings:
             done, _ = await asyncio.wait(set(self._endings), timeout=seconds)
             if not done:

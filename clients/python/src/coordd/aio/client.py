@@ -29,8 +29,12 @@ class AsyncClient(BaseClient[Hold]):
         await self.close()
 
     async def close(self) -> None:
-        """Release everything, and stop the client's thread. Holds count as lost. This also happens at exit."""
-        await asyncio.to_thread(self._runner.close)
+        """End all holds as lost, and all waiting calls with ClientClosed. This also happens at exit.
+
+        Others get a hold at once or, if an `async with` block runs under it, when the block or the lease has ended.
+        The call waits up to 2 s for the blocks of other tasks.
+        """
+        await asyncio.to_thread(self._runner.close, asyncio.current_task())
 
     def lock(
         self, name: str, *, shared: bool = False, timeout: float | None = None, note: str = "", interrupt: bool = True

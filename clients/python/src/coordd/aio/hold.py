@@ -35,6 +35,7 @@ class Hold(shared.BaseHold):
 
     async def __aenter__(self: _Self) -> _Self:
         """Begin the work under the hold. Raises HoldLost if it is too late."""
+        self._grant.begin_work(asyncio.current_task())
         if self.lost or self._grant.ended:
             await self._release()
             raise self._grant.error()
@@ -90,6 +91,8 @@ class Hold(shared.BaseHold):
     def _replace(self, grant: Grant) -> None:
         """Continue with the grant that a condition got for the lock."""
         self._grant = grant
+        if self._entered:
+            grant.begin_work(self._task)
         for callback in self._callbacks:
             grant.listen(callback)
         self._arm()
@@ -101,7 +104,7 @@ class Hold(shared.BaseHold):
         if self._holdings and not self._entered:
             self._holdings.remove(self)
         if grant.end():
-            with contextlib.suppress(ClientClosed):  # that has released everything
+            with contextlib.suppress(ClientClosed):  # the session is closed, or its lease ends
                 await self._runner.run_async(lambda calls: calls.release(grant), to_the_end=True)
 
 

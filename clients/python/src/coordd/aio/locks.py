@@ -189,6 +189,7 @@ class Condition:
                     hold._replace(grant)
             raise
         hold._replace(grant)
+        hold.check()
         return notified
 
     async def wait_for(self, predicate: Callable[[], T | Awaitable[T]], timeout: float | None = None) -> T:

@@ -89,8 +89,8 @@ class Barrier:
         Raises BrokenBarrierError if the barrier is broken or reset. It breaks if `timeout` seconds pass,
         if the action raises an exception, or if this party loses its lease. A cancelled party just leaves.
         """
-        deadline = Deadline(self._timeout if timeout is None else timeout)
-        arrival = await self._runner.run_async(lambda calls: self._rounds.arrive(calls, deadline))
+        deadline, task = Deadline(self._timeout if timeout is None else timeout), asyncio.current_task()
+        arrival = await self._runner.run_async(lambda calls: self._rounds.arrive(calls, deadline, task))
         succeeded = False
         try:
             if self._action and isinstance(arrival.result, Grant):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable
 
 from .._core.shared import BaseClient, lock_target, semaphore_target
@@ -26,8 +27,12 @@ class Client(BaseClient[Hold]):
         self.close()
 
     def close(self) -> None:
-        """Release everything, and stop the client's thread. Holds count as lost. This also happens at exit."""
-        self._runner.close()
+        """End all holds as lost, and all waiting calls with ClientClosed. This also happens at exit.
+
+        Others get a hold at once or, if a `with` block runs under it, when the block or the lease has ended.
+        The call waits up to 2 s for the blocks of other threads.
+        """
+        self._runner.close(threading.current_thread())
 
     def lock(
         self, name: str, *, shared: bool = False, timeout: float | None = None, note: str = "", interrupt: bool = True

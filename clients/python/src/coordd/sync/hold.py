@@ -36,6 +36,7 @@ class Hold(shared.BaseHold):
 
     def __enter__(self: _Self) -> _Self:
         """Begin the work under the hold. Raises HoldLost if it is too late."""
+        self._grant.begin_work(threading.current_thread())
         if self.lost or self._grant.ended:
             self._release()
             raise self._grant.error()
@@ -102,6 +103,8 @@ class Hold(shared.BaseHold):
     def _replace(self, grant: Grant) -> None:
         """Continue with the grant that a condition got for the lock."""
         self._grant = grant
+        if self._entered:
+            grant.begin_work(threading.current_thread())
         for callback in self._callbacks:
             grant.listen(callback)
         self._arm()
@@ -115,7 +118,7 @@ class Hold(shared.BaseHold):
             if self._holdings and not self._entered:
                 self._holdings.remove(self)
             if grant.end():
-                with contextlib.suppress(ClientClosed):  # that has released everything
+                with contextlib.suppress(ClientClosed):  # the session is closed, or its lease ends
                     self._runner.run(lambda calls: calls.release(grant), to_the_end=True)
 
 

@@ -199,6 +199,7 @@ class Condition:
                     hold._replace(self._runner.run(lambda calls: operations.lock_again(calls, target, held)))
             raise
         hold._replace(grant)
+        hold.check()
         return notified
 
     def wait_for(self, predicate: Callable[[], T], timeout: float | None = None) -> T:

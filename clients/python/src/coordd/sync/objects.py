@@ -80,8 +80,8 @@ class Barrier:
         Raises threading.BrokenBarrierError if the barrier is broken or reset. It breaks if `timeout` seconds pass,
         if the action raises an exception, or if this party loses its lease.
         """
-        deadline = Deadline(self._timeout if timeout is None else timeout)
-        arrival = self._runner.run(lambda calls: self._rounds.arrive(calls, deadline))
+        deadline, thread = Deadline(self._timeout if timeout is None else timeout), threading.current_thread()
+        arrival = self._runner.run(lambda calls: self._rounds.arrive(calls, deadline, thread))
         succeeded = False
         try:
             if self._action and isinstance(arrival.result, Grant):

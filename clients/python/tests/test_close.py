@@ -1,0 +1,158 @@
+"""Closing a client tells its blocks, and leaves them their holds until they end."""
+
+import asyncio
+import threading
+
+import pytest
+
+import coordd
+from support import BRIEF, PATIENCE, Job, async_until, in_event_loop, until
+
+TTL = 3600  # only the client can free a hold during a test
+
+
+@pytest.fixture(autouse=True)
+def short_wait(monkeypatch):
+    """Let `close` return soon although a block goes on."""
+    monkeypatch.setattr("coordd._core.runner._BLOCK_WAIT", BRIEF)
+
+
+def after_a_wait(client, name):
+    class Block:
+        def __enter__(self):
+            hold = condition.__enter__()
+            condition.wait(0)
+            return hold
+
+        def __exit__(self, *error):
+            condition.__exit__(*error)
+
+    condition = client.condition(name)
+    return Block()
+
+
+def delivery(client, name):
+    client.queue(name).put("mail")
+    return client.queue(name).get()
+
+
+BLOCKS = {
+    "lock": ("lock", lambda client, name: client.lock(name)),
+    "condition": ("lock", after_a_wait),
+    "semaphore": ("semaphore", lambda client, name: client.semaphore(name)),
+    "election": ("election", lambda client, name: client.election(name).campaign()),
+    "queue": ("chan", delivery),
+}
+
+
+@pytest.mark.parametrize("kind, block", BLOCKS.values(), ids=BLOCKS)
+def test_a_block_keeps_its_hold_during_its_clean_up(connect, operator, name, kind, block):
+    client, entered, cleans_up, proceed = connect(ttl=TTL), threading.Event(), threading.Event(), threading.Event()
+
+    def run():
+        with block(client, name) as hold:
+            try:
+                entered.set()
+                hold.sleep(TTL)
+            finally:
+                cleans_up.set()
+                proceed.wait(PATIENCE)
+
+    job = Job(run)
+    assert entered.wait(PATIENCE)
+    client.close()
+    assert cleans_up.wait(PATIENCE) and operator.holders(kind, name)
+    proceed.set()
+    with pytest.raises(coordd.HoldLost, match="the client was closed"):
+        job.result()
+    until(lambda: not operator.holders(kind, name))
+    until(lambda: not any(thread.is_alive() for thread in client._runner._threads.values()))
+
+
+def test_close_waits_for_the_clean_up(connect, operator, name, monkeypatch):
+    monkeypatch.setattr("coordd._core.runner._BLOCK_WAIT", TTL)
+    client, entered, seen = connect(ttl=TTL), threading.Event(), []
+
+    def run():
+        with client.lock(name, interrupt=False) as hold:
+            entered.set()
+            until(lambda: hold.lost)
+            seen.extend(operator.holders("lock", name))
+
+    Job(run)
+    assert entered.wait(PATIENCE)
+    client.close()
+    assert seen
+    until(lambda: not operator.holders("lock", name))
+
+
+@pytest.mark.parametrize("interrupt", [True, False])
+def test_a_block_can_close_its_client(connect, operator, name, interrupt, monkeypatch):
+    monkeypatch.setattr("coordd._core.runner._BLOCK_WAIT", TTL)  # a wait for the block itself would hang
+    client = connect(ttl=TTL)
+    client.semaphore(name).acquire()
+    with pytest.raises(coordd.HoldLost, match="the client was closed"), client.lock(name, interrupt=interrupt):
+        try:
+            client.close()
+        finally:
+            until(lambda: not operator.holders("semaphore", name))
+            holders = operator.holders("lock", name)
+    assert holders
+    until(lambda: not operator.holders("lock", name))
+
+
+@pytest.mark.parametrize("inside", [True, False], ids=["inside", "outside"])
+@in_event_loop
+async def test_a_task_keeps_its_hold_during_its_clean_up(coordd_endpoints, operator, name, inside):
+    client = coordd.AsyncClient(coordd_endpoints, ttl=TTL, cluster="")
+    entered, cleans_up, proceed = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+    async def run():
+        async with client.lock(name):
+            try:
+                entered.set()
+                if inside:
+                    await client.close()
+                await asyncio.sleep(TTL)
+            finally:
+                cleans_up.set()
+                await proceed.wait()
+
+    task = asyncio.create_task(run())
+    await (cleans_up if inside else entered).wait()
+    await client.close()
+    await cleans_up.wait()
+    assert operator.holders("lock", name)
+    proceed.set()
+    with pytest.raises(coordd.HoldLost, match="the client was closed"):
+        await task
+    await async_until(lambda: not operator.holders("lock", name))
+
+
+def test_the_action_of_a_barrier_keeps_its_place(connect, operator, name):
+    def action():
+        client.close()
+        seen.extend(operator.holders("semaphore", f"{name}/barrier"))
+
+    client, seen = connect(ttl=TTL), []
+    with pytest.raises(coordd.ClientClosed):
+        client.barrier(name, 1, action).wait()
+    assert seen
+    until(lambda: not operator.holders("semaphore", f"{name}/barrier"))
+
+
+def test_close_ends_a_call_of_a_block_that_no_node_answers(connect, name):
+    async def ask_silent_node(_):
+        asked.set()
+        await asyncio.sleep(TTL)
+
+    def run():
+        with client.lock(name, interrupt=False):
+            client._runner.run(ask_silent_node)
+
+    client, asked = connect(ttl=TTL), threading.Event()
+    job = Job(run)
+    assert asked.wait(PATIENCE)
+    client.close()
+    with pytest.raises(coordd.ClientClosed):
+        job.result()
