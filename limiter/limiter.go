@@ -158,6 +158,16 @@ func (r *Room) DueAt(obj core.Object, hasWaiters bool) core.Clock {
 	return core.Never
 }
 
+// Refilling reports whether the bucket of any limiter still gains tokens. It may read all of them.
+func (r *Room) Refilling() bool {
+	for _, b := range r.buckets.All() {
+		if b.refill(r.now); b.tokens < float64(b.burst) && b.rate.PerSecond() > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // Tidy removes a limiter for which nobody waits if it has been idle for IdleTime.
 func (r *Room) Tidy(obj core.Object) {
 	if b, ok := r.buckets.Get(obj); ok && b.idleAt() <= r.now {

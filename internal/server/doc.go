@@ -32,7 +32,7 @@
 //  8. Every goroutine has ended when Stop returns.
 //
 // The clock of the cluster advances with log entries. The run loop (run.go) therefore proposes an empty entry when
-// something falls due, such as the end of a lease. No session has a timer.
+// something falls due, such as the end of a lease, and every few seconds until then. No session has a timer.
 //
 // # Sizes of messages
 //

@@ -320,7 +320,8 @@ func TestGetActivity(t *testing.T) {
 			t.Fatalf("got %v, want three intervals, with a grant in the first", got)
 		}
 		got[1].Start, got[2].Start = nil, nil
-		wantText(t, got[1], `covered{seconds:30} waiting:1 mean_wait{} longest_wait{}`)
-		wantText(t, got[2], `covered{seconds:10} commits:2 grants:2 waiting:1 mean_wait{seconds:35} longest_wait{seconds:70}`)
+		// The leader commits an empty entry every 4 s, because the session has a lease.
+		wantText(t, got[1], `covered{seconds:30} commits:7 waiting:1 mean_wait{} longest_wait{}`)
+		wantText(t, got[2], `covered{seconds:10} commits:5 grants:2 waiting:1 mean_wait{seconds:35} longest_wait{seconds:70}`)
 	})
 }

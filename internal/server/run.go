@@ -209,15 +209,15 @@ func (s *Server) setTimer(l raftstore.Leadership, timer *time.Timer) {
 	if !l.Leading {
 		return
 	}
-	if at, ok := s.cfg.Replica.NextDue(); ok {
+	if at, ok := s.cfg.Replica.NextTick(); ok {
 		timer.Reset(time.Until(at))
 	}
 }
 
-// tick proposes an empty entry if something is due, so that the clock of the cluster advances. It
-// returns false if nothing is due yet. The run loop is woken when the entry is applied.
+// tick proposes an empty entry if one is due, so that the clock of the cluster advances. It
+// returns false if none is due yet. The run loop is woken when the entry is applied.
 func (s *Server) tick() bool {
-	at, ok := s.cfg.Replica.NextDue()
+	at, ok := s.cfg.Replica.NextTick()
 	if !ok || time.Now().Before(at) {
 		return false
 	}

@@ -67,7 +67,8 @@
 // its last renewal plus its TTL. At most MaxEndsPerEntry sessions end in one entry, and the rest in the
 // next ones, so that other commands do not have to wait for a mass expiry. Nothing is reset when
 // the leader changes, so no lease lasts longer or shorter for it. The leader proposes an empty
-// entry when the next timer fires.
+// entry when the next timer fires, and every few seconds until then, because the next leader does not
+// know how much time has passed since the last entry.
 //
 // A3. Renewals are commands in the log. The leader gathers them for up to TTL/20, and at most 100
 // ms, so that thousands of idle sessions cost about ten small entries a second. Clients renew every

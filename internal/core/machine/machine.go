@@ -344,6 +344,13 @@ func (m *Machine) NextDue() (at core.Clock, ok bool) {
 	return at, ok
 }
 
+// AwaitsTime reports whether the passing of time matters to the state. Besides what NextDue knows, that is
+// the wait after a restore, and a limiter that refills but never vanishes. It may read all limiters.
+func (m *Machine) AwaitsTime() bool {
+	_, due := m.NextDue()
+	return due || m.OpensAt() != 0 || m.limiters.Refilling()
+}
+
 // Cluster returns the id of the cluster, or "" before Bootstrap.
 func (m *Machine) Cluster() string { return m.cluster }
 

@@ -54,7 +54,7 @@ type Replica struct {
 	mu           sync.Mutex
 	machine      *machine.Machine    // only Apply and Restore change it
 	applied      time.Time           // local time of the last entry
-	announcedDue core.Clock          // what NextDue last returned; wake if something is due earlier
+	announcedDue core.Clock          // what NextTick last returned; wake if something is due earlier, or at any entry if it is Never
 	changed      chan struct{}       // closed at the next entry; nil while nobody waits for one
 	firstPlace   chan struct{}       // closed and replaced when a place of a Redis client is the only one
 	stateHashes  []StateHash         // the latest, oldest first
@@ -80,7 +80,7 @@ func New() *Replica {
 }
 
 // Wake returns a channel that has a token when the server's run loop should check its tasks again:
-// something falls due earlier than NextDue said, or the node may have become ready.
+// something falls due earlier than NextTick said, or the node may have become ready.
 func (r *Replica) Wake() <-chan struct{} { return r.wake }
 
 // Founded returns a channel that is closed once the cluster has an id.
@@ -174,7 +174,7 @@ func (r *Replica) publish() {
 		close(r.founded)
 		r.wakeLoop()
 	}
-	if due, ok := r.machine.NextDue(); ok && due < r.announcedDue {
+	if due, ok := r.machine.NextDue(); r.announcedDue == core.Never || ok && due < r.announcedDue {
 		r.announcedDue = math.MinInt64 // once
 		r.wakeLoop()
 	}
@@ -205,26 +205,35 @@ func (r *Replica) wakeLoop() {
 	}
 }
 
-// NextDue returns the local time at which something falls due next, such as the end of a lease. It
-// assumes that the cluster clock runs as real time since the last entry. If a later entry brings
-// something that is due earlier, Wake gets a token.
-func (r *Replica) NextDue() (at time.Time, ok bool) {
+// MaxTickInterval is the longest time without an entry while anything waits for the cluster clock. A restart or
+// a change of leader loses the time since the last entry, so this is the most that it loses. It is longer
+// than the time between two renewals of a session with the default TTL, which therefore needs no further entries.
+const MaxTickInterval = 4 * time.Second
+
+// NextTick returns the local time at which the log needs its next entry: when something falls due, such as
+// the end of a lease, but at most MaxTickInterval after the last entry. ok is false if nothing waits for the
+// cluster clock. The time may be too early, so ask again when it has come. If a later entry brings an earlier
+// time, Wake gets a token.
+func (r *Replica) NextTick() (at time.Time, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	due, ok := r.machine.NextDue()
-	if !ok {
-		r.announcedDue = math.MaxInt64
+	// AwaitsTime may take long, so a busy cluster does not ask.
+	if time.Since(r.applied) >= MaxTickInterval && !r.machine.AwaitsTime() {
+		r.announcedDue = core.Never
 		return time.Time{}, false
 	}
-	r.announcedDue = due
-	return r.applied.Add(time.Duration(due - r.machine.Clock())), true
+	r.announcedDue = r.machine.Clock() + core.Clock(MaxTickInterval)
+	if due, ok := r.machine.NextDue(); ok {
+		r.announcedDue = min(r.announcedDue, due)
+	}
+	return r.applied.Add(time.Duration(r.announcedDue - r.machine.Clock())), true
 }
 
-// WakeAtNextEntry has Wake get a token after the next entry that leaves anything to fall due.
+// WakeAtNextEntry has Wake get a token after the next entry.
 func (r *Replica) WakeAtNextEntry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.announcedDue = math.MaxInt64
+	r.announcedDue = core.Never
 }
 
 // Snapshot implements [raftstore.Machine].
