@@ -18,9 +18,10 @@ import (
 // the holds that stay held until work with this context has finished. The cluster finds deadlocks
 // by the lineage.
 
-// A Token is a fencing token. Send it with each write to a database or another service that checks
-// it: of two exclusive holds of one name, the later one has the greater token, so the service can
-// refuse writes of an earlier holder. See package coordd.dev/client/fence for such checks.
+// A Token is a fencing token. Of two exclusive holds of one name, the later one has the greater token,
+// so a database or another service that has seen it can refuse writes of the earlier holder. Send it
+// with each write, and before each read on which a write depends. See package coordd.dev/client/fence
+// for such checks.
 //
 // Tokens are less than 2^63, so that they fit a BIGINT column. 0 is no token.
 type Token uint64

@@ -99,7 +99,8 @@ func pay(ctx context.Context, db *sql.DB) error {
 
 	return c.Mutex("orders/42").Do(ctx, func(ctx context.Context, token client.Token) error {
 		// ctx ends if the lock is lost. If the process was stopped and writes too late, its
-		// token is lower than the one in the row, and the update changes nothing.
+		// token is lower than the one in the row, and the update changes nothing. That is enough
+		// because the new value depends on no earlier read; otherwise use a fence.Table.
 		return fence.Changed(db.ExecContext(ctx,
 			`UPDATE orders SET state='paid', fence=$1 WHERE id=42 AND fence<=$1`, token))
 	})

@@ -7,11 +7,15 @@
 // The store remembers the greatest token that it has seen and refuses writes with a smaller one.
 // This check and the write must happen in one atomic step.
 //
+// The store refuses the earlier holder only once it has seen the token of the later one. So if a
+// write depends on a read, check the token before that read too. Otherwise a late write can land
+// between the two, and is overwritten.
+//
 // Choose the check that fits the store:
 //
-//   - For one row in a database, add a column for the token, and a condition to the UPDATE. See
-//     [Changed].
-//   - For several rows that change in one transaction, use a [Table].
+//   - For a transaction in a database, use a [Table], and check before you read.
+//   - For one row whose new values depend on no earlier read, a column for the token and a condition
+//     in the UPDATE are enough. See [Changed].
 //   - For data in the memory of one process, use a [Guard].
 //   - If another service owns the data, send it the token with [Transport], or with package
 //     fence/grpcfence for gRPC. The service gets it from [Handler] and uses one of the checks

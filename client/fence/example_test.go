@@ -3,6 +3,7 @@ package fence_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -11,8 +12,8 @@ import (
 	"coordd.dev/client/fence"
 )
 
-// A client sends its token with each request to the service that owns the data. The service refuses
-// the late request with token 41, because it has already seen 42.
+// A client sends its token with each request to the service that owns the data. The service checks
+// reads too, so it refuses the late write with token 41 as soon as the holder of 42 has read.
 func ExampleHandler() {
 	var guard fence.Guard
 	serve := fence.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -21,14 +22,14 @@ func ExampleHandler() {
 			http.Error(w, err.Error(), http.StatusPreconditionFailed)
 			return
 		}
-		fmt.Fprintln(w, "written")
+		fmt.Fprintln(w, "done")
 	}))
 	billing := httptest.NewServer(serve)
 	defer billing.Close()
 
 	hc := &http.Client{Transport: &fence.Transport{}}
-	put := func(ctx context.Context) error {
-		r, err := http.NewRequestWithContext(ctx, http.MethodPut, billing.URL+"/orders/42", nil)
+	call := func(ctx context.Context, method string) error {
+		r, err := http.NewRequestWithContext(ctx, method, billing.URL+"/orders/42", nil)
 		if err != nil {
 			return err
 		}
@@ -36,25 +37,25 @@ func ExampleHandler() {
 		if err != nil {
 			return err
 		}
-		fmt.Println(res.Status)
+		fmt.Println(method, res.Status)
 		return res.Body.Close()
 	}
 
 	// In a real program the token comes from a lock:
-	// mu.Do(ctx, func(ctx context.Context, _ client.Token) error { return put(ctx) }).
-	for _, token := range []client.Token{41, 42, 41} {
-		if err := put(client.ContextWithToken(context.Background(), token)); err != nil {
-			fmt.Println(err)
-		}
+	// mu.Do(ctx, func(ctx context.Context, _ client.Token) error { ... }).
+	first, second := client.ContextWithToken(context.Background(), 41), client.ContextWithToken(context.Background(), 42)
+	if err := errors.Join(call(first, "GET"), call(second, "GET"), call(first, "PUT"), call(second, "PUT")); err != nil {
+		fmt.Println(err)
 	}
 	// Output:
-	// 200 OK
-	// 200 OK
-	// 412 Precondition Failed
+	// GET 200 OK
+	// GET 200 OK
+	// PUT 412 Precondition Failed
+	// PUT 200 OK
 }
 
-// The check is the first statement of the transaction that it protects. After any error the
-// transaction is rolled back.
+// The check is the first statement of the transaction that it protects, before any read. After any
+// error the transaction is rolled back.
 func ExampleTable() {
 	tokens := fence.Table{Dialect: fence.Postgres} // call tokens.Create(ctx, db) once
 

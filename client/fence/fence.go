@@ -51,7 +51,7 @@ type Guard struct {
 // [*StaleError]. It returns [ErrNoToken] if t is 0.
 //
 // The caller must not let another writer in between Check and its write, for example by holding a
-// mutex around both.
+// mutex around both. Call Check for reads too if their caller may write what it has computed from them.
 func (g *Guard) Check(resource string, t client.Token) error {
 	if t == 0 {
 		return fmt.Errorf("%s: %w", resource, ErrNoToken)
@@ -73,6 +73,12 @@ func (g *Guard) Check(resource string, t client.Token) error {
 //
 //	const update = `UPDATE orders SET state = $1, fence = $2 WHERE id = $3 AND fence <= $2`
 //	return fence.Changed(db.ExecContext(ctx, update, state, token, id))
+//
+// That is enough if the new values depend on no earlier read. Otherwise store the token before you
+// read, or a late write of the previous holder can land between your read and your UPDATE:
+//
+//	const claim = `UPDATE orders SET fence = $1 WHERE id = $2 AND fence <= $1`
+//	err := fence.Changed(db.ExecContext(ctx, claim, token, id))
 //
 // Declare the column as BIGINT NOT NULL DEFAULT 0. If it were NULL, the condition would never be
 // true.

@@ -44,9 +44,9 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 // Handler returns a handler that reads the fencing token of each request from [Header] and calls
 // next. There, [client.TokenFrom] returns the token from the request's context.
 //
-// Handler does not check whether the token is stale; next must do that where it writes. A request
-// without the header has no token, which every check refuses. If the header is malformed or occurs
-// twice, Handler answers with status 400.
+// Handler does not check whether the token is stale; next must do that where it writes, and where a
+// holder reads. A request without the header has no token, which every check refuses. If the header is
+// malformed or occurs twice, Handler answers with status 400.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		token, ok, err := tokenheader.Parse(r.Header.Values(Header))

@@ -28,7 +28,9 @@ const (
 	maxResource   = 256 // bytes, as in the name of a lock
 )
 
-// A Table checks tokens in a database transaction. Use it if one transaction changes several rows.
+// A Table checks tokens in a database transaction. Use it if a transaction reads before it writes,
+// or changes several rows.
+//
 // It keeps the greatest token of each resource in a table of its own, which [Table.Create] creates.
 // The resource can have any name, for example that of the lock.
 //
@@ -80,8 +82,9 @@ func (f Table) Create(ctx context.Context, db *sql.DB) error {
 // [client.ErrInvalid], and for the token 0 it is [ErrNoToken]. After any other error the database
 // has not decided; run the whole transaction again if the database says that it may succeed then.
 //
-// Check takes a transaction and not a *sql.DB, because it protects only writes in the same
-// transaction.
+// Check takes a transaction and not a *sql.DB, because it protects only reads and writes in the
+// same transaction. If you read in one transaction and write in another, call Check in both, and commit
+// the first one too.
 func (f Table) Check(ctx context.Context, tx *sql.Tx, resource string, t client.Token) error {
 	s, err := f.statements()
 	if err != nil {

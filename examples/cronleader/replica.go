@@ -15,7 +15,7 @@ type replica struct {
 	name  string
 	every time.Duration
 	// job gets a ctx that ends if the leadership is lost. It passes the term, which is a fencing
-	// token, to each system that it writes to, so that a write of an old leader is refused.
+	// token, to each system that it changes, first with its reads, so that a write of an old leader is refused.
 	job func(ctx context.Context, term client.Token) error
 	say func(string)
 }

@@ -63,7 +63,8 @@ func write(ctx context.Context, name string, unfenced bool) (err error) {
 	return err
 }
 
-// pay checks the fencing token and makes two writes, in one transaction.
+// pay checks the fencing token and makes two writes, in one transaction. Reads on which the
+// writes depend belong after the check.
 func pay(ctx context.Context, db *sql.DB, name string, token client.Token, unfenced bool) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {

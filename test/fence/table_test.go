@@ -29,6 +29,7 @@ func TestTable(t *testing.T) {
 				"rollback":           testRollback,
 				"other errors":       testOtherErrors,
 				"concurrent writers": testConcurrentWriters,
+				"read, then write":   testReadThenWrite,
 			}
 			if d.dialect == fence.SQLite {
 				tests["busy database"] = testBusyDatabase

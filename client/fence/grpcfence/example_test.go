@@ -16,7 +16,8 @@ import (
 	"coordd.dev/client/fence/grpcfence"
 )
 
-// billing stands for a service that owns data. Its method Check stands for one that writes.
+// billing stands for a service that owns data. Its method Check stands for each one with which a
+// holder reads or writes.
 type billing struct {
 	healthv1.UnimplementedHealthServer
 	guard fence.Guard

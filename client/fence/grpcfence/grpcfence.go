@@ -15,8 +15,8 @@
 //		grpc.ChainStreamInterceptor(grpcfence.StreamServer))
 //
 // The interceptors do not check whether a token is stale. The service must do that where it writes,
-// for example with a [coordd.dev/client/fence.Table]. Accept tokens only from callers that you
-// trust: a forged token with a great number would lock everybody else out of the resource.
+// and where a holder reads, for example with a [coordd.dev/client/fence.Table]. Accept tokens only from
+// callers that you trust: a forged token with a great number would lock everybody else out of the resource.
 package grpcfence
 
 import (
