@@ -35,10 +35,10 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 		return e, nil, contextEnded(ctx, op, nil)
 	}
 	c := &call{done: make(chan clientsession.Event, 1)}
-	if err := s.startCall(class, body, c); err != nil {
+	if err := s.startCall(ctx, class, body, c); err != nil {
 		return e, nil, fmt.Errorf("%s: %w", op, err)
 	}
-	if e, err = s.awaitEvent(ctx, op, class, c, s.draining); err != nil || e.InLostSession {
+	if e, err = s.awaitEvent(ctx, op, class, c, s.refusal(ctx)); err != nil || e.InLostSession {
 		return e, nil, err
 	}
 	return e, c.lease, nil
@@ -74,11 +74,11 @@ func (h *Hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 		return contextEnded(ctx, op, nil)
 	}
 	s := h.session
-	c, err := s.startOnHold(h, body, endsHold)
+	c, err := s.startOnHold(ctx, h, body, endsHold)
 	if err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
-	closed := s.draining
+	closed := s.refusal(ctx)
 	if endsHold {
 		closed = s.closed // Shutdown waits for h to end, so let the change finish
 	}
@@ -103,7 +103,7 @@ func (h *Hold) resultOf(op string, e clientsession.Event) (*coordv1.Outcome, err
 }
 
 // startOnHold sends a change about h, see change. The result comes on c.done.
-func (s *session) startOnHold(h *Hold, body *coordv1.Op, endsHold bool) (c *call, err error) {
+func (s *session) startOnHold(ctx context.Context, h *Hold, body *coordv1.Op, endsHold bool) (c *call, err error) {
 	h.checkLease()
 	c = &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
@@ -115,7 +115,7 @@ func (s *session) startOnHold(h *Hold, body *coordv1.Op, endsHold bool) (c *call
 			s.giveBackLost(h)
 		}
 		return nil, h.endError()
-	case s.isClosing, s.isDraining && !endsHold:
+	case s.isClosing, !endsHold && s.refuses(ctx):
 		return nil, ErrClientClosed
 	case endsHold:
 		c.endsHold = h

@@ -209,7 +209,7 @@ func (s *session) withdraw(h *Hold) {
 func (s *session) endIdle(h *Hold) {
 	delete(s.delegated, h)
 	if h.setReleased() {
-		s.holdEnded()
+		s.holds.done()
 	}
 	s.protocol.End(h.call.id)
 }

@@ -100,7 +100,8 @@ func handleOptions(opts []HandleOption) handleConfig {
 func WithTTL(d time.Duration) Option { return option(func(c *config) { c.ttl = d }) }
 
 // WithEndEarly makes the client give up lost holds earlier by d, which may be up to a third of the
-// TTL. Use it if the work under a lock needs this much time to stop.
+// TTL. Use it if the work under a lock needs this much time to stop. [Client.Close] also waits
+// this much longer for the function of [Mutex.Do] and the like.
 func WithEndEarly(d time.Duration) Option { return option(func(c *config) { c.endEarly = d }) }
 
 // WithName sets the name under which other clients and operators see this one. The default is the

@@ -18,7 +18,7 @@ func (s *session) requireVersion(ctx context.Context, op string, version uint64,
 	}
 	c := &call{done: make(chan clientsession.Event, 1)}
 	body := &coordv1.Op{Op: &coordv1.Op_RequireVersion{RequireVersion: &coordv1.RequireVersion{Version: version}}}
-	if err := s.startCall(clientsession.ClassRead, body, c); err != nil {
+	if err := s.startCall(ctx, clientsession.ClassRead, body, c); err != nil {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	e, err := s.awaitUntil(ctx, op, c, timers)

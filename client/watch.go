@@ -77,16 +77,17 @@ func (m *Map[K, V]) Watch(ctx context.Context, from Revision) iter.Seq2[Event[K,
 	}
 }
 
-// runWatch calls run with a context that also ends when the client begins to close. It returns the
+// runWatch calls run with a context that also ends when the client no longer serves ctx. It returns the
 // error for the user, or nil if the user has stopped the loop.
 func (s *session) runWatch(ctx context.Context, op string, run func(context.Context) error) error {
 	inner, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel(context.Canceled)
+	refusal := s.refusal(ctx)
 	wg.Go(func() {
 		select {
-		case <-s.draining:
+		case <-refusal:
 			cancel(ErrClientClosed)
 		case <-inner.Done():
 		}

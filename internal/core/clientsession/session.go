@@ -86,6 +86,10 @@ func (s *Session) LossReason() Reason { return s.lossReason }
 // Margin returns how long before the end of its lease a session is given up here (rule A4).
 func (s *Session) Margin() time.Duration { return s.margin }
 
+// StopTime returns how long the work under a hold has to stop after the hold has ended for the user, before
+// the client lets others have it (rule A5).
+func (s *Session) StopTime() time.Duration { return s.cfg.EndEarly + min(s.margin, maxRest) }
+
 // TakeEvents returns what happened since it was last called, in order.
 func (s *Session) TakeEvents() []Event {
 	events := s.events
@@ -245,7 +249,7 @@ func (s *Session) loseSession(now time.Duration, reason Reason) {
 	s.restsForLease = s.cfg.EndEarly > 0 && len(s.calls) == 0
 	switch {
 	case lostHold: // the work under it needs time to stop
-		s.notBefore = now + s.cfg.EndEarly + min(s.margin, maxRest)
+		s.notBefore = now + s.StopTime()
 	case s.restsForLease:
 		s.notBefore = max(now, s.current.deadline) + s.cfg.EndEarly + s.margin // the end of the lease
 	}

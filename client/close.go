@@ -1,0 +1,220 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"coordd.dev/internal/core/clientsession"
+)
+
+// A client stops in four steps. Shutdown waits between the first and the second.
+//
+//  1. drain refuses calls, except those that carry the context of a hold.
+//  2. endWork refuses all calls, and ends the contexts of all holds. The cluster still has the holds.
+//  3. awaitCallbacks waits until the functions that run under them have returned.
+//  4. endSession has the cluster release everything.
+
+const closeTimeout = time.Second // for sending the last releases
+
+// Shutdown lets running work finish: it calls [Client.Close] when nothing is held any more, or when
+// ctx ends. The error is that of ctx if something was still held.
+//
+// Until then, c serves the calls that release something, and those whose context carries a hold of c
+// that has not ended, such as the context of the function of [Mutex.Do]. All other calls, also those that
+// wait already, end as after Close. That includes the methods without a context, such as [Chan.Send].
+//
+// Shutdown does not tell the work to finish. If it is called by work that has a hold, it waits for that
+// hold too, so call it in another goroutine there.
+func (c *Client) Shutdown(ctx context.Context) error {
+	s := c.session
+	s.mu.Lock()
+	s.drain()
+	noHolds := s.holds.zero()
+	s.mu.Unlock()
+	var err error
+	select {
+	case <-noHolds:
+	case <-ctx.Done():
+		err = contextEnded(ctx, "shut down: something is still held", nil)
+	}
+	return errors.Join(err, c.Close())
+}
+
+// Close ends the contexts of all holds with [ReasonClosed], releases the holds, and ends the session
+// of c. Calls with a context return [ErrClientClosed].
+//
+// Before it releases, Close waits until the functions that c is calling have returned: those of the
+// methods Do, of a [Once], of [Election.Run] and of [WaitGroup.Go], and the body of a loop over
+// [Chan.Deliveries]. They have as long as after a loss: a tenth of the TTL, but at most a second, plus the
+// time of [WithEndEarly]. If such a function calls Close itself, Close waits for all of that time. Close
+// cannot wait for work that follows a Lock or a LockContext.
+//
+// Methods without an error result behave as goroutines do when a program exits: a Lock that waits,
+// or is called later, blocks forever, and Unlock does not panic. Close always returns nil, and may be
+// called several times.
+func (c *Client) Close() error {
+	c.session.close()
+	return nil
+}
+
+func (s *session) close() {
+	if !s.endWork() {
+		<-s.closed
+		return
+	}
+	s.awaitCallbacks()
+	s.endSession()
+	s.stop()
+	s.wg.Wait()
+	s.conn.removeSession(s)
+	close(s.closed)
+}
+
+// drain refuses calls without a hold from now on, and ends those that wait. mu is held.
+func (s *session) drain() {
+	if !s.isDraining {
+		s.isDraining = true
+		close(s.draining)
+		for h := range s.delegated {
+			s.withdraw(h) // or a goroutine could go on to lock in a closed client (rule F11)
+		}
+		s.wakeSender()
+	}
+}
+
+// endWork refuses all calls from now on, and ends the contexts of the holds and of the session. It
+// returns false if it was called before.
+func (s *session) endWork() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isClosing {
+		return false
+	}
+	s.drain()
+	s.protocol.Advance(s.clock.now()) // holds that were lost before must not count as closed
+	for _, c := range s.calls {
+		if c.hold != nil && c.hold.lease == nil && c.endsHold == nil {
+			s.protocol.End(c.id) // a grant that is on its way would count as used if it ended with the session
+		}
+	}
+	s.applyEvents()
+	s.isClosing = true
+	close(s.closing)
+	for _, c := range s.calls {
+		if c.hold != nil && c.hold.lease != nil {
+			s.loseHold(c.hold, clientsession.ReasonClosed)
+		}
+	}
+	s.applyEvents()
+	s.wakeSender()
+	return true
+}
+
+// awaitCallbacks waits until no function of the program runs, but not longer than it has after a loss.
+// The lease is renewed meanwhile.
+func (s *session) awaitCallbacks() {
+	s.mu.Lock()
+	returned, limit := s.callbacks.zero(), time.NewTimer(s.protocol.StopTime())
+	s.mu.Unlock()
+	defer limit.Stop()
+	select {
+	case <-returned:
+	case <-limit.C:
+	}
+}
+
+// endSession sends the last releases and the end of the session, and waits for the answer.
+func (s *session) endSession() {
+	last := &call{done: make(chan clientsession.Event, 1)}
+	s.mu.Lock()
+	last.id = s.protocol.Close()
+	s.calls[last.id] = last
+	s.applyEvents()
+	s.mu.Unlock()
+	s.wakeSender()
+
+	t := time.NewTimer(closeTimeout)
+	defer t.Stop()
+	select {
+	case <-last.done:
+	case <-t.C:
+	}
+}
+
+// refusal returns a channel that is closed when the session no longer serves a call that begins now
+// with ctx.
+func (s *session) refusal(ctx context.Context) <-chan struct{} {
+	for l := lineageOf(ctx); l != nil; l = l.next {
+		if h := l.hold; h != nil && h.session == s && h.endError() == nil {
+			return s.closing
+		}
+	}
+	return s.draining
+}
+
+// refuses reports whether a call with ctx comes too late, because of Shutdown or Close. If mu is held
+// and it returns false, the call may start.
+func (s *session) refuses(ctx context.Context) bool {
+	select {
+	case <-s.refusal(ctx):
+		return true
+	default:
+		return false
+	}
+}
+
+// beginCallback makes Close wait until endCallback is called. It returns false if that is too late: the
+// function of the program must not be called then, because others may have its hold already.
+func (s *session) beginCallback() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isClosing {
+		s.callbacks.add()
+	}
+	return !s.isClosing
+}
+
+func (s *session) endCallback() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.callbacks.done()
+}
+
+// callBack calls f, which works under a hold, so that Close waits for it. It returns the error of f, or
+// ErrClientClosed instead of calling f.
+func (s *session) callBack(f func() error) error {
+	if !s.beginCallback() {
+		return ErrClientClosed
+	}
+	defer s.endCallback()
+	return f()
+}
+
+// A counter is like a sync.WaitGroup, but a select can wait for it. session.mu guards it.
+type counter struct {
+	n       int
+	reached chan struct{} // closed when n falls to 0; nil if nobody waits for that
+}
+
+func (c *counter) add() { c.n++ }
+
+func (c *counter) done() {
+	if c.n--; c.n == 0 && c.reached != nil {
+		close(c.reached)
+		c.reached = nil
+	}
+}
+
+// zero returns a channel that is closed as soon as the counter is 0.
+func (c *counter) zero() <-chan struct{} {
+	if c.n == 0 {
+		reached := make(chan struct{})
+		close(reached)
+		return reached
+	}
+	if c.reached == nil {
+		c.reached = make(chan struct{})
+	}
+	return c.reached
+}
