@@ -9,7 +9,7 @@
 // This package has the tree of commands, its help, and completion. The commands are below internal/cli:
 //
 //	app       one invocation: streams, global flags, failures, output, connections
-//	process   a child process and its supervisor
+//	process   a child process, its keeper and its supervisor
 //	run       lock, sem, limit, elect, once, cron; the runner that recv --ack and waitgroup run use too
 //	data      send, recv, close, retry-policy, redrive, waitgroup, map, delete
 //	inspect   get, describe, explain, top, session, unlock

@@ -18,17 +18,17 @@ import (
 )
 
 func main() {
+	process.RunHelper()
 	setVersion()
-	reaper := new(process.Reaper)
-	reaper.Start()
+	stopReaping := process.ReapOrphans()
 	a := &app.App{Args: os.Args[1:], Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Environ: os.Environ(), Version: version}
-	code := a.Execute(context.Background(), rootCommand(a, reaper))
-	reaper.Stop()
+	code := a.Execute(context.Background(), rootCommand(a))
+	stopReaping()
 	os.Exit(code)
 }
 
 // rootCommand returns the tree of all commands.
-func rootCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func rootCommand(a *app.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "coordctl",
 		Short: "Run commands under locks that many machines share",
@@ -65,7 +65,7 @@ Exit codes of all other commands:
 	a.RegisterFlags(root)
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
-	root.AddCommand(slices.Concat(run.Commands(a, reaper), data.Commands(a, reaper), inspect.Commands(a), admin.Commands(a), bench.Commands(a))...)
+	root.AddCommand(slices.Concat(run.Commands(a), data.Commands(a), inspect.Commands(a), admin.Commands(a), bench.Commands(a))...)
 	root.AddCommand(versionCommand(a), manCommand())
 	addSynonyms(root)
 	groupCommands(root)

@@ -30,6 +30,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	process.RunHelper()
 	testscript.Main(signalResettingTests{m}, map[string]func(){
 		// coordctl gets a session of its own, so that the tests do the same with and without a
 		// terminal. Under ttyin it already leads a session with a terminal, and Setsid fails.
@@ -72,7 +73,7 @@ func (m signalResettingTests) Run() int {
 // execute runs coordctl in the process of the test.
 func execute(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer, environ []string) int {
 	a := &app.App{Args: args, Stdin: stdin, Stdout: stdout, Stderr: stderr, Environ: environ}
-	return a.Execute(ctx, rootCommand(a, new(process.Reaper)))
+	return a.Execute(ctx, rootCommand(a))
 }
 
 // coordctl returns a command that runs coordctl in a process of its own, with patient arguments.
@@ -254,7 +255,7 @@ func wantCode(want string, exit *exec.ExitError) error {
 }
 
 // rootCommandOfTest returns a tree of commands that is only looked at.
-func rootCommandOfTest() *cobra.Command { return rootCommand(new(app.App), new(process.Reaper)) }
+func rootCommandOfTest() *cobra.Command { return rootCommand(new(app.App)) }
 
 // newCluster starts a cluster of one node that runs in real time.
 func newCluster(t *testing.T) *coordtest.Cluster {

@@ -219,9 +219,9 @@ func TestHiddenSurvivorIsReported(t *testing.T) {
 // returns the exit code of the command.
 func TestProcessOneLeavesNoZombies(t *testing.T) {
 	container := clitest.NewPIDNamespace(t)
-	// The orphans are gone when coordctl and the shell are the only processes.
+	// The orphans are gone when coordctl, its keeper and the shell are the only processes.
 	const script = `for n in 1 2 3 4 5 6 7 8 9 10; do sh -c 'true &'; done
-		while set -- /proc/[0-9]*; [ $# -gt 2 ]; do n=$((n+1)); [ $n -lt 12000 ] || exit 8; sleep 0.01; done; exit 7`
+		while set -- /proc/[0-9]*; [ $# -gt 3 ]; do n=$((n+1)); [ $n -lt 12000 ] || exit 8; sleep 0.01; done; exit 7`
 	cluster := newCluster(t)
 	send(t, cluster.Dial(client.WithTTL(time.Hour)))
 	for name, args := range runCommands() {

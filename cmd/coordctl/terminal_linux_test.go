@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -11,10 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"coordd.dev/client"
-	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/pty"
 )
 
 // A terminal is the controlling terminal of a command, as its user has it.
@@ -26,24 +23,7 @@ type terminal struct {
 // openTerminal returns a new terminal, and the file for the command.
 func openTerminal(t *testing.T) (*terminal, *os.File) {
 	t.Helper()
-	testenv.System(t)
-	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		testenv.Missing(t, "this machine has no pseudo-terminals: %v", err)
-	}
-	t.Cleanup(func() { _ = master.Close() })
-	fd := int(master.Fd())
-	if err := unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err != nil {
-		t.Fatal(err)
-	}
-	n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tty, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	master, tty := pty.Open(t)
 	return &terminal{File: master}, tty
 }
 
@@ -105,6 +85,19 @@ func TestKeyboardInterruptsOnce(t *testing.T) {
 	if strings.Contains(screen.seen.String(), "interrupt 2") {
 		t.Error(screen.seen.String())
 	}
+}
+
+// Without a shell, as under ssh -t, nobody could continue a stopped job. The kernel then ignores ^Z, unless it
+// takes the parent of the command for such a shell.
+func TestSuspendKeyNeedsShell(t *testing.T) {
+	screen, tty := openTerminal(t)
+	screen.run(t, tty, coordctl(newCluster(t).Target(), "lock", "suspend", "--", "sh", "-c",
+		`trap 'got=yes' USR1; kill -USR1 $PPID; until [ $got ]; do sleep 0.01; done; echo ready; read line; echo "went on"`))
+	screen.until(t, "ready") // the keeper has passed a signal on, so it has finished the start
+	if _, err := io.WriteString(screen, "\x1a\n"); err != nil {
+		t.Fatal(err)
+	}
+	screen.until(t, "went on")
 }
 
 // In a terminal, coordctl keeps the line about its wait up to date, and removes it at the end.

@@ -10,7 +10,6 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/cli/run"
 	"coordd.dev/internal/humanize"
 )
@@ -62,7 +61,7 @@ closed and empty; with --follow, that is 0.
 
 ` + run.Help
 
-func recvCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func recvCommand(a *app.App) *cobra.Command {
 	var f recvFlags
 	cmd := &cobra.Command{
 		Use:   "recv [flags] CHANNEL\n  coordctl recv --ack [flags] CHANNEL -- COMMAND [ARG...]",
@@ -78,7 +77,7 @@ func recvCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
   coordctl recv -n --reasons jobs.dead`,
 		Annotations: map[string]string{},
 	}
-	f.Flags = run.NewFlags(a, reaper, cmd)
+	f.Flags = run.NewFlags(a, cmd)
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
 	f.retry.register(cmd)

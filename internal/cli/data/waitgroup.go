@@ -10,7 +10,6 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/cli/run"
 	"coordd.dev/internal/humanize"
 )
@@ -25,7 +24,7 @@ as long as the work:
 
 Use a name only once. Give the next round of work another one.`
 
-func waitGroupCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func waitGroupCommand(a *app.App) *cobra.Command {
 	group := &cobra.Command{
 		Use:   "waitgroup",
 		Short: "Wait until work on many machines is done",
@@ -37,11 +36,11 @@ func waitGroupCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
 		Args: app.UnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	group.AddCommand(groupRunCommand(a, reaper), groupAddCommand(a), groupDoneCommand(a), groupWaitCommand(a))
+	group.AddCommand(groupRunCommand(a), groupAddCommand(a), groupDoneCommand(a), groupWaitCommand(a))
 	return group
 }
 
-func groupRunCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func groupRunCommand(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run [flags] NAME -- COMMAND [ARG...]",
 		Short: "Run a command that the wait group counts",
@@ -52,7 +51,7 @@ ended. If the lease is lost, the group is cut short, and the command is stopped.
 		Example:     `  coordctl waitgroup run migration/7 -- echo migrating`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 	}
-	f := run.NewFlags(a, reaper, cmd)
+	f := run.NewFlags(a, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, o, err := f.Parse(cmd, args)
 		if err != nil {

@@ -1,11 +1,22 @@
-// Package process starts the command that coordctl runs, and watches over it.
+// Package process starts the command that coordctl runs, and watches over its job: the command and all
+// processes that it starts.
 //
-// A [Supervisor] passes signals on to a [Child]. If the hold is lost or the command runs too long, it sends
-// TERM and then KILL to the command and to the processes that the command has started. It reports the
-// processes that it cannot stop, and daemons, which it leaves alone.
+//	coordctl            has the session; a [Supervisor] passes signals on, and decides when the job is over
+//	├─ coord-keeper     starts the command and adopts its orphans; kills the job if coordctl dies
+//	│  └─ the command   in a process group of its own, or with a terminal in that of coordctl
+//	└─ coord-witness    only with a terminal: tells whether a signal went to the whole process group
 //
-// As process 1 of a container, coordctl also does the work of an init process: a [Reaper] waits for orphans.
+// Both helpers are the program of coordctl under another name; see [RunHelper]. The keeper is outside the process
+// group of coordctl, so it survives a KILL to that group.
 //
-// On Linux the package finds the processes of a command in /proc. On other systems it only knows the
-// process group of the command. It never calls the cluster.
+// A job ends in one of four ways:
+//
+//   - The command ends by itself. What it leaves behind is neither stopped nor waited for.
+//   - A signal cancels it. The supervisor waits for all its processes, however long they take.
+//   - The hold is lost, or the command runs too long. The supervisor sends TERM and then KILL. It reports the
+//     processes that it cannot stop, and daemons, which it leaves alone.
+//   - coordctl dies. The keeper kills all its processes at once.
+//
+// On Linux the package finds the processes of a job in /proc. On other systems it only knows the command, and
+// its process group if it has one. The package never calls the cluster.
 package process

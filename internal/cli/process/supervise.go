@@ -3,6 +3,8 @@ package process
 import (
 	"errors"
 	"os"
+	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -22,6 +24,7 @@ type Supervisor struct {
 	MaxRun      time.Duration    // 0: without limit
 
 	OnSurvivors  func(why StopReason, s Survivors)   // called for processes that could not be stopped
+	OnWaiting    func(s Survivors)                   // called in another goroutine if a cancelled job is slow to end
 	OnLostSignal func(sig syscall.Signal, err error) // called for a signal that could not be passed on
 }
 
@@ -29,35 +32,31 @@ type Supervisor struct {
 type StopReason int
 
 const (
-	NotStopped StopReason = iota + 1 // the command ended by itself
+	NotStopped StopReason = iota + 1 // the command ended by itself, or because of a signal
 	MaxRunOver
 	HoldLost
 )
 
-// Supervise waits until the command has ended. If it has to be stopped, Supervise also waits for the
-// processes that it started, except for daemons. Processes that it cannot stop are reported, and waited
-// for. A command that ends by itself may leave processes behind.
+// Supervise waits until the command has ended. Unless it has ended by itself, Supervise also waits for the
+// processes that it started. Processes that it cannot stop are reported, and waited for.
 //
 // The client declares the hold lost KillAfter before the lease can end in the cluster. TERM at that
 // time and KILL after KillAfter therefore end the processes before another client can get the lock.
-func (g Supervisor) Supervise(c *Child) (StopReason, error) {
+func (g Supervisor) Supervise(c *Child) StopReason {
+	defer c.release()
 	limit := app.NewTimer(g.MaxRun)
 	defer limit.Stop()
 	s := shutdown{Supervisor: g, child: c, reason: NotStopped, nextCheck: app.NewTimer(0)}
 	defer s.nextCheck.Stop()
+	defer s.noticing.Wait()
 
-	lost, done := g.Lost, c.done
-	var result error // from done
-	for {
+	for lost := g.Lost; ; {
 		select {
-		case result = <-done:
-			done = nil
-			if s.reason < HoldLost && g.HoldErr() != nil { // after a pause of both, the command may be the first to wake up
-				lost = nil
-				s.start(HoldLost, g.lostAt())
-			}
-			if s.reason == NotStopped {
-				return s.reason, result
+		case r, ok := <-c.reports():
+			ended := c.Ended
+			c.note(r, ok)
+			if !ended && s.commandEnded() {
+				return s.reason
 			}
 			s.nextCheck.Reset(0)
 		case sig := <-g.Signals:
@@ -66,14 +65,14 @@ func (g Supervisor) Supervise(c *Child) (StopReason, error) {
 			g.forward(c, sig)
 		case <-lost:
 			lost = nil
-			s.start(HoldLost, g.lostAt())
+			s.checkHold(true)
 		case <-limit.C:
 			if s.reason == NotStopped {
 				s.start(MaxRunOver, time.Now())
 			}
 		case <-s.nextCheck.C:
-			if s.check(done == nil) {
-				return s.reason, result
+			if s.reason == NotStopped && s.awaitCancelled() || s.reason != NotStopped && s.check() {
+				return s.reason
 			}
 		}
 	}
@@ -105,28 +104,82 @@ type shutdown struct {
 	nextCheck *time.Timer // fires when check is to be called
 
 	reported StopReason // the reason for which survivors were reported last
+
+	cancelledAt time.Time      // when the command of a cancelled job ended
+	noticed     bool           // OnWaiting has been called
+	noticing    sync.WaitGroup // for that call
+}
+
+// checkHold stops the job if the hold is lost. After a pause, the job may end before the client notices that.
+func (s *shutdown) checkHold(lost bool) {
+	if s.reason < HoldLost && (lost || s.HoldErr() != nil) {
+		s.start(HoldLost, s.lostAt())
+	}
+}
+
+// commandEnded handles the end of the command. It returns true if there is nothing else to wait for.
+func (s *shutdown) commandEnded() (over bool) {
+	c := s.child
+	if c.Adopts && c.Empty {
+		s.checkHold(false)
+		return s.reason == NotStopped
+	}
+	for _, sig := range takeSignals(s.Signals) { // the command may have been quicker to act on a signal for both
+		s.forward(c, sig)
+	}
+	if s.reason == NotStopped && c.checkCancelled() {
+		s.cancelledAt = time.Now()
+	}
+	s.checkHold(false)
+	return s.reason == NotStopped && !c.cancelled
+}
+
+// awaitCancelled is check for a job that a signal has cancelled. Its processes may take as long as they need,
+// because the hold is still valid.
+func (s *shutdown) awaitCancelled() (gone bool) {
+	left, _ := s.child.running()
+	if len(left) == 0 && !s.child.hidden {
+		s.checkHold(false)
+		return true
+	}
+	s.child.terminateOrphans(left)
+	if !s.noticed && len(left) > 0 && time.Since(s.cancelledAt) >= app.QuietPeriod {
+		s.noticed = true
+		s.noticing.Go(func() { // a reader of standard error that stalls must not delay the supervisor
+			brokenPipe := make(chan os.Signal, 1) // nor may one that has ended kill coordctl, and so the job
+			signal.Notify(brokenPipe, syscall.SIGPIPE)
+			defer signal.Stop(brokenPipe)
+			s.OnWaiting(Survivors{left, stillEnding})
+		})
+	}
+	if s.child.Adopts && s.child.keeper != nil { // the keeper reports the end of each orphan
+		s.nextCheck.Reset(app.QuietPeriod)
+	} else {
+		s.nextCheck.Reset(exitCheckInterval)
+	}
+	return false
 }
 
 // start sends TERM. from is when the time until KILL began.
 func (s *shutdown) start(reason StopReason, from time.Time) {
 	ran := s.child.signalAll(syscall.SIGTERM)
-	s.child.endedBefore = s.child.endedBefore || s.reason == NotStopped && !ran
+	s.child.endedBefore = s.child.endedBefore || s.reason == NotStopped && !ran && !s.child.cancelled
 	s.reason, s.grace = reason, countdown{from, s.KillAfter}
 	s.child.signalAll(syscall.SIGCONT) // a process that is stopped, as by ^Z, cannot act on TERM
 	s.nextCheck.Reset(exitCheckInterval)
 }
 
 // check sends KILL when it is time, reports processes that still run, and sets the time of the next
-// check. ended says that the command itself has ended. check returns true once everything that has to
-// stop has done so.
-func (s *shutdown) check(ended bool) (gone bool) {
+// check. It returns true once everything that has to stop has done so.
+func (s *shutdown) check() (gone bool) {
+	ended := s.child.Ended
 	if s.grace.over() {
 		s.child.signalAll(syscall.SIGKILL)
 		if s.killed.IsZero() {
 			s.killed = time.Now()
 		}
 	}
-	attached, daemons := s.child.runningProcesses()
+	attached, daemons := s.child.running()
 	if ended && len(attached) == 0 {
 		switch {
 		case s.reported == s.reason:

@@ -34,7 +34,7 @@ func TestLossNamesDaemons(t *testing.T) {
 		Signals: c.signals, Lost: c.lost, HoldErr: func() error { return c.holdErr }, KillAfter: never, KillTimeout: never,
 		OnSurvivors: func(_ StopReason, s Survivors) { reports = append(reports, s) },
 	}
-	if reason, _ := s.Supervise(c.Child); reason != HoldLost {
+	if reason := s.Supervise(c.Child); reason != HoldLost {
 		t.Errorf("stop reason %d, want %d", reason, HoldLost)
 	}
 	if len(reports) != 1 || reports[0].cause != inOwnSession || len(reports[0].processes) != 1 {
@@ -42,6 +42,30 @@ func TestLossNamesDaemons(t *testing.T) {
 	}
 	if err := syscall.Kill(reports[0].processes[0].pid, syscall.SIGKILL); err != nil {
 		t.Error(err)
+	}
+}
+
+// coordctl waits for a process that ignores the signal, but only as long as the hold and --max-run allow.
+func TestCancelledJobIsStillStopped(t *testing.T) {
+	for want, start := range map[StopReason]string{HoldLost: "setsid sh", MaxRunOver: "sh"} {
+		c := startTestChild(t, start+` -c "`+ignoresTerm+`" & wait`)
+		c.awaitReady(t)
+		if err := c.forward(syscall.SIGTERM); err != nil {
+			t.Fatal(err)
+		}
+		s := Supervisor{Lost: c.lost, HoldErr: func() error { return nil }, KillAfter: soon, KillTimeout: never, OnWaiting: func(Survivors) {}}
+		if want == HoldLost {
+			s.OnWaiting = func(Survivors) { close(c.lost) }
+		} else {
+			s.MaxRun = soon
+		}
+		if got := s.Supervise(c.Child); got != want {
+			t.Errorf("stop reason %d, want %d", got, want)
+		}
+		c.launcher.Close()
+		if _, err := c.out.ReadByte(); !errors.Is(err, io.EOF) { // no process has the pipe open
+			t.Error(err)
+		}
 	}
 }
 
@@ -61,16 +85,19 @@ func TestReusedPIDIsNotStopped(t *testing.T) {
 	}
 	c := startTestChild(t, "timeout 1000 sh -c 'trap \"\" TERM; echo ready; sleep 1000'; exit 3")
 	c.awaitReady(t)
+	command, _ := readStat(c.PID)
 	c.signalAll(syscall.SIGTERM)
-	if status := ExitStatus(<-c.done); status != app.ExitSignal+int(syscall.SIGTERM) {
+	c.note(<-c.reports(), true)
+	if status := c.ExitStatus(); status != app.ExitSignal+int(syscall.SIGTERM) {
 		t.Errorf("exit %d", status)
 	}
-	c.startOther(t)
-	isOther := func(p process) bool { return p.pid == c.pid() && !p.zombie }
-	if attached, detached := c.runningProcesses(); slices.ContainsFunc(slices.Concat(attached, detached), isOther) {
+	c.startOther(t, command)
+	isOther := func(p process) bool { return p.pid == c.PID && !p.zombie }
+	if attached, detached := c.running(); slices.ContainsFunc(slices.Concat(attached, detached), isOther) {
 		t.Error("the other process is taken for the command")
 	}
 	c.signalAll(syscall.SIGKILL)
+	c.release()
 	if _, err := c.out.ReadByte(); !errors.Is(err, io.EOF) { // no process has the pipe open
 		t.Error(err)
 	}
@@ -82,12 +109,12 @@ func TestReusedPIDIsNotStopped(t *testing.T) {
 // startOther starts a process with the id of the command, which has ended. The kernel gives the start
 // of a process in hundredths of a second. It never reuses an id that soon in practice, so the new
 // process has to start later than that.
-func (c *testChild) startOther(t *testing.T) {
+func (c *testChild) startOther(t *testing.T, command process) {
 	t.Helper()
-	later := func(p process) bool { return p.pid == c.pid() && p.start != c.startTimes[p.pid] }
+	later := func(p process) bool { return p.pid == c.PID && p.start != command.start }
 	for {
 		out, err := exec.Command("sh", "-c", `echo $(($0 - 1)) > /proc/sys/kernel/ns_last_pid
-			setsid sh -c 'echo $$; exec sleep 1000 > /dev/null 2>&1' &`, strconv.Itoa(c.pid())).Output()
+			setsid sh -c 'echo $$; exec sleep 1000 > /dev/null 2>&1' &`, strconv.Itoa(c.PID)).Output()
 		if err != nil {
 			t.Fatal(err)
 		}

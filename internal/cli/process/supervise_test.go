@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"io"
 	"os"
-	"os/exec"
 	"syscall"
 	"testing"
 	"time"
@@ -13,6 +12,11 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/testenv"
 )
+
+func TestMain(m *testing.M) {
+	RunHelper()
+	m.Run()
+}
 
 // A testChild is a shell script that prints "ready" first. Its output ends when it and all its
 // descendants have ended.
@@ -32,12 +36,16 @@ func startTestChild(t *testing.T, script string) *testChild {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = r.Close() })
-	cmd := exec.Command("sh", "-c", script)
-	cmd.Stdout = w
-	c, err := Start(cmd, new(Reaper))
+	cmd, fail := LookUp([]string{"sh", "-c", script})
+	if fail != nil {
+		t.Fatal(fail)
+	}
+	l := NewLauncher(&app.App{Stdout: w})
+	t.Cleanup(l.Close)
+	c, fail := l.Start(cmd)
 	_ = w.Close()
-	if err != nil {
-		t.Fatal(err)
+	if fail != nil {
+		t.Fatal(fail)
 	}
 	return &testChild{Child: c, out: bufio.NewReader(r), lost: make(chan struct{}), signals: make(chan os.Signal, 8)}
 }
@@ -51,7 +59,7 @@ func (c *testChild) awaitReady(t *testing.T) {
 
 // hasProcesses reports whether the command or a process that it started still runs.
 func (c *testChild) hasProcesses() bool {
-	attached, detached := c.runningProcesses()
+	attached, detached := c.running()
 	return len(attached)+len(detached) > 0
 }
 
@@ -66,17 +74,18 @@ func (c *testChild) superviseUntil(t *testing.T, killAfter, maxRun time.Duration
 	t.Helper()
 	s := Supervisor{
 		Signals: c.signals, Lost: c.lost, HoldErr: func() error { return c.holdErr }, KillAfter: killAfter, KillTimeout: never, MaxRun: maxRun,
+		OnWaiting:   func(Survivors) {},
 		OnSurvivors: func(reason StopReason, s Survivors) { t.Errorf("stop reason %d: %s", reason, s) },
 	}
-	got, err := s.Supervise(c.Child)
-	if got != want {
+	if got := s.Supervise(c.Child); got != want {
 		t.Errorf("stop reason %d, want %d", got, want)
 	}
-	b, readErr := io.ReadAll(c.out)
-	if readErr != nil {
-		t.Error(readErr)
+	c.launcher.Close() // the keeper has the pipe open too
+	b, err := io.ReadAll(c.out)
+	if err != nil {
+		t.Error(err)
 	}
-	return ExitStatus(err), string(b)
+	return c.ExitStatus(), string(b)
 }
 
 const (
@@ -146,7 +155,7 @@ func TestKillAfterCountsFromTheLoss(t *testing.T) {
 	for _, reason := range []client.Reason{client.ReasonExpired, client.ReasonPaused} {
 		c := startTestChild(t, ignoresTerm)
 		c.awaitReady(t)
-		if err := syscall.Setpriority(syscall.PRIO_PROCESS, c.pid(), 19); err != nil {
+		if err := syscall.Setpriority(syscall.PRIO_PROCESS, c.PID, 19); err != nil {
 			t.Fatal(err)
 		}
 		c.holdErr = &client.LostError{Reason: reason, At: time.Now().Add(-2 * never)}
@@ -246,10 +255,6 @@ func TestSignalsAreForwarded(t *testing.T) {
 		syscall.SIGTERM, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGINT, syscall.SIGQUIT,
 	} {
 		c := startTestChild(t, loop)
-		if !c.ownGroup && (sig == syscall.SIGINT || sig == syscall.SIGQUIT) {
-			_ = c.signal(syscall.SIGKILL)
-			continue // the terminal sends these itself; see TestKeyboardInterruptsOnce
-		}
 		c.awaitReady(t)
 		c.signals <- sig
 		if status, _ := c.superviseUntil(t, never, 0, NotStopped); status != 128+int(sig) {
@@ -260,9 +265,6 @@ func TestSignalsAreForwarded(t *testing.T) {
 
 // A signal goes to the whole process group, so that the children of a shell end too.
 func TestSignalsReachTheGroup(t *testing.T) {
-	if hasControllingTerminal() {
-		t.Skip("the terminal's process group is not the child's own")
-	}
 	c := startTestChild(t, "sleep 1000 & echo ready; wait")
 	c.awaitReady(t)
 	c.signals <- syscall.SIGTERM
@@ -273,23 +275,19 @@ func TestSignalsReachTheGroup(t *testing.T) {
 
 func TestCannotRun(t *testing.T) {
 	testenv.System(t)
-	a := &app.App{}
 	for name, want := range map[string]int{
 		"/no/such/file": app.ExitNoCommand, "no-such-command": app.ExitNoCommand, "": app.ExitNoCommand, "/": app.ExitCannotRun,
 	} {
-		if _, f := LookUp(a, []string{name}); f == nil || f.Code != want {
+		if _, f := LookUp([]string{name}); f == nil || f.Code != want {
 			t.Errorf("%q: %v", name, f)
 		}
 	}
-	cmd, f := LookUp(a, []string{t.TempDir()})
-	if f == nil {
-		_, err := Start(cmd, new(Reaper))
-		f = StartFailure("directory", err)
-	}
-	if f.Code != app.ExitCannotRun {
+	l := NewLauncher(new(app.App))
+	defer l.Close()
+	if _, f := l.Start(&Command{Path: t.TempDir(), Args: []string{"directory"}}); f == nil || f.Code != app.ExitCannotRun {
 		t.Errorf("startFailure of a directory: %v", f)
 	}
-	if f := StartFailure("x", &os.PathError{Op: "fork/exec", Path: "x", Err: syscall.ENOEXEC}); f.Code != app.ExitCannotRun || f.Hint == "" {
+	if f := startFailure("x", &os.PathError{Op: "fork/exec", Path: "x", Err: syscall.ENOEXEC}); f.Code != app.ExitCannotRun || f.Hint == "" {
 		t.Errorf("startFailure without an interpreter: %v", f)
 	}
 }

@@ -32,6 +32,7 @@ const (
 	ofOtherUser  remainingCause = iota + 1 // they belong to another user
 	notKilledYet                           // KILL has had no effect yet, because they wait in the kernel
 	inOwnSession                           // they are daemons, which coordctl does not stop
+	stillEnding                            // a signal has cancelled the job, and they take their time or ignore it
 )
 
 func (s Survivors) String() string {
@@ -50,6 +51,7 @@ func (s Survivors) String() string {
 		return text + " after KILL"
 	case inOwnSession:
 		return text + " as a daemon, which coordctl does not stop"
+	case stillEnding:
 	}
 	return text
 }

@@ -3,10 +3,10 @@ package run
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/humanize"
 )
 
@@ -43,7 +43,7 @@ type Hold interface {
 
 // An inputHold is a Hold that has something for the command, such as an element or the numbers of permits.
 type inputHold interface {
-	passTo(cmd *exec.Cmd)
+	passTo(cmd *process.Command)
 }
 
 // asHold converts the results of a method of the client, whose nil pointer would not be a nil Hold.

@@ -4,12 +4,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/process"
 )
 
-// Commands returns the commands of this package. reaper starts the programs that they run.
-func Commands(a *app.App, reaper *process.Reaper) []*cobra.Command {
+// Commands returns the commands of this package.
+func Commands(a *app.App) []*cobra.Command {
 	return []*cobra.Command{
-		lockCommand(a, reaper), semCommand(a, reaper), limitCommand(a, reaper), electCommand(a, reaper), onceCommand(a, reaper), cronCommand(a, reaper),
+		lockCommand(a), semCommand(a), limitCommand(a), electCommand(a), onceCommand(a), cronCommand(a),
 	}
 }

@@ -3,7 +3,6 @@ package run
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"strings"
 	"time"
 
@@ -47,7 +46,7 @@ type cronFlags struct {
 	maxAttempts, next int
 }
 
-func cronCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func cronCommand(a *app.App) *cobra.Command {
 	f := cronFlags{catchUp: app.Duration(time.Hour)}
 	cmd := &cobra.Command{
 		Use:   "cron [flags] SCHEDULE NAME -- COMMAND [ARG...]",
@@ -60,7 +59,7 @@ func cronCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
 		Annotations: map[string]string{app.RunsCommand: ""},
 		RunE:        func(cmd *cobra.Command, args []string) error { return runCron(a, cmd, &f, args) },
 	}
-	f.Flags = NewFlags(a, reaper, cmd)
+	f.Flags = NewFlags(a, cmd)
 	cmd.SetFlagErrorFunc(nil) // --next needs no dashes
 	registerZone(cmd, &f.zone)
 	flags := cmd.Flags()
@@ -95,7 +94,7 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 		return err
 	}
 	rules := cronRules{schedule: s, all: f.missed == "all", catchUp: time.Duration(f.catchUp), maxAttempts: f.maxAttempts}
-	return withRunner(cmd.Context(), a, o, lockClaim(cronPrefix+name, false, false, 0), func(r *runner, ctx context.Context, _ *exec.Cmd) error {
+	return withRunner(cmd.Context(), a, o, lockClaim(cronPrefix+name, false, false, 0), func(r *runner, ctx context.Context, _ *process.Command) error {
 		r.subject = humanize.Quote(name)
 		return (&cronReplica{runner: r, rules: rules, checked: wallClock()}).run(ctx)
 	})

@@ -175,7 +175,7 @@ func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cr
 	defer func(job string) { r.subject = job }(r.subject)
 	r.subject += ": tick " + tick
 	r.env = []string{envTick + "=" + tick, envAttempt + "=" + strconv.Itoa(running.Attempt)}
-	cmd, fail := process.LookUp(r.App, argvForTick(r.argv, tick))
+	cmd, fail := process.LookUp(argvForTick(r.argv, tick))
 	if fail != nil {
 		return fail
 	}

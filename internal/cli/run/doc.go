@@ -19,15 +19,15 @@
 //  3. The command has ended before the lease can end in the cluster. It gets TERM --kill-after before
 //     the deadline of the client, which is earlier than that of the cluster, and KILL at the deadline;
 //     so do the processes that it started. Processes that coordctl cannot or does not stop are named on
-//     standard error. On Linux, the kernel kills the command if coordctl is killed, unless the command
-//     has changed its user.
-//  4. A signal during the wait leaves nothing behind. Later signals are passed on to the command.
+//     standard error. If coordctl is killed, so are the command and these processes.
+//  4. A signal during the wait leaves nothing behind. Later signals are passed on to the command, and
+//     the hold lasts until the processes that the command started have ended too.
 //  5. The session ends with the run, and the exit code does not depend on whether the cluster confirms
 //     that. Only an element of a channel must be acknowledged: if the cluster does not confirm that,
 //     the run has failed.
 //
 // limit shares the path up to acquire. Its command holds nothing, so only --max-run stops it.
 //
-// coordctl does not stop daemons that the command has started, and it cannot stop a write that is under
-// way. The fencing token protects against both.
+// After a loss, coordctl does not stop daemons that the command has started, and it cannot stop a write that
+// is under way. The fencing token protects against both.
 package run

@@ -10,10 +10,9 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/process"
 )
 
-func electCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func electCommand(a *app.App) *cobra.Command {
 	var value string
 	var priority int
 	var observe bool
@@ -38,7 +37,7 @@ a second, standard error says so.
   coordctl elect --observe -o json primary`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 	}
-	f := NewFlags(a, reaper, cmd)
+	f := NewFlags(a, cmd)
 	f.RegisterWait(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&value, "value", "", "what others see of this leader, at most 4 KiB (default: host and pid)")

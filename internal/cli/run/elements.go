@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"os/exec"
 	"strconv"
 	"strings"
 	"time"
@@ -33,7 +32,7 @@ func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSour
 		Kind: client.KindChan, Name: source.Name, Acquire: w.receive,
 		Exposure: exposedTo("another client may get the element"), words: channelWording(source.Name),
 	}
-	return withRunner(ctx, a, o, claim, func(r *runner, ctx context.Context, cmd *exec.Cmd) error {
+	return withRunner(ctx, a, o, claim, func(r *runner, ctx context.Context, cmd *process.Command) error {
 		w.runner = r
 		return w.run(ctx, cmd)
 	})
@@ -42,18 +41,14 @@ func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSour
 // errDrained is returned when the channel will deliver no more elements.
 var errDrained = errors.New("the channel is closed, and all of its elements are acknowledged")
 
-// unreadStdinLimit is how long os/exec goes on to write the element to the standard input, if the
-// command has ended but left another process behind.
-const unreadStdinLimit = time.Second
-
 // An elementHold is an element that a command works on. Unlock gives it back.
 type elementHold struct{ *client.Delivery[[]byte] }
 
 func (h elementHold) Unlock(ctx context.Context) error { return h.Nack(ctx) }
 
 // passTo puts the element into the standard input and, if possible, the environment of the command.
-func (h elementHold) passTo(cmd *exec.Cmd) {
-	cmd.Stdin, cmd.WaitDelay = bytes.NewReader(h.Value), unreadStdinLimit
+func (h elementHold) passTo(cmd *process.Command) {
+	cmd.Input, cmd.HasInput = h.Value, true
 	cmd.Env = append(cmd.Env, envAttempt+"="+strconv.Itoa(h.Attempt))
 	if !bytes.ContainsRune(h.Value, 0) {
 		cmd.Env = append(cmd.Env, envElement+"="+string(h.Value))
@@ -73,7 +68,7 @@ type elementWorker struct {
 }
 
 // run runs the command for one element. With --follow it does so until the channel is closed and empty.
-func (w *elementWorker) run(ctx context.Context, cmd *exec.Cmd) error {
+func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 	var c *client.Client
 	var hold Hold // what to give back at the end
 	defer func() {
@@ -101,7 +96,7 @@ func (w *elementWorker) run(ctx context.Context, cmd *exec.Cmd) error {
 			return err
 		}
 		var fail *app.Failure
-		if cmd, fail = process.LookUp(w.App, w.argv); fail != nil {
+		if cmd, fail = process.LookUp(w.argv); fail != nil {
 			return fail
 		}
 	}

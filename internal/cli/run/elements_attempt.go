@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"strconv"
 	"syscall"
 	"time"
@@ -26,7 +25,7 @@ const (
 
 // process runs the command for an element, and acknowledges the element or gives it back. If goOn is false,
 // coordctl ends with err.
-func (w *elementWorker) process(ctx context.Context, c *client.Client, element elementHold, cmd *exec.Cmd) (goOn bool, err error) {
+func (w *elementWorker) process(ctx context.Context, c *client.Client, element elementHold, cmd *process.Command) (goOn bool, err error) {
 	child, err := w.runCommand(c, element, cmd)
 	goOn = w.source.Follow && child != nil && !child.AskedToEnd()
 	switch {

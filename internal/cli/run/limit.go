@@ -11,7 +11,6 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/humanize"
 )
 
@@ -58,7 +57,7 @@ type limitFlags struct {
 	adjust        int
 }
 
-func limitCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func limitCommand(a *app.App) *cobra.Command {
 	var f limitFlags
 	cmd := &cobra.Command{
 		Use: "limit [--rate RATE [--burst N]] [flags] NAME [-- COMMAND [ARG...]]\n" +
@@ -73,7 +72,7 @@ func limitCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
   coordctl limit --set --rate 500/m api`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 	}
-	f.Flags = NewFlags(a, reaper, cmd)
+	f.Flags = NewFlags(a, cmd)
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
 	flags := cmd.Flags()

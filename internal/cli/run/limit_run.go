@@ -3,7 +3,6 @@ package run
 import (
 	"context"
 	"os"
-	"os/exec"
 	"os/signal"
 	"sync"
 	"syscall"
@@ -22,17 +21,21 @@ func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) 
 	if err != nil {
 		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitCoordctl}
 	}
-	var cmd *exec.Cmd
+	var cmd *process.Command
 	if len(o.argv) > 0 {
 		var fail *app.Failure
-		if cmd, fail = process.LookUp(a, o.argv); fail != nil {
+		if cmd, fail = process.LookUp(o.argv); fail != nil {
 			return fail
 		}
 	}
 	r := &runner{App: a, Options: o, targets: targets, signals: make(chan os.Signal, 16)}
 	r.claim = r.tokenClaim(t)
-	r.catchSignals()
+	process.CatchSignals(r.signals)
 	defer signal.Stop(r.signals)
+	if cmd != nil {
+		r.launcher = process.NewLauncher(a)
+		defer r.launcher.Close()
+	}
 	c, _, err := r.acquire(ctx, nil)
 	if c != nil { // a slow cluster must not delay the start, or several commands could start together
 		var closing sync.WaitGroup
@@ -79,25 +82,25 @@ func (r *runner) takeTokens(ctx context.Context, c *client.Client, t tokenReques
 }
 
 // runWithoutHold runs a command that only --max-run stops.
-func (r *runner) runWithoutHold(cmd *exec.Cmd) error {
-	process.AdoptOrphans()
+func (r *runner) runWithoutHold(cmd *process.Command) error {
 	cmd.Env = r.Environ
-	child, err := process.Start(cmd, r.reaper)
-	if err != nil {
-		return process.StartFailure(r.argv[0], err)
+	child, fail := r.launcher.Start(cmd)
+	if fail != nil {
+		return fail
 	}
 	signal.Notify(r.signals, syscall.SIGWINCH)
 	tooLong := "ran longer than " + humanize.Duration(r.maxRun)
-	reason, err := process.Supervisor{
+	reason := process.Supervisor{
 		Signals: r.signals, HoldErr: func() error { return nil },
 		KillAfter: r.killAfter, KillTimeout: time.Second, MaxRun: r.maxRun,
 		OnSurvivors:  func(_ process.StopReason, s process.Survivors) { r.warnf("%s: %s; %s", r.title(), tooLong, s) },
+		OnWaiting:    r.reportWaiting,
 		OnLostSignal: r.reportLostSignal,
 	}.Supervise(child)
 	if reason == process.MaxRunOver {
 		return r.failure(tooLong+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
 	}
-	if status := process.ExitStatus(err); status != 0 {
+	if status := child.ExitStatus(); status != 0 {
 		return app.ExitCode(status)
 	}
 	return nil

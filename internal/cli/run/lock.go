@@ -8,12 +8,11 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
 )
 
-func lockCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func lockCommand(a *app.App) *cobra.Command {
 	var shared, exclusive bool
 	var minHold app.Duration
 	cmd := &cobra.Command{
@@ -28,7 +27,7 @@ func lockCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
   coordctl lock demo -- sh -c 'echo $COORD_FENCING_TOKEN'`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 	}
-	f := NewFlags(a, reaper, cmd)
+	f := NewFlags(a, cmd)
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
 	flags := cmd.Flags()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
 	"time"
 
@@ -33,7 +32,7 @@ type onceFlags struct {
 	quiet           bool
 }
 
-func onceCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func onceCommand(a *app.App) *cobra.Command {
 	f := onceFlags{tolerance: app.Duration(5 * time.Second)}
 	cmd := &cobra.Command{
 		Use:   "once [flags] NAME -- COMMAND [ARG...]",
@@ -45,7 +44,7 @@ func onceCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
   coordctl once -n -E 0 'sync/{tick}' --every 10m -- echo "sync"   # do not wait for another host`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 	}
-	f.Flags = NewFlags(a, reaper, cmd)
+	f.Flags = NewFlags(a, cmd)
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
 	registerZone(cmd, &f.zone)
@@ -64,7 +63,7 @@ func onceCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
 		if err := f.applySchedule(cmd, o, job, wallClock()); err != nil {
 			return err
 		}
-		return withRunner(cmd.Context(), a, o, job.claim(o.nonblock), func(r *runner, ctx context.Context, command *exec.Cmd) error {
+		return withRunner(cmd.Context(), a, o, job.claim(o.nonblock), func(r *runner, ctx context.Context, command *process.Command) error {
 			return r.runOnce(ctx, command, job.startBy)
 		})
 	}
@@ -136,7 +135,7 @@ func (f *onceFlags) check(cmd *cobra.Command, name string) error {
 }
 
 // runOnce runs the command unless the once is done, and completes the once if the command succeeds.
-func (r *runner) runOnce(ctx context.Context, cmd *exec.Cmd, startBy time.Time) error {
+func (r *runner) runOnce(ctx context.Context, cmd *process.Command, startBy time.Time) error {
 	c, hold, err := r.acquire(ctx, nil)
 	if c != nil {
 		defer r.release(ctx, c, hold)

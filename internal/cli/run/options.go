@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
 )
@@ -29,7 +28,6 @@ type Options struct {
 	killAfter     time.Duration // from TERM to KILL
 	maxRun        time.Duration // 0: without limit
 	answerTimeout time.Duration // --timeout; 0: it is not set, and each call has its own limit
-	reaper        *process.Reaper
 }
 
 // Flags are the flags of a command that runs another one, before they are checked. They have the names of
@@ -41,13 +39,12 @@ type Flags struct {
 	ttl, killAfter, maxRun app.Duration
 	conflictCode           int
 
-	app    *app.App
-	reaper *process.Reaper
+	app *app.App
 }
 
-// NewFlags adds to cmd the flags of all commands that run another command. reaper will start that command.
-func NewFlags(a *app.App, reaper *process.Reaper, cmd *cobra.Command) *Flags {
-	f := &Flags{app: a, reaper: reaper, ttl: app.Duration(defaultTTL), conflictCode: app.ExitNotAcquired}
+// NewFlags adds to cmd the flags of all commands that run another command.
+func NewFlags(a *app.App, cmd *cobra.Command) *Flags {
+	f := &Flags{app: a, ttl: app.Duration(defaultTTL), conflictCode: app.ExitNotAcquired}
 	flags := cmd.Flags()
 	flags.Var(&f.ttl, "ttl", "lease: if this machine dies, others can go on after this time; 500ms to 24h")
 	flags.Var(&f.killAfter, "kill-after", "time between TERM and KILL, at most a third of --ttl (default a fifth of it)")
@@ -89,7 +86,7 @@ func (f *Flags) Parse(cmd *cobra.Command, args []string) (name string, o *Option
 // options checks the flags, and returns the options with which argv runs.
 func (f *Flags) options(cmd *cobra.Command, argv []string) (*Options, error) {
 	o := &Options{
-		verb: strings.TrimPrefix(cmd.CommandPath(), "coordctl "), argv: argv, reaper: f.reaper,
+		verb: strings.TrimPrefix(cmd.CommandPath(), "coordctl "), argv: argv,
 		nonblock: f.Nonblock, wait: time.Duration(f.Wait), conflictCode: f.conflictCode,
 		ttl: time.Duration(f.ttl), killAfter: time.Duration(f.killAfter), maxRun: time.Duration(f.maxRun),
 	}
@@ -161,10 +158,14 @@ environment has these variables:
   COORD_SESSION_ID     session, for coordctl explain and coordctl session revoke
   COORD_LINEAGE        lets a coordctl inside COMMAND detect deadlocks
 
+After a signal that ends COMMAND, coordctl keeps the lock until the processes that COMMAND
+started have ended too. If coordctl is killed, they are killed. What COMMAND leaves behind
+when it ends by itself goes on without the lock.
+
 coordctl can lose the lock, for example if it cannot reach the cluster or an operator
 revokes the session. It then stops COMMAND and all processes that it started: with TERM,
 and with KILL after --kill-after. Except for daemons and processes of other users, they
-are gone before another client can get the lock. coordctl does not stop daemons, and
+are gone before another client can get the lock. It leaves daemons running, and
 cannot stop processes of another user, such as a command that sudo runs as root. It names
 these on standard error, and waits for those of another user. Only the fencing token
 protects the data that they write to.

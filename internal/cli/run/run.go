@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"os/signal"
 	"syscall"
 	"time"
@@ -28,6 +27,7 @@ type runner struct {
 	subject   string         // what messages are about, if not the name of the claim
 	ancestors lineage        // what the coordctl processes hold inside which this one runs
 	signals   chan os.Signal // for the command; before it runs, a signal ends the wait
+	launcher  *process.Launcher
 }
 
 const (
@@ -42,7 +42,7 @@ func Under(ctx context.Context, a *app.App, o *Options, claim Claim) error {
 }
 
 // withRunner checks the arguments first, then the command, and then calls run, which asks the cluster.
-func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run func(*runner, context.Context, *exec.Cmd) error) error {
+func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run func(*runner, context.Context, *process.Command) error) error {
 	targets, err := a.Targets()
 	if err != nil {
 		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitCoordctl}
@@ -62,18 +62,19 @@ func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run fu
 	if reason := ancestors.conflict(claim.ancestor()); reason != "" {
 		return r.failure("would wait for itself: "+reason, "", app.ExitCoordctl)
 	}
-	cmd, fail := process.LookUp(a, o.argv)
+	cmd, fail := process.LookUp(o.argv)
 	if fail != nil {
 		return fail
 	}
-	r.catchSignals()
+	process.CatchSignals(r.signals)
 	defer signal.Stop(r.signals)
-	process.AdoptOrphans()
+	r.launcher = process.NewLauncher(a)
+	defer r.launcher.Close()
 	return run(r, ctx, cmd)
 }
 
 // acquireAndRun acquires r.claim, runs the command, and releases the claim.
-func (r *runner) acquireAndRun(ctx context.Context, cmd *exec.Cmd) error {
+func (r *runner) acquireAndRun(ctx context.Context, cmd *process.Command) error {
 	c, hold, err := r.acquire(ctx, nil)
 	if c != nil {
 		defer r.release(ctx, c, hold)
@@ -85,20 +86,8 @@ func (r *runner) acquireAndRun(ctx context.Context, cmd *exec.Cmd) error {
 	return err
 }
 
-// catchSignals subscribes to the signals that are passed on to the command. A signal that coordctl was
-// started to ignore, as under nohup, stays ignored for both.
-func (r *runner) catchSignals() {
-	for _, sig := range append([]os.Signal{
-		syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2,
-	}, process.EndingSignals()...) {
-		if !signal.Ignored(sig) {
-			signal.Notify(r.signals, sig)
-		}
-	}
-}
-
 // runCommand runs the command until it ends. It returns no child if the command was not started.
-func (r *runner) runCommand(c *client.Client, hold Hold, cmd *exec.Cmd) (*process.Child, error) {
+func (r *runner) runCommand(c *client.Client, hold Hold, cmd *process.Command) (*process.Child, error) {
 	if hold.Err() != nil { // the process was paused after the grant
 		return nil, r.lostError(hold, "was not started")
 	}
@@ -111,9 +100,9 @@ func (r *runner) runCommand(c *client.Client, hold Hold, cmd *exec.Cmd) (*proces
 	if input, ok := hold.(inputHold); ok {
 		input.passTo(cmd)
 	}
-	child, err := process.Start(cmd, r.reaper)
-	if err != nil {
-		return nil, process.StartFailure(r.argv[0], err)
+	child, fail := r.launcher.Start(cmd)
+	if fail != nil {
+		return nil, fail
 	}
 	// SIGWINCH is passed on, but must not end a wait. coordctl cannot know what it means to the command:
 	// Apache's httpd, for example, stops.
@@ -122,15 +111,14 @@ func (r *runner) runCommand(c *client.Client, hold Hold, cmd *exec.Cmd) (*proces
 	defer signal.Stop(resizes)
 	s := r.supervisor(hold)
 	s.Resizes = resizes
-	reason, err := s.Supervise(child)
-	switch reason {
+	switch s.Supervise(child) {
 	case process.HoldLost:
 		return child, r.lostError(hold, child.Outcome())
 	case process.MaxRunOver:
 		return child, r.failure("ran longer than "+humanize.Duration(r.maxRun)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
 	case process.NotStopped:
 	}
-	if status := process.ExitStatus(err); status != 0 {
+	if status := child.ExitStatus(); status != 0 {
 		return child, app.ExitCode(status)
 	}
 	return child, nil
@@ -199,6 +187,7 @@ func (r *runner) supervisor(hold Hold) process.Supervisor {
 		Signals: r.signals, Lost: hold.Lost(), HoldErr: hold.Err,
 		KillAfter: r.killAfter, KillTimeout: min(r.ttl/20, time.Second), MaxRun: r.maxRun,
 		OnSurvivors:  func(reason process.StopReason, s process.Survivors) { r.reportSurvivors(hold, reason, s) },
+		OnWaiting:    r.reportWaiting,
 		OnLostSignal: r.reportLostSignal,
 	}
 }
@@ -210,6 +199,11 @@ func (r *runner) reportSurvivors(hold Hold, reason process.StopReason, s process
 		return
 	}
 	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold), s, r.claim.Exposure(hold.Token()))
+}
+
+// reportWaiting tells the user why coordctl goes on after a signal has ended the command.
+func (r *runner) reportWaiting(s process.Survivors) {
+	r.warnf("%s: waiting: %s has ended, but %s", r.title(), humanize.Quote(r.argv[0]), s)
 }
 
 // reportLostSignal tells the user that the command did not get a signal.

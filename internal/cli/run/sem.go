@@ -3,7 +3,6 @@ package run
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"strconv"
 	"strings"
 
@@ -36,7 +35,7 @@ can run side by side.
 
 ` + Help
 
-func semCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
+func semCommand(a *app.App) *cobra.Command {
 	var limit, count, resize int64
 	var group string
 	cmd := &cobra.Command{
@@ -50,7 +49,7 @@ func semCommand(a *app.App, reaper *process.Reaper) *cobra.Command {
   coordctl sem --resize 2 build`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 	}
-	f := NewFlags(a, reaper, cmd)
+	f := NewFlags(a, cmd)
 	f.RegisterWait(cmd)
 	f.RegisterNonblock(cmd)
 	flags := cmd.Flags()
@@ -106,7 +105,7 @@ func semaphoreClaim(name string, permits share, group string, nonblock bool) Cla
 type permitHold struct{ *client.Hold }
 
 // passTo puts the numbers of the permits into the environment of the command, if they are known.
-func (h permitHold) passTo(cmd *exec.Cmd) {
+func (h permitHold) passTo(cmd *process.Command) {
 	var numbers []string
 	for _, slot := range h.Slots() {
 		numbers = append(numbers, strconv.Itoa(slot))

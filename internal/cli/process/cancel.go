@@ -1,0 +1,84 @@
+package process
+
+import (
+	"slices"
+	"syscall"
+)
+
+// A cancellation is what coordctl knows about the signals that have asked a job to end. While the command runs,
+// it decides what they mean. Once it has ended, the processes that it has left are ended and waited for.
+type cancellation struct {
+	askedToEnd bool // coordctl has got such a signal
+	terminated bool // one was neither INT nor HUP, which may also mean "cancel this query" or "reload"
+	cancelled  bool // the command has ended, and not by itself
+
+	before        []process    // the processes that ran at the last signal, without daemons
+	daemonsBefore []process    // the daemons among them
+	unreached     map[int]bool // processes that the signal does not end: pids, and negative ids of groups
+}
+
+// noteSignal notes the processes that run when a signal comes, and which of them it does not reach.
+func (c *Child) noteSignal(sig syscall.Signal, attached, daemons []process) {
+	c.askedToEnd = true
+	c.terminated = c.terminated || sig != syscall.SIGINT && sig != syscall.SIGHUP
+	c.before, c.daemonsBefore, c.unreached = attached, daemons, make(map[int]bool)
+	for _, p := range slices.Concat(attached, daemons) {
+		switch {
+		case p.group != c.group():
+			c.unreached[-p.group] = true
+		// A shell makes what it starts with & ignore INT and QUIT. A program that ignores only INT is probably
+		// cleaning up, and is left alone until the user insists.
+		case (sig == syscall.SIGINT || sig == syscall.SIGQUIT) && p.ignores(syscall.SIGINT) && (p.ignores(syscall.SIGQUIT) || c.cancelled):
+			c.unreached[p.pid] = true
+		}
+	}
+}
+
+// checkCancelled decides whether a signal has cancelled the job. The command has just ended.
+func (c *Child) checkCancelled() bool {
+	switch {
+	case c.askedToEnd && !c.terminated && c.ExitStatus() == 0: // it may have gone on to its normal end
+		attached, _ := c.running()
+		c.cancelled = slices.ContainsFunc(attached, func(p process) bool { return slices.ContainsFunc(c.before, p.is) })
+	case c.askedToEnd:
+		c.cancelled = true
+	case c.KilledBy() != 0: // the signal went to the command alone
+		attached, _ := c.running()
+		c.cancelled, c.unreached = true, make(map[int]bool)
+		for _, p := range attached {
+			if c.launcher.terminal && p.group == c.group() {
+				c.unreached[p.pid] = true
+			} else {
+				c.unreached[-p.group] = true
+			}
+		}
+	}
+	return c.cancelled
+}
+
+// includes reports whether a daemon ends with a cancelled job. One that was started after the signal stays: it
+// may be a service that a trap has started again.
+func (c *cancellation) includes(daemon process) bool {
+	return c.cancelled && (slices.ContainsFunc(c.before, daemon.is) ||
+		slices.ContainsFunc(c.daemonsBefore, func(p process) bool { return p.session == daemon.session }))
+}
+
+// terminateOrphans sends TERM once to the processes that the signal has not reached. It leaves those alone whose
+// parent still runs, because timeout(1), sudo and an inner coordctl pass the signal on themselves.
+func (c *Child) terminateOrphans(running []process) {
+	orphaned := map[int]bool{c.root: true} // the children of these have no parent that is cleaning up
+	for _, p := range running {
+		switch {
+		case !orphaned[p.parent]:
+		case c.unreached[-p.group] && p.group > 1 && p.group != syscall.Getpgrp():
+			delete(c.unreached, -p.group)
+			_ = syscall.Kill(-p.group, syscall.SIGTERM)
+			_ = syscall.Kill(-p.group, syscall.SIGCONT)
+		case c.unreached[p.pid]:
+			delete(c.unreached, p.pid)
+			orphaned[p.pid] = true
+			_ = syscall.Kill(p.pid, syscall.SIGTERM)
+			resume([]process{p})
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package process
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// A job is the command and the processes that it has started.
+type job struct {
+	report
+	name     string // of the command
+	ownGroup bool   // the command leads a process group that may still have members
+	session  int    // of coordctl
+	root     int    // the process whose descendants they are: the keeper, or coordctl if the keeper was killed
+	since    uint64 // children of root that began before this tick of the kernel are not part of the job
+	hidden   bool   // when running last looked, the job had processes, but /proc showed none
+}
+
+// A process is the command, or one that the command has started.
+type process struct {
+	pid, parent, group, session int
+
+	name    string
+	start   uint64 // in ticks of the kernel; with the pid it identifies a process even if the pid is used again
+	ignored uint64 // bit n-1 is set if it ignores signal n
+	stopped bool   // as by ^Z
+	zombie  bool   // it has ended, but its parent has not waited for it
+}
+
+func (p process) is(other process) bool { return p.pid == other.pid && p.start == other.start }
+
+func (p process) ignores(sig syscall.Signal) bool { return p.ignored>>(sig-1)&1 == 1 }
+
+func newJob(keeper int, r report) job {
+	session, _ := unix.Getsid(0) // cannot fail for the own process
+	return job{report: r, name: "the command", session: session, root: keeper}
+}
+
+// running returns the processes of the job that have not ended, parents before their children. daemons are
+// those with a session of their own.
+func (j *job) running() (attached, daemons []process) {
+	if j.Adopts && j.Empty {
+		j.ownGroup, j.hidden = false, false
+		return nil, nil
+	}
+	if j.Ended && !errors.Is(syscall.Kill(j.PID, 0), syscall.ESRCH) {
+		j.ownGroup = false // another process has the id, so the group has ended
+	}
+	if attached, daemons = j.scan(); len(attached) == 0 { // a scan misses a process that starts another one and ends
+		attached, daemons = j.scan()
+	}
+	return attached, daemons
+}
+
+// scan looks once for the processes that running returns.
+func (j *job) scan() (attached, daemons []process) {
+	all, ok := processes()
+	if !ok || !j.Adopts {
+		return j.runningGroup(), nil
+	}
+	children := make(map[int][]process)
+	for _, p := range all {
+		if p.parent != j.root || p.start >= j.since && p.name != witnessName {
+			children[p.parent] = append(children[p.parent], p)
+		}
+	}
+	shown := false // /proc shows the command or a member of its process group, perhaps as a zombie
+	for queue := children[j.root]; len(queue) > 0; {
+		p := queue[0]
+		queue = append(queue[1:], children[p.pid]...)
+		delete(children, p.pid)
+		shown = shown || p.pid == j.PID || j.ownGroup && p.group == j.PID
+		switch {
+		case p.zombie, p.name == keeperName: // the keeper of an inner coordctl ends with that coordctl and its job
+		case p.session == j.session, p.session == j.PID:
+			attached = append(attached, p)
+		default:
+			daemons = append(daemons, p)
+		}
+	}
+	if !shown { // /proc may hide the processes of other users
+		attached = append(attached, j.runningGroup()...)
+	}
+	j.hidden = j.root != os.Getpid() && len(attached)+len(daemons) == 0
+	return attached, daemons
+}
+
+// runningGroup is running for processes of which only kill(2) tells that they exist. One process stands for
+// the command and its process group.
+func (j *job) runningGroup() []process {
+	if errors.Is(j.signal(0), syscall.ESRCH) {
+		j.ownGroup = false // the id of the group may be used again
+		return nil
+	}
+	p := process{pid: j.PID, parent: j.root, group: j.PID, name: filepath.Base(j.name)}
+	if !j.ownGroup {
+		p.group, _ = syscall.Getpgid(j.PID)
+	}
+	return []process{p}
+}
+
+// signal sends sig to the command, or to its process group if it leads one.
+func (j *job) signal(sig syscall.Signal) error {
+	switch {
+	case j.ownGroup:
+		return syscall.Kill(-j.PID, sig)
+	case j.Ended:
+		return syscall.ESRCH
+	}
+	return syscall.Kill(j.PID, sig)
+}
+
+// signalEach sends sig to the command, to its process group if it leads one, and to the other ones of these
+// processes. It returns the error for the command, unless that has ended.
+func (j *job) signalEach(processes []process, sig syscall.Signal) error {
+	others := slices.DeleteFunc(slices.Clone(processes), func(p process) bool {
+		return p.pid == j.PID && !j.Ended || j.ownGroup && p.group == j.PID
+	})
+	kill := func(witnesses bool) {
+		for _, p := range others {
+			if witnesses == (p.name == witnessName) {
+				_ = syscall.Kill(p.pid, sig) // whoever survives it shows up in running
+			}
+		}
+	}
+	kill(true) // first, so that an inner coordctl learns that its command gets the signal too
+	err := j.signal(sig)
+	kill(false)
+	if errors.Is(err, syscall.ESRCH) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,163 @@
+package process
+
+import (
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// A request asks the keeper to start a command.
+type request struct {
+	Command
+	OwnGroup bool // the command is to lead a process group
+	Group    int  // otherwise it joins this one; 0: that of the keeper
+}
+
+// A report is what the keeper knows about a job. It sends one when it is ready for its first request, one in
+// answer to each request, and one whenever the rest changes.
+type report struct {
+	Adopts bool               // orphans become children of the keeper
+	PID    int                // of the command; 0 if it was not started
+	Errno  syscall.Errno      // why it was not started
+	Ended  bool               // the command has ended
+	Status syscall.WaitStatus // how it has ended
+	Reaped int                // how many children have ended after the command
+	Empty  bool               // the keeper has no children left
+}
+
+// unreadInputLimit is how long the keeper goes on to write the input, if the command has ended but left
+// another process behind.
+const unreadInputLimit = time.Second
+
+// A keeper is the state of the helper that is the parent of the command. coordctl kills it when it has no more
+// use for it. So if the connection ends, coordctl has died.
+type keeper struct {
+	job
+	parent     int // coordctl
+	out        *gob.Encoder
+	signals    <-chan os.Signal
+	awaitInput func() // waits until the input of the command is written
+}
+
+// keep is the program of the keeper.
+func keep(conn *os.File, signals <-chan os.Signal) {
+	runtime.LockOSThread() // the kernel sends the parent-death signal when the thread ends that started the command
+	k := keeper{job: newJob(os.Getpid(), report{Adopts: adoptOrphans()}), parent: os.Getppid(), out: gob.NewEncoder(conn), signals: signals}
+	children := make(chan os.Signal, 1)
+	signal.Notify(children, syscall.SIGCHLD)
+	requests := make(chan request)
+	go func() { // ends with the process
+		defer close(requests)
+		for in := gob.NewDecoder(conn); ; {
+			var r request
+			if in.Decode(&r) != nil {
+				return
+			}
+			requests <- r
+		}
+	}()
+	for told := (report{PID: -1}); ; {
+		if told != k.report {
+			told = k.report
+			_ = k.out.Encode(told) // if coordctl has died, requests is closed
+		}
+		select {
+		case sig := <-signals:
+			k.relay(sig)
+		case <-children:
+			if k.PID != 0 {
+				k.reap()
+			}
+		case r, ok := <-requests:
+			if !ok {
+				k.killJob()
+				return
+			}
+			k.report, k.ownGroup = report{Adopts: k.Adopts}, r.OwnGroup
+			if err := k.start(r); err != nil && !errors.As(err, &k.Errno) {
+				k.Errno = syscall.EINVAL
+			}
+		}
+	}
+}
+
+// start starts the command of r with the streams of the keeper.
+func (k *keeper) start(r request) (err error) {
+	attr := &syscall.ProcAttr{
+		Env: r.Env, Files: []uintptr{0, 1, 2},
+		Sys: &syscall.SysProcAttr{Setpgid: r.OwnGroup || r.Group != 0, Pgid: r.Group},
+	}
+	dieWithParent(attr.Sys)
+	k.awaitInput = func() {}
+	if r.HasInput {
+		stdin, w, err := os.Pipe()
+		if err != nil {
+			return err
+		}
+		defer func() { _ = stdin.Close() }()
+		written := make(chan struct{})
+		go func() {
+			defer close(written)
+			_, _ = w.Write(r.Input) // the command need not read it
+			_ = w.Close()
+		}()
+		attr.Files[0] = stdin.Fd()
+		k.awaitInput = func() { _ = w.SetWriteDeadline(time.Now().Add(unreadInputLimit)); <-written }
+	}
+	if k.PID, err = syscall.ForkExec(r.Path, r.Args, attr); err != nil || r.OwnGroup {
+		return err
+	}
+	// A parent in the same session would pass for a shell with job control, and ^Z would stop a job that nobody
+	// can continue. The leader of a process group cannot leave its session, so the keeper first joins another group.
+	if r.Group != 0 {
+		_ = syscall.Setpgid(0, r.Group)
+	}
+	_, _ = syscall.Setsid()
+	return nil
+}
+
+// relay passes a signal on to coordctl, which `kill $PPID` in a script is meant for.
+func (k *keeper) relay(sig os.Signal) {
+	if sig, ok := sig.(syscall.Signal); ok && os.Getppid() == k.parent {
+		_ = syscall.Kill(k.parent, sig)
+	}
+}
+
+// reap waits for the children that have ended.
+func (k *keeper) reap() {
+	k.Empty = reap(func(pid int, status syscall.WaitStatus) {
+		switch {
+		case k.Ended:
+			k.Reaped++
+		case pid == k.PID:
+			k.Ended, k.Status = true, status
+			k.awaitInput()
+			for _, sig := range takeSignals(k.signals) {
+				k.relay(sig)
+			}
+		}
+	})
+}
+
+// killJob kills all processes of the job, daemons too. It goes on until none is left that it may signal,
+// because a process can start another one before KILL arrives.
+func (k *keeper) killJob() {
+	for pause := exitCheckInterval; k.PID != 0; pause = min(2*pause, SuspendCheckInterval) {
+		k.reap()
+		all := slices.Concat(k.running())
+		_ = k.signalEach(all, syscall.SIGKILL)
+		if denied := notSignalable(all); len(denied) == len(all) {
+			if len(denied) > 0 {
+				fmt.Fprintf(os.Stderr, "coordctl: was killed; %s\n", Survivors{denied, ofOtherUser})
+			}
+			return
+		}
+		time.Sleep(pause)
+	}
+}

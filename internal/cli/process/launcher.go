@@ -1,0 +1,184 @@
+package process
+
+import (
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"syscall"
+
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// A Command is a program to run.
+type Command struct {
+	Path string
+	Args []string // with the name of the program
+	Env  []string // if a variable is there twice, the last one counts
+
+	HasInput bool // the command reads Input instead of the standard input of coordctl
+	Input    []byte
+}
+
+// LookUp finds the command before coordctl acquires anything for it.
+func LookUp(argv []string) (*Command, *app.Failure) {
+	path, err := exec.LookPath(argv[0])
+	if err != nil && !errors.Is(err, exec.ErrDot) { // it may be in the current directory, if PATH says so
+		return nil, startFailure(argv[0], err)
+	}
+	return &Command{Path: path, Args: argv}, nil
+}
+
+// A Launcher starts one command after the other. They get the streams of coordctl themselves, not copies, so
+// that they can use a terminal.
+type Launcher struct {
+	app      *app.App
+	terminal bool        // coordctl has a controlling terminal
+	keeper   *keeperConn // for the next command; nil if there is none yet
+	witness  witness
+}
+
+// A keeperConn is a keeper as coordctl sees it.
+type keeperConn struct {
+	*helper
+	started uint64 // in ticks of the kernel
+	out     *gob.Encoder
+	reports chan report // closed when the keeper has ended
+	ready   bool        // its first report has been read
+}
+
+// NewLauncher returns a launcher, which the caller must close. It starts the helpers now, so that they get
+// ready while coordctl asks the cluster.
+func NewLauncher(a *app.App) *Launcher {
+	adoptOrphans() // in case a keeper is killed
+	l := &Launcher{app: a, terminal: hasControllingTerminal()}
+	l.keeper, _ = l.startKeeper() // Start tries again
+	if l.terminal {
+		l.witness.start()
+	}
+	return l
+}
+
+// Close ends the helpers.
+func (l *Launcher) Close() {
+	l.witness.stop()
+	if l.keeper != nil {
+		l.keeper.stop()
+		l.keeper = nil
+	}
+}
+
+// hasControllingTerminal reports whether a terminal can signal this process.
+func hasControllingTerminal() bool {
+	tty, err := os.Open("/dev/tty")
+	if err != nil {
+		return false
+	}
+	_ = tty.Close()
+	return true
+}
+
+func (l *Launcher) startKeeper() (*keeperConn, error) {
+	// A group whose leader is outside the process namespace has no id, and the command can only inherit it.
+	ownGroup := !l.terminal || syscall.Getpgrp() != 0
+	h, err := startHelper(keeperName, &exec.Cmd{
+		Stdin: l.app.Stdin, Stdout: l.app.Stdout, Stderr: l.app.Stderr, SysProcAttr: &syscall.SysProcAttr{Setpgid: ownGroup},
+	})
+	if err != nil {
+		return nil, err
+	}
+	k := &keeperConn{helper: h, started: startTime(h.cmd.Process.Pid), out: gob.NewEncoder(h.conn), reports: make(chan report)}
+	go func() { // ends with the keeper
+		defer close(k.reports)
+		for in := gob.NewDecoder(h.conn); ; {
+			var r report
+			if in.Decode(&r) != nil {
+				return
+			}
+			k.reports <- r
+		}
+	}()
+	return k, nil
+}
+
+func (k *keeperConn) stop() {
+	k.helper.stop()
+	for range k.reports {
+	}
+}
+
+// Start starts a command, which the caller must pass to [Supervisor.Supervise]. If there is a controlling
+// terminal, the command stays in the process group of coordctl, so that the terminal signals it as it does other
+// commands. Without a terminal it gets a process group of its own.
+func (l *Launcher) Start(cmd *Command) (*Child, *app.Failure) {
+	r := request{Command: *cmd, OwnGroup: !l.terminal}
+	r.Env = (&exec.Cmd{Env: cmd.Env}).Environ()
+	if l.terminal {
+		r.Group = syscall.Getpgrp()
+	}
+	c := &Child{launcher: l}
+	err := l.send(c, r)
+	if err != nil { // somebody may have killed the keeper while coordctl was waiting
+		c.release()
+		err = l.send(c, r)
+	}
+	if err != nil {
+		c.release()
+		return nil, &app.Failure{Action: "run " + humanize.Quote(cmd.Args[0]), Reason: err.Error(), Code: app.ExitCoordctl}
+	}
+	answer := <-c.keeper.reports
+	if answer.PID == 0 {
+		c.release()
+		if answer.Errno == 0 {
+			return nil, &app.Failure{Action: "run " + humanize.Quote(cmd.Args[0]), Reason: keeperName + " was killed", Code: app.ExitCoordctl}
+		}
+		return nil, startFailure(cmd.Args[0], &fs.PathError{Op: "exec", Path: cmd.Path, Err: answer.Errno})
+	}
+	c.job = newJob(c.keeper.cmd.Process.Pid, answer)
+	c.ownGroup, c.name = r.OwnGroup, cmd.Path
+	return c, nil
+}
+
+// send gives c its keeper, and sends the request. After an error the command has not been started.
+func (l *Launcher) send(c *Child, r request) (err error) {
+	if c.keeper, l.keeper = l.keeper, nil; c.keeper == nil {
+		if c.keeper, err = l.startKeeper(); err != nil {
+			return err
+		}
+	}
+	if !c.keeper.ready {
+		_, c.keeper.ready = <-c.keeper.reports
+	}
+	if l.terminal { // as late as possible, because the command misses the signals before its start
+		l.witness.reset()
+	}
+	if err := c.keeper.out.Encode(r); err != nil {
+		return fmt.Errorf("ask %s: %w", keeperName, err)
+	}
+	return nil
+}
+
+// startFailure returns why a command cannot be started. The exit code tells whether it exists.
+func startFailure(name string, err error) *app.Failure {
+	f := &app.Failure{Action: "run " + humanize.Quote(name), Reason: "cannot be run", Code: app.ExitCannotRun}
+	var path *fs.PathError
+	var lookup *exec.Error
+	switch {
+	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
+		f.Reason, f.Code = "command not found", app.ExitNoCommand
+	case errors.As(err, &path):
+		f.Reason = path.Err.Error()
+	case errors.As(err, &lookup):
+		f.Reason = lookup.Err.Error()
+	case errors.Is(err, os.ErrInvalid):
+	default:
+		f.Reason = err.Error()
+	}
+	if errors.Is(err, syscall.ENOEXEC) {
+		f.Hint = "if it is a script, begin it with a line like #!/bin/sh"
+	}
+	return f
+}

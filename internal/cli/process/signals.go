@@ -1,0 +1,44 @@
+package process
+
+import (
+	"os"
+	"os/signal"
+	"syscall"
+)
+
+// CatchSignals subscribes c to the signals that are passed on to the command, except for SIGWINCH.
+func CatchSignals(c chan<- os.Signal) { catch(c, append(commonSignals(), endingSignals()...)) }
+
+func commonSignals() []os.Signal {
+	return []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2}
+}
+
+// catch subscribes c to signals. One that the process was started to ignore, as under nohup, stays ignored
+// for it and for its children.
+func catch(c chan<- os.Signal, signals []os.Signal) {
+	for _, sig := range signals {
+		if !signal.Ignored(sig) {
+			signal.Notify(c, sig)
+		}
+	}
+}
+
+// AsksToEnd reports whether one of the signals that coordctl catches is meant to end a process.
+func AsksToEnd(sig os.Signal) bool {
+	return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 && sig != syscall.SIGWINCH
+}
+
+// takeSignals returns the signals for c that were sent to this process before the call, also those that are
+// still on their way. It sends itself SIGIO and waits for that, because the kernel delivers lower numbers first.
+func takeSignals(c <-chan os.Signal) (sent []os.Signal) {
+	last := make(chan os.Signal, 1)
+	signal.Notify(last, syscall.SIGIO)
+	if syscall.Kill(os.Getpid(), syscall.SIGIO) == nil {
+		<-last
+	}
+	signal.Stop(last) // waits for handlers in other threads
+	for len(c) > 0 {
+		sent = append(sent, <-c)
+	}
+	return sent
+}

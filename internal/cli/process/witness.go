@@ -1,0 +1,78 @@
+package process
+
+import (
+	"os"
+	"os/exec"
+	"syscall"
+)
+
+// A witness is a helper in the process group of coordctl. With a terminal the command is in that group too, and
+// must not get a signal twice: many programs take a second one for "at once". Go does not tell who sent a signal,
+// but one that the witness has got too went to the group.
+type witness struct {
+	helper *helper // nil if there is no terminal, or it could not be started
+}
+
+func (w *witness) start() { w.helper, _ = startHelper(witnessName, new(exec.Cmd)) } // at worst, signals come twice
+
+func (w *witness) stop() {
+	if w.helper != nil {
+		w.helper.stop()
+		w.helper = nil
+	}
+}
+
+// reset makes the witness forget all signals, and waits until it catches new ones.
+func (w *witness) reset() {
+	if _, ok := w.ask(0); !ok {
+		w.stop()
+		w.start()
+		w.ask(0)
+	}
+}
+
+// ask reports whether the witness has got sig since it was last asked about it. ok is false if it does not answer.
+func (w *witness) ask(sig syscall.Signal) (seen, ok bool) {
+	if w.helper == nil {
+		return false, false
+	}
+	_ = w.helper.cmd.Process.Signal(syscall.SIGCONT) // the group may have been stopped, and only coordctl continued
+	b := []byte{byte(sig)}
+	_, err := w.helper.conn.Write(b)
+	if err == nil {
+		_, err = w.helper.conn.Read(b)
+	}
+	return err == nil && b[0] == 1, err == nil
+}
+
+// testify is the program of the witness. It answers the number of a signal with 1 or 0, until coordctl is gone.
+// The number 0 makes it forget all signals.
+func testify(conn *os.File, signals <-chan os.Signal) {
+	questions := make(chan syscall.Signal)
+	go func() { // ends with the process
+		defer close(questions)
+		for b := make([]byte, 1); ; questions <- syscall.Signal(b[0]) {
+			if _, err := conn.Read(b); err != nil {
+				return
+			}
+		}
+	}()
+	seen := make(map[os.Signal]byte)
+	for {
+		select {
+		case sig := <-signals:
+			seen[sig] = 1
+		case asked, ok := <-questions:
+			if !ok {
+				return
+			}
+			for _, sig := range takeSignals(signals) {
+				seen[sig] = 1
+			}
+			_, _ = conn.Write([]byte{seen[asked]}) // if coordctl is gone, the next read fails
+			if delete(seen, asked); asked == 0 {
+				clear(seen)
+			}
+		}
+	}
+}
