@@ -17,7 +17,8 @@
 //
 // [Node.DialRedis] connects a Redis client to a node.
 //
-// If a method cannot do what it is asked for, it fails the test.
+// If a method cannot do what it is asked for, it fails the test. So does a node that finds that its state differs
+// from that of the cluster; it then stops.
 //
 // With package coordtest/onetcd, the nodes keep their log in etcd. Such a cluster cannot run inside
 // a bubble.

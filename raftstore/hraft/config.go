@@ -26,7 +26,8 @@ type Config struct {
 	// after HeartbeatTimeout.
 	Transport raft.Transport
 
-	// The stores are those of OpenDisk, or others. Close the stores after the Engine.
+	// The stores are those of OpenDisk, or others; LogStore must be a raft.MonotonicLogStore, or raft keeps
+	// stale entries below a snapshot that it installs. Close the stores after the Engine.
 	LogStore      raft.LogStore
 	StableStore   raft.StableStore
 	SnapshotStore raft.SnapshotStore

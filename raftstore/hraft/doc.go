@@ -45,7 +45,8 @@
 //
 // Each guard is a wrapper, so that a test can leave it out. A test with a number in its name shows the
 // fault without the guard, and that the guard prevents it. Each guard is also a bug in
-// test/planted/raftbugs.go.
+// test/planted/raftbugs.go, except the syncs of directories. RULES.md compares the library with the Raft
+// algorithm, rule by rule.
 //
 //	    fault                                     guard                   test
 //	 1  a late InstallSnapshot deletes a newer    checkedTransport        TestFault1LateSnapshot
@@ -94,7 +95,7 @@
 //	19  a deposed leader sends a mixture of its   send                    TestFault19TornRequest
 //	    own log and that of its successor
 //	20  a candidate that installs a snapshot      RequestVote             TestFault20ElectedByMinority
-//	    counts votes by its old configuration
+//	    counts votes by its old configuration                             TestRemovedCandidate (2)
 //	21  a node that has missed a new voter        asVoter                 TestFault21UnknownCandidate
 //	    refuses to vote for it
 //	22  a node whose removal is not committed     awaitRemoval            TestLeaderFailsWhileItRemovesANode (2)
@@ -109,7 +110,8 @@
 //	 -  an unfinished snapshot is never removed   OpenDisk, syncingSink   TestOpenDiskRemovesUnfinishedSnapshots
 //	 -  the names of new files are not synced     OpenDisk, Create        TestNodes in test/jepsen-lite/disk
 //	 -  after a failed sync, the next process     repairTail,             TestNodes, TestTermSurvives there
-//	    builds on data that are only in memory    openVoteStore
+//	    builds on data that are only in memory    openVoteStore           and TestLastWriteIsRepeated,
+//	                                                                      TestBallotIsWrittenAgain (2)
 //	 -  the rest of a torn write is taken for     repairTail              TestTornWrite
 //	    entries once another write overlaps it
 //	 -  after a crash between a full segment and  repairTail              TestFullSegment

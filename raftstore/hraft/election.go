@@ -13,6 +13,7 @@ import (
 
 var (
 	errLogChanged = errors.New("the log has changed since the pre-vote")
+	errNoVote     = errors.New("this node has no vote")
 	errNoCampaign = errors.New("refuse to campaign: this node is no voter that follows the sender")
 )
 
@@ -26,10 +27,15 @@ func (t *checkedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddres
 
 // RequestVote is part of raft.Transport. It asks for no vote if the log has changed since the pre-vote. raft
 // computes the size of a majority before the pre-vote, and remains a candidate when it installs a snapshot of its
-// leader. With the larger configuration of that snapshot, it would be elected by a minority (fault 20).
+// leader. With the larger configuration of that snapshot, it would be elected by a minority (fault 20). If the
+// snapshot removes it, it would go on campaigning.
 func (t *checkedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, a *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
 	if then := t.preVoted.Load(); then != nil && *then != (position{a.LastLogIndex, a.LastLogTerm}) {
 		return errLogChanged
+	}
+	<-t.serving
+	if !t.state.isVoter(t.state.self) {
+		return errNoVote
 	}
 	return skipDeadConns(func() error { return t.Transport.RequestVote(id, to, a, r) })
 }

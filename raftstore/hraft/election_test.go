@@ -63,6 +63,26 @@ func TestFault20ElectedByMinority(t *testing.T) {
 	})
 }
 
+// A candidate installs a snapshot that removes it, and is not elected in any later attempt.
+func TestRemovedCandidate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		peers := lateSupporter{asked: make(chan struct{}), released: make(chan struct{})}
+		withFollowerConfig(t, new(hrafttest.Disk), func(f *follower, cfg *Config) {
+			peers.electing = electing{f.fakeTransport}
+			cfg.Transport = peers
+		}, func(f *follower) {
+			f.wantAppended(f.append(2, 4))
+			<-peers.asked
+			f.wantInstalled(f.installWith(2, 20, 2, "n1"))
+			close(peers.released)
+			time.Sleep(3 * time.Second)
+			if f.raft.State() == raft.Leader {
+				t.Error("a node that was removed leads")
+			}
+		})
+	})
+}
+
 // Fault 21: a node refuses a candidate that got its vote in an entry that the node lacks. If the two are the majority
 // that is left, there is never a leader.
 func TestFault21UnknownCandidate(t *testing.T) {

@@ -62,6 +62,8 @@ type Engine struct {
 	closeStarted chan struct{} // closed by Close
 	raftEnded    chan struct{} // closed by Close when the goroutines of raft have ended
 
+	shutdownFields sync.Map // see result; by type of future, because the search takes microseconds
+
 	calls     gate // of raft; closed by drain
 	proposals gate // of entries and configurations; closed during a transfer of the leadership
 
@@ -257,9 +259,18 @@ func (e *Engine) await(ctx context.Context, call func() raft.Future) error {
 // Each future has an exported field for that purpose. raft sets it only for its own calls, and does not export
 // the type.
 func (e *Engine) result(f raft.Future) error {
-	if v := reflect.ValueOf(f); v.Kind() == reflect.Pointer { // the others have failed already, or are a futureFunc
-		v.Elem().FieldByName("ShutdownCh").Set(reflect.ValueOf(e.raftEnded))
+	v := reflect.ValueOf(f)
+	if v.Kind() != reflect.Pointer { // it has failed already, or is a futureFunc
+		return f.Error()
 	}
+	index, ok := e.shutdownFields.Load(v.Type())
+	if !ok {
+		field, _ := v.Type().Elem().FieldByName("ShutdownCh")
+		index = field.Index
+		e.shutdownFields.Store(v.Type(), index)
+	}
+	path, _ := index.([]int)
+	v.Elem().FieldByIndex(path).Set(reflect.ValueOf(e.raftEnded))
 	return f.Error()
 }
 

@@ -114,6 +114,9 @@ func testNonvoterDoesNotCampaign(t *testing.T) {
 	if d := time.Since(killed); d > 50*time.Millisecond {
 		t.Errorf("another node leads only after %v", d)
 	}
+	if next == c.engines[0] {
+		t.Error("the node without a vote leads")
+	}
 	time.Sleep(time.Second)
 	if state, _ := next.State(); !state.Leader || state.Term != before.Term+1 {
 		t.Errorf("after term %d, the next leader is in state %+v", before.Term, state)

@@ -218,3 +218,16 @@ func TestFault19TornRequest(t *testing.T) {
 		})
 	})
 }
+
+// A node that has lost its term sends no snapshot, which may be one of a later term by then.
+func TestDeposedLeaderSendsNoSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		withFollower(t, new(hrafttest.Disk), func(f *follower) {
+			f.wantInstalled(f.installIn(3, 20))
+			request := &raft.InstallSnapshotRequest{Term: 2, LastLogIndex: 20, LastLogTerm: 3}
+			if err := f.transport.InstallSnapshot("n2", "n2:1", request, new(raft.InstallSnapshotResponse), nil); !errors.Is(err, errDeposed) {
+				t.Errorf("send: %v", err)
+			}
+		})
+	})
+}

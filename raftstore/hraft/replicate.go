@@ -60,6 +60,10 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 func (t *checkedTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, a *raft.InstallSnapshotRequest,
 	r *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
+	<-t.serving
+	if !leadsIn(t.state.raft, a.Term) { // the snapshot may be of a later term, see send
+		return errDeposed
+	}
 	err := t.Transport.InstallSnapshot(id, address, a, r, data)
 	if err == nil {
 		return nil

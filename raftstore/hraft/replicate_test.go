@@ -107,28 +107,24 @@ func TestCatchUpInLargeSteps(t *testing.T) {
 	})
 }
 
-// The next leader has connections to the earlier process of a follower in its pool. It commits at once nevertheless.
+// The leader is killed soon after a follower has returned. The next leader need not bring that one up to date first.
 func TestFirstCommitAfterARestart(t *testing.T) {
-	withCluster(t, 3, func(t *testing.T, c *memCluster, n int, _ raftstore.State) {
-		for range 3 { // so that each node has led, and has connections to the others
-			next := (n + 1) % 3
-			if err := c.engines[n].Transfer(t.Context(), host(next)); err != nil {
-				t.Fatal(err)
-			}
-			n = next
-			appendAs(t, c.engines[n], awaitState(c.engines[n], isLeader).Term)
-			time.Sleep(time.Second)
-		}
+	withCluster(t, 3, func(t *testing.T, c *memCluster, n int, state raftstore.State) {
 		restarted := max((n+1)%3, (n+2)%3) // the other one campaigns first
 		c.Kill(restarted)
-		time.Sleep(3 * time.Second)
+		for range 640 {
+			appendAs(t, c.engines[n], state.Term)
+		}
+		time.Sleep(6 * time.Second)
+		const write = 15 * time.Millisecond
+		c.tune = withSlowDisk(write, 0)
 		restart(t, c, restarted)
 		time.Sleep(1500 * time.Millisecond)
 		began := time.Now()
 		c.Kill(n)
 		next := c.engines[3-n-restarted]
 		appendAs(t, next, awaitState(next, isLeader).Term)
-		if d := time.Since(began); d > 10*time.Millisecond {
+		if d := time.Since(began); d > 3*write { // raft's own first entry, and ours
 			t.Errorf("the first commit came after %v", d)
 		}
 	})

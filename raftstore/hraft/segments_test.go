@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -61,4 +62,18 @@ func TestFullSegment(t *testing.T) {
 	l.wantOpen(1, full)
 	l.open(func(_ *Disk, log raft.LogStore) { l.store(log, full+1, full+3, 3) })
 	l.wantOpen(1, full+3)
+}
+
+// The last write of a segment may be only in the page cache. A node writes it again, although it is intact.
+func TestLastWriteIsRepeated(t *testing.T) {
+	l := logDir{t, filepath.Join(t.TempDir(), "raft")}
+	l.open(func(_ *Disk, log raft.LogStore) { l.store(log, 1, 5, 2) })
+	long := time.Unix(1, 0)
+	if err := os.Chtimes(l.file(segments), long, long); err != nil {
+		t.Fatal(err)
+	}
+	l.wantOpen(1, 5)
+	if info, err := os.Stat(l.file(segments)); err != nil || info.ModTime().Equal(long) {
+		t.Errorf("the segment was not written: %v", err)
+	}
 }

@@ -458,7 +458,7 @@ func TestFault16StaleCommit(t *testing.T) {
 		f.wantAppended(f.appendIn(3, 3, 2, 3)) // no entries; entry 2 is the previous one, and 3 is committed
 		synctest.Wait()
 		early = slices.Clone(f.machine.commands)
-		f.wantAppended(f.appendIn(3, 3, 3, 3))
+		f.appendIn(3, 3, 3, 3) // a node that has applied the wrong entry fails, and does not respond
 		synctest.Wait()
 		return early, f.machine.commands
 	}

@@ -204,6 +204,14 @@ func TestVoteStore(t *testing.T) {
 	}
 }
 
+// The ballot that a node reads at its start may be only in the page cache. The node writes it again.
+func TestBallotIsWrittenAgain(t *testing.T) {
+	writes := 1
+	if _, err := openVoteStore(crashingStable{new(hrafttest.Disk).Open(), &writes}, false); err != nil || writes != 0 {
+		t.Errorf("%d writes, %v", 1-writes, err)
+	}
+}
+
 // Two goroutines of raft may write in any order. The term never goes back, and no term gets a second
 // vote.
 func TestVotesKeepOrder(t *testing.T) {

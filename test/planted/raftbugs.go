@@ -15,11 +15,17 @@ func raftBugs() []bug {
 		{"raft-3-livelock", "stale entries behind a snapshot keep out the entries that follow it", tests + "TestFault3SnapshotLivelock", []edit{{
 			dir + "raftstate.go", "c.PrevLogEntry <= applied {", "c.PrevLogEntry <= applied && false {",
 		}}},
+		{"raft-3-longer", "a node goes on with the end of a log that a snapshot has replaced", tests + "TestFault3SnapshotLivelock", []edit{{
+			dir + "transport.go", "			t.fail(errStaleLogEnd)\n", "",
+		}}},
 		{"raft-4-stall", "a leader whose disk hangs keeps its leadership", tests + "TestFault4StalledDisk", []edit{{
 			dir + "stores.go", "if s.stepsLeft--; s.stepsLeft > 0 {", "if s.stepsLeft--; s.stepsLeft > -1000 {",
 		}}},
 		{"raft-5-write", "a failed write is retried", tests + "TestFault5WriteError", []edit{{
 			dir + "stores.go", "		err = fmt.Errorf(\"%s: %w\", operation, err)\n		w.failure.report(err)\n", "		err = fmt.Errorf(\"%s: %w\", operation, err)\n",
+		}}},
+		{"raft-5-stable", "raft gets the error of a failed write of its term, and panics", tests + "TestTermCannotBeWritten", []edit{{
+			dir + "engine.go", "failStopStable{e.cfg.StableStore, w}", "e.cfg.StableStore",
 		}}},
 		{"raft-6-unknown", "a failed proposal that may be on disk is reported as refused", tests + "TestConformanceInMemory", []edit{{
 			dir + "engine.go", "	return fmt.Errorf(\"%w: %w\", raftstore.ErrUnknown, err)\n}\n\n// spawn runs",
@@ -31,11 +37,20 @@ func raftBugs() []bug {
 		{"raft-7-abandoned", "a goroutine stays behind for each call that raft abandons when it ends", tests + "TestCloseEndsAbandonedCalls", []edit{{
 			dir + "engine.go", "	close(e.raftEnded)\n	drained, _ := e.calls.close()\n	<-drained\n", "",
 		}}},
+		{"raft-9-notify", "raft waits for a channel that reports its leadership", tests + "TestConformanceInMemory", []edit{{
+			dir + "config.go", "	r.NoLegacyTelemetry = true\n", "	r.NoLegacyTelemetry, r.NotifyCh = true, make(chan bool, 1)\n",
+		}}},
 		{"raft-10-snapshot", "a damaged snapshot is restored", tests + "TestFramesDamaged", []edit{{
 			dir + "frames.go", "	if f.sum != binary.LittleEndian.Uint32(header[4:]) {", "	if f.sum != binary.LittleEndian.Uint32(header[4:]) && size == 0 {",
 		}}},
 		{"raft-10-older", "a node whose newest snapshot is damaged starts from an older one", tests + "TestDamagedSnapshot", []edit{{
 			dir + "snapshots.go", "	return metas[:min(1, len(metas))], nil\n", "	return metas, nil\n",
+		}}},
+		{"raft-10-resent", "a leader keeps sending a damaged snapshot", tests + "TestDamagedSnapshotOfALeader", []edit{{
+			dir + "engine.go", "		signal(e.snapshotDue) //", "		//",
+		}}},
+		{"raft-11-read", "an entry that the disk has damaged is applied or sent", tests + "TestFault11DamagedEntry", []edit{{
+			dir + "stores.go", "	return verifyEntry(index, l)\n", "	return nil\n",
 		}}},
 		{"raft-11-entry", "an entry that arrived damaged is stored", tests + "TestFault11DamagedEntry", []edit{{
 			dir + "transport.go", "if err := verifyEntries(c); err != nil {", "if err := verifyEntries(c); err != nil && c == nil {",
@@ -63,6 +78,21 @@ func raftBugs() []bug {
 		}}},
 		{"raft-unfinished", "unfinished snapshots are never removed", tests + "TestOpenDiskRemovesUnfinishedSnapshots", []edit{{
 			dir + "snapshots.go", "		if !strings.HasSuffix(e.Name(), unfinishedSuffix) {", "		if strings.HasSuffix(e.Name(), unfinishedSuffix) {",
+		}}},
+		{"raft-failed-sink", "a snapshot that could not be finished is never removed", tests + "TestFailedSinkIsRemoved", []edit{{
+			dir + "snapshots.go", "	return errors.Join(err, os.RemoveAll(s.dir))\n", "	return errors.Join(err)\n",
+		}}},
+		{"raft-unsynced-log", "after a failed sync, a node builds on entries that are only in memory", tests + "TestLastWriteIsRepeated", []edit{{
+			dir + "segments.go", "file.WriteAt(b, last.from); err != nil {", "file.WriteAt(nil, last.from); err != nil {",
+		}}},
+		{"raft-unsynced-vote", "after a failed sync, a node builds on a vote that is only in memory", tests + "TestBallotIsWrittenAgain", []edit{{
+			dir + "vote.go", "err := v.save(v.current);", "err := error(nil);",
+		}}},
+		{"raft-torn-write", "the rest of a torn write is taken for entries", tests + "TestTornWrite", []edit{{
+			dir + "segments.go", "zeroFrom(file, end);", "zeroFrom(file, end+1<<40);",
+		}}},
+		{"raft-full-segment", "no write succeeds after a crash between two segments", tests + "TestFullSegment", []edit{{
+			dir + "segments.go", "			b = b[:last.index-last.from]\n", "",
 		}}},
 		{"raft-cache", "the log's cache has no limit for its size", tests + "TestCacheBounds", []edit{{
 			dir + "stores.go", "== uint64(len(c.ring)) || c.size+len(l.Data) > c.maxBytes)", "== uint64(len(c.ring)))",
@@ -122,6 +152,7 @@ func leaderBugs() []bug {
 		{"raft-nonvoter", "a node without a vote campaigns against a dead leader", tests + "TestNonvoterDoesNotCampaign", []edit{
 			{dir + "failover.go", "	if !isVoter {\n", "	if !isVoter && voters == 0 {\n"},
 			{dir + "election.go", " && t.state.isVoter(t.state.self) {", " {"},
+			{dir + "election.go", "		return errNoVote\n", ""},
 		}},
 		{"raft-exiting", "a follower believes that the leader lives because its process has not quite ended", tests + "TestLeaderProcessEnds", []edit{{
 			dir + "failover.go", "		case <-time.After(pause):\n", "		case <-time.After(maxProbeTime):\n",
@@ -149,8 +180,15 @@ func sendBugs() []bug {
 			file, "	t.extend(a)\n", "",
 		}}},
 		{"raft-19-torn", "a deposed leader sends a mixture of its own log and that of the next leader", tests + "TestFault19TornRequest", []edit{{
-			file, "		return errDeposed\n", "",
+			file, "		return errDeposed\n	}\n	return t.", "	}\n	return t.",
 		}}},
+		{"raft-19-snapshot", "a deposed leader sends a snapshot of a later term", tests + "TestDeposedLeaderSendsNoSnapshot", []edit{{
+			file, "		return errDeposed\n	}\n	err :=", "	}\n	err :=",
+		}}},
+		{"raft-4-pipeline", "raft sends entries through its pipelines", tests + "TestLeaderSendsWhileItWrites", []edit{
+			{file, "AppendEntriesPipeline(raft.ServerID, raft.ServerAddress)", "AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress)"},
+			{file, "	return nil, raft.ErrPipelineReplicationNotSupported\n", "	return t.Transport.AppendEntriesPipeline(id, to)\n"},
+		}},
 		{"raft-22-removal", "a node gets the entry that removes it before that is committed", tests + "TestLeaderFailsWhileItRemovesANode", []edit{{
 			file, "	if !t.awaitRemoval(id, a) {", "	if false {",
 		}}},
@@ -175,6 +213,9 @@ func campaignBugs() []bug {
 		}}},
 		{"raft-20-minority", "a candidate that has installed a larger configuration is elected by a minority", tests + "TestFault20ElectedByMinority", []edit{{
 			election, "		return errLogChanged\n", "",
+		}}},
+		{"raft-20-removed", "a candidate that has installed its own removal is elected", tests + "TestRemovedCandidate", []edit{{
+			election, "		return errNoVote\n", "",
 		}}},
 		{"raft-21-unknown", "a node refuses its vote to a candidate that is not yet in its configuration", tests + "TestFault21UnknownCandidate", []edit{{
 			election, "		return []byte(all[0].ID)\n", "",
