@@ -45,8 +45,8 @@
 //
 // Each guard is a wrapper, so that a test can leave it out. A test with a number in its name shows the
 // fault without the guard, and that the guard prevents it. Each guard is also a bug in
-// test/planted/raftbugs.go, except the syncs of directories. RULES.md compares the library with the Raft
-// algorithm, rule by rule.
+// test/planted/raftbugs.go, except the syncs of directories. raftstore/hraft/RULES.md compares the
+// library with the Raft algorithm, rule by rule.
 //
 //	    fault                                     guard                   test
 //	 1  a late InstallSnapshot deletes a newer    checkedTransport        TestFault1LateSnapshot

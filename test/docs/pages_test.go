@@ -22,7 +22,7 @@ var (
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile("(?m)^#+ (.*)$")
 	code    = regexp.MustCompile("(?s)\n```.*?\n```")
-	cited   = regexp.MustCompile(`\b(?:(?:test/)?docs/[a-z/]+\.md|(?:clients/|examples/)?[A-Z]{4,}\.md)\b`)
+	cited   = regexp.MustCompile(`\b(?:(?:test/)?docs/[a-z/]+\.md|(?:clients/|examples/|raftstore/hraft/)?[A-Z]{4,}\.md)\b`)
 )
 
 // tracked returns the files of the repository that match one of the patterns.

@@ -61,6 +61,13 @@ func raftBugs() []bug {
 		{"raft-12-timeouts", "timeouts in the wrong order are accepted", tests + "TestConfig", []edit{{
 			dir + "config.go", "c.LocalID != \"\" && err != nil", "c.LocalID == \"-\" && err != nil",
 		}}},
+	}
+}
+
+// storeBugs disable further guards, most of them for snapshots and files.
+func storeBugs() []bug {
+	const dir, tests = "raftstore/hraft/", "raftstore/hraft "
+	return []bug{
 		{"raft-18-own", "a snapshot that is finished late replaces a newer one", tests + "TestOwnSnapshotEndsLate", []edit{{
 			dir + "fsm.go", "	f.finishing <- struct{}{}\n	f.restores.Add(1)\n	<-f.finishing\n", "",
 		}}},
