@@ -100,14 +100,15 @@ func call(command string) string { return "env --default-signal " + command + " 
 
 var plainScript = script{name: "plain", text: call("dash tool"), signals: 1}
 
+// A shell that gets INT while it forks waits for a child that has missed the signal, so these exec their sleep.
 var unusualScripts = []script{
 	{name: "background", text: "dash tool & wait", signals: 1}, // the shell makes it ignore INT
-	{name: "orphan", text: "(dash tool &); sleep 1000", signals: 1},
+	{name: "orphan", text: "(dash tool &); exec sleep 1000", signals: 1},
 	{name: "trap", text: "trap 'exit 0' TERM INT; dash tool & wait", signals: 1},
 	{name: "set -m", text: call("bash -c 'set -m; dash tool & wait' 2>/dev/null"), signals: 1},
 	{name: "timeout", text: call("timeout 1000 dash tool"), signals: -1},
 	{name: "setsid", text: call("-i setsid dash tool"), signals: 1},
-	{name: "daemon", text: "setsid --fork dash tool; sleep 1000", signals: 1},
+	{name: "daemon", text: "setsid --fork dash tool; exec sleep 1000", signals: 1},
 	{name: "like sudo", text: call(`dash -c 'trap "kill \$!" TERM INT; setsid dash tool & until wait; do :; done'`), signals: 1},
 	{name: "ignoring", text: call("dash tool ignore")},
 	{name: "stopped", text: call("dash tool"), signals: 1, stop: true},
