@@ -11,21 +11,36 @@ import (
 // The way of a dead letter: Fail sets it aside in its own channel, MoveDeadLetters moves it to the
 // dead-letter channel when that has room, which is mostly in the same entry, and Redrive sends it back.
 
-// A backlog says that elements of a channel wait aside for a dead-letter channel.
-type backlog struct{ deadLetter, source string }
+// A backlog says that elements of a channel wait aside for a dead-letter channel. Each such channel has two
+// backlogs: one with its codec, and one with anyCodec.
+type backlog struct{ deadLetter, codec, source string }
+
+// anyCodec is not the name of any codec, because it is a control character.
+const anyCodec = "\x00"
 
 func (a backlog) Compare(b backlog) int {
-	return cmp.Or(strings.Compare(a.deadLetter, b.deadLetter), strings.Compare(a.source, b.source))
+	return cmp.Or(strings.Compare(a.deadLetter, b.deadLetter), strings.Compare(a.codec, b.codec), strings.Compare(a.source, b.source))
+}
+
+func backlogsOf(obj core.Object, c channel) [2]backlog {
+	return [2]backlog{{c.policy.DeadLetter, anyCodec, obj.Name}, {c.policy.DeadLetter, c.codec, obj.Name}}
+}
+
+// setBacklog records whether elements of a channel wait aside for its present dead-letter channel.
+func (r *Room) setBacklog(obj core.Object, c channel, waits bool) {
+	for _, key := range backlogsOf(obj, c) {
+		if waits {
+			r.backlogs.Put(key, struct{}{})
+		} else {
+			r.backlogs.Delete(key)
+		}
+	}
 }
 
 // putWithBacklog stores a channel whose elements that wait aside may have changed.
 func (r *Room) putWithBacklog(obj core.Object, c channel) {
 	r.channels.Put(obj, c)
-	if key := (backlog{c.policy.DeadLetter, obj.Name}); c.aside > 0 {
-		r.backlogs.Put(key, struct{}{})
-	} else {
-		r.backlogs.Delete(key)
-	}
+	r.setBacklog(obj, c, c.aside > 0)
 }
 
 // setAside makes a delivered element a dead letter.
@@ -71,18 +86,32 @@ func (r *Room) openDeadLetter(obj core.Object, codec string) (c channel, fits bo
 
 // MoveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
 // It creates the channel if it was deleted, and returns the channels from which it has taken elements.
+// If the channel is short of bytes, it reads all of those for one whose first element is small enough.
 func (r *Room) MoveDeadLetters(to core.Object) (sources []core.Object) {
-	for key := range r.backlogs.From(backlog{deadLetter: to.Name}) { // From allows changes of the index
-		if key.deadLetter != to.Name {
+	return r.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
+}
+
+// MoveDeadLettersQuickly is MoveDeadLetters, but turns to the next source only while an element of any size
+// would fit. So it reads no source from which it takes nothing. The machine uses it from its version 9 on.
+func (r *Room) MoveDeadLettersQuickly(to core.Object) (sources []core.Object) {
+	return r.moveDeadLetters(to, channel.hasRoomForAny)
+}
+
+func (r *Room) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sources []core.Object) {
+	first, _, ok := r.backlogs.First(backlog{deadLetter: to.Name, codec: anyCodec})
+	if !ok || first.deadLetter != to.Name {
+		return nil
+	}
+	c, _ := r.channels.Get(Named(first.source))
+	dead, _ := r.openDeadLetter(to, c.codec)
+	for key := range r.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) { // From allows changes of the index
+		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !hasRoom(dead) {
 			break
 		}
-		c, _ := r.channels.Get(Named(key.source))
-		dead, fits := r.openDeadLetter(to, c.codec)
-		if !dead.mayStore() || !dead.hasRoom("") {
-			break
-		}
+		c, _ = r.channels.Get(Named(key.source))
+		dead, _ = r.openDeadLetter(to, c.codec)
 		aside := c.aside
-		for fits && c.aside > 0 && dead.hasRoom(r.firstAside(c).value) {
+		for c.aside > 0 && dead.hasRoom(r.firstAside(c).value) {
 			w := r.takeAside(&c)
 			r.add(&dead, w.priority, w.element)
 		}
@@ -136,13 +165,19 @@ func (r *Room) Redrive(obj, from core.Object, n int64) (core.Code, int64) {
 // takeBack moves up to n dead letters of c from the buffer of dead to that of c. full says that one
 // did not fit. The caller stores both channels.
 func (r *Room) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64, full bool) {
-	for at, e := range r.buffered.From(firstPosition(dead.number)) { // From allows changes of the table
-		switch {
-		case at.channel != dead.number || moved == n:
-			return moved, false
-		case e.dead == nil || e.dead.Channel != obj.Name:
+	var letters []position
+	for at, e := range r.buffered.Scan(firstPosition(dead.number)) {
+		if at.channel != dead.number || int64(len(letters)) == n {
+			break
+		}
+		if e.dead == nil || e.dead.Channel != obj.Name {
 			continue
-		case !c.hasRoom(e.value):
+		}
+		letters = append(letters, at)
+	}
+	for _, at := range letters {
+		e, _ := r.buffered.Get(at)
+		if !c.hasRoom(e.value) {
 			return moved, true
 		}
 		r.buffered.Delete(at)

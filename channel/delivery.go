@@ -18,11 +18,12 @@ func (r *Room) Held(id core.ID, a core.Arm) core.Result {
 	return d.result()
 }
 
-// Holders yields the calls that hold elements of a channel, in the order of their ids.
+// Holders yields the calls that hold elements of a channel, in the order of their ids. The Room must not
+// change meanwhile.
 func (r *Room) Holders(obj core.Object) iter.Seq[core.ID] {
 	return func(yield func(core.ID) bool) {
 		c, _ := r.channels.Get(obj)
-		for key := range r.deliveries.From(deliveryKey{channel: c.number}) {
+		for key := range r.deliveries.Keys(deliveryKey{channel: c.number}) {
 			if key.channel != c.number || !yield(key.id) {
 				return
 			}

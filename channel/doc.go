@@ -66,7 +66,8 @@
 //     same entry, with its priority, the name of its channel, its attempts and the reason. There its
 //     attempts begin anew.
 //   - If the dead-letter channel is full or closed, or has another codec, the element waits aside in its
-//     own channel, and moves in the entry that makes this possible. Waiting senders go first.
+//     own channel, and moves in the entry that makes this possible. Waiting senders go first. A
+//     dead-letter channel may count as full once fewer than MaxElement of its MaxBytes are free.
 //   - A dead-letter channel that does not exist is created with the highest capacity. Requests may name
 //     any capacity for it, as after Resize.
 //   - Redrive returns the dead letters of a channel to it as new elements. Those that wait aside need no

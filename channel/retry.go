@@ -31,7 +31,7 @@ func (r *Room) SetPolicy(obj core.Object, capacity int64, codec string, p core.R
 			return core.Mismatch, core.DeadLetterUnfit
 		}
 	}
-	r.backlogs.Delete(backlog{c.policy.DeadLetter, obj.Name})
+	r.setBacklog(obj, c, false)
 	c.policy = p
 	for p.DeadLetter == "" && c.aside > 0 {
 		r.reviveAside(&c)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 
@@ -42,6 +43,20 @@ func (set slotSet) numbers() (numbers []int64) {
 		}
 	}
 	return numbers
+}
+
+// without yields the ranges that other does not have in the same form.
+func (set slotSet) without(other slotSet) iter.Seq[SlotRange] {
+	return func(yield func(SlotRange) bool) {
+		for _, s := range set {
+			for len(other) > 0 && other[0].First < s.First {
+				other = other[1:]
+			}
+			if (len(other) == 0 || other[0] != s) && !yield(s) {
+				return
+			}
+		}
+	}
 }
 
 // A slotTable says which hold has which slots.
@@ -127,10 +142,10 @@ func (t *slotTable) trim(key holderKey, n int64) {
 // replace replaces the slots of a hold.
 func (t *slotTable) replace(key holderKey, set slotSet) {
 	old, _ := t.held.Delete(key)
-	for _, s := range old {
+	for s := range old.without(set) {
 		t.markFree(key.object, s)
 	}
-	for _, s := range set {
+	for s := range set.without(old) {
 		if !t.markTaken(key.object, s) {
 			panic("lock: a slot is held already")
 		}

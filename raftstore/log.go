@@ -16,7 +16,7 @@ import (
 // Config configures a Log. Zero values are the defaults.
 type Config struct {
 	// MaxEntryBytes limits the size of an entry; default 512 KiB. A larger command gets an entry of its
-	// own.
+	// own. A command that is smaller than its weight counts with its weight; see Log.SubmitWeighted.
 	MaxEntryBytes int
 
 	// MaxUncommittedBytes limits the memory of all commands that wait or are in flight; default 64 MiB.
@@ -118,11 +118,16 @@ func NewLog(engine Engine, cfg Config) *Log {
 // includes a ctx that ends during the call. If ctx has a trace span, Propose adds child spans as Submit
 // does.
 func (l *Log) Propose(ctx context.Context, cmd []byte) (index uint64, result any, err error) {
+	return l.ProposeWeighted(ctx, cmd, 0)
+}
+
+// ProposeWeighted is Propose for a command with a weight in bytes, as in SubmitWeighted.
+func (l *Log) ProposeWeighted(ctx context.Context, cmd []byte, weight int) (index uint64, result any, err error) {
 	if ctx.Err() != nil {
 		return 0, nil, fmt.Errorf("propose: %w", context.Cause(ctx))
 	}
 	p, _ := l.pendingProposes.Get().(*pendingPropose)
-	c := command{data: cmd, done: p.done, traced: l.telemetry.StartProposal(trace.SpanContextFromContext(ctx))}
+	c := command{data: cmd, weight: weight, done: p.done, traced: l.telemetry.StartProposal(trace.SpanContextFromContext(ctx))}
 	if err := l.enqueue(c, 0, Ordinary); err != nil {
 		c.traced.End(nil, err)
 		l.pendingProposes.Put(p)
@@ -169,7 +174,16 @@ func newPendingPropose() *pendingPropose {
 // gets a child span coord.propose, from Submit until done. It contains a span coord.commit for the time
 // in which the engine replicates the entry.
 func (l *Log) Submit(cmd []byte, source Source, u Urgency, done func(index uint64, result any, err error), parents ...trace.SpanContext) {
-	c := command{data: cmd, done: done, traced: l.telemetry.StartProposal(parents...)}
+	l.SubmitWeighted(cmd, 0, source, u, done, parents...)
+}
+
+// SubmitWeighted is Submit for a command that may take long to apply. It takes up at least weight bytes of
+// Config.MaxEntryBytes and of the turn of its source, so that an entry has only few such commands. Keep the
+// weight well below MaxEntryBytes, because the command must fit beside those with the urgency Ahead.
+func (l *Log) SubmitWeighted(
+	cmd []byte, weight int, source Source, u Urgency, done func(index uint64, result any, err error), parents ...trace.SpanContext,
+) {
+	c := command{data: cmd, weight: weight, done: done, traced: l.telemetry.StartProposal(parents...)}
 	if err := l.enqueue(c, source, u); err != nil {
 		c.answer(nil, nil, err)
 	}

@@ -29,6 +29,7 @@ const quantum = 8 << 10
 // A command waits in a queue and then in the batch of the proposer.
 type command struct {
 	data   []byte
+	weight int                                       // see Log.SubmitWeighted
 	done   func(index uint64, result any, err error) // may be nil
 	traced *telemetry.Proposal                       // nil unless the caller's trace is sampled
 }
@@ -50,6 +51,9 @@ func (c *command) answer(e *telemetry.Entry, result any, err error) {
 
 // size returns how much memory the command takes, including its fixed costs.
 func (c command) size() int { return len(c.data) + 64 }
+
+// load returns how many bytes of an entry the command takes up.
+func (c *command) load() int { return max(len(c.data), c.weight) }
 
 // A queue holds commands in the order in which they came. The zero value is empty.
 type queue struct {
@@ -73,7 +77,7 @@ func (q *queue) push(c command) {
 func (q *queue) take(batch []command, size, limit int) []command {
 	n := 0
 	for _, c := range q.commands[q.head:] {
-		size += len(c.data)
+		size += c.load()
 		if len(batch)+n > 0 && size > limit {
 			break
 		}
@@ -146,18 +150,18 @@ func (f *fairQueue) addTurn(q *sourceQueue) {
 func (f *fairQueue) take(batch []command, limit int) []command {
 	size := 0
 	for _, c := range batch {
-		size += len(c.data)
+		size += c.load()
 	}
 	for f.count > 0 {
 		q := f.rotation[f.head]
-		first := len(q.commands[q.queue.head].data) // may be larger than a quantum
+		first := q.commands[q.queue.head].load() // may be larger than a quantum
 		before := len(batch)
 		if before > 0 && size+first > limit {
 			break
 		}
 		batch = q.take(batch, size, min(limit, size+max(quantum, first)))
 		for _, c := range batch[before:] {
-			size += len(c.data)
+			size += c.load()
 		}
 		f.count -= len(batch) - before
 		f.rotation[f.head] = nil

@@ -43,6 +43,19 @@ func TestFairTurns(t *testing.T) {
 	}
 }
 
+// A command counts with its weight, in the entry and in the turn of its source.
+func TestFairQueueWeights(t *testing.T) {
+	f := new(fairQueue)
+	for _, name := range []string{"a1", "a2", "a3", "b1"} {
+		f.push(Source(name[0]), command{data: []byte(name), weight: quantum})
+	}
+	for i, want := range []string{"a1 b1", "a2 a3"} {
+		if got := names(f.take(nil, 2*quantum)); got != want {
+			t.Errorf("batch %d is %q, want %q", i, got, want)
+		}
+	}
+}
+
 // A command that is larger than a quantum, or than the limit, takes a turn of its own.
 func TestFairLarge(t *testing.T) {
 	f := queueOf(3*quantum, "a1", "a2", "b1")

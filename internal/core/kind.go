@@ -47,6 +47,12 @@ func (k Kind) HasRounds() bool { return k == Semaphore }
 // HasTokens reports whether the waiters of such an object use up what they get, at a known rate.
 func (k Kind) HasTokens() bool { return k == Limiter }
 
+// HasLeader reports whether the holder of an object can hand it over to a waiter of its choice.
+func (k Kind) HasLeader() bool { return k == Election }
+
+// CanDeadlock reports whether waits for the kind can be stuck behind the holds of other waits.
+func (k Kind) CanDeadlock() bool { return k == Lock || k == Semaphore || k == Election || k == Once }
+
 // String returns the name of the kind in commands, rights and metrics, such as "waitgroup".
 func (k Kind) String() string {
 	switch k {

@@ -52,7 +52,8 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 			"%s: the call needs version %d of the state machine, and the cluster uses %d; upgrade and start all members, or revoke the whole session",
 			action, machine.VersionOfRevokeHold, version), nil)
 	}
-	index, result, err := s.cfg.Log.Propose(ctx, machine.AppendCommand(nil, &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()}))
+	revoke := &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()}
+	index, result, err := s.cfg.Log.ProposeWeighted(ctx, machine.AppendCommand(nil, revoke), machine.Weight(revoke))
 	admission.SetIndex(ctx, index)
 	if err != nil {
 		return nil, apierror.CallFailed(action, s.leadership.LeaderAddress(), err)

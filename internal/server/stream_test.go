@@ -342,6 +342,23 @@ func TestOutcomesComeOnceAndInOrder(t *testing.T) {
 	})
 }
 
+// The ops of one frame go into several entries if they are too much work for one (rule H4).
+func TestHeavyFrameTakesSeveralEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeader(t)
+		a := n.newStreamClient(1)
+		const ops = 8 << 10
+		before := n.engine.numEntries()
+		a.send(noopOps(ops)...)
+		for seq := range uint64(ops) {
+			a.wantOutcome(seq+1, coordv1.Code_CODE_DONE)
+		}
+		if entries := n.engine.numEntries() - before; entries < 4 {
+			t.Errorf("%d ops took %d entries, want at least 4", ops, entries)
+		}
+	})
+}
+
 // A client that sends ops, but does not read their outcomes, loses its stream. Other clients are not
 // delayed.
 func TestUnreadOutcomesEndStream(t *testing.T) {

@@ -45,7 +45,7 @@ func slotAndTurnBugs() []bug {
 			"internal/core/waitqueue/rounds.go", "if !keep(id) {", "if keep(id); true {",
 		}}},
 		{"turn-into-deadlock", "a waiter moves up although that is a deadlock", catcher + " clients=4 users=4 faults=", []edit{{
-			"internal/core/machine/semaphores.go", "m.queues.NumNamed() > 0", "m.queues.NumNamed() < 0",
+			"internal/core/machine/semaphores.go", "m.queues.NumNamed() == 0", "m.queues.NumNamed() >= 0",
 		}}},
 	}
 }

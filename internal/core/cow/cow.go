@@ -108,7 +108,10 @@ type bTree[K Key[K], V any] struct {
 
 	// hint is the path of the last search, where the next one looks first: an op often searches for the
 	// same key several times.
-	hint *btree.PathHint
+	hint btree.PathHint
+
+	// steps counts searches and scanned entries. The tests of package machine measure work by it.
+	steps int64
 }
 
 type entry[K Key[K], V any] struct {
@@ -121,33 +124,38 @@ type entry[K Key[K], V any] struct {
 //go:noinline
 func newTree[K Key[K], V any]() tree[K, V] {
 	less := func(a, b entry[K, V]) bool { return a.key.Compare(b.key) < 0 }
-	return bTree[K, V]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true}), new(btree.PathHint)}
+	return &bTree[K, V]{of: btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-func (t bTree[K, V]) Get(k K) (V, bool) {
-	e, ok := t.of.GetHint(entry[K, V]{key: k}, t.hint)
+func (t *bTree[K, V]) Get(k K) (V, bool) {
+	t.steps++
+	e, ok := t.of.GetHint(entry[K, V]{key: k}, &t.hint)
 	return e.val, ok
 }
 
-func (t bTree[K, V]) Put(k K, v V) (V, bool) {
-	e, ok := t.of.SetHint(entry[K, V]{k, v}, t.hint)
+func (t *bTree[K, V]) Put(k K, v V) (V, bool) {
+	t.steps++
+	e, ok := t.of.SetHint(entry[K, V]{k, v}, &t.hint)
 	return e.val, ok
 }
 
-func (t bTree[K, V]) Delete(k K) (V, bool) {
-	e, ok := t.of.DeleteHint(entry[K, V]{key: k}, t.hint)
+func (t *bTree[K, V]) Delete(k K) (V, bool) {
+	t.steps++
+	e, ok := t.of.DeleteHint(entry[K, V]{key: k}, &t.hint)
 	return e.val, ok
 }
 
-func (t bTree[K, V]) First(from K) (k K, v V, ok bool) {
+func (t *bTree[K, V]) First(from K) (k K, v V, ok bool) {
+	t.steps++
 	t.of.AscendHint(entry[K, V]{key: from}, func(e entry[K, V]) bool {
 		k, v, ok = e.key, e.val, true
 		return false
-	}, t.hint)
+	}, &t.hint)
 	return k, v, ok
 }
 
-func (t bTree[K, V]) Last(to K) (k K, v V, ok bool) {
+func (t *bTree[K, V]) Last(to K) (k K, v V, ok bool) {
+	t.steps++
 	t.of.Descend(entry[K, V]{key: to}, func(e entry[K, V]) bool {
 		k, v, ok = e.key, e.val, true
 		return false
@@ -155,7 +163,8 @@ func (t bTree[K, V]) Last(to K) (k K, v V, ok bool) {
 	return k, v, ok
 }
 
-func (t bTree[K, V]) after(k K) (next K, v V, ok bool) {
+func (t *bTree[K, V]) after(k K) (next K, v V, ok bool) {
+	t.steps++
 	t.of.Ascend(entry[K, V]{key: k}, func(e entry[K, V]) bool {
 		if e.key.Compare(k) == 0 {
 			return true
@@ -166,19 +175,25 @@ func (t bTree[K, V]) after(k K) (next K, v V, ok bool) {
 	return next, v, ok
 }
 
-func (t bTree[K, V]) all(yield func(K, V) bool) {
-	t.of.Scan(func(e entry[K, V]) bool { return yield(e.key, e.val) })
+func (t *bTree[K, V]) all(yield func(K, V) bool) {
+	t.of.Scan(func(e entry[K, V]) bool {
+		t.steps++
+		return yield(e.key, e.val)
+	})
 }
 
-func (t bTree[K, V]) scan(from K, yield func(K, V) bool) {
-	t.of.AscendHint(entry[K, V]{key: from}, func(e entry[K, V]) bool { return yield(e.key, e.val) }, t.hint)
+func (t *bTree[K, V]) scan(from K, yield func(K, V) bool) {
+	t.of.AscendHint(entry[K, V]{key: from}, func(e entry[K, V]) bool {
+		t.steps++
+		return yield(e.key, e.val)
+	}, &t.hint)
 }
 
-func (t bTree[K, V]) Len() int { return t.of.Len() }
+func (t *bTree[K, V]) Len() int { return t.of.Len() }
 
-func (t bTree[K, V]) copy() tree[K, V] { return bTree[K, V]{t.of.Copy(), new(btree.PathHint)} }
+func (t *bTree[K, V]) copy() tree[K, V] { return &bTree[K, V]{of: t.of.Copy()} }
 
-func (t bTree[K, V]) load(k K, v V) bool {
+func (t *bTree[K, V]) load(k K, v V) bool {
 	if last, ok := t.of.Max(); ok && last.key.Compare(k) >= 0 {
 		return false
 	}

@@ -58,29 +58,21 @@ func (m *Machine) channelCreated(on core.Object) {
 	if m.queues.NumArmsOn(on) == 0 {
 		return
 	}
-	type refusal struct {
-		id    core.ID
-		code  core.Code
-		value int64
+	fits := func(a core.Arm) bool {
+		code, _ := m.channels.Misfit(a)
+		return code == 0
 	}
-	var refusals []refusal
-	for id, w := range m.queues.OfObject(on) {
-		if n := len(refusals); n > 0 && refusals[n-1].id == id {
-			continue // the waiter is in both queues
-		}
+	for _, id := range m.queues.Unfit(on, fits) {
+		w, _ := m.queues.Get(id)
 		for _, a := range w.Arms {
 			if a.On != on {
 				continue
 			}
 			if code, value := m.channels.Misfit(a); code != 0 {
-				refusals = append(refusals, refusal{id, code, value})
+				m.cancelWait(id)
+				m.answer(id, code, value)
 				break
 			}
-		}
-	}
-	for _, r := range refusals {
-		if m.cancelWait(r.id) { // false if the waiter is in both queues and was refused already
-			m.answer(r.id, r.code, r.value)
 		}
 	}
 	m.markAllRunnable(on)

@@ -384,7 +384,7 @@ func (q *channelWaiters) add(id core.ID, w waitqueue.Waiter, a core.Arm) {
 		q.receivers++
 		return
 	}
-	if q.senders++; q.senders == 1 || rankOf(&w).Compare(rankOf(&q.firstSender)) < 0 {
+	if q.senders++; q.senders == 1 || markOf(&w).Compare(markOf(&q.firstSender)) < 0 {
 		q.firstSender, q.firstValue = w, a.Value
 	}
 }

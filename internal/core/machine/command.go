@@ -66,7 +66,8 @@ type RevokeHold struct {
 // that are not places, or not any more.
 type EndPlaces struct{ Sessions []core.SessionID }
 
-// Sessions lists all live sessions, except key sessions.
+// Sessions lists all live sessions, except key sessions. Only the releases up to 0.2.0 propose it, because it
+// reads all holds and waits; View.Sessions does that without holding up the log.
 type Sessions struct{}
 
 // Open opens a session without a stream (rule B6).

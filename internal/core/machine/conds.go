@@ -69,7 +69,8 @@ func (m *Machine) wakeWaiters(on core.Object, n int64) (woken int64) {
 			continue
 		}
 		m.withdraw(w.Arms)
-		m.markWaiter(id)
+		m.recheckBehind(&w)
+		m.markWaiter(id, a.On)
 		woken++
 	}
 	return woken

@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// This file and deadlock_graph.go search for deadlocks (rule G). A wait that names holds promises to
-// keep them until it ends. So a set of waits can be stuck for ever, each of them blocked by another one:
+// This file, deadlock_graph.go and deadlock_objects.go search for deadlocks (rule G). A wait that names holds
+// promises to keep them until it ends. So a set of waits can be stuck for ever, each of them blocked by another one:
 //
 //   - A hold is stuck if a stuck wait names it. A hold in its lock-delay is never stuck.
 //   - An arm on a lock, an election or a once is stuck if an incompatible hold is stuck, or any
@@ -50,11 +50,18 @@ import (
 // Therefore all of this part can be found from the wait in two ways: by following what the wait depends
 // on, or what depends on the wait. One of them may be much shorter than the other.
 
-// Limits of one search, in edges of the wait-for graph that it follows in each direction. They are
-// constants of this version of the machine (rule H1).
+// Limits of searches, in edges of the wait-for graph. They are constants of this version of the machine
+// (rule H1).
 const (
-	minSearchEdges = 64    // at the first attempt
-	maxSearchEdges = 4_096 // at the last attempt
+	minSearchEdges = 64    // in each direction, at the first attempt
+	maxSearchEdges = 4_096 // in each direction, at the last attempt
+
+	// Once the searches of an entry have followed longEntryEdges, each further one makes a single attempt with
+	// shortSearchEdges, which is enough for a cycle of three waits that are alone in their queues. After
+	// maxEntryEdges, they only look whether a wait blocks itself.
+	longEntryEdges   = 8_192
+	maxEntryEdges    = 24_576
+	shortSearchEdges = 16
 )
 
 // Limits of the description of a deadlock, so that the answer stays far below the maximum size of a
@@ -87,7 +94,7 @@ func (m *Machine) findDeadlock(id core.ID, w *waitqueue.Waiter) []CycleWait {
 	if m.queues.NumNamed() == 0 || !m.mayBlockOthers(w) {
 		return nil
 	}
-	g, whole := m.search([]core.ID{id})
+	g, whole := m.search([]core.ID{id}, w.Arms)
 	cycle := g.cycle(id)
 	if cycle == nil && !whole {
 		m.unsearched++
@@ -99,16 +106,23 @@ func (m *Machine) findDeadlock(id core.ID, w *waitqueue.Waiter) []CycleWait {
 // queue, or because it waits for a hold that this one promises to keep. Otherwise the wait cannot
 // be in a cycle. Almost every wait ends the search here.
 func (m *Machine) mayBlockOthers(w *waitqueue.Waiter) bool {
-	for i, a := range w.Arms {
-		if _, ok := m.queues.NextBehind(a.On, a.Side, w.Place(i)); ok {
+	limit, looked := m.searchLimit(), 0
+	tooMany := func() bool {
+		if looked++; looked <= shortSearchEdges { // these are free, so that many cheap waits leave the budget alone
+			return false
+		}
+		m.searched++
+		return looked > limit
+	}
+	for i := range w.Arms {
+		if _, ok := m.queues.NextBehind(w.Arms[i].On, w.Arms[i].Side, w.Place(i)); ok || tooMany() {
 			return true
 		}
 	}
-	looked := 0
 	for _, n := range namedHolds(w) {
 		h, _ := m.sessions.Hold(n.ID)
-		for _, a := range h.Arms {
-			if looked++; looked > maxSearchEdges || m.queues.NumArmsOn(a.On) > 0 {
+		for i := range h.Arms {
+			if m.queues.NumArmsOn(h.Arms[i].On) > 0 || tooMany() {
 				return true
 			}
 		}
@@ -116,10 +130,27 @@ func (m *Machine) mayBlockOthers(w *waitqueue.Waiter) bool {
 	return false
 }
 
+// searchLimit returns how many edges the next search may follow in each direction.
+func (m *Machine) searchLimit() int {
+	switch {
+	case m.searched < longEntryEdges || m.version < versionOfBounds:
+		return maxSearchEdges
+	case m.searched < maxEntryEdges:
+		return shortSearchEdges
+	default:
+		return 0
+	}
+}
+
 // refuseStuckAfterResize refuses the waits that can never proceed because the limit of a semaphore
 // was lowered.
 func (m *Machine) refuseStuckAfterResize(on core.Object) {
-	if m.queues.NumNamed() == 0 {
+	limit := m.searchLimit()
+	if m.queues.NumNamed() == 0 || m.queues.NumArmsOn(on) == 0 || m.isAcyclic([]core.Arm{{On: on}}, limit) {
+		return
+	}
+	if m.queues.NumArmsOn(on) > int64(limit) { // each of them counts as an edge
+		m.unsearched++
 		return
 	}
 	type waiting struct {
@@ -130,11 +161,9 @@ func (m *Machine) refuseStuckAfterResize(on core.Object) {
 	var roots []core.ID
 	for id, w := range m.queues.OfObject(on) {
 		queue = append(queue, waiting{id, w.Ticket})
-		if roots = append(roots, id); len(roots) > maxSearchEdges {
-			break // the search will exceed its budget
-		}
+		roots = append(roots, id)
 	}
-	g, whole := m.search(roots)
+	g, whole := m.search(roots, nil)
 	if !whole {
 		m.unsearched++
 	}
@@ -190,6 +219,7 @@ func (g *graph) cycle(id core.ID) []CycleWait {
 	if !ok || g.nodes[root].cleared {
 		return nil
 	}
+	g.m.searched += len(g.edges)
 	w := &cycleSearch{g: g, cameFrom: make([]pathStep, len(g.nodes)), seen: make([]bool, len(g.nodes)), waitQueue: []int{root}}
 	for len(w.waitQueue) > 0 && !w.seen[root] {
 		next := w.waitQueue[0]
@@ -278,13 +308,16 @@ func (g *graph) heldObjects(n *node, before pathStep) []ObjectRef {
 	}
 	for _, name := range namedHolds(&n.w) {
 		blocks := before.hold >= 0 && g.nodes[before.hold].id == name.ID
+		if blocks {
+			refs[0].Site = name.Site
+		}
+		if len(refs) == maxRefs {
+			continue
+		}
 		h, _ := g.m.sessions.Hold(name.ID)
-		for _, a := range h.Arms {
-			switch {
-			case blocks && a.On == first.On:
-				refs[0].Site = name.Site
-			case len(refs) < maxRefs:
-				refs = append(refs, ObjectRef{a.On, name.Site})
+		for i := 0; i < len(h.Arms) && len(refs) < maxRefs; i++ {
+			if on := h.Arms[i].On; !blocks || on != first.On {
+				refs = append(refs, ObjectRef{on, name.Site})
 			}
 		}
 	}

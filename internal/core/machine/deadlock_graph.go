@@ -75,28 +75,35 @@ func (n *node) stuck() bool {
 // Either is enough, and often one needs a few edges and the other thousands, so the search tries
 // both with a small budget before it raises the budget. If both are too large, whole is false, and
 // the graph only shows whether each wait blocks itself.
-func (m *Machine) search(roots []core.ID) (g *graph, whole bool) {
-	for left := minSearchEdges; left <= maxSearchEdges; left *= 8 {
+//
+// arms are those of the only root, or nil. If isAcyclic clears them, the graph is empty.
+func (m *Machine) search(roots []core.ID, arms []core.Arm) (g *graph, whole bool) {
+	limit := m.searchLimit()
+	for left := min(minSearchEdges, limit); 0 < left && left <= limit; left *= 8 {
+		if arms != nil && m.isAcyclic(arms, left) {
+			return &graph{}, true
+		}
 		for _, from := range []func(*graph, int){(*graph).addDependencies, (*graph).addDependents} {
 			if g := m.buildGraph(roots, from, left); g.budget >= 0 {
 				return g, true
 			}
 		}
 	}
-	return m.buildGraph(roots, (*graph).addOwnHolds, maxSearchEdges), false
+	return m.buildGraph(roots, (*graph).addOwnHolds, max(limit, shortSearchEdges)), false
 }
 
 // buildGraph explores the graph from the given waits and clears all nodes that are not stuck.
 // explore adds what it finds from one node. If the budget does not suffice, unexplored nodes count
 // as not stuck.
 func (m *Machine) buildGraph(roots []core.ID, from func(*graph, int), left int) *graph {
-	g := &graph{m: m, indexOf: map[nodeKey]int{}, budget: left}
-	for _, id := range roots {
-		g.node(nodeKey{id: id})
+	g := &graph{m: m, nodes: make([]node, 0, left/2), indexOf: make(map[nodeKey]int, left/2), budget: left}
+	for i := 0; i < len(roots) && g.budget >= 0; i++ {
+		g.node(nodeKey{id: roots[i]})
 	}
 	for i := 0; i < len(g.nodes) && g.budget >= 0; i++ {
 		from(g, i)
 	}
+	m.searched += left - max(g.budget, 0)
 	g.reduce()
 	return g
 }
@@ -126,7 +133,7 @@ func (g *graph) arms(n *node) []armState {
 	}
 	arms := make([]armState, len(n.w.Arms))
 	for i, a := range n.w.Arms {
-		if arms[i].neverStuck = !kindCanDeadlock(a.On.Kind); arms[i].neverStuck && !n.needsAll {
+		if arms[i].neverStuck = !a.On.Kind.CanDeadlock(); arms[i].neverStuck && !n.needsAll {
 			return nil
 		}
 		if a.On.Kind == core.Semaphore {
@@ -135,16 +142,6 @@ func (g *graph) arms(n *node) []armState {
 		}
 	}
 	return arms
-}
-
-// kindCanDeadlock reports whether waits for a kind of object can be stuck.
-func kindCanDeadlock(k core.Kind) bool {
-	switch k {
-	case core.Lock, core.Semaphore, core.Election, core.Once:
-		return true
-	default:
-		return false
-	}
 }
 
 // addEdge records that an arm of a node depends on another node.
@@ -272,17 +269,22 @@ func (g *graph) addDependents(i int) {
 	case n.hold:
 		h, _ := g.m.sessions.Hold(n.id)
 		for _, a := range h.Arms {
-			g.budget--
+			if g.budget--; g.budget < 0 {
+				return
+			}
 			g.addHoldDependents(i, a)
 		}
 	case n.isWait():
 		for _, a := range n.w.Arms {
-			if kindCanDeadlock(a.On.Kind) { // a second arm in the same queue adds a superfluous edge, which does no harm
+			if g.budget < 0 {
+				return
+			}
+			if a.On.Kind.CanDeadlock() { // a second arm in the same queue adds a superfluous edge, which does no harm
 				g.addEdge(g.node(nodeKey{id: n.id, on: a.On, side: a.Side}), 0, i, 0)
 			}
 		}
 		for _, name := range namedHolds(&n.w) {
-			if g.budget--; g.holdCanBeStuck(name.ID) {
+			if g.budget--; g.budget >= 0 && g.holdCanBeStuck(name.ID) {
 				g.addEdge(g.node(nodeKey{id: name.ID, hold: true}), 0, i, 0)
 			}
 		}
@@ -290,7 +292,7 @@ func (g *graph) addDependents(i int) {
 		w, _ := g.m.queues.Get(n.id)
 		if behind, ok := g.m.queues.NextBehind(n.on, n.side, w.PlaceIn(n.on)); ok {
 			g.addEdge(g.node(nodeKey{id: behind, on: n.on, side: n.side}), 0, i, 0)
-			g.addArmEdges(behind, i, func(a core.Arm) (int64, bool) { return 0, a.On == n.on && a.Side == n.side })
+			g.addArmEdges(behind, i, func(a *core.Arm) (int64, bool) { return 0, a.On == n.on && a.Side == n.side })
 		}
 	}
 }
@@ -330,23 +332,23 @@ func (g *graph) addOwnHolds(i int) {
 
 // addEdgesToHold adds an edge to a hold from each arm of a wait that the given arm of the hold blocks.
 func (g *graph) addEdgesToHold(wait core.ID, hold int, of core.Arm) {
-	if !kindCanDeadlock(of.On.Kind) {
+	if !of.On.Kind.CanDeadlock() {
 		return
 	}
-	g.addArmEdges(wait, hold, func(a core.Arm) (int64, bool) {
+	g.addArmEdges(wait, hold, func(a *core.Arm) (int64, bool) {
 		if a.On != of.On {
 			return 0, false
 		}
-		held := conflictWeight(a, of)
+		held := conflictWeight(*a, of)
 		return held, held > 0
 	})
 }
 
 // addArmEdges makes those arms of a wait depend on a node for which depends returns true.
-func (g *graph) addArmEdges(wait core.ID, to int, depends func(core.Arm) (held int64, ok bool)) {
+func (g *graph) addArmEdges(wait core.ID, to int, depends func(*core.Arm) (held int64, ok bool)) {
 	from := g.node(nodeKey{id: wait})
 	for arm := range g.nodes[from].arms {
-		if held, ok := depends(g.nodes[from].w.Arms[arm]); ok {
+		if held, ok := depends(&g.nodes[from].w.Arms[arm]); ok {
 			g.addEdge(from, arm, to, held)
 		}
 	}

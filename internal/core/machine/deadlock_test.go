@@ -110,7 +110,10 @@ func TestUnsearched(t *testing.T) {
 	for range 4_200 {
 		r.frame(s+2, lockOp("y"))
 	}
-	if events := r.frame(s+1, withLineage(lockOp("x"), s+1, 1)); len(events) != 0 {
+	for seq := range core.Seq(4_200) { // otherwise the search would see at once that the readers can go on
+		r.frame(s, withLineage(recvAny("jobs"), s, seq+1))
+	}
+	if events := r.frame(s+1, withLineage(lockOp("x"), s+1, 1, 2)); len(events) != 0 {
 		t.Fatalf("the wait ends: %+v", events)
 	}
 	if n := r.machine.Unsearched(); n != 1 {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"sort"
 	"strings"
 
 	"coordd.dev/internal/core"
@@ -134,7 +135,7 @@ func (m *Machine) describe(on core.Object, holders, waiters int) *Description {
 		}
 		h, _ := m.sessions.Hold(id)
 		p := m.newParty(id, h.Options, h.Since)
-		a := h.Arms[armOn(h.Arms, on)]
+		a := h.Arms[sortedArmOn(h.Arms, on)]
 		p.Token, p.Shared, p.Delegated, p.N = h.Token, a.Shared, a.Delegated, a.N
 		p.Slots = m.slotsOf(id, a)
 		if on.Kind == core.Election {
@@ -199,24 +200,34 @@ func (m *Machine) holdersOf(on core.Object) iter.Seq2[core.ID, core.Arm] {
 	return func(yield func(core.ID, core.Arm) bool) {
 		for id := range m.objects(on.Kind).Holders(on) {
 			h, _ := m.sessions.Hold(id)
-			if !yield(id, h.Arms[armOn(h.Arms, on)]) {
+			if !yield(id, h.Arms[sortedArmOn(h.Arms, on)]) {
 				return
 			}
 		}
 	}
 }
 
+// sortedArmOn is armOn for one of the objects of a hold or a LockAll, whose arms are sorted (rule D4).
+func sortedArmOn(arms []core.Arm, on core.Object) int {
+	return sort.Search(len(arms)-1, func(i int) bool { return arms[i].On.Compare(on) >= 0 })
+}
+
 // armOn returns the index of the first arm that is on an object, or -1.
 func armOn(arms []core.Arm, on core.Object) int {
-	return slices.IndexFunc(arms, func(a core.Arm) bool { return a.On == on })
+	for i := range arms { // slices.IndexFunc would copy each arm
+		if arms[i].On == on {
+			return i
+		}
+	}
+	return -1
 }
 
 // sideOf returns in which queue of an object a waiter stands. If its arms stand in two of them,
 // again selects the second one.
 func sideOf(arms []core.Arm, on core.Object, again bool) core.Side {
 	first, last := core.SideRecv, core.SideNone
-	for _, a := range arms {
-		if a.On == on {
+	for i := range arms {
+		if a := &arms[i]; a.On == on {
 			first, last = min(first, a.Side), max(last, a.Side)
 		}
 	}

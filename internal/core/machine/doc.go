@@ -36,7 +36,8 @@
 //	                        retries.go, conds.go, elections.go, latches.go and limiters.go
 //	keyplan.go, keys.go     locks of Redis clients: what an op would do, and how it is done
 //	delegate.go             locks that a client keeps while nobody else wants them
-//	deadlock.go             the search for deadlocks; deadlock_graph.go has the graph that it explores
+//	deadlock.go             the search for deadlocks, in the graphs of deadlock_graph.go and deadlock_objects.go
+//	weight.go, blocked.go   how many commands go into one entry; how an op avoids checking all arms of a waiter
 //	snapshot.go, load.go    snapshots; restore.go puts one from a backup into a new cluster
 //
 // Package session stores leases, holds, results and timers. Package waitqueue stores the waiters.
@@ -145,7 +146,7 @@
 // later of two: the last round of its group, and the highest round that was served since the queue was
 // last empty. Waits that are cancelled leave gaps in the rounds of their group, and a group whose waits
 // keep timing out would never be served. So when a waiter has left, the first one of its group moves up
-// to the round after the highest served one, unless that might be a deadlock.
+// to the round after the highest served one, unless the search finds a deadlock there.
 //
 // # Rules: objects without users
 //
@@ -185,8 +186,10 @@
 // the queue of a lock. After a semaphore's limit was lowered, it refuses the youngest wait in a
 // cycle until there is none. The comment in deadlock.go says when a wait counts as stuck. The
 // search follows at most 4,096 edges of what the wait depends on, then as many of what depends on
-// the wait, and then looks only at the wait and its own holds. If the search has no answer by then, the
-// machine allows the wait, and counts it in Unsearched.
+// the wait, and then looks only at the wait and its own holds. Before that, it looks whether the objects of
+// the wait lead back to themselves at all, which does not depend on the length of their queues. The searches of
+// one entry also share a budget: after 8,192 edges each follows only 16, and after 24,576 it looks only at the wait's
+// own holds. If the search has no answer, the machine allows the wait or its move, and counts it in Unsearched.
 //
 // # Rules: keys of Redis clients
 //
@@ -236,6 +239,13 @@
 // Every 10 s, a leader that has applied anything proposes a Checkpoint, gathers the hashes of all
 // members, and proposes the list as a HashReport. A node that differs from the majority stops.
 //
+// H4. The work of an entry is bounded by the weights of its commands and by what it frees or wakes. An op does not
+// read the waiters, holds or elements that it leaves alone, unless its Weight says so. The leader splits heavy
+// frames, and fills an entry by weight. Three costs remain outside this rule. The searches for deadlocks have their own
+// budget (rule G2). An op may pass over the arms of the first waiter of a queue, but looks up only a few of them. The first
+// Attach of a session in an entry reads its holds that stay for their minimum time. The tests in cost_test.go and
+// cost_search_test.go count the work.
+//
 // # Rules: what Check verifies
 //
 // J1. Each hold, waiter and unacknowledged element belongs to a live session, or to an ended one in
@@ -253,7 +263,7 @@
 //
 // J6. The elements of a channel are within its capacity, unless it was lowered, and in the order in
 // which they were sent. No call waits to send to a closed channel. No element waits aside that its
-// dead-letter channel could take.
+// dead-letter channel could take even if it had the largest size.
 //
 // J7. Each seq of a session is in one state: it waits, holds, has a stored result, or is over.
 // Counts and sizes are correct.

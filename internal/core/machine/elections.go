@@ -4,7 +4,6 @@ import (
 	"coordd.dev/election"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/core/waitqueue"
 )
 
 // These are the ops with which a leader changes or hands over its leadership.
@@ -54,29 +53,15 @@ func (m *Machine) transfer(id core.ID, to core.Seq, newLeader core.SessionID) {
 		return
 	}
 	on := h.Arms[0].On
-	next, w, arm, ok := m.firstCandidate(on, newLeader)
+	next, ok := m.queues.FirstCandidate(on, newLeader)
 	if !ok {
 		m.answer(id, core.NotFound, 0)
 		return
 	}
+	w, _ := m.queues.Get(next)
+	arm := armOn(w.Arms, on)
 	m.release(core.ID{Session: id.Session, Seq: to}, EndTransferred)
 	m.unpark(next)
 	m.commit(next, &w, arm, true)
 	m.answerAndStore(id, session.StoredResult{Code: core.Done})
-}
-
-// firstCandidate returns the first wait of a session for an election, and its arm. It skips a LockAll
-// that also needs other objects. It searches the waits of the session, which are fewer than those of a
-// long queue.
-func (m *Machine) firstCandidate(on core.Object, of core.SessionID) (id core.ID, w waitqueue.Waiter, arm int, ok bool) {
-	for waits, x := range m.queues.OfSession(of) {
-		i := armOn(x.Arms, on)
-		if i < 0 || x.Commit == core.CommitAll && len(x.Arms) > 1 {
-			continue
-		}
-		if !ok || rankOf(&x).Compare(rankOf(&w)) < 0 {
-			id, w, arm, ok = waits, x, i, true
-		}
-	}
-	return id, w, arm, ok
 }

@@ -15,5 +15,12 @@ func (m *Machine) FillLocks(n int) bool {
 	})
 }
 
-// ListSessions returns the result of a Sessions command without an entry.
-func (m *Machine) ListSessions() SessionList { return m.listSessions() }
+// Copy returns an independent machine with the same state.
+func (m *Machine) Copy() *Machine {
+	c := &m.Snapshot().m
+	c.uncheckedArms = map[core.ID][]int{}
+	return c
+}
+
+// Searched returns how many edges the searches for deadlocks have followed in the last entry.
+func (m *Machine) Searched() int64 { return int64(m.searched) }

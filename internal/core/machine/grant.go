@@ -15,26 +15,30 @@ import (
 // serveRunnable tries the marked waiters. If one of them can proceed, unpark takes it out of its
 // queues, which marks the next waiters, and commit gives it what it waits for.
 
-// A rank sorts the waiters that may be able to proceed: the highest priority first, then the lowest
-// ticket.
-type rank struct {
+// A mark says that a waiter may be able to proceed. Marks sort by the rank of their waiters: the highest
+// priority first, then the lowest ticket.
+type mark struct {
 	priority int32
 	ticket   uint64
+	on       core.Object // the object of a select that has changed; zero if any arm may have become ready
 }
 
-func (a rank) Compare(b rank) int {
+func (a mark) Compare(b mark) int {
 	if c := cmp.Compare(b.priority, a.priority); c != 0 {
 		return c
 	}
-	return cmp.Compare(a.ticket, b.ticket)
+	if c := cmp.Compare(a.ticket, b.ticket); c != 0 {
+		return c
+	}
+	return a.on.Compare(b.on)
 }
 
-func rankOf(w *waitqueue.Waiter) rank { return rank{w.Priority, w.Ticket} }
+func markOf(w *waitqueue.Waiter) mark { return mark{priority: w.Priority, ticket: w.Ticket} }
 
 // markRunnable marks the head of a queue, which may be able to proceed now.
 func (m *Machine) markRunnable(on core.Object, side core.Side) {
 	if head, ok := m.queues.Head(on, side); ok {
-		m.markWaiter(head)
+		m.markWaiter(head, on)
 	}
 }
 
@@ -52,10 +56,17 @@ func (m *Machine) markAllRunnable(on core.Object) {
 	}
 }
 
-func (m *Machine) markWaiter(id core.ID) {
-	if w, ok := m.queues.Get(id); ok {
-		m.runnable.Put(rankOf(&w), id)
+// markWaiter marks a waiter because its arms on an object may have become ready, or any arm if on is zero.
+func (m *Machine) markWaiter(id core.ID, on core.Object) {
+	w, ok := m.queues.Get(id)
+	if !ok {
+		return
 	}
+	at := markOf(&w)
+	if len(w.Arms) > 1 && w.Commit != core.CommitAll && m.version >= versionOfBounds {
+		at.on = on
+	}
+	m.runnable.Put(at, id)
 }
 
 // serveRunnable grants everything that can be granted to marked waiters, in the order of their
@@ -80,18 +91,22 @@ func (m *Machine) serveRunnable() {
 // grantRunnable tries the marked waiters until none is left.
 func (m *Machine) grantRunnable() {
 	for m.closeGaps(); m.runnable.Len() > 0; m.closeGaps() {
-		first, id, _ := m.runnable.First(rank{priority: math.MaxInt32})
+		first, id, _ := m.runnable.First(mark{priority: math.MaxInt32})
 		m.runnable.Delete(first)
 		w, ok := m.queues.Get(id)
 		if !ok || w.Ticket != first.ticket {
 			continue // it no longer waits, or waits in another queue now
+		}
+		if m.stillBlocked(id, &w, first.on) {
+			m.opCount++ // as for any other try
+			continue
 		}
 		arm, ok := m.try(id, &w)
 		if !ok {
 			continue
 		}
 		if m.refuseOverQuota(id, &w, arm) {
-			m.markWaiter(id)
+			m.markWaiter(id, core.Object{})
 			continue
 		}
 		m.unpark(id) // marks the waiters behind it, which are tried after the commit

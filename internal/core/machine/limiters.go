@@ -92,12 +92,16 @@ func (m *Machine) limiterDueAt(on core.Object) core.Clock {
 	head, hasWaiters := m.queues.Head(on, core.SideNone)
 	at := m.limiters.DueAt(on, hasWaiters)
 	w, _ := m.queues.Get(head)
-	for _, a := range w.Arms {
-		if a.On == on && !m.limiters.ReservedAhead(on, w.Ticket) {
-			at = min(at, m.limiters.ReadyAt(a))
+	if !hasWaiters || m.limiters.ReservedAhead(on, w.Ticket) {
+		return at
+	}
+	least := core.Arm{On: on, N: core.MaxTokens}
+	for i := range w.Arms {
+		if a := &w.Arms[i]; a.On == on {
+			least.N = min(least.N, a.N)
 		}
 	}
-	return at
+	return min(at, m.limiters.ReadyAt(least))
 }
 
 // fireLimiter settles a reservation that is due. If there is none, serveRunnable will serve the waiters

@@ -94,10 +94,15 @@ type Machine struct {
 	timers objectTimers
 
 	// These are only used during Apply.
-	runnable  cow.Index[rank, core.ID]    // waiters that may be able to proceed
+	runnable  cow.Index[mark, core.ID]    // waiters that may be able to proceed
 	releases  map[core.Object]releaseInfo // last release of each object; never iterated over
 	changed   []core.Object               // objects for serveRunnable to look at; see markChanged
 	shortened []waitqueue.Group           // groups that have lost a waiter
+	searched  int                         // edges that the searches for deadlocks have followed
+
+	// These only save time, so that no result depends on them. They are never iterated over.
+	uncheckedArms map[core.ID][]int             // of large LockAlls that wait; see blocked.go
+	resumed       map[core.SessionID]listedSeqs // the last Attach of each session in this entry
 
 	events  []Event  // of the last entry
 	changes []Change // of the last entry
@@ -111,10 +116,11 @@ func New() *Machine {
 		sessions: session.NewTable(),
 		queues:   waitqueue.New(),
 		locks:    lock.NewRoom(),
-		runnable: cow.NewIndex[rank, core.ID](),
+		runnable: cow.NewIndex[mark, core.ID](),
 		staged:   newStagedSnapshot(""),
 
-		version: firstVersion,
+		version:       firstVersion,
+		uncheckedArms: map[core.ID][]int{},
 
 		elections:  election.NewRoom(),
 		waitGroups: latch.NewGroups(),
@@ -151,7 +157,7 @@ const (
 // The events must be sent in their order. They are valid until the next Apply, so a caller that keeps
 // one must copy it. Changes returns what happened to objects.
 func (m *Machine) Apply(index uint64, increment int64, commands []Command) ([]any, []Event) {
-	m.index = index
+	m.index, m.searched = index, 0
 	before := m.clock
 	m.clock += min(core.Clock(max(increment, 0)), maxClock-m.clock)
 	m.shareClock()
@@ -169,7 +175,7 @@ func (m *Machine) Apply(index uint64, increment int64, commands []Command) ([]an
 			m.serveRunnable()
 		}
 	}
-	m.releases, m.changed = nil, reuse(m.changed)
+	m.releases, m.resumed, m.changed = nil, nil, reuse(m.changed)
 	return results, m.events
 }
 
@@ -406,7 +412,7 @@ func (m *Machine) Changes() []Change { return m.changes }
 // Revision returns the number of the last change.
 func (m *Machine) Revision() uint64 { return m.revision }
 
-// Unsearched returns how many waits and lowered limits this node has accepted without knowing
-// whether they cause a deadlock, because the search was too large. It is not part of the replicated
-// state.
+// Unsearched returns how many waits, moves of waiters and lowered limits this node has accepted
+// without knowing whether they cause a deadlock, because the search was too large. It is not part of the
+// replicated state.
 func (m *Machine) Unsearched() uint64 { return m.unsearched }

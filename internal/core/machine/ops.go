@@ -246,7 +246,7 @@ type objectTable interface {
 	// change meanwhile.
 	Objects(from core.Object) iter.Seq[core.Object]
 
-	// Holders yields the calls that hold an object, ordered by ID.
+	// Holders yields the calls that hold an object, ordered by ID. The table must not change meanwhile.
 	Holders(on core.Object) iter.Seq[core.ID]
 
 	// Traits returns the properties of an object. ok is false if nothing is stored for it.

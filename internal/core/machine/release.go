@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"iter"
+
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
@@ -10,6 +12,17 @@ import (
 func (m *Machine) activeHold(id core.ID) (session.Hold, bool) {
 	h, ok := m.sessions.Hold(id)
 	return h, ok && h.DelayedUntil == 0
+}
+
+// activeHolds yields the active holds of a session. The holds must not change meanwhile.
+func (m *Machine) activeHolds(s core.SessionID) iter.Seq2[core.ID, session.Hold] {
+	return func(yield func(core.ID, session.Hold) bool) {
+		for id, h := range m.sessions.HoldsOf(s) {
+			if h.DelayedUntil == 0 && !yield(id, h) {
+				return
+			}
+		}
+	}
 }
 
 // giveUp ends the hold of a call, if it has one, because its client wants that. unused says that the

@@ -78,16 +78,18 @@ func (m *Machine) setPolicy(id core.ID, op *Op) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
 	}
-	channels := m.channels.Len()
+	dead := channel.Named(op.Policy.DeadLetter)
+	_, existed := m.channels.Traits(op.On)
+	_, deadExisted := m.channels.Traits(dead)
 	code, value := m.channels.SetPolicy(op.On, op.N, op.Codec, *op.Policy)
-	created := m.channels.Len() > channels // also if the dead-letter channel does not fit
-	m.channelChanged(op.On, created)
+	_, exists := m.channels.Traits(op.On) // also if the dead-letter channel does not fit
+	m.channelChanged(op.On, exists && !existed)
 	if code != core.Done {
 		m.answer(id, code, value)
 		return
 	}
 	if op.Policy.DeadLetter != "" {
-		m.channelChanged(channel.Named(op.Policy.DeadLetter), created)
+		m.channelChanged(dead, !deadExisted)
 	}
 	m.answerAndStore(id, session.StoredResult{Code: core.Done})
 }
@@ -113,7 +115,11 @@ func (m *Machine) redrive(id core.ID, on, from core.Object, n int64) {
 // moveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
 func (m *Machine) moveDeadLetters(to core.Object) {
 	channels := m.channels.Len()
-	sources := m.channels.MoveDeadLetters(to)
+	move := m.channels.MoveDeadLettersQuickly
+	if m.version < versionOfBounds {
+		move = m.channels.MoveDeadLetters
+	}
+	sources := move(to)
 	for _, on := range sources {
 		m.channelChanged(on, false)
 	}
@@ -122,7 +128,7 @@ func (m *Machine) moveDeadLetters(to core.Object) {
 	}
 }
 
-// channelChanged marks a channel and its waiters. created says that the channel may be new.
+// channelChanged marks a channel and its waiters. created says that the channel is new.
 func (m *Machine) channelChanged(on core.Object, created bool) {
 	if created {
 		m.channelCreated(on)

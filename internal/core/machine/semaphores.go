@@ -5,6 +5,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
+	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/lock"
 )
 
@@ -89,20 +90,41 @@ func (m *Machine) releasePart(id core.ID, to core.Seq, n int64, slots []int64) {
 }
 
 // closeGaps moves up the first waiter of each group that has lost one (rule D6), unless the waiters
-// that it overtakes might then be in a deadlock.
+// that it overtakes would then be in a deadlock.
 func (m *Machine) closeGaps() {
+	var heldBack map[waitqueue.Group]bool // since the last move; another try would end in the same way
 	for _, g := range m.shortened {
+		if heldBack[g] {
+			continue
+		}
 		m.queues.MoveUp(g, func(id core.ID) bool {
-			if m.queues.NumNamed() > 0 {
-				if graph, whole := m.search([]core.ID{id}); !whole || graph.cycle(id) != nil {
-					return false
-				}
+			if w, _ := m.queues.Get(id); m.mayStayAhead(id, &w) {
+				heldBack = nil
+				m.recheckBehind(&w)
+				m.markWaiter(id, g.Object())
+				return true
 			}
-			m.markWaiter(id)
-			return true
+			if heldBack == nil {
+				heldBack = map[waitqueue.Group]bool{}
+			}
+			heldBack[g] = true
+			return false
 		})
 	}
 	m.shortened = reuse(m.shortened)
+}
+
+// mayStayAhead reports whether a waiter that has moved up keeps its new place. Before versionOfBounds, it
+// also loses the place if the search for a deadlock is too large.
+func (m *Machine) mayStayAhead(id core.ID, w *waitqueue.Waiter) bool {
+	if m.queues.NumNamed() == 0 {
+		return true
+	}
+	if m.version < versionOfBounds {
+		g, whole := m.search([]core.ID{id}, nil)
+		return whole && g.cycle(id) == nil
+	}
+	return m.findDeadlock(id, w) == nil
 }
 
 // resize sets the limit of a semaphore or the capacity of a channel. It refuses waiters that ask
@@ -126,6 +148,9 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 	m.refuseTooLarge(on, limit)
 	if limit < was.Limit {
 		m.refuseStuckAfterResize(on)
+		if head, ok := m.queues.Head(on, core.SideNone); ok {
+			m.recheckArm(head, on)
+		}
 	}
 	m.addChange(ChangeResized, id, core.Arm{On: on, N: limit})
 	m.markRunnable(on, core.SideNone)
@@ -134,16 +159,7 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 
 // refuseTooLarge refuses the waiters that ask an object for more permits or tokens than limit.
 func (m *Machine) refuseTooLarge(on core.Object, limit int64) {
-	var tooLarge []core.ID
-	for waiter, w := range m.queues.OfObject(on) {
-		for _, a := range w.Arms {
-			if a.On == on && a.N > limit {
-				tooLarge = append(tooLarge, waiter)
-				break
-			}
-		}
-	}
-	for _, waiter := range tooLarge {
+	for _, waiter := range m.queues.Larger(on, limit) {
 		m.cancelWait(waiter)
 		m.answer(waiter, core.Invalid, limit)
 	}

@@ -62,12 +62,18 @@ func (m *Machine) resume(a *Attach) Refusal {
 		return RefusedOldEpoch
 	}
 	m.sessions.Attach(a.Session, a.Epoch)
-	m.releaseUnlisted(a.Session, a.Wanted)
+	m.releaseUnlisted(a.Session, a.Wanted, st.LastSeq)
 	m.emit(Event{
 		Type: EventAttached, Session: a.Session, Instance: a.Instance, Epoch: a.Epoch,
 		Last: st.LastSeq,
 	})
-	for seq := range wantedSeqs(a.Wanted, st.LastSeq) {
+	seqs := slices.Collect(wantedSeqs(a.Wanted, st.LastSeq))
+	if m.resumed == nil {
+		m.resumed = map[core.SessionID]listedSeqs{}
+	}
+	m.resumed[a.Session] = listedSeqs{seqs, st.LastSeq}
+	m.events = slices.Grow(m.events, len(seqs)) // events are large, and there may be MaxWanted of them
+	for _, seq := range seqs {
 		m.answerRetry(core.ID{Session: a.Session, Seq: seq})
 	}
 	if st.Revoked {
@@ -135,15 +141,42 @@ func (m *Machine) owns(s core.SessionID, secret Secret, instance uint64) bool {
 
 // releaseUnlisted ends all calls of a session that its client does not list. The client has ended
 // them, or never learned that they succeeded.
-func (m *Machine) releaseUnlisted(s core.SessionID, ranges []Range) {
+func (m *Machine) releaseUnlisted(s core.SessionID, ranges []Range, last core.Seq) {
 	for _, id := range unlisted(m.queues.OfSession(s), ranges) {
 		m.cancelWait(id)
 	}
-	for _, id := range unlisted(m.sessions.HoldsOf(s), ranges) {
+	for _, id := range unlisted(m.holdsToResume(s, last), ranges) {
 		m.giveUp(id, false)
 	}
 	for _, id := range unlisted(m.sessions.ResultsOf(s), ranges) {
 		m.sessions.Ack(s, id.Seq, id.Seq)
+	}
+}
+
+// listedSeqs are the calls that an Attach has listed, and the last seq of its session at that time.
+type listedSeqs struct {
+	seqs []core.Seq
+	last core.Seq
+}
+
+// holdsToResume yields the active holds of a session whose last seq is given. After an Attach, these are among the
+// calls that it has listed and the later ones. So another Attach in the same entry does not read all holds again
+// that stay for their minimum time (rule H4).
+func (m *Machine) holdsToResume(s core.SessionID, last core.Seq) iter.Seq2[core.ID, session.Hold] {
+	listed, ok := m.resumed[s]
+	if !ok {
+		return m.activeHolds(s)
+	}
+	for seq := listed.last + 1; seq <= last; seq++ {
+		listed.seqs = append(listed.seqs, seq)
+	}
+	return func(yield func(core.ID, session.Hold) bool) {
+		for _, seq := range listed.seqs {
+			id := core.ID{Session: s, Seq: seq}
+			if h, active := m.activeHold(id); active && !yield(id, h) {
+				return
+			}
+		}
 	}
 }
 
@@ -278,9 +311,7 @@ func (m *Machine) revoke(r *Revoke) core.Code {
 
 // recallHolds asks the client of a session to give back all its holds.
 func (m *Machine) recallHolds(s core.SessionID) {
-	for id, h := range m.sessions.HoldsOf(s) {
-		if h.DelayedUntil == 0 {
-			m.answer(id, core.Recalled, 0)
-		}
+	for id := range m.activeHolds(s) {
+		m.answer(id, core.Recalled, 0)
 	}
 }

@@ -53,6 +53,7 @@ func (m *Machine) Snapshot() *Snapshot {
 	c.waitGroups, c.onces, c.maps, c.channels = m.waitGroups.Copy(), m.onces.Copy(), m.maps.Copy(), m.channels.Copy()
 	c.limiters, c.timers, c.staged, c.shortened = m.limiters.Copy(), m.timers.copy(), m.staged.copy(), nil
 	c.runnable, c.events, c.releases, c.changed, c.changes = m.runnable.Copy(), nil, nil, nil, nil
+	c.uncheckedArms = nil
 	return &Snapshot{c}
 }
 

@@ -11,9 +11,10 @@ import "coordd.dev/internal/core"
 //	6  adds limiters, slots, groups, minimum holds, results that expire, delayed elements and retry policies
 //	7  adds the keys of Redis clients
 //	8  revokes single holds
+//	9  bounds the work of an entry (rule H4)
 const (
 	// Version is the latest version that this build knows.
-	Version = 8
+	Version = 9
 
 	firstVersion = 1 // used until the first Upgrade
 
@@ -33,6 +34,10 @@ const (
 	versionOfAnyLimit = 4 // accepts any limit for a semaphore after a resize
 	versionOfSources  = 4 // remembers the clusters that the state comes from
 	versionOfReplaced = 4 // limits stored results to what fits into the answer to an Attach that replaces a session
+
+	// versionOfBounds limits the searches for deadlocks in one entry, moves a waiter up even if its search is too
+	// large, tries a select only for objects that have changed, and stops filling a dead-letter channel a little earlier.
+	versionOfBounds = 9
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.

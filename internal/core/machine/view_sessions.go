@@ -7,6 +7,9 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
+// Sessions returns all live sessions, except key sessions.
+func (v View) Sessions() SessionList { return v.m.listSessions() }
+
 // SearchSessions returns a page of the live sessions that match, ordered by id, and the number of all
 // that do. It leaves out key sessions. If matches is nil, all sessions match.
 func (v View) SearchSessions(page Page, matches func(id core.SessionID, metadata string) bool) (found []SessionInfo, total int64) {

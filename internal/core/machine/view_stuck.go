@@ -68,7 +68,7 @@ func (g *clientGraph) review(queue int32) (steps int) {
 		c, conflicts := &g.clients[wait.client], !info.shared || !g.queueInfo[queue].shared
 		switch {
 		case !info.stuck:
-		case !kindCanDeadlock(q.on.Kind), g.waits[g.arms[i].wait].began.since > g.latest:
+		case !q.on.Kind.CanDeadlock(), g.waits[g.arms[i].wait].began.since > g.latest:
 			g.clearArm(i)
 		case conflicts && kept-c.ownPermits > max(limit-info.permits, 0):
 			info.ahead = none

@@ -166,7 +166,7 @@ func compareWaiters(t *testing.T, h *history, all []machine.Summary) {
 
 func compareSessions(t *testing.T, h *history) {
 	t.Helper()
-	want := h.machine.ListSessions().Sessions
+	want := h.machine.View(0).Sessions().Sessions
 	page := machine.Page{Offset: int64(h.intn(3)), Limit: int64(1 + h.intn(5))}
 	var matches func(core.SessionID, string) bool
 	if h.intn(2) == 0 {

@@ -35,6 +35,7 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 	if m.version >= VersionOfLimiters {
 		m.queues.AssignRounds(&w)
 	}
+	m.recheckBehind(&w)
 	arm, ok := m.try(id, &w)
 	for ok && m.refuseOverQuota(id, &w, arm) {
 		arm, ok = m.try(id, &w)
@@ -334,6 +335,7 @@ func (m *Machine) unpark(id core.ID) bool {
 		m.sessions.StopTimer(w.Deadline, id)
 	}
 	m.sessions.RemoveWait(id)
+	delete(m.uncheckedArms, id)
 	for _, g := range w.Groups() {
 		m.shortened = append(m.shortened, g)
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 
@@ -16,10 +17,19 @@ type recall struct{ deadline core.Clock }
 
 func (r recall) Append(b []byte) []byte { return wire.AppendInt(b, r.deadline) }
 
+// A recallKey sorts the recalls of each session by their deadlines.
+type recallKey timer
+
+func (a recallKey) Compare(b recallKey) int {
+	return cmp.Or(cmp.Compare(a.id.Session, b.id.Session), timer(a).Compare(timer(b)))
+}
+
 // Recall notes that the client must give back a hold by deadline. The note ends with RemoveHold, or
 // when UpdateHold begins a lock-delay.
 func (t *Table) Recall(id core.ID, deadline core.Clock) {
+	t.endRecall(id)
 	t.recalls.Put(id, recall{deadline})
+	t.recallsByTime.Put(recallKey{deadline, id}, struct{}{})
 }
 
 // Recalled returns the deadline of a hold. ok is false unless the hold was passed to Recall.
@@ -44,17 +54,16 @@ func (t *Table) RecallOverdue(s core.SessionID, clock core.Clock) bool {
 	if t.recalls.Len() == 0 {
 		return false
 	}
-	for _, deadline := range t.RecallsOf(s) {
-		if deadline <= clock {
-			return true
-		}
-	}
-	return false
+	first, _, ok := t.recallsByTime.First(recallKey{id: core.ID{Session: s}})
+	return ok && first.id.Session == s && first.at <= clock
 }
 
 func (t *Table) endRecall(id core.ID) {
-	if t.recalls.Len() > 0 {
-		t.recalls.Delete(id)
+	if t.recalls.Len() == 0 {
+		return
+	}
+	if r, ok := t.recalls.Delete(id); ok {
+		t.recallsByTime.Delete(recallKey{r.deadline, id})
 	}
 }
 
@@ -69,11 +78,17 @@ func (t *Table) RestoreRecalls(take func() (*wire.Decoder, error)) error {
 	if err != nil {
 		return err
 	}
+	for id, r := range t.recalls.All() {
+		t.recallsByTime.Put(recallKey{r.deadline, id}, struct{}{})
+	}
 	return t.checkRecalls()
 }
 
 // checkRecalls verifies that only holds are recalled whose client has a stream and can give them back.
 func (t *Table) checkRecalls() error {
+	if t.recallsByTime.Len() != t.recalls.Len() {
+		return fmt.Errorf("%d of %d recalls are indexed", t.recallsByTime.Len(), t.recalls.Len())
+	}
 	for id := range t.recalls.All() {
 		h, holds := t.Hold(id)
 		if st, live := t.Live(id.Session); !holds || h.DelayedUntil != 0 || !live || st.Epoch == 0 {

@@ -201,7 +201,7 @@ func (t *Table) Copy() Table {
 	c := *t
 	c.leases, c.states = t.leases.Copy(), t.states.Copy()
 	c.holds, c.results, c.recalls = t.holds.Copy(), t.results.Copy(), t.recalls.Copy()
-	c.timers = t.timers.Copy()
+	c.timers, c.recallsByTime = t.timers.Copy(), t.recallsByTime.Copy()
 	c.requests, c.keys = t.requests.copy(), t.keys.copy()
 	c.cache = make([]cachedState, cacheSize)
 	return c

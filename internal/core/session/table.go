@@ -40,9 +40,10 @@ type Table struct {
 	requests requests // of the sessions without a stream
 
 	// These are derived from the records. Snapshots leave them out, and Restore builds them again.
-	numLive int64 // sessions that have not ended, without key sessions
-	keys    keyIndex
-	timers  cow.Index[timer, struct{}]
+	numLive       int64 // sessions that have not ended, without key sessions
+	keys          keyIndex
+	timers        cow.Index[timer, struct{}]
+	recallsByTime cow.Index[recallKey, struct{}]
 }
 
 // A cachedState is a slot of a write-back cache. A call changes the state of its session several times, and the
@@ -66,7 +67,8 @@ func NewTable() Table {
 		keys:    newKeyIndex(),
 		cache:   make([]cachedState, cacheSize),
 
-		requests: newRequests(),
+		requests:      newRequests(),
+		recallsByTime: cow.NewIndex[recallKey, struct{}](),
 	}
 }
 
@@ -283,12 +285,12 @@ func (t *Table) Hold(id core.ID) (Hold, bool) { return t.holds.Get(id) }
 // Result returns the stored result of a call.
 func (t *Table) Result(id core.ID) (StoredResult, bool) { return t.results.Get(id) }
 
-// HoldsOf yields the holds of a session, ordered by seq.
+// HoldsOf yields the holds of a session, ordered by seq. They must not change meanwhile.
 func (t *Table) HoldsOf(s core.SessionID) iter.Seq2[core.ID, Hold] {
 	return ofSession(&t.holds, s)
 }
 
-// ResultsOf yields the stored results of a session, ordered by seq.
+// ResultsOf yields the stored results of a session, ordered by seq. They must not change meanwhile.
 func (t *Table) ResultsOf(s core.SessionID) iter.Seq2[core.ID, StoredResult] {
 	return ofSession(&t.results, s)
 }
@@ -364,7 +366,7 @@ func (t *Table) addOpenCalls(id core.ID, n int32) { t.modify(id.Session).OpenCal
 
 func ofSession[V cow.Record](t *cow.Table[core.ID, V], s core.SessionID) iter.Seq2[core.ID, V] {
 	return func(yield func(core.ID, V) bool) {
-		for id, v := range t.From(core.ID{Session: s}) {
+		for id, v := range t.Scan(core.ID{Session: s}) {
 			if id.Session != s || !yield(id, v) {
 				return
 			}

@@ -21,6 +21,7 @@ type Queues struct {
 	demand     cow.Index[core.Object, int64] // tokens for which arms wait at each limiter, never 0
 	members    cow.Index[member, core.ID]
 	named      cow.Index[naming, struct{}]
+	classes    cow.Index[classKey, core.ID]
 	valueBytes int64
 }
 
@@ -73,6 +74,7 @@ func New() Queues {
 		demand:    cow.NewIndex[core.Object, int64](),
 		members:   cow.NewIndex[member, core.ID](),
 		named:     cow.NewIndex[naming, struct{}](),
+		classes:   cow.NewIndex[classKey, core.ID](),
 	}
 }
 
@@ -103,6 +105,9 @@ func (q *Queues) enqueue(id core.ID, w Waiter) {
 	}
 	for _, g := range w.Groups() {
 		q.members.Put(member{g, w.Ticket}, id)
+	}
+	for key := range w.classKeys(id) {
+		q.classes.Put(key, id)
 	}
 	for _, n := range w.names() {
 		q.named.Put(naming{n.ID, id}, struct{}{})
@@ -145,6 +150,9 @@ func (q *Queues) Remove(id core.ID, headLeft func(core.Object, core.Side)) (w Wa
 		q.countArm(&a, -1)
 	}
 	q.leaveGroups(&w)
+	for key := range w.classKeys(id) {
+		q.classes.Delete(key)
+	}
 	for _, n := range w.names() {
 		q.named.Delete(naming{n.ID, id})
 	}
@@ -169,7 +177,7 @@ func (q *Queues) Head(obj core.Object, side core.Side) (core.ID, bool) {
 
 // HeadExcept returns the first waiter of a queue other than the given one.
 func (q *Queues) HeadExcept(obj core.Object, side core.Side, except core.ID) (core.ID, bool) {
-	for p, id := range q.positions.From(queueStart(obj, side)) {
+	for p, id := range q.waitersFrom(queueStart(obj, side)) {
 		if p.object != obj || p.side != side {
 			break
 		}
@@ -183,7 +191,7 @@ func (q *Queues) HeadExcept(obj core.Object, side core.Side, except core.ID) (co
 // AnyAhead reports whether a waiter other than except is ahead of a place in a queue.
 func (q *Queues) AnyAhead(obj core.Object, side core.Side, at Place, except core.ID) bool {
 	here := at.position(obj, side, 0)
-	for p, id := range q.positions.From(queueStart(obj, side)) {
+	for p, id := range q.waitersFrom(queueStart(obj, side)) {
 		if p.Compare(here) >= 0 {
 			return false
 		}
@@ -212,16 +220,10 @@ func (q *Queues) NextBehind(obj core.Object, side core.Side, at Place) (core.ID,
 // service. A waiter with arms in two of the queues is yielded for each.
 func (q *Queues) OfObject(obj core.Object) iter.Seq2[core.ID, Waiter] {
 	return func(yield func(core.ID, Waiter) bool) {
-		var last core.ID
-		var side core.Side
-		for p, id := range q.positions.From(queueStart(obj, core.SideNone)) {
+		for p, id := range q.waitersFrom(queueStart(obj, core.SideNone)) {
 			if p.object != obj {
 				return
 			}
-			if id == last && p.side == side {
-				continue // another arm in the same queue; they are neighbours, as their tickets are equal
-			}
-			last, side = id, p.side
 			if w, _ := q.waiters.Get(id); !yield(id, w) {
 				return
 			}
@@ -229,10 +231,21 @@ func (q *Queues) OfObject(obj core.Object) iter.Seq2[core.ID, Waiter] {
 	}
 }
 
-// OfSession yields the waiters of a session, in the order of its calls.
+// waitersFrom yields the positions from the given one on. Of the arms that a waiter has in one queue,
+// it yields the first and skips the others in one step.
+func (q *Queues) waitersFrom(from position) iter.Seq2[position, core.ID] {
+	return func(yield func(position, core.ID) bool) {
+		for p, id, ok := q.positions.First(from); ok && yield(p, id); p, id, ok = q.positions.First(p) {
+			p.arm = math.MaxInt32
+		}
+	}
+}
+
+// OfSession yields the waiters of a session, in the order of its calls. The queues must not change
+// meanwhile.
 func (q *Queues) OfSession(s core.SessionID) iter.Seq2[core.ID, Waiter] {
 	return func(yield func(core.ID, Waiter) bool) {
-		for id, w := range q.waiters.From(core.ID{Session: s}) {
+		for id, w := range q.Scan(s) {
 			if id.Session != s || !yield(id, w) {
 				return
 			}
@@ -281,8 +294,14 @@ func (q *Queues) WaitsNaming(hold core.ID) iter.Seq[core.ID] {
 
 // IsNamed reports whether any wait names a hold.
 func (q *Queues) IsNamed(hold core.ID) bool {
-	n, _, ok := q.named.First(naming{hold: hold})
-	return ok && n.hold == hold
+	next, ok := q.NextNamed(hold)
+	return ok && next == hold
+}
+
+// NextNamed returns the first hold that a wait names, from the given one on.
+func (q *Queues) NextNamed(from core.ID) (core.ID, bool) {
+	n, _, ok := q.named.First(naming{hold: from})
+	return n.hold, ok
 }
 
 // NumNamed returns how many holds all waits name. A hold counts once for each wait.
@@ -322,7 +341,7 @@ func (q *Queues) Sum() uint64 { return q.waiters.Sum() + 3*q.served.Sum() }
 func (q *Queues) Copy() Queues {
 	return Queues{
 		waiters: q.waiters.Copy(), lastTicket: q.lastTicket, served: q.served.Copy(), demand: q.demand.Copy(), members: q.members.Copy(),
-		positions: q.positions.Copy(), armsOn: q.armsOn.Copy(), named: q.named.Copy(), valueBytes: q.valueBytes,
+		positions: q.positions.Copy(), armsOn: q.armsOn.Copy(), named: q.named.Copy(), classes: q.classes.Copy(), valueBytes: q.valueBytes,
 	}
 }
 

@@ -45,6 +45,9 @@ type Group struct {
 	name  string
 }
 
+// Object returns the semaphore of the group.
+func (g Group) Object() core.Object { return g.level.object }
+
 // A member is a waiter in its group.
 type member struct {
 	group  Group

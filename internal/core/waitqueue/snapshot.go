@@ -197,7 +197,7 @@ func (q *Queues) Check() error {
 	if q.valueBytes != bytes {
 		return fmt.Errorf("the arms have values of %d bytes, counted as %d", bytes, q.valueBytes)
 	}
-	return errors.Join(q.checkRounds(), q.checkDemand())
+	return errors.Join(q.checkRounds(), q.checkDemand(), q.checkClasses())
 }
 
 func (q *Queues) checkDemand() error {

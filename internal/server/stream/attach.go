@@ -305,6 +305,16 @@ func (a *attachment) readFrame() error {
 	if err != nil {
 		return err
 	}
+	for frame != nil {
+		rest := frame.Split()
+		a.submitFrame(frame)
+		frame = rest
+	}
+	return nil
+}
+
+// submitFrame proposes a frame, with refusals in place of the ops that its client may not make.
+func (a *attachment) submitFrame(frame *machine.Frame) {
 	caller := admission.CallerOf(a.grpc.Context())
 	allowed := a.server.cfg.Admission.PermitOps(caller, frame)
 	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // after PermitOps, which would forbid its replacements
@@ -315,7 +325,6 @@ func (a *attachment) readFrame() error {
 			a.server.cfg.Admission.RecordAllowed(caller, coordv1.SessionService_Attach_FullMethodName, allowed, "", index)
 		}
 	}, func() { a.server.cfg.Admission.ForgetWaits(a.session, counted) })
-	return nil
 }
 
 // source returns the session that proposes the command, or the client instance if it has no session
@@ -343,7 +352,7 @@ func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func(index uint64), failed func()) {
 	data := machine.AppendCommand(make([]byte, 0, protocol.CommandSize(c)), c)
 	a.window.used.Add(int64(len(data)))
-	a.server.cfg.Log.Submit(data, a.source(c), u, func(index uint64, _ any, err error) {
+	a.server.cfg.Log.SubmitWeighted(data, machine.Weight(c), a.source(c), u, func(index uint64, _ any, err error) {
 		a.window.release(len(data))
 		if err != nil {
 			failed()

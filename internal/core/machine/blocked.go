@@ -1,0 +1,95 @@
+package machine
+
+import (
+	"cmp"
+
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/waitqueue"
+)
+
+// An op on one object can mark a select or a LockAll with core.MaxArms arms. This file keeps the op from paying
+// for all of them (rule H4): it looks up only the few arms that can show that the waiter is still blocked.
+
+// smallLockAll is the number of arms up to which it is cheaper to check them all than to keep a list.
+const smallLockAll = 8
+
+// stillBlocked reports whether a few arms of a marked waiter show that it cannot proceed. on is the object of
+// the mark.
+func (m *Machine) stillBlocked(id core.ID, w *waitqueue.Waiter, on core.Object) bool {
+	if w.Commit == core.CommitAll {
+		return len(w.Arms) > smallLockAll && m.lockAllBlocked(id, w)
+	}
+	return on != core.Object{} && m.selectBlockedOn(id, w, on)
+}
+
+// selectBlockedOn reports whether no arm that a select has on an object can proceed. In each queue of the
+// object, it checks only the arm that asks for least.
+func (m *Machine) selectBlockedOn(id core.ID, w *waitqueue.Waiter, on core.Object) bool {
+	least := [...]int{core.SideNone: -1, core.SideSend: -1, core.SideRecv: -1}
+	for i := range w.Arms {
+		if a := &w.Arms[i]; a.On == on && (least[a.Side] < 0 || asksForLess(a, &w.Arms[least[a.Side]])) {
+			least[a.Side] = i
+		}
+	}
+	for _, arm := range least {
+		if arm >= 0 && m.canProceed(id, w, arm) {
+			return false
+		}
+	}
+	return true
+}
+
+// asksForLess orders the arms in one queue so that the first is ready whenever another one is.
+func asksForLess(a, b *core.Arm) bool {
+	if a.Shared != b.Shared {
+		return a.Shared
+	}
+	return cmp.Or(cmp.Compare(a.N, b.N), cmp.Compare(len(a.Value), len(b.Value))) < 0
+}
+
+// lockAllBlocked reports whether one of the unchecked arms of a LockAll is blocked. An arm that can proceed
+// is not checked again until recheckArm asks for that, or all others can proceed too.
+func (m *Machine) lockAllBlocked(id core.ID, w *waitqueue.Waiter) bool {
+	arms, ok := m.uncheckedArms[id]
+	if !ok {
+		arms = make([]int, len(w.Arms))
+		for i := range arms {
+			arms[i] = i
+		}
+	}
+	for ; len(arms) > 0; arms = arms[:len(arms)-1] {
+		if !m.canProceed(id, w, arms[len(arms)-1]) {
+			m.uncheckedArms[id] = arms
+			return true
+		}
+	}
+	delete(m.uncheckedArms, id)
+	return false
+}
+
+// recheckArm notes that the arm of a waiter on an object may have become blocked. A missing call costs time,
+// but changes no result.
+func (m *Machine) recheckArm(id core.ID, on core.Object) {
+	arms, ok := m.uncheckedArms[id]
+	if !ok {
+		return
+	}
+	w, _ := m.queues.Get(id)
+	if len(arms) >= 2*len(w.Arms) { // mostly duplicates
+		delete(m.uncheckedArms, id)
+		return
+	}
+	m.uncheckedArms[id] = append(arms, sortedArmOn(w.Arms, on))
+}
+
+// recheckBehind calls recheckArm for the waiters directly behind one that has just got its place.
+func (m *Machine) recheckBehind(w *waitqueue.Waiter) {
+	if len(m.uncheckedArms) == 0 {
+		return
+	}
+	for i := range w.Arms {
+		if id, ok := m.queues.NextBehind(w.Arms[i].On, w.Arms[i].Side, w.Place(i)); ok {
+			m.recheckArm(id, w.Arms[i].On)
+		}
+	}
+}

@@ -1,0 +1,62 @@
+//go:build unix
+
+package machine_test
+
+import (
+	"flag"
+	"fmt"
+	"runtime"
+	"syscall"
+	"testing"
+	"time"
+
+	"coordd.dev/internal/core/machine"
+)
+
+var costlyOps = flag.Int("costly-ops", 16<<10, "how many ops or commands BenchmarkCostliest sends at once; the default fills a frame")
+
+// This reports the processor time of the costliest entry that the leader makes of each load. Run it with
+// -benchtime 1x, because each round builds its state again.
+func BenchmarkCostliest(b *testing.B) {
+	for _, c := range append(countedCases(), behindDeadlockCase()) {
+		b.Run(c.name, func(b *testing.B) { benchmarkCase(b, c, machine.MaxWaiters) })
+	}
+}
+
+// This reports the processor time of an entry that frees or wakes many things.
+func BenchmarkMass(b *testing.B) {
+	for _, c := range massCases() {
+		for _, n := range []int{10_000, 100_000, 1_000_000} {
+			if n <= machine.MaxWaiters || c.name == "holds expire" {
+				b.Run(fmt.Sprintf("%s/%d", c.name, n), func(b *testing.B) { benchmarkCase(b, c, n) })
+			}
+		}
+	}
+}
+
+func benchmarkCase(b *testing.B, c costlyCase, n int) {
+	var longest time.Duration
+	for range b.N {
+		r := newBuilder(b, machine.Version)
+		l := c.build(r, n)
+		entries := entriesOf(r.commands(l, *costlyOps))
+		runtime.GC()
+		for _, entry := range entries[:min(len(entries), 3)] {
+			before := usedCPU(b)
+			_, events := r.apply(l.elapsed, entry...)
+			longest = max(longest, usedCPU(b)-before)
+			r.checkAnswers(events)
+		}
+	}
+	b.ReportMetric(0, "ns/op") // it would include the building
+	b.ReportMetric(longest.Seconds()*1000, "cpu-ms/entry")
+}
+
+// usedCPU includes the garbage collector, and depends little on what else the machine does.
+func usedCPU(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}

@@ -1,0 +1,116 @@
+package machine
+
+import "coordd.dev/internal/core"
+
+// The wait-for graph grows with the queues, so that a search in a long queue runs out of budget. The graph
+// of the objects does not. An object leads to another one through a waiter that has arms on both, or through
+// one of its holds, if a wait for the other object names that hold.
+//
+// Every cycle of waits passes a hold, because waiters with several arms are in the same order in all their
+// queues. So a wait can only be in a cycle if its objects lead back to one of them through a hold.
+
+// An objectSearch explores the graph of the objects.
+type objectSearch struct {
+	m      *Machine
+	budget int
+	own    map[core.Object]bool // the objects from which it has started
+	seen   map[visit]bool
+	todo   []visit
+}
+
+// A visit is an object or a wait that the search has reached.
+type visit struct {
+	on       core.Object
+	wait     core.ID
+	pastHold bool // the way to it passes a hold
+}
+
+// isAcyclic reports whether it can show within a budget of edges that no wait with these arms is in a cycle.
+func (m *Machine) isAcyclic(arms []core.Arm, budget int) bool {
+	if len(arms) > budget {
+		return false
+	}
+	s := objectSearch{m: m, budget: budget, own: map[core.Object]bool{}, seen: map[visit]bool{}}
+	for i := range arms {
+		s.own[arms[i].On] = true
+	}
+	ok := s.addArms(arms, false)
+	for i := 0; ok && i < len(s.todo); i++ {
+		ok = s.addJointWaiters(s.todo[i]) && s.addNamedHolds(s.todo[i].on)
+	}
+	m.searched += budget - max(s.budget, 0)
+	return ok
+}
+
+// addArms adds the objects of arms. Like the other methods, it returns false if the search has come back
+// through a hold or has used up its budget.
+func (s *objectSearch) addArms(arms []core.Arm, pastHold bool) bool {
+	for i := range arms {
+		v := visit{on: arms[i].On, pastHold: pastHold}
+		if s.budget--; s.budget < 0 {
+			return false
+		}
+		if !v.on.Kind.CanDeadlock() || s.seen[v] {
+			continue
+		}
+		if pastHold && s.own[v.on] {
+			return false
+		}
+		s.seen[v], s.todo = true, append(s.todo, v)
+	}
+	return true
+}
+
+func (s *objectSearch) addWait(id core.ID, pastHold bool) bool {
+	v := visit{wait: id, pastHold: pastHold}
+	if s.budget--; s.seen[v] {
+		return s.budget >= 0
+	}
+	s.seen[v] = true
+	w, _ := s.m.queues.Get(id)
+	return s.addArms(w.Arms, pastHold)
+}
+
+func (s *objectSearch) addJointWaiters(v visit) bool {
+	for id := range s.m.queues.Joint(v.on) {
+		if !s.addWait(id, v.pastHold) {
+			return false
+		}
+	}
+	return true
+}
+
+// addNamedHolds adds the waits that name a hold of an object. It skips ahead in the holders and in the named
+// holds in turn, so that it is quick if there are few of either.
+func (s *objectSearch) addNamedHolds(on core.Object) bool {
+	for from := (core.ID{}); s.budget >= 0; s.budget-- {
+		holder, ok := s.m.nextHolder(on, from)
+		if !ok {
+			return true
+		}
+		if from, ok = s.m.queues.NextNamed(holder); !ok {
+			return true
+		}
+		if from != holder {
+			continue
+		}
+		for id := range s.m.queues.WaitsNaming(holder) {
+			if !s.addWait(id, true) {
+				return false
+			}
+		}
+		from.Seq++
+	}
+	return false
+}
+
+// nextHolder returns the first call that holds an object that can deadlock, from the given call on.
+func (m *Machine) nextHolder(on core.Object, from core.ID) (core.ID, bool) {
+	if on.Kind == core.Lock || on.Kind == core.Semaphore {
+		return m.locks.NextHolder(on, from)
+	}
+	for id := range m.objects(on.Kind).Holders(on) { // there is at most one
+		return id, id.Compare(from) >= 0
+	}
+	return core.ID{}, false
+}

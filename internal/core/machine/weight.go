@@ -1,0 +1,119 @@
+package machine
+
+import (
+	"coordd.dev/internal/core"
+	"coordd.dev/table"
+)
+
+// The size of a command says little about its work: ten bytes can ask for all entries of a map. So the
+// leader fills an entry by weight (rule H4). No result depends on weights, so they may differ between builds.
+
+// The log counts a weight like a size in bytes, of which an entry has 512 KiB.
+const (
+	// OpWeight is the weight of a simple op, such as a Lock. So an entry has at most 2,048 ops.
+	OpWeight = 256
+
+	// maxWeight keeps two such commands out of one entry, but leaves room for renewals, which go first.
+	maxWeight = 257 << 10
+
+	// maxFrameWeight is the weight at which Split ends a frame.
+	maxFrameWeight = 128 << 10
+)
+
+// Weight estimates the work of a command in the state that is worst for it. It leaves out the work for what
+// the command frees or wakes, because the commands that made these things have been weighed.
+func Weight(c Command) int {
+	ops := int64(1)
+	switch c := c.(type) {
+	case *Frame:
+		ops = int64(len(c.Acked) / 8)
+		for i := range c.Ops {
+			ops += c.Ops[i].cost()
+		}
+	case *Call:
+		ops += c.Op.cost()
+	case *Attach:
+		for _, r := range c.Wanted {
+			ops += int64(min(r.Last-r.First, MaxWanted)/8 + 1) //nolint:gosec // at most MaxWanted
+		}
+	case *Describe:
+		ops = describeCost
+	case *Read:
+		ops = mapCost(&c.Op)
+	case *List:
+		ops += min(max(c.Max, 1), maxListed)
+	case *Revoke, *Sessions: // these read all holds of a session, or of all sessions
+		return maxWeight
+	}
+	return int(min(ops*OpWeight, maxWeight))
+}
+
+// Split shortens a heavy frame, and returns the rest as another frame, or nil if the frame is light enough.
+// The two frames have the effect of the one if they are applied in this order.
+func (f *Frame) Split() (rest *Frame) {
+	weight := int64(0)
+	for i := range f.Ops {
+		if weight += f.Ops[i].cost() * OpWeight; weight > maxFrameWeight && i > 0 {
+			rest = &Frame{Session: f.Session, Epoch: f.Epoch, Ops: f.Ops[i:]}
+			f.Ops = f.Ops[:i]
+			break
+		}
+	}
+	return rest
+}
+
+// Costs of ops, in simple ops.
+const (
+	describeCost = 48  // reads 100 holders and 100 waiters, with all their arms
+	rangeCost    = 128 // reads table.MaxEntries entries
+	slotsCost    = 16  // writes the slots of a hold again
+	clearCost    = 256 // empties a map or a channel
+	redriveCost  = 512 // reads a dead-letter channel, and moves core.MaxRedrive elements
+)
+
+// cost returns the weight of an op, in simple ops.
+func (op *Op) cost() int64 {
+	switch op.Type {
+	case OpWait, OpCondWait:
+		return op.Wait.cost()
+	case OpRelease, OpReleaseSlots:
+		return slotsCost + int64(len(op.Slots)/8)
+	case OpDescribe:
+		return describeCost
+	case OpMap:
+		return mapCost(op.MapOp)
+	case OpDelete:
+		return clearCost
+	case OpRedrive:
+		return redriveCost
+	case OpKey:
+		return 1 + int64(len(op.KeyOp.Names)+len(op.KeyOp.Sessions))
+	default:
+		return 1
+	}
+}
+
+func (w *Wait) cost() int64 {
+	slots := int64(0) // each may be a range of its own
+	for i := range w.Arms {
+		if a := &w.Arms[i]; a.On.Kind == core.Semaphore && a.N > 0 && a.N <= core.MaxSlots {
+			slots += a.N
+		}
+	}
+	cost := int64(max(len(w.Arms), 1)) + min(slots, core.MaxSlots)/12
+	if w.Lineage != nil {
+		cost += int64(len(w.Lineage.Holds))
+	}
+	return cost
+}
+
+func mapCost(op *table.Op) int64 {
+	switch op.Verb {
+	case table.Range:
+		return rangeCost
+	case table.Clear:
+		return clearCost
+	default:
+		return 1
+	}
+}

@@ -1,0 +1,151 @@
+package waitqueue
+
+import (
+	"cmp"
+	"errors"
+	"iter"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"coordd.dev/internal/core"
+)
+
+// Some ops concern only a few waiters of a queue. An index of classes finds these without reading the
+// others. Most waiters are in no class.
+
+type class uint8
+
+const (
+	classLarge     class = iota + 1 // asks for more than one permit or token; the value is their number
+	classCandidate                  // can be handed a leadership; the value is its session
+	classJoint                      // has several arms, so that a deadlock can pass through it to another queue
+	classDemanding                  // accepts any capacity of a channel, but names a codec or, with the value 1, needs a buffer
+)
+
+// A classKey sorts the waiters of an object that are in a class by codec and value, and then by rank.
+type classKey struct {
+	class    class
+	object   core.Object
+	codec    string // only in classDemanding
+	value    uint64
+	priority int32
+	ticket   uint64
+}
+
+func (a classKey) Compare(b classKey) int {
+	if c := cmp.Or(cmp.Compare(a.class, b.class), a.object.Compare(b.object), strings.Compare(a.codec, b.codec)); c != 0 {
+		return c
+	}
+	return cmp.Or(cmp.Compare(a.value, b.value), cmp.Compare(b.priority, a.priority), cmp.Compare(a.ticket, b.ticket))
+}
+
+// classKeys yields the keys of a waiter. Arms in the same queue may have the same key.
+func (w *Waiter) classKeys(id core.ID) iter.Seq[classKey] {
+	return func(yield func(classKey) bool) {
+		several := len(w.Arms) > 1
+		for i := range w.Arms {
+			a := &w.Arms[i]
+			key := func(c class, value uint64) classKey { return classKey{c, a.On, "", value, w.Priority, w.Ticket} }
+			if a.N > 1 && !yield(key(classLarge, uint64(a.N))) {
+				return
+			}
+			if a.On.Kind.HasLeader() && (!several || w.Commit != core.CommitAll) && !yield(key(classCandidate, uint64(id.Session))) {
+				return
+			}
+			if several && a.On.Kind.CanDeadlock() && !yield(key(classJoint, 0)) {
+				return
+			}
+			demand := key(classDemanding, 0)
+			if demand.codec = a.Codec; a.Ack || a.After > 0 {
+				demand.value = 1
+			}
+			if a.Limit == core.AnyCapacity && (demand.codec != "" || demand.value != 0) && !yield(demand) {
+				return
+			}
+		}
+	}
+}
+
+// inClass yields the waiters of an object that are in a class, from a value on.
+func (q *Queues) inClass(c class, obj core.Object, from uint64) iter.Seq[core.ID] {
+	return func(yield func(core.ID) bool) {
+		for key, id := range q.classes.Scan(classKey{c, obj, "", from, math.MaxInt32, 0}) {
+			if key.class != c || key.object != obj || !yield(id) {
+				return
+			}
+		}
+	}
+}
+
+// Larger returns the waiters that ask a semaphore or limiter for more than n, in the order of service.
+func (q *Queues) Larger(obj core.Object, n int64) (ids []core.ID) {
+	if n < 1 {
+		for id := range q.OfObject(obj) {
+			ids = append(ids, id)
+		}
+		return ids
+	}
+	return q.inOrder(obj, slices.Collect(q.inClass(classLarge, obj, uint64(n)+1)))
+}
+
+// Unfit returns the waiters that accept any capacity of a channel and have an arm that does not fit it, in the
+// order of OfObject. It calls fits with arms that only have a codec, and Ack if they need a buffer.
+func (q *Queues) Unfit(obj core.Object, fits func(core.Arm) bool) (ids []core.ID) {
+	key, id, ok := q.classes.First(classKey{class: classDemanding, object: obj, priority: math.MaxInt32})
+	for ; ok && key.class == classDemanding && key.object == obj; key, id, ok = q.classes.First(key) {
+		if fits(core.Arm{On: obj, Limit: core.AnyCapacity, Codec: key.codec, Ack: key.value != 0}) {
+			key.value, key.priority, key.ticket = key.value+1, math.MaxInt32, 0 // skips all that demand the same
+		} else {
+			ids = append(ids, id)
+			key.ticket++
+		}
+	}
+	return q.inOrder(obj, ids)
+}
+
+// inOrder sorts waiters by their first positions in the queues of an object, and removes duplicates.
+func (q *Queues) inOrder(obj core.Object, ids []core.ID) []core.ID {
+	slices.SortFunc(ids, core.ID.Compare)
+	ids = slices.Compact(ids)
+	first := make(map[core.ID]position, len(ids)) // never iterated over
+	for _, id := range ids {
+		w, _ := q.waiters.Get(id)
+		at := position{side: math.MaxUint8}
+		for i := range w.Arms {
+			if w.Arms[i].On == obj && w.Arms[i].Side < at.side {
+				at = w.position(i)
+			}
+		}
+		first[id] = at
+	}
+	slices.SortFunc(ids, func(a, b core.ID) int { return first[a].Compare(first[b]) })
+	return ids
+}
+
+// FirstCandidate returns the first wait of a session for an election. It skips a LockAll that also
+// needs other objects.
+func (q *Queues) FirstCandidate(obj core.Object, of core.SessionID) (core.ID, bool) {
+	for id := range q.inClass(classCandidate, obj, uint64(of)) {
+		return id, id.Session == of
+	}
+	return core.ID{}, false
+}
+
+// Joint yields the waiters of an object that have several arms, if its kind can deadlock. The queues
+// must not change meanwhile.
+func (q *Queues) Joint(obj core.Object) iter.Seq[core.ID] { return q.inClass(classJoint, obj, 0) }
+
+func (q *Queues) checkClasses() error {
+	want := map[classKey]core.ID{}
+	for id, w := range q.waiters.All() {
+		for key := range w.classKeys(id) {
+			want[key] = id
+		}
+	}
+	if !maps.Equal(maps.Collect(q.classes.All()), want) {
+		return errors.New("the index of the classes differs from the waiters")
+	}
+	return nil
+}
