@@ -27,7 +27,7 @@ var limitSources = map[string]string{
 	"objects in a `LockAll`":              "core.MaxArms",
 	"elements that a `Select` offers":     "client.maxSelect",
 	"holds that the context of a call":    "core.MaxLineage",
-	"edges that a search for a deadlock":  "machine.maxSearchEdges",
+	"edges that a search for a deadlock":  "machine.maxSearchEdges machine.longEntryEdges",
 	"lock delay":                          "core.MaxLockDelay",
 	"minimum hold":                        "core.MaxMinHold",
 	"limit of a semaphore":                "core.MaxPermits",
