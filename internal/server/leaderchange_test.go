@@ -276,6 +276,34 @@ func TestStoppedLeaderIsReplaced(t *testing.T) {
 	})
 }
 
+// A client that does not answer delays the stop of its node. If that node gets the leadership meanwhile, it must
+// not keep it for so long, because it serves nobody.
+func TestStoppingNodeThatLeadsEndsSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		leader := c.leader()
+		follower := (leader + 1) % 3
+		if _, err := c.sessions(follower).ListSessions(t.Context(), &coordv1.ListSessionsRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		c.network.Isolate("client")
+		stopped := make(chan struct{})
+		go func() {
+			defer close(stopped)
+			c.stopNode(c.nodes[follower])
+		}()
+		time.Sleep(100 * time.Millisecond)
+		if err := c.nodes[leader].engine.Transfer(t.Context(), c.nodes[follower].id); err != nil {
+			t.Fatal(err)
+		}
+		begin := time.Now()
+		<-stopped
+		if c.leader(); time.Since(begin) > time.Second {
+			t.Errorf("the other nodes had a leader that serves after %v", time.Since(begin))
+		}
+	})
+}
+
 func TestCallWaitsOnAfterLeaderStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t)

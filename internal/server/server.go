@@ -48,6 +48,10 @@ const (
 	transferLimit  = 3 * time.Second  // to hand over leadership
 	idleLimit      = 10 * time.Minute // before a connection without calls is closed
 	minPing        = 2 * time.Second  // a client that pings more often loses its connection
+
+	// leaderDrainLimit is how long a node that stops waits for calls while it leads. It accepts no further
+	// calls, so nobody can use the cluster meanwhile.
+	leaderDrainLimit = 500 * time.Millisecond
 )
 
 // A Server serves the API of coordd, health checks and reflection for one node. While the node
@@ -277,34 +281,47 @@ func (s *Server) Stop(ctx context.Context) error {
 // handOver gives leadership to another voter, if there is one. If that fails, the others elect a
 // leader by themselves a little later.
 func (s *Server) handOver(ctx context.Context) {
-	engine := s.cfg.Log.Engine()
-	leadership, _ := s.cfg.Log.Leadership()
-	other := func(m raftstore.Member) bool { return m.Voter && m.ID != s.cfg.NodeID }
-	if !leadership.Leading || !slices.ContainsFunc(engine.Members(), other) {
+	if leadership, _ := s.cfg.Log.Leadership(); !leadership.Leading || !s.hasOtherVoter() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferLimit)
 	defer cancel()
-	if err := engine.Transfer(ctx, ""); err != nil {
+	if err := s.cfg.Log.Engine().Transfer(ctx, ""); err != nil {
 		s.cfg.Logger.Info("hand over leadership", "err", err) // for example because the others stop too
 	}
 }
 
-// drain waits for calls in progress until ctx ends.
-func (s *Server) drain(ctx context.Context) error {
+func (s *Server) hasOtherVoter() bool {
+	return slices.ContainsFunc(s.cfg.Log.Engine().Members(), func(m raftstore.Member) bool { return m.Voter && m.ID != s.cfg.NodeID })
+}
+
+// drain waits for calls in progress until ctx ends. The engine still runs, so this node may keep the
+// leadership or get it again. Then drain gives up early.
+func (s *Server) drain(ctx context.Context) (err error) {
 	done := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
 		close(done)
 	}()
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
+	for err == nil {
+		var blocksCluster <-chan time.Time
+		leadership, changed := s.cfg.Log.Leadership()
+		if leadership.Leading && s.hasOtherVoter() {
+			blocksCluster = time.After(leaderDrainLimit)
+		}
+		select {
+		case <-done:
+			return nil
+		case <-changed:
+		case <-blocksCluster:
+			err = errors.New("this node leads, and must make way for another one")
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		}
 	}
 	s.grpc.Stop() // also ends GracefulStop
 	<-done
-	return fmt.Errorf("drain calls: %w", context.Cause(ctx))
+	return fmt.Errorf("drain calls: %w", err)
 }
 
 // UnreachableMembers returns how many members do not answer this node. It is 0 unless this node leads.
