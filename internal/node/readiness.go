@@ -135,6 +135,9 @@ func (n *Node) watchReadiness(ctx context.Context, log *raftstore.Log) error {
 		} else {
 			first()
 		}
+		if n.identity.Phase() == peer.PhaseAdopted {
+			interval = unreadyInterval // it waits for its vote
+		}
 		if status.shouldLog(state, time.Now()) {
 			n.logReadiness(ctx, status.level, state, log.Engine())
 		}
@@ -157,6 +160,12 @@ func (n *Node) storeMembership(engine raftstore.Engine) error {
 	// The members are stored first. Otherwise a crash between the two writes would leave a member that knows no others.
 	if err := n.identity.SetMembers(engine.Members()); err != nil {
 		return err
+	}
+	// Another leader can undo the entry that adds a node, which must then be able to join again. A node gets its
+	// vote only after that entry is committed. etcd reports no members before that.
+	hasVote := func(m raftstore.Member) bool { return m.ID == n.identity.NodeID() && m.Voter }
+	if n.cfg.Engine == EngineRaft && !slices.ContainsFunc(engine.Members(), hasVote) {
+		return nil
 	}
 	return n.identity.ConfirmMember()
 }

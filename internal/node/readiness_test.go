@@ -20,6 +20,29 @@ type memberList struct {
 
 func (r memberList) Members() []raftstore.Member { return r.members }
 
+func (memberList) State() (raftstore.State, <-chan struct{}) {
+	return raftstore.State{LeaderID: "another"}, nil
+}
+
+// Another leader may undo the entry that adds a node. If the node took itself for a member, it could not be added again.
+func TestNodeIsAMemberOnceItVotes(t *testing.T) {
+	identity, err := peer.OpenIdentity(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer identity.Close()
+	if err := identity.Adopt("c1"); err != nil {
+		t.Fatal(err)
+	}
+	n := &Node{identity: identity, cfg: Config{Engine: EngineRaft}}
+	for _, votes := range []bool{false, true} {
+		err := n.storeMembership(memberList{members: []raftstore.Member{{ID: "another", Voter: true}, {ID: identity.NodeID(), Voter: votes}}})
+		if err != nil || (identity.Phase() == peer.PhaseMember) != votes {
+			t.Errorf("with a vote: %t; phase %s, error %v", votes, identity.Phase(), err)
+		}
+	}
+}
+
 // A node that restarts does not know the members at first. The log says that the node was removed
 // only once it knows them and is not among them.
 func TestRemovedNodeIsTold(t *testing.T) {

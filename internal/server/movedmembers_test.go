@@ -93,3 +93,20 @@ func TestMemberReplacedHalfway(t *testing.T) {
 		})
 	}
 }
+
+// A node that gives up its data again before it has a vote still names the member that it has replaced.
+func TestMemberWithoutAVoteIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startManagedCluster(t)
+		engine := c.nodes[c.leader()].engine
+		if err := engine.SetMember(t.Context(), raftstore.Member{ID: "second", Address: "n4:7601"}); err != nil {
+			t.Fatal(err)
+		}
+		c.startNonMember("third", "n4:7601")
+		c.setPeer(membership.Peer{NodeID: "third", ClusterID: "c1", Address: "n4:7601", Replaces: "first"})
+		time.Sleep(time.Minute)
+		if got := fmt.Sprint(engine.Members()); !strings.Contains(got, "{third n4:7601 ") || strings.Contains(got, "second") {
+			t.Errorf("the members are %s, want third instead of second", got)
+		}
+	})
+}

@@ -36,7 +36,7 @@ const (
 	PhaseDecided Phase = "decided"
 	// PhaseAdopted means that the node has the cluster id of other nodes, and is not a member yet.
 	PhaseAdopted Phase = "adopted"
-	// PhaseMember means that the engine's own data have a configuration with this node.
+	// PhaseMember means that the engine's own data have a configuration with this node, which no leader can undo.
 	PhaseMember Phase = "member"
 )
 

@@ -88,3 +88,9 @@ func (r *Reconciler) countVoters(views map[string]reply, members []raftstore.Mem
 func (r *Reconciler) AskVoters(ctx context.Context, members []raftstore.Member, without string) (answer, voters int) {
 	return r.countVoters(r.askAll(ctx, members), members, without)
 }
+
+// replaces reports whether a node that answers at the address of a member takes its place. If that member gave up
+// its data before it got a vote, the node still names the member before it.
+func (p *Peer) replaces(m raftstore.Member) bool {
+	return p.Replaces == m.ID || p.Replaces != "" && !m.Voter
+}

@@ -146,7 +146,7 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 		return engine.SetMember(ctx, m)
 	case m.Address != AddressOf(m) && isTaken(members, AddressOf(m)):
 		return engine.RemoveMember(ctx, m.ID) // the node that replaces it is a member already
-	case v.err == nil && v.peer.Replaces == m.ID && v.peer.ClusterID == t.cfg.ClusterID:
+	case v.err == nil && v.peer.ClusterID == t.cfg.ClusterID && v.peer.replaces(m):
 		return t.replace(ctx, m, members, views)
 	}
 	return t.updateAddress(ctx, m, members)
