@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,10 +28,6 @@ const workerEnv = "JEPSEN_WORKER"
 
 // dialTimeout is how long a client process looks for the cluster. It is longer than any fault.
 const dialTimeout = 2 * time.Minute
-
-// defaultTTL is the TTL of sessions whose workload does not need a special one. Leases survive the loss
-// of a leader, but end during longer faults.
-const defaultTTL = 3 * time.Second
 
 // A workerConfig tells a client process what to do. With -release, clients of an older release read it
 // too: do not rename its fields.
@@ -140,27 +135,8 @@ func (c workerConfig) runWorkloads(ctx context.Context, conn *client.Client, rec
 func (c workerConfig) runThread(ctx context.Context, conn *client.Client, recorder *history.Recorder, l load.Workload, i int) error {
 	seed := fnv.New64a()
 	fmt.Fprint(seed, c.Process, l.Name, i)
-	w := &load.Worker{
-		TTL: cmp.Or(l.TTL, defaultTTL), History: recorder, Register: c.Register, Pace: c.Pace,
-		Rand: rand.New(rand.NewPCG(c.Seed, seed.Sum64())),
-	}
-	onLost := func(*client.LostError) {}
-	if l.UnlockPanics {
-		onLost = nil
-	}
-	session, err := conn.NewSession(ctx, client.WithTTL(w.TTL), client.WithOnLost(onLost))
-	if ctx.Err() != nil {
-		return nil //nolint:nilerr // SIGTERM came before the session was open
-	}
-	if err != nil {
-		return fmt.Errorf("open session: %w", err)
-	}
-	w.Client = session
-	w.Dial, w.DialRedis = c.dial, c.dialRedis
-	if c.Final {
-		err = l.Final(ctx, w)
-	} else {
-		l.Run(ctx, w)
-	}
-	return errors.Join(err, session.Close())
+	return l.Work(ctx, conn, &load.Worker{
+		Rand: rand.New(rand.NewPCG(c.Seed, seed.Sum64())), History: recorder, Pace: c.Pace,
+		Dial: c.dial, DialRedis: c.dialRedis, Register: c.Register, Endpoints: c.Endpoints,
+	}, c.Final)
 }

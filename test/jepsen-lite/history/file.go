@@ -15,8 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Now returns the time on the clock that all histories use.
-func Now() int64 {
+// Now returns the time on the clock that all histories use. A simulation replaces it by its virtual clock.
+var Now = monotonicNow //nolint:gochecknoglobals // as time.Now, it is called everywhere
+
+func monotonicNow() int64 {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
 		panic(fmt.Sprintf("read the monotonic clock: %v", err)) // every Linux has this clock

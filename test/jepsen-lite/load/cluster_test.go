@@ -30,7 +30,7 @@ func TestWorkloads(t *testing.T) {
 	processes := []*client.Client{r.cluster.Dial(client.WithDelegation()), r.cluster.Dial(client.WithDelegation()), r.cluster.Dial()}
 	var workers []func() // started together, because it takes long to open a session while others work
 	for i, process := range processes {
-		for _, w := range Workloads() {
+		for _, w := range withoutJSON() {
 			for thread := range testenv.Size(1, w.Threads) {
 				session, err := process.NewSession(ctx, client.WithTTL(ttlOf(w)))
 				if err != nil {
@@ -103,6 +103,11 @@ func TestLateWrite(t *testing.T) {
 	}
 }
 
+// withoutJSON returns the workloads that the nodes of coordtest can serve.
+func withoutJSON() []Workload {
+	return slices.DeleteFunc(Workloads(), func(w Workload) bool { return w.Name == "json" })
+}
+
 // A testRun has a cluster, a register server and a history for the workers of a test.
 type testRun struct {
 	t        *testing.T
@@ -159,7 +164,7 @@ func (r *testRun) awaitProgress() {
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		for _, w := range Workloads() {
+		for _, w := range withoutJSON() {
 			if !slices.ContainsFunc(ops, func(o *history.Op) bool {
 				return o.Outcome == history.OK && workloadOf([]*history.Op{o}) == w.Name
 			}) {
@@ -193,7 +198,7 @@ func (r *testRun) causeFaults(paused *client.Client) {
 func (r *testRun) finalReads() {
 	ctx, cancel := context.WithTimeout(r.t.Context(), testenv.Patience)
 	defer cancel()
-	for _, w := range Workloads() {
+	for _, w := range withoutJSON() {
 		if w.Final == nil {
 			continue
 		}
@@ -224,7 +229,7 @@ func reportViolations(t *testing.T, ops []*history.Op) {
 		name, _, _ := strings.Cut(o.Object, "/")
 		byWorkload[name] = append(byWorkload[name], o)
 	}
-	for _, w := range Workloads() {
+	for _, w := range withoutJSON() {
 		begin := time.Now()
 		verdicts := w.Check(byWorkload[w.Name])
 		t.Logf("%s: %d operations checked in %v", w.Name, len(byWorkload[w.Name]), time.Since(begin))

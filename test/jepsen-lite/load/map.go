@@ -71,7 +71,7 @@ func (m *mapUser) handle() *client.Map[string, string] {
 
 // step does one operation on a random key.
 func (m *mapUser) step(ctx context.Context) {
-	if now := period(mapPeriod); now != m.number {
+	if now := period(mapPeriod); now != m.number || m.known == nil {
 		m.number, m.known = now, map[string]string{}
 	}
 	// The timeout is long, because each change that is given up has an unknown outcome.

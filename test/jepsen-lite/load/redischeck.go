@@ -7,6 +7,9 @@ import (
 	"coordd.dev/test/jepsen-lite/history"
 )
 
+// CountLateReleases counts the values whose release may have been executed after their key had ended.
+const CountLateReleases = "values with a late release"
+
 // checkRedis turns what Redis clients have recorded into locks and unlocks, and checks these together with those of
 // the native clients. A key whose token is not known counts only for the exclusion.
 func checkRedis(ops []*history.Op) []Verdict {
@@ -34,7 +37,7 @@ func checkRedis(ops []*history.Op) []Verdict {
 			}
 		}
 	}
-	lifetime.count("values with a late release", len(late))
+	lifetime.count(CountLateReleases, len(late))
 	verdicts := []Verdict{lifetime, checkUniqueTokens(withTokens)}
 	var holds []*hold
 	if b := holdHistories(all)[redisLock]; b != nil {

@@ -154,7 +154,7 @@ type registerClient struct {
 }
 
 func newRegisterClient(w *Worker, fenced bool) *registerClient {
-	t := &http.Transport{}
+	t := &http.Transport{DialContext: w.DialHTTP}
 	path := "plain"
 	if fenced {
 		path = "fenced"

@@ -1,8 +1,10 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"time"
@@ -29,10 +31,42 @@ type Worker struct {
 	// Register is the address (host:port) of a server with a [Register] as its handler.
 	Register string
 
+	// Endpoints are the addresses (host:port) at which the nodes serve JSON.
+	Endpoints []string
+
+	// DialHTTP connects to Register and Endpoints. The default is TCP.
+	DialHTTP func(ctx context.Context, network, address string) (net.Conn, error)
+
 	// Pace is the average pause between two steps of a worker. It limits the load on the machine.
 	Pace time.Duration
 
 	sessionLock *client.Hold // see sessionID
+}
+
+// defaultTTL is the TTL of sessions whose workload does not need a special one. Leases survive the loss
+// of a leader, but end during longer faults.
+const defaultTTL = 3 * time.Second
+
+// Work opens a session on conn as the workload needs it, which sets w.Client and w.TTL. It calls Run, or Final
+// if final is set, and closes the session.
+func (l Workload) Work(ctx context.Context, conn *client.Client, w *Worker, final bool) (err error) {
+	onLost := func(*client.LostError) {}
+	if l.UnlockPanics {
+		onLost = nil
+	}
+	w.TTL = cmp.Or(l.TTL, defaultTTL)
+	w.Client, err = conn.NewSession(ctx, client.WithTTL(w.TTL), client.WithOnLost(onLost))
+	switch {
+	case err != nil && ctx.Err() != nil && !final:
+		return nil // the work was over before the session was open
+	case err != nil:
+		return fmt.Errorf("open session: %w", err)
+	case final:
+		err = l.Final(ctx, w)
+	default:
+		l.Run(ctx, w)
+	}
+	return errors.Join(err, w.Client.Close())
 }
 
 // repeat calls step until ctx ends, with pauses in between.

@@ -62,6 +62,7 @@ func Workloads() []Workload {
 		expiryWorkload(),
 		queueWorkload(),
 		redisWorkload(),
+		jsonWorkload(),
 	}
 }
 
@@ -72,6 +73,12 @@ type Verdict struct {
 	Checked    int            `json:"checked"` // number of operations that the checker looked at
 	Violations []string       `json:"faults"`  // with the IDs of the operations; empty if the check passed
 	Counts     map[string]int `json:"counts,omitempty"`
+}
+
+// OfEffort reports whether the verdict says only whether the history is long and varied enough to prove
+// something. Short runs may fail it.
+func (v *Verdict) OfEffort() bool {
+	return v.Checker == "coverage" || strings.HasPrefix(v.Checker, "progress")
 }
 
 // maxViolations limits the violations that a verdict lists.
