@@ -25,6 +25,10 @@ FUZZTIME ?= 60
 SIMTIME  ?= 20
 SEEDS    ?= 10000
 
+# For `make cluster-sim`: a case to repeat, such as CASE='seed=7 steps=0-3', and flags; test/cluster-sim/doc.go has examples.
+CASE         ?=
+CLUSTERFLAGS ?=
+
 # Flags for coordd dev in `make run`, such as RUNFLAGS='--nodes 1'.
 RUNFLAGS ?=
 
@@ -35,9 +39,9 @@ CONSOLEFLAGS ?=
 PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 
 # `make race` leaves out packages that have no goroutines, and the tests that mainly read sources or run programs
-# that are built without the race detector.
+# that are built without the race detector. cluster-sim changes addresses of members, where raft has a harmless race.
 NORACE := channel|election|latch|limiter|lock|table|internal/core(/.*)?|test/(sim|jepsen-lite/report)
-NORACE := $(NORACE)|internal/(arch|buildinfo)|test/(compat|crash|docs|e2e|overlay|planted|quickstart)
+NORACE := $(NORACE)|internal/(arch|buildinfo)|test/(cluster-sim(/.*)?|compat|crash|docs|e2e|overlay|planted|quickstart)
 RACE    = $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE))$$')
 
 # Many tests wait most of the time, so one more package runs than there are processors.
@@ -69,7 +73,7 @@ ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race compile-race fuzz exact abuse crash sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
+.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race compile-race fuzz exact abuse crash sim cluster-sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -107,6 +111,7 @@ QUICK = $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{
 test: export GOGC = 200
 test: build ## run the quick tests, which need only Go
 	RAPID_SEED=1 $(GOTEST) -short -skip '^Example' $(QUICK) ./test/sim
+	$(GOTEST) -short -tags noetcd ./test/cluster-sim/world
 	$(GOTEST) -count=1 ./test/quickstart -args -bin '$(CURDIR)/bin'
 
 # These programs are linked once for all packages; see daemons.Build.
@@ -184,6 +189,9 @@ abuse: ## attack a cluster with many connections, streams and waiting calls whil
 
 sim: ## simulate clients and cluster under faults: SEEDS=10000 runs or more, for SIMTIME=20 seconds
 	$(GO) run ./test/sim -seeds $(SEEDS) -duration $(SIMTIME)s $(if $(SEED),-seed $(SEED))
+
+cluster-sim: ## run real nodes and clients under faults in virtual time for a minute; CASE repeats a failure
+	$(GO) run ./test/cluster-sim $(if $(SEED),-seed $(SEED)) $(if $(CASE),-case '$(CASE)') $(CLUSTERFLAGS)
 
 planted: ## check that a test catches each known bug; PLANTED='lifo chan-*' selects some
 	$(GO) run ./test/planted $(PLANTED)

@@ -21,6 +21,7 @@ import (
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
+	"coordd.dev/raftstore/hraft"
 )
 
 const (
@@ -83,6 +84,12 @@ func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 	}
 	n.logger = n.recentLog.tee(logger) // for CollectDebug
 	ports.logFailures(n.logger)
+	if ports.OpenDisk == nil {
+		ports.OpenDisk = hraft.OpenDisk
+	}
+	if ports.OpenRaft == nil {
+		ports.OpenRaft = hraft.Open
+	}
 	n.engineLogger = slog.New(newLimitedHandler(n.logger.Handler(), n.stopping))
 	var errs [3]error
 	n.clientAddress, errs[0] = advertisedAddress("client", cfg.AdvertiseClient, cfg.ListenClient, ports.Client)

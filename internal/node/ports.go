@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/raftstore/hraft"
 )
 
 // Ports are the open ports of a node, before TLS. [Config.Listen] opens them; a test may use listeners in memory.
@@ -21,6 +22,11 @@ type Ports struct {
 
 	// DialPeer connects to the peer port of another node, on the network of these ports. The default is TCP.
 	DialPeer func(ctx context.Context, address string) (net.Conn, error)
+
+	// OpenDisk and OpenRaft let a simulation give the node a disk in memory, and watch its engine. The defaults
+	// are hraft.OpenDisk and hraft.Open.
+	OpenDisk func(dir string, logger *slog.Logger) (*hraft.Disk, error)
+	OpenRaft func(hraft.Config) (*hraft.Engine, error)
 }
 
 // Listen opens the ports. That is the first thing that a node does, so that a port in use is

@@ -27,7 +27,7 @@ func (n *Node) openRaft(ctx context.Context) (raftstore.Engine, io.Closer, error
 	if err != nil {
 		return nil, nil, err
 	}
-	engine, err := hraft.Open(hraft.Config{
+	engine, err := n.ports.OpenRaft(hraft.Config{
 		LocalID:       n.identity.NodeID(),
 		Machine:       n.replica,
 		Stream:        n.mux.Raft(),
@@ -88,7 +88,7 @@ func (n *Node) openDisk(ctx context.Context) (*hraft.Disk, error) {
 	if err := checkMachineFormat(dir); err != nil {
 		return nil, fmt.Errorf("open disk: %w", err)
 	}
-	disk, err := hraft.OpenDisk(dir, n.engineLogger)
+	disk, err := n.ports.OpenDisk(dir, n.engineLogger)
 	if err != nil {
 		return nil, err
 	}

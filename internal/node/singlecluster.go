@@ -76,7 +76,7 @@ func (n *Node) readHistory(ctx context.Context) (engineDir string, h clusterHist
 	case !dirExists(raftDir) || checkMachineFormat(raftDir) != nil:
 		return raftDir, clusterHistory{} // OpenDisk would change the directory
 	}
-	disk, err := hraft.OpenDisk(raftDir, n.engineLogger)
+	disk, err := n.ports.OpenDisk(raftDir, n.engineLogger)
 	if err != nil {
 		return raftDir, clusterHistory{}
 	}

@@ -81,6 +81,16 @@ func OpenDisk(dir string, logger *slog.Logger) (_ *Disk, err error) {
 	return d, nil
 }
 
+// NewDisk returns a Disk without files, on stores such as those of package hrafttest. Like OpenDisk, it writes
+// a vote in one step.
+func NewDisk(log raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore) (*Disk, error) {
+	votes, err := openVoteStore(stable, false)
+	if err != nil {
+		return nil, fmt.Errorf("open disk: %w", err)
+	}
+	return &Disk{LogStore: log, StableStore: votes, SnapshotStore: snapshots}, nil
+}
+
 // openLog opens the log and verifies it.
 func (d *Disk) openLog(dir, walDir string, logger *slog.Logger) error {
 	snapshot, err := newestPosition(d.SnapshotStore)
@@ -166,7 +176,9 @@ func (d *Disk) Close() error {
 	if d.endMark != nil {
 		errs = append(errs, d.endMark.close())
 	}
-	errs = append(errs, d.lock.Close())
+	if d.lock != nil {
+		errs = append(errs, d.lock.Close())
+	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("close disk: %w", err)
 	}

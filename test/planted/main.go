@@ -5,6 +5,8 @@
 //	go run ./test/planted                  try all bugs; make planted does the same
 //	go run ./test/planted lifo 'chan-*'    try these
 //	go run ./test/planted -list            list the bugs
+//	go run ./test/planted -search 5m 'raft-*'
+//	                                       let test/cluster-sim search for these, in place of their tests
 //
 // A bug is a list of edits of source files. The edited files exist only in the build, never in the
 // tree (package overlay). If the text that an edit replaces changes, the tests of this package fail
@@ -22,6 +24,7 @@ import (
 	"strings"
 	"time"
 
+	"coordd.dev/test/cluster-sim/search"
 	"coordd.dev/test/overlay"
 )
 
@@ -35,6 +38,7 @@ func main() {
 func mainErr(ctx context.Context, args []string, out io.Writer) error {
 	f := flag.NewFlagSet("planted", flag.ContinueOnError)
 	simTime := f.Duration("duration", 10*time.Second, "run the simulation at least this long for each bug")
+	searchTime := f.Duration("search", 0, "let the simulation of the whole cluster search this long for each bug, from a random seed on")
 	listOnly := f.Bool("list", false, "list the bugs and try none")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -62,12 +66,19 @@ func mainErr(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	if *searchTime > 0 {
+		world, err := search.Build(ctx, root, dir, edits, false)
+		if err != nil {
+			return err
+		}
+		return tryAll(ctx, searcher{world, *searchTime}.try, chosen, out)
+	}
 	list, err := overlay.Write(root, dir, edits)
 	if err != nil {
 		return err
 	}
 	r := &runner{root: root, dir: dir, overlay: list, simTime: *simTime, programs: map[string]string{}}
-	return tryAll(ctx, r, chosen, out)
+	return tryAll(ctx, r.try, chosen, out)
 }
 
 // choose returns the bugs whose names match any of the patterns, or all bugs if there is no pattern.
@@ -96,12 +107,12 @@ func choose(all []bug, patterns []string) ([]bug, error) {
 }
 
 // tryAll prints for each bug whether it was caught, and returns an error if one was not.
-func tryAll(ctx context.Context, r *runner, chosen []bug, out io.Writer) error {
+func tryAll(ctx context.Context, try func(context.Context, int, *bug) (result, error), chosen []bug, out io.Writer) error {
 	begin := time.Now()
 	var missed []string
 	var total, longest time.Duration
 	for i, b := range chosen {
-		res, err := r.try(ctx, i+1, &b)
+		res, err := try(ctx, i+1, &b)
 		if err != nil {
 			return fmt.Errorf("plant %s: %w", b.name, err)
 		}

@@ -10,8 +10,13 @@ import (
 	"time"
 )
 
-// pipeSize is how many bytes can be on their way in one direction.
-const pipeSize = 1 << 20
+const (
+	// pipeSize is how many bytes can be on their way in one direction.
+	pipeSize = 1 << 20
+
+	// keepAlive is how long Go lets a TCP connection be silent before it sends a probe.
+	keepAlive = 15 * time.Second
+)
 
 // A conn is one end of a connection.
 type conn struct {
@@ -27,7 +32,17 @@ var _ net.Conn = (*conn)(nil)
 func (c *conn) Read(p []byte) (int, error) { return c.in.read(p) }
 
 // Write is part of net.Conn.
-func (c *conn) Write(p []byte) (int, error) { return c.out.write(p) }
+func (c *conn) Write(p []byte) (int, error) {
+	written := 0
+	for {
+		n, again, err := c.out.tryWrite(p[written:], c.in.endHasArrived())
+		written += n
+		if again.changed == nil {
+			return written, err
+		}
+		again.do()
+	}
+}
 
 // Close is part of net.Conn. Data that were written before still arrive.
 func (c *conn) Close() error {
@@ -37,6 +52,11 @@ func (c *conn) Close() error {
 	c.in.closeReader()
 	c.out.closeWriter(io.EOF)
 	return nil
+}
+
+func (c *conn) reset() {
+	c.in.closeWriter(syscall.ECONNRESET)
+	c.out.closeWriter(syscall.ECONNRESET)
 }
 
 // LocalAddr is part of net.Conn.
@@ -65,11 +85,38 @@ type pipe struct {
 	from, to string
 
 	mu             sync.Mutex
-	buf            []byte // data that were written and not read yet
-	readerClosed   bool   // the reader has closed the connection
-	writerClosed   error  // nil until the writer has closed the connection; then the error that the reader gets at the end
+	buf            []byte    // data that were written and not read yet
+	delayed        []segment // the end of buf, as far as it has not arrived
+	readerClosed   bool      // the reader has closed the connection
+	writerClosed   error     // nil until the writer has closed the connection; then the error that the reader gets at the end
+	endArrives     time.Time // when the reader can learn of writerClosed
+	vanished       bool      // the writer has lost its power, and the reader has not sent anything since
 	reader, writer deadline
-	changed        chan struct{} // closed when one of the fields above changes
+	changed        chan struct{} // closed when one of the fields above changes; nil while nobody waits
+}
+
+// A segment is the data of one write on their way.
+type segment struct {
+	size    int
+	arrives time.Time
+}
+
+// A wait says when to try a read or a write again.
+type wait struct {
+	changed, linked <-chan struct{} // closed when the pipe or the partitions change
+	until           time.Time       // zero if only a change helps
+}
+
+func (w wait) do() {
+	var arrived <-chan time.Time
+	if !w.until.IsZero() {
+		arrived = time.After(time.Until(w.until))
+	}
+	select {
+	case <-w.changed:
+	case <-w.linked:
+	case <-arrived:
+	}
 }
 
 // A deadline is the time at which reads or writes fail.
@@ -78,14 +125,20 @@ type deadline struct {
 	passed bool
 }
 
-func newPipe(n *Network, from, to string) *pipe {
-	return &pipe{network: n, from: from, to: to, changed: make(chan struct{})}
-}
-
 // change wakes all goroutines that wait for the pipe. It is called with mu held.
 func (p *pipe) change() {
-	close(p.changed)
-	p.changed = make(chan struct{})
+	if p.changed != nil {
+		close(p.changed)
+		p.changed = nil
+	}
+}
+
+// waitFor returns a wait that also ends when the pipe changes. It is called with mu held.
+func (p *pipe) waitFor(linked <-chan struct{}, until time.Time) wait {
+	if p.changed == nil {
+		p.changed = make(chan struct{})
+	}
+	return wait{p.changed, linked, until}
 }
 
 func (d *deadline) stop() {
@@ -120,93 +173,91 @@ func (d *deadline) set(p *pipe, t time.Time) {
 
 func (p *pipe) read(b []byte) (int, error) {
 	for {
-		n, changed, linked, err := p.tryRead(b)
-		if changed == nil {
+		n, again, err := p.tryRead(b)
+		if again.changed == nil {
 			return n, err
 		}
-		select {
-		case <-changed:
-		case <-linked:
-		}
+		again.do()
 	}
 }
 
-// tryRead reads without blocking. If there is nothing to read, it returns channels that are closed when
-// the pipe or the partitions change. It checks the partitions with mu held. Otherwise data written
-// after the beginning of a partition could still reach a reader that had checked before.
-func (p *pipe) tryRead(b []byte) (n int, changed, linked <-chan struct{}, err error) {
+// tryRead reads without blocking. If there is nothing to read, it says when to try again. It checks the
+// partitions with mu held. Otherwise data written after the beginning of a partition could still reach a
+// reader that had checked before.
+func (p *pipe) tryRead(b []byte) (n int, again wait, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	up, linked := p.network.link(p.from, p.to)
-	switch {
+	switch arrived := p.arrived(); {
 	case p.readerClosed:
-		return 0, nil, nil, net.ErrClosed
+		return 0, wait{}, net.ErrClosed
 	case p.reader.passed:
-		return 0, nil, nil, os.ErrDeadlineExceeded
+		return 0, wait{}, os.ErrDeadlineExceeded
 	case len(b) == 0:
-		return 0, nil, nil, nil
+		return 0, wait{}, nil
 	case !up:
-		return 0, p.changed, linked, nil
-	case len(p.buf) > 0:
-		n = copy(b, p.buf)
+		return 0, p.waitFor(linked, time.Time{}), nil
+	case arrived > 0:
+		n = copy(b, p.buf[:arrived])
 		if p.buf = p.buf[n:]; len(p.buf) == 0 {
 			p.buf = nil
 		}
 		p.change()
-		return n, nil, nil, nil
-	case p.writerClosed != nil:
-		return 0, nil, nil, p.writerClosed
+		return n, wait{}, nil
+	case len(p.delayed) > 0:
+		return 0, p.waitFor(nil, p.delayed[0].arrives), nil
+	case p.writerClosed != nil && !time.Now().Before(p.endArrives):
+		return 0, wait{}, p.writerClosed
 	}
-	return 0, p.changed, linked, nil
+	return 0, p.waitFor(nil, p.endArrives), nil
 }
 
-func (p *pipe) write(b []byte) (int, error) {
-	written := 0
-	for {
-		n, changed, linked, err := p.tryWrite(b[written:])
-		written += n
-		if changed == nil {
-			return written, err
-		}
-		select {
-		case <-changed:
-		case <-linked:
-		}
+// arrived returns how many bytes of buf have arrived. It is called with mu held.
+func (p *pipe) arrived() int {
+	for len(p.delayed) > 0 && !time.Now().Before(p.delayed[0].arrives) {
+		p.delayed = p.delayed[1:]
 	}
+	n := len(p.buf)
+	for _, s := range p.delayed {
+		n -= s.size
+	}
+	return n
 }
 
-// tryWrite writes without blocking. If it did not write everything, it returns channels as tryRead
-// does.
-func (p *pipe) tryWrite(b []byte) (n int, changed, linked <-chan struct{}, err error) {
+// tryWrite writes without blocking. If it did not write everything, it says when to try again.
+// informed is true if the writer can know that the reader has closed the connection.
+func (p *pipe) tryWrite(b []byte, informed bool) (n int, again wait, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	up, linked := p.network.link(p.from, p.to)
 	switch {
-	case p.writerClosed != nil:
-		return 0, nil, nil, net.ErrClosed
+	case p.writerClosed != nil && (informed || errors.Is(p.writerClosed, io.EOF)):
+		return 0, wait{}, net.ErrClosed
 	case p.writer.passed:
-		return 0, nil, nil, os.ErrDeadlineExceeded
-	case p.readerClosed && up:
-		return 0, nil, nil, syscall.EPIPE
-	case p.readerClosed:
-		return len(b), nil, nil, nil // the data are lost
+		return 0, wait{}, os.ErrDeadlineExceeded
+	case p.readerClosed && informed:
+		return 0, wait{}, syscall.EPIPE
+	case p.readerClosed, p.writerClosed != nil:
+		return len(b), wait{}, nil // the data are lost
 	}
 	n = min(len(b), pipeSize-len(p.buf))
 	if n > 0 {
 		p.buf = append(p.buf, b[:n]...)
+		if d := p.network.latency(p.from, p.to); d > 0 || len(p.delayed) > 0 {
+			p.delayed = append(p.delayed, segment{n, time.Now().Add(d)})
+		}
 		p.change()
 	}
 	if n == len(b) {
-		return n, nil, nil, nil
+		return n, wait{}, nil
 	}
-	return n, p.changed, linked, nil
+	return n, p.waitFor(nil, time.Time{}), nil
 }
 
 func (p *pipe) closeReader() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.readerClosed {
-		p.readerClosed, p.buf = true, nil
+		p.readerClosed, p.buf, p.delayed = true, nil, nil
 		p.reader.stop()
 		p.change()
 	}
@@ -221,9 +272,42 @@ func (p *pipe) closeWriter(end error) {
 		return
 	}
 	p.writerClosed = end
+	if d := p.network.latency(p.from, p.to); d > 0 {
+		p.endArrives = time.Now().Add(d)
+	}
 	if !errors.Is(end, io.EOF) {
-		p.buf = nil
+		p.buf, p.delayed = nil, nil
 	}
 	p.writer.stop()
 	p.change()
+}
+
+// vanish closes the pipe for a writer that has lost its power. The reader learns of it only when its next
+// packet is answered: data, or a probe after keepAlive.
+func (p *pipe) vanish() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.writerClosed == nil {
+		p.writerClosed, p.endArrives, p.vanished = syscall.ECONNRESET, time.Now().Add(keepAlive), true
+		p.buf, p.delayed = nil, nil
+		p.writer.stop()
+		p.change()
+	}
+}
+
+// endHasArrived is called when the reader of the pipe sends data the other way. It reports whether the reader can
+// know that the writer has closed the connection. A write must not fail before a read would: gRPC repeats its calls
+// without a pause in between.
+func (p *pipe) endHasArrived() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.readerClosed || p.writerClosed == nil {
+		return p.readerClosed
+	}
+	if p.vanished {
+		p.vanished, p.endArrives = false, time.Now()
+		p.change()
+	}
+	up, _ := p.network.link(p.from, p.to)
+	return up && p.arrived() == len(p.buf) && !time.Now().Before(p.endArrives)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -14,13 +15,19 @@ import (
 
 // A Network connects hosts. Create it with NewNetwork.
 type Network struct {
+	// Latency returns how long data take from one host to another. It is called for each write, and data
+	// arrive in their order. The default is no latency. Set it before the first connection.
+	Latency func(from, to string) time.Duration
+
 	mu        sync.Mutex
 	sides     map[string]int // the side of each host in the partition; 0 for all others
 	listeners map[string]*listener
-	conns     map[*conn]struct{}   // the dialling end of each connection
+	conns     map[*conn]int        // the dialling end of each connection, with its number
+	dialled   int                  // the number of the last connection
 	refused   map[[2]string]bool   // see Refuse
+	cut       map[[2]string]bool   // see Cut
 	exits     map[string]time.Time // see KillSlowly
-	changed   chan struct{}        // closed when sides change
+	changed   chan struct{}        // closed when sides or cut change
 }
 
 // NewNetwork returns a network in which all hosts reach each other.
@@ -28,8 +35,9 @@ func NewNetwork() *Network {
 	return &Network{
 		sides:     make(map[string]int),
 		listeners: make(map[string]*listener),
-		conns:     make(map[*conn]struct{}),
+		conns:     make(map[*conn]int),
 		refused:   make(map[[2]string]bool),
+		cut:       make(map[[2]string]bool),
 		exits:     make(map[string]time.Time),
 		changed:   make(chan struct{}),
 	}
@@ -69,12 +77,29 @@ func (n *Network) Isolate(host string) {
 	n.change()
 }
 
-// Heal ends the effects of Partition, Isolate and Refuse.
+// Cut holds back all data from one host to another, but not those in the other direction.
+func (n *Network) Cut(from, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.cut[[2]string{from, to}] = true
+}
+
+// Mend ends the effects of Cut and Refuse from one host to another.
+func (n *Network) Mend(from, to string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.cut, [2]string{from, to})
+	delete(n.refused, [2]string{from, to})
+	n.change()
+}
+
+// Heal ends the effects of Partition, Isolate, Cut and Refuse.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.sides)
 	clear(n.refused)
+	clear(n.cut)
 	n.change()
 }
 
@@ -85,13 +110,29 @@ func (n *Network) change() {
 
 // Kill closes all listeners and connections of a host, as the death of its process does.
 func (n *Network) Kill(name string) {
+	n.kill(name, func(p *pipe) { p.closeWriter(syscall.ECONNRESET) })
+}
+
+// PowerOff is Kill without a word to the other hosts. They learn that a connection is gone when they use it, or
+// after 15 s. Cut the host off for as long as it has no power.
+func (n *Network) PowerOff(name string) { n.kill(name, (*pipe).vanish) }
+
+// connsOf returns the connections of a host, oldest first.
+func (n *Network) connsOf(name string) (conns []*conn) {
 	n.mu.Lock()
-	var dead []*conn
+	defer n.mu.Unlock()
 	for c := range n.conns {
 		if host(c.local) == name || host(c.remote) == name {
-			dead = append(dead, c)
+			conns = append(conns, c)
 		}
 	}
+	slices.SortFunc(conns, func(a, b *conn) int { return n.conns[a] - n.conns[b] })
+	return conns
+}
+
+func (n *Network) kill(name string, closeWriter func(*pipe)) {
+	dead := n.connsOf(name)
+	n.mu.Lock()
 	var deaf []*listener
 	for address, l := range n.listeners {
 		if host(address) == name {
@@ -107,7 +148,7 @@ func (n *Network) Kill(name string) {
 	for _, c := range dead {
 		for _, p := range []*pipe{c.in, c.out} {
 			if host(p.from) == name {
-				p.closeWriter(syscall.ECONNRESET)
+				closeWriter(p)
 			} else {
 				read = append(read, p)
 			}
@@ -131,17 +172,8 @@ func (n *Network) KillSlowly(name string, d time.Duration) {
 
 // Reset resets all connections of a host, whose process goes on.
 func (n *Network) Reset(name string) {
-	n.mu.Lock()
-	var reset []*conn
-	for c := range n.conns {
-		if host(c.local) == name || host(c.remote) == name {
-			reset = append(reset, c)
-		}
-	}
-	n.mu.Unlock()
-	for _, c := range reset {
-		c.in.closeWriter(syscall.ECONNRESET)
-		c.out.closeWriter(syscall.ECONNRESET)
+	for _, c := range n.connsOf(name) {
+		c.reset()
 	}
 }
 
@@ -151,7 +183,11 @@ func (n *Network) Refuse(a, b string) {
 	n.mu.Lock()
 	n.refused[[2]string{a, b}], n.refused[[2]string{b, a}] = true, true
 	n.mu.Unlock()
-	n.Reset(a)
+	for _, c := range n.connsOf(a) {
+		if host(c.local) == b || host(c.remote) == b {
+			c.reset()
+		}
+	}
 }
 
 // Listen listens at an address of the form "host:port".
@@ -176,9 +212,16 @@ func (n *Network) Dial(ctx context.Context, from, to string) (net.Conn, error) {
 }
 
 func (n *Network) dial(ctx context.Context, from, to string) (net.Conn, error) {
+	if d := n.latency(from, to) + n.latency(to, from); d > 0 {
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 	for {
 		n.mu.Lock()
-		l, reached, changed := n.listeners[to], n.reaches(from, to), n.changed
+		l, reached, changed := n.listeners[to], n.reaches(from, to) && n.reaches(to, from), n.changed
 		if n.refused[[2]string{host(from), host(to)}] {
 			l = nil
 		}
@@ -213,19 +256,27 @@ func (n *Network) dial(ctx context.Context, from, to string) (net.Conn, error) {
 
 // pair returns both ends of a new connection.
 func (n *Network) pair(from, to string) (near, far *conn) {
-	there, back := newPipe(n, from, to), newPipe(n, to, from)
+	there, back := &pipe{network: n, from: from, to: to}, &pipe{network: n, from: to, to: from}
 	near = &conn{network: n, local: from, remote: to, in: back, out: there}
 	far = &conn{network: n, local: to, remote: from, in: there, out: back}
 	near.dialler, far.dialler = near, near
 	n.mu.Lock()
-	n.conns[near] = struct{}{}
+	n.dialled++
+	n.conns[near] = n.dialled
 	n.mu.Unlock()
 	return near, far
 }
 
-// reaches reports whether two addresses are on the same side. It is called with mu held.
+// reaches reports whether data from one address arrive at another. It is called with mu held.
 func (n *Network) reaches(from, to string) bool {
-	return n.sides[host(from)] == n.sides[host(to)]
+	return n.sides[host(from)] == n.sides[host(to)] && !n.cut[[2]string{host(from), host(to)}]
+}
+
+func (n *Network) latency(from, to string) time.Duration {
+	if n.Latency == nil {
+		return 0
+	}
+	return n.Latency(host(from), host(to))
 }
 
 // link reports whether data can flow between two addresses, and returns a channel that is closed when

@@ -1,0 +1,160 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+	"time"
+
+	"coordd.dev/test/cluster-sim/search"
+	"coordd.dev/test/cluster-sim/trial"
+	"coordd.dev/test/overlay"
+)
+
+const (
+	// coverageSteps is the number of fault steps within which a search must reach every situation.
+	coverageSteps = 100_000
+
+	progressInterval = 30 * time.Second
+	storyLines       = 60
+)
+
+type settings struct {
+	seed             uint64
+	duration, shrink time.Duration
+	steps, repeat    int
+	only             string
+	plain, logs      bool
+}
+
+func main() {
+	var s settings
+	flag.Uint64Var(&s.seed, "seed", 0, "the first seed (default: a random one)")
+	flag.DurationVar(&s.duration, "duration", time.Minute, "search at least this long")
+	flag.IntVar(&s.steps, "steps", 0, "search for at least this many fault steps")
+	flag.DurationVar(&s.shrink, "shrink", 2*time.Minute, "shrink a failure for at most this long")
+	flag.StringVar(&s.only, "case", "", "run only this case, such as 'seed=7 steps=0-3,17', and print its trace")
+	flag.IntVar(&s.repeat, "repeat", 1, "with -case: run it this often, and count the runs that were the same")
+	flag.BoolVar(&s.logs, "logs", false, "with -case: add the logs of nodes and clients to the trace")
+	flag.BoolVar(&s.plain, "plain", false, "build without the overlay of Go's runtime; runs then cannot be repeated")
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, s, os.Stdout)
+	stop()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "cluster-sim:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, s settings, out io.Writer) error {
+	if flag.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q; put a case in quotes, as in -case 'seed=7 steps=0-3'", flag.Arg(0))
+	}
+	only, err := trial.Parse(s.only)
+	if err != nil && s.only != "" {
+		return err
+	}
+	root, err := overlay.Root(ctx)
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "cluster-sim")
+	if err != nil {
+		return fmt.Errorf("make directory: %w", err)
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+	fmt.Fprintln(out, "Building the simulation, which takes minutes the first time.")
+	program, err := search.Build(ctx, root, dir, nil, s.plain)
+	if err != nil {
+		return err
+	}
+	if s.only != "" {
+		return replay(ctx, program, only, s, out)
+	}
+	return searchSeeds(ctx, program, s, out)
+}
+
+func searchSeeds(ctx context.Context, program search.Program, s settings, out io.Writer) error {
+	if s.seed == 0 {
+		s.seed = 1 + rand.Uint64N(1e9)
+	}
+	fmt.Fprintf(out, "Searching from seed %d on.\n", s.seed)
+	var totals search.Totals
+	began, reported := time.Now(), time.Now()
+	failed, err := program.Search(ctx, s.seed, &totals, func() bool {
+		if time.Since(reported) > progressInterval {
+			reported = time.Now()
+			fmt.Fprintf(out, "%6v  %v\n", time.Since(began).Round(time.Second), &totals)
+		}
+		return time.Since(began) >= s.duration && totals.Steps >= s.steps
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w, after %v", err, &totals)
+	case failed != nil:
+		fmt.Fprintf(out, "FAILED after %v.\n", &totals)
+		return shrink(ctx, program, *failed, s.shrink, out)
+	}
+	for _, name := range slices.Sorted(maps.Keys(totals.Reached)) {
+		fmt.Fprintf(out, "%9d  %s\n", totals.Reached[name], name)
+	}
+	minutes := totals.CPU.Minutes()
+	fmt.Fprintf(out, "No violation in %v.\nIn each processor minute: %.0f seeds, %.0f fault steps, %.0f minutes of virtual time.\n",
+		&totals, float64(totals.Seeds)/minutes, float64(totals.Steps)/minutes, totals.Virtual.Minutes()/minutes)
+	if missed := totals.Unreached(); len(missed) > 0 && totals.Steps >= coverageSteps {
+		return fmt.Errorf("the search has not reached %q, so it proves nothing about that; change the faults in test/cluster-sim/world", missed)
+	}
+	return nil
+}
+
+func shrink(ctx context.Context, program search.Program, failed search.Run, limit time.Duration, out io.Writer) error {
+	fmt.Fprintf(out, "%s: %s\nmake cluster-sim CASE='%s' repeats it. Shrinking for up to %v.\n", failed.Violation.Check, failed.Violation.Text, failed.Case, limit)
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	small, err := program.Shrink(limited, failed, func(r *search.Run) { fmt.Fprintf(out, "%4d faults: %s\n", len(r.Taken), r.Case) })
+	fmt.Fprintf(out, "\n%s; workloads %v\n%s\n", small.Settings, small.Workloads, small.Story(storyLines))
+	return errors.Join(err, fmt.Errorf("a promise is broken; to see it again with all logs: make cluster-sim CASE='%s' CLUSTERFLAGS=-logs", small.Case))
+}
+
+// replay runs one case, and prints its trace.
+func replay(ctx context.Context, program search.Program, c trial.Case, s settings, out io.Writer) error {
+	first, err := program.Run(ctx, c, true)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "%s; workloads %v\n", first.Settings, first.Workloads)
+	for i := range first.Trace {
+		first.Trace[i].Log = first.Trace[i].Log && !s.logs
+	}
+	var totals search.Totals
+	totals.Add(&first)
+	fmt.Fprintf(out, "%s%v; digest %016x\n", first.Story(len(first.Trace)), &totals, first.Digest)
+	same, failed := 0, 0
+	for r, err := range program.RunAll(ctx, slices.Values(slices.Repeat([]trial.Case{c}, max(0, s.repeat-1)))) {
+		if err != nil {
+			return err
+		}
+		if r.Digest == first.Digest {
+			same++
+		}
+		if r.Violation != nil {
+			failed++
+		}
+	}
+	if s.repeat > 1 {
+		fmt.Fprintf(out, "Of %d further runs, %d have the same digest and %d fail.\n", s.repeat-1, same, failed)
+	}
+	if first.Violation != nil || failed > 0 {
+		return errors.New("a promise is broken")
+	}
+	return nil
+}

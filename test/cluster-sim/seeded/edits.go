@@ -1,0 +1,100 @@
+package seeded
+
+import (
+	_ "embed"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"coordd.dev/test/overlay"
+)
+
+// Tag is the build tag of programs that are built with Edits.
+const Tag = "seeded"
+
+// The files that are added to Go's packages.
+var (
+	//go:embed runtime.go.txt
+	runtimeFile string
+	//go:embed maps.go.txt
+	mapsFile string
+	//go:embed sync.go.txt
+	syncFile string
+	//go:embed time.go.txt
+	timeFile string
+)
+
+// Edits returns the changes to Go's sources, which are in the directory src. The paths are relative to it.
+func Edits(src string) ([]overlay.Edit, error) {
+	var edits []overlay.Edit
+	for _, name := range []string{"map", "table", "runtime", "runtime_fast32", "runtime_fast64"} {
+		file := "internal/runtime/maps/" + name + ".go"
+		text, err := os.ReadFile(filepath.Join(src, file))
+		if err != nil {
+			return nil, fmt.Errorf("read Go's sources: %w", err)
+		}
+		edits = append(edits, overlay.Edit{File: file, New: strings.ReplaceAll(string(text), "typ.Hasher(", "seededHash(typ, ")})
+	}
+	return append(edits, singleEdits()...), nil
+}
+
+func singleEdits() []overlay.Edit {
+	after := func(file, line, text string) overlay.Edit {
+		return overlay.Edit{File: file, Old: line + "\n", New: line + "\n" + text + "\n"}
+	}
+	const proc, random, structs = "runtime/proc.go", "runtime/rand.go", "runtime/runtime2.go"
+	const mutex, rwmutex = "sync/mutex.go", "sync/rwmutex.go"
+	return []overlay.Edit{
+		{File: "runtime/seeded.go", New: runtimeFile},
+
+		// Which goroutine runs.
+		after(proc, "func runqput(pp *p, gp *g, next bool) {", "if seededEnqueue(gp) { return }"),
+		after(proc, "func schedule() {", "seededSchedule(getg().m.p.ptr())"),
+		{File: proc, Old: "\tif preempted && sched.gcwaiting.Load() {", New: "if !preempted && seededGiveWay(gp) {\n} else if preempted && sched.gcwaiting.Load() {"},
+
+		// Yields and stalls.
+		{File: "sync/seeded.go", New: syncFile},
+		after(structs, "\tvalgrindStackID uintptr", "seededLocks int32"),
+		after(proc, "func gdestroy(gp *g) {", "gp.seededProcess, gp.seededLocks = nil, 0"),
+		after(mutex, "import (", `"internal/runtime/sys"`),
+		after(rwmutex, "import (", `"internal/runtime/sys"`),
+		{File: mutex, Old: "func (m *Mutex) Lock() {", New: "//go:noinline\nfunc (m *Mutex) Lock() { seededLock(sys.GetCallerPC())"},
+		{File: rwmutex, Old: "func (rw *RWMutex) RLock() {", New: "//go:noinline\nfunc (rw *RWMutex) RLock() { seededLock(sys.GetCallerPC())"},
+		{File: mutex, Old: "return m.mu.TryLock()", New: "locked := m.mu.TryLock(); if locked { seededCount(1) }; return locked"},
+		after(mutex, "func (m *Mutex) Unlock() {", "seededCount(-1)"),
+		after(rwmutex, "func (rw *RWMutex) RUnlock() {", "seededCount(-1)"),
+
+		// The garbage collector runs at any time, so it must not empty pools.
+		after("sync/pool.go", "func poolCleanup() {", "if true { return }"),
+
+		// Mutexes in virtual time.
+		after(structs, "var isIdleInSynctest = [len(waitReasonStrings)]bool{",
+			"waitReasonSyncMutexLock: true, waitReasonSyncRWMutexRLock: true, waitReasonSyncRWMutexLock: true,"),
+		after("runtime/sema.go", "func internal_sync_nanotime() int64 {", "if b := getg().bubble; b != nil { return b.now }"),
+
+		// Random numbers, and the order of maps.
+		{File: "internal/runtime/maps/seeded.go", New: mapsFile},
+		{File: "internal/runtime/maps/table.go", Old: "const maxTableCapacity = 1024", New: "const maxTableCapacity = 8192"},
+		{File: random, Old: "globalRand.state.Init(*seed)", New: "globalRand.state.Init([32]byte{})"},
+		after(random, "func rand() uint64 {", "if getg().bubble != nil { return seeded.programs.next() }"),
+		after(random, "func maps_rand() uint64 {", "if getg().bubble != nil { return 0x5eeded<<32 | seeded.programs.next()>>32 }"),
+		{File: "runtime/select.go", Old: "cheaprandn(uint32(norder + 1))", New: "seededChoice(uint32(norder + 1))"},
+		{File: "runtime/time.go", Old: "t.rand = cheaprand()", New: "t.rand = seededBelow(1 << 31)"},
+
+		// A select sets the timers of its channels in the order of their addresses, which differ from run to run.
+		after("runtime/chan.go", "\tbubble   *synctestBubble", "serial uintptr"),
+		after("runtime/chan.go", "\tc.elemtype = elem", "seeded.channels++; c.serial = seeded.channels"),
+		after("runtime/select.go", "func (c *hchan) sortkey() uintptr {", "if gomaxprocs == 1 { return c.serial }"),
+
+		// Most goroutines are short, and would spend a tenth of their time on growing their stacks.
+		{File: "runtime/stack.go", Old: "var startingStackSize uint32 = fixedStack", New: "var startingStackSize uint32 = 16 << 10"},
+
+		// Processes.
+		after(structs, "\tbubble  *synctestBubble", "seededProcess *SeededProcess"),
+		after(proc, "\t\tnewg.bubble = callergp.bubble", "newg.seededProcess = callergp.seededProcess"),
+		after(proc, "func ready(gp *g, traceskip int, next bool) {", "if seededHold(gp) { return }"),
+		after("time/sleep.go", "func AfterFunc(d Duration, f func()) *Timer {", "f = inProcess(f)"),
+		{File: "time/seeded.go", New: timeFile},
+	}
+}

@@ -1,0 +1,26 @@
+//go:build !seeded
+
+package seeded
+
+// Enabled reports whether the program has the overlay.
+const Enabled = false
+
+// Seed sets the seed. Call it before the bubble begins. A goroutine gives way before one in yields of its locks,
+// or never if that is 0.
+func Seed(seed uint64, yields uint32) {}
+
+// SetStalls sets how goroutines stall from now on.
+func SetStalls(Stalls) {}
+
+// A Process is a group of goroutines. A new goroutine belongs to the process of its creator, and a function of
+// time.AfterFunc to the process that has set the timer. The zero value is a process that runs.
+type Process struct{}
+
+// Enter adds the calling goroutine to the process.
+func (*Process) Enter() {}
+
+// Pause keeps the goroutines of the process from running. Call synctest.Wait first.
+func (*Process) Pause() {}
+
+// Resume ends a pause.
+func (*Process) Resume() {}

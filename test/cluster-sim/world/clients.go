@@ -1,0 +1,182 @@
+package world
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/test/jepsen-lite/history"
+	"coordd.dev/test/jepsen-lite/load"
+)
+
+const (
+	registerAddress = "register:80"
+
+	// finalLimit is how long clients may take to end, or to read the final state, once all faults have ended.
+	finalLimit = time.Minute
+)
+
+// A clientProcess runs one worker of each workload of the plan.
+type clientProcess struct {
+	process
+	delegation bool
+	history    *history.Recorder
+	ended      chan struct{}
+}
+
+// serveRegister starts the store that the workloads with fencing tokens use. No fault affects it.
+func (w *world) serveRegister() (stop func()) {
+	l, err := w.network.Listen(registerAddress)
+	w.must(err)
+	s := &http.Server{Handler: load.NewRegister()} //nolint:gosec // its clients are ours
+	w.running.Go(func() { _ = s.Serve(l) })        // until Close
+	return func() { _ = s.Close() }
+}
+
+// endpoints returns an address of each host on which a node may run.
+func (w *world) endpoints(port string) (addresses []string) {
+	for _, host := range w.hosts {
+		addresses = append(addresses, host+port)
+	}
+	return addresses
+}
+
+func (w *world) dialCluster(ctx context.Context, p *process, logger *slog.Logger, opts ...client.Option) (*client.Client, error) {
+	own := []client.Option{client.WithInsecure(), client.WithName(p.host), client.WithLogger(logger), client.WithDialer(w.dialer(p))}
+	return client.Dial(ctx, strings.Join(w.endpoints(clientPort), ","), append(own, opts...)...)
+}
+
+// startClient starts a client process on a host of its own. With final, it reads the final state and ends.
+func (w *world) startClient(delegation, final bool) *clientProcess {
+	number := uint64(len(w.allClients) + 1)
+	p := &clientProcess{process: process{host: fmt.Sprint("c", number)}, delegation: delegation, ended: make(chan struct{})}
+	w.allClients = append(w.allClients, p)
+	var err error
+	p.history, err = history.NewRecorder(filepath.Join(w.dir, p.host+".jsonl"), p.host)
+	w.must(err)
+	w.spawn(&p.process, func(ctx context.Context, logger *slog.Logger) {
+		defer close(p.ended)
+		if err := w.work(ctx, p, logger, number, final); err != nil && final {
+			w.failf("final state", "%v", err)
+		}
+	})
+	return p
+}
+
+func (w *world) work(ctx context.Context, p *clientProcess, logger *slog.Logger, number uint64, final bool) error {
+	dial := func(ctx context.Context, opts ...client.Option) (*client.Client, error) {
+		if p.delegation {
+			opts = append(opts, client.WithDelegation())
+		}
+		return w.dialCluster(ctx, &p.process, logger, opts...)
+	}
+	conn, err := dial(ctx)
+	if err != nil {
+		return err
+	}
+	connect, errs := w.dialer(&p.process), make([]error, len(w.plan.workloads))
+	var workers sync.WaitGroup
+	for i, l := range w.plan.workloads {
+		if final && l.Final == nil {
+			continue
+		}
+		worker := &load.Worker{
+			Rand: rand.New(rand.NewPCG(w.seed+number, uint64(len(l.About)))), History: p.history, Pace: w.plan.pace,
+			Dial: dial, Register: registerAddress, Endpoints: w.endpoints(clientPort),
+			DialHTTP: func(ctx context.Context, _, address string) (net.Conn, error) { return connect(ctx, address) },
+			DialRedis: func(ctx context.Context) (net.Conn, error) {
+				ctx, cancel := context.WithTimeout(ctx, time.Second)
+				defer cancel()
+				return connect(ctx, w.hosts[rand.IntN(len(w.hosts))]+redisPort)
+			},
+		}
+		workers.Go(func() { errs[i] = l.Work(ctx, conn, worker, final) })
+	}
+	workers.Wait()
+	return errors.Join(append(errs, conn.Close())...)
+}
+
+// killClient ends a client at once. Its goroutines may be in calls that wait for the cluster without a limit,
+// so they stay until the run is over.
+func (w *world) killClient(p *clientProcess) {
+	p.killed.Store(true)
+	w.must(p.history.Close())
+	w.network.Kill(p.host)
+	p.terminate()
+	p.goroutines.Pause()
+}
+
+// stopClients ends the workloads, and then reads what they must have left.
+func (w *world) stopClients() {
+	for _, p := range w.clients {
+		p.terminate()
+	}
+	for _, p := range w.clients {
+		w.awaitClient(p)
+	}
+	w.awaitClient(w.startClient(false, true))
+}
+
+func (p *clientProcess) runs() bool {
+	select {
+	case <-p.ended:
+		return false
+	default:
+		return true
+	}
+}
+
+func (w *world) awaitClient(p *clientProcess) {
+	ended := func() bool { return !p.runs() }
+	if !w.await(finalLimit, ended) {
+		p.terminate() // a final read then says what it has waited for
+		w.await(time.Second, ended)
+		w.failf("clients end", "%s has not ended within %v after the last fault.", p.host, finalLimit)
+	}
+	w.must(p.history.Close())
+}
+
+// checkHistories runs the checkers of the workloads, and returns the number of operations. It must run outside
+// the bubble, because the checkers limit their search by the real clock.
+func (w *world) checkHistories() int {
+	var paths []string
+	for _, p := range w.allClients {
+		paths = append(paths, filepath.Join(w.dir, p.host+".jsonl"))
+	}
+	ops, err := history.Read(paths...)
+	w.must(err)
+	byWorkload := map[string][]*history.Op{}
+	for _, o := range ops {
+		name, _, _ := strings.Cut(o.Object, "/")
+		byWorkload[name] = append(byWorkload[name], o)
+		if o.Verb == "unlock" && o.Found {
+			w.reach(holdLost)
+		}
+		if strings.Contains(o.Error, client.ErrUnknown.Error()) {
+			w.reach(outcomeUnknown)
+		}
+	}
+	for _, l := range w.plan.workloads {
+		for _, v := range l.Check(byWorkload[l.Name]) {
+			w.count(lateWriteRefused, v.Counts[load.CountLateWrites])
+			w.count(updateLost, v.Counts[load.CountLostUpdates])
+			w.count(lockedLocally, v.Counts[load.CountLocalPasses])
+			w.count(requestRepeated, v.Counts[load.CountRepeatedLocks])
+			w.count(lateRedisRelease, v.Counts[load.CountLateReleases])
+			if len(v.Violations) > 0 && !v.OfEffort() {
+				w.noteOperations(v.Violations[0], byWorkload[l.Name])
+				w.failf(v.Checker, "%s: %s", v.Object, v.Violations[0])
+			}
+		}
+	}
+	return len(ops)
+}

@@ -1,0 +1,177 @@
+package world
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"coordd.dev/test/cluster-sim/seeded"
+	"coordd.dev/test/cluster-sim/trial"
+	"coordd.dev/test/jepsen-lite/load"
+)
+
+// A plan is what a seed has chosen. Each seed has its own mix of settings and leaves out some kinds of faults
+// altogether, so that a path that is rare on average is common in some runs (Groce et al., "Swarm Testing", 2012).
+type plan struct {
+	nodes      int
+	spareHosts int    // for nodes that are added or moved
+	delegation []bool // for each client
+	workloads  []load.Workload
+	pace       time.Duration // see load.Worker
+
+	network, disk latency
+	snapshotTime  latency // to create, close or open a snapshot
+
+	snapshotEntries, trailingEntries uint64
+	snapshotInterval                 time.Duration
+	redisQueue                       bool
+
+	stalls    seeded.Stalls
+	yields    uint32 // see seeded.Seed
+	maxFaults int    // that last at the same time; a further one ends the oldest
+	keepProbe bool   // the client that checks progress stays connected between the checks
+	unformed  bool   // the steps begin before the cluster has formed
+
+	steps []step
+}
+
+// A step causes a fault.
+type step struct {
+	number  int
+	fault   *fault
+	after   time.Duration // since the last step
+	trigger event         // if it happens earlier, the step is taken then, and at the node of the event
+	leader  bool          // the step prefers the leader to other nodes
+	lasts   time.Duration
+	alone   bool       // the next step waits until the fault has ended
+	check   bool       // progress is checked after the step
+	rand    *rand.Rand // for all other choices
+}
+
+// A latency is a distribution of times with a long tail.
+type latency struct {
+	usual, longest time.Duration
+	oneIn          int // of this many times one is from the tail; 0 for none
+}
+
+func (l latency) draw(r *rand.Rand, calm bool) time.Duration {
+	if !calm && l.oneIn > 0 && r.IntN(l.oneIn) == 0 {
+		return logUniform(r, l.usual, l.longest)
+	}
+	return l.usual/2 + time.Duration(r.Int64N(int64(l.usual)))
+}
+
+func (l latency) String() string {
+	if l.oneIn == 0 {
+		return short(l.usual)
+	}
+	return fmt.Sprintf("%s, and 1 in %d up to %s", short(l.usual), l.oneIn, short(l.longest))
+}
+
+// newPlan returns the plan of a case. Leaving out a step or a workload changes none of the others.
+func newPlan(c trial.Case) *plan {
+	const ms = time.Millisecond
+	r := rand.New(rand.NewPCG(c.Seed, 0))
+	p := &plan{
+		nodes: oneOf(r, 1, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5), pace: logUniform(r, 25*ms, 800*ms), keepProbe: r.IntN(4) == 0,
+		network:         latency{logUniform(r, ms/20, 3*ms), oneOf(r, 20*ms, 300*ms), oneOf(r, 0, 0, 1000, 100)},
+		disk:            latency{logUniform(r, ms/10, 10*ms), oneOf(r, 100*ms, 900*ms), oneOf(r, 0, 100, 20, 5)},
+		snapshotTime:    latency{logUniform(r, ms, 200*ms), 1500 * ms, oneOf(r, 0, 10, 3)},
+		snapshotEntries: oneOf[uint64](r, 0, 8, 50), trailingEntries: oneOf[uint64](r, 0, 1, 2, 4, 30),
+		snapshotInterval: logUniform(r, 200*ms, 10*time.Second), redisQueue: r.IntN(2) == 0,
+		yields: oneOf[uint32](r, 0, 0, 200, 20), maxFaults: oneOf(r, 1, 1, 2, 2, 3, 5), unformed: r.IntN(4) == 0,
+	}
+	if r.IntN(3) != 0 {
+		p.stalls = seeded.Stalls{Interval: logUniform(r, 200*ms, 2*time.Second), OneIn: oneOf[uint32](r, 1, 2, 4), Longest: logUniform(r, 10*ms, 100*ms)}
+	}
+	for range oneOf(r, 1, 2, 2, 2, 3) {
+		p.delegation = append(p.delegation, r.IntN(2) == 0)
+	}
+	all := load.Workloads()
+	for _, i := range r.Perm(len(all))[:oneOf(r, 1, 1, 2, 3)] {
+		if !slices.Contains(c.Without, all[i].Name) {
+			p.workloads = append(p.workloads, all[i])
+		}
+	}
+	m := newMix(r)
+	if slices.ContainsFunc(m.faults, func(f *fault) bool { return f.name == "add member" || f.name == "move member" }) {
+		p.spareHosts = oneOf(r, 1, 1, 2)
+	}
+	for _, number := range c.Steps {
+		p.steps = append(p.steps, m.step(c.Seed, number))
+	}
+	return p
+}
+
+// A mix is the distribution of the steps of a seed.
+type mix struct {
+	faults   []*fault // each as often as its weight says
+	triggers []event  // each as often as its weight says; most are 0
+	gap      time.Duration
+	long     float64 // share of faults that last from seconds to minutes
+	checked  float64 // share of steps after which progress is checked
+}
+
+func newMix(r *rand.Rand) mix {
+	m := mix{
+		gap:      logUniform(r, 20*time.Millisecond, 300*time.Millisecond),
+		long:     oneOf(r, 0, 0, 0, 0.01),
+		checked:  oneOf(r, 0.02, 0.05, 0.05, 0.2),
+		triggers: make([]event, 4),
+	}
+	for share := oneOf(r, 0.1, 0.25, 0.5); len(m.faults) == 0; {
+		for _, f := range faults() {
+			if r.Float64() < share {
+				m.faults = append(m.faults, slices.Repeat([]*fault{&f}, f.weight*oneOf(r, 1, 1, 4))...)
+			}
+		}
+	}
+	for e := eventWrite; e <= eventLast; e++ {
+		m.triggers = append(m.triggers, slices.Repeat([]event{e}, oneOf(r, 0, 0, 1, 3))...)
+	}
+	return m
+}
+
+func (m *mix) step(seed uint64, number int) step {
+	r := rand.New(rand.NewPCG(seed, 1+uint64(number))) //nolint:gosec // the number is not negative
+	s := step{
+		number: number, fault: oneOf(r, m.faults...), trigger: oneOf(r, m.triggers...), leader: r.IntN(2) == 0,
+		after: time.Duration(r.ExpFloat64() * float64(m.gap)), lasts: logUniform(r, time.Millisecond, 2*time.Second),
+		check: r.Float64() < m.checked, rand: r,
+	}
+	if r.IntN(2) == 0 {
+		s.lasts = logUniform(r, 200*time.Millisecond, 4*time.Second) // long enough for an election
+	}
+	if r.Float64() < m.long {
+		s.lasts = logUniform(r, 4*time.Second, 30*time.Second)
+		if r.IntN(20) == 0 {
+			s.lasts = logUniform(r, time.Minute, 4*time.Minute)
+		}
+		s.alone, s.check = true, true
+	}
+	return s
+}
+
+func (p *plan) String() string {
+	return fmt.Sprintf("%d nodes; %d clients, delegation %v; pace %s; network %v; disk %v; snapshots take %v, "+
+		"and come after %d entries and %s, with %d trailing; at most %d faults; yields %d; stalls %+v", p.nodes, len(p.delegation), p.delegation,
+		short(p.pace), p.network, p.disk, p.snapshotTime, p.snapshotEntries, short(p.snapshotInterval), p.trailingEntries, p.maxFaults, p.yields, p.stalls)
+}
+
+func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
+
+// logUniform returns a time between two limits, so that each order of magnitude is equally likely.
+func logUniform(r *rand.Rand, least, most time.Duration) time.Duration {
+	return time.Duration(float64(least) * math.Pow(float64(most)/float64(least), r.Float64()))
+}
+
+// short returns a time with three digits.
+func short(d time.Duration) string {
+	unit := time.Duration(1)
+	for d/unit >= 1000 {
+		unit *= 10
+	}
+	return d.Round(unit).String()
+}

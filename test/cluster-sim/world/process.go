@@ -1,0 +1,54 @@
+package world
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"strings"
+	"sync/atomic"
+
+	"coordd.dev/test/cluster-sim/seeded"
+)
+
+// A process is a node or a client between its start and its end. A goroutine cannot be killed, so a killed
+// process loses its network, its disk and its log, and then ends by itself.
+type process struct {
+	host       string
+	goroutines seeded.Process
+	terminate  context.CancelFunc // as SIGTERM does
+	killed     atomic.Bool
+	pauses     int // number of faults that pause it; only the driver uses it
+}
+
+func (p *process) alive() bool { return !p.killed.Load() }
+
+// spawn runs the main function of a process.
+func (w *world) spawn(p *process, main func(ctx context.Context, logger *slog.Logger)) {
+	ctx, cancel := context.WithCancel(context.Background())
+	p.terminate = cancel
+	w.running.Go(func() {
+		defer cancel()
+		p.goroutines.Enter()
+		main(ctx, slog.New(logHandler{record: w.record, process: p}))
+	})
+}
+
+// dialer returns the function by which a process connects.
+func (w *world) dialer(p *process) func(ctx context.Context, address string) (net.Conn, error) {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		if !p.alive() {
+			return nil, net.ErrClosed
+		}
+		conn, err := w.network.Dial(ctx, p.host+":0", address)
+		if err == nil && !p.alive() {
+			_ = conn.Close()
+			return nil, net.ErrClosed
+		}
+		return conn, err
+	}
+}
+
+func hostOf(address string) string {
+	host, _, _ := strings.Cut(address, ":")
+	return host
+}

@@ -1,0 +1,221 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
+)
+
+// The promises of docs/reliability.md about time.
+const (
+	// recoveryLimit is how long calls may fail, and a member may lag, while a majority can talk.
+	recoveryLimit = 5 * time.Second
+
+	// expiryLimit is how long a lock may stay held after its lease.
+	expiryLimit = 250 * time.Millisecond
+)
+
+// A probe is a Go client whose own host has no faults.
+type probe struct {
+	client *client.Client // nil until it has connected
+	locks  int
+}
+
+// canTalk reports whether the nodes of two servers run and reach each other.
+func (w *world) canTalk(a, b *server) bool {
+	runs := func(s *server) bool {
+		p := s.process
+		return p != nil && p.pauses == 0 && !p.stopping && !p.badData && w.broken[link{s.host, w.operator.host}] == 0
+	}
+	return runs(a) && runs(b) && w.broken[link{a.host, b.host}] == 0 && w.broken[link{b.host, a.host}] == 0
+}
+
+// members returns the servers by their node ids, as far as the committed configuration has their addresses.
+func (w *world) members(committed []raft.Server) map[raft.ServerID]*server {
+	servers := map[raft.ServerID]*server{}
+	for _, s := range w.servers {
+		id := raft.ServerID(readIdentity(s.dir).ID)
+		if slices.ContainsFunc(committed, func(m raft.Server) bool { return m.ID == id && string(m.Address) == s.host+peerPort }) {
+			servers[id] = s
+		}
+	}
+	return servers
+}
+
+// workingMajority returns the largest group of servers that all reach each other and are a majority, whichever
+// changes of members are still committed. Before the cluster has formed, that takes all servers.
+func (w *world) workingMajority() (best []*server) {
+	configs := w.configurations()
+	var members map[raft.ServerID]*server
+	if len(configs) > 0 {
+		members = w.members(configs[0])
+	}
+	for set := 1; set < 1<<len(w.servers); set++ {
+		var group []*server
+		for i, s := range w.servers {
+			if set>>i&1 == 1 && w.canTalk(s, s) && !slices.ContainsFunc(group, func(other *server) bool { return !w.canTalk(s, other) }) {
+				group = append(group, s)
+			}
+		}
+		isShort := func(config []raft.Server) bool {
+			return !isMajority(config, func(m raft.Server) bool { return slices.Contains(group, members[m.ID]) })
+		}
+		if len(group) > len(best) && !slices.ContainsFunc(configs, isShort) && (len(configs) > 0 || len(group) == len(w.servers)) {
+			best = group
+		}
+	}
+	return best
+}
+
+// checkProgress checks that calls succeed if a majority can talk, and that the members that reach the leader
+// catch up. The faults last meanwhile, except those that only slow things down. It reports whether there was such
+// a majority.
+func (w *world) checkProgress() bool {
+	group := w.workingMajority()
+	if group == nil {
+		return false
+	}
+	w.setCalm(true)
+	defer w.setCalm(false)
+	w.endFaults(func(f *activeFault) bool { return f.step.fault.slows })
+	w.frozen = true
+	defer func() { w.frozen = false }()
+	w.notef("", "%s can talk, so calls must succeed", hostsOf(group))
+	if len(group) < len(w.servers) {
+		w.reach(progressOfMajority)
+	}
+
+	var succeeded atomic.Bool
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error)
+	go func() {
+		err := w.lockAndUnlock(ctx)
+		succeeded.Store(err == nil)
+		ended <- err
+	}()
+	ok := w.awaitRecovery(succeeded.Load)
+	cancel()
+	if err := <-ended; !ok {
+		w.failf("progress", "%s have been able to talk for %v, but calls fail: %v", hostsOf(group), recoveryLimit, err)
+	}
+	if c := w.probe.client; c != nil && !w.plan.keepProbe {
+		w.probe.client = nil
+		w.running.Go(func() { _ = c.Close() })
+	}
+	index := w.appliedByAny()
+	if !w.awaitRecovery(func() bool { return len(w.lagging(index)) == 0 }) {
+		w.failf("catching up", "%s has reached the leader for %v, but has not applied entry %d.", hostsOf(w.lagging(index)), recoveryLimit, index)
+	}
+	return true
+}
+
+// awaitRecovery waits for at most recoveryLimit until done returns true. The time begins again when a node ends
+// for an earlier fault, and the wait is over if a change of members has taken the majority away.
+func (w *world) awaitRecovery(done func() bool) bool {
+	for {
+		ends, configs := w.nodeEnds, w.configurations()
+		if w.await(recoveryLimit, done) || w.workingMajority() == nil {
+			return true
+		}
+		if w.nodeEnds == ends && (len(configs) == 0 || slices.Equal(configs[0], w.configurations()[0])) {
+			return false
+		}
+	}
+}
+
+// lockAndUnlock tries until it has taken and released a lock, or ctx ends.
+func (w *world) lockAndUnlock(ctx context.Context) (err error) {
+	p := &w.probe
+	if p.client == nil {
+		logger := slog.New(logHandler{record: w.record, process: &w.operator.process})
+		if p.client, err = w.dialCluster(ctx, &w.operator.process, logger); err != nil {
+			return err
+		}
+	}
+	for ; ; time.Sleep(10 * time.Millisecond) {
+		p.locks++
+		h, err := p.client.Mutex(fmt.Sprint("probe/", p.locks)).LockContext(ctx)
+		if err == nil {
+			err = h.Unlock(ctx)
+		}
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+func (w *world) appliedByAny() (index uint64) {
+	for _, s := range w.servers {
+		index = max(index, s.applied())
+	}
+	return index
+}
+
+func (s *server) applied() uint64 {
+	if s.process == nil || s.process.replica.Load() == nil {
+		return 0
+	}
+	return s.process.replica.Load().Index()
+}
+
+// lagging returns the members that reach the leader and have not applied an entry.
+func (w *world) lagging(index uint64) (servers []*server) {
+	if !w.isFormed() || !slices.ContainsFunc(w.servers, func(s *server) bool { return w.canTalk(s, s) && s.applied() < index }) {
+		return nil
+	}
+	_, id, _ := w.state()
+	committed := w.configurations()[0]
+	members := w.members(committed)
+	for _, m := range committed {
+		if s, leader := members[m.ID], members[raft.ServerID(id)]; s != nil && leader != nil && w.canTalk(s, leader) && s.applied() < index {
+			servers = append(servers, s)
+		}
+	}
+	return servers
+}
+
+// checkExpiry lets a lease run out in a cluster without faults. Its lock must be free neither early nor late.
+func (w *world) checkExpiry() {
+	const ttl, name = 500 * time.Millisecond, "probe/expiry"
+	var done atomic.Bool
+	_, _, terms := w.state()
+	w.call(func(ctx context.Context, conn grpc.ClientConnInterface) {
+		defer done.Store(true)
+		asked := time.Now()
+		session, err := coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(ttl)})
+		opened := time.Now()
+		if err == nil {
+			_, err = coordv1.NewLockServiceClient(conn).Lock(ctx, &coordv1.LockRequest{Lease: session.GetLease(), RequestId: "1", Names: []string{name}})
+		}
+		if err == nil {
+			_, err = w.probe.client.Mutex(name).LockContext(ctx)
+		}
+		_, _, termsNow := w.state()
+		switch {
+		case err == nil && time.Since(asked) < ttl:
+			w.failf("leases end on time", "A lease of %v has ended after %v.", ttl, time.Since(asked))
+		case termsNow == terms && (err != nil || time.Since(opened) > ttl+expiryLimit):
+			w.failf("leases end on time", "A lease of %v has kept its lock for %v: %v", ttl, time.Since(opened), err)
+		}
+	})
+	w.await(2*callTimeout, done.Load)
+}
+
+func hostsOf(servers []*server) string {
+	var hosts []string
+	for _, s := range servers {
+		hosts = append(hosts, s.host)
+	}
+	return strings.Join(hosts, ", ")
+}
