@@ -82,3 +82,18 @@ func serverBugs() []bug {
 		}}},
 	}
 }
+
+// memberBugs concern nodes that stop, join or replace another.
+func memberBugs() []bug {
+	return []bug{
+		{"drain-leads", "a node that stops keeps the leadership until its clients have left", "internal/server TestStoppingNodeThatLeadsEndsSoon", []edit{{
+			"internal/server/server.go", "time.After(leaderDrainLimit)", "time.After(time.Hour)",
+		}}},
+		{"member-early", "a node takes itself for a member before that is committed", "internal/node TestNodeIsAMemberOnceItVotes", []edit{{
+			"internal/node/readiness.go", " && m.Voter }", " }",
+		}}},
+		{"member-damaged-again", "a node that gives up its data before it has a vote is never replaced", "internal/server TestMemberWithoutAVoteIsReplaced", []edit{{
+			"internal/server/membership/peer.go", " || p.Replaces != \"\" && !m.Voter", "",
+		}}},
+	}
+}
