@@ -94,8 +94,9 @@ func (p Program) Run(ctx context.Context, c trial.Case, trace bool) (Run, error)
 	limited, cancel := context.WithTimeout(ctx, runLimit)
 	defer cancel()
 	cmd := exec.CommandContext(limited, p.Path, "-test.run=^TestCase$", "-case", c.String(), "-dir", dir, "-trace="+strconv.FormatBool(trace))
-	cmd.Env = append([]string{"GOMAXPROCS=1", "GOGC=400", "GODEBUG=adaptivestackstart=0,gcshrinkstackoff=1"}, p.Env...) // other variables could change the run
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }                                            // Go prints its goroutines
+	// The run gets no other variables, which could change it. After SIGQUIT, Go prints its goroutines.
+	cmd.Env = append([]string{"GOMAXPROCS=1", "GOGC=800", "GODEBUG=adaptivestackstart=0,gcshrinkstackoff=1"}, p.Env...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil || ctx.Err() != nil {
 		return r, fmt.Errorf("run %s: %w", c, errors.Join(ctx.Err(), err))
