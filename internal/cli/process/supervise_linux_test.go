@@ -126,5 +126,6 @@ func (c *testChild) startOther(t *testing.T, command process) {
 			return
 		}
 		_ = syscall.Kill(pid, syscall.SIGKILL) // it has another id, or started too early
+		_, _ = syscall.Wait4(pid, nil, 0, nil) // this process is its reaper, and a zombie would keep the id
 	}
 }
