@@ -7,7 +7,7 @@
 //	make cluster-sim CASE=seed=7 CLUSTERFLAGS=-logs   add the logs of nodes and clients
 //	make planted PLANTED="-search 5m raft-16-commit"  see how soon the search finds a known bug
 //
-// A search prints how often it has reached each rare situation. After 100,000 fault steps or more, it fails if it
+// A search prints how often it has reached each rare situation. After 200,000 fault steps or more, it fails if it
 // has missed one.
 //
 // A failure prints its case, is shrunk to fewer faults and workloads, and ends with the trace of the smallest

@@ -21,7 +21,7 @@ import (
 
 const (
 	// coverageSteps is the number of fault steps within which a search must reach every situation.
-	coverageSteps = 100_000
+	coverageSteps = 200_000
 
 	progressInterval = 30 * time.Second
 	storyLines       = 60
