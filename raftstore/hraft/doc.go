@@ -101,6 +101,8 @@
 //	22  a node whose removal is not committed     awaitRemoval            TestLeaderFailsWhileItRemovesANode (2)
 //	    neither campaigns nor votes for others
 //	23  a late request to campaign is obeyed      mayCampaign             TestFault23LateTimeoutNow
+//	24  a candidate that has heard from a leader  formerLeader            TestFault24CandidateKnowsLeader
+//	    never votes for another node
 //	 -  a dead connection in the pool costs an    skipDeadConns           TestTransferAfterRestarts (2)
 //	    election
 //	 -  a follower waits for minutes for the      acceptedConn            TestLeaderLostWithinSnapshot

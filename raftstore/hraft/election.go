@@ -82,6 +82,16 @@ func (s raftState) asVoter(candidate []byte) []byte {
 	return candidate
 }
 
+// formerLeader returns the leader that raft knows although it is a candidate, if there is one. A candidate can hear
+// from a leader and remain a candidate. It then never forgets that leader, and refuses its vote to all other nodes.
+// If its own log is too short to win, there may never be a leader again (fault 24).
+func (s raftState) formerLeader() (raft.ServerAddress, raft.ServerID) {
+	if s.raft.State() != raft.Candidate {
+		return "", ""
+	}
+	return s.raft.LeaderWithID()
+}
+
 func (s raftState) isVoter(id raft.ServerID) bool {
 	return slices.ContainsFunc(voters(s.raft), func(v raft.Server) bool { return v.ID == id })
 }

@@ -142,6 +142,38 @@ func TestFault23LateTimeoutNow(t *testing.T) {
 	}
 }
 
+// Fault 24: a node that was asked to campaign remains a candidate when it hears from the winner of its term. It takes
+// that node for its leader for ever, and refuses its vote to all others.
+func TestFault24CandidateKnowsLeader(t *testing.T) {
+	ask := func(t *testing.T, open opener) (preVote, vote bool) {
+		open(t, new(hrafttest.Disk), func(*follower, *Config) {}, func(f *follower) {
+			f.wantAppended(f.append(2, 4))
+			<-f.send(&raft.TimeoutNowRequest{RPCHeader: f.header()}, nil)
+			synctest.Wait()
+			<-f.sendHeartbeat("n1", 3)
+			time.Sleep(time.Minute) // that leader is gone
+			if f.state != nil { // raft alone has none
+				if state, _ := f.State(); state.LeaderID != "" {
+					t.Errorf("the node reports the leader %s", state.LeaderID)
+				}
+			}
+			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n2"), Addr: []byte("n2:1")}
+			a := <-f.send(&raft.RequestPreVoteRequest{RPCHeader: header, Term: 4, LastLogIndex: 5, LastLogTerm: 2}, nil)
+			preVote = a.Response.(*raft.RequestPreVoteResponse).Granted
+			vote = f.granted(f.send(&raft.RequestVoteRequest{RPCHeader: header, Term: 4, LastLogIndex: 5, LastLogTerm: 2}, nil))
+		})
+		return preVote, vote
+	}
+	synctest.Test(t, func(t *testing.T) {
+		if preVote, vote := ask(t, withRaftAloneConfig); preVote || vote {
+			t.Errorf("raft alone: pre-vote %v, vote %v", preVote, vote)
+		}
+		if preVote, vote := ask(t, withFollowerConfig); !preVote || !vote {
+			t.Errorf("with the guard: pre-vote %v, vote %v", preVote, vote)
+		}
+	})
+}
+
 // A noPreVotes transport plays peers that refuse pre-votes, and grant votes.
 type noPreVotes struct{ electing }
 

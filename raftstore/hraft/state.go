@@ -113,7 +113,8 @@ func (e *Engine) updateState(ctx context.Context) {
 func (e *Engine) readState() raftstore.State {
 	for {
 		term := e.raft.CurrentTerm()
-		leader := e.raft.State() == raft.Leader
+		role := e.raft.State()
+		leader := role == raft.Leader
 		_, id := e.raft.LeaderWithID()
 		if e.raft.CurrentTerm() != term {
 			continue
@@ -122,8 +123,8 @@ func (e *Engine) readState() raftstore.State {
 		switch {
 		case leader:
 			state.LeaderID = e.cfg.LocalID
-		case state.LeaderID == e.cfg.LocalID:
-			state.LeaderID = "" // this node was the leader
+		case state.LeaderID == e.cfg.LocalID, role == raft.Candidate:
+			state.LeaderID = "" // this node was the leader, or would never forget it (fault 24)
 		}
 		state.CaughtUp = e.catchUp.update(state, e.fsm.position())
 		return state

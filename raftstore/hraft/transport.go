@@ -172,9 +172,15 @@ func (t *checkedTransport) check(rpc raft.RPC) (_ raft.RPC, forRaft bool) {
 		}
 		request := *c // a transport in memory gives all nodes the same request
 		request.ID, rpc.Command = t.state.asVoter(c.ID), &request
+		if address, id := t.state.formerLeader(); id != "" {
+			request.Addr = t.EncodePeer(id, address) // raft grants a pre-vote to its leader, and stores nothing
+		}
 	case *raft.RequestVoteRequest:
 		request := *c
 		request.ID, rpc.Command = t.state.asVoter(c.ID), &request
+		if _, id := t.state.formerLeader(); id != "" {
+			request.LeadershipTransfer = true // raft then votes although it knows a leader
+		}
 	case *raft.TimeoutNowRequest:
 		if !t.mayCampaign(c) {
 			rpc.Respond(new(raft.TimeoutNowResponse), errNoCampaign)

@@ -230,6 +230,9 @@ func campaignBugs() []bug {
 		{"raft-23-timeout", "a node obeys a late request to campaign", tests + "TestFault23LateTimeoutNow", []edit{{
 			election, "recorded)\n	return false\n", "recorded)\n	return true\n",
 		}}},
+		{"raft-24-candidate", "a candidate that has heard from a leader never votes for another node", tests + "TestFault24CandidateKnowsLeader", []edit{{
+			election, "s.raft.State() != raft.Candidate {", "s.raft.State() != raft.Shutdown {",
+		}}},
 		{"raft-dead-conns", "a connection to an earlier process of a node costs an election", tests + "TestTransferAfterRestarts", []edit{{
 			election, "dead == poolSize", "dead == 0",
 		}}},
