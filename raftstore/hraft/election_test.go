@@ -152,7 +152,7 @@ func TestFault24CandidateKnowsLeader(t *testing.T) {
 			synctest.Wait()
 			<-f.sendHeartbeat("n1", 3)
 			time.Sleep(time.Minute) // that leader is gone
-			if f.state != nil { // raft alone has none
+			if f.state != nil {     // raft alone has none
 				if state, _ := f.State(); state.LeaderID != "" {
 					t.Errorf("the node reports the leader %s", state.LeaderID)
 				}
