@@ -295,13 +295,14 @@ func (l *ledger) noteMembers(before, after []raft.Server) {
 }
 
 // isOnMajority reports whether a majority has stored an entry. The voters may be those of a later configuration,
-// because a leader uses a configuration as soon as it has it.
+// because a leader uses a configuration as soon as it has it. For a configuration, they may also be those of the one
+// before it; raftstore/hraft/RULES.md says why that is safe.
 func (l *ledger) isOnMajority(e *entry) bool {
 	has := func(s raft.Server) bool {
 		d := l.find(string(s.ID))
 		return d != nil && (d.snapshot().index >= e.index || l.at(d, e.index) == e)
 	}
-	if isMajority(e.config.members, has) {
+	if isMajority(e.config.members, has) || e.previous != nil && isMajority(e.previous.config.members, has) {
 		return true
 	}
 	for _, later := range l.entries { // rare, so the order of the map costs little
