@@ -198,7 +198,7 @@ func (w *world) nodeEnded(p *nodeProcess) {
 	case p.badData && errors.Is(err, hraft.ErrDamaged):
 		p.badData = false
 		w.reach(memberReplaced)
-	case p.badDisk && errors.Is(err, syscall.EIO):
+	case p.badDisk && strings.Contains(text, syscall.EIO.Error()): // raft keeps only the text of some errors
 	case p.badDisk && strings.Contains(text, "the disk does not answer"):
 		w.reach(stalledDisk)
 	case strings.Contains(text, "a snapshot replaced a log that was longer"): // see hraft's fault 3
