@@ -29,6 +29,7 @@ type effect struct {
 func faults() []fault {
 	return []fault{
 		{"isolate", 3, false, (*world).isolate},
+		{"depose", 2, false, (*world).depose},
 		{"split", 2, false, (*world).split},
 		{"one way", 2, false, (*world).cutOneWay},
 		{"random links", 2, false, (*world).cutRandomLinks},
@@ -101,6 +102,19 @@ func (w *world) isolate(s *step, at *server) effect {
 		return effect{at.host + " is cut off from the other nodes", w.cut(between(at.host, w.hosts))}
 	}
 	return effect{at.host + " is cut off from nodes and clients", w.cut(between(at.host, w.everybody()))}
+}
+
+// depose cuts off the next node that writes entries, which is mostly the leader. No other step follows until the
+// others have had time for an election, so the node returns with entries that they lack.
+func (w *world) depose(s *step, _ *server) effect {
+	at := w.pass(300*time.Millisecond, eventWrite)
+	if at == nil {
+		return effect{}
+	}
+	if !s.alone {
+		s.alone, s.lasts = true, logUniform(s.rand, 500*time.Millisecond, time.Second)
+	}
+	return effect{at.host + " is cut off from the other nodes while it writes", w.cut(between(at.host, w.hosts))}
 }
 
 func (w *world) split(s *step, at *server) effect {

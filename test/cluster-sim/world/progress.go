@@ -192,8 +192,12 @@ func (w *world) checkExpiry() {
 	_, _, terms := w.state()
 	w.call(func(ctx context.Context, conn grpc.ClientConnInterface) {
 		defer done.Store(true)
+		open := func() (*coordv1.OpenSessionResponse, error) {
+			return coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(ttl)})
+		}
+		_, _ = open() // it may be forwarded on a connection to a machine that has lost its power
 		asked := time.Now()
-		session, err := coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(ttl)})
+		session, err := open()
 		opened := time.Now()
 		if err == nil {
 			_, err = coordv1.NewLockServiceClient(conn).Lock(ctx, &coordv1.LockRequest{Lease: session.GetLease(), RequestId: "1", Names: []string{name}})
