@@ -90,6 +90,9 @@ func singleEdits() []overlay.Edit {
 		// Most goroutines are short, and would spend a tenth of their time on growing their stacks.
 		{File: "runtime/stack.go", Old: "var startingStackSize uint32 = fixedStack", New: "var startingStackSize uint32 = 16 << 10"},
 
+		// Each run is a new process, and would spend another tenth on page faults.
+		{File: "runtime/mem_linux.go", Old: "\tif debug.disablethp != 0 {\n", New: "sysHugePageOS(v, n)\nif debug.disablethp != 0 {\n"},
+
 		// Processes.
 		after(structs, "\tbubble  *synctestBubble", "seededProcess *SeededProcess"),
 		after(proc, "\t\tnewg.bubble = callergp.bubble", "newg.seededProcess = callergp.seededProcess"),
