@@ -192,19 +192,17 @@ func (w *world) checkExpiry() {
 	_, _, terms := w.state()
 	w.call(func(ctx context.Context, conn grpc.ClientConnInterface) {
 		defer done.Store(true)
-		open := func() (*coordv1.OpenSessionResponse, error) {
-			return coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(ttl)})
-		}
-		_, _ = open() // it may be forwarded on a connection to a machine that has lost its power
 		asked := time.Now()
-		session, err := open()
+		session, err := coordv1.NewSessionServiceClient(conn).OpenSession(ctx, &coordv1.OpenSessionRequest{Ttl: durationpb.New(ttl)})
 		opened := time.Now()
 		if err == nil {
 			_, err = coordv1.NewLockServiceClient(conn).Lock(ctx, &coordv1.LockRequest{Lease: session.GetLease(), RequestId: "1", Names: []string{name}})
 		}
-		if err == nil {
-			_, err = w.probe.client.Mutex(name).LockContext(ctx)
+		if err != nil {
+			return // a single call can still fail for an earlier fault, such as on a dead connection to the leader
 		}
+		w.reach(expiryTimed)
+		_, err = w.probe.client.Mutex(name).LockContext(ctx)
 		_, _, termsNow := w.state()
 		switch {
 		case err == nil && time.Since(asked) < ttl:

@@ -35,6 +35,7 @@ const (
 	memberMoved         situation = "a member gets a new address"
 	progressOfMajority  situation = "progress is checked while a voter is missing"
 	progressAfterMinute situation = "progress is checked after a fault of a minute"
+	expiryTimed         situation = "the end of a lease is checked"
 	holdLost            situation = "a client loses a hold"
 	outcomeUnknown      situation = "the outcome of a call is unknown"
 	lateWriteRefused    situation = "a store refuses a late write"
@@ -48,8 +49,8 @@ func situations() []situation {
 	return []situation{
 		conflictDeleted, membersUndone, olderTermCommitted, snapshotInstalled, installRacesOwn, crashInWrite, crashInVote,
 		crashInInstall, crashInFormation, stalledDisk, fastFailover, transferDone, transferFailed,
-		memberPromoted, memberRemoved, memberReplaced, memberMoved, progressOfMajority, progressAfterMinute, holdLost,
-		outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
+		memberPromoted, memberRemoved, memberReplaced, memberMoved, progressOfMajority, progressAfterMinute, expiryTimed,
+		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
 	}
 }
 
