@@ -101,3 +101,20 @@ func TestClusterWithoutDeadlinesWritesNothing(t *testing.T) {
 		n.wantNoEntries()
 	})
 }
+
+// The cluster clock lags while an entry is slow, and catches up with the next one. The leader's timer must follow.
+func TestLeasesEndOnTimeAfterASlowEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeader(t)
+		n.engine.setDelay(1500 * time.Millisecond)
+		newUnaryClientWithTTL(t, n.conn, 2*time.Second)
+		synctest.Wait()
+		n.engine.setDelay(0)
+		newUnaryClientWithTTL(t, n.conn, time.Second)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if left := n.replica.State().Counts.Sessions; left != 0 {
+			t.Errorf("%d sessions have outlived their leases", left)
+		}
+	})
+}

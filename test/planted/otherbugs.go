@@ -28,6 +28,9 @@ func etcdBugs() []bug {
 // logBugs are in how nodes propose commands to the replicated log.
 func logBugs() []bug {
 	return []bug{
+		{"late-tick", "after a slow entry, the leader lets leases end late", "internal/server TestLeasesEndOnTimeAfterASlowEntry", []edit{{
+			"internal/server/replica/replica.go", "r.localTime(due).Before(r.announced)", "r.localTime(due).Before(r.announced.Add(-2*time.Second))",
+		}}},
 		{"clock-gap", "the cluster clock counts the time between two leaders", "raftstore TestIncrement", []edit{{
 			"raftstore/proposer.go", "	if p.lastTerm != term {\n", "	if p.lastTerm == 0 {\n",
 		}}},

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -54,7 +53,8 @@ type Replica struct {
 	mu           sync.Mutex
 	machine      *machine.Machine    // only Apply and Restore change it
 	applied      time.Time           // local time of the last entry
-	announcedDue core.Clock          // what NextTick last returned; wake if something is due earlier, or at any entry if it is Never
+	announced    time.Time           // what NextTick last returned, until something is due earlier
+	wakeAtEntry  bool                // the next entry wakes the run loop, whatever is due
 	changed      chan struct{}       // closed at the next entry; nil while nobody waits for one
 	firstPlace   chan struct{}       // closed and replaced when a place of a Redis client is the only one
 	stateHashes  []StateHash         // the latest, oldest first
@@ -67,12 +67,11 @@ type Replica struct {
 // New returns a replica with an empty state.
 func New() *Replica {
 	r := &Replica{
-		Journal:      newJournal(maxChanges, maxTextBytes),
-		wake:         make(chan struct{}, 1),
-		founded:      make(chan struct{}),
-		firstPlace:   make(chan struct{}),
-		machine:      machine.New(),
-		announcedDue: math.MinInt64,
+		Journal:    newJournal(maxChanges, maxTextBytes),
+		wake:       make(chan struct{}, 1),
+		founded:    make(chan struct{}),
+		firstPlace: make(chan struct{}),
+		machine:    machine.New(),
 	}
 	r.state.Store(&State{})
 	r.sources.Store(new([]string))
@@ -174,8 +173,9 @@ func (r *Replica) publish() {
 		close(r.founded)
 		r.wakeLoop()
 	}
-	if due, ok := r.machine.NextDue(); r.announcedDue == core.Never || ok && due < r.announcedDue {
-		r.announcedDue = math.MinInt64 // once
+	// The same deadline can move to an earlier local time, because the cluster clock catches up after a slow entry.
+	if due, ok := r.machine.NextDue(); r.wakeAtEntry || ok && r.localTime(due).Before(r.announced) {
+		r.announced, r.wakeAtEntry = time.Time{}, false
 		r.wakeLoop()
 	}
 	if before.Counts.Places == 0 && r.state.Load().Counts.Places > 0 {
@@ -195,6 +195,12 @@ func (r *Replica) opensAt() time.Time {
 	if at == 0 {
 		return time.Time{}
 	}
+	return r.localTime(at)
+}
+
+// localTime returns when the cluster clock reaches a time, if it runs as real time since the last entry. It
+// requires mu.
+func (r *Replica) localTime(at core.Clock) time.Time {
 	return r.applied.Add(time.Duration(at - r.machine.Clock()))
 }
 
@@ -218,22 +224,23 @@ func (r *Replica) NextTick() (at time.Time, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// AwaitsTime may take long, so a busy cluster does not ask.
-	if time.Since(r.applied) >= MaxTickInterval && !r.machine.AwaitsTime() {
-		r.announcedDue = core.Never
+	r.wakeAtEntry = time.Since(r.applied) >= MaxTickInterval && !r.machine.AwaitsTime()
+	if r.wakeAtEntry {
 		return time.Time{}, false
 	}
-	r.announcedDue = r.machine.Clock() + core.Clock(MaxTickInterval)
+	next := r.machine.Clock() + core.Clock(MaxTickInterval)
 	if due, ok := r.machine.NextDue(); ok {
-		r.announcedDue = min(r.announcedDue, due)
+		next = min(next, due)
 	}
-	return r.applied.Add(time.Duration(r.announcedDue - r.machine.Clock())), true
+	r.announced = r.localTime(next)
+	return r.announced, true
 }
 
 // WakeAtNextEntry has Wake get a token after the next entry.
 func (r *Replica) WakeAtNextEntry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.announcedDue = core.Never
+	r.wakeAtEntry = true
 }
 
 // Snapshot implements [raftstore.Machine].
