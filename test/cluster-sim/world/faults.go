@@ -248,6 +248,7 @@ func (w *world) pauseNode(_ *step, at *server) effect {
 	if at.process == nil {
 		return effect{}
 	}
+	at.process.wasPaused = true
 	return w.pause(&at.process.process)
 }
 

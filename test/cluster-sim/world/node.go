@@ -59,6 +59,7 @@ type nodeProcess struct {
 
 	// These are for the driver.
 	stopping   bool // it has got SIGTERM
+	wasPaused  bool
 	badDisk    bool // a fault has given it a reason to end
 	badData    bool
 	exitStatus error // set before the process is sent to world.exits
@@ -195,6 +196,7 @@ func (w *world) nodeEnded(p *nodeProcess) {
 	w.notef(s.host, "has ended: %v", err)
 	switch text := fmt.Sprint(err); {
 	case err == nil && p.stopping:
+	case p.stopping && p.wasPaused && strings.Contains(text, "did not stop in time"):
 	case p.badData && errors.Is(err, hraft.ErrDamaged):
 		p.badData = false
 		w.reach(memberReplaced)
