@@ -80,6 +80,10 @@ func (w *world) work(ctx context.Context, p *clientProcess, logger *slog.Logger,
 		return w.dialCluster(ctx, &p.process, logger, opts...)
 	}
 	conn, err := dial(ctx)
+	for err != nil && !final && ctx.Err() == nil { // as a service manager starts a program again
+		time.Sleep(restartDelay)
+		conn, err = dial(ctx)
+	}
 	if err != nil {
 		return err
 	}
