@@ -89,6 +89,9 @@ func serverBugs() []bug {
 // memberBugs concern nodes that stop, join or replace another.
 func memberBugs() []bug {
 	return []bug{
+		{"lost-mover", "a node that has moved never finds a leader that is new to it", "internal/node/peer TestMovedNodeContactsUnknownLeader", []edit{{
+			"internal/node/peer/membership.go", "	ask(leaders, func(NodeInfo) {})\n", "	ask(leaders[:0], func(NodeInfo) {})\n",
+		}}},
 		{"drain-leads", "a node that stops keeps the leadership until its clients have left", "internal/server TestStoppingNodeThatLeadsEndsSoon", []edit{{
 			"internal/server/server.go", "time.After(leaderDrainLimit)", "time.After(time.Hour)",
 		}}},

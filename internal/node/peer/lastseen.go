@@ -67,7 +67,7 @@ func (id *Identity) UpdateLastSeen(applied map[string]uint64, members []raftstor
 // TrackLastSeen asks the other members regularly for their applied index and stores it, until ctx
 // ends. It returns ErrOldCopy if this node turns out to be an old copy. If an index cannot be
 // stored, TrackLastSeen only logs that: the older index on disk is still true, and a full disk
-// should not end a node that works.
+// should not end a node that works. In the same rounds, a node without a leader tells it its address.
 func (m *Mux) TrackLastSeen(ctx context.Context) error {
 	tick := time.NewTicker(lastSeenInterval)
 	defer tick.Stop()
@@ -79,6 +79,7 @@ func (m *Mux) TrackLastSeen(ctx context.Context) error {
 		} else if err := m.storeContacts(members); err != nil {
 			m.cfg.Logger.Warn("cannot store the names of the other members; trying again", "err", err)
 		}
+		m.contactLeader(ctx)
 		select {
 		case <-ctx.Done():
 			return nil

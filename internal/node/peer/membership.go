@@ -99,6 +99,27 @@ func (m *Mux) knownAddresses() []raftstore.Member {
 	return all
 }
 
+// contactLeader connects to the leader that other nodes name, if this node knows none. The handshake
+// tells the leader this node's address. Without it, the two would never meet if this node has moved,
+// and has missed that the leader was added or has moved too.
+func (m *Mux) contactLeader(ctx context.Context) {
+	if m.cfg.SelfInfo().LeaderID != "" || len(m.cfg.Members()) == 1 { // see FindConflicts for the only member
+		return
+	}
+	ask := func(nodes []raftstore.Member, received func(NodeInfo)) {
+		ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+		defer cancel()
+		m.askAll(ctx, nodes, received)
+	}
+	var leaders []raftstore.Member
+	ask(m.knownAddresses(), func(info NodeInfo) {
+		if leader, ok := memberByID(info.Members, info.LeaderID); ok && !slices.Contains(leaders, leader) {
+			leaders = append(leaders, leader)
+		}
+	})
+	ask(leaders, func(NodeInfo) {})
+}
+
 // A Conflict is a node in the join list that should be in one cluster with this node, but is not.
 type Conflict struct {
 	Address string

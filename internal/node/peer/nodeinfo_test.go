@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,6 +57,49 @@ func TestReportedAddress(t *testing.T) {
 			t.Errorf("the address of a node that is no member is %q", got)
 		}
 	})
+}
+
+// A node that has moved finds a leader that it does not know, through a member or through its --join.
+func TestMovedNodeContactsUnknownLeader(t *testing.T) {
+	for _, through := range []string{"a member", "--join"} {
+		t.Run(through, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNetwork()
+				var members, outdated []raftstore.Member
+				var leader *node
+				current := func(cfg *MuxConfig) {
+					cfg.Members = func() []raftstore.Member { return members }
+					cfg.SelfInfo = func() NodeInfo { return NodeInfo{LeaderID: leader.id()} }
+				}
+				leader = startNode(t, n, "leader:1", "c1", current)
+				follower := startNode(t, n, "follower:1", "c1", current)
+				moved := startNode(t, n, "moved:2", "c1", func(cfg *MuxConfig) {
+					cfg.Members = func() []raftstore.Member { return outdated }
+					cfg.SelfInfo = func() NodeInfo { return NodeInfo{} }
+					if through == "--join" {
+						cfg.Join = []string{"follower:1"}
+					}
+				})
+				members = []raftstore.Member{
+					{ID: moved.id(), Address: "moved:1"}, {ID: follower.id(), Address: "follower:1"}, {ID: leader.id(), Address: "leader:1"},
+				}
+				if outdated = slices.Clone(members[:2]); through == "--join" {
+					outdated[1].Address = "follower:0"
+				}
+				if err := moved.cfg.Identity.SetMembers(outdated); err != nil {
+					t.Fatal(err)
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), lastSeenInterval/2)
+				defer cancel()
+				if err := moved.TrackLastSeen(ctx); err != nil {
+					t.Fatal(err)
+				}
+				if got := leader.ReportedAddress(moved.id()); got != "moved:2" {
+					t.Errorf("the leader has heard that the node is at %q", got)
+				}
+			})
+		})
+	}
 }
 
 func TestClientAddress(t *testing.T) {
