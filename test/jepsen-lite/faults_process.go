@@ -172,7 +172,7 @@ func failpointFaults() []fault {
 		{kind: "failpoint: killed at a critical point", lasts: seconds(1, 3), alone: true, inject: func(_ context.Context, h *harness, r *rand.Rand) (string, endFunc, error) {
 			return h.restartWithFailpoint(r, fmt.Sprintf("%s=kill@%d", pickOne(r, failpoints()), 1+r.IntN(20)))
 		}},
-		{kind: "failpoint: slow at a critical point", lasts: seconds(1, 3), inject: func(_ context.Context, h *harness, r *rand.Rand) (string, endFunc, error) {
+		{kind: "failpoint: slow at a critical point", lasts: seconds(1, 3), alone: true, inject: func(_ context.Context, h *harness, r *rand.Rand) (string, endFunc, error) {
 			return h.restartWithFailpoint(r, fmt.Sprintf("%s=sleep:%dms", pickOne(r, failpoints()), 1+r.IntN(100)))
 		}},
 	}

@@ -23,7 +23,8 @@ type fault struct {
 	lasts [2]time.Duration // shortest and longest duration
 
 	// alone forbids other faults at the same time: the fault takes away data, votes or members, so
-	// that a majority must be healthy, or it waits for nodes to become ready.
+	// that a majority must be healthy, or it waits for nodes to become ready. Outside the family
+	// "process", so does each fault that restarts a node, because two faults cannot restart the same one.
 	alone bool
 
 	once bool // the fault makes sense only once a run
