@@ -103,6 +103,8 @@
 //	23  a late request to campaign is obeyed      mayCampaign             TestFault23LateTimeoutNow
 //	24  a candidate that has heard from a leader  formerLeader            TestFault24CandidateKnowsLeader
 //	    never votes for another node
+//	25  a node without a vote that has the        awaitFirstCommit        TestLeadersFailWhileTheyPromoteANode (2)
+//	    newest log blocks all elections
 //	 -  a dead connection in the pool costs an    skipDeadConns           TestTransferAfterRestarts (2)
 //	    election
 //	 -  a follower waits for minutes for the      acceptedConn            TestLeaderLostWithinSnapshot

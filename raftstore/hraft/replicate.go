@@ -38,6 +38,9 @@ func (t *checkedTransport) AppendEntries(id raft.ServerID, address raft.ServerAd
 	if a.PrevLogEntry == 0 && len(a.Entries) == 0 { // a heartbeat
 		return t.send(to, a, r)
 	}
+	if !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {
+		return errDeposed
+	}
 	t.extend(a)
 	if !t.awaitRemoval(id, a) {
 		return errNotCommitted
@@ -133,6 +136,14 @@ func (t *checkedTransport) awaitRemoval(id raft.ServerID, a *raft.AppendEntriesR
 		}
 	}
 	return true
+}
+
+// awaitFirstCommit waits until an entry of the term is committed, and reports whether this node has led until then.
+// A node without a vote gets no entries before that. Its log could otherwise be newer than that of every voter that
+// survives this leader. It would neither campaign nor vote for the others. One of them needs that vote if it has
+// an uncommitted entry that promotes the node (fault 25).
+func (t *checkedTransport) awaitFirstCommit(term uint64) bool {
+	return t.repeat(term, func() bool { return t.state.termAt(t.state.raft.CommitIndex()) == term })
 }
 
 // repeat calls done, with growing pauses, until it returns true. It returns false if this node stops leading in

@@ -176,6 +176,47 @@ func TestLeaderFailsWhileItRemovesANode(t *testing.T) {
 	})
 }
 
+// Fault 25: only the leader gets the entry that promotes a node. The first entry of the next leader would reach only
+// that node, and then that leader fails. The three nodes that are left elect another one.
+func TestLeadersFailWhileTheyPromoteANode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const promoted = 0
+		c := newMemCluster(t, 4).(*memCluster)
+		defer closeAll(t, c.engines)
+		c.tune = func(_ int, cfg *hraft.Config) { cfg.Bootstrap[promoted].Voter = false }
+		first := startAll(t, c)
+		time.Sleep(time.Second)
+
+		a, b := first%3+1, (first+1)%3+1
+		c.Partition([]int{promoted, a, b})
+		c.Kill(a)
+		c.Kill(b)
+		promotion := raftstore.Member{ID: host(promoted), Address: host(promoted) + ":7601", Voter: true}
+		if err := c.engines[first].SetMember(t.Context(), promotion); !errors.Is(err, raftstore.ErrUnknown) {
+			t.Errorf("promote: %v", err)
+		}
+
+		c.tune = withSlowDisk(time.Second, 0)
+		restart(t, c, a)
+		restart(t, c, b)
+		state := awaitState(c.engines[promoted], func(s raftstore.State) bool { return s.LeaderID == host(a) || s.LeaderID == host(b) })
+		if state.LeaderID == host(a) {
+			a, b = b, a
+		}
+		time.Sleep(1500 * time.Millisecond) // b has written its first entry, and a is writing it
+		c.Kill(a)
+		c.Kill(b)
+
+		c.tune = nil
+		restart(t, c, a)
+		c.Heal()
+		time.Sleep(5 * time.Second)
+		if state, _ := c.engines[a].State(); state.LeaderID == "" {
+			t.Error("three of four nodes have no leader")
+		}
+	})
+}
+
 // A node learns that it was removed.
 func TestRemovedNodeGetsItsRemoval(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *memCluster, n int, _ raftstore.State) {

@@ -202,6 +202,9 @@ func sendBugs() []bug {
 		{"raft-22-earlier", "a new voter gets no entries until earlier configurations are committed", tests + "TestNewVoterGetsEarlierConfigurations", []edit{{
 			file, " && l.Term == a.Term {", " {",
 		}}},
+		{"raft-25-nonvoter", "a node without a vote gets entries of a leader that has committed none", tests + "TestLeadersFailWhileTheyPromoteANode", []edit{{
+			file, "	if !t.state.isVoter(id) && !t.awaitFirstCommit(a.Term) {", "	if false {",
+		}}},
 	}
 }
 
