@@ -42,7 +42,8 @@ PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 # that are built without the race detector. cluster-sim changes addresses of members, where raft has a harmless race.
 NORACE := channel|election|latch|limiter|lock|table|internal/core(/.*)?|test/(sim|jepsen-lite/report)
 NORACE := $(NORACE)|internal/(arch|buildinfo)|test/(cluster-sim(/.*)?|compat|crash|docs|e2e|overlay|planted|quickstart)
-RACE    = $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE))$$')
+# SKIPRACE is a regular expression for further ones, such as SKIPRACE='examples/.*'.
+RACE    = $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE)$(if $(SKIPRACE),|$(SKIPRACE)))$$')
 
 # Many tests wait most of the time, so one more package runs than there are processors.
 OVERLAP = -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))

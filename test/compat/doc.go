@@ -37,6 +37,6 @@
 //	go test ./test/compat -run TestRecord -args -record COMMIT
 //
 // and commit the new folder. Recorded files are never written again. A version that stores nothing new, such as 9,
-// needs no recording. For a release, add its commit to the list in release_test.go, and record it if its format
-// has no recording yet.
+// needs no recording. For a release, add its commit to the list in release_test.go and to RELEASE in the Makefile,
+// name it in .ci/run, and record it if its format has no recording yet.
 package compat
