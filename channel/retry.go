@@ -90,7 +90,7 @@ func backoff(p core.RetryPolicy, attempt int64) int64 {
 	return min(pause, longest)
 }
 
-// Undeliver ends a hold that no program has seen. The element returns to its place, and the attempt
+// Undeliver ends a hold that its client declares unused. The element returns to its place, and the attempt
 // does not count.
 func (r *Room) Undeliver(id core.ID, obj core.Object) {
 	c, d := r.takeDelivery(id, obj)

@@ -67,9 +67,9 @@ func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body
 	return err
 }
 
-// change makes a change about h and waits for its result. With endsHold, h ends if the change
-// succeeds, for example because the change hands h over to another client.
-func (h *Hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold bool) error {
+// change makes a change about h and waits for its result. It withdraws the change if ctx ends before that is
+// sent. With endsHold, h ends if the change succeeds, for example because the change hands h over to another client.
+func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold bool) error {
 	if ctx.Err() != nil {
 		return contextEnded(ctx, op, nil)
 	}
@@ -90,8 +90,20 @@ func (h *Hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 	return err
 }
 
+// endWith reports the outcome of the work under h, which ends h, and waits for the result. The change is sent whatever
+// becomes of ctx.
+func (h *hold) endWith(ctx context.Context, op string, body *coordv1.Op) (*coordv1.Outcome, error) {
+	ctx, stop := h.answerContext(ctx)
+	defer stop()
+	c, err := h.session.startOnHold(ctx, h, body, true)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", op, err)
+	}
+	return h.awaitHandBack(ctx, op, c)
+}
+
 // resultOf returns what the user gets for the final event of a change about h.
-func (h *Hold) resultOf(op string, e clientsession.Event) (*coordv1.Outcome, error) {
+func (h *hold) resultOf(op string, e clientsession.Event) (*coordv1.Outcome, error) {
 	out, err := resultOf(op, e)
 	if ended := h.endError(); err != nil && ended != nil {
 		if !errors.Is(err, ErrUnknown) || e.Status == clientsession.Lost {
@@ -102,14 +114,16 @@ func (h *Hold) resultOf(op string, e clientsession.Event) (*coordv1.Outcome, err
 	return out, err
 }
 
-// startOnHold sends a change about h, see change. The result comes on c.done.
-func (s *session) startOnHold(ctx context.Context, h *Hold, body *coordv1.Op, endsHold bool) (c *call, err error) {
+// startOnHold sends a change about h. With endsHold, h ends if the change succeeds. The result comes on c.done.
+func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, endsHold bool) (c *call, err error) {
 	h.checkLease()
 	c = &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.wakeSender()
 	switch {
+	case h.request.worker && !s.isEnding && endedByClose(h.endError()) && s.calls[h.call.id] != nil:
+		c.id = s.protocol.StartEndingHold(h.call.id, body) // a job may finish while Close waits for it
 	case h.end.Load() != nil:
 		if endsHold {
 			s.giveBackLost(h)
@@ -131,9 +145,8 @@ func (s *session) startOnHold(ctx context.Context, h *Hold, body *coordv1.Op, en
 
 // giveBackLost releases a hold that has ended, in place of a call that would have ended it. The cluster
 // may still have the hold if an operator has revoked it, and would revoke the whole session next. mu is held.
-func (s *session) giveBackLost(h *Hold) {
-	s.protocol.End(h.call.id)
-	s.applyEvents()
+func (s *session) giveBackLost(h *hold) {
+	s.sendEnd(h, true)
 }
 
 // startUnawaited sends a change about a hold and ignores its result.
@@ -174,7 +187,7 @@ func (s *session) awaitEvent(ctx context.Context, op string, class clientsession
 
 // awaitHandBack waits for the result of a call that gives back h or a part of it. As with Unlock, the
 // call goes on if ctx ends first; the error is then also ErrUnknown.
-func (h *Hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.Outcome, error) {
+func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.Outcome, error) {
 	var e clientsession.Event
 	answered := true
 	select {

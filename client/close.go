@@ -17,8 +17,9 @@ import (
 
 const closeTimeout = time.Second // for sending the last releases
 
-// Shutdown lets running work finish: it calls [Client.Close] when nothing is held any more, or when
-// ctx ends. The error is that of ctx if something was still held.
+// Shutdown stops c in order: it takes no new work, lets running work finish until ctx ends, gives the
+// remaining elements of channels back without counting an attempt, and calls [Client.Close]. The error is
+// that of ctx if something was still held.
 //
 // Until then, c serves the calls that release something, and those whose context carries a hold of c
 // that has not ended, such as the context of the function of [Mutex.Do]. All other calls, also those that
@@ -30,6 +31,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	s := c.session
 	s.mu.Lock()
 	s.drain()
+	s.isShutDown = true
 	noHolds := s.holds.zero()
 	s.mu.Unlock()
 	var err error
@@ -45,7 +47,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // of c. Calls with a context return [ErrClientClosed].
 //
 // Before it releases, Close waits until the functions that c is calling have returned: those of the
-// methods Do, of a [Once], of [Election.Run] and of [WaitGroup.Go], and the body of a loop over
+// methods Do, of a [Once], of [Election.Run], [Chan.Work] and [WaitGroup.Go], and the body of a loop over
 // [Chan.Deliveries]. They have as long as after a loss: a tenth of the TTL, but at most a second, plus the
 // time of [WithEndEarly]. If such a function calls Close itself, Close waits for all of that time. Close
 // cannot wait for work that follows a Lock or a LockContext.
@@ -128,7 +130,12 @@ func (s *session) awaitCallbacks() {
 func (s *session) endSession() {
 	last := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
-	last.id = s.protocol.Close()
+	for _, c := range s.calls {
+		if c.hold != nil && s.interrupts(c.hold) {
+			s.protocol.EndUnused(c.id)
+		}
+	}
+	last.id, s.isEnding = s.protocol.Close(), true
 	s.calls[last.id] = last
 	s.applyEvents()
 	s.mu.Unlock()
@@ -140,6 +147,12 @@ func (s *session) endSession() {
 	case <-last.done:
 	case <-t.C:
 	}
+}
+
+// interrupts reports whether h is an element whose work an orderly stop has ended, so that the attempt does not
+// count. Close alone is no orderly stop, because a program also calls it while it panics. mu is held.
+func (s *session) interrupts(h *hold) bool {
+	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker)
 }
 
 // refusal returns a channel that is closed when the session no longer serves a call that begins now

@@ -57,12 +57,12 @@ func ContextWithToken(ctx context.Context, t Token) context.Context {
 // is lost or released. Use it instead of [Hold.Context] if the work already has a context, such as
 // that of a request.
 func ContextWithHold(ctx context.Context, h *Hold) context.Context {
-	ctx, _ = h.within(ctx)
+	ctx, _ = h.hold.within(ctx)
 	return ctx
 }
 
 // contextWithHold returns a copy of ctx that carries h, but does not end with it.
-func contextWithHold(ctx context.Context, h *Hold) context.Context {
+func contextWithHold(ctx context.Context, h *hold) context.Context {
 	ctx = context.WithValue(ctx, lineageKey{}, &lineage{hold: h, next: lineageOf(ctx)})
 	if h.token != 0 {
 		ctx = ContextWithToken(ctx, h.token)
@@ -74,7 +74,7 @@ type lineageKey struct{}
 
 // A lineage is a list of the holds that a context carries, the latest first.
 type lineage struct {
-	hold   *Hold   // nil if the hold belongs to another process
+	hold   *hold   // nil if the hold belongs to another process
 	remote holdRef // used then
 	next   *lineage
 }
@@ -157,14 +157,20 @@ func (h HoldID) parse() (holdRef, error) {
 	return holdRef{parts[0], holdID{session, seq}}, nil
 }
 
-// An origin says where a request comes from. It is empty for methods without a context.
+// An origin says where a request comes from. For methods without a context, it only has the call stack.
 type origin struct {
 	ctx     context.Context //nolint:containedctx // Hold.Context has its values
-	callers [4]uintptr      // the call stack, for a DeadlockError
+	callers [4]uintptr      // the call stack, for a DeadlockError and for watchOwner
 	trace   []byte          // context of the hold's span, or nil
 
 	lineage []*coordv1.NamedHold // the holds that ctx carries
 	site    string               // file:line of the call; empty if lineage is
+}
+
+// callOrigin returns the origin for mustAcquire and tryAcquire.
+func callOrigin() (o origin) {
+	runtime.Callers(4, o.callers[:]) // skip Callers, callOrigin, its caller and the method of the handle
+	return o
 }
 
 // addLineage adds the holds that ctx carries: the latest ones that are held in the cluster of s.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +15,7 @@ import (
 
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/input"
 )
 
 const (
@@ -133,7 +133,7 @@ func (f *tokenFile) RequireTransportSecurity() bool { return false }
 
 func (f *tokenFile) read(now time.Time) error {
 	f.readAt = now
-	data, err := os.ReadFile(f.path)
+	data, err := input.ReadFile(f.path)
 	if err != nil {
 		return err
 	}

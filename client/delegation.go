@@ -85,7 +85,7 @@ func (k *keptHold) want(now time.Duration) (wasIdle bool) {
 //
 // The order matters (rule F5): if the process stands still after the checks, the goroutine owns the
 // hold already, and its loss is reported. In the other order, it would enter beside the next holder.
-func (h *Hold) takeUp() bool {
+func (h *hold) takeUp() bool {
 	u := h.kept.load()
 	next, ok := u.TakeUp()
 	switch {
@@ -123,11 +123,11 @@ func (l *localLock) takeUpKept() bool {
 	return true
 }
 
-func (h *Hold) isIdle() bool { return h.kept != nil && h.kept.load().State() == clientsession.Idle }
+func (h *hold) isIdle() bool { return h.kept != nil && h.kept.load().State() == clientsession.Idle }
 
 // putDown reports whether the handle keeps h after Unlock: idle, or for a goroutine that waits for
 // it. The caller still owns the semaphore of the handle.
-func (l *localLock) putDown(h *Hold) bool {
+func (l *localLock) putDown(h *hold) bool {
 	u, now := h.kept.load(), h.session.clock.now()
 	if !u.InProgram() || h.end.Load() != nil || !h.lease.validAt(now) {
 		return false // the caller has to panic, or to report the loss
@@ -166,7 +166,7 @@ func newDelegation(name string, cfg handleConfig) *delegation {
 
 // nextRequest returns the request for the next hold. last is the hold that the handle kept idle
 // before, or nil.
-func (d *delegation) nextRequest(last *Hold, now time.Duration) *acquireRequest {
+func (d *delegation) nextRequest(last *hold, now time.Duration) *acquireRequest {
 	if last != nil && last.kept != nil && last.kept.wantedAt.Swap(0) != 0 &&
 		(last.kept.wasIdle.Load() || !last.kept.load().Reused()) {
 		d.backOff = min(max(2, 2*d.backOff), maxPlainLocks)
@@ -184,7 +184,7 @@ func (d *delegation) nextRequest(last *Hold, now time.Duration) *acquireRequest 
 
 // grantKept begins the usage of a hold that a handle may keep. If it is not delegated, others may
 // want it already. mu is held.
-func (s *session) grantKept(h *Hold, delegated bool) {
+func (s *session) grantKept(h *hold, delegated bool) {
 	if !delegated || s.isDraining {
 		h.kept.want(h.since)
 		return
@@ -198,7 +198,7 @@ func (s *session) grantKept(h *Hold, delegated bool) {
 
 // withdraw ends the delegation of a hold: it is released after the next Unlock, or at once if it is
 // idle. mu is held.
-func (s *session) withdraw(h *Hold) {
+func (s *session) withdraw(h *hold) {
 	delete(s.delegated, h)
 	if h.kept.want(s.clock.now()) {
 		s.endIdle(h)
@@ -206,7 +206,7 @@ func (s *session) withdraw(h *Hold) {
 }
 
 // endIdle releases a hold that was idle. mu is held.
-func (s *session) endIdle(h *Hold) {
+func (s *session) endIdle(h *hold) {
 	delete(s.delegated, h)
 	if h.setReleased() {
 		s.holds.done()

@@ -111,7 +111,8 @@ func TestDialInvalid(t *testing.T) {
 		want   []string
 	}{
 		{"nowhere", nil, []string{`endpoint "nowhere" is not host:port`}},
-		{"127.0.0.1:1,,:7600", nil, []string{`endpoint "" is not host:port`, `endpoint ":7600" is not host:port`}},
+		{"127.0.0.1:1,,:7600", nil, []string{`endpoint ":7600" is not host:port`}},
+		{" , ", nil, []string{`endpoint " , " is not host:port`}},
 		{"10.0.0.1:7600", nil, []string{"10.0.0.1:7600 is not a loopback address: it needs WithTLS, or WithInsecure for plain text"}},
 		{strings.Repeat("127.0.0.1:1,", 3) + "db.example:7600", nil, []string{"db.example:7600 is not a loopback address"}},
 		{"", []client.Option{client.WithTTL(0)}, []string{"TTL 0s is not within 500ms to 24h0m0s"}},

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"coordd.dev/client"
@@ -28,6 +29,29 @@ func ExampleChan() {
 	// Output:
 	// resize a.jpg
 	// resize b.jpg
+}
+
+// A worker for a service. In a real one, ctx comes from signal.NotifyContext, and the channel stays open.
+func ExampleChan_Work() {
+	c, stop := dial()
+	defer stop()
+	ctx := context.Background()
+
+	jobs := client.NewChan[string](c, "jobs", 8)
+	jobs.Send("resize a.jpg")
+	jobs.Close()
+	err := jobs.Work(ctx, 4, func(_ context.Context, job *client.Delivery[string]) error {
+		fmt.Println(job.Value, "attempt", job.Attempt)
+		if job.Attempt == 1 {
+			return errors.New("the disk is full") // the element comes back
+		}
+		return nil
+	})
+	fmt.Println(err)
+	// Output:
+	// resize a.jpg attempt 1
+	// resize a.jpg attempt 2
+	// <nil>
 }
 
 // An element that was received with RecvAck comes back until a receiver acknowledges it.

@@ -58,12 +58,12 @@ type Limiter struct {
 
 // Limiter returns a Limiter with the given name, rate r and burst b. The first call that takes tokens
 // stores r and b in the cluster. Handles with other settings are then refused ([ErrMismatch]) until
-// [Limiter.SetLimit] or [Limiter.SetBurst] was called. Without these, the cluster forgets a limiter that has
-// been full for a minute.
+// [Limiter.SetLimit] or [Limiter.SetBurst] was called; only the methods without an error result follow the stored
+// settings, and log the difference. Without these two, the cluster forgets a limiter that has been full for a minute.
 //
 // A handle with b == -1 ignores r and uses the stored settings. It gets [ErrNotFound] if there are none.
 func (c *Client) Limiter(name string, r Limit, b int, opts ...HandleOption) *Limiter {
-	l := &Limiter{session: c.session, name: name, cfg: handleOptions(opts)}
+	l := &Limiter{session: c.session, name: name, cfg: c.handleOptions(KindLimiter, opts)}
 	if b != storedBucket {
 		l.bucket = &coordv1.TokenBucket{Rate: float64(min(r, Inf)), Burst: int64(b)}
 	}
@@ -75,10 +75,10 @@ func (l *Limiter) Allow() bool { return l.AllowN(1) }
 
 // AllowN takes n tokens if that is possible without waiting, and reports whether it did. It returns false
 // if the cluster does not answer within a second, for example because it has no leader; the tokens may be
-// spent all the same. It panics if the request is invalid or forbidden, or if the limiter has other
-// settings. Use [Limiter.AllowContext] to tell these cases apart.
+// spent all the same. It panics if the request is invalid or forbidden. Use
+// [Limiter.AllowContext] to tell these cases apart.
 func (l *Limiter) AllowN(n int) bool {
-	err := l.AllowContext(context.Background(), n)
+	err := l.followBucket(func(l *Limiter) error { return l.AllowContext(context.Background(), n) })
 	return !errors.Is(err, ErrUnknown) && !isOutOfReach(err) && trySucceeded(err)
 }
 
@@ -216,6 +216,21 @@ func (l *Limiter) describe() *Description {
 }
 
 func (l *Limiter) ref() Ref { return Ref{Kind: KindLimiter, Name: l.name} }
+
+// followBucket calls f with l. If the limiter has other settings, it calls f again with a handle that uses those.
+func (l *Limiter) followBucket(f func(*Limiter) error) error {
+	for {
+		err := f(l)
+		m, differs := errors.AsType[*MismatchError](err)
+		if !differs {
+			return err
+		}
+		l.session.warnOfOtherSettings(l.ref(), fmt.Sprintf("rate %v, burst %d", l.bucket.GetRate(), l.bucket.GetBurst()), m)
+		if err = f(&Limiter{session: l.session, name: l.name, cfg: l.cfg}); !errors.Is(err, ErrNotFound) { // else it has just vanished
+			return err
+		}
+	}
+}
 
 // change completes body with the name and the settings of l, sends it, and waits for its result.
 func (l *Limiter) change(ctx context.Context, op string, body *coordv1.LimiterOp) (*coordv1.Outcome, error) {

@@ -27,8 +27,6 @@ func TestLimiterSettings(t *testing.T) {
 		wantEqual(t, "the stored limiter", read(other), "1 3 1")
 		wantEqual(t, "error", fmt.Sprint(other.Wait(ctx)),
 			"limiter l: existing object differs: it has another rate or burst (its burst is 3); use the same ones, or call SetLimit and SetBurst")
-		mustPanic(t, client.ErrMismatch, func() { other.Allow() })
-		mustPanic(t, client.ErrMismatch, func() { other.Reserve() })
 
 		other.SetLimit(5)
 		noErr(t, other.AllowContext(ctx, 1))

@@ -20,6 +20,7 @@ import (
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/logqueue"
 )
 
 const (
@@ -31,10 +32,6 @@ const (
 
 // An Option configures a [Client]. Pass it to [Dial] or [Client.NewSession].
 type Option interface{ client(*config) }
-
-// A HandleOption configures one object, such as a [Mutex]. Pass it to the method of [Client] that
-// returns the object.
-type HandleOption interface{ handle(*handleConfig) }
 
 type config struct {
 	ttl      time.Duration
@@ -63,16 +60,6 @@ type network struct {
 	logger      *slog.Logger
 }
 
-type handleConfig struct {
-	note     string
-	delay    time.Duration
-	priority int
-	codec    Codec // nil is JSON
-	group    string
-	minHold  time.Duration
-	keep     time.Duration
-}
-
 type option func(*config)
 
 func (o option) client(c *config) { o(c) }
@@ -81,18 +68,6 @@ func (o option) client(c *config) { o(c) }
 type networkOption func(*network)
 
 func (o networkOption) client(c *config) { o(&c.network) }
-
-type handleOption func(*handleConfig)
-
-func (o handleOption) handle(c *handleConfig) { o(c) }
-
-func handleOptions(opts []HandleOption) handleConfig {
-	var h handleConfig
-	for _, o := range opts {
-		o.handle(&h)
-	}
-	return h
-}
 
 // WithTTL sets the duration of the lease, from 500 ms to 24 h. The default is 10 s. If a process
 // dies, its locks are free after this time. If the cluster is out of reach for longer than about
@@ -130,8 +105,19 @@ func WithCluster(id string) Option {
 	return networkOption(func(n *network) { n.named = &id })
 }
 
-// WithLogger sets the logger of the client. The default is [slog.Default].
-func WithLogger(l *slog.Logger) Option { return option(func(c *config) { c.network.logger = l }) }
+// WithLogger sets the logger of the client. The default is [slog.Default]. If the logger blocks, the client
+// goes on, and drops lines once 4,096 are waiting.
+func WithLogger(l *slog.Logger) Option {
+	return option(func(c *config) { c.network.logger = nonblocking(l) })
+}
+
+// nonblocking returns nil for nil, which validate refuses.
+func nonblocking(l *slog.Logger) *slog.Logger {
+	if l == nil {
+		return nil
+	}
+	return slog.New(logqueue.NewHandler(l.Handler()))
+}
 
 // WithDialer sets the function that opens connections, for tests and tunnels.
 func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) Option {
@@ -160,75 +146,6 @@ func WithOnLost(f func(*LostError)) Option { return option(func(c *config) { c.o
 // or is shared.
 func WithDelegation() Option { return option(func(c *config) { c.delegation = true }) }
 
-// WithNote sets a text that other clients and operators see with the holder, such as the reason for
-// a lock. It may have up to 4 KiB.
-func WithNote(text string) HandleOption {
-	return handleOption(func(c *handleConfig) { c.note = text })
-}
-
-// WithLockDelay keeps a lock unavailable for d after its holder was lost, but not after Unlock. Use
-// it if writes of a lost holder may arrive late, and nothing checks the [Token]. The default is 0,
-// the maximum 24 h.
-func WithLockDelay(d time.Duration) HandleOption {
-	return handleOption(func(c *handleConfig) { c.delay = d })
-}
-
-// WithPriority sets the priority of a candidate in an [Election]. The candidate with the highest
-// priority becomes the next leader; if several have it, the one that came first. The default is 0.
-func WithPriority(p int) HandleOption {
-	return handleOption(func(c *handleConfig) { c.priority = p })
-}
-
-// WithCodec sets how the values of a [Map] or [Chan] are encoded. The default is [JSON]. All
-// clients must use the same codec for one object, or they get [ErrMismatch].
-func WithCodec(c Codec) HandleOption {
-	return handleOption(func(h *handleConfig) { h.codec = c })
-}
-
-// WithGroup names the group, such as a tenant, for which a [Semaphore] acquires. The semaphore serves
-// groups in turn, and the calls of each group in the order in which they came, so a group with many
-// calls does not hold up the others. All calls without a group count as one group.
-//
-// The name may have up to 256 bytes. A [Select] can combine such a semaphore with [After] and [Default]
-// only.
-func WithGroup(name string) HandleOption {
-	return handleOption(func(c *handleConfig) { c.group = name })
-}
-
-// WithMinHold keeps a [Mutex] or an [RWMutex] locked until d after the grant, even if the holder unlocks
-// it or dies earlier. Use it with TryLock if hosts with different clocks start the same short job. Unlock
-// does not wait for d, but the next Lock does, also that of the same Mutex. The maximum is 24 h.
-//
-// Such a lock is never delegated ([WithDelegation]) and cannot be the lock of a [Cond]. A [Select] can
-// combine it with [After], [Default] and locks with the same d only.
-func WithMinHold(d time.Duration) HandleOption {
-	return handleOption(func(c *handleConfig) { c.minHold = d })
-}
-
-// WithKeep makes the cluster forget that a [Once] is done when d has passed since its function returned.
-// The next caller then runs its function. What counts is the option of the handle that ran the function.
-// The maximum is 3,660 days, and the default of 0 keeps the once until [Client.Delete].
-func WithKeep(d time.Duration) HandleOption {
-	return handleOption(func(c *handleConfig) { c.keep = d })
-}
-
-// checkWaitOptions returns an error if WithGroup, WithMinHold or WithKeep is invalid for a kind.
-func (h handleConfig) checkWaitOptions(kind Kind) error {
-	switch {
-	case h.group != "" && kind != KindSemaphore:
-		return fmt.Errorf("%w: WithGroup is only for a semaphore", ErrInvalid)
-	case h.minHold != 0 && kind != KindLock:
-		return fmt.Errorf("%w: WithMinHold is only for a lock", ErrInvalid)
-	case h.keep != 0 && kind != KindOnce:
-		return fmt.Errorf("%w: WithKeep is only for a once", ErrInvalid)
-	case len(h.group) > core.MaxName:
-		return fmt.Errorf("%w: the group has %d bytes, more than %d", ErrInvalid, len(h.group), core.MaxName)
-	case !utf8.ValidString(h.group):
-		return fmt.Errorf("%w: the group is not UTF-8", ErrInvalid)
-	}
-	return errors.Join(checkDuration("minimum hold", h.minHold, core.MaxMinHold), checkDuration("keep", h.keep, core.MaxKeep))
-}
-
 // checkDuration returns an error if d is negative or more than most.
 func checkDuration(what string, d, most time.Duration) error {
 	if d < 0 || d > most {
@@ -254,7 +171,7 @@ func defaults() config {
 				return new(net.Dialer).DialContext(ctx, "tcp", addr)
 			},
 			lookup: net.DefaultResolver.LookupHost,
-			logger: slog.Default(),
+			logger: nonblocking(slog.Default()),
 		},
 	}
 }

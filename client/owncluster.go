@@ -48,7 +48,7 @@ func (f *finder) classify(p probe) bool {
 		f.foreign = withAnswer(f.foreign, node)
 	}
 	if isEndpoint && f.own.found {
-		f.conn.logOnce.warn(f.conn, "endpoint ignored: it belongs to another cluster",
+		f.conn.warnOnce("endpoint ignored: it belongs to another cluster",
 			"endpoint", p.addr, "cluster", cluster.String(), "own", f.own.String())
 	}
 	return false
@@ -163,27 +163,33 @@ func (f *finder) successor() (endpoint.Cluster, error) {
 	return endpoint.Cluster{}, nil // endpoints that do not answer may belong to the client's cluster
 }
 
-// A onceLogger logs each line only once.
-type onceLogger struct {
-	mu     sync.Mutex
-	logged map[string]struct{}
+// loggedLines are the lines that are logged only once.
+type loggedLines struct {
+	mu    sync.Mutex
+	lines map[string]struct{}
 }
 
-// maxLoggedOnce limits the memory of a onceLogger. It does not log any further lines.
-const maxLoggedOnce = 4 * maxEndpoints
+// maxLoggedLines limits the memory of a loggedLines. Further lines are not logged.
+const maxLoggedLines = 4 * maxEndpoints
 
-// warn logs a line in a new goroutine, because the logger belongs to the user and may block or call
-// the client. The conn waits for the goroutine when it closes.
-func (n *onceLogger) warn(c *conn, message string, args ...any) {
+// isNew notes a line, and reports whether it is to be logged.
+func (n *loggedLines) isNew(message string, args []any) bool {
 	line := message + fmt.Sprint(args...)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if _, done := n.logged[line]; done || len(n.logged) >= maxLoggedOnce {
-		return
+	if _, done := n.lines[line]; done || len(n.lines) >= maxLoggedLines {
+		return false
 	}
-	if n.logged == nil {
-		n.logged = make(map[string]struct{})
+	if n.lines == nil {
+		n.lines = make(map[string]struct{})
 	}
-	n.logged[line] = struct{}{}
-	c.wg.Go(func() { c.network.logger.Warn(message, args...) })
+	n.lines[line] = struct{}{}
+	return true
+}
+
+// warnOnce logs a line about the cluster. It does so in a new goroutine, because the logger may call the client.
+func (c *conn) warnOnce(message string, args ...any) {
+	if c.findings.isNew(message, args) {
+		c.wg.Go(func() { c.network.logger.Warn(message, args...) })
+	}
 }

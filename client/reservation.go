@@ -34,10 +34,14 @@ func (l *Limiter) Reserve() *Reservation { return l.ReserveN(1) }
 // more than 366 days.
 func (l *Limiter) ReserveN(n int) (r *Reservation) {
 	l.session.mustCall(l.ref(), func(ctx context.Context) (err error) {
-		r, err = l.ReserveContext(ctx, n)
+		reserve := func(l *Limiter) (err error) {
+			r, err = l.ReserveContext(ctx, n)
+			return err
+		}
+		err = l.followBucket(reserve)
 		for errors.Is(err, ErrUnknown) && !errors.Is(err, ErrClientClosed) { // at worst, nobody uses the first reservation
 			l.session.conn.pause(ctx, new(backOff), err)
-			r, err = l.ReserveContext(ctx, n)
+			err = l.followBucket(reserve)
 		}
 		if isOutOfReach(err) {
 			return nil

@@ -12,7 +12,7 @@ import (
 )
 
 // A RetryPolicy says what becomes of an element after a failed attempt. Each [Delivery] that ends without
-// Ack is such an attempt, also if its process dies. With the zero value, the element is received again at
+// Ack or Requeue is such an attempt, also if its process dies. With the zero value, the element is received again at
 // once, any number of times.
 type RetryPolicy struct {
 	// MaxAttempts is the number of attempts after which the element moves to DeadLetter. 0 is no limit.

@@ -66,11 +66,11 @@ func (c *conn) find(ctx context.Context, hint string) (*link, error) {
 	l, next, err := c.findIn(ctx, own, hint, members)
 	if next.ID == "" {
 		if errors.Is(err, ErrWrongCluster) && own.found {
-			c.logOnce.warn(c, "no endpoint belongs to the cluster of this client any more", "err", err)
+			c.warnOnce("no endpoint belongs to the cluster of this client any more", "err", err)
 		}
 		return l, err
 	}
-	c.logOnce.warn(c, "the cluster was restored from a backup: the client continues in the new one", "old", own.String(), "new", next.String())
+	c.warnOnce("the cluster was restored from a backup: the client continues in the new one", "old", own.String(), "new", next.String())
 	l, _, err = c.findIn(ctx, ownCluster{Cluster: next, found: true}, "", nil)
 	return l, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -18,7 +19,9 @@ import (
 //
 // Slots returns nil if h is not a hold of a semaphore, or has more than 4,096 permits. It also does so
 // while the cluster has a node that is too old for slots; h gets them when the upgrade is complete.
-func (h *Hold) Slots() []int {
+func (h *Hold) Slots() []int { return h.hold.currentSlots() }
+
+func (h *hold) currentSlots() []int {
 	h.checkLease() // so that Context has ended before a late holder gets the slots
 	h.session.mu.Lock()
 	ranges := h.slots
@@ -33,15 +36,20 @@ func (h *Hold) Slots() []int {
 // Like Unlock, it sends the release even if ctx has ended, and ctx only limits the wait for the answer.
 // Stop using the slots before the call.
 func (h *Hold) ReleaseSlots(ctx context.Context, slots ...int) error {
+	defer runtime.KeepAlive(h) // see watchOwner
+	return h.hold.releaseSlots(ctx, slots)
+}
+
+func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 	op := "release slots of " + h.request.ref.String()
 	switch err := h.Err(); {
-	case h.Kind() != KindSemaphore:
+	case h.request.ref.Kind != KindSemaphore:
 		return fmt.Errorf("%s: %w: only the permits of a semaphore have slots", op, ErrInvalid)
 	case err != nil:
 		return fmt.Errorf("%s: %w", op, err)
 	case len(slots) == 0:
 		return nil
-	case h.Slots() == nil: // a cluster that has sent slots can release them
+	case h.currentSlots() == nil: // a cluster that has sent slots can release them
 		if err := h.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
 			return err
 		}
@@ -63,7 +71,7 @@ func (h *Hold) ReleaseSlots(ctx context.Context, slots ...int) error {
 
 // startReleaseSlots removes slots from h before the cluster can grant them to others, and sends their
 // release. If they are all that h has, it sends nothing.
-func (h *Hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
+func (h *hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 	s := h.session
 	defer s.wakeSender()
 	s.mu.Lock()

@@ -3,6 +3,8 @@ package coordtest_test
 import (
 	"context"
 	"errors"
+	"log"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -188,4 +190,10 @@ func TestMisuseFailsTheTest(t *testing.T) {
 			}()
 		}
 	})
+}
+
+func TestStandardLoggerIsNotRedirected(t *testing.T) {
+	if log.Writer() != os.Stderr || log.Flags() != log.LstdFlags {
+		t.Errorf("the standard logger writes to a %T with the flags %d", log.Writer(), log.Flags())
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cmdline/completion"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // This file completes arguments and the values of flags when a user presses TAB. The scripts of
@@ -98,7 +99,7 @@ func namesFrom(a *app.App, cmd *cobra.Command, source nameSource, before []strin
 	names, err := source(ctx, nodes, before, prefix)
 	return slices.DeleteFunc(names, func(s string) bool {
 		name, _, _ := strings.Cut(s, "\t")
-		return !strings.HasPrefix(name, prefix) || !app.IsShellWord(name)
+		return !strings.HasPrefix(name, prefix) || !shell.IsWord(name)
 	}), err
 }
 

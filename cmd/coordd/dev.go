@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/shell"
 )
 
 const (
@@ -252,7 +253,7 @@ func devPrintHelp(w io.Writer, cfg devConfig, nodes []devNode, dir string, keep 
 	}
 	coordctl := "coordctl"
 	if d := filepath.Dir(cfg.program); d != "." {
-		coordctl = filepath.Join(d, coordctl)
+		coordctl = shell.Quote(filepath.Join(d, coordctl))
 	}
 	export := "  export COORD_ENDPOINTS=" + strings.Join(endpoints, ",")
 	fmt.Fprintf(&b, "\n  data: %s (%s)\n\n", dir, fate)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,7 +48,7 @@ func (l *logBuffer) await(t *testing.T, text string) {
 
 // startDaemon runs coordd with flags in this process. The returned function stops it with SIGTERM and
 // returns the exit code.
-func startDaemon(t *testing.T, log *logBuffer, environ []string, args ...string) (stop func() int) {
+func startDaemon(t *testing.T, log io.Writer, environ []string, args ...string) (stop func() int) {
 	t.Helper()
 	testenv.System(t)
 	signals, code := make(chan os.Signal, 2), make(chan int, 1)

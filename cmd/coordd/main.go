@@ -18,6 +18,8 @@ import (
 
 	"coordd.dev/internal/cmdline/completion"
 	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/logqueue"
+	"coordd.dev/internal/node"
 )
 
 const (
@@ -38,6 +40,8 @@ const gcPercent = 200
 
 func main() {
 	setVersion()
+	// Go would end a crash with exitUsage, after which a service manager does not restart the node.
+	debug.SetTraceback("crash")
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
@@ -89,8 +93,8 @@ func exitCode(err error, stderr io.Writer) int {
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintln(stderr, "coordd:", err)
-	if _, ok := errors.AsType[*usageError](err); ok {
+	logqueue.WriteLast(stderr, fmt.Sprintln("coordd:", err))
+	if _, ok := errors.AsType[*usageError](err); ok || errors.Is(err, node.ErrCredentialsFile) {
 		return exitUsage
 	}
 	return exitFailed
@@ -107,7 +111,6 @@ func (e *usageError) Error() string {
 		{`strconv\.ParseBool: parsing "([^"\\]|\\.)*": invalid syntax`, "must be true or false"},
 		{`strconv\.\w+: parsing "([^"\\]|\\.)*": invalid syntax`, "must be a whole number"},
 		{`strconv\.\w+: parsing "([^"\\]|\\.)*": `, ""},
-		{`time: (invalid|missing unit in|unknown unit .* in) duration "([^"\\]|\\.)*"`, "must be a time such as 500ms, 10s or 5m"},
 	} {
 		text = regexp.MustCompile(r.parser).ReplaceAllString(text, r.want)
 	}

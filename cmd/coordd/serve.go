@@ -11,8 +11,8 @@ import (
 )
 
 const settingsHelp = `Each flag can also be set by an environment variable or in a file. The variable for
---data-dir is COORDD_DATA_DIR, and so on. --config names the file. It is JSON, and its
-keys are the names of the flags:
+--data-dir is COORDD_DATA_DIR, and so on. --config names the file. It is JSON, which
+may have comments, and its keys are the names of the flags:
 
   {"name": "n1", "join": ["10.0.0.1:7601", "10.0.0.2:7601", "10.0.0.3:7601"]}
 
@@ -51,12 +51,9 @@ func serveCommand(environ []string) *cobra.Command {
 		Example: serveExample,
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			warnings, err := cfg.Load(cmd.Flags(), environ)
-			if err != nil {
+			signal.Ignore(syscall.SIGPIPE) // the reader of the log may go away
+			if err := cfg.Load(cmd.Flags(), environ); err != nil {
 				return &usageError{err}
-			}
-			for _, w := range warnings {
-				cfg.Logger(cmd.ErrOrStderr()).Warn(w)
 			}
 			hangups := make(chan os.Signal, 1)
 			signal.Notify(hangups, syscall.SIGHUP) // before the node starts, because SIGHUP would otherwise end the process

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -185,5 +186,27 @@ func TestStartsNoPrograms(t *testing.T) {
 		if p == "os/exec" {
 			t.Error("coordd depends on os/exec: unset NOTIFY_SOCKET for the programs that it starts")
 		}
+	}
+}
+
+// A node starts, works and stops although nobody reads its log.
+func TestStalledLog(t *testing.T) {
+	systemd := listenForNotifications(t)
+	unread, log := io.Pipe()
+	defer unread.Close()
+	stop := startDaemon(t, log, nil)
+	systemd.await(t, "STATUS=Ready")
+	if code := stop(); code != 0 {
+		t.Errorf("exit code %d", code)
+	}
+}
+
+// A restart does not cure a wrong credentials file.
+func TestWrongRightsAreWrongSettings(t *testing.T) {
+	systemd, log := listenForNotifications(t), new(logBuffer)
+	stop := startDaemon(t, log, nil, "--credentials-file", filepath.Join(t.TempDir(), "missing.json"))
+	systemd.await(t, "STATUS=Failed: --credentials-file")
+	if code := stop(); code != exitUsage {
+		t.Errorf("exit code %d:\n%s", code, log)
 	}
 }

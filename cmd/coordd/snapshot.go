@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/shell"
 )
 
 const snapshotHelp = `Create a backup from the data directory of a stopped node.
@@ -68,6 +69,6 @@ func (s *snapshotter) run(ctx context.Context, file string, stderr io.Writer) er
 	}
 	fmt.Fprintf(stderr, "coordd: saved %s: cluster %s at log index %d, with %d sessions\n",
 		file, header.Cluster, header.Index, header.Sessions)
-	fmt.Fprintf(stderr, "coordd: to continue from it, start new nodes with --await-restore, then run: coordctl snapshot restore %s\n", file)
+	fmt.Fprintf(stderr, "coordd: to continue from it, start new nodes with --await-restore, then run: coordctl snapshot restore %s\n", shell.Operand(file))
 	return nil
 }

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"crypto/x509"
 	"fmt"
 	"os"
 	"os/exec"
@@ -37,6 +38,11 @@ func TestImage(t *testing.T) {
 		if out, err := unpack.CombinedOutput(); err != nil {
 			t.Fatalf("unpack layer: %v\n%s", err, out)
 		}
+	}
+
+	roots, err := os.ReadFile(filepath.Join(m.root, "image/etc/ssl/certs/ca-certificates.crt"))
+	if n := strings.Count(string(roots), "BEGIN CERTIFICATE"); n < 50 || !x509.NewCertPool().AppendCertsFromPEM(roots) {
+		t.Errorf("the image has %d root certificates, error %v", n, err)
 	}
 
 	config, err := img.ConfigFile()

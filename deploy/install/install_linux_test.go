@@ -26,8 +26,11 @@ func TestDeb(t *testing.T) {
 	pid = m.mainPID()
 	m.run("dpkg --remove coordd")
 	m.checkRemoved(pid)
-	m.run("touch /etc/coordd/own.pem && dpkg --purge coordd")
-	m.expect("ls --directory /var/lib/coordd /var/log/coordd /etc/coordd/* 2>/dev/null || true", "/etc/coordd/own.pem")
+	m.run("dpkg -i " + filepath.Base(next))
+	m.expect("systemctl is-enabled coordd; coordctl --timeout 1m map get test key", "enabled\nvalue")
+
+	m.run("touch /etc/coordd/own.pem && mount --bind /var/lib/coordd /var/lib/coordd && dpkg --purge coordd")
+	m.expect("find /var/lib/coordd /var/log/coordd /etc/coordd/* /etc/systemd/system/*/coordd.service 2>/dev/null || true", "/var/lib/coordd\n/etc/coordd/own.pem")
 }
 
 func TestRPM(t *testing.T) {
@@ -52,6 +55,7 @@ func TestRPM(t *testing.T) {
 	pid = m.mainPID()
 	m.run("rpm --force-debian -e coordd")
 	m.checkRemoved(pid)
+	m.expect("ls /etc/systemd/system/*/coordd.service 2>/dev/null || true", "")
 }
 
 // An upgrade starts no service that was stopped.

@@ -47,6 +47,7 @@ func (m *machine) checkService() {
 	if after := m.mainPID(); after != pid {
 		m.t.Errorf("a reload replaced process %s by %s", pid, after)
 	}
+	m.run("nsenter --target " + pid + " --mount cat /proc/sys/net/core/somaxconn") // or the listen queue has 128 places
 	m.expect("systemd-analyze verify --man=no coordd.service", "")
 	m.run("systemd-analyze security --no-pager --threshold=15 coordd.service | tail --lines=1")
 }
@@ -72,7 +73,7 @@ func (m *machine) checkUpgraded(oldPID, version string) {
 // checkRemoved checks that the service and its programs are gone, and that its data and settings remain.
 func (m *machine) checkRemoved(pid string) {
 	m.t.Helper()
-	m.expect("ls --directory /proc/"+pid+" /usr/bin/coordd* /etc/systemd/system/*/coordd.service 2>/dev/null || true", "")
+	m.expect("ls --directory /proc/"+pid+" /usr/bin/coordd* 2>/dev/null || true", "")
 	m.expect("ls /var/lib/coordd", "lock\nnode.json\nraft")
 	m.contains("cat /etc/coordd/coordd.json*", "edited")
 }

@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -19,6 +20,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
 // imageUser is the user and group of the image, as in other images without a distribution.
@@ -93,8 +95,8 @@ func (r *release) image(p platform) (v1.Image, error) {
 	return mutate.ConfigFile(img, config)
 }
 
-// writeLayer writes the files of the image: the two programs, their user, and the directories that
-// they write to.
+// writeLayer writes the files of the image: the two programs, their user, the directories that
+// they write to, and the public root certificates.
 func (r *release) writeLayer(p platform, path string) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -109,6 +111,9 @@ func (r *release) writeLayer(p platform, path string) error {
 		{tarEntry{name: "etc/", mode: 0o755}, ""},
 		{tarEntry{name: "etc/group", mode: 0o644}, fmt.Sprintf("root:x:0:\ncoordd:x:%d:\n", imageUser)},
 		{tarEntry{name: "etc/passwd", mode: 0o644}, fmt.Sprintf("root:x:0:0:root:/:/sbin/nologin\ncoordd:x:%d:%[1]d:coordd:/var/lib/coordd:/sbin/nologin\n", imageUser)},
+		{tarEntry{name: "etc/ssl/", mode: 0o755}, ""},
+		{tarEntry{name: "etc/ssl/certs/", mode: 0o755}, ""},
+		{tarEntry{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644}, rootCertificates()},
 		{tarEntry{name: "tmp/", mode: 0o777 | fs.ModeSticky}, ""},
 		{tarEntry{name: "usr/", mode: 0o755}, ""},
 		{tarEntry{name: "usr/bin/", mode: 0o755}, ""},
@@ -133,6 +138,18 @@ func (r *release) writeLayer(p platform, path string) error {
 		}
 	}
 	return errors.Join(layer.Close(), compressed.Close(), f.Close())
+}
+
+// rootCertificates returns the authorities that Mozilla's NSS trusts for servers, as PEM. It leaves out those
+// with a restriction, which such a file cannot state.
+func rootCertificates() string {
+	var all []byte
+	for root := range bundle.Roots() {
+		if root.Constraint == nil {
+			all = append(all, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
+		}
+	}
+	return string(all)
 }
 
 // dockerManifest returns the list of images that `docker load` reads.

@@ -45,7 +45,7 @@ func workerRole(ctx context.Context, p demo.Env) error {
 	if err != nil {
 		return err
 	}
-	return work(ctx, jobs, p, func(d *client.Delivery[int]) error {
+	return work(ctx, jobs, p, func(ctx context.Context, d *client.Delivery[int]) error {
 		switch {
 		case slices.Contains(p.Args, "hang"):
 			return demo.Work(ctx, time.Hour)

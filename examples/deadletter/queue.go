@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"coordd.dev/client"
@@ -18,23 +17,16 @@ func openQueue(ctx context.Context, c *client.Client, p demo.Env) (*client.Chan[
 }
 
 // work does jobs until the channel is closed and none of them can come back.
-func work(ctx context.Context, jobs *client.Chan[int], p demo.Env, do func(*client.Delivery[int]) error) error {
-	for d, err := range jobs.Deliveries(ctx) {
-		if err != nil {
-			return err
-		}
+func work(ctx context.Context, jobs *client.Chan[int], p demo.Env, do func(context.Context, *client.Delivery[int]) error) error {
+	return jobs.Work(ctx, 1, func(ctx context.Context, d *client.Delivery[int]) error {
 		p.Say("begins job %d, attempt %d", d.Value, d.Attempt)
-		if reason := do(d); reason != nil {
-			p.Say("job %d failed: %v", d.Value, reason)
-			_, err = d.Fail(ctx, reason)
-		} else if err = d.Ack(ctx); err == nil {
-			p.Say("did job %d", d.Value)
-		}
-		if err != nil && !errors.Is(err, client.ErrLost) { // the cluster retries a lost job by itself
+		if err := do(ctx, d); err != nil {
+			p.Say("job %d failed: %v", d.Value, err)
 			return err
 		}
-	}
-	return nil
+		p.Say("did job %d", d.Value)
+		return nil
+	})
 }
 
 // showDeadLetter waits for a dead letter, prints it, and leaves it in its channel.
@@ -44,5 +36,5 @@ func showDeadLetter(ctx context.Context, c *client.Client, p demo.Env) error {
 		return err
 	}
 	p.Say("job %d is dead after %d attempts: %s", d.Value, d.DeadLetter.Attempts, d.DeadLetter.Reason)
-	return d.Nack(ctx)
+	return d.Requeue(ctx)
 }

@@ -30,22 +30,13 @@ func resultsOf(c *client.Client, p demo.Env, worker string) *client.Chan[result]
 // that, another worker gets the number. If it dies between the two, there are two results.
 func work(ctx context.Context, c *client.Client, p demo.Env, do func(ctx context.Context, n int) (string, error)) error {
 	out := resultsOf(c, p, p.Name)
-	for d, err := range workOf(c, p).Deliveries(ctx) {
-		if err != nil {
-			return err
-		}
+	return workOf(c, p).Work(ctx, 1, func(ctx context.Context, d *client.Delivery[int]) error {
 		text, err := do(ctx, d.Value)
 		if err != nil {
 			return err
 		}
-		if err := out.SendContext(ctx, result{d.Value, text, p.Name}); err != nil {
-			return err
-		}
-		if err := d.Ack(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
+		return out.SendContext(ctx, result{d.Value, text, p.Name})
+	})
 }
 
 // fan sends the numbers from 0 to n-1 to the workers, and calls each with the results in order.

@@ -60,7 +60,7 @@ func TestOrder(t *testing.T) {
 					before = n
 					return fmt.Sprint(n), nil
 				})
-				if (err == nil) == (name == "dies") {
+				if err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			})

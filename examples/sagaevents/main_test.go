@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -27,7 +26,7 @@ func open(ctx context.Context, t *testing.T, cluster *coordtest.Cluster, reaper 
 			c := cluster.Dial(client.WithTTL(lease))
 			s := newService(c, demo.Env{Name: name, Run: "test", Say: reaper.Say(c)}, name)
 			ended.Go(func() {
-				if err := s.run(ctx); !errors.Is(err, ctx.Err()) {
+				if err := s.run(ctx); err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			})

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"coordd.dev/client"
 	"coordd.dev/examples/internal/demo"
@@ -39,19 +38,7 @@ func newService(c *client.Client, p demo.Env, name string) *service {
 // follows. If the process dies before that, the next process gets the event again, and may send the
 // one that follows twice.
 func (s *service) run(ctx context.Context) error {
-	for d, err := range s.events.Deliveries(ctx) {
-		if err != nil {
-			return err
-		}
-		if err := s.react(ctx, d.Value); err != nil {
-			return fmt.Errorf("react to %q: %w", d.Value.key(), err)
-		}
-		// If the delivery was lost, a service gets the event again and finds it in done.
-		if err := d.Ack(ctx); err != nil && !errors.Is(err, client.ErrLost) {
-			return err
-		}
-	}
-	return nil
+	return s.events.Work(ctx, 1, func(ctx context.Context, d *client.Delivery[event]) error { return s.react(ctx, d.Value) })
 }
 
 // react does the work for an event only once, but sends the event that follows each time, because a

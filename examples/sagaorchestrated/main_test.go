@@ -32,7 +32,7 @@ func open(ctx context.Context, t *testing.T, cluster *coordtest.Cluster, reaper 
 		c := cluster.Dial(client.WithTTL(lease))
 		play := of(c, demo.Env{Name: name, Run: "test", Say: reaper.Say(c)})
 		ended.Go(func() {
-			if err := play(ctx); !errors.Is(err, ctx.Err()) {
+			if err := play(ctx); err != nil && !errors.Is(err, ctx.Err()) {
 				t.Errorf("%s: %v", name, err)
 			}
 		})

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -74,19 +73,7 @@ func newService(c *client.Client, p demo.Env, name string) *service {
 // run executes commands until ctx ends. It acknowledges a command after it has replied. If the
 // process dies before that, the next process gets the command.
 func (s *service) run(ctx context.Context) error {
-	for d, err := range s.commands.Deliveries(ctx) {
-		if err != nil {
-			return err
-		}
-		if err := s.serve(ctx, d.Value); err != nil {
-			return fmt.Errorf("serve %q: %w", d.Value.key(), err)
-		}
-		// If the delivery was lost, a service gets the command again and finds it in done.
-		if err := d.Ack(ctx); err != nil && !errors.Is(err, client.ErrLost) {
-			return err
-		}
-	}
-	return nil
+	return s.commands.Work(ctx, 1, func(ctx context.Context, d *client.Delivery[command]) error { return s.serve(ctx, d.Value) })
 }
 
 func (s *service) serve(ctx context.Context, cmd command) error {

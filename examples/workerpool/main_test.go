@@ -50,8 +50,8 @@ func TestWorkerDies(t *testing.T) {
 				cluster.Resume(dead)
 				return nil
 			})
-			if err == nil || !strings.Contains(err.Error(), "lost") {
-				t.Errorf("the worker without a connection: %v", err)
+			if err != nil {
+				t.Errorf("the worker must go on after its loss: %v", err)
 			}
 		})
 		working.Go(func() {
@@ -99,7 +99,7 @@ func TestContextEnds(t *testing.T) {
 			stop()
 			return ctx.Err()
 		})
-		if ctx.Err() == nil || err == nil || len(said) != 2 || said[1] != "did job 7" {
+		if ctx.Err() == nil || err != nil || len(said) != 2 || said[1] != "did job 7" {
 			t.Errorf("%v; the worker printed %q", err, said)
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/durable"
+	"coordd.dev/internal/input"
 )
 
 // An Authority is a CA for development. Its key is a file next to its certificate.
@@ -61,11 +62,11 @@ func NewAuthority(name string, notBefore, notAfter time.Time) (*Authority, error
 
 // ReadAuthority reads a CA from the files that [KeyPair.Write] wrote.
 func ReadAuthority(certFile, keyFile string) (*Authority, error) {
-	cert, err := os.ReadFile(certFile)
+	cert, err := input.ReadFile(certFile)
 	if err != nil {
 		return nil, fmt.Errorf("read CA: %w", err)
 	}
-	key, err := os.ReadFile(keyFile)
+	key, err := input.ReadFile(keyFile)
 	if err != nil {
 		return nil, fmt.Errorf("read key of CA: %w", err)
 	}

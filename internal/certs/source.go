@@ -15,6 +15,9 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"coordd.dev/internal/input"
+	"coordd.dev/internal/shell"
 )
 
 // Files names the PEM files for the TLS connections of a port or a client. An empty name stands for
@@ -122,7 +125,7 @@ func (f Files) check(l loaded) error {
 		return errors.New("there is no certificate")
 	}
 	if err := l.cert.Leaf.VerifyHostname(f.Host); err != nil {
-		return fmt.Errorf("certificate %s is not good for %s: %w; issue another: coordctl cert node %s", f.Cert, f.Host, err, f.Host)
+		return fmt.Errorf("certificate %s is not good for %s: %w; issue another: coordctl cert node %s", f.Cert, f.Host, err, shell.Operand(f.Host))
 	}
 	if !f.ForPeers {
 		return nil
@@ -131,7 +134,7 @@ func (f Files) check(l loaded) error {
 		_, err := l.chains(usage)
 		if err != nil {
 			return fmt.Errorf("certificate %s would be refused by other nodes that have the CAs in %s: %w; "+
-				"a node needs one for both server and client: coordctl cert node %s", f.Cert, f.CA, err, f.Host)
+				"a node needs one for both server and client: coordctl cert node %s", f.Cert, f.CA, err, shell.Operand(f.Host))
 		}
 	}
 	return nil
@@ -241,7 +244,7 @@ func (f Files) load() (loaded, error) {
 }
 
 func loadCert(certFile, keyFile string) (*tls.Certificate, error) {
-	cert, err := tls.LoadX509KeyPair(certFile, keyFile)
+	cert, err := readKeyPair(certFile, keyFile)
 	if err != nil {
 		return nil, fmt.Errorf("read certificate %s and its key %s: %w; coordctl cert init makes both", certFile, keyFile, err)
 	}
@@ -255,9 +258,21 @@ func loadCert(certFile, keyFile string) (*tls.Certificate, error) {
 	return &cert, nil
 }
 
+func readKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, err := input.ReadFile(certFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := input.ReadFile(keyFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
 // loadCAs reads a file of CA certificates. At least one of them must be valid now.
 func loadCAs(file string) (*x509.CertPool, error) {
-	data, err := os.ReadFile(file)
+	data, err := input.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("read CA certificates: %w; coordctl cert init makes a CA", err)
 	}

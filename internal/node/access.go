@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -8,6 +9,9 @@ import (
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/rights"
 )
+
+// ErrCredentialsFile says that a node did not start because its credentials file is missing or wrong.
+var ErrCredentialsFile = errors.New("--credentials-file")
 
 // An access has the rights of clients and the audit log. Either may be nil.
 type access struct {
@@ -25,7 +29,7 @@ func (n *Node) openAccess() (*access, error) {
 	if path := n.cfg.CredentialsFile; path != "" {
 		var err error
 		if a.rights, err = rights.Open(path, n.logger); err != nil {
-			return nil, fmt.Errorf("--credentials-file: %w", err)
+			return nil, fmt.Errorf("%w: %w", ErrCredentialsFile, err)
 		}
 		if n.cfg.InsecureAllowRemote {
 			n.logger.Warn("clients may send their tokens in plain text, because of --insecure-allow-remote with --credentials-file")

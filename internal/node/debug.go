@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"coordd.dev/internal/input"
 	"coordd.dev/internal/server/redact"
 	"coordd.dev/raftstore"
 )
@@ -69,7 +70,7 @@ func asJSON(r *redact.Redactor, v any) []byte {
 // secrets returns the secrets that this process knows, so that they are removed wherever they stand.
 func (n *Node) secrets() (secrets []string) {
 	if path := n.cfg.Etcd.PasswordFile; path != "" {
-		if password, err := os.ReadFile(path); err == nil {
+		if password, err := input.ReadFile(path); err == nil {
 			secrets = append(secrets, string(password))
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,6 +25,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"coordd.dev/internal/input"
 )
 
 // An etcdClient is a client of an external etcd cluster. It adds two things to clientv3. All its
@@ -315,7 +316,7 @@ func refusedToken(err error) bool {
 }
 
 func readPassword(file string) (string, error) {
-	b, err := os.ReadFile(file)
+	b, err := input.ReadFile(file)
 	if err != nil {
 		return "", fmt.Errorf("%w: read --etcd-password-file: %w", errInvalidSetting, err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"coordd.dev/internal/input"
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/admission"
 )
@@ -20,6 +21,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 		host = "coordd"
 	}
 	f.SortFlags = false
+	c.SnapshotInterval, c.DiskStallLimit, c.MaxTTL = 30*time.Second, 2*time.Second, server.LongestTTL
 	f.StringVar(&c.Name, "name", host, "`name` of this node, shown in logs and by coordctl")
 	f.StringVar(&c.DataDir, "data-dir", "coordd-data", "`directory` for the data of this node; each node needs its own")
 	f.StringVar(&c.ListenClient, "listen-client", "127.0.0.1:7600", "`address` for clients: the API as gRPC and as JSON")
@@ -27,13 +29,13 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.ListenAdmin, "listen-admin", "127.0.0.1:7602", "`address` for HTTP: the console, /readyz, /livez, /metrics, and the API as JSON")
 	f.StringVar(&c.AdvertiseClient, "advertise-client", "", "`address` at which clients reach this node (default: that of --listen-client)")
 	f.StringVar(&c.AdvertisePeer, "advertise-peer", "", "`address` at which other nodes reach this node, as in --join (default: that of --listen-peer)")
-	f.StringSliceVar(&c.Join, "join", nil, "peer `addresses` of all nodes that form the cluster, including this one. To add a node to a running cluster, start it with the addresses of the cluster, then run coordctl member add")
+	f.Var((*input.ListFlag)(&c.Join), "join", "peer `addresses` of all nodes that form the cluster, including this one. To add a node to a running cluster, start it with the addresses of the cluster, then run coordctl member add")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "`number` of nodes that form the cluster. With --join and 0 this node only joins a cluster that exists")
 	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 16<<10, "take a snapshot when the log has this `number` of new entries")
-	f.DurationVar(&c.SnapshotInterval, "snapshot-interval", 30*time.Second, "check each `time` whether a snapshot is due; a check may come up to twice as late")
-	f.DurationVar(&c.DiskStallLimit, "disk-stall-limit", 2*time.Second, "with --engine raft: stop this node if a write to its disk takes longer than this `time`, so that another node can lead. Raise it for disks that pause; a leader whose disk hangs then blocks the cluster for as long")
+	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "check each `time` whether a snapshot is due; a check may come up to twice as late")
+	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "with --engine raft: stop this node if a write to its disk takes longer than this `time`, so that another node can lead; in a cluster of one or two nodes, only log it. Raise it for disks that pause; a leader whose disk hangs then blocks the cluster for as long")
 	f.BoolVar(&c.AwaitRestore, "await-restore", false, "for a new cluster that gets a backup: accept no client until coordctl snapshot restore has run. Without effect after that")
-	f.DurationVar(&c.MaxTTL, "max-ttl", server.LongestTTL, "longest lease that a client may ask for; set the same `time` on every node. After a restore nobody gets a lock until the longest lease in the backup has run out")
+	f.Var((*input.DurationFlag)(&c.MaxTTL), "max-ttl", "longest lease that a client may ask for; set the same `time` on every node. After a restore nobody gets a lock until the longest lease in the backup has run out")
 	c.tlsFlags(f)
 	c.Engine, c.LogFormat = EngineRaft, "text"
 	AddEngineFlag(f, &c.Engine)
@@ -48,7 +50,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.IntVar(&c.MaxStreamsPerClient, "max-streams-per-client", admission.StreamsPerClient,
 		"largest `number` of sessions that one client identity may have at this node, with the Go client or coordctl. Without --credentials-file the limit is for each host, except this one")
 	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", admission.CallsPerClient, "the same limit for the `number` of calls that are under way from other clients")
-	f.StringSliceVar(&c.ConsoleHosts, "console-hosts", nil, "host `names` by which browsers may ask for the console, besides IP addresses, localhost, the node's own addresses and the names in --cert-file")
+	f.Var((*input.ListFlag)(&c.ConsoleHosts), "console-hosts", "host `names` by which browsers may ask for the console, besides IP addresses, localhost, the node's own addresses and the names in --cert-file")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console on the admin port")
 	f.BoolVar(&c.Pprof, "pprof", false, "serve Go's profiles at /debug/pprof on the admin port")
 	f.BoolVar(&c.InsecureAllowRemote, "insecure-allow-remote", false, "allow connections from other machines without TLS; only for networks in which you trust everyone")
@@ -66,7 +68,7 @@ func (c *Config) tlsFlags(f *pflag.FlagSet) {
 
 func (c *Config) etcdFlags(f *pflag.FlagSet) {
 	e := &c.Etcd
-	f.StringSliceVar(&e.Endpoints, "etcd-endpoints", nil, "with --engine etcd: `addresses` of an existing etcd in which to keep the log. The nodes then find each other there, without --join. Without this flag each node runs a member of an etcd of the cluster's own")
+	f.Var((*input.ListFlag)(&e.Endpoints), "etcd-endpoints", "with --engine etcd: `addresses` of an existing etcd in which to keep the log. The nodes then find each other there, without --join. Without this flag each node runs a member of an etcd of the cluster's own")
 	f.StringVar(&e.Prefix, "etcd-prefix", DefaultEtcdPrefix, "`prefix` of the cluster's keys in etcd; each cluster needs its own")
 	f.BoolVar(&e.Compact, "etcd-compact", false, "delete old revisions of all keys in the existing etcd when coordd truncates its log. Use it if nothing else compacts that etcd. With authentication, etcd 3.7 requires a user with the role root for this")
 	f.Int64Var(&e.QuotaBytes, "etcd-quota-bytes", 0, "largest size in `bytes` of the cluster's own etcd database; at this size the cluster accepts no changes. Set the same on every node (default 8 GiB)")

@@ -15,6 +15,7 @@ import (
 
 	"coordd.dev/internal/buildinfo"
 	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/logqueue"
 	"coordd.dev/internal/node/gateway"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server"
@@ -49,6 +50,7 @@ type Node struct {
 	recentLog    logRing          // the last lines of logger
 	join         []string         // --join, sorted
 	hangups      <-chan os.Signal // receives each SIGHUP; nil unless Serve runs the node
+	log          *logqueue.Writer // to which logger writes; nil unless Serve runs the node
 	service      *service         // reports to systemd; may be nil
 
 	processID                  string // random: a node on a copy of the data directory has another one

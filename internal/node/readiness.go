@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
 
@@ -230,7 +231,7 @@ func (n *Node) membershipHint(joinCommand func() string) string {
 		return "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node, and add it as a new one"
 	case n.identity.Replaces() != "":
 		return "this node has set its damaged data aside and replaces node " + n.identity.Replaces() + ": it waits until the leader adds it. If that takes long, run: " +
-			"coordctl member add " + n.peerAddress
+			"coordctl member add " + shell.Operand(n.peerAddress)
 	}
 	return "this node is no member of its cluster and waits to be added: " + joinCommand()
 }

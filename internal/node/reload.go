@@ -28,6 +28,8 @@ type settingsSource struct {
 	line    []string       // names of the flags that the command line had
 	environ []string
 	level   *slog.LevelVar // of the node's log
+
+	warnings []string // about the settings at the start
 }
 
 // newSettingsSource takes the flags of the command line, before mergeSettings adds the other settings.
@@ -60,7 +62,7 @@ func (s *settingsSource) read() (cfg Config, changed []string, err error) {
 	cfg.AddFlags(fresh)
 	for _, name := range s.line {
 		if f := fresh.Lookup(name); f != nil {
-			if err := copyValue(f.Value, s.flags.Lookup(name).Value); err != nil {
+			if err := f.Value.Set(s.flags.Lookup(name).Value.String()); err != nil {
 				return cfg, nil, err
 			}
 			f.Changed = true
@@ -79,14 +81,4 @@ func (s *settingsSource) read() (cfg Config, changed []string, err error) {
 	})
 	slices.Sort(changed)
 	return cfg, changed, nil
-}
-
-// copyValue sets a flag to the value of another one of the same type.
-func copyValue(to, from pflag.Value) error {
-	if list, ok := from.(pflag.SliceValue); ok {
-		if target, ok := to.(pflag.SliceValue); ok {
-			return target.Replace(list.GetSlice())
-		}
-	}
-	return to.Set(from.String())
 }

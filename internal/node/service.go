@@ -13,6 +13,8 @@ import (
 	"unicode"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"coordd.dev/internal/logqueue"
 )
 
 const (
@@ -26,11 +28,19 @@ const (
 
 // Serve runs a node as the only one of its process, until ctx ends or the node fails. It opens the ports, logs
 // to w, and reports the state of the node to systemd. At each signal from hangups, which may be nil, the node
-// opens its audit log and reads its settings again.
+// opens its audit log and reads its settings again. If w stalls or fails, the node goes on without those lines.
 //
 // Serve changes the whole process: it takes over OpenTelemetry's handler of errors, and sets NO_PROXY if the
 // node runs a member of etcd.
 func Serve(ctx context.Context, cfg Config, hangups <-chan os.Signal, w io.Writer) error {
+	log := logqueue.NewWriter(w, func(w io.Writer, n int64) error { return logqueue.ReportDropped(cfg.Logger(w).Handler(), n) })
+	defer log.Flush()
+	logger := cfg.Logger(log)
+	if cfg.source != nil {
+		for _, warning := range cfg.source.warnings {
+			logger.Warn(warning)
+		}
+	}
 	if err := cfg.bypassProxy(); err != nil {
 		return err
 	}
@@ -38,13 +48,12 @@ func Serve(ctx context.Context, cfg Config, hangups <-chan os.Signal, w io.Write
 	if err != nil {
 		return err
 	}
-	logger := cfg.Logger(w)
 	logTelemetryErrors(logger)
 	n, err := New(cfg, ports, logger)
 	if err != nil {
 		return errors.Join(err, ports.Close())
 	}
-	n.hangups = hangups
+	n.hangups, n.log = hangups, log
 	return n.runAsService(ctx)
 }
 

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"coordd.dev/internal/input"
 	"coordd.dev/internal/node/peer"
 )
 
@@ -19,19 +19,18 @@ const envPrefix = "COORDD_"
 
 // Load completes and validates the settings, after the command line was parsed into the flags that
 // [Config.AddFlags] has added. Settings that the command line does not have come from environ, or else from
-// the file of --config. The warnings are about variables that are no settings. Under [Serve], a node reads
-// the same sources again at each SIGHUP.
-func (c *Config) Load(flags *pflag.FlagSet, environ []string) (warnings []string, err error) {
+// the file of --config. [Serve] logs what is doubtful in them, and reads the same sources again at each SIGHUP.
+func (c *Config) Load(flags *pflag.FlagSet, environ []string) (err error) {
 	source := newSettingsSource(flags, environ)
-	if warnings, err = mergeSettings(flags, environ); err != nil {
-		return nil, err
+	if source.warnings, err = mergeSettings(flags, environ); err != nil {
+		return err
 	}
 	if err := c.Validate(); err != nil {
-		return nil, err
+		return err
 	}
 	source.level.Set(c.LogLevel)
 	c.source = source
-	return warnings, nil
+	return nil
 }
 
 // mergeSettings sets all flags that the command line does not have, from the environment or else
@@ -60,50 +59,40 @@ func mergeSettings(flags *pflag.FlagSet, environ []string) (warnings []string, e
 	}
 	slices.Sort(warnings)
 	if f := flags.Lookup("config"); f != nil && f.Value.String() != "" {
-		errs = append(errs, mergeFile(flags, f.Value.String()))
+		doubts, err := mergeFile(flags, f.Value.String())
+		warnings, errs = append(warnings, doubts...), append(errs, err)
 	}
 	return warnings, errors.Join(errs...)
 }
 
 // mergeFile sets flags from a JSON file.
-func mergeFile(flags *pflag.FlagSet, path string) error {
+func mergeFile(flags *pflag.FlagSet, path string) (warnings []string, err error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
-		return fmt.Errorf("read config: %w", err)
+		return nil, fmt.Errorf("read config: %w", err)
 	}
-	data = bytes.TrimPrefix(data, []byte("\ufeff")) // some editors write a byte order mark
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.UseNumber()
 	var settings map[string]any
-	if err := d.Decode(&settings); err != nil {
-		if wrongType, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			err = fmt.Errorf("the file contains a JSON %s, but must contain an object such as {\"name\": \"n1\"}", wrongType.Value)
-		} else if len(bytes.TrimSpace(data)) == 0 {
-			err = errors.New("the file is empty")
-		}
-		return fmt.Errorf("read config: %s: line %d: %w", path, errorLine(data, d, err), err)
+	doc, err := input.ParseJSON(data)
+	if err == nil {
+		err = doc.Decode(&settings)
 	}
-	if d.More() {
-		return fmt.Errorf("read config: %s: more than one JSON object", path)
+	if err != nil {
+		return nil, fmt.Errorf("read config: %s: %w", path, err)
+	}
+	for _, doubt := range doc.Doubts {
+		warnings = append(warnings, fmt.Sprintf("%s: %v; correct that, because the node guesses what you mean", path, doubt))
 	}
 	var errs []error
-	for key, value := range settings {
-		if err := setFromFile(flags, key, value); err != nil {
-			errs = append(errs, fmt.Errorf("read config: %s: %q: %w", path, key, err))
+	for _, m := range doc.Root.Children {
+		value, first := settings[m.Key]
+		if delete(settings, m.Key); !first {
+			continue
+		}
+		if err := setFromFile(flags, m.Key, value); err != nil {
+			errs = append(errs, fmt.Errorf("read config: %s: line %d: %q: %w", path, doc.Root.Member(m.Key).Line, m.Key, err))
 		}
 	}
-	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
-	return errors.Join(errs...)
-}
-
-// errorLine returns the line at which the decoder failed, from 1.
-func errorLine(data []byte, d *json.Decoder, err error) int {
-	offset := d.InputOffset()
-	var syntax *json.SyntaxError
-	if errors.As(err, &syntax) {
-		offset = syntax.Offset
-	}
-	return 1 + bytes.Count(data[:min(offset, int64(len(data)))], []byte("\n"))
+	return warnings, errors.Join(errs...)
 }
 
 // setFromFile sets a flag to the value of a key in the file, unless the flag is set already.

@@ -125,11 +125,12 @@ func TestBadSettings(t *testing.T) {
 		"env value":    {[]string{"COORDD_BOOTSTRAP_EXPECT=many"}, "", "COORDD_BOOTSTRAP_EXPECT"},
 		"empty file":   {nil, "\n", "the file is empty"},
 		"env level":    {[]string{"COORDD_LOG_LEVEL=loud"}, "", "must be debug, info, warn or error"},
-		"unknown key":  {nil, `{"nmae": "x"}`, `"nmae": no such setting`},
+		"unknown key":  {nil, "{\n\"nmae\": \"x\"\n}", `line 2: "nmae": no such setting`},
+		"no unit":      {nil, `{"disk-stall-limit": 2000}`, "write a time such as 500ms"},
 		"config in it": {nil, `{"config": "x"}`, `"config": no such setting`},
-		"not json":     {nil, "{\n\"name\": \"x\",\n}", "line 3"},
-		"two objects":  {nil, `{} {}`, "more than one"},
-		"not object":   {nil, `["name"]`, "the file contains a JSON array"},
+		"not json":     {nil, "{\n\"name\": \"x\",\nx}", "line 3"},
+		"two objects":  {nil, `{} {}`, "the file continues"},
+		"not object":   {nil, `["name"]`, "the file has a JSON array"},
 		"wrong type":   {nil, `{"bootstrap-expect": "three"}`, `"bootstrap-expect"`},
 		"null":         {nil, `{"name": null}`, "must be a string, a number"},
 		"list of list": {nil, `{"join": [1]}`, "list of strings"},
@@ -147,8 +148,13 @@ func TestBadSettings(t *testing.T) {
 	}
 }
 
-func TestByteOrderMark(t *testing.T) {
-	if c, _, err := settings(t, nil, nil, "\ufeff{\"name\": \"x\"}\r\n"); err != nil || c.Name != "x" {
-		t.Errorf("%q, %v", c.Name, err)
+func TestSettingsAsPeopleWriteThem(t *testing.T) {
+	c, warnings, err := settings(t, []string{"--join", "a:1, b:1,", "--max-ttl", "1d"}, []string{"COORDD_SNAPSHOT_INTERVAL=5min"},
+		"\ufeff{\"name\": \"x\", // the old one\r\n\"name\": \"y\",\r\n}\r\n")
+	if err != nil || c.Name != "y" || !cmp.Equal(c.Join, []string{"a:1", "b:1"}) || c.MaxTTL != 24*time.Hour || c.SnapshotInterval != 5*time.Minute {
+		t.Errorf("%+v, %v", c, err)
+	}
+	if len(warnings) != 1 || !strings.Contains(warnings[0], `line 2: the object has the key "name" twice, also in line 1`) {
+		t.Errorf("the warnings are %q", warnings)
 	}
 }

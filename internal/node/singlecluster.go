@@ -14,6 +14,7 @@ import (
 
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 )
@@ -208,12 +209,12 @@ func (n *Node) conflictError() error {
 			addCommands = append(addCommands, fmt.Sprintf("coordctl --endpoints %s member add %s", n.clientAddress, c.Address))
 		}
 	}
-	keepOne := fmt.Sprintf("keep the data of one node. On each of the others stop coordd, remove its data directory (here: rm -r %s) and start it again", n.cfg.DataDir)
+	keepOne := fmt.Sprintf("keep the data of one node. On each of the others stop coordd, remove its data directory (here: rm -r %s) and start it again", shell.Operand(n.cfg.DataDir))
 	var reasons []string
 	switch {
 	case formed:
 		reasons = append(reasons, fmt.Sprintf("this node is a cluster of its own, but --join names nodes of another cluster, %s: to join that cluster, stop coordd "+
-			"here, remove its data directory (rm -r %s) and start it again", strings.Join(others, ", "), n.cfg.DataDir))
+			"here, remove its data directory (rm -r %s) and start it again", strings.Join(others, ", "), shell.Operand(n.cfg.DataDir)))
 	case len(others) > 0:
 		reasons = append(reasons, "--join names nodes of other clusters, "+strings.Join(others, ", ")+": "+keepOne)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"go.opentelemetry.io/contrib/exporters/autoexport"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	promexporter "go.opentelemetry.io/otel/exporters/prometheus"
@@ -44,19 +43,13 @@ type exporter struct {
 	stops      []func(context.Context) error
 }
 
-// openTelemetry returns an error for invalid settings in the environment, but not for a collector
-// that cannot be reached.
-func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Logger) (_ *exporter, err error) {
+// openTelemetry warns of settings in the environment that it cannot use, and goes on without them, as
+// OpenTelemetry specifies: platforms set these variables for all programs.
+func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Logger) (*exporter, error) {
 	t := &exporter{
 		logger:     logger,
 		propagator: propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}),
 	}
-	defer func() {
-		if err != nil {
-			t.close()
-			err = fmt.Errorf("open telemetry (see the OTEL_ variables): %w", err)
-		}
-	}()
 	res, err := resource.New(ctx,
 		resource.WithTelemetrySDK(),
 		resource.WithAttributes(
@@ -67,39 +60,34 @@ func openTelemetry(ctx context.Context, nodeID, version string, logger *slog.Log
 		resource.WithFromEnv(), // overrides the attributes above
 	)
 	if err != nil {
-		return nil, fmt.Errorf("describe node: %w", err)
-	}
-	if err := t.openTraces(ctx, res); err != nil {
-		return nil, fmt.Errorf("open traces: %w", err)
+		logger.Warn("a part of OTEL_RESOURCE_ATTRIBUTES is ignored; write key=value,key=value", "err", err)
 	}
 	if err := t.openMetrics(ctx, res); err != nil {
 		return nil, fmt.Errorf("open metrics: %w", err)
 	}
+	t.openTraces(ctx, res)
 	return t, nil
 }
 
 // openTraces exports traces only if the environment names a collector or an exporter.
-func (t *exporter) openTraces(ctx context.Context, res *resource.Resource) error {
+func (t *exporter) openTraces(ctx context.Context, res *resource.Resource) {
 	t.tracers = noop.NewTracerProvider()
-	if !anySet("OTEL_TRACES_EXPORTER", "OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
-		return nil
+	fallback := ""
+	if anySet("OTEL_EXPORTER_OTLP_ENDPOINT", "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {
+		fallback = "otlp"
 	}
-	spans, err := autoexport.NewSpanExporter(ctx)
-	if err != nil {
-		return err
+	var options []sdktrace.TracerProviderOption
+	for _, spans := range openExporters(ctx, t.logger, "TRACES", fallback, newSpanExporter) {
+		options = append(options, sdktrace.WithBatcher(spans))
 	}
-	if autoexport.IsNoneSpanExporter(spans) {
-		return nil
+	if len(options) > 0 {
+		tp := sdktrace.NewTracerProvider(append(options, sdktrace.WithResource(res))...)
+		t.tracers, t.stops = tp, append(t.stops, tp.Shutdown)
 	}
-	tp := sdktrace.NewTracerProvider(sdktrace.WithBatcher(spans), sdktrace.WithResource(res))
-	t.tracers = tp
-	t.stops = append(t.stops, tp.Shutdown)
-	return nil
 }
 
 // openMetrics serves the metrics on the admin port, for Prometheus, and also exports them if the
-// environment says so. It ignores an exporter named prometheus, which would open another port for
-// the same metrics.
+// environment says so.
 func (t *exporter) openMetrics(ctx context.Context, res *resource.Resource) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(
@@ -111,14 +99,8 @@ func (t *exporter) openMetrics(ctx context.Context, res *resource.Resource) erro
 		return err
 	}
 	options := []sdkmetric.Option{sdkmetric.WithReader(reader), sdkmetric.WithResource(res)}
-	if name := os.Getenv("OTEL_METRICS_EXPORTER"); name != "" && name != "prometheus" {
-		reader, err := autoexport.NewMetricReader(ctx)
-		if err != nil {
-			return err
-		}
-		if !autoexport.IsNoneMetricReader(reader) {
-			options = append(options, sdkmetric.WithReader(reader))
-		}
+	for _, metrics := range openExporters(ctx, t.logger, "METRICS", "", newMetricExporter) {
+		options = append(options, sdkmetric.WithReader(sdkmetric.NewPeriodicReader(metrics)))
 	}
 	t.meters = sdkmetric.NewMeterProvider(options...)
 	t.stops = append(t.stops, t.meters.Shutdown)
@@ -177,6 +159,9 @@ func (n *Node) metricState() telemetry.NodeState {
 	s := telemetry.NodeState{Ready: n.health.ready() == nil, Expiry: make(map[telemetry.Port]time.Time)}
 	for port, source := range n.tls.certificates {
 		s.Expiry[port] = source.Expires()
+	}
+	if n.log != nil {
+		s.DroppedLogLines = n.log.Dropped()
 	}
 	var disk syscall.Statfs_t
 	if err := syscall.Statfs(n.cfg.DataDir, &disk); err == nil {

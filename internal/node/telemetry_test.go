@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -258,12 +257,12 @@ func TestUnreachableCollectorDoesNotDelayStop(t *testing.T) {
 	}
 }
 
+// No variable of OpenTelemetry keeps a node from starting. The log names those that it cannot use.
 func TestTelemetrySettings(t *testing.T) {
-	logger := slog.New(slog.DiscardHandler)
 	for _, tt := range []struct {
 		environ string
 		traces  bool
-		fault   string
+		warning string
 	}{
 		{"", false, ""},
 		{"OTEL_TRACES_EXPORTER=none", false, ""},
@@ -271,8 +270,14 @@ func TestTelemetrySettings(t *testing.T) {
 		{"OTEL_TRACES_EXPORTER=otlp", true, ""},
 		{"OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.1:1", true, ""},
 		{"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT=http://127.0.0.1:1", true, ""},
-		{"OTEL_TRACES_EXPORTER=pigeon", false, "OTEL_"},
-		{"OTEL_METRICS_EXPORTER=pigeon", false, "OTEL_"},
+		{"OTEL_TRACES_EXPORTER=pigeon", false, "OTEL_TRACES_EXPORTER"},
+		{"OTEL_TRACES_EXPORTER=None", false, ""},
+		{"OTEL_TRACES_EXPORTER=OTLP,console,", true, ""},
+		{"OTEL_TRACES_EXPORTER=zipkin,otlp", true, "zipkin"},
+		{"OTEL_TRACES_EXPORTER=otlp OTEL_EXPORTER_OTLP_PROTOCOL=http/json", true, "OTEL_EXPORTER_OTLP_PROTOCOL"},
+		{"OTEL_TRACES_EXPORTER=otlp OTEL_SDK_DISABLED=True", false, ""},
+		{"OTEL_TRACES_EXPORTER=otlp OTEL_RESOURCE_ATTRIBUTES=team=shop,", true, "OTEL_RESOURCE_ATTRIBUTES"},
+		{"OTEL_METRICS_EXPORTER=pigeon,prometheus", false, "OTEL_METRICS_EXPORTER"},
 		{"OTEL_METRICS_EXPORTER=none", false, ""},
 		{"OTEL_METRICS_EXPORTER=prometheus OTEL_EXPORTER_PROMETHEUS_PORT=no-port", false, ""},
 	} {
@@ -281,12 +286,10 @@ func TestTelemetrySettings(t *testing.T) {
 				name, value, _ := strings.Cut(kv, "=")
 				t.Setenv(name, value)
 			}
-			tel, err := openTelemetry(t.Context(), "n1", "test", logger)
-			if (err != nil) != (tt.fault != "") || err != nil && !strings.Contains(err.Error(), tt.fault) {
-				t.Fatalf("got %v", err)
-			}
-			if err != nil {
-				return
+			var log bytes.Buffer
+			tel, err := openTelemetry(t.Context(), "n1", "test", slog.New(slog.NewTextHandler(&log, nil)))
+			if err != nil || (log.Len() > 0) != (tt.warning != "") || !strings.Contains(log.String(), tt.warning) {
+				t.Fatalf("got %v and the log %q", err, &log)
 			}
 			defer tel.close()
 			_, span := tel.tracers.Tracer("test").Start(t.Context(), "x")
@@ -294,16 +297,6 @@ func TestTelemetrySettings(t *testing.T) {
 				t.Errorf("records %v", span.IsRecording())
 			}
 		})
-	}
-}
-
-// Invalid settings for OpenTelemetry end the node at once with an error that names the variables.
-func TestInvalidTelemetrySettings(t *testing.T) {
-	t.Setenv("OTEL_TRACES_EXPORTER", "pigeon")
-	cfg, ports := localConfig(t, "n1")
-	closePorts(t, ports)
-	if err := Serve(t.Context(), cfg, nil, io.Discard); err == nil || !strings.Contains(err.Error(), "OTEL_") {
-		t.Errorf("ended with %v", err)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
 
@@ -150,7 +151,7 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 			action, p.ClusterID, c.cfg.ClusterID)
 	case other >= 0:
 		return m, apierror.New(coordv1.Reason_REASON_UNFIT, fmt.Sprintf("%s: the address belongs to member %s; if the data of that member are lost, run: coordctl member replace %s %s",
-			action, members[other].ID, members[other].ID, p.Address), map[string]string{apierror.MetaMember: members[other].ID})
+			action, members[other].ID, shell.Quote(members[other].ID), shell.Operand(p.Address)), map[string]string{apierror.MetaMember: members[other].ID})
 	case at >= 0:
 		m.Voter = members[at].Voter
 	case p.Member:

@@ -49,6 +49,11 @@ func (l *locks) Unlock(ctx context.Context, req *coordv1.UnlockRequest) (*coordv
 // endCall ends the call with a request id, which the request has under the name field. If the call
 // waits it is cancelled, and if it holds something that is released.
 func (s *Server) endCall(ctx context.Context, action string, lease *coordv1.Lease, field, request string) error {
+	return s.endCallAs(ctx, action, lease, field, request, false)
+}
+
+// endCallAs is endCall for a caller that may declare the hold unused. A cluster that is too old for that counts it.
+func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Lease, field, request string, unused bool) error {
 	c, err := protocol.ParseLease(action, lease)
 	if err != nil {
 		return err
@@ -57,5 +62,6 @@ func (s *Server) endCall(ctx context.Context, action string, lease *coordv1.Leas
 		return err
 	}
 	c.Request, c.Op.Type = request, machine.OpEnd
+	c.Op.Unused = unused && s.cfg.Replica.State().Version >= machine.VersionOfLimiters
 	return s.change(ctx, action, c)
 }

@@ -26,6 +26,8 @@ type NodeState struct {
 
 	DiskAvailable, DiskSize int64 // of the file system with the data directory, in bytes
 
+	DroppedLogLines int64 // since the start of the process
+
 	Expiry map[Port]time.Time // when the certificate of each port expires; only of ports with TLS
 }
 
@@ -82,6 +84,8 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		func(s *NodeState) int64 { return s.DiskAvailable })
 	gauge("coord.disk.size", "By", "Size of the file system with the data directory.",
 		func(s *NodeState) int64 { return s.DiskSize })
+	dropped := instrument(m.Int64ObservableCounter("coord.log.dropped", metric.WithUnit("{line}"),
+		metric.WithDescription("Lines of this node's own log that were dropped, because its reader stalled or was gone.")))
 	expiry := instrument(m.Int64ObservableGauge("coord.certificate.expiry.timestamp", metric.WithUnit("s"),
 		metric.WithDescription("When the certificate of a port expires, or its CA if that is earlier, as Unix time.")))
 	return &Node{gauges: instrument(m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
@@ -89,11 +93,12 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		for _, f := range observe {
 			f(o, &s)
 		}
+		o.ObserveInt64(dropped, s.DroppedLogLines)
 		for port, at := range s.Expiry {
 			o.ObserveInt64(expiry, unixTime(at), metric.WithAttributes(keyPort.String(port.String())))
 		}
 		return nil
-	}, append(all, expiry)...))}
+	}, append(all, dropped, expiry)...))}
 }
 
 // Close unregisters the gauges. Afterwards the function passed to NewNode is not called any more.

@@ -55,7 +55,8 @@ type Config struct {
 	CommitTimeout time.Duration
 
 	// StallLimit (2 s) is how long one write of the log or of the stable store may take. If a write
-	// takes longer, the node fails, because a leader whose disk hangs would keep its leadership.
+	// takes longer, the node fails, because a leader whose disk hangs would keep its leadership. With
+	// fewer than three voters it only logs that.
 	StallLimit time.Duration
 
 	// The engine takes a snapshot once the log has grown by SnapshotEntries (16,384) or SnapshotBytes

@@ -33,8 +33,9 @@
 //     snapshot, and each of its entries must pass its checksum. Otherwise OpenDisk returns ErrDamaged.
 //     Errors of the operating system (EIO, no space, read-only) are not damage, because the data may
 //     be intact.
-//  8. A write that takes longer than Config.StallLimit counts as failed (invariant 2). A node that has
-//     failed closes its connections first, so that it sends nothing more.
+//  8. A write that takes longer than Config.StallLimit counts as failed (invariant 2), unless the other
+//     voters are too few to go on alone. A node that has failed closes its connections first, so that it
+//     sends nothing more.
 //  9. Data of a later version of coordd are not damage. OpenDisk checks the versions of all data before it
 //     changes anything (checkFormats), and checkedTransport those of all messages before raft stores
 //     them. Both errors wrap raftstore.ErrNewerFormat. Each new format needs such a check.

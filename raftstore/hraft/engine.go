@@ -137,7 +137,7 @@ func (e *Engine) start() (err error) {
 	if err := deleteStaleLog(log, snapshots); err != nil {
 		return err
 	}
-	w := storeWriter{e.failure, e.cfg.StallLimit}
+	w := storeWriter{e.failure, e.cfg.StallLimit, e.toleratesStall}
 	e.log = newOverlappedLog(failStopLog{log, w}, e.failure, e.numVoters)
 	e.transport = newCheckedTransport(e.cfg.Transport, e.log, e.onAppendEntries)
 	if err := e.startRaft(e.log, failStopStable{e.cfg.StableStore, w}, snapshots); err != nil {
@@ -183,6 +183,16 @@ func (e *Engine) numVoters() int {
 		}
 	}
 	return n
+}
+
+// toleratesStall reports whether the node goes on although its disk stalls. To fail helps only if the other voters
+// are a majority without it.
+func (e *Engine) toleratesStall(stall error) bool {
+	if e.numVoters() >= 3 {
+		return false
+	}
+	e.cfg.Logger.Warn("waiting for the disk, because no other node can take over", "err", stall)
+	return true
 }
 
 // Name is part of raftstore.Engine.

@@ -298,22 +298,35 @@ func TestFault4StalledDisk(t *testing.T) {
 // Writes that are slow, but shorter than StallLimit, are no failure.
 func TestSlowDiskIsNotStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		withHangingLeader(t, 0, func(leader *hraft.Engine, _ []*hraft.Engine) {
+			time.Sleep(1500 * time.Millisecond)
+			if err := leader.Err(); err != nil {
+				t.Error(err)
+			}
+		})
+	})
+}
+
+// The only node of a cluster waits for its disk, because no other one could take over.
+func TestOnlyNodeOutlastsAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cfg := singleNode(t, new(hrafttest.Disk))
 		stores := &hangingStore{cfg.LogStore.(*hrafttest.Stores), make(chan struct{}, 1)}
 		cfg.LogStore = stores
 		runNode(t, cfg, func(e *hraft.Engine, l *raftstore.Log) {
-			if _, _, err := propose(t, l); err != nil {
-				t.Fatal(err)
-			}
-			for range 3 {
+			for _, stall := range []time.Duration{3 * time.Second, time.Minute} {
+				if _, _, err := propose(t, l); err != nil {
+					t.Fatal(err)
+				}
 				stores.held <- struct{}{}
-				time.AfterFunc(1900*time.Millisecond, func() { <-stores.held })
+				time.AfterFunc(stall, func() { <-stores.held })
 				if _, _, err := propose(t, l); err != nil && !errors.Is(err, raftstore.ErrUnknown) {
 					t.Error(err)
 				}
+				time.Sleep(stall)
 			}
-			if err := e.Err(); err != nil {
-				t.Error(err)
+			if _, _, err := propose(t, l); err != nil || e.Err() != nil {
+				t.Error(err, e.Err())
 			}
 		})
 	})

@@ -90,6 +90,10 @@ func (s failStopStable) exitOnError(err error) error {
 type storeWriter struct {
 	failure    *failure
 	stallLimit time.Duration // for one write
+
+	// tolerate is asked about a write that has taken stallLimit, and again after each further stallLimit. If it is
+	// nil or returns false, the write has failed.
+	tolerate func(stall error) bool
 }
 
 // write executes a write, unless an earlier one failed. It reports an error, or a write that takes too
@@ -98,7 +102,7 @@ func (w storeWriter) write(operation string, write func() error) error {
 	if err := w.failure.get(); err != nil {
 		return err
 	}
-	t := startStallTimer(w.failure, operation, w.stallLimit)
+	t := w.startStallTimer(operation)
 	err := write()
 	t.stop()
 	if err != nil {
@@ -147,20 +151,19 @@ const stallSteps = 4
 // so that such a leader could write nothing, but would keep the leadership. Nothing can cancel the write;
 // only Engine.Close waits for it.
 type stallTimer struct {
-	failure   *failure
+	storeWriter
 	operation string
-	step      time.Duration
 
 	mu        sync.Mutex
 	timer     *time.Timer
 	stepsLeft int // 0 if the write has stalled or returned
 }
 
-func startStallTimer(f *failure, operation string, limit time.Duration) *stallTimer {
-	s := &stallTimer{failure: f, operation: operation, step: limit / stallSteps, stepsLeft: stallSteps}
+func (w storeWriter) startStallTimer(operation string) *stallTimer {
+	s := &stallTimer{storeWriter: w, operation: operation, stepsLeft: stallSteps}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.timer = time.AfterFunc(s.step, s.tick) // stop ends it
+	s.timer = time.AfterFunc(s.stallLimit/stallSteps, s.tick) // stop ends it
 	return s
 }
 
@@ -170,11 +173,15 @@ func (s *stallTimer) tick() {
 	if s.stepsLeft == 0 {
 		return
 	}
-	if s.stepsLeft--; s.stepsLeft > 0 {
-		s.timer.Reset(s.step)
-		return
+	if s.stepsLeft--; s.stepsLeft == 0 {
+		stall := fmt.Errorf("%s: %w for %v", s.operation, errStalled, s.stallLimit)
+		if s.tolerate == nil || !s.tolerate(stall) {
+			s.failure.report(stall)
+			return
+		}
+		s.stepsLeft = stallSteps
 	}
-	s.failure.report(fmt.Errorf("%s: %w for %v", s.operation, errStalled, stallSteps*s.step))
+	s.timer.Reset(s.stallLimit / stallSteps)
 }
 
 // stop is called when the write has returned.

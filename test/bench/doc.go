@@ -15,6 +15,7 @@
 //   - hot: one lock that eight processes want all the time.
 //   - failover: how long no lock is granted after the leader was lost, and where that time goes.
 //   - queue: how much one job that always fails delays the other jobs of a work queue.
+//   - worker: the jobs a second of Chan.Work beside loops over Deliveries, and its memory over a million jobs.
 //   - redis-pairs: how often redsync can Lock and Unlock with the Redis port, and with a redis-server.
 //   - redis-fairness: how Redis clients that poll share a lock with each other and with native waiters,
 //     with and without --redis-queue. The Redis clients are redsync, with the same value for each try

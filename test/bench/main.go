@@ -51,6 +51,7 @@ func parts() []part {
 		{"hot", (*bench).measureHotLock},
 		{"failover", (*bench).measureFailover},
 		{"queue", (*bench).measureQueue},
+		{"worker", (*bench).measureWorker},
 		{"redis-pairs", (*bench).measureRedisPairs},
 		{"redis-fairness", (*bench).measureFairness},
 		{"redis-polling", (*bench).measurePolling},

@@ -25,6 +25,7 @@ type report struct {
 	HotLock    []hotLockResult   `json:"hot_lock,omitempty"`
 	Failover   *failoverReport   `json:"failover,omitempty"`
 	Queue      *queueReport      `json:"queue,omitempty"`
+	Worker     *workerReport     `json:"worker,omitempty"`
 	Scale      *scaleReport      `json:"scale,omitempty"`
 
 	RedisPairs    []result         `json:"redis_pairs,omitempty"`

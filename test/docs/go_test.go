@@ -14,6 +14,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/testenv"
+	"coordd.dev/test/daemons"
 )
 
 var (
@@ -23,38 +24,16 @@ var (
 	goFile = regexp.MustCompile(`^// (\w+\.go)\npackage `)
 )
 
-// samplesHead declares what the samples that are no whole files take for granted.
-const samplesHead = `package samples
-
-import (
-	"context"
-	"database/sql"
-	"time"
-
-	"coordd.dev/client"
-	"coordd.dev/client/fence"
-)
-
-var (
-	ctx               context.Context
-	db                *sql.DB
-	c                 *client.Client
-	a, b              *client.Mutex
-	pay, deploy, work func(context.Context, client.Token) error
-	readAndUpdate     func(context.Context, *sql.Tx) error
-)
-`
-
-// The worker of docs/go.md passes its test, and does a job from coordctl on a real node. The other samples compile.
+// The worker of docs/go.md passes its test, and does a job from coordctl on a real node.
 func TestWorkerInGo(t *testing.T) {
 	testenv.System(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
-	module := writeModule(ctx, t)
-	if out := runGo(ctx, t, module, "test", "-vet=off", "-ldflags=-s", "-count=1", "-v", "./..."); !strings.Contains(out, "--- PASS") {
+	files, _ := goSamples(t)
+	program := buildProgram(ctx, t, files)
+	if out := runGo(ctx, t, filepath.Dir(program), "test", "-trimpath", "-vet=off", "-ldflags=-s", "-count=1", "-v", "./..."); !strings.Contains(out, "--- PASS") {
 		t.Errorf("go test has run no test:\n%s", out)
 	}
-	runGo(ctx, t, module, "build", "-ldflags=-s", "-o", "worker", ".")
 
 	node, dir := startNode(t)
 	env := []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "COORD_ENDPOINTS=" + node.Client}
@@ -62,7 +41,7 @@ func TestWorkerInGo(t *testing.T) {
 	if _, err := runExamples(ctx, []example{{script: send}}, env...); err != nil || send == "" {
 		t.Fatalf("the command %q of docs/go.md: %v", send, err)
 	}
-	worker := exec.CommandContext(ctx, filepath.Join(module, "worker"))
+	worker := exec.CommandContext(ctx, program)
 	worker.Env = append(os.Environ(), env...)
 	if log, err := stopAt(worker, "resizing cat.png"); err != nil || !strings.Contains(log, "resized cat.png") {
 		t.Fatalf("after SIGTERM, the worker must finish its job and exit with 0; its error is %v, and its log:\n%s", err, log)
@@ -78,22 +57,12 @@ func TestWorkerInGo(t *testing.T) {
 	}
 }
 
-// writeModule writes the Go code of the pages into a new module outside the checkout, and returns its directory. A
-// workspace stands for the replace directive of the page, because go mod tidy needs the network.
-func writeModule(ctx context.Context, t *testing.T) string {
+// buildProgram builds files in a new module outside the checkout, and returns the program. coordctl stands beside
+// it. A workspace stands for the replace directive of the page, because go mod tidy needs the network.
+func buildProgram(ctx context.Context, t *testing.T, files map[string]string) string {
 	t.Helper()
-	files := map[string]string{"samples/samples.go": samplesHead}
-	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md"} {
-		for _, block := range goBlock.FindAllStringSubmatch(read(t, page), -1) {
-			if name := goFile.FindStringSubmatch(block[1]); name != nil {
-				files[name[1]] = block[1]
-			} else {
-				files["samples/samples.go"] += fmt.Sprintf("\nfunc _() error { // %s\n%sreturn nil\n}\n", page, block[1])
-			}
-		}
-	}
 	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, "samples"), 0o700); err != nil {
+	if err := os.Symlink(daemons.BuildForTest(t, daemons.CoordctlPackage), filepath.Join(dir, "coordctl")); err != nil {
 		t.Fatal(err)
 	}
 	for name, text := range files {
@@ -106,8 +75,9 @@ func writeModule(ctx context.Context, t *testing.T) string {
 		t.Fatal(err)
 	}
 	runGo(ctx, t, dir, "mod", "init", "example.com/worker")
-	runGo(ctx, t, dir, "work", "init", ".", checkout)
-	return dir
+	runGo(ctx, t, dir, "work", "init", ".", checkout, filepath.Join(checkout, "test")) // that has a driver for PostgreSQL
+	runGo(ctx, t, dir, "build", "-trimpath", "-ldflags=-s", "-o", "worker", ".")
+	return filepath.Join(dir, "worker")
 }
 
 // runGo runs the go command in dir, and returns its output.

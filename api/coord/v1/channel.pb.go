@@ -490,7 +490,10 @@ type GiveBackRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	// The request id of the Receive.
-	Delivery      string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
+	Delivery string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
+	// The attempt does not count, and the element gets its old place. Set it if the receiver stops, or has
+	// not seen the element. See End.unused for older clusters.
+	Unused        bool `protobuf:"varint,3,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -537,6 +540,13 @@ func (x *GiveBackRequest) GetDelivery() string {
 		return x.Delivery
 	}
 	return ""
+}
+
+func (x *GiveBackRequest) GetUnused() bool {
+	if x != nil {
+		return x.Unused
+	}
+	return false
 }
 
 type GiveBackResponse struct {
@@ -1212,10 +1222,11 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"\bdelivery\x18\x02 \x01(\tR\bdelivery\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"\x15\n" +
-	"\x13AcknowledgeResponse\"T\n" +
+	"\x13AcknowledgeResponse\"l\n" +
 	"\x0fGiveBackRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1a\n" +
-	"\bdelivery\x18\x02 \x01(\tR\bdelivery\"\x12\n" +
+	"\bdelivery\x18\x02 \x01(\tR\bdelivery\x12\x16\n" +
+	"\x06unused\x18\x03 \x01(\bR\x06unused\"\x12\n" +
 	"\x10GiveBackResponse\"\xb3\x01\n" +
 	"\x13CloseChannelRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +

@@ -2399,8 +2399,9 @@ func (x *NamedHold) GetSite() string {
 type End struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	// The program has not seen a grant of the target. If there was one, it does not count as an attempt
-	// under a retry policy, and min_hold does not apply. Clusters before version 6 ignore the field.
+	// The program has not seen a grant of the target, or gives an element back because it stops. The grant
+	// does not count as an attempt, and min_hold does not apply. Clusters before version 6 ignore the field.
+	// Before version 9, an attempt counts all the same in a channel without a retry policy.
 	Unused        bool `protobuf:"varint,2,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4679,7 +4680,9 @@ type Description struct {
 	// For a channel the dead letters among its first 10 buffered elements.
 	DeadLetters []*DeadLetter `protobuf:"bytes,21,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// The time until the result of a once expires, or the next delayed element can be received.
-	DueIn         *durationpb.Duration `protobuf:"bytes,22,opt,name=due_in,json=dueIn,proto3" json:"due_in,omitempty"`
+	DueIn *durationpb.Duration `protobuf:"bytes,22,opt,name=due_in,json=dueIn,proto3" json:"due_in,omitempty"`
+	// The object has more holders than are listed.
+	MoreHolders   bool `protobuf:"varint,23,opt,name=more_holders,json=moreHolders,proto3" json:"more_holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4866,6 +4869,13 @@ func (x *Description) GetDueIn() *durationpb.Duration {
 		return x.DueIn
 	}
 	return nil
+}
+
+func (x *Description) GetMoreHolders() bool {
+	if x != nil {
+		return x.MoreHolders
+	}
+	return false
 }
 
 // Party is a holder or a waiting call.
@@ -6085,7 +6095,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x03Ref\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
-	"\x04site\x18\x03 \x01(\tR\x04site\"\xe9\x05\n" +
+	"\x04site\x18\x03 \x01(\tR\x04site\"\x8c\x06\n" +
 	"\vDescription\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -6109,7 +6119,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\adelayed\x18\x13 \x01(\x03R\adelayed\x12\x1b\n" +
 	"\tset_aside\x18\x14 \x01(\x03R\bsetAside\x127\n" +
 	"\fdead_letters\x18\x15 \x03(\v2\x14.coord.v1.DeadLetterR\vdeadLetters\x120\n" +
-	"\x06due_in\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05dueIn\"\x8f\x05\n" +
+	"\x06due_in\x18\x16 \x01(\v2\x19.google.protobuf.DurationR\x05dueIn\x12!\n" +
+	"\fmore_holders\x18\x17 \x01(\bR\vmoreHolders\"\x8f\x05\n" +
 	"\x05Party\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1f\n" +

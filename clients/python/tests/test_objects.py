@@ -112,6 +112,16 @@ def test_a_delivery_is_settled_once(client, name):
     assert job.attempt == 2 and jobs.empty()
 
 
+def test_requeue_costs_no_attempt(client, name):
+    jobs = client.queue(name)
+    jobs.set_retry_policy(max_attempts=1, dead_letter=f"{name}.dead")
+    jobs.put("mail")
+    with jobs.get() as job:
+        job.requeue()
+    with jobs.get(timeout=PATIENCE) as job:
+        assert (job.value, job.attempt) == ("mail", 1)
+
+
 def test_a_delayed_element_comes_later(client, name):
     jobs = client.queue(name)
     jobs.put("much later", delay=10 * PATIENCE)

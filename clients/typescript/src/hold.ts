@@ -115,6 +115,11 @@ export abstract class Hold {
     });
   }
 
+  /** @internal Adds fields to the request that releases the hold. */
+  protected addToRelease(fields: object): void {
+    Object.assign(this.#releaseRequest.body, fields);
+  }
+
   /** @internal Whether the program has ended the hold. */
   protected get released(): boolean {
     return this.#released !== undefined;

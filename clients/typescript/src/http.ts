@@ -99,7 +99,9 @@ function read(response: http.IncomingMessage): Promise<HttpResult> {
 }
 
 function parseToken(content: Buffer): string {
-  const token = content.toString().trim();
+  const bigEndian = content[0] === 0xfe && content.length % 2 === 0;
+  const utf16 = bigEndian || content[0] === 0xff; // by its byte order mark, which trim removes
+  const token = (bigEndian ? Buffer.from(content).swap16() : content).toString(utf16 ? "utf16le" : "utf8").trim();
   if (!/^[!-~]+$/.test(token)) throw new Error("the token must be one line of ASCII without spaces");
   return token;
 }

@@ -42,7 +42,7 @@ interface Received {
 
 /** An element that nobody else gets while this hold lasts. Releasing it without `ack` gives it back. */
 export class Delivery<T> extends Hold {
-  /** How often the element has been delivered, from 1. */
+  /** 1, and one more for each attempt that has failed. */
   readonly attempt: number;
   /** The fencing token: greater than that of every earlier delivery of the element. */
   readonly token: bigint;
@@ -71,6 +71,12 @@ export class Delivery<T> extends Hold {
     const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(MAX_REASON_BYTES));
     const shortened = Buffer.from(reason.slice(0, read)).toString();
     await this.settle("channels:nack", "delivery", { reason: shortened, permanent });
+  }
+
+  /** Gives the element back without counting the attempt, because the program stops. See `release`. */
+  requeue(): Promise<void> {
+    if (!this.released) this.addToRelease({ unused: true });
+    return this.release();
   }
 
   /** @internal Runs the callback, and settles the delivery by its outcome unless the callback has done so. */

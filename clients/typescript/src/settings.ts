@@ -86,7 +86,7 @@ function pathOf(what: string, path: string | undefined): string | undefined {
 }
 
 function parseEndpoints(endpoints: unknown): Endpoint[] {
-  const list: unknown = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
+  const list: unknown = typeof endpoints === "string" ? endpoints.split(/[\s,]+/).filter(Boolean) : endpoints;
   if (!Array.isArray(list) || list.length === 0) {
     throw new TypeError(`endpoints must name at least one host:port, not ${check.show(endpoints)}`);
   }

@@ -112,6 +112,14 @@ test("process settles by the callback's outcome, and a retry policy gives up", a
   assert.equal(await client.queue("mail.dead").get({ ifAvailable: true }), null);
 });
 
+test("requeue costs no attempt", async (t) => {
+  const queue = connect(t).queue("requeued");
+  await queue.setRetryPolicy({ maxAttempts: 1, deadLetter: "requeued.dead" });
+  await queue.put("mail");
+  await queue.process((delivery) => delivery.requeue());
+  assert.deepEqual(await queue.process(({ value, attempt }) => [value, attempt]), ["mail", 1]);
+});
+
 test("a delivery continues after a refused nack", async (t) => {
   const queue = connect(t).queue("refused");
   await queue.put(1);

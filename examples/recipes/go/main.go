@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/signal"
 	"slices"
+	"syscall"
 	"time"
 
 	"coordd.dev/client"
@@ -21,8 +23,10 @@ func main() {
 }
 
 func run(args []string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	// Without a deadline, TryLockContext would give a slow node only one second.
-	ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
 	c, err := client.Dial(ctx, "", client.WithName("recipe"))
 	if err != nil {
@@ -60,7 +64,10 @@ func run(args []string) error {
 	if recipes[name] == nil {
 		return fmt.Errorf("name one of the recipes %v", slices.Sorted(maps.Keys(recipes)))
 	}
-	return recipes[name]()
+	if err := recipes[name](); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
 }
 
 var answers = bufio.NewScanner(os.Stdin) //nolint:gochecknoglobals // a process has one input
@@ -68,8 +75,17 @@ var answers = bufio.NewScanner(os.Stdin) //nolint:gochecknoglobals // a process 
 // work stands for the work of a real program: see the package documentation.
 func work(ctx context.Context, task string) error {
 	fmt.Println(task)
-	if answers.Scan() && answers.Text() != "" {
-		return errors.New(answers.Text())
+	answer := make(chan string, 1)
+	go func() { // ends with a line, or with the process
+		answers.Scan()
+		answer <- answers.Text()
+	}()
+	select {
+	case text := <-answer:
+		if text != "" {
+			return errors.New(text)
+		}
+	case <-ctx.Done():
 	}
 	return ctx.Err()
 }

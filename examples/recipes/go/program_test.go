@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"coordd.dev/client"
@@ -105,6 +106,15 @@ func (p *program) prints(want string) *program {
 	p.t.Helper()
 	if got, err := p.stdout.ReadString('\n'); got != want+"\n" {
 		p.t.Fatalf("the recipe printed %q, %v, want %q", got, err, want)
+	}
+	return p
+}
+
+// terminate sends TERM, as a deployment does.
+func (p *program) terminate() *program {
+	p.t.Helper()
+	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		p.t.Fatal(err)
 	}
 	return p
 }

@@ -29,7 +29,7 @@ func skipIfBusy(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(work(hold.Context(), "make the backup"), hold.Unlock(ctx))
+	return hold.Do(ctx, func(ctx context.Context, _ client.Token) error { return work(ctx, "make the backup") })
 }
 
 func waitWithTimeout(ctx context.Context, c *client.Client, timeout time.Duration) error {
@@ -43,7 +43,7 @@ func waitWithTimeout(ctx context.Context, c *client.Client, timeout time.Duratio
 	if err != nil {
 		return err
 	}
-	return errors.Join(work(hold.Context(), "deploy"), hold.Unlock(ctx))
+	return hold.Do(ctx, func(ctx context.Context, _ client.Token) error { return work(ctx, "deploy") })
 }
 
 func fencedWrite(ctx context.Context, c *client.Client, url string) error {
@@ -102,16 +102,15 @@ func useSlot(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	err = work(hold.Context(), fmt.Sprintf("train on GPU %d", hold.Slots()[0]))
-	return errors.Join(err, hold.Unlock(ctx))
+	return hold.Do(ctx, func(ctx context.Context, _ client.Token) error {
+		return work(ctx, fmt.Sprintf("train on GPU %d", hold.Slots()[0]))
+	})
 }
 
 func lead(ctx context.Context, c *client.Client, address string) error {
-	leadership, err := c.Election("scheduler").Campaign(ctx, address)
-	if err != nil {
-		return err
-	}
-	return errors.Join(work(leadership.Context(), "schedule jobs"), leadership.Resign(ctx))
+	return c.Election("scheduler").Run(ctx, address, func(ctx context.Context, _ client.Token) error {
+		return work(ctx, "schedule jobs")
+	})
 }
 
 func findLeader(ctx context.Context, c *client.Client) error {
@@ -132,20 +131,9 @@ func submitJob(ctx context.Context, c *client.Client, file string) error {
 }
 
 func processJobs(ctx context.Context, c *client.Client) error {
-	for job, err := range client.NewChan[string](c, "images", 100).Deliveries(ctx) {
-		if err != nil {
-			return err
-		}
-		if failure := work(job.Context(), fmt.Sprintf("resize %s, attempt %d", job.Value, job.Attempt)); failure != nil {
-			_, err = job.Fail(context.WithoutCancel(ctx), failure)
-		} else {
-			err = job.Ack(context.WithoutCancel(ctx)) // also if ctx has ended during the work
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return client.NewChan[string](c, "images", 100).Work(ctx, 1, func(ctx context.Context, job *client.Delivery[string]) error {
+		return work(ctx, fmt.Sprintf("resize %s, attempt %d", job.Value, job.Attempt))
+	})
 }
 
 func limitRate(ctx context.Context, c *client.Client, cities []string) error {

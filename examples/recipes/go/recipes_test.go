@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -59,6 +60,37 @@ func TestRecipes(t *testing.T) {
 			}
 			running.Wait()
 		})
+	}
+}
+
+// Each recipe in Go that gets TERM in the middle of its work ends, and leaves nothing held.
+func TestTermInMidWork(t *testing.T) {
+	testenv.System(t)
+	endpoint := startNode(t)
+	other, err := client.Dial(t.Context(), endpoint)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	f := &fixture{t, t.Context(), endpoint, other, os.Args[:1]}
+	for _, r := range []struct {
+		args, task string
+		held       client.Ref
+	}{
+		{"run-under-lock", "write the report", client.Ref{Kind: client.KindLock, Name: "report"}},
+		{"skip-if-busy", "make the backup", client.Ref{Kind: client.KindLock, Name: "backup"}},
+		{"wait-with-timeout 60", "deploy", client.Ref{Kind: client.KindLock, Name: "deploy"}},
+		{"read-catalog", "read the catalog", client.Ref{Kind: client.KindLock, Name: "catalog"}},
+		{"write-catalog", "write the catalog", client.Ref{Kind: client.KindLock, Name: "catalog"}},
+		{"stop-on-loss", "fetch mail", client.Ref{Kind: client.KindLock, Name: "mailbox"}},
+		{"use-slot", "train on GPU 0", client.Ref{Kind: client.KindSemaphore, Name: "gpus"}},
+		{"lead host-a:80", "schedule jobs", client.Ref{Kind: client.KindElection, Name: "scheduler"}},
+		{"limit-rate Oslo Rome", "look up Oslo", client.Ref{Kind: client.KindLimiter, Name: "geocoder"}},
+	} {
+		f.start(strings.Fields(r.args)...).prints(r.task).terminate().succeeds()
+		if d, err := other.Describe(f.ctx, r.held.Kind, r.held.Name); err == nil && len(d.Holders)+d.Waiting > 0 {
+			t.Errorf("%s has left %+v", r.args, d)
+		}
 	}
 }
 
@@ -198,8 +230,19 @@ func checkJobs(f *fixture) {
 	if dead.Value != "notes.txt" || !strings.Contains(dead.DeadLetter.Reason, "not an image") {
 		f.Errorf("the dead letter is %q: %+v", dead.Value, dead.DeadLetter)
 	}
+	f.check(images.SendContext(f.ctx, "dog.png"))
+	p.prints("resize dog.png, attempt 1").terminate()
+	if f.command[0] == os.Args[0] { // Work has a grace period, in which this job finishes
+		p.finishWork()
+	} else {
+		p.succeeds()
+		p = f.start("process-jobs").prints("resize dog.png, attempt 1").finishWork()
+	}
 	f.check(images.CloseContext(f.ctx))
 	p.succeeds()
+	if n, err := images.LenContext(f.ctx); n != 0 || err != nil {
+		f.Errorf("%d jobs are left, error %v", n, err)
+	}
 }
 
 func checkRate(f *fixture) {

@@ -5,6 +5,9 @@ In the root of the repository:
     PYTHONPATH=clients/python/src python3 examples/recipes/python/main.py run-under-lock
 """
 
+import contextlib
+import math
+import signal
 import sys
 from typing import Callable
 
@@ -14,7 +17,8 @@ import recipes
 
 def main(name: str = "", *args: str) -> None:
     """Run the recipe with the given name."""
-    with coordd.Client(name="recipe") as client:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with contextlib.suppress(KeyboardInterrupt), coordd.Client(name="recipe", outage_limit=math.inf) as client:
         known: dict[str, Callable[[], None]] = {
             "run-under-lock": lambda: recipes.run_under_lock(client),
             "skip-if-busy": lambda: recipes.skip_if_busy(client),

@@ -1,6 +1,6 @@
 """The Python recipes of docs/recipes.md, which explains them."""
 
-import contextlib
+import time
 import urllib.request
 
 import coordd
@@ -77,9 +77,19 @@ def submit_job(client: coordd.Client, file: str) -> None:
 
 
 def process_jobs(client: coordd.Client) -> None:
+    pause = 0.0
     for job in client.queue("images", 100):
-        with contextlib.suppress(WorkFailed), job:
-            work(f"resize {job.value}, attempt {job.attempt}")
+        try:
+            with job:
+                try:
+                    work(f"resize {job.value}, attempt {job.attempt}")
+                except KeyboardInterrupt:
+                    job.requeue()
+                    raise
+            pause = 0
+        except (WorkFailed, coordd.HoldLost, coordd.OutcomeUnknown):
+            pause = min(2 * pause or 0.1, 10)
+            time.sleep(pause)
 
 
 def limit_rate(client: coordd.Client, cities: list[str]) -> None:

@@ -8,7 +8,8 @@ import { closeInput } from "./work.js";
 
 const [name = "", ...args] = process.argv.slice(2);
 const [argument = ""] = args;
-const client = new Client({ name: "recipe" });
+const client = new Client({ name: "recipe", outageLimit: Infinity });
+const stop = new AbortController();
 const known: Record<string, () => Promise<void>> = {
   "run-under-lock": () => recipes.runUnderLock(client),
   "skip-if-busy": () => recipes.skipIfBusy(client),
@@ -21,13 +22,18 @@ const known: Record<string, () => Promise<void>> = {
   "lead": () => recipes.lead(client, argument),
   "find-leader": () => recipes.findLeader(client),
   "submit-job": () => recipes.submitJob(client, argument),
-  "process-jobs": () => recipes.processJobs(client),
+  "process-jobs": () => {
+    process.once("SIGTERM", () => stop.abort());
+    return recipes.processJobs(client, stop.signal);
+  },
   "limit-rate": () => recipes.limitRate(client, args),
 };
 try {
   const recipe = known[name];
   if (!recipe) throw new Error(`name one of the recipes ${Object.keys(known).sort().join(", ")}`);
   await recipe();
+} catch (error) {
+  if (!stop.signal.aborted) throw error;
 } finally {
   closeInput();
   await client.close();

@@ -75,12 +75,18 @@ export async function submitJob(client: Client, file: string) {
   await images.put(file);
 }
 
-export async function processJobs(client: Client) {
-  for await (const job of client.queue<string>("images", { capacity: 100 })) {
-    await work(`resize ${job.value}, attempt ${job.attempt}`, job.signal).then(
-      () => job.ack(),
-      (error) => job.nack(String(error)),
-    );
+export async function processJobs(client: Client, stop: AbortSignal) {
+  let pause = 0;
+  for await (const job of client.queue<string>("images", { capacity: 100 }).deliveries({ signal: stop })) {
+    try {
+      await work(`resize ${job.value}, attempt ${job.attempt}`, AbortSignal.any([job.signal, stop]));
+      await job.ack();
+      pause = 0;
+    } catch (error) {
+      await (stop.aborted ? job.requeue() : job.nack(String(error))).catch(console.error);
+      pause = Math.min(2 * pause || 100, 10_000);
+      await sleep(pause, undefined, { signal: stop });
+    }
   }
 }
 

@@ -17,6 +17,8 @@ import (
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/input"
+	"coordd.dev/internal/shell"
 )
 
 const (
@@ -91,7 +93,7 @@ The certificate of the nodes is valid for the loopback addresses of this machine
 			return c.init(hosts)
 		},
 	}
-	cmd.Flags().StringSliceVar(&hosts, "hosts", nil, "names and addresses of the nodes, in addition to loopback")
+	cmd.Flags().Var((*input.ListFlag)(&hosts), "hosts", "names and addresses of the nodes, in addition to loopback")
 	return cmd
 }
 
@@ -196,7 +198,7 @@ func (c *certIssuer) issue(name string, s certs.Subject) error {
 	ca, err := certs.ReadAuthority(c.path("ca"), c.keyPath("ca"))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "make one: coordctl cert init --dir "+humanize.QuoteFull(c.dir))
+		return c.failure(fmt.Errorf("there is no CA in %s", c.dir), "make one: coordctl cert init --dir "+shell.Quote(c.dir))
 	case err != nil:
 		return c.failure(err, "")
 	}
@@ -247,7 +249,7 @@ func (c *certIssuer) printInstructions(hosts []string, client string) error {
 		return c.PrintResult(files, nil)
 	}
 	quoted := func(v certJSON) certJSON {
-		return certJSON{CA: humanize.QuoteFull(v.CA), Cert: humanize.QuoteFull(v.Cert), Key: humanize.QuoteFull(v.Key)}
+		return certJSON{CA: shell.Quote(v.CA), Cert: shell.Quote(v.Cert), Key: shell.Quote(v.Key)}
 	}
 	nodeFiles, clientFiles := quoted(files.Node), quoted(files.Client)
 	return c.PrintText(fmt.Sprintf(`Made in %s: a CA, a certificate for nodes at %s, and one for the client %q.

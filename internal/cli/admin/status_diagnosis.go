@@ -9,6 +9,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // States of a cluster.
@@ -121,7 +122,7 @@ func (v *nodeJSON) problem() string {
 			v.label(), humanize.Quote(v.HeardBy), v.HeardAgo)
 	case v.response == nil:
 		return fmt.Sprintf("%s does not answer: start coordd there, and read its log if it ends. If its data are lost: coordctl member replace %s NEW-PEER-ADDRESS",
-			v.label(), v.NodeID)
+			v.label(), shell.Operand(v.NodeID))
 	case !v.Ready:
 		return v.label() + " is not ready: " + v.NotReady
 	case v.member != nil && !v.member.GetVoter():

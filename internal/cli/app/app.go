@@ -3,14 +3,19 @@ package app
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/logqueue"
 )
 
 // An App is one invocation of coordctl: its streams, its environment, and the flags that all commands
@@ -32,6 +37,8 @@ type App struct {
 	Insecure  bool
 	tls       tlsFlags
 	tokenFile string
+
+	log *logqueue.Writer // nil until Log is called
 }
 
 // RegisterFlags gives the root command the flags that all commands have, and lets it check them before a
@@ -58,6 +65,11 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 	root.SetErr(a.Stderr)
 
 	err := root.ExecuteContext(ctx)
+	stderr := a.Stderr
+	if a.log != nil {
+		stderr = a.log
+		defer a.log.Flush()
+	}
 	var exit ExitCode
 	switch {
 	case err == nil:
@@ -66,8 +78,24 @@ func (a *App) Execute(ctx context.Context, root *cobra.Command) int {
 		return int(exit)
 	}
 	f := a.WithEndpointsHint(AsFailure(err))
-	f.print(a.Stderr, a.wantsJSON())
+	f.print(stderr, a.wantsJSON())
 	return f.Code
+}
+
+// Log returns standard error for a command that holds something or runs as a service. A reader that stalls or
+// exits neither blocks coordctl nor ends it. The first call must not be concurrent with another one.
+func (a *App) Log() io.Writer {
+	if a.log != nil {
+		return a.log
+	}
+	if _, isFile := a.Stderr.(*os.File); isFile {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // children would inherit signal.Ignore
+	}
+	a.log = logqueue.NewWriter(a.Stderr, func(w io.Writer, n int64) error {
+		_, err := fmt.Fprintf(w, "coordctl: %s dropped, because standard error did not take them\n", humanize.Plural(int(n), "message"))
+		return err
+	})
+	return a.log
 }
 
 // prepare checks the global flags before a command runs.

@@ -18,6 +18,8 @@ import (
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/input"
+	"coordd.dev/internal/shell"
 )
 
 const defaultEndpoint = endpoint.Default
@@ -32,15 +34,16 @@ func (a *App) Targets() ([]string, error) {
 	if list == "" {
 		return []string{defaultEndpoint}, nil
 	}
-	var out []string
-	for target := range strings.SplitSeq(list, ",") {
-		target = strings.TrimSpace(target)
+	targets := input.List(list)
+	if len(targets) == 0 {
+		targets = []string{list}
+	}
+	for _, target := range targets {
 		if err := a.CheckEndpoint(target); err != nil {
 			return nil, fmt.Errorf("%s: %s %w", from, humanize.Quote(target), err)
 		}
-		out = append(out, target)
 	}
-	return out, nil
+	return targets, nil
 }
 
 // CheckEndpoint returns an error if an address is malformed, or if the flags do not allow a connection to
@@ -146,7 +149,7 @@ func (a *App) ConnectionFlags() (line string) {
 		{"--token-file", a.tokenFile, ""},
 	} {
 		if f.value != f.env {
-			line += f.flag + " " + humanize.QuoteFull(f.value) + " "
+			line += f.flag + " " + shell.Quote(f.value) + " "
 		}
 	}
 	if a.Insecure {

@@ -9,10 +9,10 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// Flags accept what humanize.Duration prints, except for days with hours.
+// Flags accept what humanize.Duration prints.
 func TestFormatDurationParses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		d := time.Duration(rapid.Int64Range(0, int64(24*time.Hour)-1).Draw(t, "d"))
+		d := time.Duration(rapid.Int64Range(0, int64(9000*time.Hour)).Draw(t, "d"))
 		got, err := ParseDuration(humanize.Duration(d))
 		if err != nil || got > d {
 			t.Fatalf("%v is formatted as %s, which parses as %v, %v", d, humanize.Duration(d), got, err)
@@ -34,8 +34,7 @@ func TestParseDuration(t *testing.T) {
 		{"1m30s", 90 * time.Second, true},
 		{"30d", 30 * 24 * time.Hour, true},
 		{"d", 0, false},
-		{"1.5d", 0, false},
-		{"70000d", 0, false},
+		{"170000d", 0, false},
 		{"", 0, false},
 		{"soon", 0, false},
 		{"-1", 0, false},

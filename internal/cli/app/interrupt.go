@@ -93,3 +93,15 @@ func OnReaderGone(w io.Writer, f func()) (stop func()) {
 		_ = end.Close()
 	}
 }
+
+// ReadStdin returns standard input as a reader that fails when ctx ends, so that a signal also ends a wait for
+// input. Call it once.
+func (a *App) ReadStdin(ctx context.Context) io.Reader {
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
+	go func() { // ends with the input, or with the process
+		_, err := io.Copy(w, a.Stdin)
+		w.CloseWithError(err)
+	}()
+	return r
+}

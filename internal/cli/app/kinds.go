@@ -8,6 +8,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/input"
 )
 
 // A Resource is a kind of thing that get lists. Most are kinds of objects; describe and explain show
@@ -65,8 +66,12 @@ func ParseResources(list string) ([]Resource, error) {
 	if list == "all" {
 		return ObjectResources(), nil
 	}
+	words := input.List(list)
+	if len(words) == 0 {
+		words = []string{list}
+	}
 	var resources []Resource
-	for word := range strings.SplitSeq(list, ",") {
+	for _, word := range words {
 		t, err := ParseResource(word)
 		if err != nil {
 			return nil, err

@@ -15,7 +15,8 @@ func TestParseResources(t *testing.T) {
 		"members,members":      "! sessions and members cannot be combined with other kinds",
 		"barrels":              "! unknown kind barrels: use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, limiters, sessions or members",
 		"":                     `! unknown kind "": use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, limiters, sessions or members`,
-		"locks,":               `! unknown kind "": use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, limiters, sessions or members`,
+		"locks, ":              "lock",
+		",":                    `! unknown kind ,: use locks, semaphores, elections, channels, waitgroups, onces, conds, maps, limiters, sessions or members`,
 		"mutex,elect,election": "lock election",
 	} {
 		resources, err := ParseResources(list)

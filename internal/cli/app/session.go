@@ -9,6 +9,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // WithSession runs f with a new session and closes it afterwards. send, recv, close, map, waitgroup and
@@ -113,7 +114,7 @@ func WithMismatchHint(err error, kind, name string) error {
 // codec.
 func MismatchHint(err error, kind, name string) string {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok && m.Resizable {
-		return "give that, or change it with coordctl send --resize N " + humanize.Quote(name)
+		return "give that, or change it with coordctl send --resize N " + shell.Operand(name)
 	}
-	return "coordctl describe " + kind + " " + humanize.Quote(name) + " shows what to give"
+	return "coordctl describe " + kind + " " + shell.Operand(name) + " shows what to give"
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // UsageError returns the failure for a wrong command line of cmd.
@@ -131,8 +132,8 @@ func KindAndNameArgs(likely string) cobra.PositionalArgs {
 			f.Hint = "write " + cmd.CommandPath() + " " + t.Name + " NAME"
 			return f
 		}
-		name := humanize.Quote(args[0])
-		f := UsageError(cmd, "the KIND before the name "+name+" is missing")
+		name := shell.Operand(args[0])
+		f := UsageError(cmd, "the KIND before the name "+humanize.Quote(args[0])+" is missing")
 		f.Hint = "write " + cmd.CommandPath() + " " + likely + " " + name + " if it is a " + likely + "; coordctl get all " + name + " shows its kind"
 		return f
 	}

@@ -2,8 +2,6 @@ package app
 
 import (
 	"encoding/base64"
-	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"coordd.dev/internal/humanize"
@@ -60,14 +58,4 @@ func IsAre(n int) string {
 		return "is"
 	}
 	return "are"
-}
-
-// IsShellWord reports whether every shell takes a name as it is.
-func IsShellWord(name string) bool {
-	if name == "" || strings.HasPrefix(name, "-") {
-		return false
-	}
-	return !strings.ContainsFunc(name, func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_-./:+%", r)
-	})
 }

@@ -8,6 +8,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 func deleteCommand(a *app.App) *cobra.Command {
@@ -35,7 +36,7 @@ Exit codes: 0 deleted, 3 there is no such object, 4 it is held or waited for.`,
 				return app.UsageError(cmd, "NAME is empty")
 			case t.Name == "lock", t.Name == "election", t.Name == "cond":
 				f := app.UsageError(cmd, "the cluster keeps no "+t.Name+" that nobody uses, so there is nothing to delete")
-				f.Hint = "coordctl explain " + t.Name + " " + humanize.Quote(args[1]) + " shows who holds it, and how to take it away"
+				f.Hint = "coordctl explain " + t.Name + " " + shell.Operand(args[1]) + " shows who holds it, and how to take it away"
 				return f
 			}
 			action := "delete " + t.Name + " " + humanize.Quote(args[1])

@@ -255,7 +255,7 @@ func (m *mapRun) watch(ctx context.Context) error {
 		for e, err := range m.entries.Watch(ctx, 0) {
 			switch {
 			case errors.Is(err, client.ErrSkipped):
-				fmt.Fprintf(m.Stderr, "coordctl: %s: some changes were missed; the present entries follow\n", m.action)
+				fmt.Fprintf(m.Log(), "coordctl: %s: some changes were missed; the present entries follow\n", m.action)
 			case ctx.Err() != nil:
 				return context.Cause(ctx)
 			case err != nil:

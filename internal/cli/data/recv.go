@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -33,18 +34,20 @@ removes the element only after that.
 
 With --ack, run COMMAND for an element, and remove the element only if COMMAND exits
 with 0 (at least once). Otherwise, also if this machine dies, the element is delivered
-again: the first time at its old place, later behind all others. With --follow, COMMAND
-runs for one element after the other; after a failure, coordctl reports it and goes on.
-A signal ends coordctl together with the running COMMAND. The channel needs a capacity
-of 1 or more.
+again: the first time at its old place, later behind all others. The channel needs a
+capacity of 1 or more.
+
+With --follow, COMMAND runs for one element after the other, also after a failure or an
+outage. From a failure until its next success, the worker pauses before each element, for
+100ms to 10s, and lets other workers go first. A signal ends coordctl together with the
+running COMMAND, or with --grace after it; an interrupted attempt does not count.
 
 ` + retryHelp + ` Without them, recv leaves the policy as it is.
 coordctl retry-policy --remove removes it, and coordctl redrive sends dead letters back.
-If there is no policy, attempts have no limit, the worker itself pauses after a failure,
-and --max-run also ends the worker.
+If there is no policy, attempts have no limit, and --max-run also ends the worker.
 
 COMMAND finds the element on its standard input and in COORD_ELEMENT, unless it contains
-a NUL byte. COORD_ATTEMPT counts its deliveries. COORD_FENCING_TOKEN is higher in each
+a NUL byte. COORD_ATTEMPT counts its attempts. COORD_FENCING_TOKEN is higher in each
 attempt. For a dead letter, COORD_DEAD_CHANNEL, COORD_DEAD_ATTEMPTS and COORD_DEAD_REASON
 say where, when and why it was given up.
 
@@ -73,7 +76,7 @@ func recvCommand(a *app.App) *cobra.Command {
   coordctl recv --follow -o json jobs
   coordctl recv --ack jobs -- sh -c 'echo "working on $COORD_ELEMENT"'
   coordctl recv --ack --follow --capacity 100 jobs -- cat
-  coordctl recv --ack --follow --max-attempts 5 --dead jobs.dead jobs -- cat
+  coordctl recv --ack --follow --grace 20s --max-attempts 5 jobs -- cat
   coordctl recv -n --reasons jobs.dead`,
 		Annotations: map[string]string{},
 	}
@@ -109,7 +112,7 @@ func recvCommand(a *app.App) *cobra.Command {
 
 // recvPrintCommand carries out recv without --ack.
 func recvPrintCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string) error {
-	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run") {
+	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run", "grace") {
 		if cmd.Flags().Changed(name) {
 			return app.UsageError(cmd, "--"+name+" needs --ack: without it, recv runs no command")
 		}
@@ -146,14 +149,23 @@ type receiver struct {
 }
 
 func (r *receiver) run(ctx context.Context, c *client.Client) error {
-	ch := client.NewChan[[]byte](c, r.name, r.capacity, client.WithCodec(newRawCodec(r.codec)))
+	capacity := run.Capacity{Given: r.capacity}
+	if r.follow || r.count > 1 {
+		capacity.Learn(ctx, c, r.name, time.Duration(r.Timeout))
+	}
+	channel := func() *client.Chan[[]byte] {
+		return client.NewChan[[]byte](c, r.name, capacity.Current(), client.WithCodec(newRawCodec(r.codec)))
+	}
 	obstacle := func(ctx context.Context) string { return recvBlockedText(ctx, c, r.name) }
 	next := r.printNext
 	if r.reasons {
 		next = r.printNextWithReason
 	}
 	for received := 0; r.follow || received < r.count; received++ {
-		ok, err := next(ctx, ch, obstacle)
+		ok, err := next(ctx, channel(), obstacle)
+		if !ok && err != nil && app.AsFailure(err).Code == app.ExitRefused && capacity.Forget() {
+			ok, err = next(ctx, channel(), obstacle)
+		}
 		if err != nil {
 			return app.WithMismatchHint(err, "channel", r.name)
 		}

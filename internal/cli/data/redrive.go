@@ -10,6 +10,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 func redriveCommand(a *app.App) *cobra.Command {
@@ -59,13 +60,13 @@ func redrive(ctx context.Context, a *app.App, c *client.Client, action, name str
 			t.Row(humanize.Plural(moved, "dead letter") + " sent back to " + humanize.QuoteFull(name))
 		})
 	case errors.Is(err, client.ErrBusy):
-		f.Reason, f.Hint = "the channel is full", "try again later, or enlarge it with coordctl send --resize N "+humanize.Quote(name)
+		f.Reason, f.Hint = "the channel is full", "try again later, or enlarge it with coordctl send --resize N "+shell.Operand(name)
 	case errors.Is(err, client.ErrClosed):
 		f.Reason, f.Hint = "the channel is closed", "receive from its dead-letter channel instead"
 	case errors.Is(err, client.ErrNotFound):
 		f.Reason, f.Hint = "no channel of that name has a dead-letter channel", "name the channel of the workers; coordctl retry-policy restores a removed policy"
 		if d, err := c.Describe(ctx, client.KindChan, name); err == nil && len(d.DeadLetters) > 0 {
-			f.Hint = "did you mean coordctl redrive " + humanize.Quote(d.DeadLetters[0].Channel) + "?"
+			f.Hint = "did you mean coordctl redrive " + shell.Operand(d.DeadLetters[0].Channel) + "?"
 		}
 	}
 	if moved > 0 {

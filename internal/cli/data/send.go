@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -15,12 +17,13 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/input"
 )
 
 // sendFlags are the flags of send.
 type sendFlags struct {
 	waitFlags
-	lines              bool
+	lines, raw         bool
 	capacity, priority int
 	after              app.Duration
 	resize             int
@@ -28,9 +31,11 @@ type sendFlags struct {
 }
 
 const sendHelp = `Send each VALUE to the channel, in order. With --lines, or if the only VALUE is -, send
-each line of the standard input. A value has at most 64 KiB. If the buffer of the
-channel is full, send waits. If the channel has no buffer, because its capacity is 0,
-send waits for a receiver.
+each line of the standard input, without its line end and without a byte order mark;
+UTF-16 becomes UTF-8. --raw sends all of the standard input unchanged, as one value.
+
+A value has at most 64 KiB. If the buffer of the channel is full, send waits. If the
+channel has no buffer, because its capacity is 0, send waits for a receiver.
 
 The first command that gives --capacity creates the channel; all others must give the
 same capacity or none. Without --capacity, send waits until the channel exists. The
@@ -56,11 +61,12 @@ Standard error says how many values were sent before a failure.`
 func sendCommand(a *app.App) *cobra.Command {
 	var f sendFlags
 	cmd := &cobra.Command{
-		Use:   "send [flags] CHANNEL VALUE...\n  coordctl send [flags] CHANNEL --lines\n  coordctl send --resize N CHANNEL",
+		Use:   "send [flags] CHANNEL VALUE...\n  coordctl send [flags] CHANNEL --lines | --raw\n  coordctl send --resize N CHANNEL",
 		Short: "Send to a channel",
 		Long:  sendHelp,
 		Example: `  coordctl send --capacity 100 jobs one two
   ls | coordctl send --capacity 100 jobs --lines
+  date | gzip | coordctl send --capacity 100 archives --raw
   coordctl send -n --priority 1 jobs urgent
   coordctl send --capacity 100 --after 10m jobs reminder
   coordctl send --resize 500 jobs`,
@@ -70,6 +76,7 @@ func sendCommand(a *app.App) *cobra.Command {
 	flags := cmd.Flags()
 	f.register(cmd)
 	flags.BoolVar(&f.lines, "lines", false, "send each line of the standard input")
+	flags.BoolVar(&f.raw, "raw", false, "send all of the standard input as one value, which may be binary")
 	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
 	flags.IntVar(&f.priority, "priority", 0, "elements with a higher priority are received first")
 	flags.Var(&f.after, "after", "the values can be received only after `DUR`, at most 366d")
@@ -91,14 +98,19 @@ func sendCommand(a *app.App) *cobra.Command {
 			return app.UsageError(cmd, "--after must be at most 366d")
 		case f.after > 0 && f.capacity == 0:
 			return app.UsageError(cmd, "--after needs a capacity of 1 or more")
+		case f.raw && cmd.Flags().Changed("lines"), f.raw && !f.lines && len(values) > 0:
+			return app.UsageError(cmd, "--raw sends the standard input as one value, so it cannot be combined with VALUE or --lines")
 		case f.lines && len(values) > 0 && values[0] != "-":
 			return app.UsageError(cmd, "VALUE and --lines cannot be combined")
-		case !f.lines && len(values) == 0:
+		case !f.lines && !f.raw && len(values) == 0:
 			return app.UsageError(cmd, "VALUE is missing; write - or --lines to send the lines of the standard input")
 		}
 		s := &sender{App: a, sendFlags: &f, name: args[0], action: "send " + humanize.Quote(args[0])}
 		return a.WithSession(cmd.Context(), s.action, func(ctx context.Context, c *client.Client) error {
-			if f.lines {
+			switch {
+			case f.raw:
+				return s.sendRaw(ctx, c)
+			case f.lines:
 				return s.withSentCount(s.sendLines(ctx, c))
 			}
 			return s.withSentCount(s.sendAll(ctx, c, values))
@@ -111,7 +123,7 @@ const capacityHelp = "capacity of the channel, 0 to 65536; -1 accepts any"
 
 // resizeChannel carries out send --resize.
 func resizeChannel(a *app.App, cmd *cobra.Command, args []string, capacity int) error {
-	for _, name := range []string{"lines", "after", "capacity", "priority", "codec", "nonblock", "wait"} {
+	for _, name := range []string{"lines", "raw", "after", "capacity", "priority", "codec", "nonblock", "wait"} {
 		if cmd.Flags().Changed(name) {
 			return app.UsageError(cmd, "--"+name+" cannot be combined with --resize, which sends nothing")
 		}
@@ -157,9 +169,15 @@ func (s *sender) sendAll(ctx context.Context, c *client.Client, values []string)
 }
 
 func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
-	in := bufio.NewScanner(s.Stdin)
-	in.Buffer(nil, core.MaxElement+1)
-	for in.Scan() {
+	in := bufio.NewScanner(input.NewReader(s.ReadStdin(ctx)))
+	in.Buffer(nil, core.MaxElement+len("\r\n"))
+	for in.Scan() && in.Err() == nil { // after an error, Scan also returns the part of a line
+		if s.sent == 0 && isUTF16(in.Bytes()) {
+			return &app.Failure{
+				Action: s.action, Reason: "line 1 looks like UTF-16 without a byte order mark",
+				Hint: "save it as UTF-8, or send binary data with --raw", Code: app.ExitRefused,
+			}
+		}
 		if err := s.send(ctx, c, in.Bytes()); err != nil {
 			return err
 		}
@@ -171,6 +189,22 @@ func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
 		return &app.Failure{Action: s.action, Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
 	}
 	return nil
+}
+
+// isUTF16 reports whether every other byte of a line is NUL, and the rest is printable ASCII.
+func isUTF16(line []byte) bool {
+	return regexp.MustCompile(`^(([ -~]\x00){2,}|(\x00[ -~]){2,}\x00?)(\r\x00|\r)?$`).Match(line)
+}
+
+func (s *sender) sendRaw(ctx context.Context, c *client.Client) error {
+	switch value, err := io.ReadAll(io.LimitReader(s.ReadStdin(ctx), core.MaxElement+1)); {
+	case err != nil:
+		return &app.Failure{Action: s.action, Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
+	case len(value) > core.MaxElement:
+		return &app.Failure{Action: s.action, Reason: "the input has more than 64 KiB", Hint: "store it elsewhere, and send its name", Code: app.ExitRefused}
+	default:
+		return s.send(ctx, c, value)
+	}
 }
 
 func (s *sender) send(ctx context.Context, c *client.Client, v []byte) error {

@@ -56,7 +56,7 @@ func (f *waitFlags) selectCase(ctx context.Context, a *app.App, c client.Case, o
 	stopNotice := func() {}
 	if !f.nonblock {
 		stopNotice = app.RunAfter(app.QuietPeriod, func() {
-			fmt.Fprintf(a.Stderr, "coordctl: %s: waiting: %s%s\n", action, obstacleText(), a.TimeoutHint(f.wait > 0))
+			fmt.Fprintf(a.Log(), "coordctl: %s: waiting: %s%s\n", action, obstacleText(), a.TimeoutHint(f.wait > 0))
 		})
 	}
 	selectCtx := ctx

@@ -12,6 +12,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/run"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 const waitGroupHelp = `A wait group counts work that is not done yet. What a process adds belongs to its
@@ -115,7 +116,7 @@ Exit codes: 0 ok, 5 the count is less than N.`,
 				defer cancel()
 				err := c.WaitGroup(args[0]).AddContext(ctx, -n)
 				if errors.Is(err, client.ErrInvalid) && len(args[0]) <= 256 {
-					return &app.Failure{Action: action, Reason: "the count is less than " + strconv.Itoa(n), Hint: "see coordctl describe waitgroup " + humanize.Quote(args[0]), Code: app.ExitRefused}
+					return &app.Failure{Action: action, Reason: "the count is less than " + strconv.Itoa(n), Hint: "see coordctl describe waitgroup " + shell.Operand(args[0]), Code: app.ExitRefused}
 				}
 				return app.SessionError(action, err)
 			})

@@ -13,6 +13,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 func explainCommand(a *app.App) *cobra.Command {
@@ -146,7 +147,7 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 	}
 	return nil, &app.Failure{
 		Action: e.action, Reason: "several objects have that name: a " + strings.Join(kinds, " and a "),
-		Hint: "write coordctl explain " + kinds[0] + " " + humanize.Quote(e.name), Code: app.ExitUsage,
+		Hint: "write coordctl explain " + kinds[0] + " " + shell.Operand(e.name), Code: app.ExitUsage,
 	}
 }
 
@@ -252,7 +253,7 @@ func (e *explainer) revokeCommand(session uint64) string {
 func (e *explainer) commandPrefix() string {
 	s := "coordctl "
 	if e.Endpoints != "" {
-		s += "--endpoints " + e.Endpoints + " "
+		s += "--endpoints " + shell.Quote(e.Endpoints) + " "
 	}
 	return s + e.ConnectionFlags()
 }

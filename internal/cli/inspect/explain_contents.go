@@ -3,6 +3,7 @@ package inspect
 import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // explainContents explains channels, wait groups, onces, conds and maps.
@@ -58,7 +59,7 @@ func (x *explanation) addWaiters(d *coordv1.Description, side coordv1.Side) {
 
 // addContentsAdvice says what the user can do, or what the waiters wait for.
 func (e *explainer) addContentsAdvice(x *explanation, d *coordv1.Description) {
-	name := humanize.QuoteFull(d.GetName())
+	name := shell.Operand(d.GetName())
 	kind := humanize.Kind(d.GetKind())
 	switch {
 	case len(d.GetHolders()) > 0 && e.unlockLine(d, d.GetHolders()[0]) != "":

@@ -5,6 +5,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // This file has what get, describe and explain say about a limiter.
@@ -28,8 +29,8 @@ func newBucketJSON(b *coordv1.TokenBucket, tokens float64) *bucketJSON {
 // explainLimiter says who waits for tokens, for how long, and what the user can do.
 func (x *explanation) explainLimiter(r *coordv1.ExplainObjectResponse) {
 	d := r.GetDescription()
-	name, rate := humanize.QuoteFull(d.GetName()), d.GetBucket().GetRate()
-	x.addf("Limiter %s: %s.", name, humanize.Condition(d))
+	name, rate := shell.Operand(d.GetName()), d.GetBucket().GetRate()
+	x.addf("Limiter %s: %s.", humanize.QuoteFull(d.GetName()), humanize.Condition(d))
 	x.addQueue(d)
 	switch {
 	case rate >= math.MaxFloat64, d.GetTokens() >= 1 && d.GetWaiting() == 0:

@@ -8,6 +8,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // This file has what describe and explain say about retry policies and dead letters.
@@ -47,7 +48,7 @@ func (d *describer) writeRetries(b *bytes.Buffer, desc *coordv1.Description) {
 
 // addRetries explains the retry policy of a channel, and its delayed and dead elements.
 func (x *explanation) addRetries(d *coordv1.Description) {
-	name := humanize.QuoteFull(d.GetName())
+	name := shell.Operand(d.GetName())
 	if p := d.GetRetryPolicy(); p != nil {
 		x.addf("Its retry policy allows %s.", humanize.RetryPolicy(p))
 	}
@@ -62,7 +63,6 @@ func (x *explanation) addRetries(d *coordv1.Description) {
 		return
 	}
 	first := d.GetDeadLetters()[0]
-	from := humanize.QuoteFull(first.GetChannel())
-	x.addf("Its first dead letter comes from channel %s, after %s: %s.", from, humanize.Plural(int(first.GetAttempts()), "attempt"), app.ReasonText(first.GetReason()))
-	x.addf("When the cause is fixed, send the dead letters back: coordctl redrive %s", from)
+	x.addf("Its first dead letter comes from channel %s, after %s: %s.", humanize.QuoteFull(first.GetChannel()), humanize.Plural(int(first.GetAttempts()), "attempt"), app.ReasonText(first.GetReason()))
+	x.addf("When the cause is fixed, send the dead letters back: coordctl redrive %s", shell.Operand(first.GetChannel()))
 }

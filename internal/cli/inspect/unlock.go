@@ -15,6 +15,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 const unlockHelp = `Take one hold away from its client: a lock or, with KIND, permits of a semaphore, the
@@ -108,7 +109,7 @@ func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 		return app.UsageError(cmd, "--seq needs a number from 1, and --session")
 	case !u.force:
 		f := app.UsageError(cmd, "only its holder releases a hold; taking it away interrupts the work of another client")
-		f.Hint = "see who that is with coordctl explain " + humanize.Kind(u.kind) + " " + humanize.Quote(u.name) + ", then add --force"
+		f.Hint = "see who that is with coordctl explain " + humanize.Kind(u.kind) + " " + shell.Operand(u.name) + ", then add --force"
 		return f
 	}
 	return nil
@@ -181,7 +182,7 @@ func (u *unlocker) choose(holders []*coordv1.Party) (*coordv1.Party, error) {
 	case len(holders) == 0:
 		return nil, &app.Failure{
 			Action: u.action, Reason: "nobody holds a " + humanize.Kind(u.kind) + " with this name",
-			Hint: "coordctl get all " + humanize.Quote(u.name) + " shows objects of all kinds", Code: app.ExitNotFound,
+			Hint: "coordctl get all " + shell.Operand(u.name) + " shows objects of all kinds", Code: app.ExitNotFound,
 		}
 	case holders[0].GetSeq() == 0: // the leader does not number holds
 		return nil, u.notUpgradedError(holders[0])
@@ -300,16 +301,16 @@ func (u *unlocker) revokedText(p *coordv1.Party, r *coordv1.RevokeHoldResponse) 
 }
 
 // unlockLine returns the command line that revokes the hold of p, or "" if the leader cannot do that, or if
-// the name cannot be pasted into a shell as it is.
+// the name looks like a flag.
 func (e *explainer) unlockLine(d *coordv1.Description, p *coordv1.Party) string {
-	if p.GetSeq() == 0 || !app.IsShellWord(d.GetName()) {
+	if p.GetSeq() == 0 || strings.HasPrefix(d.GetName(), "-") {
 		return ""
 	}
 	s := e.commandPrefix() + "unlock --force "
 	if d.GetKind() != coordv1.Kind_KIND_LOCK {
 		s += humanize.Kind(d.GetKind()) + " "
 	}
-	s += d.GetName() + " --session " + humanize.SessionID(p.GetSessionId())
+	s += shell.Quote(d.GetName()) + " --session " + humanize.SessionID(p.GetSessionId())
 	if len(d.GetHolders()) > 1 {
 		s += fmt.Sprint(" --seq ", p.GetSeq())
 	}

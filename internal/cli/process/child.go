@@ -17,6 +17,7 @@ type Child struct {
 	keeper   *keeperConn // nil when it has ended
 
 	cancellation
+	stopping    bool          // coordctl was asked to end, and has not passed that on
 	endedBefore bool          // it had ended by itself when it was to be stopped
 	overrun     time.Duration // how long it ran although it was to be stopped; 0 if it was stopped in time
 }
@@ -134,8 +135,8 @@ func (c *Child) ExitStatus() int {
 	return c.Status.ExitStatus()
 }
 
-// AskedToEnd reports whether the command was sent a signal that usually ends a process.
-func (c *Child) AskedToEnd() bool { return c.askedToEnd }
+// AskedToEnd reports whether coordctl got a signal that usually ends a process while the command ran.
+func (c *Child) AskedToEnd() bool { return c.askedToEnd || c.stopping }
 
 // SucceededBefore reports whether the command had exited with 0 already when it was to be stopped.
 func (c *Child) SucceededBefore() bool { return c.endedBefore && c.ExitStatus() == 0 }

@@ -13,8 +13,8 @@
 //
 //   - The command ends by itself. What it leaves behind is neither stopped nor waited for.
 //   - A signal cancels it. The supervisor waits for all its processes, however long they take.
-//   - The hold is lost, or the command runs too long. The supervisor sends TERM and then KILL. It reports the
-//     processes that it cannot stop, and daemons, which it leaves alone.
+//   - The hold is lost, the command runs too long, or its grace period is over. The supervisor sends TERM and then KILL.
+//     It reports the processes that it cannot stop, and daemons, which it leaves alone.
 //   - coordctl dies. The keeper kills all its processes at once.
 //
 // On Linux the package finds the processes of a job in /proc. On other systems it only knows the command, and

@@ -3,8 +3,7 @@ package process
 import (
 	"errors"
 	"os"
-	"os/signal"
-	"sync"
+	"slices"
 	"syscall"
 	"time"
 
@@ -22,9 +21,11 @@ type Supervisor struct {
 	KillAfter   time.Duration    // from TERM to KILL
 	KillTimeout time.Duration    // from KILL until processes that still run are reported
 	MaxRun      time.Duration    // 0: without limit
+	Grace       *time.Duration   // for which TERM is held back; nil: it is passed on, and the command may take any time
 
 	OnSurvivors  func(why StopReason, s Survivors)   // called for processes that could not be stopped
-	OnWaiting    func(s Survivors)                   // called in another goroutine if a cancelled job is slow to end
+	OnWaiting    func(s Survivors)                   // called if a cancelled job is slow to end
+	OnGrace      func()                              // called when the grace period begins
 	OnLostSignal func(sig syscall.Signal, err error) // called for a signal that could not be passed on
 }
 
@@ -33,6 +34,7 @@ type StopReason int
 
 const (
 	NotStopped StopReason = iota + 1 // the command ended by itself, or because of a signal
+	GraceOver
 	MaxRunOver
 	HoldLost
 )
@@ -46,9 +48,9 @@ func (g Supervisor) Supervise(c *Child) StopReason {
 	defer c.release()
 	limit := app.NewTimer(g.MaxRun)
 	defer limit.Stop()
-	s := shutdown{Supervisor: g, child: c, reason: NotStopped, nextCheck: app.NewTimer(0)}
+	s := shutdown{Supervisor: g, child: c, reason: NotStopped, nextCheck: app.NewTimer(0), graceOver: app.NewTimer(0)}
 	defer s.nextCheck.Stop()
-	defer s.noticing.Wait()
+	defer s.graceOver.Stop()
 
 	for lost := g.Lost; ; {
 		select {
@@ -60,7 +62,7 @@ func (g Supervisor) Supervise(c *Child) StopReason {
 			}
 			s.nextCheck.Reset(0)
 		case sig := <-g.Signals:
-			g.forward(c, sig)
+			s.handle(sig)
 		case sig := <-g.Resizes:
 			g.forward(c, sig)
 		case <-lost:
@@ -70,11 +72,28 @@ func (g Supervisor) Supervise(c *Child) StopReason {
 			if s.reason == NotStopped {
 				s.start(MaxRunOver, time.Now())
 			}
+		case <-s.graceOver.C:
+			if s.reason == NotStopped {
+				s.start(GraceOver, time.Now())
+			}
 		case <-s.nextCheck.C:
 			if s.reason == NotStopped && s.awaitCancelled() || s.reason != NotStopped && s.check() {
 				return s.reason
 			}
 		}
+	}
+}
+
+// handle passes a signal on, or begins the grace period. Further TERMs do not shorten that, because timeout(1)
+// and sudo may deliver one signal twice.
+func (s *shutdown) handle(sig os.Signal) {
+	switch {
+	case sig != syscall.SIGTERM || s.Grace == nil:
+		s.forward(s.child, sig)
+	case !s.child.stopping:
+		s.child.stopping = true
+		s.graceOver.Reset(*s.Grace)
+		s.OnGrace()
 	}
 }
 
@@ -99,15 +118,15 @@ type shutdown struct {
 	Supervisor
 	child     *Child
 	reason    StopReason
-	grace     countdown   // until KILL
-	killed    time.Time   // when KILL was first sent; after a pause of coordctl, that is later than the end of grace
+	graceOver *time.Timer
+	untilKill countdown
+	killed    time.Time   // when KILL was first sent; after a pause of coordctl, that is later than the end of untilKill
 	nextCheck *time.Timer // fires when check is to be called
 
 	reported StopReason // the reason for which survivors were reported last
 
-	cancelledAt time.Time      // when the command of a cancelled job ended
-	noticed     bool           // OnWaiting has been called
-	noticing    sync.WaitGroup // for that call
+	cancelledAt time.Time // when the command of a cancelled job ended
+	noticed     bool      // OnWaiting has been called
 }
 
 // checkHold stops the job if the hold is lost. After a pause, the job may end before the client notices that.
@@ -121,11 +140,14 @@ func (s *shutdown) checkHold(lost bool) {
 func (s *shutdown) commandEnded() (over bool) {
 	c := s.child
 	if c.Adopts && c.Empty {
+		if c.ExitStatus() != 0 { // a service manager may have signalled both
+			c.stopping = slices.ContainsFunc(takeSignals(s.Signals), AsksToEnd) || c.stopping
+		}
 		s.checkHold(false)
 		return s.reason == NotStopped
 	}
 	for _, sig := range takeSignals(s.Signals) { // the command may have been quicker to act on a signal for both
-		s.forward(c, sig)
+		s.handle(sig)
 	}
 	if s.reason == NotStopped && c.checkCancelled() {
 		s.cancelledAt = time.Now()
@@ -145,12 +167,7 @@ func (s *shutdown) awaitCancelled() (gone bool) {
 	s.child.terminateOrphans(left)
 	if !s.noticed && len(left) > 0 && time.Since(s.cancelledAt) >= app.QuietPeriod {
 		s.noticed = true
-		s.noticing.Go(func() { // a reader of standard error that stalls must not delay the supervisor
-			brokenPipe := make(chan os.Signal, 1) // nor may one that has ended kill coordctl, and so the job
-			signal.Notify(brokenPipe, syscall.SIGPIPE)
-			defer signal.Stop(brokenPipe)
-			s.OnWaiting(Survivors{left, stillEnding})
-		})
+		s.OnWaiting(Survivors{left, stillEnding})
 	}
 	if s.child.Adopts && s.child.keeper != nil { // the keeper reports the end of each orphan
 		s.nextCheck.Reset(app.QuietPeriod)
@@ -164,7 +181,7 @@ func (s *shutdown) awaitCancelled() (gone bool) {
 func (s *shutdown) start(reason StopReason, from time.Time) {
 	ran := s.child.signalAll(syscall.SIGTERM)
 	s.child.endedBefore = s.child.endedBefore || s.reason == NotStopped && !ran && !s.child.cancelled
-	s.reason, s.grace = reason, countdown{from, s.KillAfter}
+	s.reason, s.untilKill = reason, countdown{from, s.KillAfter}
 	s.child.signalAll(syscall.SIGCONT) // a process that is stopped, as by ^Z, cannot act on TERM
 	s.nextCheck.Reset(exitCheckInterval)
 }
@@ -173,7 +190,7 @@ func (s *shutdown) start(reason StopReason, from time.Time) {
 // check. It returns true once everything that has to stop has done so.
 func (s *shutdown) check() (gone bool) {
 	ended := s.child.Ended
-	if s.grace.over() {
+	if s.untilKill.over() {
 		s.child.signalAll(syscall.SIGKILL)
 		if s.killed.IsZero() {
 			s.killed = time.Now()
@@ -183,7 +200,7 @@ func (s *shutdown) check() (gone bool) {
 	if ended && len(attached) == 0 {
 		switch {
 		case s.reported == s.reason:
-			s.child.overrun = time.Since(s.grace.from)
+			s.child.overrun = time.Since(s.untilKill.from)
 		case s.reason == HoldLost && len(daemons) > 0 && os.Getpid() != 1: // the end of process 1 ends all others
 			s.OnSurvivors(s.reason, Survivors{daemons, inOwnSession})
 		}
@@ -198,10 +215,10 @@ func (s *shutdown) check() (gone bool) {
 	switch {
 	case s.reported == s.reason:
 		s.nextCheck.Reset(SuspendCheckInterval)
-	case ended || s.grace.over():
+	case ended || s.untilKill.over():
 		s.nextCheck.Reset(exitCheckInterval)
 	default:
-		s.nextCheck.Reset(s.grace.step())
+		s.nextCheck.Reset(s.untilKill.step())
 	}
 	return false
 }

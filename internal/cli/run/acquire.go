@@ -10,6 +10,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/humanize"
 )
 
@@ -26,7 +27,9 @@ func (r *runner) acquire(ctx context.Context, c *client.Client) (*client.Client,
 	var hold Hold
 	var err error
 	if c == nil {
-		c, err = r.connect(ctx)
+		if c, err = r.connect(ctx); err == nil {
+			err = r.checkAncestors(ctx, c)
+		}
 	}
 	if err == nil {
 		hold, err = r.waitForHold(ctx, cancel, c)
@@ -38,22 +41,33 @@ func (r *runner) acquire(ctx context.Context, c *client.Client) (*client.Client,
 	return c, hold, err
 }
 
-// cancelOnSignal cancels ctx at the first signal. wait returns that signal, or nil if ctx ended for
+// cancelOnSignal cancels ctx at the first signal that asks to end. wait returns that signal, or nil if ctx ended for
 // another reason before it. It blocks until ctx has ended.
 func (r *runner) cancelOnSignal(ctx context.Context, cancel context.CancelCauseFunc) (wait func() *app.SignalError) {
 	first := make(chan *app.SignalError, 1)
 	go func() { // ends with ctx
 		defer close(first)
-		select {
-		case sig := <-r.signals:
-			if s, ok := sig.(syscall.Signal); ok {
-				first <- &app.SignalError{Sig: s}
-				cancel(&app.SignalError{Sig: s})
-			}
-		case <-ctx.Done():
+		if e := r.awaitSignal(ctx); e != nil {
+			first <- e
+			cancel(e)
 		}
 	}()
 	return func() *app.SignalError { return <-first }
+}
+
+// awaitSignal returns the first signal that asks to end, or nil when ctx ends. It drops the others, such as the
+// USR1 of logrotate, because they are meant for a command.
+func (r *runner) awaitSignal(ctx context.Context) *app.SignalError {
+	for {
+		select {
+		case sig := <-r.signals:
+			if s, ok := sig.(syscall.Signal); ok && process.AsksToEnd(s) {
+				return &app.SignalError{Sig: s}
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 // answerLimit returns how long to wait for an answer: --timeout, or d if it is not set.

@@ -17,7 +17,7 @@ import (
 
 const cronHelp = `Run a command at each tick of a schedule, on one of all replicas that run coordctl cron
 with the same NAME. coordctl goes on until it gets a signal, also while the cluster is out
-of reach. The first replica that ever starts begins with the next tick.
+of reach. A new job, schedule or zone begins with its next tick.
 
 ` + scheduleHelp + `
 
@@ -27,10 +27,14 @@ map cron/NAME records the last tick and how it ended.
   failed       COMMAND exited with another code than 0, or ran longer than --max-run.
                coordctl reports that, and goes on with the next tick.
   interrupted  The replica died or lost the lock, or COMMAND was killed. The tick begins
-               again, with a greater COORD_FENCING_TOKEN and COORD_ATTEMPT.
+               again, with a greater COORD_FENCING_TOKEN and COORD_ATTEMPT. If coordctl
+               was told to stop, the attempt does not count for --max-attempts.
   missed       No replica or no cluster was there, or an earlier tick still ran. Of the
                ticks that are at most --catch-up old, the latest runs, or with
                --missed all each in turn. The others are reported.
+
+A signal is passed on to COMMAND. With --grace, TERM first lets COMMAND finish for the
+grace period.
 
 Exit codes: 0 after a signal, 125 coordctl failed, 126 COMMAND cannot be run, 127 COMMAND
 was not found.`
@@ -75,7 +79,7 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 	if err := f.check(cmd, args); err != nil {
 		return err
 	}
-	s, err := parseSchedule(cmd, args[0], f.zone)
+	s, err := parseSchedule(a, cmd, args[0], f.zone)
 	if err != nil {
 		return err
 	}
@@ -96,7 +100,7 @@ func runCron(a *app.App, cmd *cobra.Command, f *cronFlags, args []string) error 
 	rules := cronRules{schedule: s, all: f.missed == "all", catchUp: time.Duration(f.catchUp), maxAttempts: f.maxAttempts}
 	return withRunner(cmd.Context(), a, o, lockClaim(cronPrefix+name, false, false, 0), func(r *runner, ctx context.Context, _ *process.Command) error {
 		r.subject = humanize.Quote(name)
-		return (&cronReplica{runner: r, rules: rules, checked: wallClock()}).run(ctx)
+		return (&cronReplica{runner: r, rules: rules, started: wallClock(), checked: wallClock()}).run(ctx)
 	})
 }
 

@@ -20,6 +20,7 @@ type cronRecord struct {
 	State    tickState    `json:"state"`
 	ExitCode int          `json:"exit_code,omitempty"`
 	Attempt  int          `json:"attempt,omitempty"`
+	Stops    int          `json:"stops,omitempty"` // attempts that do not count, because their replica was told to stop
 	Host     string       `json:"host,omitempty"`
 	Token    client.Token `json:"token,omitempty,string"`
 
@@ -44,28 +45,37 @@ type cronRules struct {
 	all         bool          // run each tick that is due, not only the latest
 	catchUp     time.Duration // how late a tick may begin
 	maxAttempts int
+	since       time.Time // when the schedule came into force; it has no earlier ticks
+}
+
+// over returns the time up to which no tick is left to begin.
+func (r cronRules) over(last cronRecord) time.Time {
+	if r.since.After(last.Tick) {
+		return r.since
+	}
+	return last.Tick
 }
 
 // next returns the record that the holder of the lock stores after last. due is false if there is nothing
 // to do before the next tick.
 func (r cronRules) next(last cronRecord, now time.Time) (next cronRecord, due bool) {
 	switch {
-	case last.State == tickRunning && last.Attempt >= r.maxAttempts:
-		return cronRecord{Tick: last.Tick, State: tickAbandoned, Attempt: last.Attempt}, true
+	case last.State == tickRunning && last.Attempt-last.Stops >= r.maxAttempts:
+		return cronRecord{Tick: last.Tick, State: tickAbandoned, Attempt: last.Attempt, Stops: last.Stops}, true
 	case last.State == tickRunning:
-		return cronRecord{Tick: last.Tick, State: tickRunning, Attempt: last.Attempt + 1}, true
+		return cronRecord{Tick: last.Tick, State: tickRunning, Attempt: last.Attempt + 1, Stops: last.Stops}, true
 	}
 	latest, earliest := r.schedule.Last(now), now.Add(-r.catchUp)
 	tick := latest
 	switch {
-	case !latest.After(last.Tick):
+	case !latest.After(r.over(last)):
 		return cronRecord{}, false
 	case latest.Before(earliest):
 		return cronRecord{Tick: latest, State: tickSkipped}, true
-	case r.all && last.Tick.Before(earliest):
+	case r.all && r.over(last).Before(earliest):
 		tick = r.schedule.Next(earliest.Add(-1))
 	case r.all:
-		tick = r.schedule.Next(last.Tick)
+		tick = r.schedule.Next(r.over(last))
 	}
 	return cronRecord{Tick: tick, State: tickRunning, Attempt: 1}, true
 }
@@ -73,7 +83,11 @@ func (r cronRules) next(last cronRecord, now time.Time) (next cronRecord, due bo
 // A cronStore keeps the record of a job in a map.
 type cronStore struct{ entries *client.Map[string, []byte] }
 
-const cronKey = "last"
+// Keys of the map.
+const (
+	cronKey     = "last"
+	scheduleKey = "schedule"
+)
 
 var (
 	errRecordChanged = errors.New("another client has changed the record of the job")
@@ -117,4 +131,33 @@ func (s cronStore) replace(ctx context.Context, last, next cronRecord) (_ cronRe
 		err = errRecordChanged
 	}
 	return next, err
+}
+
+// A scheduleRecord has the schedule of the replica that started last, and says since when that is in force.
+type scheduleRecord struct {
+	Schedule string    `json:"schedule"`
+	Since    time.Time `json:"since,omitzero"`
+}
+
+// adopt returns since when the schedule of a replica is in force, and stores that for the replicas that follow. A
+// changed schedule is so from started on. Each replica asks only once, so those with the old schedule go on as before.
+func (s cronStore) adopt(ctx context.Context, own *schedule.Schedule, last cronRecord, started time.Time) (since time.Time, err error) {
+	data, found, err := s.entries.LoadContext(ctx, scheduleKey)
+	if err != nil {
+		return since, err
+	}
+	var stored scheduleRecord
+	switch {
+	case found && json.Unmarshal(data, &stored) == nil && stored.Schedule == own.String():
+		if stored.Since.After(started) { // by a clock that is ahead
+			return started, nil
+		}
+		return stored.Since, nil
+	case found, last.State != tickNew && !own.Last(last.Tick).Equal(last.Tick): // release 0.2.0 stores no schedule
+		since = started.UTC().Truncate(time.Second)
+	}
+	if data, err = json.Marshal(scheduleRecord{own.String(), since}); err != nil {
+		return since, err
+	}
+	return since, s.entries.StoreContext(ctx, scheduleKey, data)
 }

@@ -15,6 +15,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // A cronReplica is one of the processes that share a job. When a tick is due by its own clock, it does this:
@@ -31,6 +32,8 @@ type cronReplica struct {
 	client *client.Client // nil until the cluster has answered
 	store  cronStore
 
+	started  time.Time
+	adopted  bool      // rules.since is known
 	checked  time.Time // when it started, or last found that no tick is due
 	trouble  string    // the last reported reason for which it cannot go on; "" if it can
 	stopping bool      // a signal has come
@@ -76,13 +79,20 @@ func (r *cronReplica) takeTurn(ctx context.Context) error {
 		cancel()
 		_ = hold.Unlock(ended) // the client goes on in the background
 	}()
+	if r.stopping {
+		return nil
+	}
 	var record cronRecord
-	err = r.untilSignal(client.ContextWithHold(ctx, hold), 0, func(ctx context.Context) (err error) {
+	err = r.untilSignal(client.ContextWithHold(ctx, hold), r.answerLimit(releaseTimeout), func(ctx context.Context) (err error) {
 		record, err = r.advance(ctx, hold.Token())
 		return err
 	})
-	if err != nil || r.stopping || record.State != tickRunning {
+	switch {
+	case err != nil || record.State != tickRunning:
 		return err
+	case r.stopping:
+		r.giveBack(ctx, record)
+		return nil
 	}
 	return r.runTick(ctx, hold, record)
 }
@@ -95,6 +105,9 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 			return err
 		}
 		r.client, r.store = c, newCronStore(c, r.claim.Name)
+		if err := r.checkAncestors(ctx, c); err != nil {
+			return err
+		}
 	}
 	for s := r.rules.schedule; ; {
 		last, err := r.load(ctx)
@@ -108,7 +121,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		r.checked = now
 		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
 			r.reportf("the last tick, %s, is %s ahead of this clock, and no tick before it will run; correct this clock, or if another one was wrong: coordctl delete map %s",
-				s.Format(last.Tick), humanize.Duration(ahead), humanize.QuoteFull(r.claim.Name))
+				s.Format(last.Tick), humanize.Duration(ahead), shell.Operand(r.claim.Name))
 		}
 		// Timers notice neither that the clock is set nor that the machine is suspended.
 		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
@@ -124,6 +137,10 @@ func (r *cronReplica) load(ctx context.Context) (cronRecord, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, r.answerLimit(dialTimeout), app.ErrNoAnswer)
 	defer cancel()
 	last, err := r.store.load(ctx, slices.MinFunc([]time.Time{r.checked, wallClock()}, time.Time.Compare))
+	if err == nil && !r.adopted {
+		r.rules.since, err = r.store.adopt(ctx, r.rules.schedule, last, r.started)
+		r.adopted = err == nil
+	}
 	if err == nil && r.trouble != "" {
 		r.trouble = ""
 		r.reportf("the cluster answers again")
@@ -153,7 +170,7 @@ func (r *cronReplica) advance(ctx context.Context, token client.Token) (cronReco
 // reportStep tells the user about ticks that were interrupted or skipped between two records.
 func (r *cronReplica) reportStep(last, next cronRecord) {
 	s := r.rules.schedule
-	from, to := s.Next(last.Tick), next.Tick
+	from, to := s.Next(r.rules.over(last)), next.Tick
 	if next.State == tickRunning {
 		to = s.Last(to.Add(-1))
 	}
@@ -197,15 +214,25 @@ func (r *cronReplica) runTick(ctx context.Context, hold *client.Hold, running cr
 	}
 	if ended.State != tickRunning {
 		r.finish(ctx, running, ended)
+	} else if r.stopping {
+		r.giveBack(ctx, running)
 	}
 	return nil
+}
+
+// giveBack leaves a tick to the next replica, because this one stops. The attempt does not count.
+func (r *cronReplica) giveBack(ctx context.Context, running cronRecord) {
+	ctx, cancel := context.WithTimeout(ctx, r.answerLimit(releaseTimeout))
+	defer cancel()
+	stopped := running
+	stopped.Stops++
+	_, _ = r.store.replace(ctx, running, stopped) // without an answer, it is as if the replica had died
 }
 
 // tickOutcome returns what the results of runCommand mean for a tick.
 func tickOutcome(c *process.Child, err error) (state tickState, code int) {
 	exit, exited := errors.AsType[app.ExitCode](err)
-	// A terminal or a service manager signals the command too, which may end before coordctl sees the signal.
-	killed := slices.Contains([]syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGKILL, syscall.SIGTERM}, syscall.Signal(exit-app.ExitSignal))
+	killed := exited && slices.Contains([]syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGKILL, syscall.SIGTERM}, c.KilledBy())
 	switch {
 	case err == nil, c != nil && c.SucceededBefore():
 		return tickDone, 0
@@ -265,7 +292,7 @@ func (r *cronReplica) permanent(err error) *app.Failure {
 	}
 	switch {
 	case errors.Is(err, errNotARecord), errors.Is(err, client.ErrMismatch):
-		return r.failure(errNotARecord.Error(), "choose another NAME, or run coordctl delete map "+humanize.QuoteFull(r.claim.Name), app.ExitCoordctl)
+		return r.failure(errNotARecord.Error(), "choose another NAME, or run coordctl delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrForbidden):
 		return r.failure(err.Error(), "it needs the rights read and acquire for the lock and the map "+humanize.Quote(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrDeadlock):

@@ -146,3 +146,43 @@ func TestOnceEndsDuringOutage(t *testing.T) {
 		})
 	}
 }
+
+// A daily job has run at 03:00. At noon it is deployed with 04:00, while a replica with the old schedule still runs.
+func TestChangedScheduleBeginsWithItsNextTick(t *testing.T) {
+	for _, oldReleaseFirst := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			store, midnight := newCronStore(coordtest.New(t).Dial(), "job"), time.Now().UTC().Truncate(24*time.Hour)
+			at := func(hour int) time.Time { return midnight.Add(time.Duration(hour) * time.Hour) }
+			last := cronRecord{Tick: at(3), State: tickDone}
+			start := func(spec string, hour int) cronRules {
+				s, err := schedule.Parse(spec, time.UTC)
+				rules := cronRules{schedule: s, catchUp: 24 * time.Hour}
+				if err == nil {
+					rules.since, err = store.adopt(t.Context(), s, last, at(hour))
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				return rules
+			}
+			due := func(r cronRules, hour int) bool {
+				_, due := r.next(last, at(hour))
+				return due
+			}
+			if !oldReleaseFirst { // release 0.2.0 stores no schedule
+				if old := start("0 3 * * *", 5); due(old, 12) || !due(old, 27) {
+					t.Error("the old schedule must tick at 03:00")
+				}
+			}
+			if changed := start("0 4 * * *", 12); due(changed, 12) || due(changed, 27) || !due(changed, 28) {
+				t.Error("the new schedule must first tick at 04:00 tomorrow")
+			}
+			if restarted := start("0 4 * * *", 29); !due(restarted, 29) {
+				t.Error("a replica that starts after the first new tick must make up for it")
+			}
+			if back := start("0 3 * * *", 30); due(back, 30) {
+				t.Error("a rollback is a change too")
+			}
+		})
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
 )
 
@@ -27,7 +28,7 @@ type ElementSource struct {
 // and gives it back otherwise.
 func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSource) error {
 	o.quiet = source.Follow // it is normal for a worker to wait for elements
-	w := &elementWorker{source: source, pause: minRetryPause}
+	w := &elementWorker{source: source, capacity: Capacity{Given: source.Capacity}}
 	claim := Claim{
 		Kind: client.KindChan, Name: source.Name, Acquire: w.receive,
 		Exposure: exposedTo("another client may get the element"), words: channelWording(source.Name),
@@ -41,10 +42,10 @@ func ForElements(ctx context.Context, a *app.App, o *Options, source ElementSour
 // errDrained is returned when the channel will deliver no more elements.
 var errDrained = errors.New("the channel is closed, and all of its elements are acknowledged")
 
-// An elementHold is an element that a command works on. Unlock gives it back.
+// An elementHold is an element that a command works on. Unlock gives it back without counting the attempt.
 type elementHold struct{ *client.Delivery[[]byte] }
 
-func (h elementHold) Unlock(ctx context.Context) error { return h.Nack(ctx) }
+func (h elementHold) Unlock(ctx context.Context) error { return h.Requeue(ctx) }
 
 // passTo puts the element into the standard input and, if possible, the environment of the command.
 func (h elementHold) passTo(cmd *process.Command) {
@@ -63,8 +64,9 @@ func (h elementHold) passTo(cmd *process.Command) {
 type elementWorker struct {
 	*runner
 	source       ElementSource
-	policyStored bool          // the channel has got the policy of source
-	pause        time.Duration // after the next failure, if the channel has no retry policy
+	policyStored bool // the channel has got the policy of source
+	capacity     Capacity
+	pause        time.Duration // after the last failure; 0 if a command has succeeded since
 }
 
 // run runs the command for one element. With --follow it does so until the channel is closed and empty.
@@ -91,6 +93,9 @@ func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 		if err := w.storePolicy(ctx, c); err != nil { // the channel may not have existed before
 			return err
 		}
+		if w.source.Follow {
+			w.capacity.Learn(ctx, c, w.claim.Name, w.answerLimit(app.StatusTimeout))
+		}
 		hold = nil
 		if goOn, err := w.process(ctx, c, element, cmd); !goOn {
 			return err
@@ -103,7 +108,11 @@ func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 }
 
 func (w *elementWorker) channel(c *client.Client) *client.Chan[[]byte] {
-	return client.NewChan[[]byte](c, w.claim.Name, w.source.Capacity, client.WithCodec(w.source.Codec))
+	priority := 0
+	if w.pause > 0 {
+		priority = core.FailingPriority
+	}
+	return client.NewChan[[]byte](c, w.claim.Name, w.capacity.Current(), client.WithCodec(w.source.Codec), client.WithPriority(priority))
 }
 
 // storePolicy stores the retry policy of the command line, unless that is done or there is no channel yet.
@@ -137,6 +146,8 @@ func (w *elementWorker) receive(ctx context.Context, c *client.Client) (Hold, er
 	}
 	selected, err := client.Select(ctx, cases...)
 	switch {
+	case errors.Is(err, client.ErrMismatch) && w.capacity.Forget():
+		return w.receive(ctx, c)
 	case err != nil:
 		return nil, err
 	case selected != client.Case(element):

@@ -5,50 +5,58 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
-)
-
-// Limits of the pause of a worker after its command failed, if the channel has no retry policy. It doubles
-// with each failure, because the next element is probably the one that was given back.
-const (
-	minRetryPause = 100 * time.Millisecond
-	maxRetryPause = 10 * time.Second
 )
 
 // process runs the command for an element, and acknowledges the element or gives it back. If goOn is false,
 // coordctl ends with err.
 func (w *elementWorker) process(ctx context.Context, c *client.Client, element elementHold, cmd *process.Command) (goOn bool, err error) {
 	child, err := w.runCommand(c, element, cmd)
-	goOn = w.source.Follow && child != nil && !child.AskedToEnd()
+	stopping := child != nil && child.AskedToEnd()
+	goOn = w.source.Follow && !stopping
 	switch {
 	case err == nil:
-		w.pause = minRetryPause
-		err = w.acknowledge(ctx, element)
-		return goOn && err == nil, err
+		w.pause = 0
+		return w.survive(goOn, element, w.acknowledge(ctx, element))
 	case app.AsFailure(err).Code == app.ExitLost:
+		return w.survive(goOn, element, err)
+	case stopping:
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
+		defer cancel()
+		_ = element.Requeue(ctx) // without an answer, the lease gives the element back
 		return false, err
 	}
 	reason := w.failureReason(child, err)
 	dead, policy := w.giveBack(ctx, c, element, reason)
-	paced := dead || policy.MaxAttempts > 0 || policy.Backoff > 0
+	limited := dead || policy.MaxAttempts > 0 || policy.Backoff > 0
 	_, exited := errors.AsType[app.ExitCode](err)
-	goOn = goOn && (exited || paced) // without a policy, a job that hangs would take --max-run again and again
+	goOn = goOn && child != nil && (exited || limited) // without a policy, a job that hangs would take --max-run again and again
 	if goOn || dead {
 		w.warnf("%s: %s %s", w.title(), reason, attemptText(element.Attempt, dead, policy))
 	}
-	if !goOn || paced {
-		return goOn, err
+	if !goOn {
+		return false, err
 	}
-	err = w.rest()
+	err = w.rest(ctx)
 	return err == nil, err
+}
+
+// survive returns the results of process after err, which is nil or says that the element may be lost. A worker
+// goes on after an outage, but not after an operator has revoked its element.
+func (w *elementWorker) survive(follow bool, element elementHold, err error) (goOn bool, _ error) {
+	lost, _ := errors.AsType[*client.LostError](element.Err())
+	if err == nil || !follow || lost != nil && lost.Reason == client.ReasonRevoked {
+		return follow && err == nil, err
+	}
+	w.warnf("%s; coordctl goes on", err)
+	return true, nil
 }
 
 // failureReason says how the command ended. err comes from runCommand.
@@ -64,9 +72,6 @@ func (w *elementWorker) failureReason(c *process.Child, err error) string {
 	s := fmt.Sprintf("%s exited with %d", name, int(exit))
 	if sig := c.KilledBy(); sig != 0 {
 		s += " (" + unix.SignalName(sig) + ")"
-	}
-	if c.AskedToEnd() {
-		s += " when its worker was told to stop"
 	}
 	return s
 }
@@ -105,14 +110,12 @@ func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
 }
 
 // rest pauses after a failure, unless a signal comes.
-func (w *elementWorker) rest() error {
-	select {
-	case sig := <-w.signals:
-		if s, ok := sig.(syscall.Signal); ok {
-			return app.ExitCode(app.ExitSignal + int(s))
-		}
-	case <-time.After(w.pause):
+func (w *elementWorker) rest(ctx context.Context) error {
+	w.pause = min(max(2*w.pause, core.MinFailurePause), core.MaxFailurePause)
+	ctx, cancel := context.WithTimeout(ctx, w.pause)
+	defer cancel()
+	if e := w.awaitSignal(ctx); e != nil {
+		return app.ExitCode(app.ExitSignal + int(e.Sig))
 	}
-	w.pause = min(2*w.pause, maxRetryPause)
 	return nil
 }

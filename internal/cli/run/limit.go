@@ -12,6 +12,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 const limitHelp = `Wait for a token of the rate limiter NAME, then run COMMAND. Without a COMMAND, only wait.
@@ -157,7 +158,7 @@ func changeLimiter(a *app.App, cmd *cobra.Command, f *limitFlags, args []string)
 	if f.set {
 		mode = "--set"
 	}
-	for _, name := range []string{"adjust", "weight", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run"} {
+	for _, name := range []string{"adjust", "weight", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
 		if flags.Changed(name) && "--"+name != mode {
 			return app.UsageError(cmd, "--"+name+" cannot be combined with "+mode)
 		}
@@ -218,10 +219,10 @@ func (t tokenRequest) explainRefusal(ctx context.Context, c *client.Client, caus
 			stored = fmt.Sprintf("%v/s", float64(d.Rate))
 		}
 		f.Reason = fmt.Sprintf("it exists with --rate %s --burst %d", stored, d.Burst)
-		f.Hint = fmt.Sprintf("give these or neither, or change them with coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, humanize.Quote(t.name))
+		f.Hint = fmt.Sprintf("give these or neither, or change them with coordctl limit --set --rate %s --burst %d %s", &t.rate, t.burst, shell.Operand(t.name))
 	case t.weight > int64(d.Burst):
 		f.Reason = fmt.Sprintf("--weight %d is more than its burst of %d", t.weight, d.Burst)
-		f.Hint = fmt.Sprintf("take fewer tokens, or raise it with coordctl limit --set --burst %d %s", t.weight, humanize.Quote(t.name))
+		f.Hint = fmt.Sprintf("take fewer tokens, or raise it with coordctl limit --set --burst %d %s", t.weight, shell.Operand(t.name))
 	}
 	return f
 }

@@ -12,6 +12,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/input"
 )
 
 // runWithTokens takes the tokens, and then runs the command, if there is one. The command holds
@@ -30,6 +31,7 @@ func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) 
 	}
 	r := &runner{App: a, Options: o, targets: targets, signals: make(chan os.Signal, 16)}
 	r.claim = r.tokenClaim(t)
+	a.Log() // so that the last message cannot block either
 	process.CatchSignals(r.signals)
 	defer signal.Stop(r.signals)
 	if cmd != nil {
@@ -81,7 +83,7 @@ func (r *runner) takeTokens(ctx context.Context, c *client.Client, t tokenReques
 	return t.explainRefusal(ctx, c, err, r.refusal(err, ""))
 }
 
-// runWithoutHold runs a command that only --max-run stops.
+// runWithoutHold runs a command that only --max-run and --grace stop.
 func (r *runner) runWithoutHold(cmd *process.Command) error {
 	cmd.Env = r.Environ
 	child, fail := r.launcher.Start(cmd)
@@ -89,16 +91,16 @@ func (r *runner) runWithoutHold(cmd *process.Command) error {
 		return fail
 	}
 	signal.Notify(r.signals, syscall.SIGWINCH)
-	tooLong := "ran longer than " + humanize.Duration(r.maxRun)
 	reason := process.Supervisor{
 		Signals: r.signals, HoldErr: func() error { return nil },
-		KillAfter: r.killAfter, KillTimeout: time.Second, MaxRun: r.maxRun,
-		OnSurvivors:  func(_ process.StopReason, s process.Survivors) { r.warnf("%s: %s; %s", r.title(), tooLong, s) },
+		KillAfter: r.killAfter, KillTimeout: time.Second, MaxRun: r.maxRun, Grace: r.grace,
+		OnGrace:      r.reportGrace,
+		OnSurvivors:  func(why process.StopReason, s process.Survivors) { r.warnf("%s: %s; %s", r.title(), r.timeUp(why), s) },
 		OnWaiting:    r.reportWaiting,
 		OnLostSignal: r.reportLostSignal,
 	}.Supervise(child)
 	if reason == process.MaxRunOver {
-		return r.failure(tooLong+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
+		return r.failure(r.timeUp(reason)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
 	}
 	if status := child.ExitStatus(); status != 0 {
 		return app.ExitCode(status)
@@ -124,7 +126,7 @@ func tokenWaitText(d *client.Description, place int) string {
 	for _, behind := range d.Waiters[place+1:] {
 		missing -= float64(behind.Count)
 	}
-	const year = 365 * app.Day
+	const year = 365 * input.Day
 	seconds := missing / float64(d.Rate)
 	if seconds > year.Seconds() {
 		return ", more than a year to go"

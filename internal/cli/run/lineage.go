@@ -1,6 +1,7 @@
 package run
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/url"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
 )
@@ -18,8 +20,8 @@ import (
 //
 //   - With the ids, the cluster finds deadlocks between nested runs. Another cluster ignores ids that
 //     are not its own.
-//   - With the names, coordctl refuses a run that would wait for its own ancestor. Names do not say to
-//     which cluster they belong. To nest runs on two clusters, unset COORD_LINEAGE in between.
+//   - With the names, coordctl refuses a run that would wait for its own ancestor. Before that it asks
+//     the cluster whether the ancestor still holds, because a daemon keeps the variable after its coordctl has ended.
 //
 // The text is a list of entries with spaces between them:
 //
@@ -133,6 +135,58 @@ func (l lineage) ids() []client.HoldID {
 		}
 	}
 	return ids
+}
+
+// withoutIDs returns the ancestors about which the cluster cannot be asked.
+func (l lineage) withoutIDs() lineage {
+	return slices.DeleteFunc(slices.Clone(l), func(c ancestor) bool { return c.id != "" })
+}
+
+// checkAncestors refuses a run that would wait for its own ancestor, or is nested too deeply. If it looks like that,
+// it first forgets the ancestors that have ended.
+func (r *runner) checkAncestors(ctx context.Context, c *client.Client) error {
+	if r.checkNesting(r.ancestors, r.ancestors) == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.answerLimit(dialTimeout))
+	defer cancel()
+	var possible, certain lineage
+	for _, a := range r.ancestors {
+		switch holds, known := a.stillHolds(ctx, c); {
+		case holds:
+			possible, certain = append(possible, a), append(certain, a)
+		case !known: // the cluster's search for deadlocks decides
+			possible = append(possible, a)
+		}
+	}
+	r.ancestors = possible
+	return r.checkNesting(possible, certain)
+}
+
+// checkNesting is checkAncestors for the ancestors that may hold, and those of them that certainly do.
+func (r *runner) checkNesting(possible, certain lineage) error {
+	if len(possible) >= core.MaxLineage {
+		return r.failure(fmt.Sprintf("%d runs of coordctl are nested already", len(possible)), "", app.ExitCoordctl)
+	}
+	if reason := certain.conflict(r.claim.ancestor()); reason != "" {
+		return r.failure("would wait for itself: "+reason, "", app.ExitCoordctl)
+	}
+	return nil
+}
+
+// stillHolds asks the cluster about an ancestor. known is false if the cluster does not tell.
+func (a ancestor) stillHolds(ctx context.Context, c *client.Client) (holds, known bool) {
+	if a.id == "" {
+		return true, true
+	}
+	d, err := c.Describe(ctx, a.kind, a.name)
+	if err != nil {
+		return false, errors.Is(err, client.ErrNotFound)
+	}
+	holds = slices.ContainsFunc(d.Holders, func(h client.Holder) bool {
+		return h.Delayed == 0 && strings.HasSuffix(string(a.id), fmt.Sprintf(".%s.%d", h.Session, h.Seq))
+	})
+	return holds, holds || !d.MoreHolders
 }
 
 // conflict returns why a run that wants c would wait for its own ancestor, or "" if it would not. It

@@ -21,7 +21,7 @@ import (
 
 // observeCommand checks the command line of elect --observe, and runs it.
 func observeCommand(a *app.App, cmd *cobra.Command, args []string) error {
-	for _, name := range []string{"value", "priority", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run"} {
+	for _, name := range []string{"value", "priority", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
 		if cmd.Flags().Changed(name) {
 			return observeUsageError(cmd, "--"+name+" cannot be combined with --observe, which runs no command")
 		}
@@ -112,7 +112,7 @@ func cancelOnInterrupt(cancel context.CancelCauseFunc) (stop func()) {
 func (o *observer) title() string { return "elect " + humanize.Quote(o.name) }
 
 func (o *observer) warnf(format string, args ...any) {
-	fmt.Fprintf(o.Stderr, "coordctl: "+o.title()+": "+format+"\n", args...)
+	fmt.Fprintf(o.Log(), "coordctl: "+o.title()+": "+format+"\n", args...)
 }
 
 // connect opens a session.
@@ -120,7 +120,7 @@ func (o *observer) connect(ctx context.Context, limit time.Duration) (*client.Cl
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	stopNotice := app.RunAfter(app.QuietPeriod, func() {
-		fmt.Fprintf(o.Stderr, "coordctl: no answer from %s yet; trying for %s\n", strings.Join(o.targets, ","), humanize.Duration(limit))
+		fmt.Fprintf(o.Log(), "coordctl: no answer from %s yet; trying for %s\n", strings.Join(o.targets, ","), humanize.Duration(limit))
 	})
 	defer stopNotice()
 	c, err := client.Dial(ctx, strings.Join(o.targets, ","),

@@ -14,6 +14,8 @@ import (
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/input"
+	"coordd.dev/internal/shell"
 )
 
 const onceHelp = `Run a command on one of all hosts that ask for NAME. When COMMAND exits with 0, NAME is
@@ -91,7 +93,7 @@ func (f *onceFlags) applySchedule(cmd *cobra.Command, o *Options, job *onceJob, 
 	if err := f.check(cmd, job.name); err != nil || !cmd.Flags().Changed("every") {
 		return err
 	}
-	s, err := parseSchedule(cmd, f.every, f.zone)
+	s, err := parseSchedule(f.app, cmd, f.every, f.zone)
 	if err != nil {
 		return err
 	}
@@ -122,11 +124,11 @@ func (f *onceFlags) check(cmd *cobra.Command, name string) error {
 	switch hasTick := strings.Contains(name, tickPlaceholder); {
 	case given("keep") && (time.Duration(f.keep) < time.Millisecond || time.Duration(f.keep) > core.MaxKeep):
 		return app.UsageError(cmd, "--keep "+f.keep.String()+" is out of range: 1ms to 3660d")
-	case time.Duration(f.tolerance) > app.Day:
+	case time.Duration(f.tolerance) > input.Day:
 		return app.UsageError(cmd, "--tolerance "+f.tolerance.String()+" is out of range: 0 to 24h")
 	case given("every") && !hasTick:
 		fail := app.UsageError(cmd, "--every needs {tick} in NAME, so that each tick has a name of its own")
-		fail.Hint = "write " + humanize.Quote(name+"/"+tickPlaceholder)
+		fail.Hint = "write " + shell.Quote(name+"/"+tickPlaceholder)
 		return fail
 	case !given("every") && (hasTick || given("tz") || given("tolerance")):
 		return app.UsageError(cmd, "{tick}, --tz and --tolerance need a schedule, such as --every day")
@@ -163,7 +165,7 @@ func (r *runner) runOnce(ctx context.Context, cmd *process.Command, startBy time
 		if ctx.Err() == nil {
 			reason += ": " + err.Error()
 		}
-		return r.failure(reason, "it may run again: see coordctl describe once "+humanize.QuoteFull(r.claim.Name), app.ExitCoordctl)
+		return r.failure(reason, "it may run again: see coordctl describe once "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	}
 	return nil
 }

@@ -25,9 +25,10 @@ type Options struct {
 	wait          time.Duration // 0: without limit
 	conflictCode  int           // exit code if the claim is not acquired
 	ttl           time.Duration
-	killAfter     time.Duration // from TERM to KILL
-	maxRun        time.Duration // 0: without limit
-	answerTimeout time.Duration // --timeout; 0: it is not set, and each call has its own limit
+	killAfter     time.Duration  // from TERM to KILL
+	maxRun        time.Duration  // 0: without limit
+	grace         *time.Duration // after TERM; nil: TERM is passed on
+	answerTimeout time.Duration  // --timeout; 0: it is not set, and each call has its own limit
 }
 
 // Flags are the flags of a command that runs another one, before they are checked. They have the names of
@@ -36,8 +37,8 @@ type Flags struct {
 	Nonblock bool         // -n
 	Wait     app.Duration // -w
 
-	ttl, killAfter, maxRun app.Duration
-	conflictCode           int
+	ttl, killAfter, maxRun, grace app.Duration
+	conflictCode                  int
 
 	app *app.App
 }
@@ -49,6 +50,7 @@ func NewFlags(a *app.App, cmd *cobra.Command) *Flags {
 	flags.Var(&f.ttl, "ttl", "lease: if this machine dies, others can go on after this time; 500ms to 24h")
 	flags.Var(&f.killAfter, "kill-after", "time between TERM and KILL, at most a third of --ttl (default a fifth of it)")
 	flags.Var(&f.maxRun, "max-run", "stop the command after `DUR`")
+	flags.Var(&f.grace, "grace", "after TERM, let the command finish for `DUR`, and stop it then (default: pass TERM on at once)")
 
 	cmd.DisableFlagsInUseLine = true
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -98,6 +100,9 @@ func (f *Flags) options(cmd *cobra.Command, argv []string) (*Options, error) {
 	}
 	if cmd.Flags().Changed("timeout") {
 		o.answerTimeout = time.Duration(f.app.Timeout)
+	}
+	if cmd.Flags().Changed("grace") {
+		o.grace = new(time.Duration(f.grace))
 	}
 	if !cmd.Flags().Changed("kill-after") {
 		o.killAfter = o.ttl / 5
@@ -158,6 +163,10 @@ environment has these variables:
   COORD_SESSION_ID     session, for coordctl explain and coordctl session revoke
   COORD_LINEAGE        lets a coordctl inside COMMAND detect deadlocks
 
+With --grace, TERM stops coordctl in order: it takes no new work, and lets COMMAND finish
+for the grace period. Then it stops COMMAND with TERM, and with KILL after --kill-after,
+gives the work back, and exits. Other signals are passed on at once.
+
 After a signal that ends COMMAND, coordctl keeps the lock until the processes that COMMAND
 started have ended too. If coordctl is killed, they are killed. What COMMAND leaves behind
 when it ends by itself goes on without the lock.
@@ -179,4 +188,4 @@ Exit codes: the code of COMMAND, or 128+n if signal n ended it, and
   126  COMMAND cannot be run
   127  COMMAND was not found
 
-DUR is a duration such as 90s, 1m30s or 7d, or a number of seconds.`
+DUR is a duration such as 90s, 5min or 1d12h, or a number of seconds.`

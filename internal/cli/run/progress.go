@@ -72,7 +72,7 @@ func (p *waitProgress) run(ctx context.Context) {
 			continue
 		}
 		if rewrite && printed {
-			fmt.Fprint(p.Stderr, "\r\x1b[K")
+			fmt.Fprint(p.Log(), "\r\x1b[K")
 		}
 		return
 	}
@@ -84,10 +84,10 @@ func (p *waitProgress) print(status string, rewrite bool) {
 	}
 	line := "coordctl: waiting for " + humanize.Quote(p.claim.Name) + ": " + status + p.TimeoutHint(p.wait > 0)
 	if rewrite {
-		fmt.Fprint(p.Stderr, "\r"+line+"\x1b[K")
+		fmt.Fprint(p.Log(), "\r"+line+"\x1b[K")
 		return
 	}
-	fmt.Fprintln(p.Stderr, line)
+	fmt.Fprintln(p.Log(), line)
 }
 
 // fetchStatus returns who holds the object and how many waiters are ahead of coordctl, or "" if the

@@ -13,7 +13,6 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
 )
 
@@ -52,20 +51,18 @@ func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run fu
 		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset it", Code: app.ExitCoordctl}
 	}
 	r := &runner{App: a, Options: o, claim: claim, targets: targets, ancestors: ancestors, signals: make(chan os.Signal, 16)}
-	if len(ancestors) >= core.MaxLineage {
-		return r.failure(fmt.Sprintf("%d runs of coordctl are nested already", len(ancestors)), "", app.ExitCoordctl)
-	}
 	ctx, err = client.ContextWithLineage(ctx, ancestors.ids()...)
 	if err != nil {
 		return &app.Failure{Action: envLineage, Reason: err.Error(), Hint: "unset it", Code: app.ExitCoordctl}
 	}
-	if reason := ancestors.conflict(claim.ancestor()); reason != "" {
-		return r.failure("would wait for itself: "+reason, "", app.ExitCoordctl)
+	if err := r.checkNesting(ancestors.withoutIDs(), ancestors.withoutIDs()); err != nil {
+		return err
 	}
 	cmd, fail := process.LookUp(o.argv)
 	if fail != nil {
 		return fail
 	}
+	a.Log() // so that the last message cannot block either
 	process.CatchSignals(r.signals)
 	defer signal.Stop(r.signals)
 	r.launcher = process.NewLauncher(a)
@@ -115,8 +112,8 @@ func (r *runner) runCommand(c *client.Client, hold Hold, cmd *process.Command) (
 	case process.HoldLost:
 		return child, r.lostError(hold, child.Outcome())
 	case process.MaxRunOver:
-		return child, r.failure("ran longer than "+humanize.Duration(r.maxRun)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
-	case process.NotStopped:
+		return child, r.failure(r.timeUp(process.MaxRunOver)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
+	case process.NotStopped, process.GraceOver:
 	}
 	if status := child.ExitStatus(); status != 0 {
 		return child, app.ExitCode(status)
@@ -156,7 +153,7 @@ func (r *runner) title() string {
 
 // warnf writes a line to stderr.
 func (r *runner) warnf(format string, args ...any) {
-	fmt.Fprintf(r.Stderr, "coordctl: "+format+"\n", args...)
+	fmt.Fprintf(r.Log(), "coordctl: "+format+"\n", args...)
 }
 
 func (r *runner) failure(reason, hint string, code int) *app.Failure {
@@ -185,7 +182,8 @@ func lossReason(hold Hold) string {
 func (r *runner) supervisor(hold Hold) process.Supervisor {
 	return process.Supervisor{
 		Signals: r.signals, Lost: hold.Lost(), HoldErr: hold.Err,
-		KillAfter: r.killAfter, KillTimeout: min(r.ttl/20, time.Second), MaxRun: r.maxRun,
+		KillAfter: r.killAfter, KillTimeout: min(r.ttl/20, time.Second), MaxRun: r.maxRun, Grace: r.grace,
+		OnGrace:      r.reportGrace,
 		OnSurvivors:  func(reason process.StopReason, s process.Survivors) { r.reportSurvivors(hold, reason, s) },
 		OnWaiting:    r.reportWaiting,
 		OnLostSignal: r.reportLostSignal,
@@ -195,10 +193,23 @@ func (r *runner) supervisor(hold Hold) process.Supervisor {
 // reportSurvivors tells the user at once that processes run on without the lock, or after --max-run.
 func (r *runner) reportSurvivors(hold Hold, reason process.StopReason, s process.Survivors) {
 	if reason != process.HoldLost {
-		r.warnf("%s: ran longer than %s; %s; coordctl releases nothing until it ends", r.title(), humanize.Duration(r.maxRun), s)
+		r.warnf("%s: %s; %s; coordctl releases nothing until it ends", r.title(), r.timeUp(reason), s)
 		return
 	}
 	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold), s, r.claim.Exposure(hold.Token()))
+}
+
+// timeUp says which time of the command is over.
+func (r *runner) timeUp(reason process.StopReason) string {
+	if reason == process.GraceOver {
+		return "the grace period is over"
+	}
+	return "ran longer than " + humanize.Duration(r.maxRun)
+}
+
+// reportGrace tells the user why coordctl goes on after TERM.
+func (r *runner) reportGrace() {
+	r.warnf("%s: stopping: %s has %s to finish", r.title(), humanize.Quote(r.argv[0]), humanize.Duration(*r.grace))
 }
 
 // reportWaiting tells the user why coordctl goes on after a signal has ended the command.

@@ -12,6 +12,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 const semHelp = `Run a command while holding permits of the semaphore NAME.
@@ -84,7 +85,7 @@ func semaphoreClaim(name string, permits share, group string, nonblock bool) Cla
 		Kind: client.KindSemaphore, Name: name, share: permits,
 		Exposure: exposedTo("other clients may get its permits"),
 		words: wording{mismatchHint: func(error) string {
-			return fmt.Sprintf("give that limit, or change it with coordctl sem --resize %d %s", permits.limit, humanize.Quote(name))
+			return fmt.Sprintf("give that limit, or change it with coordctl sem --resize %d %s", permits.limit, shell.Operand(name))
 		}},
 		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) {
 			semaphore := c.Semaphore(name, permits.limit, client.WithGroup(group))
@@ -117,7 +118,7 @@ func (h permitHold) passTo(cmd *process.Command) {
 
 // resizeSemaphore carries out sem --resize.
 func resizeSemaphore(a *app.App, cmd *cobra.Command, args []string, limit int64) error {
-	for _, name := range []string{"limit", "count", "group", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run"} {
+	for _, name := range []string{"limit", "count", "group", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
 		if cmd.Flags().Changed(name) {
 			return app.WithUsageCode(app.UsageError(cmd, "--"+name+" cannot be combined with --resize, which runs no command"))
 		}

@@ -2,6 +2,7 @@ package run
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/schedule"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
 )
 
 // This file has what once and cron share: schedules on the command line, and how a command learns its tick.
@@ -28,7 +30,8 @@ const scheduleHelp = `SCHEDULE is one of these:
   '30 3 * * 1-5'      the fields of a crontab: minute, hour, day, month, day of the week
   '*/10 * * * * *'    six fields, of which the first is the second
   @daily              also @hourly, @weekly, @monthly and @yearly
-  day                 the start of each second, minute, hour, day, week, month or year
+  day                 the start of each second, minute, hour, day, week, month or year;
+                      also hourly, daily and so on
   10m, '@every 10m'   an interval, counted from the start of 1970 in UTC
 
 Times are in UTC, or in the zone of --tz. If daylight saving skips a time of day, its tick
@@ -44,7 +47,7 @@ func registerZone(cmd *cobra.Command, zone *string) {
 }
 
 // parseSchedule reads SCHEDULE and --tz.
-func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedule, error) {
+func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*schedule.Schedule, error) {
 	zone, err := schedule.Zone(zoneName)
 	if err != nil {
 		return nil, app.UsageError(cmd, "--tz "+humanize.Quote(zoneName)+": "+err.Error())
@@ -53,7 +56,9 @@ func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedul
 	interval, err := app.ParseDuration(strings.TrimSpace(strings.TrimPrefix(spec, "@every ")))
 	switch {
 	case err != nil:
-		s, err = schedule.Parse(spec, zone)
+		if s, err = schedule.Parse(spec, zone); err == nil && !cmd.Flags().Changed("tz") {
+			warnOfZoneVariables(a)
+		}
 	case zone != time.UTC:
 		err = errors.New("an interval has no time zone: leave out --tz, or write a unit such as day, or five fields")
 	default:
@@ -63,6 +68,22 @@ func parseSchedule(cmd *cobra.Command, spec, zoneName string) (*schedule.Schedul
 		return nil, app.UsageError(cmd, "schedule "+humanize.Quote(spec)+": "+err.Error())
 	}
 	return s, nil
+}
+
+// warnOfZoneVariables is for users who come from a scheduler that follows CRON_TZ or TZ. coordctl does not, because
+// all hosts must agree on the zone.
+func warnOfZoneVariables(a *app.App) {
+	for _, variable := range []string{"CRON_TZ", "TZ"} {
+		zone := strings.TrimPrefix(a.Getenv(variable), ":")
+		if slices.Contains([]string{"", "UTC", "UTC0", "GMT", "GMT0"}, strings.TrimPrefix(zone, "Etc/")) {
+			continue
+		}
+		if _, err := schedule.Zone(zone); err != nil {
+			zone = "ZONE"
+		}
+		fmt.Fprintf(a.Log(), "coordctl: the schedule is in UTC, although %s is set; give --tz %s, or --tz UTC to end this warning\n", variable, shell.Quote(zone))
+		return
+	}
 }
 
 // argvForTick returns a copy of a command line with the tick in its arguments.

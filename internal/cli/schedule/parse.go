@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -27,7 +28,7 @@ func Every(d time.Duration) (*Schedule, error) {
 	if d < time.Second || d > 366*24*time.Hour || d%time.Second != 0 {
 		return nil, errors.New("an interval must be whole seconds, from 1s to 366d")
 	}
-	return &Schedule{interval: int64(d / time.Second), zone: time.UTC, layout: time.RFC3339}, nil
+	return &Schedule{interval: int64(d / time.Second), zone: time.UTC, layout: time.RFC3339, text: "@every " + d.String()}, nil
 }
 
 // Parse reads a schedule of the calendar: the five fields of a crontab, six fields that begin with the
@@ -36,6 +37,7 @@ func Every(d time.Duration) (*Schedule, error) {
 func Parse(spec string, zone *time.Location) (*Schedule, error) {
 	s := &Schedule{zone: zone, layout: time.RFC3339}
 	spec = strings.ToLower(strings.TrimSpace(spec))
+	spec = cmp.Or(map[string]string{"hourly": "hour", "daily": "day", "weekly": "week", "monthly": "month", "yearly": "year"}[spec], spec)
 	if slices.Contains([]string{"day", "week", "month", "year"}, spec) {
 		s.layout = time.DateOnly
 	}
@@ -50,6 +52,7 @@ func Parse(spec string, zone *time.Location) (*Schedule, error) {
 	case len(fields) != 6:
 		return nil, errors.New("not a schedule: write five fields such as '30 3 * * *', a unit such as hour or day, or an interval such as 10m")
 	}
+	s.text = strings.Join(fields, " ") + " " + zone.String()
 	var err error
 	if s.fields, err = parseFields(fields); err != nil {
 		return nil, err
@@ -103,6 +106,10 @@ func parseFields(fields []string) (*cron.SpecSchedule, error) {
 		{cron.Month, "month", "1-12 or jan-dec"},
 		{cron.Dow, "day of the week", "0-7 or sun-sat"},
 	} {
+		if strings.Contains(fields[i], "?") && i != dayOfMonth && i != dayOfWeek {
+			return nil, fmt.Errorf("the %s is %q, but only the fields for days may have ?; six fields begin with the second, "+
+				"so leave out the year at the end of a schedule of AWS, and write its days of the week as names", f.name, fields[i])
+		}
 		if _, err := cron.NewParser(f.option).Parse(texts[i]); err != nil || !fieldSyntax.MatchString(fields[i]+",") {
 			return nil, fmt.Errorf("the %s is %q: write *, or values, rising ranges and steps within %s", f.name, fields[i], f.values)
 		}
@@ -115,9 +122,11 @@ func parseFields(fields []string) (*cron.SpecSchedule, error) {
 	}
 	spec.Location = time.UTC
 	// In a crontab, a day must match both fields if one begins with a star. The library marks a star with
-	// the highest bit, but not if a step follows.
-	if fields[dayOfMonth][0] == '*' || fields[dayOfWeek][0] == '*' {
-		spec.Dom |= 1 << 63
+	// the highest bit, but also one later in a list, and none that a step follows.
+	const star = 1 << 63
+	spec.Dom, spec.Dow = spec.Dom&^star, spec.Dow&^star
+	if strings.ContainsAny(fields[dayOfMonth][:1]+fields[dayOfWeek][:1], "*?") {
+		spec.Dom |= star
 	}
 	return spec, nil
 }

@@ -13,7 +13,11 @@ type Schedule struct {
 	interval int64              // in seconds
 	zone     *time.Location
 	layout   string // for Format
+	text     string
 }
+
+// String returns the fields and the zone, or the interval. Schedules with the same text have the same ticks.
+func (s *Schedule) String() string { return s.text }
 
 // Format returns the name of a tick. No two ticks have the same.
 func (s *Schedule) Format(tick time.Time) string { return tick.In(s.zone).Format(s.layout) }

@@ -34,6 +34,7 @@ type Description struct {
 	Stored   bool    // the object exists apart from its holders and waiters; Traits describes it
 	core.Traits
 
+	MoreHolders bool              // than are listed
 	DueIn       int64             // nanoseconds until the result of a once expires, or a delayed element is due; else 0
 	DeadLetters []core.DeadLetter // among the first buffered elements of a channel
 }
@@ -131,6 +132,7 @@ func (m *Machine) describe(on core.Object, holders, waiters int) *Description {
 	textBytes := 0
 	for id := range room.Holders(on) {
 		if len(d.Holders) == holders || textBytes > maxTextBytes {
+			d.MoreHolders = true
 			break
 		}
 		h, _ := m.sessions.Hold(id)

@@ -126,6 +126,8 @@ func (m *model) description(on core.Object, holders, waiters int) machine.Descri
 						p.LockDelayLeft = c.delayedUntil - m.clock
 					}
 					d.Holders = append(d.Holders, p)
+				} else {
+					d.MoreHolders = true
 				}
 			}
 		}

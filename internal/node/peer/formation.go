@@ -13,6 +13,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
 
@@ -284,7 +285,7 @@ func (f *formation) problem(r, twin reply) string {
 	case r.err != nil:
 		return describeError(r.err)
 	case phase == PhaseFresh && f.singleCluster(r):
-		return "has a cluster of its own; start it again with the same --join, or add this node there: coordctl member add " + f.Address
+		return "has a cluster of its own; start it again with the same --join, or add this node there: coordctl member add " + shell.Operand(f.Address)
 	case twin.address != "" && twin.info.ProcessID != r.info.ProcessID:
 		return "runs on a copy of the data directory of " + twin.address + "; stop coordd there, empty its data directory and start it again"
 	case twin.address != "":

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/failpoint"
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
 
@@ -137,7 +138,7 @@ func (m *Mux) checkLastSeen(lastSeen uint64, nodeID, address string) (responseCo
 	m.fail(fmt.Errorf("data directory %s is %w, or its disk lost confirmed writes: its log ends at entry %d, but node %s "+
 		"(%s) has seen this node with entry %d. This node must not vote. Empty the directory and start the node again, which makes "+
 		"it a new node. Then replace the old one by it: coordctl member replace %s %s",
-		m.cfg.Identity.Dir(), ErrOldCopy, lastIndex, nodeID, address, lastSeen, m.cfg.Identity.NodeID(), m.cfg.Address))
+		m.cfg.Identity.Dir(), ErrOldCopy, lastIndex, nodeID, address, lastSeen, m.cfg.Identity.NodeID(), shell.Operand(m.cfg.Address)))
 	return refusedOldCopy, fmt.Sprintf("this node's data are an old copy: its log ends at entry %d, but it was seen with entry %d", lastIndex, lastSeen)
 }
 

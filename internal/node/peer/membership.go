@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
 
@@ -76,10 +77,10 @@ func (m *Mux) JoinCommand(ctx context.Context) string {
 func joinCommand(members []raftstore.Member, address string) string {
 	for _, member := range members {
 		if member.Address == address {
-			return "coordctl member replace " + member.ID + " " + address
+			return "coordctl member replace " + shell.Quote(member.ID) + " " + shell.Operand(address)
 		}
 	}
-	return "coordctl member add " + address
+	return "coordctl member add " + shell.Operand(address)
 }
 
 // knownAddresses returns the addresses of the join list and the last known addresses of members, as

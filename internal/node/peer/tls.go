@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
 
@@ -126,7 +127,7 @@ func (c *peerCert) hostProblem(address string) string {
 func (m *Mux) checkMember(cert *peerCert, req handshakeRequest) (responseCode, string) {
 	member, code, text := m.findMember(cert, func(known raftstore.Member) bool { return known.ID == req.Node })
 	if code == refusedNotMember {
-		text = fmt.Sprintf("node %s is no member of this cluster; to add it: coordctl member add %s", req.Node, req.Address)
+		text = fmt.Sprintf("node %s is no member of this cluster; to add it: coordctl member add %s", req.Node, shell.Operand(req.Address))
 	}
 	if code != accepted || member.ID == "" {
 		return code, text

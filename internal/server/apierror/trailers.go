@@ -144,7 +144,7 @@ func dropOne(details []protoadapt.MessageV1) ([]protoadapt.MessageV1, bool) {
 				d.Waiters = d.GetWaiters()[:len(d.GetWaiters())-1]
 				return details, true
 			case len(d.GetHolders()) > 1:
-				d.Holders = d.GetHolders()[:len(d.GetHolders())-1]
+				d.Holders, d.MoreHolders = d.GetHolders()[:len(d.GetHolders())-1], true
 				return details, true
 			}
 		case *coordv1.CycleWait:

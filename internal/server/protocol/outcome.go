@@ -162,6 +162,7 @@ func EncodeDescription(d *machine.Description) *coordv1.Description {
 		Limit:   d.Limit,
 		Held:    d.Held,
 
+		MoreHolders:    d.MoreHolders,
 		Revision:       d.Revision,
 		Unacknowledged: d.Unacked,
 		Bytes:          d.Bytes,

@@ -1,17 +1,18 @@
 package rights
 
 import (
-	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"coordd.dev/internal/input"
 )
 
 // Limits of a credentials file.
@@ -80,105 +81,62 @@ func parse(data []byte) (*policy, error) {
 	if len(data) > maxFileSize {
 		return nil, fmt.Errorf("the file has %d bytes, more than %d", len(data), maxFileSize)
 	}
-	data = bytes.TrimPrefix(data, []byte("\ufeff")) // some editors write a byte order mark
-	if err := checkKeys(data); err != nil {
+	doc, err := input.ParseJSON(data)
+	if err != nil {
 		return nil, err
 	}
-	var in fileJSON
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&in); err != nil {
-		return nil, syntaxError(data, d, err)
+	if len(doc.Doubts) > 0 { // rights must not depend on a guess
+		return nil, doc.Doubts[0]
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("line %d: the file continues after the end of the object", lineAt(data, d.InputOffset()))
+	var in fileJSON
+	if err := doc.Decode(&in); err != nil {
+		return nil, err
 	}
 	p := &parser{policy: &policy{
 		principals: make(map[string]*ruleSet), tokens: make(map[hash]tokenOwner), certificates: make(map[string]string),
 	}}
-	p.file(&in)
+	p.file(place{node: doc.Root}, &in)
 	return p.policy, p.err()
 }
 
-// checkKeys refuses files that encoding/json accepts although their meaning is unclear: it takes the
-// last of several equal keys, ignores case in keys, and replaces bytes that are not UTF-8.
-func checkKeys(data []byte) error {
-	if !utf8.Valid(data) {
-		return errors.New("the file is not UTF-8")
-	}
-	d := json.NewDecoder(bytes.NewReader(data))
-	var nesting []map[string]bool // the keys of each object around the present token; nil for an array
-	isKey := false                // the next string is a key
-	for {
-		t, err := d.Token()
-		if errors.Is(err, io.EOF) && len(nesting) == 0 {
-			return nil
-		}
-		if err != nil {
-			return syntaxError(data, d, err)
-		}
-		switch t := t.(type) {
-		case json.Delim:
-			switch t {
-			case '{':
-				nesting = append(nesting, make(map[string]bool))
-			case '[':
-				nesting = append(nesting, nil)
-			default:
-				nesting = nesting[:len(nesting)-1]
-			}
-		case string:
-			if !isKey {
-				break
-			}
-			keys, folded := nesting[len(nesting)-1], strings.ToLower(strings.ToUpper(t)) // as encoding/json compares keys
-			if keys[folded] {
-				return fmt.Errorf("line %d: the object has the key %q twice", lineAt(data, d.InputOffset()), t)
-			}
-			keys[folded], isKey = true, false
-			continue
-		}
-		isKey = len(nesting) > 0 && nesting[len(nesting)-1] != nil
-	}
+// A place says where a value stands in the file.
+type place struct {
+	path string // such as principals[2].rules[0]
+	node *input.Node
 }
 
-// syntaxError adds the line to an error of encoding/json, and replaces texts that name Go types or
-// EOF.
-func syntaxError(data []byte, d *json.Decoder, err error) error {
-	offset := d.InputOffset()
-	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-		offset = syntax.Offset
-	}
-	wrongType, ok := errors.AsType[*json.UnmarshalTypeError](err)
-	switch {
-	case ok && wrongType.Field != "":
-		offset, err = wrongType.Offset, fmt.Errorf("%s cannot be a JSON %s", wrongType.Field, wrongType.Value)
-	case ok:
-		offset, err = wrongType.Offset, fmt.Errorf("the file has a JSON %s where an object with principals is expected", wrongType.Value)
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		err = errors.New("the file ends too early")
-	}
-	return fmt.Errorf("line %d: %w", lineAt(data, offset), err)
+func (at place) member(key string) place {
+	return place{strings.TrimPrefix(at.path+"."+key, "."), at.node.Member(key)}
 }
 
-func lineAt(data []byte, offset int64) int {
-	return 1 + bytes.Count(data[:min(max(offset, 0), int64(len(data)))], []byte("\n"))
+// item returns the place of an item of the list with the given key.
+func (at place) item(key string, i int) place {
+	list := at.member(key)
+	return place{fmt.Sprintf("%s[%d]", list.path, i), list.node.Children[i]}
 }
 
-// A parser turns a fileJSON into a policy and collects all faults. The parameter path of its methods
-// says where in the file a fault is, for example principals[2].rules[0].
+// A parser turns a fileJSON into a policy and collects all faults.
 type parser struct {
 	policy     *policy
 	errs       []error
 	unreported int // faults beyond maxErrors
 }
 
-func (p *parser) errorf(path, format string, args ...any) {
+func (p *parser) errorf(at place, format string, args ...any) {
 	if len(p.errs) == maxErrors {
 		p.unreported++
 		return
 	}
-	p.errs = append(p.errs, fmt.Errorf("%s: %s", path, fmt.Sprintf(format, args...)))
+	p.errs = append(p.errs, fmt.Errorf("line %d: %s: %s", at.node.Line, cmp.Or(at.path, "the file"), fmt.Sprintf(format, args...)))
+}
+
+// checkKeys reports the keys of an object that are not known.
+func (p *parser) checkKeys(at place, known ...string) {
+	for _, m := range at.node.Children {
+		if !slices.ContainsFunc(known, func(key string) bool { return strings.EqualFold(key, m.Key) }) {
+			p.errorf(place{at.path, m}, "unknown field %q; use %s", m.Key, strings.Join(known, ", "))
+		}
+	}
 }
 
 func (p *parser) err() error {
@@ -188,34 +146,36 @@ func (p *parser) err() error {
 	return errors.Join(p.errs...)
 }
 
-func (p *parser) file(in *fileJSON) {
+func (p *parser) file(at place, in *fileJSON) {
+	p.checkKeys(at, "principals")
 	if n := len(in.Principals); n > maxPrincipals {
-		p.errorf("principals", "there are %d, more than %d", n, maxPrincipals)
+		p.errorf(at.member("principals"), "there are %d, more than %d", n, maxPrincipals)
 		return
 	}
 	for i := range in.Principals {
-		p.principal(fmt.Sprintf("principals[%d]", i), &in.Principals[i])
+		p.principal(at.item("principals", i), &in.Principals[i])
 	}
 	if p.policy.numRules > maxRules {
-		p.errorf("principals", "they have %d rules, more than %d", p.policy.numRules, maxRules)
+		p.errorf(at.member("principals"), "they have %d rules, more than %d", p.policy.numRules, maxRules)
 	}
 }
 
-func (p *parser) principal(path string, in *principalJSON) {
+func (p *parser) principal(at place, in *principalJSON) {
+	p.checkKeys(at, "name", "tokens", "certificates", "rules")
 	if fault := nameFault(in.Name); fault != "" {
-		p.errorf(path+".name", "%s", fault)
+		p.errorf(at.member("name"), "%s", fault)
 		return
 	}
-	path += " (" + in.Name + ")"
+	at.path += " (" + in.Name + ")"
 	if _, exists := p.policy.principals[in.Name]; exists {
-		p.errorf(path, "another principal has the same name")
+		p.errorf(at, "another principal has the same name")
 		return
 	}
 	if len(in.Tokens)+len(in.Certificates) == 0 {
-		p.errorf(path, "the principal has neither tokens nor certificates, so nobody could authenticate as it")
+		p.errorf(at, "the principal has neither tokens nor certificates, so nobody could authenticate as it")
 	}
 	for i, t := range in.Tokens {
-		p.token(fmt.Sprintf("%s.tokens[%d]", path, i), in.Name, t)
+		p.token(at.item("tokens", i), in.Name, t)
 	}
 	for i, name := range in.Certificates {
 		fault := nameFault(name)
@@ -223,39 +183,40 @@ func (p *parser) principal(path string, in *principalJSON) {
 			fault = fmt.Sprintf("%q already belongs to %s", name, owner)
 		}
 		if fault != "" {
-			p.errorf(fmt.Sprintf("%s.certificates[%d]", path, i), "%s", fault)
+			p.errorf(at.item("certificates", i), "%s", fault)
 			continue
 		}
 		p.policy.certificates[name] = in.Name
 	}
-	p.policy.principals[in.Name] = newRuleSet(p.rules(path, in.Rules))
+	p.policy.principals[in.Name] = newRuleSet(p.rules(at, in.Rules))
 }
 
-func (p *parser) token(path, principal string, in tokenJSON) {
+func (p *parser) token(at place, principal string, in tokenJSON) {
+	p.checkKeys(at, "sha256", "expires")
 	h, ok := parseHash(in.SHA256)
 	if !ok {
-		p.errorf(path+".sha256", "it must have %d hexadecimal digits, as coordctl token new prints them", 2*len(h))
+		p.errorf(at.member("sha256"), "it must have %d hexadecimal digits, as coordctl token new prints them", 2*len(h))
 		return
 	}
 	if h == sha256.Sum256(nil) {
-		p.errorf(path+".sha256", "it is the hash of an empty token")
+		p.errorf(at.member("sha256"), "it is the hash of an empty token")
 		return
 	}
 	if owner, exists := p.policy.tokens[h]; exists {
-		p.errorf(path+".sha256", "%s already has the same token", owner.principal)
+		p.errorf(at.member("sha256"), "%s already has the same token", owner.principal)
 		return
 	}
 	t := tokenOwner{principal: principal}
 	if in.Expires != "" {
 		if t.expires, ok = parseTime(in.Expires); !ok {
-			p.errorf(path+".expires", "%q is not a time with a time zone; write it as 2027-01-31T12:00:00Z", in.Expires)
+			p.errorf(at.member("expires"), "%q is not a time with a time zone; write it as 2027-01-31T12:00:00Z", in.Expires)
 			return
 		}
 	}
 	p.policy.tokens[h] = t
 }
 
-func (p *parser) rules(path string, in []ruleJSON) []rule {
+func (p *parser) rules(at place, in []ruleJSON) []rule {
 	if p.policy.numRules += len(in); p.policy.numRules > maxRules {
 		return nil // file reports this
 	}
@@ -267,14 +228,14 @@ func (p *parser) rules(path string, in []ruleJSON) []rule {
 	seen := make(map[key]int, len(in))
 	out := make([]rule, 0, len(in))
 	for i := range in {
-		path := fmt.Sprintf("%s.rules[%d]", path, i)
-		r, ok := p.rule(path, &in[i])
+		at := at.item("rules", i)
+		r, ok := p.rule(at, &in[i])
 		if !ok {
 			continue
 		}
 		k := key{r.kind, r.name, r.prefix, r.deny}
 		if first, exists := seen[k]; exists {
-			p.errorf(path, "rules[%d] has the same kind and name; put the verbs of both into one rule", first)
+			p.errorf(at, "rules[%d] has the same kind and name; put the verbs of both into one rule", first)
 			continue
 		}
 		seen[k] = i
@@ -283,30 +244,31 @@ func (p *parser) rules(path string, in []ruleJSON) []rule {
 	return out
 }
 
-func (p *parser) rule(path string, in *ruleJSON) (_ rule, ok bool) {
+func (p *parser) rule(at place, in *ruleJSON) (_ rule, ok bool) {
+	p.checkKeys(at, "kind", "name", "verbs", "deny")
 	out := rule{deny: in.Deny}
 	before := len(p.errs) + p.unreported
 	if out.kind, ok = parseKind(in.Kind); !ok {
-		p.errorf(path+".kind", "%q is not a kind; use lock, semaphore, election, waitgroup, once, cond, map, channel, limiter, session, cluster or *", in.Kind)
+		p.errorf(at.member("kind"), "%q is not a kind; use lock, semaphore, election, waitgroup, once, cond, map, channel, limiter, session, cluster or *", in.Kind)
 	}
 	if out.name, out.prefix = strings.CutSuffix(in.Name, "*"); !out.prefix || out.name != "" {
 		if fault := nameFault(out.name); fault != "" {
-			p.errorf(path+".name", "%s", fault)
+			p.errorf(at.member("name"), "%s", fault)
 		}
 	}
 	if strings.HasSuffix(out.name, "*") {
-		p.errorf(path+".name", "%q has more than one star at its end", in.Name)
+		p.errorf(at.member("name"), "%q has more than one star at its end", in.Name)
 	}
 	if len(in.Verbs) == 0 {
-		p.errorf(path+".verbs", "the rule has no verbs; use read, acquire or admin")
+		p.errorf(at.member("verbs"), "the rule has no verbs; use read, acquire or admin")
 	}
 	for i, text := range in.Verbs {
 		v, ok := parseVerb(text)
 		switch {
 		case !ok:
-			p.errorf(fmt.Sprintf("%s.verbs[%d]", path, i), "%q is not a verb; use read, acquire or admin", text)
+			p.errorf(at.item("verbs", i), "%q is not a verb; use read, acquire or admin", text)
 		case out.verbs.has(v):
-			p.errorf(fmt.Sprintf("%s.verbs[%d]", path, i), "the rule has %s twice", v)
+			p.errorf(at.item("verbs", i), "the rule has %s twice", v)
 		default:
 			out.verbs.add(v)
 		}

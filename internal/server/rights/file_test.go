@@ -47,8 +47,8 @@ func TestAmbiguousSpellingsAreRefused(t *testing.T) {
 	}
 }
 
-func TestByteOrderMark(t *testing.T) {
-	if _, err := parse([]byte("\ufeff{\"principals\": []}\r\n")); err != nil {
+func TestByteOrderMarkAndComments(t *testing.T) {
+	if _, err := parse([]byte("\ufeff{\"principals\": [], // none yet\r\n}\r\n")); err != nil {
 		t.Error(err)
 	}
 }
@@ -57,11 +57,13 @@ func TestFaultsAreReported(t *testing.T) {
 	good := hashOf("x")
 	for _, c := range []struct{ file, want string }{
 		{`{`, "line 1: the file ends too early"},
-		{``, "line 1: the file ends too early"},
-		{`[]`, "line 1: the file has a JSON array where an object with principals is expected"},
+		{``, "line 1: the file is empty"},
+		{`[]`, "line 1: the file has a JSON array, but must have an object"},
 		{`{"principals": [{"name": "a", "tokens": ["x"]}]}`, "line 1: principals.tokens cannot be a JSON string"},
 		{"{\n\"principals\": 5}", "line 2: "},
-		{"{\n\n\"principal\": []}", `unknown field "principal"`},
+		{"{\n\n\"principal\": []}", `line 3: the file: unknown field "principal"; use principals`},
+		{"{\"principals\": [{\"name\": \"a\", \"tokens\": [{\n\"name\": \"x\"}]}\n]}", `line 2: principals[0] (a).tokens[0]: unknown field "name"`},
+		{"{\"principals\": [{\"name\": \"a\", \"rules\": [{\"verbs\": [\n\"read\",\n\"write\"]}]}\n]}", `line 3: principals[0] (a).rules[0].verbs[1]`},
 		{`{"principals":[]} {}`, "the file continues after the end of the object"},
 		{`{"principals":[],"principals":[]}`, `the key "principals" twice`},
 		{`{"principals":[],"Principals":[]}`, `the key "Principals" twice`},

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"go.opentelemetry.io/contrib/exporters/autoexport"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracegrpc"
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
@@ -28,7 +28,7 @@ func TestCollector(t *testing.T) {
 		name, value, _ := strings.Cut(kv, "=")
 		t.Setenv(name, value)
 	}
-	exporter, err := autoexport.NewSpanExporter(t.Context())
+	exporter, err := otlptracegrpc.New(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -118,7 +118,7 @@ class Calls:
             releasing = self.sessions.drop(session)
         else:
             session.renewing = False
-            releasing = self.sessions.in_background(self._cancel(session, grant.request_id))
+            releasing = self.sessions.in_background(self._cancel(session, grant.request_id, grant.unused))
         await asyncio.wait([releasing], timeout=RELEASE_WAIT)
 
     async def ask(self, session: Session, call: Call, *, changes: bool) -> tuple[str, Json]:
@@ -217,8 +217,11 @@ class Calls:
         request.wait = self._poll
         return request
 
-    async def _cancel(self, session: Session, request_id: str) -> None:
-        request = Request("calls:cancel", {"lease": session.lease, "request_id": request_id})
+    async def _cancel(self, session: Session, request_id: str, unused: bool = False) -> None:
+        if unused:
+            request = Request("channels:giveback", {"lease": session.lease, "delivery": request_id, "unused": True})
+        else:
+            request = Request("calls:cancel", {"lease": session.lease, "request_id": request_id})
         try:
             await within(self.nodes.send(request), session.left(), session.lost)
         except (Error, Stopped):

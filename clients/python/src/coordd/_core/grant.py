@@ -21,6 +21,7 @@ class Grant:
         self.answer = answer
         self.token = int(answer.get("token") or answer.get("term") or 0)
         self.ended = False
+        self.unused = False  # the release of a delivery must not count as an attempt
         self._faults = faults
         self._loss = ""
         self._listeners: list[Callable[[], object]] = []

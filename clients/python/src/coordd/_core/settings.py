@@ -53,7 +53,7 @@ class Settings:
 def parse_endpoints(endpoints: str | Sequence[str]) -> list[Endpoint]:
     """Parse a list of host:port, or a text with commas between them."""
     parsed = []
-    for text in endpoints.split(",") if isinstance(endpoints, str) else endpoints:
+    for text in endpoints.replace(",", " ").split() if isinstance(endpoints, str) else endpoints:
         match = _ENDPOINT.fullmatch(text.strip())
         if not match or not 0 < int(match[3]) < 65536:
             raise ValueError(f"endpoint {text!r} is not host:port; write it like 127.0.0.1:7600")
@@ -110,8 +110,9 @@ def token_from_file(file: File) -> Callable[[], str] | None:
     path = Path(file).absolute()
 
     def load() -> str:
-        with path.open(encoding="utf-8-sig") as text:
-            token = text.read(8192).strip()
+        with path.open("rb") as saved:
+            data = saved.read(8192)
+        token = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()
         if not _HEADER_VALUE.fullmatch(token):
             raise ValueError("it does not contain one token; coordctl token new creates one")
         return token

@@ -138,6 +138,11 @@ class Delivery(Hold, shared.BaseDelivery):
         """
         await self._settle("nack", reason=shared.failure_reason(reason), permanent=permanent)
 
+    async def requeue(self) -> None:
+        """Give the element back without counting the attempt, because the program stops. See `release`."""
+        self._grant.unused = True
+        await self.release()
+
     async def _finish(self, error: BaseException | None) -> None:
         if self._grant.ended or self.lost:
             return

@@ -152,6 +152,11 @@ class Delivery(Hold, shared.BaseDelivery):
         """
         self._settle("nack", reason=shared.failure_reason(reason), permanent=permanent)
 
+    def requeue(self) -> None:
+        """Give the element back without counting the attempt, because the program stops. See `release`."""
+        self._grant.unused = True
+        self.release()
+
     def _finish(self, error: BaseException | None) -> None:
         if self._grant.ended or self.lost:
             return

@@ -1,0 +1,91 @@
+package client
+
+import (
+	"context"
+	"time"
+)
+
+// This file has the contexts that last longer than the one of their caller.
+
+// WithGrace sets the grace period: the time for which running work goes on after the context of its call
+// has ended, as it does when the program is told to stop. Only then does the context of the function end.
+// A call that still waits gives up at once, and a loss still ends the context at once.
+//
+// It is for the methods that run a function: Do of a [Mutex], [RWMutex], [Semaphore] or [Once], [Election.Run],
+// [WaitGroup.GoContext] and [Chan.Work]. The default is 20 s for Work, and 0 for the others. Choose a few seconds
+// less than the service manager waits before it kills the process.
+func WithGrace(d time.Duration) HandleOption {
+	return handleOption{"WithGrace", holdKinds | kinds(KindWaitGroup), func(c *handleConfig) { c.grace, c.hasGrace = d, true }}
+}
+
+// withGrace is endingAfter for work. The result still ends at once with each hold that ctx carries.
+func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
+	if d <= 0 {
+		return ctx, func() {}
+	}
+	later, stopTimer := endingAfter(ctx, d)
+	later, cancel := context.WithCancelCause(later)
+	for l := lineageOf(ctx); l != nil; l = l.next {
+		if l.hold != nil && (ctx.Err() != nil || l.hold.end.Load() == nil) { // else ctx does not depend on it
+			held := l.hold.Context()
+			detach := context.AfterFunc(held, func() { cancel(context.Cause(held)) })
+			context.AfterFunc(later, func() { detach() })
+		}
+	}
+	return later, func() {
+		cancel(context.Canceled)
+		stopTimer()
+	}
+}
+
+// endingAfter returns a context with the values of ctx that ends d after it, or with stop.
+func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
+	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	detach := context.AfterFunc(ctx, func() {
+		t := time.NewTimer(d)
+		defer t.Stop()
+		select {
+		case <-t.C:
+			cancel(context.Cause(ctx))
+		case <-later.Done():
+		}
+	})
+	return later, func() {
+		detach()
+		cancel(context.Canceled)
+	}
+}
+
+// outlasting returns the context in which a call waits for its answer although ctx is cancelled. The call
+// gets settleTimeout from then on. A deadline stays, unless it has passed before the call.
+func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	later, stopTimer := endingAfter(ctx, settleTimeout)
+	deadline, ok := ctx.Deadline()
+	if !ok || !deadline.After(time.Now()) {
+		return later, stopTimer
+	}
+	later, cancel := context.WithDeadline(later, deadline)
+	return later, func() {
+		cancel()
+		stopTimer()
+	}
+}
+
+// isIn reports whether ctx carries h, and so may end because h does.
+func (h *hold) isIn(ctx context.Context) bool {
+	for l := lineageOf(ctx); l != nil; l = l.next {
+		if l.hold == h {
+			return true
+		}
+	}
+	return false
+}
+
+// answerContext returns the context in which a change that ends h waits for its answer. Work that has finished
+// after its context has ended still needs to know whether the cluster has its result.
+func (h *hold) answerContext(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	if ctx.Err() == nil && !h.isIn(ctx) {
+		return ctx, func() {}
+	}
+	return outlasting(ctx)
+}

@@ -1,0 +1,44 @@
+package client
+
+import (
+	"fmt"
+	"runtime"
+)
+
+// This file tells programmers of mistakes that no error result can report.
+
+// warnOnce logs a line about the program, unless the connection has logged it before.
+func (s *session) warnOnce(message string, args ...any) {
+	if s.conn.misuses.isNew(message, args) {
+		s.cfg.network.logger.Warn(message, args...)
+	}
+}
+
+// watchOwner logs where h was acquired if owner is garbage collected before h ends. owner is the only value
+// through which the program can release h, and h must not refer to it. A method of owner that ends h keeps
+// owner alive until it returns.
+func watchOwner[T any](owner *T, h *hold) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.end.Load() == nil {
+		h.ownerWatch = runtime.AddCleanup(owner, (*hold).reportForgotten, h)
+	}
+}
+
+func (h *hold) reportForgotten() {
+	if h.endError() == nil && (h.kept == nil || h.kept.load().InProgram()) {
+		h.session.warnOnce("a hold was garbage collected without a release, so it stays held until the client closes",
+			"object", h.request.ref.String(), "acquired_at", h.from.callSite())
+	}
+}
+
+// warnOfOtherSettings says that a method without an error result follows the stored settings of an object.
+func (s *session) warnOfOtherSettings(ref Ref, own string, difference *MismatchError) {
+	s.warnOnce("the cluster has other settings for an object than this program, and those of the cluster count",
+		"object", ref.String(), "program", own, "difference", difference.Error())
+}
+
+// panicZero is for a method of a handle that the program has declared, as it would a value of package sync.
+func panicZero(name, maker string) {
+	panic(fmt.Sprintf("client: a zero %s has no name and no cluster; get one from %s", name, maker))
+}

@@ -1,0 +1,95 @@
+package client
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"coordd.dev/internal/core"
+)
+
+// A pacer slows a worker down from a failure until the next success: it admits one job after each pause.
+type pacer struct {
+	turn chan struct{} // a semaphore of one: only one slot of a failing worker asks for an element
+
+	mu        sync.Mutex
+	recovered chan struct{} // closed by the next success; nil unless the worker is failing
+	pause     time.Duration
+	next      time.Time // when it admits a job again
+}
+
+func newPacer() *pacer { return &pacer{turn: make(chan struct{}, 1)} }
+
+func (p *pacer) failed() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.recovered == nil {
+		p.recovered, p.pause = make(chan struct{}), core.MinFailurePause
+	}
+	p.next = time.Now().Add(p.pause)
+}
+
+func (p *pacer) succeeded() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.recovered != nil {
+		close(p.recovered)
+		p.recovered = nil
+	}
+}
+
+// admit reports whether a job may begin now. One may not if its slot had asked for it before the failure.
+func (p *pacer) admit() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.recovered == nil {
+		return true
+	}
+	if time.Now().Before(p.next) {
+		return false
+	}
+	p.pause = min(2*p.pause, core.MaxFailurePause)
+	p.next = time.Now().Add(p.pause)
+	return true
+}
+
+func (p *pacer) isFailing() bool {
+	recovered, _ := p.state()
+	return recovered != nil
+}
+
+func (p *pacer) state() (recovered <-chan struct{}, left time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.recovered, time.Until(p.next)
+}
+
+// awaitTurn waits until the caller is the one that may ask for an element, and returns true; it must call
+// endTurn then. It returns false as soon as the worker has recovered, ctx has ended or closing is closed.
+func (p *pacer) awaitTurn(ctx context.Context, closing <-chan struct{}) bool {
+	recovered, _ := p.state()
+	wait := func(turn chan<- struct{}, pause <-chan time.Time) bool {
+		select {
+		case turn <- struct{}{}:
+			return true
+		case <-pause:
+			return true
+		case <-recovered:
+		case <-ctx.Done():
+		case <-closing:
+		}
+		return false
+	}
+	if recovered == nil || !wait(p.turn, nil) {
+		return false
+	}
+	for _, left := p.state(); left > 0; _, left = p.state() { // jobs that fail meanwhile prolong the pause
+		if !wait(nil, time.After(left)) {
+			p.endTurn()
+			return false
+		}
+	}
+	return true
+}
+
+func (p *pacer) endTurn() { <-p.turn }

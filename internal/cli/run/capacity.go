@@ -1,0 +1,42 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"coordd.dev/client"
+)
+
+// A Capacity is what a receiver that takes one element after the other names as the capacity of its channel. The
+// cluster forgets an empty channel between two receives. Without a capacity, the second one could not bring it
+// back, so the receiver remembers the one that it has seen.
+type Capacity struct {
+	Given int // or client.AnyCapacity
+
+	seen  *int
+	asked bool
+}
+
+// Current returns the capacity for the next receive.
+func (k *Capacity) Current() int { return *cmp.Or(k.seen, &k.Given) }
+
+// Learn asks for the capacity of the channel, unless it is given or Learn has asked before.
+func (k *Capacity) Learn(ctx context.Context, c *client.Client, channel string, timeout time.Duration) {
+	if k.Given != client.AnyCapacity || k.asked {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	d, err := c.Describe(ctx, client.KindChan, channel)
+	if k.asked = ctx.Err() == nil; err == nil && (d.Limit > 0 || d.Codec != "") { // else it only has waiters
+		k.seen = new(int(d.Limit))
+	}
+}
+
+// Forget is for a receive that was refused. It reports whether the remembered capacity may be the cause.
+func (k *Capacity) Forget() (retry bool) {
+	retry = k.seen != nil
+	k.seen, k.asked = nil, false
+	return retry
+}

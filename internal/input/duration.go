@@ -1,0 +1,110 @@
+package input
+
+import (
+	"errors"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+)
+
+// Day is 24 hours.
+const Day = 24 * time.Hour
+
+var errNoDuration = errors.New("not a duration: write a time such as 500ms, 90s, 5m or 1d12h")
+
+// ParseDuration reads a time that is not negative: one or more numbers with units from ns to weeks, such as
+// "1m30s", "5min", "1d12h" or "2 hours". Only 0 needs no unit.
+func ParseDuration(s string) (time.Duration, error) {
+	s = strings.TrimSpace(s)
+	d, err := time.ParseDuration(s)
+	if err != nil {
+		d, err = sumTerms(strings.TrimPrefix(s, "-"))
+	}
+	switch {
+	case err != nil:
+		return 0, err
+	case strings.HasPrefix(s, "-") && d != 0:
+		return 0, errors.New("must not be negative")
+	}
+	return d, nil
+}
+
+// sumTerms adds up the numbers with units of which s consists.
+func sumTerms(s string) (sum time.Duration, err error) {
+	term := regexp.MustCompile(`^(\d+\.?\d*|\.\d+)\s*(\pL+)\s*`)
+	for {
+		m := term.FindStringSubmatch(s)
+		if m == nil {
+			return 0, errNoDuration
+		}
+		if m[2] == "M" {
+			return 0, errors.New("M may mean minutes or months: write m for minutes, or a number of days such as 30d")
+		}
+		n, _ := strconv.ParseFloat(m[1], 64) // too great a number is infinite
+		length := math.Round(n * float64(unit(m[2])))
+		switch {
+		case unit(m[2]) == 0:
+			return 0, errNoDuration
+		case length+float64(sum) >= math.MaxInt64:
+			return 0, errors.New("must be less than 292 years")
+		}
+		if sum, s = sum+time.Duration(length), s[len(m[0]):]; s == "" {
+			return sum, nil
+		}
+	}
+}
+
+// unit returns the length of a unit, or 0 if the word is none. Months and years have no fixed length.
+func unit(word string) time.Duration {
+	switch strings.ToLower(word) {
+	case "ns":
+		return time.Nanosecond
+	case "us", "µs", "μs":
+		return time.Microsecond
+	case "ms", "msec", "millisecond", "milliseconds":
+		return time.Millisecond
+	case "s", "sec", "secs", "second", "seconds":
+		return time.Second
+	case "m", "min", "mins", "minute", "minutes":
+		return time.Minute
+	case "h", "hr", "hrs", "hour", "hours":
+		return time.Hour
+	case "d", "day", "days":
+		return Day
+	case "w", "week", "weeks":
+		return 7 * Day
+	}
+	return 0
+}
+
+// ParseRate reads a rate such as "100/m", "300/15min", "5 per second" or "unlimited", and returns it as a number
+// for each second. An unlimited rate is [math.MaxFloat64]. Only 0 needs no period.
+func ParseRate(s string) (float64, error) {
+	s = strings.ReplaceAll(strings.Replace(s, " per ", "/", 1), " ", "")
+	if strings.EqualFold(s, "inf") || strings.EqualFold(s, "unlimited") {
+		return math.MaxFloat64, nil
+	}
+	count, per, hasPeriod := strings.Cut(s, "/")
+	n, err := strconv.ParseFloat(strings.TrimSuffix(count, "r"), 64) // nginx writes 10r/s
+	switch {
+	case err != nil || math.IsNaN(n):
+		return 0, errors.New("not a rate: write 10/s, 100/m, 5000/h, 300/15m or unlimited")
+	case math.Signbit(n):
+		return 0, errors.New("must not be negative")
+	case !hasPeriod && n == 0:
+		return 0, nil
+	case !hasPeriod: // a guess could be 60 times too fast
+		return 0, errors.New("the period is missing: write " + count + "/s, " + count + "/m or " + count + "/h")
+	}
+	if strings.IndexFunc(per, unicode.IsLetter) == 0 {
+		per = "1" + per
+	}
+	period, err := ParseDuration(per)
+	if err != nil || period == 0 {
+		return 0, errors.New("the period after / must be s, m, h, d, or a duration such as 15m")
+	}
+	return min(n/period.Seconds(), math.MaxFloat64), nil
+}

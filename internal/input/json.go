@@ -1,0 +1,190 @@
+package input
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// A Document is a JSON file that a person has written. It may have comments that begin with // or #, or stand
+// between /* and */, and a comma after the last item of an object or a list.
+type Document struct {
+	Root *Node
+
+	// Doubts are the places at which encoding/json guesses: it takes the last of two equal keys, replaces bytes
+	// that are not UTF-8, and stops at a closing bracket too many. Each names its line.
+	Doubts []error
+
+	text     []byte // standard JSON, with each value at its place in the file
+	newlines []int  // their offsets in text
+}
+
+// A Node says where a value stands in a [Document].
+type Node struct {
+	Key      string // empty unless it is a member of an object
+	Line     int    // from 1; for a member, that of its key
+	Children []*Node
+}
+
+// Member returns the member that encoding/json takes for a key, or a node at the line of n if there is none.
+func (n *Node) Member(key string) *Node {
+	for _, c := range slices.Backward(n.Children) {
+		if strings.EqualFold(c.Key, key) {
+			return c
+		}
+	}
+	return &Node{Line: n.Line}
+}
+
+// ParseJSON reads the [Text] of a file that has one JSON value. Its errors name the line.
+func ParseJSON(data []byte) (*Document, error) {
+	text, err := Text(data)
+	if err != nil {
+		return nil, err
+	}
+	d := &Document{text: text}
+	for i, c := range text {
+		if c == '\n' {
+			d.newlines = append(d.newlines, i)
+		}
+	}
+	if err := d.standardize(); err != nil {
+		return nil, err
+	}
+	if err := d.Decode(new(json.RawMessage)); err != nil {
+		return nil, err
+	}
+	tokens := json.NewDecoder(bytes.NewReader(text))
+	tokens.UseNumber()
+	d.Root = d.readValue(tokens)
+	if rest := bytes.TrimSpace(text[tokens.InputOffset():]); len(rest) > 0 {
+		err := d.errorf(bytes.LastIndex(text, rest), "the file continues after the end of the object")
+		if tokens.More() {
+			return nil, err
+		}
+		d.Doubts = append(d.Doubts, err)
+	}
+	return d, nil
+}
+
+// Decode stores the value of d in v. Numbers in an interface become a [json.Number]. Its errors name the line.
+func (d *Document) Decode(v any) error {
+	in := json.NewDecoder(bytes.NewReader(d.text))
+	in.UseNumber()
+	err := in.Decode(v)
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+		return d.errorf(int(syntax.Offset)-1, "%w", err)
+	}
+	switch wrong, isWrong := errors.AsType[*json.UnmarshalTypeError](err); {
+	case isWrong && wrong.Field != "":
+		return d.errorf(int(wrong.Offset)-1, "%s cannot be a JSON %s", wrong.Field, wrong.Value)
+	case isWrong:
+		return d.errorf(int(wrong.Offset)-1, "the file has a JSON %s, but must have an object", wrong.Value)
+	case errors.Is(err, io.EOF):
+		return d.errorf(0, "the file is empty")
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return d.errorf(len(bytes.TrimRight(d.text, " \t\r\n")), "the file ends too early")
+	}
+	return err
+}
+
+// standardize replaces comments and trailing commas by spaces.
+func (d *Document) standardize() error {
+	text, last, beforeLast := d.text, -1, -1 // offsets of the last two bytes that are neither space nor comment
+	for i := 0; i < len(text); i++ {
+		length, err := commentLength(text[i:])
+		if err != nil {
+			return d.errorf(i, "%w", err)
+		}
+		for k := range length {
+			text[i+k] = ' '
+		}
+		switch text[i] {
+		case ' ', '\t', '\r', '\n':
+			continue
+		case '"':
+			i = d.endOfString(i)
+		case '}', ']':
+			if beforeLast >= 0 && text[last] == ',' && text[beforeLast] != '{' && text[beforeLast] != '[' {
+				text[last] = ' '
+			}
+		}
+		last, beforeLast = i, last
+	}
+	return nil
+}
+
+// commentLength returns the length of the comment with which text begins, or 0.
+func commentLength(text []byte) (int, error) {
+	switch {
+	case text[0] == '#', bytes.HasPrefix(text, []byte("//")):
+		if end := bytes.IndexAny(text, "\r\n"); end >= 0 {
+			return end, nil
+		}
+		return len(text), nil
+	case bytes.HasPrefix(text, []byte("/*")):
+		if end := bytes.Index(text[2:], []byte("*/")); end >= 0 {
+			return end + 4, nil
+		}
+		return 0, errors.New("a comment begins with /*, but does not end")
+	}
+	return 0, nil
+}
+
+// endOfString returns the offset of the last byte of the string that begins at start.
+func (d *Document) endOfString(start int) int {
+	end := start + 1
+	for ; end < len(d.text) && d.text[end] != '"' && d.text[end] != '\n'; end++ {
+		if d.text[end] == '\\' {
+			end++
+		}
+	}
+	end = min(end, len(d.text)-1)
+	if !utf8.Valid(d.text[start:end]) {
+		d.Doubts = append(d.Doubts, d.errorf(start, "the file is not UTF-8"))
+	}
+	return end
+}
+
+// readValue reads the next value of valid JSON.
+func (d *Document) readValue(in *json.Decoder) *Node {
+	first, _ := in.Token()
+	n := &Node{Line: d.line(int(in.InputOffset()) - 1)}
+	if _, nested := first.(json.Delim); !nested {
+		return n
+	}
+	lines := make(map[string]int) // of the keys, folded as encoding/json compares them
+	for in.More() {
+		if first == json.Delim('[') {
+			n.Children = append(n.Children, d.readValue(in))
+			continue
+		}
+		token, _ := in.Token()
+		key, _ := token.(string)
+		line, folded := d.line(int(in.InputOffset())-1), strings.ToLower(strings.ToUpper(key))
+		if earlier, ok := lines[folded]; ok {
+			d.Doubts = append(d.Doubts, fmt.Errorf("line %d: the object has the key %q twice, also in line %d", line, key, earlier))
+		}
+		lines[folded] = line
+		member := d.readValue(in)
+		member.Key, member.Line = key, line
+		n.Children = append(n.Children, member)
+	}
+	_, _ = in.Token() // the closing bracket
+	return n
+}
+
+// line returns the line of the byte at an offset.
+func (d *Document) line(offset int) int {
+	before, _ := slices.BinarySearch(d.newlines, offset)
+	return before + 1
+}
+
+func (d *Document) errorf(offset int, format string, args ...any) error {
+	return fmt.Errorf("line %d: %w", d.line(offset), fmt.Errorf(format, args...))
+}

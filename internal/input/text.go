@@ -1,0 +1,52 @@
+package input
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	stdunicode "unicode"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// NewReader returns the text of r as UTF-8. It removes a byte order mark, and converts the UTF-16 that such a mark
+// announces. Other input passes unchanged. It waits for the first byte of r.
+func NewReader(r io.Reader) io.Reader {
+	in := bufio.NewReader(r)
+	// The transformer waits for three bytes, which would delay a short first line in a pipe.
+	if first, err := in.Peek(1); err == nil && first[0] < 0xef {
+		return in
+	}
+	return transform.NewReader(in, unicode.BOMOverride(transform.Nop))
+}
+
+// Text returns the content of a file as [NewReader] does. It refuses UTF-16 without a byte order mark.
+func Text(data []byte) ([]byte, error) {
+	text, err := io.ReadAll(NewReader(bytes.NewReader(data)))
+	if err == nil && len(text) >= 2 && (text[0] == 0 || text[1] == 0) {
+		return nil, errors.New("line 1: the file has NUL bytes, as UTF-16 without a byte order mark has; save it as UTF-8")
+	}
+	return text, err
+}
+
+// ReadFile returns the [Text] of a file. Its errors name the file.
+func ReadFile(path string) ([]byte, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if data, err = Text(data); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return data, nil
+}
+
+// List splits a list of words, such as addresses, at commas and white space. It leaves out empty items.
+func List(s string) []string {
+	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' || stdunicode.IsSpace(r) })
+}

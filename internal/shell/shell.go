@@ -1,0 +1,49 @@
+package shell
+
+import (
+	"fmt"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// IsWord reports whether every shell takes s as it is, and no command takes it for a flag.
+func IsWord(s string) bool {
+	return s != "" && s[0] != '-' && !strings.ContainsFunc(s, func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_-./:+%,@", r)
+	})
+}
+
+// Quote returns s as one word of a command line. The result has only visible characters and spaces.
+func Quote(s string) string {
+	if IsWord(s) {
+		return s
+	}
+	var b strings.Builder
+	b.WriteByte('\'')
+	for len(s) > 0 {
+		r, size := utf8.DecodeRuneInString(s)
+		switch {
+		case r == '\'' || r == '\\': // fish has escapes within single quotes
+			b.WriteString(`'\` + s[:size] + `'`)
+		case unicode.IsPrint(r) && r != utf8.RuneError:
+			b.WriteRune(r)
+		default:
+			b.WriteString(`'"$(printf '`)
+			for _, c := range []byte(s[:size]) {
+				fmt.Fprintf(&b, `\%03o`, c)
+			}
+			b.WriteString(`')"'`)
+		}
+		s = s[size:]
+	}
+	return b.String() + "'"
+}
+
+// Operand is [Quote] for an argument that no flag follows. It puts "--" before one that looks like a flag.
+func Operand(s string) string {
+	if strings.HasPrefix(s, "-") {
+		return "-- " + Quote(s)
+	}
+	return Quote(s)
+}
