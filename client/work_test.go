@@ -122,7 +122,7 @@ func TestWorkOfAClientThatCloses(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		c := cluster.Dial()
 		jobs := queueOf(t, c, 2, 1)
-		time.AfterFunc(time.Second, func() { c.Close() })
+		time.AfterFunc(time.Second, func() { noErr(t, c.Close()) })
 		wantErr(t, jobs.Work(t.Context(), 3, func(ctx context.Context, j job) error {
 			if err := sleep(ctx, time.Hour); j.Value == 2 {
 				return err
@@ -159,7 +159,7 @@ func TestGraceEndsWithAnOuterHold(t *testing.T) {
 		c := cluster.Dial()
 		jobs, hold := queueOf(t, c, 1, 0), must(c.Mutex("m").LockContext(t.Context()))(t)
 		began := time.Now()
-		time.AfterFunc(2*time.Second, func() { hold.Unlock(t.Context()) })
+		time.AfterFunc(2*time.Second, func() { noErr(t, hold.Unlock(t.Context())) })
 		noErr(t, jobs.Work(client.ContextWithHold(within(t, time.Second), hold), 1, func(ctx context.Context, _ job) error { return sleep(ctx, time.Hour) }))
 		wantAfter(t, began, 2*time.Second)
 	})

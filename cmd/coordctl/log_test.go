@@ -20,7 +20,7 @@ func TestLogReaderStallsOrExits(t *testing.T) {
 		defer r.Close()
 		defer w.Close()
 		if reader == "gone" {
-			r.Close()
+			_ = r.Close()
 		} else if err := w.SetWriteDeadline(time.Now().Add(time.Second)); err == nil {
 			_, _ = w.Write(make([]byte, 4<<20)) // until the pipe is full
 		}

@@ -12,6 +12,7 @@ package main
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"slices"
 	"time"
@@ -36,7 +37,8 @@ func main() {
 
 // workerRole is the main function of a worker. With the argument "hang", it never finishes a job.
 func workerRole(ctx context.Context, p demo.Env) error {
-	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(ttl))
+	quiet := client.WithLogger(slog.New(slog.DiscardHandler)) // the example reports failed jobs itself
+	c, err := client.Dial(ctx, "", client.WithName(p.Name), demo.WithTTL(ttl), quiet)
 	if err != nil {
 		return err
 	}

@@ -42,6 +42,8 @@ var limitSources = map[string]string{
 	"key of a map":                        "core.MaxKey",
 	"value of a map":                      "core.MaxValue",
 	"element of a channel":                "core.MaxElement",
+	"jobs that `Chan.Work`":               "client.maxConcurrency",
+	"pause of a worker":                   "core.MinFailurePause core.MaxFailurePause",
 	"buffer of a channel":                 "core.MaxCapacity channel.MaxBytes",
 	"reason of a failed attempt":          "core.MaxReason",
 	"dead letters that one call":          "core.MaxRedrive",

@@ -56,7 +56,7 @@ func TestSamplesStopInOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer db.Stop() //nolint:errcheck // its data are thrown away
+	defer db.Stop()
 
 	_, functions := goSamples(t)
 	source := read(t, "test/docs/testdata/samples.go.txt") + "\nvar samples = map[string]func() error{\n"
