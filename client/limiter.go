@@ -75,8 +75,8 @@ func (l *Limiter) Allow() bool { return l.AllowN(1) }
 
 // AllowN takes n tokens if that is possible without waiting, and reports whether it did. It returns false
 // if the cluster does not answer within a second, for example because it has no leader; the tokens may be
-// spent all the same. It panics if the request is invalid or forbidden. Use
-// [Limiter.AllowContext] to tell these cases apart.
+// spent all the same. It panics if the request is invalid or forbidden. Use [Limiter.AllowContext] to tell
+// these cases apart.
 func (l *Limiter) AllowN(n int) bool {
 	err := l.followBucket(func(l *Limiter) error { return l.AllowContext(context.Background(), n) })
 	return !errors.Is(err, ErrUnknown) && !isOutOfReach(err) && trySucceeded(err)

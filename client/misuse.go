@@ -2,7 +2,10 @@ package client
 
 import (
 	"fmt"
+	"log/slog"
 	"runtime"
+
+	"coordd.dev/internal/logqueue"
 )
 
 // This file tells programmers of mistakes that no error result can report.
@@ -25,10 +28,16 @@ func watchOwner[T any](owner *T, h *hold) {
 	}
 }
 
+// reportForgotten runs outside of any testing/synctest bubble, so it must not share the channels of the log's
+// queue with the client. It uses a queue of its own.
 func (h *hold) reportForgotten() {
-	if h.endError() == nil && (h.kept == nil || h.kept.load().InProgram()) {
-		h.session.warnOnce("a hold was garbage collected without a release, so it stays held until the client closes",
-			"object", h.request.ref.String(), "acquired_at", h.from.callSite())
+	if h.endError() != nil || h.kept != nil && !h.kept.load().InProgram() {
+		return
+	}
+	const message = "a hold was garbage collected without a release, so it stays held until the client closes"
+	args := []any{"object", h.request.ref.String(), "acquired_at", h.from.callSite()}
+	if queued, ok := h.session.cfg.network.logger.Handler().(logqueue.Handler); ok && h.session.conn.misuses.isNew(message, args[2:]) {
+		nonblocking(slog.New(queued.Unwrap())).Warn(message, args...)
 	}
 }
 

@@ -57,6 +57,9 @@ func ReportDropped(h slog.Handler, lines int64) error {
 	return h.Handle(context.Background(), r)
 }
 
+// Unwrap returns the handler behind the queue.
+func (h Handler) Unwrap() slog.Handler { return h.next }
+
 // Enabled implements [slog.Handler].
 func (h Handler) Enabled(ctx context.Context, l slog.Level) bool { return h.next.Enabled(ctx, l) }
 

@@ -55,7 +55,8 @@ type ChannelServiceClient interface {
 	// GiveBack returns an element that was not acknowledged. The first time, the element keeps its
 	// place. Later it goes behind everything in the buffer, whatever its priority. GiveBack is a
 	// CancelCall, so it also cancels a Receive that still waits, and can be repeated. The end of a
-	// session gives back all its elements. For a retry policy, both count as a failed attempt.
+	// session gives back all its elements. Both count as a failed attempt, unless GiveBack
+	// has unused set.
 	GiveBack(ctx context.Context, in *GiveBackRequest, opts ...grpc.CallOption) (*GiveBackResponse, error)
 	// CloseChannel closes a channel. Waiting sends are refused, and receives get what is left. It
 	// creates the channel if there is none and a capacity is given. The error is CLOSED if the
@@ -202,7 +203,8 @@ type ChannelServiceServer interface {
 	// GiveBack returns an element that was not acknowledged. The first time, the element keeps its
 	// place. Later it goes behind everything in the buffer, whatever its priority. GiveBack is a
 	// CancelCall, so it also cancels a Receive that still waits, and can be repeated. The end of a
-	// session gives back all its elements. For a retry policy, both count as a failed attempt.
+	// session gives back all its elements. Both count as a failed attempt, unless GiveBack
+	// has unused set.
 	GiveBack(context.Context, *GiveBackRequest) (*GiveBackResponse, error)
 	// CloseChannel closes a channel. Waiting sends are refused, and receives get what is left. It
 	// creates the channel if there is none and a capacity is given. The error is CLOSED if the

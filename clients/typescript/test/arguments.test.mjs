@@ -36,6 +36,10 @@ test("wrong settings throw, and name the setting", () => {
   for (const [options, message] of wrong) assert.throws(() => new Client({ endpoints: "localhost:7600", ...options }), message);
   assert.throws(() => new Client("localhost:7600"), /the options must be an object/);
   assert.doesNotThrow(() => new Client({ endpoints: "localhost:1, [::1]:2,127.0.0.2:3", tokenFile: join(directory, "token") }));
+  const littleEndian = () => Buffer.from("\ufeffsecret\r\n", "utf16le");
+  for (const saved of ["\ufeffsecret\r\n", littleEndian(), littleEndian().swap16()]) {
+    assert.doesNotThrow(() => new Client({ endpoints: "localhost:1,", tokenFile: file("saved", saved) }));
+  }
 });
 
 test("wrong arguments throw or reject, and name the argument", async () => {
