@@ -19,7 +19,7 @@ func raftBugs() []bug {
 			dir + "transport.go", "			t.fail(errStaleLogEnd)\n", "",
 		}}},
 		{"raft-4-stall", "a leader whose disk hangs keeps its leadership", tests + "TestFault4StalledDisk", []edit{{
-			dir + "stores.go", "if s.stepsLeft--; s.stepsLeft > 0 {", "if s.stepsLeft--; s.stepsLeft > -1000 {",
+			dir + "stores.go", "if s.stepsLeft--; s.stepsLeft == 0 {", "if s.stepsLeft == 0 {",
 		}}},
 		{"raft-5-write", "a failed write is retried", tests + "TestFault5WriteError", []edit{{
 			dir + "stores.go", "		err = fmt.Errorf(\"%s: %w\", operation, err)\n		w.failure.report(err)\n", "		err = fmt.Errorf(\"%s: %w\", operation, err)\n",
