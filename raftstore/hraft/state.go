@@ -26,8 +26,8 @@ const (
 // State is part of raftstore.Engine.
 func (e *Engine) State() (raftstore.State, <-chan struct{}) {
 	state, changed := e.state.Get()
-	if !state.Leader && e.catchUp.leaderSilent() {
-		// The next message of a leader will set this too, but may arrive only after this call.
+	if !state.Leader && e.catchUp.mayBeBehind() {
+		// The next message of a leader will set this too, but it may arrive, or be published, only after this call.
 		state.CaughtUp = false
 	}
 	return state, changed
@@ -224,12 +224,11 @@ func (c *catchUpTracker) observe(a *raft.AppendEntriesRequest) bool {
 	return fellBehind || c.messages == 2
 }
 
-// leaderSilent reports whether this node has heard a leader before, but none for so long that it may have
-// fallen behind.
-func (c *catchUpTracker) leaderSilent() bool {
+// mayBeBehind reports whether this node has to catch up, or has heard no leader for so long that it will have to.
+func (c *catchUpTracker) mayBeBehind() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.lastMessage.IsZero() && time.Since(c.lastMessage) > maxLeaderSilence
+	return !c.caughtUp || !c.lastMessage.IsZero() && time.Since(c.lastMessage) > maxLeaderSilence
 }
 
 // update returns whether this node has caught up, given its state and the last entry that it applied.

@@ -9,6 +9,7 @@ import (
 
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft/hrafttest"
+	"coordd.dev/raftstore/internal/latest"
 )
 
 // The process is suspended while the node is catching up. Afterwards the node must also apply what was
@@ -89,5 +90,21 @@ func TestPausingDiskStaysCaughtUp(t *testing.T) {
 				}
 			}
 		})
+	})
+}
+
+// After a pause, the first message of the leader ends the silence. The node must not count as caught up in the
+// moment before its new state is published.
+func TestNodeIsBehindAsSoonAsAPauseEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &Engine{state: latest.New(raftstore.State{CaughtUp: true}), catchUp: &catchUpTracker{caughtUp: true, lastMessage: time.Now()}}
+		if state, _ := e.State(); !state.CaughtUp {
+			t.Error("the node is behind before its pause")
+		}
+		time.Sleep(time.Minute)
+		e.catchUp.observe(new(raft.AppendEntriesRequest))
+		if state, _ := e.State(); state.CaughtUp {
+			t.Error("the node counts as caught up after its pause")
+		}
 	})
 }
