@@ -71,7 +71,10 @@ the command, it deletes their data, unless --data-dir says where to keep them.`,
 			if most := 65535 - devPortStep*(cfg.nodes-1) - 2; cfg.port < 1 || cfg.port > most {
 				return &usageError{fmt.Errorf("--port %d: must be from 1 to %d for %d nodes", cfg.port, most, cfg.nodes)}
 			}
-			return dev(cmd.Context(), cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			signal.Ignore(syscall.SIGPIPE) // the reader of the log may go away
+			log := new(node.Config).LogQueue(cmd.ErrOrStderr())
+			defer log.Flush()
+			return dev(cmd.Context(), cfg, cmd.OutOrStdout(), log)
 		},
 	}
 	f := cmd.Flags()

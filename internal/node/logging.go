@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.opentelemetry.io/otel/trace"
+
+	"coordd.dev/internal/logqueue"
 )
 
 // Logger returns a logger with the configured level and format. After [Config.Load], its level follows
@@ -26,6 +28,11 @@ func (c *Config) Logger(w io.Writer) *slog.Logger {
 		return slog.New(traceHandler{slog.NewJSONHandler(w, options)})
 	}
 	return slog.New(traceHandler{slog.NewTextHandler(w, options)})
+}
+
+// LogQueue returns a writer for [Config.Logger] that does not wait if w stalls.
+func (c *Config) LogQueue(w io.Writer) *logqueue.Writer {
+	return logqueue.NewWriter(w, func(w io.Writer, n int64) error { return logqueue.ReportDropped(c.Logger(w).Handler(), n) })
 }
 
 // formatAddress writes an address as host:port in every format. JSON would otherwise have its

@@ -13,8 +13,6 @@ import (
 	"unicode"
 
 	"github.com/coreos/go-systemd/v22/daemon"
-
-	"coordd.dev/internal/logqueue"
 )
 
 const (
@@ -33,7 +31,7 @@ const (
 // Serve changes the whole process: it takes over OpenTelemetry's handler of errors, and sets NO_PROXY if the
 // node runs a member of etcd.
 func Serve(ctx context.Context, cfg Config, hangups <-chan os.Signal, w io.Writer) error {
-	log := logqueue.NewWriter(w, func(w io.Writer, n int64) error { return logqueue.ReportDropped(cfg.Logger(w).Handler(), n) })
+	log := cfg.LogQueue(w)
 	defer log.Flush()
 	logger := cfg.Logger(log)
 	if cfg.source != nil {
