@@ -38,6 +38,10 @@ func ExampleChan_Work() {
 	ctx := context.Background()
 
 	jobs := client.NewChan[string](c, "jobs", 8)
+	if err := jobs.SetRetryPolicy(ctx, client.RetryPolicy{MaxAttempts: 5, DeadLetter: "jobs.dead"}); err != nil {
+		fmt.Println(err)
+		return
+	}
 	jobs.Send("resize a.jpg")
 	jobs.Close()
 	err := jobs.Work(ctx, 4, func(_ context.Context, job *client.Delivery[string]) error {
