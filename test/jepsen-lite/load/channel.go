@@ -79,6 +79,7 @@ const (
 //	len               N is the number of elements in the channel
 //
 // Found tells whether the operation did what it is named after. If not, Value is closedResult or busyResult.
+// Except for ack and nack, Session is set if the whole operation took place in one session.
 type channelUser struct {
 	channelSeries
 	w      *Worker
@@ -129,7 +130,11 @@ func (u *channelUser) step(ctx context.Context) {
 func (u *channelUser) record(o history.Op, call func(o *history.Op) error) *history.Op {
 	o.Object = u.object()
 	done, _ := u.w.record(o, func(o *history.Op) error {
+		session := u.w.Client.Session().ID
 		err := call(o)
+		if u.w.Client.Session().ID == session {
+			o.Session = string(session)
+		}
 		switch {
 		case errors.Is(err, client.ErrClosed):
 			o.Value = closedResult

@@ -90,6 +90,12 @@ func TestChannelHistories(t *testing.T) {
 			{"a returned element is not the next one that is delivered",
 				"a send 1-2; z send 3-4; b recvack 5-6 value=a n=1 token=1; c nack 7-8 of=b; y recvack 9-10 value=z n=1 token=2; " +
 					"d recvack 11-12 value=a n=2 token=3; e ack 13-14 of=d; x ack 13-14 of=y", "order"},
+			{"a receive that was given up still holds the element ahead",
+				"w recvack 1-2 fail session=s; a send 3-4; z send 5-6; y recvack 7-8 value=z n=1 token=2; " +
+					"b recvack 9-10 value=a n=1 token=3 session=s; c ack 11-12 of=b; x ack 11-12 of=y", ""},
+			{"a receive that was given up is over once its session has done something else",
+				"w recvack 1-2 fail session=s; a send 3-4 session=s; z send 5-6; y recvack 7-8 value=z n=1 token=2; " +
+					"b recvack 9-10 value=a n=1 token=3; c ack 11-12 of=b; x ack 11-12 of=y", "order"},
 			{"an element that was returned twice stands behind others",
 				"a send 1-2; z send 3-4; b recvack 5-6 value=a n=1 token=1; c nack 7-8 of=b; d recvack 9-10 value=a n=2 token=2; " +
 					"e nack 11-12 of=d; y recvack 13-14 value=z n=1 token=3; f recvack 15-16 value=a n=3 token=4; g ack 17-18 of=f; " +

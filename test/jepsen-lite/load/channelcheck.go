@@ -16,6 +16,8 @@ type channelHistory struct {
 	answers []*history.Op // results without an element: closed, busy, or a length
 	unknown []*history.Op // receives that may have taken an element, but did not return it
 	unsent  []*history.Op // receives of elements that no client sent
+
+	abandoned []abandonedReceive
 }
 
 // An element is a value that a client sent, or tried to send, and what became of it.
@@ -72,7 +74,7 @@ func (d *delivery) heldUntil() int64 {
 }
 
 func newChannelHistory(object string, series channelSeries, ops []*history.Op) *channelHistory {
-	c := &channelHistory{object: object, series: series}
+	c := &channelHistory{object: object, series: series, abandoned: abandonedReceives(ops)}
 	elements := map[string]*element{}
 	for _, o := range ops {
 		if o.Verb == "send" || o.Verb == "trysend" {

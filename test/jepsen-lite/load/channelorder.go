@@ -41,8 +41,32 @@ func (e *element) presences() (all []presence) {
 	return all
 }
 
+// An abandonedReceive is the time in which a recvack whose client gave up may have held an element. The
+// element's attempts do not show that, because an unused hold does not count.
+type abandonedReceive struct{ from, to int64 }
+
+// abandonedReceives finds them among the operations on a channel. The client ends such a receive without waiting
+// for the cluster. A session's operations take effect in order, so its next success shows that the end has arrived.
+func abandonedReceives(ops []*history.Op) (all []abandonedReceive) {
+	for i, o := range ops {
+		if o.Verb != "recvack" || o.Outcome == history.OK {
+			continue
+		}
+		to := int64(history.Never)
+		for _, next := range ops[i+1:] {
+			if o.Session != "" && next.Session == o.Session && next.Found && next.Verb != "len" {
+				to = next.Return
+				break
+			}
+		}
+		all = append(all, abandonedReceive{o.Call, to})
+	}
+	return all
+}
+
 // checkOrder checks that no client received an element while another was certainly ahead of it: one with a
-// higher priority, or one with the same priority whose send returned before that of the other began.
+// higher priority, or one with the same priority whose send returned before that of the other began. It leaves
+// out the receives that overlap an abandoned one, which may have held the element ahead.
 func (c *channelHistory) checkOrder(v *Verdict) {
 	type receive struct {
 		element *element
@@ -55,7 +79,12 @@ func (c *channelHistory) checkOrder(v *Verdict) {
 	for _, e := range c.sends {
 		presences = append(presences, e.presences()...)
 		for _, o := range e.allReceives() {
-			receives = append(receives, receive{e, o, max(o.Call, e.send.Call)})
+			r := receive{e, o, max(o.Call, e.send.Call)}
+			if slices.ContainsFunc(c.abandoned, func(a abandonedReceive) bool { return a.from <= o.Return && r.from <= a.to }) {
+				v.count("receives beside an abandoned one", 1)
+				continue
+			}
+			receives = append(receives, r)
 		}
 		if byPriority[e.priority] == nil {
 			byPriority[e.priority] = &presenceIndex{}
