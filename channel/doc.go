@@ -58,8 +58,8 @@
 //   - A send may have a delay, which begins when the element enters the channel. When the delay is over,
 //     the element goes behind the buffered elements of its priority. It needs a capacity of 1 or more.
 //   - Each hold that ends without an acknowledgement is a failed attempt, also if its session ends.
-//     If the channel has a retry policy, a hold that the client declares unused does not count, and its
-//     element gets its old place.
+//     A hold that the client declares unused does not count, and its element gets its old place. Before
+//     version 9 of the machine, that takes a retry policy.
 //   - If the retry policy of the channel has a backoff, the element is delayed after a failed attempt.
 //     The delay doubles with each attempt, up to the policy's maximum.
 //   - After its last attempt, or a permanent failure, the element moves to the dead-letter channel in the

@@ -95,7 +95,7 @@ func TestGracePeriod(t *testing.T) {
 
 // Requeue and Shutdown do not count the attempt. Close does, because a program also calls it while it panics.
 func TestOrderlyStopCostsNoAttempt(t *testing.T) {
-	for _, attempts := range []int{2, 9} {
+	for _, attempts := range []int{0, 9} {
 		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 			queueOf(t, cluster.Dial(), 1, attempts)
 			for _, stop := range []struct {

@@ -100,7 +100,7 @@ func TestWorkEndsEachKindOfAttempt(t *testing.T) {
 
 // The first job ends within the grace period, the second only with it, and the third fails meanwhile.
 func TestWorkStopsInOrder(t *testing.T) {
-	for _, attempts := range []int{1, 5} {
+	for _, attempts := range []int{0, 1} {
 		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 			c := cluster.Dial()
 			jobs, began := queueOf(t, c, 4, attempts), time.Now()

@@ -29,7 +29,7 @@ func (m *logModel) endAttempt(w *world, on *objectState, id core.ID, why machine
 	el, policy := on.elementOf(w, id), on.policy
 	el.heldBy = core.ID{}
 	switch {
-	case m.attempt.unused && policy != core.RetryPolicy{}:
+	case m.attempt.unused && (m.version >= 9 || policy != core.RetryPolicy{}):
 		el.attempts--
 		w.coverage.hit(reachedUnusedElement)
 	case m.attempt.permanent || policy.MaxAttempts > 0 && el.attempts >= policy.MaxAttempts:

@@ -2401,7 +2401,7 @@ type End struct {
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
 	// The program has not seen a grant of the target, or gives an element back because it stops. The grant
 	// does not count as an attempt, and min_hold does not apply. Clusters before version 6 ignore the field.
-	// An attempt counts all the same in a channel without a retry policy.
+	// Before version 9, an attempt counts all the same in a channel without a retry policy.
 	Unused        bool `protobuf:"varint,2,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -42,7 +42,7 @@ interface Received {
 
 /** An element that nobody else gets while this hold lasts. Releasing it without `ack` gives it back. */
 export class Delivery<T> extends Hold {
-  /** How often the element has been delivered, from 1. Under a retry policy, `requeue` does not count. */
+  /** 1, and one more for each attempt that has failed. */
   readonly attempt: number;
   /** The fencing token: greater than that of every earlier delivery of the element. */
   readonly token: bigint;

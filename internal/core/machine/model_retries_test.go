@@ -81,7 +81,7 @@ func (m *model) returnElement(c *modelCall, why machine.Ending) {
 	case why == machine.EndAcked:
 		ch.elements = slices.Delete(ch.elements, i, i+1)
 		return
-	case c.unused && p != core.RetryPolicy{}:
+	case c.unused && (m.version >= 9 || p != core.RetryPolicy{}):
 		m.reached["returned unused"]++
 		e.attempts--
 	case c.permanent || p.MaxAttempts != 0 && e.attempts >= p.MaxAttempts:

@@ -21,7 +21,7 @@ const (
 type attempt struct {
 	reason    string // "" if the receiver gave none
 	permanent bool   // further attempts would fail too
-	unused    bool   // no program has seen the element
+	unused    bool   // no program has seen the element, or its worker stops
 	revoked   bool   // an operator has taken the hold away
 }
 
@@ -31,7 +31,7 @@ func (m *Machine) returnElement(id core.ID, a core.Arm, why Ending, how attempt)
 	switch {
 	case m.version < VersionOfChannels:
 		m.channels.Release(id, a, a.N)
-	case how.unused && m.Traits(a.On).Policy != core.RetryPolicy{}:
+	case how.unused && (m.version >= versionOfRequeue || m.Traits(a.On).Policy != core.RetryPolicy{}):
 		m.channels.Undeliver(id, a.On)
 	case m.channels.Fail(id, a.On, cmp.Or(how.reason, defaultReason(why)), how.permanent):
 		m.markChanged(channel.Named(m.Traits(a.On).Policy.DeadLetter))

@@ -11,7 +11,7 @@ import "coordd.dev/internal/core"
 //	6  adds limiters, slots, groups, minimum holds, results that expire, delayed elements and retry policies
 //	7  adds the keys of Redis clients
 //	8  revokes single holds
-//	9  bounds the work of an entry (rule H4)
+//	9  bounds the work of an entry (rule H4); returns an element without counting the attempt, also without a retry policy
 const (
 	// Version is the latest version that this build knows.
 	Version = 9
@@ -38,6 +38,8 @@ const (
 	// versionOfBounds limits the searches for deadlocks in one entry, moves a waiter up even if its search is too
 	// large, tries a select only for objects that have changed, and stops filling a dead-letter channel a little earlier.
 	versionOfBounds = 9
+
+	versionOfRequeue = 9 // an unused hold is no attempt, also in a channel without a retry policy
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.

@@ -142,9 +142,9 @@ func TestOpsNeedVersion6(t *testing.T) {
 	}
 }
 
-// Without a retry policy, each delivery counts as an attempt, in all versions.
-func TestUnusedNeedsAPolicy(t *testing.T) {
-	for setup, counts := range map[string]bool{"upgrade 5": false, "upgrade 6": false, "upgrade 6; call u p policy q/1 backoff=1s": true} {
+// Without a retry policy, each delivery counts as an attempt before version 9.
+func TestUnusedNeedsAPolicyOrVersion9(t *testing.T) {
+	for setup, counts := range map[string]bool{"upgrade 5": false, "upgrade 8": false, "upgrade 9": true, "upgrade 6; call u p policy q/1 backoff=1s": true} {
 		after := func(end string) uint64 {
 			return machineOf(t, "caller u", setup, "call u s send q/1 v; call u r recvack q", end).Hash()
 		}
