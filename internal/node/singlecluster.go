@@ -206,7 +206,7 @@ func (n *Node) conflictError() error {
 			copies = append(copies, c.Address)
 		case peer.ConflictWaiting:
 			waiting = append(waiting, c.Address)
-			addCommands = append(addCommands, fmt.Sprintf("coordctl --endpoints %s member add %s", n.clientAddress, c.Address))
+			addCommands = append(addCommands, fmt.Sprintf("coordctl --endpoints %s member add %s", shell.Quote(n.clientAddress), shell.Operand(c.Address)))
 		}
 	}
 	keepOne := fmt.Sprintf("keep the data of one node. On each of the others stop coordd, remove its data directory (here: rm -r %s) and start it again", shell.Operand(n.cfg.DataDir))
