@@ -58,6 +58,7 @@ type unlockCall struct {
 
 var (
 	errClosedFirst     = errors.New("client closed before the cluster answered")
+	errLeaseEndedFirst = errors.New("the lease ended before the cluster answered")
 	errBeingHandedOver = fmt.Errorf("it is being handed over: %w", ErrReleased)
 )
 
@@ -113,10 +114,23 @@ func (h *hold) Lost() <-chan struct{} {
 	return h.lostCh
 }
 
-func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, true) }
+func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, unlockMode{}) }
 
-// unlockAs is Unlock for a caller that says whether the hold counts, see releaseUnused.
-func (h *hold) unlockAs(ctx context.Context, used bool) error {
+// unlockWithinLease is Unlock for the methods that run a function. It also returns nil when the lease is over,
+// although a new leader may keep the hold for another TTL. Unlock must not, because its nil promises the release.
+func (h *hold) unlockWithinLease(ctx context.Context) error {
+	if err := h.unlockAs(ctx, unlockMode{leaseOver: h.lease.ctx.Done()}); !errors.Is(err, errLeaseEndedFirst) {
+		return err
+	}
+	return nil
+}
+
+type unlockMode struct {
+	unused    bool            // see releaseUnused
+	leaseOver <-chan struct{} // ends the wait for the answer; may be nil
+}
+
+func (h *hold) unlockAs(ctx context.Context, mode unlockMode) error {
 	h.mu.Lock()
 	u := h.unlock
 	if u != nil {
@@ -137,7 +151,7 @@ func (h *hold) unlockAs(ctx context.Context, used bool) error {
 		ctx, stop = outlasting(ctx)
 		defer stop()
 	}
-	u.err = h.releaseAndWait(ctx, used)
+	u.err = h.releaseAndWait(ctx, mode)
 	if h.spanEnded != nil && h.end.Load() != nil { // the program may flush its spans and exit next
 		select {
 		case <-h.spanEnded:
@@ -148,12 +162,12 @@ func (h *hold) unlockAs(ctx context.Context, used bool) error {
 	return u.err
 }
 
-func (h *hold) releaseAndWait(ctx context.Context, used bool) error {
+func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 	h.checkLease()
-	if !h.session.endHold(h, used) {
+	if !h.session.endHold(h, !mode.unused) {
 		return h.endError()
 	}
-	if gaveUp := h.awaitRelease(ctx); gaveUp != nil {
+	if gaveUp := h.awaitRelease(ctx, mode.leaseOver); gaveUp != nil {
 		select {
 		case <-h.releaseSent: // it counts, even if select chose another case
 		default:
@@ -168,15 +182,15 @@ func (h *hold) releaseAndWait(ctx context.Context, used bool) error {
 	return nil
 }
 
-// awaitRelease returns nil when the cluster has the release of h, or needs none because the lease is over.
-func (h *hold) awaitRelease(ctx context.Context) error {
-	for leaseOver := h.lease.ctx.Done(); ; leaseOver = nil {
+// awaitRelease returns nil when the cluster has the release of h.
+func (h *hold) awaitRelease(ctx context.Context, leaseOver <-chan struct{}) error {
+	for ; ; leaseOver = nil {
 		select {
 		case <-h.releaseSent:
 			return nil
 		case <-leaseOver:
 			if !endedByClose(context.Cause(h.lease.ctx)) { // Close still sends the release
-				return nil
+				return fmt.Errorf("unlock %s: %w", h.request.ref.Name, errLeaseEndedFirst)
 			}
 		case <-ctx.Done():
 			return contextEnded(ctx, "unlock "+h.request.ref.Name, nil)
@@ -216,7 +230,7 @@ func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token
 	err = h.session.callBack(func() error { return f(inner, h.Token()) })
 	returned = true
 	lost, _ = errors.AsType[*LostError](h.Err())
-	if uerr := h.Unlock(ctx); lost == nil {
+	if uerr := h.unlockWithinLease(ctx); lost == nil {
 		lost, _ = errors.AsType[*LostError](uerr)
 	}
 	return lost, err
