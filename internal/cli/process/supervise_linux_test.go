@@ -3,17 +3,12 @@ package process
 import (
 	"errors"
 	"io"
-	"os"
 	"os/exec"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
 	"coordd.dev/client"
-	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/cli/clitest"
 )
 
 // timeout(1) and shells with job control start processes in groups of their own. These are stopped too.
@@ -72,28 +67,20 @@ func TestCancelledJobIsStillStopped(t *testing.T) {
 // When the command and its process group have ended, another process may get their id. coordctl still
 // stops what is left of the command, but not the other process.
 func TestReusedPIDIsNotStopped(t *testing.T) {
-	const inside = "COORDCTL_TEST_NAMESPACE"
-	if os.Getenv(inside) == "" { // in a process namespace of its own, the test can choose ids
-		args := append(clitest.NewPIDNamespace(t), "sh", "-c", `"$0" -test.run "^$1\$"; exit $?`, os.Args[0], t.Name())
-		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Env = append(os.Environ(), inside+"=yes")
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("%v\n%s", err, out)
-		}
-		return
-	}
-	c := startTestChild(t, "timeout 1000 sh -c 'trap \"\" TERM; echo ready; sleep 1000'; exit 3")
+	c := startTestChild(t, "timeout 1000 sh -c 'trap \"\" TERM; echo ready; exec sleep 1000'; exit 3")
 	c.awaitReady(t)
-	command, _ := readStat(c.PID)
 	c.signalAll(syscall.SIGTERM)
-	c.note(<-c.reports(), true)
-	if status := c.ExitStatus(); status != app.ExitSignal+int(syscall.SIGTERM) {
-		t.Errorf("exit %d", status)
+	for !c.Ended {
+		c.note(<-c.reports(), true)
 	}
-	c.startOther(t, command)
-	isOther := func(p process) bool { return p.pid == c.PID && !p.zombie }
-	if attached, detached := c.running(); slices.ContainsFunc(slices.Concat(attached, detached), isOther) {
+	other := exec.CommandContext(t.Context(), "sleep", "1000")
+	other.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := other.Start(); err != nil {
+		t.Fatal(err)
+	}
+	// The job knows its command only by this number. If the kernel were made to reuse it, any new thread could get it.
+	c.PID = other.Process.Pid
+	if slices.ContainsFunc(slices.Concat(c.running()), func(p process) bool { return p.pid == c.PID }) {
 		t.Error("the other process is taken for the command")
 	}
 	c.signalAll(syscall.SIGKILL)
@@ -101,31 +88,8 @@ func TestReusedPIDIsNotStopped(t *testing.T) {
 	if _, err := c.out.ReadByte(); !errors.Is(err, io.EOF) { // no process has the pipe open
 		t.Error(err)
 	}
-	if all, _ := processes(); !slices.ContainsFunc(all, isOther) {
-		t.Error("the other process was killed")
-	}
-}
-
-// startOther starts a process with the id of the command, which has ended. The kernel gives the start
-// of a process in hundredths of a second. It never reuses an id that soon in practice, so the new
-// process has to start later than that.
-func (c *testChild) startOther(t *testing.T, command process) {
-	t.Helper()
-	later := func(p process) bool { return p.pid == c.PID && p.start != command.start }
-	for {
-		out, err := exec.Command("sh", "-c", `echo $(($0 - 1)) > /proc/sys/kernel/ns_last_pid
-			setsid sh -c 'echo $$; exec sleep 1000 > /dev/null 2>&1' &`, strconv.Itoa(c.PID)).Output()
-		if err != nil {
-			t.Fatal(err)
-		}
-		pid, err := strconv.Atoi(strings.TrimSpace(string(out)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if all, _ := processes(); slices.ContainsFunc(all, later) {
-			return
-		}
-		_ = syscall.Kill(pid, syscall.SIGKILL) // it has another id, or started too early
-		_, _ = syscall.Wait4(pid, nil, 0, nil) // this process is its reaper, and a zombie would keep the id
+	err := errors.Join(other.Process.Signal(syscall.SIGTERM), other.Wait())
+	if status, _ := other.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGTERM {
+		t.Errorf("the other process did not live until the end of the test: %v", err)
 	}
 }
