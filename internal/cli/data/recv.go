@@ -24,6 +24,7 @@ type recvFlags struct {
 	capacity         int
 	codec            string
 	count            int
+	rejectCode       int
 }
 
 const recvHelp = `Receive an element from the channel and print it. --count receives several, and --follow
@@ -41,6 +42,9 @@ With --follow, COMMAND runs for one element after the other, also after a failur
 outage. From a failure until its next success, the worker pauses before each element, for
 100ms to 10s, and lets other workers go first. A signal ends coordctl together with the
 running COMMAND, or with --grace after it; an interrupted attempt does not count.
+
+If an element can never succeed, let COMMAND exit with the code of --reject-exit-code.
+The element then becomes a dead letter at once, and the worker does not pause.
 
 ` + retryHelp + ` Without them, recv leaves the policy as it is.
 coordctl retry-policy --remove removes it, and coordctl redrive sends dead letters back.
@@ -90,6 +94,7 @@ func recvCommand(a *app.App) *cobra.Command {
 	flags.BoolVar(&f.follow, "follow", false, "go on until the channel is closed and empty")
 	flags.BoolVar(&f.raw, "raw", false, "print no newline after an element")
 	flags.IntVar(&f.count, "count", 1, "number of elements to receive")
+	flags.IntVar(&f.rejectCode, "reject-exit-code", 0, "exit `CODE` with which the command makes its element a dead letter at once")
 	flags.IntVar(&f.capacity, "capacity", client.AnyCapacity, capacityHelp)
 	flags.StringVar(&f.codec, "codec", "raw", codecHelp)
 	onFlagError := cmd.FlagErrorFunc()
@@ -112,7 +117,7 @@ func recvCommand(a *app.App) *cobra.Command {
 
 // recvPrintCommand carries out recv without --ack.
 func recvPrintCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string) error {
-	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run", "grace") {
+	for _, name := range append(retryFlagNames(), "conflict-exit-code", "ttl", "kill-after", "max-run", "grace", "reject-exit-code") {
 		if cmd.Flags().Changed(name) {
 			return app.UsageError(cmd, "--"+name+" needs --ack: without it, recv runs no command")
 		}
@@ -251,11 +256,14 @@ func recvAckCommand(a *app.App, cmd *cobra.Command, f *recvFlags, args []string)
 	if f.capacity == 0 {
 		return app.UsageError(cmd, "--ack needs a capacity of 1 or more")
 	}
+	if cmd.Flags().Changed("reject-exit-code") && (f.rejectCode < 1 || f.rejectCode > 255) {
+		return app.UsageError(cmd, fmt.Sprintf("--reject-exit-code %d is out of range: 1 to 255", f.rejectCode))
+	}
 	name, o, err := f.Parse(cmd, args)
 	if err != nil {
 		return err
 	}
-	source := run.ElementSource{Name: name, Capacity: f.capacity, Codec: newRawCodec(f.codec), Follow: f.follow}
+	source := run.ElementSource{Name: name, Capacity: f.capacity, Codec: newRawCodec(f.codec), Follow: f.follow, RejectCode: f.rejectCode}
 	if f.retry.given(cmd) {
 		p, err := f.retry.policy(cmd, name)
 		if err != nil {

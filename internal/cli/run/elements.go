@@ -22,6 +22,8 @@ type ElementSource struct {
 	Codec    client.Codec
 	Policy   *client.RetryPolicy // to store with the channel, or nil
 	Follow   bool                // take one element after the other, until the channel is closed and empty
+
+	RejectCode int // exit code of the command that makes its element a dead letter at once; 0: none
 }
 
 // ForElements is [Under] for the elements of a channel. It acknowledges an element if the command succeeds,

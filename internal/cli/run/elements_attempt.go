@@ -34,9 +34,13 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 		return false, err
 	}
 	reason := w.failureReason(child, err)
+	exit, exited := errors.AsType[app.ExitCode](err)
+	if exited && int(exit) == w.source.RejectCode && w.reject(ctx, element, reason) {
+		w.pause = 0
+		return goOn, err
+	}
 	dead, policy := w.giveBack(ctx, c, element, reason)
 	limited := dead || policy.MaxAttempts > 0 || policy.Backoff > 0
-	_, exited := errors.AsType[app.ExitCode](err)
 	goOn = goOn && child != nil && (exited || limited) // without a policy, a job that hangs would take --max-run again and again
 	if goOn || dead {
 		w.warnf("%s: %s %s", w.title(), reason, attemptText(element.Attempt, dead, policy))
@@ -74,6 +78,22 @@ func (w *elementWorker) failureReason(c *process.Child, err error) string {
 		s += " (" + unix.SignalName(sig) + ")"
 	}
 	return s
+}
+
+// reject makes an element a dead letter, and reports whether the cluster has confirmed that.
+func (w *elementWorker) reject(ctx context.Context, element elementHold, reason string) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.answerLimit(releaseTimeout))
+	defer cancel()
+	err := element.Reject(ctx, errors.New(reason))
+	switch {
+	case err == nil:
+		w.warnf("%s: %s; the element is rejected, and goes to the dead-letter channel", w.title(), reason)
+	case errors.Is(err, client.ErrInvalid):
+		w.warnf("%s: --reject-exit-code needs a dead-letter channel; give --max-attempts or --dead", w.title())
+	default:
+		w.warnf("%s: %s", w.title(), err)
+	}
+	return err == nil
 }
 
 // giveBack ends a failed attempt. It returns whether the channel has given the element up, and the
