@@ -199,6 +199,26 @@ func TestBrokenWorkerMakesNoDeadLetters(t *testing.T) {
 	})
 }
 
+// A function that ends its delivery itself slows the worker down too, unless it rejects the job.
+func TestWorkNoticesHowTheFunctionEndsAJob(t *testing.T) {
+	reason := errors.New("disk full")
+	for _, c := range []struct {
+		end    func(job, context.Context) error
+		pauses time.Duration
+	}{
+		{job.Nack, 700 * time.Millisecond},
+		{func(j job, ctx context.Context) error { _, _ = j.Fail(ctx, reason); return reason }, 700 * time.Millisecond},
+		{func(j job, ctx context.Context) error { return j.Reject(ctx, reason) }, 0},
+	} {
+		inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+			jobs, began := queueOf(t, cluster.Dial(), 3, 1), time.Now()
+			jobs.Close()
+			noErr(t, jobs.Work(t.Context(), 1, func(ctx context.Context, j job) error { return c.end(j, ctx) }))
+			wantAfter(t, began, c.pauses)
+		})
+	}
+}
+
 func TestWorkSpeedsUpAfterASuccess(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
 		jobs, began := queueOf(t, cluster.Dial(), 50, 0), time.Now()

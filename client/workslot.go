@@ -114,11 +114,13 @@ func (s *slot[T]) run(job *Delivery[T]) {
 		} else if !returned {
 			s.startSlot() // this goroutine ends
 		}
-		if err != nil {
+		if job.failed.Load() {
+			s.pace.failed()
+		} else if err != nil {
 			s.fail(job, err)
 		}
 	}()
-	if err, returned = s.f(ctx, job), true; err != nil {
+	if err, returned = s.f(ctx, job), true; err != nil || job.failed.Load() {
 		return
 	}
 	s.pace.succeeded()
