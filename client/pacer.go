@@ -14,24 +14,26 @@ type pacer struct {
 
 	mu        sync.Mutex
 	recovered chan struct{} // closed by the next success; nil unless the worker is failing
-	pause     time.Duration
+	backoff   core.WorkerBackoff
 	next      time.Time // when it admits a job again
 }
 
 func newPacer() *pacer { return &pacer{turn: make(chan struct{}, 1)} }
 
-func (p *pacer) failed() {
+func (p *pacer) failed(attempt int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.recovered == nil {
-		p.recovered, p.pause = make(chan struct{}), core.MinFailurePause
+		p.recovered = make(chan struct{})
 	}
-	p.next = time.Now().Add(p.pause)
+	p.backoff.Failed(attempt)
+	p.next = time.Now().Add(p.backoff.Pause())
 }
 
 func (p *pacer) succeeded() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.backoff.Succeeded()
 	if p.recovered != nil {
 		close(p.recovered)
 		p.recovered = nil
@@ -48,8 +50,8 @@ func (p *pacer) admit() bool {
 	if time.Now().Before(p.next) {
 		return false
 	}
-	p.pause = min(2*p.pause, core.MaxFailurePause)
-	p.next = time.Now().Add(p.pause)
+	p.backoff.Paused()
+	p.next = time.Now().Add(p.backoff.Pause())
 	return true
 }
 

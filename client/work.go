@@ -26,7 +26,7 @@ const (
 //
 // A worker that only fails would use up the attempts of sound jobs. So after a failure, and until one of its jobs
 // succeeds, Work begins only one job after each pause, and only if no other receiver waits. The pause doubles from
-// 100 ms to 10 s.
+// 100 ms to 10 s. It stays shorter if the worker has succeeded before, and the jobs that fail now are retries.
 //
 // When ctx ends, Work stops in order: it takes no new element, and lets running jobs finish for the grace period
 // ([WithGrace], 20 s by default). Then it ends their contexts, and waits until f has returned. It acknowledges the

@@ -199,6 +199,43 @@ func TestBrokenWorkerMakesNoDeadLetters(t *testing.T) {
 	})
 }
 
+// A worker that has been sound breaks with all jobs in its hands, while the other one is busy.
+func TestWorkerThatBreaksLaterMakesNoDeadLetters(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		jobs := queueOf(t, c, 16, 5)
+		jobs.Close()
+		var broken sync.WaitGroup
+		broken.Go(func() {
+			noErr(t, queueOf(t, cluster.Dial(), 0, 0).Work(t.Context(), 16, func(ctx context.Context, j job) error {
+				if j.Value == 1 {
+					return nil
+				}
+				return errors.Join(sleep(ctx, time.Millisecond), errors.New("disk full"))
+			}))
+		})
+		time.Sleep(time.Second)
+		noErr(t, jobs.Work(t.Context(), 1, func(ctx context.Context, _ job) error { return sleep(ctx, 5*time.Second) }))
+		broken.Wait()
+		wantEqual(t, "dead letters", drain(t, c, "dead"), "")
+	})
+}
+
+// Every fourth job is bad. Their 100 retries come in a row, and the longest pause for each would make 1,000 s.
+func TestRetriesOfBadJobsDoNotStallASoundWorker(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		jobs := queueOf(t, cluster.Dial(), 100, 5)
+		jobs.Close()
+		noErr(t, jobs.Work(within(t, time.Minute), 1, func(_ context.Context, j job) error {
+			if j.Value%4 == 0 {
+				return errors.New("malformed")
+			}
+			return nil
+		}))
+		wantEqual(t, "jobs that are left after a minute", jobs.Len(), 0)
+	})
+}
+
 // A function that ends its delivery itself slows the worker down too, unless it rejects the job.
 func TestWorkNoticesHowTheFunctionEndsAJob(t *testing.T) {
 	reason := errors.New("disk full")

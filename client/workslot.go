@@ -40,7 +40,7 @@ func (s *slot[T]) serve() {
 		case errors.Is(err, errUndecodableIsDead), errors.Is(err, errUndecodableIsBack):
 			s.session.cfg.network.logger.Warn("job cannot be decoded", "err", err)
 			if errors.Is(err, errUndecodableIsBack) {
-				s.pace.failed()
+				s.pace.failed(1) // the error does not tell the attempt
 			}
 		case errors.Is(err, ErrLimit):
 			s.session.warnOnce("a worker waits, because the cluster is at a limit", "err", err)
@@ -115,7 +115,7 @@ func (s *slot[T]) run(job *Delivery[T]) {
 			s.startSlot() // this goroutine ends
 		}
 		if job.failed.Load() {
-			s.pace.failed()
+			s.pace.failed(job.Attempt)
 		} else if err != nil {
 			s.fail(job, err)
 		}
@@ -153,7 +153,7 @@ func (s *slot[T]) fail(job *Delivery[T], reason error) {
 		_ = job.Requeue(ctx) // without an answer, the lease gives the element back
 		s.logger(job).Info("job given back, because the worker stops", "err", reason)
 	default:
-		s.pace.failed()
+		s.pace.failed(job.Attempt)
 		ctx, stop := endingAfter(s.taking, settleTimeout)
 		defer stop()
 		dead, _ := job.Fail(ctx, reason) // the delivery ends in any case

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"strconv"
 	"strings"
-	"time"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
@@ -68,7 +67,7 @@ type elementWorker struct {
 	source       ElementSource
 	policyStored bool // the channel has got the policy of source
 	capacity     Capacity
-	pause        time.Duration // after the last failure; 0 if a command has succeeded since
+	backoff      core.WorkerBackoff
 }
 
 // run runs the command for one element. With --follow it does so until the channel is closed and empty.
@@ -111,7 +110,7 @@ func (w *elementWorker) run(ctx context.Context, cmd *process.Command) error {
 
 func (w *elementWorker) channel(c *client.Client) *client.Chan[[]byte] {
 	priority := 0
-	if w.pause > 0 {
+	if w.backoff.Pause() > 0 {
 		priority = core.FailingPriority
 	}
 	return client.NewChan[[]byte](c, w.claim.Name, w.capacity.Current(), client.WithCodec(w.source.Codec), client.WithPriority(priority))

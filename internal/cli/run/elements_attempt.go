@@ -11,7 +11,6 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/process"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
 )
 
@@ -23,7 +22,7 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	goOn = w.source.Follow && !stopping
 	switch {
 	case err == nil:
-		w.pause = 0
+		w.backoff.Succeeded()
 		return w.survive(goOn, element, w.acknowledge(ctx, element))
 	case app.AsFailure(err).Code == app.ExitLost:
 		return w.survive(goOn, element, err)
@@ -36,7 +35,7 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	reason := w.failureReason(child, err)
 	exit, exited := errors.AsType[app.ExitCode](err)
 	if exited && int(exit) == w.source.RejectCode && w.reject(ctx, element, reason) {
-		w.pause = 0
+		w.backoff.Succeeded()
 		return goOn, err
 	}
 	dead, policy := w.giveBack(ctx, c, element, reason)
@@ -48,6 +47,7 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 	if !goOn {
 		return false, err
 	}
+	w.backoff.Failed(element.Attempt)
 	err = w.rest(ctx)
 	return err == nil, err
 }
@@ -131,8 +131,8 @@ func attemptText(attempt int, dead bool, p client.RetryPolicy) string {
 
 // rest pauses after a failure, unless a signal comes.
 func (w *elementWorker) rest(ctx context.Context) error {
-	w.pause = min(max(2*w.pause, core.MinFailurePause), core.MaxFailurePause)
-	ctx, cancel := context.WithTimeout(ctx, w.pause)
+	defer w.backoff.Paused()
+	ctx, cancel := context.WithTimeout(ctx, w.backoff.Pause())
 	defer cancel()
 	if e := w.awaitSignal(ctx); e != nil {
 		return app.ExitCode(app.ExitSignal + int(e.Sig))
