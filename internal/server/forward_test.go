@@ -132,6 +132,7 @@ func TestIsolatedLeaderEndsForwardedStreams(t *testing.T) {
 		if d := time.Since(begin); d > 2*time.Second {
 			t.Errorf("the stream ended after %v", d)
 		}
+		synctest.Wait() // the follower may hear of the new leader before that node's own server does
 		a.reattach(held)
 		a.wantOutcome(held, coordv1.Code_CODE_GRANTED)
 	})
