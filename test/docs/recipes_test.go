@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -55,73 +54,6 @@ func testRecipes(ctx context.Context, t *testing.T, dir, endpoint string) {
 			t.Errorf("%s\nprinted %q, want %q", examples[i].script, got, want)
 		}
 	}
-}
-
-// Every block of Go code in docs/recipes.md is part of a test below. The tests of examples/recipes/go check the last
-// part of the page.
-func TestRecipesInGoAreTested(t *testing.T) {
-	unindented := func(text string) string {
-		return regexp.MustCompile(`(?m)^[ \t]+| //nolint:.*$`).ReplaceAllString(text, "")
-	}
-	source := unindented(read(t, "test/docs/recipes_test.go"))
-	page, _, _ := strings.Cut(read(t, "docs/recipes.md"), "\n## Go, Python and TypeScript side by side\n")
-	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(page, -1)
-	if len(blocks) < 5 {
-		t.Fatalf("docs/recipes.md has %d blocks of Go code", len(blocks))
-	}
-	for _, b := range blocks {
-		if !strings.Contains(source, unindented(b[1])) {
-			t.Errorf("no test contains this code of docs/recipes.md:\n%s", b[1])
-		}
-	}
-}
-
-func TestRecipesInGo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), coordtest.NewCluster(t, 1).Dial()
-		var calls []string
-		call := func(name string) error {
-			calls = append(calls, name)
-			return nil
-		}
-		type database struct{}
-		db, hostname := database{}, "host-a"
-		migrate := func(context.Context, database) error { return call("migrate") }
-		serveReports := func(context.Context) error { return call("serveReports") }
-		syncPayments := func(context.Context) error { return call("syncPayments") }
-
-		err := c.Mutex("migrate/orders").Do(ctx, func(ctx context.Context, _ client.Token) error {
-			return migrate(ctx, db)
-		})
-		if err != nil {
-			t.Error(err)
-		}
-		func() {
-			err := c.Election("reports").Run(ctx, hostname, func(ctx context.Context, term client.Token) error {
-				return serveReports(ctx) // ctx ends if another replica is about to lead
-			})
-			if err != nil {
-				t.Error(err)
-			}
-		}()
-		func() {
-			err := c.Semaphore("payments-api", 5).Do(ctx, 1, func(ctx context.Context) error {
-				return syncPayments(ctx)
-			})
-			if err != nil {
-				t.Error(err)
-			}
-		}()
-		func() {
-			err := c.Limiter("geo-api", 100.0/60, 10).Wait(ctx)
-			if err != nil {
-				t.Error(err)
-			}
-		}()
-		if got := fmt.Sprint(calls); got != "[migrate serveReports syncPayments]" {
-			t.Errorf("called %s", got)
-		}
-	})
 }
 
 // Of two replicas, only the leader runs the jobs of gocron. When it stops, the other one continues.

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"coordd.dev/client"
 	"coordd.dev/internal/testenv"
@@ -19,12 +20,14 @@ import (
 )
 
 // goSamples returns the Go code of the manual and of the client's package documentation. Samples that are no
-// whole files are functions, with names such as "docs/go.md 2".
+// whole files are bodies of functions, or declarations for them, with names such as "docs/go.md 2". The tests of
+// examples/recipes/go run the last part of docs/recipes.md.
 func goSamples(t *testing.T) (files, functions map[string]string) {
 	t.Helper()
 	files, functions = map[string]string{}, map[string]string{}
-	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md", "docs/services.md"} {
-		for i, block := range goBlock.FindAllStringSubmatch(read(t, page), -1) {
+	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md", "docs/services.md", "docs/recipes.md"} {
+		text, _, _ := strings.Cut(read(t, page), "\n## Go, Python and TypeScript side by side\n")
+		for i, block := range goBlock.FindAllStringSubmatch(text, -1) {
 			if name := goFile.FindStringSubmatch(block[1]); name != nil {
 				files[name[1]] = block[1]
 			} else {
@@ -44,7 +47,7 @@ func goSamples(t *testing.T) (files, functions map[string]string) {
 	return files, functions
 }
 
-// Each sample gets TERM in the middle of its work. It ends in order, and leaves nothing held.
+// Each sample gets TERM in the middle of its work. It waits for the end of that work, and leaves no session behind.
 func TestSamplesStopInOrder(t *testing.T) {
 	testenv.System(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
@@ -59,31 +62,40 @@ func TestSamplesStopInOrder(t *testing.T) {
 	defer db.Stop()
 
 	_, functions := goSamples(t)
-	source := read(t, "test/docs/testdata/samples.go.txt") + "\nvar samples = map[string]func() error{\n"
+	source := read(t, "test/docs/testdata/samples.go.txt")
 	for name, text := range functions {
-		source += fmt.Sprintf("%q: func() error {\n%s},\n", name, text)
+		if strings.HasPrefix(text, "func ") || strings.HasPrefix(text, "type ") {
+			source += text
+			delete(functions, name)
+		} else {
+			source += fmt.Sprintf("func init() { samples[%q] = func() error {\n%s} }\n", name, text)
+		}
 	}
-	program := buildProgram(ctx, t, map[string]string{"main.go": source + "}\n"})
+	program := buildProgram(ctx, t, map[string]string{"main.go": source})
 	node, _ := startNode(t)
-	c, err := client.Dial(ctx, node.Client)
+	c, err := client.Dial(ctx, node.Client, client.WithTTL(time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	jobs := client.NewChan[string](c, "images", 100)
 	jobs.Send("cat.png")
-	for name := range functions {
+	for name, text := range functions {
 		sample := exec.CommandContext(ctx, program, name, db.URL())
 		sample.Env = append(os.Environ(), "COORD_ENDPOINTS="+node.Client)
-		if log, err := stopAt(sample, "working"); err != nil || !strings.Contains(log, "working") {
-			t.Errorf("%s ended with %v:\n%s", name, err, log)
+		want := "the work has ended"
+		if strings.Contains(text, "WithGrace") || strings.Contains(text, ".Work(") {
+			want += " with <nil>"
 		}
-		held, err := exec.CommandContext(ctx, filepath.Join(filepath.Dir(program), "coordctl"), "--endpoints", node.Client, "--timeout", "1m", "get", "locks", "-o", "json").Output()
-		if err != nil || strings.Contains(string(held), `"name"`) {
-			t.Errorf("%s has left locks, error %v:\n%s", name, err, held)
+		if log, err := stopAt(sample, "working"); err != nil || !strings.Contains(log, want) {
+			t.Errorf("%s ended with %v, and must log %q:\n%s", name, err, want, log)
+		}
+		sessions, err := exec.CommandContext(ctx, filepath.Join(filepath.Dir(program), "coordctl"), "--endpoints", node.Client, "--timeout", "1m", "get", "sessions", "-o", "json").Output()
+		if err != nil || strings.Count(string(sessions), `"id"`) != 1 {
+			t.Errorf("after %s, only this test may have a session; error %v:\n%s", name, err, sessions)
 		}
 	}
-	if d, err := c.Describe(ctx, client.KindSemaphore, "gpus"); err != nil || d.Held != 0 || jobs.Len() != 0 || len(functions) < 8 {
-		t.Errorf("after %d samples, %d jobs are left, and the semaphore is %+v, error %v", len(functions), jobs.Len(), d, err)
+	if jobs.Len() != 0 || len(functions) < 14 {
+		t.Errorf("after %d samples, %d jobs are left", len(functions), jobs.Len())
 	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -91,6 +92,18 @@ func TestTermInMidWork(t *testing.T) {
 		if d, err := other.Describe(f.ctx, r.held.Kind, r.held.Name); err == nil && len(d.Holders)+d.Waiting > 0 {
 			t.Errorf("%s has left %+v", r.args, d)
 		}
+	}
+
+	store, err := new(net.ListenConfig).Listen(f.ctx, "tcp", "127.0.0.1:0") // it never answers
+	f.check(err)
+	defer store.Close()
+	writer := f.start("fenced-write", "http://"+store.Addr().String())
+	request, err := store.Accept()
+	f.check(err)
+	defer request.Close()
+	writer.terminate().succeeds()
+	if d, err := other.Describe(f.ctx, client.KindLock, "orders/42"); err == nil && len(d.Holders) > 0 {
+		t.Errorf("fenced-write has left %+v", d)
 	}
 }
 

@@ -7,7 +7,6 @@ In the root of the repository:
 
 import contextlib
 import math
-import signal
 import sys
 from typing import Callable
 
@@ -17,7 +16,6 @@ import recipes
 
 def main(name: str = "", *args: str) -> None:
     """Run the recipe with the given name."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with contextlib.suppress(KeyboardInterrupt), coordd.Client(name="recipe", outage_limit=math.inf) as client:
         known: dict[str, Callable[[], None]] = {
             "run-under-lock": lambda: recipes.run_under_lock(client),

@@ -1,5 +1,6 @@
 """The Python recipes of docs/recipes.md, which explains them."""
 
+import signal
 import time
 import urllib.request
 
@@ -77,6 +78,7 @@ def submit_job(client: coordd.Client, file: str) -> None:
 
 
 def process_jobs(client: coordd.Client) -> None:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # TERM raises KeyboardInterrupt
     pause = 0.0
     for job in client.queue("images", 100):
         try:

@@ -9,7 +9,6 @@ import { closeInput } from "./work.js";
 const [name = "", ...args] = process.argv.slice(2);
 const [argument = ""] = args;
 const client = new Client({ name: "recipe", outageLimit: Infinity });
-const stop = new AbortController();
 const known: Record<string, () => Promise<void>> = {
   "run-under-lock": () => recipes.runUnderLock(client),
   "skip-if-busy": () => recipes.skipIfBusy(client),
@@ -22,10 +21,7 @@ const known: Record<string, () => Promise<void>> = {
   "lead": () => recipes.lead(client, argument),
   "find-leader": () => recipes.findLeader(client),
   "submit-job": () => recipes.submitJob(client, argument),
-  "process-jobs": () => {
-    process.once("SIGTERM", () => stop.abort());
-    return recipes.processJobs(client, stop.signal);
-  },
+  "process-jobs": () => recipes.processJobs(client),
   "limit-rate": () => recipes.limitRate(client, args),
 };
 try {
@@ -33,7 +29,7 @@ try {
   if (!recipe) throw new Error(`name one of the recipes ${Object.keys(known).sort().join(", ")}`);
   await recipe();
 } catch (error) {
-  if (!stop.signal.aborted) throw error;
+  if (!(error instanceof Error && error.name === "AbortError")) throw error;
 } finally {
   closeInput();
   await client.close();

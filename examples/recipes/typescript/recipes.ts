@@ -75,7 +75,10 @@ export async function submitJob(client: Client, file: string) {
   await images.put(file);
 }
 
-export async function processJobs(client: Client, stop: AbortSignal) {
+export async function processJobs(client: Client) {
+  const stopper = new AbortController();
+  const stop = stopper.signal; // it ends this function with an AbortError
+  process.once("SIGTERM", () => stopper.abort());
   let pause = 0;
   for await (const job of client.queue<string>("images", { capacity: 100 }).deliveries({ signal: stop })) {
     try {
