@@ -35,7 +35,7 @@ func newTypeChecker(t *testing.T) *typeChecker {
 		t.Fatal(err)
 	}
 	list := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps",
-		"-f", `{{.ImportPath}} {{.Export}} {{.Dir}} {{join .GoFiles ","}}`, "./test/sim", "./cmd/coordd", "./client/...")
+		"-f", `{{.ImportPath}} {{.Export}} {{.Dir}} {{join .GoFiles ","}}`, "./test/sim", "./cmd/...", "./client/...")
 	list.Dir = root
 	out, err := list.Output()
 	if err != nil {
