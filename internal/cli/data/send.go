@@ -2,6 +2,7 @@ package data
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -171,12 +172,17 @@ func (s *sender) sendAll(ctx context.Context, c *client.Client, values []string)
 func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
 	in := bufio.NewScanner(input.NewReader(s.ReadStdin(ctx)))
 	in.Buffer(nil, core.MaxElement+len("\r\n"))
+	warned := map[string]bool{}
 	for in.Scan() && in.Err() == nil { // after an error, Scan also returns the part of a line
 		if s.sent == 0 && isUTF16(in.Bytes()) {
 			return &app.Failure{
 				Action: s.action, Reason: "line 1 looks like UTF-16 without a byte order mark",
 				Hint: "save it as UTF-8, or send binary data with --raw", Code: app.ExitRefused,
 			}
+		}
+		if doubt := doubtAbout(in.Bytes()); doubt != "" && !warned[doubt] {
+			warned[doubt] = true
+			fmt.Fprintf(s.Log(), "coordctl: %s: line %d %s; such lines are sent as they are\n", s.action, s.sent+1, doubt)
 		}
 		if err := s.send(ctx, c, in.Bytes()); err != nil {
 			return err
@@ -189,6 +195,19 @@ func (s *sender) sendLines(ctx context.Context, c *client.Client) error {
 		return &app.Failure{Action: s.action, Reason: "read stdin: " + err.Error(), Code: app.ExitFailed}
 	}
 	return nil
+}
+
+// doubtAbout returns what the author of a line may not have seen in it, or "". A script may mean it, so it is no error.
+func doubtAbout(line []byte) string {
+	switch visible := bytes.TrimRight(line, " \t"); {
+	case len(visible) == 0:
+		return "is blank"
+	case bytes.ContainsRune(line, '\r'):
+		return "has a carriage return, which alone ends no line"
+	case len(visible) < len(line):
+		return "ends with white space"
+	}
+	return ""
 }
 
 // isUTF16 reports whether every other byte of a line is NUL, and the rest is printable ASCII.
