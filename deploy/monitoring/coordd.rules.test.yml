@@ -36,6 +36,72 @@ tests:
               description: 'None of the nodes in coordd-test is ready. Nobody can take a lock, or renew a lease.'
               runbook: 'docs/monitoring.md#coorddunavailable'
 
+  # All pods of "prod" vanish, while "below" keeps one for an hour. After a day, only the absence of all targets remains.
+  - name: CoorddAbsent
+    interval: 1m
+    input_series:
+      - {series: 'up{job="coordd", cluster="prod", instance="n1:7602"}', values: '1 stale'}
+      - {series: 'up{job="coordd", cluster="below", instance="n1:7602"}', values: '1 stale'}
+      - {series: 'up{job="coordd", cluster="below", instance="n2:7602"}', values: '1x60 stale'}
+    alert_rule_test:
+      - {alertname: CoorddAbsent, eval_time: 3m, exp_alerts: []}
+      - alertname: CoorddAbsent
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {cluster: prod, job: coordd, severity: critical}
+            exp_annotations:
+              summary: 'All nodes of coordd cluster prod are gone'
+              description: 'Prometheus finds no node of cluster prod to scrape. Either none runs, or nobody monitors them.'
+              runbook: 'docs/monitoring.md#coorddabsent'
+      - alertname: CoorddAbsent
+        eval_time: 26h
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: 'All nodes of coordd are gone'
+              description: 'Prometheus finds no node to scrape. Either none runs, or nobody monitors them.'
+              runbook: 'docs/monitoring.md#coorddabsent'
+
+  # In "below" one of two nodes has a backup that is just new enough. "off" has no schedule.
+  - name: CoorddBackupOld
+    interval: 1m
+    input_series:
+      - {series: 'coord_backup_interval_seconds{job="coordd", cluster="prod", instance="n1:7602"}', values: '3600x160'}
+      - {series: 'coord_backup_timestamp_seconds{job="coordd", cluster="prod", instance="n1:7602"}', values: '30x160'}
+      - {series: 'coord_backup_interval_seconds{job="coordd", cluster="below", instance="n1:7602"}', values: '3600x160'}
+      - {series: 'coord_backup_timestamp_seconds{job="coordd", cluster="below", instance="n1:7602"}', values: '90x160'}
+      - {series: 'coord_backup_interval_seconds{job="coordd", cluster="below", instance="n2:7602"}', values: '0x160'}
+      - {series: 'coord_backup_timestamp_seconds{job="coordd", cluster="below", instance="n2:7602"}', values: '0x160'}
+      - {series: 'coord_backup_interval_seconds{job="coordd", cluster="off", instance="n1:7602"}', values: '0x160'}
+      - {series: 'coord_backup_timestamp_seconds{job="coordd", cluster="off", instance="n1:7602"}', values: '0x160'}
+    alert_rule_test:
+      - {alertname: CoorddBackupOld, eval_time: 150m, exp_alerts: []}
+      - alertname: CoorddBackupOld
+        eval_time: 151m
+        exp_alerts:
+          - exp_labels: {cluster: prod, job: coordd, severity: warning}
+            exp_annotations:
+              summary: 'coordd cluster prod has no recent backup'
+              description: 'No node of cluster prod in coordd has written a good backup for more than twice its --backup-interval.'
+              runbook: 'docs/monitoring.md#coorddbackupold'
+
+  # A later attempt of node "below" succeeds.
+  - name: CoorddBackupFails
+    interval: 1m
+    input_series:
+      - {series: 'coord_backup_failing{job="coordd", cluster="prod", instance="n1:7602"}', values: '0 1x20'}
+      - {series: 'coord_backup_failing{job="coordd", cluster="prod", instance="below:7602"}', values: '0 1x14 0x5'}
+    alert_rule_test:
+      - {alertname: CoorddBackupFails, eval_time: 15m, exp_alerts: []}
+      - alertname: CoorddBackupFails
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {cluster: prod, instance: "n1:7602", job: coordd, severity: warning}
+            exp_annotations:
+              summary: 'The backups of coordd node n1:7602 fail'
+              description: 'The scheduled backups of n1:7602 have failed for 15 minutes. coordctl status says why.'
+              runbook: 'docs/monitoring.md#coorddbackupfails'
+
   # Node "below" comes back after almost five minutes.
   - name: CoorddNodeDown
     interval: 1m

@@ -14,6 +14,16 @@ groups:
           description: 'None of the nodes{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in {{ $labels.job }} is ready. Nobody can take a lock, or renew a lease.'
           runbook: docs/monitoring.md#coorddunavailable
 
+      # A pod that is gone is no target, so its "up" ends instead of becoming 0.
+      - alert: CoorddAbsent
+        expr: (max by (job, cluster) (max_over_time(up{job=~"coordd.*"}[1d])) unless on (job, cluster) up{job=~"coordd.*"}) or on () absent(up{job=~"coordd.*"})
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: 'All nodes of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} are gone'
+          description: 'Prometheus finds no node{{ with $labels.cluster }} of cluster {{ . }}{{ end }} to scrape. Either none runs, or nobody monitors them.'
+          runbook: docs/monitoring.md#coorddabsent
+
       - alert: CoorddNodeDown
         expr: up{job=~"coordd.*"} == 0
         for: 5m
@@ -94,6 +104,24 @@ groups:
           summary: 'The disk of coordd node {{ $labels.instance }} is almost full'
           description: 'The file system with the data of {{ $labels.instance }} has only {{ $value | humanizePercentage }} left. The node stops when it cannot write its log.'
           runbook: docs/monitoring.md#coordddiskalmostfull
+
+      - alert: CoorddBackupOld
+        expr: time() - max by (job, cluster) (coord_backup_timestamp_seconds) > 2 * min by (job, cluster) (coord_backup_interval_seconds > 0)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has no recent backup'
+          description: 'No node{{ with $labels.cluster }} of cluster {{ . }}{{ end }} in {{ $labels.job }} has written a good backup for more than twice its --backup-interval.'
+          runbook: docs/monitoring.md#coorddbackupold
+
+      - alert: CoorddBackupFails
+        expr: coord_backup_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The backups of coordd node {{ $labels.instance }} fail'
+          description: 'The scheduled backups of {{ $labels.instance }} have failed for 15 minutes. coordctl status says why.'
+          runbook: docs/monitoring.md#coorddbackupfails
 
       - alert: CoorddCertificateExpires
         expr: coord_certificate_expiry_timestamp_seconds - time() < 14 * 86400 >= 2 * 86400

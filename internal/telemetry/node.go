@@ -26,6 +26,10 @@ type NodeState struct {
 
 	DiskAvailable, DiskSize int64 // of the file system with the data directory, in bytes
 
+	BackupInterval time.Duration // between scheduled backups; 0 if the node writes none
+	BackupTime     time.Time     // when the last good one was taken; zero if there is none
+	BackupFailing  bool          // the last attempt failed
+
 	DroppedLogLines int64 // since the start of the process
 
 	Expiry map[Port]time.Time // when the certificate of each port expires; only of ports with TLS
@@ -84,6 +88,12 @@ func NewNode(mp metric.MeterProvider, read func() NodeState) *Node {
 		func(s *NodeState) int64 { return s.DiskAvailable })
 	gauge("coord.disk.size", "By", "Size of the file system with the data directory.",
 		func(s *NodeState) int64 { return s.DiskSize })
+	gauge("coord.backup.interval", "s", "Time between the scheduled backups of this node; 0 if it writes none.",
+		func(s *NodeState) int64 { return int64(s.BackupInterval / time.Second) })
+	gauge("coord.backup.timestamp", "s", "When the last good scheduled backup of this node was taken, as Unix time; 0 if there is none.",
+		func(s *NodeState) int64 { return unixTime(s.BackupTime) })
+	gauge("coord.backup.failing", "{node}", "1 if the last scheduled backup of this node failed, otherwise 0.",
+		func(s *NodeState) int64 { return oneIf(s.BackupFailing) })
 	dropped := instrument(m.Int64ObservableCounter("coord.log.dropped", metric.WithUnit("{line}"),
 		metric.WithDescription("Lines of this node's own log that were dropped, because its reader stalled or was gone.")))
 	expiry := instrument(m.Int64ObservableGauge("coord.certificate.expiry.timestamp", metric.WithUnit("s"),
