@@ -36,13 +36,13 @@ tests:
               description: 'None of the nodes in coordd-test is ready. Nobody can take a lock, or renew a lease.'
               runbook: 'docs/monitoring.md#coorddunavailable'
 
-  # All pods of "prod" vanish, while "below" keeps one for an hour. After a day, only the absence of all targets remains.
+  # All pods of "prod" vanish, while "below" keeps one.
   - name: CoorddAbsent
     interval: 1m
     input_series:
       - {series: 'up{job="coordd", cluster="prod", instance="n1:7602"}', values: '1 stale'}
       - {series: 'up{job="coordd", cluster="below", instance="n1:7602"}', values: '1 stale'}
-      - {series: 'up{job="coordd", cluster="below", instance="n2:7602"}', values: '1x60 stale'}
+      - {series: 'up{job="coordd", cluster="below", instance="n2:7602"}', values: '1x10'}
     alert_rule_test:
       - {alertname: CoorddAbsent, eval_time: 3m, exp_alerts: []}
       - alertname: CoorddAbsent
@@ -53,8 +53,12 @@ tests:
               summary: 'All nodes of coordd cluster prod are gone'
               description: 'Prometheus finds no node of cluster prod to scrape. Either none runs, or nobody monitors them.'
               runbook: 'docs/monitoring.md#coorddabsent'
+
+  - name: no target at all
+    interval: 1m
+    alert_rule_test:
       - alertname: CoorddAbsent
-        eval_time: 26h
+        eval_time: 3m
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
