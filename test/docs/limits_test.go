@@ -80,7 +80,7 @@ var limitSources = map[string]string{
 	"changes that wait for their commit":  "raftstore.c.MaxUncommittedBytes",
 	"members |":                           "server.maxMembers",
 	"backups that are saved at once":      "server.maxSaves",
-	"state that can be restored":          "machine.MaxSnapshotBytes",
+	"backup to restore, before version 9": "machine.MaxSnapshotBytes",
 	"connections to the client":           "admission.b.Total",
 	"TLS handshake":                       "server.handshakeLimit",
 	"gRPC message":                        "server.maxMessage",

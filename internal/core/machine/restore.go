@@ -14,8 +14,10 @@ import (
 
 // Limits of a restore. They are constants of this version of the machine (rule H1).
 const (
-	// MaxSnapshotBytes limits the size of the snapshot that a restore brings, in bytes.
-	MaxSnapshotBytes = int64(1) << 30
+	// MaxSnapshotBytes limits the size of the snapshot that a restore brings, in bytes, before
+	// versionOfLargeRestores.
+	MaxSnapshotBytes       = int64(1) << 30
+	versionOfLargeRestores = 9
 
 	// MaxPieceBytes limits the size of one piece of the snapshot, in bytes.
 	MaxPieceBytes = 256 << 10
@@ -149,7 +151,8 @@ func (s *stagedSnapshot) hash() uint64 {
 	return sum.Sum64()
 }
 
-// A pieceReader reads the pieces as one stream.
+// A pieceReader reads the pieces as one stream. It removes them, so that they do not stay in memory
+// beside the state that is built from them.
 type pieceReader struct {
 	stage *stagedSnapshot
 	next  pieceNumber
@@ -158,7 +161,7 @@ type pieceReader struct {
 
 func (r *pieceReader) Read(b []byte) (int, error) {
 	for r.rest == "" {
-		p, ok := r.stage.pieces.Get(r.next)
+		p, ok := r.stage.pieces.Delete(r.next)
 		if !ok {
 			return 0, io.EOF
 		}
@@ -169,6 +172,14 @@ func (r *pieceReader) Read(b []byte) (int, error) {
 	r.rest = r.rest[n:]
 	return n, nil
 }
+
+// CanRestore reports whether a version of the machine accepts a snapshot of size bytes.
+func CanRestore(version uint64, size int64) bool {
+	return version >= versionOfLargeRestores || size <= MaxSnapshotBytes
+}
+
+// Restoring reports whether the machine has pieces of a restore.
+func (m *Machine) Restoring() bool { return m.staged.size > 0 }
 
 func (m *Machine) beginRestore(c *RestoreBegin) RestoreResult {
 	if c.ID == "" || len(c.ID) > session.MaxRequestID {
@@ -204,7 +215,7 @@ func (m *Machine) stagePiece(c *RestorePiece) RestoreResult {
 		return RestoreResult{Code: RestoreDone}
 	case c.N > uint64(m.staged.next()):
 		return RestoreResult{Code: RestoreIncomplete}
-	case m.staged.size+int64(len(c.Data)) > MaxSnapshotBytes:
+	case !CanRestore(m.version, m.staged.size+int64(len(c.Data))):
 		return RestoreResult{Code: RestoreTooLarge}
 	}
 	m.staged.pieces.Put(m.staged.next(), piece(c.Data))
