@@ -11,7 +11,8 @@
 // Invariants:
 //
 //  1. A call is refused if no rule allows it, or if any rule denies it. A rule that denies takes
-//     precedence over all others, however general it is.
+//     precedence over all others, however general it is. Only such a rule may have wildcards inside its name,
+//     and it also denies the name that was meant if it has stray white space (pattern.go).
 //  2. Of the rules that allow, only the most specific one for the name applies: a full name takes
 //     precedence over a prefix, a longer prefix over a shorter one, and for the same name a rule
 //     for one kind over a rule for all kinds. A narrow rule can therefore also take away verbs that
@@ -22,6 +23,8 @@
 //  5. A credentials file is accepted as a whole or not at all. While it is faulty or missing, the
 //     rules that were read last stay in force.
 //  6. The package keeps no tokens, only their SHA-256. The file has only these, too.
+//  7. A verb that rules for a prefix allow for the lock and the map NAME is also allowed for the lock and the map
+//     cron/NAME, unless a rule denies it, or a rule for cron/ withholds it or gives the job to another team.
 //
 // There is no background goroutine. [Rights] checks whether the file has changed when it is used, at
 // most once a second.

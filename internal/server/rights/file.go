@@ -57,6 +57,8 @@ type policy struct {
 	tokens       map[hash]tokenOwner
 	certificates map[string]string // principals by the name in their certificates
 	numRules     int
+	warnings     []string
+	cronUsers    []*ruleSet // of the principals that have a rule for names with cronPrefix
 }
 
 type tokenOwner struct {
@@ -105,6 +107,10 @@ type place struct {
 	node *input.Node
 }
 
+func (at place) String() string {
+	return fmt.Sprintf("line %d: %s", at.node.Line, cmp.Or(at.path, "the file"))
+}
+
 func (at place) member(key string) place {
 	return place{strings.TrimPrefix(at.path+"."+key, "."), at.node.Member(key)}
 }
@@ -127,7 +133,7 @@ func (p *parser) errorf(at place, format string, args ...any) {
 		p.unreported++
 		return
 	}
-	p.errs = append(p.errs, fmt.Errorf("line %d: %s: %s", at.node.Line, cmp.Or(at.path, "the file"), fmt.Sprintf(format, args...)))
+	p.errs = append(p.errs, fmt.Errorf("%s: %s", at, fmt.Sprintf(format, args...)))
 }
 
 // checkKeys reports the keys of an object that are not known.
@@ -188,7 +194,11 @@ func (p *parser) principal(at place, in *principalJSON) {
 		}
 		p.policy.certificates[name] = in.Name
 	}
-	p.policy.principals[in.Name] = newRuleSet(p.rules(at, in.Rules))
+	rules := newRuleSet(p.rules(at, in.Rules))
+	p.policy.principals[in.Name] = rules
+	if slices.ContainsFunc(rules.list, func(r rule) bool { return r.isForCron() }) {
+		p.policy.cronUsers = append(p.policy.cronUsers, rules)
+	}
 }
 
 func (p *parser) token(at place, principal string, in tokenJSON) {
@@ -241,15 +251,29 @@ func (p *parser) rules(at place, in []ruleJSON) []rule {
 		seen[k] = i
 		out = append(out, r)
 	}
+	if len(out) < len(in) {
+		return nil // the file is faulty
+	}
+	for i := range out {
+		r, name := &out[i], in[i].Name
+		if meant := intended(r.kind, name); r.deny && (meant != name || hasWildcards(name)) {
+			r.pattern = newPattern(meant)
+		}
+		doubt := r.doubt(name)
+		if doubt == "" && !r.hasEffect(out) {
+			doubt = fmt.Sprintf("%q denies nothing that another rule allows; check its kind, verbs, capitals and slashes", name)
+		}
+		p.warn(at.item("rules", i), doubt)
+	}
 	return out
 }
 
 func (p *parser) rule(at place, in *ruleJSON) (_ rule, ok bool) {
 	p.checkKeys(at, "kind", "name", "verbs", "deny")
-	out := rule{deny: in.Deny}
+	out := rule{deny: in.Deny, line: at.node.Line}
 	before := len(p.errs) + p.unreported
 	if out.kind, ok = parseKind(in.Kind); !ok {
-		p.errorf(at.member("kind"), "%q is not a kind; use lock, semaphore, election, waitgroup, once, cond, map, channel, limiter, session, cluster or *", in.Kind)
+		p.errorf(at.member("kind"), "%q is not a kind; use %s", in.Kind, kindNames)
 	}
 	if out.name, out.prefix = strings.CutSuffix(in.Name, "*"); !out.prefix || out.name != "" {
 		if fault := nameFault(out.name); fault != "" {

@@ -61,8 +61,16 @@ func Open(path string, logger *slog.Logger) (*Rights, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read credentials %s: %w", path, err)
 	}
-	r.current.Store(p)
+	r.use(p)
 	return r, nil
+}
+
+// use puts a policy in force, and logs its first warnings.
+func (r *Rights) use(p *policy) {
+	r.current.Store(p)
+	for _, warning := range p.warnings[:min(len(p.warnings), maxErrors)] {
+		r.logger.Warn("credentials file has a doubtful rule", "file", r.path, "rule", warning, "doubtful_rules", len(p.warnings))
+	}
 }
 
 // An Identity is an authenticated caller. It remembers the token or certificate, for
@@ -126,30 +134,6 @@ func (r *Rights) HasPrincipal(principal string) bool {
 	return ok
 }
 
-// Authorize reports whether the principal may apply a verb to a resource. If not, reason says why, in
-// words for the caller.
-func (r *Rights) Authorize(principal string, v Verb, on Resource) (allowed bool, reason string) {
-	rules, ok := r.policy().principals[principal]
-	if on.Kind > AnyKind || v > Admin {
-		return false, "no rule is about that"
-	}
-	switch {
-	case !ok && principal == "":
-		return false, "the caller is no principal here"
-	case !ok:
-		return false, principal + " is no principal here"
-	}
-	allowed, denied := rules.decide(v, on)
-	switch {
-	case allowed:
-		return true, ""
-	case denied:
-		return false, fmt.Sprintf("a rule of %s denies %s of %s", principal, v, on)
-	default:
-		return false, fmt.Sprintf("no rule of %s allows %s of %s", principal, v, on)
-	}
-}
-
 // Readable returns up to most prefixes and names of objects that the rules of a principal name, and that it
 // may read. They are sorted by name, and no one is part of another. A name in a rule for all kinds comes once
 // for each kind.
@@ -199,7 +183,7 @@ func (r *Rights) reload() {
 		r.logger.Error("credentials file is faulty; the rules that were read last stay in force", "file", r.path, "err", err)
 		return
 	}
-	r.current.Store(p)
+	r.use(p)
 	r.logger.Info("credentials file has changed; the new rules are in force", "file", r.path, "principals", len(p.principals), "rules", p.numRules)
 }
 

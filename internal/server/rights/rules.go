@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"coordd.dev/internal/core"
@@ -70,6 +71,8 @@ func (k Kind) String() string {
 	}
 }
 
+const kindNames = "lock, semaphore, election, waitgroup, once, cond, map, channel, limiter, session, cluster or *"
+
 func parseKind(text string) (Kind, bool) {
 	for k := Kind(1); k <= AnyKind; k++ {
 		if k.String() == fold(text) {
@@ -115,27 +118,57 @@ type rule struct {
 	prefix bool
 	verbs  verbSet
 	deny   bool
+
+	pattern *pattern // the further names of a rule that denies, or nil
+	line    int      // in the file
+}
+
+// String returns the rule as the file has it.
+func (r *rule) String() string {
+	var verbs []string
+	for v := Read; v <= Admin; v++ {
+		if r.verbs.has(v) {
+			verbs = append(verbs, strconv.Quote(v.String()))
+		}
+	}
+	name, deny := r.name, ""
+	if r.prefix {
+		name += "*"
+	}
+	if r.deny {
+		deny = `, "deny": true`
+	}
+	return fmt.Sprintf(`{"kind": %q, "name": %q, "verbs": [%s]%s}`, r.kind, name, strings.Join(verbs, ", "), deny)
 }
 
 // A ruleSet has the rules of one principal, arranged for lookups. It never changes.
 type ruleSet struct {
+	list   []rule
 	byKind [AnyKind + 1]kindRules
 }
 
 // kindRules has the rules for one kind. A decision needs one lookup for the name and one for each
-// different length of a prefix, however many rules there are.
+// different length of a prefix, however many rules there are. Only patterns are tried one by one.
 type kindRules struct {
 	names, prefixes map[string]permission
 	prefixLengths   []int // the longest first
+	patterns        []*rule
 }
 
 // A permission has the verbs that the rules for one name, or one prefix, allow and deny.
-type permission struct{ allow, deny verbSet }
+type permission struct {
+	allow, deny         verbSet
+	allowRule, denyRule *rule
+}
 
 func newRuleSet(list []rule) *ruleSet {
-	out := &ruleSet{}
-	for _, r := range list {
+	out := &ruleSet{list: list}
+	for i := range list {
+		r := &list[i]
 		k := &out.byKind[r.kind]
+		if r.pattern != nil {
+			k.patterns = append(k.patterns, r)
+		}
 		if k.names == nil {
 			k.names, k.prefixes = make(map[string]permission), make(map[string]permission)
 		}
@@ -148,9 +181,9 @@ func newRuleSet(list []rule) *ruleSet {
 		}
 		p := names[r.name]
 		if r.deny {
-			p.deny |= r.verbs
+			p.deny, p.denyRule = p.deny|r.verbs, r
 		} else {
-			p.allow |= r.verbs
+			p.allow, p.allowRule = p.allow|r.verbs, r
 			if r.verbs.has(Admin) {
 				p.allow.add(Read)
 				p.allow.add(Acquire)
@@ -165,24 +198,38 @@ func newRuleSet(list []rule) *ruleSet {
 	return out
 }
 
-// A decision collects the rules that match. It keeps all verbs that any of them denies, and of
-// those that allow something only the most specific.
-type decision struct {
+// A match collects the rules that match a resource. It keeps one that denies the verb, and of those that
+// allow something only the most specific.
+type match struct {
+	verb Verb
 	permission
-	specificity int // of the rule that allow is from; 0 if there is none yet
+	specificity int // of allowRule; 0 if there is none yet
 }
 
-func (d *decision) add(p permission, specificity int) {
-	d.deny |= p.deny
-	if p.allow != 0 && specificity > d.specificity {
-		d.allow, d.specificity = p.allow, specificity
+func (m *match) add(p permission, specificity int) {
+	if p.deny.has(m.verb) {
+		m.denyRule = earlier(m.denyRule, p.denyRule)
+	}
+	if p.allow != 0 && specificity > m.specificity {
+		m.allow, m.allowRule, m.specificity = p.allow, p.allowRule, specificity
 	}
 }
 
-// result returns whether the matching rules allow the verb, and whether one of them denies it.
-func (d *decision) result(v Verb) (allowed, denied bool) {
-	denied = d.deny.has(v)
-	return d.allow.has(v) && !denied, denied
+// result returns whether the matching rules allow the verb, and the rule that decides, if there is one.
+func (m *match) result() (allowed bool, by *rule) {
+	if m.denyRule != nil {
+		return false, m.denyRule
+	}
+	return m.allow.has(m.verb), m.allowRule
+}
+
+// earlier chooses between two rules with the same effect, so that an answer does not depend on the order of
+// a map. a may be nil.
+func earlier(a, b *rule) *rule {
+	if a == nil || cmp.Or(cmp.Compare(b.line, a.line), cmp.Compare(b.name, a.name)) < 0 {
+		return b
+	}
+	return a
 }
 
 // specificity ranks rules: a longer prefix above a shorter one, a full name above all prefixes, and
@@ -198,55 +245,62 @@ func specificity(k Kind, length int, fullName bool) int {
 	return s
 }
 
-// decideName returns whether the rules allow a verb for one name, and whether they deny it.
-func (r *ruleSet) decideName(v Verb, k Kind, name string) (allowed, denied bool) {
-	var d decision
+// decideName returns whether the rules allow a verb for one name, and the rule that decides, if there is one.
+func (r *ruleSet) decideName(v Verb, k Kind, name string) (allowed bool, by *rule) {
+	m := match{verb: v}
 	for _, k := range []Kind{k, AnyKind} {
 		rules := &r.byKind[k]
 		if p, ok := rules.names[name]; ok {
-			d.add(p, specificity(k, len(name), true))
+			m.add(p, specificity(k, len(name), true))
 		}
 		for _, n := range rules.prefixLengths {
 			if n > len(name) {
 				continue
 			}
 			if p, ok := rules.prefixes[name[:n]]; ok {
-				d.add(p, specificity(k, n, false))
+				m.add(p, specificity(k, n, false))
+			}
+		}
+		for _, deny := range rules.patterns {
+			if deny.verbs.has(v) && deny.pattern.matches(name) {
+				return false, deny
 			}
 		}
 	}
-	return d.result(v)
+	return m.result()
 }
 
 // decidePrefix returns whether the rules allow a verb for all names that begin with prefix, and
-// whether they deny it for some of them. AnyKind stands for all kinds of objects that are not optional.
+// the rule that decides. AnyKind stands for all kinds of objects that are not optional.
 //
 // It looks at all rules, because such calls are rare. It may refuse too much, but never allows too
 // much: a rule for all kinds counts as taking a verb away even where a rule for the kind takes
 // precedence.
-func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed, denied bool) {
+func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed bool, by *rule) {
 	if k == AnyKind {
-		allowed = true
 		for each := range core.Kinds() {
 			if each.Optional() {
 				continue // the server leaves them out of the answer instead
 			}
-			a, d := r.decidePrefix(v, Kind(each), prefix)
-			allowed, denied = allowed && a, denied || d
+			if allowed, by = r.decidePrefix(v, Kind(each), prefix); !allowed {
+				break
+			}
 		}
-		return allowed, denied
+		return allowed, by
 	}
-	var d decision
-	withdrawn := false // a rule for some of the names does not allow the verb
+	m := match{verb: v}
+	var withdraws *rule // a rule for some of the names that does not allow the verb
 	narrower := func(p permission) {
-		withdrawn = withdrawn || p.deny.has(v) || p.allow != 0 && !p.allow.has(v)
-		d.deny |= p.deny
+		m.add(p, 0) // only what it denies
+		if p.allow != 0 && !p.allow.has(v) {
+			withdraws = earlier(withdraws, p.allowRule)
+		}
 	}
 	for _, k := range []Kind{k, AnyKind} {
 		for name, p := range r.byKind[k].prefixes {
 			switch {
 			case strings.HasPrefix(prefix, name):
-				d.add(p, specificity(k, len(name), false))
+				m.add(p, specificity(k, len(name), false))
 			case strings.HasPrefix(name, prefix):
 				narrower(p)
 			}
@@ -256,9 +310,16 @@ func (r *ruleSet) decidePrefix(v Verb, k Kind, prefix string) (allowed, denied b
 				narrower(p)
 			}
 		}
+		for _, deny := range r.byKind[k].patterns {
+			if deny.verbs.has(v) && deny.pattern.mayBeginWith(prefix) {
+				return false, deny
+			}
+		}
 	}
-	allowed, denied = d.result(v)
-	return allowed && !withdrawn, denied
+	if allowed, by = m.result(); allowed && withdraws != nil {
+		return false, withdraws
+	}
+	return allowed, by
 }
 
 // readable implements Rights.Readable.
@@ -310,8 +371,8 @@ func (r Resource) isPartOf(whole Resource) bool {
 	return r == whole || whole.Prefix && strings.HasPrefix(r.Name, whole.Name) && (whole.Kind == AnyKind || whole.Kind == r.Kind)
 }
 
-// decide returns whether the rules allow a verb for a resource, and whether they deny it.
-func (r *ruleSet) decide(v Verb, on Resource) (allowed, denied bool) {
+// decide returns whether the rules allow a verb for a resource, and the rule that decides, if there is one.
+func (r *ruleSet) decide(v Verb, on Resource) (allowed bool, by *rule) {
 	if on.Prefix || on.Kind == AnyKind {
 		return r.decidePrefix(v, on.Kind, on.Name)
 	}

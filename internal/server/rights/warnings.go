@@ -1,0 +1,75 @@
+package rights
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// This file finds rules that are valid, but probably do not say what their author meant.
+
+// Warnings returns a line for each doubtful rule of the file that is in force, with its place and what to write
+// instead. The log has them too.
+func (r *Rights) Warnings() []string { return slices.Clone(r.policy().warnings) }
+
+func (p *parser) warn(at place, doubt string) {
+	if doubt != "" {
+		p.policy.warnings = append(p.policy.warnings, at.String()+": "+doubt)
+	}
+}
+
+var (
+	// otherSyntax matches the signs of a regular expression, a variable, a list or a quotation.
+	otherSyntax = regexp.MustCompile(`[$^|\\,"']|(^|/)\.[*+]|\*\+|%$|<\w+>|/\.\.\.$`)
+
+	sessionName = regexp.MustCompile(`^[0-9a-f]{16}$|^[0-9a-f]*\*`)
+)
+
+// doubt returns what is doubtful about a rule by itself, or "". name is as the file has it.
+func (r *rule) doubt(name string) string {
+	meant := intended(r.kind, name)
+	switch {
+	case !r.deny && meant != name:
+		return fmt.Sprintf("the rule applies to %+q exactly as it is written; if you mean %q, write that", name, meant)
+	case r.kind == Session && !sessionName.MatchString(meant):
+		return fmt.Sprintf("%q matches no session; write * or an id of 16 hexadecimal digits", name)
+	case !r.deny && hasWildcards(name):
+		return fmt.Sprintf("%q is taken literally, because a rule that allows has no wildcard but a star at its end; write a rule for each name or prefix", name)
+	case !r.deny:
+		return ""
+	case r.kind == Cluster && !r.verbs.has(Admin), r.kind == Session && r.verbs == 1<<Acquire:
+		return fmt.Sprintf("the rule denies no change of a %s; add the verb admin", r.kind)
+	case otherSyntax.MatchString(wildcards.ReplaceAllString(meant, "*")):
+		return fmt.Sprintf("%q is not read as a regular expression, a variable or a list; use *, ?, [a-z] or {a,b}", name)
+	case r.kind != AnyKind && strings.HasPrefix(meant, r.kind.String()+"/"):
+		return fmt.Sprintf("%q denies only names that begin with %s/; leave that out if you mean the kind", name, r.kind)
+	case meant != name:
+		return fmt.Sprintf("%+q also denies %q; write that instead", name, meant)
+	}
+	return ""
+}
+
+// takesFrom reports whether a deny rule may take something away that another rule allows.
+func (r *rule) takesFrom(allow *rule) bool {
+	switch {
+	case allow.deny, r.kind != allow.kind && r.kind != AnyKind && allow.kind != AnyKind, r.verbs&allow.verbs == 0 && !allow.verbs.has(Admin):
+		return false
+	case r.pattern != nil && (r.pattern.matches(allow.name) || allow.prefix && r.pattern.mayBeginWith(allow.name)):
+		return true
+	}
+	overlaps := func(name string) bool {
+		return name == allow.name || allow.prefix && strings.HasPrefix(name, allow.name) || r.prefix && strings.HasPrefix(allow.name, name)
+	}
+	return overlaps(r.name) || overlaps(strings.TrimPrefix(r.name, cronPrefix))
+}
+
+// hasEffect reports whether a rule allows something, or denies something that one of the others allows.
+func (r *rule) hasEffect(others []rule) bool {
+	for i := range others {
+		if !r.deny || r.takesFrom(&others[i]) {
+			return true
+		}
+	}
+	return false
+}
