@@ -103,6 +103,7 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 		coordv1.ClusterService_Status_FullMethodName,
 		coordv1.ClusterService_TransferLeader_FullMethodName,
 		coordv1.ElectionService_GetLeader_FullMethodName,
+		coordv1.InspectService_CheckRight_FullMethodName,
 		coordv1.InspectService_DescribeObject_FullMethodName,
 		coordv1.InspectService_ExplainObject_FullMethodName,
 		coordv1.InspectService_GetHistory_FullMethodName,

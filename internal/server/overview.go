@@ -169,12 +169,18 @@ func explainPage(view machine.View, on core.Object, page machine.Page, past []re
 }
 
 // SearchSessions implements coordv1.OverviewServiceServer.
-func (o *overview) SearchSessions(_ context.Context, req *coordv1.SearchSessionsRequest) (*coordv1.SearchSessionsResponse, error) {
+func (o *overview) SearchSessions(ctx context.Context, req *coordv1.SearchSessionsRequest) (*coordv1.SearchSessionsResponse, error) {
 	page, err := parsePage("search sessions", "", req.GetOffset(), req.GetLimit(), searchMost)
 	if err != nil {
 		return nil, err
 	}
 	view, matches := o.view(), protocol.SessionMatcher(protocol.Clip(req.GetContains(), core.MaxMetadata))
+	if principal, ok := admission.PrincipalFilter(ctx, req); ok {
+		contains := matches
+		matches = func(id core.SessionID, who string) bool {
+			return protocol.PrincipalOf(who) == principal && (contains == nil || contains(id, who))
+		}
+	}
 	out := &coordv1.SearchSessionsResponse{Index: view.Index()}
 	var found []machine.SessionInfo
 	if id := core.SessionID(req.GetSessionId()); id == 0 {

@@ -66,6 +66,7 @@ http:
     - {selector: coord.v1.InspectService.GetHistory, get: "/v1/objects:history"}
     - {selector: coord.v1.InspectService.GetWaitGraph, get: "/v1/objects:waits"}
     - {selector: coord.v1.InspectService.Watch, get: "/v1/objects:watch"}
+    - {selector: coord.v1.InspectService.CheckRight, get: "/v1/rights:check"}
 
     - {selector: coord.v1.OverviewService.SearchObjects, get: "/v1/overview/objects"}
     - {selector: coord.v1.OverviewService.GetObject, get: "/v1/overview/object"}

@@ -1665,6 +1665,148 @@ func (x *ObjectChange) GetData() []byte {
 	return nil
 }
 
+type CheckRightRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If it is not set, the caller. To ask about another one, the caller needs admin for the cluster.
+	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
+	// "read", "acquire" or "admin".
+	Verb string `protobuf:"bytes,2,opt,name=verb,proto3" json:"verb,omitempty"`
+	// As errors and the audit log write it: a kind, a slash, and a name or a prefix that ends with a
+	// star, such as "lock/deploy/prod". A kind alone stands for all its names.
+	Resource      string `protobuf:"bytes,3,opt,name=resource,proto3" json:"resource,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRightRequest) Reset() {
+	*x = CheckRightRequest{}
+	mi := &file_coord_v1_inspect_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRightRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRightRequest) ProtoMessage() {}
+
+func (x *CheckRightRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_inspect_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRightRequest.ProtoReflect.Descriptor instead.
+func (*CheckRightRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_inspect_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *CheckRightRequest) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *CheckRightRequest) GetVerb() string {
+	if x != nil {
+		return x.Verb
+	}
+	return ""
+}
+
+func (x *CheckRightRequest) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+type CheckRightResponse struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Allowed   bool                   `protobuf:"varint,1,opt,name=allowed,proto3" json:"allowed,omitempty"`
+	Principal string                 `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
+	// Why, in words for people.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The rule that decides, as JSON, and its line in the file. They are not set if no rule matches.
+	Rule          string `protobuf:"bytes,4,opt,name=rule,proto3" json:"rule,omitempty"`
+	Line          int32  `protobuf:"varint,5,opt,name=line,proto3" json:"line,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckRightResponse) Reset() {
+	*x = CheckRightResponse{}
+	mi := &file_coord_v1_inspect_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckRightResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckRightResponse) ProtoMessage() {}
+
+func (x *CheckRightResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_inspect_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckRightResponse.ProtoReflect.Descriptor instead.
+func (*CheckRightResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_inspect_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *CheckRightResponse) GetAllowed() bool {
+	if x != nil {
+		return x.Allowed
+	}
+	return false
+}
+
+func (x *CheckRightResponse) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *CheckRightResponse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *CheckRightResponse) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
+func (x *CheckRightResponse) GetLine() int32 {
+	if x != nil {
+		return x.Line
+	}
+	return 0
+}
+
 var File_coord_v1_inspect_proto protoreflect.FileDescriptor
 
 const file_coord_v1_inspect_proto_rawDesc = "" +
@@ -1789,7 +1931,17 @@ const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\n" +
 	"end_reason\x18\x0e \x01(\x0e2\x13.coord.v1.EndReasonR\tendReason\x12\x10\n" +
 	"\x03key\x18\x0f \x01(\fR\x03key\x12\x12\n" +
-	"\x04data\x18\x10 \x01(\fR\x04data*\x8c\x02\n" +
+	"\x04data\x18\x10 \x01(\fR\x04data\"a\n" +
+	"\x11CheckRightRequest\x12\x1c\n" +
+	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x12\n" +
+	"\x04verb\x18\x02 \x01(\tR\x04verb\x12\x1a\n" +
+	"\bresource\x18\x03 \x01(\tR\bresource\"\x8c\x01\n" +
+	"\x12CheckRightResponse\x12\x18\n" +
+	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x1c\n" +
+	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04rule\x18\x04 \x01(\tR\x04rule\x12\x12\n" +
+	"\x04line\x18\x05 \x01(\x05R\x04line*\x8c\x02\n" +
 	"\tEndReason\x12\x1a\n" +
 	"\x16END_REASON_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13END_REASON_RELEASED\x10\x01\x12\x16\n" +
@@ -1819,7 +1971,7 @@ const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\x12CHANGE_TYPE_CLOSED\x10\b\x12\x13\n" +
 	"\x0fCHANGE_TYPE_CUT\x10\t\x12\x17\n" +
 	"\x13CHANGE_TYPE_REMOVED\x10\n" +
-	"2\xf0\x03\n" +
+	"2\xbe\x04\n" +
 	"\x0eInspectService\x12O\n" +
 	"\vListObjects\x12\x1c.coord.v1.ListObjectsRequest\x1a\x1d.coord.v1.ListObjectsResponse\"\x03\x90\x02\x01\x12X\n" +
 	"\x0eDescribeObject\x12\x1f.coord.v1.DescribeObjectRequest\x1a .coord.v1.DescribeObjectResponse\"\x03\x90\x02\x01\x12U\n" +
@@ -1827,7 +1979,9 @@ const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\n" +
 	"GetHistory\x12\x1b.coord.v1.GetHistoryRequest\x1a\x1c.coord.v1.GetHistoryResponse\"\x03\x90\x02\x01\x12R\n" +
 	"\fGetWaitGraph\x12\x1d.coord.v1.GetWaitGraphRequest\x1a\x1e.coord.v1.GetWaitGraphResponse\"\x03\x90\x02\x01\x12:\n" +
-	"\x05Watch\x12\x16.coord.v1.WatchRequest\x1a\x17.coord.v1.WatchResponse0\x01B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
+	"\x05Watch\x12\x16.coord.v1.WatchRequest\x1a\x17.coord.v1.WatchResponse0\x01\x12L\n" +
+	"\n" +
+	"CheckRight\x12\x1b.coord.v1.CheckRightRequest\x1a\x1c.coord.v1.CheckRightResponse\"\x03\x90\x02\x01B!Z\x1fcoordd.dev/api/coord/v1;coordv1b\x06proto3"
 
 var (
 	file_coord_v1_inspect_proto_rawDescOnce sync.Once
@@ -1842,7 +1996,7 @@ func file_coord_v1_inspect_proto_rawDescGZIP() []byte {
 }
 
 var file_coord_v1_inspect_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_coord_v1_inspect_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_coord_v1_inspect_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_coord_v1_inspect_proto_goTypes = []any{
 	(EndReason)(0),                 // 0: coord.v1.EndReason
 	(WaitGraphEdgeType)(0),         // 1: coord.v1.WaitGraphEdgeType
@@ -1865,54 +2019,56 @@ var file_coord_v1_inspect_proto_goTypes = []any{
 	(*WatchRequest)(nil),           // 18: coord.v1.WatchRequest
 	(*WatchResponse)(nil),          // 19: coord.v1.WatchResponse
 	(*ObjectChange)(nil),           // 20: coord.v1.ObjectChange
-	(Kind)(0),                      // 21: coord.v1.Kind
-	(*Party)(nil),                  // 22: coord.v1.Party
-	(ObjectState)(0),               // 23: coord.v1.ObjectState
-	(*TokenBucket)(nil),            // 24: coord.v1.TokenBucket
-	(*Description)(nil),            // 25: coord.v1.Description
-	(*durationpb.Duration)(nil),    // 26: google.protobuf.Duration
-	(*Who)(nil),                    // 27: coord.v1.Who
-	(*timestamppb.Timestamp)(nil),  // 28: google.protobuf.Timestamp
-	(*Ref)(nil),                    // 29: coord.v1.Ref
+	(*CheckRightRequest)(nil),      // 21: coord.v1.CheckRightRequest
+	(*CheckRightResponse)(nil),     // 22: coord.v1.CheckRightResponse
+	(Kind)(0),                      // 23: coord.v1.Kind
+	(*Party)(nil),                  // 24: coord.v1.Party
+	(ObjectState)(0),               // 25: coord.v1.ObjectState
+	(*TokenBucket)(nil),            // 26: coord.v1.TokenBucket
+	(*Description)(nil),            // 27: coord.v1.Description
+	(*durationpb.Duration)(nil),    // 28: google.protobuf.Duration
+	(*Who)(nil),                    // 29: coord.v1.Who
+	(*timestamppb.Timestamp)(nil),  // 30: google.protobuf.Timestamp
+	(*Ref)(nil),                    // 31: coord.v1.Ref
 }
 var file_coord_v1_inspect_proto_depIdxs = []int32{
-	21, // 0: coord.v1.ListObjectsRequest.kind:type_name -> coord.v1.Kind
+	23, // 0: coord.v1.ListObjectsRequest.kind:type_name -> coord.v1.Kind
 	5,  // 1: coord.v1.ListObjectsResponse.objects:type_name -> coord.v1.ObjectSummary
-	21, // 2: coord.v1.ObjectSummary.kind:type_name -> coord.v1.Kind
-	22, // 3: coord.v1.ObjectSummary.holder:type_name -> coord.v1.Party
-	23, // 4: coord.v1.ObjectSummary.state:type_name -> coord.v1.ObjectState
-	24, // 5: coord.v1.ObjectSummary.bucket:type_name -> coord.v1.TokenBucket
-	21, // 6: coord.v1.DescribeObjectRequest.kind:type_name -> coord.v1.Kind
-	25, // 7: coord.v1.DescribeObjectResponse.description:type_name -> coord.v1.Description
-	21, // 8: coord.v1.ExplainObjectRequest.kind:type_name -> coord.v1.Kind
-	25, // 9: coord.v1.ExplainObjectResponse.description:type_name -> coord.v1.Description
+	23, // 2: coord.v1.ObjectSummary.kind:type_name -> coord.v1.Kind
+	24, // 3: coord.v1.ObjectSummary.holder:type_name -> coord.v1.Party
+	25, // 4: coord.v1.ObjectSummary.state:type_name -> coord.v1.ObjectState
+	26, // 5: coord.v1.ObjectSummary.bucket:type_name -> coord.v1.TokenBucket
+	23, // 6: coord.v1.DescribeObjectRequest.kind:type_name -> coord.v1.Kind
+	27, // 7: coord.v1.DescribeObjectResponse.description:type_name -> coord.v1.Description
+	23, // 8: coord.v1.ExplainObjectRequest.kind:type_name -> coord.v1.Kind
+	27, // 9: coord.v1.ExplainObjectResponse.description:type_name -> coord.v1.Description
 	10, // 10: coord.v1.ExplainObjectResponse.hold_times:type_name -> coord.v1.HoldTimes
-	26, // 11: coord.v1.ExplainObjectResponse.expected_waits:type_name -> google.protobuf.Duration
-	26, // 12: coord.v1.ExplainObjectResponse.expected_wait_of_next:type_name -> google.protobuf.Duration
-	26, // 13: coord.v1.HoldTimes.median:type_name -> google.protobuf.Duration
-	26, // 14: coord.v1.HoldTimes.p90:type_name -> google.protobuf.Duration
-	26, // 15: coord.v1.HoldTimes.longest:type_name -> google.protobuf.Duration
-	21, // 16: coord.v1.GetHistoryRequest.kind:type_name -> coord.v1.Kind
+	28, // 11: coord.v1.ExplainObjectResponse.expected_waits:type_name -> google.protobuf.Duration
+	28, // 12: coord.v1.ExplainObjectResponse.expected_wait_of_next:type_name -> google.protobuf.Duration
+	28, // 13: coord.v1.HoldTimes.median:type_name -> google.protobuf.Duration
+	28, // 14: coord.v1.HoldTimes.p90:type_name -> google.protobuf.Duration
+	28, // 15: coord.v1.HoldTimes.longest:type_name -> google.protobuf.Duration
+	23, // 16: coord.v1.GetHistoryRequest.kind:type_name -> coord.v1.Kind
 	13, // 17: coord.v1.GetHistoryResponse.holds:type_name -> coord.v1.PastHold
-	27, // 18: coord.v1.PastHold.who:type_name -> coord.v1.Who
-	26, // 19: coord.v1.PastHold.held:type_name -> google.protobuf.Duration
+	29, // 18: coord.v1.PastHold.who:type_name -> coord.v1.Who
+	28, // 19: coord.v1.PastHold.held:type_name -> google.protobuf.Duration
 	0,  // 20: coord.v1.PastHold.end_reason:type_name -> coord.v1.EndReason
-	28, // 21: coord.v1.PastHold.ended:type_name -> google.protobuf.Timestamp
-	21, // 22: coord.v1.GetWaitGraphRequest.kind:type_name -> coord.v1.Kind
+	30, // 21: coord.v1.PastHold.ended:type_name -> google.protobuf.Timestamp
+	23, // 22: coord.v1.GetWaitGraphRequest.kind:type_name -> coord.v1.Kind
 	16, // 23: coord.v1.GetWaitGraphResponse.calls:type_name -> coord.v1.WaitGraphCall
 	17, // 24: coord.v1.GetWaitGraphResponse.edges:type_name -> coord.v1.WaitGraphEdge
-	22, // 25: coord.v1.WaitGraphCall.party:type_name -> coord.v1.Party
-	29, // 26: coord.v1.WaitGraphCall.objects:type_name -> coord.v1.Ref
+	24, // 25: coord.v1.WaitGraphCall.party:type_name -> coord.v1.Party
+	31, // 26: coord.v1.WaitGraphCall.objects:type_name -> coord.v1.Ref
 	1,  // 27: coord.v1.WaitGraphEdge.type:type_name -> coord.v1.WaitGraphEdgeType
-	29, // 28: coord.v1.WaitGraphEdge.on:type_name -> coord.v1.Ref
-	21, // 29: coord.v1.WatchRequest.kind:type_name -> coord.v1.Kind
+	31, // 28: coord.v1.WaitGraphEdge.on:type_name -> coord.v1.Ref
+	23, // 29: coord.v1.WatchRequest.kind:type_name -> coord.v1.Kind
 	20, // 30: coord.v1.WatchResponse.changes:type_name -> coord.v1.ObjectChange
-	25, // 31: coord.v1.WatchResponse.present:type_name -> coord.v1.Description
+	27, // 31: coord.v1.WatchResponse.present:type_name -> coord.v1.Description
 	2,  // 32: coord.v1.ObjectChange.type:type_name -> coord.v1.ChangeType
-	21, // 33: coord.v1.ObjectChange.kind:type_name -> coord.v1.Kind
-	27, // 34: coord.v1.ObjectChange.who:type_name -> coord.v1.Who
-	26, // 35: coord.v1.ObjectChange.waited:type_name -> google.protobuf.Duration
-	26, // 36: coord.v1.ObjectChange.held:type_name -> google.protobuf.Duration
+	23, // 33: coord.v1.ObjectChange.kind:type_name -> coord.v1.Kind
+	29, // 34: coord.v1.ObjectChange.who:type_name -> coord.v1.Who
+	28, // 35: coord.v1.ObjectChange.waited:type_name -> google.protobuf.Duration
+	28, // 36: coord.v1.ObjectChange.held:type_name -> google.protobuf.Duration
 	0,  // 37: coord.v1.ObjectChange.end_reason:type_name -> coord.v1.EndReason
 	3,  // 38: coord.v1.InspectService.ListObjects:input_type -> coord.v1.ListObjectsRequest
 	6,  // 39: coord.v1.InspectService.DescribeObject:input_type -> coord.v1.DescribeObjectRequest
@@ -1920,14 +2076,16 @@ var file_coord_v1_inspect_proto_depIdxs = []int32{
 	11, // 41: coord.v1.InspectService.GetHistory:input_type -> coord.v1.GetHistoryRequest
 	14, // 42: coord.v1.InspectService.GetWaitGraph:input_type -> coord.v1.GetWaitGraphRequest
 	18, // 43: coord.v1.InspectService.Watch:input_type -> coord.v1.WatchRequest
-	4,  // 44: coord.v1.InspectService.ListObjects:output_type -> coord.v1.ListObjectsResponse
-	7,  // 45: coord.v1.InspectService.DescribeObject:output_type -> coord.v1.DescribeObjectResponse
-	9,  // 46: coord.v1.InspectService.ExplainObject:output_type -> coord.v1.ExplainObjectResponse
-	12, // 47: coord.v1.InspectService.GetHistory:output_type -> coord.v1.GetHistoryResponse
-	15, // 48: coord.v1.InspectService.GetWaitGraph:output_type -> coord.v1.GetWaitGraphResponse
-	19, // 49: coord.v1.InspectService.Watch:output_type -> coord.v1.WatchResponse
-	44, // [44:50] is the sub-list for method output_type
-	38, // [38:44] is the sub-list for method input_type
+	21, // 44: coord.v1.InspectService.CheckRight:input_type -> coord.v1.CheckRightRequest
+	4,  // 45: coord.v1.InspectService.ListObjects:output_type -> coord.v1.ListObjectsResponse
+	7,  // 46: coord.v1.InspectService.DescribeObject:output_type -> coord.v1.DescribeObjectResponse
+	9,  // 47: coord.v1.InspectService.ExplainObject:output_type -> coord.v1.ExplainObjectResponse
+	12, // 48: coord.v1.InspectService.GetHistory:output_type -> coord.v1.GetHistoryResponse
+	15, // 49: coord.v1.InspectService.GetWaitGraph:output_type -> coord.v1.GetWaitGraphResponse
+	19, // 50: coord.v1.InspectService.Watch:output_type -> coord.v1.WatchResponse
+	22, // 51: coord.v1.InspectService.CheckRight:output_type -> coord.v1.CheckRightResponse
+	45, // [45:52] is the sub-list for method output_type
+	38, // [38:45] is the sub-list for method input_type
 	38, // [38:38] is the sub-list for extension type_name
 	38, // [38:38] is the sub-list for extension extendee
 	0,  // [0:38] is the sub-list for field type_name
@@ -1946,7 +2104,7 @@ func file_coord_v1_inspect_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_inspect_proto_rawDesc), len(file_coord_v1_inspect_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

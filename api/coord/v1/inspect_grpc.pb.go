@@ -25,6 +25,7 @@ const (
 	InspectService_GetHistory_FullMethodName     = "/coord.v1.InspectService/GetHistory"
 	InspectService_GetWaitGraph_FullMethodName   = "/coord.v1.InspectService/GetWaitGraph"
 	InspectService_Watch_FullMethodName          = "/coord.v1.InspectService/Watch"
+	InspectService_CheckRight_FullMethodName     = "/coord.v1.InspectService/CheckRight"
 )
 
 // InspectServiceClient is the client API for InspectService service.
@@ -52,6 +53,8 @@ type InspectServiceClient interface {
 	// Watch sends the changes of one object, or of all objects of a kind, in order. It ends only with
 	// an error; call it again with the last revision.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
+	// CheckRight says whether the leader's credentials file gives a principal a right, and by which rule.
+	CheckRight(ctx context.Context, in *CheckRightRequest, opts ...grpc.CallOption) (*CheckRightResponse, error)
 }
 
 type inspectServiceClient struct {
@@ -131,6 +134,16 @@ func (c *inspectServiceClient) Watch(ctx context.Context, in *WatchRequest, opts
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type InspectService_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 
+func (c *inspectServiceClient) CheckRight(ctx context.Context, in *CheckRightRequest, opts ...grpc.CallOption) (*CheckRightResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckRightResponse)
+	err := c.cc.Invoke(ctx, InspectService_CheckRight_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // InspectServiceServer is the server API for InspectService service.
 // All implementations must embed UnimplementedInspectServiceServer
 // for forward compatibility.
@@ -156,6 +169,8 @@ type InspectServiceServer interface {
 	// Watch sends the changes of one object, or of all objects of a kind, in order. It ends only with
 	// an error; call it again with the last revision.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
+	// CheckRight says whether the leader's credentials file gives a principal a right, and by which rule.
+	CheckRight(context.Context, *CheckRightRequest) (*CheckRightResponse, error)
 	mustEmbedUnimplementedInspectServiceServer()
 }
 
@@ -183,6 +198,9 @@ func (UnimplementedInspectServiceServer) GetWaitGraph(context.Context, *GetWaitG
 }
 func (UnimplementedInspectServiceServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
+}
+func (UnimplementedInspectServiceServer) CheckRight(context.Context, *CheckRightRequest) (*CheckRightResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckRight not implemented")
 }
 func (UnimplementedInspectServiceServer) mustEmbedUnimplementedInspectServiceServer() {}
 func (UnimplementedInspectServiceServer) testEmbeddedByValue()                        {}
@@ -306,6 +324,24 @@ func _InspectService_Watch_Handler(srv interface{}, stream grpc.ServerStream) er
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type InspectService_WatchServer = grpc.ServerStreamingServer[WatchResponse]
 
+func _InspectService_CheckRight_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckRightRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InspectServiceServer).CheckRight(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: InspectService_CheckRight_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InspectServiceServer).CheckRight(ctx, req.(*CheckRightRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // InspectService_ServiceDesc is the grpc.ServiceDesc for InspectService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -332,6 +368,10 @@ var InspectService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetWaitGraph",
 			Handler:    _InspectService_GetWaitGraph_Handler,
+		},
+		{
+			MethodName: "CheckRight",
+			Handler:    _InspectService_CheckRight_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

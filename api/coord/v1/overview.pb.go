@@ -435,15 +435,18 @@ func (x *GetObjectResponse) GetDeadLetters() int64 {
 
 type SearchSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A part of the client's name, of a value of its metadata, or of the id in 16 hexadecimal digits.
-	// Capitals of ASCII do not matter.
+	// A part of the client's name or principal, of a value of its metadata, or of the id in 16
+	// hexadecimal digits. Capitals of ASCII do not matter.
 	Contains string `protobuf:"bytes,1,opt,name=contains,proto3" json:"contains,omitempty"`
 	// If it is set, only this session. It may be that of a Redis client.
 	SessionId uint64 `protobuf:"varint,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The number of matching sessions to skip.
 	Offset int32 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	// At most 200. If it is not set, 50.
-	Limit         int32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit int32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	// As in ListSessionsRequest.
+	Principal     string `protobuf:"bytes,5,opt,name=principal,proto3" json:"principal,omitempty"`
+	Own           bool   `protobuf:"varint,6,opt,name=own,proto3" json:"own,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +507,20 @@ func (x *SearchSessionsRequest) GetLimit() int32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *SearchSessionsRequest) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *SearchSessionsRequest) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
 }
 
 type SearchSessionsResponse struct {
@@ -1409,13 +1426,15 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\ahistory\x18\x02 \x03(\v2\x12.coord.v1.PastHoldR\ahistory\x12,\n" +
 	"\x03now\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x12B\n" +
 	"\x12first_dead_letters\x18\x04 \x03(\v2\x14.coord.v1.DeadLetterR\x10firstDeadLetters\x12!\n" +
-	"\fdead_letters\x18\x05 \x01(\x03R\vdeadLetters\"\x80\x01\n" +
+	"\fdead_letters\x18\x05 \x01(\x03R\vdeadLetters\"\xb0\x01\n" +
 	"\x15SearchSessionsRequest\x12\x1a\n" +
 	"\bcontains\x18\x01 \x01(\tR\bcontains\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x02 \x01(\x04R\tsessionId\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x05R\x06offset\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\x05R\x05limit\"s\n" +
+	"\x05limit\x18\x04 \x01(\x05R\x05limit\x12\x1c\n" +
+	"\tprincipal\x18\x05 \x01(\tR\tprincipal\x12\x10\n" +
+	"\x03own\x18\x06 \x01(\bR\x03own\"s\n" +
 	"\x16SearchSessionsResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12-\n" +
 	"\bsessions\x18\x02 \x03(\v2\x11.coord.v1.SessionR\bsessions\x12\x14\n" +

@@ -1340,9 +1340,12 @@ func (x *Attach) GetReplacesSecret() []byte {
 
 // Who describes the client of a session to people, with at most 4 KiB.
 type Who struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Metadata      map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Metadata map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The principal that opened the session, if it has one. The cluster sets it, and ignores what a
+	// client sends. If it needs room, the longest other texts give way.
+	Principal     string `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1389,6 +1392,13 @@ func (x *Who) GetMetadata() map[string]string {
 		return x.Metadata
 	}
 	return nil
+}
+
+func (x *Who) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
 }
 
 // SeqRange contains all seqs from first to last.
@@ -4230,7 +4240,8 @@ type Outcome struct {
 	Description *Description `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
 	// For GRANTED after a wait: the trace context of the previous hold, if it had one.
 	WaitedFor []byte `protobuf:"bytes,7,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
-	// The received element, the result of a once, or the value of a map.
+	// The received element, the result of a once, or the value of a map. For FORBIDDEN a text that
+	// names the principal and the missing right; it may be empty after the client has attached again.
 	Data []byte `protobuf:"bytes,8,opt,name=data,proto3" json:"data,omitempty"`
 	// For LOAD and RANGE.
 	Entries *MapEntries `protobuf:"bytes,9,opt,name=entries,proto3" json:"entries,omitempty"`
@@ -5521,7 +5532,11 @@ type ListSessionsRequest struct {
 	// some of them without who if the answer would become too large.
 	PageSize int32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// The next_page_token of the previous page.
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// If it is set, only the sessions of this principal.
+	Principal string `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
+	// Only the sessions of the caller's principal, for which it needs no rule. It overrides principal.
+	Own           bool `protobuf:"varint,4,opt,name=own,proto3" json:"own,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5568,6 +5583,20 @@ func (x *ListSessionsRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListSessionsRequest) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *ListSessionsRequest) GetOwn() bool {
+	if x != nil {
+		return x.Own
+	}
+	return false
 }
 
 // ListSessionsResponse lists the sessions at one log entry, in the order of their ids.
@@ -5853,10 +5882,11 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x03who\x18\a \x01(\v2\r.coord.v1.WhoR\x03who\x12\x1f\n" +
 	"\vreplaces_id\x18\b \x01(\x04R\n" +
 	"replacesId\x12'\n" +
-	"\x0freplaces_secret\x18\t \x01(\fR\x0ereplacesSecret\"\x8f\x01\n" +
+	"\x0freplaces_secret\x18\t \x01(\fR\x0ereplacesSecret\"\xad\x01\n" +
 	"\x03Who\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x127\n" +
-	"\bmetadata\x18\x02 \x03(\v2\x1b.coord.v1.Who.MetadataEntryR\bmetadata\x1a;\n" +
+	"\bmetadata\x18\x02 \x03(\v2\x1b.coord.v1.Who.MetadataEntryR\bmetadata\x12\x1c\n" +
+	"\tprincipal\x18\x03 \x01(\tR\tprincipal\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"4\n" +
@@ -6166,11 +6196,13 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\tR\trequestId\"\x14\n" +
-	"\x12CancelCallResponse\"Q\n" +
+	"\x12CancelCallResponse\"\x81\x01\n" +
 	"\x13ListSessionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x83\x01\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12\x1c\n" +
+	"\tprincipal\x18\x03 \x01(\tR\tprincipal\x12\x10\n" +
+	"\x03own\x18\x04 \x01(\bR\x03own\"\x83\x01\n" +
 	"\x14ListSessionsResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12-\n" +
 	"\bsessions\x18\x02 \x03(\v2\x11.coord.v1.SessionR\bsessions\x12&\n" +

@@ -152,6 +152,7 @@ var paths = map[string]string{
 	"InspectService/DescribeObject":      "GET /v1/objects:describe?kind=lock&name=x",
 	"InspectService/ExplainObject":       "GET /v1/objects:explain?kind=KIND_LOCK&name=x",
 	"InspectService/GetHistory":          "GET /v1/objects:history?kind=lock&name=x",
+	"InspectService/CheckRight":          "GET /v1/rights:check?verb=read&resource=lock/x",
 	"InspectService/GetWaitGraph":        "GET /v1/objects:waits?kind=lock&name=x",
 	"InspectService/Watch":               "GET /v1/objects:watch?kind=lock&name=x",
 	"OverviewService/SearchObjects":      "GET /v1/overview/objects?contains=x",

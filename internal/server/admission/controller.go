@@ -90,6 +90,9 @@ func (c *Controller) unauthenticated(caller *Caller, method, why string) error {
 // permit refuses a call if the caller lacks a permission. The node that serves the call checks
 // this.
 func (c *Controller) permit(ctx context.Context, method string, rule MethodRule, req any) ([]Permission, error) {
+	if c.isAboutCaller(ctx, req) {
+		return nil, nil
+	}
 	permissions := rule.permissions
 	if rule.permissionsFor != nil {
 		if permissions = rule.permissionsFor(req); len(permissions) == 0 {
@@ -237,8 +240,8 @@ func CallerOf(ctx context.Context) *Caller {
 	return caller
 }
 
-// principalOf returns the principal of a call, or "" if the client has none.
-func principalOf(ctx context.Context) string {
+// PrincipalOf returns the principal of a call, or "" if the client has none.
+func PrincipalOf(ctx context.Context) string {
 	if caller := CallerOf(ctx); caller != nil {
 		return caller.identity.Principal
 	}
@@ -264,7 +267,7 @@ func SetDetail(ctx context.Context, detail string) {
 // no use to another principal on any node: the log and the state machine have only the result.
 // Without a principal the secret stays as it is.
 func BindSecret(ctx context.Context, secret machine.Secret) machine.Secret {
-	principal := principalOf(ctx)
+	principal := PrincipalOf(ctx)
 	if principal == "" {
 		return secret
 	}

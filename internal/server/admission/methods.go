@@ -144,9 +144,11 @@ func otherMethods() map[string]MethodRule {
 		coordv1.SessionService_OpenSession_FullMethodName:   {opensSession: true},
 		coordv1.SessionService_CloseSession_FullMethodName:  neverLimited(),
 		coordv1.SessionService_CancelCall_FullMethodName:    neverLimited(),
-		coordv1.SessionService_ListSessions_FullMethodName:  {permissions: []Permission{{rights.Read, rights.All(rights.Session)}}},
+		coordv1.SessionService_ListSessions_FullMethodName:  {permissions: []Permission{{rights.Read, rights.All(rights.Session)}}}, // but see isAboutCaller
 		coordv1.SessionService_RevokeSession_FullMethodName: fromRequest(revokePermissions),
 		coordv1.SessionService_CheckKeys_FullMethodName:     {nodesOnly: true},
+
+		coordv1.InspectService_CheckRight_FullMethodName: clusterAdmin(), // but see isAboutCaller
 
 		coordv1.OverviewService_SearchSessions_FullMethodName: fromRequest(searchSessionsPermissions),
 		coordv1.OverviewService_GetActivity_FullMethodName:    anyPrincipal(),

@@ -220,8 +220,8 @@ func (c *Controller) ForgetWaits(session core.SessionID, counted []core.Seq) {
 // PermitOps replaces the ops of a frame for which the caller has no permission by ops that the
 // machine refuses. They cannot be left out, because the seqs of a session have no gaps. If the op
 // is a retry, the machine still answers with the first result. PermitOps returns the permissions to
-// record once the frame has a log index.
-func (c *Controller) PermitOps(caller *Caller, f *machine.Frame) (allowed []Permission) {
+// record once the frame has a log index. It tells refused the reason of each refusal.
+func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(core.Seq, string)) (allowed []Permission) {
 	for i := range f.Ops {
 		if op := &f.Ops[i]; op.Type == machine.OpKey && (caller == nil || !caller.isNode) {
 			*op = c.refusedOp(op.Seq)
@@ -236,6 +236,7 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame) (allowed []Perm
 		permissions := c.appendDeadLettersOfOp(opPermissions(room[:0], op), op)
 		if n, why := c.missingPermission(caller, permissions); why != "" {
 			c.record(caller, coordv1.SessionService_Attach_FullMethodName, *n, audit.Refused, why, 0)
+			refused(op.Seq, why)
 			*op = c.refusedOp(op.Seq)
 			continue
 		}

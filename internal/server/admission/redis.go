@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -94,11 +95,11 @@ func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op) (le
 // because a key belongs to another principal. index is that of the entry that has changed keys, or 0.
 func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r keyop.Result, index uint64) error {
 	if r.Status == keyop.Forbidden {
-		n := Permission{verb: rights.Admin}
-		if len(op.Names) == 1 {
-			n.on = resource(core.Lock, op.Names[0])
-		}
-		return c.forbidden(caller, method, n, "the key belongs to another principal, and to change it "+op.Owner+" needs the right admin")
+		needed := keyPermissions(rights.Admin, op.Names)
+		missing, _ := c.missingPermission(caller, needed)
+		n := cmp.Or(missing, &needed[0]) // the rights may have changed since the op was admitted
+		return c.forbidden(caller, method, *n, fmt.Sprintf("the key belongs to another principal, and to change it %s needs the right admin of %s",
+			cmp.Or(op.Owner, "the caller"), n.on))
 	}
 	if c.cfg.Audit == nil {
 		return nil
@@ -131,9 +132,9 @@ func keyPermissions(v rights.Verb, names []string) []Permission {
 }
 
 // WithNodeCaller returns a context for the calls that this node makes itself, for its Redis clients with this
-// principal. Only such calls may have ops on keys.
-func WithNodeCaller(ctx context.Context, principal, nodeID string) context.Context {
-	return context.WithValue(ctx, callerKey{}, &Caller{identity: rights.Identity{Principal: principal}, via: nodeID, isNode: true})
+// principal. Only such calls may have ops on keys. address is that of the client that causes them, or "".
+func WithNodeCaller(ctx context.Context, principal, address, nodeID string) context.Context {
+	return context.WithValue(ctx, callerKey{}, &Caller{identity: rights.Identity{Principal: principal}, address: address, via: nodeID, isNode: true})
 }
 
 // errNodesOnly refuses a method that is not for clients.

@@ -109,7 +109,7 @@ func shortenWho(who *coordv1.Who, limit int) {
 	if who == nil {
 		return
 	}
-	who.Name = Shorten(who.GetName(), limit)
+	who.Name, who.Principal = Shorten(who.GetName(), limit), Shorten(who.GetPrincipal(), limit)
 	left := limit
 	for _, key := range slices.Sorted(maps.Keys(who.GetMetadata())) {
 		value := who.GetMetadata()[key]

@@ -59,7 +59,7 @@ func (c *Client) Describe(name, library string) {
 		who.Metadata["library"] = clean(library)
 	}
 	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(who) // fails only for invalid UTF-8
-	c.who = string(data)
+	c.who = protocol.WithPrincipal(string(data), c.Principal())
 }
 
 // Authenticate gives the client the principal of a token. user is that principal, "default" or empty. After
@@ -74,6 +74,7 @@ func (c *Client) Authenticate(user, password string) error {
 		return ErrWrongPassword
 	}
 	c.caller, c.link = caller, nil
+	c.who = protocol.WithPrincipal(c.who, c.Principal())
 	return nil
 }
 
@@ -129,7 +130,7 @@ func (c *Client) Do(ctx context.Context, command string, op keyop.Op, answer fun
 	case check.Refused:
 		return finish(outcome{Result: check.Result})
 	}
-	call, err := c.link.send(sending, &op)
+	call, err := c.link.send(sending, c.address, &op)
 	if err != nil {
 		return err
 	}
@@ -162,7 +163,7 @@ func (c *Client) take(ctx context.Context, op *keyop.Op, finish func(outcome) er
 	}
 	op.Queue, op.Metadata = check.Queue, c.who
 	settle := s.takes.add(op)
-	call, err := c.link.send(sending, op)
+	call, err := c.link.send(sending, c.address, op)
 	if err != nil {
 		settle()
 		return cmp.Or(context.Cause(ctx), err)

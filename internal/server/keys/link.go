@@ -43,9 +43,9 @@ type checkEntry struct {
 	err       error
 }
 
-// context returns the context for calls at the leader.
-func (l *link) context() context.Context {
-	return admission.WithNodeCaller(l.service.ctx, l.principal, l.service.cfg.NodeID)
+// context returns the context for calls at the leader. address is that of the client that causes them, or "".
+func (l *link) context(address string) context.Context {
+	return admission.WithNodeCaller(l.service.ctx, l.principal, address, l.service.cfg.NodeID)
 }
 
 // check asks the leader whether it refuses op (rule R7). It tries until ctx ends.
@@ -98,7 +98,7 @@ func (l *link) sendChecks() {
 		for _, e := range batch {
 			req.Ops = append(req.Ops, e.op)
 		}
-		ctx, cancel := context.WithTimeout(l.context(), sendLimit)
+		ctx, cancel := context.WithTimeout(l.context(""), sendLimit)
 		response, err := l.service.cfg.Leader.CheckKeys(ctx, req)
 		cancel()
 		if n := len(response.GetChecks()); err == nil && n != len(batch) {
@@ -144,9 +144,9 @@ func parseCheck(in *coordv1.KeyCheck) (c Check, err error) {
 	return c, err
 }
 
-// send gives an op to the session, which it opens if there is none. It waits until ctx ends if too many ops
-// have no outcome yet.
-func (l *link) send(ctx context.Context, op *keyop.Op) (*call, error) {
+// send gives the op of the client at address to the session, which it opens if there is none. It waits until ctx
+// ends if too many ops have no outcome yet.
+func (l *link) send(ctx context.Context, address string, op *keyop.Op) (*call, error) {
 	select {
 	case l.window <- struct{}{}:
 	case <-ctx.Done():
@@ -164,7 +164,7 @@ func (l *link) send(ctx context.Context, op *keyop.Op) (*call, error) {
 			return c, nil
 		}
 	}
-	l.session = newSession(l)
+	l.session = newSession(l, address)
 	c := l.session.start(class, body)
 	if !l.service.start(l.session.run) {
 		l.session.abort()
@@ -181,7 +181,7 @@ func (l *link) undo(take *call) {
 	if err != nil || len(created) == 0 {
 		return
 	}
-	if c, err := l.send(l.service.ctx, &keyop.Op{Verb: keyop.Undo, Sessions: created}); err == nil {
+	if c, err := l.send(l.service.ctx, take.session.opener, &keyop.Op{Verb: keyop.Undo, Sessions: created}); err == nil {
 		<-c.done
 	}
 }

@@ -28,6 +28,7 @@ const (
 // each op take effect once.
 type session struct {
 	link     *link
+	opener   string // the address of the client whose op opened it, for the audit log
 	began    time.Time
 	instance uint64
 
@@ -43,11 +44,11 @@ type session struct {
 	closed    chan struct{}        // closed at the event of closeCall
 }
 
-func newSession(l *link) *session {
+func newSession(l *link, opener string) *session {
 	var instance [8]byte
 	_, _ = rand.Read(instance[:]) // never fails
 	return &session{
-		link: l, began: time.Now(), instance: binary.LittleEndian.Uint64(instance[:]) | 1,
+		link: l, opener: opener, began: time.Now(), instance: binary.LittleEndian.Uint64(instance[:]) | 1,
 		state: clientsession.New(clientsession.Config{TTL: sessionTTL}),
 		calls: make(map[clientsession.CallID]*call), closed: make(chan struct{}),
 	}
@@ -133,7 +134,7 @@ func (s *session) abort() {
 
 // run keeps the session attached and renewed until it is idle or the service closes.
 func (s *session) run() {
-	ctx, cancel := context.WithCancel(s.link.context())
+	ctx, cancel := context.WithCancel(s.link.context(s.opener))
 	var attaching sync.WaitGroup
 	attaching.Go(func() { s.keepAttached(ctx) })
 	defer s.abort()

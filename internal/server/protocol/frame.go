@@ -1,7 +1,11 @@
 package protocol
 
 import (
+	"cmp"
 	"crypto/sha256"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -87,6 +91,29 @@ func ParseTerms(action string, lease *durationpb.Duration, who *coordv1.Who) (tt
 		return 0, "", apierror.Invalid("%s: who has %d bytes, more than the allowed %d; shorten it", action, len(b), core.MaxMetadata)
 	}
 	return ttl, string(b), nil
+}
+
+// WithPrincipal returns an encoded Who with this principal in place of what the client has claimed. If the result
+// would be too large, the longest other texts give way.
+func WithPrincipal(encoded, principal string) string {
+	if PrincipalOf(encoded) == principal {
+		return encoded
+	}
+	given := DecodeWho(encoded)
+	// The name in a certificate has no limit of its own.
+	who := &coordv1.Who{Name: given.GetName(), Metadata: given.GetMetadata(), Principal: strings.ToValidUTF8(Clip(principal, core.MaxName), "")}
+	size := func(key string) int { return len(key) + len(who.GetMetadata()[key]) }
+	keys := slices.SortedFunc(maps.Keys(who.GetMetadata()), func(a, b string) int { return cmp.Or(size(b)-size(a), cmp.Compare(a, b)) })
+	for proto.Size(who) > core.MaxMetadata {
+		if name := who.GetName(); len(keys) == 0 || len(name) > size(keys[0]) {
+			who.Name = strings.ToValidUTF8(name[:len(name)/2], "")
+			continue
+		}
+		delete(who.GetMetadata(), keys[0])
+		keys = keys[1:]
+	}
+	b, _ := proto.MarshalOptions{Deterministic: true}.Marshal(who) // fails only for invalid UTF-8
+	return string(b)
 }
 
 // CheckMaxTTL refuses to open a session with a longer lease than the operator allows. A most of 0

@@ -12,8 +12,8 @@ import (
 
 // Numbers of fields: of a Who, and of an entry of its metadata.
 const (
-	fieldName, fieldMetadata = 1, 2
-	fieldKey, fieldValue     = 1, 2
+	fieldName, fieldMetadata, fieldPrincipal = 1, 2, 3
+	fieldKey, fieldValue                     = 1, 2
 )
 
 // cutField returns the first field of a message, and the others. number is 0 unless the field is a text
@@ -33,10 +33,10 @@ func cutField(message string) (number byte, value, rest string) {
 	return message[0] >> typeBits, message[start : start+size], message[start+size:]
 }
 
-// cutText returns the first text of an encoded Who, and the rest. The key of its name is "".
+// cutText returns the first text of an encoded Who, and the rest. The key of its name and its principal is "".
 func cutText(who string) (key, value, rest string) {
 	number, field, rest := cutField(who)
-	if number == fieldName {
+	if number == fieldName || number == fieldPrincipal {
 		return "", field, rest
 	}
 	for number == fieldMetadata && field != "" {
@@ -72,8 +72,20 @@ func ProcessOf(who string) (p machine.Process) {
 	return p
 }
 
+// PrincipalOf returns the principal in an encoded Who, or "".
+func PrincipalOf(who string) string {
+	for who != "" {
+		number, value, rest := cutField(who)
+		if number == fieldPrincipal {
+			return value
+		}
+		who = rest
+	}
+	return ""
+}
+
 // SessionMatcher returns a function that reports whether text is a part of a session's id in 16
-// hexadecimal digits, of the name in its encoded Who, or of a value of its metadata. It returns nil for
+// hexadecimal digits, or of a text in its encoded Who other than a key. It returns nil for
 // an empty text, which all sessions match.
 func SessionMatcher(text string) func(id core.SessionID, who string) bool {
 	if text == "" {

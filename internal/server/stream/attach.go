@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/internal/multistream"
@@ -81,10 +82,11 @@ func (s *Server) Attach(ss grpc.BidiStreamingServer[coordv1.AttachRequest, coord
 // An attachment is a stream that is being served.
 type attachment struct {
 	*stream
-	server *Server
-	grpc   grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]
-	part   *multistream.Stream // or nil
-	window byteWindow          // of frames that are in the log
+	server  *Server
+	grpc    grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]
+	part    *multistream.Stream // or nil
+	window  byteWindow          // of frames that are in the log
+	reasons reasons
 
 	// Only the goroutine that writes uses these.
 	unsent contents           // of the outbox
@@ -160,7 +162,10 @@ func (a *attachment) takeOutbox() {
 	a.unsent = a.drain(a.taken[:0])
 	a.taken = a.unsent.outcomes
 	for i := range a.taken {
-		if o := &a.taken[i]; len(o.Cycle) > 0 {
+		switch o := &a.taken[i]; {
+		case o.Code == core.Forbidden:
+			o.Data = a.reasons.take(o.Seq)
+		case len(o.Cycle) > 0:
 			o.Cycle = a.server.cfg.Admission.Redact(admission.CallerOf(a.grpc.Context()), o.Cycle)
 		}
 	}
@@ -250,6 +255,9 @@ func (a *attachment) attach() error {
 		return err
 	}
 	ctx := a.grpc.Context()
+	if attach.Session == 0 {
+		attach.Metadata = protocol.WithPrincipal(attach.Metadata, admission.PrincipalOf(ctx))
+	}
 	attach.Secret, attach.ReplacesSecret = admission.BindSecret(ctx, attach.Secret), admission.BindSecret(ctx, attach.ReplacesSecret)
 	if err := a.register(attachKey{attach.Instance, attach.Epoch}); err != nil {
 		return err
@@ -316,7 +324,7 @@ func (a *attachment) readFrame() error {
 // submitFrame proposes a frame, with refusals in place of the ops that its client may not make.
 func (a *attachment) submitFrame(frame *machine.Frame) {
 	caller := admission.CallerOf(a.grpc.Context())
-	allowed := a.server.cfg.Admission.PermitOps(caller, frame)
+	allowed := a.server.cfg.Admission.PermitOps(caller, frame, a.reasons.add)
 	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // after PermitOps, which would forbid its replacements
 	counted := a.server.cfg.Admission.LimitWaits(caller, frame)
 	a.server.cfg.Renewals.Flush()

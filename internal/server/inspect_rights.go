@@ -1,0 +1,29 @@
+package server
+
+import (
+	"cmp"
+	"context"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/rights"
+)
+
+// CheckRight implements coordv1.InspectServiceServer.
+func (i *inspect) CheckRight(ctx context.Context, req *coordv1.CheckRightRequest) (*coordv1.CheckRightResponse, error) {
+	verb, on, err := rights.ParseRight(req.GetVerb(), req.GetResource())
+	if err != nil {
+		return nil, apierror.Invalid("CheckRight: %v", err)
+	}
+	if len(req.GetPrincipal()) > core.MaxName {
+		return nil, apierror.Invalid("CheckRight: principal has more than %d bytes; give a name from the credentials file", core.MaxName)
+	}
+	principal := cmp.Or(req.GetPrincipal(), admission.PrincipalOf(ctx))
+	d := rights.Decision{Allowed: true, Reason: "the cluster has no credentials file, so everybody may do everything"}
+	if i.cfg.Rights != nil {
+		d = i.cfg.Rights.Explain(principal, verb, on)
+	}
+	return &coordv1.CheckRightResponse{Allowed: d.Allowed, Principal: principal, Reason: d.Reason, Rule: d.Rule, Line: int32(d.Line)}, nil
+}
