@@ -209,6 +209,9 @@ func outcomeError(o *coordv1.Outcome) error {
 	case coordv1.Code_CODE_DEADLOCK:
 		return deadlockError(o)
 	case coordv1.Code_CODE_FORBIDDEN:
+		if why := o.GetData(); len(why) > 0 {
+			return fmt.Errorf("%w: %s", ErrForbidden, why)
+		}
 		return ErrForbidden
 	default:
 		return fmt.Errorf("%w: the cluster answered %v", ErrUnknown, o.GetCode())
@@ -219,7 +222,10 @@ func deadlockError(o *coordv1.Outcome) error {
 	e := &DeadlockError{}
 	for _, w := range o.GetCycle() {
 		wait := Wait{
-			Who:   Holder{Session: sessionID(w.GetSessionId()), Name: w.GetWho().GetName(), Metadata: w.GetWho().GetMetadata(), Note: w.GetNote()},
+			Who: Holder{
+				Session: sessionID(w.GetSessionId()), Name: w.GetWho().GetName(), Metadata: w.GetWho().GetMetadata(), Note: w.GetNote(),
+				Principal: w.GetWho().GetPrincipal(),
+			},
 			Wants: refFrom(w.GetWants()), Skipped: int(w.GetSkipped()),
 		}
 		for _, r := range w.GetHolds() {

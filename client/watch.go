@@ -352,12 +352,13 @@ func (o *observer) afterChange(c *coordv1.ObjectChange) (now Leader, ok bool) {
 	switch term := Token(c.GetToken()); c.GetType() {
 	case coordv1.ChangeType_CHANGE_TYPE_GRANTED, coordv1.ChangeType_CHANGE_TYPE_PROCLAIMED:
 		return Leader{Value: c.GetValue(), Term: term, Who: Holder{
-			Session:  sessionID(c.GetSessionId()),
-			Name:     c.GetWho().GetName(),
-			Metadata: c.GetWho().GetMetadata(),
-			Note:     c.GetNote(),
-			Token:    term,
-			Count:    c.GetCount(),
+			Session:   sessionID(c.GetSessionId()),
+			Name:      c.GetWho().GetName(),
+			Metadata:  c.GetWho().GetMetadata(),
+			Principal: c.GetWho().GetPrincipal(),
+			Note:      c.GetNote(),
+			Token:     term,
+			Count:     c.GetCount(),
 		}}, true
 	case coordv1.ChangeType_CHANGE_TYPE_ENDED, coordv1.ChangeType_CHANGE_TYPE_DELAYED:
 		now = o.last

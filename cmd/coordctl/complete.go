@@ -47,7 +47,7 @@ func argumentSources() map[string][]nameSource {
 		"map get": {table, mapKeys}, "map put": {table, mapKeys}, "map delete": {table, mapKeys}, "map list": {table}, "map watch": {table},
 		"get":      {kindPlurals, namesOfKind},
 		"describe": {kindNames, namesOfKind}, "delete": {kindNames, namesOfKind}, "explain": {kindsAndNames, namesOfKind},
-		"session revoke": {sessionNames}, "unlock": {heldKindsAndLocks, namesOfKind},
+		"session revoke": {sessionNames}, "unlock": {heldKindsAndLocks, namesOfKind}, "can-i": {verbNames, kindNames},
 		"member rm": {memberNames}, "member replace": {memberNames}, "member transfer": {memberNames}, "member add": {},
 		"bench": {}, "status": {}, "top": {}, "version": {}, "session ls": {}, "member ls": {}, "snapshot skip-wait": {},
 	}
@@ -101,6 +101,10 @@ func namesFrom(a *app.App, cmd *cobra.Command, source nameSource, before []strin
 		name, _, _ := strings.Cut(s, "\t")
 		return !strings.HasPrefix(name, prefix) || !shell.IsWord(name)
 	}), err
+}
+
+func verbNames(context.Context, *app.Nodes, []string, string) ([]string, error) {
+	return []string{"read", "acquire", "admin"}, nil
 }
 
 // objectsOf offers the objects of a kind; of all kinds, if it is unspecified.

@@ -93,6 +93,9 @@ func exitCode(err error, stderr io.Writer) int {
 	if err == nil {
 		return 0
 	}
+	if errors.Is(err, errAnswerIsNo) {
+		return exitFailed
+	}
 	logqueue.WriteLast(stderr, fmt.Sprintln("coordd:", err))
 	if _, ok := errors.AsType[*usageError](err); ok || errors.Is(err, node.ErrCredentialsFile) {
 		return exitUsage
@@ -142,7 +145,7 @@ node that keeps its data in ./coordd-data. To try a cluster of three nodes: coor
 		}
 		return &usageError{err}
 	})
-	root.AddCommand(serveCommand(environ), devCommand(program), snapshotCommand(), versionCommand(), manCommand())
+	root.AddCommand(serveCommand(environ), devCommand(program), snapshotCommand(), canICommand(), versionCommand(), manCommand())
 	registerCompletions(root)
 	completion.ImproveScripts(root, "commands, flags and files")
 	return root

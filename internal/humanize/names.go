@@ -42,7 +42,7 @@ func ParseSessionID(s string) (uint64, error) {
 	return id, nil
 }
 
-// Party names a party as the errors of the client do, for example "host-a pid 812 (billing)".
+// Party names a party as the errors of the client do, and adds its principal: "host-a pid 812 (billing) as team-a".
 func Party(p *coordv1.Party) string {
 	return Holder(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis())
 }
@@ -52,8 +52,21 @@ func Client(session uint64, w *coordv1.Who, note string) string {
 	return Holder(session, w, note, LooksLikeRedis(w))
 }
 
-// Holder names a client by its host and process, and by the note of its call or else by its name.
+// Holder is Process with the principal of the client, if it has one.
 func Holder(session uint64, w *coordv1.Who, note string, redis bool) string {
+	return Process(session, w, note, redis) + As(w)
+}
+
+// As returns what follows the name of a client that has a principal, and otherwise "".
+func As(w *coordv1.Who) string {
+	if w.GetPrincipal() == "" {
+		return ""
+	}
+	return " as " + Quote(w.GetPrincipal())
+}
+
+// Process names a client by its host and process, and by the note of its call or else by its name.
+func Process(session uint64, w *coordv1.Who, note string, redis bool) string {
 	return Sanitize(client.Holder{
 		Session: client.SessionID(SessionID(session)), Name: w.GetName(), Metadata: w.GetMetadata(), Note: note, Redis: redis,
 	}.String())

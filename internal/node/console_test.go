@@ -158,12 +158,15 @@ func TestConsoleShowsWhatRightsAllow(t *testing.T) {
 	release := root.get("/console/object?kind=lock&name=deploy/prod").link("release")
 
 	b := newBrowser(t, n.admin, nil)
-	list := b.signIn("/console/", "deployer").want(http.StatusOK, "deploy/prod", `value="deploy/"`, "!payroll", "!/console/session")
+	list := b.signIn("/console/", "deployer").want(http.StatusOK, "deploy/prod", `value="deploy/"`, "!payroll", "!/console/session?")
+	b.get("/console/sessions").want(http.StatusOK, "only the sessions of your principal", "!billing")
+	root.get("/console/sessions?principal=root").want(http.StatusOK, "(billing) as root")
+	root.get("/console/sessions?principal=deployer").want(http.StatusOK, "!billing")
 	b.get(list.link("object")).want(http.StatusOK, "billing", "waiter", "!Release")
 	b.get("/console/?prefix=deploy/*").want(http.StatusOK, "deploy/prod")
 	b.get("/console/?q=payroll").want(http.StatusOK, "Nothing that matches", "!2026")
 	b.get("/console/graph").want(http.StatusOK, "deploy/prod", "!payroll")
-	for _, path := range []string{"/console/?prefix=payroll/", "/console/object?kind=lock&name=payroll/2026", "/console/sessions", "/console/queues", revoke} {
+	for _, path := range []string{"/console/?prefix=payroll/", "/console/object?kind=lock&name=payroll/2026", "/console/sessions?principal=root", "/console/queues", revoke} {
 		b.get(path).want(http.StatusForbidden, "no rule of deployer", "deploy/* (lock)", "!billing")
 	}
 	csrf := url.Values{"csrf": {list.find(`name="csrf" value="([^"]*)"`)}, "now": {"on"}}

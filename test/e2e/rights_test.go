@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"coordd.dev/client"
@@ -44,8 +45,12 @@ func TestRights(t *testing.T) {
 			{"", "lock deploy/a -- true", 125, "no credentials"},
 			{"deployer", "status", 0, ""},
 			{"deployer", "lock deploy/a -- true", 0, ""},
-			{"deployer", "lock other -- true", 125, "lock other: " + askForRights},
-			{"deployer", "send other x", 5, "send other: " + askForRights},
+			{"deployer", "lock other -- true", 125, "lock other: " + askForRights + " for this right: " + noRule + "acquire of lock/other"},
+			{"deployer", "send other x", 5, "send other: " + askForRights + " for this right: " + noRule + "acquire of channel/other"},
+			{"deployer", "can-i acquire locks deploy/a", 0, "yes\na rule of deployer allows acquire of lock/deploy/a\nline 1: "},
+			{"deployer", "can-i --as root read lock", 5, noRule + "admin of cluster"},
+			{"root", "can-i --as deployer read lock", 1, "no\n" + noRule + "read of lock/*"},
+			{"root", "can-i write lock", 2, "is not a verb"},
 			{"deployer", "get locks", 5, noRule + "read of lock/*"},
 			{"deployer", "session revoke " + session, 5, noRule + "admin of session/" + session},
 			{"reader", "get locks", 0, ""},
@@ -67,6 +72,48 @@ func TestRights(t *testing.T) {
 	}
 	c.testGoClient(ctx)
 	c.checkAuditLog("root allowed admin session/" + session)
+}
+
+// A team needs no rights outside its prefix.
+func TestTeamWithOnePrefix(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	c := startWithRights(ctx, t, map[string]string{
+		"team-a": `{"kind":"*","name":"a/*","verbs":["read","acquire"]}`,
+		"root":   `{"kind":"*","name":"*","verbs":["admin"]}`,
+	})
+	flags := func(principal string) []string {
+		return []string{"--token-file", c.tokenFile(principal), "--endpoints", c.Target(), "--timeout", "60"}
+	}
+	job := exec.CommandContext(ctx, coordctlBinary(t), append(flags("team-a"), "cron", "--ttl", "1m", "1s", "a/job", "--", "sh", "-c", "echo; exec sleep 600")...)
+	job.Stderr = t.Output()
+	out, err := job.StdoutPipe()
+	must(t, err)
+	must(t, job.Start())
+	defer job.Wait()
+	defer job.Process.Signal(syscall.SIGTERM)
+	_, err = out.Read(make([]byte, 1))
+	must(t, err)
+
+	root, err := client.Dial(ctx, c.Target(), client.WithCredentialsFile(c.tokenFile("root")))
+	must(t, err)
+	defer root.Close()
+	_, err = root.Mutex("cron/a/job").TryLockContext(ctx) // the lock that all releases take
+	if busy, ok := errors.AsType[*client.BusyError](err); !ok || busy.Holders[0].Principal != "team-a" {
+		t.Errorf("the lock of the job: %#v", err)
+	}
+	for _, test := range []struct{ principal, command, want string }{
+		{"team-a", "session ls", "team-a\n"},
+		{"team-a", "top --once a/*", "1 session of your principal"},
+		{"team-a", "describe lock cron/a/job", "team-a"},
+		{"root", "session ls --principal team-a -o json", `"principal": "team-a"`},
+		{"root", "explain lock cron/a/job", " as team-a"},
+	} {
+		code, got := runWhenAvailable(ctx, t, append(flags(test.principal), strings.Fields(test.command)...)...)
+		if code != 0 || !strings.Contains(got, test.want) || strings.Contains(got, string(root.Session().ID)) {
+			t.Errorf("%+v: exit %d: %s", test, code, got)
+		}
+	}
 }
 
 // runWhenAvailable runs coordctl, and again while it reports that the cluster does not answer. That is no

@@ -80,7 +80,7 @@ func SessionError(action string, err error) error {
 		{client.ErrMismatch, ExitRefused, ""},
 		{client.ErrInvalid, ExitRefused, ""},
 		{client.ErrLimit, ExitRefused, ""},
-		{client.ErrForbidden, ExitRefused, AskAdminHint},
+		{client.ErrForbidden, ExitRefused, ""},
 		{client.ErrUnavailable, ExitUnavailable, "try again"},
 		{client.ErrCutShort, ExitFailed, "a process ended before its work was done"},
 		{ErrNoAnswer, ExitTimeout, ""},
@@ -95,10 +95,23 @@ func SessionError(action string, err error) error {
 		if i := strings.Index(err.Error(), f.Reason); i >= 0 { // the text before it names the object, as action does
 			f.Reason = humanize.Sanitize(err.Error()[i:])
 		}
+		if errors.Is(err, client.ErrForbidden) {
+			f.Reason, f.Hint = ForbiddenText(f.Reason)
+		}
 		return f
 	}
 	f.Reason = humanize.Sanitize(err.Error())
 	return f
+}
+
+// ForbiddenText divides the text of a client.ErrForbidden into the reason and the hint of a failure. The missing right
+// goes to the end of the hint, because scripts compare the text before it.
+func ForbiddenText(text string) (reason, hint string) {
+	forbidden := client.ErrForbidden.Error()
+	if why, ok := strings.CutPrefix(text, forbidden+": "); ok {
+		return forbidden, AskAdminHint + ": " + humanize.Sanitize(why)
+	}
+	return text, AskAdminHint
 }
 
 // WithMismatchHint adds a hint to a failure if the object has another capacity, limit or codec.

@@ -218,7 +218,7 @@ func checkLocks(ctx context.Context, a *app.App, sessions []*client.Client, name
 			f.Reason, f.Hint = "somebody else uses the lock "+humanize.Quote(names[i]), "try again: the names change with each run"
 		case errors.Is(err, client.ErrForbidden):
 			f.Reason = "no right to acquire the lock " + humanize.Quote(names[i])
-			f.Hint = "choose other names with --prefix, or " + app.AskAdminHint
+			f.Hint = "choose other names with --prefix, or " + f.Hint
 		}
 		return f
 	})

@@ -213,7 +213,7 @@ func (d *describer) holderRow(p *coordv1.Party, semaphore bool) []string {
 		mode = "reserved"
 	}
 	return []string{
-		d.ShortenText(humanize.Party(p)), humanize.Duration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
+		partyCell(d.App, p), humanize.Duration(p.GetFor().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), mode,
 		countCell(p.GetCount(), semaphore), d.ShortenText(slotsText(p.GetSlots())), d.ShortenText(p.GetGroup()), renewed, left, delay,
 		d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), humanize.QuoteOrDash(p.GetTraceId()),
 	}
@@ -225,7 +225,7 @@ func (d *describer) waiterRow(i int, p *coordv1.Party, kind coordv1.Kind) []stri
 		priority = strconv.Itoa(int(n))
 	}
 	return []string{
-		strconv.Itoa(i + 1), d.ShortenText(humanize.Party(p)), humanize.Side(p.GetSide()), humanize.Duration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
+		strconv.Itoa(i + 1), partyCell(d.App, p), humanize.Side(p.GetSide()), humanize.Duration(p.GetFor().AsDuration()), priority, modeName(p.GetShared()),
 		countCell(p.GetCount(), kind == coordv1.Kind_KIND_SEMAPHORE), countCell(p.GetCount(), kind == coordv1.Kind_KIND_LIMITER),
 		d.ShortenText(p.GetGroup()), leaseCell(p, humanize.LeaseLeft(p)),
 		d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()), humanize.SessionID(p.GetSessionId()), humanize.QuoteOrDash(p.GetTraceId()),
@@ -275,9 +275,19 @@ func (d *describer) writeHistory(b *bytes.Buffer, past []*coordv1.PastHold) {
 		if reason != "" {
 			end += ": " + reason
 		}
-		t.row(clockTime(p.GetEnded().AsTime()), d.ShortenText(humanize.Client(p.GetSessionId(), p.GetWho(), p.GetNote())),
+		t.row(clockTime(p.GetEnded().AsTime()), clientCell(d.App, p.GetSessionId(), p.GetWho(), p.GetNote()),
 			humanize.Duration(p.GetHeld().AsDuration()), cmp.Or(formatNonZero(p.GetToken()), "-"), modeName(p.GetShared()),
 			countCell(p.GetCount(), d.resource.Kind == coordv1.Kind_KIND_SEMAPHORE), end, d.ShortenText(p.GetValue()), d.ShortenText(p.GetNote()))
 	}
 	d.writeTable(b, t)
+}
+
+// partyCell names a holder or a waiter in a table. Its principal is never cut off.
+func partyCell(a *app.App, p *coordv1.Party) string {
+	return a.ShortenText(humanize.Process(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis())) + humanize.As(p.GetWho())
+}
+
+// clientCell is partyCell for past holds and changes.
+func clientCell(a *app.App, session uint64, who *coordv1.Who, note string) string {
+	return partyCell(a, &coordv1.Party{SessionId: session, Who: who, Note: note, Redis: humanize.LooksLikeRedis(who)})
 }

@@ -37,18 +37,19 @@ type descriptionJSON struct {
 }
 
 type pastHoldJSON struct {
-	Session  string            `json:"session_id"`
-	Name     string            `json:"name,omitempty"`
-	Metadata map[string]string `json:"metadata,omitempty"`
-	Note     string            `json:"note,omitempty"`
-	Value    string            `json:"value,omitempty"`
-	Token    string            `json:"token,omitempty"`
-	Shared   bool              `json:"shared,omitempty"`
-	Count    int64             `json:"count"`
-	Held     string            `json:"held"`
-	Reason   string            `json:"reason"`
-	Ended    time.Time         `json:"ended"`
-	Revision string            `json:"revision"`
+	Session   string            `json:"session_id"`
+	Name      string            `json:"name,omitempty"`
+	Metadata  map[string]string `json:"metadata,omitempty"`
+	Principal string            `json:"principal,omitempty"`
+	Note      string            `json:"note,omitempty"`
+	Value     string            `json:"value,omitempty"`
+	Token     string            `json:"token,omitempty"`
+	Shared    bool              `json:"shared,omitempty"`
+	Count     int64             `json:"count"`
+	Held      string            `json:"held"`
+	Reason    string            `json:"reason"`
+	Ended     time.Time         `json:"ended"`
+	Revision  string            `json:"revision"`
 }
 
 func newDescriptionJSON(d *coordv1.Description, past []*coordv1.PastHold) descriptionJSON {
@@ -70,18 +71,19 @@ func newDescriptionJSON(d *coordv1.Description, past []*coordv1.PastHold) descri
 	}
 	for _, p := range past {
 		v.Past = append(v.Past, pastHoldJSON{
-			Session:  humanize.SessionID(p.GetSessionId()),
-			Name:     p.GetWho().GetName(),
-			Metadata: p.GetWho().GetMetadata(),
-			Note:     p.GetNote(),
-			Value:    p.GetValue(),
-			Token:    formatNonZero(p.GetToken()),
-			Shared:   p.GetShared(),
-			Count:    p.GetCount(),
-			Held:     formatMillis(p.GetHeld().AsDuration()),
-			Reason:   enumName(p.GetEndReason().String(), "END_REASON_"),
-			Ended:    p.GetEnded().AsTime(),
-			Revision: strconv.FormatUint(p.GetRevision(), 10),
+			Session:   humanize.SessionID(p.GetSessionId()),
+			Name:      p.GetWho().GetName(),
+			Metadata:  p.GetWho().GetMetadata(),
+			Principal: p.GetWho().GetPrincipal(),
+			Note:      p.GetNote(),
+			Value:     p.GetValue(),
+			Token:     formatNonZero(p.GetToken()),
+			Shared:    p.GetShared(),
+			Count:     p.GetCount(),
+			Held:      formatMillis(p.GetHeld().AsDuration()),
+			Reason:    enumName(p.GetEndReason().String(), "END_REASON_"),
+			Ended:     p.GetEnded().AsTime(),
+			Revision:  strconv.FormatUint(p.GetRevision(), 10),
 		})
 	}
 	return v
@@ -89,13 +91,14 @@ func newDescriptionJSON(d *coordv1.Description, past []*coordv1.PastHold) descri
 
 // partyJSON is a holder or a waiter.
 type partyJSON struct {
-	Session  string            `json:"session_id"`
-	Name     string            `json:"name,omitempty"`
-	Metadata map[string]string `json:"metadata,omitempty"`
-	Note     string            `json:"note,omitempty"`
-	Value    string            `json:"value,omitempty"`
-	Token    string            `json:"token,omitempty"`
-	Shared   bool              `json:"shared,omitempty"`
+	Session   string            `json:"session_id"`
+	Name      string            `json:"name,omitempty"`
+	Metadata  map[string]string `json:"metadata,omitempty"`
+	Principal string            `json:"principal,omitempty"`
+	Note      string            `json:"note,omitempty"`
+	Value     string            `json:"value,omitempty"`
+	Token     string            `json:"token,omitempty"`
+	Shared    bool              `json:"shared,omitempty"`
 
 	Delegated bool `json:"delegated,omitempty"` // perhaps unlocked, see client.WithDelegation
 	Redis     bool `json:"redis,omitempty"`
@@ -120,13 +123,14 @@ func newPartyJSON(p *coordv1.Party) *partyJSON {
 		return nil
 	}
 	v := &partyJSON{
-		Session:  humanize.SessionID(p.GetSessionId()),
-		Name:     p.GetWho().GetName(),
-		Metadata: p.GetWho().GetMetadata(),
-		Note:     p.GetNote(),
-		Value:    p.GetValue(),
-		Token:    formatNonZero(p.GetToken()),
-		Shared:   p.GetShared(),
+		Session:   humanize.SessionID(p.GetSessionId()),
+		Name:      p.GetWho().GetName(),
+		Metadata:  p.GetWho().GetMetadata(),
+		Principal: p.GetWho().GetPrincipal(),
+		Note:      p.GetNote(),
+		Value:     p.GetValue(),
+		Token:     formatNonZero(p.GetToken()),
+		Shared:    p.GetShared(),
 
 		Delegated: p.GetDelegated(),
 		Redis:     p.GetRedis(),

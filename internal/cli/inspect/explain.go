@@ -208,7 +208,7 @@ func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *expla
 }
 
 func (e *explainer) explainSessionID(ctx context.Context, id uint64) (*explanation, error) {
-	list, err := fetchSessions(ctx, e.App, e.action)
+	list, own, err := fetchSessions(ctx, e.App, e.action, "")
 	if err != nil {
 		return nil, err
 	}
@@ -216,6 +216,9 @@ func (e *explainer) explainSessionID(ctx context.Context, id uint64) (*explanati
 		if s.GetSessionId() == id {
 			return e.explainSession(s), nil
 		}
+	}
+	if own {
+		return nil, &app.Failure{Action: e.action, Reason: "your principal has no such session, and others need the right read of session/*", Hint: app.AskAdminHint, Code: app.ExitRefused}
 	}
 	return nil, &app.Failure{
 		Action: e.action, Reason: "there is no such session: it has ended, and everything that it held is free, unless it stands for the key of a Redis client",

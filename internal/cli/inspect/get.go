@@ -99,7 +99,7 @@ type getter struct {
 func (g *getter) run(ctx context.Context, watch bool) (err error) {
 	switch {
 	case g.resources[0].Plural == "sessions":
-		return listSessions(ctx, g.App, g.action, g.names)
+		return listSessions(ctx, g.App, g.action, "", g.names)
 	case g.resources[0].Plural == "members":
 		return admin.ListMembers(ctx, g.App, g.action, g.names)
 	}
@@ -338,7 +338,7 @@ func (t *objectTable) addObject(o *coordv1.ObjectSummary) {
 
 // holderText names h, one of n holders.
 func holderText(a *app.App, h *coordv1.Party, n int64) string {
-	s := a.ShortenText(humanize.Party(h))
+	s := partyCell(a, h)
 	if h.GetDelayed() != nil {
 		s += ", gone"
 	}

@@ -123,17 +123,17 @@ func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
 
 // writeWait writes a call that waits, and below it what it waits for.
 func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1.WaitGraphCall) {
-	fmt.Fprintf(b, "%s has waited %s for %s\n", g.ShortenText(humanize.Party(c.GetParty())), humanize.Duration(c.GetParty().GetFor().AsDuration()), objectsText(c.GetObjects()))
+	fmt.Fprintf(b, "%s has waited %s for %s\n", partyCell(g.App, c.GetParty()), humanize.Duration(c.GetParty().GetFor().AsDuration()), objectsText(c.GetObjects()))
 	for _, e := range graph.from[callIDOf(c)] {
 		to := graph.calls[toOf(e)]
 		if e.GetType() == coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_AHEAD {
-			fmt.Fprintf(b, "  behind %s\n", g.ShortenText(humanize.Party(to.GetParty())))
+			fmt.Fprintf(b, "  behind %s\n", partyCell(g.App, to.GetParty()))
 			continue
 		}
-		fmt.Fprintf(b, "  %s has been held for %s by %s\n", objectText(e.GetOn()), humanize.Duration(to.GetParty().GetFor().AsDuration()), g.ShortenText(humanize.Party(to.GetParty())))
+		fmt.Fprintf(b, "  %s has been held for %s by %s\n", objectText(e.GetOn()), humanize.Duration(to.GetParty().GetFor().AsDuration()), partyCell(g.App, to.GetParty()))
 		for _, kept := range graph.from[callIDOf(to)] {
 			next := graph.calls[toOf(kept)]
-			fmt.Fprintf(b, "    until %s gets %s\n", g.ShortenText(humanize.Party(next.GetParty())), objectsText(next.GetObjects()))
+			fmt.Fprintf(b, "    until %s gets %s\n", partyCell(g.App, next.GetParty()), objectsText(next.GetObjects()))
 		}
 	}
 }
@@ -208,13 +208,14 @@ type graphJSON struct {
 }
 
 type graphCallJSON struct {
-	ID      string    `json:"id"`
-	Waits   bool      `json:"waits"`
-	Session string    `json:"session_id"`
-	Who     string    `json:"who"`
-	Note    string    `json:"note,omitempty"`
-	For     string    `json:"for"`
-	Objects []refJSON `json:"objects"`
+	ID        string    `json:"id"`
+	Waits     bool      `json:"waits"`
+	Session   string    `json:"session_id"`
+	Who       string    `json:"who"`
+	Principal string    `json:"principal,omitempty"`
+	Note      string    `json:"note,omitempty"`
+	For       string    `json:"for"`
+	Objects   []refJSON `json:"objects"`
 }
 
 type graphEdgeJSON struct {
@@ -240,9 +241,11 @@ func newGraphJSON(r *coordv1.GetWaitGraphResponse) graphJSON {
 		Calls: []graphCallJSON{}, Edges: []graphEdgeJSON{},
 	}
 	for _, c := range r.GetCalls() {
+		p := c.GetParty()
 		call := graphCallJSON{
 			ID: callIDOf(c).String(), Waits: c.GetWaits(), Session: humanize.SessionID(c.GetParty().GetSessionId()),
-			Who: humanize.Party(c.GetParty()), Note: c.GetParty().GetNote(), For: formatMillis(c.GetParty().GetFor().AsDuration()),
+			Who: humanize.Process(p.GetSessionId(), p.GetWho(), p.GetNote(), p.GetRedis()), Principal: p.GetWho().GetPrincipal(),
+			Note: c.GetParty().GetNote(), For: formatMillis(c.GetParty().GetFor().AsDuration()),
 			Objects: []refJSON{},
 		}
 		for _, o := range c.GetObjects() {

@@ -108,41 +108,43 @@ func (g *getter) printChange(c *coordv1.ObjectChange) error {
 
 // changeJSON is a line of get -w -o json.
 type changeJSON struct {
-	Type     string            `json:"type"`
-	Revision string            `json:"revision,omitempty"`
-	Skipped  string            `json:"skipped,omitempty"` // how many changes were missed at most
-	Kind     string            `json:"kind,omitempty"`
-	Name     string            `json:"name,omitempty"`
-	Session  string            `json:"session_id,omitempty"`
-	WhoName  string            `json:"who,omitempty"`
-	Metadata map[string]string `json:"metadata,omitempty"`
-	Note     string            `json:"note,omitempty"`
-	Value    string            `json:"value,omitempty"`
-	Token    string            `json:"token,omitempty"`
-	Shared   bool              `json:"shared,omitempty"`
-	Count    int64             `json:"count,omitempty"`
-	Waited   string            `json:"waited,omitempty"`
-	Held     string            `json:"held,omitempty"`
-	Reason   string            `json:"reason,omitempty"`
-	Key      *string           `json:"key,omitempty"`    // in a map
-	Data     *app.BytesJSON    `json:"data,omitempty"`   // value of the key
-	Object   *objectJSON       `json:"object,omitempty"` // if the type is present
+	Type      string            `json:"type"`
+	Revision  string            `json:"revision,omitempty"`
+	Skipped   string            `json:"skipped,omitempty"` // how many changes were missed at most
+	Kind      string            `json:"kind,omitempty"`
+	Name      string            `json:"name,omitempty"`
+	Session   string            `json:"session_id,omitempty"`
+	WhoName   string            `json:"who,omitempty"`
+	Metadata  map[string]string `json:"metadata,omitempty"`
+	Principal string            `json:"principal,omitempty"`
+	Note      string            `json:"note,omitempty"`
+	Value     string            `json:"value,omitempty"`
+	Token     string            `json:"token,omitempty"`
+	Shared    bool              `json:"shared,omitempty"`
+	Count     int64             `json:"count,omitempty"`
+	Waited    string            `json:"waited,omitempty"`
+	Held      string            `json:"held,omitempty"`
+	Reason    string            `json:"reason,omitempty"`
+	Key       *string           `json:"key,omitempty"`    // in a map
+	Data      *app.BytesJSON    `json:"data,omitempty"`   // value of the key
+	Object    *objectJSON       `json:"object,omitempty"` // if the type is present
 }
 
 func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
 	v := changeJSON{
-		Type:     enumName(c.GetType().String(), "CHANGE_TYPE_"),
-		Revision: strconv.FormatUint(c.GetRevision(), 10),
-		Kind:     humanize.Kind(c.GetKind()),
-		Name:     c.GetName(),
-		Session:  humanize.SessionID(c.GetSessionId()),
-		WhoName:  c.GetWho().GetName(),
-		Metadata: c.GetWho().GetMetadata(),
-		Note:     c.GetNote(),
-		Value:    c.GetValue(),
-		Token:    formatNonZero(c.GetToken()),
-		Shared:   c.GetShared(),
-		Count:    c.GetCount(),
+		Type:      enumName(c.GetType().String(), "CHANGE_TYPE_"),
+		Revision:  strconv.FormatUint(c.GetRevision(), 10),
+		Kind:      humanize.Kind(c.GetKind()),
+		Name:      c.GetName(),
+		Session:   humanize.SessionID(c.GetSessionId()),
+		WhoName:   c.GetWho().GetName(),
+		Metadata:  c.GetWho().GetMetadata(),
+		Principal: c.GetWho().GetPrincipal(),
+		Note:      c.GetNote(),
+		Value:     c.GetValue(),
+		Token:     formatNonZero(c.GetToken()),
+		Shared:    c.GetShared(),
+		Count:     c.GetCount(),
 	}
 	if c.GetWaited() != nil {
 		v.Waited = formatMillis(c.GetWaited().AsDuration())
@@ -161,7 +163,7 @@ func newChangeJSON(c *coordv1.ObjectChange) changeJSON {
 
 // changeText describes a change.
 func changeText(a *app.App, c *coordv1.ObjectChange) string {
-	by := a.ShortenText(humanize.Client(c.GetSessionId(), c.GetWho(), c.GetNote()))
+	by := clientCell(a, c.GetSessionId(), c.GetWho(), c.GetNote())
 	switch c.GetType() {
 	case coordv1.ChangeType_CHANGE_TYPE_GRANTED:
 		return grantText(c, by)

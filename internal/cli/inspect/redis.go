@@ -69,6 +69,6 @@ func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
 func isUnlisted(ctx context.Context, a *app.App, action string, id uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(a.Timeout)/2)
 	defer cancel()
-	list, err := fetchSessions(ctx, a, action)
-	return err == nil && !slices.ContainsFunc(list.GetSessions(), func(s *coordv1.Session) bool { return s.GetSessionId() == id })
+	list, own, err := fetchSessions(ctx, a, action, "")
+	return err == nil && !own && !slices.ContainsFunc(list.GetSessions(), func(s *coordv1.Session) bool { return s.GetSessionId() == id })
 }

@@ -26,16 +26,6 @@ func sessionCommand(a *app.App) *cobra.Command {
 		Args: app.UnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	ls := &cobra.Command{
-		Use:         "ls",
-		Short:       "List the sessions",
-		Example:     `  coordctl session ls -o json`,
-		Annotations: map[string]string{app.SupportsWide: ""},
-		Args:        app.ArgRange(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return listSessions(cmd.Context(), a, "session ls", app.ParsePattern(nil))
-		},
-	}
 	var now bool
 	revoke := &cobra.Command{
 		Use:   "revoke [--now] ID",
@@ -66,14 +56,37 @@ a TTL ends only with --now.`,
 		},
 	}
 	revoke.Flags().BoolVar(&now, "now", false, "end the session at once, even if its client is still running")
-	group.AddCommand(ls, revoke)
+	group.AddCommand(sessionListCommand(a), revoke)
 	return group
+}
+
+func sessionListCommand(a *app.App) *cobra.Command {
+	var principal string
+	cmd := &cobra.Command{
+		Use:   "ls",
+		Short: "List the sessions",
+		Long: `List the sessions, with the principals that opened them. If you may not read all sessions,
+the list has those of your own principal.`,
+		Example: `  coordctl session ls -o json
+  coordctl session ls --principal billing`,
+		Annotations: map[string]string{app.SupportsWide: ""},
+		Args:        app.ArgRange(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("principal") && principal == "" {
+				return app.UsageError(cmd, "--principal is empty")
+			}
+			return listSessions(cmd.Context(), a, "session ls", principal, app.ParsePattern(nil))
+		},
+	}
+	cmd.Flags().StringVar(&principal, "principal", "", "list only the sessions of the principal with this `NAME`")
+	return cmd
 }
 
 type sessionJSON struct {
 	ID        string            `json:"id"`
 	Name      string            `json:"name"`
 	Metadata  map[string]string `json:"metadata,omitempty"`
+	Principal string            `json:"principal,omitempty"`
 	TTL       string            `json:"ttl"`
 	Remaining string            `json:"remaining"`
 	Holds     int64             `json:"holds"`
@@ -81,11 +94,14 @@ type sessionJSON struct {
 	Revoked   bool              `json:"revoked"`
 }
 
-// listSessions prints the sessions whose id or name matches.
-func listSessions(ctx context.Context, a *app.App, action string, names app.NamePattern) error {
-	list, err := fetchSessions(ctx, a, action)
+// listSessions prints the sessions whose id or name matches. An empty principal stands for all.
+func listSessions(ctx context.Context, a *app.App, action, principal string, names app.NamePattern) error {
+	list, own, err := fetchSessions(ctx, a, action, principal)
 	if err != nil {
 		return err
+	}
+	if own {
+		fmt.Fprintln(a.Stderr, "coordctl: only the sessions of your principal are listed; the others need the right read of session/*")
 	}
 	sessions := make([]sessionJSON, 0, len(list.GetSessions()))
 	for _, s := range list.GetSessions() {
@@ -102,12 +118,17 @@ func listSessions(ctx context.Context, a *app.App, action string, names app.Name
 	}{strconv.FormatUint(list.GetIndex(), 10), sessions}, func(t *app.Table) { sessionRows(t, sessions, a.Output == app.FormatWide) })
 }
 
-// fetchSessions returns all sessions. Nodes of the first release answer with a single page.
-func fetchSessions(ctx context.Context, a *app.App, action string) (list *coordv1.ListSessionsResponse, err error) {
+// fetchSessions returns the sessions of a principal, or all if that is empty. own is true if the user may not read all,
+// and has got only its own. Nodes of the first release answer with a single page.
+func fetchSessions(ctx context.Context, a *app.App, action, principal string) (list *coordv1.ListSessionsResponse, own bool, err error) {
 	err = a.CallAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		list = new(coordv1.ListSessionsResponse)
-		for req := (&coordv1.ListSessionsRequest{PageSize: 10_000}); ; {
+		for req := (&coordv1.ListSessionsRequest{PageSize: 10_000, Principal: principal, Own: own}); ; {
 			page, err := coordv1.NewSessionServiceClient(conn).ListSessions(ctx, req)
+			if app.ReasonOf(err) == coordv1.Reason_REASON_FORBIDDEN && principal == "" && !own {
+				req.Own, own = true, true
+				continue
+			}
 			if err != nil {
 				return err
 			}
@@ -117,7 +138,11 @@ func fetchSessions(ctx context.Context, a *app.App, action string) (list *coordv
 			}
 		}
 	})
-	return list, err
+	isOther := func(s *coordv1.Session) bool { return principal != "" && s.GetWho().GetPrincipal() != principal }
+	if slices.ContainsFunc(list.GetSessions(), isOther) { // the leader has ignored the filter
+		err = &app.Failure{Action: action, Reason: app.NotUpgraded, Hint: app.UpgradeHint, Code: app.ExitRefused}
+	}
+	return list, own, err
 }
 
 func newSessionJSON(s *coordv1.Session) sessionJSON {
@@ -125,6 +150,7 @@ func newSessionJSON(s *coordv1.Session) sessionJSON {
 		ID:        humanize.SessionID(s.GetSessionId()),
 		Name:      s.GetWho().GetName(),
 		Metadata:  s.GetWho().GetMetadata(),
+		Principal: s.GetWho().GetPrincipal(),
 		TTL:       s.GetTtl().AsDuration().String(),
 		Remaining: formatMillis(s.GetRemaining().AsDuration()),
 		Holds:     s.GetHolds(),
@@ -138,6 +164,10 @@ func sessionRows(t *app.Table, sessions []sessionJSON, wide bool) {
 	if wide {
 		head = append(head, "METADATA")
 	}
+	principals := slices.ContainsFunc(sessions, func(v sessionJSON) bool { return v.Principal != "" })
+	if principals {
+		head = append(head, "PRINCIPAL")
+	}
 	t.Row(head...)
 	for _, v := range sessions {
 		state := "live"
@@ -150,6 +180,9 @@ func sessionRows(t *app.Table, sessions []sessionJSON, wide bool) {
 		}
 		if wide {
 			cells = append(cells, metadataText(v.Metadata))
+		}
+		if principals {
+			cells = append(cells, humanize.QuoteOrDash(v.Principal))
 		}
 		t.Row(cells...)
 	}

@@ -22,7 +22,8 @@ of reach. A new job, schedule or zone begins with its next tick.
 ` + scheduleHelp + `
 
 COMMAND runs under the lock cron/NAME, as with coordctl lock, so runs never overlap. The
-map cron/NAME records the last tick and how it ended.
+map cron/NAME records the last tick and how it ended. The rights read and acquire for a
+prefix such as billing/* are enough for the jobs whose NAME begins with it.
 
   failed       COMMAND exited with another code than 0, or ran longer than --max-run.
                coordctl reports that, and goes on with the next tick.
@@ -39,7 +40,8 @@ grace period.
 Exit codes: 0 after a signal, 125 coordctl failed, 126 COMMAND cannot be run, 127 COMMAND
 was not found.`
 
-// cronPrefix comes before NAME in the names of the lock and the map of a job.
+// cronPrefix comes before NAME in the names of the lock and the map of a job. The rights of the server
+// know it too.
 const cronPrefix = "cron/"
 
 // cronFlags are the flags of cron, before they are checked.

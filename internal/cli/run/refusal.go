@@ -51,7 +51,7 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 		reason, hint = app.NotUpgraded, app.UpgradeHint
 	}
 	if errors.Is(err, client.ErrForbidden) {
-		hint = app.AskAdminHint
+		reason, hint = app.ForbiddenText(reason)
 	}
 	return r.failure(reason, hint, app.ExitCoordctl)
 }

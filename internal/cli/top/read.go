@@ -65,6 +65,7 @@ type snapshot struct {
 	query   query
 	status  *coordv1.StatusResponse
 	refusal error // why the view, or a part of it, is missing
+	own     bool  // sessions has only those of the user's principal
 
 	objects    *coordv1.SearchObjectsResponse
 	object     *coordv1.GetObjectResponse
@@ -147,9 +148,9 @@ func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient)
 	case viewWaits:
 		s.contention, err = node.GetContention(ctx, &coordv1.GetContentionRequest{Kind: q.kind, Prefix: q.prefix})
 	case viewSessions:
-		s.sessions, err = node.SearchSessions(ctx, &coordv1.SearchSessionsRequest{Contains: q.search, Offset: offset, Limit: limit})
+		s.sessions, err = s.searchSessions(ctx, node, &coordv1.SearchSessionsRequest{Contains: q.search, Offset: offset, Limit: limit})
 	case viewSession: // the user may have the right to only one of the two parts
-		s.sessions, s.refusal = node.SearchSessions(ctx, &coordv1.SearchSessionsRequest{SessionId: q.session})
+		s.sessions, s.refusal = s.searchSessions(ctx, node, &coordv1.SearchSessionsRequest{SessionId: q.session})
 		if s.refusal != nil && !isRefusal(s.refusal) {
 			return s.refusal
 		}
@@ -160,4 +161,18 @@ func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient)
 		s.activity, err = node.GetActivity(ctx, &coordv1.GetActivityRequest{})
 	}
 	return err
+}
+
+// searchSessions searches the user's own sessions if it may not read the others.
+func (s *snapshot) searchSessions(ctx context.Context, node coordv1.OverviewServiceClient, req *coordv1.SearchSessionsRequest) (*coordv1.SearchSessionsResponse, error) {
+	all, refusal := node.SearchSessions(ctx, req)
+	if status.Code(refusal) != codes.PermissionDenied {
+		return all, refusal
+	}
+	req.Own, s.own = true, true
+	own, err := node.SearchSessions(ctx, req)
+	if err == nil && req.GetSessionId() != 0 && own.GetTotal() == 0 { // it may live, and belong to another principal
+		return nil, refusal
+	}
+	return own, err
 }

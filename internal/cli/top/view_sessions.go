@@ -11,7 +11,7 @@ import (
 
 func (p *page) sessions(s *snapshot) {
 	p.total = s.sessions.GetTotal()
-	p.print(stylePlain, listTitle(s.query, "session", len(s.sessions.GetSessions()), p.total))
+	p.print(stylePlain, listTitle(s.query, "session", len(s.sessions.GetSessions()), p.total)+when(s.own, " of your principal"))
 	var rows []tableRow
 	for _, x := range s.sessions.GetSessions() {
 		id, st := humanize.SessionID(x.GetSessionId()), stylePlain

@@ -17,6 +17,7 @@ type sessionList struct {
 	Rows  []sessionRow
 	Total int64
 	Pager *pager
+	Own   bool // the user may list only the sessions of its principal
 }
 
 // A sessionRow is a session in a list.
@@ -44,11 +45,15 @@ func (c *Console) loadSessions(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	r, err := c.overview.SearchSessions(ctx, &coordv1.SearchSessionsRequest{Contains: strings.TrimSpace(v.input.Get("q")), Offset: offset, Limit: pageSize})
+	req := &coordv1.SearchSessionsRequest{
+		Contains: strings.TrimSpace(v.input.Get("q")), Principal: strings.TrimSpace(v.input.Get("principal")), Offset: offset, Limit: pageSize,
+	}
+	req.Own = req.GetPrincipal() == "" && !v.may(rights.Read, rights.All(rights.Session))
+	r, err := c.overview.SearchSessions(ctx, req)
 	if err != nil {
 		return err
 	}
-	list := &sessionList{Total: r.GetTotal(), Pager: v.newPager(offset, len(r.GetSessions()), r.GetTotal())}
+	list := &sessionList{Own: req.GetOwn(), Total: r.GetTotal(), Pager: v.newPager(offset, len(r.GetSessions()), r.GetTotal())}
 	for _, s := range r.GetSessions() {
 		list.Rows = append(list.Rows, v.newSessionRow(s))
 	}
@@ -59,7 +64,7 @@ func (c *Console) loadSessions(ctx context.Context, v *view) error {
 func (v *view) newSessionRow(s *coordv1.Session) sessionRow {
 	id, ttl, remaining := s.GetSessionId(), s.GetTtl().AsDuration(), s.GetRemaining().AsDuration()
 	row := sessionRow{
-		ID: link{humanize.SessionID(id), v.sessionURL(id)}, Client: shorten(humanize.Client(id, s.GetWho(), "")),
+		ID: link{humanize.SessionID(id), v.clientURL(id, s.GetWho())}, Client: shorten(humanize.Client(id, s.GetWho(), "")),
 		Holds: s.GetHolds(), Waits: s.GetWaits(), Revoked: s.GetRevoked(),
 	}
 	if ttl > 0 {
@@ -84,7 +89,11 @@ func (c *Console) loadSession(ctx context.Context, v *view) error {
 
 // describeSession returns a session with what it holds and waits for.
 func (c *Console) describeSession(ctx context.Context, v *view, id uint64) (*sessionPage, error) {
-	r, err := c.overview.SearchSessions(ctx, &coordv1.SearchSessionsRequest{SessionId: id})
+	own := !v.may(rights.Read, sessionResource(id))
+	r, err := c.overview.SearchSessions(ctx, &coordv1.SearchSessionsRequest{SessionId: id, Own: own})
+	if err == nil && own && r.GetTotal() == 0 { // it may belong to another principal, so let the server name the missing right
+		r, err = c.overview.SearchSessions(ctx, &coordv1.SearchSessionsRequest{SessionId: id})
+	}
 	if err != nil {
 		return nil, err
 	}

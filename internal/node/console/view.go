@@ -64,7 +64,7 @@ func (v *view) Menu() []menuItem {
 	add("Waits", "graph", "prefix", prefix)
 	add("Limiters", "limiters", "prefix", prefix)
 	add("Queues", "queues", "prefix", prefix)
-	if v.may(rights.Read, rights.All(rights.Session)) {
+	if v.may(rights.Read, rights.All(rights.Session)) || v.rights.MayListOwnSessions(v.User.Principal) {
 		add("Sessions", "sessions")
 	}
 	add("Members", "members")
@@ -133,7 +133,15 @@ func (v *view) objectLink(kind coordv1.Kind, name string) link {
 
 // clientLink names a client, and leads to its session.
 func (v *view) clientLink(session uint64, who *coordv1.Who) link {
-	return link{shorten(humanize.Client(session, who, "")), v.sessionURL(session)}
+	return link{shorten(humanize.Client(session, who, "")), v.clientURL(session, who)}
+}
+
+// clientURL is sessionURL for a session that may be one of the user's own.
+func (v *view) clientURL(id uint64, who *coordv1.Who) string {
+	if v.rights != nil && who.GetPrincipal() == v.User.Principal && v.rights.MayListOwnSessions(v.User.Principal) {
+		return pageURL("session", "id", humanize.SessionID(id))
+	}
+	return v.sessionURL(id)
 }
 
 func (v *view) figureLinks() figure.Links {
