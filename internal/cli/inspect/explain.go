@@ -23,7 +23,9 @@ func explainCommand(a *app.App) *cobra.Command {
 		Short: "Explain why an object is held, how long it may take, and what you can do",
 		Long: `Explain a lock, semaphore or election in sentences: who holds it, since when and why;
 whether the holder is alive; who waits; how long the wait may take, judged by the last
-holds; and what you can do. Objects of other kinds are described in sentences too.
+holds; whether it is in a deadlock; and what you can do. Objects of other kinds are
+described in sentences too.
+
 Without KIND, the name is looked up in all kinds. The id of a session explains the
 session. With -o wide, the tables of coordctl describe follow.
 
@@ -137,8 +139,13 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 	case 0:
 		return e.explainAbsent(ctx, session)
 	case 1:
-		x := e.explain(found[0], e.waitChain(ctx, found[0].GetDescription()))
-		x.desc = found[0].GetDescription()
+		d := found[0].GetDescription()
+		var dead *deadlock
+		if d.GetWaiting() > 0 || len(d.GetHolders()) > 0 {
+			dead = fetchContention(ctx, e.nodes, e.action, d.GetKind(), d.GetName()).deadlockOf(d.GetKind(), d.GetName(), d.GetHolders())
+		}
+		x := e.explain(found[0], e.waitChain(ctx, d), dead)
+		x.desc = d
 		return x, nil
 	}
 	var kinds []string
@@ -271,6 +278,7 @@ type explanation struct {
 	HoldTimes *holdTimesJSON   `json:"hold_times,omitempty"`
 	Waits     []string         `json:"expected_waits,omitempty"` // for each waiter, in order
 	Next      string           `json:"expected_wait_of_next,omitempty"`
+	Deadlock  []deadlockWait   `json:"deadlock,omitempty"`
 	Sentences []string         `json:"sentences"`
 	Command   string           `json:"command,omitempty"` // revokes the hold or its session
 

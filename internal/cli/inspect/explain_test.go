@@ -144,7 +144,7 @@ func TestExplainSentences(t *testing.T) {
 			if c.edit != nil {
 				c.edit(c.r, c.r.GetDescription())
 			}
-			x := (&explainer{App: a}).explain(c.r, nil)
+			x := (&explainer{App: a}).explain(c.r, nil, nil)
 			var got []string
 			for _, sentence := range x.Sentences {
 				got = append(got, clockTimes.ReplaceAllString(sentence, "since TIME ("))

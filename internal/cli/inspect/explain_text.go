@@ -14,8 +14,8 @@ import (
 const maxHoldersExplained = 3
 
 // explain explains an object that is held or waited for. chain says why its holder does not release it
-// yet.
-func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string) *explanation {
+// yet. dead is the deadlock that holds it up, or nil.
+func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string, dead *deadlock) *explanation {
 	d := r.GetDescription()
 	x := &explanation{Object: new(newDescriptionJSON(d, nil)), HoldTimes: newHoldTimesJSON(r.GetHoldTimes())}
 	for _, w := range r.GetExpectedWaits() {
@@ -30,6 +30,9 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string) *e
 	}
 	if !grantedInTurn(d.GetKind()) {
 		e.explainContents(x, r)
+		if dead != nil {
+			e.addDeadlock(x, d, dead)
+		}
 		return x
 	}
 	x.addf("%s", holderSentence(d))
@@ -42,6 +45,10 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string) *e
 	}
 	x.addQueue(d)
 	x.Sentences = append(x.Sentences, chain...)
+	if dead != nil {
+		e.addDeadlock(x, d, dead)
+		return x
+	}
 	x.addForecast(r)
 	e.addAdvice(x, d)
 	return x

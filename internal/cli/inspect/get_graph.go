@@ -46,6 +46,12 @@ func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) err
 	if err != nil {
 		return err
 	}
+	c := fetchContention(cmd.Context(), nodes, g.action, g.req.GetKind(), g.req.GetName())
+	if len(args) == 0 {
+		g.deadlocks = c.deadlocks()
+	} else if d := c.deadlockOf(g.req.GetKind(), g.req.GetName(), nil); d != nil {
+		g.deadlocks = []deadlock{*d}
+	}
 	return g.print(r)
 }
 
@@ -61,8 +67,9 @@ func fetchWaitGraph(ctx context.Context, n *app.Nodes, action string, req *coord
 // A graphPrinter prints a graph of waits.
 type graphPrinter struct {
 	*app.App
-	req    *coordv1.GetWaitGraphRequest
-	action string
+	req       *coordv1.GetWaitGraphRequest
+	action    string
+	deadlocks []deadlock
 }
 
 // A callID identifies a call in the graph.
@@ -99,11 +106,15 @@ func newWaitGraph(r *coordv1.GetWaitGraphResponse) waitGraph {
 
 // print prints the graph in the format of -o.
 func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
+	v, notes := newGraphJSON(r), graphNotes(r)
+	for _, d := range g.deadlocks {
+		v.Deadlocks, notes = append(v.Deadlocks, d.waits()), append(notes, d.note(g.App))
+	}
 	switch g.Output {
 	case app.FormatJSON:
-		return g.PrintResult(newGraphJSON(r), nil)
+		return g.PrintResult(v, nil)
 	case app.FormatDot:
-		return g.PrintText(graphviz(r))
+		return g.PrintText(graphviz(r, notes))
 	}
 	var b strings.Builder
 	graph := newWaitGraph(r)
@@ -115,7 +126,7 @@ func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
 	if len(r.GetCalls()) == 0 {
 		b.WriteString("nobody waits\n")
 	}
-	for _, note := range graphNotes(r) {
+	for _, note := range notes {
 		b.WriteString(note + "\n")
 	}
 	return g.PrintText(b.String())
@@ -168,7 +179,7 @@ func objectsText(refs []*coordv1.Ref) string {
 
 // graphviz returns the graph in the language of Graphviz. Calls that wait are boxes, holds are
 // ellipses.
-func graphviz(r *coordv1.GetWaitGraphResponse) string {
+func graphviz(r *coordv1.GetWaitGraphResponse, notes []string) string {
 	var b strings.Builder
 	b.WriteString("digraph waits {\n\trankdir=LR;\n")
 	for _, c := range r.GetCalls() {
@@ -187,7 +198,7 @@ func graphviz(r *coordv1.GetWaitGraphResponse) string {
 		}[e.GetType()]
 		fmt.Fprintf(&b, "\t%q -> %q [label=%s];\n", fromOf(e), toOf(e), quoteDot(label))
 	}
-	for i, note := range graphNotes(r) {
+	for i, note := range notes {
 		fmt.Fprintf(&b, "\tnote%d [shape=note, label=%s];\n", i, quoteDot(note))
 	}
 	b.WriteString("}\n")
@@ -200,11 +211,12 @@ func quoteDot(s string) string {
 }
 
 type graphJSON struct {
-	Index      string          `json:"index"`
-	Calls      []graphCallJSON `json:"calls"`
-	Edges      []graphEdgeJSON `json:"edges"`
-	Cut        bool            `json:"cut"`
-	Unsearched string          `json:"unsearched"`
+	Index      string           `json:"index"`
+	Calls      []graphCallJSON  `json:"calls"`
+	Edges      []graphEdgeJSON  `json:"edges"`
+	Cut        bool             `json:"cut"`
+	Unsearched string           `json:"unsearched"`
+	Deadlocks  [][]deadlockWait `json:"deadlocks,omitempty"`
 }
 
 type graphCallJSON struct {

@@ -33,7 +33,7 @@ func TestGroupsAndReasonsCannotActOnTheTerminal(t *testing.T) {
 		{Kind: coordv1.Kind_KIND_CHAN, DeadLetters: []*coordv1.DeadLetter{{Reason: text}}},
 	} {
 		e := &explainer{App: &app.App{Output: app.FormatWide}}
-		x := e.explain(&coordv1.ExplainObjectResponse{Description: d}, nil)
+		x := e.explain(&coordv1.ExplainObjectResponse{Description: d}, nil, nil)
 		x.desc = d
 		if got := e.text(x); strings.Contains(got, "\x1b") || !strings.Contains(got, "mine") {
 			t.Errorf("explain prints %q", got)

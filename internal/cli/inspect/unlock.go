@@ -306,13 +306,18 @@ func (e *explainer) unlockLine(d *coordv1.Description, p *coordv1.Party) string 
 	if p.GetSeq() == 0 || strings.HasPrefix(d.GetName(), "-") {
 		return ""
 	}
-	s := e.commandPrefix() + "unlock --force "
-	if d.GetKind() != coordv1.Kind_KIND_LOCK {
-		s += humanize.Kind(d.GetKind()) + " "
-	}
-	s += shell.Quote(d.GetName()) + " --session " + humanize.SessionID(p.GetSessionId())
+	s := e.unlockCommandLine(d.GetKind(), d.GetName(), p.GetSessionId())
 	if len(d.GetHolders()) > 1 {
 		s += fmt.Sprint(" --seq ", p.GetSeq())
 	}
 	return s
+}
+
+// unlockCommandLine returns the command line that takes an object away from a session.
+func (e *explainer) unlockCommandLine(kind coordv1.Kind, name string, session uint64) string {
+	s := e.commandPrefix() + "unlock --force "
+	if kind != coordv1.Kind_KIND_LOCK {
+		s += humanize.Kind(kind) + " "
+	}
+	return s + shell.Quote(name) + " --session " + humanize.SessionID(session)
 }

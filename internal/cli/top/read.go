@@ -143,6 +143,9 @@ func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient)
 	switch q.view {
 	case viewObjects, viewLimiters, viewQueues:
 		s.objects, err = node.SearchObjects(ctx, search)
+		if q.view == viewObjects && s.objects.GetContended() > 0 {
+			s.contention, err = node.GetContention(ctx, &coordv1.GetContentionRequest{Kind: q.kind, Prefix: q.prefix})
+		}
 	case viewObject:
 		s.object, err = node.GetObject(ctx, &coordv1.GetObjectRequest{Kind: q.kind, Name: q.name, WaiterOffset: offset, WaiterLimit: limit})
 	case viewWaits:

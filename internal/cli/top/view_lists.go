@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
@@ -26,7 +27,7 @@ func (p *page) objects(s *snapshot) {
 		o := f.GetSummary()
 		return []string{
 			humanize.Kind(o.GetKind()), quote(o.GetName()), count(o.GetWaiting()), duration(f.GetLongestWait()),
-			duration(o.GetHolder().GetFor()), holderOrState(o),
+			duration(o.GetHolder().GetFor()), when(s.inCycle(o), "[CYCLE] ") + holderOrState(o),
 		}
 	})
 }
@@ -84,15 +85,26 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 		title += ", " + humanize.Count(n) + " waited for"
 	}
 	p.print(stylePlain, title)
+	if n := s.contention.GetCycles(); n > 0 {
+		p.print(styleDanger, fmt.Sprintf("DEADLOCK: %s of waits; view %d, %s, shows which hold to release", plural(n, "cycle"), viewWaits, viewWaits))
+	}
 	var rows []tableRow
 	for _, f := range found {
 		st := stylePlain
 		if f.GetDeadLetters() > 0 && s.query.view == viewQueues {
 			st = styleWarning
 		}
+		if s.inCycle(f.GetSummary()) {
+			st = styleDanger
+		}
 		rows = append(rows, tableRow{cells(f), st, foundSubject(f)})
 	}
 	p.addList(columns, rows)
+}
+
+func (s *snapshot) inCycle(o *coordv1.ObjectSummary) bool {
+	i := slices.IndexFunc(s.contention.GetObjects(), func(c *coordv1.ContendedObject) bool { return c.GetKind() == o.GetKind() && c.GetName() == o.GetName() })
+	return slices.ContainsFunc(s.contention.GetEdges(), func(e *coordv1.ContentionEdge) bool { return int(e.GetObject()) == i && e.GetCycle() != 0 })
 }
 
 // foundSubject returns an object in a list. It stands for its holder too, if it has only one.

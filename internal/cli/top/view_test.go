@@ -141,3 +141,11 @@ func TestObjectShowsDeadLetters(t *testing.T) {
 	u.types("d")
 	u.sees("Send 30 dead letters back to channel jobs?")
 }
+
+func TestFirstViewShowsDeadlocks(t *testing.T) {
+	node := newNode("")
+	node.answers["SearchObjects"] = `total: 1 contended: 1 objects {summary {kind: KIND_LOCK name: "a" waiting: 2}}`
+	newUser(t, Config{}, node).sees("DEADLOCK: 1 cycle of waits; view 2, Waits", "[CYCLE]")
+	node.answers["GetContention"] = `contended: 1`
+	newUser(t, Config{}, node).sees("!DEADLOCK", "!CYCLE")
+}

@@ -1,0 +1,198 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// The wait graph has only the dependencies that calls declare, and the cluster refuses their cycles. This file tells
+// of the other cycles, from the same answer as the console and top.
+
+// A contention is the graph of clients and objects of one node. Its zero value is empty.
+type contention struct{ *coordv1.GetContentionResponse }
+
+// fetchContention returns the widest graph around an object that the user may read, or that of all objects if name
+// is empty. The graph is empty if no node answers.
+func fetchContention(ctx context.Context, n *app.Nodes, action string, kind coordv1.Kind, name string) (c contention) {
+	scopes := []*coordv1.GetContentionRequest{{}}
+	if team, _, ok := strings.Cut(name, "/"); ok {
+		scopes = append(scopes, &coordv1.GetContentionRequest{Prefix: team + "/"})
+	}
+	if name != "" {
+		scopes = append(scopes, &coordv1.GetContentionRequest{Kind: kind, Prefix: name[:strings.LastIndexByte(name, '/')+1]},
+			&coordv1.GetContentionRequest{Kind: kind, Prefix: name})
+	}
+	_ = n.Call(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		for _, scope := range scopes {
+			r, err := coordv1.NewOverviewServiceClient(conn).GetContention(ctx, scope)
+			if app.ReasonOf(err) == coordv1.Reason_REASON_FORBIDDEN {
+				continue
+			}
+			found := contention{r}
+			hasIt := found.index(kind, name) >= 0
+			if hasIt || c.GetContentionResponse == nil {
+				c = found
+			}
+			if hasIt || r.GetCycles() == 0 || r.GetContended() == int64(len(r.GetObjects())) { // a narrower graph tells no more
+				return err
+			}
+		}
+		return nil
+	})
+	return c
+}
+
+// index returns the number of an object in the graph, or -1.
+func (c contention) index(kind coordv1.Kind, name string) int32 {
+	return int32(slices.IndexFunc(c.GetObjects(), func(o *coordv1.ContendedObject) bool { return o.GetKind() == kind && o.GetName() == name }))
+}
+
+func (c contention) edges(keep func(*coordv1.ContentionEdge) bool) []*coordv1.ContentionEdge {
+	return slices.DeleteFunc(slices.Clone(c.GetEdges()), func(e *coordv1.ContentionEdge) bool { return !keep(e) })
+}
+
+// A deadlock is a cycle of clients, or the part of it that the user may read.
+type deadlock struct {
+	contention
+	cycle int32
+}
+
+// deadlocks returns all cycles of the graph.
+func (c contention) deadlocks() (all []deadlock) {
+	for _, e := range c.GetEdges() {
+		if d := (deadlock{c, e.GetCycle()}); d.cycle != 0 && !slices.Contains(all, d) {
+			all = append(all, d)
+		}
+	}
+	return all
+}
+
+// deadlockOf returns the cycle that an object is part of, or else the nearest one for which a holder waits, or nil.
+// The graph lacks an object for which nobody waits; the search then begins with the given holders.
+func (c contention) deadlockOf(kind coordv1.Kind, name string, holders []*coordv1.Party) *deadlock {
+	objects := []int32{c.index(kind, name)}
+	follow := func(client int32) {
+		for _, e := range c.GetEdges() {
+			if !e.GetHolds() && e.GetClient() == client && !slices.Contains(objects, e.GetObject()) {
+				objects = append(objects, e.GetObject())
+			}
+		}
+	}
+	for i, client := range c.GetClients() {
+		if slices.ContainsFunc(holders, func(p *coordv1.Party) bool { return isClient(p, client) }) {
+			follow(int32(i))
+		}
+	}
+	for i := 0; i < len(objects); i++ {
+		for _, e := range c.GetEdges() {
+			switch {
+			case e.GetObject() != objects[i]:
+			case e.GetCycle() != 0:
+				return &deadlock{c, e.GetCycle()}
+			case e.GetHolds():
+				follow(e.GetClient())
+			}
+		}
+	}
+	return nil
+}
+
+// isClient reports whether a party belongs to a client. Those for Python and TypeScript have a session for each hold.
+func isClient(p *coordv1.Party, c *coordv1.ContendingClient) bool {
+	metadata := p.GetWho().GetMetadata()
+	return p.GetSessionId() == c.GetSessionId() || metadata["client"] != "" && maps.Equal(metadata, c.GetWho().GetMetadata())
+}
+
+// calls returns the holds of the cycle, or its waits.
+func (d deadlock) calls(holds bool) []*coordv1.ContentionEdge {
+	return d.edges(func(e *coordv1.ContentionEdge) bool { return e.GetCycle() == d.cycle && e.GetHolds() == holds })
+}
+
+func (d deadlock) client(e *coordv1.ContentionEdge) string {
+	c := d.GetClients()[e.GetClient()]
+	return humanize.Holder(e.GetSessionId(), c.GetWho(), e.GetNote(), c.GetRedis())
+}
+
+func (d deadlock) object(e *coordv1.ContentionEdge) *coordv1.Ref {
+	o := d.GetObjects()[e.GetObject()]
+	return &coordv1.Ref{Kind: o.GetKind(), Name: o.GetName()}
+}
+
+// deadlockWait is one wait of a deadlock.
+type deadlockWait struct {
+	Session string   `json:"session_id"`
+	On      refJSON  `json:"on"`
+	HeldBy  []string `json:"held_by,omitempty"` // sessions in the cycle
+	Text    string   `json:"text"`
+}
+
+func (d deadlock) waits() (all []deadlockWait) {
+	for _, e := range d.calls(false) {
+		w := deadlockWait{Session: humanize.SessionID(e.GetSessionId()), On: newRefJSON(d.object(e))}
+		w.Text = fmt.Sprintf("%s has waited %s for %s", d.client(e), humanize.Duration(e.GetFor().AsDuration()), objectText(d.object(e)))
+		before := ", held by "
+		for _, h := range d.calls(true) {
+			if h.GetObject() == e.GetObject() {
+				w.HeldBy = append(w.HeldBy, humanize.SessionID(h.GetSessionId()))
+				w.Text, before = w.Text+before+d.client(h), " and "
+			}
+		}
+		all = append(all, w)
+	}
+	return all
+}
+
+// release returns a command line that takes one hold of the cycle away, if possible of the object with this index.
+// It returns "" if the graph has no such hold.
+func (d deadlock) release(a *app.App, object int32) string {
+	holds := d.calls(true)
+	if len(holds) == 0 {
+		return ""
+	}
+	h := holds[max(0, slices.IndexFunc(holds, func(e *coordv1.ContentionEdge) bool { return e.GetObject() == object }))]
+	e, on := &explainer{App: a}, d.object(h)
+	if !grantedInTurn(on.GetKind()) || strings.HasPrefix(on.GetName(), "-") {
+		return e.revokeCommand(h.GetSessionId())
+	}
+	return e.unlockCommandLine(on.GetKind(), on.GetName(), h.GetSessionId())
+}
+
+// note describes the deadlock below a graph.
+func (d deadlock) note(a *app.App) string {
+	s := "DEADLOCK: these clients wait for each other in a cycle, unless a time limit or another thread ends it"
+	for _, w := range d.waits() {
+		s += "\n  " + w.Text
+	}
+	if command := d.release(a, -1); command != "" {
+		s += "\n  to end it, take one hold away: " + command
+	}
+	return s
+}
+
+// addDeadlock says how a deadlock concerns an object, and how to end it.
+func (e *explainer) addDeadlock(x *explanation, of *coordv1.Description, d *deadlock) {
+	object := d.index(of.GetKind(), of.GetName())
+	if slices.ContainsFunc(d.calls(false), func(e *coordv1.ContentionEdge) bool { return e.GetObject() == object }) {
+		x.addf("It is part of a deadlock: clients wait for each other in a cycle.")
+	} else {
+		x.addf("A holder is held up by a deadlock: clients wait for each other in a cycle.")
+	}
+	x.Deadlock = d.waits()
+	for _, w := range x.Deadlock {
+		x.addf("%s.", w.Text)
+	}
+	x.addf("Waiting does not end the cycle, unless one of its calls has a time limit or another thread releases a hold.")
+	if x.Command = d.release(e.App, object); x.Command != "" {
+		x.addf("Stop one of these clients, or take one hold away: %s", x.Command)
+	}
+	x.addf("To prevent it, let all programs acquire these objects in the same order, or together in one call.")
+}
