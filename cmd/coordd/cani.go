@@ -3,13 +3,11 @@ package main
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"coordd.dev/internal/humanize"
-	"coordd.dev/internal/server/rights"
+	"coordd.dev/internal/node"
 )
 
 const canIHelp = `Say whether a credentials file gives a principal a right, and which rule decides that.
@@ -36,23 +34,15 @@ func canICommand() *cobra.Command {
 			if file == "" || principal == "" || len(args) < 2 || len(args) > 3 {
 				return &usageError{errors.New("can-i needs --credentials-file, --as, a verb, a kind, and perhaps a name")}
 			}
-			verb, on, err := rights.ParseRight(args[0], strings.Join(args[1:], "/"))
+			answer, err := node.AskRights(file, principal, args[0], strings.Join(args[1:], "/"))
 			if err != nil {
 				return &usageError{err}
 			}
-			r, err := rights.Open(file, slog.New(slog.DiscardHandler))
-			if err != nil {
-				return &usageError{err}
-			}
-			if !r.HasPrincipal(principal) { // a test that expects no must not pass because of a typing error
-				return &usageError{fmt.Errorf("%s has no principal %q", file, principal)}
-			}
-			for _, warning := range r.Warnings() {
+			for _, warning := range answer.Warnings {
 				fmt.Fprintf(cmd.ErrOrStderr(), "coordd: warning: %s: %s\n", file, warning)
 			}
-			d := r.Explain(principal, verb, on)
-			fmt.Fprint(cmd.OutOrStdout(), humanize.Decision(d.Allowed, d.Reason, d.Rule, d.Line))
-			if !d.Allowed {
+			fmt.Fprint(cmd.OutOrStdout(), answer.Text)
+			if !answer.Allowed {
 				return errAnswerIsNo
 			}
 			return nil
