@@ -17,7 +17,7 @@ func groupCommands(root *cobra.Command) {
 		{"Run a command when it is its turn:", []string{"lock", "sem", "limit", "elect", "once", "cron"}},
 		{"Share work and data:", []string{"send", "recv", "close", "retry-policy", "redrive", "waitgroup", "map"}},
 		{"See who holds what, and who waits:", []string{"get", "describe", "explain", "top"}},
-		{"Operate a cluster:", []string{"status", "debug", "member", "session", "unlock", "delete", "snapshot", "cert", "token", "can-i", "bench"}},
+		{"Operate a cluster:", []string{"status", "debug", "member", "session", "unlock", "delete", "snapshot", "upgrade", "cert", "token", "can-i", "bench"}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, cmd := range root.Commands() {

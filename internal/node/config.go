@@ -38,8 +38,9 @@ type Config struct {
 	SnapshotInterval time.Duration
 	DiskStallLimit   time.Duration // 0: the engine's default
 
-	AwaitRestore bool
-	MaxTTL       time.Duration // 0: the server's default
+	AwaitRestore  bool
+	ManualUpgrade bool
+	MaxTTL        time.Duration // 0: the server's default
 
 	Engine    string // EngineRaft or EngineEtcd
 	Etcd      EtcdConfig

@@ -35,6 +35,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "check each `time` whether a snapshot is due; a check may come up to twice as late")
 	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "with --engine raft: stop this node if a write to its disk takes longer than this `time`, so that another node can lead; in a cluster of one or two nodes, only log it. Raise it for disks that pause; a leader whose disk hangs then blocks the cluster for as long")
 	f.BoolVar(&c.AwaitRestore, "await-restore", false, "for a new cluster that gets a backup: accept no client until coordctl snapshot restore has run. Without effect after that")
+	f.BoolVar(&c.ManualUpgrade, "manual-upgrade", false, "after an upgrade, keep the cluster at the old version of its state machine until coordctl upgrade finish, so that you can return to the old coordd")
 	f.Var((*input.DurationFlag)(&c.MaxTTL), "max-ttl", "longest lease that a client may ask for; set the same `time` on every node. After a restore nobody gets a lock until the longest lease in the backup has run out")
 	c.tlsFlags(f)
 	c.Engine, c.LogFormat = EngineRaft, "text"

@@ -243,8 +243,8 @@ func (n *Node) logStart() {
 func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *exporter) server.Config {
 	return server.Config{
 		NodeID: n.identity.NodeID(), NodeName: n.cfg.Name, ClusterID: n.identity.ClusterID(), ProcessID: n.processID, Version: n.cfg.Version,
-		EngineClusterID: n.etcdClusterID,
-		Replica:         n.replica, Log: log,
+		EngineClusterID: n.etcdClusterID, ManualUpgrade: n.cfg.ManualUpgrade,
+		Replica: n.replica, Log: log,
 		Rights: access.rights, Audit: access.audit, TLS: n.tls.client,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
 		PerClient: admission.Quota{Streams: n.cfg.MaxStreamsPerClient, Calls: n.cfg.MaxCallsPerClient},

@@ -33,7 +33,7 @@ func (n *Node) selfInfo() peer.NodeInfo {
 	progress := n.replica.Progress()
 	info := peer.NodeInfo{
 		Name: n.cfg.Name, ProcessID: n.processID, ClientAddress: n.clientAddress,
-		Applied: progress.Applied, MachineVersion: progress.Version,
+		Applied: progress.Applied, MachineVersion: progress.Version, ManualUpgrade: n.cfg.ManualUpgrade,
 	}
 	for _, note := range progress.StateHashes {
 		info.StateHashes = append(info.StateHashes, peer.StateHash(note))
@@ -79,7 +79,7 @@ func (n *Node) askPeer(ctx context.Context, address string) (membership.Peer, er
 	p := membership.Peer{
 		NodeID: info.NodeID, ClusterID: info.ClusterID, Address: info.PeerAddress, Client: info.ClientAddress, Replaces: info.Replaces,
 		Member:   info.Phase == peer.PhaseMember,
-		NotReady: info.NotReady,
+		NotReady: info.NotReady, ManualUpgrade: info.ManualUpgrade,
 		Progress: replica.Progress{Applied: info.Applied, Version: info.MachineVersion},
 	}
 	for _, hash := range info.StateHashes {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/membership"
@@ -51,8 +52,10 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 			Holds:    state.Counts.Holds,
 			Waiters:  state.Counts.Waiters,
 		},
-		EngineClusterId: c.cfg.EngineClusterID,
-		MachineVersion:  state.Version,
+		EngineClusterId:      c.cfg.EngineClusterID,
+		MachineVersion:       state.Version,
+		LatestMachineVersion: machine.Version,
+		ManualUpgrade:        c.cfg.ManualUpgrade,
 	}
 	stats := engine.Stats()
 	out.Log = &coordv1.Log{

@@ -12,6 +12,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/raftstore"
@@ -39,7 +40,7 @@ func TestStatus(t *testing.T) {
 		}
 		want := &coordv1.StatusResponse{
 			ClusterId: "c1", NodeId: "n1", NodeName: "one", ProcessId: "p1", Version: "test", Engine: "fake",
-			Term: 1, LeaderId: "n1", LeaderAddress: "addr-n1", Leading: true, Ready: true, MachineVersion: 1,
+			Term: 1, LeaderId: "n1", LeaderAddress: "addr-n1", Leading: true, Ready: true, LatestMachineVersion: machine.Version, MachineVersion: 1,
 			AppliedIndex: n.replica.Index(), Clock: got.GetClock(), StateHash: n.replica.Hash().Hash,
 			Members: []*coordv1.Member{{Id: "n1", Name: "one", PeerAddress: "peer1", ClientAddress: "addr-n1", Voter: true, Leader: true}},
 			Log:     &coordv1.Log{FirstIndex: 1, LastIndex: n.replica.Index()},
@@ -182,5 +183,52 @@ func TestUpgradeWaitsForAllMembers(t *testing.T) {
 		wantVersion(1, "one member does not answer")
 		c.setVersions(0)
 		wantVersion(machine.Version, "all members know the latest version")
+	})
+}
+
+// One member with ManualUpgrade holds back the cluster, whichever node leads, but not at the version of a new one.
+func TestManualUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const old = machine.Version - 1
+		c := newManagedCluster(t, func(r *replica.Replica) raftstore.Machine { return r })
+		c.configure = func(cfg *server.Config, log *raftstore.Config) {
+			c.configureNode(cfg, log)
+			cfg.ManualUpgrade = cfg.NodeID == "n1"
+		}
+		know := func(version uint64, ids ...string) {
+			for _, id := range ids {
+				c.setPeer(membership.Peer{NodeID: id, ClusterID: "c1", Address: id + ":7601", Member: true,
+					ManualUpgrade: id == "n1", Progress: replica.Progress{Version: version}})
+			}
+		}
+		finish := func() (*coordv1.FinishUpgradeResponse, error) {
+			return c.clusterService(0).FinishUpgrade(t.Context(), &coordv1.FinishUpgradeRequest{})
+		}
+		know(old, "n1", "n2", "n3")
+		c.start()
+		c.nodes[c.leader()].replica.AwaitVersion(t.Context(), old)
+		know(machine.Version, "n1", "n2", "n3")
+		for _, id := range []string{"n1", "n2"} {
+			if _, err := c.clusterService(0).TransferLeader(t.Context(), &coordv1.TransferLeaderRequest{NodeId: id}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(membership.Interval + time.Second)
+			if got := c.nodes[c.leader()].replica.State().Version; got != old {
+				t.Fatalf("under %s the cluster uses version %d, want %d", id, got, old)
+			}
+		}
+
+		know(old, "n3")
+		_, err := finish()
+		wantReason(t, err, coordv1.Reason_REASON_UNFIT)
+		c.removePeer("n3:7601")
+		_, err = finish()
+		wantReason(t, err, coordv1.Reason_REASON_UNFIT)
+		know(machine.Version, "n3")
+		for _, previous := range []uint64{old, machine.Version} {
+			if got, err := finish(); got.GetPreviousMachineVersion() != previous || got.GetMachineVersion() != machine.Version {
+				t.Errorf("FinishUpgrade at version %d: %v, %v", previous, got, err)
+			}
+		}
 	})
 }

@@ -45,6 +45,9 @@ type Config struct {
 	// AwaitRestore refuses sessions and changes until a backup is restored into the cluster.
 	AwaitRestore bool
 
+	// ManualUpgrade keeps the cluster at its version of the machine until FinishUpgrade, unless it is new.
+	ManualUpgrade bool
+
 	// Closed returns an error while the node must refuse sessions and changes. The channel is closed
 	// when that may have changed. A nil function never closes the node.
 	Closed func() (changed <-chan struct{}, why error)

@@ -96,6 +96,7 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 	want := []string{
 		coordv1.ClusterService_AddMember_FullMethodName,
 		coordv1.ClusterService_CollectDebug_FullMethodName,
+		coordv1.ClusterService_FinishUpgrade_FullMethodName,
 		coordv1.ClusterService_RemoveMember_FullMethodName,
 		coordv1.ClusterService_RestoreSnapshot_FullMethodName,
 		coordv1.ClusterService_SaveSnapshot_FullMethodName,

@@ -41,7 +41,7 @@ func methodsByPermission() map[string]string {
 			"LimiterService/CancelReservation LimiterService/AdjustTokens",
 		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject ObjectService/RevokeHold LimiterService/SetLimiter",
 		"admin cluster": "SessionService/RevokeSession ClusterService/AddMember ClusterService/RemoveMember ClusterService/TransferLeader " +
-			"ClusterService/SaveSnapshot ClusterService/RestoreSnapshot ClusterService/SkipRestoreWait ClusterService/CollectDebug",
+			"ClusterService/SaveSnapshot ClusterService/RestoreSnapshot ClusterService/SkipRestoreWait ClusterService/FinishUpgrade ClusterService/CollectDebug",
 	}
 }
 

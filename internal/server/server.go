@@ -116,7 +116,7 @@ func New(cfg Config) (*Server, error) {
 	}, s.hub)
 	s.members = membership.New(membership.Config{
 		Log: cfg.Log, Replica: cfg.Replica, Leader: s.leadership, NodeID: cfg.NodeID, ClusterID: cfg.ClusterID,
-		Ask: cfg.Ask, Heard: cfg.Heard, Logger: s.cfg.Logger,
+		Ask: cfg.Ask, Heard: cfg.Heard, ManualUpgrade: cfg.ManualUpgrade, Logger: s.cfg.Logger,
 	})
 	s.forward = newForwarder(s.cfg)
 	s.telemetry = telemetry.NewServer(s.cfg.TracerProvider, s.cfg.MeterProvider, s.gauges)

@@ -4,7 +4,10 @@ import (
 	"context"
 	"time"
 
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/server/apierror"
 )
 
 // firstUpgradeWait is how long the first calls wait for the first Upgrade. It is enough for two checks of
@@ -15,7 +18,7 @@ const firstUpgradeWait = 3 * time.Second
 // machine, so that even the first call can use all that the members know. This concerns a new cluster,
 // which begins with version 1, and a single node that was started with a newer coordd.
 //
-// A cluster in a rolling upgrade never waits. If a member of a new cluster is down, calls wait only
+// A cluster in a rolling or manual upgrade never waits. If a member of a new cluster is down, calls wait only
 // until firstUpgradeWait after the first one, and then get the old version.
 func (s *Server) awaitFirstUpgrade(ctx context.Context) {
 	state := s.cfg.Replica.State()
@@ -23,10 +26,34 @@ func (s *Server) awaitFirstUpgrade(ctx context.Context) {
 		return
 	}
 	isNew := state.Version == 1 && state.Counts.Sessions == 0
-	if !isNew && len(s.cfg.Log.Engine().Members()) > 1 {
+	if !isNew && (s.cfg.ManualUpgrade || len(s.cfg.Log.Engine().Members()) > 1) {
 		return
 	}
 	ctx, cancel := context.WithDeadline(ctx, s.upgradeDeadline())
 	defer cancel()
 	s.cfg.Replica.AwaitVersion(ctx, state.Version+1)
+}
+
+// FinishUpgrade implements coordv1.ClusterServiceServer.
+func (c *cluster) FinishUpgrade(ctx context.Context, _ *coordv1.FinishUpgradeRequest) (*coordv1.FinishUpgradeResponse, error) {
+	const action = "upgrade finish"
+	if err := c.managed(action); err != nil {
+		return nil, err
+	}
+	from := c.cfg.Replica.State().Version
+	to, err := c.members.NextVersion(ctx, from)
+	if err != nil {
+		return nil, unsuited("%s: %v", action, err)
+	}
+	if to > from {
+		result, err := c.propose(ctx, action, "run the command again, which does no harm", &machine.Upgrade{Version: to})
+		if err != nil {
+			return nil, err
+		}
+		if result != core.Done {
+			return nil, apierror.Unexpected(action, result)
+		}
+		c.cfg.Logger.InfoContext(ctx, "an operator has switched the cluster to a newer version of the machine", "version", to, "previous", from)
+	}
+	return &coordv1.FinishUpgradeResponse{PreviousMachineVersion: from, MachineVersion: to}, nil
 }

@@ -94,10 +94,16 @@ type StatusResponse struct {
 	// The time until sessions open, after the cluster was restored from a backup.
 	SessionsOpenIn *durationpb.Duration `protobuf:"bytes,21,opt,name=sessions_open_in,json=sessionsOpenIn,proto3" json:"sessions_open_in,omitempty"`
 	// The version of the state machine that the cluster uses, or 0 if the node is too old to tell. It
-	// rises when the last node is upgraded.
+	// rises when the last node is upgraded, or with FinishUpgrade.
 	MachineVersion uint64 `protobuf:"varint,22,opt,name=machine_version,json=machineVersion,proto3" json:"machine_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The latest version of the state machine that the node knows, or 0 if it is too old to tell.
+	LatestMachineVersion uint64 `protobuf:"varint,23,opt,name=latest_machine_version,json=latestMachineVersion,proto3" json:"latest_machine_version,omitempty"`
+	// Whether the node keeps the cluster at its version of the state machine until FinishUpgrade.
+	ManualUpgrade bool `protobuf:"varint,24,opt,name=manual_upgrade,json=manualUpgrade,proto3" json:"manual_upgrade,omitempty"`
+	// Missing if the node writes no backups on a schedule.
+	ScheduledBackups *ScheduledBackups `protobuf:"bytes,25,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -284,6 +290,90 @@ func (x *StatusResponse) GetMachineVersion() uint64 {
 	return 0
 }
 
+func (x *StatusResponse) GetLatestMachineVersion() uint64 {
+	if x != nil {
+		return x.LatestMachineVersion
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetManualUpgrade() bool {
+	if x != nil {
+		return x.ManualUpgrade
+	}
+	return false
+}
+
+func (x *StatusResponse) GetScheduledBackups() *ScheduledBackups {
+	if x != nil {
+		return x.ScheduledBackups
+	}
+	return nil
+}
+
+// ScheduledBackups describes the backups that a node writes to its --backup-dir.
+type ScheduledBackups struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Interval *durationpb.Duration   `protobuf:"bytes,1,opt,name=interval,proto3" json:"interval,omitempty"`
+	// The age of the last good backup. It is missing if there is none.
+	Age *durationpb.Duration `protobuf:"bytes,2,opt,name=age,proto3" json:"age,omitempty"`
+	// Why the last attempt failed, or empty.
+	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduledBackups) Reset() {
+	*x = ScheduledBackups{}
+	mi := &file_coord_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduledBackups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduledBackups) ProtoMessage() {}
+
+func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduledBackups.ProtoReflect.Descriptor instead.
+func (*ScheduledBackups) Descriptor() ([]byte, []int) {
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ScheduledBackups) GetInterval() *durationpb.Duration {
+	if x != nil {
+		return x.Interval
+	}
+	return nil
+}
+
+func (x *ScheduledBackups) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *ScheduledBackups) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // Log describes the replicated log as the node knows it, which may be some seconds old. Unknown
 // values are 0.
 type Log struct {
@@ -304,7 +394,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[2]
+	mi := &file_coord_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +406,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[2]
+	mi := &file_coord_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +419,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Log) GetFirstIndex() uint64 {
@@ -389,7 +479,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[3]
+	mi := &file_coord_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -401,7 +491,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[3]
+	mi := &file_coord_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -414,7 +504,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Member) GetId() string {
@@ -478,7 +568,7 @@ type Counts struct {
 
 func (x *Counts) Reset() {
 	*x = Counts{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[4]
+	mi := &file_coord_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -490,7 +580,7 @@ func (x *Counts) String() string {
 func (*Counts) ProtoMessage() {}
 
 func (x *Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[4]
+	mi := &file_coord_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -503,7 +593,7 @@ func (x *Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counts.ProtoReflect.Descriptor instead.
 func (*Counts) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Counts) GetSessions() int64 {
@@ -539,7 +629,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[5]
+	mi := &file_coord_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -551,7 +641,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[5]
+	mi := &file_coord_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -564,7 +654,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AddMemberRequest) GetPeerAddress() string {
@@ -590,7 +680,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[6]
+	mi := &file_coord_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -602,7 +692,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[6]
+	mi := &file_coord_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -615,7 +705,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AddMemberResponse) GetMember() *Member {
@@ -634,7 +724,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[7]
+	mi := &file_coord_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +736,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[7]
+	mi := &file_coord_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +749,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RemoveMemberRequest) GetNodeId() string {
@@ -677,7 +767,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[8]
+	mi := &file_coord_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -689,7 +779,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[8]
+	mi := &file_coord_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -702,7 +792,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 type TransferLeaderRequest struct {
@@ -715,7 +805,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[9]
+	mi := &file_coord_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -727,7 +817,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[9]
+	mi := &file_coord_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -740,7 +830,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TransferLeaderRequest) GetNodeId() string {
@@ -760,7 +850,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[10]
+	mi := &file_coord_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +862,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[10]
+	mi := &file_coord_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +875,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() string {
@@ -793,6 +883,95 @@ func (x *TransferLeaderResponse) GetLeaderId() string {
 		return x.LeaderId
 	}
 	return ""
+}
+
+type FinishUpgradeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishUpgradeRequest) Reset() {
+	*x = FinishUpgradeRequest{}
+	mi := &file_coord_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishUpgradeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishUpgradeRequest) ProtoMessage() {}
+
+func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
+func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+type FinishUpgradeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The versions of the state machine before and after the call. They are equal if no switch was pending.
+	PreviousMachineVersion uint64 `protobuf:"varint,1,opt,name=previous_machine_version,json=previousMachineVersion,proto3" json:"previous_machine_version,omitempty"`
+	MachineVersion         uint64 `protobuf:"varint,2,opt,name=machine_version,json=machineVersion,proto3" json:"machine_version,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
+}
+
+func (x *FinishUpgradeResponse) Reset() {
+	*x = FinishUpgradeResponse{}
+	mi := &file_coord_v1_cluster_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishUpgradeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishUpgradeResponse) ProtoMessage() {}
+
+func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_cluster_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
+func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *FinishUpgradeResponse) GetPreviousMachineVersion() uint64 {
+	if x != nil {
+		return x.PreviousMachineVersion
+	}
+	return 0
+}
+
+func (x *FinishUpgradeResponse) GetMachineVersion() uint64 {
+	if x != nil {
+		return x.MachineVersion
+	}
+	return 0
 }
 
 type SaveSnapshotRequest struct {
@@ -803,7 +982,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[11]
+	mi := &file_coord_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -815,7 +994,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[11]
+	mi := &file_coord_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -828,7 +1007,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type SaveSnapshotResponse struct {
@@ -840,7 +1019,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[12]
+	mi := &file_coord_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +1031,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[12]
+	mi := &file_coord_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +1044,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SaveSnapshotResponse) GetData() []byte {
@@ -878,14 +1057,17 @@ func (x *SaveSnapshotResponse) GetData() []byte {
 type RestoreSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 256 KiB.
-	Data          []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	// The size of the whole file, in the first message, or 0 if it is not known. A cluster that has no room for
+	// the backup then refuses it at once.
+	FileSize      int64 `protobuf:"varint,2,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[13]
+	mi := &file_coord_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +1079,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[13]
+	mi := &file_coord_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1092,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RestoreSnapshotRequest) GetData() []byte {
@@ -918,6 +1100,13 @@ func (x *RestoreSnapshotRequest) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *RestoreSnapshotRequest) GetFileSize() int64 {
+	if x != nil {
+		return x.FileSize
+	}
+	return 0
 }
 
 type RestoreSnapshotResponse struct {
@@ -936,7 +1125,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[14]
+	mi := &file_coord_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -948,7 +1137,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[14]
+	mi := &file_coord_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -961,7 +1150,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RestoreSnapshotResponse) GetFromClusterId() string {
@@ -1000,7 +1189,7 @@ type SkipRestoreWaitRequest struct {
 
 func (x *SkipRestoreWaitRequest) Reset() {
 	*x = SkipRestoreWaitRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[15]
+	mi := &file_coord_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1012,7 +1201,7 @@ func (x *SkipRestoreWaitRequest) String() string {
 func (*SkipRestoreWaitRequest) ProtoMessage() {}
 
 func (x *SkipRestoreWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[15]
+	mi := &file_coord_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1025,7 +1214,7 @@ func (x *SkipRestoreWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipRestoreWaitRequest.ProtoReflect.Descriptor instead.
 func (*SkipRestoreWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 type SkipRestoreWaitResponse struct {
@@ -1038,7 +1227,7 @@ type SkipRestoreWaitResponse struct {
 
 func (x *SkipRestoreWaitResponse) Reset() {
 	*x = SkipRestoreWaitResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[16]
+	mi := &file_coord_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1239,7 @@ func (x *SkipRestoreWaitResponse) String() string {
 func (*SkipRestoreWaitResponse) ProtoMessage() {}
 
 func (x *SkipRestoreWaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[16]
+	mi := &file_coord_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1252,7 @@ func (x *SkipRestoreWaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipRestoreWaitResponse.ProtoReflect.Descriptor instead.
 func (*SkipRestoreWaitResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SkipRestoreWaitResponse) GetSkipped() *durationpb.Duration {
@@ -1086,7 +1275,7 @@ type CollectDebugRequest struct {
 
 func (x *CollectDebugRequest) Reset() {
 	*x = CollectDebugRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[17]
+	mi := &file_coord_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1098,7 +1287,7 @@ func (x *CollectDebugRequest) String() string {
 func (*CollectDebugRequest) ProtoMessage() {}
 
 func (x *CollectDebugRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[17]
+	mi := &file_coord_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1111,7 +1300,7 @@ func (x *CollectDebugRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectDebugRequest.ProtoReflect.Descriptor instead.
 func (*CollectDebugRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CollectDebugRequest) GetIncludeNames() bool {
@@ -1141,7 +1330,7 @@ type CollectDebugResponse struct {
 
 func (x *CollectDebugResponse) Reset() {
 	*x = CollectDebugResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[18]
+	mi := &file_coord_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1342,7 @@ func (x *CollectDebugResponse) String() string {
 func (*CollectDebugResponse) ProtoMessage() {}
 
 func (x *CollectDebugResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[18]
+	mi := &file_coord_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1355,7 @@ func (x *CollectDebugResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectDebugResponse.ProtoReflect.Descriptor instead.
 func (*CollectDebugResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CollectDebugResponse) GetFile() string {
@@ -1188,7 +1377,7 @@ var File_coord_v1_cluster_proto protoreflect.FileDescriptor
 const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x16coord/v1/cluster.proto\x12\bcoord.v1\x1a\x1egoogle/protobuf/duration.proto\"\x0f\n" +
-	"\rStatusRequest\"\x93\x06\n" +
+	"\rStatusRequest\"\xb9\a\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -1215,7 +1404,14 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"process_id\x18\x13 \x01(\tR\tprocessId\x12*\n" +
 	"\x11engine_cluster_id\x18\x14 \x01(\tR\x0fengineClusterId\x12C\n" +
 	"\x10sessions_open_in\x18\x15 \x01(\v2\x19.google.protobuf.DurationR\x0esessionsOpenIn\x12'\n" +
-	"\x0fmachine_version\x18\x16 \x01(\x04R\x0emachineVersion\"\xa3\x01\n" +
+	"\x0fmachine_version\x18\x16 \x01(\x04R\x0emachineVersion\x124\n" +
+	"\x16latest_machine_version\x18\x17 \x01(\x04R\x14latestMachineVersion\x12%\n" +
+	"\x0emanual_upgrade\x18\x18 \x01(\bR\rmanualUpgrade\x12G\n" +
+	"\x11scheduled_backups\x18\x19 \x01(\v2\x1a.coord.v1.ScheduledBackupsR\x10scheduledBackups\"\x8c\x01\n" +
+	"\x10ScheduledBackups\x125\n" +
+	"\binterval\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\binterval\x12+\n" +
+	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xa3\x01\n" +
 	"\x03Log\x12\x1f\n" +
 	"\vfirst_index\x18\x01 \x01(\x04R\n" +
 	"firstIndex\x12\x1d\n" +
@@ -1248,12 +1444,17 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\x15TransferLeaderRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\"5\n" +
 	"\x16TransferLeaderResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\x15\n" +
+	"\tleader_id\x18\x01 \x01(\tR\bleaderId\"\x16\n" +
+	"\x14FinishUpgradeRequest\"z\n" +
+	"\x15FinishUpgradeResponse\x128\n" +
+	"\x18previous_machine_version\x18\x01 \x01(\x04R\x16previousMachineVersion\x12'\n" +
+	"\x0fmachine_version\x18\x02 \x01(\x04R\x0emachineVersion\"\x15\n" +
 	"\x13SaveSnapshotRequest\"*\n" +
 	"\x14SaveSnapshotResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\",\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"I\n" +
 	"\x16RestoreSnapshotRequest\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xbf\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\x12\x1b\n" +
+	"\tfile_size\x18\x02 \x01(\x03R\bfileSize\"\xbf\x01\n" +
 	"\x17RestoreSnapshotResponse\x12&\n" +
 	"\x0ffrom_cluster_id\x18\x01 \x01(\tR\rfromClusterId\x12%\n" +
 	"\x0esessions_ended\x18\x02 \x01(\x03R\rsessionsEnded\x124\n" +
@@ -1268,12 +1469,13 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\bhash_key\x18\x02 \x01(\fR\ahashKey\">\n" +
 	"\x14CollectDebugResponse\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data2\xa9\x05\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data2\x80\x06\n" +
 	"\x0eClusterService\x12;\n" +
 	"\x06Status\x12\x17.coord.v1.StatusRequest\x1a\x18.coord.v1.StatusResponse\x12I\n" +
 	"\tAddMember\x12\x1a.coord.v1.AddMemberRequest\x1a\x1b.coord.v1.AddMemberResponse\"\x03\x90\x02\x02\x12R\n" +
 	"\fRemoveMember\x12\x1d.coord.v1.RemoveMemberRequest\x1a\x1e.coord.v1.RemoveMemberResponse\"\x03\x90\x02\x02\x12X\n" +
-	"\x0eTransferLeader\x12\x1f.coord.v1.TransferLeaderRequest\x1a .coord.v1.TransferLeaderResponse\"\x03\x90\x02\x02\x12T\n" +
+	"\x0eTransferLeader\x12\x1f.coord.v1.TransferLeaderRequest\x1a .coord.v1.TransferLeaderResponse\"\x03\x90\x02\x02\x12U\n" +
+	"\rFinishUpgrade\x12\x1e.coord.v1.FinishUpgradeRequest\x1a\x1f.coord.v1.FinishUpgradeResponse\"\x03\x90\x02\x02\x12T\n" +
 	"\fSaveSnapshot\x12\x1d.coord.v1.SaveSnapshotRequest\x1a\x1e.coord.v1.SaveSnapshotResponse\"\x03\x90\x02\x010\x01\x12X\n" +
 	"\x0fRestoreSnapshot\x12 .coord.v1.RestoreSnapshotRequest\x1a!.coord.v1.RestoreSnapshotResponse(\x01\x12[\n" +
 	"\x0fSkipRestoreWait\x12 .coord.v1.SkipRestoreWaitRequest\x1a!.coord.v1.SkipRestoreWaitResponse\"\x03\x90\x02\x02\x12T\n" +
@@ -1291,60 +1493,68 @@ func file_coord_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_coord_v1_cluster_proto_rawDescData
 }
 
-var file_coord_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_coord_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_coord_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 0: coord.v1.StatusRequest
 	(*StatusResponse)(nil),          // 1: coord.v1.StatusResponse
-	(*Log)(nil),                     // 2: coord.v1.Log
-	(*Member)(nil),                  // 3: coord.v1.Member
-	(*Counts)(nil),                  // 4: coord.v1.Counts
-	(*AddMemberRequest)(nil),        // 5: coord.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),       // 6: coord.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),     // 7: coord.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),    // 8: coord.v1.RemoveMemberResponse
-	(*TransferLeaderRequest)(nil),   // 9: coord.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 10: coord.v1.TransferLeaderResponse
-	(*SaveSnapshotRequest)(nil),     // 11: coord.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),    // 12: coord.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),  // 13: coord.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil), // 14: coord.v1.RestoreSnapshotResponse
-	(*SkipRestoreWaitRequest)(nil),  // 15: coord.v1.SkipRestoreWaitRequest
-	(*SkipRestoreWaitResponse)(nil), // 16: coord.v1.SkipRestoreWaitResponse
-	(*CollectDebugRequest)(nil),     // 17: coord.v1.CollectDebugRequest
-	(*CollectDebugResponse)(nil),    // 18: coord.v1.CollectDebugResponse
-	(*durationpb.Duration)(nil),     // 19: google.protobuf.Duration
+	(*ScheduledBackups)(nil),        // 2: coord.v1.ScheduledBackups
+	(*Log)(nil),                     // 3: coord.v1.Log
+	(*Member)(nil),                  // 4: coord.v1.Member
+	(*Counts)(nil),                  // 5: coord.v1.Counts
+	(*AddMemberRequest)(nil),        // 6: coord.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),       // 7: coord.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),     // 8: coord.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),    // 9: coord.v1.RemoveMemberResponse
+	(*TransferLeaderRequest)(nil),   // 10: coord.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 11: coord.v1.TransferLeaderResponse
+	(*FinishUpgradeRequest)(nil),    // 12: coord.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),   // 13: coord.v1.FinishUpgradeResponse
+	(*SaveSnapshotRequest)(nil),     // 14: coord.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),    // 15: coord.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),  // 16: coord.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil), // 17: coord.v1.RestoreSnapshotResponse
+	(*SkipRestoreWaitRequest)(nil),  // 18: coord.v1.SkipRestoreWaitRequest
+	(*SkipRestoreWaitResponse)(nil), // 19: coord.v1.SkipRestoreWaitResponse
+	(*CollectDebugRequest)(nil),     // 20: coord.v1.CollectDebugRequest
+	(*CollectDebugResponse)(nil),    // 21: coord.v1.CollectDebugResponse
+	(*durationpb.Duration)(nil),     // 22: google.protobuf.Duration
 }
 var file_coord_v1_cluster_proto_depIdxs = []int32{
-	19, // 0: coord.v1.StatusResponse.clock:type_name -> google.protobuf.Duration
-	3,  // 1: coord.v1.StatusResponse.members:type_name -> coord.v1.Member
-	4,  // 2: coord.v1.StatusResponse.counts:type_name -> coord.v1.Counts
-	2,  // 3: coord.v1.StatusResponse.log:type_name -> coord.v1.Log
-	19, // 4: coord.v1.StatusResponse.sessions_open_in:type_name -> google.protobuf.Duration
-	19, // 5: coord.v1.Member.heard_ago:type_name -> google.protobuf.Duration
-	3,  // 6: coord.v1.AddMemberResponse.member:type_name -> coord.v1.Member
-	19, // 7: coord.v1.RestoreSnapshotResponse.opens_in:type_name -> google.protobuf.Duration
-	19, // 8: coord.v1.SkipRestoreWaitResponse.skipped:type_name -> google.protobuf.Duration
-	0,  // 9: coord.v1.ClusterService.Status:input_type -> coord.v1.StatusRequest
-	5,  // 10: coord.v1.ClusterService.AddMember:input_type -> coord.v1.AddMemberRequest
-	7,  // 11: coord.v1.ClusterService.RemoveMember:input_type -> coord.v1.RemoveMemberRequest
-	9,  // 12: coord.v1.ClusterService.TransferLeader:input_type -> coord.v1.TransferLeaderRequest
-	11, // 13: coord.v1.ClusterService.SaveSnapshot:input_type -> coord.v1.SaveSnapshotRequest
-	13, // 14: coord.v1.ClusterService.RestoreSnapshot:input_type -> coord.v1.RestoreSnapshotRequest
-	15, // 15: coord.v1.ClusterService.SkipRestoreWait:input_type -> coord.v1.SkipRestoreWaitRequest
-	17, // 16: coord.v1.ClusterService.CollectDebug:input_type -> coord.v1.CollectDebugRequest
-	1,  // 17: coord.v1.ClusterService.Status:output_type -> coord.v1.StatusResponse
-	6,  // 18: coord.v1.ClusterService.AddMember:output_type -> coord.v1.AddMemberResponse
-	8,  // 19: coord.v1.ClusterService.RemoveMember:output_type -> coord.v1.RemoveMemberResponse
-	10, // 20: coord.v1.ClusterService.TransferLeader:output_type -> coord.v1.TransferLeaderResponse
-	12, // 21: coord.v1.ClusterService.SaveSnapshot:output_type -> coord.v1.SaveSnapshotResponse
-	14, // 22: coord.v1.ClusterService.RestoreSnapshot:output_type -> coord.v1.RestoreSnapshotResponse
-	16, // 23: coord.v1.ClusterService.SkipRestoreWait:output_type -> coord.v1.SkipRestoreWaitResponse
-	18, // 24: coord.v1.ClusterService.CollectDebug:output_type -> coord.v1.CollectDebugResponse
-	17, // [17:25] is the sub-list for method output_type
-	9,  // [9:17] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	22, // 0: coord.v1.StatusResponse.clock:type_name -> google.protobuf.Duration
+	4,  // 1: coord.v1.StatusResponse.members:type_name -> coord.v1.Member
+	5,  // 2: coord.v1.StatusResponse.counts:type_name -> coord.v1.Counts
+	3,  // 3: coord.v1.StatusResponse.log:type_name -> coord.v1.Log
+	22, // 4: coord.v1.StatusResponse.sessions_open_in:type_name -> google.protobuf.Duration
+	2,  // 5: coord.v1.StatusResponse.scheduled_backups:type_name -> coord.v1.ScheduledBackups
+	22, // 6: coord.v1.ScheduledBackups.interval:type_name -> google.protobuf.Duration
+	22, // 7: coord.v1.ScheduledBackups.age:type_name -> google.protobuf.Duration
+	22, // 8: coord.v1.Member.heard_ago:type_name -> google.protobuf.Duration
+	4,  // 9: coord.v1.AddMemberResponse.member:type_name -> coord.v1.Member
+	22, // 10: coord.v1.RestoreSnapshotResponse.opens_in:type_name -> google.protobuf.Duration
+	22, // 11: coord.v1.SkipRestoreWaitResponse.skipped:type_name -> google.protobuf.Duration
+	0,  // 12: coord.v1.ClusterService.Status:input_type -> coord.v1.StatusRequest
+	6,  // 13: coord.v1.ClusterService.AddMember:input_type -> coord.v1.AddMemberRequest
+	8,  // 14: coord.v1.ClusterService.RemoveMember:input_type -> coord.v1.RemoveMemberRequest
+	10, // 15: coord.v1.ClusterService.TransferLeader:input_type -> coord.v1.TransferLeaderRequest
+	12, // 16: coord.v1.ClusterService.FinishUpgrade:input_type -> coord.v1.FinishUpgradeRequest
+	14, // 17: coord.v1.ClusterService.SaveSnapshot:input_type -> coord.v1.SaveSnapshotRequest
+	16, // 18: coord.v1.ClusterService.RestoreSnapshot:input_type -> coord.v1.RestoreSnapshotRequest
+	18, // 19: coord.v1.ClusterService.SkipRestoreWait:input_type -> coord.v1.SkipRestoreWaitRequest
+	20, // 20: coord.v1.ClusterService.CollectDebug:input_type -> coord.v1.CollectDebugRequest
+	1,  // 21: coord.v1.ClusterService.Status:output_type -> coord.v1.StatusResponse
+	7,  // 22: coord.v1.ClusterService.AddMember:output_type -> coord.v1.AddMemberResponse
+	9,  // 23: coord.v1.ClusterService.RemoveMember:output_type -> coord.v1.RemoveMemberResponse
+	11, // 24: coord.v1.ClusterService.TransferLeader:output_type -> coord.v1.TransferLeaderResponse
+	13, // 25: coord.v1.ClusterService.FinishUpgrade:output_type -> coord.v1.FinishUpgradeResponse
+	15, // 26: coord.v1.ClusterService.SaveSnapshot:output_type -> coord.v1.SaveSnapshotResponse
+	17, // 27: coord.v1.ClusterService.RestoreSnapshot:output_type -> coord.v1.RestoreSnapshotResponse
+	19, // 28: coord.v1.ClusterService.SkipRestoreWait:output_type -> coord.v1.SkipRestoreWaitResponse
+	21, // 29: coord.v1.ClusterService.CollectDebug:output_type -> coord.v1.CollectDebugResponse
+	21, // [21:30] is the sub-list for method output_type
+	12, // [12:21] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_cluster_proto_init() }
@@ -1358,7 +1568,7 @@ func file_coord_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_cluster_proto_rawDesc), len(file_coord_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

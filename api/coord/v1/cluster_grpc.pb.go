@@ -23,6 +23,7 @@ const (
 	ClusterService_AddMember_FullMethodName       = "/coord.v1.ClusterService/AddMember"
 	ClusterService_RemoveMember_FullMethodName    = "/coord.v1.ClusterService/RemoveMember"
 	ClusterService_TransferLeader_FullMethodName  = "/coord.v1.ClusterService/TransferLeader"
+	ClusterService_FinishUpgrade_FullMethodName   = "/coord.v1.ClusterService/FinishUpgrade"
 	ClusterService_SaveSnapshot_FullMethodName    = "/coord.v1.ClusterService/SaveSnapshot"
 	ClusterService_RestoreSnapshot_FullMethodName = "/coord.v1.ClusterService/RestoreSnapshot"
 	ClusterService_SkipRestoreWait_FullMethodName = "/coord.v1.ClusterService/SkipRestoreWait"
@@ -48,6 +49,10 @@ type ClusterServiceClient interface {
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
 	// TransferLeader hands the leadership to a member, and returns once that member leads.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
+	// FinishUpgrade switches the cluster to the latest version of the state machine that all members know,
+	// for which nodes with --manual-upgrade wait. Afterwards an older coordd cannot run in the cluster.
+	// The call is refused if a member does not answer, or keeps the others from a newer version.
+	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
 	// SaveSnapshot sends a backup with everything that was acknowledged before the call. The bytes of
 	// all messages form one file. It is complete if the checksum at its end is right.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error)
@@ -107,6 +112,16 @@ func (c *clusterServiceClient) TransferLeader(ctx context.Context, in *TransferL
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TransferLeaderResponse)
 	err := c.cc.Invoke(ctx, ClusterService_TransferLeader_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FinishUpgradeResponse)
+	err := c.cc.Invoke(ctx, ClusterService_FinishUpgrade_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -193,6 +208,10 @@ type ClusterServiceServer interface {
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
 	// TransferLeader hands the leadership to a member, and returns once that member leads.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
+	// FinishUpgrade switches the cluster to the latest version of the state machine that all members know,
+	// for which nodes with --manual-upgrade wait. Afterwards an older coordd cannot run in the cluster.
+	// The call is refused if a member does not answer, or keeps the others from a newer version.
+	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
 	// SaveSnapshot sends a backup with everything that was acknowledged before the call. The bytes of
 	// all messages form one file. It is complete if the checksum at its end is right.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error
@@ -229,6 +248,9 @@ func (UnimplementedClusterServiceServer) RemoveMember(context.Context, *RemoveMe
 }
 func (UnimplementedClusterServiceServer) TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeader not implemented")
+}
+func (UnimplementedClusterServiceServer) FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FinishUpgrade not implemented")
 }
 func (UnimplementedClusterServiceServer) SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error {
 	return status.Error(codes.Unimplemented, "method SaveSnapshot not implemented")
@@ -335,6 +357,24 @@ func _ClusterService_TransferLeader_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_FinishUpgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinishUpgradeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).FinishUpgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_FinishUpgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).FinishUpgrade(ctx, req.(*FinishUpgradeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_SaveSnapshot_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(SaveSnapshotRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -404,6 +444,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeader",
 			Handler:    _ClusterService_TransferLeader_Handler,
+		},
+		{
+			MethodName: "FinishUpgrade",
+			Handler:    _ClusterService_FinishUpgrade_Handler,
 		},
 		{
 			MethodName: "SkipRestoreWait",

@@ -79,4 +79,5 @@ http:
     - {selector: coord.v1.ClusterService.AddMember, post: "/v1/members:add", body: "*"}
     - {selector: coord.v1.ClusterService.RemoveMember, post: "/v1/members:remove", body: "*"}
     - {selector: coord.v1.ClusterService.TransferLeader, post: "/v1/members:transfer", body: "*"}
+    - {selector: coord.v1.ClusterService.FinishUpgrade, post: "/v1/upgrade:finish", body: "*"}
     - {selector: coord.v1.ClusterService.SkipRestoreWait, post: "/v1/snapshots:skipwait", body: "*"}

@@ -9,6 +9,6 @@ import (
 // Commands returns the commands of this package.
 func Commands(a *app.App) []*cobra.Command {
 	return []*cobra.Command{
-		statusCommand(a), debugCommand(a), memberCommand(a), snapshotCommand(a), certCommand(a), tokenCommand(a),
+		statusCommand(a), debugCommand(a), memberCommand(a), snapshotCommand(a), upgradeCommand(a), certCommand(a), tokenCommand(a),
 	}
 }

@@ -53,6 +53,9 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	if versions := versionsOf(nodes); len(versions) > 1 {
 		result.Problems = append(result.Problems, "the nodes run different versions, "+strings.Join(versions, " and ")+": finish the upgrade")
 	}
+	if pending := pendingUpgrade(nodes); pending != "" {
+		result.Problems = append(result.Problems, pending)
+	}
 	count := fmt.Sprintf("%d of %s", ready, humanize.Plural(max(members, ready), "node"))
 	spare := working - (voters/2 + 1) // voters that may fail
 	switch {

@@ -42,6 +42,10 @@ type nodeJSON struct {
 
 	SessionsOpenIn string `json:"sessions_open_in,omitempty"` // only after a restore
 
+	MachineVersion       uint64 `json:"machine_version,omitempty"`        // that the cluster uses
+	LatestMachineVersion uint64 `json:"latest_machine_version,omitempty"` // that the node knows
+	ManualUpgrade        bool   `json:"manual_upgrade,omitempty"`
+
 	Log     *logJSON     `json:"log,omitempty"`
 	Members []memberJSON `json:"members,omitempty"`
 
@@ -90,6 +94,7 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 	v.Node, v.NodeID, v.Cluster = s.GetNodeName(), s.GetNodeId(), s.GetClusterId()
 	v.Etcd, v.RestoredFrom = s.GetEngineClusterId(), s.GetRestoredFrom()
 	v.Version, v.Engine = s.GetVersion(), s.GetEngine()
+	v.MachineVersion, v.LatestMachineVersion, v.ManualUpgrade = s.GetMachineVersion(), s.GetLatestMachineVersion(), s.GetManualUpgrade()
 	v.Role = humanize.Follower
 	if s.GetLeading() {
 		v.Role = humanize.Leader

@@ -211,3 +211,22 @@ func TestStatusWithoutNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestPendingUpgrade(t *testing.T) {
+	node := func(inUse, latest uint64, manual bool) nodeJSON {
+		return nodeJSON{MachineVersion: inUse, LatestMachineVersion: latest, ManualUpgrade: manual}
+	}
+	for name, c := range map[string]struct {
+		nodes   []nodeJSON
+		pending bool
+	}{
+		"one node has the option": {[]nodeJSON{node(8, 9, true), node(8, 9, false), node(8, 0, false)}, true},
+		"automatic":               {[]nodeJSON{node(8, 9, false)}, false},
+		"a node is behind":        {[]nodeJSON{node(8, 9, true), node(9, 9, true)}, false},
+		"new cluster":             {[]nodeJSON{node(1, 9, true)}, false},
+	} {
+		if got := pendingUpgrade(c.nodes); strings.Contains(got, "coordctl upgrade finish") != c.pending {
+			t.Errorf("%s: status says %q", name, got)
+		}
+	}
+}

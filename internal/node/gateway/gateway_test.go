@@ -165,6 +165,7 @@ var paths = map[string]string{
 	"ClusterService/AddMember":           "POST /v1/members:add",
 	"ClusterService/RemoveMember":        "POST /v1/members:remove",
 	"ClusterService/TransferLeader":      "POST /v1/members:transfer",
+	"ClusterService/FinishUpgrade":       "POST /v1/upgrade:finish",
 	"ClusterService/SkipRestoreWait":     "POST /v1/snapshots:skipwait",
 }
 

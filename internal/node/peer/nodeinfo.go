@@ -39,6 +39,8 @@ type NodeInfo struct {
 	Applied uint64 `json:"applied,omitempty"`
 	// MachineVersion is the highest version of the state machine that the node supports.
 	MachineVersion uint64 `json:"machine_version,omitempty"`
+	// ManualUpgrade asks the leader to leave the switch to a newer version to an operator.
+	ManualUpgrade bool `json:"manual_upgrade,omitempty"`
 	// StateHashes are the latest hashes of the node's state. The leader compares them between
 	// members.
 	StateHashes []StateHash `json:"notes,omitempty"`

@@ -160,6 +160,7 @@ func otherMethods() map[string]MethodRule {
 		coordv1.ClusterService_TransferLeader_FullMethodName:  clusterAdmin(),
 		coordv1.ClusterService_SaveSnapshot_FullMethodName:    clusterAdmin(),
 		coordv1.ClusterService_RestoreSnapshot_FullMethodName: clusterAdmin(),
+		coordv1.ClusterService_FinishUpgrade_FullMethodName:   clusterAdmin(),
 		coordv1.ClusterService_SkipRestoreWait_FullMethodName: clusterAdmin(),
 		coordv1.ClusterService_CollectDebug_FullMethodName:    clusterAdmin(),
 	}

@@ -6,7 +6,8 @@
 //   - A new member that has caught up gets a vote.
 //   - A member with a new address gets it in the configuration.
 //   - A node that gave up its damaged data takes the place of the member that it was.
-//   - Once all members know a newer version of the state machine, the cluster uses it.
+//   - Once all members know a newer version of the state machine, the cluster uses it, unless one of
+//     them leaves that to an operator.
 //   - The members' states are compared by their hashes, so that a node whose state differs stops.
 //
 // All it needs is in the configuration and in the answers of the members, so the next leader

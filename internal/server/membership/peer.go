@@ -21,6 +21,8 @@ type Peer struct {
 	Member bool
 	// NotReady says why clients cannot use the node. It is "" if they can, or if the node is too old to tell.
 	NotReady string
+	// ManualUpgrade keeps the cluster at its version of the machine, whichever node leads.
+	ManualUpgrade bool
 	replica.Progress
 }
 

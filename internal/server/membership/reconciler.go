@@ -36,6 +36,8 @@ type Config struct {
 	Ask       func(ctx context.Context, address string) (Peer, error) // asks the node at a peer address what it is
 	Heard     func(nodeID string) string                              // the peer address that a member last gave as its own, or ""
 	Logger    *slog.Logger
+
+	ManualUpgrade bool // this node leaves the switch to a new version of the machine to an operator
 }
 
 // A Reconciler looks after the members of the cluster while this node leads.
@@ -68,6 +70,7 @@ type leaderTerm struct {
 	applied     uint64    // log index at the last check
 	compared    time.Time // time of the last comparison of states
 	index       uint64    // log index of that comparison
+	announced   bool      // this node has logged that a switch of the version waits for an operator
 	hasWallTime bool      // the log has the wall time of this term
 	revision    uint64    // of the last change before the wall time was committed
 }
@@ -115,15 +118,13 @@ func (t *leaderTerm) reconcile(ctx context.Context) (settled bool) {
 	}
 	t.applied = applied
 	t.unreachable.Store(unreachable)
-	if !t.upgrade(ctx, members, views) {
-		return false
-	}
+	upgrading := t.upgrade(ctx, members, views)
 	t.proposeWallTime(ctx) // the upgrade may have made this possible
 	if time.Since(t.compared) >= compareInterval {
 		t.compared = time.Now()
 		t.compareStates(ctx, members)
 	}
-	return settled && t.cfg.Replica.State().Version >= machine.Version // else the last old member may restart soon
+	return settled && !upgrading // else the last old member may restart soon
 }
 
 // reconcileMember takes the next step for one member.
@@ -208,34 +209,6 @@ func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []
 	}
 	failpoint.Here(failpoint.MemberReplaced)
 	return t.cfg.Log.Engine().RemoveMember(ctx, m.ID)
-}
-
-// upgrade has the cluster use the newest version of the machine that all members know (rule H2). It
-// reports whether nothing is left to wait for.
-func (t *leaderTerm) upgrade(ctx context.Context, members []raftstore.Member, views map[string]reply) (done bool) {
-	now := t.cfg.Replica.State().Version
-	if now >= machine.Version {
-		return true
-	}
-	to := uint64(machine.Version)
-	for _, m := range members {
-		if m.ID == t.cfg.NodeID {
-			continue
-		}
-		if !t.responds(views, m.ID) {
-			return false
-		}
-		to = min(to, views[m.ID].peer.Version)
-	}
-	if to <= now {
-		return true // until a newer coordd is started on that node
-	}
-	t.cfg.Logger.Info("all members know a newer version of the machine, which the cluster uses now", "version", to)
-	if _, err := t.propose(ctx, &machine.Upgrade{Version: to}); err != nil {
-		t.cfg.Logger.Warn("upgrade", "err", err)
-		return false
-	}
-	return true
 }
 
 // compareStates has all members hash their state after the same entry, and commits the hashes, so

@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+)
+
+func upgradeCommand(a *app.App) *cobra.Command {
+	group := &cobra.Command{
+		Use:     "upgrade",
+		Short:   "Finish an upgrade of nodes that run with --manual-upgrade",
+		Example: `  coordctl upgrade finish`,
+		Args:    app.UnknownCommand,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	group.AddCommand(&cobra.Command{
+		Use:   "finish",
+		Short: "Switch the cluster to the new version of its state machine",
+		Long: `Switch the cluster to the latest version of its state machine that all members know.
+
+While a node runs with coordd --manual-upgrade, the cluster keeps its old version, so
+that you can return to the old program. coordctl status says if a switch is pending.
+The switch turns the new features on. It cannot be taken back: an older coordd no
+longer runs in the cluster, and cannot restore its backups. So save a backup first.
+
+Exit codes:
+
+    0  switched, or no switch was pending
+    5  refused: a member is down or not upgraded, or you are not an administrator
+    6  no node answers
+  124  timeout`,
+		Example: `  coordctl snapshot save before-upgrade.backup && coordctl upgrade finish`,
+		Args:    app.ArgRange(0, 0),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return finishUpgrade(cmd.Context(), a) },
+	})
+	return group
+}
+
+type upgradeJSON struct {
+	Previous uint64 `json:"previous_machine_version"`
+	Version  uint64 `json:"machine_version"`
+}
+
+func finishUpgrade(ctx context.Context, a *app.App) error {
+	const action = "upgrade finish"
+	var v upgradeJSON
+	tooOld := false
+	err := callUntilAnswered(ctx, a, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		r, err := coordv1.NewClusterServiceClient(conn).FinishUpgrade(ctx, &coordv1.FinishUpgradeRequest{})
+		if tooOld = status.Code(err) == codes.Unimplemented; tooOld {
+			return nil // no other node can do it either
+		}
+		v = upgradeJSON{r.GetPreviousMachineVersion(), r.GetMachineVersion()}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if tooOld {
+		return &app.Failure{Action: action, Reason: "a node still runs an older coordd", Hint: "start the new coordd there first; see coordctl status", Code: app.ExitRefused}
+	}
+	text := fmt.Sprintf("the cluster has switched from version %d to version %d of the state machine", v.Previous, v.Version)
+	if v.Previous == v.Version {
+		text = fmt.Sprintf("the cluster already uses version %d of the state machine, the latest that its members know", v.Version)
+	}
+	return a.PrintResult(v, func(t *app.Table) { t.Row(text) })
+}
+
+// pendingUpgrade says what to do if a node keeps the cluster from a newer version of the machine, or returns "".
+func pendingUpgrade(nodes []nodeJSON) string {
+	var inUse, latest uint64
+	for _, v := range nodes {
+		inUse = max(inUse, v.MachineVersion)
+		if v.ManualUpgrade {
+			latest = max(latest, v.LatestMachineVersion)
+		}
+	}
+	if inUse <= 1 || latest <= inUse { // a new cluster leaves version 1 by itself
+		return ""
+	}
+	return fmt.Sprintf("the switch from version %d to version %d of the state machine is pending, so you can still return to the old coordd. "+
+		"Once all nodes run the new one: coordctl upgrade finish", inUse, latest)
+}
