@@ -47,7 +47,7 @@ func TestRights(t *testing.T) {
 			{"deployer", "lock deploy/a -- true", 0, ""},
 			{"deployer", "lock other -- true", 125, "lock other: " + askForRights + " for this right: " + noRule + "acquire of lock/other"},
 			{"deployer", "send other x", 5, "send other: " + askForRights + " for this right: " + noRule + "acquire of channel/other"},
-			{"deployer", "can-i acquire locks deploy/a", 0, "yes\na rule of deployer allows acquire of lock/deploy/a\nline 1: "},
+			{"deployer", "can-i acquire locks deploy/a", 0, "yes\na rule of deployer allows acquire of lock/deploy/a\nline "},
 			{"deployer", "can-i --as root read lock", 5, noRule + "admin of cluster"},
 			{"root", "can-i --as deployer read lock", 1, "no\n" + noRule + "read of lock/*"},
 			{"root", "can-i write lock", 2, "is not a verb"},

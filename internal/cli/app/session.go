@@ -108,8 +108,8 @@ func SessionError(action string, err error) error {
 // goes to the end of the hint, because scripts compare the text before it.
 func ForbiddenText(text string) (reason, hint string) {
 	forbidden := client.ErrForbidden.Error()
-	if why, ok := strings.CutPrefix(text, forbidden+": "); ok {
-		return forbidden, AskAdminHint + ": " + humanize.Sanitize(why)
+	if before, why, ok := strings.Cut(text, forbidden+": "); ok {
+		return before + forbidden, AskAdminHint + ": " + humanize.Sanitize(why)
 	}
 	return text, AskAdminHint
 }
