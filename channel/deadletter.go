@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 )
 
 // The way of a dead letter: Fail sets it aside in its own channel, MoveDeadLetters moves it to the
@@ -45,7 +46,7 @@ func (r *Room) putWithBacklog(obj core.Object, c channel) {
 
 // setAside makes a delivered element a dead letter.
 func (r *Room) setAside(obj core.Object, c channel, d delivery, reason string) {
-	e := element{value: d.value, dead: &core.DeadLetter{Channel: obj.Name, Attempts: d.attempts, Reason: reason}}
+	e := element{value: d.value, owner: d.owner, since: r.wallTime, dead: &core.DeadLetter{Channel: obj.Name, Attempts: d.attempts, Reason: reason}}
 	r.count(&c, d.element, -1)
 	r.count(&c, e, 1)
 	c.lastSend++
@@ -65,16 +66,17 @@ func (r *Room) takeAside(c *channel) withheldElement {
 // reviveAside puts the first element that waits aside into the buffer, like a new one.
 func (r *Room) reviveAside(c *channel) {
 	w := r.takeAside(c)
-	r.add(c, w.priority, element{value: w.value})
+	r.add(c, w.priority, w.revived())
 }
 
 // openDeadLetter returns a dead-letter channel, and whether it can take elements of a codec. If there
-// is none, it creates one, even beyond MaxChannels. The channel stays, like one that was resized.
-func (r *Room) openDeadLetter(obj core.Object, codec string) (c channel, fits bool) {
+// is none, it creates one for owner, even beyond its quota. The channel stays, like one that was resized.
+func (r *Room) openDeadLetter(obj core.Object, codec string, owner quota.Client) (c channel, fits bool) {
 	c, exists := r.channels.Get(obj)
 	if !exists {
 		r.lastNumber++
-		c = channel{number: r.lastNumber, capacity: MaxCapacity, codec: codec}
+		c = channel{number: r.lastNumber, capacity: MaxCapacity, codec: codec, owner: owner}
+		r.ledger.Add(owner, quota.Channels, 1)
 	}
 	if !c.mayStore() || c.codec != codec {
 		return c, false
@@ -103,13 +105,13 @@ func (r *Room) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sour
 		return nil
 	}
 	c, _ := r.channels.Get(Named(first.source))
-	dead, _ := r.openDeadLetter(to, c.codec)
+	dead, _ := r.openDeadLetter(to, c.codec, c.owner)
 	for key := range r.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) { // From allows changes of the index
 		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !hasRoom(dead) {
 			break
 		}
 		c, _ = r.channels.Get(Named(key.source))
-		dead, _ = r.openDeadLetter(to, c.codec)
+		dead, _ = r.openDeadLetter(to, c.codec, c.owner)
 		aside := c.aside
 		for c.aside > 0 && dead.hasRoom(r.firstAside(c).value) {
 			w := r.takeAside(&c)
@@ -176,18 +178,29 @@ func (r *Room) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64
 		letters = append(letters, at)
 	}
 	for _, at := range letters {
-		e, _ := r.buffered.Get(at)
-		if !c.hasRoom(e.value) {
+		if !r.moveBack(at, c, dead) {
 			return moved, true
 		}
-		r.buffered.Delete(at)
-		dead.buffered--
-		r.count(dead, e, -1)
-		r.add(c, at.priority, element{value: e.value})
 		moved++
 	}
 	return moved, false
 }
+
+// moveBack moves one dead letter from the buffer of dead to that of c, unless it does not fit.
+func (r *Room) moveBack(at position, c, dead *channel) bool {
+	e, _ := r.buffered.Get(at)
+	if !c.hasRoom(e.value) {
+		return false
+	}
+	r.buffered.Delete(at)
+	dead.buffered--
+	r.count(dead, e, -1)
+	r.add(c, at.priority, e.revived())
+	return true
+}
+
+// revived returns a dead letter as a new element, which still counts to its sender.
+func (e element) revived() element { return element{value: e.value, owner: e.owner} }
 
 // DeadLetters returns the dead letters among the first n buffered elements of a channel.
 func (r *Room) DeadLetters(obj core.Object, n int) (letters []core.DeadLetter) {

@@ -1,6 +1,9 @@
 package channel
 
-import "coordd.dev/internal/core"
+import (
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
+)
 
 // This file has retry policies, and the elements that wait for their time.
 
@@ -8,6 +11,9 @@ const maxDelay = int64(core.MaxDelay)
 
 // SetClock tells the Room the time of the calls that follow.
 func (r *Room) SetClock(now core.Clock) { r.now = now }
+
+// SetWallTime tells the Room the time with which it dates elements, in unix milliseconds. With 0 it dates none.
+func (r *Room) SetWallTime(now int64) { r.wallTime = now }
 
 // SetPolicy replaces the retry policy of a channel. It creates the channel as Admit does, and the
 // dead-letter channel. It returns Done, a refusal as Admit does, or Mismatch and DeadLetterUnfit.
@@ -24,10 +30,12 @@ func (r *Room) SetPolicy(obj core.Object, capacity int64, codec string, p core.R
 		return core.NotFound, 0
 	}
 	if p.DeadLetter != "" {
-		if _, exists := r.channels.Get(Named(p.DeadLetter)); !exists && r.channels.Len() >= MaxChannels {
-			return core.Limit, MaxChannels
+		if _, exists := r.channels.Get(Named(p.DeadLetter)); !exists {
+			if code, limit := r.ledger.Admit(quota.Channels, 1); code != 0 {
+				return code, limit
+			}
 		}
-		if _, fits := r.openDeadLetter(Named(p.DeadLetter), c.codec); !fits {
+		if _, fits := r.openDeadLetter(Named(p.DeadLetter), c.codec, r.ledger.Caller()); !fits {
 			return core.Mismatch, core.DeadLetterUnfit
 		}
 	}

@@ -197,9 +197,12 @@ func outcomeError(o *coordv1.Outcome) error {
 		}
 		return &MismatchError{Limit: o.GetValue()}
 	case coordv1.Code_CODE_LIMIT:
+		if why := o.GetData(); len(why) > 0 { // older nodes send none
+			return fmt.Errorf("%w: %s", ErrLimit, why)
+		}
 		return fmt.Errorf("%w: the limit of %d is reached; delete something, or retry later", ErrLimit, o.GetValue())
 	case coordv1.Code_CODE_FULL:
-		return fmt.Errorf("%w: the session has as many calls as it can have; retry later", ErrLimit)
+		return fmt.Errorf("%w: the session has as many calls, or as much unacknowledged data, as it can have; retry later", ErrLimit)
 	case coordv1.Code_CODE_NOT_FOUND:
 		return ErrNotFound
 	case coordv1.Code_CODE_CLOSED:

@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/quota"
 )
 
 // Limits of wait groups. They are constants because all nodes must decide alike: a flag could
@@ -15,8 +16,9 @@ const (
 	// MaxCount is the highest counter of a wait group, as in package sync.
 	MaxCount = 1<<31 - 1
 
-	// MaxGroups is the number of balances and of groups that are cut short, together.
-	MaxGroups = 1_000_000
+	// MaxGroups is the number of balances and of groups that are cut short, together, that one client may have
+	// by default.
+	MaxGroups = quota.CountShare
 
 	// MaxShares is the number of balances of a session. All of them are settled in the log entry
 	// that ends the session, so this bounds the work of the entry.
@@ -26,7 +28,8 @@ const (
 // Groups is the state of all wait groups of a cluster. Make it with NewGroups.
 type Groups struct {
 	balances cow.Table[balanceKey, balance]
-	cut      cow.Table[core.Object, present] // the groups that are cut short
+	cut      cow.Table[core.Object, cutShort]
+	ledger   *quota.Ledger
 
 	// These are derived from balances, and not in snapshots.
 	counters    cow.Index[core.Object, int64]   // the sum of the balances of a group
@@ -75,19 +78,23 @@ type sessionKey core.SessionID
 // Compare orders keys by id.
 func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 
-// present is the record of a table that is only a set of keys.
-type present struct{}
+// cutShort is the record of a group that is cut short. It counts to the client of the session that did so first.
+type cutShort struct{ owner quota.Client }
 
 // NewGroups returns Groups in which all counters are at zero.
 func NewGroups() Groups {
 	return Groups{
 		balances:    cow.NewTable[balanceKey, balance](),
-		cut:         cow.NewTable[core.Object, present](),
+		cut:         cow.NewTable[core.Object, cutShort](),
+		ledger:      quota.NewLedger(),
 		counters:    cow.NewIndex[core.Object, int64](),
 		orders:      cow.NewIndex[sessionGroup, uint64](),
 		numBalances: cow.NewIndex[sessionKey, int](),
 	}
 }
+
+// SetLedger replaces the ledger that counts and limits the wait groups. A copy shares it until it gets its own.
+func (g *Groups) SetLedger(l *quota.Ledger) { g.ledger = l }
 
 // Add adds delta to the balance of a session. A negative delta settles balances instead: first that
 // of the session, then the oldest ones of others. order must be greater in each call than in all
@@ -134,19 +141,22 @@ func (g *Groups) increase(s core.SessionID, group core.Object, n int64, order ui
 	if num >= MaxShares {
 		return MaxShares
 	}
-	// A new round is not cut short. This also frees the space that the new balance needs, so a
-	// refusal below never follows a change here.
-	if _, positive := g.counters.Get(group); !positive {
-		g.cut.Delete(group)
+	_, positive := g.counters.Get(group)
+	cut, isCut := g.cut.Get(group)
+	if replaces := !positive && isCut && cut.owner == g.ledger.Caller(); !replaces {
+		if code, limit := g.ledger.Admit(quota.WaitGroups, 1); code != 0 {
+			return limit
+		}
 	}
-	if g.balances.Len()+g.cut.Len() >= MaxGroups {
-		return MaxGroups
+	if !positive {
+		g.Delete(group) // a new round is not cut short
 	}
 	if _, taken := g.balances.Put(balanceKey{group, order}, balance{s, n}); taken {
 		panic("latch: two balances of a group have the same order")
 	}
 	g.orders.Put(sessionGroup{s, group}, order)
 	g.numBalances.Put(sessionKey(s), num+1)
+	g.ledger.AddFor(s, quota.WaitGroups, 1)
 	g.addToCounter(group, n)
 	return 0
 }
@@ -178,6 +188,7 @@ func (g *Groups) decrease(key balanceKey, n int64) int64 {
 		g.balances.Put(key, balance{b.session, b.n - n})
 	} else {
 		g.balances.Delete(key)
+		g.ledger.AddFor(b.session, quota.WaitGroups, -1)
 		g.orders.Delete(sessionGroup{b.session, key.group})
 		if num, _ := g.numBalances.Get(sessionKey(b.session)); num > 1 {
 			g.numBalances.Put(sessionKey(b.session), num-1)
@@ -211,7 +222,10 @@ func (g *Groups) Leave(s core.SessionID) []core.Object {
 	groups := make([]core.Object, 0, len(keys))
 	for _, key := range keys {
 		g.decrease(key, MaxCount)
-		g.cut.Put(key.group, present{})
+		if !g.isCutShort(key.group) {
+			g.cut.Put(key.group, cutShort{g.ledger.ClientOf(s)})
+			g.ledger.AddFor(s, quota.WaitGroups, 1)
+		}
 		groups = append(groups, key.group)
 	}
 	return groups
@@ -276,7 +290,8 @@ func (g *Groups) Delete(group core.Object) (core.Code, int64) {
 	if count, positive := g.counters.Get(group); positive {
 		return core.Busy, count
 	}
-	if _, wasCut := g.cut.Delete(group); wasCut {
+	if cut, wasCut := g.cut.Delete(group); wasCut {
+		g.ledger.Add(cut.owner, quota.WaitGroups, -1)
 		return core.Done, 0
 	}
 	return core.NotFound, 0
@@ -286,16 +301,22 @@ func (g *Groups) Delete(group core.Object) (core.Code, int64) {
 func (g *Groups) Traits(group core.Object) (core.Traits, bool) {
 	count, positive := g.counters.Get(group)
 	traits := core.Traits{Held: count}
-	cutShort := g.isCutShort(group)
-	if cutShort {
+	cut := g.isCutShort(group)
+	if cut {
 		traits.State = core.WaitGroupCutShort
 	}
-	return traits, positive || cutShort
+	return traits, positive || cut
 }
 
 func (g *Groups) isCutShort(group core.Object) bool {
 	_, cut := g.cut.Get(group)
 	return cut
+}
+
+// HasBalances reports whether a session has open tasks in any group.
+func (g *Groups) HasBalances(s core.SessionID) bool {
+	_, ok := g.numBalances.Get(sessionKey(s))
+	return ok
 }
 
 // Balances yields the balances of a group, the oldest first. There may be up to MaxGroups of them.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 )
 
 // maxRefill is the longest time that a bucket computes, in nanoseconds: 73 years. Adding it to the
@@ -19,6 +20,7 @@ type bucket struct {
 	tokens   float64
 	at       core.Clock // when the bucket had these tokens
 	reserved int64      // tokens of its reservations, which are still to be taken
+	owner    quota.Client
 }
 
 // hasSettings reports whether a request names the settings of the bucket. Rates may differ by a millionth,

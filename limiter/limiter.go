@@ -6,14 +6,15 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/quota"
 )
 
 // Limits. They are constants because all nodes must decide alike: a flag could differ between them.
 const (
-	// MaxLimiters is the number of limiters in a Room, and MaxReservations that of all their
-	// reservations.
-	MaxLimiters     = 1_000_000
-	MaxReservations = 1_000_000
+	// MaxLimiters is the number of limiters that one client may create by default, and MaxReservations that of
+	// its reservations.
+	MaxLimiters     = quota.CountShare
+	MaxReservations = quota.CountShare
 
 	// IdleTime is how long a limiter that was never Set stays once its bucket is full.
 	IdleTime = time.Minute
@@ -23,6 +24,7 @@ const (
 type Room struct {
 	buckets      cow.Table[core.Object, bucket]
 	reservations cow.Table[reservationKey, reservation]
+	ledger       *quota.Ledger
 
 	now core.Clock // snapshots have it in the machine
 }
@@ -32,8 +34,12 @@ func NewRoom() Room {
 	return Room{
 		buckets:      cow.NewTable[core.Object, bucket](),
 		reservations: cow.NewTable[reservationKey, reservation](),
+		ledger:       quota.NewLedger(),
 	}
 }
+
+// SetLedger replaces the ledger that counts and limits the limiters. A copy shares it until it gets its own.
+func (r *Room) SetLedger(l *quota.Ledger) { r.ledger = l }
 
 // SetClock tells the Room the time of the calls that follow.
 func (r *Room) SetClock(now core.Clock) { r.now = now }
@@ -52,7 +58,7 @@ func (r *Room) Admit(a core.Arm) (core.Code, int64) {
 		return core.Invalid, b.burst
 	}
 	if _, exists := r.buckets.Get(a.On); !exists {
-		r.buckets.Put(a.On, b)
+		r.put(a.On, b)
 	}
 	return 0, 0
 }
@@ -74,10 +80,18 @@ func (r *Room) open(a core.Arm) (bucket, core.Code, int64) {
 		return b, 0, 0
 	case !named:
 		return b, core.NotFound, 0
-	case r.buckets.Len() >= MaxLimiters:
-		return b, core.Limit, MaxLimiters
 	}
-	return bucket{rate: a.Rate, burst: a.Limit, tokens: float64(a.Limit), at: r.now}, 0, 0
+	if code, limit := r.ledger.Admit(quota.Limiters, 1); code != 0 {
+		return b, code, limit
+	}
+	return bucket{rate: a.Rate, burst: a.Limit, tokens: float64(a.Limit), at: r.now, owner: r.ledger.Caller()}, 0, 0
+}
+
+// put stores a bucket that may be new.
+func (r *Room) put(obj core.Object, b bucket) {
+	if _, existed := r.buckets.Put(obj, b); !existed {
+		r.ledger.Add(b.owner, quota.Limiters, 1)
+	}
 }
 
 // Ready reports whether the bucket has the tokens of an arm now.
@@ -105,7 +119,7 @@ func (r *Room) Commit(_ core.ID, a core.Arm, _ int32, _ *core.Arm) core.Result {
 func (r *Room) take(obj core.Object, b bucket, n int64, at core.Clock) {
 	b.refill(at)
 	b.add(-float64(n))
-	r.buckets.Put(obj, b)
+	r.put(obj, b)
 }
 
 // Adjust takes a.N tokens at once, or returns tokens if a.N is negative. It returns Done, or a
@@ -142,7 +156,7 @@ func (r *Room) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64)
 	}
 	b.changed = true
 	b.add(0) // applies the new burst
-	r.buckets.Put(a.On, b)
+	r.put(a.On, b)
 	return core.Done, b.burst
 }
 
@@ -171,7 +185,7 @@ func (r *Room) Refilling() bool {
 // Tidy removes a limiter for which nobody waits if it has been idle for IdleTime.
 func (r *Room) Tidy(obj core.Object) {
 	if b, ok := r.buckets.Get(obj); ok && b.idleAt() <= r.now {
-		r.buckets.Delete(obj)
+		r.Delete(obj)
 	}
 }
 
@@ -182,6 +196,7 @@ func (r *Room) Delete(obj core.Object) (core.Code, int64) {
 		return core.NotFound, 0
 	}
 	r.settleAll(obj, &b)
+	r.ledger.Add(b.owner, quota.Limiters, -1)
 	return core.Done, 0
 }
 

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -13,13 +14,14 @@ import (
 func (b bucket) Append(out []byte) []byte {
 	out = wire.AppendBool(wire.AppendInt(wire.AppendUint(out, b.rate), b.burst), b.changed)
 	out = wire.AppendUint(out, math.Float64bits(b.tokens))
-	return wire.AppendInt(wire.AppendInt(out, b.at), b.reserved)
+	return b.owner.AppendOwner(wire.AppendInt(wire.AppendInt(out, b.at), b.reserved))
 }
 
 func decodeBucket(d *wire.Decoder) (core.Object, bucket) {
 	obj, b := core.DecodeObject(d), bucket{
 		rate: core.Rate(d.Uint(uint64(core.InfiniteRate))), burst: d.Int(), changed: d.Bool(),
 		tokens: math.Float64frombits(d.Uint(math.MaxUint64)), at: core.Clock(d.Int()), reserved: d.Int(),
+		owner: quota.DecodeOwner(d),
 	}
 	if math.IsNaN(b.tokens) || math.IsInf(b.tokens, 0) {
 		d.Fail("the tokens of a limiter are not a number")
@@ -32,11 +34,21 @@ func (a reservationKey) Append(b []byte) []byte { return wire.AppendUint(a.objec
 
 // Append appends the encoding of the reservation to b.
 func (a reservation) Append(b []byte) []byte {
-	return wire.AppendInt(wire.AppendInt(b, a.tokens), a.at)
+	return a.owner.AppendOwner(wire.AppendInt(wire.AppendInt(b, a.tokens), a.at))
 }
 
 // Copy returns an independent copy in O(1): the tables are copied on write.
-func (r *Room) Copy() Room { return Room{r.buckets.Copy(), r.reservations.Copy(), r.now} }
+func (r *Room) Copy() Room { return Room{r.buckets.Copy(), r.reservations.Copy(), r.ledger, r.now} }
+
+// Charges passes to add what each limiter and each reservation counts to its client.
+func (r *Room) Charges(add func(quota.Charge)) {
+	for obj, b := range r.buckets.All() {
+		add(quota.Charge{Client: b.owner, On: obj, Resource: quota.Limiters, N: 1})
+	}
+	for key, res := range r.reservations.All() {
+		add(quota.Charge{Client: res.owner, On: key.object, Resource: quota.Reservations, N: 1})
+	}
+}
 
 // Sum returns a hash of all limiters, by which replicas notice that they differ.
 func (r *Room) Sum() uint64 { return r.buckets.Sum() + 3*r.reservations.Sum() }
@@ -52,7 +64,7 @@ func (r *Room) Restore(take func() (*wire.Decoder, error)) error {
 		return err
 	}
 	return r.reservations.Restore(take, func(d *wire.Decoder) (reservationKey, reservation) {
-		return reservationKey{core.DecodeObject(d), d.Uint(math.MaxUint64)}, reservation{d.Int(), core.Clock(d.Int())}
+		return reservationKey{core.DecodeObject(d), d.Uint(math.MaxUint64)}, reservation{d.Int(), core.Clock(d.Int()), quota.DecodeOwner(d)}
 	})
 }
 

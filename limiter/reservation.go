@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 )
 
 // A reservationKey orders the reservations of a limiter by their tickets.
@@ -21,6 +22,7 @@ func (a reservationKey) Compare(b reservationKey) int {
 type reservation struct {
 	tokens int64
 	at     core.Clock
+	owner  quota.Client
 }
 
 // ExpectedWait returns in how many nanoseconds an admitted arm would get its tokens, behind all
@@ -51,10 +53,12 @@ func (r *Room) Reserve(a core.Arm, ticket uint64, queued int64) (core.Code, int6
 		r.take(a.On, b, a.N, r.now)
 	case delay > int64(core.MaxDelay):
 		return core.TimedOut, 0
-	case r.reservations.Len() >= MaxReservations:
-		return core.Limit, MaxReservations
 	default:
-		r.reservations.Put(reservationKey{a.On, ticket}, reservation{a.N, r.now + core.Clock(delay)})
+		if code, limit := r.ledger.Admit(quota.Reservations, 1); code != 0 {
+			return code, limit
+		}
+		r.reservations.Put(reservationKey{a.On, ticket}, reservation{a.N, r.now + core.Clock(delay), r.ledger.Caller()})
+		r.ledger.Add(r.ledger.Caller(), quota.Reservations, 1)
 		b.reserved += a.N
 		r.buckets.Put(a.On, b)
 	}
@@ -63,7 +67,7 @@ func (r *Room) Reserve(a core.Arm, ticket uint64, queued int64) (core.Code, int6
 
 // Cancel cancels a reservation and returns the number of its tokens, or 0 if it has taken them.
 func (r *Room) Cancel(obj core.Object, ticket uint64) int64 {
-	res, ok := r.reservations.Delete(reservationKey{obj, ticket})
+	res, ok := r.removeReservation(reservationKey{obj, ticket})
 	if ok {
 		b, _ := r.buckets.Get(obj)
 		b.reserved -= res.tokens
@@ -85,7 +89,7 @@ func (r *Room) Settle(obj core.Object) bool {
 	if !ok || res.at > r.now {
 		return false
 	}
-	r.reservations.Delete(key)
+	r.removeReservation(key)
 	b, _ := r.buckets.Get(obj)
 	b.reserved -= res.tokens
 	r.take(obj, b, res.tokens, res.at)
@@ -95,7 +99,7 @@ func (r *Room) Settle(obj core.Object) bool {
 // settleAll lets all reservations of a limiter take their tokens at once. The caller stores the bucket.
 func (r *Room) settleAll(obj core.Object, b *bucket) {
 	for key, _, ok := r.firstReservation(obj); ok; key, _, ok = r.firstReservation(obj) {
-		r.reservations.Delete(key)
+		r.removeReservation(key)
 	}
 	b.add(-float64(b.reserved))
 	b.reserved = 0
@@ -106,4 +110,12 @@ func (r *Room) firstReservation(obj core.Object) (reservationKey, reservation, b
 		return key, res, key.object == obj
 	}
 	return reservationKey{}, reservation{}, false
+}
+
+func (r *Room) removeReservation(key reservationKey) (reservation, bool) {
+	res, ok := r.reservations.Delete(key)
+	if ok {
+		r.ledger.Add(res.owner, quota.Reservations, -1)
+	}
+	return res, ok
 }

@@ -10,11 +10,13 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/wire"
 )
 
-// MaxSlotRanges is the number of ranges of slots in a Room at which DropSlots refuses to split more.
-const MaxSlotRanges = 1 << 22
+// MaxSlotRanges is the number of ranges of slots of one client at which Admit refuses permits by default, and at
+// which DropSlots refuses to split more, whatever the quota is.
+const MaxSlotRanges = quota.SlotRangeShare
 
 // A SlotRange is N consecutive slots of a semaphore.
 type SlotRange struct{ First, N int64 }
@@ -63,10 +65,9 @@ func (set slotSet) without(other slotSet) iter.Seq[SlotRange] {
 type slotTable struct {
 	held cow.Table[holderKey, slotSet]
 
-	// These are derived from held. taken joins neighbouring ranges of all holds, so that finding the
+	// taken is derived from held. It joins neighbouring ranges of all holds, so that finding the
 	// lowest free slot takes O(log n). It maps the first slot of a run to the slot after its last.
-	taken     cow.Index[slotKey, int64]
-	numRanges int
+	taken cow.Index[slotKey, int64]
 }
 
 type slotKey struct {
@@ -82,7 +83,7 @@ func newSlotTable() slotTable {
 	return slotTable{held: cow.NewTable[holderKey, slotSet](), taken: cow.NewIndex[slotKey, int64]()}
 }
 
-func (t *slotTable) copy() slotTable { return slotTable{t.held.Copy(), t.taken.Copy(), t.numRanges} }
+func (t *slotTable) copy() slotTable { return slotTable{t.held.Copy(), t.taken.Copy()} }
 
 // AssignSlots gives the holder of an arm, which has no slots yet, the lowest free ones. They are
 // below the limit if all permits together are within it.
@@ -99,7 +100,7 @@ func (r *Room) AssignSlots(id core.ID, a core.Arm) {
 		}
 		next = end
 	}
-	r.slots.replace(holderKey{a.On, id}, append(set, SlotRange{next, missing}))
+	r.replaceSlots(holderKey{a.On, id}, append(set, SlotRange{next, missing}))
 }
 
 // Slots returns the slots that a call holds of a semaphore, ascending. The caller must not change them.
@@ -121,27 +122,29 @@ func (r *Room) DropSlots(id core.ID, obj core.Object, slots []int64) (core.Code,
 		return core.Invalid, 0
 	}
 	rest := newSlotSet(kept)
-	if len(rest) > len(set) && r.slots.numRanges >= MaxSlotRanges {
+	if len(rest) > len(set) && r.ledger.Usage(r.ledger.Caller(), quota.SlotRanges).Used >= MaxSlotRanges {
 		return core.Limit, MaxSlotRanges
 	}
-	r.slots.replace(holderKey{obj, id}, rest)
+	r.replaceSlots(holderKey{obj, id}, rest)
 	return 0, 0
 }
 
-// trim frees all slots of a hold except its n lowest.
-func (t *slotTable) trim(key holderKey, n int64) {
-	set, _ := t.held.Get(key)
+// trimSlots frees all slots of a hold except its n lowest.
+func (r *Room) trimSlots(key holderKey, n int64) {
+	set, _ := r.slots.held.Get(key)
 	var kept slotSet
 	for i := 0; i < len(set) && n > 0; i++ {
 		kept = append(kept, SlotRange{set[i].First, min(set[i].N, n)})
 		n -= set[i].N
 	}
-	t.replace(key, kept)
+	r.replaceSlots(key, kept)
 }
 
-// replace replaces the slots of a hold.
-func (t *slotTable) replace(key holderKey, set slotSet) {
+// replaceSlots replaces the slots of a hold.
+func (r *Room) replaceSlots(key holderKey, set slotSet) {
+	t := &r.slots
 	old, _ := t.held.Delete(key)
+	r.ledger.AddFor(key.id.Session, quota.SlotRanges, int64(len(set)-len(old)))
 	for s := range old.without(set) {
 		t.markFree(key.object, s)
 	}
@@ -168,7 +171,6 @@ func (t *slotTable) markTaken(obj core.Object, s SlotRange) bool {
 		end = runEnd
 	}
 	t.taken.Put(slotKey{obj, first}, end)
-	t.numRanges++
 	return true
 }
 
@@ -183,12 +185,11 @@ func (t *slotTable) markFree(obj core.Object, s SlotRange) {
 	if s.end() < runEnd {
 		t.taken.Put(slotKey{obj, s.end()}, runEnd)
 	}
-	t.numRanges--
 }
 
 // derive computes the derived fields.
 func (t *slotTable) derive() error {
-	t.taken, t.numRanges = cow.NewIndex[slotKey, int64](), 0
+	t.taken = cow.NewIndex[slotKey, int64]()
 	for key, set := range t.held.All() {
 		for _, s := range set {
 			if !t.markTaken(key.object, s) {
@@ -243,7 +244,7 @@ func (r *Room) checkSlots() (faults []error) {
 	if err := want.derive(); err != nil {
 		return append(faults, fmt.Errorf("J2: %w", err))
 	}
-	same := want.taken.Len() == r.slots.taken.Len() && want.numRanges == r.slots.numRanges
+	same := want.taken.Len() == r.slots.taken.Len()
 	for run, end := range want.taken.All() {
 		got, _ := r.slots.taken.Get(run)
 		same = same && got == end

@@ -41,6 +41,9 @@ func (k Kind) Valid() bool { return k >= Lock && k < end }
 // each kind of the first release, and cannot know later ones.
 func (k Kind) Optional() bool { return k > Channel }
 
+// Stored reports whether objects of the kind can stay without a user, so that they can be deleted.
+func (k Kind) Stored() bool { return k.Valid() && k != Lock && k != Election && k != Cond }
+
 // HasRounds reports whether the queue of such an object serves groups in turn.
 func (k Kind) HasRounds() bool { return k == Semaphore }
 

@@ -9,12 +9,13 @@ import (
 // Limits that the client checks before it sends a request, and the cluster before it accepts one.
 // They are constants because all nodes must decide alike: a flag could differ between them.
 const (
-	MinTTL       = 500 * time.Millisecond // of a session
-	MaxTTL       = 24 * time.Hour
-	MaxLockDelay = 24 * time.Hour
-	MaxMinHold   = 24 * time.Hour         // for which a lock is held at least
-	MaxDelay     = 366 * 24 * time.Hour   // of an element or a reservation
-	MaxKeep      = 3_660 * 24 * time.Hour // of the result of a once
+	MinTTL         = 500 * time.Millisecond // of a session
+	MaxTTL         = 24 * time.Hour
+	MaxLockDelay   = 24 * time.Hour
+	MaxMinHold     = 24 * time.Hour         // for which a lock is held at least
+	MaxDelay       = 366 * 24 * time.Hour   // of an element or a reservation
+	MaxKeep        = 3_660 * 24 * time.Hour // of the result of a once; also the longest idle timeout
+	MinIdleTimeout = time.Second            // of a semaphore or a map
 
 	MaxName     = 256     // bytes in the name of an object
 	MaxMetadata = 4 << 10 // bytes in the name and the metadata of a session
@@ -39,6 +40,9 @@ const (
 // VersionOfLimiters is the version of the state machine that has limiters, slots, groups, minimum holds,
 // results of onces that expire, delayed elements and retry policies.
 const VersionOfLimiters = 6
+
+// VersionOfQuotas is the version of the state machine that has quotas, idle timeouts and the commands that clean up.
+const VersionOfQuotas = 9
 
 // ValidName reports whether an object may have that name: 1 to MaxName bytes of UTF-8 without
 // control characters.

@@ -87,7 +87,7 @@ func appendOp(b []byte, op *coordv1.Op) ([]byte, bool) {
 func appendWait(b []byte, w *coordv1.Wait) ([]byte, bool) {
 	if len(w.GetArms()) != 1 || w.GetPriority() != 0 || w.GetLockDelay() != nil || w.GetWaitLimit() != nil ||
 		w.GetNote() != "" || len(w.GetTrace()) > 0 || len(w.GetLineage()) > 0 || w.GetSite() != "" ||
-		w.GetGroup() != "" || w.GetMinHold() != nil || w.GetFailFast() {
+		w.GetGroup() != "" || w.GetMinHold() != nil || w.GetFailFast() || w.GetIdleTimeout() != nil {
 		return b, false
 	}
 	arm := w.GetArms()[0]

@@ -111,7 +111,7 @@ func TestNewerSnapshotIsUntouched(t *testing.T) {
 	p := startNode(t, cfg, ports)
 	p.awaitReady(t)
 	p.stop(t)
-	addSnapshot(t, filepath.Join(cfg.DataDir, "raft"), "coordd snapshot 9\nand what only a later version knows, at some length")
+	addSnapshot(t, filepath.Join(cfg.DataDir, "raft"), "coordd snapshot 99\nand what only a later version knows, at some length")
 	before := checksums(t, cfg.DataDir)
 	for _, join := range [][]string{nil, {cfg.ListenPeer, "127.0.0.1:1"}} {
 		cfg.Join, cfg.BootstrapExpect = join, len(join)

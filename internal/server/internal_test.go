@@ -122,6 +122,8 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 		coordv1.OverviewService_SurveyMembers_FullMethodName,
 		coordv1.SessionService_ListSessions_FullMethodName,
 		coordv1.SessionService_RevokeSession_FullMethodName,
+		coordv1.UsageService_GetUsage_FullMethodName,
+		coordv1.UsageService_ListDeadLetters_FullMethodName,
 	}
 	if diff := cmp.Diff(want, allowed); diff != "" {
 		t.Error(diff)

@@ -12,8 +12,10 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/server/usage"
 )
 
 // addLargestOverviews adds the largest answers of OverviewService.
@@ -78,4 +80,26 @@ func largestContention(tb testing.TB) *coordv1.GetContentionResponse {
 	out.Clients = slices.Repeat(out.GetClients()[:1], len(out.GetEdges()))
 	out.Refused = []*coordv1.RefusedDeadlock{{Waits: []*coordv1.CycleWait{{Note: strings.Repeat("n", replica.MaxRefusedBytes)}}}}
 	return out
+}
+
+// addLargestUsage adds the largest answers of UsageService.
+func addLargestUsage(to map[string][]proto.Message) {
+	ledger := quota.NewLedger()
+	for i := range 300 {
+		for r := range quota.Resources() {
+			ledger.Add(quota.Principal(longName(i)), r, r.Max())
+		}
+	}
+	report := usage.Report(ledger, ledger.Clients(), true)
+	for _, c := range report.GetClients() {
+		report.Prefixes = append(report.Prefixes, &coordv1.PrefixUsage{Prefix: c.GetName(), Resources: c.GetResources()})
+	}
+	letter := &coordv1.DeadLetterContent{
+		Element: make([]byte, core.MaxElement), DeadLetter: &coordv1.DeadLetter{Channel: longName(0), Reason: strings.Repeat("r", core.MaxReason)},
+	}
+	to["UsageService.GetUsage"] = []proto.Message{report}
+	to["UsageService.ListDeadLetters"] = []proto.Message{&coordv1.ListDeadLettersResponse{Letters: slices.Repeat([]*coordv1.DeadLetterContent{letter}, pageDefault)}}
+	for _, method := range []string{"DeleteObjects", "RevokeSessions", "PurgeChannel"} {
+		to["UsageService."+method] = []proto.Message{progressOf(machine.Plan{Examples: slices.Repeat([]string{longName(0)}, 10)})}
+	}
 }

@@ -52,11 +52,9 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 			"%s: the call needs version %d of the state machine, and the cluster uses %d; upgrade and start all members, or revoke the whole session",
 			action, machine.VersionOfRevokeHold, version), nil)
 	}
-	revoke := &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()}
-	index, result, err := s.cfg.Log.ProposeWeighted(ctx, machine.AppendCommand(nil, revoke), machine.Weight(revoke))
-	admission.SetIndex(ctx, index)
+	result, err := s.proposeRepeatable(ctx, action, &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()})
 	if err != nil {
-		return nil, apierror.CallFailed(action, s.leadership.LeaderAddress(), err)
+		return nil, err
 	}
 	switch r, _ := result.(machine.RevokeHoldResult); r.Code {
 	case core.Done:

@@ -28,18 +28,19 @@ func methodsByPermission() map[string]string {
 			"SessionService/Attach SessionService/AttachMany SessionService/Renew SessionService/OpenSession SessionService/CloseSession SessionService/CancelCall " +
 			"LockService/Unlock SemaphoreService/Release ElectionService/Proclaim ElectionService/Resign ElectionService/TransferLeadership " +
 			"ChannelService/Acknowledge ChannelService/GiveBack ChannelService/Nack OnceService/Complete OnceService/Abandon ClusterService/Status " +
-			"OverviewService/GetActivity OverviewService/SurveyMembers InspectService/CheckRight",
+			"OverviewService/GetActivity OverviewService/SurveyMembers InspectService/CheckRight UsageService/GetUsage",
 		"read": "ElectionService/GetLeader MapService/Load MapService/Range InspectService/ListObjects InspectService/DescribeObject " +
 			"InspectService/ExplainObject InspectService/GetHistory InspectService/Watch " +
-			"OverviewService/SearchObjects OverviewService/GetObject OverviewService/GetContention",
+			"OverviewService/SearchObjects OverviewService/GetObject OverviewService/GetContention UsageService/ListDeadLetters",
 		"read all": "InspectService/GetWaitGraph",
-		"sessions": "SessionService/ListSessions OverviewService/SearchSessions",
+		"sessions": "SessionService/ListSessions OverviewService/SearchSessions UsageService/RevokeSessions",
 		"acquire": "LockService/Lock SemaphoreService/Acquire ElectionService/Campaign ChannelService/Send ChannelService/Receive " +
 			"ChannelService/CloseChannel WaitGroupService/Add WaitGroupService/Wait OnceService/Begin CondService/AwaitSignal " +
 			"CondService/Signal CondService/Broadcast MapService/Update SelectService/Select SelectService/LockAll " +
 			"ChannelService/SetRetryPolicy ChannelService/Redrive LimiterService/TakeTokens LimiterService/ReserveTokens " +
-			"LimiterService/CancelReservation LimiterService/AdjustTokens",
-		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject ObjectService/RevokeHold LimiterService/SetLimiter",
+			"LimiterService/CancelReservation LimiterService/AdjustTokens UsageService/RedriveDeadLetter",
+		"admin": "SemaphoreService/Resize ChannelService/ResizeChannel ObjectService/DeleteObject ObjectService/RevokeHold LimiterService/SetLimiter " +
+			"UsageService/DeleteObjects UsageService/PurgeChannel",
 		"admin cluster": "SessionService/RevokeSession ClusterService/AddMember ClusterService/RemoveMember ClusterService/TransferLeader " +
 			"ClusterService/SaveSnapshot ClusterService/RestoreSnapshot ClusterService/SkipRestoreWait ClusterService/FinishUpgrade ClusterService/CollectDebug",
 	}

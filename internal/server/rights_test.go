@@ -61,6 +61,9 @@ func principalJSON(name, rules string) string {
 	return fmt.Sprintf(`{"name":%q,"tokens":[{"sha256":%q}],"rules":[%s]}`, name, hex.EncodeToString(sum[:]), rules)
 }
 
+// withQuota adds limits, such as `"maps":3`, to the entry of a principal.
+func withQuota(principal, limits string) string { return `{"quota":{` + limits + `},` + principal[1:] }
+
 // ruleJSON returns a rule for the credentials file. more is further JSON, such as `,"deny":true`.
 func ruleJSON(kind, name, verbs, more string) string {
 	return fmt.Sprintf(`{"kind":%q,"name":%q,"verbs":["%s"]%s}`, kind, name, strings.ReplaceAll(verbs, " ", `","`), more)
@@ -75,6 +78,12 @@ func (n *securedNode) writeCredentials(principals ...string) {
 	if err := os.WriteFile(n.credentialsPath, []byte(text), 0o600); err != nil {
 		n.t.Fatal(err)
 	}
+}
+
+// awaitReload returns when the node has read its credentials file again.
+func awaitReload() {
+	time.Sleep(time.Second)
+	synctest.Wait()
 }
 
 // startSecured starts a leader that has a credentials file with these principals.
@@ -203,7 +212,7 @@ func TestRetryAfterRightWasRemoved(t *testing.T) {
 		}
 		c.mustLock("a")
 		n.writeCredentials(principalJSON("p", ""))
-		time.Sleep(time.Second)
+		awaitReload()
 		c.wantOutcome(c.send(lockOp("b")), coordv1.Code_CODE_FORBIDDEN)
 		c.reattach(1)
 		c.wantOutcome(1, coordv1.Code_CODE_GRANTED)
@@ -301,12 +310,12 @@ func TestRemovedCredentialsEndStreams(t *testing.T) {
 		}
 		receiveWatch(t, watch)
 		n.writeCredentials(principalJSON("p", ruleJSON("*", "*", "acquire", "")))
-		time.Sleep(time.Second)
+		awaitReload()
 		c.mustLock("a")
 		_, err = watch.Recv()
 		wantReason(t, err, coordv1.Reason_REASON_FORBIDDEN)
 		n.writeCredentials(principalJSON("q", ""))
-		time.Sleep(time.Second)
+		awaitReload()
 		c.send(lockOp("b"))
 		c.wantStreamEnd(coordv1.Reason_REASON_UNAUTHENTICATED)
 	})

@@ -9,7 +9,9 @@ import (
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -112,6 +114,15 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	if err != nil {
 		return nil, err
 	}
+	response, err := s.serveUnary(ctx, req, info, rule, handler)
+	if status.Code(err) == codes.ResourceExhausted && !admission.IsForwarded(ctx) {
+		s.admission.DelayRefusal(ctx, admission.CallerOf(ctx))
+	}
+	return response, err
+}
+
+// serveUnary serves or forwards a call whose caller is known.
+func (s *Server) serveUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, rule admission.MethodRule, handler grpc.UnaryHandler) (any, error) {
 	leave, err := s.admission.LimitCall(ctx, info.FullMethod, rule, req)
 	if err != nil {
 		return nil, err

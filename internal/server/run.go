@@ -16,6 +16,7 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/server/usage"
 	"coordd.dev/raftstore"
 )
 
@@ -106,6 +107,8 @@ func (s *Server) follow(ctx context.Context, c *leaderTasks, to raftstore.Leader
 		var leading context.Context
 		leading, c.cancelLeading = context.WithCancel(ctx)
 		s.running.Go(func() { s.keyChecker.EndSilentPlaces(leading) })
+		monitor := usage.Monitor{Log: s.cfg.Log, Replica: s.cfg.Replica, Rights: s.cfg.Rights, Logger: s.cfg.Logger}
+		s.running.Go(func() { monitor.Run(leading) })
 		if s.cfg.Ask != nil {
 			s.running.Go(func() { s.members.Run(leading) })
 		}

@@ -105,9 +105,9 @@ func New(cfg Config) (*Server, error) {
 	s.leadership = replica.NewLeadership(cfg.Log, cfg.Replica, cfg.NodeID, cfg.Locate)
 	s.admission = admission.New(admission.Config{
 		Rights: cfg.Rights, Audit: cfg.Audit, Quota: cfg.PerClient, Logger: s.cfg.Logger, Refusals: telemetry.NewRefusals(s.cfg.MeterProvider),
-		MachineVersion: func() uint64 { return cfg.Replica.State().Version }, Traits: cfg.Replica.Traits,
+		MachineVersion: func() uint64 { return cfg.Replica.State().Version }, Traits: cfg.Replica.Traits, Ledger: cfg.Replica.Ledger,
 	})
-	s.hub = stream.NewHub(s.admission.Waits)
+	s.hub = stream.NewHub()
 	cfg.Replica.Subscribe(s.hub)
 	s.streams = stream.New(stream.Config{
 		Replica: cfg.Replica,
@@ -153,6 +153,7 @@ func (s *Server) registerServices() {
 	coordv1.RegisterObjectServiceServer(s.grpc, &objects{Server: s})
 	coordv1.RegisterInspectServiceServer(s.grpc, &inspect{Server: s})
 	coordv1.RegisterOverviewServiceServer(s.grpc, &overview{Server: s})
+	coordv1.RegisterUsageServiceServer(s.grpc, &usageService{Server: s, scans: make(chan struct{}, 1)})
 	coordv1.RegisterClusterServiceServer(s.grpc, &cluster{Server: s})
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)

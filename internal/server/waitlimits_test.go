@@ -18,11 +18,12 @@ import (
 
 // These tests are about limits of calls that wait: those of one client, and those on one connection.
 
-// startWithWaitQuota starts a node on which each client may wait for three objects. The principal
+// startWithWaitQuota starts a node on which "busy" may wait for three objects. The principal
 // "other" holds x.
 func startWithWaitQuota(t *testing.T) *securedNode {
 	t.Helper()
-	n := startWithTwoPrincipals(t, admission.Quota{Waits: 3})
+	n := startSecured(t, withQuota(principalJSON("busy", allRights()), `"waits":3`), principalJSON("other", allRights()))
+	synctest.Wait() // for the quota
 	n.newStreamClientAs("other", 99).mustLock("x")
 	return n
 }

@@ -75,6 +75,13 @@ http:
     - {selector: coord.v1.OverviewService.GetActivity, get: "/v1/overview/activity"}
     - {selector: coord.v1.OverviewService.SurveyMembers, get: "/v1/overview/members"}
 
+    - {selector: coord.v1.UsageService.GetUsage, get: "/v1/usage"}
+    - {selector: coord.v1.UsageService.DeleteObjects, post: "/v1/objects:deleteall", body: "*"}
+    - {selector: coord.v1.UsageService.RevokeSessions, post: "/v1/sessions:revokeall", body: "*"}
+    - {selector: coord.v1.UsageService.PurgeChannel, post: "/v1/channels:purge", body: "*"}
+    - {selector: coord.v1.UsageService.ListDeadLetters, get: "/v1/deadletters"}
+    - {selector: coord.v1.UsageService.RedriveDeadLetter, post: "/v1/deadletters:redrive", body: "*"}
+
     - {selector: coord.v1.ClusterService.Status, get: "/v1/status"}
     - {selector: coord.v1.ClusterService.AddMember, post: "/v1/members:add", body: "*"}
     - {selector: coord.v1.ClusterService.RemoveMember, post: "/v1/members:remove", body: "*"}

@@ -43,7 +43,9 @@ type AcquireRequest struct {
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
 	// The group of the caller, such as a tenant, with at most 256 bytes. Groups are served in turn, and
 	// the calls of a group in order. Calls without a group form one group.
-	Group         string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
+	// As in Wait.
+	IdleTimeout   *durationpb.Duration `protobuf:"bytes,11,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,6 +148,13 @@ func (x *AcquireRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *AcquireRequest) GetIdleTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.IdleTimeout
+	}
+	return nil
 }
 
 type AcquireResponse struct {
@@ -418,7 +427,7 @@ var File_coord_v1_semaphore_proto protoreflect.FileDescriptor
 
 const file_coord_v1_semaphore_proto_rawDesc = "" +
 	"\n" +
-	"\x18coord/v1/semaphore.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xa8\x02\n" +
+	"\x18coord/v1/semaphore.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xe6\x02\n" +
 	"\x0eAcquireRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -432,7 +441,8 @@ const file_coord_v1_semaphore_proto_rawDesc = "" +
 	"\bpriority\x18\b \x01(\x11R\bpriority\x12\x12\n" +
 	"\x04note\x18\t \x01(\tR\x04note\x12\x14\n" +
 	"\x05group\x18\n" +
-	" \x01(\tR\x05group\"'\n" +
+	" \x01(\tR\x05group\x12<\n" +
+	"\fidle_timeout\x18\v \x01(\v2\x19.google.protobuf.DurationR\vidleTimeout\"'\n" +
 	"\x0fAcquireResponse\x12\x14\n" +
 	"\x05slots\x18\x01 \x03(\x03R\x05slots\"\x96\x01\n" +
 	"\x0eReleaseRequest\x12%\n" +
@@ -481,19 +491,20 @@ var file_coord_v1_semaphore_proto_goTypes = []any{
 var file_coord_v1_semaphore_proto_depIdxs = []int32{
 	6, // 0: coord.v1.AcquireRequest.lease:type_name -> coord.v1.Lease
 	7, // 1: coord.v1.AcquireRequest.wait_limit:type_name -> google.protobuf.Duration
-	6, // 2: coord.v1.ReleaseRequest.lease:type_name -> coord.v1.Lease
-	6, // 3: coord.v1.ResizeRequest.lease:type_name -> coord.v1.Lease
-	0, // 4: coord.v1.SemaphoreService.Acquire:input_type -> coord.v1.AcquireRequest
-	2, // 5: coord.v1.SemaphoreService.Release:input_type -> coord.v1.ReleaseRequest
-	4, // 6: coord.v1.SemaphoreService.Resize:input_type -> coord.v1.ResizeRequest
-	1, // 7: coord.v1.SemaphoreService.Acquire:output_type -> coord.v1.AcquireResponse
-	3, // 8: coord.v1.SemaphoreService.Release:output_type -> coord.v1.ReleaseResponse
-	5, // 9: coord.v1.SemaphoreService.Resize:output_type -> coord.v1.ResizeResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	7, // 2: coord.v1.AcquireRequest.idle_timeout:type_name -> google.protobuf.Duration
+	6, // 3: coord.v1.ReleaseRequest.lease:type_name -> coord.v1.Lease
+	6, // 4: coord.v1.ResizeRequest.lease:type_name -> coord.v1.Lease
+	0, // 5: coord.v1.SemaphoreService.Acquire:input_type -> coord.v1.AcquireRequest
+	2, // 6: coord.v1.SemaphoreService.Release:input_type -> coord.v1.ReleaseRequest
+	4, // 7: coord.v1.SemaphoreService.Resize:input_type -> coord.v1.ResizeRequest
+	1, // 8: coord.v1.SemaphoreService.Acquire:output_type -> coord.v1.AcquireResponse
+	3, // 9: coord.v1.SemaphoreService.Release:output_type -> coord.v1.ReleaseResponse
+	5, // 10: coord.v1.SemaphoreService.Resize:output_type -> coord.v1.ResizeResponse
+	8, // [8:11] is the sub-list for method output_type
+	5, // [5:8] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_semaphore_proto_init() }

@@ -2215,7 +2215,10 @@ type Wait struct {
 	MinHold *durationpb.Duration `protobuf:"bytes,12,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// Answer TIMED_OUT at once if the expected wait exceeds wait_limit. Only for a single arm of a
 	// limiter.
-	FailFast      bool `protobuf:"varint,13,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
+	FailFast bool `protobuf:"varint,13,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
+	// A semaphore that this call creates is deleted when nobody has held it or asked for it for this
+	// long, 1 s to 3,660 days, unless it was resized. Needs version 9.
+	IdleTimeout   *durationpb.Duration `protobuf:"bytes,14,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2339,6 +2342,13 @@ func (x *Wait) GetFailFast() bool {
 		return x.FailFast
 	}
 	return false
+}
+
+func (x *Wait) GetIdleTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.IdleTimeout
+	}
+	return nil
 }
 
 // NamedHold is a hold that the caller of a Wait keeps.
@@ -3736,7 +3746,10 @@ type MapOp struct {
 	// The expected value, for comparing operations.
 	Old []byte `protobuf:"bytes,5,opt,name=old,proto3" json:"old,omitempty"`
 	// The name of the encoding of keys and values. Empty accepts any.
-	Codec         string `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
+	Codec string `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
+	// If this op creates the map, the map is deleted with its entries when nobody has read or changed it for
+	// this long, 1 s to 3,660 days. Watches and stale reads do not count. Needs version 9.
+	IdleTimeout   *durationpb.Duration `protobuf:"bytes,7,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3811,6 +3824,13 @@ func (x *MapOp) GetCodec() string {
 		return x.Codec
 	}
 	return ""
+}
+
+func (x *MapOp) GetIdleTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.IdleTimeout
+	}
+	return nil
 }
 
 // Delete deletes what an object has stored: a once, a channel, a map, a wait group that was cut
@@ -4242,6 +4262,7 @@ type Outcome struct {
 	WaitedFor []byte `protobuf:"bytes,7,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	// The received element, the result of a once, or the value of a map. For FORBIDDEN a text that
 	// names the principal and the missing right; it may be empty after the client has attached again.
+	// For LIMIT a text that names the limit, who uses it, and what helps.
 	Data []byte `protobuf:"bytes,8,opt,name=data,proto3" json:"data,omitempty"`
 	// For LOAD and RANGE.
 	Entries *MapEntries `protobuf:"bytes,9,opt,name=entries,proto3" json:"entries,omitempty"`
@@ -5943,7 +5964,7 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x05delay\x18\r \x01(\v2\x19.google.protobuf.DurationR\x05delay\"7\n" +
 	"\vTokenBucket\x12\x12\n" +
 	"\x04rate\x18\x01 \x01(\x01R\x04rate\x12\x14\n" +
-	"\x05burst\x18\x02 \x01(\x03R\x05burst\"\xcb\x03\n" +
+	"\x05burst\x18\x02 \x01(\x03R\x05burst\"\x89\x04\n" +
 	"\x04Wait\x12!\n" +
 	"\x04arms\x18\x01 \x03(\v2\r.coord.v1.ArmR\x04arms\x12(\n" +
 	"\x06commit\x18\x02 \x01(\x0e2\x10.coord.v1.CommitR\x06commit\x12\x10\n" +
@@ -5960,7 +5981,8 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	" \x01(\tR\x04site\x12\x14\n" +
 	"\x05group\x18\v \x01(\tR\x05group\x124\n" +
 	"\bmin_hold\x18\f \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x1b\n" +
-	"\tfail_fast\x18\r \x01(\bR\bfailFast\"P\n" +
+	"\tfail_fast\x18\r \x01(\bR\bfailFast\x12<\n" +
+	"\fidle_timeout\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\vidleTimeout\"P\n" +
 	"\tNamedHold\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x10\n" +
@@ -6056,14 +6078,15 @@ const file_coord_v1_session_proto_rawDesc = "" +
 	"\x04site\x18\b \x01(\tR\x04site\".\n" +
 	"\x06Signal\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\"\x92\x01\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"\xd0\x01\n" +
 	"\x05MapOp\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x04verb\x18\x02 \x01(\x0e2\x11.coord.v1.MapVerbR\x04verb\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x12\x10\n" +
 	"\x03old\x18\x05 \x01(\fR\x03old\x12\x14\n" +
-	"\x05codec\x18\x06 \x01(\tR\x05codec\"@\n" +
+	"\x05codec\x18\x06 \x01(\tR\x05codec\x12<\n" +
+	"\fidle_timeout\x18\a \x01(\v2\x19.google.protobuf.DurationR\vidleTimeout\"@\n" +
 	"\x06Delete\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"B\n" +
@@ -6485,84 +6508,86 @@ var file_coord_v1_session_proto_depIdxs = []int32{
 	78,  // 42: coord.v1.Wait.wait_limit:type_name -> google.protobuf.Duration
 	26,  // 43: coord.v1.Wait.lineage:type_name -> coord.v1.NamedHold
 	78,  // 44: coord.v1.Wait.min_hold:type_name -> google.protobuf.Duration
-	4,   // 45: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
-	24,  // 46: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
-	5,   // 47: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
-	78,  // 48: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
-	78,  // 49: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
-	78,  // 50: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
-	41,  // 51: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
-	78,  // 52: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
-	26,  // 53: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
-	7,   // 54: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
-	1,   // 55: coord.v1.Delete.kind:type_name -> coord.v1.Kind
-	1,   // 56: coord.v1.Describe.kind:type_name -> coord.v1.Kind
-	54,  // 57: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
-	55,  // 58: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
-	56,  // 59: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
-	56,  // 60: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
-	8,   // 61: coord.v1.Outcome.code:type_name -> coord.v1.Code
-	61,  // 62: coord.v1.Outcome.description:type_name -> coord.v1.Description
-	57,  // 63: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
-	59,  // 64: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
-	30,  // 65: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
-	44,  // 66: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
-	78,  // 67: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
-	58,  // 68: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
-	19,  // 69: coord.v1.CycleWait.who:type_name -> coord.v1.Who
-	60,  // 70: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
-	60,  // 71: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
-	1,   // 72: coord.v1.Ref.kind:type_name -> coord.v1.Kind
-	1,   // 73: coord.v1.Description.kind:type_name -> coord.v1.Kind
-	62,  // 74: coord.v1.Description.holders:type_name -> coord.v1.Party
-	62,  // 75: coord.v1.Description.waiters:type_name -> coord.v1.Party
-	9,   // 76: coord.v1.Description.state:type_name -> coord.v1.ObjectState
-	24,  // 77: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
-	41,  // 78: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
-	44,  // 79: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
-	78,  // 80: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
-	19,  // 81: coord.v1.Party.who:type_name -> coord.v1.Who
-	78,  // 82: coord.v1.Party.for:type_name -> google.protobuf.Duration
-	78,  // 83: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
-	78,  // 84: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
-	78,  // 85: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
-	2,   // 86: coord.v1.Party.side:type_name -> coord.v1.Side
-	30,  // 87: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
-	64,  // 88: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
-	10,  // 89: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
-	78,  // 90: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
-	19,  // 91: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
-	64,  // 92: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
-	78,  // 93: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
-	64,  // 94: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
-	64,  // 95: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
-	74,  // 96: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
-	19,  // 97: coord.v1.Session.who:type_name -> coord.v1.Who
-	78,  // 98: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
-	78,  // 99: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
-	17,  // 100: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
-	14,  // 101: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
-	63,  // 102: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
-	66,  // 103: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
-	68,  // 104: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
-	70,  // 105: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
-	72,  // 106: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
-	75,  // 107: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
-	11,  // 108: coord.v1.SessionService.CheckKeys:input_type -> coord.v1.CheckKeysRequest
-	53,  // 109: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
-	15,  // 110: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
-	65,  // 111: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
-	67,  // 112: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
-	69,  // 113: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
-	71,  // 114: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
-	73,  // 115: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
-	76,  // 116: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
-	12,  // 117: coord.v1.SessionService.CheckKeys:output_type -> coord.v1.CheckKeysResponse
-	109, // [109:118] is the sub-list for method output_type
-	100, // [100:109] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	78,  // 45: coord.v1.Wait.idle_timeout:type_name -> google.protobuf.Duration
+	4,   // 46: coord.v1.LimiterOp.verb:type_name -> coord.v1.LimiterVerb
+	24,  // 47: coord.v1.LimiterOp.bucket:type_name -> coord.v1.TokenBucket
+	5,   // 48: coord.v1.Complete.end:type_name -> coord.v1.OnceEnd
+	78,  // 49: coord.v1.Complete.keep:type_name -> google.protobuf.Duration
+	78,  // 50: coord.v1.RetryPolicy.backoff:type_name -> google.protobuf.Duration
+	78,  // 51: coord.v1.RetryPolicy.max_backoff:type_name -> google.protobuf.Duration
+	41,  // 52: coord.v1.SetRetryPolicy.policy:type_name -> coord.v1.RetryPolicy
+	78,  // 53: coord.v1.CondWait.wait_limit:type_name -> google.protobuf.Duration
+	26,  // 54: coord.v1.CondWait.lineage:type_name -> coord.v1.NamedHold
+	7,   // 55: coord.v1.MapOp.verb:type_name -> coord.v1.MapVerb
+	78,  // 56: coord.v1.MapOp.idle_timeout:type_name -> google.protobuf.Duration
+	1,   // 57: coord.v1.Delete.kind:type_name -> coord.v1.Kind
+	1,   // 58: coord.v1.Describe.kind:type_name -> coord.v1.Kind
+	54,  // 59: coord.v1.AttachResponse.attached:type_name -> coord.v1.Attached
+	55,  // 60: coord.v1.AttachResponse.outcomes:type_name -> coord.v1.Outcomes
+	56,  // 61: coord.v1.Attached.replaced:type_name -> coord.v1.Outcome
+	56,  // 62: coord.v1.Outcomes.outcomes:type_name -> coord.v1.Outcome
+	8,   // 63: coord.v1.Outcome.code:type_name -> coord.v1.Code
+	61,  // 64: coord.v1.Outcome.description:type_name -> coord.v1.Description
+	57,  // 65: coord.v1.Outcome.entries:type_name -> coord.v1.MapEntries
+	59,  // 66: coord.v1.Outcome.cycle:type_name -> coord.v1.CycleWait
+	30,  // 67: coord.v1.Outcome.slots:type_name -> coord.v1.SlotRange
+	44,  // 68: coord.v1.Outcome.dead_letter:type_name -> coord.v1.DeadLetter
+	78,  // 69: coord.v1.Outcome.expires_in:type_name -> google.protobuf.Duration
+	58,  // 70: coord.v1.MapEntries.entries:type_name -> coord.v1.MapEntry
+	19,  // 71: coord.v1.CycleWait.who:type_name -> coord.v1.Who
+	60,  // 72: coord.v1.CycleWait.holds:type_name -> coord.v1.Ref
+	60,  // 73: coord.v1.CycleWait.wants:type_name -> coord.v1.Ref
+	1,   // 74: coord.v1.Ref.kind:type_name -> coord.v1.Kind
+	1,   // 75: coord.v1.Description.kind:type_name -> coord.v1.Kind
+	62,  // 76: coord.v1.Description.holders:type_name -> coord.v1.Party
+	62,  // 77: coord.v1.Description.waiters:type_name -> coord.v1.Party
+	9,   // 78: coord.v1.Description.state:type_name -> coord.v1.ObjectState
+	24,  // 79: coord.v1.Description.bucket:type_name -> coord.v1.TokenBucket
+	41,  // 80: coord.v1.Description.retry_policy:type_name -> coord.v1.RetryPolicy
+	44,  // 81: coord.v1.Description.dead_letters:type_name -> coord.v1.DeadLetter
+	78,  // 82: coord.v1.Description.due_in:type_name -> google.protobuf.Duration
+	19,  // 83: coord.v1.Party.who:type_name -> coord.v1.Who
+	78,  // 84: coord.v1.Party.for:type_name -> google.protobuf.Duration
+	78,  // 85: coord.v1.Party.delayed:type_name -> google.protobuf.Duration
+	78,  // 86: coord.v1.Party.renewed:type_name -> google.protobuf.Duration
+	78,  // 87: coord.v1.Party.ttl:type_name -> google.protobuf.Duration
+	2,   // 88: coord.v1.Party.side:type_name -> coord.v1.Side
+	30,  // 89: coord.v1.Party.slots:type_name -> coord.v1.SlotRange
+	64,  // 90: coord.v1.RenewRequest.leases:type_name -> coord.v1.Lease
+	10,  // 91: coord.v1.RenewResponse.renewals:type_name -> coord.v1.Renewal
+	78,  // 92: coord.v1.OpenSessionRequest.ttl:type_name -> google.protobuf.Duration
+	19,  // 93: coord.v1.OpenSessionRequest.who:type_name -> coord.v1.Who
+	64,  // 94: coord.v1.OpenSessionResponse.lease:type_name -> coord.v1.Lease
+	78,  // 95: coord.v1.OpenSessionResponse.ttl:type_name -> google.protobuf.Duration
+	64,  // 96: coord.v1.CloseSessionRequest.lease:type_name -> coord.v1.Lease
+	64,  // 97: coord.v1.CancelCallRequest.lease:type_name -> coord.v1.Lease
+	74,  // 98: coord.v1.ListSessionsResponse.sessions:type_name -> coord.v1.Session
+	19,  // 99: coord.v1.Session.who:type_name -> coord.v1.Who
+	78,  // 100: coord.v1.Session.ttl:type_name -> google.protobuf.Duration
+	78,  // 101: coord.v1.Session.remaining:type_name -> google.protobuf.Duration
+	17,  // 102: coord.v1.SessionService.Attach:input_type -> coord.v1.AttachRequest
+	14,  // 103: coord.v1.SessionService.AttachMany:input_type -> coord.v1.AttachManyRequest
+	63,  // 104: coord.v1.SessionService.Renew:input_type -> coord.v1.RenewRequest
+	66,  // 105: coord.v1.SessionService.OpenSession:input_type -> coord.v1.OpenSessionRequest
+	68,  // 106: coord.v1.SessionService.CloseSession:input_type -> coord.v1.CloseSessionRequest
+	70,  // 107: coord.v1.SessionService.CancelCall:input_type -> coord.v1.CancelCallRequest
+	72,  // 108: coord.v1.SessionService.ListSessions:input_type -> coord.v1.ListSessionsRequest
+	75,  // 109: coord.v1.SessionService.RevokeSession:input_type -> coord.v1.RevokeSessionRequest
+	11,  // 110: coord.v1.SessionService.CheckKeys:input_type -> coord.v1.CheckKeysRequest
+	53,  // 111: coord.v1.SessionService.Attach:output_type -> coord.v1.AttachResponse
+	15,  // 112: coord.v1.SessionService.AttachMany:output_type -> coord.v1.AttachManyResponse
+	65,  // 113: coord.v1.SessionService.Renew:output_type -> coord.v1.RenewResponse
+	67,  // 114: coord.v1.SessionService.OpenSession:output_type -> coord.v1.OpenSessionResponse
+	69,  // 115: coord.v1.SessionService.CloseSession:output_type -> coord.v1.CloseSessionResponse
+	71,  // 116: coord.v1.SessionService.CancelCall:output_type -> coord.v1.CancelCallResponse
+	73,  // 117: coord.v1.SessionService.ListSessions:output_type -> coord.v1.ListSessionsResponse
+	76,  // 118: coord.v1.SessionService.RevokeSession:output_type -> coord.v1.RevokeSessionResponse
+	12,  // 119: coord.v1.SessionService.CheckKeys:output_type -> coord.v1.CheckKeysResponse
+	111, // [111:120] is the sub-list for method output_type
+	102, // [102:111] is the sub-list for method input_type
+	102, // [102:102] is the sub-list for extension type_name
+	102, // [102:102] is the sub-list for extension extendee
+	0,   // [0:102] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_session_proto_init() }

@@ -52,6 +52,9 @@ func (r Result) Append(b []byte) []byte {
 		b = wire.AppendInt(wire.AppendUint(wire.AppendUint(b, k.Session), k.Token), k.Remaining)
 		b = wire.AppendString(wire.AppendString(wire.AppendString(b, k.Value), k.Metadata), k.Twin)
 	}
+	if r.Status >= OverQuota {
+		b = wire.AppendOptional(b, r.Limit)
+	}
 	return b
 }
 
@@ -64,6 +67,9 @@ func DecodeResult(d *wire.Decoder) Result {
 			Session: core.SessionID(d.Uint(maxUint)), Token: core.Token(d.Uint(maxUint)), Remaining: time.Duration(d.Int()),
 			Value: d.String(), Metadata: d.String(), Twin: d.String(),
 		})
+	}
+	if r.Status >= OverQuota {
+		r.Limit = d.Optional()
 	}
 	return r
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 )
 
 // Limits of an Op. They are constants because all nodes must decide alike.
@@ -15,8 +16,8 @@ const (
 	MinTTL   = time.Millisecond     // unless the key has none
 	MaxTTL   = 366 * 24 * time.Hour // also of what remains after ExtendBy
 
-	// MaxKeysPerClient is how many keys and places one Op.Client may have.
-	MaxKeysPerClient = 250_000
+	// MaxKeysPerClient is how many keys and places one Op.Client may have by default.
+	MaxKeysPerClient = quota.NamedShare
 
 	// PlaceTTL is how long a place in a queue stays after the last try of its client, and how long a
 	// lock waits for that client once it is its turn.

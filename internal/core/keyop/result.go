@@ -9,7 +9,8 @@ import (
 // A Result is the answer to an Op.
 type Result struct {
 	Status Status
-	Keys   []Key // one for each of Op.Names if Status is OK; otherwise none
+	Keys   []Key  // one for each of Op.Names if Status is OK; otherwise none
+	Limit  string // for OverQuota and ClusterIsFull, from version 9 of the machine: the encoded quota.Usage
 }
 
 // A Status says whether an Op was executed. Snapshots contain the values: never reorder them.
@@ -19,8 +20,8 @@ const (
 	OK            Status = iota + 1 // the op was executed; Key.Applied says with what effect
 	Invalid                         // the op is not valid, or a key would last longer than MaxTTL
 	Forbidden                       // with MatchOwner: a key belongs to another owner
-	OverQuota                       // the client would have more than MaxKeysPerClient keys
-	ClusterIsFull                   // the cluster has as many holds as it may have
+	OverQuota                       // the client would have too many keys
+	ClusterIsFull                   // the client or the cluster has as many holds as it may have
 )
 
 // A Holder says who has a lock. Snapshots contain the values: never reorder them.

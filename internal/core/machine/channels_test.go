@@ -8,6 +8,7 @@ import (
 	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 )
 
@@ -136,7 +137,7 @@ func TestMaxParkedBytes(t *testing.T) {
 	for range arms {
 		op.Wait.Arms = append(op.Wait.Arms, sendArm("x", element, 0))
 	}
-	for range machine.MaxWaitingBytes / channel.MaxElement / arms {
+	for range quota.WaitingBytesShare / channel.MaxElement / arms {
 		if n := len(r.frame(s, op)); n != 0 {
 			t.Fatalf("%d answers, but the call should wait", n)
 		}

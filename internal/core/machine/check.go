@@ -311,13 +311,18 @@ func (c *checker) derived() {
 	c.faults = append(c.faults, c.m.limiters.Check()...)
 	c.faults = append(c.faults, c.m.maps.Check(c.m.revision)...)
 	if err := errors.Join(c.m.queues.CheckSum(), c.m.locks.CheckSum(), c.m.waitGroups.CheckSum(), c.m.onces.CheckSum(),
-		c.m.maps.CheckSum(), c.m.channels.CheckSum(), c.m.limiters.CheckSum()); err != nil {
+		c.m.maps.CheckSum(), c.m.channels.CheckSum(), c.m.limiters.CheckSum(), c.m.idle.Check(), c.m.ledger.Check(c.m.charges)); err != nil {
 		c.failf(10, "%w", err)
 	}
 }
 
 // timers compares the timers of objects with a new computation (J10).
 func (c *checker) timers() {
+	for on := range c.m.idle.All() {
+		if !c.m.exists(on) {
+			c.failf(10, "%v has an idle timeout, but does not exist", on)
+		}
+	}
 	want, got := c.m.computeTimers(), &c.m.timers
 	if w, g := maps.Collect(want.byTime.All()), maps.Collect(got.byTime.All()); !maps.Equal(w, g) || got.byObject.Len() != len(w) {
 		c.failf(10, "the timers of %d objects are %v, should be %v", got.byObject.Len(), g, w)

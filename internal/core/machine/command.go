@@ -3,6 +3,7 @@ package machine
 import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/table"
@@ -39,6 +40,7 @@ type Attach struct {
 	Metadata       string         // what the client says about itself, at most core.MaxMetadata bytes
 	Replaces       core.SessionID // the session that ends when the new one opens; 0 for none
 	ReplacesSecret Secret
+	Client         quota.Client // to whom a new session counts; empty before VersionOfQuotas
 }
 
 // A Frame contains calls that the stream of a session has sent, in the order of their seqs.
@@ -73,8 +75,9 @@ type Sessions struct{}
 // Open opens a session without a stream (rule B6).
 type Open struct {
 	Secret   Secret
-	TTL      int64  // nanoseconds
-	Metadata string // what the client says about itself, at most core.MaxMetadata bytes
+	TTL      int64        // nanoseconds
+	Metadata string       // what the client says about itself, at most core.MaxMetadata bytes
+	Client   quota.Client // to whom the session counts; empty before VersionOfQuotas
 }
 
 // A Call is one call of a session without a stream. A second Call with the same request id is a
@@ -128,7 +131,7 @@ type NodeHash struct {
 const MaxHashes = 64
 
 // A WallTime contains the leader's wall clock, for people who read the history of an object. The
-// machine ignores it and uses its own clock, which stops while there is no leader.
+// machine only dates elements with it. It decides by its own clock, which stops while there is no leader.
 type WallTime struct{ Now int64 } // unix milliseconds
 
 func (*Bootstrap) command() {}
@@ -191,12 +194,13 @@ type Op struct {
 	MapOp     *table.Op      // for OpMap
 	KeyOp     *keyop.Op      // for OpKey
 
-	LimiterOp *LimiterOp        // for OpLimiter
-	Policy    *core.RetryPolicy // for OpSetPolicy
-	Slots     []int64           // for OpReleaseSlots
-	Keep      int64             // for OpComplete: how long the result stays, in nanoseconds; 0 for ever
-	Unused    bool              // for OpEnd: the program has not seen a grant of Target
-	Permanent bool              // for OpNack: give up the element
+	LimiterOp   *LimiterOp        // for OpLimiter
+	Policy      *core.RetryPolicy // for OpSetPolicy
+	Slots       []int64           // for OpReleaseSlots
+	Keep        int64             // for OpComplete: how long the result stays, in nanoseconds; 0 for ever
+	IdleTimeout int64             // for OpWait and OpMap: of the semaphores or the map that the op creates, in nanoseconds; 0 for none
+	Unused      bool              // for OpEnd: the program has not seen a grant of Target
+	Permanent   bool              // for OpNack: give up the element
 }
 
 // An OpType is the type of an op. The log contains the values: never reorder them.

@@ -26,8 +26,7 @@ func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 		m.answer(id, code, value)
 		return
 	}
-	if m.exceedsValueLimit(op.Arms) {
-		m.answer(id, core.Limit, MaxWaitingBytes)
+	if m.tooManyWaitingBytes(id, op.Arms) {
 		return
 	}
 	m.release(target, EndReleased)

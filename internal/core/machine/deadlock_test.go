@@ -8,6 +8,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/waitqueue"
 )
 
@@ -146,12 +147,12 @@ func TestMaxNamed(t *testing.T) {
 		op.Wait.Lineage.Holds = append(op.Wait.Lineage.Holds, waitqueue.NamedHold{ID: core.ID{Session: s, Seq: core.Seq(n + 1)}})
 	}
 	r.frame(s+1, lockOp("x"))
-	for range machine.MaxNamedHolds / core.MaxLineage {
+	for range quota.CountShare / core.MaxLineage {
 		if events := r.frame(s, op); len(events) != 0 {
 			t.Fatalf("a wait is refused: %+v", events)
 		}
 	}
-	if events := r.frame(s, op); len(events) != 1 || events[0].Code != core.Limit || events[0].Value != machine.MaxNamedHolds {
+	if events := r.frame(s, op); len(events) != 1 || events[0].Code != core.Limit || events[0].Value != quota.CountShare {
 		t.Fatalf("the call beyond the limit: %+v", events)
 	}
 	op.Wait.Try = true

@@ -25,12 +25,13 @@
 // # Where things are
 //
 //	machine.go              Apply, renewals and everything that runs out
-//	ops.go                  the calls of sessions: execute has one case for each op, and objectTable
+//	ops.go                  the calls of sessions: dispatch has one case for each op, and objectTable
 //	                        is what each package of primitives implements
 //	wait.go, grant.go       a call that waits, and how it gets what it waits for
 //	release.go              how a hold ends
 //	revoke.go               how an operator takes one hold away
 //	timers.go               objects that change because time passes
+//	quotas.go, cleanup.go   what each client uses, and how operators free it; idle.go deletes what nobody uses
 //	sessions.go, unary.go   sessions with and without a stream
 //	semaphores.go, maps.go  ops that exist for one kind of object only; so are those in channels.go,
 //	                        retries.go, conds.go, elections.go, latches.go and limiters.go
@@ -158,6 +159,10 @@
 // An object cannot be deleted while it is held or waited for.
 // The entries of a map are deleted before it, with one change each.
 //
+// E12. The op that creates a semaphore or a map may give it an idle timeout. Each later arm, release, op
+// and Read in the log starts the timeout again. When it has passed, the object is deleted unless it is in
+// use. A resize removes the timeout. After a restore it counts from when sessions open.
+//
 // # Rules: delegation
 //
 // F2. A client may ask for a lock as delegated. Then it may keep the hold idle: unlocked by its
@@ -220,16 +225,15 @@
 //
 // R10. No op matches the hold of a native client. A refused Take withdraws its delegation (rule F3).
 //
-// R16. Key sessions count towards the limit of holds and towards keyop.MaxKeysPerClient, and not towards
-// MaxSessions.
+// R16. Key sessions count as holds and as Redis keys of their client, and not as its sessions (rule Q1).
 //
 // R17. A restore brings the keys of the backup back, with new sessions, their old tokens and their whole
 // TTL. They do not prolong the wait of rule C1. Places are lost.
 //
 // # Rules: limits, versions and hashes
 //
-// H1. Limits that Apply checks are constants of the machine's version and not flags. Nothing that
-// releases something is refused for load, and neither are renewals.
+// H1. Limits that Apply checks are constants of the machine's version, or quotas in its state, and not
+// flags. Nothing that releases or deletes something is refused for load, and neither are renewals.
 //
 // H2. A cluster uses new commands only after an Upgrade in the log, which is proposed when every
 // member knows them. So nodes can be upgraded one by one.
@@ -245,6 +249,10 @@
 // budget (rule G2). An op may pass over the arms of the first waiter of a queue, but looks up only a few of them. The first
 // Attach of a session in an entry reads its holds that stay for their minimum time. The tests in cost_test.go and
 // cost_search_test.go count the work.
+//
+// H5. A cleanup is a chain of commands without a session. Each does about as much as 256 simple ops, and returns
+// the next one, so the machine keeps nothing between them. A step ends a session, or deletes a map or a limiter,
+// as a whole.
 //
 // # Rules: what Check verifies
 //
@@ -273,7 +281,7 @@
 //
 // J9. Nobody waits for a lock whose hold is delegated. A delegated arm is as rule F2 says.
 //
-// J10. Timers, indexes, counters and hashes that are derived from records equal a new computation.
+// J10. Timers, indexes, counters, usage and hashes that are derived from records equal a new computation.
 // Nothing remains that could be forgotten. The changes of the last entry have consecutive revisions
 // up to the machine's revision.
 //

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/wire"
 )
 
@@ -31,6 +32,11 @@ const (
 	tagWallTime
 	tagEndPlaces
 	tagRevokeHold
+	tagSetQuota
+	tagDeleteObjects
+	tagRevokeSessions
+	tagPurge
+	tagRedriveLetter
 )
 
 const maxUint = 1<<64 - 1
@@ -68,7 +74,7 @@ func AppendCommand(b []byte, c Command) []byte {
 	case *Open:
 		b = append(b, tagOpen)
 		b = append(b, c.Secret[:]...)
-		return wire.AppendString(wire.AppendInt(b, c.TTL), c.Metadata)
+		return c.Client.AppendOwner(wire.AppendString(wire.AppendInt(b, c.TTL), c.Metadata))
 	case *Call:
 		b = append(b, tagCall)
 		b = wire.AppendUint(b, c.Session)
@@ -104,7 +110,7 @@ func AppendCommand(b []byte, c Command) []byte {
 	case *WallTime:
 		return wire.AppendInt(append(b, tagWallTime), c.Now)
 	}
-	panic("machine: unknown command")
+	return appendCleanup(b, c)
 }
 
 func appendSessions(b []byte, sessions []core.SessionID) []byte {
@@ -124,7 +130,7 @@ func appendAttach(b []byte, c *Attach) []byte {
 	b = wire.AppendInt(b, c.TTL)
 	b = wire.AppendString(b, c.Metadata)
 	b = wire.AppendUint(b, c.Replaces)
-	return append(b, c.ReplacesSecret[:]...)
+	return c.Client.AppendOwner(append(b, c.ReplacesSecret[:]...))
 }
 
 func appendRanges(b []byte, ranges []Range) []byte {
@@ -215,7 +221,7 @@ func decodeCommand(tag byte, d *wire.Decoder) Command {
 	case tagOpen:
 		c := &Open{}
 		d.Fill(c.Secret[:])
-		c.TTL, c.Metadata = d.Int(), d.String()
+		c.TTL, c.Metadata, c.Client = d.Int(), d.String(), quota.Client(d.Optional())
 		return c
 	case tagCall:
 		c := &Call{Session: core.SessionID(d.Uint(maxUint))}
@@ -250,8 +256,7 @@ func decodeCommand(tag byte, d *wire.Decoder) Command {
 	case tagWallTime:
 		return &WallTime{Now: d.Int()}
 	}
-	d.Fail("unknown command")
-	return nil
+	return decodeCleanup(tag, d)
 }
 
 func decodeSessions(d *wire.Decoder) []core.SessionID {
@@ -272,6 +277,7 @@ func decodeAttach(d *wire.Decoder) *Attach {
 	c.Metadata = d.String()
 	c.Replaces = core.SessionID(d.Uint(maxUint))
 	d.Fill(c.ReplacesSecret[:])
+	c.Client = quota.Client(d.Optional())
 	return c
 }
 

@@ -8,8 +8,8 @@ import (
 	"coordd.dev/table"
 )
 
-// flagOption is added to the encoded type of an OpEnd that is Unused, and of an OpComplete whose Keep
-// follows.
+// flagOption is added to the encoded type of an OpEnd that is Unused, of an OpComplete whose Keep
+// follows, and of an op whose IdleTimeout follows.
 const flagOption = 1 << 6
 
 func appendOp(b []byte, op *Op) []byte {
@@ -19,6 +19,8 @@ func appendOp(b []byte, op *Op) []byte {
 		b = wire.AppendUint(b, op.Type|flagOption)
 	case op.Type == OpComplete && op.Keep != 0:
 		b = wire.AppendInt(wire.AppendUint(b, op.Type|flagOption), op.Keep)
+	case (op.Type == OpWait || op.Type == OpMap) && op.IdleTimeout != 0:
+		b = wire.AppendInt(wire.AppendUint(b, op.Type|flagOption), op.IdleTimeout)
 	default:
 		b = wire.AppendUint(b, op.Type)
 	}
@@ -127,6 +129,10 @@ func decodeOp(d *wire.Decoder, op *Op) {
 		op.Type, op.Unused = OpEnd, true
 	case OpComplete | flagOption:
 		if op.Type, op.Keep = OpComplete, d.Int(); op.Keep == 0 {
+			d.Fail("an op without the time that it announces")
+		}
+	case OpWait | flagOption, OpMap | flagOption:
+		if op.Type, op.IdleTimeout = op.Type&^flagOption, d.Int(); op.IdleTimeout == 0 {
 			d.Fail("an op without the time that it announces")
 		}
 	default:

@@ -35,7 +35,7 @@ type Event struct {
 	Delegated   bool // for Granted: the client may keep the lock while its program does not use it
 	Arm         int  // index of the granted arm
 	Value       int64
-	Data        string       // a received element, a value of a map, or the result of a once
+	Data        string       // a received element, a value of a map, the result of a once, or as answerLimit says
 	WaitedFor   string       // trace of the hold that the call waited for
 	Description *Description // for Busy, and for the call that describes an object
 	Entries     *Entries     // for a Load and a Range
@@ -82,7 +82,7 @@ const (
 	RefusedOldEpoch                    // the session has a later stream
 	RefusedGap                         // the stream skipped a seq
 	RefusedInvalid                     // an argument is invalid
-	RefusedLimit                       // there are MaxSessions sessions
+	RefusedLimit                       // there are too many sessions; Data is the encoded quota.Usage
 	RefusedRevoked                     // an operator has revoked the session
 	RefusedUnready                     // there was no Bootstrap yet
 	RefusedRestored                    // the cluster was restored, and old leases may not have run out

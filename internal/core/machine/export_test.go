@@ -1,10 +1,14 @@
 package machine
 
-import "coordd.dev/internal/core"
+import (
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
+)
 
 // FillLocks gives a lock n holders that belong to no session, much faster than calls could. No lock may be
 // held before, and Check fails afterwards.
 func (m *Machine) FillLocks(n int) bool {
+	m.ledger.Add(quota.Nobody, quota.Holds, int64(n))
 	return m.locks.Rehold(n, func(yield func(core.ID, core.Arm) bool) {
 		id, arm := core.ID{Session: 1 << 60}, core.Arm{On: lockNamed("filled"), N: 1, Shared: true}
 		for range n {

@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 )
 
@@ -94,24 +95,27 @@ func (m *Machine) planKeyOp(op *keyop.Op, elapsed int64) keyop.Result {
 			opened++
 		}
 	}
-	if status := m.checkKeyLimits(op, opened); status != keyop.OK {
-		return keyop.Result{Status: status}
+	if refusal := m.checkKeyLimits(op, opened); refusal.Status != keyop.OK {
+		return refusal
 	}
 	return r
 }
 
 // checkKeyLimits checks whether an op may open n key sessions (rule R16).
-func (m *Machine) checkKeyLimits(op *keyop.Op, n int64) keyop.Status {
-	if n == 0 {
-		return keyop.OK
+func (m *Machine) checkKeyLimits(op *keyop.Op, n int64) keyop.Result {
+	client, status := quota.Client(op.Client), keyop.OverQuota
+	u, exceeds := m.ledger.Exceeds(client, quota.RedisKeys, n)
+	if !exceeds || m.version < VersionOfQuotas && u.Limit != keyop.MaxKeysPerClient { // it had no other limit for keys
+		u, exceeds = m.ledger.Exceeds(client, quota.Holds, min(n, 1))
+		status = keyop.ClusterIsFull
 	}
-	if op.Client != "" && m.sessions.NumKeysOf(op.Client)+n > keyop.MaxKeysPerClient {
-		return keyop.OverQuota
+	switch {
+	case !exceeds:
+		return keyop.Result{Status: keyop.OK}
+	case m.version < VersionOfQuotas:
+		return keyop.Result{Status: status}
 	}
-	if code, _ := m.locks.Admit(core.Arm{On: lockNamed(op.Names[0]), N: 1}); code != 0 {
-		return keyop.ClusterIsFull
-	}
-	return keyop.OK
+	return keyop.Result{Status: status, Limit: u.Encode()}
 }
 
 // planKey returns what an op would do to one lock if it had no others.

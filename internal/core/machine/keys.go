@@ -6,6 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 )
 
@@ -159,6 +160,7 @@ func (m *Machine) leaveKeys(op *keyop.Op, keys []keyop.Key) {
 	if op.Queue && m.mayHavePlace(op) {
 		l := keyLease(op, op.Names[0])
 		l.TTL, l.Key.Place = 0, true
+		m.ledger.SetCaller(quota.Client(op.Client))
 		m.wait(m.openKeySession(l), keyWait(l.Key.Name))
 	}
 }
@@ -181,8 +183,9 @@ func (m *Machine) undoTake(sessions []core.SessionID) {
 // mayHavePlace reports whether a refused Take has no place yet, and no limit keeps it from getting one.
 func (m *Machine) mayHavePlace(op *keyop.Op) bool {
 	name := op.Names[0]
-	return m.sessions.Place(name, op.Owner, op.Value) == 0 && m.checkKeyLimits(op, 1) == keyop.OK &&
-		m.queues.NumArmsOn(lockNamed(name)) < MaxWaiters && m.queues.NumArms() < MaxWaitingArms
+	_, tooManyWaits := m.ledger.Exceeds(quota.Client(op.Client), quota.Waits, 1)
+	return m.sessions.Place(name, op.Owner, op.Value) == 0 && m.checkKeyLimits(op, 1).Status == keyop.OK &&
+		m.queues.NumArmsOn(lockNamed(name)) < MaxWaiters && !tooManyWaits
 }
 
 // startTurn starts the lease of a place that was granted its lock. The client must take the lock before

@@ -6,6 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 )
 
@@ -213,7 +214,7 @@ func TestMaxParked(t *testing.T) {
 		all.Wait.Arms = append(all.Wait.Arms, lockOp(fmt.Sprintf("x%04d", i)).Wait.Arms...)
 	}
 	all.Wait.Commit = core.CommitAll
-	for range machine.MaxWaitingArms/core.MaxArms + 1 {
+	for range quota.CountShare/core.MaxArms + 1 {
 		r.frame(s, all)
 	}
 	if c := r.code(s, lockOp("x0000")); c != core.Limit {

@@ -31,7 +31,7 @@ func restore(r *bufio.Reader) (*Machine, error) {
 	if err := in.readFull(head); err != nil {
 		return nil, err
 	}
-	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6, magic7, magic8}, string(head)) + 1
+	version := slices.Index([]string{magic1, magic2, magic3, magic4, magic5, magic6, magic7, magic8, magic9}, string(head)) + 1
 	if version == 0 {
 		return nil, cmp.Or(CheckFormat(head), errors.New("the first line is not that of a snapshot"))
 	}
@@ -120,6 +120,17 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 			return fmt.Errorf("recalls: %w", err)
 		}
 	}
+	if err := m.loadFormat9(take, version); err != nil {
+		return err
+	}
+	if err := m.derive(); err != nil {
+		return err
+	}
+	return m.verifyHash(take)
+}
+
+// derive computes what snapshots leave out.
+func (m *Machine) derive() error {
 	if err := m.restoreHolders(); err != nil {
 		return err
 	}
@@ -130,7 +141,8 @@ func (m *Machine) load(take func() (*wire.Decoder, error), version int) error {
 	}
 	m.shareClock()
 	m.timers = m.computeTimers()
-	return m.verifyHash(take)
+	m.ledger.Recount(m.charges)
+	return nil
 }
 
 // loadRequests reads what format 2 adds.
@@ -274,6 +286,32 @@ func (m *Machine) loadFormat7(take func() (*wire.Decoder, error), format int) er
 	}
 	if err := m.channels.RestoreWithheld(take); err != nil {
 		return fmt.Errorf("withheld elements: %w", err)
+	}
+	return nil
+}
+
+// loadFormat9 reads what saveFormat9 emitted.
+func (m *Machine) loadFormat9(take func() (*wire.Decoder, error), format int) error {
+	switch {
+	case (format >= 9) != (m.version >= VersionOfQuotas):
+		return fmt.Errorf("version %d of the machine does not have format %d", m.version, format)
+	case format < 9:
+		return nil
+	}
+	d, err := take()
+	if err != nil {
+		return err
+	}
+	m.wallOrigin = d.Int()
+	if err := d.Close(); err != nil {
+		return err
+	}
+	m.ledger.AddReserve()
+	if err := m.ledger.Restore(take); err != nil {
+		return fmt.Errorf("quotas: %w", err)
+	}
+	if err := m.idle.Restore(take, decodeIdleTimer); err != nil {
+		return fmt.Errorf("idle timeouts: %w", err)
 	}
 	return nil
 }

@@ -3,15 +3,13 @@ package machine
 import (
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"coordd.dev/channel"
 	"coordd.dev/election"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
-	"coordd.dev/internal/core/wire"
 	"coordd.dev/latch"
 	"coordd.dev/limiter"
 	"coordd.dev/lock"
@@ -26,10 +24,8 @@ const (
 	MaxLockDelay    = int64(core.MaxLockDelay)    // lock-delay of a hold, in nanoseconds
 	MaxTimeLimit    = int64(366 * 24 * time.Hour) // time limit of a wait, in nanoseconds
 	MaxTrace        = 64                          // length of a trace context, in bytes
-	MaxSessions     = 100_000                     // live sessions
+	MaxSessions     = quota.SessionShare          // live sessions of one client, by default
 	MaxWaiters      = 100_000                     // arms that wait for one object
-	MaxWaitingArms  = 1_000_000                   // arms of all waits
-	MaxNamedHolds   = 1_000_000                   // holds that the lineages of all waits name
 	MaxEndsPerEntry = 4_096                       // sessions that end in one entry; the rest end in the next one
 
 	// MaxTimersPerEntry limits the changes of objects that fall due in one entry. The rest follows in the
@@ -39,10 +35,6 @@ const (
 	// MaxValueBytes limits the values of all arms of one wait, in bytes, so that the waiter fits into
 	// a chunk of a snapshot.
 	MaxValueBytes = 8 << 20
-
-	// MaxWaitingBytes limits the values of the arms of all waits, which are mostly elements to send.
-	// Only a call that has to wait and brings a value can exceed it.
-	MaxWaitingBytes = 256 << 20
 
 	// MaxWanted is how many seqs an Attach may list: all open calls that a session can have. Each
 	// of them is answered.
@@ -91,7 +83,11 @@ type Machine struct {
 	channels   channel.Room
 	limiters   limiter.Room
 
+	idle   cow.Table[core.Object, idleTimer]
 	timers objectTimers
+	ledger *quota.Ledger // shared with all tables
+
+	wallOrigin int64 // the last WallTime minus the clock at that time, in milliseconds; 0 before the first
 
 	// These are only used during Apply.
 	runnable  cow.Index[mark, core.ID]    // waiters that may be able to proceed
@@ -112,7 +108,7 @@ type Machine struct {
 
 // New returns the machine of a cluster before its Bootstrap.
 func New() *Machine {
-	return &Machine{
+	m := &Machine{
 		sessions: session.NewTable(),
 		queues:   waitqueue.New(),
 		locks:    lock.NewRoom(),
@@ -129,7 +125,10 @@ func New() *Machine {
 		channels:   channel.NewRoom(),
 		limiters:   limiter.NewRoom(),
 		timers:     newObjectTimers(),
+		idle:       cow.NewTable[core.Object, idleTimer](),
 	}
+	m.useLedger(quota.NewLedger())
+	return m
 }
 
 // A Renewal is the answer to the renewal of one session. Messages contain the values: never reorder
@@ -150,6 +149,7 @@ const (
 //	Describe, List, Read          *Description, ObjectList, ReadResult
 //	RevokeHold                    RevokeHoldResult
 //	Sessions                      SessionList
+//	steps of a cleanup            StepResult
 //	commands of a restore         RestoreResult
 //	Attach, Frame                 nil: events answer them
 //	all others                    core.Code
@@ -201,7 +201,19 @@ func (m *Machine) applyCommand(c Command) any {
 		return m.bootstrap(c)
 	case *Upgrade:
 		return m.upgrade(c)
-	case *Checkpoint, *HashReport, *WallTime: // the node uses them; they do not change the state
+	case *WallTime:
+		return m.setWallTime(c.Now)
+	case *SetQuota:
+		return m.setQuota(c)
+	case *DeleteObjects:
+		return m.deleteObjects(c)
+	case *RevokeSessions:
+		return m.revokeSessions(c)
+	case *Purge:
+		return m.purge(c)
+	case *RedriveLetter:
+		return m.redriveLetter(c)
+	case *Checkpoint, *HashReport: // the node uses them; they do not change the state
 		return core.Done
 	case *Revoke:
 		return m.revoke(c)
@@ -220,6 +232,7 @@ func (m *Machine) applyCommand(c Command) any {
 	case *List:
 		return m.ListObjects(c)
 	case *Read:
+		m.markUsed(c.On)
 		return m.Read(c)
 	case *RestoreBegin:
 		return m.beginRestore(c)
@@ -304,115 +317,3 @@ func (m *Machine) expireCall(id core.ID) {
 	}
 	m.release(id, EndDelayOver)
 }
-
-// Hash returns the running hash of the state. It is equal on all nodes after the same entry (rule
-// H3). Fields that the first version of the machine did not have add nothing until they are used.
-func (m *Machine) Hash() uint64 {
-	sum := xxhash.Sum64(m.scalars(nil)) + m.sessions.Sum() + 13*m.queues.Sum() + 17*m.locks.Sum() + 19*m.queues.LastTicket() +
-		29*m.revision + 31*m.waitGroups.Sum() + 37*m.onces.Sum() + 41*m.maps.Sum() + 43*m.channels.Sum() + 61*m.limiters.Sum()
-	sum += 53 * (m.version - firstVersion)
-	if m.hasRestoreState() {
-		sum += xxhash.Sum64(m.restoreScalars(nil)) + 47*m.staged.pieces.Sum()
-	}
-	if len(m.sources) > 0 {
-		sum += 59 * xxhash.Sum64(m.appendSources(nil))
-	}
-	return sum
-}
-
-// scalars appends the encoding of the scalar fields.
-func (m *Machine) scalars(b []byte) []byte {
-	b = wire.AppendUint(b, m.index)
-	b = wire.AppendInt(b, m.clock)
-	b = wire.AppendString(b, m.cluster)
-	b = wire.AppendUint(b, m.tokenFloor)
-	b = wire.AppendUint(b, m.lastToken)
-	return wire.AppendUint(b, m.opCount)
-}
-
-// hasRestoreState reports whether a restore is under way, or sessions cannot open yet after one.
-func (m *Machine) hasRestoreState() bool { return m.opensAt != 0 || m.staged.id != "" }
-
-// Index returns the index of the last entry.
-func (m *Machine) Index() uint64 { return m.index }
-
-// Clock returns the cluster clock after the last entry.
-func (m *Machine) Clock() core.Clock { return m.clock }
-
-// NextDue returns when the next session, wait or lock-delay ends, or the timer of an object fires, so
-// that the leader proposes an entry at that time. ok is false if nothing is pending. The time may be too
-// early, but is never too late.
-func (m *Machine) NextDue() (at core.Clock, ok bool) {
-	at, ok = m.sessions.NextDue()
-	if t := m.timers.next(); t.at != core.Never && (!ok || t.at < at) {
-		return t.at, true
-	}
-	return at, ok
-}
-
-// AwaitsTime reports whether the passing of time matters to the state. Besides what NextDue knows, that is
-// the wait after a restore, and a limiter that refills but never vanishes. It may read all limiters.
-func (m *Machine) AwaitsTime() bool {
-	_, due := m.NextDue()
-	return due || m.OpensAt() != 0 || m.limiters.Refilling()
-}
-
-// Cluster returns the id of the cluster, or "" before Bootstrap.
-func (m *Machine) Cluster() string { return m.cluster }
-
-// Version returns the version of the machine that the cluster may use.
-func (m *Machine) Version() uint64 { return m.version }
-
-// Sources returns the ids of the clusters whose backups were restored into this one, directly or
-// through each other, the latest first. Clients of those clusters may continue in this one. The
-// caller must not change the slice; the machine never does.
-func (m *Machine) Sources() []string { return m.sources }
-
-// OpensAt returns the time on the cluster clock before which no session opens, because the cluster
-// was restored from a backup. It returns 0 if sessions can open.
-func (m *Machine) OpensAt() core.Clock {
-	if m.clock >= m.opensAt {
-		return 0
-	}
-	return m.opensAt
-}
-
-// Restored reports whether the state comes from a backup. It tells this from the revision, which is
-// that high only after a restore or some 4 billion changes.
-func (m *Machine) Restored() bool { return m.revision >= restoredGap }
-
-// Lease returns what a leader needs for checking a renewal before it proposes it. The session may
-// have ended.
-func (m *Machine) Lease(s core.SessionID) (secret Secret, ttl int64, ok bool) {
-	l, ok := m.sessions.Lease(s)
-	return l.Secret, l.TTL, ok
-}
-
-// Counts says how many records there are.
-type Counts struct {
-	Sessions       int64 // live ones, without key sessions
-	Holds, Waiters int64
-	Keys, Places   int64 // key sessions, and those of them that are places
-}
-
-// Counts returns the numbers of sessions, of holds and of calls that wait.
-func (m *Machine) Counts() Counts {
-	sessions, holds := m.sessions.Len()
-	keys, places := m.sessions.NumKeys()
-	return Counts{sessions, holds, int64(m.queues.Len()), keys, places}
-}
-
-// NumWaiting returns the number of arms that wait for an object.
-func (m *Machine) NumWaiting(on core.Object) int64 { return m.queues.NumArmsOn(on) }
-
-// Changes returns what the last Apply changed, in order. The slice is valid until the next Apply,
-// so a caller that keeps changes must copy them.
-func (m *Machine) Changes() []Change { return m.changes }
-
-// Revision returns the number of the last change.
-func (m *Machine) Revision() uint64 { return m.revision }
-
-// Unsearched returns how many waits, moves of waiters and lowered limits this node has accepted
-// without knowing whether they cause a deadlock, because the search was too large. It is not part of the
-// replicated state.
-func (m *Machine) Unsearched() uint64 { return m.unsearched }

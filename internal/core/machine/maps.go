@@ -23,13 +23,18 @@ type ReadResult struct {
 // even if this one changed nothing, because a retry would find another map.
 func (m *Machine) applyMapOp(id core.ID, on core.Object, op *table.Op) {
 	reads := op.Verb == table.Load || op.Verb == table.Range
-	if !reads && m.tooManyCalls(id, session.MaxOpenCalls) {
+	limit := int32(session.MaxOpenCalls)
+	if op.Verb.Deletes() {
+		limit = m.maxCallsForDelete()
+	}
+	if !reads && m.tooManyCalls(id, limit) {
 		return
 	}
-	if !reads && m.overQuota(id.Session) {
+	if !reads && (limit == session.MaxOpenCalls || op.Verb == table.LoadAndDelete) && m.overQuota(id.Session) {
 		m.answer(id, core.Full, session.MaxDataBytes)
 		return
 	}
+	m.markUsed(on)
 	r := m.doMapOp(on, *op)
 	m.addEntryChanges(id, on, r.Changes)
 	k := session.StoredResult{Code: r.Code, Value: r.Value, Data: r.Data}
@@ -95,26 +100,41 @@ func (m *Machine) addEntryChanges(id core.ID, on core.Object, changes []table.Ch
 	}
 }
 
-// deleteObject deletes an object that is not in use (rule E9). The entries of a map are deleted one
-// by one before it, so that its watches see this.
+// maxCallsForDelete returns up to how many open calls a session may delete something (rule H1).
+func (m *Machine) maxCallsForDelete() int32 {
+	if m.version < VersionOfQuotas {
+		return session.MaxOpenCalls
+	}
+	return 2 * session.MaxOpenCalls
+}
+
+// deleteObject executes an OpDelete.
 func (m *Machine) deleteObject(id core.ID, on core.Object) {
-	if m.tooManyCalls(id, session.MaxOpenCalls) {
+	if m.tooManyCalls(id, m.maxCallsForDelete()) {
 		return
 	}
-	if n := m.queues.NumArmsOn(on); n > 0 {
-		m.answer(id, core.Busy, n)
+	if code, value := m.remove(id, on); code != core.Done {
+		m.answer(id, code, value)
 		return
+	}
+	m.answerAndStore(id, session.StoredResult{Code: core.Done})
+}
+
+// remove deletes an object that is not in use (rule E9), for a call or for the zero ID. The entries of a map are
+// deleted one by one before it, so that its watches see this.
+func (m *Machine) remove(id core.ID, on core.Object) (core.Code, int64) {
+	if n := m.queues.NumArmsOn(on); n > 0 {
+		return core.Busy, n
 	}
 	if on.Kind == core.Map {
 		m.addEntryChanges(id, on, m.maps.Do(on, table.Op{Verb: table.Clear}, m.nextRevision).Changes)
 	}
-	code, value := m.objects(on.Kind).Delete(on)
-	if code != core.Done {
-		m.answer(id, code, value)
-		return
+	if code, value := m.objects(on.Kind).Delete(on); code != core.Done {
+		return code, value
 	}
+	m.idle.Delete(on)
 	m.updateTimer(on)
 	m.markChanged(on)
 	m.addChange(ChangeRemoved, id, core.Arm{On: on})
-	m.answerAndStore(id, session.StoredResult{Code: core.Done})
+	return core.Done, 0
 }

@@ -65,10 +65,19 @@ func (m *Machine) cutStream(f *Frame, r Refusal) {
 // execute executes one op. The seq of the call is already marked as used.
 func (m *Machine) execute(id core.ID, op *Op) {
 	m.opCount++
-	if op.Version() > m.version {
+	m.ledger.SetCaller(m.sessions.Client(id.Session))
+	switch {
+	case op.Version() > m.version:
 		m.answer(id, core.Invalid, 0)
-		return
+	case op.IdleTimeout != 0:
+		m.executeWithIdleTimeout(id, op)
+	default:
+		m.dispatch(id, op)
 	}
+}
+
+// dispatch has one case for each op.
+func (m *Machine) dispatch(id core.ID, op *Op) {
 	switch op.Type {
 	case OpWait:
 		m.wait(id, &op.Wait)
@@ -179,6 +188,10 @@ func (m *Machine) answerAndStore(id core.ID, k session.StoredResult) {
 
 // answer answers a call with a code and a value.
 func (m *Machine) answer(id core.ID, code core.Code, value int64) {
+	if code == core.Limit {
+		m.answerLimit(id, value)
+		return
+	}
 	m.answerResult(id, session.StoredResult{Code: code, Value: value})
 }
 

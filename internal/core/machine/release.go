@@ -108,6 +108,7 @@ func (m *Machine) afterRelease(id core.ID, a core.Arm, h *session.Hold, why Endi
 		m.markAllRunnable(a.On)
 	}
 	m.markChanged(a.On)
+	m.markUsed(a.On)
 }
 
 // A releaseInfo describes the last release of an object in this entry. It tells a new holder for

@@ -327,6 +327,9 @@ func (m *Machine) takeOver(from *Machine, now uint64, wait int64) {
 	m.onces.Rebase(from.clock, m.clock)
 	m.channels.Rebase(from.clock, m.clock)
 	m.limiters.Rebase(from.clock, m.clock)
+	m.takeOverIdleTimers(from, wait)
+	m.useLedger(m.ledger)
+	m.ledger.Recount(m.charges)
 	m.shareClock()
 	m.timers = m.computeTimers()
 

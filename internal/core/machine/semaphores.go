@@ -145,6 +145,7 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 	if m.version >= versionOfAnyLimit {
 		m.locks.AcceptAnyLimit(on)
 	}
+	m.stopIdleTimer(on) // or the new limit would be forgotten
 	m.refuseTooLarge(on, limit)
 	if limit < was.Limit {
 		m.refuseStuckAfterResize(on)

@@ -37,10 +37,14 @@ func (m *Machine) attach(a *Attach) {
 			refusal = m.openSession(a)
 		}
 	}
+	var limit string
+	if refusal == RefusedLimit {
+		_, limit = m.admitSession(a.Client)
+	}
 	if refusal != 0 {
 		m.emit(Event{
 			Type: EventRefused, Session: a.Session, Instance: a.Instance, Epoch: a.Epoch,
-			Refusal: refusal, OpensIn: wait,
+			Refusal: refusal, OpensIn: wait, Data: limit,
 		})
 	}
 }
@@ -87,7 +91,7 @@ func (m *Machine) resume(a *Attach) Refusal {
 }
 
 // openSession opens a session. If it replaces another one, the other one ends. That is possible
-// even if there are MaxSessions sessions: a client that has lost its session must not be locked out
+// even at the limit of sessions: a client that has lost its session must not be locked out
 // by it.
 func (m *Machine) openSession(a *Attach) Refusal {
 	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > core.MaxMetadata || a.Epoch == 0 {
@@ -98,7 +102,8 @@ func (m *Machine) openSession(a *Attach) Refusal {
 		return RefusedNotYours
 	}
 	replacesLive := known && !old.Ended
-	if sessions, _ := m.sessions.Len(); sessions >= MaxSessions && !replacesLive {
+	client, limit := m.admitSession(a.Client)
+	if limit != "" && !replacesLive {
 		return RefusedLimit
 	}
 	e := Event{
@@ -112,7 +117,7 @@ func (m *Machine) openSession(a *Attach) Refusal {
 		e.Replaced = m.replacedOutcomes(a.Replaces, a.Wanted, old.LastSeq)
 	}
 	e.Session = m.sessions.Open(session.Lease{
-		Secret: a.Secret, Instance: a.Instance, TTL: a.TTL, Metadata: a.Metadata,
+		Secret: a.Secret, Instance: a.Instance, TTL: a.TTL, Metadata: a.Metadata, Client: client,
 	}, a.Epoch, m.clock)
 	m.sessionOpened()
 	m.emit(e)

@@ -24,9 +24,10 @@ const (
 	magic5 = "coordd snapshot 5\n" // adds the version, for versions 2 and 3 of the machine
 	magic6 = "coordd snapshot 6\n" // adds the sources, for versions 4 and 5 of the machine
 	magic7 = "coordd snapshot 7\n" // adds limiters, slots, rounds and withheld elements, for version 6
-	magic8 = "coordd snapshot 8\n" // adds keys to leases, for version 7 and later
+	magic8 = "coordd snapshot 8\n" // adds keys to leases, for versions 7 and 8
+	magic9 = "coordd snapshot 9\n" // adds owners to records, quotas and idle timeouts, for version 9
 
-	latestFormat = 8
+	latestFormat = 9
 
 	maxChunk = 16 << 20 // far more than the largest record, a waiter with core.MaxArms arms
 	ioBuffer = 64 << 10
@@ -53,8 +54,10 @@ func (m *Machine) Snapshot() *Snapshot {
 	c.waitGroups, c.onces, c.maps, c.channels = m.waitGroups.Copy(), m.onces.Copy(), m.maps.Copy(), m.channels.Copy()
 	c.limiters, c.timers, c.staged, c.shortened = m.limiters.Copy(), m.timers.copy(), m.staged.copy(), nil
 	c.runnable, c.events, c.releases, c.changed, c.changes = m.runnable.Copy(), nil, nil, nil, nil
-	c.uncheckedArms = nil
-	return &Snapshot{c}
+	c.uncheckedArms, c.idle = nil, m.idle.Copy()
+	s := &Snapshot{c}
+	s.m.useLedger(m.ledger.Copy())
+	return s
 }
 
 // Hash returns the state hash of the snapshot.
@@ -98,6 +101,8 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	m := &s.m
 	first := magic3
 	switch {
+	case m.version >= VersionOfQuotas:
+		first = magic9
 	case m.version >= VersionOfKeys:
 		first = magic8
 	case m.version >= VersionOfLimiters:
@@ -117,7 +122,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		m.sessions.Save(emit), m.queues.Save(emit), m.locks.Save(emit),
 		emit(wire.AppendUint(nil, m.revision)), m.sessions.SaveRequests(emit),
 		m.waitGroups.Save(emit), m.onces.Save(emit), m.maps.Save(emit), m.channels.Save(emit),
-		m.saveVersion(emit), m.saveRestore(emit), m.saveSources(emit), m.saveFormat7(emit), m.saveRecalls(emit),
+		m.saveVersion(emit), m.saveRestore(emit), m.saveSources(emit), m.saveFormat7(emit), m.saveRecalls(emit), m.saveFormat9(emit),
 		emit(binary.LittleEndian.AppendUint64(nil, m.Hash())),
 		buf.Flush(),
 	)
@@ -186,6 +191,14 @@ func (m *Machine) saveRecalls(emit func([]byte) error) error {
 		return nil
 	}
 	return m.sessions.SaveRecalls(emit)
+}
+
+// saveFormat9 emits the tables that format 9 adds.
+func (m *Machine) saveFormat9(emit func([]byte) error) error {
+	if m.version < VersionOfQuotas {
+		return nil
+	}
+	return errors.Join(emit(wire.AppendInt(nil, m.wallOrigin)), m.ledger.Save(emit), m.idle.Save(emit))
 }
 
 // A countingWriter counts the bytes that it passes on.

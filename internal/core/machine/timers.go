@@ -3,6 +3,7 @@ package machine
 import (
 	"cmp"
 	"math"
+	"time"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
@@ -74,7 +75,8 @@ func (m *Machine) dueAt(on core.Object) core.Clock {
 	case core.Once:
 		return m.onces.DueAt(on)
 	default:
-		return core.Never
+		t, _ := m.idle.Get(on)
+		return cmp.Or(t.at, core.Never)
 	}
 }
 
@@ -92,7 +94,7 @@ func (m *Machine) updateTimer(on core.Object) { m.timers.set(on, m.dueAt(on)) }
 
 // fireTimers makes up to MaxTimersPerEntry changes that are due, and marks the waiters that they concern.
 func (m *Machine) fireTimers() {
-	for range MaxTimersPerEntry {
+	for n := int64(0); n < MaxTimersPerEntry; n++ {
 		t := m.timers.next()
 		if t.at > m.clock {
 			return
@@ -106,6 +108,8 @@ func (m *Machine) fireTimers() {
 			m.channels.EndDelay(t.on)
 			m.markRunnable(t.on, core.SideRecv)
 			m.updateTimer(t.on)
+		case core.Semaphore, core.Map:
+			n += m.fireIdleTimer(t.on)
 		default:
 			m.fireLimiter(t.on)
 		}
@@ -120,6 +124,9 @@ func (m *Machine) computeTimers() objectTimers {
 			timers.set(on, m.dueAt(on))
 		}
 	}
+	for on, t := range m.idle.All() {
+		timers.set(on, t.at)
+	}
 	return timers
 }
 
@@ -127,4 +134,21 @@ func (m *Machine) computeTimers() objectTimers {
 func (m *Machine) shareClock() {
 	m.limiters.SetClock(m.clock)
 	m.channels.SetClock(m.clock)
+	m.channels.SetWallTime(m.wallTime())
+}
+
+// wallTime returns the time for people, in unix milliseconds, or 0 if it is unknown. No decision depends on it.
+func (m *Machine) wallTime() int64 {
+	if m.wallOrigin == 0 {
+		return 0
+	}
+	return m.wallOrigin + time.Duration(m.clock).Milliseconds()
+}
+
+func (m *Machine) setWallTime(now int64) core.Code {
+	if m.version >= VersionOfQuotas {
+		m.wallOrigin = now - time.Duration(m.clock).Milliseconds()
+		m.shareClock()
+	}
+	return core.Done
 }

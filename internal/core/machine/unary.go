@@ -11,7 +11,8 @@ import (
 type OpenResult struct {
 	Session core.SessionID
 	Refusal Refusal
-	OpensIn int64 // for RefusedRestored: nanoseconds until sessions can open
+	OpensIn int64  // for RefusedRestored: nanoseconds until sessions can open
+	Limit   string // for RefusedLimit: the encoded quota.Usage
 }
 
 // CallResult is the result of a Call. Refusal is 0 if the session accepts the call. Code answers OpEnd
@@ -24,20 +25,20 @@ type CallResult struct {
 // openUnary opens a session without a stream. If the client does not get the answer, the session
 // expires.
 func (m *Machine) openUnary(o *Open) OpenResult {
-	sessions, _ := m.sessions.Len()
+	client, limit := m.admitSession(o.Client)
 	switch {
 	case m.cluster == "":
 		return OpenResult{Refusal: RefusedUnready}
 	case o.TTL < MinTTL || o.TTL > MaxTTL || len(o.Metadata) > core.MaxMetadata:
 		return OpenResult{Refusal: RefusedInvalid}
-	case sessions >= MaxSessions:
-		return OpenResult{Refusal: RefusedLimit}
+	case limit != "":
+		return OpenResult{Refusal: RefusedLimit, Limit: limit}
 	}
 	if refusal, wait := m.checkOpensAt(); refusal != 0 {
 		return OpenResult{Refusal: refusal, OpensIn: wait}
 	}
 	m.sessionOpened()
-	return OpenResult{Session: m.sessions.Open(session.Lease{Secret: o.Secret, TTL: o.TTL, Metadata: o.Metadata}, 0, m.clock)}
+	return OpenResult{Session: m.sessions.Open(session.Lease{Secret: o.Secret, TTL: o.TTL, Metadata: o.Metadata, Client: client}, 0, m.clock)}
 }
 
 // applyCall executes a call of a session without a stream. A call with a known request id is a

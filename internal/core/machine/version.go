@@ -11,7 +11,8 @@ import "coordd.dev/internal/core"
 //	6  adds limiters, slots, groups, minimum holds, results that expire, delayed elements and retry policies
 //	7  adds the keys of Redis clients
 //	8  revokes single holds
-//	9  bounds the work of an entry (rule H4); returns an element without counting the attempt, also without a retry policy
+//	9  adds quotas, a reserve above the old limits, idle timeouts, cleanups and the times of elements;
+//	   bounds the work of an entry (rule H4); returns an element without counting the attempt, also without a retry policy
 const (
 	// Version is the latest version that this build knows.
 	Version = 9
@@ -27,7 +28,8 @@ const (
 	VersionOfKeys            = 7 // adds OpKey and EndPlaces
 	VersionOfRevokeHold      = 8 // adds RevokeHold
 
-	// VersionOfLimiters is in package core, because clients need it too.
+	// These are in package core, because clients need them too.
+	VersionOfQuotas   = core.VersionOfQuotas
 	VersionOfLimiters = core.VersionOfLimiters
 
 	versionOfNumbers  = 3 // continues session ids and revisions from the time of a restore
@@ -51,13 +53,19 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 		m.assignAllSlots()
 	}
 	m.version = max(m.version, c.Version)
+	if m.version >= VersionOfQuotas {
+		m.ledger.AddReserve()
+	}
 	return core.Done
 }
 
-// Version returns VersionOfKeys or VersionOfLimiters if the op uses a feature of that version, and otherwise
+// Version returns VersionOfQuotas, VersionOfKeys or VersionOfLimiters if the op uses a feature of that version, and otherwise
 // the first version. An op must not enter the log before the cluster uses its version: older nodes would
 // stop at it, or get another result.
 func (op *Op) Version() uint64 {
+	if op.IdleTimeout != 0 {
+		return VersionOfQuotas
+	}
 	if op.Type == OpKey {
 		return VersionOfKeys
 	}

@@ -1,9 +1,6 @@
 package machine
 
 import (
-	"iter"
-
-	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 )
 
@@ -83,17 +80,11 @@ func (v View) CountDeadLetters(in core.Object) map[string]int64 {
 // DeadLetters returns up to n dead letters of a channel in the order in which a redrive takes them:
 // those in its dead-letter channel, and then those that wait aside.
 func (v View) DeadLetters(of core.Object, n int) (letters []core.DeadLetter) {
-	channels := &v.m.channels
-	in := channel.Named(v.Traits(of).Policy.DeadLetter)
-	for _, part := range []iter.Seq[*core.DeadLetter]{channels.BufferedDeadLetters(in), channels.AsideDeadLetters(of)} {
-		for letter := range part {
-			if len(letters) == n {
-				return letters
-			}
-			if letter.Channel == of.Name {
-				letters = append(letters, *letter)
-			}
+	for l := range v.Letters(of) {
+		if len(letters) == n {
+			break
 		}
+		letters = append(letters, l.DeadLetter)
 	}
 	return letters
 }

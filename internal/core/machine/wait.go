@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/lock"
@@ -47,9 +48,7 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 		m.answerBusy(id, &w)
 	case op.FailFast && op.TimeLimit > 0 && m.expectedWait(&w) > op.TimeLimit:
 		m.answer(id, core.TimedOut, 0)
-	case m.exceedsValueLimit(op.Arms):
-		m.answer(id, core.Limit, MaxWaitingBytes)
-	default:
+	case !m.tooManyWaitingBytes(id, op.Arms):
 		m.park(id, w, op.TimeLimit)
 	}
 }
@@ -111,11 +110,8 @@ func (m *Machine) admit(op *Wait) (core.Code, int64) {
 			return core.Limit, MaxWaiters
 		}
 	}
-	if m.queues.NumArms() >= MaxWaitingArms && !op.Try {
-		return core.Limit, MaxWaitingArms
-	}
-	if m.queues.NumNamed() >= MaxNamedHolds && !op.Try && !op.Lineage.Empty() {
-		return core.Limit, MaxNamedHolds
+	if code, value := m.admitWaiter(op); code != 0 {
+		return code, value
 	}
 	for _, a := range op.Arms { // once more: a later arm may have created the channel of an earlier one, with another capacity
 		if a.On.Kind != core.Channel {
@@ -131,6 +127,7 @@ func (m *Machine) admit(op *Wait) (core.Code, int64) {
 // admitArm asks the table of the arm's object whether it accepts the arm.
 func (m *Machine) admitArm(a core.Arm) (core.Code, int64) {
 	if a.On.Kind != core.Channel {
+		m.markUsed(a.On)
 		m.markChanged(a.On) // a limiter needs its timer, whatever becomes of the call
 		return m.objects(a.On.Kind).Admit(a)
 	}
@@ -200,11 +197,24 @@ func (m *Machine) liveLineage(l *waitqueue.Lineage) *waitqueue.Lineage {
 	return l
 }
 
-// exceedsValueLimit reports whether the values of the arms would exceed MaxWaitingBytes if the call
-// waited.
-func (m *Machine) exceedsValueLimit(arms []core.Arm) bool {
-	n := core.ValueBytes(arms)
-	return n > 0 && m.queues.ValueBytes()+n > MaxWaitingBytes
+// admitWaiter checks whether the caller may have one more call that waits.
+func (m *Machine) admitWaiter(op *Wait) (code core.Code, limit int64) {
+	if op.Try {
+		return 0, 0
+	}
+	if code, limit = m.ledger.Admit(quota.Waits, 1); code == 0 && !op.Lineage.Empty() {
+		return m.ledger.Admit(quota.NamedHolds, 1)
+	}
+	return code, limit
+}
+
+// tooManyWaitingBytes refuses a call that may not wait with the values of its arms, and reports whether it did.
+func (m *Machine) tooManyWaitingBytes(id core.ID, arms []core.Arm) bool {
+	code, limit := m.ledger.Admit(quota.WaitingBytes, core.ValueBytes(arms))
+	if code != 0 {
+		m.answer(id, code, limit)
+	}
+	return code != 0
 }
 
 // ascending reports whether the arms are sorted and distinct, as a LockAll requires (rule D4).

@@ -42,6 +42,8 @@ func Weight(c Command) int {
 		ops = mapCost(&c.Op)
 	case *List:
 		ops += min(max(c.Max, 1), maxListed)
+	case *DeleteObjects, *RevokeSessions, *Purge, *RedriveLetter:
+		ops = redriveCost
 	case *Revoke, *Sessions: // these read all holds of a session, or of all sessions
 		return maxWeight
 	}

@@ -34,20 +34,15 @@ func (k *Key) append(b []byte) []byte {
 	return wire.AppendBool(wire.AppendBool(b, k.Place), k.Confirmed)
 }
 
-func decodeKey(d *wire.Decoder) *Key {
-	return &Key{Name: d.Text(), Value: d.String(), Owner: d.String(), Client: d.String(), Place: d.Bool(), Confirmed: d.Bool()}
+func decodeKey(name string, d *wire.Decoder) *Key {
+	return &Key{Name: name, Value: d.String(), Owner: d.String(), Client: d.String(), Place: d.Bool(), Confirmed: d.Bool()}
 }
 
 // A keyIndex is derived from the leases of the key sessions.
 type keyIndex struct {
-	n        int64
-	byClient cow.Index[clientName, int64] // number of key sessions, never 0
-	places   cow.Index[placeKey, core.SessionID]
+	n      int64
+	places cow.Index[placeKey, core.SessionID]
 }
-
-type clientName string
-
-func (a clientName) Compare(b clientName) int { return cmp.Compare(a, b) }
 
 // A placeKey is what the tries of one polling client have in common.
 type placeKey struct{ name, owner, value string }
@@ -57,34 +52,22 @@ func (a placeKey) Compare(b placeKey) int {
 }
 
 func newKeyIndex() keyIndex {
-	return keyIndex{byClient: cow.NewIndex[clientName, int64](), places: cow.NewIndex[placeKey, core.SessionID]()}
+	return keyIndex{places: cow.NewIndex[placeKey, core.SessionID]()}
 }
 
-func (x *keyIndex) copy() keyIndex { return keyIndex{x.n, x.byClient.Copy(), x.places.Copy()} }
+func (x *keyIndex) copy() keyIndex { return keyIndex{x.n, x.places.Copy()} }
 
 func (x *keyIndex) add(s core.SessionID, k *Key) {
-	x.count(k, 1)
+	x.n++
 	if k.Place {
 		x.places.Put(placeKey{k.Name, k.Owner, k.Value}, s)
 	}
 }
 
 func (x *keyIndex) remove(k *Key) {
-	x.count(k, -1)
+	x.n--
 	if k.Place {
 		x.places.Delete(placeKey{k.Name, k.Owner, k.Value})
-	}
-}
-
-func (x *keyIndex) count(k *Key, n int64) {
-	x.n += n
-	if k.Client == "" {
-		return
-	}
-	if old, _ := x.byClient.Get(clientName(k.Client)); old+n != 0 {
-		x.byClient.Put(clientName(k.Client), old+n)
-	} else {
-		x.byClient.Delete(clientName(k.Client))
 	}
 }
 
@@ -125,12 +108,6 @@ func (t *Table) replaceLease(s core.SessionID, l Lease) {
 // NumKeys returns the number of key sessions, and how many of them are places.
 func (t *Table) NumKeys() (all, places int64) { return t.keys.n, int64(t.keys.places.Len()) }
 
-// NumKeysOf returns how many key sessions count to a client.
-func (t *Table) NumKeysOf(client string) int64 {
-	n, _ := t.keys.byClient.Get(clientName(client))
-	return n
-}
-
 // Place returns the place that an owner has for a lock with this value, or 0.
 func (t *Table) Place(name, owner, value string) core.SessionID {
 	s, _ := t.keys.places.Get(placeKey{name, owner, value})
@@ -162,7 +139,6 @@ func (t *Table) checkKeys() error {
 	}
 	got := &t.keys
 	if got.n != want.n || got.places.Len() != places ||
-		!maps.Equal(maps.Collect(got.byClient.All()), maps.Collect(want.byClient.All())) ||
 		!maps.Equal(maps.Collect(got.places.All()), maps.Collect(want.places.All())) {
 		return fmt.Errorf("the index of %d keys and %d places does not fit the %d keys and %d places of the leases", got.n, got.places.Len(), want.n, places)
 	}

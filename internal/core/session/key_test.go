@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/core/wire"
 )
@@ -145,7 +146,9 @@ func compareKeys(t *rapid.T, table *session.Table, keys map[core.SessionID]model
 		byClient[k.Client]++
 	}
 	for _, client := range words {
-		if got := table.NumKeysOf(client); got != byClient[client] {
+		ledger := quota.NewLedger()
+		ledger.Recount(table.Charges)
+		if got := ledger.Usage(quota.Client(client), quota.RedisKeys).Used; got != byClient[client] {
 			t.Fatalf("client %s has %d keys, want %d", client, got, byClient[client])
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
@@ -16,10 +17,19 @@ type Secret [16]byte
 // A Lease has the properties of a session that never change. Only a key session may get a new one.
 type Lease struct {
 	Secret   Secret
-	Instance uint64 // the client process
-	TTL      int64  // nanoseconds; 0 if a key session does not end by itself
-	Metadata string // what the client says about itself; the cluster does not interpret it
-	Key      *Key   // nil unless this is a key session
+	Instance uint64       // the client process
+	TTL      int64        // nanoseconds; 0 if a key session does not end by itself
+	Metadata string       // what the client says about itself; the cluster does not interpret it
+	Key      *Key         // nil unless this is a key session
+	Client   quota.Client // to whom the session counts; a key session has it in Key
+}
+
+// charge returns what the session counts to its client while it is live.
+func (l *Lease) charge() quota.Charge {
+	if k := l.Key; k != nil {
+		return quota.Charge{Client: quota.Client(k.Client), On: core.Object{Kind: core.Lock, Name: k.Name}, Resource: quota.RedisKeys, N: 1}
+	}
+	return quota.Charge{Client: l.Client, Resource: quota.Sessions, N: 1}
 }
 
 // A State has the properties of a session that change. It is small, because every call writes it.
@@ -89,8 +99,11 @@ func (l Lease) Append(b []byte) []byte {
 	b = append(b, l.Secret[:]...)
 	b = wire.AppendUint(b, l.Instance)
 	b = wire.AppendInt(b, l.TTL)
-	if b = wire.AppendString(b, l.Metadata); l.Key != nil {
+	switch b = wire.AppendString(b, l.Metadata); {
+	case l.Key != nil:
 		b = l.Key.append(b)
+	case l.Client != quota.Nobody:
+		b = l.Client.Append(wire.AppendString(b, "")) // no key has an empty name
 	}
 	return b
 }
@@ -101,8 +114,13 @@ func decodeLease(d *wire.Decoder) *Lease {
 	l.Instance = d.Uint(maxUint)
 	l.TTL = d.Int()
 	l.Metadata = d.String()
-	if d.More() {
-		l.Key = decodeKey(d)
+	if !d.More() {
+		return l
+	}
+	if name := d.String(); name != "" {
+		l.Key = decodeKey(name, d)
+	} else {
+		l.Client = quota.Client(d.Text())
 	}
 	return l
 }

@@ -6,6 +6,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/quota"
 )
 
 // Limits of this version of the machine. They are constants, because all nodes must apply the same
@@ -42,6 +43,7 @@ type Table struct {
 	// These are derived from the records. Snapshots leave them out, and Restore builds them again.
 	numLive       int64 // sessions that have not ended, without key sessions
 	keys          keyIndex
+	ledger        *quota.Ledger
 	timers        cow.Index[timer, struct{}]
 	recallsByTime cow.Index[recallKey, struct{}]
 }
@@ -65,6 +67,7 @@ func NewTable() Table {
 		recalls: cow.NewTable[core.ID, recall](),
 		timers:  cow.NewIndex[timer, struct{}](),
 		keys:    newKeyIndex(),
+		ledger:  quota.NewLedger(),
 		cache:   make([]cachedState, cacheSize),
 
 		requests:      newRequests(),
@@ -87,6 +90,7 @@ func (t *Table) Open(l Lease, epoch uint64, clock core.Clock) core.SessionID {
 
 // count counts a live session.
 func (t *Table) count(s core.SessionID, l *Lease) {
+	t.charge(l, 1)
 	if l.Key != nil {
 		t.keys.add(s, l.Key)
 	} else {
@@ -182,6 +186,7 @@ func (t *Table) Revoke(s core.SessionID) { t.modify(s).Revoked = true }
 // stored and not derived from the remaining holds, because a node that restores a snapshot in
 // between must come to the same time. A key session is forgotten at once.
 func (t *Table) End(s core.SessionID, clock core.Clock) {
+	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {
 		t.keys.remove(k)
 		t.Forget(s)

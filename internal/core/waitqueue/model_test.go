@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/waitqueue"
 	"coordd.dev/internal/core/wire"
 )
@@ -218,8 +219,10 @@ func compare(t *rapid.T, queues *waitqueue.Queues, model *modelQueues) {
 			bytes += len(a.Value)
 		}
 	}
-	if queues.ValueBytes() != int64(bytes) {
-		t.Fatalf("ValueBytes is %d, should be %d", queues.ValueBytes(), bytes)
+	ledger := quota.NewLedger()
+	ledger.Recount(queues.Charges)
+	if got := ledger.Usage(quota.Cluster, quota.WaitingBytes).Used; got != int64(bytes) {
+		t.Fatalf("the values have %d bytes, should have %d", got, bytes)
 	}
 	if queues.Len() != len(model.waiting) {
 		t.Fatalf("Len is %d, should be %d", queues.Len(), len(model.waiting))

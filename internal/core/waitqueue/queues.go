@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/quota"
 )
 
 // Queues has all waiters of the cluster and the queues in which they stand. Create it with New.
@@ -16,13 +17,13 @@ type Queues struct {
 	served     cow.Table[level, Round] // the highest round that was served, while the level has waiters
 
 	// These are derived from waiters. Snapshots leave them out, and Restore builds them again.
-	positions  cow.Index[position, core.ID]
-	armsOn     cow.Index[core.Object, int64] // number of arms that wait for each object, never 0
-	demand     cow.Index[core.Object, int64] // tokens for which arms wait at each limiter, never 0
-	members    cow.Index[member, core.ID]
-	named      cow.Index[naming, struct{}]
-	classes    cow.Index[classKey, core.ID]
-	valueBytes int64
+	positions cow.Index[position, core.ID]
+	armsOn    cow.Index[core.Object, int64] // number of arms that wait for each object, never 0
+	demand    cow.Index[core.Object, int64] // tokens for which arms wait at each limiter, never 0
+	members   cow.Index[member, core.ID]
+	named     cow.Index[naming, struct{}]
+	classes   cow.Index[classKey, core.ID]
+	ledger    *quota.Ledger
 }
 
 // A position is the place of one arm in its queue. Positions sort by queue first, then by the
@@ -75,8 +76,12 @@ func New() Queues {
 		members:   cow.NewIndex[member, core.ID](),
 		named:     cow.NewIndex[naming, struct{}](),
 		classes:   cow.NewIndex[classKey, core.ID](),
+		ledger:    quota.NewLedger(),
 	}
 }
+
+// SetLedger replaces the ledger that counts the waits. A copy shares it until it gets its own.
+func (q *Queues) SetLedger(l *quota.Ledger) { q.ledger = l }
 
 // NextTicket returns a new ticket, higher than all before it.
 func (q *Queues) NextTicket() uint64 {
@@ -112,7 +117,15 @@ func (q *Queues) enqueue(id core.ID, w Waiter) {
 	for _, n := range w.names() {
 		q.named.Put(naming{n.ID, id}, struct{}{})
 	}
-	q.valueBytes += core.ValueBytes(w.Arms)
+	q.charge(id, &w, 1)
+}
+
+// charge counts a waiter that comes (n is 1) or leaves (n is -1) to its client.
+func (q *Queues) charge(id core.ID, w *Waiter, n int64) {
+	client := q.ledger.ClientOf(id.Session)
+	q.ledger.Add(client, quota.Waits, n*int64(len(w.Arms)))
+	q.ledger.Add(client, quota.WaitingBytes, n*core.ValueBytes(w.Arms))
+	q.ledger.Add(client, quota.NamedHolds, n*int64(len(w.names())))
 }
 
 // countArm counts an arm that enters its queue (n is 1) or leaves it (n is -1).
@@ -156,7 +169,7 @@ func (q *Queues) Remove(id core.ID, headLeft func(core.Object, core.Side)) (w Wa
 	for _, n := range w.names() {
 		q.named.Delete(naming{n.ID, id})
 	}
-	q.valueBytes -= core.ValueBytes(w.Arms)
+	q.charge(id, &w, -1)
 	for _, i := range heads {
 		headLeft(w.Arms[i].On, w.Arms[i].Side)
 	}
@@ -331,8 +344,19 @@ func (q *Queues) Demand(obj core.Object) int64 {
 	return n
 }
 
-// ValueBytes returns the total length of the values of all arms.
-func (q *Queues) ValueBytes() int64 { return q.valueBytes }
+// Charges passes to add what each waiter counts to its client.
+func (q *Queues) Charges(add func(quota.Charge)) {
+	for id, w := range q.waiters.All() {
+		client := q.ledger.ClientOf(id.Session)
+		for i, a := range w.Arms {
+			add(quota.Charge{Client: client, On: a.On, Resource: quota.Waits, N: 1})
+			add(quota.Charge{Client: client, On: a.On, Resource: quota.WaitingBytes, N: int64(len(a.Value))})
+			if i == 0 {
+				add(quota.Charge{Client: client, On: a.On, Resource: quota.NamedHolds, N: int64(len(w.names()))})
+			}
+		}
+	}
+}
 
 // Sum returns a hash of all waiters, by which replicas notice that they differ.
 func (q *Queues) Sum() uint64 { return q.waiters.Sum() + 3*q.served.Sum() }
@@ -341,7 +365,7 @@ func (q *Queues) Sum() uint64 { return q.waiters.Sum() + 3*q.served.Sum() }
 func (q *Queues) Copy() Queues {
 	return Queues{
 		waiters: q.waiters.Copy(), lastTicket: q.lastTicket, served: q.served.Copy(), demand: q.demand.Copy(), members: q.members.Copy(),
-		positions: q.positions.Copy(), armsOn: q.armsOn.Copy(), named: q.named.Copy(), classes: q.classes.Copy(), valueBytes: q.valueBytes,
+		positions: q.positions.Copy(), armsOn: q.armsOn.Copy(), named: q.named.Copy(), classes: q.classes.Copy(), ledger: q.ledger,
 	}
 }
 

@@ -160,7 +160,7 @@ var ErrSameTicket = errors.New("two waiters with the same ticket")
 
 // Check compares the fields that are derived from the waiters with a new computation.
 func (q *Queues) Check() error {
-	arms, armsOn, names, bytes := 0, map[core.Object]int64{}, 0, int64(0)
+	arms, armsOn, names := 0, map[core.Object]int64{}, 0
 	tickets := map[uint64]core.ID{}
 	for id, w := range q.waiters.All() {
 		if other, taken := tickets[w.Ticket]; taken || w.Ticket == 0 || w.Ticket > q.lastTicket {
@@ -180,7 +180,6 @@ func (q *Queues) Check() error {
 			}
 			names++
 		}
-		bytes += core.ValueBytes(w.Arms)
 	}
 	if q.positions.Len() != arms || q.armsOn.Len() != len(armsOn) {
 		return fmt.Errorf("there are %d positions in the queues of %d objects, should be %d of %d",
@@ -193,9 +192,6 @@ func (q *Queues) Check() error {
 		if armsOn[on] != n {
 			return fmt.Errorf("%d arms wait for %v, counted as %d", armsOn[on], on, n)
 		}
-	}
-	if q.valueBytes != bytes {
-		return fmt.Errorf("the arms have values of %d bytes, counted as %d", bytes, q.valueBytes)
 	}
 	return errors.Join(q.checkRounds(), q.checkDemand(), q.checkClasses())
 }

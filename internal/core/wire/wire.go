@@ -53,15 +53,16 @@ func AppendBool(b []byte, v bool) []byte {
 // A Decoder reads the fields of a record. After the first error it only returns zero values, and
 // Close returns the error.
 type Decoder struct {
-	rest []byte
-	err  error
+	rest   []byte
+	err    error
+	shared map[string]string // results of Shared
 }
 
 // NewDecoder returns a decoder for b, which it does not change.
 func NewDecoder(b []byte) *Decoder { return &Decoder{rest: b} }
 
 // Reset makes the decoder read b, and forgets an earlier error.
-func (d *Decoder) Reset(b []byte) { *d = Decoder{rest: b} }
+func (d *Decoder) Reset(b []byte) { d.rest, d.err = b, nil }
 
 // Failed reports whether there was an error.
 func (d *Decoder) Failed() bool { return d.err != nil }
@@ -116,6 +117,19 @@ func (d *Decoder) Len() int {
 
 // String reads a string. The result is a copy, so that it does not keep the input in memory.
 func (d *Decoder) String() string { return string(d.view()) }
+
+// Shared reads a string that many records have. Equal results share their memory, also after Reset.
+func (d *Decoder) Shared() string {
+	b := d.view()
+	s, ok := d.shared[string(b)]
+	if !ok {
+		if s = string(b); d.shared == nil {
+			d.shared = map[string]string{}
+		}
+		d.shared[s] = s
+	}
+	return s
+}
 
 // Text reads a string that must not be empty.
 func (d *Decoder) Text() string {

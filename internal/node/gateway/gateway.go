@@ -67,6 +67,7 @@ func New(node func() Node) (*Gateway, error) {
 		coordv1.RegisterObjectServiceHandlerClient(ctx, mux, v1.NewObjectServiceClient(g.conns)),
 		coordv1.RegisterInspectServiceHandlerClient(ctx, mux, v1.NewInspectServiceClient(g.conns)),
 		coordv1.RegisterOverviewServiceHandlerClient(ctx, mux, v1.NewOverviewServiceClient(g.conns)),
+		coordv1.RegisterUsageServiceHandlerClient(ctx, mux, v1.NewUsageServiceClient(g.conns)),
 		coordv1.RegisterClusterServiceHandlerClient(ctx, mux, v1.NewClusterServiceClient(g.conns)),
 	); err != nil {
 		return nil, errors.Join(fmt.Errorf("create gateway: %w", err), g.conns.close())

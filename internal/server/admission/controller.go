@@ -2,27 +2,15 @@ package admission
 
 import (
 	"context"
-	"crypto/sha256"
-	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"net/netip"
-	"net/url"
 	"path"
-	"strings"
-	"sync/atomic"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/protocol"
@@ -38,6 +26,7 @@ type Config struct {
 	Logger         *slog.Logger
 	MachineVersion func() uint64                 // that the cluster uses now
 	Traits         func(core.Object) core.Traits // of an object in the state of this node
+	Ledger         func() *quota.Ledger          // a copy of that of this node
 	Refusals       *telemetry.Refusals
 }
 
@@ -46,13 +35,12 @@ type Controller struct {
 	cfg     Config
 	methods map[string]MethodRule // by full method name; never changed
 	quotas  *quotaTable
-	Waits   *WaiterQuota // the hub of the streams reports to it which waits have ended
 }
 
 // New returns a Controller. It starts no goroutines and need not be closed.
 func New(cfg Config) *Controller {
 	cfg.Quota = cfg.Quota.withDefaults()
-	return &Controller{cfg: cfg, methods: methodRules(), quotas: newQuotaTable(cfg.Quota, cfg.Logger, cfg.Refusals), Waits: NewWaiterQuota(cfg.Quota.Waits)}
+	return &Controller{cfg: cfg, methods: methodRules(), quotas: newQuotaTable(cfg.Quota, cfg.Logger, cfg.Refusals)}
 }
 
 // Admit identifies the caller, on the node to which the client is connected. It refuses the call if
@@ -160,7 +148,7 @@ func (c *Controller) served(ctx context.Context, method string, rule MethodRule,
 	if opened, ok := response.(*coordv1.OpenSessionResponse); rule.opensSession && err == nil && ok {
 		c.RecordOpening(caller, method, core.SessionID(opened.GetLease().GetSessionId()), caller.index.Load())
 	}
-	if method != coordv1.ChannelService_Redrive_FullMethodName { // an operator's change, although it needs no admin
+	if !rule.alwaysAudited {
 		permissions = c.audited(permissions)
 	}
 	c.RecordAllowed(caller, method, permissions, why, caller.index.Load())
@@ -208,216 +196,3 @@ func (c *Controller) record(caller *Caller, method string, n Permission, d audit
 // maxReasonBytes is the size of a reason in the audit log, which may quote names that a client
 // chose.
 const maxReasonBytes = 1024
-
-// Keys of metadata. The first four are accepted from other nodes only, the next two from the gateway only.
-const (
-	principalKey     = "coordd-principal"   // of the client whose call another node forwards
-	addressKey       = "coordd-address"     // of that client
-	nodeKey          = "coordd-node"        // the node that forwards the call
-	ownCallKey       = "coordd-own-call"    // set if that node makes the call itself, for its Redis clients
-	certificateKey   = "coordd-certificate" // the name in the verified certificate of an HTTP client
-	forwardedForKey  = "x-forwarded-for"
-	authorizationKey = "authorization"
-)
-
-// A Caller is the client that makes a call, as authenticated.
-type Caller struct {
-	identity rights.Identity
-	address  string
-	via      string // the node that forwarded the call, or ""
-	isNode   bool   // see WithNodeCaller
-
-	index  atomic.Uint64 // of the log entry that the call made; 0 if none
-	detail string        // see SetDetail
-}
-
-type callerKey struct{}
-
-// CallerOf returns the caller of the call with this context, or nil if no interceptor identified
-// one.
-func CallerOf(ctx context.Context) *Caller {
-	caller, _ := ctx.Value(callerKey{}).(*Caller)
-	return caller
-}
-
-// PrincipalOf returns the principal of a call, or "" if the client has none.
-func PrincipalOf(ctx context.Context) string {
-	if caller := CallerOf(ctx); caller != nil {
-		return caller.identity.Principal
-	}
-	return ""
-}
-
-// SetIndex notes the log index of the entry that the call made, for the audit log.
-func SetIndex(ctx context.Context, index uint64) {
-	if caller := CallerOf(ctx); caller != nil {
-		caller.index.Store(index)
-	}
-}
-
-// SetDetail notes for the audit log what a call does to its resource. Only the handler of a call
-// without a stream may call it.
-func SetDetail(ctx context.Context, detail string) {
-	if caller := CallerOf(ctx); caller != nil {
-		caller.detail = detail
-	}
-}
-
-// BindSecret combines the secret of a session with the caller's principal, so that the secret is of
-// no use to another principal on any node: the log and the state machine have only the result.
-// Without a principal the secret stays as it is.
-func BindSecret(ctx context.Context, secret machine.Secret) machine.Secret {
-	principal := PrincipalOf(ctx)
-	if principal == "" {
-		return secret
-	}
-	sum := sha256.Sum256(append(secret[:], principal...))
-	return machine.Secret(sum[:len(secret)])
-}
-
-// identify finds out who makes a call. For a forwarded call the other node says so; otherwise the
-// token or the certificate of the client does. known is false if the client has neither.
-func (c *Controller) identify(ctx context.Context) (caller *Caller, known bool, err error) {
-	caller = &Caller{}
-	p, _ := peer.FromContext(ctx)
-	if p == nil {
-		p = &peer.Peer{}
-	}
-	if p.Addr != nil {
-		caller.address = p.Addr.String()
-	}
-	if IsForwarded(ctx) {
-		err := c.identifyForwarded(ctx, caller)
-		return caller, err == nil && caller.identity.Principal != "", err
-	}
-	_, shared := p.Addr.(gatewayAddr)
-	if from := metadata.ValueFromIncomingContext(ctx, forwardedForKey); shared && len(from) > 0 {
-		caller.address = from[0][strings.LastIndexByte(from[0], ' ')+1:] // the gateway added the last one
-	}
-	if c.cfg.Rights != nil {
-		if tokens := metadata.ValueFromIncomingContext(ctx, authorizationKey); len(tokens) > 0 {
-			err := c.identifyByToken(caller, tokens)
-			return caller, err == nil, err
-		}
-	}
-	name, err := certificateName(ctx, p, shared)
-	switch {
-	case err != nil || name == "":
-		return caller, false, err
-	case c.cfg.Rights == nil:
-		caller.identity.Principal = name
-		return caller, true, nil
-	}
-	caller.identity, err = c.cfg.Rights.AuthenticateCertificate(name)
-	return caller, err == nil, err
-}
-
-// identifyForwarded takes the caller from the metadata that the forwarding node has set. It refuses
-// a principal that this node does not know: if the credentials files of the nodes differ, the
-// stricter one counts.
-func (c *Controller) identifyForwarded(ctx context.Context, caller *Caller) error {
-	value := func(key string) string {
-		v := metadata.ValueFromIncomingContext(ctx, key)
-		if len(v) != 1 {
-			return ""
-		}
-		text, _ := url.PathUnescape(v[0]) // "" if it is malformed
-		return text
-	}
-	caller.via, caller.identity.Principal = value(nodeKey), value(principalKey)
-	caller.isNode = value(ownCallKey) != ""
-	if from := value(addressKey); from != "" {
-		caller.address = from
-	}
-	if c.cfg.Rights != nil && caller.identity.Principal != "" && !c.cfg.Rights.HasPrincipal(caller.identity.Principal) {
-		return fmt.Errorf("%s, as node %s says: %w", caller.identity.Principal, caller.via, rights.ErrUnknown)
-	}
-	return nil
-}
-
-// identifyByToken takes the caller from the authorization header.
-func (c *Controller) identifyByToken(caller *Caller, values []string) error {
-	scheme, secret, ok := strings.Cut(values[0], " ")
-	if len(values) != 1 || !ok || !strings.EqualFold(scheme, "Bearer") {
-		return errors.New("the authorization is not \"Bearer\" followed by one token")
-	}
-	id, err := c.cfg.Rights.AuthenticateToken(strings.TrimSpace(secret))
-	caller.identity = id
-	return err
-}
-
-// certificateName returns the name in the client's verified certificate, or "" if it has none. An
-// HTTP client has shown its certificate to the gateway, which passes the name on.
-func certificateName(ctx context.Context, p *peer.Peer, shared bool) (string, error) {
-	if v := metadata.ValueFromIncomingContext(ctx, certificateKey); shared && len(v) == 1 {
-		name, err := url.PathUnescape(v[0])
-		if err != nil || name == "" {
-			return "", errors.New("the certificate does not have exactly one name")
-		}
-		return name, nil
-	}
-	info, ok := p.AuthInfo.(credentials.TLSInfo)
-	if !ok || len(info.State.VerifiedChains) == 0 {
-		return "", nil
-	}
-	return certs.Principal(&info.State)
-}
-
-// ForwardIdentity puts the caller into the metadata of a call that this node forwards. It replaces
-// what the client may have sent under these keys. The token stays here, because the other node does
-// not need it.
-func ForwardIdentity(ctx context.Context, out metadata.MD, nodeID string) {
-	for _, key := range []string{principalKey, addressKey, nodeKey, ownCallKey, certificateKey, forwardedForKey, authorizationKey} {
-		out.Delete(key)
-	}
-	if caller := CallerOf(ctx); caller != nil {
-		out.Set(principalKey, url.PathEscape(caller.identity.Principal))
-		out.Set(addressKey, url.PathEscape(caller.address))
-		out.Set(nodeKey, url.PathEscape(nodeID))
-		if caller.isNode {
-			out.Set(ownCallKey, "true")
-		}
-	}
-}
-
-// A Client is what a quota applies to. The zero Client is not counted.
-type Client struct {
-	Principal string
-	host      netip.Addr // only without a principal
-}
-
-// String names the client in errors and logs.
-func (client Client) String() string {
-	if client.Principal != "" {
-		return "principal " + client.Principal
-	}
-	return "host " + client.host.String()
-}
-
-// countedClient returns the client to which a call counts at this node. A forwarded call counts at
-// the node that forwarded it.
-func (c *Controller) countedClient(ctx context.Context) Client {
-	if IsForwarded(ctx) {
-		return Client{}
-	}
-	return c.clientOf(CallerOf(ctx))
-}
-
-// clientOf returns the client of a caller, no matter to which node it is connected.
-func (c *Controller) clientOf(a *Caller) Client {
-	switch {
-	case a == nil:
-		return Client{}
-	case c.cfg.Rights != nil && a.identity.Principal != "":
-		return Client{Principal: a.identity.Principal}
-	}
-	host, _, err := net.SplitHostPort(a.address)
-	if err != nil {
-		host = a.address // an address from the gateway has no port
-	}
-	ip, err := netip.ParseAddr(host)
-	if ip = ip.Unmap(); err != nil || ip.IsLoopback() {
-		return Client{}
-	}
-	return Client{host: ip}
-}

@@ -46,6 +46,12 @@ func (c *Controller) appendDeadLettersOfRequest(to []Permission, req any) []Perm
 	switch r := req.(type) {
 	case *coordv1.SetRetryPolicyRequest:
 		to = c.appendDeadLetter(to, r.GetName())
+	case *coordv1.RedriveDeadLetterRequest:
+		to = c.appendDeadLetter(to, r.GetName())
+	case *coordv1.ListDeadLettersRequest:
+		for _, p := range c.appendDeadLetter(nil, r.GetName()) {
+			to = append(to, Permission{rights.Read, p.on})
+		}
 	case *coordv1.ReceiveRequest:
 		if r.GetAcknowledge() {
 			to = c.appendDeadLetter(to, r.GetName())

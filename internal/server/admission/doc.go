@@ -6,7 +6,7 @@
 //	identity     who calls: a token, a certificate, or what another node says of a forwarded call
 //	quota        how many calls, streams and sessions one client may have at this node
 //	rights       what the caller may do: a rule for each method (methods.go) and each op (ops.go)
-//	waits        how many objects a client may wait for in the cluster; the leader counts them
+//	proposals    how many bytes of one client may wait for their commit (shares.go)
 //
 // Invariants:
 //
@@ -14,7 +14,7 @@
 //   - The node to which the client is connected identifies the caller. The node that serves the call
 //     checks the rights. Only another node may say whose call it is. For a Redis client, the node to which
 //     it is connected does both (redis.go), and only nodes may send ops on keys.
-//   - Releases, renewals and cancellations are never refused because of a quota.
+//   - Releases, renewals, cancellations and deletions are never refused because of a quota.
 //   - An op on a stream that is refused still goes into the log, as an op that only uses up its seq.
 //
 // The package does not know sessions or the log, and does not forward calls.

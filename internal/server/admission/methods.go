@@ -30,6 +30,7 @@ type MethodRule struct {
 	permissions    []Permission               // of every request
 	permissionsFor func(req any) []Permission // of one request; if it returns none, nobody may make the call
 	opensSession   bool                       // the audit log records the session
+	alwaysAudited  bool                       // it is an operator's change, although it needs no admin
 	neverLimited   bool                       // it renews or releases, or checks the node: load never prevents it (rule H1)
 }
 
@@ -40,12 +41,20 @@ func anyPrincipal() MethodRule { return MethodRule{} }
 // neverLimited is anyPrincipal for methods that no quota limits.
 func neverLimited() MethodRule { return MethodRule{neverLimited: true} }
 
+// exempt returns the rule for a method that no quota limits.
+func (r MethodRule) exempt() MethodRule {
+	r.neverLimited = true
+	return r
+}
+
 // isExempt reports whether a request does not count for the quota of calls. protocol.OpUrgency does
 // the same for the ops of streams.
 func isExempt(row MethodRule, req any) bool {
 	switch r := req.(type) {
 	case *coordv1.AddRequest:
 		return r.GetDelta() <= 0
+	case *coordv1.UpdateRequest:
+		return protocol.ParseMapOp(&coordv1.MapOp{Verb: r.GetOp().GetVerb()}).Verb.Deletes()
 	case *coordv1.AdjustTokensRequest:
 		return r.GetDelta() <= 0
 	}
@@ -154,6 +163,13 @@ func otherMethods() map[string]MethodRule {
 		coordv1.OverviewService_GetActivity_FullMethodName:    anyPrincipal(),
 		coordv1.OverviewService_SurveyMembers_FullMethodName:  anyPrincipal(),
 
+		coordv1.UsageService_GetUsage_FullMethodName:          {permissions: readCluster(), neverLimited: true}, // but see isAboutCaller
+		coordv1.UsageService_DeleteObjects_FullMethodName:     fromRequest(deleteObjectsPermissions).exempt(),
+		coordv1.UsageService_RevokeSessions_FullMethodName:    {permissions: []Permission{{rights.Admin, rights.All(rights.Session)}}, neverLimited: true},
+		coordv1.UsageService_PurgeChannel_FullMethodName:      namedObject(rights.Admin, core.Channel).exempt(),
+		coordv1.UsageService_ListDeadLetters_FullMethodName:   namedObject(rights.Read, core.Channel),
+		coordv1.UsageService_RedriveDeadLetter_FullMethodName: {permissionsFor: namedObject(rights.Acquire, core.Channel).permissionsFor, alwaysAudited: true},
+
 		coordv1.ClusterService_Status_FullMethodName:          neverLimited(),
 		coordv1.ClusterService_AddMember_FullMethodName:       clusterAdmin(),
 		coordv1.ClusterService_RemoveMember_FullMethodName:    clusterAdmin(),
@@ -187,15 +203,15 @@ func objectMethods() map[string]MethodRule {
 		coordv1.ChannelService_Receive_FullMethodName:        acquire(core.Channel),
 		coordv1.ChannelService_Acknowledge_FullMethodName:    neverLimited(),
 		coordv1.ChannelService_GiveBack_FullMethodName:       neverLimited(),
-		coordv1.ChannelService_CloseChannel_FullMethodName:   {permissionsFor: acquire(core.Channel).permissionsFor, neverLimited: true},
+		coordv1.ChannelService_CloseChannel_FullMethodName:   acquire(core.Channel).exempt(),
 		coordv1.ChannelService_ResizeChannel_FullMethodName:  namedObject(rights.Admin, core.Channel),
 		coordv1.ChannelService_Nack_FullMethodName:           neverLimited(),
 		coordv1.ChannelService_SetRetryPolicy_FullMethodName: fromRequest(retryPolicyPermissions),
-		coordv1.ChannelService_Redrive_FullMethodName:        fromRequest(redrivePermissions),
+		coordv1.ChannelService_Redrive_FullMethodName:        {permissionsFor: fromRequest(redrivePermissions).permissionsFor, alwaysAudited: true},
 
 		coordv1.LimiterService_TakeTokens_FullMethodName:        acquire(core.Limiter),
 		coordv1.LimiterService_ReserveTokens_FullMethodName:     acquire(core.Limiter),
-		coordv1.LimiterService_CancelReservation_FullMethodName: {permissionsFor: acquire(core.Limiter).permissionsFor, neverLimited: true},
+		coordv1.LimiterService_CancelReservation_FullMethodName: acquire(core.Limiter).exempt(),
 		coordv1.LimiterService_AdjustTokens_FullMethodName:      acquire(core.Limiter),
 		coordv1.LimiterService_SetLimiter_FullMethodName:        namedObject(rights.Admin, core.Limiter),
 
@@ -217,7 +233,7 @@ func objectMethods() map[string]MethodRule {
 		coordv1.SelectService_Select_FullMethodName:  eachArm(),
 		coordv1.SelectService_LockAll_FullMethodName: eachArm(),
 
-		coordv1.ObjectService_DeleteObject_FullMethodName: objectOfKind(rights.Admin),
+		coordv1.ObjectService_DeleteObject_FullMethodName: objectOfKind(rights.Admin).exempt(),
 		coordv1.ObjectService_RevokeHold_FullMethodName:   objectOfKind(rights.Admin),
 
 		coordv1.InspectService_ListObjects_FullMethodName:    fromRequest(listPermissions),
@@ -236,6 +252,10 @@ func objectMethods() map[string]MethodRule {
 func revokePermissions(r *coordv1.RevokeSessionRequest) []Permission {
 	id := core.SessionID(r.GetSessionId()).String()
 	return []Permission{{rights.Admin, rights.Resource{Kind: rights.Session, Name: id}}}
+}
+
+func deleteObjectsPermissions(r *coordv1.DeleteObjectsRequest) []Permission {
+	return []Permission{{rights.Admin, withPrefix(r.GetKind(), r.GetPrefix())}}
 }
 
 func lockPermissions(r *coordv1.LockRequest) []Permission {

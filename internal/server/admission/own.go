@@ -20,7 +20,7 @@ func PrincipalFilter(ctx context.Context, req SessionsRequest) (principal string
 	return req.GetPrincipal(), req.GetPrincipal() != ""
 }
 
-// isAboutCaller reports whether a request only reads the caller's own rights or sessions, and so needs no rule.
+// isAboutCaller reports whether a request only reads the caller's own rights, usage or sessions, and so needs no rule.
 func (c *Controller) isAboutCaller(ctx context.Context, req any) bool {
 	ownSessions := func(r SessionsRequest) bool {
 		principal, ok := PrincipalFilter(ctx, r)
@@ -29,6 +29,8 @@ func (c *Controller) isAboutCaller(ctx context.Context, req any) bool {
 	switch r := req.(type) {
 	case *coordv1.CheckRightRequest:
 		return r.GetPrincipal() == "" || r.GetPrincipal() == PrincipalOf(ctx)
+	case *coordv1.GetUsageRequest: // the answer has other clients only if SeesAllClients
+		return r.GetHost() == "" && (r.GetPrincipal() == "" || r.GetPrincipal() == PrincipalOf(ctx))
 	case *coordv1.ListSessionsRequest:
 		return ownSessions(r)
 	case *coordv1.SearchSessionsRequest:

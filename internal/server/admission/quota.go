@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/telemetry"
 )
@@ -26,18 +27,13 @@ const (
 // come.
 //
 // A node counts the clients that are connected to it. The leader does not count forwarded calls
-// again, so a client of n nodes can have n times as much at the leader. With five nodes the
-// defaults still leave more than half for others: 8,192 streams a node are 40,960 of the cluster's
-// 100,000 sessions.
+// again, so a client of n nodes can have n times as much at the leader. The state machine applies
+// the quotas that hold for the whole cluster.
 type Quota struct {
 	Streams int // streams of sessions; default StreamsPerClient
 	Calls   int // unary calls, including those that wait; default CallsPerClient
 	Watches int // watches and other streams; default 1,024
 	Wide    int // watches of more than one object; default 24
-
-	// Waits is the number of arms for which its calls may wait in the cluster, which has room for
-	// 1,000,000. The leader counts them, whichever node they come from. Default 250,000.
-	Waits int
 
 	// Opens is how many sessions it may open in a second, and Burst how many at once after a pause.
 	// The defaults, 500 and 2,000, do not slow down a thousand processes that start together.
@@ -50,7 +46,7 @@ func (q Quota) withDefaults() Quota {
 		otherwise int
 	}{
 		{&q.Streams, StreamsPerClient}, {&q.Calls, CallsPerClient},
-		{&q.Watches, 1_024}, {&q.Wide, 24}, {&q.Waits, 250_000}, {&q.Opens, 500}, {&q.Burst, 2_000},
+		{&q.Watches, 1_024}, {&q.Wide, 24}, {&q.Opens, 500}, {&q.Burst, 2_000},
 	} {
 		if *d.of <= 0 {
 			*d.of = d.otherwise
@@ -67,25 +63,29 @@ const (
 	usageCalls
 	usageWatches
 	usageWide
+	usagePending // bytes that wait for their commit
 	numUsageKinds
 )
 
-// A usage is what one client has open.
-type usage struct {
+// A nodeUsage is what one client has open.
+type nodeUsage struct {
 	open  [numUsageKinds]int
 	opens float64 // sessions that it may open now
 	asOf  time.Time
 	quota *Quota
+
+	refusals  int // in a row; see RefusalDelay
+	refusedAt time.Time
 }
 
 // refill adds the sessions that the client may open for the time since asOf.
-func (u *usage) refill(now time.Time) {
+func (u *nodeUsage) refill(now time.Time) {
 	u.opens = min(float64(u.quota.Burst), u.opens+now.Sub(u.asOf).Seconds()*float64(u.quota.Opens))
 	u.asOf = now
 }
 
 // idle reports whether the usage equals that of a new client, so that it can be removed.
-func (u *usage) idle(now time.Time) bool {
+func (u *nodeUsage) idle(now time.Time) bool {
 	if u.open != [numUsageKinds]int{} {
 		return false
 	}
@@ -100,16 +100,16 @@ type quotaTable struct {
 	refusals *telemetry.Refusals
 
 	mu        sync.Mutex
-	usages    map[Client]*usage
+	usages    map[quota.Client]*nodeUsage
 	sweepSize int       // with so many usages, remove the idle ones
 	warned    time.Time // when warn last logged
 	refused   int       // since then
 }
 
-func newQuotaTable(quota Quota, logger *slog.Logger, refusals *telemetry.Refusals) *quotaTable {
+func newQuotaTable(limits Quota, logger *slog.Logger, refusals *telemetry.Refusals) *quotaTable {
 	return &quotaTable{
-		quota: quota.withDefaults(), logger: logger, refusals: refusals,
-		usages: make(map[Client]*usage), sweepSize: minSweepSize,
+		quota: limits.withDefaults(), logger: logger, refusals: refusals,
+		usages: make(map[quota.Client]*nodeUsage), sweepSize: minSweepSize,
 	}
 }
 
@@ -117,7 +117,7 @@ func newQuotaTable(quota Quota, logger *slog.Logger, refusals *telemetry.Refusal
 const minSweepSize = 1_024
 
 // of returns the usage of a client. It requires mu.
-func (q *quotaTable) of(client Client) *usage {
+func (q *quotaTable) of(client quota.Client) *nodeUsage {
 	if found, ok := q.usages[client]; ok {
 		return found
 	}
@@ -130,13 +130,13 @@ func (q *quotaTable) of(client Client) *usage {
 		}
 		q.sweepSize = max(minSweepSize, 2*len(q.usages))
 	}
-	made := &usage{opens: float64(q.quota.Burst), asOf: now, quota: &q.quota}
+	made := &nodeUsage{opens: float64(q.quota.Burst), asOf: now, quota: &q.quota}
 	q.usages[client] = made
 	return made
 }
 
 // acquire counts one more of a kind, or returns false if the client has reached the limit.
-func (q *quotaTable) acquire(client Client, r usageKind, limit int) bool {
+func (q *quotaTable) acquire(client quota.Client, r usageKind, limit int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.of(client).open[r] >= limit {
@@ -151,7 +151,7 @@ func (q *quotaTable) acquire(client Client, r usageKind, limit int) bool {
 	return true
 }
 
-func (q *quotaTable) release(client Client, r usageKind) {
+func (q *quotaTable) release(client quota.Client, r usageKind) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.usages[client].open[r]--
@@ -159,7 +159,7 @@ func (q *quotaTable) release(client Client, r usageKind) {
 
 // openSession counts a session that the client opens, or returns false if it opens too many in a
 // short time.
-func (q *quotaTable) openSession(client Client) bool {
+func (q *quotaTable) openSession(client quota.Client) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	of := q.of(client)
@@ -173,12 +173,12 @@ func (q *quotaTable) openSession(client Client) bool {
 }
 
 // refuse counts a refusal, and logs refusals at most once in warnInterval. It requires mu.
-func (q *quotaTable) refuse(client Client, limit telemetry.Limit) {
+func (q *quotaTable) refuse(client quota.Client, limit telemetry.Limit) {
 	q.refusals.Add(limit, 1)
 	q.refused++
 	if now := time.Now(); now.Sub(q.warned) >= warnInterval {
 		has := q.usages[client]
-		q.logger.Warn("refused a client because of its quota", "client", client.String(),
+		q.logger.Warn("refused a client because of its quota", "client", string(client),
 			"streams", has.open[usageStreams], "calls", has.open[usageCalls], "watches", has.open[usageWatches], "refused", q.refused)
 		q.warned, q.refused = now, 0
 	}
@@ -188,7 +188,7 @@ func (q *quotaTable) refuse(client Client, limit telemetry.Limit) {
 // counted, because load must never prevent them (rule H1).
 func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRule, req any) (leave func(), err error) {
 	client := c.countedClient(ctx)
-	if client == (Client{}) || isExempt(rule, req) {
+	if client == quota.Nobody || isExempt(rule, req) {
 		return func() {}, nil
 	}
 	if rule.opensSession && !c.quotas.openSession(client) {
@@ -198,7 +198,7 @@ func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRu
 }
 
 // countCall counts a call of a client until leave is called, or refuses it.
-func (c *Controller) countCall(method string, client Client) (leave func(), err error) {
+func (c *Controller) countCall(method string, client quota.Client) (leave func(), err error) {
 	if !c.quotas.acquire(client, usageCalls, c.quotas.quota.Calls) {
 		return nil, errQuota(method, client, c.quotas.quota.Calls, "calls under way")
 	}
@@ -206,13 +206,13 @@ func (c *Controller) countCall(method string, client Client) (leave func(), err 
 }
 
 // errQuota refuses a call because the client has reached a limit.
-func errQuota(method string, client Client, limit int, unit string) error {
+func errQuota(method string, client quota.Client, limit int, unit string) error {
 	return apierror.Limit(path.Base(method), apierror.LimitClient,
 		fmt.Sprintf("%s has %d %s at this node, the most that one client may have; end some, or retry later", client, limit, unit))
 }
 
 // errOpensTooFast refuses to open a session for now.
-func (c *Controller) errOpensTooFast(method string, client Client) error {
+func (c *Controller) errOpensTooFast(method string, client quota.Client) error {
 	return apierror.Overloaded(path.Base(method),
 		fmt.Sprintf("%s opens more than %d sessions a second at this node", client, c.quotas.quota.Opens))
 }

@@ -10,6 +10,7 @@ import (
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/rights"
@@ -81,10 +82,10 @@ func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op) (le
 	}
 	op.Owner = caller.identity.Principal
 	client := c.clientOf(caller)
-	if client == (Client{}) {
+	if client == quota.Nobody {
 		return func() {}, nil
 	}
-	op.Client = client.String()
+	op.Client = string(client)
 	if op.Verb != keyop.Take && op.Verb != keyop.Read { // rule H1
 		return func() {}, nil
 	}

@@ -6,13 +6,14 @@ import (
 	"google.golang.org/grpc"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/telemetry"
 )
 
 // A streamUsage counts one stream of a client.
 type streamUsage struct {
 	controller *Controller
-	client     Client
+	client     quota.Client
 	method     string
 	counts     usageKind
 	checked    bool // the first message was checked; only the reader uses it
@@ -34,7 +35,7 @@ func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, meth
 	case coordv1.SessionService_Attach_FullMethodName:
 		u.counts, limit, unit = usageStreams, 2*c.quotas.quota.Streams, "streams"
 	case coordv1.SessionService_AttachMany_FullMethodName:
-		u.client = Client{} // the streams in it are counted
+		u.client = quota.Nobody // the streams in it are counted
 	}
 	if u.counted() && !c.quotas.acquire(u.client, u.counts, limit) {
 		return nil, errQuota(method, u.client, limit, unit)
@@ -42,7 +43,7 @@ func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, meth
 	return &Stream{ServerStream: ss, ctx: ctx, controller: c, usage: u, method: method}, nil
 }
 
-func (u *streamUsage) counted() bool { return u.client != Client{} }
+func (u *streamUsage) counted() bool { return u.client != quota.Nobody }
 
 // Leave ends the count of the stream.
 func (s *Stream) Leave() { s.usage.leave() }

@@ -25,15 +25,16 @@ import (
 
 // Keys in the metadata of an ErrorInfo.
 const (
-	metaLeader  = "leader"  // of NO_LEADER: client address of the leader
-	metaNodes   = "nodes"   // of NO_LEADER and STOPPING that end a stream: client addresses of the members, separated by commas
-	MetaLimit   = "limit"   // of LIMIT: name of the limit
-	metaRevoked = "revoked" // of SESSION_OVER: "true" if an operator revoked the session
-	MetaIndex   = "index"   // of NOT_FOUND for a read: log index of the read
-	MetaValue   = "value"   // of MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
-	MetaCodec   = "codec"   // of MISMATCH: codec of the object
-	MetaMember  = "member"  // of UNFIT for AddMember: the member that has the address
-	MetaArm     = "arm"     // of CLOSED and CUT_SHORT: index of the arm, if the call has several
+	metaLeader   = "leader"   // of NO_LEADER: client address of the leader
+	metaNodes    = "nodes"    // of NO_LEADER and STOPPING that end a stream: client addresses of the members, separated by commas
+	MetaLimit    = "limit"    // of LIMIT: name of the limit
+	MetaResource = "resource" // of LIMIT by a quota: its name in the credentials file
+	metaRevoked  = "revoked"  // of SESSION_OVER: "true" if an operator revoked the session
+	MetaIndex    = "index"    // of NOT_FOUND for a read: log index of the read
+	MetaValue    = "value"    // of MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
+	MetaCodec    = "codec"    // of MISMATCH: codec of the object
+	MetaMember   = "member"   // of UNFIT for AddMember: the member that has the address
+	MetaArm      = "arm"      // of CLOSED and CUT_SHORT: index of the arm, if the call has several
 )
 
 // retryAfter returns after how long a refused client should try again, or 0 if waiting does not
@@ -45,7 +46,7 @@ func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 		return 200 * time.Millisecond
 	case coordv1.Reason_REASON_LIMIT:
 		switch limit {
-		case limitSessions, LimitConnection, LimitClient, LimitWatches, LimitCalls, LimitWaiters, LimitWaits, LimitElements, LimitBalances:
+		case LimitSessions, LimitConnection, LimitClient, LimitWatches, LimitCalls, LimitWaiters, LimitWaits, LimitElements, LimitBalances:
 			return time.Second // others have to end something first
 		}
 	default:
@@ -55,7 +56,7 @@ func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 
 // Names of limits for which it helps to wait.
 const (
-	limitSessions   = "sessions"   // in the cluster
+	LimitSessions   = "sessions"   // in the cluster
 	LimitConnection = "connection" // calls that wait, on the connection
 	LimitClient     = "client"     // quota of one client
 	LimitWatches    = "watches"    // at the leader
@@ -214,7 +215,7 @@ func Refused(action string, r machine.Refusal) error {
 	case machine.RefusedInvalid:
 		return Invalid("%s: ttl, who or the ranges exceed a limit; correct them", action)
 	case machine.RefusedLimit:
-		return Limit(action, limitSessions, "the cluster has the most sessions that are allowed; retry later")
+		return Limit(action, LimitSessions, "the cluster has the most sessions that are allowed; retry later")
 	case machine.RefusedUnready:
 		return NoLeader(action, "")
 	case machine.RefusedRestored:

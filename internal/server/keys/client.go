@@ -14,6 +14,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/telemetry"
@@ -189,12 +190,13 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 	case keyop.OK:
 		s.warnOfTwins(c.address, op, o.Keys)
 		return nil
-	case keyop.OverQuota:
+	case keyop.OverQuota, keyop.ClusterIsFull:
 		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
-		return refuse(ErrLimit, "%s has %d keys, the most that one client may have; free some, or give them a TTL", op.Client, keyop.MaxKeysPerClient)
-	case keyop.ClusterIsFull:
-		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
-		return refuse(ErrLimit, "the cluster has as many locks as it may have; free some, or try again later")
+		time.Sleep(s.cfg.Admission.RefusalDelay(c.caller))
+		if u, ok := quota.DecodeUsage(o.Limit); ok { // from version 9 of the machine
+			return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller, u))
+		}
+		return refuse(ErrLimit, "the client has %d keys, or the cluster as many locks as it may have; free some, or give them a TTL", keyop.MaxKeysPerClient)
 	default:
 		return errInvalid()
 	}

@@ -67,12 +67,12 @@ func (r *Reconciler) Unreachable() int64 { return r.unreachable.Load() }
 // A leaderTerm is the state of Run, for one term of this node's leadership.
 type leaderTerm struct {
 	*Reconciler
-	applied     uint64    // log index at the last check
-	compared    time.Time // time of the last comparison of states
-	index       uint64    // log index of that comparison
-	announced   bool      // this node has logged that a switch of the version waits for an operator
-	hasWallTime bool      // the log has the wall time of this term
-	revision    uint64    // of the last change before the wall time was committed
+	applied   uint64    // log index at the last check
+	compared  time.Time // time of the last comparison of states
+	index     uint64    // log index of that comparison
+	version   uint64    // of the machine when the wall time of this term was committed; 0 before
+	revision  uint64    // of the last change before the wall time was committed
+	announced bool      // this node has logged that a switch of the version waits for an operator
 }
 
 // Run checks the members again and again until ctx ends. Call it when this node begins to lead.
@@ -268,11 +268,11 @@ func (t *leaderTerm) propose(ctx context.Context, c machine.Command) (index uint
 
 // proposeWallTime commits the time of the wall clock if something changed since the last time.
 func (t *leaderTerm) proposeWallTime(ctx context.Context) {
-	revision := t.cfg.Replica.Journal.LastRevision()
-	if t.cfg.Replica.State().Version < machine.VersionOfWallTime || t.hasWallTime && revision == t.revision {
+	version, revision := t.cfg.Replica.State().Version, t.cfg.Replica.Journal.LastRevision()
+	if version < machine.VersionOfWallTime || version == t.version && revision == t.revision {
 		return
 	}
 	if _, err := t.propose(ctx, &machine.WallTime{Now: time.Now().UnixMilli()}); err == nil { // else it is tried again
-		t.hasWallTime, t.revision = true, revision
+		t.version, t.revision = version, revision
 	}
 }

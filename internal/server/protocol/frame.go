@@ -199,8 +199,12 @@ func FrameUrgency(f *machine.Frame) raftstore.Urgency {
 func OpUrgency(op *machine.Op) raftstore.Urgency {
 	switch op.Type {
 	case machine.OpEnd, machine.OpRelease, machine.OpNoop, machine.OpLeave, machine.OpAck, machine.OpClose,
-		machine.OpReleaseSlots, machine.OpNack:
+		machine.OpReleaseSlots, machine.OpNack, machine.OpDelete:
 		return raftstore.Urgent
+	case machine.OpMap:
+		if op.MapOp.Verb.Deletes() {
+			return raftstore.Urgent
+		}
 	case machine.OpLimiter:
 		if l := op.LimiterOp; l.Verb == machine.LimiterCancel || l.Verb == machine.LimiterAdjust && l.Tokens <= 0 {
 			return raftstore.Urgent

@@ -113,5 +113,4 @@ func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.T
 const (
 	aboveBurst     = "the call asks for more tokens than the burst, %d; raise the burst, or ask for fewer"
 	unknownLimiter = "there is no limiter with this name, and the call has no bucket to create one; give a rate and a burst"
-	noLimiters     = "there are %d limiters, the most allowed; delete some, or retry later"
 )

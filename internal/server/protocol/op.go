@@ -21,7 +21,7 @@ func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 	out.Seq = core.Seq(in.GetSeq())
 	switch op := in.GetOp().(type) {
 	case *coordv1.Op_Wait:
-		out.Type = machine.OpWait
+		out.Type, out.IdleTimeout = machine.OpWait, Nanos(op.Wait.GetIdleTimeout())
 		start := len(arms)
 		arms = appendArms(arms, op.Wait.GetArms())
 		parseWaitOptions(&out.Wait, op.Wait)
@@ -106,7 +106,7 @@ func parseOpOnObject(out *machine.Op, in *coordv1.Op) bool {
 		out.On = Object(core.Cond, op.Signal.GetName())
 	case *coordv1.Op_MapOp:
 		out.Type, out.On = machine.OpMap, Object(core.Map, op.MapOp.GetName())
-		out.MapOp = ParseMapOp(op.MapOp)
+		out.MapOp, out.IdleTimeout = ParseMapOp(op.MapOp), Nanos(op.MapOp.GetIdleTimeout())
 	case *coordv1.Op_Delete:
 		out.Type, out.On = machine.OpDelete, Object(ParseKind(op.Delete.GetKind()), op.Delete.GetName())
 	case *coordv1.Op_LimiterOp:

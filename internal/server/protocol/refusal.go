@@ -20,9 +20,9 @@ import (
 
 // This file explains why the machine refused a call with a request id, by its code and its op.
 
-// underAnotherID ends the text of each refusal that the machine remembers for the request id: a
+// UnderAnotherID ends the text of each refusal that the machine remembers for the request id: a
 // retry with the same id gets the same answer again.
-const underAnotherID = ", under another request_id"
+const UnderAnotherID = ", under another request_id"
 
 // An explanation says why the machine refused a call, for people and for programs.
 type explanation struct {
@@ -41,7 +41,7 @@ func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.O
 		return status.Errorf(codes.Internal, "%s: the machine answered %v", action, o.Code)
 	}
 	if u.reason != coordv1.Reason_REASON_CLOSED && u.reason != coordv1.Reason_REASON_CUT_SHORT {
-		u.text += underAnotherID // no other call helps with a closed channel or a round that was cut short
+		u.text += UnderAnotherID // no other call helps with a closed channel or a round that was cut short
 	}
 	return apierror.New(u.reason, action+": "+u.text, u.metadata, u.details...)
 }
@@ -67,7 +67,7 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Traits) e
 	case core.NotFound:
 		return explanation{reason: coordv1.Reason_REASON_NOT_FOUND, text: notFoundText(op)}
 	case core.Limit:
-		return explainLimit(op, o.Value)
+		return explainLimit(o.Value)
 	case core.Full:
 		value[apierror.MetaLimit] = apierror.LimitCalls
 		why := fmt.Sprintf("the session has %d calls that wait or hold, the most allowed; end some, then ask again", o.Value)

@@ -5,87 +5,61 @@ import (
 	"strconv"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/channel"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/latch"
-	"coordd.dev/limiter"
 	"coordd.dev/lock"
 	"coordd.dev/table"
 )
 
-// explainLimit says which limit the op met, and whether it belongs to an object, a session or the
-// cluster.
-func explainLimit(op *machine.Op, value int64) explanation {
-	where, why := "cluster", ""
-	switch op.Type {
-	case machine.OpMap:
-		where, why = mapLimit(value)
-	case machine.OpAdd:
-		where = apierror.LimitBalances
-		if why = "wait groups count the unfinished work of %d sessions, the most allowed; retry later"; value == latch.MaxShares {
-			where, why = "session", "the session has unfinished work in %d wait groups, the most allowed; finish some, then ask again"
-		}
-	case machine.OpComplete:
-		why = "the results of all onces together may have at most %d bytes; delete some, then ask again"
-	case machine.OpResize:
-		why = noSemaphores
-	case machine.OpClose, machine.OpSetPolicy:
-		why = noChannels
-	case machine.OpLimiter:
-		why = "there are %d limiters or reservations, the most allowed; delete or cancel some, or retry later"
-	default:
-		where, why = waitLimit(op.Wait.Arms, value)
-	}
-	return explanation{coordv1.Reason_REASON_LIMIT, fmt.Sprintf(why, value), map[string]string{
-		apierror.MetaValue: strconv.FormatInt(value, 10), apierror.MetaLimit: where,
+// explainLimit explains a limit that is not a quota.
+func explainLimit(value int64) explanation {
+	name, why := LimitText(value)
+	return explanation{coordv1.Reason_REASON_LIMIT, why, map[string]string{
+		apierror.MetaValue: strconv.FormatInt(value, 10), apierror.MetaLimit: name,
 	}, nil}
 }
 
-func mapLimit(value int64) (where, why string) {
+// LimitText returns the name of a limit that is not a quota, and says what it limits. Each has another value.
+func LimitText(value int64) (name, why string) {
 	switch value {
 	case table.MaxEntries:
-		return "object", "the map has %d entries, the most that one may have; delete some, then ask again"
+		name, why = "object", "the map has %d entries, the most that one may have; delete some, then ask again"
 	case table.MaxBytes:
-		return "object", "a map may have at most %d bytes; delete entries, then ask again"
-	case table.MaxMaps:
-		return "cluster", "there are %d maps, the most allowed; delete some, then ask again"
-	default:
-		return "cluster", "all maps together may have at most %d bytes; delete entries, then ask again"
-	}
-}
-
-// waitLimit returns the limit that a wait met. Some limits have the same value; then it is that of
-// the first arm that can have met it.
-func waitLimit(arms []core.Arm, value int64) (where, why string) {
-	switch value {
+		name, why = "object", "a map may have at most %d bytes; delete entries, then ask again"
 	case machine.MaxWaiters:
-		return apierror.LimitWaiters, "%d calls wait for this object, the most allowed; retry later"
-	case machine.MaxWaitingBytes:
-		return apierror.LimitWaits, "the elements that wait to be sent have %d bytes, the most allowed; retry later"
+		name, why = apierror.LimitWaiters, "%d calls wait for this object, the most allowed; retry later"
+	case latch.MaxShares:
+		name, why = "session", "the session has unfinished work in %d wait groups, the most allowed; finish some, then ask again"
+	case lock.MaxSlotRanges:
+		name, why = apierror.LimitWaits, "the client holds %d ranges of slots, the most allowed; release permits by their count"
+	default: // a retry before version 9 of the machine, which does not remember the resource
+		name, why = "cluster", "the cluster has reached a limit of %d; see coordctl usage, then ask again"
 	}
-	for _, a := range arms {
-		switch {
-		case a.On.Kind == core.Channel && a.Side == core.SideSend && value == channel.MaxStored:
-			return apierror.LimitElements, "the elements of all channels together may have at most %d bytes; receive some, then ask again"
-		case a.On.Kind == core.Once && value == latch.MaxStored:
-			return "cluster", "the results of all onces together may have at most %d bytes; delete some, then ask again"
-		case a.On.Kind == core.Once && value == latch.MaxOnces:
-			return "cluster", "there are %d onces, the most allowed; delete some, then ask again"
-		case a.On.Kind == core.Channel && a.Limit != core.AnyCapacity && value == channel.MaxChannels:
-			return "cluster", noChannels
-		case a.On.Kind == core.Semaphore && a.Limit != 0 && value == lock.MaxSemaphores:
-			return "cluster", noSemaphores
-		case a.On.Kind == core.Limiter && a.Limit != core.AnyCapacity && value == limiter.MaxLimiters:
-			return "cluster", noLimiters
-		}
-	}
-	return apierror.LimitWaits, "the cluster has %d calls that wait, the most allowed; retry later"
+	return name, fmt.Sprintf(why, value)
 }
 
-// These objects stay until somebody deletes them, so it does not help to wait.
-const (
-	noSemaphores = "there are %d semaphores, the most allowed; delete some, then ask again"
-	noChannels   = "there are %d channels, the most allowed; delete some, then ask again"
-)
+// QuotaError returns the error for a call that a quota or a limit of the cluster has refused.
+func QuotaError(message string, u quota.Usage) error {
+	return apierror.New(coordv1.Reason_REASON_LIMIT, message, map[string]string{
+		apierror.MetaValue: strconv.FormatInt(u.Limit, 10), apierror.MetaLimit: limitName(u), apierror.MetaResource: u.Resource.String(),
+	})
+}
+
+// limitName returns the name of a limit by which programs and apierror decide whether it helps to wait.
+func limitName(u quota.Usage) string {
+	switch r := u.Resource; {
+	case r == quota.Sessions:
+		return apierror.LimitSessions
+	case r == quota.ChannelBytes:
+		return apierror.LimitElements
+	case r == quota.WaitGroups:
+		return apierror.LimitBalances
+	case r == quota.Waits && u.Client != quota.Cluster && u.Client != quota.Nobody:
+		return apierror.LimitClient
+	case r.Kind() == 0:
+		return apierror.LimitWaits
+	}
+	return "cluster"
+}

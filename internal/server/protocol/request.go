@@ -389,3 +389,12 @@ func CallNameOfArms(verb string, arms []*coordv1.Arm) string {
 	}
 	return CallNameOfSeveral(verb, arms[0].GetName(), len(arms)-1)
 }
+
+// ParseIdleTimeout converts the idle timeout of a semaphore or a map. It returns 0 for none.
+func ParseIdleTimeout(action string, d *durationpb.Duration) (int64, error) {
+	n := Nanos(d)
+	if n != 0 && (n < int64(core.MinIdleTimeout) || n > int64(core.MaxKeep)) {
+		return 0, apierror.Invalid("%s: idle_timeout is %v; choose 1s to 3660 days, or leave it out", action, d.AsDuration())
+	}
+	return n, nil
+}

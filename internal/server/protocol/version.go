@@ -46,12 +46,12 @@ func neededVersion(op *machine.Op) uint64 {
 // invalidOp returns an op that uses up its seq and is answered with INVALID: the resize of no object.
 func invalidOp(seq core.Seq) machine.Op { return machine.Op{Seq: seq, Type: machine.OpResize} }
 
-// CheckVersion refuses a call without a stream if the cluster's version of the machine does not have it.
-func CheckVersion(action string, op *machine.Op, version uint64) error {
-	if op.Version() <= version {
+// CheckVersion refuses a call without a stream if the cluster's version of the machine is below the needed one.
+func CheckVersion(action string, needed, version uint64) error {
+	if needed <= version {
 		return nil
 	}
 	return apierror.New(coordv1.Reason_REASON_UNFIT, fmt.Sprintf(
-		"%s: the call needs version %d of the state machine, and the cluster uses %d; upgrade and start all members, then ask again",
-		action, op.Version(), version), nil)
+		"%s: the call needs version %d of the state machine, and the cluster uses %d; upgrade and start all members, see coordctl status, then ask again",
+		action, needed, version), nil)
 }

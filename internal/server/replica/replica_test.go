@@ -31,7 +31,7 @@ func TestRestoreNewerSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	snapshot := b.Bytes()
-	copy(snapshot, "coordd snapshot 9\n")
+	copy(snapshot, "coordd snapshot 99\n")
 	if err := replica.New().Restore(bytes.NewReader(snapshot)); !errors.Is(err, raftstore.ErrNewerFormat) {
 		t.Errorf("Restore of a newer snapshot returned %v, want ErrNewerFormat", err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/raftstore"
 )
 
@@ -119,6 +120,13 @@ func (r *Replica) Read(c *machine.Read) machine.ReadResult {
 	return r.machine.Read(c)
 }
 
+// Ledger returns a copy of what the clients use, and of their quotas.
+func (r *Replica) Ledger() *quota.Ledger {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.machine.Ledger()
+}
+
 // ClusterID returns the id of the cluster, or "" until it is founded.
 func (r *Replica) ClusterID() string { return r.state.Load().Cluster }
 
@@ -170,7 +178,7 @@ func Unused(e raftstore.Entry) bool {
 			return false
 		}
 		switch c.(type) {
-		case *machine.Bootstrap, *machine.Upgrade, *machine.WallTime, *machine.Checkpoint, *machine.HashReport,
+		case *machine.Bootstrap, *machine.Upgrade, *machine.SetQuota, *machine.WallTime, *machine.Checkpoint, *machine.HashReport,
 			*machine.Sessions, *machine.Describe, *machine.List, *machine.Read:
 		default:
 			return false

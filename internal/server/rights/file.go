@@ -12,6 +12,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/input"
 )
 
@@ -26,7 +27,9 @@ const (
 
 // The content of a credentials file.
 type fileJSON struct {
-	Principals []principalJSON `json:"principals"`
+	Principals   []principalJSON `json:"principals"`
+	DefaultQuota quotaJSON       `json:"default_quota"`
+	ClusterQuota quotaJSON       `json:"cluster_quota"`
 }
 
 type principalJSON struct {
@@ -34,6 +37,7 @@ type principalJSON struct {
 	Tokens       []tokenJSON `json:"tokens"`
 	Certificates []string    `json:"certificates"`
 	Rules        []ruleJSON  `json:"rules"`
+	Quota        quotaJSON   `json:"quota"`
 }
 
 type tokenJSON struct {
@@ -57,6 +61,7 @@ type policy struct {
 	tokens       map[hash]tokenOwner
 	certificates map[string]string // principals by the name in their certificates
 	numRules     int
+	quotas       map[quota.Client]quota.Quota // without zero values
 	warnings     []string
 	cronUsers    []*ruleSet // of the principals that have a rule for names with cronPrefix
 }
@@ -153,7 +158,7 @@ func (p *parser) err() error {
 }
 
 func (p *parser) file(at place, in *fileJSON) {
-	p.checkKeys(at, "principals")
+	p.checkKeys(at, "principals", "default_quota", "cluster_quota")
 	if n := len(in.Principals); n > maxPrincipals {
 		p.errorf(at.member("principals"), "there are %d, more than %d", n, maxPrincipals)
 		return
@@ -161,13 +166,14 @@ func (p *parser) file(at place, in *fileJSON) {
 	for i := range in.Principals {
 		p.principal(at.item("principals", i), &in.Principals[i])
 	}
+	p.quotas(at, in)
 	if p.policy.numRules > maxRules {
 		p.errorf(at.member("principals"), "they have %d rules, more than %d", p.policy.numRules, maxRules)
 	}
 }
 
 func (p *parser) principal(at place, in *principalJSON) {
-	p.checkKeys(at, "name", "tokens", "certificates", "rules")
+	p.checkKeys(at, "name", "tokens", "certificates", "rules", "quota")
 	if fault := nameFault(in.Name); fault != "" {
 		p.errorf(at.member("name"), "%s", fault)
 		return

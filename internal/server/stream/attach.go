@@ -67,6 +67,7 @@ func (s *Server) Wait() { s.readers.Wait() }
 // wait for the end.
 func (s *Server) Attach(ss grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse], part *multistream.Stream) error {
 	a := &attachment{server: s, grpc: ss, part: part, stream: newStream(&s.hub.backlog)}
+	a.admission, a.caller = s.cfg.Admission, admission.CallerOf(ss.Context())
 	if part != nil {
 		a.wakePart = part.Wake
 	}
@@ -165,8 +166,10 @@ func (a *attachment) takeOutbox() {
 		switch o := &a.taken[i]; {
 		case o.Code == core.Forbidden:
 			o.Data = a.reasons.take(o.Seq)
+		case o.Code == core.Limit:
+			o.Data = a.admission.ExplainLimit(a.caller, o)
 		case len(o.Cycle) > 0:
-			o.Cycle = a.server.cfg.Admission.Redact(admission.CallerOf(a.grpc.Context()), o.Cycle)
+			o.Cycle = a.admission.Redact(a.caller, o.Cycle)
 		}
 	}
 }
@@ -257,6 +260,7 @@ func (a *attachment) attach() error {
 	ctx := a.grpc.Context()
 	if attach.Session == 0 {
 		attach.Metadata = protocol.WithPrincipal(attach.Metadata, admission.PrincipalOf(ctx))
+		attach.Client = a.admission.SessionClient(ctx)
 	}
 	attach.Secret, attach.ReplacesSecret = admission.BindSecret(ctx, attach.Secret), admission.BindSecret(ctx, attach.ReplacesSecret)
 	if err := a.register(attachKey{attach.Instance, attach.Epoch}); err != nil {
@@ -268,10 +272,9 @@ func (a *attachment) attach() error {
 	if attach.Session != 0 || attach.Replaces != 0 {
 		urgency = raftstore.Urgent
 	}
-	a.submit(attach, urgency, func(index uint64) { a.recordOpening(attach, index) }, func() {})
+	a.submit(attach, urgency, func(index uint64) { a.recordOpening(attach, index) })
 	select {
 	case <-a.bound:
-		a.server.hub.waits.Keep(a.session, attach.Wanted)
 		return nil
 	case <-a.over:
 		return errStreamEnded
@@ -323,16 +326,14 @@ func (a *attachment) readFrame() error {
 
 // submitFrame proposes a frame, with refusals in place of the ops that its client may not make.
 func (a *attachment) submitFrame(frame *machine.Frame) {
-	caller := admission.CallerOf(a.grpc.Context())
-	allowed := a.server.cfg.Admission.PermitOps(caller, frame, a.reasons.add)
+	allowed := a.admission.PermitOps(a.caller, frame, a.reasons.add)
 	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // after PermitOps, which would forbid its replacements
-	counted := a.server.cfg.Admission.LimitWaits(caller, frame)
 	a.server.cfg.Renewals.Flush()
 	a.submit(frame, protocol.FrameUrgency(frame), func(index uint64) {
 		if len(allowed) > 0 {
-			a.server.cfg.Admission.RecordAllowed(caller, coordv1.SessionService_Attach_FullMethodName, allowed, "", index)
+			a.admission.RecordAllowed(a.caller, coordv1.SessionService_Attach_FullMethodName, allowed, "", index)
 		}
-	}, func() { a.server.cfg.Admission.ForgetWaits(a.session, counted) })
+	})
 }
 
 // source returns the session that proposes the command, or the client instance if it has no session
@@ -351,19 +352,23 @@ func (a *attachment) source(c machine.Command) raftstore.Source {
 // recordOpening records in the audit log that an Attach opened a session, once it is applied.
 func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 	if a.isBound() && attach.Session == 0 {
-		a.server.cfg.Admission.RecordOpening(admission.CallerOf(a.grpc.Context()), coordv1.SessionService_Attach_FullMethodName, a.session, index)
+		a.admission.RecordOpening(a.caller, coordv1.SessionService_Attach_FullMethodName, a.session, index)
 	}
 }
 
-// submit proposes a command. Then applied is called with its log index, or failed. Neither may keep
+// submit proposes a command. Then applied is called with its log index, or the stream is cut. applied must not keep
 // a reference to the command: many commands may wait for the log, which has them as bytes.
-func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func(index uint64), failed func()) {
+func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func(index uint64)) {
 	data := machine.AppendCommand(make([]byte, 0, protocol.CommandSize(c)), c)
+	if err := a.admission.AdmitProposal(a.caller, "stream", len(data), u == raftstore.Urgent); err != nil {
+		a.cut(func() error { return err })
+		return
+	}
 	a.window.used.Add(int64(len(data)))
 	a.server.cfg.Log.SubmitWeighted(data, machine.Weight(c), a.source(c), u, func(index uint64, _ any, err error) {
 		a.window.release(len(data))
+		a.admission.ProposalEnded(a.caller, len(data))
 		if err != nil {
-			failed()
 			a.cut(func() error {
 				return apierror.StreamFailed(a.server.cfg.Leader.LeaderAddress(), a.server.cfg.Leader.Addresses(), err)
 			})

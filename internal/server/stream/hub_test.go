@@ -9,7 +9,6 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
-	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 )
 
@@ -17,7 +16,7 @@ import (
 // earlier stream must not get outcomes for the later one.
 func TestAttachOfEndedStreamEndsEarlierOne(t *testing.T) {
 	const session, instance = 7, 1
-	h := NewHub(admission.NewWaiterQuota(2))
+	h := NewHub()
 	attach := func(epoch uint64) *stream {
 		st := newStream(&h.backlog)
 		if !h.add(st) || !h.register(st, attachKey{instance, epoch}, 5) {
@@ -41,29 +40,6 @@ func TestAttachOfEndedStreamEndsEarlierOne(t *testing.T) {
 	}
 	if out.end == nil || apierror.ReasonOf(out.end()) != coordv1.Reason_REASON_OLD_EPOCH {
 		t.Error("the earlier stream has not ended with OLD_EPOCH")
-	}
-}
-
-// If the machine refuses a frame because its session has ended, its waits do not count any more. If the
-// session only has a new stream, they still do.
-func TestWaitsOfRefusedFrame(t *testing.T) {
-	h, client := NewHub(admission.NewWaiterQuota(2)), admission.Client{Principal: "p"}
-	for _, s := range []core.SessionID{1, 2} {
-		if !h.waits.Add(s, admission.WaitKey{Seq: 1}, client, 1) {
-			t.Fatal("the quota refuses the first waits")
-		}
-	}
-	h.Dispatch([]machine.Event{{Type: machine.EventCut, Session: 2, Epoch: 1, Refusal: machine.RefusedOldEpoch}})
-	if h.waits.Add(3, admission.WaitKey{Seq: 1}, client, 1) {
-		t.Error("the waits of a session with a new stream do not count")
-	}
-	h.Dispatch([]machine.Event{{Type: machine.EventCut, Session: 1, Epoch: 1, Refusal: machine.RefusedOver}})
-	if !h.waits.Add(3, admission.WaitKey{Seq: 1}, client, 1) {
-		t.Error("the waits of an ended session still count")
-	}
-	h.waits.Reset()
-	if !h.waits.Empty() {
-		t.Error("waits are left after Reset")
 	}
 }
 

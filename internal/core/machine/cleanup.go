@@ -1,0 +1,171 @@
+package machine
+
+import (
+	"strings"
+
+	"coordd.dev/channel"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/table"
+)
+
+// This file has the commands with which operators clean up (rule H5).
+
+// The work of a step is counted in bytes, like the sizes of entries and elements.
+const (
+	stepBytes   = 64 << 10 // after which a step ends
+	recordBytes = 256      // for an object, a session or a call
+	skipBytes   = 64       // for a session of another client
+)
+
+// DeleteObjects deletes the next objects of the kind of From whose names begin with Prefix. It leaves those that are in use.
+type DeleteObjects struct {
+	From   core.Object // the first one; its name is at least Prefix
+	Prefix string
+}
+
+// RevokeSessions revokes the next sessions of a client, including key sessions. Those that hold nothing and have no
+// open tasks end at once, and with Now all do.
+type RevokeSessions struct {
+	Client     quota.Client
+	From, Last core.SessionID
+	Now        bool
+}
+
+// Purge deletes the next elements of a channel, as channel.Room.Purge says.
+type Purge struct {
+	Name        string
+	Last        channel.ElementID
+	OnlyDelayed bool
+}
+
+// RedriveLetter returns one dead letter to its channel. Its result is a core.Code.
+type RedriveLetter struct {
+	Name string
+	ID   channel.ElementID
+}
+
+func (*DeleteObjects) command() {}
+
+func (*RevokeSessions) command() {}
+
+func (*Purge) command() {}
+
+func (*RedriveLetter) command() {}
+
+// A StepResult is the result of DeleteObjects, RevokeSessions and Purge. Before VersionOfQuotas it is zero.
+type StepResult struct {
+	Removed int64   // objects, sessions or elements that are gone
+	Left    int64   // objects that are in use, or sessions that were only asked for their holds
+	Next    Command // the next step; nil after the last one
+}
+
+func (m *Machine) deleteObjects(c *DeleteObjects) (r StepResult) {
+	if m.version < VersionOfQuotas || !c.From.Kind.Stored() {
+		return r
+	}
+	objects, work := m.objects(c.From.Kind), int64(0)
+	for on, ok := objects.First(c.From); ok && strings.HasPrefix(on.Name, c.Prefix); on, ok = objects.First(on.Next()) {
+		if work >= stepBytes {
+			return StepResult{r.Removed, r.Left, &DeleteObjects{on, c.Prefix}}
+		}
+		if work += recordBytes; m.inUse(on) {
+			r.Left++
+			continue
+		}
+		if on.Kind == core.Channel { // a large one takes several steps
+			_, bytes := m.purgeElements(&Purge{Name: on.Name, Last: m.channels.LastElement(on)})
+			if work += bytes; m.Traits(on).Held > 0 {
+				return StepResult{r.Removed, r.Left, &DeleteObjects{on, c.Prefix}}
+			}
+		}
+		work += m.deleteWork(on)
+		m.remove(core.ID{}, on)
+		r.Removed++
+	}
+	return r
+}
+
+// inUse reports whether an object cannot be deleted now (rule E9).
+func (m *Machine) inUse(on core.Object) bool {
+	t := m.Traits(on)
+	held := t.Unacked > 0 || t.Held > 0 && (on.Kind == core.Semaphore || on.Kind == core.WaitGroup) || on.Kind == core.Once && t.State == 0
+	return held || m.queues.NumArmsOn(on) > 0
+}
+
+// deleteWork returns the work of deleting the contents of an object. A limiter has at most one reservation for each token.
+func (m *Machine) deleteWork(on core.Object) int64 {
+	t := m.Traits(on)
+	return t.Bytes + t.Held*table.Overhead + min(t.Reserved, stepBytes)*recordBytes
+}
+
+func (m *Machine) revokeSessions(c *RevokeSessions) (r StepResult) {
+	if m.version < VersionOfQuotas {
+		return r
+	}
+	work := int64(0)
+	for s, client := range m.sessions.Clients(c.From) {
+		if s > c.Last {
+			break
+		}
+		if work += skipBytes; work > stepBytes {
+			r.Next = &RevokeSessions{c.Client, s, c.Last, c.Now}
+			break
+		}
+		st, live := m.sessions.Live(s)
+		if !live || client != c.Client {
+			continue
+		}
+		work += recordBytes * (1 + int64(st.OpenCalls))
+		now := c.Now || !m.isReliedOn(s)
+		if m.revoke(&Revoke{Session: s, Now: now}); now {
+			r.Removed++
+		} else {
+			r.Left++
+		}
+	}
+	return r
+}
+
+// isReliedOn reports whether a program may be working under a session, because it has a hold or open tasks.
+func (m *Machine) isReliedOn(s core.SessionID) bool {
+	if key := m.sessions.Key(s); key != nil {
+		return !key.Place
+	}
+	for range m.sessions.HoldsOf(s) {
+		return true
+	}
+	return m.waitGroups.HasBalances(s)
+}
+
+func (m *Machine) purge(c *Purge) (r StepResult) {
+	if m.version < VersionOfQuotas {
+		return r
+	}
+	n, bytes := m.purgeElements(c)
+	if r.Removed = n; bytes >= stepBytes {
+		r.Next = c
+	}
+	return r
+}
+
+func (m *Machine) purgeElements(c *Purge) (n, bytes int64) {
+	on := channel.Named(c.Name)
+	if n, bytes = m.channels.Purge(on, c.Last, c.OnlyDelayed, stepBytes); n > 0 {
+		m.channelChanged(on, false)
+	}
+	return n, bytes
+}
+
+func (m *Machine) redriveLetter(c *RedriveLetter) core.Code {
+	if m.version < VersionOfQuotas {
+		return core.Invalid
+	}
+	on := channel.Named(c.Name)
+	code := m.channels.RedriveLetter(on, c.ID)
+	if code == core.Done {
+		m.channelChanged(on, false)
+		m.channelChanged(channel.Named(m.Traits(on).Policy.DeadLetter), false)
+	}
+	return code
+}

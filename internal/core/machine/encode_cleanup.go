@@ -1,0 +1,51 @@
+package machine
+
+import (
+	"coordd.dev/channel"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/core/wire"
+)
+
+// appendCleanup is AppendCommand for the commands of quotas.go and cleanup.go.
+func appendCleanup(b []byte, c Command) []byte {
+	switch c := c.(type) {
+	case *SetQuota:
+		return c.Quota.Append(c.Client.Append(append(b, tagSetQuota)))
+	case *DeleteObjects:
+		return wire.AppendString(c.From.Append(append(b, tagDeleteObjects)), c.Prefix)
+	case *RevokeSessions:
+		b = c.Client.Append(append(b, tagRevokeSessions))
+		return wire.AppendBool(wire.AppendUint(wire.AppendUint(b, c.From), c.Last), c.Now)
+	case *Purge:
+		return wire.AppendBool(appendElementID(wire.AppendString(append(b, tagPurge), c.Name), c.Last), c.OnlyDelayed)
+	case *RedriveLetter:
+		return appendElementID(wire.AppendString(append(b, tagRedriveLetter), c.Name), c.ID)
+	}
+	panic("machine: unknown command")
+}
+
+func decodeCleanup(tag byte, d *wire.Decoder) Command {
+	switch tag {
+	case tagSetQuota:
+		return &SetQuota{quota.Client(d.String()), quota.DecodeQuota(d)}
+	case tagDeleteObjects:
+		return &DeleteObjects{core.DecodeObject(d), d.String()}
+	case tagRevokeSessions:
+		return &RevokeSessions{quota.Client(d.String()), core.SessionID(d.Uint(maxUint)), core.SessionID(d.Uint(maxUint)), d.Bool()}
+	case tagPurge:
+		return &Purge{d.String(), decodeElementID(d), d.Bool()}
+	case tagRedriveLetter:
+		return &RedriveLetter{d.String(), decodeElementID(d)}
+	}
+	d.Fail("unknown command")
+	return nil
+}
+
+func appendElementID(b []byte, id channel.ElementID) []byte {
+	return wire.AppendUint(wire.AppendUint(b, id.Channel), id.Send)
+}
+
+func decodeElementID(d *wire.Decoder) channel.ElementID {
+	return channel.ElementID{Channel: d.Uint(maxUint), Send: d.Uint(maxUint)}
+}

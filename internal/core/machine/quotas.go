@@ -1,0 +1,84 @@
+package machine
+
+import (
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/core/session"
+)
+
+// This file connects the tables with the ledger, which counts what each client uses (rules Q1 to Q4).
+
+// SetQuota replaces the quota of a client, or of quota.Cluster.
+type SetQuota struct {
+	Client quota.Client
+	Quota  quota.Quota
+}
+
+func (*SetQuota) command() {}
+
+func (m *Machine) setQuota(c *SetQuota) core.Code {
+	if m.version < VersionOfQuotas {
+		return core.Invalid
+	}
+	m.ledger.SetQuota(c.Client, c.Quota)
+	return core.Done
+}
+
+// A countedTable counts its records in the ledger.
+type countedTable interface {
+	SetLedger(*quota.Ledger)
+
+	// Charges passes to add what each record counts. The ledger has the sum.
+	Charges(add func(quota.Charge))
+}
+
+func (m *Machine) countedTables() []countedTable {
+	return []countedTable{&m.sessions, &m.queues, &m.locks, &m.elections, &m.waitGroups, &m.onces, &m.maps, &m.channels, &m.limiters}
+}
+
+// useLedger has all tables count in l.
+func (m *Machine) useLedger(l *quota.Ledger) {
+	m.ledger = l
+	l.SetSessions(&m.sessions)
+	for _, t := range m.countedTables() {
+		t.SetLedger(l)
+	}
+}
+
+// charges passes the charges of all records to add.
+func (m *Machine) charges(add func(quota.Charge)) {
+	for _, t := range m.countedTables() {
+		t.Charges(add)
+	}
+}
+
+// admitSession returns the client to which a new session counts. If it may not have one more, limit is the
+// encoded quota.Usage that is in the way.
+func (m *Machine) admitSession(c quota.Client) (_ quota.Client, limit string) {
+	if m.version < VersionOfQuotas {
+		c = quota.Nobody
+	}
+	if u, exceeds := m.ledger.Exceeds(c, quota.Sessions, 1); exceeds {
+		return c, u.Encode()
+	}
+	return c, ""
+}
+
+// answerLimit refuses a call because of a limit. If that is a quota, the data of the answer is its encoded
+// quota.Usage. Older versions do not store the data for retries.
+func (m *Machine) answerLimit(id core.ID, limit int64) {
+	r := session.StoredResult{Code: core.Limit, Value: limit}
+	usage := m.ledger.Refusal()
+	if m.version >= VersionOfQuotas {
+		r.Data = usage
+	}
+	m.answerResult(id, r)
+	m.events[len(m.events)-1].Data = usage
+}
+
+// Ledger returns a copy of the usage and the quotas of all clients in O(1), for another goroutine to read.
+func (m *Machine) Ledger() *quota.Ledger {
+	l := m.ledger.Copy()
+	l.SetSessions(nil)
+	return l
+}

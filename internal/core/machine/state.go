@@ -1,0 +1,122 @@
+package machine
+
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/wire"
+)
+
+// This file has what the node reads of the state between two entries.
+
+// Hash returns the running hash of the state. It is equal on all nodes after the same entry (rule
+// H3). Fields that the first version of the machine did not have add nothing until they are used.
+func (m *Machine) Hash() uint64 {
+	sum := xxhash.Sum64(m.scalars(nil)) + m.sessions.Sum() + 13*m.queues.Sum() + 17*m.locks.Sum() + 19*m.queues.LastTicket() +
+		29*m.revision + 31*m.waitGroups.Sum() + 37*m.onces.Sum() + 41*m.maps.Sum() + 43*m.channels.Sum() + 61*m.limiters.Sum()
+	sum += 53*(m.version-firstVersion) + 71*m.ledger.Sum() + 73*m.idle.Sum() + 79*uint64(m.wallOrigin) //nolint:gosec // any bits do
+	if m.hasRestoreState() {
+		sum += xxhash.Sum64(m.restoreScalars(nil)) + 47*m.staged.pieces.Sum()
+	}
+	if len(m.sources) > 0 {
+		sum += 59 * xxhash.Sum64(m.appendSources(nil))
+	}
+	return sum
+}
+
+// scalars appends the encoding of the scalar fields.
+func (m *Machine) scalars(b []byte) []byte {
+	b = wire.AppendUint(b, m.index)
+	b = wire.AppendInt(b, m.clock)
+	b = wire.AppendString(b, m.cluster)
+	b = wire.AppendUint(b, m.tokenFloor)
+	b = wire.AppendUint(b, m.lastToken)
+	return wire.AppendUint(b, m.opCount)
+}
+
+// hasRestoreState reports whether a restore is under way, or sessions cannot open yet after one.
+func (m *Machine) hasRestoreState() bool { return m.opensAt != 0 || m.staged.id != "" }
+
+// Index returns the index of the last entry.
+func (m *Machine) Index() uint64 { return m.index }
+
+// Clock returns the cluster clock after the last entry.
+func (m *Machine) Clock() core.Clock { return m.clock }
+
+// NextDue returns when the next session, wait or lock-delay ends, or the timer of an object fires, so
+// that the leader proposes an entry at that time. ok is false if nothing is pending. The time may be too
+// early, but is never too late.
+func (m *Machine) NextDue() (at core.Clock, ok bool) {
+	at, ok = m.sessions.NextDue()
+	if t := m.timers.next(); t.at != core.Never && (!ok || t.at < at) {
+		return t.at, true
+	}
+	return at, ok
+}
+
+// AwaitsTime reports whether the passing of time matters to the state. Besides what NextDue knows, that is
+// the wait after a restore, and a limiter that refills but never vanishes. It may read all limiters.
+func (m *Machine) AwaitsTime() bool {
+	_, due := m.NextDue()
+	return due || m.OpensAt() != 0 || m.limiters.Refilling()
+}
+
+// Cluster returns the id of the cluster, or "" before Bootstrap.
+func (m *Machine) Cluster() string { return m.cluster }
+
+// Version returns the version of the machine that the cluster may use.
+func (m *Machine) Version() uint64 { return m.version }
+
+// Sources returns the ids of the clusters whose backups were restored into this one, directly or
+// through each other, the latest first. Clients of those clusters may continue in this one. The
+// caller must not change the slice; the machine never does.
+func (m *Machine) Sources() []string { return m.sources }
+
+// OpensAt returns the time on the cluster clock before which no session opens, because the cluster
+// was restored from a backup. It returns 0 if sessions can open.
+func (m *Machine) OpensAt() core.Clock {
+	if m.clock >= m.opensAt {
+		return 0
+	}
+	return m.opensAt
+}
+
+// Restored reports whether the state comes from a backup. It tells this from the revision, which is
+// that high only after a restore or some 4 billion changes.
+func (m *Machine) Restored() bool { return m.revision >= restoredGap }
+
+// Lease returns what a leader needs for checking a renewal before it proposes it. The session may
+// have ended.
+func (m *Machine) Lease(s core.SessionID) (secret Secret, ttl int64, ok bool) {
+	l, ok := m.sessions.Lease(s)
+	return l.Secret, l.TTL, ok
+}
+
+// Counts says how many records there are.
+type Counts struct {
+	Sessions       int64 // live ones, without key sessions
+	Holds, Waiters int64
+	Keys, Places   int64 // key sessions, and those of them that are places
+}
+
+// Counts returns the numbers of sessions, of holds and of calls that wait.
+func (m *Machine) Counts() Counts {
+	sessions, holds := m.sessions.Len()
+	keys, places := m.sessions.NumKeys()
+	return Counts{sessions, holds, int64(m.queues.Len()), keys, places}
+}
+
+// NumWaiting returns the number of arms that wait for an object.
+func (m *Machine) NumWaiting(on core.Object) int64 { return m.queues.NumArmsOn(on) }
+
+// Changes returns what the last Apply changed, in order. The slice is valid until the next Apply,
+// so a caller that keeps changes must copy them.
+func (m *Machine) Changes() []Change { return m.changes }
+
+// Revision returns the number of the last change.
+func (m *Machine) Revision() uint64 { return m.revision }
+
+// Unsearched returns how many waits, moves of waiters and lowered limits this node has accepted
+// without knowing whether they cause a deadlock, because the search was too large. It is not part of the
+// replicated state.
+func (m *Machine) Unsearched() uint64 { return m.unsearched }

@@ -1,0 +1,73 @@
+package machine
+
+import (
+	"iter"
+	"strings"
+
+	"coordd.dev/channel"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
+)
+
+// Charges passes to add what each record counts to its client. It reads the whole state.
+func (v View) Charges(add func(quota.Charge)) { v.m.charges(add) }
+
+// Ledger returns the usage and the quotas of all clients.
+func (v View) Ledger() *quota.Ledger { return v.m.ledger }
+
+// Queues yields the channels that have elements. It reads all elements.
+func (v View) Queues() iter.Seq[channel.Queue] { return v.m.channels.Queues() }
+
+// Letters yields the dead letters of a channel in the order in which a redrive takes them.
+func (v View) Letters(of core.Object) iter.Seq[channel.Letter] { return v.m.channels.Letters(of) }
+
+// A Plan says what all steps of a cleanup would do together, if nothing else happened. Next is the first step.
+type Plan struct {
+	StepResult
+	Examples []string // some names of objects that would be deleted
+}
+
+const maxExamples = 10
+
+// PlanDelete plans to delete the objects of a stored kind whose names begin with prefix.
+func (v View) PlanDelete(kind core.Kind, prefix string) (p Plan) {
+	from := core.Object{Kind: kind, Name: prefix}
+	p.Next = &DeleteObjects{from, prefix}
+	for on := range v.m.objects(kind).Objects(from) {
+		if !strings.HasPrefix(on.Name, prefix) {
+			break
+		}
+		if v.m.inUse(on) {
+			p.Left++
+		} else if p.Removed++; p.Removed <= maxExamples {
+			p.Examples = append(p.Examples, on.Name)
+		}
+	}
+	return p
+}
+
+// PlanRevoke plans to revoke the sessions that a client has now.
+func (v View) PlanRevoke(c quota.Client, now bool) (p Plan) {
+	p.Next = &RevokeSessions{Client: c, Last: v.m.sessions.LastID(), Now: now}
+	for s, client := range v.m.sessions.Clients(0) {
+		switch _, live := v.m.sessions.Live(s); {
+		case !live || client != c:
+		case now || !v.m.isReliedOn(s):
+			p.Removed++
+		default:
+			p.Left++
+		}
+	}
+	return p
+}
+
+// PlanPurge plans to delete the elements that a channel has now.
+func (v View) PlanPurge(name string, onlyDelayed bool) (p Plan) {
+	on := channel.Named(name)
+	t := v.Traits(on)
+	if p.Removed = t.Held - t.Unacked; onlyDelayed {
+		p.Removed = t.Delayed
+	}
+	p.Left, p.Next = t.Held-p.Removed, &Purge{name, v.m.channels.LastElement(on), onlyDelayed}
+	return p
+}

@@ -1,0 +1,229 @@
+package quota
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"maps"
+
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/cow"
+	"coordd.dev/internal/core/wire"
+)
+
+// A SessionTable knows the clients of sessions. Package session has it, and imports this package.
+type SessionTable interface {
+	Client(core.SessionID) Client
+}
+
+// A Ledger has the usage and the quotas of all clients. All tables of a machine share one. Only one goroutine
+// may use it: even methods that only read may change its cache. Create it with NewLedger.
+type Ledger struct {
+	quotas   cow.Table[Client, Quota] // without zero values
+	reserve  bool
+	sessions SessionTable // nil if all sessions belong to Nobody
+
+	// These are derived.
+	used   cow.Index[Client, Amounts] // without zero values
+	total  Amounts
+	limits Amounts // of the cluster
+	cached account // a write-back cache of used: most ops come from the same client as the op before
+
+	// These are only valid during an op.
+	caller  Client
+	refusal Usage
+}
+
+type account struct {
+	client Client
+	used   Amounts
+	quota  Quota
+	dirty  bool
+}
+
+// NewLedger returns an empty ledger of a cluster without a reserve.
+func NewLedger() *Ledger {
+	l := &Ledger{quotas: cow.NewTable[Client, Quota](), used: cow.NewIndex[Client, Amounts]()}
+	l.applyQuotas()
+	return l
+}
+
+// Copy returns an independent copy in O(1). The caller then calls SetSessions.
+func (l *Ledger) Copy() *Ledger {
+	c := *l
+	c.quotas, c.used = l.quotas.Copy(), l.used.Copy()
+	return &c
+}
+
+// SetSessions tells the ledger where it finds the clients of sessions.
+func (l *Ledger) SetSessions(t SessionTable) { l.sessions = t }
+
+// AddReserve raises the limits of the cluster from one default share to two. The machine calls it at its version 9.
+func (l *Ledger) AddReserve() {
+	l.reserve = true
+	l.applyQuotas()
+}
+
+// HasReserve reports whether AddReserve was called.
+func (l *Ledger) HasReserve() bool { return l.reserve }
+
+// SetQuota replaces the quota of a client or of the Cluster.
+func (l *Ledger) SetQuota(c Client, q Quota) {
+	if q == (Quota{}) {
+		l.quotas.Delete(c)
+	} else {
+		l.quotas.Put(c, q)
+	}
+	l.applyQuotas()
+}
+
+// Quotas yields the quotas that differ from the default.
+func (l *Ledger) Quotas() iter.Seq2[Client, Quota] { return l.quotas.All() }
+
+// applyQuotas updates what is derived from the quotas.
+func (l *Ledger) applyQuotas() {
+	l.cached.quota, _ = l.quotas.Get(l.cached.client)
+	cluster, _ := l.quotas.Get(Cluster)
+	for r := range Resources() {
+		if l.limits[r] = resources[r].share; l.reserve {
+			l.limits[r] = cmp.Or(cluster.Limits[r], r.Max())
+		}
+	}
+}
+
+// load returns the account of a client. It is valid until the next call.
+func (l *Ledger) load(c Client) *account {
+	a := &l.cached
+	if a.client != c {
+		l.flush()
+		a.client = c
+		a.used, _ = l.used.Get(c)
+		a.quota, _ = l.quotas.Get(c)
+	}
+	return a
+}
+
+func (l *Ledger) flush() {
+	switch a := &l.cached; {
+	case !a.dirty:
+	case a.used == Amounts{}:
+		l.used.Delete(a.client)
+	default:
+		l.used.Put(a.client, a.used)
+	}
+	l.cached.dirty = false
+}
+
+// ClientOf returns the client of a session.
+func (l *Ledger) ClientOf(s core.SessionID) Client {
+	if l.sessions == nil {
+		return Nobody
+	}
+	return l.sessions.Client(s)
+}
+
+// Add counts n more of a resource to a client. n is negative for what the client frees.
+func (l *Ledger) Add(c Client, r Resource, n int64) {
+	a := l.load(c)
+	a.used[r] += n
+	a.dirty = true
+	l.total[r] += n
+}
+
+// AddFor is Add for the client of a session.
+func (l *Ledger) AddFor(s core.SessionID, r Resource, n int64) { l.Add(l.ClientOf(s), r, n) }
+
+// Usage returns how much of a resource a client, or the Cluster, uses and may use.
+func (l *Ledger) Usage(c Client, r Resource) Usage {
+	if c == Cluster {
+		return Usage{c, r, l.total[r], l.limits[r]}
+	}
+	a, share := l.load(c), l.limits[r]
+	if l.reserve {
+		share = (share + 1) / 2
+	}
+	if c != Nobody && (r == RedisKeys || r == Waits) {
+		share = min(share, NamedShare)
+	}
+	return Usage{c, r, a.used[r], cmp.Or(a.quota.Limits[r], share)}
+}
+
+// Clients returns the clients that use anything, in order.
+func (l *Ledger) Clients() (clients []Client) {
+	l.flush()
+	for c := range l.used.All() {
+		clients = append(clients, c)
+	}
+	return clients
+}
+
+// Exceeds reports whether n more of a resource are too much for a client, and returns the limit that is in the way (rule Q2).
+func (l *Ledger) Exceeds(c Client, r Resource, n int64) (Usage, bool) {
+	own, all := l.Usage(c, r), l.Usage(Cluster, r)
+	available := all.Limit
+	if l.reserve && own.Used+n > all.Limit/100 {
+		available -= all.Limit / 10
+	}
+	switch {
+	case n <= 0:
+	case own.Used+n > own.Limit:
+		return own, true
+	case all.Used+n > available && !(r == Sessions && (c == Nodes || l.load(c).quota.Admin)):
+		return all, true
+	}
+	return Usage{}, false
+}
+
+// SetCaller begins an op of a client.
+func (l *Ledger) SetCaller(c Client) { l.caller, l.refusal = c, Usage{} }
+
+// Caller returns the client of the present op, who owns what the op creates.
+func (l *Ledger) Caller() Client { return l.caller }
+
+// Admit returns 0 if the caller may have n more of a resource, and otherwise core.Limit and the limit.
+func (l *Ledger) Admit(r Resource, n int64) (core.Code, int64) {
+	u, exceeds := l.Exceeds(l.caller, r, n)
+	if !exceeds {
+		return 0, 0
+	}
+	l.refusal = u
+	return core.Limit, u.Limit
+}
+
+// Refusal returns the encoded Usage for which Admit has refused the present op, or "".
+func (l *Ledger) Refusal() string {
+	if l.refusal == (Usage{}) {
+		return ""
+	}
+	return l.refusal.Encode()
+}
+
+// Recount replaces the usage by the sum of the charges that the function passes to its argument.
+func (l *Ledger) Recount(charges func(func(Charge))) {
+	l.used, l.total, l.cached.used = cow.NewIndex[Client, Amounts](), Amounts{}, Amounts{}
+	charges(func(c Charge) { l.Add(c.Client, c.Resource, c.N) })
+	l.flush()
+}
+
+// Check returns an error if Recount would change the usage, or if the running hash is wrong.
+func (l *Ledger) Check(charges func(func(Charge))) error {
+	l.flush()
+	c := l.Copy()
+	c.Recount(charges)
+	if got, want := maps.Collect(l.used.All()), maps.Collect(c.used.All()); !maps.Equal(got, want) || l.total != c.total {
+		return fmt.Errorf("the clients use %v, counted as %v with a total of %v", want, got, l.total)
+	}
+	return l.quotas.Check()
+}
+
+// Sum returns a hash of the quotas, by which replicas notice that they differ.
+func (l *Ledger) Sum() uint64 { return l.quotas.Sum() }
+
+// Save passes the records of the quotas to emit.
+func (l *Ledger) Save(emit func([]byte) error) error { return l.quotas.Save(emit) }
+
+// Restore reads what Save wrote into a new ledger. The caller then calls Recount.
+func (l *Ledger) Restore(take func() (*wire.Decoder, error)) error {
+	defer l.applyQuotas()
+	return l.quotas.Restore(take, func(d *wire.Decoder) (Client, Quota) { return DecodeClient(d), DecodeQuota(d) })
+}

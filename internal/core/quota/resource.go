@@ -1,0 +1,120 @@
+package quota
+
+import (
+	"iter"
+
+	"coordd.dev/internal/core"
+)
+
+// A Resource is something of which the cluster has a limited amount. The log and snapshots contain
+// the values: never reorder them.
+type Resource uint8
+
+// The resources. [Resource.Noun] says what each of them counts.
+const (
+	Sessions Resource = iota + 1
+	RedisKeys
+	Holds
+	Leaderships
+	Waits
+	WaitingBytes
+	NamedHolds
+	Semaphores
+	SlotRanges
+	Limiters
+	Reservations
+	WaitGroups
+	Onces
+	OnceBytes
+	Maps
+	MapBytes
+	Channels
+	ChannelBytes
+
+	end // one above the last resource
+)
+
+// The default shares of one client. They were the limits of the whole cluster before version 9 of the machine.
+const (
+	SessionShare      = 100_000
+	HoldShare         = 1<<20 + 1<<16
+	WaitingBytesShare = 256 << 20
+	SlotRangeShare    = 1 << 22
+	MapShare          = 100_000
+	BytesShare        = 1 << 30   // for each of onces, maps and channels
+	CountShare        = 1_000_000 // of all other resources
+
+	// NamedShare replaces the share of RedisKeys and of Waits for all clients except Nobody.
+	NamedShare = 250_000
+)
+
+var resources = [end]struct {
+	name, noun string
+	share      int64
+	kind       core.Kind
+}{
+	Sessions:     {"sessions", "sessions", SessionShare, 0},
+	RedisKeys:    {"redis_keys", "Redis keys", HoldShare, 0},
+	Holds:        {"holds", "holds of locks and semaphores", HoldShare, 0},
+	Leaderships:  {"leaderships", "leaderships", CountShare, 0},
+	Waits:        {"waits", "waits", CountShare, 0},
+	WaitingBytes: {"waiting_bytes", "of elements that wait to be sent", WaitingBytesShare, 0},
+	NamedHolds:   {"context_holds", "holds in the contexts of waiting calls", CountShare, 0},
+	Semaphores:   {"semaphores", "semaphores", CountShare, core.Semaphore},
+	SlotRanges:   {"slot_ranges", "ranges of slots", SlotRangeShare, 0},
+	Limiters:     {"limiters", "limiters", CountShare, core.Limiter},
+	Reservations: {"reservations", "reservations of limiters", CountShare, core.Limiter},
+	WaitGroups:   {"waitgroups", "wait groups", CountShare, core.WaitGroup},
+	Onces:        {"onces", "onces", CountShare, core.Once},
+	OnceBytes:    {"once_bytes", "in results of onces", BytesShare, core.Once},
+	Maps:         {"maps", "maps", MapShare, core.Map},
+	MapBytes:     {"map_bytes", "in maps", BytesShare, core.Map},
+	Channels:     {"channels", "channels", CountShare, core.Channel},
+	ChannelBytes: {"channel_bytes", "in channels", BytesShare, core.Channel},
+}
+
+// Resources yields all resources in the order of their values.
+func Resources() iter.Seq[Resource] {
+	return func(yield func(Resource) bool) {
+		for r := Sessions; r < end && yield(r); r++ {
+		}
+	}
+}
+
+// ParseResource returns the resource with a name that String has returned.
+func ParseResource(name string) (Resource, bool) {
+	for r := range Resources() {
+		if r.String() == name {
+			return r, true
+		}
+	}
+	return 0, false
+}
+
+// String returns the name of the resource in the credentials file, the API and metrics, such as "map_bytes".
+func (r Resource) String() string { return resources[r].name }
+
+// Noun returns the words that follow an amount of the resource, as in "12 maps" or "3 MiB in maps".
+func (r Resource) Noun() string { return resources[r].noun }
+
+// IsBytes reports whether amounts of the resource are bytes.
+func (r Resource) IsBytes() bool {
+	return r == WaitingBytes || r == OnceBytes || r == MapBytes || r == ChannelBytes
+}
+
+// Kind returns the kind of objects whose deletion frees the resource, or 0 if it ends with sessions.
+func (r Resource) Kind() core.Kind { return resources[r].kind }
+
+// Max returns the highest limit that a cluster or a client can have.
+func (r Resource) Max() int64 { return 2 * resources[r].share }
+
+// Amounts has a number for each resource.
+type Amounts [end]int64
+
+// A Charge says that a client uses an amount of a resource. On is zero for a session.
+type Charge struct {
+	Client   Client
+	On       core.Object
+	Resource Resource
+	N        int64
+}

@@ -1,0 +1,172 @@
+package server
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/protocol"
+)
+
+const (
+	// cleanupCallTime is after how long a call of a cleanup answers, so that its client can show progress or stop.
+	cleanupCallTime = 500 * time.Millisecond
+
+	// stepPause is the time between two steps of a cleanup, in which the log and the processors belong to other clients.
+	stepPause = 2 * time.Millisecond
+)
+
+// A cleanup is what DeleteObjects, RevokeSessions and PurgeChannel have in common. A page token is the encoded
+// command of the next step.
+type cleanup struct {
+	action string
+	detail string // for the audit log
+	token  string
+
+	plan func(machine.View) machine.Plan
+
+	// fits reports whether the command of a token does what the request says, for which the rights were checked.
+	fits func(machine.Command) bool
+}
+
+// DeleteObjects implements coordv1.UsageServiceServer.
+func (s *usageService) DeleteObjects(ctx context.Context, req *coordv1.DeleteObjectsRequest) (*coordv1.DeleteObjectsResponse, error) {
+	const action = "delete objects"
+	kind, prefix := protocol.ParseKind(req.GetKind()), protocol.Clip(req.GetPrefix(), core.MaxName)
+	if !kind.Stored() {
+		return nil, apierror.Invalid("%s: kind is %v; choose semaphores, wait groups, onces, maps, channels or limiters", action, req.GetKind())
+	}
+	progress, err := s.cleanUp(ctx, cleanup{
+		action: action, token: req.GetPageToken(),
+		plan: func(v machine.View) machine.Plan { return v.PlanDelete(kind, prefix) },
+		fits: func(c machine.Command) bool {
+			step, ok := c.(*machine.DeleteObjects)
+			return ok && step.From.Kind == kind && step.Prefix == prefix && len(step.From.Name) <= core.MaxName
+		},
+	})
+	return &coordv1.DeleteObjectsResponse{Progress: progress}, err
+}
+
+// RevokeSessions implements coordv1.UsageServiceServer.
+func (s *usageService) RevokeSessions(ctx context.Context, req *coordv1.RevokeSessionsRequest) (*coordv1.RevokeSessionsResponse, error) {
+	const action = "revoke sessions"
+	client, err := parseClient(action, req.GetPrincipal(), req.GetHost())
+	if err != nil {
+		return nil, err
+	}
+	if client == quota.Nobody {
+		return nil, apierror.Invalid("%s: neither principal nor host is set; set one of them", action)
+	}
+	progress, err := s.cleanUp(ctx, cleanup{
+		action: action, token: req.GetPageToken(), detail: fmt.Sprintf("client=%q now=%t ", client, req.GetNow()),
+		plan: func(v machine.View) machine.Plan { return v.PlanRevoke(client, req.GetNow()) },
+		fits: func(c machine.Command) bool {
+			step, ok := c.(*machine.RevokeSessions)
+			return ok && step.Client == client && step.Now == req.GetNow()
+		},
+	})
+	return &coordv1.RevokeSessionsResponse{Progress: progress}, err
+}
+
+// PurgeChannel implements coordv1.UsageServiceServer.
+func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChannelRequest) (*coordv1.PurgeChannelResponse, error) {
+	action := protocol.CallName("purge", req.GetName())
+	if err := protocol.CheckName(action, req.GetName()); err != nil {
+		return nil, err
+	}
+	progress, err := s.cleanUp(ctx, cleanup{
+		action: action, token: req.GetPageToken(), detail: fmt.Sprintf("only_delayed=%t ", req.GetOnlyDelayed()),
+		plan: func(v machine.View) machine.Plan { return v.PlanPurge(req.GetName(), req.GetOnlyDelayed()) },
+		fits: func(c machine.Command) bool {
+			step, ok := c.(*machine.Purge)
+			return ok && step.Name == req.GetName() && step.OnlyDelayed == req.GetOnlyDelayed()
+		},
+	})
+	return &coordv1.PurgeChannelResponse{Progress: progress}, err
+}
+
+// cleanUp plans a cleanup if it has no token, and otherwise takes its next steps.
+func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.CleanupProgress, error) {
+	if err := protocol.CheckVersion(c.action, machine.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
+		return nil, err
+	}
+	if c.token == "" {
+		admission.SetDetail(ctx, c.detail+"preview")
+		var plan machine.Plan
+		err := s.scan(ctx, func() { plan = c.plan(s.cfg.Replica.View(false)) })
+		return progressOf(plan), err
+	}
+	data, _ := base64.RawURLEncoding.DecodeString(c.token) // then it is no command either
+	step, err := machine.DecodeCommand(data)
+	if err != nil || !c.fits(step) {
+		return nil, apierror.Invalid("%s: page_token does not belong to this request; use the next_page_token of the last answer with the same fields", c.action)
+	}
+	done, err := s.takeSteps(ctx, c.action, step)
+	admission.SetDetail(ctx, fmt.Sprintf("%sremoved=%d left=%d", c.detail, done.Removed, done.Left))
+	return progressOf(machine.Plan{StepResult: done}), err
+}
+
+// takeSteps proposes one step after the other for cleanupCallTime, and adds up their results.
+func (s *usageService) takeSteps(ctx context.Context, action string, first machine.Command) (machine.StepResult, error) {
+	sum, began := machine.StepResult{Next: first}, time.Now()
+	for {
+		result, err := s.proposeRepeatable(ctx, action, sum.Next)
+		if err != nil {
+			return sum, err
+		}
+		step, _ := result.(machine.StepResult)
+		sum = machine.StepResult{Removed: sum.Removed + step.Removed, Left: sum.Left + step.Left, Next: step.Next}
+		if sum.Next == nil || time.Since(began) >= cleanupCallTime {
+			return sum, nil
+		}
+		time.Sleep(stepPause)
+	}
+}
+
+func progressOf(p machine.Plan) *coordv1.CleanupProgress {
+	out := &coordv1.CleanupProgress{Removed: p.Removed, Left: p.Left, Examples: p.Examples}
+	if p.Next != nil {
+		out.NextPageToken = base64.RawURLEncoding.EncodeToString(machine.AppendCommand(nil, p.Next))
+	}
+	return out
+}
+
+// RedriveDeadLetter implements coordv1.UsageServiceServer.
+func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.RedriveDeadLetterRequest) (*coordv1.RedriveDeadLetterResponse, error) {
+	action := protocol.CallName("redrive a dead letter of", req.GetName())
+	if err := protocol.CheckName(action, req.GetName()); err != nil {
+		return nil, err
+	}
+	c := &machine.RedriveLetter{Name: req.GetName()}
+	if _, err := fmt.Sscanf(req.GetId(), letterIDFormat+"\n", &c.ID.Channel, &c.ID.Send); err != nil {
+		return nil, apierror.Invalid("%s: id is invalid; take it from ListDeadLetters", action)
+	}
+	admission.SetDetail(ctx, fmt.Sprintf("id="+letterIDFormat, c.ID.Channel, c.ID.Send))
+	if err := protocol.CheckVersion(action, machine.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
+		return nil, err
+	}
+	result, err := s.proposeRepeatable(ctx, action, c)
+	if err != nil {
+		return nil, err
+	}
+	switch result {
+	case core.Done:
+		return &coordv1.RedriveDeadLetterResponse{}, nil
+	case core.NotFound:
+		return nil, apierror.New(coordv1.Reason_REASON_NOT_FOUND, action+": it was sent back, received or moved; list the dead letters again", nil)
+	case core.Busy:
+		return nil, apierror.New(coordv1.Reason_REASON_BUSY, action+": the channel is full; receive some of its elements, then ask again", nil)
+	case core.Closed:
+		return nil, apierror.New(coordv1.Reason_REASON_CLOSED, action+": the channel is closed; receive it from the dead-letter channel", nil)
+	case core.Mismatch:
+		return nil, apierror.New(coordv1.Reason_REASON_MISMATCH, action+": the two channels have different codecs; receive it from the dead-letter channel", nil)
+	}
+	return nil, apierror.Unexpected(action, result)
+}

@@ -1,0 +1,113 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/channel"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/server/admission"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/server/protocol"
+	"coordd.dev/internal/server/usage"
+)
+
+// usageService implements coordv1.UsageServiceServer. This file has the calls that read, and cleanup.go the others.
+type usageService struct {
+	coordv1.UnimplementedUsageServiceServer
+	*Server
+
+	scans chan struct{} // has a token while a call reads much of the state, so that such calls take only one processor
+}
+
+// scan calls read when no other call reads much of the state.
+func (s *usageService) scan(ctx context.Context, read func()) error {
+	select {
+	case s.scans <- struct{}{}:
+		defer func() { <-s.scans }()
+		read()
+		return nil
+	case <-ctx.Done():
+		return status.FromContextError(ctx.Err()).Err()
+	}
+}
+
+// parseClient returns the client that a request names, or quota.Nobody if it names none.
+func parseClient(action, principal, host string) (quota.Client, error) {
+	switch {
+	case principal != "" && host != "":
+		return "", apierror.Invalid("%s: principal and host are both set; set only one of them", action)
+	case principal != "":
+		return quota.Principal(protocol.Clip(principal, core.MaxName)), nil
+	case host == "":
+		return quota.Nobody, nil
+	}
+	ip, err := netip.ParseAddr(host)
+	if err != nil {
+		return "", apierror.Invalid("%s: the host is not an IP address; take it from coordctl usage", action)
+	}
+	return quota.Host(ip.Unmap().String()), nil
+}
+
+// GetUsage implements coordv1.UsageServiceServer.
+func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageRequest) (*coordv1.GetUsageResponse, error) {
+	named, err := parseClient("get usage", req.GetPrincipal(), req.GetHost())
+	if err != nil {
+		return nil, err
+	}
+	ledger, seesAll := s.cfg.Replica.Ledger(), s.admission.SeesAllClients(ctx)
+	own, clients := quota.Principal(admission.PrincipalOf(ctx)), ledger.Clients()
+	if named != quota.Nobody { // package admission has checked the right to it
+		clients = []quota.Client{named}
+	} else if !seesAll {
+		clients = []quota.Client{own}
+	}
+	out := usage.Report(ledger, clients, seesAll)
+	if !req.GetByPrefix() {
+		return out, nil
+	}
+	prefix := protocol.Clip(req.GetPrefix(), core.MaxName)
+	readable := s.admission.ReadableKinds(ctx, prefix)
+	return out, s.scan(ctx, func() {
+		out.Prefixes, out.MorePrefixes = usage.ByPrefix(s.cfg.Replica.View(false), prefix, func(c quota.Charge) bool {
+			return (named == quota.Nobody || c.Client == named) && (c.Client == own || slices.Contains(readable, c.On.Kind))
+		})
+	})
+}
+
+// letterIDFormat writes a channel.ElementID.
+const letterIDFormat = "%d-%d"
+
+// ListDeadLetters implements coordv1.UsageServiceServer.
+func (s *usageService) ListDeadLetters(_ context.Context, req *coordv1.ListDeadLettersRequest) (*coordv1.ListDeadLettersResponse, error) {
+	action := protocol.CallName("list the dead letters of", req.GetName())
+	if err := protocol.CheckName(action, req.GetName()); err != nil {
+		return nil, err
+	}
+	page, err := parsePage(action, "", req.GetOffset(), req.GetLimit(), pageDefault) // so many elements fit into a message
+	if err != nil {
+		return nil, err
+	}
+	out := &coordv1.ListDeadLettersResponse{}
+	for l := range s.cfg.Replica.View(false).Letters(channel.Named(req.GetName())) {
+		if out.Total++; out.Total <= page.Offset || out.Total > page.Offset+page.Limit {
+			continue
+		}
+		letter := &coordv1.DeadLetterContent{
+			Id: fmt.Sprintf(letterIDFormat, l.ID.Channel, l.ID.Send), DeadLetter: protocol.EncodeDeadLetter(&l.DeadLetter), Element: []byte(l.Value),
+		}
+		if l.Time != 0 {
+			letter.Time = timestamppb.New(time.UnixMilli(l.Time))
+		}
+		out.Letters = append(out.Letters, letter)
+	}
+	return out, nil
+}

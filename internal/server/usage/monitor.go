@@ -1,0 +1,88 @@
+package usage
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/server/rights"
+	"coordd.dev/raftstore"
+)
+
+const (
+	// Interval is how often the leader looks at its credentials file and at the usage.
+	Interval = time.Second
+
+	// warnInterval is the time between two warnings about the same limit.
+	warnInterval = 10 * time.Minute
+)
+
+// A Monitor does the periodic work of a leader.
+type Monitor struct {
+	Log     *raftstore.Log
+	Replica *replica.Replica
+	Rights  *rights.Rights // or nil
+	Logger  *slog.Logger
+}
+
+type limit struct {
+	client   quota.Client
+	resource quota.Resource
+}
+
+// Run proposes quotas and warns of high usage until ctx ends. Call it when this node begins to lead.
+func (m Monitor) Run(ctx context.Context) {
+	warned := map[limit]time.Time{}
+	for ctx.Err() == nil {
+		l := m.Replica.Ledger()
+		m.warn(l, warned)
+		pause, cancel := context.WithTimeout(ctx, Interval)
+		if l.HasReserve() {
+			m.proposeQuotas(ctx, l)
+			<-pause.Done()
+		} else {
+			m.Replica.AwaitVersion(pause, machine.VersionOfQuotas)
+		}
+		cancel()
+	}
+}
+
+// proposeQuotas proposes the quotas in which the cluster differs from the credentials file (rule Q3). If a proposal
+// fails, the difference is still there the next time.
+func (m Monitor) proposeQuotas(ctx context.Context, l *quota.Ledger) {
+	changes := map[quota.Client]quota.Quota{}
+	if m.Rights != nil {
+		maps.Insert(changes, m.Rights.Quotas())
+	}
+	for c, stored := range l.Quotas() {
+		if wanted := changes[c]; wanted == stored {
+			delete(changes, c)
+		} else {
+			changes[c] = wanted // the default, if the file has none
+		}
+	}
+	var proposals sync.WaitGroup
+	for _, c := range slices.Sorted(maps.Keys(changes)) {
+		proposals.Go(func() {
+			command := &machine.SetQuota{Client: c, Quota: changes[c]}
+			_, _, _ = m.Log.ProposeWeighted(ctx, machine.AppendCommand(nil, command), machine.Weight(command))
+		})
+	}
+	proposals.Wait()
+}
+
+func (m Monitor) warn(l *quota.Ledger, warned map[limit]time.Time) {
+	maps.DeleteFunc(warned, func(_ limit, at time.Time) bool { return time.Since(at) >= warnInterval })
+	for _, u := range High(l, l.Clients()) {
+		if key := (limit{u.Client, u.Resource}); warned[key].IsZero() {
+			warned[key] = time.Now()
+			m.Logger.Warn("80% of a limit are used", "client", Name(u.Client), "resource", u.Resource.String(), "detail", Explain(u, l))
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package usage
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
+)
+
+// Limits of a report.
+const (
+	maxRows     = 200 // of clients, and of prefixes
+	maxWarnings = 20
+	maxPrefixes = 10_000 // that are told apart
+)
+
+// High returns the limits of the cluster and of some clients about which operators should be warned, the fullest first.
+func High(l *quota.Ledger, clients []quota.Client) (high []quota.Usage) {
+	if l.HasReserve() { // without one, the limits of the cluster are those of quota.Nobody
+		clients = append(slices.Clip(clients), quota.Cluster)
+	}
+	for _, c := range clients {
+		for r := range quota.Resources() {
+			if u := l.Usage(c, r); u.IsHigh() {
+				high = append(high, u)
+			}
+		}
+	}
+	slices.SortStableFunc(high, func(a, b quota.Usage) int { return cmp.Compare(b.Fraction(), a.Fraction()) })
+	return high
+}
+
+// Report returns the usage of the cluster and of some clients. With seesAll, its warnings may name other clients too.
+func Report(l *quota.Ledger, clients []quota.Client, seesAll bool) *coordv1.GetUsageResponse {
+	out := &coordv1.GetUsageResponse{QuotasApply: l.HasReserve()}
+	for r := range quota.Resources() {
+		out.Cluster = append(out.Cluster, encode(l.Usage(quota.Cluster, r)))
+	}
+	for _, c := range clients {
+		if used := usedResources(func(r quota.Resource) quota.Usage { return l.Usage(c, r) }); used != nil {
+			out.Clients = append(out.Clients, &coordv1.ClientUsage{Name: Name(c), Principal: c.Principal(), Host: c.Host(), Resources: used})
+		}
+	}
+	out.Clients, out.MoreClients = fullest(out.Clients)
+	high := High(l, clients)
+	if !seesAll {
+		l = nil
+	}
+	for _, u := range high[:min(len(high), maxWarnings)] {
+		out.Warnings = append(out.Warnings, Explain(u, l))
+	}
+	return out
+}
+
+// ByPrefix adds up the charges that counts accepts by the next part of their names after prefix. It returns the
+// largest sums, and the number of the others. It reads the whole state.
+func ByPrefix(v machine.View, prefix string, counts func(quota.Charge) bool) (rows []*coordv1.PrefixUsage, more int64) {
+	sums := map[string]*quota.Amounts{prefix: {}}
+	v.Charges(func(c quota.Charge) {
+		if c.N == 0 || c.On.Name == "" || !strings.HasPrefix(c.On.Name, prefix) || !counts(c) {
+			return
+		}
+		group := NextPrefix(c.On.Name, prefix)
+		if sums[group] == nil && len(sums) <= maxPrefixes {
+			sums[group] = new(quota.Amounts)
+		}
+		cmp.Or(sums[group], sums[prefix])[c.Resource] += c.N
+	})
+	for group, sum := range sums {
+		used := usedResources(func(r quota.Resource) quota.Usage {
+			return quota.Usage{Resource: r, Used: sum[r], Limit: v.Ledger().Usage(quota.Cluster, r).Limit}
+		})
+		if used != nil {
+			rows = append(rows, &coordv1.PrefixUsage{Prefix: group, Resources: used})
+		}
+	}
+	slices.SortFunc(rows, func(a, b *coordv1.PrefixUsage) int { return strings.Compare(a.GetPrefix(), b.GetPrefix()) })
+	return fullest(rows)
+}
+
+// NextPrefix returns a name that begins with prefix up to the next slash or colon, or prefix if there is none.
+func NextPrefix(name, prefix string) string {
+	return name[:len(prefix)+strings.IndexAny(name[len(prefix):], "/:")+1]
+}
+
+func encode(u quota.Usage) *coordv1.ResourceUsage {
+	return &coordv1.ResourceUsage{Resource: u.Resource.String(), Used: u.Used, Limit: u.Limit}
+}
+
+// usedResources returns the resources of which anything is used, the fullest first.
+func usedResources(of func(quota.Resource) quota.Usage) (used []*coordv1.ResourceUsage) {
+	for r := range quota.Resources() {
+		if u := of(r); u.Used > 0 {
+			used = append(used, encode(u))
+		}
+	}
+	slices.SortStableFunc(used, fullerFirst)
+	return used
+}
+
+func fullerFirst(a, b *coordv1.ResourceUsage) int {
+	return cmp.Compare(float64(b.GetUsed())/float64(b.GetLimit()), float64(a.GetUsed())/float64(a.GetLimit()))
+}
+
+// A row has at least one resource.
+type row interface {
+	GetResources() []*coordv1.ResourceUsage
+}
+
+// fullest returns the maxRows rows that are nearest to a limit, and the number of the others.
+func fullest[R row](rows []R) ([]R, int64) {
+	slices.SortStableFunc(rows, func(a, b R) int { return fullerFirst(a.GetResources()[0], b.GetResources()[0]) })
+	n := min(len(rows), maxRows)
+	return rows[:n], int64(len(rows) - n)
+}

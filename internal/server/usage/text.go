@@ -1,0 +1,74 @@
+package usage
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/shell"
+)
+
+// Name returns the name of a client for people.
+func Name(c quota.Client) string { return cmp.Or(string(c), "no principal") }
+
+// Explain says who uses how much of a limit, and which command helps. For a limit of the cluster it also names
+// the client that uses the most, unless all is nil because the reader may not know that.
+func Explain(u quota.Usage, all *quota.Ledger) string {
+	r := u.Resource
+	text := fmt.Sprintf("%s %s of %s %s", subject(u.Client), amount(r, u.Used), amount(r, u.Limit), r.Noun())
+	if u.Client != quota.Cluster {
+		return fmt.Sprintf("%s (quota %s); %s", text, r, advice(u))
+	}
+	text += fmt.Sprintf(" (limit %s, whose last tenth is for small clients)", r)
+	if all == nil {
+		return text + "; ask an administrator to run: coordctl usage"
+	}
+	largest := quota.Usage{Resource: r}
+	for _, c := range all.Clients() {
+		if own := all.Usage(c, r); own.Used > largest.Used {
+			largest = own
+		}
+	}
+	return fmt.Sprintf("%s, and %s %s; %s", text, subject(largest.Client), amount(r, largest.Used), advice(largest))
+}
+
+func subject(c quota.Client) string {
+	switch c {
+	case quota.Cluster:
+		return "the cluster has"
+	case quota.Nobody:
+		return "clients without a principal have"
+	case quota.Nodes:
+		return "the nodes have"
+	}
+	return string(c) + " has"
+}
+
+func amount(r quota.Resource, n int64) string {
+	if r.IsBytes() {
+		return humanize.IBytes(uint64(n)) //nolint:gosec // not negative
+	}
+	return humanize.Comma(n)
+}
+
+// advice names the commands that free what a client uses.
+func advice(u quota.Usage) string {
+	flag := ""
+	if name := u.Client.Principal(); name != "" {
+		flag = " --principal " + shell.Quote(name)
+	} else if address := u.Client.Host(); address != "" {
+		flag = " --host " + shell.Quote(address)
+	}
+	see := "see where with `coordctl usage" + flag + "`, and clean up with "
+	switch kind := u.Resource.Kind(); {
+	case u.Resource == quota.ChannelBytes:
+		return see + "`coordctl purge --prefix PREFIX`"
+	case kind != 0:
+		return see + "`coordctl delete " + kind.String() + " --prefix PREFIX`"
+	case flag == "":
+		return "find their programs with `coordctl session ls`"
+	}
+	return "end some, or have an administrator run `coordctl session revoke" + flag + "`"
+}
