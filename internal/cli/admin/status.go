@@ -34,6 +34,9 @@ LOG the entries that it stores, SNAPSHOT the last entry in its newest snapshot, 
 the disk space of both. If etcd stores the log, SIZE is that of all its data. These
 values may be some seconds old.
 
+If a client or the cluster has used 80% of a limit, the state is DEGRADED, and a warning
+names the command that helps. coordctl usage shows more.
+
 With -w, show the state again every second until you interrupt it. With -o json, each
 state is one line.
 
@@ -75,6 +78,7 @@ func showStatus(ctx context.Context, a *app.App, targets []string) error {
 		return err
 	}
 	result := diagnoseCluster(a, nodes)
+	result.addWarnings(ctx, a)
 	if err := a.PrintResult(result, func(t *app.Table) { writeStatus(t, &result) }); err != nil {
 		return err
 	}

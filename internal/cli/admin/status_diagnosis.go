@@ -155,6 +155,9 @@ func (s *statusJSON) text() string {
 	for _, p := range s.Problems {
 		b.WriteString("  " + p + "\n")
 	}
+	for _, w := range s.Warnings {
+		b.WriteString("  " + humanize.Sanitize(w) + "\n")
+	}
 	return b.String()
 }
 

@@ -15,6 +15,7 @@ type statusJSON struct {
 	State    string     `json:"state"`          // ok, degraded or down
 	Summary  string     `json:"summary"`
 	Problems []string   `json:"problems,omitempty"` // each with what to do next
+	Warnings []string   `json:"warnings,omitempty"` // of limits that are nearly used up
 	Nodes    []nodeJSON `json:"nodes"`
 }
 

@@ -67,6 +67,7 @@ func (w *statusWatcher) show(ctx context.Context) error {
 		}
 	}
 	result := diagnoseCluster(w.App, nodes)
+	result.addWarnings(ctx, w.App)
 	result.Time = time.Now().Format(time.TimeOnly)
 	if w.Output == app.FormatJSON {
 		result.Time = time.Now().UTC().Format(time.RFC3339Nano)

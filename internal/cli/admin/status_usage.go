@@ -1,0 +1,35 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+)
+
+// addWarnings adds the limits that are nearly used up. It asks a node that has just said that it is ready, and for its
+// own state, so that no call waits for a leader.
+func (s *statusJSON) addWarnings(ctx context.Context, a *app.App) {
+	isForeign := foreignTo(a.NamedCluster())
+	ready := slices.DeleteFunc(slices.Clone(s.Nodes), func(v nodeJSON) bool { return !v.Ready || isForeign(v) })
+	if len(ready) == 0 {
+		return
+	}
+	newest := slices.MaxFunc(ready, func(a, b nodeJSON) int { return cmp.Compare(a.memberRank(), b.memberRank()) })
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a silent endpoint may have used up the time of ctx
+	defer cancel()
+	defer app.RunAfterRunning(memberWait, cancel)()
+	err := a.CallNode(ctx, newest.Endpoint, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		usage, err := coordv1.NewUsageServiceClient(conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
+		s.Warnings = usage.GetWarnings()
+		return err
+	})
+	if err == nil && len(s.Warnings) > 0 { // older nodes refuse the call
+		s.State = stateDegraded
+		s.Summary += "; a limit is reached or near"
+	}
+}
