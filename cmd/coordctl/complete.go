@@ -41,14 +41,15 @@ func argumentSources() map[string][]nameSource {
 	channel, group, table := objectsOf(coordv1.Kind_KIND_CHAN), objectsOf(coordv1.Kind_KIND_WAIT_GROUP), objectsOf(coordv1.Kind_KIND_MAP)
 	return map[string][]nameSource{
 		"lock": {lock}, "sem": {semaphore}, "elect": {election}, "once": {objectsOf(coordv1.Kind_KIND_ONCE)}, "cron": {},
-		"send": {channel}, "recv": {channel}, "close": {channel}, "retry-policy": {channel}, "redrive": {channel},
+		"send": {channel}, "recv": {channel}, "close": {channel}, "retry-policy": {channel}, "redrive": {channel}, "purge": {channel},
 		"limit":         {objectsOf(coordv1.Kind_KIND_LIMITER)},
 		"waitgroup run": {group}, "waitgroup add": {group}, "waitgroup done": {group}, "waitgroup wait": {group},
 		"map get": {table, mapKeys}, "map put": {table, mapKeys}, "map delete": {table, mapKeys}, "map list": {table}, "map watch": {table},
 		"get":      {kindPlurals, namesOfKind},
-		"describe": {kindNames, namesOfKind}, "delete": {kindNames, namesOfKind}, "explain": {kindsAndNames, namesOfKind},
+		"describe": {kindNames, namesOfKind}, "delete": {kindNamesAndAll, namesOfKind}, "explain": {kindsAndNames, namesOfKind},
 		"session revoke": {sessionNames}, "unlock": {heldKindsAndLocks, namesOfKind}, "can-i": {verbNames, kindNames},
 		"member rm": {memberNames}, "member replace": {memberNames}, "member transfer": {memberNames}, "member add": {},
+		"usage": {prefixes},
 		"bench": {}, "status": {}, "top": {}, "version": {}, "session ls": {}, "member ls": {}, "snapshot skip-wait": {},
 	}
 }
@@ -142,6 +143,39 @@ func kindNames(context.Context, *app.Nodes, []string, string) (names []string, e
 		names = append(names, t.Name)
 	}
 	return names, nil
+}
+
+func kindNamesAndAll(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
+	names, err := kindNames(ctx, n, before, prefix)
+	return append(names, "all"), err
+}
+
+// prefixes offers the names of objects up to their next slash or colon.
+func prefixes(ctx context.Context, n *app.Nodes, before []string, prefix string) (found []string, err error) {
+	names, err := objectsOf(coordv1.Kind_KIND_UNSPECIFIED)(ctx, n, before, prefix)
+	for _, name := range names {
+		if i := strings.IndexAny(strings.TrimPrefix(name, prefix), "/:"); i >= 0 {
+			found = append(found, name[:len(prefix)+i+1])
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found), err
+}
+
+// clientsBy offers the principals or hosts that use something.
+func clientsBy(name func(*coordv1.ClientUsage) string) nameSource {
+	return func(ctx context.Context, n *app.Nodes, _ []string, _ string) (names []string, err error) {
+		err = n.Call(ctx, "complete", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+			r, err := coordv1.NewUsageServiceClient(conn).GetUsage(ctx, &coordv1.GetUsageRequest{Stale: true})
+			for _, c := range r.GetClients() {
+				if name(c) != "" {
+					names = append(names, name(c))
+				}
+			}
+			return err
+		})
+		return names, err
+	}
 }
 
 func kindPlurals(context.Context, *app.Nodes, []string, string) ([]string, error) {

@@ -23,14 +23,18 @@ func registerFlagCompletions(a *app.App, cmd *cobra.Command) {
 		case "file", "directory", "dir":
 			return // the shell completes files
 		case "channel":
-			complete = func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
-				return completeArgument(a, []nameSource{objectsOf(coordv1.Kind_KIND_CHAN)})(cmd, nil, prefix)
+			complete = completeValue(a, objectsOf(coordv1.Kind_KIND_CHAN))
+		case "prefix":
+			complete = completeValue(a, prefixes)
+		case "ip":
+			complete = completeValue(a, clientsBy((*coordv1.ClientUsage).GetHost))
+		case "name":
+			if f.Name == "principal" {
+				complete = completeValue(a, clientsBy((*coordv1.ClientUsage).GetPrincipal))
 			}
 		case "id":
 			if f.Name == "session" {
-				complete = func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
-					return completeArgument(a, []nameSource{sessionNames})(cmd, nil, prefix)
-				}
+				complete = completeValue(a, sessionNames)
 			}
 		case "format":
 			complete = completeFormat
@@ -39,6 +43,13 @@ func registerFlagCompletions(a *app.App, cmd *cobra.Command) {
 	})
 	for _, sub := range cmd.Commands() {
 		registerFlagCompletions(a, sub)
+	}
+}
+
+// completeValue returns the function that completes the value of a flag.
+func completeValue(a *app.App, source nameSource) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		return completeArgument(a, []nameSource{source})(cmd, nil, prefix)
 	}
 }
 

@@ -17,7 +17,7 @@ func groupCommands(root *cobra.Command) {
 		{"Run a command when it is its turn:", []string{"lock", "sem", "limit", "elect", "once", "cron"}},
 		{"Share work and data:", []string{"send", "recv", "close", "retry-policy", "redrive", "waitgroup", "map"}},
 		{"See who holds what, and who waits:", []string{"get", "describe", "explain", "top"}},
-		{"Operate a cluster:", []string{"status", "debug", "member", "session", "unlock", "delete", "snapshot", "upgrade", "cert", "token", "can-i", "bench"}},
+		{"Operate a cluster:", []string{"status", "usage", "debug", "member", "session", "unlock", "delete", "purge", "snapshot", "upgrade", "cert", "token", "can-i", "bench"}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, cmd := range root.Commands() {
@@ -60,6 +60,8 @@ func commandSynonyms() map[string][]string {
 		"coordctl waitgroup":      {"wg"},
 		"coordctl get":            {"ls", "list", "show"},
 		"coordctl delete":         {"rm", "del", "remove"},
+		"coordctl purge":          {"clear", "flush", "drain"},
+		"coordctl usage":          {"quota", "quotas", "df", "du"},
 		"coordctl status":         {"health", "info", "endpoint", "cluster"},
 		"coordctl can-i":          {"auth", "rights", "permissions", "whoami"},
 		"coordctl bench":          {"benchmark", "perf", "load"},

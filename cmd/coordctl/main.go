@@ -11,6 +11,7 @@ import (
 	"coordd.dev/internal/cli/admin"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/bench"
+	"coordd.dev/internal/cli/cleanup"
 	"coordd.dev/internal/cli/data"
 	"coordd.dev/internal/cli/inspect"
 	"coordd.dev/internal/cli/process"
@@ -65,7 +66,7 @@ Exit codes of all other commands:
 	a.RegisterFlags(root)
 	root.Version = version
 	root.SetVersionTemplate("coordctl " + version + "   " + runtime.Version() + "   " + runtime.GOOS + "/" + runtime.GOARCH + "\n")
-	root.AddCommand(slices.Concat(run.Commands(a), data.Commands(a), inspect.Commands(a), admin.Commands(a), bench.Commands(a))...)
+	root.AddCommand(slices.Concat(run.Commands(a), data.Commands(a), inspect.Commands(a), admin.Commands(a), cleanup.Commands(a), bench.Commands(a))...)
 	root.AddCommand(versionCommand(a), manCommand())
 	addSynonyms(root)
 	groupCommands(root)

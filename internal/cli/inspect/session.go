@@ -14,6 +14,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/cleanup"
 	"coordd.dev/internal/humanize"
 )
 
@@ -28,7 +29,7 @@ func sessionCommand(a *app.App) *cobra.Command {
 	}
 	var now bool
 	revoke := &cobra.Command{
-		Use:   "revoke [--now] ID",
+		Use:   "revoke [--now] ID\n  coordctl session revoke [--now] --principal NAME | --host IP [--dry-run] [--yes]",
 		Short: "End a session, with all that it holds",
 		Long: `Revoke a session. Its client is told to stop and cannot renew the lease, so the session
 ends with its lease at the latest. With --now it ends at once. Then the client may still
@@ -40,9 +41,14 @@ it.
 
 The key of a Redis client has a session of its own, which describe and explain show, but
 not session ls. That client is not told, but cannot extend a revoked key. A key without
-a TTL ends only with --now.`,
+a TTL ends only with --now.
+
+With --principal or --host, revoke all sessions and keys of a client. Sessions without holds
+and tasks end at once. A program that still runs can open new ones.
+` + cleanup.Help,
 		Example: `  coordctl session revoke 000000000000002a
-  coordctl session revoke --now 000000000000002a`,
+  coordctl session revoke --now 000000000000002a
+  coordctl session revoke --principal team-a --dry-run`,
 		Args:                  app.ArgRange(1, 1),
 		DisableFlagsInUseLine: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -56,7 +62,7 @@ a TTL ends only with --now.`,
 		},
 	}
 	revoke.Flags().BoolVar(&now, "now", false, "end the session at once, even if its client is still running")
-	group.AddCommand(sessionListCommand(a), revoke)
+	group.AddCommand(sessionListCommand(a), cleanup.WithRevokeByClient(a, revoke, &now))
 	return group
 }
 

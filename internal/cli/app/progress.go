@@ -1,0 +1,59 @@
+package app
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"time"
+)
+
+// A Progress shows on a terminal how far a task has come, once it has taken longer than [QuietPeriod].
+type Progress struct {
+	Total int64 // 0 if it is unknown
+
+	stderr io.Writer
+	verb   string
+	format func(int64) string
+	done   int64
+	next   time.Time // when the line is written again
+}
+
+// NewProgress begins a task. format writes an amount of its work.
+func (a *App) NewProgress(verb string, total int64, format func(int64) string) *Progress {
+	return &Progress{Total: total, stderr: a.Stderr, verb: verb, format: format, next: time.Now().Add(QuietPeriod)}
+}
+
+// Add counts work that is done.
+func (p *Progress) Add(n int64) {
+	if p.done += n; time.Now().Before(p.next) {
+		return
+	}
+	p.next = time.Now().Add(200 * time.Millisecond)
+	text := p.format(p.done)
+	if p.Total > 0 {
+		total := max(p.Total, p.done)
+		percent := int(100 * p.done / total)
+		text = fmt.Sprintf("[%-20s] %s of %s, %d%%", strings.Repeat("=", percent/5), text, p.format(total), percent)
+	}
+	p.Show(text)
+}
+
+// Write counts bytes.
+func (p *Progress) Write(b []byte) (int, error) {
+	p.Add(int64(len(b)))
+	return len(b), nil
+}
+
+// Show replaces the line.
+func (p *Progress) Show(text string) {
+	if IsTerminal(p.stderr) {
+		fmt.Fprintf(p.stderr, "\rcoordctl: %s: %s\x1b[K", p.verb, text)
+	}
+}
+
+// End removes the line.
+func (p *Progress) End() {
+	if IsTerminal(p.stderr) {
+		fmt.Fprint(p.stderr, "\r\x1b[K")
+	}
+}

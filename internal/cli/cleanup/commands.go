@@ -1,0 +1,75 @@
+package cleanup
+
+import (
+	"errors"
+	"net/netip"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
+)
+
+// Commands returns the commands of this package.
+func Commands(a *app.App) []*cobra.Command {
+	return []*cobra.Command{usageCommand(a), purgeCommand(a)}
+}
+
+// defaultTimeout replaces the default of --timeout, because a node may have to read its whole state.
+const defaultTimeout = 30 * time.Second
+
+func openNodes(a *app.App) (*app.Nodes, error) {
+	if !a.TimeoutSet {
+		a.Timeout = app.Duration(defaultTimeout)
+	}
+	return a.OpenNodes()
+}
+
+// withUpgradeHint explains the error of a node that has no UsageService.
+func withUpgradeHint(action string, err error) error {
+	if status.Code(err) == codes.Unimplemented {
+		return &app.Failure{Action: action, Reason: app.NotUpgraded, Hint: app.UpgradeHint, Code: app.ExitRefused}
+	}
+	return err
+}
+
+// clientFlags name a client.
+type clientFlags struct{ principal, host string }
+
+// register adds the flags, whose help texts begin with purpose.
+func (c *clientFlags) register(cmd *cobra.Command, purpose string) {
+	cmd.Flags().StringVar(&c.principal, "principal", "", purpose+" the principal with this `NAME`")
+	cmd.Flags().StringVar(&c.host, "host", "", purpose+" the host with this `IP` address, in a cluster without a credentials file")
+}
+
+func (c *clientFlags) check(cmd *cobra.Command) error {
+	_, err := netip.ParseAddr(c.host)
+	switch principal, host := cmd.Flags().Changed("principal"), cmd.Flags().Changed("host"); {
+	case principal && host:
+		return errors.New("give --principal or --host, not both")
+	case principal && c.principal == "":
+		return errors.New("--principal is empty")
+	case host && err != nil:
+		return errors.New("--host " + humanize.Quote(c.host) + " is not an IP address")
+	}
+	return nil
+}
+
+// name returns the client for people, and flag for a command line.
+func (c *clientFlags) name() string {
+	if c.host != "" {
+		return "host " + humanize.Quote(c.host)
+	}
+	return "principal " + humanize.Quote(c.principal)
+}
+
+func (c *clientFlags) flag() string {
+	if c.host != "" {
+		return "--host " + shell.Quote(c.host)
+	}
+	return "--principal " + shell.Quote(c.principal)
+}

@@ -1,0 +1,86 @@
+package cleanup
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+func purgeCommand(a *app.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "purge [--delayed] [--dry-run] [--yes] CHANNEL | --prefix PREFIX",
+		Short: "Delete the elements of a channel, also while it is in use",
+		Long: `Delete the elements that a channel has now, or all channels with a prefix. Senders and
+receivers go on. The retry policy stays, and so do elements that a receiver works on.
+To delete dead letters, purge the dead-letter channel.
+
+` + Help + `
+
+A single CHANNEL needs no --yes without a terminal.`,
+		Example: `  coordctl purge mail
+  coordctl purge --delayed mail      # only elements whose time has not come
+  coordctl purge --prefix team-a/ --dry-run
+  coordctl purge --prefix team-a/ --yes`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(0, 1),
+	}
+	prefix := cmd.Flags().String("prefix", "", "purge all channels whose names begin with `PREFIX`")
+	delayed := cmd.Flags().Bool("delayed", false, "delete only the elements whose time has not come")
+	d := newDriver(a, cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		t := task{
+			action: "purge", verb: "delete", past: "deleted", noun: "element",
+			whyLeft: "held by receivers; purge again if they give any back",
+		}
+		if *delayed {
+			t.whyLeft = "whose time has come; purge without --delayed to delete all that no receiver holds"
+		}
+		switch byPrefix := cmd.Flags().Changed("prefix"); {
+		case byPrefix == (len(args) == 1):
+			return app.UsageError(cmd, "give either a CHANNEL or --prefix")
+		case byPrefix && *prefix == "":
+			return app.UsageError(cmd, emptyPrefix)
+		case byPrefix:
+			t.find = func(ctx context.Context, n *app.Nodes) ([]*part, error) {
+				return channelParts(ctx, n, *prefix, *delayed)
+			}
+		case args[0] == "":
+			return app.UsageError(cmd, "CHANNEL is empty")
+		default:
+			t.action, t.unattended, t.parts = "purge "+humanize.Quote(args[0]), true, []*part{channelPart(args[0], *delayed)}
+		}
+		return d.run(cmd.Context(), t)
+	}
+	return cmd
+}
+
+// channelParts returns a part for each channel that has the prefix, and elements.
+func channelParts(ctx context.Context, n *app.Nodes, prefix string, delayed bool) (parts []*part, err error) {
+	for req := (&coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_CHAN, Prefix: prefix, PageSize: 1_000}); ; {
+		page, err := n.ListObjects(ctx, "purge", req)
+		if err != nil {
+			return nil, err
+		}
+		for _, o := range page.GetObjects() {
+			if o.GetHeld() > 0 {
+				parts = append(parts, channelPart(o.GetName(), delayed))
+			}
+		}
+		if req.PageToken = page.GetNextPageToken(); req.GetPageToken() == "" {
+			return parts, nil
+		}
+	}
+}
+
+func channelPart(name string, delayed bool) *part {
+	return &part{
+		noun: "element", scope: "of channel " + humanize.QuoteFull(name),
+		call: func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {
+			return c.PurgeChannel(ctx, &coordv1.PurgeChannelRequest{Name: name, OnlyDelayed: delayed, PageToken: token})
+		},
+	}
+}

@@ -1,0 +1,91 @@
+package cleanup
+
+import (
+	"strings"
+
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// Limits of a plan for people.
+const (
+	maxPlanLines = 10
+	maxExamples  = 3 // in a line
+)
+
+// A result says what a cleanup has done, or would do.
+type result struct {
+	DryRun   bool     `json:"dry_run"`
+	Complete bool     `json:"complete"`
+	Removed  int64    `json:"removed"`
+	AtLeast  bool     `json:"at_least,omitempty"` // a call that failed may have removed more
+	Left     int64    `json:"left"`
+	WhyLeft  string   `json:"why_left,omitempty"`
+	Examples []string `json:"examples,omitempty"` // of names, in a dry run
+}
+
+func (d *driver) print(r result, text string) error {
+	if r.Left > 0 {
+		r.WhyLeft = d.whyLeft
+	}
+	return d.PrintResult(r, func(t *app.Table) { t.Row(text) })
+}
+
+func (d *driver) planText() string {
+	var lines []string
+	rest := d.planned.Removed
+	for _, p := range d.parts {
+		n := p.plan.GetRemoved()
+		if n == 0 || len(lines) == maxPlanLines {
+			continue
+		}
+		line := "would " + d.verb + " " + count(n, p.noun) + " " + p.scope
+		if names := p.plan.GetExamples(); len(names) > maxExamples {
+			line += ", such as " + strings.Join(humanize.QuoteAll(names[:maxExamples]), ", ")
+		} else if len(names) > 0 {
+			line += ": " + strings.Join(humanize.QuoteAll(names), ", ")
+		}
+		lines, rest = append(lines, line), rest-n
+	}
+	if rest > 0 {
+		lines = append(lines, "would "+d.verb+" "+count(rest, "more "+d.noun)+", "+humanize.Count(d.planned.Removed)+" in all")
+	}
+	if d.planned.Left > 0 {
+		lines = append(lines, d.leftText("would leave", "would revoke", d.planned.Left))
+	}
+	if lines == nil {
+		return "found no " + d.noun + " to " + d.verb
+	}
+	return strings.Join(lines, "\n")
+}
+
+func (d *driver) doneText() string {
+	text := d.past + " " + count(d.done.Removed, d.noun)
+	if d.done.AtLeast {
+		text += ", and perhaps more in a call that was not answered"
+	}
+	if d.done.Left > 0 {
+		text += "\n" + d.leftText("left", "revoked", d.done.Left)
+	}
+	if !d.done.Complete {
+		text += "\nstopped before the end; run the command again for the rest"
+	}
+	return text
+}
+
+// leftText tells of the things that stay. It begins with one of two verbs.
+func (d *driver) leftText(unchanged, changed string, n int64) string {
+	verb := unchanged
+	if d.changesLeft {
+		verb = changed
+	}
+	return verb + " " + count(n, d.noun) + " " + d.whyLeft
+}
+
+// count is humanize.Plural for large numbers.
+func count(n int64, noun string) string {
+	if n < 2 {
+		return humanize.Plural(int(n), noun)
+	}
+	return humanize.Count(n) + " " + noun + "s"
+}

@@ -1,0 +1,121 @@
+package cleanup
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
+)
+
+// Help is the part of a help text that holds for all cleanups.
+const Help = `coordctl first shows what it would remove, and asks you. Without a terminal, give --yes.
+It works in steps that do not delay other clients, and waits 30s or --timeout for a new
+leader. If you interrupt it, it says what it has done. The exit code is 0 also if nothing
+was found, or something was left.`
+
+// addForm makes cmd call run in place of its own functions if the command line has one of some flags.
+func (d *driver) addForm(cmd *cobra.Command, flags []string, run func(args []string) error) {
+	checkOne, runOne := cmd.Args, cmd.RunE
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case slices.ContainsFunc(flags, cmd.Flags().Changed):
+			return nil
+		case d.dryRun:
+			return app.UsageError(cmd, "--dry-run needs --"+strings.Join(flags, " or --"))
+		}
+		return checkOne(cmd, args)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if slices.ContainsFunc(flags, cmd.Flags().Changed) {
+			return run(args)
+		}
+		return runOne(cmd, args)
+	}
+}
+
+// emptyPrefix protects from a shell variable that is not set.
+const emptyPrefix = "--prefix is empty, and would match all names"
+
+// WithDeleteByPrefix gives the command delete the form with --prefix.
+func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
+	prefix := cmd.Flags().String("prefix", "", "delete all objects of the kind whose names begin with `PREFIX`")
+	d := newDriver(a, cmd)
+	d.addForm(cmd, []string{"prefix"}, func(args []string) error {
+		switch {
+		case *prefix == "":
+			return app.UsageError(cmd, emptyPrefix)
+		case len(args) != 1:
+			return app.UsageError(cmd, "--prefix needs a KIND or all, and no NAME")
+		case args[0] == "all":
+			return d.run(cmd.Context(), deleteTask("all", "object", app.ObjectResources(), *prefix))
+		}
+		kind, err := app.ParseObjectKind(args[0])
+		if err != nil {
+			return app.UsageError(cmd, err.Error())
+		}
+		if !core.Kind(kind.Kind).Stored() {
+			f := app.UsageError(cmd, "the cluster keeps no "+kind.Name+" that nobody uses, so there is nothing to delete")
+			f.Hint = "end the sessions that use them with coordctl session revoke --principal NAME"
+			return f
+		}
+		return d.run(cmd.Context(), deleteTask(kind.Plural, kind.Name, []app.Resource{kind}, *prefix))
+	})
+	return cmd
+}
+
+// deleteTask deletes objects of some kinds. word is what coordctl get calls them.
+func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
+	t := task{
+		action: "delete objects", verb: "delete", past: "deleted", noun: noun, countsLeft: true,
+		whyLeft: "in use; see by whom with `coordctl get " + word + " " + shell.Operand(prefix+"*") + "`",
+	}
+	for _, kind := range kinds {
+		if !core.Kind(kind.Kind).Stored() {
+			continue
+		}
+		if kind.Kind == coordv1.Kind_KIND_CHAN {
+			t.whyLeft += ", and empty channels with `coordctl purge --prefix " + shell.Quote(prefix) + "`"
+		}
+		t.parts = append(t.parts, &part{
+			noun: kind.Name, scope: "with the prefix " + humanize.QuoteFull(prefix),
+			call: func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {
+				return c.DeleteObjects(ctx, &coordv1.DeleteObjectsRequest{Kind: kind.Kind, Prefix: prefix, PageToken: token})
+			},
+		})
+	}
+	return t
+}
+
+// WithRevokeByClient gives the command session revoke the form with --principal or --host. now is its flag --now.
+func WithRevokeByClient(a *app.App, cmd *cobra.Command, now *bool) *cobra.Command {
+	var client clientFlags
+	client.register(cmd, "revoke all sessions of")
+	d := newDriver(a, cmd)
+	d.addForm(cmd, []string{"principal", "host"}, func(args []string) error {
+		if err := client.check(cmd); err != nil {
+			return app.UsageError(cmd, err.Error())
+		}
+		if len(args) > 0 {
+			return app.UsageError(cmd, "give only one of ID, --principal and --host")
+		}
+		return d.run(cmd.Context(), task{
+			action: "revoke sessions", verb: "end", past: "ended", noun: "session", changesLeft: true, countsLeft: true,
+			whyLeft: "with holds or tasks; such a session ends with its lease at the latest, or at once with " +
+				"`coordctl session revoke --now " + client.flag() + "`",
+			parts: []*part{{
+				noun: "session", scope: "of " + client.name(),
+				call: func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {
+					return c.RevokeSessions(ctx, &coordv1.RevokeSessionsRequest{Principal: client.principal, Host: client.host, Now: *now, PageToken: token})
+				},
+			}},
+		})
+	})
+	return cmd
+}

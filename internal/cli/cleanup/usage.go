@@ -1,0 +1,169 @@
+package cleanup
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	units "github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+func usageCommand(a *app.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "usage [PREFIX] [--principal NAME | --host IP]",
+		Short: "Show who uses how much of the limits of the cluster",
+		Long: `Show how much of each limit is used: by the whole cluster, by each client, and under each
+prefix. A client is a principal, or a host if the cluster has no credentials file. The
+fullest come first. From 80% of a limit, a warning names the command that helps.
+
+A prefix ends with the first slash or colon. Give a PREFIX to see the next level below it.
+If you may not read the cluster, you see no other clients. The leader reads its whole
+state for this command, so --timeout is 30s unless you give it.`,
+		Example: `  coordctl usage
+  coordctl usage team-a/
+  coordctl usage --principal team-a -o json`,
+		DisableFlagsInUseLine: true,
+		Args:                  app.ArgRange(0, 1),
+	}
+	var client clientFlags
+	client.register(cmd, "count only")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := client.check(cmd); err != nil {
+			return app.UsageError(cmd, err.Error())
+		}
+		return showUsage(cmd.Context(), a, &coordv1.GetUsageRequest{
+			Principal: client.principal, Host: client.host, ByPrefix: true, Prefix: app.ParsePattern(args).Text,
+		})
+	}
+	return cmd
+}
+
+func showUsage(ctx context.Context, a *app.App, req *coordv1.GetUsageRequest) error {
+	const action = "get usage"
+	nodes, err := openNodes(a)
+	if err != nil {
+		return err
+	}
+	defer nodes.Close()
+	var out *coordv1.GetUsageResponse
+	err = nodes.Call(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		out, err = coordv1.NewUsageServiceClient(conn).GetUsage(ctx, req)
+		return withUpgradeHint(action, err)
+	})
+	if err != nil {
+		return err
+	}
+	u := newUsageJSON(out)
+	return a.PrintResult(u, func(t *app.Table) { u.write(t, req.GetPrefix()) })
+}
+
+// usageJSON is the result of usage.
+type usageJSON struct {
+	Cluster      []resourceJSON `json:"cluster"`
+	Clients      []clientJSON   `json:"clients"`
+	MoreClients  int64          `json:"more_clients"`
+	Prefixes     []prefixJSON   `json:"prefixes"`
+	MorePrefixes int64          `json:"more_prefixes"`
+	Warnings     []string       `json:"warnings"`
+	QuotasApply  bool           `json:"quotas_apply"`
+}
+
+type clientJSON struct {
+	Name      string         `json:"name"`
+	Principal string         `json:"principal,omitempty"`
+	Host      string         `json:"host,omitempty"`
+	Resources []resourceJSON `json:"resources"`
+}
+
+type prefixJSON struct {
+	Prefix    string         `json:"prefix"`
+	Resources []resourceJSON `json:"resources"`
+}
+
+type resourceJSON struct {
+	Resource string `json:"resource"`
+	Used     int64  `json:"used"`
+	Limit    int64  `json:"limit"`
+	Percent  int64  `json:"percent"` // rounded down
+}
+
+func newUsageJSON(r *coordv1.GetUsageResponse) *usageJSON {
+	u := &usageJSON{
+		Cluster: newResourcesJSON(r.GetCluster()), Clients: []clientJSON{}, MoreClients: r.GetMoreClients(),
+		Prefixes: []prefixJSON{}, MorePrefixes: r.GetMorePrefixes(),
+		Warnings: append([]string{}, r.GetWarnings()...), QuotasApply: r.GetQuotasApply(),
+	}
+	for _, c := range r.GetClients() {
+		u.Clients = append(u.Clients, clientJSON{c.GetName(), c.GetPrincipal(), c.GetHost(), newResourcesJSON(c.GetResources())})
+	}
+	for _, p := range r.GetPrefixes() {
+		u.Prefixes = append(u.Prefixes, prefixJSON{p.GetPrefix(), newResourcesJSON(p.GetResources())})
+	}
+	return u
+}
+
+func newResourcesJSON(resources []*coordv1.ResourceUsage) (out []resourceJSON) {
+	for _, r := range resources {
+		out = append(out, resourceJSON{r.GetResource(), r.GetUsed(), r.GetLimit(), 100 * r.GetUsed() / max(r.GetLimit(), 1)})
+	}
+	return out
+}
+
+// write writes the tables, and then the warnings, so that they stay on the screen. prefix is that of the request.
+func (u *usageJSON) write(t *app.Table, prefix string) {
+	t.Row("RESOURCE", "USED", "CLUSTER LIMIT", "USE%")
+	writeResources(t, u.Cluster)
+	if len(u.Clients) > 0 {
+		t.Row("\nCLIENT", "RESOURCE", "USED", "QUOTA", "USE%")
+	}
+	for _, c := range u.Clients {
+		writeResources(t, c.Resources, humanize.Sanitize(c.Name))
+	}
+	if u.MoreClients > 0 {
+		t.Row("and " + count(u.MoreClients, "smaller client") + "; name one with --principal or --host")
+	}
+	if len(u.Prefixes) > 0 {
+		t.Row("\nPREFIX", "RESOURCE", "USED", "CLUSTER LIMIT", "USE%")
+	} else if prefix != "" {
+		t.Row("\nfound nothing with the prefix " + humanize.QuoteFull(prefix))
+	}
+	for _, p := range u.Prefixes {
+		label := humanize.QuoteFull(p.Prefix)
+		if p.Prefix == "" || p.Prefix == prefix && len(u.Prefixes) > 1 {
+			label = "(other names)"
+		}
+		writeResources(t, p.Resources, label)
+	}
+	if u.MorePrefixes > 0 {
+		t.Row("and " + humanize.Count(u.MorePrefixes) + " more; give a longer PREFIX")
+	}
+	if !u.QuotasApply {
+		t.Row("\nQuotas do not apply, and clients are not told apart, until the cluster is upgraded; see coordctl status")
+	}
+	if len(u.Warnings) > 0 {
+		t.Row()
+	}
+	for _, w := range u.Warnings {
+		t.Row("WARNING: " + humanize.Sanitize(w))
+	}
+}
+
+// writeResources writes a row for each resource, which begins with the cells of labels.
+func writeResources(t *app.Table, resources []resourceJSON, labels ...string) {
+	for _, r := range resources {
+		amount, percent := humanize.Count, fmt.Sprintf("%d%%", r.Percent)
+		if strings.HasSuffix(r.Resource, "_bytes") {
+			amount = func(n int64) string { return units.IBytes(uint64(n)) }
+		}
+		if r.Percent == 0 && r.Used > 0 {
+			percent = "<1%"
+		}
+		t.Row(append(labels, humanize.Quote(r.Resource), amount(r.Used), amount(r.Limit), percent)...)
+	}
+}
