@@ -63,6 +63,20 @@ type Machine interface {
 	Restore(r io.Reader) error
 }
 
+// A Loader is a Machine that at times collects a new state from many entries. A snapshot meanwhile would write
+// all of them again, and keep them in memory beside the finished state. So engines postpone the snapshots that
+// fall due.
+type Loader interface {
+	// Loading reports whether the machine has a part of a new state. It does not block.
+	Loading() bool
+}
+
+// IsLoading reports whether m is a [Loader] that has a part of a new state.
+func IsLoading(m Machine) bool {
+	l, ok := m.(Loader)
+	return ok && l.Loading()
+}
+
 // A Snapshot is a state of the machine at one entry.
 type Snapshot interface {
 	// Persist writes the state. It may run while the machine applies further entries.
@@ -145,6 +159,7 @@ type Stats struct {
 	SnapshotTime  time.Time // when it was taken, or when this process first saw it in etcd
 
 	EtcdLeader string // the name of etcd's leader, for an engine on etcd
+	EtcdQuota  int64  // the size in bytes at which that etcd accepts no writes; etcd tells it since version 3.6
 }
 
 // A Member is a node in the configuration of the cluster.

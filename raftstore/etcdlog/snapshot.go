@@ -55,7 +55,7 @@ func (j *snapshotJob) finished() <-chan struct{} {
 // already.
 func (l *leader) startSnapshot(ctx context.Context) {
 	e := l.engine
-	due := e.grown.entries >= e.cfg.SnapshotEntries || e.grown.bytes >= e.cfg.SnapshotBytes
+	due := (e.grown.entries >= e.cfg.SnapshotEntries || e.grown.bytes >= e.cfg.SnapshotBytes) && !raftstore.IsLoading(e.cfg.Machine)
 	if l.writing != nil || !due && len(l.snapshotWaiters) == 0 {
 		return
 	}

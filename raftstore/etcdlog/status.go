@@ -168,7 +168,7 @@ func (e *Engine) readStats(ctx context.Context, history *historyMonitor) (s raft
 	if err != nil {
 		return s, nil //nolint:nilerr // as above
 	}
-	s.Bytes = status.DbSize
+	s.Bytes, s.EtcdQuota = status.DbSize, status.DbSizeQuota
 	for _, m := range members.Members {
 		if m.ID == status.Leader {
 			s.EtcdLeader = m.Name

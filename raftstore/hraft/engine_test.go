@@ -282,6 +282,34 @@ func TestSnapshotBySize(t *testing.T) {
 	})
 }
 
+// A loader is a raftstore.Loader.
+type loader struct {
+	entryCounter
+	done atomic.Bool
+}
+
+func (l *loader) Loading() bool { return !l.done.Load() }
+
+// Neither the size nor the number of entries causes a snapshot while the machine loads a new state.
+func TestSnapshotWaitsForLoader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg, m := singleNode(t, new(hrafttest.Disk)), new(loader)
+		cfg.Machine, cfg.SnapshotBytes, cfg.SnapshotEntries, cfg.SnapshotInterval = m, 1, 1, time.Second
+		runNode(t, cfg, func(e *hraft.Engine, l *raftstore.Log) {
+			for _, done := range []bool{false, true} {
+				m.done.Store(done)
+				if _, _, err := propose(t, l); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(3 * cfg.SnapshotInterval)
+				if at := e.Stats().Snapshot; (at > 0) != done {
+					t.Errorf("loading is done: %t, but the snapshot is at entry %d", done, at)
+				}
+			}
+		})
+	})
+}
+
 // A damagedNewestStore flips a bit in the newest snapshot.
 type damagedNewestStore struct{ *hrafttest.Stores }
 

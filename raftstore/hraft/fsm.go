@@ -107,6 +107,9 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.failure.get(); err != nil {
 		return nil, err
 	}
+	if raftstore.IsLoading(f.machine) {
+		return nil, raft.ErrNothingNewToSnapshot // raft asks again after its interval
+	}
 	return &machineSnapshot{fsm: f, state: f.machine.Snapshot(), restores: f.restores.Load()}, nil
 }
 

@@ -6,8 +6,10 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
 
 // levelTrace is the level of hclog's traces, which slog does not have.
@@ -47,7 +49,8 @@ const newerTermMessage = "peer has newer term, stopping replication"
 // Log is part of hclog.Logger.
 func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	slogLevel := toSlogLevel(level)
-	if msg == newerTermMessage {
+	postponed := slices.Contains(args, any(raft.ErrNothingNewToSnapshot))
+	if msg == newerTermMessage || postponed {
 		slogLevel = min(slogLevel, slog.LevelInfo)
 	}
 	if level == hclog.Off || !h.logger.Enabled(context.Background(), slogLevel) {

@@ -147,7 +147,7 @@ func (e *Engine) onApplied(size int64) {
 	if !e.catchUp.isCaughtUp() {
 		signal(e.progress)
 	}
-	if e.bytesSinceSnapshot.Add(size) >= e.cfg.SnapshotBytes {
+	if e.bytesSinceSnapshot.Add(size) >= e.cfg.SnapshotBytes && !raftstore.IsLoading(e.cfg.Machine) {
 		signal(e.snapshotDue)
 	}
 }

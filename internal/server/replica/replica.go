@@ -157,8 +157,9 @@ func (r *Replica) publish() {
 		Version: r.machine.Version(),
 		Counts:  r.machine.Counts(),
 
-		Restored: r.machine.Restored(),
-		OpensAt:  r.opensAt(),
+		Restoring: r.machine.Restoring(),
+		Restored:  r.machine.Restored(),
+		OpensAt:   r.opensAt(),
 	})
 	if before.OpensAt.IsZero() != r.state.Load().OpensAt.IsZero() {
 		r.wakeLoop() // the node becomes ready at another time

@@ -19,7 +19,8 @@ type State struct {
 	Version uint64 // of the machine, as the cluster uses it
 	Counts  machine.Counts
 
-	Restored bool // a backup was restored into the cluster
+	Restoring bool // a part of a backup has arrived
+	Restored  bool // a backup was restored into the cluster
 
 	// OpensAt is the local time at which sessions open after a restore; zero if they do already.
 	OpensAt time.Time
