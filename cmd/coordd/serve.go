@@ -31,6 +31,9 @@ Go program. With GOGC=200 it may use three times as much as its data need.`
 const serveExample = `  # A single node with its data in ./coordd-data
   coordd
 
+  # The same with a backup every 6 hours, of which it keeps the last 12
+  coordd --backup-dir /var/backups/coordd --backup-interval 6h --backup-keep 12
+
   # Is it ready? If not, the answer says why.
   curl 'http://127.0.0.1:7602/readyz?verbose'
 

@@ -60,9 +60,7 @@ func (s *snapshotter) run(ctx context.Context, file string, stderr io.Writer) er
 	}
 	header, err := node.Backup(ctx, node.BackupConfig{
 		DataDir: s.dataDir, EtcdPrefix: s.prefix, File: file, Version: version,
-		Reading: func(nodeID string) {
-			fmt.Fprintf(stderr, "coordd: reading the data of node %s in %s\n", nodeID, s.dataDir)
-		},
+		Progress: func(step string) { fmt.Fprintln(stderr, "coordd:", step) },
 	})
 	if err != nil {
 		return err

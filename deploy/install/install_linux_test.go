@@ -79,4 +79,5 @@ func TestTarball(t *testing.T) {
 	m.run("cd coordd-*-linux-" + runtime.GOARCH + " && " + commands(t, "sudo install coordd"))
 	m.contains("coordctl lock demo -- echo 'I have the lock'", "I have the lock")
 	m.checkService()
+	m.checkBackups()
 }

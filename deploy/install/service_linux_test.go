@@ -52,6 +52,14 @@ func (m *machine) checkService() {
 	m.run("systemd-analyze security --no-pager --threshold=15 coordd.service | tail --lines=1")
 }
 
+// checkBackups checks that the unit lets the node write backups where the manual puts them.
+func (m *machine) checkBackups() {
+	m.t.Helper()
+	m.run("install -d -o coordd -g coordd -m 750 /var/backups/coordd")
+	m.run(`sed --in-place 's|^{|{\n  "backup-dir": "/var/backups/coordd",|' /etc/coordd/coordd.json && systemctl restart coordd`)
+	m.eventually("coordctl snapshot inspect /var/backups/coordd/*.backup", "STATE HASH")
+}
+
 // use changes the settings of the node, and stores a value in it. It returns the process that serves it.
 func (m *machine) use() string {
 	m.t.Helper()

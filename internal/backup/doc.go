@@ -1,5 +1,5 @@
 // Package backup reads and writes backup files. A backup has the snapshot of the state machine at
-// one log index, and a header that describes it.
+// one log index, and a header that describes it. A [Schedule] writes them at regular times.
 //
 // A file consists of:
 //
@@ -23,6 +23,8 @@
 //     another format, the error is [ErrNewer]. That can be recognized, because all formats begin
 //     with "coordd backup" and their number, and end with the SHA-256.
 //  3. Reading needs memory for one frame only, even if the lengths in the file are wrong.
+//  4. A Schedule deletes only files with the names that it gives, and a backup only after a newer one
+//     is verified and on disk.
 //
 // The package does not know what a snapshot contains. The snapshots of package raftstore/hraft have
 // a format of their own, because only nodes of the same cluster read them, while a backup must stay

@@ -22,6 +22,9 @@ const MaxFrame = 64 << 10
 const (
 	magic           = "coordd backup 1\n"
 	frameHeaderSize = 8
+
+	partialSuffix = ".partial"
+	syncBytes     = 4 << 20 // written between two syncs of a file
 )
 
 // A Header describes a backup. Numbers that some JSON tools would round are written as strings.
@@ -43,9 +46,10 @@ type Header struct {
 //
 // The file is written as path.partial, synced, and read again to verify it. Only then is it renamed
 // to path, so a file with this name is always complete. After an error the partial file is removed.
-func WriteFile(path string, write func(io.Writer) error) (Header, int64, error) {
-	partial := path + ".partial"
-	header, size, err := writePartial(partial, write)
+// verified gets the bytes that are read again, so that it can show progress, or stop with an error.
+func WriteFile(path string, write func(io.Writer) error, verified io.Writer) (Header, int64, error) {
+	partial := path + partialSuffix
+	header, size, err := writePartial(partial, write, verified)
 	if err != nil {
 		_ = os.Remove(partial)
 		return header, 0, err
@@ -56,13 +60,13 @@ func WriteFile(path string, write func(io.Writer) error) (Header, int64, error) 
 	return header, size, durable.SyncDir(filepath.Dir(path))
 }
 
-func writePartial(path string, write func(io.Writer) error) (header Header, size int64, err error) {
+func writePartial(path string, write func(io.Writer) error, verified io.Writer) (header Header, size int64, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return header, 0, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	err = write(f)
+	err = write(&syncingWriter{file: f})
 	if err == nil {
 		err = f.Sync()
 	}
@@ -72,7 +76,22 @@ func writePartial(path string, write func(io.Writer) error) (header Header, size
 	if err != nil {
 		return header, 0, err
 	}
-	return Inspect(f)
+	return Inspect(io.TeeReader(f, verified))
+}
+
+// A syncingWriter syncs a file while it is written. One sync of gigabytes at the end would hold up the log
+// of a node on the same disk for so long that the node stops.
+type syncingWriter struct {
+	file     *os.File
+	unsynced int // bytes
+}
+
+func (w *syncingWriter) Write(b []byte) (int, error) {
+	n, err := w.file.Write(b)
+	if w.unsynced += n; err == nil && w.unsynced >= syncBytes {
+		w.unsynced, err = 0, w.file.Sync()
+	}
+	return n, err
 }
 
 // A Writer writes a backup. What is written to it becomes the snapshot. Create it with NewWriter,

@@ -22,8 +22,8 @@ type BackupConfig struct {
 	File       string // replaced if it exists
 	Version    string // of this program, for the header of the backup
 
-	// Reading is called once the data directory is locked, before the slow part begins.
-	Reading func(nodeID string)
+	// Progress is called before each slow step, with its description.
+	Progress func(step string)
 }
 
 // Backup writes a backup of everything in the data directory of a stopped node, and returns its header. It
@@ -39,15 +39,16 @@ func Backup(ctx context.Context, cfg BackupConfig) (backup.Header, error) {
 		return backup.Header{}, fmt.Errorf("copy data: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(copied) }() // only a copy would remain
-	cfg.Reading(stopped.NodeID)
+	cfg.Progress("reading the data of node " + stopped.NodeID + " in " + cfg.DataDir)
 	replica, term, err := replay(ctx, stopped, copied, cfg.EtcdPrefix)
 	if err != nil {
 		return backup.Header{}, fmt.Errorf("read data directory %s: %w", cfg.DataDir, err)
 	}
+	cfg.Progress("writing and verifying " + cfg.File)
 	header, _, err := backup.WriteFile(cfg.File, func(w io.Writer) error {
 		_, err := replica.WriteBackup(w, cfg.Version, term)
 		return err
-	})
+	}, io.Discard)
 	if err != nil {
 		return backup.Header{}, fmt.Errorf("write backup: %w", err)
 	}

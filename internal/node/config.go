@@ -38,6 +38,10 @@ type Config struct {
 	SnapshotInterval time.Duration
 	DiskStallLimit   time.Duration // 0: the engine's default
 
+	BackupDir      string // empty: no scheduled backups
+	BackupInterval time.Duration
+	BackupKeep     int
+
 	AwaitRestore  bool
 	ManualUpgrade bool
 	MaxTTL        time.Duration // 0: the server's default

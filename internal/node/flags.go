@@ -34,6 +34,10 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 	f.Uint64Var(&c.SnapshotEntries, "snapshot-entries", 16<<10, "take a snapshot when the log has this `number` of new entries")
 	f.Var((*input.DurationFlag)(&c.SnapshotInterval), "snapshot-interval", "check each `time` whether a snapshot is due; a check may come up to twice as late")
 	f.Var((*input.DurationFlag)(&c.DiskStallLimit), "disk-stall-limit", "with --engine raft: stop this node if a write to its disk takes longer than this `time`, so that another node can lead; in a cluster of one or two nodes, only log it. Raise it for disks that pause; a leader whose disk hangs then blocks the cluster for as long")
+	c.BackupInterval = 24 * time.Hour
+	f.StringVar(&c.BackupDir, "backup-dir", "", "`directory` into which this node writes verified backups, best on another disk than its data (default: none)")
+	f.Var((*input.DurationFlag)(&c.BackupInterval), "backup-interval", "`time` between two backups in --backup-dir")
+	f.IntVar(&c.BackupKeep, "backup-keep", 7, "`number` of its backups that this node keeps in --backup-dir")
 	f.BoolVar(&c.AwaitRestore, "await-restore", false, "for a new cluster that gets a backup: accept no client until coordctl snapshot restore has run. Without effect after that")
 	f.BoolVar(&c.ManualUpgrade, "manual-upgrade", false, "after an upgrade, keep the cluster at the old version of its state machine until coordctl upgrade finish, so that you can return to the old coordd")
 	f.Var((*input.DurationFlag)(&c.MaxTTL), "max-ttl", "longest lease that a client may ask for; set the same `time` on every node. After a restore nobody gets a lock until the longest lease in the backup has run out")

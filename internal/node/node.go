@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"coordd.dev/internal/backup"
 	"coordd.dev/internal/buildinfo"
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/internal/logqueue"
@@ -63,6 +64,7 @@ type Node struct {
 
 	// runParts sets these in this order.
 	identity      *peer.Identity
+	backups       *backup.Schedule // nil without --backup-dir
 	replica       *replica.Replica
 	mux           *peer.Mux
 	lastIndex     atomic.Pointer[uint64] // last log index on disk at the start; nil until it is known
@@ -173,6 +175,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	}
 	defer closing("identity", n.identity.Close)
 	n.logStart()
+	n.backups = n.newSchedule()
 
 	telemetry, err := openTelemetry(ctx, n.identity.NodeID(), n.cfg.Version, n.logger)
 	if err != nil {
@@ -243,7 +246,7 @@ func (n *Node) logStart() {
 func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *exporter) server.Config {
 	return server.Config{
 		NodeID: n.identity.NodeID(), NodeName: n.cfg.Name, ClusterID: n.identity.ClusterID(), ProcessID: n.processID, Version: n.cfg.Version,
-		EngineClusterID: n.etcdClusterID, ManualUpgrade: n.cfg.ManualUpgrade,
+		EngineClusterID: n.etcdClusterID, ManualUpgrade: n.cfg.ManualUpgrade, Backups: n.backups, CheckRoom: n.checkRoom,
 		Replica: n.replica, Log: log,
 		Rights: access.rights, Audit: access.audit, TLS: n.tls.client,
 		AwaitRestore: n.cfg.AwaitRestore, Closed: n.blocked.get, MaxTTL: n.cfg.MaxTTL, Keys: n.cfg.Redis,
@@ -264,6 +267,7 @@ func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, 
 	running.Go(func() { watched <- n.watchReadiness(watching, log) })
 	running.Go(func() { watched <- n.mux.TrackLastSeen(watching) })
 	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
+	running.Go(func() { n.backups.Run(watching) })
 	served := make(chan error, len(listeners))
 	for _, l := range listeners {
 		running.Go(func() { served <- srv.Serve(l) })

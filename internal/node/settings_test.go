@@ -88,7 +88,7 @@ func TestPrecedence(t *testing.T) {
 		MaxTTL:              24 * time.Hour,
 		Etcd:                EtcdConfig{Prefix: DefaultEtcdPrefix},
 		MaxStreamsPerClient: 8_192, MaxCallsPerClient: 4_096,
-		SnapshotEntries: 7, SnapshotInterval: 30 * time.Second, DiskStallLimit: 2 * time.Second,
+		SnapshotEntries: 7, SnapshotInterval: 30 * time.Second, BackupInterval: 24 * time.Hour, BackupKeep: 7, DiskStallLimit: 2 * time.Second,
 	}
 	if diff := cmp.Diff(want, got, cmp.AllowUnexported(Config{})); diff != "" {
 		t.Error(diff)

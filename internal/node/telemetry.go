@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -163,11 +162,9 @@ func (n *Node) metricState() telemetry.NodeState {
 	if n.log != nil {
 		s.DroppedLogLines = n.log.Dropped()
 	}
-	var disk syscall.Statfs_t
-	if err := syscall.Statfs(n.cfg.DataDir, &disk); err == nil {
-		block := int64(disk.Bsize)
-		s.DiskAvailable, s.DiskSize = int64(disk.Bavail)*block, int64(disk.Blocks)*block //nolint:gosec // no disk has 2^63 bytes
-	}
+	s.DiskAvailable, s.DiskSize = diskSpace(n.cfg.DataDir)
+	backups := n.backups.Status()
+	s.BackupInterval, s.BackupTime, s.BackupFailing = backups.Interval, backups.Last, backups.Failure != ""
 	if srv := n.server.Load(); srv != nil {
 		s.Unreachable = srv.UnreachableMembers()
 	}

@@ -336,3 +336,25 @@ func TestRestoreWithUnknownOutcome(t *testing.T) {
 		})
 	}
 }
+
+// A backup whose announced size is too large is refused before it enters the log.
+func TestRestoreChecksSizeFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := saveBackup(t, startLeader(t).conn)
+		n := startLeaderWith(t, func(c *server.Config, _ *raftstore.Config) {
+			c.CheckRoom = func(size int64) error { return fmt.Errorf("no room for %d", size) }
+		})
+		before := n.replica.Index()
+		stream, err := n.cluster.RestoreSnapshot(t.Context())
+		if err == nil {
+			err = stream.Send(&coordv1.RestoreSnapshotRequest{Data: file, FileSize: 1000})
+		}
+		if err == nil {
+			_, err = stream.CloseAndRecv()
+		}
+		wantReason(t, err, coordv1.Reason_REASON_LIMIT)
+		if status.Convert(err).Message() != "restore snapshot: no room for 1000" || n.replica.Index() != before {
+			t.Errorf("the restore got %v after %d entries", err, n.replica.Index()-before)
+		}
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -56,6 +57,12 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 		MachineVersion:       state.Version,
 		LatestMachineVersion: machine.Version,
 		ManualUpgrade:        c.cfg.ManualUpgrade,
+	}
+	if b := c.cfg.Backups.Status(); b.Interval > 0 {
+		out.ScheduledBackups = &coordv1.ScheduledBackups{Interval: durationpb.New(b.Interval), Error: strings.ToValidUTF8(b.Failure, "?")}
+		if !b.Last.IsZero() {
+			out.ScheduledBackups.Age = durationpb.New(time.Since(b.Last))
+		}
 	}
 	stats := engine.Stats()
 	out.Log = &coordv1.Log{

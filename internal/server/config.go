@@ -17,6 +17,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/stats"
 
+	"coordd.dev/internal/backup"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/audit"
 	"coordd.dev/internal/server/keys"
@@ -44,6 +45,12 @@ type Config struct {
 
 	// AwaitRestore refuses sessions and changes until a backup is restored into the cluster.
 	AwaitRestore bool
+
+	// CheckRoom returns an error if the storage of the log cannot take a backup of this size. It may be nil.
+	CheckRoom func(bytes int64) error
+
+	// Backups is the schedule that Status describes. It may be nil.
+	Backups *backup.Schedule
 
 	// ManualUpgrade keeps the cluster at its version of the machine until FinishUpgrade, unless it is new.
 	ManualUpgrade bool

@@ -66,7 +66,7 @@ line.`,
 }
 
 func inspectBackup(a *app.App, name string, from io.Reader) error {
-	h, size, err := backup.Inspect(from)
+	h, size, err := verifyBackup(a, "verifying", from)
 	if err != nil {
 		return readFailure("inspect", name, err)
 	}
@@ -83,6 +83,18 @@ func inspectBackup(a *app.App, name string, from io.Reader) error {
 		t.Row("COORDD", humanize.Quote(v.Version))
 		t.Row("SIZE", humanize.Size(v.Bytes))
 	})
+}
+
+// verifyBackup is backup.Inspect with progress.
+func verifyBackup(a *app.App, verb string, from io.Reader) (backup.Header, int64, error) {
+	p := newProgress(a, verb, 0)
+	defer p.end()
+	if file, ok := from.(*os.File); ok {
+		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+			p.total = info.Size()
+		}
+	}
+	return backup.Inspect(io.TeeReader(from, p))
 }
 
 // backupJSON is a verified backup.
@@ -150,7 +162,8 @@ backup has everything that the cluster confirmed before the command began. You c
 it at any time; clients are not interrupted.
 
 coordctl writes FILE.partial first, and renames it when the backup is complete, verified
-and on disk. --timeout limits how long the cluster may send nothing.
+and on disk. --timeout limits how long the cluster may send nothing. Nodes can also
+write backups on a schedule, with coordd --backup-dir.
 
 Exit codes:
 
@@ -183,7 +196,7 @@ func saveToStdout(ctx context.Context, a *app.App) error {
 		return err
 	}
 	defer done()
-	h, size, err := backup.Inspect(io.TeeReader(r, a.ResultWriter()))
+	h, size, err := verifyBackup(a, "saving", io.TeeReader(r, a.ResultWriter()))
 	if err != nil {
 		return r.failure(stdio, err)
 	}
@@ -202,12 +215,12 @@ func saveToFile(ctx context.Context, a *app.App, path string, force bool) error 
 		return err
 	}
 	defer done()
-	h, size, err := backup.WriteFile(path, func(w io.Writer) error {
-		p := newProgress(a, "saving")
-		defer p.end()
-		_, err := io.Copy(w, io.TeeReader(r, p))
+	verifying := newProgress(a, "verifying", 0)
+	h, size, err := backup.WriteFile(path, func(w io.Writer) (err error) {
+		verifying.total, err = io.Copy(w, io.TeeReader(r, newProgress(a, "saving", 0)))
 		return err
-	})
+	}, verifying)
+	verifying.end()
 	if err != nil {
 		return r.failure(path, err)
 	}

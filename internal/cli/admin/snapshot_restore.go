@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/backup"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
 )
@@ -23,6 +22,7 @@ import (
 const (
 	restoreMessage    = 64 << 10    // bytes in a message
 	minRestoreTimeout = time.Minute // for the cluster to restore the backup, once it has all of it
+	slowestLoad       = 4 << 20     // bytes of the backup for which the cluster gets another second
 )
 
 func snapshotRestoreCommand(a *app.App) *cobra.Command {
@@ -45,14 +45,15 @@ snapshot skip-wait.
 
 A cluster is no longer new once a session was opened. To prevent that before the
 restore, start the nodes with coordd --await-restore. --timeout limits how long the
-cluster may be silent. After it has received the backup, it has at least a minute.
+cluster may be silent. After it has received the backup, it has at least a minute, and
+four more for each GiB.
 
 Exit codes:
 
     0  restored
     1  the file is damaged, or the outcome is unknown
     2  wrong command line
-    5  the cluster is not empty, or its clock is behind that of the backup
+    5  the cluster is not empty, has no room, or its clock is behind that of the backup
     6  no node answers
   124  timeout`,
 		Example: `  coordctl snapshot restore coordd.backup
@@ -120,11 +121,11 @@ func restoreFile(ctx context.Context, a *app.App, path string, gone bool) error 
 		return readFailure("restore", path, err)
 	}
 	defer f.Close()
-	h, size, err := backup.Inspect(f)
+	h, size, err := verifyBackup(a, "verifying", f)
 	if err != nil {
 		return readFailure("restore", path, err)
 	}
-	out, err := sendBackup(ctx, a, "snapshot restore "+humanize.Quote(path), f)
+	out, err := sendBackup(ctx, a, "snapshot restore "+humanize.Quote(path), f, size)
 	if err != nil {
 		return err
 	}
@@ -160,7 +161,7 @@ type restoreJSON struct {
 
 // sendBackup sends a backup to one node after the other, until one knows the leader. A node that does
 // not know it has restored nothing.
-func sendBackup(ctx context.Context, a *app.App, action string, f io.ReadSeeker) (*coordv1.RestoreSnapshotResponse, error) {
+func sendBackup(ctx context.Context, a *app.App, action string, f io.ReadSeeker, size int64) (*coordv1.RestoreSnapshotResponse, error) {
 	n, err := a.OpenNodes()
 	if err != nil {
 		return nil, err
@@ -177,7 +178,7 @@ func sendBackup(ctx context.Context, a *app.App, action string, f io.ReadSeeker)
 		if _, err := f.Seek(0, io.SeekStart); err != nil {
 			return nil, &app.Failure{Action: action, Reason: err.Error(), Code: app.ExitFailed}
 		}
-		out, sent, err := tryRestore(ctx, a, conn, f)
+		out, sent, err := tryRestore(ctx, a, conn, f, size)
 		if err == nil {
 			return out, nil
 		}
@@ -192,7 +193,7 @@ func sendBackup(ctx context.Context, a *app.App, action string, f io.ReadSeeker)
 }
 
 // tryRestore sends a backup to one node. sent reports whether the node may have all of it.
-func tryRestore(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, f io.Reader) (out *coordv1.RestoreSnapshotResponse, sent bool, err error) {
+func tryRestore(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, f io.Reader, size int64) (out *coordv1.RestoreSnapshotResponse, sent bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stall := newStallTimer(time.Duration(a.Timeout), cancel)
@@ -201,7 +202,8 @@ func tryRestore(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, 
 	if err != nil {
 		return nil, false, stallError(ctx, err)
 	}
-	progress := newProgress(a, "restoring")
+	progress := newProgress(a, "restoring", size)
+	defer progress.end()
 	for buf := make([]byte, restoreMessage); ; {
 		n, err := f.Read(buf)
 		if errors.Is(err, io.EOF) {
@@ -213,14 +215,14 @@ func tryRestore(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, 
 		}
 		_, _ = progress.Write(buf[:n]) // never fails
 		stall.start()
-		err = stream.Send(&coordv1.RestoreSnapshotRequest{Data: buf[:n]})
+		err = stream.Send(&coordv1.RestoreSnapshotRequest{Data: buf[:n], FileSize: size})
 		stall.stop()
 		if err != nil {
 			break // CloseAndRecv returns the reason
 		}
 	}
-	progress.end()
-	stall = newStallTimer(max(time.Duration(a.Timeout), minRestoreTimeout), cancel)
+	progress.show("the nodes load the backup")
+	stall = newStallTimer(max(time.Duration(a.Timeout), minRestoreTimeout+time.Duration(size/slowestLoad)*time.Second), cancel)
 	defer stall.stop()
 	out, err = stream.CloseAndRecv()
 	return out, sent, stallError(ctx, err)
@@ -257,21 +259,33 @@ type transferProgress struct {
 	app     *app.App
 	verb    string
 	bytes   int64
+	total   int64 // 0 if it is unknown
 	printed time.Time
 }
 
-func newProgress(a *app.App, verb string) *transferProgress {
-	return &transferProgress{app: a, verb: verb, printed: time.Now()}
+func newProgress(a *app.App, verb string, total int64) *transferProgress {
+	return &transferProgress{app: a, verb: verb, total: total, printed: time.Now()}
 }
 
 // Write counts the bytes.
 func (p *transferProgress) Write(b []byte) (int, error) {
 	p.bytes += int64(len(b))
-	if app.IsTerminal(p.app.Stderr) && time.Since(p.printed) > app.QuietPeriod {
-		fmt.Fprintf(p.app.Stderr, "\rcoordctl: %s: %s\x1b[K", p.verb, humanize.Size(p.bytes))
+	if time.Since(p.printed) > app.QuietPeriod {
+		text := humanize.Size(p.bytes)
+		if p.total > 0 {
+			text += fmt.Sprintf(" of %s, %d%%", humanize.Size(p.total), 100*p.bytes/p.total)
+		}
+		p.show(text)
 		p.printed = time.Now().Add(200*time.Millisecond - app.QuietPeriod)
 	}
 	return len(b), nil
+}
+
+// show replaces the line.
+func (p *transferProgress) show(text string) {
+	if app.IsTerminal(p.app.Stderr) {
+		fmt.Fprintf(p.app.Stderr, "\rcoordctl: %s: %s\x1b[K", p.verb, text)
+	}
 }
 
 // end removes the line.

@@ -27,7 +27,7 @@ func diagnose(nodes []nodeJSON) (result statusJSON) {
 	leader, degraded := "", false
 	for i := range nodes {
 		v := &nodes[i]
-		degraded = degraded || v.isDown()
+		degraded = degraded || v.isDown() || v.BackupError != ""
 		if v.Ready {
 			ready++
 		}
@@ -130,6 +130,8 @@ func (v *nodeJSON) problem() string {
 		return v.label() + " is not ready: " + v.NotReady
 	case v.member != nil && !v.member.GetVoter():
 		return v.label() + " has no vote yet: it gets one when it has caught up"
+	case v.BackupError != "":
+		return "the backups of " + v.label() + " fail: " + humanize.Sanitize(v.BackupError) + "; make room in its --backup-dir, or let it write there"
 	}
 	return ""
 }

@@ -47,6 +47,9 @@ type nodeJSON struct {
 	LatestMachineVersion uint64 `json:"latest_machine_version,omitempty"` // that the node knows
 	ManualUpgrade        bool   `json:"manual_upgrade,omitempty"`
 
+	BackupAge   string `json:"backup_age,omitempty"`   // of the node's last good scheduled backup
+	BackupError string `json:"backup_error,omitempty"` // why its last attempt failed
+
 	Log     *logJSON     `json:"log,omitempty"`
 	Members []memberJSON `json:"members,omitempty"`
 
@@ -108,6 +111,10 @@ func (v *nodeJSON) fill(s *coordv1.StatusResponse) {
 	v.Sessions, v.Holds, v.Waiters = s.GetCounts().GetSessions(), s.GetCounts().GetHolds(), s.GetCounts().GetWaiters()
 	if wait := s.GetSessionsOpenIn(); wait != nil {
 		v.SessionsOpenIn = wait.AsDuration().Round(time.Millisecond).String()
+	}
+	v.BackupError = s.GetScheduledBackups().GetError()
+	if age := s.GetScheduledBackups().GetAge(); age != nil {
+		v.BackupAge = age.AsDuration().Round(time.Second).String()
 	}
 	if l := s.GetLog(); l != nil {
 		index := func(i uint64) string { return strconv.FormatUint(i, 10) }

@@ -230,3 +230,11 @@ func TestPendingUpgrade(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusOfFailingBackups(t *testing.T) {
+	var v nodeJSON
+	v.fill(&coordv1.StatusResponse{NodeName: "n1", Ready: true, ScheduledBackups: &coordv1.ScheduledBackups{Error: "disk full"}})
+	if got := diagnose([]nodeJSON{v}); got.State != stateDegraded || !strings.Contains(got.text(), "the backups of n1 fail: disk full") {
+		t.Errorf("status says %s", got.text())
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
+	"go.etcd.io/etcd/server/v3/storage/datadir"
 	"go.uber.org/zap"
 
 	"coordd.dev/raftstore"
@@ -96,6 +98,9 @@ func Start(cfg Config) (_ *Member, err error) {
 // never have had. It changes the data, so start it on a copy.
 func StartNewCluster(cfg Config) (*Member, error) {
 	cfg.newCluster = true
+	if db, err := os.Stat(datadir.ToBackendFileName(cfg.Dir)); err == nil {
+		cfg.Quota = max(cfg.Quota, DefaultQuota, 2*db.Size()) // the member may have run with any quota
+	}
 	return StartOffline(cfg)
 }
 

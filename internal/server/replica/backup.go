@@ -6,17 +6,15 @@ import (
 	"time"
 
 	"coordd.dev/internal/backup"
-	"coordd.dev/internal/core/machine"
 )
+
+// Loading implements raftstore.Loader.
+func (r *Replica) Loading() bool { return r.State().Restoring }
 
 // WriteBackup writes a backup of the present state. version is that of this coordd, term that of
 // the last entry.
-func (r *Replica) WriteBackup(w io.Writer, version string, term uint64) (backup.Header, error) {
-	return WriteBackup(w, r.Freeze(), version, term)
-}
-
-// WriteBackup writes a backup of a snapshot.
-func WriteBackup(to io.Writer, snapshot *machine.Snapshot, version string, term uint64) (backup.Header, error) {
+func (r *Replica) WriteBackup(to io.Writer, version string, term uint64) (backup.Header, error) {
+	snapshot := r.Freeze()
 	about := snapshot.Info()
 	header := backup.Header{
 		Version:       version,

@@ -1,0 +1,189 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"coordd.dev/internal/durable"
+)
+
+const (
+	retryInterval = 5 * time.Minute // after a failure, unless the interval of the schedule is shorter
+	readyInterval = time.Second     // between two calls of Ready while a backup is due
+
+	// nameLayout begins the name of a scheduled backup, so that the names sort by time.
+	nameLayout = "coordd-20060102T150405Z"
+)
+
+// A ScheduleConfig configures a Schedule. All fields are required.
+type ScheduleConfig struct {
+	Dir      string // created if it is missing
+	Interval time.Duration
+	Keep     int // at least 1
+
+	// NodeID is part of the names of the files. So nodes can share a directory, and a new, empty cluster does
+	// not displace the backups of a lost one.
+	NodeID string
+
+	Ready  func() bool                            // a backup waits until the node has a current state
+	Write  func(context.Context, io.Writer) error // writes a backup
+	Logger *slog.Logger
+}
+
+// A Schedule writes backups into a directory, and deletes its old ones. The directory is all that it stores, so
+// a restart neither delays a backup nor causes one. A nil Schedule does nothing.
+type Schedule struct {
+	cfg    ScheduleConfig
+	status atomic.Pointer[Status]
+}
+
+// A Status describes a Schedule.
+type Status struct {
+	Interval time.Duration // 0 if there is no schedule
+	Last     time.Time     // when the last good backup was taken; zero if there is none
+	Failure  string        // why the last attempt failed, or ""
+}
+
+// NewSchedule returns a Schedule, which does nothing until Run.
+func NewSchedule(cfg ScheduleConfig) *Schedule {
+	s := &Schedule{cfg: cfg}
+	s.status.Store(&Status{Interval: cfg.Interval})
+	return s
+}
+
+// Status returns the present status. It does not block.
+func (s *Schedule) Status() Status {
+	if s == nil {
+		return Status{}
+	}
+	return *s.status.Load()
+}
+
+// Run writes backups until ctx ends. It logs failures, and tries again.
+func (s *Schedule) Run(ctx context.Context) {
+	if s == nil {
+		return
+	}
+	last := s.lastGood(ctx)
+	s.status.Store(&Status{Interval: s.cfg.Interval, Last: last})
+	timer := time.NewTimer(max(0, time.Until(last.Add(s.cfg.Interval))))
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+			timer.Reset(s.attempt(ctx))
+		}
+	}
+}
+
+// attempt tries to write a backup, and returns the time until the next attempt.
+func (s *Schedule) attempt(ctx context.Context) time.Duration {
+	if !s.cfg.Ready() {
+		return readyInterval
+	}
+	began, status := time.Now(), Status{Interval: s.cfg.Interval, Last: s.Status().Last}
+	next := min(s.cfg.Interval, retryInterval)
+	err := s.write(ctx, began)
+	if err == nil {
+		// If only this fails, an early attempt would fill the directory faster.
+		err = removeFiles(s.list(began, ""), s.cfg.Keep)
+		status.Last, next = began, s.cfg.Interval-time.Since(began)
+	}
+	if err != nil && ctx.Err() == nil {
+		status.Failure = err.Error()
+		s.cfg.Logger.Error("the scheduled backup failed: make room in --backup-dir, or let this node write there", "err", err, "next_attempt_in", next)
+	}
+	s.status.Store(&status)
+	return next
+}
+
+func (s *Schedule) write(ctx context.Context, now time.Time) error {
+	if err := durable.MakeDir(s.cfg.Dir); err != nil {
+		return fmt.Errorf("create directory: %w", err)
+	}
+	if _, err := os.ReadDir(s.cfg.Dir); err != nil {
+		return fmt.Errorf("list backups: %w", err)
+	}
+	if err := removeFiles(s.list(now, partialSuffix), 0); err != nil { // of a process that was killed
+		return err
+	}
+	path := filepath.Join(s.cfg.Dir, now.UTC().Format(nameLayout)+s.nameSuffix())
+	header, size, err := WriteFile(path, func(w io.Writer) error { return s.cfg.Write(ctx, w) }, stopWriter(ctx.Err))
+	if err != nil {
+		return err
+	}
+	s.cfg.Logger.Info("wrote a backup", "file", path, "bytes", size, "index", header.Index, "took", time.Since(now))
+	return nil
+}
+
+func (s *Schedule) nameSuffix() string { return "-" + s.cfg.NodeID + ".backup" }
+
+// A scheduledFile is a file that a Schedule has written.
+type scheduledFile struct {
+	path  string
+	taken time.Time
+}
+
+// list returns the files of this schedule whose names end in extension, the newest first. It leaves out those
+// from after now, which a wrong clock has named, because they would take the place of the really newest ones.
+func (s *Schedule) list(now time.Time, extension string) (files []scheduledFile) {
+	entries, _ := os.ReadDir(s.cfg.Dir) // write reports an error
+	for _, e := range slices.Backward(entries) {
+		stamp, own := strings.CutSuffix(e.Name(), s.nameSuffix()+extension)
+		if taken, err := time.Parse(nameLayout, stamp); own && err == nil && e.Type().IsRegular() && !taken.After(now) {
+			files = append(files, scheduledFile{filepath.Join(s.cfg.Dir, e.Name()), taken})
+		}
+	}
+	return files
+}
+
+// removeFiles deletes all files but the first keep, and returns the last error.
+func removeFiles(files []scheduledFile, keep int) (last error) {
+	for _, f := range files[min(keep, len(files)):] {
+		if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			last = fmt.Errorf("delete old backup: %w", err)
+		}
+	}
+	return last
+}
+
+// lastGood returns when the newest intact backup was taken, or the zero time.
+func (s *Schedule) lastGood(ctx context.Context) time.Time {
+	for _, f := range s.list(time.Now(), "") {
+		file, err := os.Open(f.path)
+		if err == nil {
+			_, _, err = Inspect(io.TeeReader(file, stopWriter(ctx.Err)))
+			_ = file.Close() // it was only read
+		}
+		if err == nil {
+			return f.taken
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		s.cfg.Logger.Warn("an earlier backup cannot be used", "file", f.path, "err", err)
+	}
+	return time.Time{}
+}
+
+// A stopWriter discards its input, and fails once its function returns an error.
+type stopWriter func() error
+
+func (stop stopWriter) Write(b []byte) (int, error) {
+	if err := stop(); err != nil {
+		return 0, err
+	}
+	return len(b), nil
+}

@@ -1,0 +1,42 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"coordd.dev/internal/backup"
+)
+
+const minBackupInterval = time.Minute
+
+func (c *Config) backupErrors() (errs []error) {
+	if c.BackupDir == "" {
+		return nil
+	}
+	if c.BackupInterval < minBackupInterval {
+		errs = append(errs, fmt.Errorf("--backup-interval %v: must be at least %v", c.BackupInterval, minBackupInterval))
+	}
+	if c.BackupKeep < 1 {
+		errs = append(errs, fmt.Errorf("--backup-keep %d: must be at least 1", c.BackupKeep))
+	}
+	return errs
+}
+
+// newSchedule returns the schedule of --backup-dir, or nil. Run it only once the node has its server.
+func (n *Node) newSchedule() *backup.Schedule {
+	if n.cfg.BackupDir == "" {
+		return nil
+	}
+	return backup.NewSchedule(backup.ScheduleConfig{
+		Dir: n.cfg.BackupDir, Interval: n.cfg.BackupInterval, Keep: n.cfg.BackupKeep, NodeID: n.identity.NodeID(), Logger: n.logger,
+		Ready: func() bool { return n.health.ready() == nil && !n.replica.Loading() },
+		Write: func(ctx context.Context, w io.Writer) error {
+			if sameFileSystem(n.cfg.BackupDir, n.cfg.DataDir) {
+				w = &reservingWriter{to: w, dataDir: n.cfg.DataDir, reserve: logRoom}
+			}
+			return n.server.Load().WriteBackup(ctx, w)
+		},
+	})
+}

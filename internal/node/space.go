@@ -1,0 +1,63 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"syscall"
+)
+
+// logRoom is the space that the log takes between two snapshots, in bytes.
+const logRoom = 256 << 20
+
+// diskSpace returns the free bytes and the size of the file system with dir. Both are 0 if they are unknown.
+func diskSpace(dir string) (available, size int64) {
+	var disk syscall.Statfs_t
+	if syscall.Statfs(dir, &disk) != nil {
+		return 0, 0
+	}
+	block := int64(disk.Bsize)
+	return int64(disk.Bavail) * block, int64(disk.Blocks) * block //nolint:gosec // no disk has 2^63 bytes
+}
+
+func sameFileSystem(a, b string) bool {
+	var first, second syscall.Stat_t
+	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
+}
+
+// checkRoom returns an error if the restore of a backup of this size would fill the node's disk or etcd,
+// which would stop the cluster.
+func (n *Node) checkRoom(size int64) error {
+	mib := size >> 20 // so that no product overflows
+	if n.cfg.Engine == EngineEtcd {
+		quota, flag := (*n.engine.Load()).Stats().EtcdQuota, "etcd's members with a larger --quota-backend-bytes"
+		if n.cfg.Etcd.embedded() {
+			quota, flag = cmp.Or(n.cfg.Etcd.QuotaBytes, quota), "all nodes with a larger --etcd-quota-bytes"
+		}
+		if need := 3*mib + min(mib, logRoom>>20); quota > 0 && need > quota>>20 {
+			return fmt.Errorf("etcd holds up to three copies of the state, so a backup of %d MiB needs a quota of %d MiB, but it is %d MiB; "+
+				"start %s, or restore into a cluster with --engine raft", mib, need, quota>>20, flag)
+		}
+	}
+	if available, total := diskSpace(n.cfg.DataDir); total > 0 && !n.cfg.usesExternalEtcd() && 2*mib > available>>20 {
+		return fmt.Errorf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free; make room there",
+			mib, 2*mib, n.cfg.Name, available>>20)
+	}
+	return nil
+}
+
+// A reservingWriter writes a backup to the file system that has the node's data. It fails before it takes the
+// space for the log and for the next snapshot, which is as large as the backup, because the node would stop.
+type reservingWriter struct {
+	to      io.Writer
+	dataDir string
+	reserve int64 // bytes; grows with the backup
+}
+
+func (w *reservingWriter) Write(b []byte) (int, error) {
+	w.reserve += int64(len(b))
+	if available, total := diskSpace(w.dataDir); total > 0 && available < w.reserve {
+		return 0, fmt.Errorf("only %d MiB are left on the disk, which the node needs for its log and its next snapshot", available>>20)
+	}
+	return w.to.Write(b)
+}
