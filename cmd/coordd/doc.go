@@ -3,6 +3,7 @@
 //
 //	main.go      the tree of commands, signals, exit codes
 //	serve.go     one node
+//	check.go     the settings of a node, without starting it
 //	dev.go       a whole cluster in one process
 //	snapshot.go  a backup from the data of a stopped node
 //

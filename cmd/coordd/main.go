@@ -97,7 +97,7 @@ func exitCode(err error, stderr io.Writer) int {
 		return exitFailed
 	}
 	logqueue.WriteLast(stderr, fmt.Sprintln("coordd:", err))
-	if _, ok := errors.AsType[*usageError](err); ok || errors.Is(err, node.ErrCredentialsFile) {
+	if _, ok := errors.AsType[*usageError](err); ok || errors.Is(err, node.ErrCredentialsFile) || errors.Is(err, errFaultySettings) {
 		return exitUsage
 	}
 	return exitFailed
@@ -145,7 +145,7 @@ node that keeps its data in ./coordd-data. To try a cluster of three nodes: coor
 		}
 		return &usageError{err}
 	})
-	root.AddCommand(serveCommand(environ), devCommand(program), snapshotCommand(), canICommand(), versionCommand(), manCommand())
+	root.AddCommand(serveCommand(environ), devCommand(program), checkCommand(environ), snapshotCommand(), canICommand(), versionCommand(), manCommand())
 	registerCompletions(root)
 	completion.ImproveScripts(root, "commands, flags and files")
 	return root

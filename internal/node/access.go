@@ -13,6 +13,8 @@ import (
 // ErrCredentialsFile says that a node did not start because its credentials file is missing or wrong.
 var ErrCredentialsFile = errors.New("--credentials-file")
 
+const plainTokensWarning = "clients may send their tokens in plain text, because of --insecure-allow-remote with --credentials-file"
+
 // An access has the rights of clients and the audit log. Either may be nil.
 type access struct {
 	rights *rights.Rights
@@ -32,7 +34,7 @@ func (n *Node) openAccess() (*access, error) {
 			return nil, fmt.Errorf("%w: %w", ErrCredentialsFile, err)
 		}
 		if n.cfg.InsecureAllowRemote {
-			n.logger.Warn("clients may send their tokens in plain text, because of --insecure-allow-remote with --credentials-file")
+			n.logger.Warn(plainTokensWarning)
 		}
 	}
 	if n.cfg.AuditLog != "" {

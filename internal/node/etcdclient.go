@@ -72,6 +72,18 @@ func (c *EtcdConfig) client(endpoints []string, cluster uint64, logger *slog.Log
 	return e, nil
 }
 
+// checkFiles reads the files that a client needs.
+func (c *EtcdConfig) checkFiles() error {
+	var errs [2]error
+	if c.CertFile != "" || c.TrustedCAFile != "" {
+		_, errs[0] = c.tls()
+	}
+	if c.PasswordFile != "" {
+		_, errs[1] = readPassword(c.PasswordFile)
+	}
+	return errors.Join(errs[:]...)
+}
+
 func (c *EtcdConfig) tls() (*tls.Config, error) {
 	conf, err := transport.TLSInfo{CertFile: c.CertFile, KeyFile: c.KeyFile, TrustedCAFile: c.TrustedCAFile}.ClientConfig()
 	if err != nil {

@@ -96,8 +96,8 @@ func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 	}
 	n.engineLogger = slog.New(newLimitedHandler(n.logger.Handler(), n.stopping))
 	var errs [3]error
-	n.clientAddress, errs[0] = advertisedAddress("client", cfg.AdvertiseClient, cfg.ListenClient, ports.Client)
-	n.peerAddress, errs[1] = advertisedAddress("peer", cfg.AdvertisePeer, cfg.ListenPeer, ports.Peer)
+	n.clientAddress, errs[0] = advertisedAddress("client", cfg.AdvertiseClient, cfg.ListenClient, ports.Client.Addr())
+	n.peerAddress, errs[1] = advertisedAddress("peer", cfg.AdvertisePeer, cfg.ListenPeer, ports.Peer.Addr())
 	n.join, errs[2] = peer.ParseJoin(cfg.Join)
 	if err := errors.Join(errs[:]...); err != nil {
 		return nil, fmt.Errorf("configure node: %w", err)

@@ -20,6 +20,8 @@ func (*Node) openEtcd(context.Context) (raftstore.Engine, io.Closer, error) {
 
 func (*Node) readEtcdHistory(context.Context) clusterHistory { return clusterHistory{} }
 
+func (*EtcdConfig) checkFiles() error { return errNoEtcd }
+
 func replayEtcd(context.Context, *peer.StoppedNode, string, string) (*replica.Replica, uint64, error) {
 	return nil, 0, errNoEtcd
 }

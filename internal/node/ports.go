@@ -161,13 +161,13 @@ func refuseConnections(l net.Listener) (stop func()) {
 
 // advertisedAddress returns the address at which others reach a port: the value of its --advertise
 // flag, or else the listen address, with the real port in place of port 0.
-func advertisedAddress(port, advertise, listen string, l net.Listener) (string, error) {
+func advertisedAddress(port, advertise, listen string, opened net.Addr) (string, error) {
 	if advertise != "" {
 		return advertise, nil // Validate has checked it
 	}
 	address := listen
 	if host, number, err := net.SplitHostPort(listen); err == nil && number == "0" {
-		_, number, err := net.SplitHostPort(l.Addr().String())
+		_, number, err := net.SplitHostPort(opened.String())
 		if err != nil {
 			return "", fmt.Errorf("read address of listener: %w", err)
 		}

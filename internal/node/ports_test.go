@@ -72,7 +72,7 @@ func TestAdvertised(t *testing.T) {
 		{"", "0.0.0.0:7601", "", "set --advertise-peer to the host:port"},
 		{"", "[::]:0", "", "set --advertise-peer to the host:port"},
 	} {
-		got, err := advertisedAddress("peer", tt.told, tt.listen, l)
+		got, err := advertisedAddress("peer", tt.told, tt.listen, l.Addr())
 		if got != tt.want || (err != nil) != (tt.fault != "") || err != nil && !strings.Contains(err.Error(), tt.fault) {
 			t.Errorf("%q on %q: %q, %v", tt.told, tt.listen, got, err)
 		}

@@ -38,8 +38,8 @@ type FormConfig struct {
 	Progress func(reason string)
 }
 
-// validate returns an error that says what to change on the command line.
-func (c FormConfig) validate() error {
+// Validate returns an error that says what to change on the command line.
+func (c FormConfig) Validate() error {
 	switch {
 	case len(c.Join) == 0 && c.Expect > 1:
 		return fmt.Errorf("--bootstrap-expect %d without --join: list the peer addresses of all %d nodes "+
@@ -75,7 +75,7 @@ func Form(ctx context.Context, cfg FormConfig) ([]raftstore.Member, error) {
 		return nil, fmt.Errorf("form cluster: the node in directory %s has begun to form a cluster with other nodes: "+
 			"start it with the same --join and --bootstrap-expect again", id.Dir())
 	}
-	if err := cfg.validate(); err != nil {
+	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("form cluster: %w", err)
 	}
 	if len(cfg.Join) == 0 {

@@ -1,0 +1,177 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"coordd.dev/internal/certs"
+	"coordd.dev/internal/node/peer"
+	"coordd.dev/internal/server/rights"
+	"coordd.dev/internal/telemetry"
+)
+
+// expiryWarning is how long before the end of a certificate Check warns, as the alert does.
+const expiryWarning = 14 * 24 * time.Hour
+
+// Findings are the result of [Config.Check].
+type Findings struct {
+	Faults   []error  // the node would not start, or not do what the settings say
+	Warnings []string // the node would work, but perhaps not as intended
+}
+
+// fault adds each error that err has joined. err may be nil.
+func (f *Findings) fault(err error) {
+	if err == nil {
+		return
+	}
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		f.Faults = append(f.Faults, errors.New(line))
+	}
+}
+
+func (f *Findings) warn(format string, args ...any) {
+	f.Warnings = append(f.Warnings, fmt.Sprintf(format, args...))
+}
+
+// Check completes the settings as [Config.Load] does, reads the files that they name, and returns all that is
+// wrong or doubtful. It writes nothing, uses no network, and does not look at the data directory.
+func (c *Config) Check(flags *pflag.FlagSet, environ []string) Findings {
+	warnings, err := mergeSettings(flags, environ)
+	f := Findings{Warnings: warnings}
+	f.fault(errors.Join(err, c.Validate()))
+	clientAddress := f.checkAdvertised("client", c.AdvertiseClient, c.ListenClient)
+	peerAddress := f.checkAdvertised("peer", c.AdvertisePeer, c.ListenPeer)
+	if join, err := peer.ParseJoin(c.Join); err == nil && peerAddress != "" && !c.usesExternalEtcd() {
+		if err := (peer.FormConfig{Address: peerAddress, Join: join, Expect: c.BootstrapExpect}).Validate(); err != nil {
+			f.warn("the node starts only if it belongs to a cluster already: %v", err)
+		}
+	}
+	f.checkPorts(c)
+	f.checkTLS(*c, clientAddress, peerAddress)
+	f.checkCredentials(c)
+	f.checkPaths(c)
+	if c.Engine == EngineEtcd {
+		f.fault(c.Etcd.checkFiles())
+	}
+	if c.BackupDir == "" && (flags.Changed("backup-interval") || flags.Changed("backup-keep")) {
+		f.warn("--backup-interval and --backup-keep have no effect: set --backup-dir to get backups")
+	}
+	return f
+}
+
+// checkAdvertised returns the address at which others would reach a port, or "" if there is none.
+func (f *Findings) checkAdvertised(port, advertise, listen string) string {
+	if _, _, err := net.SplitHostPort(listen); err != nil {
+		return advertise // Validate reports it
+	}
+	address, err := advertisedAddress(port, advertise, listen, &net.TCPAddr{Port: 1}) // any number will do for port 0
+	f.fault(err)
+	return address
+}
+
+// checkPorts finds addresses that could not be opened, whatever else runs on the machine.
+func (f *Findings) checkPorts(c *Config) {
+	type listener struct{ flag, host string }
+	taken := make(map[int][]listener)
+	everywhere := func(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
+	for _, l := range []struct{ flag, address string }{
+		{"--listen-client", c.ListenClient}, {"--listen-peer", c.ListenPeer}, {"--listen-admin", c.ListenAdmin}, {"--listen-redis", c.ListenRedis},
+	} {
+		host, service, err := net.SplitHostPort(l.address)
+		if err != nil {
+			continue // Validate reports it
+		}
+		port, err := net.LookupPort("tcp", service)
+		if err != nil {
+			f.fault(fmt.Errorf("%s %s: the port must be a number up to 65535", l.flag, l.address))
+		}
+		for _, other := range taken[port] {
+			if port != 0 && (host == other.host || everywhere(host) || everywhere(other.host)) {
+				f.fault(fmt.Errorf("%s %s: %s has the same port; choose another one", l.flag, l.address, other.flag))
+			}
+		}
+		taken[port] = append(taken[port], listener{l.flag, host})
+	}
+}
+
+func (f *Findings) checkTLS(c Config, clientAddress, peerAddress string) {
+	// Validate reports flags that are missing.
+	if c.KeyFile == "" {
+		c.CertFile = ""
+	}
+	if c.PeerKeyFile == "" || c.PeerTrustedCAFile == "" {
+		c.PeerCertFile = ""
+	}
+	t, err := c.openTLS(clientAddress, peerAddress, slog.New(slog.DiscardHandler))
+	f.fault(err)
+	f.checkCertificate("--cert-file", t.certificates[telemetry.ClientPort])
+	f.checkCertificate("--peer-cert-file", t.certificates[telemetry.PeerPort])
+}
+
+func (f *Findings) checkCertificate(flag string, source *certs.Source) {
+	if source == nil {
+		return
+	}
+	if err := source.Check(); err != nil {
+		f.warn("%s: %v", flag, err)
+	}
+	switch end := source.Expires().UTC(); {
+	case time.Until(end) <= 0:
+		f.fault(fmt.Errorf("%s: the certificate or its CA expired at %s; renew it", flag, end.Format(time.RFC3339)))
+	case time.Until(end) < expiryWarning:
+		f.warn("%s: the certificate or its CA expires at %s; renew it", flag, end.Format(time.RFC3339))
+	}
+}
+
+func (f *Findings) checkCredentials(c *Config) {
+	if c.CredentialsFile == "" {
+		return
+	}
+	if c.InsecureAllowRemote {
+		f.warn(plainTokensWarning)
+	}
+	r, err := rights.Open(c.CredentialsFile, slog.New(slog.DiscardHandler))
+	if err != nil {
+		for line := range strings.SplitSeq(err.Error(), "\n") {
+			f.fault(fmt.Errorf("%w: %s", ErrCredentialsFile, line))
+		}
+		return
+	}
+	for _, warning := range r.Warnings() {
+		f.warn("%s: %s", c.CredentialsFile, warning)
+	}
+}
+
+// checkPaths checks where the node would write, besides its data directory.
+func (f *Findings) checkPaths(c *Config) {
+	if c.AuditLog != "" && c.AuditLog != "stderr" {
+		if info, err := os.Stat(c.AuditLog); err == nil && info.IsDir() {
+			f.fault(fmt.Errorf("--audit-log %s: must be a file, not a directory", c.AuditLog))
+		} else if !dirExists(filepath.Dir(c.AuditLog)) { // systemd may create it
+			f.warn("--audit-log %s: its directory is missing, and must exist when the node starts", c.AuditLog)
+		}
+	}
+	if c.BackupDir == "" {
+		return
+	}
+	switch info, err := os.Stat(c.BackupDir); {
+	case errors.Is(err, fs.ErrNotExist):
+		f.warn("--backup-dir %s: the directory is missing; create it, unless the node may do that itself", c.BackupDir)
+	case err != nil:
+		f.fault(fmt.Errorf("--backup-dir: %w", err))
+	case !info.IsDir():
+		f.fault(fmt.Errorf("--backup-dir %s: must be a directory", c.BackupDir))
+	}
+	if rel, err := filepath.Rel(c.DataDir, c.BackupDir); err == nil && filepath.IsLocal(rel) {
+		f.warn("--backup-dir %s: the backups would be lost together with --data-dir; choose another disk", c.BackupDir)
+	}
+}
