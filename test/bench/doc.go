@@ -5,6 +5,7 @@
 //	go run ./test/bench -out results               # everything, in about ten minutes
 //	go run ./test/bench -parts pairs -only 'coordd,|etcd'
 //	go run ./test/bench -scale                     # about six minutes, 6 GB of memory and 1 GB of disk
+//	GOMEMLIMIT=3GiB go run ./test/bench -backup 2048   # 10 GB of memory and 30 GB of disk
 //
 // It has these parts:
 //
@@ -32,6 +33,9 @@
 //  3. The time of a restart, after which all locks must still be held.
 //  4. The memory and processor time for 100,000 sessions, and how soon their locks are free after
 //     their process was killed.
+//
+// With -backup, it fills three nodes with values, saves them, restores them into three new nodes, and compares
+// every value. It reports the time and the peak memory of each step. The nodes inherit GOMEMLIMIT and GOGC.
 //
 // A checker verifies that each lock has one holder at a time and that its tokens rise. If not, the
 // exit code is 1.

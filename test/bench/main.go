@@ -27,6 +27,8 @@ type settings struct {
 	dir, out      string
 	coordd, etcd  string // paths of the programs; "" if they are not built yet
 	scale         scaleConfig
+	backupMiB     int
+	engine        string
 }
 
 // A bench is one run of this program.
@@ -91,6 +93,9 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 			return err
 		}
 	}
+	if s.backupMiB > 0 {
+		return errors.Join(b.measureBackup(ctx), b.report.write(s.out))
+	}
 	if s.scale.enabled {
 		b.report.Scale, err = s.scale.run(ctx, b.coordd, b.dir, out)
 		return errors.Join(err, b.report.write(s.out))
@@ -120,6 +125,8 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&s.dir, "dir", ".", "directory for the data of the nodes; its disk is measured")
 	f.StringVar(&s.out, "out", "", "write "+resultsFile+" and "+plotFile+" into this directory")
 	f.StringVar(&s.coordd, "coordd", "", "path of the coordd program; the default is a new build")
+	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
+	f.StringVar(&s.engine, "engine", "raft", "with -backup: the engine of the nodes")
 	s.scale.addFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err

@@ -26,6 +26,7 @@ type report struct {
 	Failover   *failoverReport   `json:"failover,omitempty"`
 	Queue      *queueReport      `json:"queue,omitempty"`
 	Worker     *workerReport     `json:"worker,omitempty"`
+	Backup     []backupStep      `json:"backup,omitempty"`
 	Scale      *scaleReport      `json:"scale,omitempty"`
 
 	RedisPairs    []result         `json:"redis_pairs,omitempty"`
