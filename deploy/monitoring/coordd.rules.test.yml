@@ -375,6 +375,83 @@ tests:
               description: 'The nodes of cluster prod in coordd have run 2 versions of coordd for 6 hours. An upgrade was probably not finished.'
               runbook: 'docs/monitoring.md#coorddversionsdiffer'
 
+  - name: CoorddQuotaHigh
+    interval: 1m
+    input_series:
+      - {series: 'coord_quota_used{job="coordd", cluster="prod", instance="n1:7602", client="principal team-a", resource="maps"}', values: '80x20'}
+      - {series: 'coord_quota_used{job="coordd", cluster="prod", instance="n2:7602", client="principal team-a", resource="maps"}', values: '_x4 80x16'}
+      - {series: 'coord_quota_used{job="coordd", cluster="below", instance="n1:7602", client="principal team-a", resource="maps"}', values: '79x20'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="prod", instance="n1:7602", client="principal team-a", resource="maps"}', values: '100x20'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="prod", instance="n2:7602", client="principal team-a", resource="maps"}', values: '_x4 100x16'}
+      - {series: 'coord_quota_limit{job="coordd", cluster="below", instance="n1:7602", client="principal team-a", resource="maps"}', values: '100x20'}
+    alert_rule_test:
+      - {alertname: CoorddQuotaHigh, eval_time: 4m, exp_alerts: []}
+      - alertname: CoorddQuotaHigh
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, client: principal team-a, resource: maps}
+            exp_annotations:
+              summary: 'coordd cluster prod: "principal team-a" uses 80% of its limit maps'
+              description: 'Calls that add to maps are refused at the limit. Run "coordctl usage": it shows who uses how much, and the command that cleans up.'
+              runbook: 'docs/monitoring.md#coorddquotahigh'
+
+  # The leader of "prod" changes meanwhile.
+  - name: CoorddQueueAlmostFull
+    interval: 1m
+    input_series:
+      - {series: 'coord_queue_depth{job="coordd", cluster="prod", instance="n1:7602", channel="jobs"}', values: '80x2 stale'}
+      - {series: 'coord_queue_depth{job="coordd", cluster="prod", instance="n2:7602", channel="jobs"}', values: '_x4 80x16'}
+      - {series: 'coord_queue_depth{job="coordd", cluster="below", instance="n1:7602", channel="jobs"}', values: '79x20'}
+      - {series: 'coord_queue_capacity{job="coordd", cluster="prod", instance="n1:7602", channel="jobs"}', values: '100x2 stale'}
+      - {series: 'coord_queue_capacity{job="coordd", cluster="prod", instance="n2:7602", channel="jobs"}', values: '_x4 100x16'}
+      - {series: 'coord_queue_capacity{job="coordd", cluster="below", instance="n1:7602", channel="jobs"}', values: '100x20'}
+    alert_rule_test:
+      - {alertname: CoorddQueueAlmostFull, eval_time: 14m, exp_alerts: []}
+      - alertname: CoorddQueueAlmostFull
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: jobs}
+            exp_annotations:
+              summary: 'Channel jobs of coordd cluster prod is 80% full'
+              description: 'Senders wait when jobs is full. Add receivers, or make room with "coordctl send --resize" or "coordctl purge".'
+              runbook: 'docs/monitoring.md#coorddqueuealmostfull'
+
+  # The leader of "prod" changes meanwhile.
+  - name: CoorddQueueElementOld
+    interval: 1m
+    input_series:
+      - {series: 'coord_queue_oldest_age_seconds{job="coordd", cluster="prod", instance="n1:7602", channel="jobs"}', values: '3601x2 stale'}
+      - {series: 'coord_queue_oldest_age_seconds{job="coordd", cluster="prod", instance="n2:7602", channel="jobs"}', values: '_x4 3601x16'}
+      - {series: 'coord_queue_oldest_age_seconds{job="coordd", cluster="below", instance="n1:7602", channel="jobs"}', values: '3600x20'}
+    alert_rule_test:
+      - {alertname: CoorddQueueElementOld, eval_time: 4m, exp_alerts: []}
+      - alertname: CoorddQueueElementOld
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: jobs}
+            exp_annotations:
+              summary: 'An element in channel jobs of coordd cluster prod has waited for 1h 0m 1s'
+              description: 'The receivers of jobs are gone or too slow. "coordctl describe channel" shows them.'
+              runbook: 'docs/monitoring.md#coorddqueueelementold'
+
+  # The leader of "prod" changes meanwhile.
+  - name: CoorddDeadLetters
+    interval: 1m
+    input_series:
+      - {series: 'coord_queue_dead_letters{job="coordd", cluster="prod", instance="n1:7602", channel="jobs.dead"}', values: '1x2 stale'}
+      - {series: 'coord_queue_dead_letters{job="coordd", cluster="prod", instance="n2:7602", channel="jobs.dead"}', values: '_x4 1x16'}
+      - {series: 'coord_queue_dead_letters{job="coordd", cluster="below", instance="n1:7602", channel="jobs.dead"}', values: '0x20'}
+    alert_rule_test:
+      - {alertname: CoorddDeadLetters, eval_time: 14m, exp_alerts: []}
+      - alertname: CoorddDeadLetters
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {cluster: prod, job: coordd, severity: warning, channel: jobs.dead}
+            exp_annotations:
+              summary: 'Channel jobs.dead of coordd cluster prod has dead letters'
+              description: 'Dead letters in jobs.dead: 1. Read them in the console, and send them back with "coordctl redrive".'
+              runbook: 'docs/monitoring.md#coordddeadletters'
+
   # An upgrade restarts three nodes one after the other, and the node of another cluster, each within two
   # minutes. Leadership moves each time, and a node first has to catch up. No alert fires, neither meanwhile
   # nor afterwards.

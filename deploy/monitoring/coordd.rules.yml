@@ -150,6 +150,43 @@ groups:
           description: '{{ $labels.instance }} has refused {{ $value | printf "%.0f" }} connections, streams or calls in 10 minutes because of the limit "{{ $labels.coord_limit }}".'
           runbook: docs/monitoring.md#coorddrefusals
 
+      - alert: CoorddQuotaHigh
+        expr: max by (job, cluster, client, resource) (coord_quota_used / coord_quota_limit) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }}: "{{ $labels.client }}" uses {{ $value | humanizePercentage }} of its limit {{ $labels.resource }}'
+          description: 'Calls that add to {{ $labels.resource }} are refused at the limit. Run "coordctl usage": it shows who uses how much, and the command that cleans up.'
+          runbook: docs/monitoring.md#coorddquotahigh
+
+      # Only the leader reports queues. last_over_time keeps these alerts firing while the leader changes.
+      - alert: CoorddQueueAlmostFull
+        expr: max by (job, cluster, channel) (last_over_time(coord_queue_depth[2m]) / last_over_time(coord_queue_capacity[2m])) >= 0.8
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Channel {{ $labels.channel }} of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} is {{ $value | humanizePercentage }} full'
+          description: 'Senders wait when {{ $labels.channel }} is full. Add receivers, or make room with "coordctl send --resize" or "coordctl purge".'
+          runbook: docs/monitoring.md#coorddqueuealmostfull
+
+      - alert: CoorddQueueElementOld
+        expr: max by (job, cluster, channel) (last_over_time(coord_queue_oldest_age_seconds[2m])) > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'An element in channel {{ $labels.channel }} of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has waited for {{ $value | humanizeDuration }}'
+          description: 'The receivers of {{ $labels.channel }} are gone or too slow. "coordctl describe channel" shows them.'
+          runbook: docs/monitoring.md#coorddqueueelementold
+
+      - alert: CoorddDeadLetters
+        expr: max by (job, cluster, channel) (last_over_time(coord_queue_dead_letters[2m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Channel {{ $labels.channel }} of coordd{{ with $labels.cluster }} cluster {{ . }}{{ end }} has dead letters'
+          description: 'Dead letters in {{ $labels.channel }}: {{ $value }}. Read them in the console, and send them back with "coordctl redrive".'
+          runbook: docs/monitoring.md#coordddeadletters
+
       - alert: CoorddSessionsExpire
         expr: sum by (job, cluster) (increase(coord_sessions_expired_total[10m])) > 20
         for: 1m

@@ -40,7 +40,7 @@ func (n *Node) debugFiles(metrics http.Handler) func(context.Context, *redact.Re
 			{"engine.json", func() []byte { return asJSON(r, n.describeEngine()) }},
 			{"certificates.json", func() []byte { return asJSON(r, n.cfg.describeCertificates()) }},
 			{"machine.json", func() []byte { return asJSON(r, describeMachine(n.cfg.DataDir)) }},
-			{"metrics.txt", func() []byte { return []byte(r.Secrets(scrape(ctx, metrics))) }},
+			{"metrics.txt", func() []byte { return []byte(r.Metrics(scrape(ctx, metrics))) }},
 			{"log.txt", func() []byte { return n.recentLog.text(r) }},
 			{"goroutines.txt", writeStacks},
 			{"heap.pprof", writeHeap},

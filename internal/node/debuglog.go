@@ -88,6 +88,7 @@ func writeLogLine(out *bytes.Buffer, line []byte, r *redact.Redactor) error {
 			aboutCredentials = strings.HasPrefix(value, "credentials file")
 			value = r.Text(value)
 		case key == "client" && strings.Contains(value, " "), // a principal or a host, and not the address of this node
+			key == "principal", key == "detail", // the detail of a warning about usage names a client in free text
 			key == "err" && aboutCredentials: // the error can quote the file
 			value = r.Name(value)
 		default:

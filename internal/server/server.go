@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net"
 	"slices"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/channel"
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
@@ -25,6 +27,7 @@ import (
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/server/stream"
+	"coordd.dev/internal/server/usage"
 	"coordd.dev/internal/telemetry"
 	"coordd.dev/raftstore"
 )
@@ -61,6 +64,7 @@ type Server struct {
 	grpc       *grpc.Server
 	health     healthStatus
 	telemetry  *telemetry.Server
+	queues     usage.QueueCache
 	leadership *replica.Leadership
 	forward    *forwarder
 	renewals   *replica.Renewals
@@ -331,10 +335,15 @@ func (s *Server) UnreachableMembers() int64 { return s.members.Unreachable() }
 // gauges returns the present values for metrics.
 func (s *Server) gauges() telemetry.Gauges {
 	counts := s.cfg.Replica.State().Counts
-	return telemetry.Gauges{
+	g := telemetry.Gauges{
 		Sessions: counts.Sessions,
 		Holds:    counts.Holds,
 		Waiters:  counts.Waiters,
 		Streams:  int64(s.hub.NumStreams()),
+		Quotas:   usage.QuotaMetrics(s.cfg.Replica.Ledger()),
 	}
+	if leadership, _ := s.cfg.Log.Leadership(); leadership.Leading {
+		g.Queues = s.queues.Metrics(func() iter.Seq[channel.Queue] { return s.cfg.Replica.View(false).Queues() })
+	}
+	return g
 }

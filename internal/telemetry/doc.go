@@ -8,8 +8,8 @@
 //
 // Invariants:
 //
-//  1. No attribute of a metric contains text that a user chose, such as the name of an object or a
-//     note. All values are constants of this package, so the number of time series is bounded.
+//  1. Each collection has a bounded number of time series. Only a [Quota] and a [Queue] have a name that
+//     a user chose, and the server passes only a few. All other attributes are constants of this package.
 //  2. A node records what it does itself, such as applying an entry. What happens once in the whole
 //     cluster, such as the end of a wait, is recorded by the leader only. Otherwise every node would
 //     count it.

@@ -47,7 +47,7 @@ func recordAll(t *testing.T) metricdata.ResourceMetrics {
 	reader := sdkmetric.NewManualReader()
 	mp := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 	NewLog(nil, mp).RecordCommit(Entry{})
-	s := NewServer(nil, mp, func() Gauges { return Gauges{} })
+	s := NewServer(nil, mp, func() Gauges { return Gauges{Quotas: []Quota{{}}, Queues: &Queues{Worst: []Queue{{}}}} })
 	s.SetLeading(true)
 	s.RecordWait(core.Lock, Exclusive, Granted, 0)
 	s.RecordHold(core.Lock, Exclusive, Released, 0)

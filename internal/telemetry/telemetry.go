@@ -145,6 +145,9 @@ func indexAttribute(index uint64) attribute.KeyValue {
 type Gauges struct {
 	Sessions, Holds, Waiters int64 // in the state of this node's replica
 	Streams                  int64 // session streams that this node serves
+
+	Quotas []Quota
+	Queues *Queues // nil unless this node leads
 }
 
 // A Server records the metrics and spans of a node. Several goroutines may use it at once.
@@ -209,6 +212,7 @@ func (s *Server) observe(m metric.Meter, read func() Gauges) metric.Registration
 		metric.WithUnit("{stream}"), metric.WithDescription("Session streams that this node serves.")))
 	leading := instrument(m.Int64ObservableGauge("coord.raft.leading",
 		metric.WithUnit("{node}"), metric.WithDescription("1 if this node is the leader, otherwise 0.")))
+	usage, observeUsage := usageGauges(m)
 	return instrument(m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		g := read()
 		o.ObserveInt64(sessions, g.Sessions)
@@ -216,8 +220,9 @@ func (s *Server) observe(m metric.Meter, read func() Gauges) metric.Registration
 		o.ObserveInt64(waiters, g.Waiters)
 		o.ObserveInt64(streams, g.Streams)
 		o.ObserveInt64(leading, oneIf(s.Leading()))
+		observeUsage(o, g)
 		return nil
-	}, sessions, holds, waiters, streams, leading))
+	}, append(usage, sessions, holds, waiters, streams, leading)...))
 }
 
 // Close unregisters the gauges. Afterwards the function passed to NewServer is not called any more.

@@ -126,9 +126,10 @@ func TestMetrics(t *testing.T) {
 	c.UseTLS(source.ClientConfig("127.0.0.1"))
 	must(t, c.Start(ctx))
 
-	// Durations are exported after the first wait and the first hold.
+	// Durations are exported after the first wait and the first hold, and a channel while it has elements.
 	cl, err := client.Dial(ctx, c.Target(), client.WithTLS(source.ClientConfig("127.0.0.1")))
 	must(t, err)
+	must(t, client.NewChan[string](cl, "jobs", 4).SendContext(ctx, "job"))
 	must(t, cl.Mutex("x").Do(ctx, func(context.Context, client.Token) error { return nil }), cl.Close())
 
 	web := http.Client{Transport: &http.Transport{TLSClientConfig: source.ClientConfig("127.0.0.1"), DisableKeepAlives: true}}
@@ -148,6 +149,11 @@ func TestMetrics(t *testing.T) {
 			if name != "up" && !regexp.MustCompile(`(?m)^`+name+`[ {]`).Match(body) {
 				t.Errorf("a node has no metric %s, which this query needs: %s", name, query)
 			}
+		}
+	}
+	for _, line := range []string{`coord_quota_used{client="cluster",resource="channels"} 1`, `coord_queue_capacity{channel="jobs"} 4`} {
+		if !strings.Contains(string(body), "\n"+line+"\n") {
+			t.Errorf("the metrics lack %s", line)
 		}
 	}
 	promtool(t, string(body), "check", "metrics")

@@ -23,6 +23,7 @@ var (
 	userinfo = regexp.MustCompile(`(://)[^/\s"'@]+@`)
 	bearer   = regexp.MustCompile(`(?i)\b(bearer|basic) +[-A-Za-z0-9._~+/=]+`)
 	quoted   = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	label    = regexp.MustCompile(`\w+=` + quoted.String())
 	word     = regexp.MustCompile(`[^\s"'(),;=\[\]{}]+`)
 )
 
@@ -101,4 +102,19 @@ func (r *Redactor) Text(text string) string {
 		}
 		return s
 	})
+}
+
+// Metrics returns metrics in the text format of Prometheus without secrets, and without the names in their labels.
+func (r *Redactor) Metrics(text string) string {
+	if !r.keepNames {
+		unescape := strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\n`, "\n")
+		text = label.ReplaceAllStringFunc(text, func(s string) string {
+			key, value, _ := strings.Cut(s[:len(s)-1], `="`)
+			if key == "channel" || key == "client" && value != "cluster" {
+				return key + `="` + r.Name(unescape.Replace(value)) + `"`
+			}
+			return s
+		})
+	}
+	return r.Secrets(text)
 }

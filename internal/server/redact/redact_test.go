@@ -1,6 +1,7 @@
 package redact_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -36,5 +37,16 @@ func TestKeepNames(t *testing.T) {
 	r.AddSecrets("hunter2")
 	if got := r.Text(`lock "orders/42" of hunter2`) + r.Name("orders/42"); got != `lock "orders/42" of (hidden)orders/42` {
 		t.Errorf("%q", got)
+	}
+}
+
+func TestMetrics(t *testing.T) {
+	const format = `a{client="cluster"} 1` + "\n" + `a{client="%s",resource="maps"} 1` + "\n" + `b{channel="%s"} 2`
+	text, r := fmt.Sprintf(format, "principal a", `x\",y=\"z\\`), redact.New(nil, false)
+	if got, want := r.Metrics(text), fmt.Sprintf(format, r.Name("principal a"), r.Name(`x",y="z\`)); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	if got := redact.New(nil, true).Metrics(text); got != text {
+		t.Errorf("with names: got %s, want %s", got, text)
 	}
 }

@@ -1,0 +1,106 @@
+package usage
+
+import (
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"coordd.dev/channel"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/telemetry"
+)
+
+const (
+	// maxRanked is how many clients the metrics name for each resource, and how many channels for each measure.
+	maxRanked = 5
+
+	// After it has read the queues, a node pauses for minQueuePause, or for queuePauseFactor times as long as it took.
+	minQueuePause    = 15 * time.Second
+	queuePauseFactor = 100
+)
+
+// A ranking has the maxRanked items with the highest scores above 0, the highest first. Of equal ones it keeps
+// the earliest, so that an unchanged state gives the same time series.
+type ranking[T any] []scored[T]
+
+type scored[T any] struct {
+	item  T
+	score float64
+}
+
+func (r ranking[T]) with(item T, score float64) ranking[T] {
+	at := len(r)
+	for at > 0 && r[at-1].score < score {
+		at--
+	}
+	if score <= 0 || at == maxRanked {
+		return r
+	}
+	return slices.Insert(r[:min(len(r), maxRanked-1)], at, scored[T]{item, score})
+}
+
+// QuotaMetrics returns, for each resource, the usage of the cluster and of the clients that are nearest to their quotas.
+func QuotaMetrics(l *quota.Ledger) (all []telemetry.Quota) {
+	var nearest [len(quota.Amounts{})]ranking[quota.Usage]
+	if l.HasReserve() { // without one, the only client has the numbers of the cluster
+		for _, c := range l.Clients() {
+			for r := range quota.Resources() {
+				u := l.Usage(c, r)
+				nearest[r] = nearest[r].with(u, u.Fraction())
+			}
+		}
+	}
+	add := func(u quota.Usage) {
+		all = append(all, telemetry.Quota{Client: Name(u.Client), Resource: u.Resource.String(), Used: u.Used, Limit: u.Limit})
+	}
+	for r := range quota.Resources() {
+		add(l.Usage(quota.Cluster, r))
+		for _, s := range nearest[r] {
+			add(s.item)
+		}
+	}
+	return all
+}
+
+// A QueueCache keeps the metrics of queues, so that the number of scrapes does not decide how often a node reads all
+// elements. The zero value is ready, and several goroutines may use it at once.
+type QueueCache struct {
+	mu      sync.Mutex
+	metrics *telemetry.Queues
+	expires time.Time
+}
+
+// Metrics returns the metrics, which the caller must not change. It calls read if they are too old.
+func (c *QueueCache) Metrics(read func() iter.Seq[channel.Queue]) *telemetry.Queues {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if start := time.Now(); !start.Before(c.expires) {
+		c.metrics = queueMetrics(read(), start)
+		c.expires = start.Add(max(minQueuePause, queuePauseFactor*time.Since(start)))
+	}
+	return c.metrics
+}
+
+func queueMetrics(queues iter.Seq[channel.Queue], now time.Time) *telemetry.Queues {
+	out := &telemetry.Queues{}
+	var byDepth, byShare, byAge, byDeadLetters ranking[telemetry.Queue]
+	for c := range queues {
+		q := telemetry.Queue{Channel: c.Name, Depth: c.Elements + c.DeadLetters, Capacity: c.Capacity, DeadLetters: c.DeadLetters}
+		if c.Oldest != 0 {
+			q.OldestAge = max(0, now.Sub(time.UnixMilli(c.Oldest))) // the clock of an earlier leader may have been ahead
+		}
+		out.Depth += q.Depth
+		out.DeadLetters += q.DeadLetters
+		byDepth = byDepth.with(q, float64(q.Depth))
+		byShare = byShare.with(q, float64(q.Depth)/float64(max(q.Capacity, 1)))
+		byAge = byAge.with(q, q.OldestAge.Seconds())
+		byDeadLetters = byDeadLetters.with(q, float64(q.DeadLetters))
+	}
+	for _, s := range slices.Concat(byDepth, byShare, byAge, byDeadLetters) {
+		if !slices.Contains(out.Worst, s.item) {
+			out.Worst = append(out.Worst, s.item)
+		}
+	}
+	return out
+}
