@@ -139,7 +139,7 @@ func (s *shutdown) checkHold(lost bool) {
 // commandEnded handles the end of the command. It returns true if there is nothing else to wait for.
 func (s *shutdown) commandEnded() (over bool) {
 	c := s.child
-	if c.Adopts && c.Empty {
+	if c.Adopts && c.Empty && s.Grace == nil { // with a grace period, a TERM that came just before a success counts too
 		if c.ExitStatus() != 0 { // a service manager may have signalled both
 			c.stopping = slices.ContainsFunc(takeSignals(s.Signals), AsksToEnd) || c.stopping
 		}
