@@ -39,6 +39,23 @@ const (
 	tagRedriveLetter
 )
 
+// flagClient is added to the tag of an Attach or an Open if its client follows the tag.
+const flagClient = 1 << 7
+
+func appendTag(b []byte, tag byte, c quota.Client) []byte {
+	if c == quota.Nobody {
+		return append(b, tag)
+	}
+	return c.Append(append(b, tag|flagClient))
+}
+
+func decodeClient(tag byte, d *wire.Decoder) quota.Client {
+	if tag&flagClient == 0 {
+		return quota.Nobody
+	}
+	return quota.Client(d.Text())
+}
+
 const maxUint = 1<<64 - 1
 
 // AppendCommand appends the encoding of a command.
@@ -53,7 +70,7 @@ func AppendCommand(b []byte, c Command) []byte {
 	case *EndPlaces:
 		return appendSessions(append(b, tagEndPlaces), c.Sessions)
 	case *Attach:
-		return appendAttach(append(b, tagAttach), c)
+		return appendAttach(appendTag(b, tagAttach, c.Client), c)
 	case *Frame:
 		b = append(b, tagFrame)
 		b = wire.AppendUint(b, c.Session)
@@ -72,9 +89,9 @@ func AppendCommand(b []byte, c Command) []byte {
 	case *Sessions:
 		return append(b, tagSessions)
 	case *Open:
-		b = append(b, tagOpen)
+		b = appendTag(b, tagOpen, c.Client)
 		b = append(b, c.Secret[:]...)
-		return c.Client.AppendOwner(wire.AppendString(wire.AppendInt(b, c.TTL), c.Metadata))
+		return wire.AppendString(wire.AppendInt(b, c.TTL), c.Metadata)
 	case *Call:
 		b = append(b, tagCall)
 		b = wire.AppendUint(b, c.Session)
@@ -130,7 +147,7 @@ func appendAttach(b []byte, c *Attach) []byte {
 	b = wire.AppendInt(b, c.TTL)
 	b = wire.AppendString(b, c.Metadata)
 	b = wire.AppendUint(b, c.Replaces)
-	return c.Client.AppendOwner(append(b, c.ReplacesSecret[:]...))
+	return append(b, c.ReplacesSecret[:]...)
 }
 
 func appendRanges(b []byte, ranges []Range) []byte {
@@ -210,18 +227,18 @@ func decodeCommand(tag byte, d *wire.Decoder) Command {
 		return &Renew{Sessions: decodeSessions(d)}
 	case tagEndPlaces:
 		return &EndPlaces{Sessions: decodeSessions(d)}
-	case tagAttach:
-		return decodeAttach(d)
+	case tagAttach, tagAttach | flagClient:
+		return decodeAttach(tag, d)
 	case tagRevoke:
 		return &Revoke{Session: core.SessionID(d.Uint(maxUint)), Now: d.Bool()}
 	case tagRevokeHold:
 		return &RevokeHold{Hold: core.DecodeID(d), On: core.DecodeObject(d), Now: d.Bool()}
 	case tagSessions:
 		return &Sessions{}
-	case tagOpen:
-		c := &Open{}
+	case tagOpen, tagOpen | flagClient:
+		c := &Open{Client: decodeClient(tag, d)}
 		d.Fill(c.Secret[:])
-		c.TTL, c.Metadata, c.Client = d.Int(), d.String(), quota.Client(d.Optional())
+		c.TTL, c.Metadata = d.Int(), d.String()
 		return c
 	case tagCall:
 		c := &Call{Session: core.SessionID(d.Uint(maxUint))}
@@ -267,8 +284,8 @@ func decodeSessions(d *wire.Decoder) []core.SessionID {
 	return sessions
 }
 
-func decodeAttach(d *wire.Decoder) *Attach {
-	c := &Attach{Session: core.SessionID(d.Uint(maxUint))}
+func decodeAttach(tag byte, d *wire.Decoder) *Attach {
+	c := &Attach{Client: decodeClient(tag, d), Session: core.SessionID(d.Uint(maxUint))}
 	d.Fill(c.Secret[:])
 	c.Instance = d.Uint(maxUint)
 	c.Epoch = d.Uint(maxUint)
@@ -277,7 +294,6 @@ func decodeAttach(d *wire.Decoder) *Attach {
 	c.Metadata = d.String()
 	c.Replaces = core.SessionID(d.Uint(maxUint))
 	d.Fill(c.ReplacesSecret[:])
-	c.Client = quota.Client(d.Optional())
 	return c
 }
 

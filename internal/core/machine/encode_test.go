@@ -23,7 +23,7 @@ import (
 // sampleCommands returns every command and every op, with every field set.
 func sampleCommands() []machine.Command {
 	return slices.Concat(sessionCommands(), latchCommands(), channelCommands(), condCommands(), restoreSampleCommands(), versionCommands(), refuseCommands(),
-		[]machine.Command{&machine.WallTime{Now: restoreTime}}, version6Commands(), keyCommands(), revokeCommands())
+		[]machine.Command{&machine.WallTime{Now: restoreTime}}, version6Commands(), keyCommands(), revokeCommands(), quotaCommands())
 }
 
 func refuseCommands() []machine.Command {

@@ -20,7 +20,7 @@ func (h *history) drawOpenUnary() machine.Command {
 	c := &fakeCaller{}
 	c.secret[0] = byte(1 + h.intn(200))
 	h.openingCallers = append(h.openingCallers, c)
-	o := &machine.Open{Secret: c.secret, TTL: (500 + int64(h.intn(8000))) * ms, Metadata: fmt.Sprint("caller-", h.intn(9))}
+	o := &machine.Open{Secret: c.secret, TTL: (500 + int64(h.intn(8000))) * ms, Metadata: fmt.Sprint("caller-", h.intn(9)), Client: teamA}
 	if h.intn(40) == 0 {
 		o.TTL = 1
 	}

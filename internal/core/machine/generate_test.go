@@ -7,6 +7,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/quota"
 )
 
 // The clients of a history draw random commands. Most are plausible, and some must be refused.
@@ -57,6 +58,7 @@ func (h *history) drawOpen() machine.Command {
 	c := &fakeClient{instance: uint64(1 + h.intn(2)), epoch: 1, ttl: (500 + int64(h.intn(3000))) * ms}
 	c.secret[0] = byte(h.intn(200))
 	a := &machine.Attach{Secret: c.secret, Instance: c.instance, Epoch: c.epoch, TTL: c.ttl, Metadata: fmt.Sprint("host-", h.intn(9))}
+	a.Client = []quota.Client{teamA, teamB, quota.Nobody}[h.index%3]
 	if old := h.anyClient(); old != nil && old.id != 0 && h.intn(2) == 0 {
 		a.Replaces, a.ReplacesSecret, a.Instance = old.id, old.secret, old.instance
 		c.instance, c.epoch = old.instance, old.epoch+1

@@ -32,6 +32,8 @@ type history struct {
 
 	channelShare int   // one of this number of waits and ops is about channels; 0 is none
 	focus        focus // 0 if no op needs version 6
+
+	afterEntry func(increment int64, commands []machine.Command) // or nil
 }
 
 // A fakeClient knows enough of a session to send plausible frames.
@@ -161,6 +163,9 @@ func (h *history) apply(increment int64, commands ...machine.Command) {
 	}
 	h.updateClients(results, events)
 	h.checkSnapshots()
+	if h.afterEntry != nil {
+		h.afterEntry(increment, commands)
+	}
 }
 
 func (h *history) compare(results []any, commands []machine.Command, events []machine.Event) {

@@ -71,8 +71,8 @@ type Quota struct {
 	Admin  bool    // the cluster's limit of sessions does not apply
 }
 
-// Append appends the encoding of the quota: pairs of a resource and its limit, so that later versions can add resources.
-// It must be the last field of its record.
+// Append appends the encoding of the quota: pairs of a resource and its limit, so that later versions can add
+// resources, and then 0.
 func (q Quota) Append(b []byte) []byte {
 	b = wire.AppendBool(b, q.Admin)
 	for r := range Resources() {
@@ -80,18 +80,16 @@ func (q Quota) Append(b []byte) []byte {
 			b = wire.AppendInt(wire.AppendUint(b, r), q.Limits[r])
 		}
 	}
-	return b
+	return append(b, 0)
 }
 
 // DecodeQuota decodes a quota.
 func DecodeQuota(d *wire.Decoder) Quota {
 	q := Quota{Admin: d.Bool()}
-	for last := Resource(0); d.More(); {
-		r, limit := decodeResource(d), d.Int()
-		if r <= last || limit < 1 || limit > r.Max() {
+	for last, r := Resource(0), decodeResource(d); r != 0; last, r = r, decodeResource(d) {
+		if q.Limits[r] = d.Int(); r <= last || q.Limits[r] < 1 || q.Limits[r] > r.Max() {
 			d.Fail("invalid quota")
 		}
-		q.Limits[r], last = limit, r
 	}
 	return q
 }
