@@ -63,21 +63,26 @@ func (s *usageService) GetUsage(ctx context.Context, req *coordv1.GetUsageReques
 	if err != nil {
 		return nil, err
 	}
-	ledger, seesAll := s.cfg.Replica.Ledger(), s.admission.SeesAllClients(ctx)
-	own, clients := quota.Principal(admission.PrincipalOf(ctx)), ledger.Clients()
-	if named != quota.Nobody { // package admission has checked the right to it
-		clients = []quota.Client{named}
-	} else if !seesAll {
-		clients = []quota.Client{own}
+	view := s.cfg.Replica.View(false)
+	ledger, seesAll := view.Ledger(), s.admission.SeesAllClients(ctx)
+	own, shown := quota.Principal(admission.PrincipalOf(ctx)), named
+	if !seesAll { // package admission has refused any other name
+		shown = own
+	}
+	clients := []quota.Client{shown}
+	if shown == quota.Nobody {
+		clients = ledger.Clients()
 	}
 	out := usage.Report(ledger, clients, seesAll)
+	out.Warnings = append(out.Warnings, s.admission.NodeWarnings(shown)...)
+	out.Warnings = out.Warnings[:min(len(out.Warnings), usage.MaxWarnings)]
 	if !req.GetByPrefix() {
 		return out, nil
 	}
 	prefix := protocol.Clip(req.GetPrefix(), core.MaxName)
 	readable := s.admission.ReadableKinds(ctx, prefix)
 	return out, s.scan(ctx, func() {
-		out.Prefixes, out.MorePrefixes = usage.ByPrefix(s.cfg.Replica.View(false), prefix, func(c quota.Charge) bool {
+		out.Prefixes, out.MorePrefixes = usage.ByPrefix(view, prefix, func(c quota.Charge) bool {
 			return (named == quota.Nobody || c.Client == named) && (c.Client == own || slices.Contains(readable, c.On.Kind))
 		})
 	})

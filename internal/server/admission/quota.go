@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path"
+	"slices"
 	"sync"
 	"time"
 
@@ -182,6 +183,26 @@ func (q *quotaTable) refuse(client quota.Client, limit telemetry.Limit) {
 			"streams", has.open[usageStreams], "calls", has.open[usageCalls], "watches", has.open[usageWatches], "refused", q.refused)
 		q.warned, q.refused = now, 0
 	}
+}
+
+// NodeWarnings returns a sentence for each quota at this node of which a client uses 80%. It looks only at one client,
+// unless that is quota.Nobody.
+func (c *Controller) NodeWarnings(only quota.Client) (warnings []string) {
+	q := c.quotas
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	limits := [...]int{usageStreams: q.quota.Streams, usageCalls: q.quota.Calls, usageWatches: q.quota.Watches, usageWide: q.quota.Wide}
+	units := [...]string{usageStreams: "streams", usageCalls: "calls under way", usageWatches: "watches", usageWide: "watches of more than one object"}
+	for client, has := range q.usages {
+		for kind, limit := range limits {
+			u := quota.Usage{Used: int64(has.open[kind]), Limit: int64(limit)}
+			if u.IsHigh() && (only == quota.Nobody || only == client) {
+				warnings = append(warnings, fmt.Sprintf("%s has %d of %d %s at one node; find its programs with `coordctl session ls`", client, u.Used, limit, units[kind]))
+			}
+		}
+	}
+	slices.Sort(warnings)
+	return warnings
 }
 
 // LimitCall counts a unary call until leave is called, or refuses it. Renewals and releases are not

@@ -13,7 +13,7 @@ import (
 // Limits of a report.
 const (
 	maxRows     = 200 // of clients, and of prefixes
-	maxWarnings = 20
+	MaxWarnings = 20
 	maxPrefixes = 10_000 // that are told apart
 )
 
@@ -49,7 +49,7 @@ func Report(l *quota.Ledger, clients []quota.Client, seesAll bool) *coordv1.GetU
 	if !seesAll {
 		l = nil
 	}
-	for _, u := range high[:min(len(high), maxWarnings)] {
+	for _, u := range high[:min(len(high), MaxWarnings)] {
 		out.Warnings = append(out.Warnings, Explain(u, l))
 	}
 	return out

@@ -65,6 +65,8 @@ func advice(u quota.Usage) string {
 	switch kind := u.Resource.Kind(); {
 	case u.Resource == quota.ChannelBytes:
 		return see + "`coordctl purge --prefix PREFIX`"
+	case u.Resource == quota.WaitGroups:
+		return "finish open tasks or revoke their sessions; then " + see + "`coordctl delete waitgroup --prefix PREFIX`"
 	case kind != 0:
 		return see + "`coordctl delete " + kind.String() + " --prefix PREFIX`"
 	case flag == "":
