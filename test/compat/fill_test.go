@@ -35,6 +35,7 @@ type api struct {
 	maps       coordv1.MapServiceClient
 	selects    coordv1.SelectServiceClient
 	inspect    coordv1.InspectServiceClient
+	usage      coordv1.UsageServiceClient
 	limiters   coordv1.LimiterServiceClient
 	cluster    coordv1.ClusterServiceClient
 	objects    coordv1.ObjectServiceClient
@@ -53,7 +54,7 @@ func dial(t *testing.T, address string) *api {
 		t, ctx, coordv1.NewSessionServiceClient(cc), coordv1.NewLockServiceClient(cc), coordv1.NewSemaphoreServiceClient(cc),
 		coordv1.NewElectionServiceClient(cc), coordv1.NewChannelServiceClient(cc), coordv1.NewWaitGroupServiceClient(cc),
 		coordv1.NewOnceServiceClient(cc), coordv1.NewCondServiceClient(cc), coordv1.NewMapServiceClient(cc),
-		coordv1.NewSelectServiceClient(cc), coordv1.NewInspectServiceClient(cc), coordv1.NewLimiterServiceClient(cc),
+		coordv1.NewSelectServiceClient(cc), coordv1.NewInspectServiceClient(cc), coordv1.NewUsageServiceClient(cc), coordv1.NewLimiterServiceClient(cc),
 		coordv1.NewClusterServiceClient(cc), coordv1.NewObjectServiceClient(cc),
 	}
 }

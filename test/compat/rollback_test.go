@@ -35,6 +35,7 @@ func TestUpgradeTakenBack(t *testing.T) {
 
 			u.replaceAll(coordd, r.machine)
 			u.wantOutput(coordctl, "status", 0, "coordctl upgrade finish")
+			u.wantOldUsage()
 			u.wantFeatures()
 			u.awaitSnapshots(first)
 			a := u.leaderAPI()
@@ -48,6 +49,7 @@ func TestUpgradeTakenBack(t *testing.T) {
 			u.awaitVersion(machine.Version)
 			u.wantOutput(coordctl, "upgrade finish", 0, "already uses")
 			u.awaitSameState()
+			u.wantOldUsage()
 			checkHolds()
 			u.leaderAPI().useSessions(first, second)
 		})
@@ -75,6 +77,31 @@ func (u *upgrade) replaceAll(binary string, version uint64) {
 	}
 	if diff := cmp.Diff(before, objects()); diff != "" {
 		u.t.Errorf("the objects have changed (-before +after):\n%s", diff)
+	}
+}
+
+// wantOldUsage checks that what the old program has stored counts to no principal, and that the prefixes add up to it.
+func (u *upgrade) wantOldUsage() {
+	u.t.Helper()
+	a := u.leaderAPI()
+	report := must(a, a.usage.GetUsage, &coordv1.GetUsageRequest{ByPrefix: true})
+	unowned, byPrefix := map[string]int64{}, map[string]int64{}
+	for _, c := range report.GetClients() {
+		for _, r := range c.GetResources() {
+			if c.GetName() == "no principal" {
+				unowned[r.GetResource()] = r.GetUsed()
+			}
+		}
+	}
+	for _, p := range report.GetPrefixes() {
+		for _, r := range p.GetResources() {
+			byPrefix[r.GetResource()] += r.GetUsed()
+		}
+	}
+	for r := range strings.FieldsSeq("redis_keys holds leaderships waits semaphores limiters waitgroups onces once_bytes maps map_bytes channels channel_bytes") {
+		if unowned[r] == 0 || byPrefix[r] != unowned[r] {
+			u.t.Errorf("%d %s count to no principal, and %d to prefixes", unowned[r], r, byPrefix[r])
+		}
 	}
 }
 
