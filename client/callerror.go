@@ -27,11 +27,11 @@ import (
 // the client.
 
 const (
-	metaLeader  = "leader"
-	metaNodes   = "nodes"
-	metaLimit   = "limit"
-	metaRevoked = "revoked"
-	metaIndex   = "index"
+	metaLeader   = "leader"
+	metaNodes    = "nodes"
+	metaResource = "resource"
+	metaRevoked  = "revoked"
+	metaIndex    = "index"
 )
 
 // A callError is an error of a gRPC call or stream.

@@ -79,7 +79,7 @@ func (l *Limiter) Allow() bool { return l.AllowN(1) }
 // these cases apart.
 func (l *Limiter) AllowN(n int) bool {
 	err := l.followBucket(func(l *Limiter) error { return l.AllowContext(context.Background(), n) })
-	return !errors.Is(err, ErrUnknown) && !isOutOfReach(err) && trySucceeded(err)
+	return !errors.Is(err, ErrUnknown) && !isOutOfReach(err) && l.session.trySucceeded(err)
 }
 
 // AllowContext is like AllowN, but returns an error: a [*BusyError] if it would have to wait, and

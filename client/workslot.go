@@ -43,7 +43,6 @@ func (s *slot[T]) serve() {
 				s.pace.failed(1) // the error does not tell the attempt
 			}
 		case errors.Is(err, ErrLimit):
-			s.session.warnOnce("a worker waits, because the cluster is at a limit", "err", err)
 			s.session.conn.pause(s.taking, b, err)
 		case errors.Is(err, ErrClientClosed): // Shutdown has its own grace period
 			s.failure.CompareAndSwap(nil, new(err))

@@ -13,7 +13,7 @@ import (
 // DialError returns the failure to open a session. If client.Dial had the time to find out, its error
 // names the nodes that it asked and what was wrong with each.
 func DialError(action string, targets []string, err error, limit time.Duration, code int) *Failure {
-	if (errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrWrongCluster)) && code == ExitUnavailable {
+	if (errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrWrongCluster) || errors.Is(err, client.ErrLimit)) && code == ExitUnavailable {
 		code = ExitRefused
 	}
 	message := err.Error()

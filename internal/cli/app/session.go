@@ -3,6 +3,8 @@ package app
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"time"
@@ -45,9 +47,27 @@ func (a *App) dialSession(ctx context.Context, action string, targets []string) 
 func (a *App) DialOptions(name string, more ...client.Option) []client.Option {
 	opts := append([]client.Option{
 		client.WithName(strings.ToValidUTF8(name, "\uFFFD")),
-		client.WithLogger(slog.New(slog.DiscardHandler)),
+		client.WithLogger(slog.New(limitLog{slog.DiscardHandler, a.Stderr})),
 	}, more...)
 	return append(opts, a.connectionOptions()...)
+}
+
+// A limitLog discards the log of a client, except that it waits because of a limit. That happens when a quota
+// refuses to replace a lost session.
+type limitLog struct {
+	slog.Handler
+	stderr io.Writer
+}
+
+func (limitLog) Enabled(_ context.Context, level slog.Level) bool { return level >= slog.LevelWarn }
+
+func (l limitLog) Handle(_ context.Context, r slog.Record) error {
+	for attr := range r.Attrs {
+		if err, ok := attr.Value.Any().(error); ok && errors.Is(err, client.ErrLimit) {
+			fmt.Fprintln(l.stderr, "coordctl: waiting, because a limit is reached: "+humanize.Sanitize(trimMethodName(err.Error())))
+		}
+	}
+	return nil
 }
 
 // WithAnswerTimeout returns a context with the limit of --timeout, for calls that do not wait for other
