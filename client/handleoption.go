@@ -35,15 +35,16 @@ func kinds(all ...Kind) (set kindSet) {
 }
 
 type handleConfig struct {
-	note     string
-	delay    time.Duration
-	priority int
-	codec    Codec // nil is JSON
-	group    string
-	minHold  time.Duration
-	keep     time.Duration
-	grace    time.Duration
-	hasGrace bool
+	note        string
+	delay       time.Duration
+	priority    int
+	codec       Codec // nil is JSON
+	group       string
+	minHold     time.Duration
+	keep        time.Duration
+	idleTimeout time.Duration
+	grace       time.Duration
+	hasGrace    bool
 }
 
 // handleOptions returns the configuration of a handle of the given kind.
@@ -111,6 +112,24 @@ func WithMinHold(d time.Duration) HandleOption {
 // The maximum is 3,660 days, and the default of 0 keeps the once until [Client.Delete].
 func WithKeep(d time.Duration) HandleOption {
 	return handleOption{"WithKeep", kinds(KindOnce), func(c *handleConfig) { c.keep = d }}
+}
+
+// WithIdleTimeout makes the cluster delete a [Semaphore], or a [Map] with its entries, when nobody has used it
+// for d. Use it if you make one for each customer or request. Holding, waiting, reading and writing count as
+// use; [Map.Watch] and [Map.LoadStale] do not. d is from 1 s to 3,660 days, and the default of 0 keeps the
+// object until [Client.Delete].
+//
+// What counts is the option of the handle that creates the object. [Semaphore.Resize] removes the timeout.
+// All semaphores of a [Select] must have the same d.
+func WithIdleTimeout(d time.Duration) HandleOption {
+	return handleOption{"WithIdleTimeout", kinds(KindSemaphore, KindMap), func(c *handleConfig) { c.idleTimeout = d }}
+}
+
+func checkIdleTimeout(d time.Duration) error {
+	if d != 0 && (d < core.MinIdleTimeout || d > core.MaxKeep) {
+		return fmt.Errorf("%w: idle timeout %v is not within %v to %s", ErrInvalid, d, core.MinIdleTimeout, formatDuration(core.MaxKeep))
+	}
+	return nil
 }
 
 // checkWaitOptions returns an error if WithGroup, WithMinHold or WithKeep is invalid for a kind.

@@ -63,6 +63,12 @@ def test_permits_have_different_slots(client, name):
         assert {a.slot, b.slot, c.slot} == {0, 1, 2}
 
 
+def test_an_idle_semaphore_vanishes(client, operator, name):
+    with client.semaphore(name, idle_timeout=1):
+        assert operator.describe("semaphore", name)["stored"]
+    until(lambda: not operator.describe("semaphore", name).get("stored"))
+
+
 def test_a_queue_keeps_order_and_size(client, name):
     jobs = client.queue(name, 2)
     assert (jobs.qsize(), jobs.empty(), jobs.full()) == (0, True, False)
@@ -235,6 +241,7 @@ BAD_ARGUMENTS = {
     "negative timeout of a queue": (ValueError, lambda client: client.queue("x").get(timeout=-1)),
     "negative timeout of a block": (ValueError, lambda client: client.lock("x", timeout=-1).__enter__()),
     "fraction of a permit": (TypeError, lambda client: client.semaphore("x", 1.5)),
+    "short idle timeout": (ValueError, lambda client: client.semaphore("x", idle_timeout=0.5)),
     "release of nothing": (ValueError, lambda client: client.semaphore("x").release(0)),
     "no parties": (ValueError, lambda client: client.barrier("x", 0)),
     "large queue": (ValueError, lambda client: client.queue("x", 65_537)),

@@ -4,7 +4,7 @@ import { Election } from "./election.js";
 import { Limiter, type LimiterOptions } from "./limiter.js";
 import { LockManager } from "./locks.js";
 import { Queue, type QueueOptions } from "./queue.js";
-import { Semaphore } from "./semaphore.js";
+import { Semaphore, type SemaphoreSettings } from "./semaphore.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
 
 /**
@@ -28,8 +28,8 @@ export class Client {
   }
 
   /** Returns the semaphore with this name. All its users must name the same limit. */
-  semaphore(name: string, limit: number): Semaphore {
-    return new Semaphore(this.#calls, name, limit);
+  semaphore(name: string, limit: number, settings?: SemaphoreSettings): Semaphore {
+    return new Semaphore(this.#calls, name, limit, settings);
   }
 
   election(name: string): Election {

@@ -22,5 +22,5 @@ export { Limiter, type LimiterOptions, type TakeOptions } from "./limiter.js";
 export { type Lock, LockHold, LockManager, type LockMode, type LockOptions } from "./locks.js";
 export type { Identity, LockInfo, LockManagerSnapshot, QueryOptions } from "./query.js";
 export { Delivery, type PutOptions, Queue, type QueueOptions, type RetryPolicy } from "./queue.js";
-export { Permit, Semaphore, type SemaphoreOptions } from "./semaphore.js";
+export { Permit, Semaphore, type SemaphoreOptions, type SemaphoreSettings } from "./semaphore.js";
 export type { ClientOptions } from "./settings.js";

@@ -1,6 +1,12 @@
 import { type Calls, type Grant, orNull, waitOf } from "./calls.js";
 import * as check from "./check.js";
 import { type AcquireOptions, Hold, splitArguments, type Waiting } from "./hold.js";
+import { duration } from "./protocol.js";
+
+export interface SemaphoreSettings {
+  /** The cluster deletes the semaphore when nobody has used it for so many milliseconds. That of its first use counts. */
+  idleTimeout?: number | undefined;
+}
 
 export interface SemaphoreOptions extends AcquireOptions {
   /** The group of the caller, such as a tenant. Groups are served in turn, and the calls of a group in order. */
@@ -22,14 +28,17 @@ export class Permit extends Hold {
 /** Lets at most `limit` holders work at a time, in all processes together. */
 export class Semaphore {
   readonly #calls: Calls;
+  readonly #idleTimeout: string | undefined;
   readonly name: string;
   readonly limit: number;
 
   /** @internal */
-  constructor(calls: Calls, name: string, limit: number) {
+  constructor(calls: Calls, name: string, limit: number, settings?: SemaphoreSettings) {
     this.#calls = calls;
     this.name = check.name("the name of a semaphore", name);
     this.limit = check.integer("limit", limit, 1);
+    const { idleTimeout } = check.options(settings);
+    if (idleTimeout !== undefined) this.#idleTimeout = duration(check.number("idleTimeout (ms)", idleTimeout, 1000, 3660 * check.DAY));
   }
 
   /** Waits for a permit. It rejects with a RefusedError (`MISMATCH`) if the semaphore has another limit. */
@@ -42,7 +51,7 @@ export class Semaphore {
     const call = {
       what: `permit of ${JSON.stringify(name)}`,
       path: "semaphores:acquire",
-      body: { name, limit, group },
+      body: { name, limit, group, idle_timeout: this.#idleTimeout },
       queue: [name, group],
       ...waitOf(options),
     };

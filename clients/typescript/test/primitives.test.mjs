@@ -41,6 +41,14 @@ test("a semaphore has distinct slots and one limit", async (t) => {
   assert.equal(await semaphore.request((permit) => permit.slot), 1);
 });
 
+test("an idle semaphore vanishes", async (t) => {
+  const client = connect(t);
+  const stored = async () => (await api("objects:describe?kind=semaphore&name=idle")).description?.stored;
+  assert(await client.semaphore("idle", 1, { idleTimeout: 1000 }).request(stored));
+  await until(async () => !(await stored()));
+  assert.throws(() => client.semaphore("idle", 1, { idleTimeout: 60 }), RangeError);
+});
+
 test("each group of a semaphore has a call in the cluster", async (t) => {
   const semaphore = connect(t).semaphore("groups", 1);
   const permit = await semaphore.acquire();

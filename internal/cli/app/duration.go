@@ -1,10 +1,13 @@
 package app
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 	"time"
 
+	"coordd.dev/client"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/input"
 )
 
@@ -24,6 +27,23 @@ func (d *Duration) Set(s string) error {
 	}
 	*d = Duration(v)
 	return nil
+}
+
+// An IdleTimeout is the flag --idle-timeout.
+type IdleTimeout struct{ Duration }
+
+// Set parses and checks the value of the flag.
+func (t *IdleTimeout) Set(s string) error {
+	err := t.Duration.Set(s)
+	if d := time.Duration(t.Duration); err == nil && (d < core.MinIdleTimeout || d > core.MaxKeep) {
+		return errors.New("choose 1s to 3660d")
+	}
+	return err
+}
+
+// Option returns the option for a semaphore or a map.
+func (t *IdleTimeout) Option() client.HandleOption {
+	return client.WithIdleTimeout(time.Duration(t.Duration))
 }
 
 // ParseDuration reads the text of a [Duration].

@@ -21,7 +21,7 @@ func mapCommand(a *app.App) *cobra.Command {
 		Short: "Read, change and watch a map",
 		Long: `Read, change and watch a map: a small set of keys and values that all clients share. A
 value has at most 64 KiB, a map at most 4,096 entries and 512 KiB. A map stays until you
-delete it with coordctl delete.`,
+delete it with coordctl delete, unless it was created with put --idle-timeout.`,
 		Example: `  coordctl map put config mode fast
   coordctl map get config mode
   coordctl map put --if slow config mode fast
@@ -40,6 +40,7 @@ delete it with coordctl delete.`,
 type mapRun struct {
 	*app.App
 	codec   string
+	idle    app.IdleTimeout
 	name    string
 	action  string
 	entries *client.Map[string, []byte]
@@ -55,7 +56,7 @@ func (m *mapRun) withMap(cmd *cobra.Command, args []string, f func(ctx context.C
 		m.action += " " + humanize.Quote(args[1])
 	}
 	return m.WithSession(cmd.Context(), m.action, func(ctx context.Context, c *client.Client) error {
-		m.entries = client.NewMap[string, []byte](c, m.name, client.WithCodec(newRawCodec(m.codec)))
+		m.entries = client.NewMap[string, []byte](c, m.name, client.WithCodec(newRawCodec(m.codec)), m.idle.Option())
 		return app.WithMismatchHint(f(ctx), "map", m.name)
 	})
 }
@@ -103,7 +104,7 @@ func (m *mapRun) putCommand() *cobra.Command {
 	var absent bool
 	var old string
 	cmd := &cobra.Command{
-		Use:   "put [--if-absent|--if OLD] MAP KEY VALUE",
+		Use:   "put [--if-absent|--if OLD] [--idle-timeout DUR] MAP KEY VALUE",
 		Short: "Set the value of a key",
 		Long: `Set the value of a key. If VALUE is -, take all of the standard input. With --if-absent,
 do so only if the key does not exist; with --if, only if its value is OLD.
@@ -111,10 +112,12 @@ do so only if the key does not exist; with --if, only if its value is OLD.
 Exit codes: 0 ok, 1 the key exists, or its value is not OLD; 5 refused.`,
 		Example: `  coordctl map put config mode fast
   coordctl map put --if-absent claims job-7 "$(hostname)"
+  coordctl map put --idle-timeout 1d uploads/42 state begun
   coordctl map put --if slow config mode fast`,
 		DisableFlagsInUseLine: true,
 		Args:                  app.ArgRange(3, 3),
 	}
+	cmd.Flags().Var(&m.idle, "idle-timeout", "if this creates the map, delete it with its entries when nobody has read or changed it for so long")
 	cmd.Flags().BoolVar(&absent, "if-absent", false, "set it only if the key does not exist")
 	cmd.Flags().StringVar(&old, "if", "", "set it only if its value is `OLD`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

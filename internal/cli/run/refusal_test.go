@@ -65,7 +65,7 @@ func TestRefusalMessages(t *testing.T) {
 			want: `lock "a\x1b[2Jb": invalid argument: control character`, code: 125,
 		},
 		{
-			name: "mismatch", claim: semaphoreClaim("build", share{count: 1, limit: 8}, "", false),
+			name: "mismatch", claim: semaphoreClaim("build", share{count: 1, limit: 8}, false),
 			err:  fmt.Errorf("semaphore build: %w", &client.MismatchError{Kind: client.KindSemaphore, Limit: 4, Resizable: true}),
 			want: "lock build: existing object differs: its limit is 4; give that limit, or change it with coordctl sem --resize 8 build", code: 125,
 		},

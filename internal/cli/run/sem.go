@@ -29,6 +29,9 @@ node of the cluster is too old.
 With --group, waiters take turns by group, so that one tenant with many jobs does not
 delay the others. Waiters without --group are one group.
 
+The cluster keeps a semaphore until you delete it. If you make one for each customer or
+request, give --idle-timeout. That of the first use counts, and --resize removes it.
+
 --resize changes the limit, and runs no command. Permits that are held stay held, even
 if they are more than the new limit; requests that wait for more permits than that are
 refused. After it, any --limit is accepted, so that old and new versions of a program
@@ -39,6 +42,7 @@ can run side by side.
 func semCommand(a *app.App) *cobra.Command {
 	var limit, count, resize int64
 	var group string
+	var idle app.IdleTimeout
 	cmd := &cobra.Command{
 		Use:   "sem --limit N [flags] NAME -- COMMAND [ARG...]\n  coordctl sem --resize N NAME",
 		Short: "Run a command with permits of a semaphore, or set its limit",
@@ -47,6 +51,7 @@ func semCommand(a *app.App) *cobra.Command {
   coordctl sem --limit 10 --count 3 -n bandwidth -- echo "three of ten"
   coordctl sem --limit 8 --count 2 gpu -- sh -c 'echo "GPUs $COORD_SLOT"'
   coordctl sem --limit 4 --group team-a build -- echo "in turn with other teams"
+  coordctl sem --limit 2 --idle-timeout 1h exports/customer-42 -- echo "exporting"
   coordctl sem --resize 2 build`,
 		Annotations: map[string]string{app.RunsCommand: ""},
 	}
@@ -57,6 +62,7 @@ func semCommand(a *app.App) *cobra.Command {
 	flags.Int64Var(&limit, "limit", 0, "number of permits of the semaphore; required, and the same everywhere")
 	flags.Int64Var(&count, "count", 1, "number of permits to hold")
 	flags.StringVar(&group, "group", "", "take turns with other groups under this `name`, such as a tenant")
+	flags.Var(&idle, "idle-timeout", "if this creates the semaphore, delete it when nobody has used it for so long")
 	flags.Int64Var(&resize, "resize", 0, "set the limit to `N`, and run no command")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("resize") {
@@ -74,13 +80,13 @@ func semCommand(a *app.App) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return Under(cmd.Context(), a, o, semaphoreClaim(name, share{count: count, limit: limit}, group, o.nonblock))
+		return Under(cmd.Context(), a, o, semaphoreClaim(name, share{count: count, limit: limit}, o.nonblock, client.WithGroup(group), idle.Option()))
 	}
 	return cmd
 }
 
 // semaphoreClaim returns the claim of permits of a semaphore.
-func semaphoreClaim(name string, permits share, group string, nonblock bool) Claim {
+func semaphoreClaim(name string, permits share, nonblock bool, opts ...client.HandleOption) Claim {
 	return Claim{
 		Kind: client.KindSemaphore, Name: name, share: permits,
 		Exposure: exposedTo("other clients may get its permits"),
@@ -88,7 +94,7 @@ func semaphoreClaim(name string, permits share, group string, nonblock bool) Cla
 			return fmt.Sprintf("give that limit, or change it with coordctl sem --resize %d %s", permits.limit, shell.Operand(name))
 		}},
 		Acquire: func(ctx context.Context, c *client.Client) (Hold, error) {
-			semaphore := c.Semaphore(name, permits.limit, client.WithGroup(group))
+			semaphore := c.Semaphore(name, permits.limit, opts...)
 			acquire := semaphore.AcquireHold
 			if nonblock {
 				acquire = semaphore.TryAcquireHold
@@ -118,7 +124,7 @@ func (h permitHold) passTo(cmd *process.Command) {
 
 // resizeSemaphore carries out sem --resize.
 func resizeSemaphore(a *app.App, cmd *cobra.Command, args []string, limit int64) error {
-	for _, name := range []string{"limit", "count", "group", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
+	for _, name := range []string{"limit", "count", "group", "idle-timeout", "nonblock", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
 		if cmd.Flags().Changed(name) {
 			return app.WithUsageCode(app.UsageError(cmd, "--"+name+" cannot be combined with --resize, which runs no command"))
 		}

@@ -27,6 +27,7 @@ from .settings import File
 
 H = TypeVar("H", bound="BaseHold")
 
+_MAX_IDLE_TIMEOUT = 3660 * 86_400
 _MAX_NAME = 256  # bytes
 _MAX_ELEMENT = 64 << 10  # bytes
 _MAX_CAPACITY = 65_536
@@ -248,9 +249,13 @@ def lock_target(name: str, shared: bool, note: str) -> Holdable:
     return Holdable("lock", name, "locks:lock", {"names": [check_name(name)], "shared": bool(shared), "note": note})
 
 
-def semaphore_target(name: str, value: int, group: str, note: str) -> Holdable:
+def semaphore_target(name: str, value: int, group: str, note: str, idle_timeout: float | None) -> Holdable:
     """Describe one permit of a semaphore."""
     fields = {"name": check_name(name), "limit": check_count("value", value), "group": group, "note": note}
+    if idle_timeout is not None:  # older nodes refuse the field
+        if not 1 <= idle_timeout <= _MAX_IDLE_TIMEOUT:
+            raise ValueError(f"idle_timeout is {idle_timeout}; choose 1 to {_MAX_IDLE_TIMEOUT:,} seconds")
+        fields["idle_timeout"] = format_duration(idle_timeout)
     return Holdable("semaphore", name, "semaphores:acquire", fields)
 
 

@@ -47,13 +47,15 @@ class AsyncClient(BaseClient[Hold]):
 
     def semaphore(
         self, name: str, value: int = 1, *, group: str = "", timeout: float | None = None, note: str = "",
-        interrupt: bool = True,
+        interrupt: bool = True, idle_timeout: float | None = None,
     ) -> Semaphore:
         """Return a semaphore with `value` permits. The cluster keeps the first value, and refuses other ones.
 
         Waiters of different groups, such as tenants, take turns. `timeout` and `note` are as for `lock`.
+        If its first use has an `idle_timeout`, the cluster deletes it when nobody has used it for so many seconds.
         """
-        return Semaphore(self._runner, self._holdings, semaphore_target(name, value, group, note), timeout, interrupt)
+        target = semaphore_target(name, value, group, note, idle_timeout)
+        return Semaphore(self._runner, self._holdings, target, timeout, interrupt)
 
     def condition(self, name: str, lock: Lock | None = None) -> Condition:
         """Return a condition. Its default lock has the same name."""
