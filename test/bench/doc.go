@@ -37,6 +37,9 @@
 // With -backup, it fills three nodes with values, saves them, restores them into three new nodes, and compares
 // every value. It reports the time and the peak memory of each step. The nodes inherit GOMEMLIMIT and GOGC.
 //
+// With -teams, team A uses up its default share of each given resource in a new cluster, is refused in a tight loop,
+// and is cleaned up. It reports the latency of team B's lock and the memory of the nodes in each phase.
+//
 // A checker verifies that each lock has one holder at a time and that its tokens rise. If not, the
 // exit code is 1.
 package main

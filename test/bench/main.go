@@ -28,6 +28,7 @@ type settings struct {
 	coordd, etcd  string // paths of the programs; "" if they are not built yet
 	scale         scaleConfig
 	backupMiB     int
+	teams         string
 	engine        string
 }
 
@@ -93,6 +94,9 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 			return err
 		}
 	}
+	if s.teams != "" {
+		return b.measureTeams(ctx)
+	}
 	if s.backupMiB > 0 {
 		return errors.Join(b.measureBackup(ctx), b.report.write(s.out))
 	}
@@ -127,6 +131,7 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&s.coordd, "coordd", "", "path of the coordd program; the default is a new build")
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
 	f.StringVar(&s.engine, "engine", "raft", "with -backup: the engine of the nodes")
+	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")
 	s.scale.addFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err
