@@ -87,11 +87,11 @@ func inspectBackup(a *app.App, name string, from io.Reader) error {
 
 // verifyBackup is backup.Inspect with progress.
 func verifyBackup(a *app.App, verb string, from io.Reader) (backup.Header, int64, error) {
-	p := newProgress(a, verb, 0)
-	defer p.end()
+	p := a.NewProgress(verb, 0, humanize.Size)
+	defer p.End()
 	if file, ok := from.(*os.File); ok {
 		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
-			p.total = info.Size()
+			p.Total = info.Size()
 		}
 	}
 	return backup.Inspect(io.TeeReader(from, p))
@@ -215,12 +215,12 @@ func saveToFile(ctx context.Context, a *app.App, path string, force bool) error 
 		return err
 	}
 	defer done()
-	verifying := newProgress(a, "verifying", 0)
+	verifying := a.NewProgress("verifying", 0, humanize.Size)
 	h, size, err := backup.WriteFile(path, func(w io.Writer) (err error) {
-		verifying.total, err = io.Copy(w, io.TeeReader(r, newProgress(a, "saving", 0)))
+		verifying.Total, err = io.Copy(w, io.TeeReader(r, a.NewProgress("saving", 0, humanize.Size)))
 		return err
 	}, verifying)
-	verifying.end()
+	verifying.End()
 	if err != nil {
 		return r.failure(path, err)
 	}

@@ -202,8 +202,8 @@ func tryRestore(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, 
 	if err != nil {
 		return nil, false, stallError(ctx, err)
 	}
-	progress := newProgress(a, "restoring", size)
-	defer progress.end()
+	progress := a.NewProgress("restoring", size, humanize.Size)
+	defer progress.End()
 	for buf := make([]byte, restoreMessage); ; {
 		n, err := f.Read(buf)
 		if errors.Is(err, io.EOF) {
@@ -221,7 +221,7 @@ func tryRestore(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, 
 			break // CloseAndRecv returns the reason
 		}
 	}
-	progress.show("the nodes load the backup")
+	progress.Show("the nodes load the backup")
 	stall = newStallTimer(max(time.Duration(a.Timeout), minRestoreTimeout+time.Duration(size/slowestLoad)*time.Second), cancel)
 	defer stall.stop()
 	out, err = stream.CloseAndRecv()
@@ -252,45 +252,4 @@ func stallError(ctx context.Context, err error) error {
 		return status.Error(codes.DeadlineExceeded, errStalled.Error())
 	}
 	return err
-}
-
-// A transferProgress shows on a terminal how many bytes were transferred.
-type transferProgress struct {
-	app     *app.App
-	verb    string
-	bytes   int64
-	total   int64 // 0 if it is unknown
-	printed time.Time
-}
-
-func newProgress(a *app.App, verb string, total int64) *transferProgress {
-	return &transferProgress{app: a, verb: verb, total: total, printed: time.Now()}
-}
-
-// Write counts the bytes.
-func (p *transferProgress) Write(b []byte) (int, error) {
-	p.bytes += int64(len(b))
-	if time.Since(p.printed) > app.QuietPeriod {
-		text := humanize.Size(p.bytes)
-		if p.total > 0 {
-			text += fmt.Sprintf(" of %s, %d%%", humanize.Size(p.total), 100*p.bytes/p.total)
-		}
-		p.show(text)
-		p.printed = time.Now().Add(200*time.Millisecond - app.QuietPeriod)
-	}
-	return len(b), nil
-}
-
-// show replaces the line.
-func (p *transferProgress) show(text string) {
-	if app.IsTerminal(p.app.Stderr) {
-		fmt.Fprintf(p.app.Stderr, "\rcoordctl: %s: %s\x1b[K", p.verb, text)
-	}
-}
-
-// end removes the line.
-func (p *transferProgress) end() {
-	if app.IsTerminal(p.app.Stderr) {
-		fmt.Fprint(p.app.Stderr, "\r\x1b[K")
-	}
 }
