@@ -15,6 +15,7 @@ import (
 	"coordd.dev/internal/server"
 	"coordd.dev/internal/server/membership"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/testenv"
 	"coordd.dev/raftstore"
 )
 
@@ -188,6 +189,7 @@ func TestUpgradeWaitsForAllMembers(t *testing.T) {
 
 // One member with ManualUpgrade holds back the cluster, whichever node leads, but not at the version of a new one.
 func TestManualUpgrade(t *testing.T) {
+	testenv.System(t)
 	synctest.Test(t, func(t *testing.T) {
 		const old = machine.Version - 1
 		c := newManagedCluster(t, func(r *replica.Replica) raftstore.Machine { return r })
