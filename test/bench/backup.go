@@ -147,6 +147,8 @@ func (r *backupRun) eachValue(ctx context.Context, store bool) error {
 // visitValue stores or compares value i. The values are spread over maps, channels and onces, because one client
 // may fill each kind only up to a limit.
 func visitValue(ctx context.Context, c *client.Client, i int, store bool) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute) // a receive would wait forever for a lost element
+	defer cancel()
 	var seed [32]byte
 	binary.PutVarint(seed[:], int64(i))
 	random := make([]byte, backupValueBytes/2)
@@ -164,7 +166,7 @@ func visitValue(ctx context.Context, c *client.Client, i int, store bool) (err e
 	case kind == 1 && store:
 		err = client.NewChan[string](c, name, valuesPerObject, raw).SendContext(ctx, want)
 	case kind == 1:
-		got, _, err = client.NewChan[string](c, name, valuesPerObject, raw).TryRecvContext(ctx)
+		got, _, err = client.NewChan[string](c, name, valuesPerObject, raw).RecvContext(ctx)
 	default: // a once that the restore has lost gets an empty result
 		got, err = client.OnceValueContext(c, fmt.Sprint(name, "/", i), func(context.Context, client.Token) (string, error) { return got, nil })(ctx)
 	}
