@@ -25,10 +25,11 @@ import (
 	"coordd.dev/test/daemons"
 )
 
-// The principals of a cluster with credentials. Both may do everything.
+// The principals of a cluster with credentials. The first two may do everything.
 const (
 	operator = "oncall"   // signs in to the console
 	programs = "programs" // the clients
+	reader   = "reader"   // may read media/*, and the queue of emails without its dead letters
 )
 
 // A cluster is three nodes, and the clients that a test runs against them. The end of the test stops all.
@@ -56,7 +57,7 @@ func startCluster(t testing.TB) *cluster {
 func startClusterWithCredentials(t testing.TB) *cluster {
 	t.Helper()
 	c := newCluster(t)
-	c.tokens = map[string]string{operator: rand.Text(), programs: rand.Text()}
+	c.tokens = map[string]string{operator: rand.Text(), programs: rand.Text(), reader: rand.Text()}
 	c.writeCredentials()
 	must(t, os.WriteFile(c.file("token"), []byte(c.tokens[programs]), 0o600))
 	for _, n := range c.Nodes() {
@@ -95,9 +96,13 @@ func (c *cluster) writeCredentials() {
 	c.t.Helper()
 	var principals []string
 	for name, token := range c.tokens {
+		rules := `{"kind": "*", "name": "*", "verbs": ["admin"]}`
+		if name == reader {
+			rules = `{"kind": "*", "name": "media/*", "verbs": ["read"]}, {"kind": "channel", "name": "emails", "verbs": ["read"]}`
+		}
 		principals = append(principals, fmt.Sprintf(
-			`{"name": %q, "tokens": [{"sha256": "%x"}], "rules": [{"kind": "*", "name": "*", "verbs": ["admin"]}]}`,
-			name, sha256.Sum256([]byte(token))))
+			`{"name": %q, "tokens": [{"sha256": "%x"}], "rules": [%s], "quota": {"channel_bytes": "80KiB"}}`,
+			name, sha256.Sum256([]byte(token)), rules))
 	}
 	must(c.t, os.WriteFile(c.file("new.json"), []byte(`{"principals": [`+strings.Join(principals, ",")+`]}`), 0o600))
 	must(c.t, os.Rename(c.file("new.json"), c.file("credentials.json")))

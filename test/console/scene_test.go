@@ -166,6 +166,8 @@ func (s *shop) views(b *tab) []view {
 	session := string(s.checkout.Session().ID)
 	b.visit(objectPath("lock", orderLock))
 	release := eval[string](b, `() => document.querySelector('a[href^="/console/release"]').getAttribute("href")`)
+	b.visit(objectPath("channel", emailQueue))
+	letter := eval[string](b, `() => document.querySelector("#dead-letters a").getAttribute("href")`)
 	return []view{
 		{"objects", "/console/", "A deadlock"},
 		{"objects-none", "/console/?q=nothing", "Nothing that matches"},
@@ -180,6 +182,8 @@ func (s *shop) views(b *tab) []view {
 		{"queues", "/console/queues", deadEmails},
 		{"sessions", "/console/sessions", "db-admin-1"},
 		{"session", "/console/session?id=" + session, stockLock},
+		{"usage", "/console/usage?prefix=emails/", "channel_bytes"},
+		{"letter", letter, "receipt for order 17"},
 		{"members", "/console/members", "healthy"},
 		{"activity", "/console/activity", "Commits"},
 		{"revoke", "/console/revoke?id=" + session, "Revoke the session"},

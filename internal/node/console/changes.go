@@ -14,7 +14,7 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// This file has the three changes that a user can make. Each has a page that asks, and one that acts.
+// This file has the changes that a user can make, except that of letters.go. Each has a page that asks, and one that acts.
 
 // changeTimeout is how long a change may take before its outcome is called unknown.
 const changeTimeout = 15 * time.Second
@@ -161,7 +161,7 @@ type redrivePage struct {
 	Channel, DeadLetter link
 	From                string // the name of the dead-letter channel, for the form
 	NumDead             int64
-	DeadLetters         []deadLetterRow // the first ones
+	Letters             *letterList
 }
 
 func (c *Console) askToRedrive(ctx context.Context, v *view) error {
@@ -175,8 +175,9 @@ func (c *Console) askToRedrive(ctx context.Context, v *view) error {
 		return &problem{http.StatusNotFound, "There are no dead letters", "This channel has none, or you may not read its dead-letter channel."}
 	}
 	from := r.GetExplanation().GetDescription().GetRetryPolicy().GetDeadLetter()
-	v.Content = &redrivePage{v.objectLink(kind, name), v.objectLink(kind, from), from, r.GetDeadLetters(), v.newDeadLetterRows(r)}
-	return nil
+	letters, err := c.listLetters(ctx, v, r)
+	v.Content = &redrivePage{v.objectLink(kind, name), v.objectLink(kind, from), from, r.GetDeadLetters(), letters}
+	return err
 }
 
 func (c *Console) redrive(ctx context.Context, v *view) error {

@@ -102,6 +102,7 @@ func (c *Console) pages() map[string]page {
 		get + "queues":   {"queues", "Queues", "queues", true, c.loadQueues},
 		get + "sessions": {"sessions", "Sessions", "sessions", true, c.loadSessions},
 		get + "session":  {"session", "Session", "sessions", true, c.loadSession},
+		get + "usage":    {"usage", "Usage", "usage", false, c.loadUsage},
 		get + "members":  {"members", "Members", "members", true, c.loadMembers},
 		get + "activity": {"activity", "The last hour", "activity", true, c.loadActivity},
 
@@ -111,6 +112,8 @@ func (c *Console) pages() map[string]page {
 		post + "release": {"done", "Release a hold", "", false, c.release},
 		get + "redrive":  {"redrive", "Send dead letters back?", "queues", false, c.askToRedrive},
 		post + "redrive": {"done", "Send dead letters back", "queues", false, c.redrive},
+		get + "letter":   {"letter", "Dead letter", "queues", false, c.loadLetter},
+		post + "letter":  {"done", "Send a dead letter back", "queues", false, c.redriveLetter},
 	}
 }
 

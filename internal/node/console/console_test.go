@@ -132,3 +132,18 @@ func TestCostlyPagesAreUpdatedLessOften(t *testing.T) {
 		}
 	})
 }
+
+func TestPreviewsOfDeadLetters(t *testing.T) {
+	for content, want := range map[string]string{
+		"":                          "|0 B",
+		"grüß\r\n\tdich":            "grüß dich|13 B",
+		"a\x00":                     "61 00|2 B, binary",
+		strings.Repeat("\xff", 17):  strings.Repeat("ff ", 16) + "…|17 B, binary",
+		strings.Repeat("ü", 32<<10): strings.Repeat("ü", 160) + "…|64 KiB",
+	} {
+		row := new(view).newLetterRow(&coordv1.DeadLetterContent{Element: []byte(content)})
+		if got := row.Preview + "|" + row.Size; got != want {
+			t.Errorf("%.20q: got %q, want %q", content, got, want)
+		}
+	}
+}

@@ -11,7 +11,7 @@
 //  1. Every call carries the user's credentials, so the server authorizes, limits and audits it like any
 //     other. The console looks at the rights only to leave out links that would be refused.
 //  2. A GET changes nothing. A change is a POST from a page that has said what it ends, and names exactly
-//     that: a session by its id, a hold by its call, dead letters by their number.
+//     that: a session by its id, a hold by its call, dead letters by their number, a single one by its id.
 //  3. Pages show the state of this node, and cost no log entry. They say so if the node has no leader.
 //  4. Nothing runs while no page is open: the only goroutines and timers are those of requests.
 //  5. Texts of clients reach the browser only through html/template. The content security policy allows no

@@ -24,9 +24,8 @@ type objectPage struct {
 	Timeline template.HTML
 	History  []historyRow
 
-	DeadLetters []deadLetterRow // the first ones
-	NumDead     int64
-	RedriveURL  string
+	Letters   *letterList
+	Contained []fact // the reason and the channel of each dead letter among the first elements
 }
 
 // A fact is a property of an object or a session.
@@ -55,12 +54,6 @@ type historyRow struct {
 	Lost             bool
 }
 
-type deadLetterRow struct {
-	Channel  link
-	Attempts int64
-	Reason   string
-}
-
 // getObject returns the object that the query names.
 func (c *Console) getObject(ctx context.Context, v *view) (*coordv1.GetObjectResponse, error) {
 	kind, err := v.kind()
@@ -86,7 +79,7 @@ func (c *Console) loadObject(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	page := &objectPage{Findings: v.diagnose(x, graph), Facts: v.factsOf(x), Waiting: d.GetWaiting(), NumDead: r.GetDeadLetters()}
+	page := &objectPage{Findings: v.diagnose(x, graph), Facts: v.factsOf(x), Waiting: d.GetWaiting()}
 	for _, p := range d.GetHolders() {
 		page.Holders = append(page.Holders, v.newHolderRow(d, p))
 	}
@@ -103,9 +96,11 @@ func (c *Console) loadObject(ctx context.Context, v *view) error {
 	for _, h := range r.GetHistory() {
 		page.History = append(page.History, v.newHistoryRow(d.GetKind(), h))
 	}
-	page.DeadLetters = v.newDeadLetterRows(r)
-	if page.NumDead > 0 {
-		page.RedriveURL = v.redriveURL(d.GetName(), d.GetRetryPolicy().GetDeadLetter())
+	if page.Letters, err = c.listLetters(ctx, v, r); err != nil {
+		return err
+	}
+	for _, l := range d.GetDeadLetters() {
+		page.Contained = append(page.Contained, fact{humanize.Sanitize(l.GetReason()), v.objectLink(coordv1.Kind_KIND_CHAN, l.GetChannel())})
 	}
 	v.Content = page
 	page.Timeline, err = figure.Timeline(r, v.figureLinks())
@@ -154,7 +149,7 @@ func (v *view) factsOf(x *coordv1.ExplainObjectResponse) []fact {
 	add(d.GetDelayed() > 0, "Delayed", humanize.Count(d.GetDelayed()))
 	add(d.GetSetAside() > 0, "Dead letters that wait aside", humanize.Count(d.GetSetAside()))
 	add(d.GetReserved() > 0, "Reserved tokens", humanize.Count(d.GetReserved()))
-	add(d.GetBytes() > 0, "Size", humanize.Size(d.GetBytes()))
+	add(d.GetBytes() > 0, "Size", byteSize(d.GetBytes()))
 	policy := d.GetRetryPolicy()
 	add(policy.GetMaxAttempts() > 0, "Attempts at most", humanize.Count(policy.GetMaxAttempts()))
 	if name := policy.GetDeadLetter(); name != "" {
@@ -219,17 +214,4 @@ func (v *view) newHistoryRow(kind coordv1.Kind, h *coordv1.PastHold) historyRow 
 		row.How += ": " + reason
 	}
 	return row
-}
-
-// newDeadLetterRows returns the first dead letters that a channel has given up, or else those that it contains.
-func (v *view) newDeadLetterRows(r *coordv1.GetObjectResponse) []deadLetterRow {
-	letters := r.GetFirstDeadLetters()
-	if len(letters) == 0 {
-		letters = r.GetExplanation().GetDescription().GetDeadLetters()
-	}
-	var rows []deadLetterRow
-	for _, l := range letters {
-		rows = append(rows, deadLetterRow{v.objectLink(coordv1.Kind_KIND_CHAN, l.GetChannel()), l.GetAttempts(), humanize.Sanitize(l.GetReason())})
-	}
-	return rows
 }

@@ -67,6 +67,7 @@ func (v *view) Menu() []menuItem {
 	if v.may(rights.Read, rights.All(rights.Session)) || v.rights.MayListOwnSessions(v.User.Principal) {
 		add("Sessions", "sessions")
 	}
+	add("Usage", "usage", "prefix", prefix)
 	add("Members", "members")
 	add("Activity", "activity")
 	return items
@@ -191,10 +192,13 @@ func (v *view) sessionID(key string) (uint64, error) {
 }
 
 // offset returns the number of rows before the page that the query names.
-func (v *view) offset() (int32, error) {
-	n, err := strconv.ParseInt(cmp.Or(v.input.Get("page"), "1"), 10, 32)
+func (v *view) offset() (int32, error) { return v.offsetOf("page") }
+
+// offsetOf is offset for the list whose page has this key in the query.
+func (v *view) offsetOf(key string) (int32, error) {
+	n, err := strconv.ParseInt(cmp.Or(v.input.Get(key), "1"), 10, 32)
 	if err != nil || n < 1 || n > math.MaxInt32/pageSize {
-		return 0, badInput("There is no page %q. Pages count from 1.", shorten(v.input.Get("page")))
+		return 0, badInput("There is no page %q. Pages count from 1.", shorten(v.input.Get(key)))
 	}
 	return int32(n-1) * pageSize, nil
 }
@@ -203,20 +207,29 @@ func (v *view) offset() (int32, error) {
 type pager struct {
 	From, To, Total             int64 // From is above To if the page is beyond the end
 	First, Previous, Next, Last string
+	IDPrefix                    string // for the elements of a second pager
 }
 
 // newPager returns the pager for a list of total rows, or nil if they all are on this page.
 func (v *view) newPager(offset int32, rows int, total int64) *pager {
+	return v.newPagerOf("page", offset, rows, total)
+}
+
+// newPagerOf is newPager for the list whose page has this key in the query.
+func (v *view) newPagerOf(key string, offset int32, rows int, total int64) *pager {
 	if offset == 0 && int64(rows) >= total {
 		return nil
 	}
 	at, last := int64(offset/pageSize)+1, max(1, (total+pageSize-1)/pageSize)
 	to := func(page int64) string {
 		query := maps.Clone(v.input)
-		query.Set("page", strconv.FormatInt(page, 10))
+		query.Set(key, strconv.FormatInt(page, 10))
 		return (&url.URL{Path: v.path, RawQuery: query.Encode()}).String()
 	}
 	p := &pager{From: int64(offset) + 1, To: int64(offset) + int64(rows), Total: total}
+	if key != "page" {
+		p.IDPrefix = key + "-"
+	}
 	if at > 1 {
 		p.First, p.Previous = to(1), to(min(at-1, last))
 	}

@@ -1,0 +1,152 @@
+package console
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"net/http"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// This file shows dead letters, and sends a single one back.
+
+// lettersKey has the number of the page of dead letters in a query. A channel's page lists its waiters too.
+const lettersKey = "letters"
+
+// A letterList is a page of the dead letters that a channel has given up.
+type letterList struct {
+	Rows       []letterRow
+	Total      int64
+	Pager      *pager
+	RedriveURL string // empty if the user may not send them back
+}
+
+type letterRow struct {
+	ID, URL      string
+	Reason, Time string
+	Attempts     int64
+	Preview      string
+	Size         string
+}
+
+// listLetters returns the page that the query names, or nil if the channel has none that the user may read.
+func (c *Console) listLetters(ctx context.Context, v *view, channel *coordv1.GetObjectResponse) (*letterList, error) {
+	offset, err := v.offsetOf(lettersKey)
+	if err != nil || channel.GetDeadLetters() == 0 {
+		return nil, err
+	}
+	r, err := c.readLetters(ctx, v, offset)
+	if err != nil {
+		return nil, err
+	}
+	list := &letterList{Total: r.GetTotal(), Pager: v.newPagerOf(lettersKey, offset, len(r.GetLetters()), r.GetTotal()), RedriveURL: v.redriveURLOf(channel)}
+	for _, l := range r.GetLetters() {
+		list.Rows = append(list.Rows, v.newLetterRow(l))
+	}
+	return list, nil
+}
+
+func (c *Console) readLetters(ctx context.Context, v *view, offset int32) (*coordv1.ListDeadLettersResponse, error) {
+	return coordv1.NewUsageServiceClient(c.cfg.Conn).ListDeadLetters(ctx,
+		&coordv1.ListDeadLettersRequest{Name: v.input.Get("name"), Offset: offset, Limit: pageSize, Stale: true})
+}
+
+func (v *view) redriveURLOf(channel *coordv1.GetObjectResponse) string {
+	d := channel.GetExplanation().GetDescription()
+	return v.redriveURL(d.GetName(), d.GetRetryPolicy().GetDeadLetter())
+}
+
+func (v *view) newLetterRow(l *coordv1.DeadLetterContent) letterRow {
+	const previewBytes = 16
+	content := l.GetElement()
+	row := letterRow{
+		ID: rowID("letter", l.GetId()), URL: pageURL("letter", "name", v.input.Get("name"), "id", l.GetId(), lettersKey, v.input.Get(lettersKey)),
+		Reason: humanize.Sanitize(l.GetDeadLetter().GetReason()), Attempts: l.GetDeadLetter().GetAttempts(),
+		Time: "unknown", Size: byteSize(int64(len(content))),
+	}
+	if l.GetTime() != nil {
+		row.Time = l.GetTime().AsTime().Format("Jan 2, 15:04:05")
+	}
+	if isText(content) {
+		row.Preview = shorten(strings.Join(strings.Fields(string(content)), " "))
+		return row
+	}
+	row.Preview, row.Size = fmt.Sprintf("% .*x", previewBytes, content), row.Size+", binary"
+	if len(content) > previewBytes {
+		row.Preview += " …"
+	}
+	return row
+}
+
+// isText reports whether content is UTF-8 whose only control characters are white space.
+func isText(content []byte) bool {
+	return utf8.Valid(content) && !strings.ContainsFunc(string(content), func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
+}
+
+// A letterPage shows one dead letter in full, and asks whether to send it back.
+type letterPage struct {
+	letterRow
+	Channel            link
+	Content            string
+	Binary, MayRedrive bool
+}
+
+func (c *Console) loadLetter(ctx context.Context, v *view) error {
+	l, err := c.findLetter(ctx, v)
+	if err != nil {
+		return err
+	}
+	name := v.input.Get("name")
+	channel, err := c.overview.GetObject(ctx, &coordv1.GetObjectRequest{Kind: coordv1.Kind_KIND_CHAN, Name: name})
+	if err != nil {
+		return err
+	}
+	page := &letterPage{
+		letterRow: v.newLetterRow(l), Channel: v.objectLink(coordv1.Kind_KIND_CHAN, name),
+		Content: string(l.GetElement()), Binary: !isText(l.GetElement()), MayRedrive: v.redriveURLOf(channel) != "",
+	}
+	if page.Binary {
+		page.Content = hex.Dump(l.GetElement())
+	}
+	v.Content = page
+	return nil
+}
+
+// findLetter looks on the page of the list where the user saw the dead letter, and on the one before it.
+func (c *Console) findLetter(ctx context.Context, v *view) (*coordv1.DeadLetterContent, error) {
+	seen, err := v.offsetOf(lettersKey)
+	if err != nil {
+		return nil, err
+	}
+	for offset := seen; offset >= max(0, seen-pageSize); offset -= pageSize {
+		r, err := c.readLetters(ctx, v, offset)
+		if err != nil {
+			return nil, err
+		}
+		for _, l := range r.GetLetters() {
+			if l.GetId() == v.input.Get("id") {
+				return l, nil
+			}
+		}
+	}
+	return nil, &problem{http.StatusNotFound, "The dead letter is not found", "It is gone, or has moved in the list. Open the page of its channel again."}
+}
+
+func (c *Console) redriveLetter(ctx context.Context, v *view) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	name, id := v.input.Get("name"), v.input.Get("id")
+	_, err := coordv1.NewUsageServiceClient(c.cfg.Conn).RedriveDeadLetter(ctx, &coordv1.RedriveDeadLetterRequest{Name: name, Id: id})
+	c.logChange(ctx, v, "send a dead letter back", err, "channel", shorten(name), "id", shorten(id))
+	if err != nil {
+		return err
+	}
+	v.Title = "The dead letter is sent back"
+	v.Content = result{"It is in " + shorten(name) + " again.", link{"Watch the channel", v.objectURL(coordv1.Kind_KIND_CHAN, name)}}
+	return nil
+}

@@ -1,0 +1,123 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	units "github.com/dustin/go-humanize"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/humanize"
+)
+
+// A usagePage shows who uses the limits of the cluster. It has no event stream, because the node reads its
+// whole state for it.
+type usagePage struct {
+	Warnings                  [][]textPart
+	QuotasApply               bool
+	Cluster                   []share
+	Clients, Prefixes         []usageRow
+	MoreClients, MorePrefixes int64
+	Path                      []link   // from all names down to the chosen prefix
+	PrefixProblem             *problem // why there are no prefixes
+}
+
+// A textPart is some text, and the command that follows it.
+type textPart struct{ Text, Command string }
+
+// A usageRow is a client or a prefix.
+type usageRow struct {
+	Name   link
+	Shares []share
+}
+
+// A share is the usage of one resource.
+type share struct {
+	Resource, Amount, Percent string
+	quota.Usage
+}
+
+func (c *Console) loadUsage(ctx context.Context, v *view) error {
+	service := coordv1.NewUsageServiceClient(c.cfg.Conn)
+	prefix, principal, host := strings.TrimSuffix(v.input.Get("prefix"), "*"), v.input.Get("principal"), v.input.Get("host")
+	r, err := service.GetUsage(ctx, &coordv1.GetUsageRequest{Principal: principal, Host: host, Stale: true})
+	if err != nil {
+		return err
+	}
+	if client := principal + host; client != "" {
+		v.Title = "Usage of " + shorten(client)
+	}
+	page := &usagePage{QuotasApply: r.GetQuotasApply(), Cluster: newShares(r.GetCluster()), MoreClients: r.GetMoreClients()}
+	for _, w := range r.GetWarnings() {
+		page.Warnings = append(page.Warnings, splitCommands(humanize.Sanitize(w)))
+	}
+	for _, u := range r.GetClients() {
+		name := link{Text: humanize.Sanitize(u.GetName())}
+		if u.GetPrincipal() != principal || u.GetHost() != host {
+			name.URL = pageURL("usage", "principal", u.GetPrincipal(), "host", u.GetHost(), "prefix", prefix)
+		}
+		page.Clients = append(page.Clients, usageRow{name, newShares(u.GetResources())})
+	}
+	// This is a call of its own, so that the rest is shown even if the state is too large to read in time.
+	r, err = service.GetUsage(ctx, &coordv1.GetUsageRequest{Principal: principal, Host: host, Stale: true, ByPrefix: true, Prefix: prefix})
+	page.PrefixProblem = problemOf(err)
+	page.addPrefixes(r, prefix, func(to string) string {
+		return pageURL("usage", "principal", principal, "host", host, "prefix", to) + "#prefixes"
+	})
+	v.Content = page
+	return nil
+}
+
+func (p *usagePage) addPrefixes(r *coordv1.GetUsageResponse, chosen string, urlOf func(prefix string) string) {
+	const maxPath = 16 // the address may have any length
+	p.MorePrefixes, p.Path = r.GetMorePrefixes(), []link{{"All names", urlOf("")}}
+	for from := 0; from < len(chosen); {
+		to := from + strings.IndexAny(chosen[from:], "/:") + 1
+		if to == from || len(p.Path) == maxPath {
+			to = len(chosen)
+		}
+		p.Path, from = append(p.Path, link{shorten(chosen[from:to]), urlOf(chosen[:to])}), to
+	}
+	p.Path[len(p.Path)-1].URL = ""
+	for _, u := range r.GetPrefixes() {
+		name := link{humanize.Sanitize(u.GetPrefix()), urlOf(u.GetPrefix())}
+		if u.GetPrefix() == chosen {
+			name = link{"(no further prefix)", pageURL("", "prefix", chosen)}
+		}
+		p.Prefixes = append(p.Prefixes, usageRow{name, newShares(u.GetResources())})
+	}
+}
+
+// splitCommands finds the commands that the server has put between backquotes.
+func splitCommands(text string) (parts []textPart) {
+	for text != "" {
+		var p textPart
+		p.Text, text, _ = strings.Cut(text, "`")
+		p.Command, text, _ = strings.Cut(text, "`")
+		parts = append(parts, p)
+	}
+	return parts
+}
+
+// newShares leaves out the resources of which nothing is used.
+func newShares(resources []*coordv1.ResourceUsage) (shares []share) {
+	for _, r := range resources {
+		u := quota.Usage{Used: r.GetUsed(), Limit: r.GetLimit()}
+		if u.Used == 0 {
+			continue
+		}
+		amount, percent := humanize.Count, "<1%"
+		if strings.HasSuffix(r.GetResource(), "_bytes") {
+			amount = byteSize
+		}
+		if n := 100 * u.Used / u.Limit; n > 0 {
+			percent = fmt.Sprint(n, "%")
+		}
+		shares = append(shares, share{r.GetResource(), amount(u.Used) + " of " + amount(u.Limit), percent, u})
+	}
+	return shares
+}
+
+func byteSize(n int64) string { return units.IBytes(uint64(n)) }
