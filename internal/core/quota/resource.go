@@ -118,3 +118,8 @@ type Charge struct {
 	Resource Resource
 	N        int64
 }
+
+// KeyCharge returns the charge for a key of a Redis client, or for its place in the queue of that lock.
+func KeyCharge(c Client, name string) Charge {
+	return Charge{c, core.Object{Kind: core.Lock, Name: name}, RedisKeys, 1}
+}

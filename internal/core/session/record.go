@@ -27,7 +27,7 @@ type Lease struct {
 // charge returns what the session counts to its client while it is live.
 func (l *Lease) charge() quota.Charge {
 	if k := l.Key; k != nil {
-		return quota.Charge{Client: quota.Client(k.Client), On: core.Object{Kind: core.Lock, Name: k.Name}, Resource: quota.RedisKeys, N: 1}
+		return quota.KeyCharge(quota.Client(k.Client), k.Name)
 	}
 	return quota.Charge{Client: l.Client, Resource: quota.Sessions, N: 1}
 }
