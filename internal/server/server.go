@@ -157,7 +157,7 @@ func (s *Server) registerServices() {
 	coordv1.RegisterObjectServiceServer(s.grpc, &objects{Server: s})
 	coordv1.RegisterInspectServiceServer(s.grpc, &inspect{Server: s})
 	coordv1.RegisterOverviewServiceServer(s.grpc, &overview{Server: s})
-	coordv1.RegisterUsageServiceServer(s.grpc, &usageService{Server: s, scans: make(chan struct{}, 1)})
+	coordv1.RegisterUsageServiceServer(s.grpc, &usageService{Server: s, teamScans: make(chan struct{}, 1), adminScans: make(chan struct{}, 1)})
 	coordv1.RegisterClusterServiceServer(s.grpc, &cluster{Server: s})
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)

@@ -25,14 +25,19 @@ type usageService struct {
 	coordv1.UnimplementedUsageServiceServer
 	*Server
 
-	scans chan struct{} // has a token while a call reads much of the state, so that such calls take only one processor
+	// Each has a token while a call reads much of the state. Administrators do not wait behind teams.
+	teamScans, adminScans chan struct{}
 }
 
-// scan calls read when no other call reads much of the state.
+// scan calls read when no other call of its class reads much of the state.
 func (s *usageService) scan(ctx context.Context, read func()) error {
+	scans := s.teamScans
+	if s.admission.SeesAllClients(ctx) {
+		scans = s.adminScans
+	}
 	select {
-	case s.scans <- struct{}{}:
-		defer func() { <-s.scans }()
+	case scans <- struct{}{}:
+		defer func() { <-scans }()
 		read()
 		return nil
 	case <-ctx.Done():

@@ -32,7 +32,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // UsageService shows who uses the limits of the cluster, and cleans up. Its calls need no session, and no
-// quota refuses them.
+// quota refuses a cleanup.
 //
 // A cleanup takes several calls. The first has no page_token: it changes nothing, and says what the cleanup
 // would do. Each further call has the same fields and the next_page_token of the answer before, works for
@@ -132,7 +132,7 @@ func (c *usageServiceClient) RedriveDeadLetter(ctx context.Context, in *RedriveD
 // for forward compatibility.
 //
 // UsageService shows who uses the limits of the cluster, and cleans up. Its calls need no session, and no
-// quota refuses them.
+// quota refuses a cleanup.
 //
 // A cleanup takes several calls. The first has no page_token: it changes nothing, and says what the cleanup
 // would do. Each further call has the same fields and the next_page_token of the answer before, works for

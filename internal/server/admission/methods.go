@@ -163,7 +163,7 @@ func otherMethods() map[string]MethodRule {
 		coordv1.OverviewService_GetActivity_FullMethodName:    anyPrincipal(),
 		coordv1.OverviewService_SurveyMembers_FullMethodName:  anyPrincipal(),
 
-		coordv1.UsageService_GetUsage_FullMethodName:          {permissions: readCluster(), neverLimited: true}, // but see isAboutCaller
+		coordv1.UsageService_GetUsage_FullMethodName:          {permissions: readCluster()}, // but see isAboutCaller
 		coordv1.UsageService_DeleteObjects_FullMethodName:     fromRequest(deleteObjectsPermissions).exempt(),
 		coordv1.UsageService_RevokeSessions_FullMethodName:    {permissions: []Permission{{rights.Admin, rights.All(rights.Session)}}, neverLimited: true},
 		coordv1.UsageService_PurgeChannel_FullMethodName:      namedObject(rights.Admin, core.Channel).exempt(),
