@@ -23,7 +23,7 @@ import (
 
 const (
 	leakWorkers = 256 // goroutines of team A
-	phaseTime   = 15 * time.Second
+	phaseTime   = 10 * time.Second
 	largeValue  = 60 << 10
 )
 
@@ -39,6 +39,8 @@ type teamsRun struct {
 }
 
 // cleanups are the commands that free what team A has of a resource.
+//
+//nolint:gochecknoglobals // a constant table
 var cleanups = map[string]string{
 	"sessions": "session revoke --principal a", "maps": "delete map --prefix a/", "map_bytes": "delete map --prefix a/",
 	"channels": "delete channel --prefix a/", "channel_bytes": "purge --prefix a/",
@@ -51,7 +53,7 @@ func (b *bench) measureTeams(ctx context.Context) error {
 		return err
 	}
 	t := table{texts: 2}
-	t.add("resource", "team A", "seconds", "B p50 ms", "B p99 ms", "B max ms", "heap MiB", "resident MiB")
+	t.add("resource", "team A", "seconds", "B p50 ms", "B p99 ms", "B max ms", "resident MiB")
 	for resource := range strings.SplitSeq(b.teams, ",") {
 		if cleanups[resource] == "" {
 			return fmt.Errorf("-teams: unknown resource %q", resource)
@@ -195,17 +197,17 @@ func (r *teamsRun) measureDuring(ctx context.Context, phase func() error) (cells
 	if err = errors.Join(err, <-done); err != nil {
 		return nil, err
 	}
-	took, largest := time.Since(began), memory{}
+	took, largest := time.Since(began), int64(0)
 	for _, n := range r.cluster.Nodes() {
-		m, err := memoryOf(ctx, n)
+		rss, err := rssOf(n.PID())
 		if err != nil {
 			return nil, err
 		}
-		largest = memory{Heap: max(largest.Heap, m.Heap), RSS: max(largest.RSS, m.RSS)}
+		largest = max(largest, rss)
 	}
 	s := summarize(latencies, took)
 	return []string{
 		fmt.Sprintf("%.0f", took.Seconds()), formatMilliseconds(s.P50), formatMilliseconds(s.P99), formatMilliseconds(slices.Max(latencies)),
-		formatCount(float64(largest.Heap >> 20)), formatCount(float64(largest.RSS >> 20)),
+		formatCount(float64(largest >> 20)),
 	}, nil
 }

@@ -13,7 +13,7 @@ import (
 
 // The work of a step is counted in bytes, like the sizes of entries and elements.
 const (
-	stepBytes   = 64 << 10 // after which a step ends
+	stepBytes   = 16 << 10 // after which a step ends
 	recordBytes = 256      // for an object, a session or a call
 	skipBytes   = 64       // for a session of another client
 )

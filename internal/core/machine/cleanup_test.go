@@ -17,7 +17,7 @@ func (r *harness) cleanUp(p machine.Plan, removed, left int64) (steps int) {
 	for next := p.Next; next != nil; steps++ {
 		results, _ := r.apply(0, next)
 		step := results[0].(machine.StepResult)
-		if next, sum = step.Next, sum+step.Removed; step.Removed > 512 {
+		if next, sum = step.Next, sum+step.Removed; step.Removed > 128 {
 			r.tb.Errorf("one step has removed %d", step.Removed)
 		}
 	}

@@ -250,7 +250,7 @@
 // Attach of a session in an entry reads its holds that stay for their minimum time. The tests in cost_test.go and
 // cost_search_test.go count the work.
 //
-// H5. A cleanup is a chain of commands without a session. Each does about as much as 256 simple ops, and returns
+// H5. A cleanup is a chain of commands without a session. Each does about as much as 64 simple ops, and returns
 // the next one, so the machine keeps nothing between them. A step ends a session, or deletes a map or a limiter,
 // as a whole.
 //

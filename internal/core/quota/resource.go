@@ -48,6 +48,7 @@ const (
 	NamedShare = 250_000
 )
 
+//nolint:gochecknoglobals // a constant table
 var resources = [end]struct {
 	name, noun string
 	share      int64
