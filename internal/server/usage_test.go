@@ -62,19 +62,23 @@ func TestRefusalsInALoopAreDelayed(t *testing.T) {
 		n := startTeams(t, `"maps":1,"sessions":1`)
 		a, began := n.newStreamClientAs("a", 1), time.Now()
 		a.wantMap("a/1", coordv1.Code_CODE_DONE)
-		for range 22 {
-			a.wantMap("a/2", coordv1.Code_CODE_LIMIT)
-			synctest.Wait()
+		refuse := func(n int) {
+			for range n {
+				synctest.Wait()
+				a.wantMap("a/2", coordv1.Code_CODE_LIMIT)
+			}
 		}
+		refuse(21 + 20)
 		_, err := coordv1.NewSessionServiceClient(n.as("a")).OpenSession(t.Context(), &coordv1.OpenSessionRequest{})
 		wantMessage(t, err, coordv1.Reason_REASON_LIMIT,
 			"open session: principal a has 1 of 1 sessions (quota sessions); end some, or have an administrator run `coordctl session revoke --principal a`")
+		refuse(20)
 		refused := a.send(storeBytesOp("a/2", "k", 1))
 		synctest.Wait()
 		a.send(noopOp())
 		a.wantOutcome(refused, coordv1.Code_CODE_LIMIT)
-		if got := time.Since(began); got != 750*time.Millisecond {
-			t.Errorf("the calls took %v of virtual time, want that of three delays", got)
+		if got := time.Since(began); got != 2*time.Second {
+			t.Errorf("the calls took %v of virtual time, want that of two delays", got)
 		}
 	})
 }

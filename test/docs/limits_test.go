@@ -62,7 +62,7 @@ var limitSources = map[string]string{
 	"changes that wait at the leader":     "admission.maxPendingBytes",
 	"watches |":                           "admission.q.Watches admission.q.Wide",
 	"new sessions":                        "admission.q.Opens admission.q.Burst",
-	"refusals in a row":                   "admission.quickRefusals admission.refusalDelay",
+	"refusals that are answered":          "admission.quickRefusals admission.refusalInterval",
 	"endpoints of a Go client":            "client.maxEndpoints",
 	"holds of a Python client":            "python._MAX_SESSIONS python._MAX_WAITING",
 	"holds of a TypeScript client":        "typescript.MAX_SESSIONS typescript.MAX_WAITING",

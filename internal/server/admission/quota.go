@@ -75,8 +75,8 @@ type nodeUsage struct {
 	asOf  time.Time
 	quota *Quota
 
-	refusals  int // in a row; see RefusalDelay
-	refusedAt time.Time
+	refusals    int // in this interval; see RefusalDelay
+	intervalEnd time.Time
 }
 
 // refill adds the sessions that the client may open for the time since asOf.

@@ -17,10 +17,10 @@ import (
 // This file has a node's part in sharing the cluster. The state machine counts and refuses (package quota).
 
 const (
-	// After quickRefusals, each within a second of the one before, a client's refusals take refusalDelay. So a loop that
-	// ignores them does not keep the log and the processors busy.
-	quickRefusals = 20
-	refusalDelay  = 250 * time.Millisecond
+	// A client gets quickRefusals in each refusalInterval at once, and further ones at its end. So a loop that ignores
+	// them does not keep the log and the processors busy.
+	quickRefusals   = 20
+	refusalInterval = time.Second
 
 	// maxPendingBytes is how much of one client may wait for its commit: half of what the log accepts.
 	maxPendingBytes = 32 << 20
@@ -86,16 +86,16 @@ func (c *Controller) TooManySessions(caller *Caller, action, data string) error 
 	return protocol.QuotaError(action+": "+c.ExplainQuota(caller, u), u)
 }
 
-// RefusalDelay notes that a limit has refused the caller, and returns for how long the answer should wait.
-func (c *Controller) RefusalDelay(caller *Caller) time.Duration {
+// RefusalDelay notes that a limit has refused n calls of the caller, and returns for how long the answers should wait.
+func (c *Controller) RefusalDelay(caller *Caller, n int) time.Duration {
 	c.quotas.mu.Lock()
 	defer c.quotas.mu.Unlock()
 	of := c.quotas.of(c.clientOf(caller))
-	if time.Since(of.refusedAt) > time.Second {
-		of.refusals = 0
+	if now := time.Now(); !now.Before(of.intervalEnd) {
+		of.refusals, of.intervalEnd = 0, now.Add(refusalInterval)
 	}
-	if of.refusedAt, of.refusals = time.Now(), of.refusals+1; of.refusals > quickRefusals {
-		return refusalDelay
+	if of.refusals += n; of.refusals > quickRefusals {
+		return time.Until(of.intervalEnd)
 	}
 	return 0
 }
@@ -103,7 +103,7 @@ func (c *Controller) RefusalDelay(caller *Caller) time.Duration {
 // DelayRefusal waits for RefusalDelay, or until ctx ends.
 func (c *Controller) DelayRefusal(ctx context.Context, caller *Caller) {
 	select {
-	case <-time.After(c.RefusalDelay(caller)):
+	case <-time.After(c.RefusalDelay(caller, 1)):
 	case <-ctx.Done():
 	}
 }

@@ -192,7 +192,7 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 		return nil
 	case keyop.OverQuota, keyop.ClusterIsFull:
 		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
-		time.Sleep(s.cfg.Admission.RefusalDelay(c.caller))
+		time.Sleep(s.cfg.Admission.RefusalDelay(c.caller, 1))
 		if u, ok := quota.DecodeUsage(o.Limit); ok { // from version 9 of the machine
 			return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller, u))
 		}

@@ -220,7 +220,7 @@ func (h *Hub) push(st *stream, events []machine.Event) {
 		return
 	}
 	if onlyLimits(events) {
-		if d := st.admission.RefusalDelay(st.caller); d > 0 {
+		if d := st.admission.RefusalDelay(st.caller, len(events)); d > 0 {
 			time.AfterFunc(d, st.wake) // any other outcome sends them earlier, so that it does not have to wait
 			return
 		}
