@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/quota"
 	"coordd.dev/lock"
 )
 
@@ -269,6 +270,9 @@ func TestMaxHeld(t *testing.T) {
 		for n := 0; n < lock.MaxHeld && yield(id(n), shared("x")); n++ {
 		}
 	})
+	ledger := quota.NewLedger() // as the machine does after a snapshot
+	r.SetLedger(ledger)
+	ledger.Recount(r.Charges)
 	if code, n := r.Admit(mutex("y")); !ok || code != core.Limit || n != lock.MaxHeld {
 		t.Errorf("at MaxHeld, Admit of a lock returned code %d, value %d", code, n)
 	}
