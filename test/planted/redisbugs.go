@@ -26,7 +26,7 @@ func redisBugs() []bug {
 			dir + "places.go", "	t.places[place] = now\n", "",
 		}}},
 		{"redis-client-op", "any client may send ops on keys, in the name of any owner", inServer + "TestOnlyNodesMaySendKeyOps", []edit{{
-			"internal/server/admission/controller.go", "nodeKey, ownCallKey, certificateKey", "nodeKey, certificateKey",
+			"internal/server/admission/caller.go", "nodeKey, ownCallKey, certificateKey", "nodeKey, certificateKey",
 		}}},
 	}
 }

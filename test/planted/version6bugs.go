@@ -17,7 +17,7 @@ func limiterBugs() []bug {
 			"internal/core/machine/limiters.go", "\tm.markRunnable(on, core.SideNone)\n\tm.answerAndStore", "\tm.answerAndStore",
 		}}},
 		{"limiter-no-timer", "the leader ignores the timers of objects while there are sessions", catcher, []edit{{
-			"internal/core/machine/machine.go", "(!ok || t.at < at)", "!ok",
+			"internal/core/machine/state.go", "(!ok || t.at < at)", "!ok",
 		}}},
 		{"limiter-restored-full", "a restore fills all buckets", catcher + " faults=restore", []edit{{
 			"limiter/record.go", "b.at = to", "b.at, b.tokens = to, float64(b.burst)",
