@@ -34,7 +34,7 @@ const (
 	end // one above the last resource
 )
 
-// The default shares of one client. They were the limits of the whole cluster before version 9 of the machine.
+// The default shares of one client. In a ledger without a reserve, they are the limits of the whole cluster.
 const (
 	SessionShare      = 100_000
 	HoldShare         = 1<<20 + 1<<16
