@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/testenv"
@@ -22,6 +24,7 @@ func TestMain(m *testing.M) {
 // descendants have ended.
 type testChild struct {
 	*Child
+	pipe    *os.File
 	out     *bufio.Reader
 	lost    chan struct{}
 	signals chan os.Signal
@@ -47,7 +50,7 @@ func startTestChild(t *testing.T, script string) *testChild {
 	if fail != nil {
 		t.Fatal(fail)
 	}
-	return &testChild{Child: c, out: bufio.NewReader(r), lost: make(chan struct{}), signals: make(chan os.Signal, 8)}
+	return &testChild{Child: c, pipe: r, out: bufio.NewReader(r), lost: make(chan struct{}), signals: make(chan os.Signal, 8)}
 }
 
 func (c *testChild) awaitReady(t *testing.T) {
@@ -57,10 +60,12 @@ func (c *testChild) awaitReady(t *testing.T) {
 	}
 }
 
-// hasProcesses reports whether the command or a process that it started still runs.
+// hasProcesses reports whether the command or a process that it started still has the pipe open. kill(2) would
+// also find zombies, which nobody reaps in a test once the keeper is gone.
 func (c *testChild) hasProcesses() bool {
-	attached, detached := c.running()
-	return len(attached)+len(detached) > 0
+	fds := []unix.PollFd{{Fd: int32(c.pipe.Fd()), Events: unix.POLLIN}}
+	_, err := unix.Poll(fds, 0)
+	return err != nil || fds[0].Revents&unix.POLLHUP == 0
 }
 
 func (c *testChild) loseHold(reason client.Reason) {
@@ -81,6 +86,9 @@ func (c *testChild) superviseUntil(t *testing.T, killAfter, maxRun time.Duration
 		t.Errorf("stop reason %d, want %d", got, want)
 	}
 	c.launcher.Close() // the keeper has the pipe open too
+	if want != NotStopped && c.hasProcesses() {
+		t.Error("a process still runs")
+	}
 	b, err := io.ReadAll(c.out)
 	if err != nil {
 		t.Error(err)
@@ -189,9 +197,6 @@ func TestLossStopsProcessGroup(t *testing.T) {
 			if (status != 7 && (status != 128+9 || tc.grace == never)) || rest != tc.rest {
 				t.Errorf("exit %d after %q", status, rest)
 			}
-			if c.hasProcesses() {
-				t.Error("a process still runs")
-			}
 		})
 	}
 }
@@ -234,9 +239,6 @@ func TestLossStopsOrphans(t *testing.T) {
 	c.loseHold(client.ReasonExpired)
 	if status, _ := c.superviseUntil(t, never, 0, HoldLost); status != 7 {
 		t.Errorf("exit %d", status)
-	}
-	if c.hasProcesses() {
-		t.Error("a process still runs")
 	}
 }
 
