@@ -17,7 +17,8 @@
 //	caller ◄──── done ──── proposer             on the node that proposed the entry
 //
 // While one entry is replicated, new commands collect in the queue and form the next entry. This
-// is called group commit: the cluster's disks sync once for many commands.
+// is called group commit: the cluster's disks sync once for many commands. The steps of long work
+// join the entries of other commands (background.go).
 //
 // # Invariants
 //

@@ -72,6 +72,7 @@ type Log struct {
 	wakeAt           int   // wake the proposer once so many commands wait
 	tickRequested    bool  // propose an entry even if no command waits
 	ahead            queue // commands with the urgency Ahead
+	background       queue // commands of ProposeBackground
 	queue            fairQueue
 	uncommittedBytes int // of all commands that were accepted and not answered yet
 
@@ -225,9 +226,12 @@ func (l *Log) enqueue(c command, source Source, u Urgency) error {
 	err := l.admit(c, u)
 	wake := false
 	if err == nil {
-		if u == Ahead {
+		switch u {
+		case Ahead:
 			l.ahead.push(c)
-		} else {
+		case background:
+			l.background.push(c)
+		default:
 			l.queue.push(source, c)
 		}
 		l.uncommittedBytes += c.size()
@@ -263,7 +267,7 @@ func (l *Log) shouldWake() bool {
 	return wake
 }
 
-// numWaiting returns how many commands wait. It is called with mu held.
+// numWaiting returns how many commands wait, except in the background. It is called with mu held.
 func (l *Log) numWaiting() int { return l.ahead.len() + l.queue.len() }
 
 func (l *Log) wakeProposer(wake bool) {

@@ -30,8 +30,9 @@ type proposer struct {
 	lastTerm     uint64    // the term of the last entry proposed
 	lastProposed time.Time // when that was, by the monotonic clock
 
-	batch    []command // the commands of the entry in flight
-	commands [][]byte  // their data
+	batch      []command // the commands of the entry in flight
+	commands   [][]byte  // their data
+	foreground int       // how many of them are not of ProposeBackground
 
 	entryWaiter chan<- error // Log.entryWaiter for the entry in flight
 }
@@ -101,7 +102,7 @@ func (p *proposer) lead(ctx context.Context, state State, changed <-chan struct{
 			}
 			continue
 		}
-		expected = len(p.batch)
+		expected = p.foreground
 		took, err := p.commitBatch(ctx, term)
 		if err != nil {
 			return err
@@ -127,6 +128,8 @@ func (p *proposer) fillBatch(atLeast int) bool {
 	if l.ahead.len() == 0 {
 		p.batch = l.queue.take(p.batch, p.cfg.MaxEntryBytes)
 	}
+	p.foreground = len(p.batch)
+	p.batch = append(p.batch, l.background.take(nil, 0, 0)...) // at most one
 	return true
 }
 
@@ -223,6 +226,7 @@ func (p *proposer) stopLeading(err error) {
 		l.phase = phaseFollowing
 	}
 	waiting := l.queue.take(l.ahead.take(nil, 0, math.MaxInt), math.MaxInt)
+	waiting = l.background.take(waiting, 0, math.MaxInt)
 	l.uncommittedBytes, l.tickRequested, l.asleep = 0, false, false
 	if l.phase == phaseClosed {
 		err = ErrClosed

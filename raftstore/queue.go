@@ -16,6 +16,9 @@ const (
 	// does not matter, such as renewals of leases. Behind a long queue a renewal would come too late,
 	// because each entry before it advances the cluster clock (rule A3).
 	Ahead
+
+	// background commands are urgent, but cause no entry; see Log.ProposeBackground.
+	background
 )
 
 // A Source identifies the sender of a command, for example a session. The log keeps the order of the

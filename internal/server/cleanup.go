@@ -15,13 +15,8 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-const (
-	// cleanupCallTime is after how long a call of a cleanup answers, so that its client can show progress or stop.
-	cleanupCallTime = 500 * time.Millisecond
-
-	// stepPause is the time between two steps of a cleanup, in which the log and the processors belong to other clients.
-	stepPause = 2 * time.Millisecond
-)
+// cleanupCallTime is after how long a call of a cleanup answers, so that its client can show progress or stop.
+const cleanupCallTime = 500 * time.Millisecond
 
 // A cleanup is what DeleteObjects, RevokeSessions and PurgeChannel have in common. A page token is the encoded
 // command of the next step.
@@ -117,16 +112,16 @@ func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.Cleanup
 func (s *usageService) takeSteps(ctx context.Context, action string, first machine.Command) (machine.StepResult, error) {
 	sum, began := machine.StepResult{Next: first}, time.Now()
 	for {
-		result, err := s.proposeRepeatable(ctx, action, sum.Next)
+		index, result, err := s.cfg.Log.ProposeBackground(ctx, machine.AppendCommand(nil, sum.Next))
+		admission.SetIndex(ctx, index)
 		if err != nil {
-			return sum, err
+			return sum, apierror.CallFailed(action, s.leadership.LeaderAddress(), err)
 		}
 		step, _ := result.(machine.StepResult)
 		sum = machine.StepResult{Removed: sum.Removed + step.Removed, Left: sum.Left + step.Left, Next: step.Next}
 		if sum.Next == nil || time.Since(began) >= cleanupCallTime {
 			return sum, nil
 		}
-		time.Sleep(stepPause)
 	}
 }
 

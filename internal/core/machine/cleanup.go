@@ -14,7 +14,7 @@ import (
 // The work of a step is counted in bytes, like the sizes of entries and elements.
 const (
 	stepBytes   = 16 << 10 // after which a step ends
-	recordBytes = 256      // for an object, a session or a call
+	recordBytes = 1 << 10  // for an object, a session or a call
 	skipBytes   = 64       // for a session of another client
 )
 

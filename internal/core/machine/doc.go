@@ -250,9 +250,9 @@
 // Attach of a session in an entry reads its holds that stay for their minimum time. The tests in cost_test.go and
 // cost_search_test.go count the work.
 //
-// H5. A cleanup is a chain of commands without a session. Each does about as much as 64 simple ops, and returns
-// the next one, so the machine keeps nothing between them. A step ends a session, or deletes a map or a limiter,
-// as a whole.
+// H5. A cleanup is a chain of commands without a session. Each removes at most 16 objects or sessions, or about
+// 16 KiB of elements, and returns the next one, so the machine keeps nothing between them. A step ends a session, or
+// deletes a map or a limiter, as a whole. An entry has at most one step.
 //
 // # Rules: what Check verifies
 //
