@@ -135,6 +135,7 @@ type Queue struct {
 	Name        string
 	Capacity    int64
 	Elements    int64 // including the delayed and unacknowledged ones, but no dead letters
+	Bytes       int64 // of all elements and dead letters, which MaxBytes limits
 	DeadLetters int64 // in the buffer or aside
 	Oldest      int64 // since when the oldest element can be received, in unix milliseconds; 0 if there is none or that is unknown
 }
@@ -151,7 +152,7 @@ func (r *Room) Queues() iter.Seq[Queue] {
 }
 
 func (r *Room) queue(obj core.Object, c channel) Queue {
-	q := Queue{Name: obj.Name, Capacity: c.capacity, DeadLetters: c.aside}
+	q := Queue{Name: obj.Name, Capacity: c.capacity, Bytes: c.bytes, DeadLetters: c.aside}
 	for at, e := range r.buffered.Scan(firstPosition(c.number)) {
 		if at.channel != c.number {
 			break

@@ -399,12 +399,9 @@ tests:
   - name: CoorddQueueAlmostFull
     interval: 1m
     input_series:
-      - {series: 'coord_queue_depth{job="coordd", cluster="prod", instance="n1:7602", channel="jobs"}', values: '80x2 stale'}
-      - {series: 'coord_queue_depth{job="coordd", cluster="prod", instance="n2:7602", channel="jobs"}', values: '_x4 80x16'}
-      - {series: 'coord_queue_depth{job="coordd", cluster="below", instance="n1:7602", channel="jobs"}', values: '79x20'}
-      - {series: 'coord_queue_capacity{job="coordd", cluster="prod", instance="n1:7602", channel="jobs"}', values: '100x2 stale'}
-      - {series: 'coord_queue_capacity{job="coordd", cluster="prod", instance="n2:7602", channel="jobs"}', values: '_x4 100x16'}
-      - {series: 'coord_queue_capacity{job="coordd", cluster="below", instance="n1:7602", channel="jobs"}', values: '100x20'}
+      - {series: 'coord_queue_utilization_ratio{job="coordd", cluster="prod", instance="n1:7602", channel="jobs"}', values: '0.8x2 stale'}
+      - {series: 'coord_queue_utilization_ratio{job="coordd", cluster="prod", instance="n2:7602", channel="jobs"}', values: '_x4 0.8x16'}
+      - {series: 'coord_queue_utilization_ratio{job="coordd", cluster="below", instance="n1:7602", channel="jobs"}', values: '0.79x20'}
     alert_rule_test:
       - {alertname: CoorddQueueAlmostFull, eval_time: 14m, exp_alerts: []}
       - alertname: CoorddQueueAlmostFull

@@ -161,7 +161,7 @@ groups:
 
       # Only the leader reports queues. last_over_time keeps these alerts firing while the leader changes.
       - alert: CoorddQueueAlmostFull
-        expr: max by (job, cluster, channel) (last_over_time(coord_queue_depth[2m]) / last_over_time(coord_queue_capacity[2m])) >= 0.8
+        expr: max by (job, cluster, channel) (last_over_time(coord_queue_utilization_ratio[2m])) >= 0.8
         for: 15m
         labels: {severity: warning}
         annotations:

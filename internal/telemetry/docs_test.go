@@ -71,6 +71,8 @@ func metricRow(m metricdata.Metrics) string {
 		kind, set = "histogram", d.DataPoints[0].Attributes
 	case metricdata.Gauge[int64]:
 		kind, set = "gauge", d.DataPoints[0].Attributes
+	case metricdata.Gauge[float64]:
+		kind, set = "gauge", d.DataPoints[0].Attributes
 	case metricdata.Sum[int64]:
 		kind, set = "updowncounter", d.DataPoints[0].Attributes
 		if d.IsMonotonic {

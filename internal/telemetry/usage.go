@@ -28,10 +28,11 @@ type Queues struct {
 
 // A Queue says how far the receivers of a channel are behind.
 type Queue struct {
-	Channel         string
-	Depth, Capacity int64 // Depth includes the dead letters, because they take room too
-	DeadLetters     int64
-	OldestAge       time.Duration
+	Channel     string
+	Depth       int64   // includes the dead letters, because they take room too
+	Utilization float64 // the used fraction of its capacity or of its bytes, whichever is larger
+	DeadLetters int64
+	OldestAge   time.Duration
 }
 
 // usageGauges returns the gauges of quotas and queues, and the function that sets them.
@@ -44,12 +45,13 @@ func usageGauges(m metric.Meter) (all []metric.Observable, observe func(metric.O
 	used := gauge("coord.quota.used", "{unit}", "How much of a resource the cluster uses, or one of the clients that are nearest to their quotas.")
 	limit := gauge("coord.quota.limit", "{unit}", "How much of a resource the cluster or the client may use.")
 	depth := gauge("coord.queue.depth", "{element}", "Elements in a channel, with delayed, unacknowledged and dead ones. The leader reports the worst channels.")
-	capacity := gauge("coord.queue.capacity", "{element}", "Elements that fit into a channel.")
 	age := gauge("coord.queue.oldest.age", "s", "How long the oldest element of a channel has waited for a receiver.")
 	dead := gauge("coord.queue.dead_letters", "{element}", "Dead letters that are in a channel or set aside in it.")
 	allDepth := gauge("coord.elements", "{element}", "Elements in all channels. Only the leader reports them.")
 	allDead := gauge("coord.dead_letters", "{element}", "Dead letters in all channels. Only the leader reports them.")
-	return all, func(o metric.Observer, g Gauges) {
+	utilization := instrument(m.Float64ObservableGauge("coord.queue.utilization", metric.WithUnit("1"),
+		metric.WithDescription("How full a channel is, by its elements or by its bytes, whichever is more.")))
+	return append(all, utilization), func(o metric.Observer, g Gauges) {
 		for _, q := range g.Quotas {
 			of := metric.WithAttributes(keyClient.String(q.Client), keyResource.String(q.Resource))
 			o.ObserveInt64(used, q.Used, of)
@@ -63,7 +65,7 @@ func usageGauges(m metric.Meter) (all []metric.Observable, observe func(metric.O
 		for _, q := range g.Queues.Worst {
 			of := metric.WithAttributes(keyChannel.String(q.Channel))
 			o.ObserveInt64(depth, q.Depth, of)
-			o.ObserveInt64(capacity, q.Capacity, of)
+			o.ObserveFloat64(utilization, q.Utilization, of)
 			o.ObserveInt64(age, int64(q.OldestAge/time.Second), of)
 			o.ObserveInt64(dead, q.DeadLetters, of)
 		}

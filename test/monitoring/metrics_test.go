@@ -151,7 +151,7 @@ func TestMetrics(t *testing.T) {
 			}
 		}
 	}
-	for _, line := range []string{`coord_quota_used{client="cluster",resource="channels"} 1`, `coord_queue_capacity{channel="jobs"} 4`} {
+	for _, line := range []string{`coord_quota_used{client="cluster",resource="channels"} 1`, `coord_queue_utilization_ratio{channel="jobs"} 0.25`} {
 		if !strings.Contains(string(body), "\n"+line+"\n") {
 			t.Errorf("the metrics lack %s", line)
 		}

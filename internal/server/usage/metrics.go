@@ -86,14 +86,15 @@ func queueMetrics(queues iter.Seq[channel.Queue], now time.Time) *telemetry.Queu
 	out := &telemetry.Queues{}
 	var byDepth, byShare, byAge, byDeadLetters ranking[telemetry.Queue]
 	for c := range queues {
-		q := telemetry.Queue{Channel: c.Name, Depth: c.Elements + c.DeadLetters, Capacity: c.Capacity, DeadLetters: c.DeadLetters}
+		q := telemetry.Queue{Channel: c.Name, Depth: c.Elements + c.DeadLetters, DeadLetters: c.DeadLetters}
+		q.Utilization = max(float64(q.Depth)/float64(max(c.Capacity, 1)), float64(c.Bytes)/channel.MaxBytes)
 		if c.Oldest != 0 {
 			q.OldestAge = max(0, now.Sub(time.UnixMilli(c.Oldest))) // the clock of an earlier leader may have been ahead
 		}
 		out.Depth += q.Depth
 		out.DeadLetters += q.DeadLetters
 		byDepth = byDepth.with(q, float64(q.Depth))
-		byShare = byShare.with(q, float64(q.Depth)/float64(max(q.Capacity, 1)))
+		byShare = byShare.with(q, q.Utilization)
 		byAge = byAge.with(q, q.OldestAge.Seconds())
 		byDeadLetters = byDeadLetters.with(q, float64(q.DeadLetters))
 	}

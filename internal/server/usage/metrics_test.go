@@ -42,10 +42,11 @@ func TestQueueMetricsNameTheWorstChannels(t *testing.T) {
 	}
 	queues = append(queues,
 		channel.Queue{Name: "full", Capacity: 2, Elements: 2, Oldest: 99_000}, // in the future
+		channel.Queue{Name: "large", Capacity: 100, Elements: 1, Bytes: channel.MaxBytes / 2},
 		channel.Queue{Name: "old", Capacity: 100, Elements: 1, Oldest: 1000},
 		channel.Queue{Name: "dead", Capacity: 100, Elements: 1, DeadLetters: 3})
-	const want = "{1007 3 [{0 10 100 0 0s} {1 10 100 0 0s} {2 10 100 0 0s} {3 10 100 0 0s} {4 10 100 0 0s} " +
-		"{full 2 2 0 0s} {old 1 100 0 1m0s} {dead 4 100 3 0s}]}"
+	const want = "{1008 3 [{0 10 0.1 0 0s} {1 10 0.1 0 0s} {2 10 0.1 0 0s} {3 10 0.1 0 0s} {4 10 0.1 0 0s} " +
+		"{full 2 1 0 0s} {large 1 0.5 0 0s} {old 1 0.01 0 1m0s} {dead 4 0.04 3 0s}]}"
 	if got := fmt.Sprint(*queueMetrics(slices.Values(queues), time.Unix(61, 0))); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
