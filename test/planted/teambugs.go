@@ -1,6 +1,6 @@
 package main
 
-// teamBugs are in quotas and cleanups.
+// teamBugs are in what lets teams share a cluster: quotas, cleanups, rights and backups.
 func teamBugs() []bug {
 	const machine, ledger = "internal/core/machine ", "internal/core/quota/ledger.go"
 	return []bug{
@@ -24,6 +24,18 @@ func teamBugs() []bug {
 		}}},
 		{"team-foreign-token", "a page token deletes outside the prefix whose rights were checked", "internal/server TestCleanupCalls", []edit{{
 			"internal/server/cleanup.go", " && step.Prefix == prefix", "",
+		}}},
+		{"team-backup-too-large", "a restore takes less than a cluster holds", machine + "TestRestoreOfAnySize", []edit{{
+			"internal/core/machine/restore.go", "version >= versionOfLargeRestores || ", "",
+		}}},
+		{"team-deny-literal", "a deny rule with a star inside denies nothing", "internal/server/rights TestDenyRulesDenyWhatWasMeant", []edit{{
+			"internal/server/rights/file.go", "r.pattern = newPattern(meant)", "",
+		}}},
+		{"team-no-principal", "a session does not show its principal", "internal/server TestSessionsHaveTheirPrincipal", []edit{{
+			"internal/server/protocol/frame.go", "Clip(principal, core.MaxName)", `""`,
+		}}},
+		{"team-deadlock-untold", "explain advises to wait for a deadlock", "cmd/coordctl TestDeadlockIsExplained", []edit{{
+			"internal/cli/inspect/explain.go", "dead = fetchContention(", "_ = fetchContention(",
 		}}},
 	}
 }
