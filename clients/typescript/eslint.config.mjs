@@ -15,6 +15,8 @@ export default defineConfig(
     extends: [ts.configs.strictTypeChecked],
     languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } },
     rules: {
+      // clock.ts has the versions that a fake clock does not reach.
+      "no-restricted-globals": ["error", "Date", "performance", ...Object.keys(globals).filter((name) => /^(set|clear)[A-Z]/.test(name))],
       "max-lines-per-function": ["error", 70],
       "@typescript-eslint/no-confusing-void-expression": ["error", { ignoreArrowShorthand: true }],
       "@typescript-eslint/restrict-template-expressions": ["error", { allowNumber: true }],

@@ -1,7 +1,7 @@
 // Runs the calls of a client: their waits (rule K8), their order (rule K9) and their ends (rule K10).
 
 import * as check from "./check.js";
-import { now } from "./deadline.js";
+import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { ClientClosedError, isRefusal, messageOf, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import type { WaitOptions } from "./hold.js";
 import { Pool } from "./pool.js";
@@ -121,7 +121,7 @@ export class Calls {
     const { timeout = Infinity } = call;
     return this.#pending(call.signal, async (controller) => {
       controller.signal.throwIfAborted();
-      const run = { call, hold, end: now().monotonic + timeout, signal: controller.signal };
+      const run = { call, hold, end: monotonic() + timeout, signal: controller.signal };
       const giveUp = (): void =>
         controller.abort(this.#transport.unavailable(`${call.what}: no answer within ${TIMEOUT_GRACE} ms after the timeout`));
       const timer = timeout === Infinity ? undefined : setTimeout(giveUp, timeout + TIMEOUT_GRACE);
@@ -193,7 +193,7 @@ export class Calls {
     const { path } = call;
     const body = { ...call.body, request_id: requestId };
     if (!call.queue) return session.send({ path, body, signal });
-    const left = Math.min(end - now().monotonic, LONGEST_WAIT);
+    const left = Math.min(end - monotonic(), LONGEST_WAIT);
     if (left <= 0) return session.send({ path, body: { ...body, try: true }, signal });
     if (this.#waiting >= MAX_WAITING) {
       const message = `${call.what}: the client already waits for ${MAX_WAITING} objects; wait for fewer at a time`;

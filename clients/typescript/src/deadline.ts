@@ -1,15 +1,7 @@
 // The deadline of a session (rule K7). It is in shared memory, so that the program's thread sees every
 // renewal at once, even if its event loop has not run for a long time.
 
-/** A time on both clocks, in ms. All threads of a process have the same monotonic clock. */
-export interface Instant {
-  monotonic: number;
-  wall: number;
-}
-
-export function now(): Instant {
-  return { monotonic: Number(process.hrtime.bigint() / 1000n) / 1000, wall: Date.now() };
-}
+import { type Instant, now } from "./clock.js";
 
 /** Why a session is lost. */
 export const LOSSES = {

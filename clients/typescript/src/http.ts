@@ -4,6 +4,7 @@ import { readFileSync, statSync } from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
 import { createSecureContext } from "node:tls";
+import { clearImmediate, clearTimeout, setImmediate, setTimeout } from "./clock.js";
 import { CoorddError, messageOf } from "./errors.js";
 import type { Endpoint, Settings } from "./settings.js";
 import { ignore, onAbort } from "./waiting.js";

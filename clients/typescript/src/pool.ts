@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
+import { clearTimeout, setTimeout } from "./clock.js";
 import { Deadline } from "./deadline.js";
 import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
 import { duration, type Lease } from "./protocol.js";

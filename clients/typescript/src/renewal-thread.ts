@@ -1,7 +1,8 @@
 // The program of the worker thread that renews the sessions of one client (rule K6). renewer.ts starts it.
 
 import { parentPort, workerData } from "node:worker_threads";
-import { Deadline, now } from "./deadline.js";
+import { clearTimeout, monotonic, setTimeout } from "./clock.js";
+import { Deadline } from "./deadline.js";
 import type { Lease } from "./protocol.js";
 import type { Settings } from "./settings.js";
 import { Transport } from "./transport.js";
@@ -33,7 +34,7 @@ let alarm: { at: number; timer: NodeJS.Timeout } | undefined;
 /** Makes sure that tick runs after at most this many ms. */
 function wakeWithin(ms: number): void {
   const delay = Math.min(ms, LONGEST_SLEEP);
-  const at = now().monotonic + delay;
+  const at = monotonic() + delay;
   if (alarm && alarm.at <= at) return;
   clearTimeout(alarm?.timer);
   alarm = { at, timer: setTimeout(tick, Math.max(Math.ceil(delay), 0)) };
@@ -52,7 +53,7 @@ function tick(): void {
   if (lost.length > 0) parentPort?.postMessage(lost);
   if (sessions.size === 0) return;
 
-  const delay = Math.max(interval - oldest, unanswered ? unanswered.began + patience - now().monotonic : 0);
+  const delay = Math.max(interval - oldest, unanswered ? unanswered.began + patience - monotonic() : 0);
   if (delay <= 0) void renew();
   wakeWithin(delay <= 0 ? patience : delay);
 }
@@ -60,7 +61,7 @@ function tick(): void {
 async function renew(): Promise<void> {
   if (unanswered) transport.leave(unanswered.node);
   const node = transport.current;
-  unanswered = { node, began: now().monotonic };
+  unanswered = { node, began: monotonic() };
   const batch = [...sessions.values()];
   const request = { path: "sessions:renew", body: { leases: batch.map(({ lease }) => lease) } };
   const attempt = await transport.attempt(node, request, Math.min(settings.ttl, LONGEST_REQUEST));

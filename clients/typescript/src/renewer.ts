@@ -1,8 +1,8 @@
 // Owns the worker thread of renewal-thread.ts.
 
-import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { CoorddError, messageOf } from "./errors.js";
+import { source } from "./renewal-source.js";
 import type { Order, Report } from "./renewal-thread.js";
 import type { Settings } from "./settings.js";
 
@@ -13,7 +13,7 @@ export class Renewer {
 
   constructor(settings: Settings, events: { lost(ids: Report): void; ended(): void }) {
     // The flags of the program, also those in NODE_OPTIONS, could load code into the thread or keep it from starting.
-    this.#worker = new Worker(join(__dirname, "renewal-thread.js"), { workerData: settings, execArgv: [], env: {} });
+    this.#worker = new Worker(source, { eval: true, workerData: settings, execArgv: [], env: {} });
     this.ready = new Promise((resolve, reject) => {
       let cause: unknown = "it was stopped";
       this.#worker.on("message", (ids: Report) => {
@@ -22,8 +22,7 @@ export class Renewer {
       });
       this.#worker.on("error", (error) => (cause = error));
       this.#worker.on("exit", () => {
-        const advice = "if you use a bundler, keep the package coordd out of the bundle";
-        reject(new CoorddError(`start the thread that renews leases: ${messageOf(cause)}; ${advice}`, { cause }));
+        reject(new CoorddError(`start the thread that renews leases: ${messageOf(cause)}`, { cause }));
         events.ended();
       });
     });

@@ -1,5 +1,6 @@
 // One session, which serves one call or one hold at a time (rule K4).
 
+import { clearTimeout, setTimeout } from "./clock.js";
 import type { Deadline, Loss } from "./deadline.js";
 import { isRefusal } from "./errors.js";
 import type { Lease } from "./protocol.js";

@@ -1,6 +1,6 @@
 // Chooses the node for a request (rule K2), and repeats the request until its answer is final (rule K3).
 
-import { type Instant, now } from "./deadline.js";
+import { clearTimeout, type Instant, monotonic, now, setTimeout } from "./clock.js";
 import { RefusedError, UnavailableError } from "./errors.js";
 import { Connections, type HttpResult } from "./http.js";
 import type { ErrorBody } from "./protocol.js";
@@ -106,7 +106,7 @@ export class Transport {
 
   /** Records that a node has failed. The next one becomes current, unless another request has moved on already. */
   leave(node: number): void {
-    this.#failedAt.set(node, now().monotonic);
+    this.#failedAt.set(node, monotonic());
     if (this.current === node) this.current = (node + 1) % this.settings.endpoints.length;
   }
 
@@ -130,14 +130,14 @@ export class Transport {
     try {
       request.signal?.throwIfAborted();
       const node = this.current;
-      const start = now().monotonic;
+      const start = monotonic();
       const attempt = await this.attempt(node, request, ANSWER_TIMEOUT + (request.wait ?? 0));
       if (gate?.waiters.size && attempt.kind === "answer") {
         // A backlog of releases keeps the process alive while the cluster works through it.
         clearTimeout(this.#draining);
         this.#draining = setTimeout(ignore, ANSWER_TIMEOUT);
       }
-      return { attempt, node, took: now().monotonic - start };
+      return { attempt, node, took: monotonic() - start };
     } finally {
       gate?.leave();
       if (gate?.empty) clearTimeout(this.#draining);
@@ -155,7 +155,7 @@ export class Transport {
         return { kind: "fault", fault: `the node belongs to another cluster, ${cluster}`, inDoubt: true };
       }
       const leader = this.settings.endpoints.findIndex(({ address }) => address === headers["coord-leader"]);
-      const sinceFailure = now().monotonic - (this.#failedAt.get(leader) ?? -Infinity);
+      const sinceFailure = monotonic() - (this.#failedAt.get(leader) ?? -Infinity);
       if (leader >= 0 && sinceFailure > FAILURE_MEMORY) this.current = leader;
       return { kind: "answer", body, began };
     }

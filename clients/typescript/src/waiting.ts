@@ -1,7 +1,7 @@
 // Tools for waiting. The sockets and the thread of a client never keep the process alive. Calls and holds
 // do so with keepAlive, and releases with `briefly`.
 
-import { setTimeout as delay } from "node:timers/promises";
+import { clearInterval, clearTimeout, setInterval, setTimeout } from "./clock.js";
 
 /** How long a program waits for a release or a close, which then continues in the background (rule K10). */
 const BRIEF_WAIT = 2000;
@@ -26,12 +26,15 @@ export function briefly(work: Promise<unknown>): Promise<void> {
   });
 }
 
-export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  const timer = new AbortController();
-  const forget = onAbort(signal, () => timer.abort());
-  await delay(ms, undefined, { signal: timer.signal, ref: false }).catch(ignore);
-  forget();
-  signal?.throwIfAborted();
+export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  let timer: NodeJS.Timeout;
+  const elapsed = new Promise<void>((resolve) => (timer = setTimeout(resolve, ms).unref()));
+  return abortable(elapsed, signal).finally(() => clearTimeout(timer));
+}
+
+/** Waits for the work, or rejects with the reason of the signal while the work goes on. */
+export function abortable<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  return new Promise((resolve, reject) => void work.then(resolve, reject).finally(onAbort(signal, reject)));
 }
 
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();

@@ -35,7 +35,7 @@ describe("a burst", { concurrency: true }, () => {
   // A real node would need many seconds, so this test gives the pool a transport that answers by itself.
   test("of more than 10,000 sessions is refused (rule K9)", async (t) => {
     const { line } = run(t, `
-      import { now } from "./dist/deadline.js";
+      import { now } from "./dist/clock.js";
       import { Pool } from "./dist/pool.js";
       import { settingsOf } from "./dist/settings.js";
       import { keepAlive } from "./dist/waiting.js";

@@ -83,23 +83,28 @@ test("disposal throws a loss, unless the program has already got it", async (t) 
   await delivery[Symbol.asyncDispose]();
 });
 
+/** Takes a lock. A test cannot move the real wall clock, so `suspend` moves the wall time of the last renewal back. */
+async function suspendable(t, name) {
+  const orders = t.mock.method(Worker.prototype, "postMessage");
+  const { locks } = connect(t, { ttl: 3_600_000 });
+  const hold = await locks.acquire(name);
+  const { memory } = orders.mock.calls.map((call) => call.arguments[0]).find(({ type }) => type === "start");
+  const wall = 1; // its cell in deadline.ts
+  return { locks, hold, suspend: (ms) => Atomics.sub(new BigInt64Array(memory), wall, ms) };
+}
+
 test("a hold is lost when only the wall clock passes its deadline, and stays lost (rule K7)", async (t) => {
-  const hold = await connect(t, { ttl: 600_000 }).locks.acquire("suspended");
-  const later = Date.now() + 540_000;
-  const clock = t.mock.method(Date, "now", () => later);
+  const { hold, suspend } = await suspendable(t, "suspended");
+  suspend(3_240_000n);
   assert.equal(hold.lost, true);
-  clock.mock.restore();
+  suspend(-3_240_000n);
   assert.throws(() => hold.throwIfLost(), /not renewed in time/);
 });
 
 test("the signal aborts after a suspension, although no renewal is due and the program does not look (rule K7)", async (t) => {
-  const orders = t.mock.method(Worker.prototype, "postMessage");
-  const { locks } = connect(t, { ttl: 3_600_000 });
-  const { signal } = await locks.acquire("asleep");
+  const { locks, hold: { signal }, suspend } = await suspendable(t, "asleep");
   await locks.acquire("meanwhile"); // the renewal thread sets its timer in this time
-  // A test cannot move the wall clock of that thread, so it moves the wall time of the last renewal back.
-  const wall = 1; // its cell in deadline.ts
-  Atomics.sub(new BigInt64Array(orders.mock.calls[0].arguments[0].memory), wall, 3_600_000n);
+  suspend(3_600_000n);
   await until(() => signal.aborted);
   assert.match(signal.reason.message, /not renewed in time/);
 });

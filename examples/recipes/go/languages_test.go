@@ -102,6 +102,7 @@ func prepareTypeScript(t *testing.T) []string {
 	}
 	// The tests of the client check its types.
 	mustRun(t, "node", tsc, "--project", typeScriptClient, "--noCheck", "--outDir", filepath.Join(installed, "dist"))
+	mustRun(t, "node", typeScriptClient+"/bundle.mjs", filepath.Join(installed, "dist"))
 	mustRun(t, "cp", typeScriptClient+"/package.json", installed)
 	mustRun(t, "node", tsc, "--project", dir, "--typeRoots", filepath.Join(modules, "@types"))
 	return []string{"node", filepath.Join(dir, "dist/main.js")}
