@@ -3,13 +3,15 @@
 import * as check from "./check.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { ClientClosedError, isRefusal, messageOf, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
-import type { WaitOptions } from "./hold.js";
+import { publish } from "./events.js";
 import { Pool } from "./pool.js";
-import { type Description, duration } from "./protocol.js";
+import { type Description, duration, type Granted, type NamedHold } from "./protocol.js";
+import { type Scope, Scopes } from "./scopes.js";
 import { type Session, SessionLost } from "./session.js";
 import type { Settings } from "./settings.js";
+import { type Subject, Trace } from "./tracing.js";
 import { Transport } from "./transport.js";
-import { Gate, keepAlive, withSignals } from "./waiting.js";
+import { Gate, ignore, keepAlive, onAbort, within, withSignals } from "./waiting.js";
 
 const LONGEST_WAIT = 366 * check.DAY;
 const TIMEOUT_GRACE = 5000;
@@ -23,8 +25,8 @@ export interface Call {
   what: string;
   path: string;
   body: object;
-  /** For a call that may wait: identifies its queue in the cluster (rule K9). */
-  queue?: unknown[];
+  /** For a call that may wait: identifies its queue in the cluster, unless it is exempt from rule K9. */
+  queue?: unknown[] | "exempt";
   /** Infinity for none. With 0 the call only tries. */
   timeout?: number;
   signal?: AbortSignal | undefined;
@@ -32,6 +34,16 @@ export interface Call {
   ordered?: boolean;
   /** Called with the id of each session in which the call is sent. */
   onSession?: (id: string) => void;
+  /** Set if the call has spans (rule K12). */
+  subject?: Subject;
+  /** The place in the program. Set if the call takes part in the search for deadlocks (rule K16). */
+  site?: string | undefined;
+  /** The call revokes the holders, so it cannot be part of a deadlock. */
+  steals?: boolean;
+  /** If the call is given up, a grant that crosses is given back as unused before the call ends. */
+  giveBack?: boolean;
+  /** The hold has a lock-delay. */
+  delayed?: boolean;
 }
 
 /** What a hold is made from. */
@@ -40,6 +52,11 @@ export interface Grant {
   pool: Pool;
   session: Session;
   requestId: string;
+  scopes: Scopes;
+  named: NamedHold | undefined;
+  trace: Trace | undefined;
+  /** Aborts when a shutdown begins. */
+  draining: AbortSignal;
 }
 
 /** A call in progress. */
@@ -51,26 +68,42 @@ interface Run<T> {
   signal: AbortSignal;
   /** Makes the hold. A change has no such function. */
   hold: ((answer: never, grant: Grant) => T) | undefined;
+  /** The holds that the call names as its lineage, as long as they last. */
+  outer: Scope[];
+  trace: Trace | undefined;
   /** Set while the session of a call that was given up is being closed. */
   cleanup?: Promise<void>;
 }
 
 export class Calls {
+  readonly transport: Transport;
+  readonly scopes: Scopes;
+  readonly #draining = new AbortController();
   readonly #closed = new AbortController();
-  readonly #transport: Transport;
   readonly #pool: Pool;
   readonly #queues = new Map<string, Gate>();
   readonly #preferredWait: number;
   #waiting = 0;
 
   constructor(settings: Settings) {
-    this.#transport = new Transport(settings);
-    this.#pool = new Pool(settings, this.#transport, this.#closed.signal);
+    this.transport = new Transport(settings, publish, () => this.#pool.loseAll("replaced"));
+    this.scopes = new Scopes(settings.detectDeadlocks);
+    this.#pool = new Pool(settings, this.transport, this.#closed.signal);
     this.#preferredWait = Math.min(Math.max(settings.ttl / 3, 1000), 10_000);
   }
 
   get clientId(): string {
     return this.#pool.clientId;
+  }
+
+  /** Aborts when a shutdown begins. */
+  get draining(): AbortSignal {
+    return this.#draining.signal;
+  }
+
+  /** Whether the client shuts down or is closed. */
+  get stopping(): boolean {
+    return this.draining.aborted || this.#closed.signal.aborted;
   }
 
   who(): ReturnType<Pool["who"]> {
@@ -87,14 +120,14 @@ export class Calls {
   }
 
   /** Runs a call that holds nothing afterwards. */
-  async change(call: Call): Promise<void> {
-    await this.#run(call, undefined);
+  change<T>(call: Call): Promise<T> {
+    return this.#run<T>(call, undefined);
   }
 
   /** Sends a request that needs no session. It returns undefined for NOT_FOUND. */
   async ask<T>(path: string, body?: object, signal?: AbortSignal): Promise<T | undefined> {
     try {
-      return await this.#pending(signal, async ({ signal }) => (await this.#transport.send<T>({ path, body, signal })).body);
+      return await this.pending(signal, async ({ signal }) => (await this.transport.send<T>({ path, body, signal })).body);
     } catch (error) {
       if (isRefusal(error, "NOT_FOUND")) return undefined;
       throw error;
@@ -106,31 +139,49 @@ export class Calls {
     return (await this.ask<{ description: Description }>(path, undefined, signal))?.description;
   }
 
+  /** Refuses new work, and reports whether all holds have ended within so many ms. */
+  drain(grace: number): Promise<boolean> {
+    this.#draining.abort(new ClientClosedError("the client shuts down; to acquire for running work, pass the signal of its hold"));
+    return within(grace, this.scopes.idle().then(() => true)).catch(() => false);
+  }
+
   async close(): Promise<void> {
     this.#closed.abort(new ClientClosedError("the client is closed; create a new one"));
     await this.#pool.close();
-    this.#transport.close();
+    this.transport.close();
+    this.scopes.close();
   }
 
   /** Keeps the process alive during the work, and aborts the work with the signal or when the client closes. */
-  #pending<T>(signal: AbortSignal | undefined, work: (controller: AbortController) => Promise<T>): Promise<T> {
+  pending<T>(signal: AbortSignal | undefined, work: (controller: AbortController) => Promise<T>): Promise<T> {
     return withSignals([signal, this.#closed.signal], work).finally(keepAlive());
   }
 
   #run<T>(call: Call, hold: Run<T>["hold"]): Promise<T> {
     const { timeout = Infinity } = call;
-    return this.#pending(call.signal, async (controller) => {
+    return this.pending(call.signal, async (controller) => {
       controller.signal.throwIfAborted();
-      const run = { call, hold, end: monotonic() + timeout, signal: controller.signal };
+      const scopes = hold ? this.scopes.current() : [];
+      const refuseNewWork = (reason: unknown): void => {
+        if (!this.scopes.isWork(scopes, call.signal)) controller.abort(reason);
+      };
+      const forget = hold ? onAbort(this.draining, refuseNewWork) : ignore;
+      const outer = call.site === undefined || call.steals ? [] : scopes.filter(({ named }) => named);
+      const trace = call.subject && Trace.begin(call.subject);
+      const run: Run<T> = { call, hold, end: monotonic() + timeout, signal: controller.signal, outer, trace };
       const giveUp = (): void =>
-        controller.abort(this.#transport.unavailable(`${call.what}: no answer within ${TIMEOUT_GRACE} ms after the timeout`));
+        controller.abort(this.transport.unavailable(`${call.what}: no answer within ${TIMEOUT_GRACE} ms after the timeout`));
       const timer = timeout === Infinity ? undefined : setTimeout(giveUp, timeout + TIMEOUT_GRACE);
       try {
-        return await (call.queue && (timeout > 0 || call.ordered) ? this.#runInTurn(run) : this.#runInSessions(run));
+        const inTurn = Array.isArray(call.queue) && (timeout > 0 ? outer.length === 0 : call.ordered);
+        return await (inTurn ? this.#runInTurn(run) : this.#runInSessions(run));
       } catch (error) {
+        trace?.end(error);
+        if (call.giveBack) await run.cleanup;
         throw isRefusal(error, "BUSY", "TIMED_OUT") ? new Timeout(error.message) : error;
       } finally {
         clearTimeout(timer);
+        forget();
       }
     });
   }
@@ -169,39 +220,54 @@ export class Calls {
         const answer = await this.#send(run, session, requestId);
         if (!hold) {
           this.#pool.put(session);
+          run.trace?.end();
           return answer;
         }
         signal.throwIfAborted();
         if (session.loss()) throw session.signal.reason;
-        return hold(answer, { what: call.what, pool: this.#pool, session, requestId });
+        return hold(answer, this.#grant(run, session, requestId, answer));
       } catch (error) {
         // The pool hands out no doubtful session, so any doubt is about this call.
         const unknown = !hold && session.doubtful && (signal.aborted || !isRefusal(error, ...RESULTS));
         // Only after a refusal is it certain that the session holds nothing. The reason of a signal can look like one.
         const refused = error instanceof RefusedError && error.reason !== "NOT_YOURS" && !signal.aborted;
+        if (hold && signal.aborted && (call.giveBack || this.draining.aborted)) session.unused = requestId;
         if (refused) this.#pool.put(session);
         else run.cleanup = this.#pool.discard(session);
         if (unknown) throw outcomeUnknown(call.what, error);
         const again = error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
-        if (!again) throw error;
+        if (run.outer.length > 0 && isRefusal(error, "INVALID")) run.outer = []; // an older node knows no lineage
+        else if (!again) throw error;
       }
     }
   }
 
+  #grant({ call, trace }: Run<unknown>, session: Session, requestId: string, answer: Granted): Grant {
+    const { what, site, delayed = false } = call;
+    const { seq = "0" } = answer;
+    const named = site === undefined || seq === "0" ? undefined : { session_id: session.id, seq, site };
+    session.delayed = delayed;
+    trace?.granted(answer);
+    return { what, pool: this.#pool, session, requestId, scopes: this.scopes, named, trace, draining: this.draining };
+  }
+
   /** Sends the call in one session, with what is left of its timeout (rule K8). */
-  async #send({ call, end, signal }: Run<unknown>, session: Session, requestId: string): Promise<never> {
+  async #send({ call, end, signal, outer, trace }: Run<unknown>, session: Session, requestId: string): Promise<never> {
     const { path } = call;
+    const traceparent = trace?.traceparent;
     const body = { ...call.body, request_id: requestId };
     if (!call.queue) return session.send({ path, body, signal });
     const left = Math.min(end - monotonic(), LONGEST_WAIT);
-    if (left <= 0) return session.send({ path, body: { ...body, try: true }, signal });
+    if (left <= 0) return session.send({ path, body: { ...body, try: true }, signal, traceparent });
     if (this.#waiting >= MAX_WAITING) {
       const message = `${call.what}: the client already waits for ${MAX_WAITING} objects; wait for fewer at a time`;
       throw new RefusedError(message, "LIMIT", { limit: "waiting" });
     }
+    const lineage = this.scopes.lineage(outer);
+    if (lineage.length > 0) Object.assign(body, { lineage, site: call.site });
     this.#waiting++;
     try {
-      return await session.send({ path, body: { ...body, wait_limit: duration(left) }, wait: this.#preferredWait, signal });
+      return await session.send({ path, body: { ...body, wait_limit: duration(left) }, wait: this.#preferredWait, signal, traceparent });
     } finally {
       this.#waiting--;
     }
@@ -236,12 +302,6 @@ async function enterInTime(gate: Gate, { call, signal }: Run<unknown>): Promise<
 export function outcomeUnknown(what: string, cause: unknown): OutcomeUnknownError {
   const advice = "it may have taken effect, so repeat it only if doing it twice is harmless";
   return new OutcomeUnknownError(`${what}: ${advice} (${messageOf(cause)})`, { cause });
-}
-
-/** Checks the options that all waiting calls have, and returns them as fields of a Call. */
-export function waitOf(options: WaitOptions & { ifAvailable?: boolean | undefined }): Pick<Call, "timeout" | "signal"> {
-  const timeout = check.timeout(options.timeout);
-  return { timeout: options.ifAvailable ? 0 : timeout, signal: check.signal(options.signal) };
 }
 
 /** Returns the result of a call, or null if the call only tried and would have had to wait. */

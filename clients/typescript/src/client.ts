@@ -1,8 +1,12 @@
 import { Calls } from "./calls.js";
+import * as check from "./check.js";
 import "./dispose.js";
 import { Election } from "./election.js";
 import { Limiter, type LimiterOptions } from "./limiter.js";
 import { LockManager } from "./locks.js";
+import { type MapSettings, SharedMap } from "./map.js";
+import { Once, type OnceSettings } from "./once.js";
+import { graceOf } from "./options.js";
 import { Queue, type QueueOptions } from "./queue.js";
 import { Semaphore, type SemaphoreSettings } from "./semaphore.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
@@ -13,6 +17,7 @@ import { type ClientOptions, settingsOf } from "./settings.js";
  */
 export class Client {
   readonly #calls: Calls;
+  #drained: Promise<boolean> | undefined;
   #closed: Promise<void> | undefined;
   readonly locks: LockManager;
 
@@ -45,6 +50,29 @@ export class Client {
     return new Limiter(this.#calls, name, options);
   }
 
+  /** Returns the once with this name. A stored value is not checked against `T`. */
+  once<T = unknown>(name: string, settings?: OnceSettings): Once<T> {
+    return new Once(this.#calls, name, settings);
+  }
+
+  /** Returns the map with this name. Stored values are not checked against `V`. */
+  map<V = unknown>(name: string, settings?: MapSettings): SharedMap<V> {
+    return new SharedMap(this.#calls, name, settings);
+  }
+
+  /**
+   * Stops in order: it takes no new work, waits up to `grace` ms (default: 20 s) until all holds have ended, and closes
+   * the client. It reports whether they ended in time. Deliveries that are left cost no attempt.
+   *
+   * Meanwhile calls for holds reject with a ClientClosedError, unless they belong to running work: they come from a
+   * callback of `Queue.work` or `Election.run`, or their `signal` is that of a hold. Do not await it under a hold.
+   */
+  async shutdown(options?: { grace?: number | undefined }): Promise<boolean> {
+    const finished = await (this.#drained ??= this.#calls.drain(graceOf(check.options(options).grace)));
+    await this.close();
+    return finished;
+  }
+
   /**
    * Rejects waiting calls with a ClientClosedError, and ends all holds as lost. Others get a hold at once or, if a
    * callback, an `await using` block or the body of `for await` runs under it, when that or the lease has ended.
@@ -61,5 +89,8 @@ export class Client {
 
 let defaultCalls: Calls | undefined;
 
-/** The locks of a default client, which reads its settings from the environment at its first call. */
-export const locks = new LockManager(() => (defaultCalls ??= new Calls(settingsOf({}))));
+/**
+ * The locks of a default client, which reads its settings from the environment at its first call. If all its endpoints
+ * answer for a new cluster, it continues there with a warning, unless `COORD_CLUSTER` is set.
+ */
+export const locks = new LockManager(() => (defaultCalls ??= new Calls({ ...settingsOf({}), followsAnyCluster: true })));

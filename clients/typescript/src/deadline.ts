@@ -10,6 +10,7 @@ export const LOSSES = {
   revoked: "its session was revoked",
   unrenewed: "the thread that renews the leases has ended",
   unknown: "the outcome of a change to it is unknown",
+  replaced: "the cluster was restored or replaced",
   closed: "the client has closed its session",
 };
 export type Loss = keyof typeof LOSSES;

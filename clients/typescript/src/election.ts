@@ -1,10 +1,26 @@
-import { type Calls, type Grant, orNull, waitOf } from "./calls.js";
+import { type Call, type Calls, type Grant, orNull } from "./calls.js";
 import * as check from "./check.js";
-import { type AcquireOptions, Hold, type Waiting } from "./hold.js";
-import type { Party } from "./protocol.js";
-import { type Identity, identityOf } from "./query.js";
+import { Hold } from "./hold.js";
+import { type Identity, identityOf } from "./identity.js";
+import { persist, runWithGrace } from "./loops.js";
+import { type AcquireOptions, durationOf, graceOf, splitArguments, type Waiting, waitOf, type WatchOptions } from "./options.js";
+import type { Change, Changes, Party } from "./protocol.js";
+import { ignore } from "./waiting.js";
+import { watch } from "./watch.js";
 
 const MAX_VALUE_BYTES = 4096;
+
+export interface CampaignOptions extends AcquireOptions {
+  /** How many ms nobody else can lead after the lease of this leader has run out. Default: 0. */
+  lockDelay?: number | undefined;
+}
+
+export interface LeadOptions extends Pick<CampaignOptions, "lockDelay"> {
+  /** Ends the campaign, or begins the grace period of the leader. */
+  signal?: AbortSignal | undefined;
+  /** How many ms the leader may go on after the stop, until the signal of its leadership aborts. Default: 0. */
+  grace?: number | undefined;
+}
 
 export interface Leader extends Identity {
   value: string;
@@ -46,26 +62,88 @@ export class Election {
   }
 
   /** Waits until this caller leads. Others then see `value`, such as an address, which has at most 4 KiB. */
-  campaign(value: string, options?: Waiting<AcquireOptions>): Promise<Leadership>;
-  campaign(value: string, options: AcquireOptions): Promise<Leadership | null>;
-  async campaign(value: string, given?: AcquireOptions): Promise<Leadership | null> {
+  campaign(value: string, options?: Waiting<CampaignOptions>): Promise<Leadership>;
+  campaign(value: string, options: CampaignOptions): Promise<Leadership | null>;
+  async campaign(value: string, given?: CampaignOptions): Promise<Leadership | null> {
     const options = check.options(given);
-    const { name } = this;
-    const call = {
-      what: `leadership of ${JSON.stringify(name)}`,
-      path: "elections:campaign",
-      body: { name, value: check.text("value", value, MAX_VALUE_BYTES) },
-      queue: [name],
-      ...waitOf(options),
-    };
-    const leadership = this.#calls.acquire(call, ({ term }: { term: string }, grant) => new Leadership(grant, BigInt(term)));
-    return orNull(options.ifAvailable, leadership);
+    return orNull(options.ifAvailable, this.#calls.acquire(this.#call(value, options, this.#calls.scopes.site()), leadershipOf));
+  }
+
+  /**
+   * Campaigns through any outage, and runs the callback as the leader. After a loss it waits until the callback has ended,
+   * and campaigns again. If the callback ends while it leads, it resigns, and settles as the callback did. While it does
+   * not lead, it can reject with the reason of `signal`, a RefusedError or a ClientClosedError.
+   */
+  run<T>(value: string, callback: (leadership: Leadership) => T): Promise<Awaited<T>>;
+  run<T>(value: string, options: LeadOptions, callback: (leadership: Leadership) => T): Promise<Awaited<T>>;
+  async run<T>(value: string, ...rest: [(leadership: Leadership) => T] | [LeadOptions, (leadership: Leadership) => T]): Promise<T> {
+    const [options, callback] = splitArguments(rest);
+    check.callback(callback);
+    const { signal, lockDelay, grace: given = 0 } = check.options(options);
+    const grace = graceOf(given);
+    const call = this.#call(value, { signal, lockDelay }, this.#calls.scopes.site());
+    for (;;) {
+      const leadership = await persist(this.#calls, call.what, signal, () => this.#calls.acquire(call, leadershipOf));
+      const result = runWithGrace(leadership, signal, grace, callback);
+      await result.catch(ignore);
+      await leadership.resign().catch(ignore);
+      if (!leadership.lost) return result;
+    }
+  }
+
+  /** Yields the present leader, or null if nobody leads, and then each change, through any outage. */
+  async *observe(options?: WatchOptions): AsyncGenerator<Leader | null, void, undefined> {
+    const signal = check.signal(check.options(options).signal);
+    let last: Leader | null | undefined;
+    for (;;) {
+      for await (const changes of watch(this.#calls, "election", this.name, signal)) {
+        for (const leader of leadersIn(changes)) {
+          if (last === undefined || leader?.token !== last?.token || leader?.value !== last?.value) yield (last = leader);
+        }
+      }
+    }
   }
 
   /** Returns the present leader, or null if nobody leads. */
   async leader(): Promise<Leader | null> {
     const path = `elections:leader?name=${encodeURIComponent(this.name)}`;
     const answer = await this.#calls.ask<{ value: string; term: string; leader: Party }>(path);
-    return answer ? { value: answer.value, token: BigInt(answer.term), ...identityOf(answer.leader) } : null;
+    return answer ? leaderOf({ ...answer.leader, value: answer.value, token: answer.term }) : null;
+  }
+
+  #call(value: string, options: CampaignOptions, site: string | undefined): Call {
+    const { name } = this;
+    const lockDelay = durationOf("lockDelay", options.lockDelay, 0, check.DAY);
+    return {
+      what: `leadership of ${JSON.stringify(name)}`,
+      path: "elections:campaign",
+      body: { name, value: check.text("value", value, MAX_VALUE_BYTES), lock_delay: lockDelay },
+      queue: [name],
+      subject: { kind: "election", name, mode: "exclusive" },
+      site,
+      delayed: lockDelay !== undefined,
+      ...waitOf(options),
+    };
+  }
+}
+
+function leadershipOf({ term }: { term: string }, grant: Grant): Leadership {
+  return new Leadership(grant, BigInt(term));
+}
+
+function leaderOf(holder: Party | Change): Leader {
+  return { value: holder.value, token: BigInt(holder.token), ...identityOf(holder) };
+}
+
+/** Yields the states of the election that one response of a watch shows. */
+function* leadersIn({ present, changes = [] }: Changes): Generator<Leader | null> {
+  if (present) {
+    const [holder] = present.holders;
+    yield holder && !holder.delayed ? leaderOf(holder) : null;
+  }
+  for (const change of changes) {
+    const ended = change.type === "CHANGE_TYPE_ENDED" || change.type === "CHANGE_TYPE_DELAYED";
+    if (change.type === "CHANGE_TYPE_GRANTED" || change.type === "CHANGE_TYPE_PROCLAIMED") yield leaderOf(change);
+    else if (ended && change.end_reason !== "END_REASON_TRANSFERRED") yield null; // a transfer leaves no vacancy
   }
 }

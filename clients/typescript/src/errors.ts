@@ -1,6 +1,14 @@
+import { inspect, types } from "node:util";
+import type { Identity } from "./identity.js";
+
 /** The base of this package's errors. Wrong arguments are a TypeError, a RangeError or a DOMException instead. */
 export class CoorddError extends Error {
   override name = "CoorddError";
+
+  /** @internal Lets a RevokedLock count as its cause. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    return super[Symbol.hasInstance](value instanceof RevokedLock ? value.cause : value);
+  }
 }
 
 /** The cluster did not answer in time. The call holds nothing and has changed nothing. */
@@ -26,6 +34,15 @@ export class HoldLostError extends CoorddError {
   }
 }
 
+/** @internal The loss of a stolen lock. Web Locks demands an AbortError, but `instanceof HoldLostError` is true for it too. */
+export class RevokedLock extends DOMException {
+  readonly revoked = true;
+
+  constructor(override readonly cause: HoldLostError) {
+    super(cause.message, "AbortError");
+  }
+}
+
 /** The cluster, or a limit of this client, refused the call. */
 export class RefusedError extends CoorddError {
   override name = "RefusedError";
@@ -36,6 +53,47 @@ export class RefusedError extends CoorddError {
     readonly reason: string,
     /** The details that belong to the reason. */
     readonly metadata: Readonly<Record<string, string>> = {},
+  ) {
+    super(message);
+  }
+}
+
+/** An object, and the file and line that asked for it. The fields are empty if this client may not see the object. */
+export interface ObjectSite {
+  /** Such as `lock` or `semaphore`. */
+  kind: string;
+  name: string;
+  site: string;
+}
+
+/** One of the calls in a deadlock. */
+export interface CycleWait extends Identity {
+  note: string;
+  holds: ObjectSite[];
+  wants: ObjectSite;
+}
+
+/** The call could never proceed. Release what you hold. Only a client with `detectDeadlocks` gets this error. */
+export class DeadlockError extends RefusedError {
+  override name = "DeadlockError";
+
+  constructor(
+    message: string,
+    /** The calls that wait for each other. It is empty if the cluster's first answer was lost. */
+    readonly cycle: readonly CycleWait[],
+  ) {
+    super(message, "DEADLOCK");
+  }
+}
+
+/** The database has seen a greater fencing token, so the lock has a new holder. Roll back. */
+export class StaleTokenError extends CoorddError {
+  override name = "StaleTokenError";
+
+  constructor(
+    message: string,
+    /** The greater token, if it is known. */
+    readonly seen?: bigint,
   ) {
     super(message);
   }
@@ -59,5 +117,6 @@ export function isRefusal(error: unknown, ...reasons: string[]): error is Refuse
 /** @internal Returns the text of anything that was thrown. */
 export function messageOf(error: unknown): string {
   if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join(", ");
-  return error instanceof Error ? error.message : String(error);
+  if (error instanceof Error || types.isNativeError(error)) return error.message;
+  return typeof error === "string" ? error : inspect(error); // String fails for an object without a prototype
 }

@@ -4,31 +4,18 @@ import { type Grant, outcomeUnknown, RESULTS } from "./calls.js";
 import { LOSSES } from "./deadline.js";
 import "./dispose.js";
 import { HoldLostError, isRefusal, type OutcomeUnknownError } from "./errors.js";
+import { publish } from "./events.js";
+import type { Scope } from "./scopes.js";
 import { SessionLost } from "./session.js";
 import { briefly, ignore, keepAlive, onAbort } from "./waiting.js";
-
-/** Options of a call that may wait. */
-export interface WaitOptions {
-  /** Ends the wait, and rejects the call with the signal's reason. It has no effect on a hold. */
-  signal?: AbortSignal | undefined;
-  /** The longest wait in ms, after which the call rejects with a DOMException named `TimeoutError`. Default: none. */
-  timeout?: number | undefined;
-}
-
-/** Options of a call for a hold. */
-export interface AcquireOptions extends WaitOptions {
-  /** Do not wait: the result is null if the hold cannot be granted at once. */
-  ifAvailable?: boolean | undefined;
-}
-
-/** Options with which a call never returns null. */
-export type Waiting<O> = O & { ifAvailable?: false | undefined };
 
 /** One acquisition of an object. It keeps the process alive until it is released or lost. */
 export abstract class Hold {
   readonly #grant: Grant;
   readonly #releaseRequest: { path: string; body: object };
   readonly #ended = new AbortController();
+  readonly #scope: Scope;
+  readonly #closeScope: () => void;
   readonly #cleanups: (() => void)[];
   #loss: HoldLostError | undefined;
   /** Set if the hold was lost during a change that may have taken effect. */
@@ -44,11 +31,16 @@ export abstract class Hold {
   constructor(grant: Grant, path: string, field: string) {
     this.#grant = grant;
     this.#releaseRequest = { path, body: { [field]: grant.requestId } };
+    this.#scope = { signal: this.#ended.signal, named: grant.named };
+    this.#closeScope = grant.scopes.open(this.#scope);
     this.#cleanups = [keepAlive()];
     this.#cleanups.push(onAbort(grant.session.signal, () => this.#onLoss()));
   }
 
-  /** Aborts when the hold ends. After a loss its reason is a HoldLostError. Pass it to the work under the hold. */
+  /**
+   * Aborts when the hold ends, or the grace period of its loop. After a loss its reason is a HoldLostError.
+   * Pass it to the work under the hold.
+   */
   get signal(): AbortSignal {
     this.#look();
     return this.#ended.signal;
@@ -82,6 +74,7 @@ export abstract class Hold {
   /** Releases the hold at the end of `await using`. It throws a loss unless another method has thrown it. */
   get [Symbol.asyncDispose](): () => Promise<void> {
     this.beginWork(); // `await using` reads this property at the start of its block
+    if (this.#grant.scopes.detectDeadlocks) this.#grant.scopes.enter(this.#scope);
     return () => (this.#lossThrown ? this.#end(true) : this.release());
   }
 
@@ -90,17 +83,29 @@ export abstract class Hold {
     if (!this.#released) this.#grant.session.work ??= new Promise<void>((resolve) => (this.#workEnded = resolve));
   }
 
+  /** @internal Calls the program's function in the span of the hold and, if `tracked`, in its scope. */
+  invoke<T>(callback: () => T, tracked = this.#grant.scopes.detectDeadlocks): T {
+    const { scopes, trace } = this.#grant;
+    this.beginWork();
+    this.throwIfLost();
+    const scoped = tracked ? () => scopes.run(this.#scope, callback) : callback;
+    return trace ? trace.run(scoped) : scoped();
+  }
+
+  /** @internal Aborts the signal, although the hold continues. */
+  interrupt(reason: unknown): void {
+    this.#ended.abort(reason);
+  }
+
   /**
    * @internal Runs a callback, and releases the hold when it has ended. After a loss the result rejects at once,
    * but the session stays until the callback has ended (rule K7).
    */
   run<T>(callback: () => T, signal?: AbortSignal): Promise<Awaited<T>> {
-    this.beginWork();
     const work = async (): Promise<Awaited<T>> => {
       try {
         signal?.throwIfAborted();
-        this.throwIfLost();
-        return await callback();
+        return await this.invoke(callback);
       } finally {
         await this.release();
       }
@@ -115,13 +120,15 @@ export abstract class Hold {
     });
   }
 
-  /** @internal Adds fields to the request that releases the hold. */
-  protected addToRelease(fields: object): void {
-    Object.assign(this.#releaseRequest.body, fields);
+  /** @internal Makes the end of a delivery cost no attempt, even if the client is closed first. */
+  protected markUnused(): void {
+    const { session, requestId } = this.#grant;
+    Object.assign(this.#releaseRequest.body, { unused: true });
+    if (session.loss() === "closed") session.unused = requestId;
   }
 
   /** @internal Whether the program has ended the hold. */
-  protected get released(): boolean {
+  get released(): boolean {
     return this.#released !== undefined;
   }
 
@@ -161,6 +168,9 @@ export abstract class Hold {
     await this.#end(false);
   }
 
+  /** @internal Called if the hold has outlasted the grace period of a shutdown. */
+  protected cutOff(): void {}
+
   #look(): HoldLostError | undefined {
     if (!this.#released) this.#grant.session.loss();
     return this.#loss;
@@ -169,11 +179,15 @@ export abstract class Hold {
   #onLoss(): void {
     const loss = this.#grant.session.loss() ?? "over";
     this.#loss = new HoldLostError(`${this.#grant.what} is lost: ${LOSSES[loss]}; stop the work under it`, loss === "revoked");
+    this.#closeScope();
     this.#abort(this.#loss);
+    if (loss !== "closed") publish("lost", { object: this.#grant.what, reason: LOSSES[loss] });
+    else if (this.#grant.draining.aborted) this.cutOff();
   }
 
   #abort(reason: Error): void {
     this.#cleanups.forEach((cleanup) => cleanup());
+    this.#grant.trace?.end(this.#loss);
     this.#ended.abort(reason);
   }
 
@@ -181,6 +195,7 @@ export abstract class Hold {
   #end(needsRelease: boolean): Promise<void> {
     if (!this.#released) {
       this.#released = briefly(this.#finish(needsRelease).finally(this.#workEnded));
+      this.#scope.named = undefined;
       this.#abort(new DOMException(`${this.#grant.what} was released`, "AbortError"));
     }
     return this.#released;
@@ -196,15 +211,10 @@ export abstract class Hold {
         await session.send(this.#releaseRequest);
         session.startRenewing();
       }
-      session.work = undefined;
       pool.put(session);
     } catch {
       await pool.discard(session);
     }
+    this.#closeScope(); // only now, because a shutdown must not cut the release short
   }
-}
-
-/** @internal Takes apart the arguments `(callback)` or `(options, callback)`. */
-export function splitArguments<O, F>(rest: [F] | [O, F]): [O | undefined, F] {
-  return rest.length > 1 ? (rest as [O, F]) : [undefined, rest[0] as F];
 }

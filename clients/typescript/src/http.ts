@@ -1,30 +1,45 @@
 // One HTTP exchange with one node, with the credentials of the client (rule K1).
 
-import { readFileSync, statSync } from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
 import { createSecureContext } from "node:tls";
-import { clearImmediate, clearTimeout, setImmediate, setTimeout } from "./clock.js";
-import { CoorddError, messageOf } from "./errors.js";
+import { fromFiles, parseToken } from "./credentials.js";
+import { MAX_SHORT_REQUESTS } from "./descriptors.js";
+import { messageOf } from "./errors.js";
+import type { Node } from "./node.js";
 import type { Endpoint, Settings } from "./settings.js";
-import { ignore, onAbort } from "./waiting.js";
+import { untraced } from "./tracing.js";
+import { abortable, afterSilence, ignore, onAbort, within } from "./waiting.js";
 
 const MAX_ANSWER_BYTES = 32 << 20;
-const AGENT_OPTIONS = { keepAlive: true, maxFreeSockets: 64, timeout: 15_000 };
+const AGENT_OPTIONS = { keepAlive: true, maxFreeSockets: MAX_SHORT_REQUESTS, timeout: 15_000 };
+
+/** How long an address may take to accept a connection if the name has further ones, as in Node's own `connect`. */
+const CONNECT_PATIENCE = 250;
 
 export interface HttpRequest {
   path: string;
   headers: Record<string, string>;
   /** A request without a body is a GET. */
-  body: string | undefined;
+  body?: string | undefined;
   timeout: number;
-  signal: AbortSignal | undefined;
+  signal?: AbortSignal | undefined;
+  /** Return an answer with status 200 after its first line. */
+  stream?: boolean | undefined;
 }
 
-/** An answer, or why there is none. Without a connection, the node cannot have seen the request. */
-export type HttpResult =
-  | { status: number; headers: http.IncomingHttpHeaders; body: string }
-  | { fault: string; connected: boolean };
+/** The further lines of a stream. Their owner must close them. */
+export interface Lines {
+  /** Rejects at the end of the stream. */
+  next(): Promise<string>;
+  close(): void;
+}
+
+/** An answer, or why there is none, and the address of the connection. Without one, the node cannot have seen the request. */
+export type HttpResult = { address?: string } & (
+  | { status: number; headers: http.IncomingHttpHeaders; body: string; rest?: Lines }
+  | { fault: string; connected: boolean }
+);
 
 export class Connections {
   readonly #tls: boolean;
@@ -43,43 +58,62 @@ export class Connections {
     });
   }
 
-  /** Sends a request once. A timeout and an abort are faults like any other. */
-  exchange({ host, port }: Endpoint, { path, headers, body, timeout, signal }: HttpRequest): Promise<HttpResult> {
-    const token = this.#token();
-    const method = body === undefined ? "GET" : "POST";
-    const request = (this.#tls ? https : http).request({ agent: this.#agent(), host, port, method, path, headers });
-    if (token !== undefined) request.setHeader("Authorization", `Bearer ${token}`);
-    if (body !== undefined) request.setHeader("Content-Type", "application/json");
+  /** Sends a request once, to the first address that accepts a connection. A timeout and an abort are faults like any other. */
+  async exchange(node: Node, request: HttpRequest): Promise<HttpResult> {
+    try {
+      if (node.addresses.length === 0) await within(request.timeout, abortable(node.resolve(), request.signal));
+    } catch (error) {
+      return { fault: `look up ${node.endpoint.host}: ${messageOf(error)}`, connected: false };
+    }
+    const { addresses } = node;
+    for (const address of addresses.slice(0, -1)) {
+      const result = await this.#exchangeAt(node.endpoint, address, request, CONNECT_PATIENCE);
+      if (!("fault" in result) || result.connected || request.signal?.aborted) return result;
+      node.avoid(address);
+    }
+    return this.#exchangeAt(node.endpoint, addresses.at(-1) as string, request);
+  }
+
+  close(): void {
+    this.#agent().destroy();
+  }
+
+  #exchangeAt(endpoint: Endpoint, address: string, given: HttpRequest, patience?: number): Promise<HttpResult> {
+    const { body, timeout, signal, stream } = given;
+    const request = this.#begin(endpoint, address, given);
     return new Promise((resolve) => {
       let connected = false;
-      let forget = ignore;
+      const cleanups: (() => void)[] = [];
       const finish = (result: HttpResult): void => {
-        clearTimeout(timer);
-        clearImmediate(expiry);
-        forget();
-        resolve(result);
+        cleanups.forEach((cleanup) => cleanup());
+        resolve(connected ? Object.assign(result, { address }) : result);
       };
       const fail = (error: unknown): void => {
         finish({ fault: messageOf(error), connected });
         request.destroy();
       };
-      // After a blocked event loop, timers run before sockets are read. The answer may be there already.
-      let expiry: NodeJS.Immediate | undefined;
-      const timer = setTimeout(() => (expiry = setImmediate(fail, `no answer in ${Math.round(timeout)} ms`)), timeout).unref();
+      cleanups.push(afterSilence(timeout, fail));
       request.on("error", fail);
       request.on("socket", (socket) => {
         socket.unref();
-        if (request.reusedSocket) connected = true;
-        else socket.once(this.#tls ? "secureConnect" : "connect", () => (connected = true));
+        connected = request.reusedSocket;
+        if (connected) return;
+        socket.once(this.#tls ? "secureConnect" : "connect", () => (connected = true));
+        if (patience !== undefined) socket.once("connect", afterSilence(patience, fail));
       });
-      request.on("response", (response) => void read(response).then(finish, fail));
+      request.on("response", (response) => void (stream && response.statusCode === 200 ? readLine : read)(response).then(finish, fail));
       request.end(body);
-      forget = onAbort(signal, () => fail("aborted"));
+      cleanups.push(onAbort(signal, () => fail("aborted")));
     });
   }
 
-  close(): void {
-    this.#agent().destroy();
+  #begin({ address: name, port }: Endpoint, host: string, { path, headers: given, body }: HttpRequest): http.ClientRequest {
+    const headers: Record<string, string> = { Host: name, ...given }; // TLS checks the certificate for this name
+    const token = this.#token();
+    if (token !== undefined) headers.Authorization = `Bearer ${token}`;
+    if (body !== undefined) headers["Content-Type"] = "application/json";
+    const options = { agent: this.#agent(), host, port, method: body === undefined ? "GET" : "POST", path, headers };
+    return untraced(() => (this.#tls ? https : http).request(options));
   }
 }
 
@@ -99,36 +133,20 @@ function read(response: http.IncomingMessage): Promise<HttpResult> {
   });
 }
 
-function parseToken(content: Buffer): string {
-  const bigEndian = content[0] === 0xfe && content.length % 2 === 0;
-  const utf16 = bigEndian || content[0] === 0xff; // by its byte order mark, which trim removes
-  const token = (bigEndian ? Buffer.from(content).swap16() : content).toString(utf16 ? "utf16le" : "utf8").trim();
-  if (!/^[!-~]+$/.test(token)) throw new Error("the token must be one line of ASCII without spaces");
-  return token;
-}
-
-/**
- * Builds a value from files, and returns a function that builds it again whenever they have changed.
- * While the files are unusable, as in the middle of their replacement, the last value stays.
- */
-function fromFiles<T>(paths: (string | undefined)[], build: (contents: (Buffer | undefined)[]) => T): () => T {
-  const versionOf = (path: string): string => {
-    const { ino, size, ctimeMs } = statSync(path);
-    return `${ino}/${size}/${ctimeMs}`;
-  };
-  const named = paths.filter((path) => path !== undefined);
-  let last: { version: string; value: T } | undefined;
-  const current = (): T => {
-    try {
-      const version = named.map(versionOf).join();
-      if (version !== last?.version) {
-        last = { version, value: build(paths.map((path) => (path === undefined ? undefined : readFileSync(path)))) };
-      }
-    } catch (cause) {
-      if (!last) throw new CoorddError(`read ${named.join(", ")}: ${messageOf(cause)}`, { cause });
+/** Reads the first line. It reads further ones only on demand, so that a slow program does not fill its memory. */
+async function readLine(response: http.IncomingMessage): Promise<HttpResult> {
+  const chunks: AsyncIterator<string> = response.on("error", ignore).setEncoding("utf8")[Symbol.asyncIterator]();
+  let text = "";
+  const next = async (): Promise<string> => {
+    while (!text.includes("\n")) {
+      if (text.length > MAX_ANSWER_BYTES) throw new Error("the answer is too large");
+      const chunk = await chunks.next();
+      if (chunk.done && text === "") throw new Error("the stream has ended");
+      text += chunk.done ? "\n" : chunk.value;
     }
-    return last.value;
+    const line = text.slice(0, text.indexOf("\n"));
+    text = text.slice(line.length + 1);
+    return line;
   };
-  current();
-  return current;
+  return { status: 200, headers: response.headers, body: await next(), rest: { next, close: () => response.destroy() } };
 }

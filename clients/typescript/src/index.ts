@@ -1,26 +1,39 @@
-// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K10 the comments cite.
+// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K18 the comments cite.
 //
-//   locks, semaphore, election, queue, limiter   the API; each turns its arguments into a call
-//   calls, hold                                  waits, order and ends of calls; loss and release (K8 to K10)
-//   pool, session, deadline                      sessions and their deadlines (K4, K5, K7)
-//   renewer, renewal-thread                      renewals from a worker thread (K6)
-//   transport, http, settings                    nodes, repeated requests, TLS and tokens (K1 to K3)
+//   locks, semaphore, election, queue, limiter, once, map   the API; each turns its arguments into a call
+//   loops, worker, pacer, watch                             loops that outlast outages (K13 to K15)
+//   calls, hold, scopes                                     waits, order and ends of calls; loss, release and nesting (K8 to K10, K16)
+//   pool, session, deadline, clock                          sessions and their deadlines (K4, K5, K7)
+//   renewer, renewal-thread                                 renewals from a worker thread (K6)
+//   transport, answers, node, http, settings                nodes, repeated requests, TLS and tokens (K1 to K3, K18)
+//   events, tracing                                         diagnostics channels and spans (K11, K12)
 
 export { Client, locks } from "./client.js";
-export { Election, type Leader, Leadership } from "./election.js";
+export { Delivery } from "./delivery.js";
+export { type CampaignOptions, Election, type Leader, Leadership, type LeadOptions } from "./election.js";
 export {
   ClientClosedError,
   CoorddError,
+  type CycleWait,
+  DeadlockError,
   HoldLostError,
+  type ObjectSite,
   OutcomeUnknownError,
   QueueClosedError,
   RefusedError,
+  StaleTokenError,
   UnavailableError,
 } from "./errors.js";
-export { type AcquireOptions, Hold, type WaitOptions } from "./hold.js";
+export type { Events } from "./events.js";
+export * as fence from "./fence.js";
+export { Hold } from "./hold.js";
+export type { Identity } from "./identity.js";
 export { Limiter, type LimiterOptions, type TakeOptions } from "./limiter.js";
-export { type Lock, LockHold, LockManager, type LockMode, type LockOptions } from "./locks.js";
-export type { Identity, LockInfo, LockManagerSnapshot, QueryOptions } from "./query.js";
-export { Delivery, type PutOptions, Queue, type QueueOptions, type RetryPolicy } from "./queue.js";
+export { type Lock, type LockAllOptions, LockHold, LockManager, type LockOptions, type Locks } from "./locks.js";
+export { type MapEvent, type MapSettings, SharedMap } from "./map.js";
+export { Once, type OnceRun, type OnceSettings } from "./once.js";
+export type { AcquireOptions, WaitOptions, WatchOptions } from "./options.js";
+export type { LockInfo, LockManagerSnapshot, LockMode, QueryOptions } from "./query.js";
+export { type PutOptions, Queue, type QueueOptions, type RetryPolicy, type WorkOptions } from "./queue.js";
 export { Permit, Semaphore, type SemaphoreOptions, type SemaphoreSettings } from "./semaphore.js";
 export type { ClientOptions } from "./settings.js";

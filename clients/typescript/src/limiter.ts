@@ -1,7 +1,7 @@
-import { type Calls, orNull, waitOf } from "./calls.js";
+import { type Calls, orNull } from "./calls.js";
 import * as check from "./check.js";
 import { OutcomeUnknownError } from "./errors.js";
-import type { WaitOptions } from "./hold.js";
+import { waitOf, type WaitOptions } from "./options.js";
 
 /** All users of a limiter must name the same bucket, or they get a RefusedError (`MISMATCH`). */
 export interface LimiterOptions {

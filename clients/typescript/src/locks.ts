@@ -1,14 +1,15 @@
 // The Web Locks API. Section numbers are those of the standard; docs/typescript.md lists the differences.
 
-import { type Call, type Calls, type Grant, orNull, waitOf } from "./calls.js";
+import { type Call, type Calls, type Grant, orNull } from "./calls.js";
 import * as check from "./check.js";
-import { HoldLostError } from "./errors.js";
-import { type AcquireOptions, Hold, splitArguments, type Waiting } from "./hold.js";
-import { type LocalRequest, type LockManagerSnapshot, type QueryOptions, snapshot } from "./query.js";
+import { HoldLostError, RevokedLock } from "./errors.js";
+import { Hold } from "./hold.js";
+import { type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
+import { type LocalRequest, type LockManagerSnapshot, type LockMode, type QueryOptions, snapshot } from "./query.js";
 import { steal } from "./steal.js";
 import { onAbort } from "./waiting.js";
 
-export type LockMode = "exclusive" | "shared";
+const MAX_NAMES = 1024;
 
 export interface LockOptions extends AcquireOptions {
   /** Default: `exclusive`. */
@@ -17,25 +18,39 @@ export interface LockOptions extends AcquireOptions {
   steal?: boolean | undefined;
   /** Why the lock is needed. Others see it in `query` and in coordctl. */
   note?: string | undefined;
+  /** The lock stays locked for at least so many ms after its grant, up to 24 h, even if it is released. Default: 0. */
+  minHold?: number | undefined;
+  /** How many ms the lock stays locked after the lease of its holder has run out. A release frees it at once. Default: 0. */
+  lockDelay?: number | undefined;
 }
+
+export type LockAllOptions = Omit<LockOptions, "steal">;
 
 /** A lock that `acquire` returned. */
 export class LockHold extends Hold {
+  /** The first of `names`. */
+  readonly name: string;
+
   /** @internal */
   constructor(
     grant: Grant,
-    readonly name: string,
+    /** The names of all locks of this hold. Only `requestAll` and `acquireAll` take several. */
+    readonly names: readonly string[],
     readonly mode: LockMode,
     /** The fencing token: greater than that of every earlier exclusive hold. It is 0n if the lock is shared. */
     readonly token: bigint,
   ) {
     super(grant, "locks:unlock", "request_id");
+    this.name = names[0] as string;
     Object.freeze(this);
   }
 }
 
 /** A lock as the callback of `request` gets it. */
 export type Lock = Pick<LockHold, "name" | "mode" | "token" | "signal" | "lost" | "throwIfLost">;
+
+/** Several locks as the callback of `requestAll` gets them. */
+export type Locks = Lock & Pick<LockHold, "names">;
 
 /** The locks of a cluster, with the methods of `navigator.locks`. */
 export class LockManager {
@@ -50,32 +65,38 @@ export class LockManager {
 
   /**
    * Waits for the lock, runs the callback, releases the lock, and then settles as the callback did.
-   * If the lock is lost meanwhile, it rejects at once: with a DOMException named `AbortError` if the lock was
-   * stolen or revoked, and otherwise with a HoldLostError, which is also the `cause` of the former. The callback should
-   * stop when `lock.signal` aborts.
+   * If the lock is lost meanwhile, it rejects at once with a HoldLostError. If it was stolen or revoked, that error is
+   * also a DOMException named `AbortError`, as in a browser. The callback should stop when `lock.signal` aborts.
    */
   request<T>(name: string, callback: (lock: Lock) => T): Promise<Awaited<T>>;
   request<T>(name: string, options: Waiting<LockOptions>, callback: (lock: Lock) => T): Promise<Awaited<T>>;
   request<T>(name: string, options: LockOptions, callback: (lock: Lock | null) => T): Promise<Awaited<T>>;
   async request<T>(name: string, ...rest: [(lock: never) => T] | [LockOptions, (lock: never) => T]): Promise<T> {
-    const [options, given] = splitArguments(rest);
-    const callback = check.callback(given) as (lock: Lock | null) => T;
-    const request = parse(name, options);
-    const hold = await this.#acquire(request);
-    if (!hold) return callback(null);
-    try {
-      return await hold.run(() => callback(hold), request.signal);
-    } catch (error) {
-      const stolen = error instanceof HoldLostError && error.revoked && error === hold.signal.reason;
-      throw stolen ? Object.assign(new DOMException(error.message, "AbortError"), { cause: error }) : error;
-    }
+    const [options, callback] = splitArguments(rest);
+    return this.#request(check.callback(callback), parse([name], options), this.#calls().scopes.site());
+  }
+
+  /** Does what `request` does with 1 to 1,024 locks. It takes all in one step or none, so their order cannot cause a deadlock. */
+  requestAll<T>(names: readonly string[], callback: (locks: Locks) => T): Promise<Awaited<T>>;
+  requestAll<T>(names: readonly string[], options: Waiting<LockAllOptions>, callback: (locks: Locks) => T): Promise<Awaited<T>>;
+  requestAll<T>(names: readonly string[], options: LockAllOptions, callback: (locks: Locks | null) => T): Promise<Awaited<T>>;
+  async requestAll<T>(names: readonly string[], ...rest: [(locks: never) => T] | [LockAllOptions, (locks: never) => T]): Promise<T> {
+    const [options, callback] = splitArguments(rest);
+    return this.#request(check.callback(callback), parseAll(names, options), this.#calls().scopes.site());
   }
 
   /** Waits for the lock, and returns it. End it with `await using` or `release`. */
   acquire(name: string, options?: Waiting<LockOptions>): Promise<LockHold>;
   acquire(name: string, options: LockOptions): Promise<LockHold | null>;
   async acquire(name: string, options?: LockOptions): Promise<LockHold | null> {
-    return this.#acquire(parse(name, options));
+    return this.#acquire(parse([name], options), this.#calls().scopes.site());
+  }
+
+  /** Takes several locks as `requestAll` does, and returns one hold for all. */
+  acquireAll(names: readonly string[], options?: Waiting<LockAllOptions>): Promise<LockHold>;
+  acquireAll(names: readonly string[], options: LockAllOptions): Promise<LockHold | null>;
+  async acquireAll(names: readonly string[], options?: LockAllOptions): Promise<LockHold | null> {
+    return this.#acquire(parseAll(names, options), this.#calls().scopes.site());
   }
 
   /** Lists who holds locks and who waits for them, in the whole cluster. Each lock is read at a moment of its own. */
@@ -84,38 +105,64 @@ export class LockManager {
     return snapshot(this.#calls(), check.options(options), local);
   }
 
-  async #acquire(request: LockRequest): Promise<LockHold | null> {
-    const { name, mode, note, ifAvailable } = request;
+  async #request<T>(given: (lock: never) => T, request: LockRequest, site: string | undefined): Promise<T> {
+    const callback = given as (lock: LockHold | null) => T;
+    const hold = await this.#acquire(request, site);
+    if (!hold) return callback(null);
+    try {
+      return await hold.run(() => callback(hold), request.signal);
+    } catch (error) {
+      throw error instanceof HoldLostError && error.revoked && error === hold.signal.reason ? new RevokedLock(error) : error;
+    }
+  }
+
+  async #acquire(request: LockRequest, site: string | undefined): Promise<LockHold | null> {
+    const { names, mode, note, ifAvailable, minHold, lockDelay } = request;
+    const name = names[0] as string;
     const calls = this.#calls();
     request.signal?.throwIfAborted();
     calls.throwIfClosed();
 
-    const requests = this.#requests.get(name) ?? new Set();
-    const earlier = ifAvailable ? [...requests] : [];
+    const earlier = ifAvailable ? names.flatMap((each) => [...(this.#requests.get(each) ?? [])]) : [];
     if (earlier.some((other) => excludes(other, mode))) return null;
 
     const local: LocalRequest = { mode, note, ifAvailable };
     const call: Call = {
-      what: `lock ${JSON.stringify(name)}`,
+      what: `lock ${JSON.stringify(name)}${names.length > 1 ? ` with ${names.length - 1} more` : ""}`,
       path: "locks:lock",
-      body: { names: [name], shared: mode === "shared", note },
-      queue: [name],
+      body: { names, shared: mode === "shared", note, min_hold: minHold, lock_delay: lockDelay },
+      queue: names.toSorted(),
       timeout: request.timeout,
       signal: request.signal,
       ordered: ifAvailable && earlier.every((other) => other.ifAvailable && other.mode === "exclusive"),
       onSession: (id) => (local.sessionId = id),
+      subject: { kind: "lock", name, mode },
+      site,
+      giveBack: minHold !== undefined,
+      delayed: lockDelay !== undefined,
     };
     const acquire = (call: Call): Promise<LockHold> =>
-      calls.acquire(call, ({ token }: { token: string }, grant) => new LockHold(grant, name, mode, BigInt(token)));
-    this.#requests.set(name, requests.add(local));
-    const forget = onAbort(request.signal, () => requests.delete(local));
+      calls.acquire(call, ({ token }: { token: string }, grant) => new LockHold(grant, names, mode, BigInt(token)));
+    // A try for several locks may fail because of any one, so it says nothing about the others.
+    const unregister = this.#register(ifAvailable && names.length > 1 ? [] : names, local);
+    const forget = onAbort(request.signal, unregister);
     try {
       return await orNull(ifAvailable, request.steal ? steal(calls, name, call, acquire) : acquire(call));
     } finally {
       forget();
-      requests.delete(local);
-      if (this.#requests.get(name)?.size === 0) this.#requests.delete(name);
+      unregister();
     }
+  }
+
+  /** Lists a request under its names until the returned function is called. */
+  #register(names: string[], request: LocalRequest): () => void {
+    for (const name of names) this.#requests.set(name, (this.#requests.get(name) ?? new Set<LocalRequest>()).add(request));
+    return () => {
+      for (const name of names) {
+        const requests = this.#requests.get(name);
+        if (requests?.delete(request) && requests.size === 0) this.#requests.delete(name);
+      }
+    };
   }
 }
 
@@ -128,17 +175,27 @@ function excludes(earlier: LocalRequest, mode: LockMode): boolean {
 }
 
 interface LockRequest extends Pick<Call, "timeout" | "signal"> {
-  name: string;
+  names: string[];
   mode: LockMode;
   note: string;
   ifAvailable: boolean;
   steal: boolean;
+  minHold: string | undefined;
+  lockDelay: string | undefined;
+}
+
+function parseAll(names: unknown, options: LockOptions | undefined): LockRequest {
+  if (!Array.isArray(names)) throw new TypeError(`the names must be an array, not ${check.show(names)}`);
+  if (options?.steal) throw new DOMException("steal takes only one lock; use request or acquire", "NotSupportedError");
+  const different = [...new Set(names)].map((name) => check.name("the name of a lock", name));
+  check.integer("the number of names", different.length, 1, MAX_NAMES);
+  return parse(different, options);
 }
 
 /** Converts the arguments as Web IDL does, and checks them in the order of section 3.2.1. */
-function parse(givenName: unknown, given: LockOptions | undefined): LockRequest {
-  if (typeof givenName === "symbol") throw new TypeError("the name of a lock must be a string, not a symbol");
-  const name = String(givenName);
+function parse(givenNames: unknown[], given: LockOptions | undefined): LockRequest {
+  if (givenNames.some((name) => typeof name === "symbol")) throw new TypeError("the name of a lock must be a string, not a symbol");
+  const names = givenNames.map(String);
   const options = check.options(given);
   const { mode: givenMode = "exclusive" } = options as { mode?: unknown };
   const mode = String(givenMode);
@@ -150,10 +207,13 @@ function parse(givenName: unknown, given: LockOptions | undefined): LockRequest 
   const refuse = (message: string): never => {
     throw new DOMException(message, "NotSupportedError");
   };
-  if (name.startsWith("-")) refuse('names that begin with "-" are reserved; choose another name');
+  if (names.some((name) => name.startsWith("-"))) refuse('names that begin with "-" are reserved; choose another name');
   if (steal && ifAvailable) refuse("steal and ifAvailable exclude each other");
   if (steal && mode !== "exclusive") refuse('steal needs the mode "exclusive"');
   if (wait.signal && (steal || ifAvailable)) refuse("signal cannot be combined with steal or ifAvailable");
   const note = check.text("note", options.note ?? "", 4096);
-  return { name: check.name("the name of a lock", name), mode, note, ifAvailable, steal, ...wait };
+  for (const name of names) check.name("the name of a lock", name);
+  const minHold = durationOf("minHold", options.minHold, 0, check.DAY);
+  const lockDelay = durationOf("lockDelay", options.lockDelay, 0, check.DAY);
+  return { names, mode, note, ifAvailable, steal, minHold, lockDelay, ...wait };
 }

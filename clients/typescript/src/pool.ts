@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { clearTimeout, setTimeout } from "./clock.js";
-import { Deadline } from "./deadline.js";
+import { Deadline, type Loss } from "./deadline.js";
 import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
 import { duration, type Lease } from "./protocol.js";
 import { Renewer } from "./renewer.js";
@@ -56,6 +56,8 @@ export class Pool {
 
   /** Takes back a session that holds nothing and has no call. */
   put(session: Session): void {
+    session.work = session.unused = undefined;
+    session.delayed = false;
     if (session.doubtful || session.loss()) {
       void this.discard(session);
     } else if (!this.#waiters.serve(session)) {
@@ -76,10 +78,14 @@ export class Pool {
   /** Ends all sessions. One under which a block or a callback runs is closed only when that has ended (rule K7). */
   async close(): Promise<void> {
     const sessions = [...this.#live.values()];
-    for (const session of sessions) session.lose("closed");
+    this.loseAll("closed");
     const ends = sessions.map((session) => session.work ?? this.discard(session));
     await briefly(Promise.allSettled([...ends, ...this.#closing]));
-    await this.#renewer?.close();
+    if (this.#renewer) await briefly(this.#renewer.close()); // the thread ends only after a lookup that it has begun
+  }
+
+  loseAll(loss: Loss): void {
+    for (const session of this.#live.values()) session.lose(loss);
   }
 
   #removeIdle(session: Session): void {
@@ -130,7 +136,7 @@ export class Pool {
       lost: (ids) => ids.forEach((id) => this.#live.get(id)?.loss()),
       ended: () => {
         this.#renewer = undefined;
-        for (const session of this.#live.values()) session.lose("unrenewed");
+        this.loseAll("unrenewed");
       },
     });
   }

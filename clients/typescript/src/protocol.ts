@@ -6,20 +6,72 @@ export interface Lease {
 }
 
 export interface ErrorBody {
-  code?: number;
-  reason?: string;
+  reason: string;
   message?: string;
   metadata?: Record<string, string>;
   repeat?: boolean;
   retry_after?: string;
+  /** Only the details of a deadlock are read. They leave out empty fields. */
+  details?: (Caller & { "@type": string; note?: string; holds?: Ref[]; wants?: Ref })[];
 }
 
-export interface Party {
+export interface Ref {
+  kind?: string;
+  name?: string;
+  site?: string;
+}
+
+export interface NamedHold {
+  session_id: string;
+  seq: string;
+  site: string;
+}
+
+/** What the answers of calls for holds have in common. */
+export interface Granted {
+  token?: string;
+  term?: string;
+  seq?: string;
+  waited_for?: string;
+}
+
+export interface Status {
+  cluster_id?: string;
+  engine_cluster_id?: string;
+  restored_from?: string[];
+}
+
+export interface Caller {
   session_id: string;
   who?: { name?: string; metadata?: Record<string, string> } | null;
+}
+
+export interface Party extends Caller {
+  seq: string;
   note: string;
   token: string;
+  value: string;
   shared: boolean;
+  revoked: boolean;
+  /** Set if the hold has outlasted its holder. */
+  delayed?: string | null;
+}
+
+export interface Change extends Caller {
+  type: string;
+  token: string;
+  value: string;
+  end_reason: string;
+  key: string;
+  data: string;
+}
+
+/** One response of a watch. */
+export interface Changes {
+  changes?: Change[];
+  present?: Description | null;
+  skipped?: string;
+  revision: string;
 }
 
 export interface Description {

@@ -2,22 +2,16 @@
 
 import type { Calls } from "./calls.js";
 import * as check from "./check.js";
-import type { LockMode } from "./locks.js";
+import { type Identity, identityOf } from "./identity.js";
 import type { Description, ObjectPage, Party } from "./protocol.js";
+
+export type LockMode = "exclusive" | "shared";
 
 export interface QueryOptions {
   /** Only the lock with this name. */
   name?: string | undefined;
   /** Only the locks whose names begin with this. */
   prefix?: string | undefined;
-}
-
-/** Who holds an object, or waits for it. */
-export interface Identity {
-  /** The id of the client, or of the session if its client has none. */
-  clientId: string;
-  /** The name of the program, and metadata such as `host` and `pid`. */
-  who: { name: string; metadata: Record<string, string> };
 }
 
 export interface LockInfo extends Identity {
@@ -45,12 +39,6 @@ export interface LocalRequest {
 
 /** How many locks are read at a time. */
 const BATCH = 32;
-
-/** @internal */
-export function identityOf({ who, session_id }: Party): Identity {
-  const metadata = who?.metadata ?? {};
-  return { clientId: metadata.client ?? session_id, who: { name: who?.name ?? "", metadata } };
-}
 
 /** @internal */
 export async function snapshot(calls: Calls, options: QueryOptions, local: Map<string, LocalRequest[]>): Promise<LockManagerSnapshot> {

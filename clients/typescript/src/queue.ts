@@ -1,15 +1,17 @@
 // A queue is a channel of the cluster with the codec json, whose elements are always acknowledged.
 
-import { type Call, type Calls, type Grant, orNull, waitOf } from "./calls.js";
+import { type Call, type Calls, orNull } from "./calls.js";
 import * as check from "./check.js";
-import { CoorddError, isRefusal, messageOf, QueueClosedError } from "./errors.js";
-import { type AcquireOptions, Hold, splitArguments, type Waiting, type WaitOptions } from "./hold.js";
+import { Delivery, type Received } from "./delivery.js";
+import { isRefusal, QueueClosedError } from "./errors.js";
+import { decode, encode } from "./json.js";
+import { type AcquireOptions, durationOf, graceOf, splitArguments, type Waiting, waitOf, type WaitOptions } from "./options.js";
 import { duration } from "./protocol.js";
 import { ignore } from "./waiting.js";
+import { Worker } from "./worker.js";
 
 const MAX_CAPACITY = 65_536;
-const MAX_ELEMENT_BYTES = 65_536;
-const MAX_REASON_BYTES = 1024;
+const MAX_CONCURRENCY = 10_000;
 const LONGEST_DELAY = 366 * check.DAY;
 
 export interface QueueOptions {
@@ -34,64 +36,13 @@ export interface RetryPolicy {
   deadLetter?: string | undefined;
 }
 
-interface Received {
-  element: string;
-  token: string;
-  attempt: string;
-}
-
-/** An element that nobody else gets while this hold lasts. Releasing it without `ack` gives it back. */
-export class Delivery<T> extends Hold {
-  /** 1, and one more for each attempt that has failed. */
-  readonly attempt: number;
-  /** The fencing token: greater than that of every earlier delivery of the element. */
-  readonly token: bigint;
-
-  /** @internal */
-  constructor(
-    grant: Grant,
-    received: Received,
-    readonly value: T,
-  ) {
-    const token = BigInt(received.token);
-    super(grant, "channels:giveback", "delivery");
-    this.token = token;
-    this.attempt = Number(received.attempt);
-  }
-
-  /** Removes the element for good. After a HoldLostError, or perhaps an OutcomeUnknownError, it is delivered again. */
-  ack(): Promise<void> {
-    return this.settle("channels:acknowledge", "delivery", {});
-  }
-
-  /** Ends this attempt as failed. With `permanent` the element moves to the dead-letter queue, which must be set. */
-  async nack(reason = "", options?: { permanent?: boolean | undefined }): Promise<void> {
-    if (typeof reason !== "string") throw new TypeError(`reason must be a string, not ${check.show(reason)}`);
-    const permanent = Boolean(check.options(options).permanent);
-    const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(MAX_REASON_BYTES));
-    const shortened = Buffer.from(reason.slice(0, read)).toString();
-    await this.settle("channels:nack", "delivery", { reason: shortened, permanent });
-  }
-
-  /** Gives the element back without counting the attempt, because the program stops. See `release`. */
-  requeue(): Promise<void> {
-    if (!this.released) this.addToRelease({ unused: true });
-    return this.release();
-  }
-
-  /** @internal Runs the callback, and settles the delivery by its outcome unless the callback has done so. */
-  async handle<R>(callback: (delivery: this) => R): Promise<R> {
-    let result: R;
-    try {
-      result = await callback(this);
-    } catch (error) {
-      // If this fails too, the release gives the element back.
-      if (!this.released) await this.nack(messageOf(error)).catch(ignore);
-      throw error;
-    }
-    if (!this.released) await this.ack();
-    return result;
-  }
+export interface WorkOptions {
+  /** How many jobs run at a time, up to 10,000. Default: 1. */
+  concurrency?: number | undefined;
+  /** Stops the worker in order. */
+  signal?: AbortSignal | undefined;
+  /** How many ms running jobs may go on after the stop, until their signals abort. Default: 20 s. */
+  grace?: number | undefined;
 }
 
 /** A work queue that delivers each element at least once. Elements are JSON of at most 64 KiB. */
@@ -113,9 +64,10 @@ export class Queue<T = unknown> {
    */
   async put(value: T, given?: PutOptions): Promise<void> {
     const options = check.options(given);
-    const delay = check.number("delay (ms)", options.delay ?? 0, 0, LONGEST_DELAY);
-    const call = this.#call("put into", "send", { element: encode(value), delay: delay > 0 ? duration(delay) : undefined });
-    await this.#calls.change({ ...call, queue: [this.name], ...waitOf(options) }).catch(rethrow);
+    const { name } = this;
+    const delay = durationOf("delay", options.delay ?? 0, 0, LONGEST_DELAY);
+    const call = this.#call("put into", "send", { element: encode("the element", value), delay });
+    await this.#calls.change({ ...call, queue: [name], subject: { kind: "chan", name, mode: "send" }, ...waitOf(options) }).catch(rethrow);
   }
 
   /** Waits for an element. It rejects with a QueueClosedError when the queue is closed and no element is left. */
@@ -123,11 +75,29 @@ export class Queue<T = unknown> {
   get(options: AcquireOptions): Promise<Delivery<T> | null>;
   async get(given?: AcquireOptions): Promise<Delivery<T> | null> {
     const options = check.options(given);
-    const call = { ...this.#call("delivery from", "receive", { acknowledge: true }), queue: [this.name], ...waitOf(options) };
-    const delivery = this.#calls.acquire(call, (received: Received, grant) => {
-      return new Delivery(grant, received, decode(call.what, received.element) as T);
+    return orNull(options.ifAvailable, this.#receive(waitOf(options)));
+  }
+
+  /**
+   * Runs the callback for each element, through any outage. It acknowledges a job whose callback succeeds, and calls
+   * `nack` after an error, unless the callback has ended the delivery. It slows down while its jobs only fail.
+   *
+   * It resolves when the queue is closed and empty, or after a stop by `signal` or `Client.shutdown`; a job that fails during
+   * the stop is requeued. It rejects with a RefusedError or a ClientClosedError. In each case all callbacks have ended.
+   */
+  work(callback: (job: Delivery<T>) => unknown): Promise<void>;
+  work(options: WorkOptions, callback: (job: Delivery<T>) => unknown): Promise<void>;
+  async work(...rest: [(job: Delivery<T>) => unknown] | [WorkOptions, (job: Delivery<T>) => unknown]): Promise<void> {
+    const [options, callback] = splitArguments(rest);
+    const { concurrency = 1, signal, grace } = check.options(options);
+    const worker = new Worker<T>(this.#calls, {
+      what: `queue ${JSON.stringify(this.name)}`,
+      concurrency: check.integer("concurrency", concurrency, 1, MAX_CONCURRENCY),
+      grace: graceOf(grace),
+      receive: (signal, priority) => this.#receive({ signal, giveBack: true }, priority),
+      callback: check.callback(callback),
     });
-    return orNull(options.ifAvailable, delivery).catch(rethrow);
+    await worker.run(check.signal(signal));
   }
 
   /**
@@ -197,6 +167,20 @@ export class Queue<T = unknown> {
     await this.#calls.change(this.#call("set the retry policy of", "setretrypolicy", { policy })).catch(rethrow);
   }
 
+  #receive(wait: Partial<Call>, priority?: number): Promise<Delivery<T>> {
+    const { name } = this;
+    const call: Call = {
+      ...this.#call("delivery from", "receive", { acknowledge: true, priority }),
+      queue: [name, priority],
+      subject: { kind: "chan", name, mode: "receive" },
+      ...wait,
+    };
+    const undecodable = `${call.what}: the element is not JSON, and was given back; a retry policy can set it aside`;
+    return this.#calls
+      .acquire(call, (received: Received, grant) => new Delivery(grant, received, decode(received.element, undecodable) as T))
+      .catch(rethrow);
+  }
+
   #call(action: string, verb: string, fields: object): Call {
     const { name, capacity } = this;
     return { what: `${action} ${JSON.stringify(name)}`, path: `channels:${verb}`, body: { name, capacity, codec: "json", ...fields } };
@@ -205,32 +189,4 @@ export class Queue<T = unknown> {
 
 function rethrow(error: unknown): never {
   throw isRefusal(error, "CLOSED") ? new QueueClosedError(error.message) : error;
-}
-
-/** Refuses the parts of an element that JSON would silently change, or that other languages could not read. */
-function checkPart(this: unknown, key: string, part: unknown): unknown {
-  const refuse = (what: string): never => {
-    throw new TypeError(`the element contains ${what}, which JSON cannot encode; convert it first`);
-  };
-  if (typeof part === "number" && !Number.isFinite(part)) refuse(String(part));
-  if (typeof part === "bigint") refuse("a bigint");
-  if (part === undefined && Array.isArray(this)) refuse("undefined in an array");
-  if (part instanceof Map || part instanceof Set) refuse(`a ${part[Symbol.toStringTag]}`);
-  if (typeof part === "string") check.text("the element", part, Infinity);
-  check.text("the element", key, Infinity);
-  return part;
-}
-
-function encode(value: unknown): string {
-  const json = JSON.stringify(value, checkPart) as string | undefined;
-  if (json === undefined) throw new TypeError(`the element must be a JSON value, not ${check.show(value)}`);
-  return Buffer.from(check.text("the element", json, MAX_ELEMENT_BYTES)).toString("base64");
-}
-
-function decode(what: string, element: string): unknown {
-  try {
-    return JSON.parse(Buffer.from(element, "base64").toString());
-  } catch (cause) {
-    throw new CoorddError(`${what}: the element is not JSON, and was given back; a retry policy can set it aside`, { cause });
-  }
 }

@@ -3,17 +3,22 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { Deadline } from "./deadline.js";
+import type { Events } from "./events.js";
+import type { Fault } from "./node.js";
 import type { Lease } from "./protocol.js";
 import type { Settings } from "./settings.js";
-import { Transport } from "./transport.js";
+import { type Route, type Target, Transport } from "./transport.js";
 
-/** A message to the thread. `node` and `cluster` are what the program's thread knows by rule K2. */
-export type Order =
-  | { type: "start"; lease: Lease; memory: SharedArrayBuffer; node: number; cluster: string | undefined }
-  | { type: "stop"; id: string };
+/** A message to the thread. */
+export type Order = { type: "start"; lease: Lease; memory: SharedArrayBuffer; route: Route } | { type: "stop"; id: string };
 
-/** A message from the thread: the ids of lost sessions. The first one is empty, and says that the thread runs. */
-export type Report = string[];
+/**
+ * A message from the thread: the ids of lost sessions, or an event, whose listeners run in the program's thread.
+ * The first one has no ids, and says that the thread runs.
+ */
+export type Report = { lost: string[] } | { event: keyof Events; message: Events[keyof Events] };
+
+const PATH = "sessions:renew";
 
 /** Bounds the number of unanswered requests if the TTL is long. */
 const LONGEST_REQUEST = 60_000;
@@ -24,12 +29,16 @@ const LONGEST_SLEEP = 1000;
 const settings = workerData as Settings;
 const interval = settings.ttl / 3;
 const patience = Math.min(settings.ttl / 10, 1000);
-const transport = new Transport(settings);
+const transport = new Transport(settings, (event, message) => report({ event, message }));
 const sessions = new Map<string, { lease: Lease; deadline: Deadline }>();
 
 /** The latest request, as long as no request has been answered since it began. */
-let unanswered: { node: number; began: number } | undefined;
+let unanswered: (Target & { began: number; fault: Fault }) | undefined;
 let alarm: { at: number; timer: NodeJS.Timeout } | undefined;
+
+function report(message: Report): void {
+  parentPort?.postMessage(message);
+}
 
 /** Makes sure that tick runs after at most this many ms. */
 function wakeWithin(ms: number): void {
@@ -43,14 +52,14 @@ function wakeWithin(ms: number): void {
 /** Reports the lost sessions, and sends a request if one is due. */
 function tick(): void {
   alarm = undefined;
-  const lost: Report = [];
+  const lost: string[] = [];
   let oldest = 0;
   for (const [id, { deadline }] of sessions) {
     if (deadline.loss()) lost.push(id);
     else oldest = Math.max(oldest, deadline.age());
   }
   for (const id of lost) sessions.delete(id);
-  if (lost.length > 0) parentPort?.postMessage(lost);
+  if (lost.length > 0) report({ lost });
   if (sessions.size === 0) return;
 
   const delay = Math.max(interval - oldest, unanswered ? unanswered.began + patience - monotonic() : 0);
@@ -59,13 +68,20 @@ function tick(): void {
 }
 
 async function renew(): Promise<void> {
-  if (unanswered) transport.leave(unanswered.node);
+  if (unanswered) {
+    transport.leave(unanswered, unanswered.fault);
+    transport.retrying(unanswered, PATH, unanswered.fault.reason);
+  }
   const node = transport.current;
-  unanswered = { node, began: monotonic() };
+  const sent = (unanswered = { node, address: node.addresses[0], began: monotonic(), fault: { reason: `no answer in ${patience} ms` } });
   const batch = [...sessions.values()];
-  const request = { path: "sessions:renew", body: { leases: batch.map(({ lease }) => lease) } };
-  const attempt = await transport.attempt(node, request, Math.min(settings.ttl, LONGEST_REQUEST));
-  if (attempt.kind !== "answer") return;
+  const request = { path: PATH, body: { leases: batch.map(({ lease }) => lease) } };
+  const attempt = await transport.attempt(request, Math.min(settings.ttl, LONGEST_REQUEST));
+  if (attempt.kind !== "answer") {
+    sent.address = attempt.address;
+    sent.fault = attempt.kind === "refusal" ? { reason: attempt.error.message } : attempt;
+    return;
+  }
   const { renewals } = attempt.body as { renewals?: string[] };
   if (renewals?.length !== batch.length) return;
   batch.forEach(({ deadline }, i) => {
@@ -83,8 +99,9 @@ parentPort?.on("message", (order: Order) => {
   }
   const deadline = new Deadline(settings.ttl, order.memory);
   sessions.set(order.lease.session_id, { lease: order.lease, deadline });
-  transport.cluster ??= order.cluster;
-  if (!unanswered) transport.current = order.node;
+  // While renewals fail, this thread knows better which node to ask.
+  if (order.route.cluster !== transport.cluster) unanswered = undefined;
+  if (!unanswered) transport.route = order.route;
   wakeWithin(interval - deadline.age());
 });
-parentPort?.postMessage([] satisfies Report);
+report({ lost: [] });

@@ -2,6 +2,7 @@
 
 import { Worker } from "node:worker_threads";
 import { CoorddError, messageOf } from "./errors.js";
+import { publish } from "./events.js";
 import { source } from "./renewal-source.js";
 import type { Order, Report } from "./renewal-thread.js";
 import type { Settings } from "./settings.js";
@@ -11,14 +12,15 @@ export class Renewer {
   readonly ready: Promise<void>;
   readonly #worker: Worker;
 
-  constructor(settings: Settings, events: { lost(ids: Report): void; ended(): void }) {
+  constructor(settings: Settings, events: { lost(ids: string[]): void; ended(): void }) {
     // The flags of the program, also those in NODE_OPTIONS, could load code into the thread or keep it from starting.
     this.#worker = new Worker(source, { eval: true, workerData: settings, execArgv: [], env: {} });
     this.ready = new Promise((resolve, reject) => {
       let cause: unknown = "it was stopped";
-      this.#worker.on("message", (ids: Report) => {
+      this.#worker.on("message", (report: Report) => {
         resolve();
-        events.lost(ids);
+        if ("lost" in report) events.lost(report.lost);
+        else publish(report.event, report.message);
       });
       this.#worker.on("error", (error) => (cause = error));
       this.#worker.on("exit", () => {

@@ -1,7 +1,7 @@
-import { type Calls, type Grant, orNull, waitOf } from "./calls.js";
+import { type Call, type Calls, type Grant, orNull } from "./calls.js";
 import * as check from "./check.js";
-import { type AcquireOptions, Hold, splitArguments, type Waiting } from "./hold.js";
-import { duration } from "./protocol.js";
+import { Hold } from "./hold.js";
+import { type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
 
 export interface SemaphoreSettings {
   /** The cluster deletes the semaphore when nobody has used it for so many milliseconds. That of its first use counts. */
@@ -11,17 +11,23 @@ export interface SemaphoreSettings {
 export interface SemaphoreOptions extends AcquireOptions {
   /** The group of the caller, such as a tenant. Groups are served in turn, and the calls of a group in order. */
   group?: string | undefined;
+  /** How many permits to take in one step, at most the limit. Default: 1. */
+  permits?: number | undefined;
 }
 
-/** One permit of a semaphore. */
+/** The permits of a semaphore that one call has taken. */
 export class Permit extends Hold {
+  /** The first of `slots`, or NaN if there is none. */
+  readonly slot: number;
+
   /** @internal */
   constructor(
     grant: Grant,
-    /** A number from 0 to limit - 1 that no other permit has at the same time. */
-    readonly slot: number,
+    /** For each permit, a number from 0 to limit - 1 that no other has at the same time. More than 4,096 permits have none. */
+    readonly slots: readonly number[],
   ) {
     super(grant, "semaphores:release", "hold");
+    this.slot = slots[0] ?? NaN;
   }
 }
 
@@ -37,25 +43,31 @@ export class Semaphore {
     this.#calls = calls;
     this.name = check.name("the name of a semaphore", name);
     this.limit = check.integer("limit", limit, 1);
-    const { idleTimeout } = check.options(settings);
-    if (idleTimeout !== undefined) this.#idleTimeout = duration(check.number("idleTimeout (ms)", idleTimeout, 1000, 3660 * check.DAY));
+    this.#idleTimeout = durationOf("idleTimeout", check.options(settings).idleTimeout, 1000, 3660 * check.DAY);
   }
 
   /** Waits for a permit. It rejects with a RefusedError (`MISMATCH`) if the semaphore has another limit. */
   acquire(options?: Waiting<SemaphoreOptions>): Promise<Permit>;
   acquire(options: SemaphoreOptions): Promise<Permit | null>;
   async acquire(given?: SemaphoreOptions): Promise<Permit | null> {
+    return this.#acquire(given, this.#calls.scopes.site());
+  }
+
+  #acquire(given: SemaphoreOptions | undefined, site: string | undefined): Promise<Permit | null> {
     const options = check.options(given);
     const { name, limit } = this;
     const group = check.text("group", options.group ?? "", 256);
-    const call = {
+    const count = options.permits === undefined ? undefined : check.integer("permits", options.permits, 1, limit);
+    const call: Call = {
       what: `permit of ${JSON.stringify(name)}`,
       path: "semaphores:acquire",
-      body: { name, limit, group, idle_timeout: this.#idleTimeout },
+      body: { name, limit, count, group, idle_timeout: this.#idleTimeout },
       queue: [name, group],
+      subject: { kind: "semaphore", name, mode: "shared" },
+      site,
       ...waitOf(options),
     };
-    const permit = this.#calls.acquire(call, ({ slots }: { slots: string[] }, grant) => new Permit(grant, Number(slots[0])));
+    const permit = this.#calls.acquire(call, ({ slots }: { slots: string[] }, grant) => new Permit(grant, slots.map(Number)));
     return orNull(options.ifAvailable, permit);
   }
 
@@ -66,7 +78,7 @@ export class Semaphore {
   async request<T>(...rest: [(permit: never) => T] | [SemaphoreOptions, (permit: never) => T]): Promise<T> {
     const [options, given] = splitArguments(rest);
     const callback = check.callback(given) as (permit: Permit | null) => T;
-    const permit = await this.acquire(options ?? {});
+    const permit = await this.#acquire(options, this.#calls.scopes.site());
     return permit ? permit.run(() => callback(permit), options?.signal) : callback(null);
   }
 }

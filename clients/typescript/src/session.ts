@@ -6,7 +6,7 @@ import { isRefusal } from "./errors.js";
 import type { Lease } from "./protocol.js";
 import type { Renewer } from "./renewer.js";
 import type { Request, Transport } from "./transport.js";
-import { ignore, withSignals } from "./waiting.js";
+import { afterSilence, ignore, withSignals } from "./waiting.js";
 
 /** Thrown by a request whose session is lost. It reaches the program only as the cause of another error. */
 export class SessionLost extends Error {}
@@ -16,6 +16,11 @@ export class Session {
   doubtful = false;
   /** Set while a block or a callback of the program runs under the session's hold. It resolves when the hold has ended. */
   work: Promise<unknown> | undefined;
+  /** The id of a call whose grant is given back as unused before the close, so that it costs no attempt and no minimum hold. */
+  unused: string | undefined;
+  /** Whether its hold has a lock-delay, which the cluster applies only if the lease ends without a close. */
+  delayed = false;
+  readonly #cluster: string | undefined;
   readonly #lost = new AbortController();
   #requests = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -27,6 +32,7 @@ export class Session {
     private readonly transport: Transport,
     private readonly renewer: Renewer,
   ) {
+    this.#cluster = transport.cluster;
     this.startRenewing();
     this.#watch();
   }
@@ -57,8 +63,7 @@ export class Session {
   }
 
   startRenewing(): void {
-    const { current: node, cluster } = this.transport;
-    this.renewer.send({ type: "start", lease: this.lease, memory: this.deadline.memory, node, cluster });
+    this.renewer.send({ type: "start", lease: this.lease, memory: this.deadline.memory, route: this.transport.route });
   }
 
   stopRenewing(): void {
@@ -92,10 +97,18 @@ export class Session {
   /** Stops renewing, and tries for one TTL to close the session. If that fails, the lease ends (rule K5). */
   close(ttl: number): Promise<void> {
     this.lose("closed");
-    this.#closed ??= this.transport
-      .send({ path: "sessions:close", body: { lease: this.lease }, signal: AbortSignal.timeout(Math.ceil(ttl)) })
-      .then(ignore, ignore);
-    return this.#closed;
+    return (this.#closed ??= this.#close(ttl));
+  }
+
+  async #close(ttl: number): Promise<void> {
+    if (this.delayed && (this.loss() === "expired" || this.loss() === "unrenewed")) return;
+    const limit = new AbortController();
+    const cancel = afterSilence(ttl, (error) => limit.abort(error));
+    const send = (path: string, fields?: object): Promise<unknown> =>
+      this.transport.send({ path, body: { lease: this.lease, ...fields }, signal: limit.signal, cluster: this.#cluster }).catch(ignore);
+    if (this.unused !== undefined) await send("channels:giveback", { delivery: this.unused, unused: true });
+    await send("sessions:close");
+    cancel();
   }
 
   /** Notices the deadline in this thread too, so that a loss does not depend on the renewal thread. */

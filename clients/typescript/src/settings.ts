@@ -28,6 +28,11 @@ export interface ClientOptions {
   insecure?: boolean | undefined;
   /** The id of the cluster; nodes of other clusters are not used. Default: `COORD_CLUSTER`. */
   cluster?: string | undefined;
+  /**
+   * Reject a call that could never proceed with a DeadlockError. Each call that begins in the callback or the
+   * `await using` block of a hold counts as awaited there, even if it is not. Default: false.
+   */
+  detectDeadlocks?: boolean | undefined;
 }
 
 /** @internal */
@@ -44,6 +49,9 @@ export interface Settings extends Pick<ClientOptions, "caFile" | "certFile" | "k
   name: string;
   outageLimit: number;
   tls: boolean;
+  detectDeadlocks: boolean;
+  /** Set for the default client, which the program cannot replace when its cluster is replaced. */
+  followsAnyCluster?: boolean;
 }
 
 /** @internal */
@@ -64,6 +72,7 @@ export function settingsOf(given: ClientOptions | undefined): Settings {
     name: check.text("name", options.name ?? basename(process.argv[1] ?? "node"), 1024),
     outageLimit: check.number("outageLimit (ms)", options.outageLimit ?? 30_000, 0, Infinity),
     tls: options.tls === true || files.caFile !== undefined || files.certFile !== undefined,
+    detectDeadlocks: options.detectDeadlocks === true,
     cluster: options.cluster ?? environment("COORD_CLUSTER"),
   };
   if ((files.certFile === undefined) !== (files.keyFile === undefined)) {

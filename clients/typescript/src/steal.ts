@@ -1,4 +1,4 @@
-// The option `steal`. The request waits ahead of all others, and the holders' sessions are revoked without `now`.
+// The option `steal`. The request waits ahead of all others, and the holds of the lock are revoked without `now`.
 // So each holder is told, and keeps the lock until it has stopped or its lease has ended: there are never two.
 
 import type { Call, Calls } from "./calls.js";
@@ -17,6 +17,7 @@ export function steal<H>(calls: Calls, name: string, call: Call, acquire: (call:
       ...call,
       body: { ...call.body, priority: HIGHEST_PRIORITY },
       queue: [name, HIGHEST_PRIORITY],
+      steals: true,
       signal: controller.signal,
       onSession: (id) => {
         own = id;
@@ -35,18 +36,17 @@ export function steal<H>(calls: Calls, name: string, call: Call, acquire: (call:
 
 /** Ends only with an error or with the signal. It looks again and again, because another steal may be served first. */
 async function revokeHolders(calls: Calls, name: string, own: () => string | undefined, signal: AbortSignal): Promise<never> {
-  const revoked = new Set<string>();
   for (let pause = FIRST_PAUSE; ; pause = Math.min(2 * pause, LONGEST_PAUSE)) {
     await sleep(pause, signal);
     if (own() === undefined) continue;
     const lock = await calls.describe("lock", name, signal);
     // Until the request is in the queue, a revocation would only pass the lock to the next waiter.
     if (!lock?.waiters.some((waiter) => waiter.session_id === own())) continue;
-    for (const { session_id } of lock.holders) {
-      if (session_id === own() || revoked.has(session_id)) continue;
+    for (const { session_id, seq, revoked, delayed } of lock.holders) {
+      if (revoked || delayed) continue;
       try {
-        await calls.ask("sessions:revoke", { session_id }, signal);
-        revoked.add(session_id);
+        // The request names the hold, because its session may have gone on to another lock by now.
+        await calls.ask("holds:revoke", { kind: "KIND_LOCK", name, session_id, seq }, signal);
       } catch (error) {
         if (!isRefusal(error, "UNKNOWN_OUTCOME")) throw error;
       }

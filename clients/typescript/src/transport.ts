@@ -1,20 +1,26 @@
-// Chooses the node for a request (rule K2), and repeats the request until its answer is final (rule K3).
+// Chooses the node for a request (rule K2), repeats the request until its answer is final (rule K3), and follows a
+// restored cluster (rule K18).
 
+import { type Failure, failureOf, parseObject } from "./answers.js";
 import { clearTimeout, type Instant, monotonic, now, setTimeout } from "./clock.js";
-import { RefusedError, UnavailableError } from "./errors.js";
-import { Connections, type HttpResult } from "./http.js";
-import type { ErrorBody } from "./protocol.js";
-import type { Endpoint, Settings } from "./settings.js";
-import { Gate, ignore, sleep } from "./waiting.js";
+import { MAX_SHORT_REQUESTS, waitingRequests } from "./descriptors.js";
+import { UnavailableError } from "./errors.js";
+import type { publish } from "./events.js";
+import { Connections, type HttpResult, type Lines } from "./http.js";
+import { type Fault, Node } from "./node.js";
+import type { Status } from "./protocol.js";
+import type { Settings } from "./settings.js";
+import { abortable, backoff, Gate, ignore, sleep } from "./waiting.js";
 
 const ANSWER_TIMEOUT = 3000;
 const FIRST_CONTACT_LIMIT = 5000;
-const FIRST_PAUSE = 50;
-const LONGEST_PAUSE = 1000;
 const FAILURE_MEMORY = 60_000;
 
-/** Each request needs a connection, so a burst of releases would otherwise open thousands. */
-const MAX_SHORT_REQUESTS = 64;
+/** How long a waiting request keeps its connection while connections are scarce. */
+const SHORT_WAIT = 500;
+
+/** How long a request must fail before the default client takes its cluster for replaced. One misrouted request is not enough. */
+const REPLACED_AFTER = 1500;
 
 export interface Request {
   /** The part of the URL after /v1/. */
@@ -26,160 +32,225 @@ export interface Request {
   signal?: AbortSignal | undefined;
   /** Called when an attempt may have taken effect, or may still arrive. */
   onDoubt?: () => void;
+  traceparent?: string | undefined;
+  /** The only cluster in which the request has a meaning. If the client leaves it, the request ends with ClusterChanged. */
+  cluster?: string | undefined;
+  /** The body of the answer is its first line, and `rest` has the others. */
+  stream?: boolean;
 }
 
-export interface Answer<T> {
+/** Where an attempt went. */
+export interface Target {
+  node: Node;
+  address: string | undefined;
+}
+
+export interface Answer<T> extends Target {
   body: T;
+  rest: Lines | undefined;
   /** The start of the attempt that was answered. */
   began: Instant;
 }
 
-/** What one attempt came to: the rows of the table in rule K3. */
-type Attempt =
-  | ({ kind: "answer" } & Answer<unknown>)
-  | { kind: "refusal"; error: RefusedError }
-  | { kind: "later"; pause: number; inDoubt: boolean }
-  | { kind: "fault"; fault: string; inDoubt: boolean };
+type Outcome = Failure | { kind: "answer"; body: unknown; rest: Lines | undefined };
+type Attempt = Outcome & Target & { began: Instant };
+
+/** What one thread has learnt by rule K2, and tells the other. */
+export interface Route {
+  current: number;
+  cluster: string | undefined;
+  addresses: (readonly string[])[];
+}
+
+export class ClusterChanged extends Error {}
 
 export class Transport {
-  /** The index of the current node. */
-  current = 0;
+  current: Node;
   cluster: string | undefined;
+  readonly #nodes: Node[];
   readonly #connections: Connections;
   readonly #shortRequests = new Gate(MAX_SHORT_REQUESTS);
-  readonly #faults = new Map<string, string>();
-  /** When each node failed last, on the monotonic clock. */
-  readonly #failedAt = new Map<number, number>();
   #everAnswered = false;
   #draining: NodeJS.Timeout | undefined;
+  #search: Promise<void> | undefined;
 
-  constructor(private readonly settings: Settings) {
+  constructor(
+    private readonly settings: Settings,
+    private readonly report: typeof publish,
+    private readonly onClusterChange = ignore,
+  ) {
     this.cluster = settings.cluster;
+    this.#nodes = settings.endpoints.map((endpoint) => new Node(endpoint));
+    this.current = this.#nodes[0] as Node;
     this.#connections = new Connections(settings);
+  }
+
+  get route(): Route {
+    return { current: this.#nodes.indexOf(this.current), cluster: this.cluster, addresses: this.#nodes.map((node) => node.addresses) };
+  }
+
+  set route({ current, cluster, addresses }: Route) {
+    this.current = this.#nodes[current] as Node;
+    this.cluster = cluster ?? this.cluster;
+    this.#nodes.forEach((node, i) => {
+      if (addresses[i]?.length) node.addresses = addresses[i];
+    });
   }
 
   /** Returns the answer, or throws a RefusedError, an UnavailableError or the reason of the signal. */
   async send<T>(request: Request): Promise<Answer<T>> {
     const { signal, wait = 0 } = request;
-    const nodes = this.settings.endpoints.length;
     let failures = 0;
     let outage = 0; // a sum of bounded steps, so that a blocked event loop does not count as an outage
     for (;;) {
-      const { attempt, node, took } = await this.#attemptAtCurrent(request);
+      const { cluster } = this;
+      const attempt = await this.#attemptAtCurrent(request);
       if (attempt.kind === "answer") return attempt as Answer<T>;
       if (attempt.kind === "refusal") throw attempt.error;
       if (attempt.inDoubt) request.onDoubt?.();
       signal?.throwIfAborted();
       if (attempt.kind === "later") {
         failures = outage = 0;
-        if (attempt.pause > 0) await sleep(attempt.pause, signal);
+        if (attempt.pause === 0) continue;
+        this.retrying(attempt, request.path, attempt.reason);
+        await sleep(attempt.pause, signal);
         continue;
       }
-      this.#faults.set(this.#endpoint(node).address, attempt.fault);
-      this.leave(node);
-      outage += Math.min(Math.max(took - wait, 0), ANSWER_TIMEOUT);
+      this.leave(attempt, attempt);
+      outage += Math.min(Math.max(monotonic() - attempt.began.monotonic - wait, 0), ANSWER_TIMEOUT);
+      const rounds = ++failures / this.#nodes.length;
+      if (Number.isInteger(rounds) && this.#mayBeRestored()) {
+        this.#search ??= this.#followSuccessor(outage).finally(() => (this.#search = undefined));
+        await abortable(this.#search, signal);
+      }
+      if (cluster !== undefined && cluster !== this.cluster) {
+        failures = outage = 0;
+        continue;
+      }
       const limit = Math.min(this.settings.outageLimit, this.#everAnswered ? Infinity : FIRST_CONTACT_LIMIT);
-      const rounds = ++failures / nodes;
       if (rounds >= 1 && outage >= limit) throw this.unavailable(`no node has answered for ${limit} ms`);
+      this.retrying(attempt, request.path, attempt.reason);
       if (Number.isInteger(rounds)) {
-        const pause = Math.min(FIRST_PAUSE * 2 ** (rounds - 1), LONGEST_PAUSE, limit - outage);
+        const pause = Math.min(backoff(rounds - 1), limit - outage);
         await sleep(pause, signal);
         outage += pause;
       }
     }
   }
 
-  /** Sends a request once. */
-  async attempt(node: number, { path, body, wait, signal }: Request, timeout: number): Promise<Attempt> {
+  /** Sends a request once, to the current node. */
+  async attempt({ path, body, wait, signal, traceparent, stream }: Request, timeout: number): Promise<Attempt> {
     const headers: Record<string, string> = {};
     if (this.cluster !== undefined) headers["Coord-Cluster"] = this.cluster;
     if (wait !== undefined) headers.Prefer = `wait=${Math.round(wait) / 1000}`;
+    if (traceparent !== undefined) headers.traceparent = traceparent;
+    for (const each of this.#nodes) each.refresh(); // a fail-over must not wait for a lookup either
+    const node = this.current;
     const began = now();
-    const request = { path: `/v1/${path}`, headers, body: body && JSON.stringify(body), timeout, signal };
-    const attempt = this.#classify(await this.#connections.exchange(this.#endpoint(node), request), began);
-    if (attempt.kind !== "fault") {
+    const request = { path: `/v1/${path}`, headers, body: body && JSON.stringify(body), timeout, signal, stream };
+    const result = await this.#connections.exchange(node, request);
+    const outcome = this.#classify(result);
+    if (outcome.kind !== "answer" && "rest" in result) result.rest?.close();
+    if (outcome.kind !== "fault") {
       this.#everAnswered = true;
-      this.#faults.delete(this.#endpoint(node).address);
+      node.fault = undefined;
     }
-    return attempt;
+    return Object.assign(outcome, { node, address: result.address, began });
   }
 
   /** Records that a node has failed. The next one becomes current, unless another request has moved on already. */
-  leave(node: number): void {
-    this.#failedAt.set(node, monotonic());
-    if (this.current === node) this.current = (node + 1) % this.settings.endpoints.length;
+  leave({ node, address }: Target, fault: Fault): void {
+    const failedBefore = node.fault !== undefined;
+    node.fault = fault;
+    node.failedAt = monotonic();
+    node.avoid(address);
+    if (this.current === node) this.current = this.#nodes[(this.#nodes.indexOf(node) + 1) % this.#nodes.length] as Node;
+    if (!failedBefore) this.report("failover", { node: node.endpoint.address, next: this.current.endpoint.address, reason: fault.reason });
+  }
+
+  /** Reports that a request is repeated. It leaves out the query, which can contain the key of a map. */
+  retrying({ node }: Target, path: string, reason: string): void {
+    this.report("retry", { node: node.endpoint.address, path: path.replace(/\?.*/, ""), reason });
   }
 
   /** Returns an error that names each node and its last fault. */
   unavailable(why: string): UnavailableError {
-    const nodes = this.settings.endpoints.map(({ address }) => `${address}: ${this.#faults.get(address) ?? "no fault seen"}`);
-    return new UnavailableError(`${why} (${nodes.join("; ")}); check the endpoints, and that most nodes are running`);
+    const nodes = this.#nodes.map(({ endpoint, fault }) => `${endpoint.address}: ${fault?.reason ?? "no fault seen"}`);
+    const advice = this.#mayBeRestored()
+      ? "if the cluster was replaced, create a new Client or restart the program"
+      : "check the endpoints, and that most nodes are running";
+    return new UnavailableError(`${why} (${nodes.join("; ")}); ${advice}`);
   }
 
   close(): void {
     this.#connections.close();
   }
 
-  #endpoint(node: number): Endpoint {
-    return this.settings.endpoints[node] as Endpoint;
-  }
-
-  async #attemptAtCurrent(request: Request): Promise<{ attempt: Attempt; node: number; took: number }> {
-    const gate = request.wait === undefined ? this.#shortRequests : undefined;
-    await gate?.enter(request.signal);
+  async #attemptAtCurrent(given: Request): Promise<Attempt> {
+    const short = given.wait === undefined;
+    const gate = short ? this.#shortRequests : waitingRequests;
+    await gate.enter(given.signal);
     try {
-      request.signal?.throwIfAborted();
-      const node = this.current;
-      const start = monotonic();
-      const attempt = await this.attempt(node, request, ANSWER_TIMEOUT + (request.wait ?? 0));
-      if (gate?.waiters.size && attempt.kind === "answer") {
+      given.signal?.throwIfAborted();
+      if (given.cluster !== undefined && given.cluster !== this.cluster) throw new ClusterChanged();
+      const request = !short && gate.crowded ? { ...given, wait: SHORT_WAIT } : given;
+      const attempt = await this.attempt(request, ANSWER_TIMEOUT + (request.wait ?? 0));
+      if (short && gate.waiters.size > 0 && attempt.kind === "answer") {
         // A backlog of releases keeps the process alive while the cluster works through it.
         clearTimeout(this.#draining);
         this.#draining = setTimeout(ignore, ANSWER_TIMEOUT);
       }
-      return { attempt, node, took: monotonic() - start };
+      return attempt;
     } finally {
-      gate?.leave();
-      if (gate?.empty) clearTimeout(this.#draining);
+      gate.leave();
+      if (short && gate.empty) clearTimeout(this.#draining);
     }
   }
 
-  #classify(result: HttpResult, began: Instant): Attempt {
-    if ("fault" in result) return { kind: "fault", fault: result.fault, inDoubt: result.connected };
-    const { status, headers } = result;
-    const body = parseObject(result.body);
-    if (status === 200 && body) {
-      const cluster = headers["coord-cluster"]?.toString();
-      this.cluster ??= cluster;
-      if (cluster !== undefined && !sameCluster(cluster, this.cluster ?? cluster)) {
-        return { kind: "fault", fault: `the node belongs to another cluster, ${cluster}`, inDoubt: true };
-      }
-      const leader = this.settings.endpoints.findIndex(({ address }) => address === headers["coord-leader"]);
-      const sinceFailure = monotonic() - (this.#failedAt.get(leader) ?? -Infinity);
-      if (leader >= 0 && sinceFailure > FAILURE_MEMORY) this.current = leader;
-      return { kind: "answer", body, began };
+  #classify(result: HttpResult): Outcome {
+    if ("fault" in result) return { kind: "fault", reason: result.fault, inDoubt: result.connected };
+    const { status, headers, rest } = result;
+    const body = status === 200 && parseObject(result.body);
+    if (!body || (rest && !body.result)) return failureOf(status, result.body);
+    const cluster = headers["coord-cluster"]?.toString();
+    this.cluster ??= cluster;
+    if (cluster !== undefined && !sameCluster(cluster, this.cluster ?? cluster)) {
+      return { kind: "fault", reason: `the node belongs to another cluster, ${cluster}`, cluster: "other", inDoubt: true };
     }
-    const error = body?.error;
-    if (typeof error?.reason !== "string" && typeof error?.code !== "number") {
-      return { kind: "fault", fault: `status ${status}: ${JSON.stringify(result.body.trim().slice(0, 200))}`, inDoubt: true };
-    }
-    const { reason = "", message = reason } = error;
-    if (reason === "WRONG_CLUSTER") return { kind: "fault", fault: message, inDoubt: false };
-    if (reason === "WAITING") return { kind: "later", pause: 0, inDoubt: true };
-    if (status === 429 && error.repeat) {
-      return { kind: "later", pause: parseFloat(error.retry_after ?? "") * 1000 || FIRST_PAUSE, inDoubt: false };
-    }
-    if (status === 503 || error.repeat) return { kind: "fault", fault: message, inDoubt: true };
-    return { kind: "refusal", error: new RefusedError(message, reason, error.metadata) };
+    const leader = this.#nodes.find(({ endpoint }) => endpoint.address === headers["coord-leader"]);
+    if (leader && monotonic() - leader.failedAt > FAILURE_MEMORY) this.current = leader;
+    return { kind: "answer", body, rest };
   }
-}
 
-function parseObject(text: string): { error?: ErrorBody | null } | undefined {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === "object" && value !== null && !Array.isArray(value) ? value : undefined;
-  } catch {
-    return undefined;
+  #mayBeRestored(): boolean {
+    const ownIsGone = this.#nodes.every(({ fault }) => fault && fault.cluster !== "own");
+    return ownIsGone && this.settings.cluster === undefined && this.#nodes.some(({ fault }) => fault?.cluster === "other");
+  }
+
+  /** Asks the nodes of other clusters, and continues in the one cluster that takes the place of this client's. */
+  async #followSuccessor(outage: number): Promise<void> {
+    const [own = ""] = this.cluster?.split("/") ?? [];
+    const others = this.#nodes.filter(({ fault }) => fault?.cluster === "other");
+    const answers = (await Promise.all(others.map((node) => this.#clusterOf(node)))).filter((answer) => answer !== undefined);
+    if (!this.#mayBeRestored() || answers.some(({ cluster }) => cluster === this.cluster)) return;
+    const restored = answers.filter(({ ids }) => ids.includes(own));
+    const replaced = this.settings.followsAnyCluster && answers.length === this.#nodes.length && outage >= REPLACED_AFTER;
+    const [next, ...further] = restored.length === 0 && replaced ? answers : restored;
+    if (!next || further.some(({ cluster }) => cluster !== next.cluster)) return;
+    this.cluster = next.cluster;
+    this.current = next.node;
+    for (const node of others) node.fault = undefined;
+    this.onClusterChange();
+    if (restored.length > 0) this.report("restored", { node: next.node.endpoint.address, cluster: next.cluster });
+    else process.emitWarning(`coordd: the cluster ${own} was replaced by ${next.cluster}, whose fencing tokens may be lower`);
+  }
+
+  /** Returns the cluster of a node, with its own id and those of the clusters from which it was restored. */
+  async #clusterOf(node: Node): Promise<{ node: Node; cluster: string; ids: string[] } | undefined> {
+    const result = await this.#connections.exchange(node, { path: "/v1/status", headers: {}, timeout: ANSWER_TIMEOUT });
+    if ("fault" in result || result.status !== 200) return undefined;
+    const { cluster_id: id, engine_cluster_id: engine, restored_from: origins = [] }: Status = parseObject(result.body) ?? {};
+    return id ? { node, cluster: engine ? `${id}/${engine}` : id, ids: [id, ...origins] } : undefined;
   }
 }
 

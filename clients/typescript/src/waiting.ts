@@ -1,12 +1,17 @@
 // Tools for waiting. The sockets and the thread of a client never keep the process alive. Calls and holds
 // do so with keepAlive, and releases with `briefly`.
 
-import { clearInterval, clearTimeout, setInterval, setTimeout } from "./clock.js";
+import { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from "./clock.js";
 
 /** How long a program waits for a release or a close, which then continues in the background (rule K10). */
 const BRIEF_WAIT = 2000;
 
 export function ignore(): void {}
+
+/** Returns the pause in ms that follows so many earlier ones (rule K3). */
+export function backoff(pauses: number): number {
+  return Math.min(50 * 2 ** pauses, 1000);
+}
 
 /** Keeps the process alive until the returned function is called. */
 export function keepAlive(): () => void {
@@ -35,6 +40,22 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 /** Waits for the work, or rejects with the reason of the signal while the work goes on. */
 export function abortable<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   return new Promise((resolve, reject) => void work.then(resolve, reject).finally(onAbort(signal, reject)));
+}
+
+/** Calls `fail` after so many ms, unless the returned function is called first. */
+export function afterSilence(ms: number, fail: (error: Error) => void): () => void {
+  // After a blocked event loop, timers run before sockets are read. The answer may be there already.
+  let expiry: ReturnType<typeof setImmediate> | undefined;
+  const timer = setTimeout(() => (expiry = setImmediate(fail, new Error(`no answer in ${Math.round(ms)} ms`))), ms).unref();
+  return () => {
+    clearTimeout(timer);
+    clearImmediate(expiry);
+  };
+}
+
+/** Waits for the work, or rejects after so many ms while the work goes on. */
+export function within<T>(ms: number, work: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => void work.then(resolve, reject).finally(afterSilence(ms, reject)));
 }
 
 const listeners = new WeakMap<AbortSignal, Set<() => void>>();
@@ -118,6 +139,11 @@ export class Gate {
 
   get empty(): boolean {
     return this.#inside === 0;
+  }
+
+  /** Whether more than half of the places are taken. */
+  get crowded(): boolean {
+    return this.#inside > this.limit / 2;
   }
 
   async enter(signal?: AbortSignal): Promise<void> {

@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
+import { createServer, request } from "node:http";
 import { createInterface } from "node:readline";
 import { after } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
@@ -33,18 +35,48 @@ export async function startNode() {
     exited.then(() => reject(new Error("coordd dev ended before it was ready")));
   });
 
+  /** Calls the API directly. */
+  async function api(path, body) {
+    const post = body && { method: "POST", body: JSON.stringify(body) };
+    const headers = { "Content-Type": "application/json" };
+    return (await fetch(`http://${endpoint}/v1/${path}`, { ...post, headers })).json();
+  }
+  const describe = async (kind, name) => (await api(`objects:describe?kind=${kind}&name=${name}`)).description ?? { holders: [], waiters: [] };
+
   return {
     endpoint,
+    api,
+    describe,
+    /** Waits until so many calls wait for an object. */
+    waiting: (kind, name, count = 1) => until(async () => (await describe(kind, name)).waiters.length === count),
+    /** Revokes the session of the first holder. */
+    revoke: async (kind, name) => api("sessions:revoke", { session_id: (await describe(kind, name)).holders[0].session_id }),
+    /**
+     * Returns the address of a proxy for the node. A handler for a path, or for "*", takes the place of the node.
+     * It gets the response, a function that forwards the request, and the request.
+     */
+    async startProxy(t, handlers) {
+      const server = createServer((incoming, outgoing) => {
+        const { url, method, headers } = incoming;
+        const relay = (answer) => answer.pipe(outgoing.writeHead(answer.statusCode, answer.headers));
+        const forward = (to = endpoint, onAnswer = relay) => {
+          const forwarded = request(`http://${to}${url}`, { method, headers, agent: false }, onAnswer);
+          incoming.pipe(forwarded.on("error", () => outgoing.destroy()));
+          outgoing.on("close", () => forwarded.destroy());
+        };
+        const handler = handlers[url.split("?")[0]] ?? handlers["*"];
+        if (handler) handler(outgoing, forward, incoming);
+        else forward();
+      });
+      await once(server.listen(0, "127.0.0.1"), "listening");
+      t.after(() => server.unref());
+      return `127.0.0.1:${server.address().port}`;
+    },
     /** Returns a client that is closed at the end of the test. */
     connect(t, options) {
       const client = new Client({ endpoints: endpoint, ...options });
       t.after(() => client.close());
       return client;
-    },
-    /** Calls the API directly. */
-    async api(path, body) {
-      const post = body && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) };
-      return (await fetch(`http://${endpoint}/v1/${path}`, post)).json();
     },
     /** Runs a module in a process of its own, with the node in its environment. */
     run(t, source, flags = []) {
@@ -67,6 +99,15 @@ export async function until(condition) {
     assert(performance.now() < limit, `never true: ${condition}`);
     await delay(10);
   }
+}
+
+/** Returns the list to which the messages of a diagnostics channel are added during the test. */
+export function events(t, name) {
+  const messages = [];
+  const listener = (message) => messages.push(message);
+  subscribe(`coordd:${name}`, listener);
+  t.after(() => unsubscribe(`coordd:${name}`, listener));
+  return messages;
 }
 
 export async function aborted(signal) {

@@ -1,32 +1,15 @@
 // Faults that concern only this client's API. test/clients in the repository has those that all clients share.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer, request } from "node:http";
 import { test } from "node:test";
 import { OutcomeUnknownError } from "coordd";
 import { deferred, startNode, unreachable, until } from "./cluster.mjs";
 
-const { connect, api, endpoint } = await startNode();
-
-/** Returns the address of a proxy for the node. A handler for a path takes the place of the node. */
-async function startProxy(t, handlers) {
-  const server = createServer((incoming, outgoing) => {
-    const { url, method, headers } = incoming;
-    if (handlers[url]) return handlers[url](outgoing);
-    const forwarded = request(`http://${endpoint}${url}`, { method, headers }, (answer) => {
-      answer.pipe(outgoing.writeHead(answer.statusCode, answer.headers));
-    });
-    incoming.pipe(forwarded.on("error", () => outgoing.destroy()));
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  t.after(() => server.close().unref());
-  return `127.0.0.1:${server.address().port}`;
-}
+const { connect, api, startProxy } = await startNode();
 
 test("a steal without the right to revoke is refused, and leaves the queue", async (t) => {
-  const error = { code: 7, reason: "FORBIDDEN", message: "no rule allows admin" };
-  const endpoints = await startProxy(t, { "/v1/sessions:revoke": (answer) => answer.writeHead(403).end(JSON.stringify({ error })) });
+  const error = { code: 7, status: "PERMISSION_DENIED", reason: "FORBIDDEN", message: "no rule allows admin" };
+  const endpoints = await startProxy(t, { "/v1/holds:revoke": (answer) => answer.writeHead(403).end(JSON.stringify({ error })) });
   const hold = await connect(t).locks.acquire("forbidden");
   const { locks } = connect(t, { endpoints, ttl: 600_000 });
   await assert.rejects(locks.request("forbidden", { steal: true }, unreachable), { name: "RefusedError", reason: "FORBIDDEN" });

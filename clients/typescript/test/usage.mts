@@ -14,6 +14,14 @@ export async function useLocks(signal: AbortSignal): Promise<bigint[]> {
   return [token, waited, hold.token, tried?.token ?? 0n, ...(await locks.query()).held.map((lock) => lock.token)];
 }
 
+export async function useValues(client: Client): Promise<number> {
+  for await (const event of client.map<number>("m").watch()) if (event.type === "stored") return event.value;
+  for await (const leader of client.election("e").observe()) if (leader) return leader.value.length;
+  // @ts-expect-error The value has another type.
+  await client.once<number>("o").run(() => "text");
+  return client.once("o").run(() => client.locks.requestAll(["a", "b"], ({ names }) => names.length));
+}
+
 export async function useClient(): Promise<number> {
   await using client = new Client({ ttl: 5000 });
   await using leadership = await client.election("e").campaign("me");

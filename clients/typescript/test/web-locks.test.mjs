@@ -257,6 +257,7 @@ const cases = {
     await assert.rejects(holder.result, domException("AbortError"));
     await assert.rejects(holder.result, { cause: lock.signal.reason });
     assert.equal(lock.signal.reason.revoked, true);
+    await assert.rejects(holder.result, (error) => error instanceof HoldLostError && error.revoked && !(error instanceof UnavailableError));
     await assert.rejects(holder.finish());
     assert((await thief.granted).token > lock.token);
     await thief.finish();

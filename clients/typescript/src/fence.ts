@@ -1,0 +1,72 @@
+// Fencing for PostgreSQL. A process can lose its lock during a pause and then write, and only the database can refuse that.
+
+import * as check from "./check.js";
+import { StaleTokenError } from "./errors.js";
+
+const TABLE_NAME = /^([a-z_]\w{0,62}\.)?[a-z_]\w{0,62}$/i; // PostgreSQL truncates longer identifiers
+const MAX_RESOURCE_BYTES = 256;
+
+/** The part of a client of the package `pg` that a Table uses. */
+export interface Connection {
+  query(statement: string, parameters?: string[]): PromiseLike<{ rows: unknown[] }>;
+}
+
+/**
+ * Checks the result of `UPDATE ... SET fence = $1 WHERE ... AND fence <= $1`, and returns it. It throws a StaleTokenError if
+ * no row was changed, also if the row does not exist. Declare the column as BIGINT NOT NULL DEFAULT 0. If the new values
+ * come from a read, present the token before that read too, or use a Table.
+ */
+export function changed<R extends { rowCount: number | null }>(result: R): R {
+  if (check.integer("the rowCount of the result", result.rowCount, 0) > 0) return result;
+  throw new StaleTokenError("no row was changed: the fencing token is stale, or the row does not exist; roll back");
+}
+
+/**
+ * Checks tokens in a transaction. Use it to read and then write, or to change several rows. It keeps the greatest token
+ * of each resource in the same table as the clients for Go and Python, so all can guard the same data.
+ */
+export class Table {
+  readonly #name: string;
+
+  /** The name may begin with a schema and a dot. It throws a TypeError for a name that would need quotes. */
+  constructor(name = "coord_fence") {
+    this.#name = check.text("the name of the fence table", name, Infinity);
+    if (!TABLE_NAME.test(name)) {
+      throw new TypeError(`the name ${check.show(name)} of the fence table must have 1 to 63 letters, digits and underscores`);
+    }
+  }
+
+  /** Creates the table if it does not exist. Several processes may do so at the same time. */
+  async create(db: Connection): Promise<void> {
+    const create = `CREATE TABLE IF NOT EXISTS ${this.#name} (resource text COLLATE "C" PRIMARY KEY, token bigint NOT NULL)`;
+    await db.query(`DO $$ BEGIN ${create}; EXCEPTION WHEN unique_violation OR duplicate_table OR duplicate_object THEN ${create}; END $$`);
+  }
+
+  /**
+   * Rejects with a StaleTokenError if a committed transaction has checked a greater token for the resource, which is
+   * any name of 1 to 256 bytes. Call it first in a transaction of the level READ COMMITTED, and roll back after any error.
+   * Other checks of the resource wait for the end of the transaction, so set idle_in_transaction_session_timeout.
+   */
+  async check(transaction: Connection, resource: string, token: bigint): Promise<void> {
+    checkArguments(resource, token);
+    // The INSERT takes the same lock, but this statement fails outside a transaction, where the check would protect nothing.
+    await transaction.query(`LOCK TABLE ${this.#name} IN ROW EXCLUSIVE MODE`);
+    const { rows } = await transaction.query(
+      `INSERT INTO ${this.#name} AS f (resource, token) VALUES ($1, $2) ` +
+        "ON CONFLICT (resource) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token::text",
+      [resource, String(token)],
+    );
+    const seen = BigInt((rows[0] as { token: string }).token);
+    if (seen > token) {
+      throw new StaleTokenError(`${resource}: stale fencing token ${token}: ${seen} was seen; the lock has a new holder, so roll back`, seen);
+    }
+  }
+}
+
+function checkArguments(resource: string, token: unknown): void {
+  if (check.text("the resource", resource, MAX_RESOURCE_BYTES) === "" || resource.includes("\0")) {
+    throw new TypeError("the resource must not be empty, nor contain a NUL character");
+  }
+  if (typeof token !== "bigint") throw new TypeError(`the token must be a bigint, such as lock.token, not ${check.show(token)}`);
+  if (token < 1n || token >= 2n ** 63n) throw new RangeError(`the token must be from 1 to 2^63-1, not ${token}; only exclusive holds have one`);
+}

@@ -1,0 +1,41 @@
+// The codec json, in which all languages read the values of queues, onces and maps (rules K10 and K17).
+
+import * as check from "./check.js";
+import { CoorddError } from "./errors.js";
+
+const MAX_VALUE_BYTES = 65_536;
+
+/** A stored value is not JSON. */
+export class Undecodable extends CoorddError {}
+
+/** Returns base64. It refuses the parts of a value that JSON would silently change, or that other languages could not read. */
+export function encode(what: string, value: unknown): string {
+  const refuse = (part: string): never => {
+    throw new TypeError(`${what} contains ${part}, which JSON cannot encode; convert it first`);
+  };
+  function checkPart(this: unknown, key: string, part: unknown): unknown {
+    if (typeof part === "number" && !Number.isFinite(part)) refuse(String(part));
+    if (typeof part === "bigint") refuse("a bigint");
+    if (part === undefined && Array.isArray(this)) refuse("undefined in an array");
+    if (part instanceof Map || part instanceof Set) refuse(`a ${part[Symbol.toStringTag]}`);
+    if (typeof part === "string") check.text(what, part, Infinity);
+    check.text(what, key, Infinity);
+    return part;
+  }
+  const json = JSON.stringify(value, checkPart) as string | undefined;
+  if (json === undefined) throw new TypeError(`${what} must be a JSON value, not ${check.show(value)}`);
+  return Buffer.from(check.text(what, json, MAX_VALUE_BYTES)).toString("base64");
+}
+
+export function textOf(base64: string): string {
+  return Buffer.from(base64, "base64").toString();
+}
+
+/** Returns the value, or throws an Undecodable with the message. */
+export function decode(base64: string, message: string): unknown {
+  try {
+    return JSON.parse(textOf(base64));
+  } catch (cause) {
+    throw new Undecodable(message, { cause });
+  }
+}

@@ -1,0 +1,89 @@
+// A function that succeeds once in the whole cluster, and its value (rule K17).
+
+import type { Call, Calls, Grant } from "./calls.js";
+import * as check from "./check.js";
+import { CoorddError } from "./errors.js";
+import { Hold } from "./hold.js";
+import { decode, encode, textOf } from "./json.js";
+import { durationOf, splitArguments, waitOf, type WaitOptions } from "./options.js";
+
+export interface OnceSettings {
+  /** How many ms the cluster keeps the value. After that the next caller runs the function again. Default: for ever. */
+  keep?: number | undefined;
+}
+
+/** The hold of the caller that runs the function. Its fencing token is greater than that of every earlier run. */
+export type OnceRun = Pick<Hold, "signal" | "lost" | "throwIfLost"> & { readonly token: bigint };
+
+interface Begun {
+  token?: string;
+  end?: string;
+  result?: string;
+}
+
+class Run extends Hold {
+  constructor(
+    grant: Grant,
+    readonly token: bigint,
+  ) {
+    super(grant, "onces:abandon", "run");
+  }
+
+  async complete(value: unknown, keep: string | undefined): Promise<Begun> {
+    const result = encode("the value", value ?? null);
+    await this.settle("onces:complete", "run", { result, keep });
+    return { result };
+  }
+}
+
+/** Runs a function in one process, and gives its value to all. */
+export class Once<T = unknown> {
+  readonly #calls: Calls;
+  readonly #keep: string | undefined;
+  readonly name: string;
+
+  /** @internal */
+  constructor(calls: Calls, name: string, settings?: OnceSettings) {
+    this.#calls = calls;
+    this.name = check.name("the name of a once", name);
+    this.#keep = durationOf("keep", check.options(settings).keep, 1, 3660 * check.DAY);
+  }
+
+  /**
+   * Returns the stored value. If there is none, one caller runs its callback while the others wait. If the callback
+   * throws or its hold is lost, that caller gets the error and the next one runs, so the callback must be harmless to
+   * repeat. All callers get the value as JSON of at most 64 KiB gives it back; undefined becomes null.
+   */
+  run<R extends T>(callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
+  run<R extends T>(options: WaitOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
+  async run(...rest: [(run: OnceRun) => unknown] | [WaitOptions, (run: OnceRun) => unknown]): Promise<unknown> {
+    const [options, callback] = splitArguments(rest);
+    check.callback(callback);
+    const { name } = this;
+    const { signal, timeout } = check.options(options);
+    const call: Call = {
+      what: `once ${JSON.stringify(name)}`,
+      path: "onces:begin",
+      body: { name },
+      queue: "exempt",
+      subject: { kind: "once", name, mode: "exclusive" },
+      site: this.#calls.scopes.site(),
+      ...waitOf({ signal, timeout }),
+    };
+    const begun = await this.#calls.acquire(call, runOrResult);
+    const { end, result = "" } =
+      begun instanceof Run ? await begun.run(async () => begun.complete(await callback(begun), this.#keep), signal) : begun;
+    const advice = "delete the once to run it again";
+    if (end === "ONCE_END_PANICKED") throw new CoorddError(`${call.what}: a Go program has stored a panic (${textOf(result)}); ${advice}`);
+    return result === "" ? null : decode(result, `${call.what}: the stored value is not JSON; ${advice}`);
+  }
+}
+
+function runOrResult(answer: Begun, grant: Grant): Run | Begun {
+  const token = BigInt(answer.token ?? 0);
+  if (token !== 0n) return new Run(grant, token);
+  if (answer.end === undefined) throw new CoorddError(`${grant.what}: the answer has no result; check that the endpoints are nodes of coordd`);
+  grant.pool.put(grant.session);
+  grant.trace?.end();
+  return answer;
+}

@@ -1,0 +1,47 @@
+// The options and arguments that several calls share.
+
+import * as check from "./check.js";
+import { duration } from "./protocol.js";
+
+/** Options of a call that may wait. */
+export interface WaitOptions {
+  /** Ends the wait, and rejects the call with the signal's reason. It has no effect on a hold. */
+  signal?: AbortSignal | undefined;
+  /** The longest wait in ms, after which the call rejects with a DOMException named `TimeoutError`. Default: none. */
+  timeout?: number | undefined;
+}
+
+/** Options of a call for a hold. */
+export interface AcquireOptions extends WaitOptions {
+  /** Do not wait: the result is null if the hold cannot be granted at once. */
+  ifAvailable?: boolean | undefined;
+}
+
+/** Options with which a call never returns null. */
+export type Waiting<O> = O & { ifAvailable?: false | undefined };
+
+export interface WatchOptions {
+  /** Ends the loop, which then throws the signal's reason. */
+  signal?: AbortSignal | undefined;
+}
+
+/** @internal Checks the options that all waiting calls have, and returns them as fields of a Call. */
+export function waitOf(options: AcquireOptions): { timeout: number; signal: AbortSignal | undefined } {
+  const timeout = check.timeout(options.timeout);
+  return { timeout: options.ifAvailable ? 0 : timeout, signal: check.signal(options.signal) };
+}
+
+/** @internal Checks and encodes a time in ms. It returns nothing for 0. */
+export function durationOf(what: string, ms: number | undefined, min: number, max: number): string | undefined {
+  return ms === undefined || check.number(`${what} (ms)`, ms, min, max) === 0 ? undefined : duration(ms);
+}
+
+/** @internal Checks the grace period of a stop. The default fits into the 30 s after which Kubernetes kills a process. */
+export function graceOf(ms = 20_000): number {
+  return check.number("grace (ms)", ms, 0, 24 * check.DAY);
+}
+
+/** @internal Takes apart the arguments `(callback)` or `(options, callback)`. */
+export function splitArguments<O, F>(rest: [F] | [O, F]): [O | undefined, F] {
+  return rest.length > 1 ? (rest as [O, F]) : [undefined, rest[0] as F];
+}

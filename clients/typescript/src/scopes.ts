@@ -1,0 +1,79 @@
+// Knows the holds of a client, and in whose blocks the present code runs: for the refusal of deadlocks (rule K16), and
+// for a shutdown. An AsyncLocalStorage in use slows down all promises of Node 20, so a plain hold does not enter it.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { NamedHold } from "./protocol.js";
+import { ignore, Waiters } from "./waiting.js";
+
+const MAX_LINEAGE = 64;
+
+/** A hold, as far as the calls under it are concerned. */
+export interface Scope {
+  /** The signal that the program gets with the hold. */
+  signal: AbortSignal;
+  /** Set if the search for deadlocks uses the hold. */
+  named: NamedHold | undefined;
+}
+
+export class Scopes {
+  readonly #storage = new AsyncLocalStorage<Scope[]>();
+  /** The signals of the holds that have not ended. */
+  readonly #open = new Set<AbortSignal | undefined>();
+  readonly #idle = new Waiters<undefined>();
+
+  constructor(readonly detectDeadlocks: boolean) {
+    // Node 20 tracks only promises that are made after the first use, and `enter` depends on such a promise.
+    if (detectDeadlocks) this.#storage.run([], ignore);
+  }
+
+  /** Registers a hold until the returned function is called. */
+  open({ signal }: Scope): () => void {
+    this.#open.add(signal);
+    return () => {
+      this.#open.delete(signal);
+      if (this.#open.size === 0) this.#idle.serve(undefined);
+    };
+  }
+
+  /** Waits until no hold is left. Only one caller may wait. */
+  async idle(): Promise<void> {
+    if (this.#open.size > 0) await this.#idle.wait();
+  }
+
+  /** Returns the holds in whose blocks the caller runs, the outermost first. */
+  current(): Scope[] {
+    return this.#storage.getStore()?.filter(({ signal }) => this.#open.has(signal)) ?? [];
+  }
+
+  run<T>(scope: Scope, callback: () => T): T {
+    return this.#storage.run([...this.current(), scope], callback);
+  }
+
+  /** Puts the rest of the calling function under the hold. */
+  enter(scope: Scope): void {
+    this.#storage.enterWith([...new Set(this.current()).add(scope)]);
+  }
+
+  /** Reports whether a call with these scopes and this signal belongs to the work under a hold. */
+  isWork(scopes: Scope[], signal: AbortSignal | undefined): boolean {
+    return this.#open.has(signal) || scopes.some((scope) => this.#open.has(scope.signal));
+  }
+
+  lineage(scopes: Scope[]): NamedHold[] {
+    return scopes.flatMap(({ signal, named }) => (named && this.#open.has(signal) ? [named] : [])).slice(-MAX_LINEAGE);
+  }
+
+  /**
+   * Returns the file and line that called the caller, if deadlocks are detected. Public methods call it directly,
+   * because in a bundle only its depth tells a frame of the program from one of this package.
+   */
+  site(): string | undefined {
+    if (!this.detectDeadlocks) return undefined;
+    const frame = String(new Error().stack).split("\n")[3] ?? "";
+    return /([^/\\( ]+:\d+):\d+\)?$/.exec(frame)?.[1] ?? "";
+  }
+
+  close(): void {
+    this.#storage.disable();
+  }
+}

@@ -1,0 +1,77 @@
+// Reads the changes of one object, through failures of nodes (rule K15).
+
+import { type Failure, failureOf, parseObject } from "./answers.js";
+import type { Calls } from "./calls.js";
+import { isRefusal, messageOf } from "./errors.js";
+import type { Lines } from "./http.js";
+import { persist } from "./loops.js";
+import type { Changes } from "./protocol.js";
+import { type Answer, ClusterChanged } from "./transport.js";
+import { abortable, backoff, onAbort, sleep, within } from "./waiting.js";
+
+const PATH = "objects:watch";
+
+/** A node sends at least its revision every 5 s. */
+const LONGEST_SILENCE = 8000;
+
+/** A place in the history of a cluster. */
+export interface Position {
+  cluster: string | undefined;
+  revision: string;
+}
+
+/**
+ * Yields the changes after a position or, without one, the present state and then the changes. It returns if the
+ * position has lost its meaning, as in a restored cluster; the caller then reads the state again.
+ */
+export async function* watch(calls: Calls, kind: string, name: string, signal: AbortSignal | undefined, after?: Position): AsyncGenerator<Changes> {
+  const { transport } = calls;
+  const open = (): Promise<Answer<{ result: Changes }>> => {
+    const path = `${PATH}?kind=${kind}&name=${encodeURIComponent(name)}${after ? `&after=${after.revision}` : ""}`;
+    return calls.pending(signal, ({ signal }) => transport.send({ path, signal, stream: true, cluster: after?.cluster }));
+  };
+  for (let failures = 0; ; failures++) {
+    try {
+      const answer = await persist(calls, `${kind} ${JSON.stringify(name)}`, signal, open);
+      const { cluster } = transport;
+      for await (const changes of read(calls, answer, signal)) {
+        if (cluster !== transport.cluster) return;
+        if (changes !== answer.body.result) failures = 0;
+        after = { cluster, revision: changes.revision };
+        yield changes;
+      }
+    } catch (error) {
+      if (error instanceof ClusterChanged || (after && isRefusal(error, "INVALID"))) return;
+      throw error;
+    }
+    await calls.pending(signal, ({ signal }) => sleep(backoff(failures), signal));
+  }
+}
+
+/** Yields the responses of one stream. It returns after a failure that rule K3 repeats. */
+async function* read(calls: Calls, answer: Answer<{ result: Changes }>, signal: AbortSignal | undefined): AsyncGenerator<Changes> {
+  const lines = answer.rest as Lines;
+  const forget = onAbort(signal, () => lines.close());
+  try {
+    let next: Changes | Failure = answer.body.result;
+    while (!("kind" in next)) {
+      yield next;
+      next = await calls.pending(signal, ({ signal }) => abortable(readNext(lines), signal));
+    }
+    if (next.kind === "refusal") throw next.error;
+    calls.transport.leave(answer, next);
+    calls.transport.retrying(answer, PATH, next.reason);
+  } finally {
+    forget();
+    lines.close();
+  }
+}
+
+async function readNext(lines: Lines): Promise<Changes | Failure> {
+  try {
+    const line = await within(LONGEST_SILENCE, lines.next());
+    return (parseObject(line)?.result as Changes | undefined) ?? failureOf(200, line);
+  } catch (error) {
+    return { kind: "fault", reason: messageOf(error), inDoubt: false };
+  }
+}
