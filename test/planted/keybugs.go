@@ -9,7 +9,7 @@ func keyBugs() []bug {
 	)
 	return []bug{
 		{"key-equal-value", "a Take with the value of the holder counts as a repetition", catcher, []edit{{
-			dir + "keyplan.go", "k.Applied = op.Matches(key.Owner, key.Value) &&", "k.Applied = (sameTake || op.Matches(key.Owner, key.Value)) &&",
+			dir + "keyplan.go", "k.Applied = op.Matches(key.Owner, value) &&", "k.Applied = (sameTake || op.Matches(key.Owner, value)) &&",
 		}}},
 		{"key-timer-stays", "the timer of a key that is shortened does not move", catcher, []edit{{
 			"internal/core/session/key.go", "t.setLeaseTimer(s, t.dueAt(s))", "t.setLeaseTimer(s, max(t.dueAt(s), t.modify(s).timerAt))",

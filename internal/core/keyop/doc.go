@@ -8,6 +8,7 @@
 //	SET k w IFEQ v KEEPTTL    ExtendBy  MatchValue, Compare v      Value w, SetValue, TTL 0
 //	PEXPIRE k 500             ExtendTo  MatchOwner                 TTL 500 ms
 //	GET k                     Read      MatchOwner                 Reveal
+//	WATCH k                   Read      MatchStamp
 //	DELEX k IFEQ v            Free      MatchValue, Compare v
 //
 // Each op and each result has exactly one encoding. The log contains these bytes, and nodes exchange

@@ -53,6 +53,10 @@ const (
 	MatchPrefix         // keys of Op.Owner whose value begins with Op.Compare
 	MatchOwner          // all keys of Op.Owner; to extend or free that of another one is Forbidden
 	MatchAnyOwner       // all keys; only for administrators
+
+	// MatchStamp matches the key of Op.Owner whose stamp is Op.Compare. A Read with it gives the key a stamp, which
+	// every later change replaces. It needs version 9 of the machine.
+	MatchStamp
 )
 
 // A Condition limits ExtendTo, ExtendBy and Free to keys with certain TTLs. No TTL counts as the longest,
@@ -74,7 +78,7 @@ type Op struct {
 	Verb    Verb
 	Names   []string // of the locks; distinct
 	Match   Match
-	Compare string // for MatchValue and MatchPrefix
+	Compare string // for MatchValue, MatchPrefix and MatchStamp
 
 	Value    string        // for Take, and with SetValue
 	SetValue bool          // for ExtendTo and ExtendBy: the keys also get Value
@@ -96,10 +100,11 @@ type Op struct {
 	Metadata string // describes the client of new keys to people
 }
 
-// Matches reports whether the op applies to a key with this owner and value, apart from Op.If.
+// Matches reports whether the op applies to a key with this owner and value, apart from Op.If. For MatchStamp,
+// value is the stamp of the key.
 func (op *Op) Matches(owner, value string) bool {
 	switch op.Match {
-	case MatchValue:
+	case MatchValue, MatchStamp:
 		return owner == op.Owner && value == op.Compare
 	case MatchPrefix:
 		return owner == op.Owner && strings.HasPrefix(value, op.Compare)
@@ -117,7 +122,7 @@ func (op *Op) Valid() bool {
 	switch {
 	case op.Verb == Undo:
 		return len(op.Names) == 0 && len(op.Sessions) > 0 && len(op.Sessions) <= MaxKeys
-	case op.Verb < Take || op.Verb > Undo, op.Match < MatchNothing || op.Match > MatchAnyOwner, op.If > allConditions,
+	case op.Verb < Take || op.Verb > Undo, op.Match < MatchNothing || op.Match > MatchStamp, op.If > allConditions,
 		len(op.Names) == 0 || len(op.Names) > MaxKeys || len(op.Sessions) > 0,
 		op.TTL != 0 && (op.TTL < MinTTL || op.TTL > MaxTTL),
 		max(len(op.Value), len(op.Compare)) > MaxValue,

@@ -30,7 +30,7 @@ func TestValid(t *testing.T) {
 		{"no verb", func(op *keyop.Op) { op.Verb = 0 }, false},
 		{"an unknown verb", func(op *keyop.Op) { op.Verb = keyop.Undo + 1 }, false},
 		{"no match", func(op *keyop.Op) { op.Match = 0 }, false},
-		{"an unknown match", func(op *keyop.Op) { op.Verb, op.Match = keyop.Free, keyop.MatchAnyOwner+1 }, false},
+		{"an unknown match", func(op *keyop.Op) { op.Verb, op.Match = keyop.Free, keyop.MatchStamp+1 }, false},
 		{"Take by prefix", func(op *keyop.Op) { op.Match = keyop.MatchPrefix }, true},
 		{"Take by owner", func(op *keyop.Op) { op.Match = keyop.MatchOwner }, false},
 		{"Take from any owner", func(op *keyop.Op) { op.Match = keyop.MatchAnyOwner }, false},

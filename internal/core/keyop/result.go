@@ -50,7 +50,7 @@ type Key struct {
 	Remaining time.Duration  // until the hold would have ended by itself; 0 if never, or if there was none
 
 	// These are only set with Op.Reveal, if the op has changed no key.
-	Value    string // for HolderKey
+	Value    string // for HolderKey; with MatchStamp it is the stamp, also without Op.Reveal
 	Metadata string // for HolderOther: describes the holder to people
 
 	// Twin is set for a refused Take if the holder is a key with the same owner and value, at most a

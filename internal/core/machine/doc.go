@@ -79,7 +79,9 @@
 // A6. An operator can revoke a session. The machine recalls its holds, which means that it asks the
 // client to give them back, and refuses further renewals, so that the session ends with its lease
 // at the latest. Revoke.Now ends the session at once. Its client may still believe for a while that
-// it holds something; only fencing tokens protect data then.
+// it holds something; only fencing tokens protect data then. A client without a stream may release before
+// it learns of the revocation, and use the session again. So once such a session neither holds nor waits,
+// its new waits are refused.
 //
 // A7. A TTL is between 500 ms and 24 h, by default 10 s. Clients give up a hold some time before
 // the lease ends, and their last renewal may be TTL/3 old. So a hold survives an outage of 0.57
@@ -229,6 +231,9 @@
 //
 // R17. A restore brings the keys of the backup back, with new sessions, their old tokens and their whole
 // TTL. They do not prolong the wait of rule C1. Places are lost.
+//
+// R18. The stamp of a key names its session and counts its changes since a client first asked for the stamp. So
+// an op with keyop.MatchStamp applies only if nobody has changed the key since then, or freed it and taken it again.
 //
 // # Rules: limits, versions and hashes
 //

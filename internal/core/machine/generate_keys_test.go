@@ -96,7 +96,7 @@ func (h *history) spoilKeyOp(op *keyop.Op) {
 	case 1:
 		op.Verb = oneOf[keyop.Verb](h, 0, keyop.Undo, keyop.Undo+1)
 	case 2:
-		op.Match = keyop.Match(h.intn(7))
+		op.Match = oneOf[keyop.Match](h, 0, 1, 2, 3, 4, 5, keyop.MatchStamp+1) // r18-stamps.txt has the stamps
 	case 3:
 		op.Names = append(op.Names, oneOf(h, op.Names[0], "", "\xff", strings.Repeat("n", 257)))
 	case 4:

@@ -3,6 +3,7 @@ package machine
 import (
 	"math"
 	"slices"
+	"strconv"
 	"time"
 
 	"coordd.dev/internal/core"
@@ -139,10 +140,14 @@ func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, 
 		k.Applied, k.Created = sameTake, sameTake
 		return k, keyop.OK
 	}
+	value := key.Value
+	if op.Match == keyop.MatchStamp { // rule R18
+		value = id.Session.String() + "." + strconv.FormatUint(max(key.Stamp, 1), 10)
+	}
 	if key.Owner == op.Owner {
 		k.Holder, k.Metadata = keyop.HolderKey, ""
-		if op.Reveal {
-			k.Value = key.Value
+		if op.Reveal || op.Match == keyop.MatchStamp {
+			k.Value = value
 		}
 	} else if op.Match == keyop.MatchOwner && op.Verb != keyop.Read {
 		return k, keyop.Forbidden
@@ -151,7 +156,7 @@ func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, 
 		k.Twin = l.Metadata
 	}
 	renews := op.Verb != keyop.Read && op.Verb != keyop.Free
-	k.Applied = op.Matches(key.Owner, key.Value) && (op.Verb == keyop.Take || fulfills(op, k.Remaining)) && !(renews && st.Revoked)
+	k.Applied = op.Matches(key.Owner, value) && (op.Verb == keyop.Take || fulfills(op, k.Remaining)) && !(renews && st.Revoked)
 	if k.Applied && op.Verb == keyop.ExtendBy && extendedTTL(op, k.Remaining) > keyop.MaxTTL {
 		return k, keyop.Invalid
 	}

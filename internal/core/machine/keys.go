@@ -72,8 +72,8 @@ func (m *Machine) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 		k.Session = m.openKey(keyLease(op, name))
 		k.Token = m.lastToken
 	default: // the client has the key already, or it is the turn of its place
-		l := keyLease(op, name)
-		l.Key.Confirmed, l.Key.Client = !k.Created, m.sessions.Key(k.Session).Client
+		l, old := keyLease(op, name), m.sessions.Key(k.Session)
+		l.Key.Confirmed, l.Key.Client, l.Key.Stamp = !k.Created, old.Client, old.NextStamp()
 		if k.Created || fulfills(op, k.Remaining) {
 			m.sessions.RestartKey(k.Session, l, m.clock)
 		} else {
@@ -118,7 +118,7 @@ func lockNamed(name string) core.Object {
 func (m *Machine) extendKey(op *keyop.Op, k *keyop.Key) {
 	l, _ := m.sessions.Lease(k.Session)
 	key := *l.Key
-	key.Confirmed = true
+	key.Confirmed, key.Stamp = true, key.NextStamp()
 	if op.SetValue {
 		key.Value = op.Value
 	}
@@ -148,6 +148,11 @@ func (m *Machine) leaveKeys(op *keyop.Op, keys []keyop.Key) {
 		if m.confirms(op, &keys[i]) {
 			key := *m.sessions.Key(keys[i].Session)
 			key.Confirmed = true
+			m.sessions.UpdateKey(keys[i].Session, key)
+		}
+		if op.Verb == keyop.Read && op.Match == keyop.MatchStamp && keys[i].Holder == keyop.HolderKey {
+			key := *m.sessions.Key(keys[i].Session)
+			key.Stamp = max(key.Stamp, 1)
 			m.sessions.UpdateKey(keys[i].Session, key)
 		}
 	}

@@ -29,7 +29,7 @@ func (tr *trace) keyOp(w *parser) *keyop.Op {
 	}
 	op.SetValue = op.Verb != keyop.Take && op.Value != ""
 	if match, compare, _ := strings.Cut(w.option("match", ""), ":"); match != "" {
-		op.Match, op.Compare = keyop.Match(slices.Index([]string{"", "nothing", "value", "prefix", "owner", "any"}, match)), compare
+		op.Match, op.Compare = keyop.Match(slices.Index([]string{"", "nothing", "value", "prefix", "owner", "any", "stamp"}, match)), compare
 	}
 	for name := range strings.FieldsFuncSeq(w.option("if", ""), func(r rune) bool { return r == ',' }) {
 		op.If |= 1 << slices.Index([]string{"nottl", "ttl", "longer", "shorter"}, name)

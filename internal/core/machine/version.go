@@ -1,6 +1,9 @@
 package machine
 
-import "coordd.dev/internal/core"
+import (
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/keyop"
+)
 
 // Versions of the machine. A cluster uses a version once an Upgrade to it is in the log (rule H2).
 //
@@ -11,8 +14,9 @@ import "coordd.dev/internal/core"
 //	6  adds limiters, slots, groups, minimum holds, results that expire, delayed elements and retry policies
 //	7  adds the keys of Redis clients
 //	8  revokes single holds
-//	9  adds quotas, a reserve above the old limits, idle timeouts, cleanups and the times of elements;
-//	   bounds the work of an entry (rule H4); returns an element without counting the attempt, also without a retry policy
+//	9  adds quotas, a reserve above the old limits, idle timeouts, cleanups, the times of elements and the stamps of keys;
+//	   bounds the work of an entry (rule H4); returns an element without counting the attempt, also without a retry policy;
+//	   gives an idle revoked session no further hold
 const (
 	// Version is the latest version that this build knows.
 	Version = 9
@@ -27,6 +31,7 @@ const (
 	VersionOfDelegation      = 5 // knows delegated arms
 	VersionOfKeys            = 7 // adds OpKey and EndPlaces
 	VersionOfRevokeHold      = 8 // adds RevokeHold
+	VersionOfStamps          = 9 // adds keyop.MatchStamp
 
 	// These are in package core, because clients need them too.
 	VersionOfQuotas   = core.VersionOfQuotas
@@ -41,7 +46,8 @@ const (
 	// large, tries a select only for objects that have changed, and stops filling a dead-letter channel a little earlier.
 	versionOfBounds = 9
 
-	versionOfRequeue = 9 // an unused hold is no attempt, also in a channel without a retry policy
+	versionOfRequeue     = 9 // an unused hold is no attempt, also in a channel without a retry policy
+	versionOfIdleRevoked = 9 // refuses new waits of a revoked session without a stream that neither holds nor waits
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.
@@ -59,7 +65,7 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 	return core.Done
 }
 
-// Version returns VersionOfQuotas, VersionOfKeys or VersionOfLimiters if the op uses a feature of that version, and otherwise
+// Version returns the latest version from VersionOfLimiters on of which the op uses a feature, and otherwise
 // the first version. An op must not enter the log before the cluster uses its version: older nodes would
 // stop at it, or get another result.
 func (op *Op) Version() uint64 {
@@ -67,6 +73,9 @@ func (op *Op) Version() uint64 {
 		return VersionOfQuotas
 	}
 	if op.Type == OpKey {
+		if op.KeyOp != nil && op.KeyOp.Match == keyop.MatchStamp {
+			return VersionOfStamps
+		}
 		return VersionOfKeys
 	}
 	w := &op.Wait

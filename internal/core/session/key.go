@@ -26,16 +26,37 @@ type Key struct {
 
 	// Confirmed says that a client may rely on the key even if the answer to its Take was lost (rule R6).
 	Confirmed bool
+
+	// Stamp is 0 until a client watches the key. From then on it grows with each change (rule R18).
+	Stamp uint64
 }
 
 func (k *Key) append(b []byte) []byte {
 	b = wire.AppendString(wire.AppendString(b, k.Name), k.Value)
 	b = wire.AppendString(wire.AppendString(b, k.Owner), k.Client)
-	return wire.AppendBool(wire.AppendBool(b, k.Place), k.Confirmed)
+	b = wire.AppendBool(wire.AppendBool(b, k.Place), k.Confirmed)
+	if k.Stamp != 0 {
+		b = wire.AppendUint(b, k.Stamp)
+	}
+	return b
+}
+
+// NextStamp returns the stamp that the key has after a change.
+func (k *Key) NextStamp() uint64 {
+	if k.Stamp == 0 {
+		return 0
+	}
+	return k.Stamp + 1
 }
 
 func decodeKey(name string, d *wire.Decoder) *Key {
-	return &Key{Name: name, Value: d.String(), Owner: d.String(), Client: d.String(), Place: d.Bool(), Confirmed: d.Bool()}
+	k := &Key{Name: name, Value: d.String(), Owner: d.String(), Client: d.String(), Place: d.Bool(), Confirmed: d.Bool()}
+	if d.More() {
+		if k.Stamp = d.Uint(maxUint); k.Stamp == 0 {
+			d.Fail("a key has the stamp 0")
+		}
+	}
+	return k
 }
 
 // A keyIndex is derived from the leases of the key sessions.

@@ -37,7 +37,7 @@ func drawWord(t *rapid.T) string { return rapid.SampledFrom(words).Draw(t, "word
 func (r *keyComparison) drawLease(t *rapid.T) (session.Lease, modelKey) {
 	k := session.Key{
 		Name: drawWord(t), Value: drawWord(t), Owner: drawWord(t), Client: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "client"),
-		Confirmed: rapid.Bool().Draw(t, "confirmed"),
+		Confirmed: rapid.Bool().Draw(t, "confirmed"), Stamp: rapid.Uint64Range(0, 2).Draw(t, "stamp"),
 	}
 	k.Place = rapid.Bool().Draw(t, "place") && placeOf(r.keys, k.Name, k.Owner, k.Value) == 0
 	l := session.Lease{TTL: rapid.Int64Range(0, 20).Draw(t, "ttl"), Key: &k}
