@@ -332,6 +332,10 @@ func (m *model) applyCall(c *machine.Call) {
 	case r != nil:
 		m.record("called %+v", machine.CallResult{})
 		m.retryRequest(s, r, c.Op.Wait.Arms)
+	case c.Op.Type == machine.OpWait && m.version >= 9 && s.revoked && !slices.ContainsFunc(m.calls, func(o *modelCall) bool {
+		return o.s == s && (o.state == parked || o.state == held) && o.delayedUntil == 0
+	}):
+		m.record("called %+v", machine.CallResult{Refusal: machine.RefusedRevoked})
 	default:
 		m.record("called %+v", machine.CallResult{})
 		m.startRequest(s, c)

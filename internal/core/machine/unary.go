@@ -63,6 +63,9 @@ func (m *Machine) applyCall(c *Call) CallResult {
 		m.answerRequestRetry(core.ID{Session: c.Session, Seq: was.Seq}, was, c.Op.Wait.Arms)
 		return CallResult{}
 	}
+	if c.Op.Type == OpWait && m.version >= versionOfIdleRevoked && m.isRevokedAndIdle(c.Session) {
+		return CallResult{Refusal: RefusedRevoked}
+	}
 	target, known := m.sessions.Request(c.Session, c.Target)
 	op := c.Op
 	if op.Target = 0; known {
@@ -88,6 +91,20 @@ func (m *Machine) checkCall(c *Call) Refusal {
 		return RefusedInvalid
 	}
 	return 0
+}
+
+// isRevokedAndIdle reports whether a revoked session has no work left to finish (rule A6).
+func (m *Machine) isRevokedAndIdle(s core.SessionID) bool {
+	if st, _ := m.sessions.State(s); !st.Revoked {
+		return false
+	}
+	for range m.queues.OfSession(s) {
+		return false
+	}
+	for range m.activeHolds(s) {
+		return false
+	}
+	return true
 }
 
 // startRequest gives a request the next seq of its session.
