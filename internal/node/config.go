@@ -63,6 +63,8 @@ type Config struct {
 
 	MaxStreamsPerClient, MaxCallsPerClient int // 0: the server's defaults
 
+	APIHosts []string // further names by which JSON clients may ask for the node on loopback
+
 	NoConsole    bool
 	ConsoleHosts []string // further names by which browsers may ask for the console
 

@@ -2,9 +2,7 @@ package node
 
 import (
 	"crypto/tls"
-	"fmt"
 	"net/http"
-	"regexp"
 
 	"coordd.dev/internal/node/console"
 	"coordd.dev/internal/node/gateway"
@@ -41,16 +39,4 @@ func withConsole(c *console.Console, others http.Handler) http.Handler {
 	mux.Handle(console.Path, c)
 	mux.Handle("GET /{$}", http.RedirectHandler(console.Path, http.StatusFound))
 	return mux
-}
-
-// consoleErrors returns the faults of --console-hosts.
-func (c *Config) consoleErrors() (errs []error) {
-	name := regexp.MustCompile(`^[\w.-]+(:\d+)?$`)
-	for _, host := range c.ConsoleHosts {
-		if !name.MatchString(host) {
-			errs = append(errs, fmt.Errorf("--console-hosts %q: must be a host name such as coordd.example.org, without http://, a path or a *. "+
-				"IP addresses are always allowed", host))
-		}
-	}
-	return errs
 }

@@ -56,6 +56,7 @@ func (c *Config) AddFlags(f *pflag.FlagSet) {
 		"largest `number` of sessions that one client identity may have at this node, with the Go client or coordctl. Without --credentials-file the limit is for each host, except this one")
 	f.IntVar(&c.MaxCallsPerClient, "max-calls-per-client", admission.CallsPerClient, "the same limit for the `number` of calls that are under way from other clients")
 	f.Var((*input.ListFlag)(&c.ConsoleHosts), "console-hosts", "host `names` by which browsers may ask for the console, besides IP addresses, localhost, the node's own addresses and the names in --cert-file")
+	f.Var((*input.ListFlag)(&c.APIHosts), "api-hosts", "host `names` by which JSON clients and proxies may ask for the node on loopback without TLS, besides IP addresses, localhost, the name of the machine and the node's own addresses")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console on the admin port")
 	f.BoolVar(&c.Pprof, "pprof", false, "serve Go's profiles at /debug/pprof on the admin port")
 	f.BoolVar(&c.InsecureAllowRemote, "insecure-allow-remote", false, "allow connections from other machines without TLS; only for networks in which you trust everyone")

@@ -188,7 +188,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	defer closing("audit log", access.close)
-	api, err := gateway.New(n.describe)
+	api, err := gateway.New(n.describe, n.apiHosts())
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,8 @@ const (
 
 // Validate returns all errors in the settings that can be found before anything is opened.
 func (c *Config) Validate() error {
-	errs := slices.Concat(c.listenErrors(), c.tlsErrors(), c.etcdErrors(), c.consoleErrors(), c.backupErrors())
+	errs := slices.Concat(c.listenErrors(), c.tlsErrors(), c.etcdErrors(), c.backupErrors(),
+		hostErrors("--api-hosts", c.APIHosts), hostErrors("--console-hosts", c.ConsoleHosts))
 	fail := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	for _, a := range []struct{ flag, address string }{
 		{"--advertise-client", c.AdvertiseClient},

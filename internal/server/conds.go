@@ -35,11 +35,11 @@ func (s *conds) AwaitSignal(ctx context.Context, req *coordv1.AwaitSignalRequest
 		return nil, err
 	}
 	c.Op.Type = machine.OpCondWait
-	token, err := s.hold(ctx, action, c)
+	o, err := s.expect(ctx, action, c, core.Granted)
 	if err != nil {
 		return nil, err
 	}
-	return &coordv1.AwaitSignalResponse{Token: uint64(token)}, nil
+	return &coordv1.AwaitSignalResponse{Token: uint64(o.Token), Seq: o.HoldSeq(), WaitedFor: o.Traceparent()}, nil
 }
 
 // Signal implements coordv1.CondServiceServer.

@@ -226,6 +226,7 @@ func (f *forwarder) outgoing(ctx context.Context) context.Context {
 	for _, key := range f.cfg.Propagator.Fields() {
 		out.Delete(key)
 	}
+	protocol.ForwardTrace(ctx, out)
 	admission.ForwardIdentity(ctx, out, f.cfg.NodeID)
 	return metadata.NewOutgoingContext(ctx, out)
 }

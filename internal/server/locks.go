@@ -4,6 +4,7 @@ import (
 	"context"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/server/protocol"
 )
@@ -31,11 +32,11 @@ func (l *locks) Lock(ctx context.Context, req *coordv1.LockRequest) (*coordv1.Lo
 	if c.Op, err = protocol.ParseWait(ctx, action, req, req.GetLockDelay(), arms...); err != nil {
 		return nil, err
 	}
-	token, err := l.hold(ctx, action, c)
+	o, err := l.expect(ctx, action, c, core.Granted)
 	if err != nil {
 		return nil, err
 	}
-	return &coordv1.LockResponse{Token: uint64(token)}, nil
+	return &coordv1.LockResponse{Token: uint64(o.Token), Seq: o.HoldSeq(), WaitedFor: o.Traceparent()}, nil
 }
 
 // Unlock implements coordv1.LockServiceServer.

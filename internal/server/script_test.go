@@ -83,12 +83,14 @@ func (s *script) do(call string) proto.Message {
 	return response
 }
 
-// want makes a call and compares its response, except for the fencing token.
+// want makes a call and compares its response, except for the fencing token and the seq.
 func (s *script) want(call, response string) {
 	s.t.Helper()
 	got := s.do(call).ProtoReflect()
-	if token := got.Descriptor().Fields().ByName("token"); token != nil {
-		got.Clear(token)
+	for _, name := range []protoreflect.Name{"token", "seq"} {
+		if field := got.Descriptor().Fields().ByName(name); field != nil {
+			got.Clear(field)
+		}
 	}
 	wantText(s.t, got.Interface(), response)
 }

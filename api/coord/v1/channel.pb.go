@@ -325,7 +325,9 @@ type ReceiveResponse struct {
 	// How often the element was received, from 1, if it must be acknowledged.
 	Attempt int64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Set if another channel gave the element up, and the element must be acknowledged.
-	DeadLetter    *DeadLetter `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	DeadLetter *DeadLetter `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	// As in LockResponse.
+	WaitedFor     string `protobuf:"bytes,5,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -386,6 +388,13 @@ func (x *ReceiveResponse) GetDeadLetter() *DeadLetter {
 		return x.DeadLetter
 	}
 	return nil
+}
+
+func (x *ReceiveResponse) GetWaitedFor() string {
+	if x != nil {
+		return x.WaitedFor
+	}
+	return ""
 }
 
 type AcknowledgeRequest struct {
@@ -1210,13 +1219,15 @@ const file_coord_v1_channel_proto_rawDesc = "" +
 	"\bpriority\x18\t \x01(\x11R\bpriority\x12\x12\n" +
 	"\x04note\x18\n" +
 	" \x01(\tR\x04noteB\v\n" +
-	"\t_capacity\"\x92\x01\n" +
+	"\t_capacity\"\xb1\x01\n" +
 	"\x0fReceiveResponse\x12\x18\n" +
 	"\aelement\x18\x01 \x01(\fR\aelement\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\x03R\aattempt\x125\n" +
 	"\vdead_letter\x18\x04 \x01(\v2\x14.coord.v1.DeadLetterR\n" +
-	"deadLetter\"v\n" +
+	"deadLetter\x12\x1d\n" +
+	"\n" +
+	"waited_for\x18\x05 \x01(\tR\twaitedFor\"v\n" +
 	"\x12AcknowledgeRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1a\n" +
 	"\bdelivery\x18\x02 \x01(\tR\bdelivery\x12\x1d\n" +

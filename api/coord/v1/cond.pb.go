@@ -37,7 +37,10 @@ type AwaitSignalRequest struct {
 	// 0 or unset is 30 s.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	// The reason for the call, shown to others, with at most 4 KiB.
-	Note          string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
+	// As in LockRequest.
+	Lineage       []*NamedHold `protobuf:"bytes,8,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	Site          string       `protobuf:"bytes,9,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -121,10 +124,27 @@ func (x *AwaitSignalRequest) GetNote() string {
 	return ""
 }
 
+func (x *AwaitSignalRequest) GetLineage() []*NamedHold {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *AwaitSignalRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
 type AwaitSignalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token of the lock.
-	Token         uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	// As in LockResponse.
+	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -164,6 +184,20 @@ func (x *AwaitSignalResponse) GetToken() uint64 {
 		return x.Token
 	}
 	return 0
+}
+
+func (x *AwaitSignalResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *AwaitSignalResponse) GetWaitedFor() string {
+	if x != nil {
+		return x.WaitedFor
+	}
+	return ""
 }
 
 type SignalRequest struct {
@@ -382,7 +416,7 @@ var File_coord_v1_cond_proto protoreflect.FileDescriptor
 
 const file_coord_v1_cond_proto_rawDesc = "" +
 	"\n" +
-	"\x13coord/v1/cond.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xe4\x01\n" +
+	"\x13coord/v1/cond.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xa7\x02\n" +
 	"\x12AwaitSignalRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -392,9 +426,14 @@ const file_coord_v1_cond_proto_rawDesc = "" +
 	"\x04lock\x18\x05 \x01(\tR\x04lock\x128\n" +
 	"\n" +
 	"wait_limit\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\twaitLimit\x12\x12\n" +
-	"\x04note\x18\a \x01(\tR\x04note\"+\n" +
+	"\x04note\x18\a \x01(\tR\x04note\x12-\n" +
+	"\alineage\x18\b \x03(\v2\x13.coord.v1.NamedHoldR\alineage\x12\x12\n" +
+	"\x04site\x18\t \x01(\tR\x04site\"\\\n" +
 	"\x13AwaitSignalResponse\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\x04R\x05token\"i\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x1d\n" +
+	"\n" +
+	"waited_for\x18\x03 \x01(\tR\twaitedFor\"i\n" +
 	"\rSignalRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -436,23 +475,25 @@ var file_coord_v1_cond_proto_goTypes = []any{
 	(*BroadcastResponse)(nil),   // 5: coord.v1.BroadcastResponse
 	(*Lease)(nil),               // 6: coord.v1.Lease
 	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
+	(*NamedHold)(nil),           // 8: coord.v1.NamedHold
 }
 var file_coord_v1_cond_proto_depIdxs = []int32{
 	6, // 0: coord.v1.AwaitSignalRequest.lease:type_name -> coord.v1.Lease
 	7, // 1: coord.v1.AwaitSignalRequest.wait_limit:type_name -> google.protobuf.Duration
-	6, // 2: coord.v1.SignalRequest.lease:type_name -> coord.v1.Lease
-	6, // 3: coord.v1.BroadcastRequest.lease:type_name -> coord.v1.Lease
-	0, // 4: coord.v1.CondService.AwaitSignal:input_type -> coord.v1.AwaitSignalRequest
-	2, // 5: coord.v1.CondService.Signal:input_type -> coord.v1.SignalRequest
-	4, // 6: coord.v1.CondService.Broadcast:input_type -> coord.v1.BroadcastRequest
-	1, // 7: coord.v1.CondService.AwaitSignal:output_type -> coord.v1.AwaitSignalResponse
-	3, // 8: coord.v1.CondService.Signal:output_type -> coord.v1.SignalResponse
-	5, // 9: coord.v1.CondService.Broadcast:output_type -> coord.v1.BroadcastResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	8, // 2: coord.v1.AwaitSignalRequest.lineage:type_name -> coord.v1.NamedHold
+	6, // 3: coord.v1.SignalRequest.lease:type_name -> coord.v1.Lease
+	6, // 4: coord.v1.BroadcastRequest.lease:type_name -> coord.v1.Lease
+	0, // 5: coord.v1.CondService.AwaitSignal:input_type -> coord.v1.AwaitSignalRequest
+	2, // 6: coord.v1.CondService.Signal:input_type -> coord.v1.SignalRequest
+	4, // 7: coord.v1.CondService.Broadcast:input_type -> coord.v1.BroadcastRequest
+	1, // 8: coord.v1.CondService.AwaitSignal:output_type -> coord.v1.AwaitSignalResponse
+	3, // 9: coord.v1.CondService.Signal:output_type -> coord.v1.SignalResponse
+	5, // 10: coord.v1.CondService.Broadcast:output_type -> coord.v1.BroadcastResponse
+	8, // [8:11] is the sub-list for method output_type
+	5, // [5:8] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_cond_proto_init() }

@@ -39,7 +39,10 @@ type CampaignRequest struct {
 	// How long nobody else can lead after this leader has failed.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
 	// The reason for the call, shown to others, with at most 4 KiB.
-	Note          string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
+	// As in LockRequest.
+	Lineage       []*NamedHold `protobuf:"bytes,10,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	Site          string       `protobuf:"bytes,11,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,10 +140,27 @@ func (x *CampaignRequest) GetNote() string {
 	return ""
 }
 
+func (x *CampaignRequest) GetLineage() []*NamedHold {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *CampaignRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
 type CampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token of the leadership.
-	Term          uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	// As in LockResponse.
+	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -180,6 +200,20 @@ func (x *CampaignResponse) GetTerm() uint64 {
 		return x.Term
 	}
 	return 0
+}
+
+func (x *CampaignResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *CampaignResponse) GetWaitedFor() string {
+	if x != nil {
+		return x.WaitedFor
+	}
+	return ""
 }
 
 type ProclaimRequest struct {
@@ -609,7 +643,7 @@ var File_coord_v1_election_proto protoreflect.FileDescriptor
 
 const file_coord_v1_election_proto_rawDesc = "" +
 	"\n" +
-	"\x17coord/v1/election.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xb7\x02\n" +
+	"\x17coord/v1/election.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xfa\x02\n" +
 	"\x0fCampaignRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -622,9 +656,15 @@ const file_coord_v1_election_proto_rawDesc = "" +
 	"wait_limit\x18\a \x01(\v2\x19.google.protobuf.DurationR\twaitLimit\x128\n" +
 	"\n" +
 	"lock_delay\x18\b \x01(\v2\x19.google.protobuf.DurationR\tlockDelay\x12\x12\n" +
-	"\x04note\x18\t \x01(\tR\x04note\"&\n" +
+	"\x04note\x18\t \x01(\tR\x04note\x12-\n" +
+	"\alineage\x18\n" +
+	" \x03(\v2\x13.coord.v1.NamedHoldR\alineage\x12\x12\n" +
+	"\x04site\x18\v \x01(\tR\x04site\"W\n" +
 	"\x10CampaignResponse\x12\x12\n" +
-	"\x04term\x18\x01 \x01(\x04R\x04term\"\x8d\x01\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x1d\n" +
+	"\n" +
+	"waited_for\x18\x03 \x01(\tR\twaitedFor\"\x8d\x01\n" +
 	"\x0fProclaimRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1e\n" +
 	"\n" +
@@ -690,31 +730,33 @@ var file_coord_v1_election_proto_goTypes = []any{
 	(*GetLeaderResponse)(nil),          // 9: coord.v1.GetLeaderResponse
 	(*Lease)(nil),                      // 10: coord.v1.Lease
 	(*durationpb.Duration)(nil),        // 11: google.protobuf.Duration
-	(*Party)(nil),                      // 12: coord.v1.Party
+	(*NamedHold)(nil),                  // 12: coord.v1.NamedHold
+	(*Party)(nil),                      // 13: coord.v1.Party
 }
 var file_coord_v1_election_proto_depIdxs = []int32{
 	10, // 0: coord.v1.CampaignRequest.lease:type_name -> coord.v1.Lease
 	11, // 1: coord.v1.CampaignRequest.wait_limit:type_name -> google.protobuf.Duration
 	11, // 2: coord.v1.CampaignRequest.lock_delay:type_name -> google.protobuf.Duration
-	10, // 3: coord.v1.ProclaimRequest.lease:type_name -> coord.v1.Lease
-	10, // 4: coord.v1.ResignRequest.lease:type_name -> coord.v1.Lease
-	10, // 5: coord.v1.TransferLeadershipRequest.lease:type_name -> coord.v1.Lease
-	12, // 6: coord.v1.GetLeaderResponse.leader:type_name -> coord.v1.Party
-	0,  // 7: coord.v1.ElectionService.Campaign:input_type -> coord.v1.CampaignRequest
-	2,  // 8: coord.v1.ElectionService.Proclaim:input_type -> coord.v1.ProclaimRequest
-	4,  // 9: coord.v1.ElectionService.Resign:input_type -> coord.v1.ResignRequest
-	6,  // 10: coord.v1.ElectionService.TransferLeadership:input_type -> coord.v1.TransferLeadershipRequest
-	8,  // 11: coord.v1.ElectionService.GetLeader:input_type -> coord.v1.GetLeaderRequest
-	1,  // 12: coord.v1.ElectionService.Campaign:output_type -> coord.v1.CampaignResponse
-	3,  // 13: coord.v1.ElectionService.Proclaim:output_type -> coord.v1.ProclaimResponse
-	5,  // 14: coord.v1.ElectionService.Resign:output_type -> coord.v1.ResignResponse
-	7,  // 15: coord.v1.ElectionService.TransferLeadership:output_type -> coord.v1.TransferLeadershipResponse
-	9,  // 16: coord.v1.ElectionService.GetLeader:output_type -> coord.v1.GetLeaderResponse
-	12, // [12:17] is the sub-list for method output_type
-	7,  // [7:12] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	12, // 3: coord.v1.CampaignRequest.lineage:type_name -> coord.v1.NamedHold
+	10, // 4: coord.v1.ProclaimRequest.lease:type_name -> coord.v1.Lease
+	10, // 5: coord.v1.ResignRequest.lease:type_name -> coord.v1.Lease
+	10, // 6: coord.v1.TransferLeadershipRequest.lease:type_name -> coord.v1.Lease
+	13, // 7: coord.v1.GetLeaderResponse.leader:type_name -> coord.v1.Party
+	0,  // 8: coord.v1.ElectionService.Campaign:input_type -> coord.v1.CampaignRequest
+	2,  // 9: coord.v1.ElectionService.Proclaim:input_type -> coord.v1.ProclaimRequest
+	4,  // 10: coord.v1.ElectionService.Resign:input_type -> coord.v1.ResignRequest
+	6,  // 11: coord.v1.ElectionService.TransferLeadership:input_type -> coord.v1.TransferLeadershipRequest
+	8,  // 12: coord.v1.ElectionService.GetLeader:input_type -> coord.v1.GetLeaderRequest
+	1,  // 13: coord.v1.ElectionService.Campaign:output_type -> coord.v1.CampaignResponse
+	3,  // 14: coord.v1.ElectionService.Proclaim:output_type -> coord.v1.ProclaimResponse
+	5,  // 15: coord.v1.ElectionService.Resign:output_type -> coord.v1.ResignResponse
+	7,  // 16: coord.v1.ElectionService.TransferLeadership:output_type -> coord.v1.TransferLeadershipResponse
+	9,  // 17: coord.v1.ElectionService.GetLeader:output_type -> coord.v1.GetLeaderResponse
+	13, // [13:18] is the sub-list for method output_type
+	8,  // [8:13] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_election_proto_init() }

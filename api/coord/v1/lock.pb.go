@@ -43,7 +43,12 @@ type LockRequest struct {
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
 	// The lock stays locked at least this long, up to 24 h, even after a release or the end of the
 	// session.
-	MinHold       *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
+	// Up to 64 different holds, of any session, that the caller keeps until this wait ends. If the call
+	// could then never proceed, it fails with DEADLOCK.
+	Lineage []*NamedHold `protobuf:"bytes,11,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	// The place in the program as file:line. The description of a deadlock shows its last 256 bytes.
+	Site          string `protobuf:"bytes,12,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,10 +153,29 @@ func (x *LockRequest) GetMinHold() *durationpb.Duration {
 	return nil
 }
 
+func (x *LockRequest) GetLineage() []*NamedHold {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *LockRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
 type LockResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token, or 0 if the lock is shared.
-	Token         uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The number of the hold in its session, by which lineage and RevokeHold name it.
+	Seq uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	// The W3C traceparent of the hold for which the call has waited. It is empty if that hold had no
+	// sampled trace, or if the call was granted before this request arrived.
+	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -191,6 +215,20 @@ func (x *LockResponse) GetToken() uint64 {
 		return x.Token
 	}
 	return 0
+}
+
+func (x *LockResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *LockResponse) GetWaitedFor() string {
+	if x != nil {
+		return x.WaitedFor
+	}
+	return ""
 }
 
 type UnlockRequest struct {
@@ -286,7 +324,7 @@ var File_coord_v1_lock_proto protoreflect.FileDescriptor
 
 const file_coord_v1_lock_proto_rawDesc = "" +
 	"\n" +
-	"\x13coord/v1/lock.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xed\x02\n" +
+	"\x13coord/v1/lock.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xb0\x03\n" +
 	"\vLockRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -301,9 +339,14 @@ const file_coord_v1_lock_proto_rawDesc = "" +
 	"lock_delay\x18\b \x01(\v2\x19.google.protobuf.DurationR\tlockDelay\x12\x12\n" +
 	"\x04note\x18\t \x01(\tR\x04note\x124\n" +
 	"\bmin_hold\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationR\aminHold\"$\n" +
+	" \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12-\n" +
+	"\alineage\x18\v \x03(\v2\x13.coord.v1.NamedHoldR\alineage\x12\x12\n" +
+	"\x04site\x18\f \x01(\tR\x04site\"U\n" +
 	"\fLockResponse\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\x04R\x05token\"U\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x1d\n" +
+	"\n" +
+	"waited_for\x18\x03 \x01(\tR\twaitedFor\"U\n" +
 	"\rUnlockRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -333,22 +376,24 @@ var file_coord_v1_lock_proto_goTypes = []any{
 	(*UnlockResponse)(nil),      // 3: coord.v1.UnlockResponse
 	(*Lease)(nil),               // 4: coord.v1.Lease
 	(*durationpb.Duration)(nil), // 5: google.protobuf.Duration
+	(*NamedHold)(nil),           // 6: coord.v1.NamedHold
 }
 var file_coord_v1_lock_proto_depIdxs = []int32{
 	4, // 0: coord.v1.LockRequest.lease:type_name -> coord.v1.Lease
 	5, // 1: coord.v1.LockRequest.wait_limit:type_name -> google.protobuf.Duration
 	5, // 2: coord.v1.LockRequest.lock_delay:type_name -> google.protobuf.Duration
 	5, // 3: coord.v1.LockRequest.min_hold:type_name -> google.protobuf.Duration
-	4, // 4: coord.v1.UnlockRequest.lease:type_name -> coord.v1.Lease
-	0, // 5: coord.v1.LockService.Lock:input_type -> coord.v1.LockRequest
-	2, // 6: coord.v1.LockService.Unlock:input_type -> coord.v1.UnlockRequest
-	1, // 7: coord.v1.LockService.Lock:output_type -> coord.v1.LockResponse
-	3, // 8: coord.v1.LockService.Unlock:output_type -> coord.v1.UnlockResponse
-	7, // [7:9] is the sub-list for method output_type
-	5, // [5:7] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	6, // 4: coord.v1.LockRequest.lineage:type_name -> coord.v1.NamedHold
+	4, // 5: coord.v1.UnlockRequest.lease:type_name -> coord.v1.Lease
+	0, // 6: coord.v1.LockService.Lock:input_type -> coord.v1.LockRequest
+	2, // 7: coord.v1.LockService.Unlock:input_type -> coord.v1.UnlockRequest
+	1, // 8: coord.v1.LockService.Lock:output_type -> coord.v1.LockResponse
+	3, // 9: coord.v1.LockService.Unlock:output_type -> coord.v1.UnlockResponse
+	8, // [8:10] is the sub-list for method output_type
+	6, // [6:8] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_lock_proto_init() }

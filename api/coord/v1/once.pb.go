@@ -37,7 +37,10 @@ type BeginRequest struct {
 	// Higher values are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
 	// The reason for the call, shown to others, with at most 4 KiB.
-	Note          string `protobuf:"bytes,8,opt,name=note,proto3" json:"note,omitempty"`
+	Note string `protobuf:"bytes,8,opt,name=note,proto3" json:"note,omitempty"`
+	// As in LockRequest.
+	Lineage       []*NamedHold `protobuf:"bytes,9,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	Site          string       `protobuf:"bytes,10,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -128,6 +131,20 @@ func (x *BeginRequest) GetNote() string {
 	return ""
 }
 
+func (x *BeginRequest) GetLineage() []*NamedHold {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *BeginRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
 type BeginResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token of the run, if the caller must run the function; otherwise 0.
@@ -136,7 +153,10 @@ type BeginResponse struct {
 	End    OnceEnd `protobuf:"varint,2,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
 	Result []byte  `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	// How much longer the cluster keeps the result. Not set if it stays.
-	ExpiresIn     *durationpb.Duration `protobuf:"bytes,4,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	ExpiresIn *durationpb.Duration `protobuf:"bytes,4,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	// As in LockResponse. seq is 0 if the call holds nothing.
+	Seq           uint64 `protobuf:"varint,5,opt,name=seq,proto3" json:"seq,omitempty"`
+	WaitedFor     string `protobuf:"bytes,6,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,6 +217,20 @@ func (x *BeginResponse) GetExpiresIn() *durationpb.Duration {
 		return x.ExpiresIn
 	}
 	return nil
+}
+
+func (x *BeginResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *BeginResponse) GetWaitedFor() string {
+	if x != nil {
+		return x.WaitedFor
+	}
+	return ""
 }
 
 type CompleteRequest struct {
@@ -418,7 +452,7 @@ var File_coord_v1_once_proto protoreflect.FileDescriptor
 
 const file_coord_v1_once_proto_rawDesc = "" +
 	"\n" +
-	"\x13coord/v1/once.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\x85\x02\n" +
+	"\x13coord/v1/once.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xc8\x02\n" +
 	"\fBeginRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -430,13 +464,19 @@ const file_coord_v1_once_proto_rawDesc = "" +
 	"\n" +
 	"wait_limit\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\twaitLimit\x12\x1a\n" +
 	"\bpriority\x18\a \x01(\x11R\bpriority\x12\x12\n" +
-	"\x04note\x18\b \x01(\tR\x04note\"\x9c\x01\n" +
+	"\x04note\x18\b \x01(\tR\x04note\x12-\n" +
+	"\alineage\x18\t \x03(\v2\x13.coord.v1.NamedHoldR\alineage\x12\x12\n" +
+	"\x04site\x18\n" +
+	" \x01(\tR\x04site\"\xcd\x01\n" +
 	"\rBeginResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12#\n" +
 	"\x03end\x18\x02 \x01(\x0e2\x11.coord.v1.OnceEndR\x03end\x12\x16\n" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x128\n" +
 	"\n" +
-	"expires_in\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xd5\x01\n" +
+	"expires_in\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\x12\x10\n" +
+	"\x03seq\x18\x05 \x01(\x04R\x03seq\x12\x1d\n" +
+	"\n" +
+	"waited_for\x18\x06 \x01(\tR\twaitedFor\"\xd5\x01\n" +
 	"\x0fCompleteRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x1d\n" +
@@ -477,28 +517,30 @@ var file_coord_v1_once_proto_goTypes = []any{
 	(*AbandonResponse)(nil),     // 5: coord.v1.AbandonResponse
 	(*Lease)(nil),               // 6: coord.v1.Lease
 	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
-	(OnceEnd)(0),                // 8: coord.v1.OnceEnd
+	(*NamedHold)(nil),           // 8: coord.v1.NamedHold
+	(OnceEnd)(0),                // 9: coord.v1.OnceEnd
 }
 var file_coord_v1_once_proto_depIdxs = []int32{
 	6,  // 0: coord.v1.BeginRequest.lease:type_name -> coord.v1.Lease
 	7,  // 1: coord.v1.BeginRequest.wait_limit:type_name -> google.protobuf.Duration
-	8,  // 2: coord.v1.BeginResponse.end:type_name -> coord.v1.OnceEnd
-	7,  // 3: coord.v1.BeginResponse.expires_in:type_name -> google.protobuf.Duration
-	6,  // 4: coord.v1.CompleteRequest.lease:type_name -> coord.v1.Lease
-	8,  // 5: coord.v1.CompleteRequest.end:type_name -> coord.v1.OnceEnd
-	7,  // 6: coord.v1.CompleteRequest.keep:type_name -> google.protobuf.Duration
-	6,  // 7: coord.v1.AbandonRequest.lease:type_name -> coord.v1.Lease
-	0,  // 8: coord.v1.OnceService.Begin:input_type -> coord.v1.BeginRequest
-	2,  // 9: coord.v1.OnceService.Complete:input_type -> coord.v1.CompleteRequest
-	4,  // 10: coord.v1.OnceService.Abandon:input_type -> coord.v1.AbandonRequest
-	1,  // 11: coord.v1.OnceService.Begin:output_type -> coord.v1.BeginResponse
-	3,  // 12: coord.v1.OnceService.Complete:output_type -> coord.v1.CompleteResponse
-	5,  // 13: coord.v1.OnceService.Abandon:output_type -> coord.v1.AbandonResponse
-	11, // [11:14] is the sub-list for method output_type
-	8,  // [8:11] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	8,  // 2: coord.v1.BeginRequest.lineage:type_name -> coord.v1.NamedHold
+	9,  // 3: coord.v1.BeginResponse.end:type_name -> coord.v1.OnceEnd
+	7,  // 4: coord.v1.BeginResponse.expires_in:type_name -> google.protobuf.Duration
+	6,  // 5: coord.v1.CompleteRequest.lease:type_name -> coord.v1.Lease
+	9,  // 6: coord.v1.CompleteRequest.end:type_name -> coord.v1.OnceEnd
+	7,  // 7: coord.v1.CompleteRequest.keep:type_name -> google.protobuf.Duration
+	6,  // 8: coord.v1.AbandonRequest.lease:type_name -> coord.v1.Lease
+	0,  // 9: coord.v1.OnceService.Begin:input_type -> coord.v1.BeginRequest
+	2,  // 10: coord.v1.OnceService.Complete:input_type -> coord.v1.CompleteRequest
+	4,  // 11: coord.v1.OnceService.Abandon:input_type -> coord.v1.AbandonRequest
+	1,  // 12: coord.v1.OnceService.Begin:output_type -> coord.v1.BeginResponse
+	3,  // 13: coord.v1.OnceService.Complete:output_type -> coord.v1.CompleteResponse
+	5,  // 14: coord.v1.OnceService.Abandon:output_type -> coord.v1.AbandonResponse
+	12, // [12:15] is the sub-list for method output_type
+	9,  // [9:12] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_once_proto_init() }

@@ -46,7 +46,10 @@ type SelectRequest struct {
 	// session. Only if all arms are locks.
 	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// As in AcquireRequest. Only for a single arm of a semaphore.
-	Group         string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
+	// As in LockRequest.
+	Lineage       []*NamedHold `protobuf:"bytes,12,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	Site          string       `protobuf:"bytes,13,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -158,6 +161,20 @@ func (x *SelectRequest) GetGroup() string {
 	return ""
 }
 
+func (x *SelectRequest) GetLineage() []*NamedHold {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *SelectRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
 type SelectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The number of the chosen arm, from 0.
@@ -177,7 +194,10 @@ type SelectResponse struct {
 	// For a limiter, as in TakeTokensResponse.
 	Clock *durationpb.Duration `protobuf:"bytes,8,opt,name=clock,proto3" json:"clock,omitempty"`
 	// How much longer the cluster keeps the result of a once. Not set if it stays.
-	ExpiresIn     *durationpb.Duration `protobuf:"bytes,9,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	ExpiresIn *durationpb.Duration `protobuf:"bytes,9,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
+	// As in LockResponse. seq is 0 if the call holds nothing.
+	Seq           uint64 `protobuf:"varint,10,opt,name=seq,proto3" json:"seq,omitempty"`
+	WaitedFor     string `protobuf:"bytes,11,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -275,6 +295,20 @@ func (x *SelectResponse) GetExpiresIn() *durationpb.Duration {
 	return nil
 }
 
+func (x *SelectResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *SelectResponse) GetWaitedFor() string {
+	if x != nil {
+		return x.WaitedFor
+	}
+	return ""
+}
+
 type LockAllRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -296,7 +330,10 @@ type LockAllRequest struct {
 	// session. Only if all arms are locks.
 	MinHold *durationpb.Duration `protobuf:"bytes,9,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
 	// As in AcquireRequest. Only for a single arm of a semaphore.
-	Group         string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
+	// As in LockRequest.
+	Lineage       []*NamedHold `protobuf:"bytes,11,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	Site          string       `protobuf:"bytes,12,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -401,13 +438,30 @@ func (x *LockAllRequest) GetGroup() string {
 	return ""
 }
 
+func (x *LockAllRequest) GetLineage() []*NamedHold {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *LockAllRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
 type LockAllResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token of everything that is held exclusively, or 0.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
 	// The semaphores among the arms, in the order of their names. A hold has at most 4,096 slots; a
 	// semaphore that would exceed this is left out.
-	Semaphores    []*SemaphoreSlots `protobuf:"bytes,2,rep,name=semaphores,proto3" json:"semaphores,omitempty"`
+	Semaphores []*SemaphoreSlots `protobuf:"bytes,2,rep,name=semaphores,proto3" json:"semaphores,omitempty"`
+	// As in LockResponse.
+	Seq           uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`
+	WaitedFor     string `protobuf:"bytes,4,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -454,6 +508,20 @@ func (x *LockAllResponse) GetSemaphores() []*SemaphoreSlots {
 		return x.Semaphores
 	}
 	return nil
+}
+
+func (x *LockAllResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *LockAllResponse) GetWaitedFor() string {
+	if x != nil {
+		return x.WaitedFor
+	}
+	return ""
 }
 
 // SemaphoreSlots lists the slots that a hold has in one semaphore.
@@ -514,7 +582,7 @@ var File_coord_v1_select_proto protoreflect.FileDescriptor
 
 const file_coord_v1_select_proto_rawDesc = "" +
 	"\n" +
-	"\x15coord/v1/select.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\x95\x03\n" +
+	"\x15coord/v1/select.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xd8\x03\n" +
 	"\rSelectRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -530,7 +598,9 @@ const file_coord_v1_select_proto_rawDesc = "" +
 	"\x04note\x18\t \x01(\tR\x04note\x124\n" +
 	"\bmin_hold\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x14\n" +
-	"\x05group\x18\v \x01(\tR\x05group\"\xc3\x02\n" +
+	"\x05group\x18\v \x01(\tR\x05group\x12-\n" +
+	"\alineage\x18\f \x03(\v2\x13.coord.v1.NamedHoldR\alineage\x12\x12\n" +
+	"\x04site\x18\r \x01(\tR\x04site\"\xf4\x02\n" +
 	"\x0eSelectResponse\x12\x10\n" +
 	"\x03arm\x18\x01 \x01(\rR\x03arm\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x12\x12\n" +
@@ -542,7 +612,11 @@ const file_coord_v1_select_proto_rawDesc = "" +
 	"deadLetter\x12/\n" +
 	"\x05clock\x18\b \x01(\v2\x19.google.protobuf.DurationR\x05clock\x128\n" +
 	"\n" +
-	"expires_in\x18\t \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\"\xfb\x02\n" +
+	"expires_in\x18\t \x01(\v2\x19.google.protobuf.DurationR\texpiresIn\x12\x10\n" +
+	"\x03seq\x18\n" +
+	" \x01(\x04R\x03seq\x12\x1d\n" +
+	"\n" +
+	"waited_for\x18\v \x01(\tR\twaitedFor\"\xbe\x03\n" +
 	"\x0eLockAllRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -557,12 +631,17 @@ const file_coord_v1_select_proto_rawDesc = "" +
 	"\x04note\x18\b \x01(\tR\x04note\x124\n" +
 	"\bmin_hold\x18\t \x01(\v2\x19.google.protobuf.DurationR\aminHold\x12\x14\n" +
 	"\x05group\x18\n" +
-	" \x01(\tR\x05group\"a\n" +
+	" \x01(\tR\x05group\x12-\n" +
+	"\alineage\x18\v \x03(\v2\x13.coord.v1.NamedHoldR\alineage\x12\x12\n" +
+	"\x04site\x18\f \x01(\tR\x04site\"\x92\x01\n" +
 	"\x0fLockAllResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x128\n" +
 	"\n" +
 	"semaphores\x18\x02 \x03(\v2\x18.coord.v1.SemaphoreSlotsR\n" +
-	"semaphores\":\n" +
+	"semaphores\x12\x10\n" +
+	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12\x1d\n" +
+	"\n" +
+	"waited_for\x18\x04 \x01(\tR\twaitedFor\":\n" +
 	"\x0eSemaphoreSlots\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05slots\x18\x02 \x03(\x03R\x05slots2\x96\x01\n" +
@@ -592,8 +671,9 @@ var file_coord_v1_select_proto_goTypes = []any{
 	(*Lease)(nil),               // 5: coord.v1.Lease
 	(*Arm)(nil),                 // 6: coord.v1.Arm
 	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
-	(OnceEnd)(0),                // 8: coord.v1.OnceEnd
-	(*DeadLetter)(nil),          // 9: coord.v1.DeadLetter
+	(*NamedHold)(nil),           // 8: coord.v1.NamedHold
+	(OnceEnd)(0),                // 9: coord.v1.OnceEnd
+	(*DeadLetter)(nil),          // 10: coord.v1.DeadLetter
 }
 var file_coord_v1_select_proto_depIdxs = []int32{
 	5,  // 0: coord.v1.SelectRequest.lease:type_name -> coord.v1.Lease
@@ -601,25 +681,27 @@ var file_coord_v1_select_proto_depIdxs = []int32{
 	7,  // 2: coord.v1.SelectRequest.wait_limit:type_name -> google.protobuf.Duration
 	7,  // 3: coord.v1.SelectRequest.lock_delay:type_name -> google.protobuf.Duration
 	7,  // 4: coord.v1.SelectRequest.min_hold:type_name -> google.protobuf.Duration
-	8,  // 5: coord.v1.SelectResponse.end:type_name -> coord.v1.OnceEnd
-	9,  // 6: coord.v1.SelectResponse.dead_letter:type_name -> coord.v1.DeadLetter
-	7,  // 7: coord.v1.SelectResponse.clock:type_name -> google.protobuf.Duration
-	7,  // 8: coord.v1.SelectResponse.expires_in:type_name -> google.protobuf.Duration
-	5,  // 9: coord.v1.LockAllRequest.lease:type_name -> coord.v1.Lease
-	6,  // 10: coord.v1.LockAllRequest.arms:type_name -> coord.v1.Arm
-	7,  // 11: coord.v1.LockAllRequest.wait_limit:type_name -> google.protobuf.Duration
-	7,  // 12: coord.v1.LockAllRequest.lock_delay:type_name -> google.protobuf.Duration
-	7,  // 13: coord.v1.LockAllRequest.min_hold:type_name -> google.protobuf.Duration
-	4,  // 14: coord.v1.LockAllResponse.semaphores:type_name -> coord.v1.SemaphoreSlots
-	0,  // 15: coord.v1.SelectService.Select:input_type -> coord.v1.SelectRequest
-	2,  // 16: coord.v1.SelectService.LockAll:input_type -> coord.v1.LockAllRequest
-	1,  // 17: coord.v1.SelectService.Select:output_type -> coord.v1.SelectResponse
-	3,  // 18: coord.v1.SelectService.LockAll:output_type -> coord.v1.LockAllResponse
-	17, // [17:19] is the sub-list for method output_type
-	15, // [15:17] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	8,  // 5: coord.v1.SelectRequest.lineage:type_name -> coord.v1.NamedHold
+	9,  // 6: coord.v1.SelectResponse.end:type_name -> coord.v1.OnceEnd
+	10, // 7: coord.v1.SelectResponse.dead_letter:type_name -> coord.v1.DeadLetter
+	7,  // 8: coord.v1.SelectResponse.clock:type_name -> google.protobuf.Duration
+	7,  // 9: coord.v1.SelectResponse.expires_in:type_name -> google.protobuf.Duration
+	5,  // 10: coord.v1.LockAllRequest.lease:type_name -> coord.v1.Lease
+	6,  // 11: coord.v1.LockAllRequest.arms:type_name -> coord.v1.Arm
+	7,  // 12: coord.v1.LockAllRequest.wait_limit:type_name -> google.protobuf.Duration
+	7,  // 13: coord.v1.LockAllRequest.lock_delay:type_name -> google.protobuf.Duration
+	7,  // 14: coord.v1.LockAllRequest.min_hold:type_name -> google.protobuf.Duration
+	8,  // 15: coord.v1.LockAllRequest.lineage:type_name -> coord.v1.NamedHold
+	4,  // 16: coord.v1.LockAllResponse.semaphores:type_name -> coord.v1.SemaphoreSlots
+	0,  // 17: coord.v1.SelectService.Select:input_type -> coord.v1.SelectRequest
+	2,  // 18: coord.v1.SelectService.LockAll:input_type -> coord.v1.LockAllRequest
+	1,  // 19: coord.v1.SelectService.Select:output_type -> coord.v1.SelectResponse
+	3,  // 20: coord.v1.SelectService.LockAll:output_type -> coord.v1.LockAllResponse
+	19, // [19:21] is the sub-list for method output_type
+	17, // [17:19] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_select_proto_init() }

@@ -45,7 +45,10 @@ type AcquireRequest struct {
 	// the calls of a group in order. Calls without a group form one group.
 	Group string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
 	// As in Wait.
-	IdleTimeout   *durationpb.Duration `protobuf:"bytes,11,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
+	IdleTimeout *durationpb.Duration `protobuf:"bytes,11,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
+	// As in LockRequest.
+	Lineage       []*NamedHold `protobuf:"bytes,12,rep,name=lineage,proto3" json:"lineage,omitempty"`
+	Site          string       `protobuf:"bytes,13,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,11 +160,28 @@ func (x *AcquireRequest) GetIdleTimeout() *durationpb.Duration {
 	return nil
 }
 
+func (x *AcquireRequest) GetLineage() []*NamedHold {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *AcquireRequest) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
 type AcquireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The numbers of the permits, ascending, which no other hold has. They are below the limit. A hold
 	// of more than 4,096 permits has none, nor has any hold while a node runs a version without slots.
-	Slots         []int64 `protobuf:"varint,1,rep,packed,name=slots,proto3" json:"slots,omitempty"`
+	Slots []int64 `protobuf:"varint,1,rep,packed,name=slots,proto3" json:"slots,omitempty"`
+	// As in LockResponse.
+	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +221,20 @@ func (x *AcquireResponse) GetSlots() []int64 {
 		return x.Slots
 	}
 	return nil
+}
+
+func (x *AcquireResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *AcquireResponse) GetWaitedFor() string {
+	if x != nil {
+		return x.WaitedFor
+	}
+	return ""
 }
 
 type ReleaseRequest struct {
@@ -427,7 +461,7 @@ var File_coord_v1_semaphore_proto protoreflect.FileDescriptor
 
 const file_coord_v1_semaphore_proto_rawDesc = "" +
 	"\n" +
-	"\x18coord/v1/semaphore.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xe6\x02\n" +
+	"\x18coord/v1/semaphore.proto\x12\bcoord.v1\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\"\xa9\x03\n" +
 	"\x0eAcquireRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x1d\n" +
 	"\n" +
@@ -442,9 +476,14 @@ const file_coord_v1_semaphore_proto_rawDesc = "" +
 	"\x04note\x18\t \x01(\tR\x04note\x12\x14\n" +
 	"\x05group\x18\n" +
 	" \x01(\tR\x05group\x12<\n" +
-	"\fidle_timeout\x18\v \x01(\v2\x19.google.protobuf.DurationR\vidleTimeout\"'\n" +
+	"\fidle_timeout\x18\v \x01(\v2\x19.google.protobuf.DurationR\vidleTimeout\x12-\n" +
+	"\alineage\x18\f \x03(\v2\x13.coord.v1.NamedHoldR\alineage\x12\x12\n" +
+	"\x04site\x18\r \x01(\tR\x04site\"X\n" +
 	"\x0fAcquireResponse\x12\x14\n" +
-	"\x05slots\x18\x01 \x03(\x03R\x05slots\"\x96\x01\n" +
+	"\x05slots\x18\x01 \x03(\x03R\x05slots\x12\x10\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x1d\n" +
+	"\n" +
+	"waited_for\x18\x03 \x01(\tR\twaitedFor\"\x96\x01\n" +
 	"\x0eReleaseRequest\x12%\n" +
 	"\x05lease\x18\x01 \x01(\v2\x0f.coord.v1.LeaseR\x05lease\x12\x12\n" +
 	"\x04hold\x18\x02 \x01(\tR\x04hold\x12\x14\n" +
@@ -487,24 +526,26 @@ var file_coord_v1_semaphore_proto_goTypes = []any{
 	(*ResizeResponse)(nil),      // 5: coord.v1.ResizeResponse
 	(*Lease)(nil),               // 6: coord.v1.Lease
 	(*durationpb.Duration)(nil), // 7: google.protobuf.Duration
+	(*NamedHold)(nil),           // 8: coord.v1.NamedHold
 }
 var file_coord_v1_semaphore_proto_depIdxs = []int32{
 	6, // 0: coord.v1.AcquireRequest.lease:type_name -> coord.v1.Lease
 	7, // 1: coord.v1.AcquireRequest.wait_limit:type_name -> google.protobuf.Duration
 	7, // 2: coord.v1.AcquireRequest.idle_timeout:type_name -> google.protobuf.Duration
-	6, // 3: coord.v1.ReleaseRequest.lease:type_name -> coord.v1.Lease
-	6, // 4: coord.v1.ResizeRequest.lease:type_name -> coord.v1.Lease
-	0, // 5: coord.v1.SemaphoreService.Acquire:input_type -> coord.v1.AcquireRequest
-	2, // 6: coord.v1.SemaphoreService.Release:input_type -> coord.v1.ReleaseRequest
-	4, // 7: coord.v1.SemaphoreService.Resize:input_type -> coord.v1.ResizeRequest
-	1, // 8: coord.v1.SemaphoreService.Acquire:output_type -> coord.v1.AcquireResponse
-	3, // 9: coord.v1.SemaphoreService.Release:output_type -> coord.v1.ReleaseResponse
-	5, // 10: coord.v1.SemaphoreService.Resize:output_type -> coord.v1.ResizeResponse
-	8, // [8:11] is the sub-list for method output_type
-	5, // [5:8] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	8, // 3: coord.v1.AcquireRequest.lineage:type_name -> coord.v1.NamedHold
+	6, // 4: coord.v1.ReleaseRequest.lease:type_name -> coord.v1.Lease
+	6, // 5: coord.v1.ResizeRequest.lease:type_name -> coord.v1.Lease
+	0, // 6: coord.v1.SemaphoreService.Acquire:input_type -> coord.v1.AcquireRequest
+	2, // 7: coord.v1.SemaphoreService.Release:input_type -> coord.v1.ReleaseRequest
+	4, // 8: coord.v1.SemaphoreService.Resize:input_type -> coord.v1.ResizeRequest
+	1, // 9: coord.v1.SemaphoreService.Acquire:output_type -> coord.v1.AcquireResponse
+	3, // 10: coord.v1.SemaphoreService.Release:output_type -> coord.v1.ReleaseResponse
+	5, // 11: coord.v1.SemaphoreService.Resize:output_type -> coord.v1.ResizeResponse
+	9, // [9:12] is the sub-list for method output_type
+	6, // [6:9] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_semaphore_proto_init() }

@@ -141,21 +141,61 @@ func writeRPCError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, 
 }
 
 // writeRoutingError answers a request that fits no path of the API.
-func writeRoutingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, code int) {
+func writeRoutingError(ctx context.Context, mux *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, code int) {
 	switch code {
 	case http.StatusNotFound:
 		writeError(w, code, codes.Unimplemented, "request: the path "+strconv.Quote(r.URL.Path)+" does not exist; docs/api.md lists all paths")
 	case http.StatusMethodNotAllowed:
-		writeError(w, code, codes.Unimplemented, "request: the path does not support "+strconv.Quote(r.Method)+"; use POST to change something and GET to read")
+		if r.Method == http.MethodGet {
+			writeWrongMethod(w, http.MethodPost)
+			return
+		}
+		// Each path has either GET or POST. The mux tells which one only by routing a request.
+		get := r.WithContext(context.WithValue(ctx, wrongMethodKey{}, true))
+		get.Method = http.MethodGet
+		mux.ServeHTTP(w, get)
 	default:
 		writeError(w, code, codes.InvalidArgument, "request: malformed; docs/api.md has examples")
 	}
 }
 
+type wrongMethodKey struct{}
+
+// refuseWrongMethod is a middleware that refuses the requests that writeRoutingError has routed again.
+func refuseWrongMethod(next runtime.HandlerFunc) runtime.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request, path map[string]string) {
+		if r.Context().Value(wrongMethodKey{}) != nil {
+			writeWrongMethod(w, http.MethodGet)
+			return
+		}
+		next(w, r, path)
+	}
+}
+
+func writeWrongMethod(w http.ResponseWriter, allowed string) {
+	w.Header().Set("Allow", allowed)
+	writeError(w, http.StatusMethodNotAllowed, codes.Unimplemented, "request: the path does not support this method; use "+allowed)
+}
+
+// A challenger adds the header that HTTP demands of status 401. It wraps the writer because grpc-gateway
+// writes the refusal of a stream by itself.
+type challenger struct{ http.ResponseWriter }
+
+// WriteHeader implements http.ResponseWriter.
+func (c challenger) WriteHeader(code int) {
+	if code == http.StatusUnauthorized {
+		c.Header().Set("WWW-Authenticate", `Bearer realm="coordd"`)
+	}
+	c.ResponseWriter.WriteHeader(code)
+}
+
+// Unwrap lets http.ResponseController flush a stream.
+func (c challenger) Unwrap() http.ResponseWriter { return c.ResponseWriter }
+
 // WriteUnauthenticated answers a request without a client certificate on a port that requires one.
 func WriteUnauthenticated(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
-	writeError(w, http.StatusUnauthorized, codes.Unauthenticated,
+	writeError(challenger{w}, http.StatusUnauthorized, codes.Unauthenticated,
 		"request: there is no client certificate; send one that a CA in --trusted-ca-file has signed")
 }
 

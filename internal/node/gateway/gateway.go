@@ -43,7 +43,7 @@ type Node struct {
 }
 
 // New returns a new Gateway. It calls node for each answer, so node must not block.
-func New(node func() Node) (*Gateway, error) {
+func New(node func() Node, hosts Hosts) (*Gateway, error) {
 	g := &Gateway{listener: bufconn.Listen(bufferSize), conns: conns{node: node}}
 	for _, conn := range []**grpc.ClientConn{&g.conns.short, &g.conns.long} {
 		var err error
@@ -72,7 +72,7 @@ func New(node func() Node) (*Gateway, error) {
 	); err != nil {
 		return nil, errors.Join(fmt.Errorf("create gateway: %w", err), g.conns.close())
 	}
-	g.handler = guard(mux)
+	g.handler = guard(hosts, mux)
 	return g, nil
 }
 
@@ -128,6 +128,9 @@ type conns struct {
 
 // Invoke implements grpc.ClientConnInterface.
 func (c conns) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if err := checkQuery(ctx, method); err != nil {
+		return err
+	}
 	if _, mayWait := args.(interface{ GetWaitLimit() *durationpb.Duration }); !mayWait {
 		return c.short.Invoke(ctx, method, args, reply, opts...)
 	}
@@ -140,6 +143,9 @@ func (c conns) Invoke(ctx context.Context, method string, args, reply any, opts 
 
 // NewStream implements grpc.ClientConnInterface.
 func (c conns) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	if err := checkQuery(ctx, method); err != nil {
+		return nil, err
+	}
 	return c.long.NewStream(ctx, desc, method, opts...)
 }
 
@@ -165,11 +171,15 @@ func newMux(node func() Node) *runtime.ServeMux {
 		runtime.WithIncomingHeaderMatcher(forwardedHeader),
 		runtime.WithMetadata(certificateMetadata),
 		runtime.WithOutgoingHeaderMatcher(func(string) (string, bool) { return "", false }),
-		runtime.WithForwardResponseOption(func(_ context.Context, w http.ResponseWriter, _ proto.Message) error {
+		runtime.WithForwardResponseOption(func(_ context.Context, w http.ResponseWriter, m proto.Message) error {
+			if m == nil { // a stream begins, which nginx would hold back
+				w.Header().Set("X-Accel-Buffering", "no")
+			}
 			node().setHeaders(w.Header())
 			return nil
 		}),
 		runtime.WithDisablePathLengthFallback(), // the fallback would treat some POST requests as GET
+		runtime.WithMiddlewares(refuseWrongMethod, parseQuery),
 		runtime.WithErrorHandler(writeRPCError),
 		runtime.WithRoutingErrorHandler(writeRoutingError),
 	)

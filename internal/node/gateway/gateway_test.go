@@ -35,7 +35,7 @@ func serve(t *testing.T, register func(*grpc.Server), opts ...grpc.ServerOption)
 // serveAt is serve for a node that knows the given facts.
 func serveAt(t *testing.T, node gateway.Node, register func(*grpc.Server), opts ...grpc.ServerOption) *gateway.Gateway {
 	t.Helper()
-	g, err := gateway.New(func() gateway.Node { return node })
+	g, err := gateway.New(func() gateway.Node { return node }, gateway.Hosts{"Coordd.example:7600", ""})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,12 @@ func TestPaths(t *testing.T) {
 			if verb == other {
 				other = http.MethodGet
 			}
-			wantError(t, request(t, g, other, target, "{}"), http.StatusMethodNotAllowed)
+			for _, wrong := range []string{other, http.MethodPut, http.MethodOptions} {
+				r := request(t, g, wrong, target, "{}")
+				if wantError(t, r, http.StatusMethodNotAllowed); r.Header.Get("Allow") != verb {
+					t.Errorf("%s %s: Allow is %q, want %s", wrong, target, r.Header.Get("Allow"), verb)
+				}
+			}
 		}
 	}
 	wantError(t, request(t, g, http.MethodGet, "/v1/nothing", ""), http.StatusNotFound)
@@ -217,6 +222,9 @@ type stub struct {
 	waits    chan struct{} // closed when the RPC for the lock "wait" begins
 	ended    chan struct{} // closed when it is cancelled
 }
+
+// lockedJSON is the stub's answer to a Lock that succeeds.
+const lockedJSON = `{"token":"0","seq":"0","waited_for":""}`
 
 func (s *stub) Lock(ctx context.Context, req *coordv1.LockRequest) (*coordv1.LockResponse, error) {
 	s.locked = req
@@ -288,7 +296,7 @@ func TestRequestIsTranslated(t *testing.T) {
 	r := request(t, g, http.MethodPost, "/v1/locks:lock", `{`+lease+`, "request_id": "1", "names": ["x"], "wait_limit": "1.5s"}`,
 		"Traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
 		"Grpc-Metadata-Coordd-Forwarded-By", "me", "Coordd-Forwarded-By", "me", "Cookie", "secret")
-	wantBody(t, r, `{"token":"0"}`)
+	wantBody(t, r, lockedJSON)
 	if s.locked.GetLease().GetSessionId() != 1<<60 || len(s.locked.GetLease().GetSecret()) != 16 ||
 		s.locked.GetWaitLimit().AsDuration().Seconds() != 1.5 {
 		t.Errorf("the server received %v", s.locked)
@@ -302,7 +310,7 @@ func TestRequestIsTranslated(t *testing.T) {
 		}
 	}
 	// Fields may also have the names that protojson uses by default.
-	wantBody(t, request(t, g, http.MethodPost, "/v1/locks:lock", `{"requestId": "2", "names": ["x"]}`), `{"token":"0"}`)
+	wantBody(t, request(t, g, http.MethodPost, "/v1/locks:lock", `{"requestId": "2", "names": ["x"]}`), lockedJSON)
 	if s.locked.GetRequestId() != "2" {
 		t.Errorf("the server received %v", s.locked)
 	}

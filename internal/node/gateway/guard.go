@@ -5,15 +5,12 @@ import (
 	"errors"
 	"io"
 	"mime"
-	"net"
 	"net/http"
-	"strings"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	v1 "coordd.dev/api/coord/v1"
 )
 
 const (
@@ -23,7 +20,7 @@ const (
 
 // guard refuses requests of web pages, and reads the body of all others before it calls next. Slow or
 // large bodies therefore never reach next.
-func guard(next http.Handler) http.Handler {
+func guard(hosts Hosts, next http.Handler) http.Handler {
 	crossOrigin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
@@ -39,33 +36,16 @@ func guard(next http.Handler) http.Handler {
 				"request: it comes from a web page of another origin; use a program instead of a browser")
 			return
 		}
-		if isRebound(r) {
+		if hosts.isRebound(r) {
 			writeError(w, http.StatusForbidden, codes.PermissionDenied,
-				"request: its Host is a domain name, but this node listens on loopback; use 127.0.0.1 or localhost")
+				"request: its Host "+strconv.Quote(r.Host)+" is no name of this node; use an IP address or localhost, or add the name to coordd --api-hosts")
 			return
 		}
 		if !readBody(w, r) {
 			return
 		}
-		expandKind(r)
-		next.ServeHTTP(w, withPreferredWait(r))
+		next.ServeHTTP(challenger{w}, withPreferredWait(r))
 	})
-}
-
-// isRebound reports whether a domain name led the request to a loopback address. A page of that
-// domain would have the same origin as this API, so its requests would pass the check for other
-// origins. This is known as DNS rebinding. With TLS it fails, because the node has no certificate for
-// that domain.
-func isRebound(r *http.Request) bool {
-	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if !ok || r.TLS != nil || !local.IP.IsLoopback() {
-		return false
-	}
-	host := r.Host
-	if h, _, err := net.SplitHostPort(host); err == nil {
-		host = h
-	}
-	return host != "localhost" && net.ParseIP(strings.Trim(host, "[]")) == nil
 }
 
 // readBody reads the whole body, so that the handler behind it does not have to wait for it. It
@@ -99,15 +79,4 @@ func readBody(w http.ResponseWriter, r *http.Request) bool {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	return true
-}
-
-// expandKind replaces kind=lock in the query by kind=KIND_LOCK, the name that protobuf expects.
-func expandKind(r *http.Request) {
-	query := r.URL.Query()
-	full := "KIND_" + strings.ToUpper(query.Get("kind"))
-	if _, known := v1.Kind_value[full]; !known {
-		return
-	}
-	query.Set("kind", full)
-	r.URL.RawQuery = query.Encode()
 }

@@ -13,6 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 )
 
@@ -107,6 +110,7 @@ func TestDNSRebindingIsRefused(t *testing.T) {
 	g, _ := serveStub(t)
 	for host, want := range map[string]int{
 		"127.0.0.1:7602": 200, "localhost:7602": 200, "[::1]:7602": 200, "evil.example:7602": 403, "evil.example": 403,
+		"coordd.example": 200, "COORDD.example.:8080": 200, "coordd.example.evil.example": 403, "": 403,
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/v1/objects:describe?kind=lock&name=x", http.NoBody)
 		r.Host = host
@@ -132,5 +136,38 @@ func TestLargeBodyIsRefused(t *testing.T) {
 	wantError(t, request(t, g, http.MethodPost, "/v1/locks:lock", fmt.Sprintf(`{"note": "%01048576d"}`, 0)), http.StatusRequestEntityTooLarge)
 	if s.locked != nil {
 		t.Error("the request reached the server")
+	}
+}
+
+func TestNoParameterIsIgnored(t *testing.T) {
+	g := serve(t, nil)
+	for target, want := range map[string]string{
+		"GET /v1/objects?kind=lock&prefx=a":     `"prefx" is unknown (this path has kind, prefix,`,
+		"GET /v1/objects:watch?kind=lock&nam=a": `"nam" is unknown`,
+		"GET /v1/status?stale=true":             "this path has none",
+		"GET /v1/objects?kind=lock&prefix=a;1":  "percent-encode",
+		"GET /v1/objects?kind=lock&prefix=100%": "percent-encode",
+		"GET /v1/objects?kind=lock&kind=map":    "too many values",
+		"POST /v1/locks:lock?try=true":          "put them into the body",
+	} {
+		method, url, _ := strings.Cut(target, " ")
+		if e := wantError(t, request(t, g, method, url, "{}"), http.StatusBadRequest).Error; e.Reason != "INVALID" || !strings.Contains(e.Message, want) {
+			t.Errorf("%s: error is %+v, want INVALID with %q", target, e, want)
+		}
+	}
+	wantError(t, request(t, g, http.MethodGet, "/v1/objects?kind=lock&pageSize=1&page_token=", ""), http.StatusNotImplemented) // from the server
+}
+
+func TestUnauthenticatedHasChallenge(t *testing.T) {
+	g, _ := serveStub(t, grpc.UnaryInterceptor(func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
+		return nil, status.Error(codes.Unauthenticated, "no token")
+	}), grpc.StreamInterceptor(func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
+		return status.Error(codes.Unauthenticated, "no token")
+	}))
+	for _, target := range []string{"/v1/objects:describe", "/v1/objects:watch"} {
+		r := request(t, g, http.MethodGet, target, "")
+		if wantError(t, r, http.StatusUnauthorized); r.Header.Get("WWW-Authenticate") != `Bearer realm="coordd"` {
+			t.Errorf("%s: the headers are %v, want WWW-Authenticate", target, r.Header)
+		}
 	}
 }

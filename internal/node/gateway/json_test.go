@@ -78,7 +78,7 @@ func TestJSONOfServices(t *testing.T) {
 			target: "/v1/channels:receive", body: `{"name": "jobs", "acknowledge": true}`,
 			request:      &coordv1.ReceiveRequest{Name: "jobs", Acknowledge: true},
 			response:     &coordv1.ReceiveResponse{Element: []byte("job"), Token: 1 << 60, Attempt: 2},
-			responseJSON: `{"element":"am9i","token":"1152921504606846976","attempt":"2"}`,
+			responseJSON: `{"element":"am9i","token":"1152921504606846976","attempt":"2","waited_for":""}`,
 		},
 		"acknowledge": {
 			target: "/v1/channels:acknowledge", body: `{"delivery": "1", "request_id": "2"}`,
@@ -94,12 +94,12 @@ func TestJSONOfServices(t *testing.T) {
 			target: "/v1/onces:begin", body: `{"name": "init", "result_only": true}`,
 			request:      &coordv1.BeginRequest{Name: "init", ResultOnly: true},
 			response:     &coordv1.BeginResponse{End: coordv1.OnceEnd_ONCE_END_RETURNED, Result: []byte("x")},
-			responseJSON: `{"token":"0","end":"ONCE_END_RETURNED","result":"eA=="}`,
+			responseJSON: `{"token":"0","end":"ONCE_END_RETURNED","result":"eA==","seq":"0","waited_for":""}`,
 		},
 		"await a signal": {
 			target: "/v1/conds:await", body: `{"request_id": "2", "name": "full", "hold": "1", "lock": "queue", "wait_limit": "2s"}`,
 			request:  &coordv1.AwaitSignalRequest{RequestId: "2", Name: "full", Hold: "1", Lock: "queue", WaitLimit: durationpb.New(2e9)},
-			response: &coordv1.AwaitSignalResponse{Token: 7}, responseJSON: `{"token":"7"}`,
+			response: &coordv1.AwaitSignalResponse{Token: 7}, responseJSON: `{"token":"7","seq":"0","waited_for":""}`,
 		},
 		"broadcast": {
 			target: "/v1/conds:broadcast", body: `{"name": "full"}`,
@@ -131,7 +131,7 @@ func TestJSONOfServices(t *testing.T) {
 			request: &coordv1.SelectRequest{InOrder: true, Arms: []*coordv1.Arm{
 				{Kind: coordv1.Kind_KIND_CHAN, Name: "jobs", Side: coordv1.Side_SIDE_RECEIVE, Limit: -1}, {Kind: coordv1.Kind_KIND_LOCK, Name: "x"},
 			}},
-			response: &coordv1.SelectResponse{Arm: 1, Token: 5}, responseJSON: `{"arm":1,"token":"5","data":"","attempt":"0","end":"ONCE_END_UNSPECIFIED","slots":[]}`,
+			response: &coordv1.SelectResponse{Arm: 1, Token: 5}, responseJSON: `{"arm":1,"token":"5","data":"","attempt":"0","end":"ONCE_END_UNSPECIFIED","slots":[],"seq":"0","waited_for":""}`,
 		},
 		"delete": {
 			target: "/v1/objects:delete", body: `{"request_id": "1", "kind": "KIND_MAP", "name": "config"}`,

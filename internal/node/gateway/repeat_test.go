@@ -118,7 +118,7 @@ func TestPreferWait(t *testing.T) {
 				t.Errorf("Prefer: %s: the answer came after %v, want %v", prefer, d, want)
 			}
 			if want == ignored {
-				wantBody(t, r, `{"token":"0"}`)
+				wantBody(t, r, lockedJSON)
 			} else if e := wantError(t, r, http.StatusConflict).Error; e.Reason != "WAITING" || !e.Repeat {
 				t.Errorf("Prefer: %s: error is %+v", prefer, e)
 			}
@@ -130,7 +130,7 @@ func TestCallsThatCannotWaitIgnorePrefer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := serve(t, registerLocks, answerAfterAMinute())
 		wantBody(t, request(t, g, http.MethodPost, "/v1/locks:unlock", "{}", "Prefer", "wait=1"), "{}")
-		wantBody(t, request(t, g, http.MethodPost, "/v1/locks:lock", `{"try": true}`, "Prefer", "wait=1"), `{"token":"0"}`)
+		wantBody(t, request(t, g, http.MethodPost, "/v1/locks:lock", `{"try": true}`, "Prefer", "wait=1"), lockedJSON)
 	})
 }
 

@@ -56,6 +56,14 @@ func NewOutcome(e *machine.Event) Outcome {
 	}
 }
 
+// HoldSeq returns the seq of the call if it has got a hold, and otherwise 0.
+func (o *Outcome) HoldSeq() uint64 {
+	if o.Code != core.Granted {
+		return 0
+	}
+	return uint64(o.Seq)
+}
+
 // Size estimates the size of the outcome in bytes.
 func (o *Outcome) Size() int {
 	n := OutcomeBytes + len(o.Data) + len(o.Slots)*SlotRangeBytes + o.DeadLetter.Size()

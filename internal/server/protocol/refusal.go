@@ -113,17 +113,6 @@ func explainBusy(op *machine.Op, o *Outcome) explanation {
 	return u
 }
 
-// explainDeadlock has a detail for each waiter in the cycle. The machine does not remember them for
-// a retry.
-func explainDeadlock(cycle []machine.CycleWait) explanation {
-	u := explanation{reason: coordv1.Reason_REASON_DEADLOCK}
-	u.text = "the call would complete a cycle of calls that wait for each other; release what the others wait for, then ask again"
-	for i := range cycle {
-		u.details = append(u.details, EncodeCycleWait(&cycle[i]))
-	}
-	return u
-}
-
 const (
 	maxHoldersNamed = 3   // holders that a message names
 	maxQuotedBytes  = 100 // bytes of each text that it quotes

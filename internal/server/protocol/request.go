@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -17,7 +16,6 @@ import (
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
 	"coordd.dev/internal/server/apierror"
-	"coordd.dev/internal/telemetry"
 	"coordd.dev/latch"
 	"coordd.dev/lock"
 )
@@ -134,7 +132,7 @@ type QueuedRequest interface {
 func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durationpb.Duration, arms ...core.Arm) (machine.Op, error) {
 	w := machine.Wait{
 		Arms: arms, Commit: core.CommitAll,
-		Note: req.GetNote(), Trace: string(telemetry.EncodeContext(trace.SpanContextFromContext(ctx))),
+		Note: req.GetNote(), Trace: callerTrace(ctx),
 	}
 	if q, ok := req.(QueuedRequest); ok {
 		w.Try, w.Priority = q.GetTry(), q.GetPriority()
@@ -157,6 +155,12 @@ func ParseWait(ctx context.Context, action string, req WaitRequest, delay *durat
 	}
 	if err := parseHoldOptions(action, req, &w); err != nil {
 		return machine.Op{}, err
+	}
+	if r, ok := req.(lineageRequest); ok {
+		if err := checkLineage(action, r.GetLineage()); err != nil {
+			return machine.Op{}, err
+		}
+		w.Lineage = parseLineage(r.GetLineage(), r.GetSite())
 	}
 	return machine.Op{Type: machine.OpWait, Wait: w}, nil
 }

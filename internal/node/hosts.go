@@ -1,0 +1,30 @@
+package node
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+
+	"coordd.dev/internal/node/gateway"
+)
+
+// apiHosts returns the names by which JSON clients may ask for this node on loopback. The name of the
+// machine is among them, because Debian resolves it to 127.0.1.1.
+func (n *Node) apiHosts() gateway.Hosts {
+	machine, _ := os.Hostname() // an empty name allows nothing
+	short, _, _ := strings.Cut(machine, ".")
+	return append(gateway.Hosts{machine, short, n.clientAddress, n.cfg.ListenClient, n.cfg.ListenAdmin}, n.cfg.APIHosts...)
+}
+
+// hostErrors returns the faults of a flag that lists host names.
+func hostErrors(flag string, hosts []string) (errs []error) {
+	name := regexp.MustCompile(`^[\w.-]+(:\d+)?$`)
+	for _, host := range hosts {
+		if !name.MatchString(host) {
+			errs = append(errs, fmt.Errorf("%s %q: must be a host name such as coordd.example.org, without http://, a path or a *. "+
+				"IP addresses are always allowed", flag, host))
+		}
+	}
+	return errs
+}

@@ -1,0 +1,73 @@
+package protocol
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/server/apierror"
+)
+
+// A lineageRequest is a unary call that can name the holds that its caller keeps while it waits (rule G1).
+type lineageRequest interface {
+	GetLineage() []*coordv1.NamedHold
+	GetSite() string
+}
+
+// checkLineage refuses the same lineages as the machine, whose answer would not say what is wrong.
+func checkLineage(action string, holds []*coordv1.NamedHold) error {
+	if len(holds) > core.MaxLineage {
+		return apierror.Invalid("%s: lineage has %d holds; name only the latest %d", action, len(holds), core.MaxLineage)
+	}
+	for i, h := range holds {
+		if h.GetSessionId() == 0 || h.GetSeq() == 0 {
+			return apierror.Invalid("%s: lineage[%d] lacks session_id or seq; take them from the lease and the answer of that hold", action, i)
+		}
+		same := func(o *coordv1.NamedHold) bool {
+			return o.GetSessionId() == h.GetSessionId() && o.GetSeq() == h.GetSeq()
+		}
+		if slices.ContainsFunc(holds[:i], same) {
+			return apierror.Invalid("%s: lineage[%d] repeats a hold; name each hold once", action, i)
+		}
+	}
+	return nil
+}
+
+// explainDeadlock describes each waiter in the cycle, in the text and in a detail. The machine does not
+// remember them for a retry.
+func explainDeadlock(cycle []machine.CycleWait) explanation {
+	u := explanation{reason: coordv1.Reason_REASON_DEADLOCK}
+	parts := []string{"the call would complete a cycle of calls that wait for each other"}
+	for i := range cycle {
+		parts = append(parts, cycleWaitText(&cycle[i]))
+		u.details = append(u.details, EncodeCycleWait(&cycle[i]))
+	}
+	u.text = strings.Join(parts, "; ") + "; release what the others wait for, then ask again"
+	return u
+}
+
+func cycleWaitText(w *machine.CycleWait) string {
+	text := partyName(&machine.Party{Session: w.ID.Session, Metadata: w.Metadata, Note: w.Note})
+	if len(w.Holds) > 0 { // the previous waiter wants the first one
+		text += " holds " + refText(w.Holds[0]) + " and"
+	}
+	text += " waits for " + refText(w.Wants)
+	if w.Skipped > 0 {
+		text += fmt.Sprintf("; %d more calls wait", w.Skipped)
+	}
+	return text
+}
+
+func refText(r machine.ObjectRef) string {
+	switch {
+	case r.On.Kind == 0:
+		return "an object that you may not read"
+	case r.Site == "":
+		return fmt.Sprintf("%v %s", r.On.Kind, r.On.Name)
+	default:
+		return fmt.Sprintf("%v %s (%s)", r.On.Kind, r.On.Name, r.Site)
+	}
+}

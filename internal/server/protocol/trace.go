@@ -1,0 +1,44 @@
+package protocol
+
+import (
+	"context"
+	"fmt"
+
+	"go.opentelemetry.io/otel/propagation"
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/metadata"
+
+	"coordd.dev/internal/telemetry"
+)
+
+// callerTraceKey is the metadata in which a forwarded call keeps the encoded trace context of its
+// client. Its traceparent names a span of the follower.
+const callerTraceKey = "coordd-caller-trace-bin"
+
+// callerTrace returns the encoded trace context to store with the hold of a unary call: the one that the
+// client has sent, so that waiters link to the client's span, or else that of the RPC.
+func callerTrace(ctx context.Context) string {
+	if forwarded := metadata.ValueFromIncomingContext(ctx, callerTraceKey); len(forwarded) > 0 {
+		return parseTrace([]byte(forwarded[0]))
+	}
+	if sent := metadata.ValueFromIncomingContext(ctx, "traceparent"); len(sent) > 0 {
+		ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": sent[0]})
+	}
+	return string(telemetry.EncodeContext(trace.SpanContextFromContext(ctx)))
+}
+
+// ForwardTrace puts the client's trace context into the metadata of a call that this node forwards.
+func ForwardTrace(ctx context.Context, out metadata.MD) {
+	if encoded := callerTrace(ctx); encoded != "" {
+		out.Set(callerTraceKey, encoded)
+	}
+}
+
+// Traceparent returns WaitedFor as a W3C traceparent, or "" if there is none.
+func (o *Outcome) Traceparent() string {
+	sc := telemetry.DecodeContext(o.WaitedFor)
+	if !sc.IsValid() {
+		return ""
+	}
+	return fmt.Sprintf("00-%s-%s-%s", sc.TraceID(), sc.SpanID(), sc.TraceFlags())
+}
