@@ -2,17 +2,31 @@
 
 import contextlib
 import itertools
+import os
 import signal
+import subprocess
+import sys
+import textwrap
 import threading
 
 import pytest
 
 import coordd
-from support import PATIENCE, Operator
+from support import PATIENCE, SOURCES, Operator
 
 pytest_plugins = ["coordd.pytest_plugin", "pytester"]
 
 numbers = itertools.count(1)
+
+# The lease is so long that only the program itself can have released a lock during a test.
+PRELUDE = """
+import asyncio, os, signal, sys, threading, time
+import coordd
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell turns it off for background jobs
+endpoints, name = sys.argv[1:]
+client = coordd.Client(endpoints, ttl=3600, cluster="")
+aclient = coordd.AsyncClient(endpoints, ttl=3600, cluster="")
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -41,6 +55,23 @@ def connect(coordd_endpoints):
     """Return a function that makes another client, which stands for another process."""
     with contextlib.ExitStack() as stack:
         yield lambda **options: stack.enter_context(coordd.Client(coordd_endpoints, cluster="", **options))
+
+
+@pytest.fixture
+def start(coordd_endpoints, name):
+    """Return a function that starts a program with the names of PRELUDE."""
+    path = os.pathsep.join(filter(None, [str(SOURCES), os.environ.get("PYTHONPATH")]))
+    with contextlib.ExitStack() as stack:
+        def start(source):
+            process = stack.enter_context(subprocess.Popen(
+                [sys.executable, "-u", "-c", PRELUDE + textwrap.dedent(source), coordd_endpoints, name],
+                env={**os.environ, "PYTHONPATH": path}, text=True,
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            ))
+            stack.callback(process.kill)
+            return process
+
+        yield start
 
 
 class Counterparts:

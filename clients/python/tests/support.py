@@ -5,11 +5,15 @@ import concurrent.futures
 import contextlib
 import functools
 import http.client
+import importlib.util
 import json
+import os
 import threading
 import time
 import urllib.parse
 from pathlib import Path
+
+import pytest
 
 SOURCES = Path(__file__).resolve().parents[1] / "src"
 
@@ -76,6 +80,33 @@ def assert_blocked(*jobs):
     assert_finished(0, jobs)
 
 
+def assert_ends_quietly(process):
+    output, errors = process.communicate(timeout=PATIENCE)
+    assert (output, errors, process.returncode) == ("", "", 0), errors
+
+
+def work():
+    """Run Python code that only an interrupt ends, although it catches every ordinary exception."""
+    deadline = time.monotonic() + PATIENCE
+    while time.monotonic() < deadline:
+        try:
+            time.sleep(0.001)
+        except Exception:
+            pass
+    pytest.fail("the thread was not interrupted")
+
+
+def lose(hold):
+    """Let another thread find the hold lost, as the client's thread would. Its session stays in the cluster."""
+    Job(hold._grant.session.lose, "the test wants it").exception()
+
+
+def needs(package):
+    """Skip the test if a package is missing, or fail in continuous integration."""
+    if not importlib.util.find_spec(package):
+        (pytest.fail if os.environ.get("CI") else pytest.skip)(f"{package} is not installed; see CONTRIBUTING.md")
+
+
 class Operator:
     """Looks at the node and revokes sessions, without the client that is being tested."""
 
@@ -118,10 +149,7 @@ class Operator:
 
 def renew_now(client):
     """Make a client renew its sessions. Waiting for that would need a TTL that a slow machine can exceed."""
-    async def renew(calls):
-        await calls.sessions._renew(calls.nodes.current, list(calls.sessions._live))
-
-    client._runner.run(renew)
+    client._runner.run(lambda calls: calls.sessions.renew(calls.nodes.current))
 
 
 def in_event_loop(test):

@@ -6,6 +6,7 @@ import threading
 import pytest
 
 import coordd
+from coordd._core import waiting
 from support import BRIEF, PATIENCE, Job, async_until, in_event_loop, until
 
 TTL = 3600  # only the client can free a hold during a test
@@ -66,7 +67,7 @@ def test_a_block_keeps_its_hold_during_its_clean_up(connect, operator, name, kin
     with pytest.raises(coordd.HoldLost, match="the client was closed"):
         job.result()
     until(lambda: not operator.holders(kind, name))
-    until(lambda: not any(thread.is_alive() for thread in client._runner._threads.values()))
+    until(lambda: client._runner.link(even_if_closed=True).keeper.ended.is_set)
 
 
 def test_close_waits_for_the_clean_up(connect, operator, name, monkeypatch):
@@ -144,7 +145,7 @@ def test_the_action_of_a_barrier_keeps_its_place(connect, operator, name):
 def test_close_ends_a_call_of_a_block_that_no_node_answers(connect, name):
     async def ask_silent_node(_):
         asked.set()
-        await asyncio.sleep(TTL)
+        await waiting.sleep(TTL)
 
     def run():
         with client.lock(name, interrupt=False):

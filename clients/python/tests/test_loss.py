@@ -2,26 +2,11 @@
 
 import itertools
 import queue
-import threading
-import time
 
 import pytest
 
 import coordd
-from coordd._core.runner import wait_for_release
-from coordd._core.waiting import Deadline
-from support import PATIENCE, Job, renew_now, results, until
-
-
-def work():
-    """Run Python code that only an interrupt ends, although it catches every ordinary exception."""
-    deadline = time.monotonic() + PATIENCE
-    while time.monotonic() < deadline:
-        try:
-            time.sleep(0.001)
-        except Exception:
-            pass
-    pytest.fail("the thread was not interrupted")
+from support import PATIENCE, Job, renew_now, until, work
 
 
 def test_a_revoked_hold_stays_until_the_work_has_ended(connect, client, operator, name):
@@ -108,23 +93,6 @@ def test_a_loss_ends_a_wait_for_another_lock(client, connect, operator, name):
         with pytest.raises(coordd.HoldLost):
             job.result()
         until(lambda: not operator.waiters("lock", f"{name}/busy"))
-
-
-def test_blocked_threads_leave_the_gil_to_the_client():
-    class Lock:
-        def acquire(self, timeout):
-            intervals.append(timeout)
-            return released.wait()
-
-    intervals, released = [], threading.Event()
-    jobs = [Job(wait_for_release, Lock(), Deadline(None)) for _ in range(1_000)]
-    until(lambda: len(intervals) == len(jobs))
-    released.set()
-    results(jobs)
-    assert max(intervals) >= 2
-
-    wait_for_release(Lock(), Deadline(None))
-    assert intervals[-1] == 0.1
 
 
 def test_a_session_lost_in_a_wait_is_a_wake_up_with_the_lock(client, operator, name):
@@ -223,14 +191,13 @@ def test_a_lost_block_without_interrupt_passes_on_that_of_an_outer_hold(client, 
 
 
 def test_a_check_in_another_thread_does_not_prevent_the_interrupt(client, name):
-    async def expire_and_check(calls):
-        # In the client's own thread, so that the check sees the deadline before the client does.
+    def expire_and_check():
         hold._grant.session.renewed.monotonic -= 3600
         with pytest.raises(coordd.HoldLost):
             hold.check()
 
     with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
-        client._runner.run(expire_and_check)
+        Job(expire_and_check).result()
         work()
 
 
@@ -275,7 +242,7 @@ def test_a_loss_in_the_last_operation_of_a_block_leaves_later_holds_guarded(clie
     steps = itertools.chain(map(started.append, [True]), iter(proceed.get, None))
 
     def run():
-        with pytest.raises(BaseException, match="lost"), client.lock(name):
+        with pytest.raises(coordd.HoldLost, match="lost"), client.lock(name):
             [*steps]  # blocks without a call, so that the interpreter may first look for an interrupt in __exit__
         with pytest.raises(coordd.HoldLost), client.lock(name):
             operator.take_away(client, "lock", name)

@@ -1,45 +1,8 @@
 """Programs that get a signal, fork, exit or are killed."""
 
-import contextlib
-import os
 import signal
-import subprocess
-import sys
-import textwrap
 
-import pytest
-
-from support import PATIENCE, SOURCES, Job, assert_blocked, results, until
-
-# The lease is so long that only the program itself can have released a lock during a test.
-PRELUDE = """
-import asyncio, os, signal, sys, threading, time
-import coordd
-signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell turns it off for background jobs
-endpoints, name = sys.argv[1:]
-client = coordd.Client(endpoints, ttl=3600, cluster="")
-aclient = coordd.AsyncClient(endpoints, ttl=3600, cluster="")
-"""
-
-
-@pytest.fixture
-def start(coordd_endpoints, name):
-    """Return a function that starts a program with the names of PRELUDE."""
-    with contextlib.ExitStack() as stack:
-        def start(source):
-            process = stack.enter_context(subprocess.Popen(
-                [sys.executable, "-u", "-c", PRELUDE + textwrap.dedent(source), coordd_endpoints, name],
-                env={**os.environ, "PYTHONPATH": str(SOURCES)}, text=True,
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-            ))
-            stack.callback(process.kill)
-            return process
-
-        yield start
-
-
-def assert_ends_quietly(process):
-    assert (*process.communicate(timeout=PATIENCE), process.returncode) == ("", "", 0)
+from support import PATIENCE, Job, assert_blocked, assert_ends_quietly, results, until
 
 
 def test_ctrl_c_ends_a_wait_and_the_program_can_go_on(start, client, operator, name):
@@ -184,10 +147,9 @@ def test_a_burst_of_releases_needs_few_connections_and_ends_before_the_exit(star
             for lock in locks:
                 await lock.acquire()
             connections = []
-            connect = asyncio.open_connection
-            asyncio.open_connection = lambda *args, **options: connections.append(1) or connect(*args, **options)
+            sys.addaudithook(lambda event, _: event == "socket.connect" and connections.append(1))
             await asyncio.gather(*(lock.release() for lock in locks))
-            assert len(connections) < 256, len(connections)
+            assert 0 < len(connections) < 256, len(connections)
 
         asyncio.run(main())
     """))

@@ -245,12 +245,7 @@ func checkJobs(f *fixture) {
 	}
 	f.check(images.SendContext(f.ctx, "dog.png"))
 	p.prints("resize dog.png, attempt 1").terminate()
-	if f.command[0] == os.Args[0] { // Work has a grace period, in which this job finishes
-		p.finishWork()
-	} else {
-		p.succeeds()
-		p = f.start("process-jobs").prints("resize dog.png, attempt 1").finishWork()
-	}
+	p.finishWork() // within the grace period
 	f.check(images.CloseContext(f.ctx))
 	p.succeeds()
 	if n, err := images.LenContext(f.ctx); n != 0 || err != nil {

@@ -6,7 +6,6 @@ In the root of the repository:
 """
 
 import contextlib
-import math
 import sys
 from typing import Callable
 
@@ -16,7 +15,7 @@ import recipes
 
 def main(name: str = "", *args: str) -> None:
     """Run the recipe with the given name."""
-    with contextlib.suppress(KeyboardInterrupt), coordd.Client(name="recipe", outage_limit=math.inf) as client:
+    with contextlib.suppress(KeyboardInterrupt), coordd.Client(name="recipe") as client:
         known: dict[str, Callable[[], None]] = {
             "run-under-lock": lambda: recipes.run_under_lock(client),
             "skip-if-busy": lambda: recipes.skip_if_busy(client),

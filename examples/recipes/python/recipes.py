@@ -1,11 +1,11 @@
 """The Python recipes of docs/recipes.md, which explains them."""
 
 import signal
-import time
+import threading
 import urllib.request
 
 import coordd
-from work import WorkFailed, work
+from work import work
 
 
 def run_under_lock(client: coordd.Client) -> None:
@@ -62,8 +62,7 @@ def use_slot(client: coordd.Client) -> None:
 
 
 def lead(client: coordd.Client, address: str) -> None:
-    with client.election("scheduler").campaign(address):
-        work("schedule jobs")
+    client.election("scheduler").run(lambda _: work("schedule jobs"), address)
 
 
 def find_leader(client: coordd.Client) -> None:
@@ -78,20 +77,12 @@ def submit_job(client: coordd.Client, file: str) -> None:
 
 
 def process_jobs(client: coordd.Client) -> None:
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # TERM raises KeyboardInterrupt
-    pause = 0.0
-    for job in client.queue("images", 100):
-        try:
-            with job:
-                try:
-                    work(f"resize {job.value}, attempt {job.attempt}")
-                except KeyboardInterrupt:
-                    job.requeue()
-                    raise
-            pause = 0
-        except (WorkFailed, coordd.HoldLost, coordd.OutcomeUnknown):
-            pause = min(2 * pause or 0.1, 10)
-            time.sleep(pause)
+    def resize(job: coordd.Delivery) -> None:
+        work(f"resize {job.value}, attempt {job.attempt}")
+
+    stop = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: stop.set())
+    client.queue("images", 100).work(resize, stop=stop)
 
 
 def limit_rate(client: coordd.Client, cities: list[str]) -> None:

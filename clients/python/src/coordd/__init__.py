@@ -1,4 +1,4 @@
-"""Locks, semaphores, events, conditions, barriers, queues, elections and rate limits across machines.
+"""Locks, semaphores, events, conditions, barriers, queues, elections, rate limits, onces and maps across machines.
 
 `Client` has the names and meanings of `threading`, and `AsyncClient` those of `asyncio`:
 
@@ -10,9 +10,11 @@ The classes of `AsyncClient` are in `coordd.aio`. `coordd.fence` lets a database
 
 from importlib import metadata as _metadata
 
+from ._core.maps import Change
 from .aio import AsyncClient
 from .errors import (
     ClientClosed,
+    Deadlock,
     Error,
     HoldLost,
     NotAcquired,
@@ -23,11 +25,14 @@ from .errors import (
     StaleToken,
     Unavailable,
 )
-from .holder import Holder
+from .holder import Holder, Waiter
 from .sync.client import Client
+from .sync.elections import Election
 from .sync.hold import Delivery, Hold, Leadership
 from .sync.locks import Condition, Lock, Semaphore
-from .sync.objects import Barrier, Election, Event, Limiter, Queue
+from .sync.objects import Barrier, Event, Limiter
+from .sync.queues import Queue
+from .sync.values import Map, Once
 
 try:
     __version__ = _metadata.version("coordd")
@@ -35,7 +40,8 @@ except _metadata.PackageNotFoundError:  # the package runs from its sources
     __version__ = "0.0.0"
 
 __all__ = [
-    "AsyncClient", "Barrier", "Client", "ClientClosed", "Condition", "Delivery", "Election", "Error", "Event", "Hold",
-    "HoldLost", "Holder", "Leadership", "Limiter", "Lock", "NotAcquired", "OutcomeUnknown", "Queue", "QueueClosed",
-    "ReentrantUse", "Refused", "Semaphore", "StaleToken", "Unavailable",
+    "AsyncClient", "Barrier", "Change", "Client", "ClientClosed", "Condition", "Deadlock", "Delivery", "Election",
+    "Error", "Event", "Hold", "HoldLost", "Holder", "Leadership", "Limiter", "Lock", "Map", "NotAcquired", "Once",
+    "OutcomeUnknown", "Queue", "QueueClosed", "ReentrantUse", "Refused", "Semaphore", "StaleToken", "Unavailable",
+    "Waiter",
 ]

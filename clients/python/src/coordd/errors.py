@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from .holder import Holder
+from .holder import Holder, Waiter
 
 
 class Error(Exception):
@@ -34,6 +34,17 @@ class Refused(Error):
         super().__init__(message)
         self.reason = reason
         self.metadata = dict(metadata or {})
+
+
+class Deadlock(Refused):
+    """The wait could never end. Each waiter in `cycle` waits for the next, and the last for the first, this call."""
+
+    def __init__(
+        self, message: str, *, metadata: Mapping[str, str] | None = None, cycle: Sequence[Waiter] = ()
+    ) -> None:
+        """Make the error."""
+        super().__init__(message, reason="DEADLOCK", metadata=metadata)
+        self.cycle = list(cycle)
 
 
 class NotAcquired(Error, TimeoutError):

@@ -1,4 +1,4 @@
-"""Who holds an object."""
+"""Who holds an object, and who waits in a deadlock."""
 
 from __future__ import annotations
 
@@ -35,3 +35,21 @@ class Holder:
         text += f" pid {self.pid}" if self.pid else ""
         text += f" for {self.held_for:.1f} s"
         return f"{text} ({self.note})" if self.note else text
+
+
+@dataclass(frozen=True)
+class Waiter:
+    """A program, in any language, that waits in a deadlock. Names that the client may not read are empty."""
+
+    name: str
+    """The name of its client."""
+    host: str
+    """Its machine, or "" if it does not tell."""
+    pid: int
+    """Its process, or 0 if it does not tell."""
+    wants: str
+    """The name of the object for which it waits."""
+    site: str
+    """The file and the line at which it waits, or ""."""
+    holds: tuple[str, ...]
+    """The names of up to eight objects that it keeps meanwhile."""

@@ -1,14 +1,21 @@
-"""The part that the clients for threads and for asyncio share. It implements rules K1 to K10 of clients/README.md.
+"""The part that the clients for threads and for asyncio share. It implements the rules of clients/README.md.
 
-    sync, aio            the public classes, in the program's threads and event loops
-    shared, runner       what these have in common; hands work to the client's thread, and results back
-    blocks               tells which `with` block ends
-    operations, barrier  the calls of each primitive
-    calls, grant         one call and its end (K8 to K10); what a call holds
-    sessions             opens, renews and loses sessions (K4 to K7)
-    nodes, http          repeats a request until a node answers it (K2, K3)
-    settings             K1
+    base, holdings, blocks    the constructor of the clients; which hold a release or a `with` block means
+    runner, spans, exits      runs a call for a thread or a task, records it (K12), and closes the client
+    loops, watch, maps        workers and leaders (K13, K14); watches (K15); maps (K17)
+    operations, barrier       the calls of the other primitives
+    calls, grant              one call and its end (K8 to K10, K16); what a call holds
+    sessions                  opens, renews and loses sessions (K4 to K7)
+    nodes, pool, http         repeats a request until a node answers it (K2, K3, K18)
+    keeper, events            the client's own thread; its log (K11)
+    waiting, native           how all of these wait, also under gevent
+    settings, arguments       K1; the checks of arguments
+    messages                  the JSON of the API
 
-Everything below `runner` runs in an event loop of the client's own thread, and needs no locks unless it says so.
-No code of the program runs in this thread, so the program cannot block the renewals.
+Everything below `runner` is written as coroutines that belong to no event loop. They await only a `waiting.Wait`, which
+names a socket, a time and flags. So a thread runs its own calls, and a call can move to the client's thread at any
+wait. That thread renews the leases. No code of the program runs in it, so the program cannot block it.
+
+These modules have no mutex for which a signal handler, a finalizer or a forked child could wait for ever. Threads share
+state only through single operations on lists, sets and dicts, which are atomic, and iterate over copies.
 """

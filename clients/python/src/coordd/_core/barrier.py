@@ -13,7 +13,6 @@ themselves, so the barrier does not depend on any one process.
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import json
 import math
@@ -21,9 +20,11 @@ import secrets
 from dataclasses import dataclass
 
 from ..errors import Error, HoldLost
-from .calls import Call, Calls
+from .calls import Calls
 from .grant import Grant
-from .operations import Holdable, Once, describe, encode
+from .maps import Entries
+from .messages import encode, parse_value
+from .operations import Holdable, Once, describe
 from .waiting import Deadline, Stopped, within
 
 NAME_RESERVE = 25  # bytes that the names of the objects add
@@ -66,7 +67,9 @@ class Rounds:
         self._what = f"barrier {name}"
         self._name = f"{name}/barrier"
         self._parties = parties
-        self._permits = Holdable("semaphore", self._name, "semaphores:acquire", {"name": self._name, "limit": parties})
+        self._map = Entries(self._name, {})
+        fields = {"name": self._name, "limit": parties}
+        self._permits = Holdable("semaphore", (self._name,), "semaphores:acquire", fields)
 
     async def arrive(self, calls: Calls, deadline: Deadline, worker: object) -> Arrival:
         """Wait for the other parties. `worker` is the thread or task that would run the action. Call `leave` next."""
@@ -134,11 +137,11 @@ class Rounds:
     async def _present(self, calls: Calls) -> Round:
         """Return the round that is broken or has no result yet."""
         while True:
-            stored = await calls.read("maps:load", name=self._name, key=_KEY)
-            if not stored or not stored["found"]:
-                await self._update(calls, verb="MAP_VERB_LOAD_OR_STORE", value=_new_round().encode())
+            stored = await self._map.load(calls, _KEY)
+            if stored is None:
+                await self._map.update(calls, "LOAD_OR_STORE", key=_KEY, value=_new_round().encode())
                 continue
-            present = Round(*json.loads(base64.b64decode(stored["value"])))
+            present = Round(*parse_value(stored))
             result = None if present.broken else await self._once(present).wait(calls, Deadline(0))
             if result is None:
                 return present
@@ -146,11 +149,7 @@ class Rounds:
 
     async def _advance(self, calls: Calls, ended: Round, result: bytes) -> None:
         following = Round(ended.id, broken=True) if result == BROKEN else _new_round()
-        await self._update(calls, verb="MAP_VERB_COMPARE_AND_SWAP", old=ended.encode(), value=following.encode())
-
-    async def _update(self, calls: Calls, **op: str) -> None:
-        fields = {"op": {"name": self._name, "key": _KEY, "codec": "json", **op}}
-        await calls.change(Call(self._what, "maps:update", fields))
+        await self._map.update(calls, "COMPARE_AND_SWAP", key=_KEY, old=ended.encode(), value=following.encode())
 
     async def _count(self, calls: Calls, present: Round, permit: Grant, delta: int) -> int:
         answer = await calls.change_hold(permit, "waitgroups:add", {"name": self._once(present).name, "delta": delta})
@@ -161,8 +160,7 @@ class Rounds:
             # If a party has died, the cluster keeps the group as cut short until it counts again.
             await self._count(calls, ended, permit, 1)
             await self._count(calls, ended, permit, -1)
-        if permit.end():
-            await calls.release(permit)
+        await calls.release(permit)
 
     def _once(self, of: Round) -> Once:
         return Once(self._what, f"{self._name}/{of.id}")

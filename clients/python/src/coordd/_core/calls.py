@@ -1,17 +1,20 @@
-"""Makes calls in sessions, and decides how they have ended (rules K8 to K10)."""
+"""Makes calls in sessions, and decides how they have ended (rules K8 to K10, and K16)."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Hashable
-from contextvars import ContextVar
+import math
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlencode
+from weakref import WeakValueDictionary
 
-from ..errors import Error, OutcomeUnknown, Refused, Unavailable
+from ..errors import ClientClosed, Error, OutcomeUnknown, Refused, Unavailable
+from .events import Log
 from .grant import Grant
-from .nodes import Json, Nodes, Request, format_duration
+from .keeper import Keeper
+from .messages import Json, format_duration
+from .nodes import Nodes, Request
 from .sessions import Session, Sessions
 from .settings import Settings
 from .waiting import Deadline, Stopped, Turns, within
@@ -22,11 +25,9 @@ RELEASE_WAIT = 2.0  # after which a release goes on in the background
 _GRACE = 5.0  # after a timeout, for its answer
 
 _MAX_WAITING = 1_000  # each has a connection, and a node allows 2,000 for each host
+_MAX_LINEAGE = 64
 _NOT_GRANTED = ("BUSY", "TIMED_OUT")
 _RESULTS = (*_NOT_GRANTED, "CLOSED", "MISMATCH", "NOT_FOUND")  # these are also the results of earlier attempts
-
-job_grants: ContextVar[list[Grant]] = ContextVar("job_grants")
-"""The grants of the present job. The runner abandons them if the program does not get the job's result."""
 
 
 @dataclass
@@ -39,22 +40,44 @@ class Call:
     deadline: Deadline | None = None  # None if the call never waits
     queue: Hashable = None  # calls for the same queue take turns, unless this is None
     can_try: bool = True
+    can_deadlock: bool = False
+    requeue: bool = False  # if the call is given up, an element that it has received loses no attempt
 
 
 class SessionLost(Exception):
     """The session of a call is lost, and the call has left nothing behind."""
 
 
-class Calls:
-    """Everything that one client does in the cluster."""
+class Link:
+    """What the calls of one client share within one process."""
 
     def __init__(self, settings: Settings) -> None:
-        """Prepare the client. It connects with its first call."""
-        self.nodes = Nodes(settings)
-        self.sessions = Sessions(self.nodes, settings)
-        self._poll = min(max(settings.ttl / 3, 1), 10)
-        self._queues: dict[Hashable, Turns] = {}
-        self._waiting = 0
+        """Start the client's thread. The first call connects."""
+        self.log = Log()
+        self.keeper = Keeper()
+        self.nodes = Nodes(settings, self.log)
+        self.sessions = Sessions(self.nodes, self.keeper, settings)
+        self.queues: WeakValueDictionary[Hashable, Turns] = WeakValueDictionary()
+        self.poll = min(max(settings.ttl / 3, 1), 10)
+
+
+class Calls:
+    """What one method of the client does in the cluster. It can be undone if the program does not get its result."""
+
+    def __init__(self, link: Link, held: Sequence[Grant] = (), site: str = "") -> None:
+        """Begin in the blocks of these grants. With a `site`, file:line, the calls ask for the refusal of deadlocks."""
+        self.link, self.nodes, self.sessions = link, link.nodes, link.sessions
+        self.traceparent = ""
+        self._held = held
+        self._site = site
+        self._grants: list[Grant] = []
+
+    def undo(self) -> None:
+        """Give up everything that the calls have got."""
+        for grant in self._grants:
+            if grant.end():
+                grant.session.unused = grant.unused
+                self.sessions.drop(grant.session)
 
     async def read(self, path: str, **query: str) -> Json | None:
         """Return the answer to a GET, or None for NOT_FOUND."""
@@ -67,17 +90,16 @@ class Calls:
 
     async def hold(self, call: Call) -> Grant | None:
         """Make a call for a hold. Return None if its deadline passes."""
-        made = await self._make(call, changes=False)
-        return made and self.grant(call.what, *made)
+        stops = [] if self._held else [self.sessions.stopping]
+        if self._held or not self.sessions.stopping.is_set:
+            with contextlib.suppress(Stopped):
+                answer = await within(self._make_in_turn(call, changes=False), math.inf, *stops)
+                return None if answer is None else self._grants[-1]
+        raise ClientClosed(f"{call.what}: the client shuts down, and takes no new work")
 
     async def change(self, call: Call) -> Json | None:
         """Make a call that holds nothing afterwards. Return None if its deadline passes, or the object is in use."""
-        made = await self._make(call, changes=True)
-        if made is None:
-            return None
-        session, _, answer = made
-        self.sessions.put(session)
-        return answer
+        return await self._make_in_turn(call, changes=True)
 
     async def change_hold(self, grant: Grant, path: str, fields: Json) -> Json:
         """Make a change in the session of a hold. Raise HoldLost if the hold is not valid."""
@@ -90,13 +112,14 @@ class Calls:
             if refusal.reason != "NOT_FOUND":
                 raise
         if not grant.ended:  # the session stays open until the work under the hold has ended (rule K7)
-            self.sessions.lose(grant.session, "the cluster does not know it any more")
+            grant.session.lose("the cluster does not know it any more")
         raise grant.error()
 
     def grant(self, what: str, session: Session, request_id: str, answer: Json) -> Grant:
         """Return the grant for the answer to a call."""
-        grant = Grant(what, session, request_id, answer, self.nodes.faults)
-        job_grants.get().append(grant)
+        grant = Grant(what, session, request_id, answer, self.nodes.faults, self.link.log)
+        grant.site = self._site
+        self._grants.append(grant)
         return grant
 
     def finish(self, grant: Grant) -> None:
@@ -109,17 +132,24 @@ class Calls:
         if grant.end():
             self.sessions.drop(grant.session)
 
-    async def release(self, grant: Grant) -> None:
-        """Release a hold for which `Grant.end` has returned True. It raises nothing: the lease ends in any case."""
+    async def release(self, grant: Grant, requeue: bool = False) -> None:
+        """Release a hold unless it has ended. It raises nothing: the lease ends in any case."""
         session = grant.session
-        if not session.is_of_this_process():
+        if not grant.end() or not session.is_of_this_process():
             return
-        if session.in_doubt or session.loss():
-            releasing = self.sessions.drop(session)
-        else:
-            session.renewing = False
-            releasing = self.sessions.in_background(self._cancel(session, grant.request_id, grant.unused))
-        await asyncio.wait([releasing], timeout=RELEASE_WAIT)
+        session.unused = grant.request_id if requeue else ""
+        if requeue or session.in_doubt or session.lost.is_set:
+            self.sessions.drop(session)
+            await session.closed.wait(RELEASE_WAIT)
+            return
+        request, session.in_doubt = session.request("calls:cancel", request_id=grant.request_id), True
+        try:
+            await within(self.nodes.send(request), RELEASE_WAIT, session.lost)
+            session.in_doubt = request.in_doubt
+        except (Error, Stopped):
+            pass  # the close of the session releases the hold
+        finally:
+            self.sessions.put(session)
 
     async def ask(self, session: Session, call: Call, *, changes: bool) -> tuple[str, Json]:
         """Make a call in this session, and return its request id and its answer.
@@ -129,11 +159,12 @@ class Calls:
         if session.loss():
             raise SessionLost
         request_id = session.next_request_id()
-        request = self._request(call, {"lease": session.lease, "request_id": request_id})
+        request = self._request(session, request_id, call)
         failure: Exception
         try:
-            self._waiting += bool(request.wait)
-            answer = await within(self.nodes.send(request), _give_up(call).left(), session.lost)
+            if request.wait:
+                self.nodes.waiting.add(request)
+            answer = await within(self.nodes.send(request), _patience(call), session.lost)
             if changes or not session.loss():
                 return request_id, answer
             failure = SessionLost()
@@ -146,94 +177,94 @@ class Calls:
                 raise
             failure = refusal
             if refusal.reason == "SESSION_OVER":
-                revoked = "revoked" in refusal.metadata
-                self.sessions.lose(session, "its session was revoked" if revoked else "its session has ended")
+                session.lose("its session was revoked" if "revoked" in refusal.metadata else "its session has ended")
                 failure = SessionLost()
         finally:
-            self._waiting -= bool(request.wait)
-            session.in_doubt |= request.in_doubt
+            self.nodes.waiting.discard(request)
+            if request.in_doubt:
+                session.in_doubt = True
         if changes and request.in_doubt:
             why = str(failure).removeprefix(f"{call.what}: ") or session.loss() + self.nodes.faults()
             raise OutcomeUnknown(f"{call.what}: the call may or may not have taken effect: {why}")
         raise failure
 
-    async def _make(self, call: Call, *, changes: bool) -> tuple[Session, str, Json] | None:
-        """Make a call in a session of its own, and in a new one if that is lost."""
-        async with self._turn(call):
-            while True:
-                session = await self._take_session(call)
-                try:
-                    return (session, *await self.ask(session, call, changes=changes))
-                except SessionLost:
-                    self.sessions.drop(session)
-                except Refused as refusal:
-                    self.sessions.put(session)
-                    if refusal.reason not in _NOT_GRANTED:
-                        raise
-                    if refusal.reason == "BUSY" or not call.deadline or call.deadline.left() < LONGEST_WAIT:
-                        return None
-                except BaseException:
-                    self.sessions.drop(session)
+    async def _make_in_turn(self, call: Call, *, changes: bool) -> Json | None:
+        """Make a call when earlier calls for the same queue have ended, or when it can only try."""
+        if call.queue is None or call.deadline is None or call.deadline.left() <= 0 or self._lineage(call):
+            return await self._make(call, changes)
+        with self.link.queues.setdefault(call.queue, Turns(1)).ticket() as turn:
+            await turn.wait(call.deadline.left())
+            return await self._make(call, changes)
+
+    async def _make(self, call: Call, changes: bool) -> Json | None:
+        """Make a call in a session of its own, and in a new one if that is lost. A hold is added to the grants."""
+        while True:
+            session = self.sessions.take_idle() or await self._take_session(call)
+            try:
+                request_id, answer = await self.ask(session, call, changes=changes)
+                if not changes:
+                    return self.grant(call.what, session, request_id, answer).answer
+            except SessionLost:
+                self.sessions.drop(session)
+            except Refused as refusal:
+                self.sessions.put(session)
+                if refusal.reason == "INVALID" and self._lineage(call):  # the node may be too old for it
+                    call.can_deadlock = False
+                elif refusal.reason not in _NOT_GRANTED:
                     raise
+                elif refusal.reason == "BUSY" or not call.deadline or call.deadline.left() < LONGEST_WAIT:
+                    return None
+            except BaseException:
+                self.sessions.drop(session)
+                raise
+            else:
+                self.sessions.put(session)
+                return answer
 
     async def _take_session(self, call: Call) -> Session:
         try:
-            return await self.sessions.take(_give_up(call))
+            return await within(self.sessions.take(), _patience(call))
         except Stopped:
             raise self._no_answer(call) from None
         except Unavailable as error:
             raise Unavailable(f"{call.what}: {error}") from None
 
-    @contextlib.asynccontextmanager
-    async def _turn(self, call: Call) -> AsyncIterator[None]:
-        """Wait until earlier calls for the same queue have ended, or until the call can only try."""
-        if call.queue is None or call.deadline is None or call.deadline.left() <= 0:
-            yield
-            return
-        turns = self._queues.setdefault(call.queue, Turns(1))
-        entered = False
-        try:
-            entered = await turns.enter(call.deadline.left())
-            yield
-        finally:
-            if entered:
-                turns.leave()
-            if turns.has_free_place() and self._queues.get(call.queue) is turns:
-                del self._queues[call.queue]
+    def _lineage(self, call: Call) -> list[Json]:
+        if not (self._site and call.can_deadlock):
+            return []
+        return [{"session_id": grant.session.lease["session_id"], "seq": grant.answer["seq"], "site": grant.site}
+                for grant in self._held if int(grant.answer.get("seq", 0)) and not grant.ended][-_MAX_LINEAGE:]
 
-    def _request(self, call: Call, body: Json) -> Request:
-        request = Request(call.path, body)
-        body.update(call.fields)
-        if call.deadline is None:
-            return request
-        left = call.deadline.left()
-        if left < 0.001 and call.can_try:
-            body["try"] = True
-            return request
-        if self._waiting >= _MAX_WAITING:
-            raise Refused(f"{call.what}: {_MAX_WAITING:,} calls of this client wait in the cluster, the most allowed; "
-                          "wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "waits"})
-        body["wait_limit"] = format_duration(min(max(left, 0.001), LONGEST_WAIT))
-        request.wait = self._poll
+    def _request(self, session: Session, request_id: str, call: Call) -> Request:
+        waiting = self._waiting_fields(call, call.deadline.left()) if call.deadline else {}
+        request = session.request(call.path, request_id=request_id, **call.fields, **waiting)
+        request.traceparent = self.traceparent
+        if "wait_limit" in waiting:
+            request.wait = self.link.poll
+        if call.path == "channels:receive":
+            session.delivery = request_id
+        if call.requeue or "min_hold" in call.fields:
+            session.unused = request_id
+        if "lock_delay" in call.fields:
+            session.lock_delay = True
         return request
 
-    async def _cancel(self, session: Session, request_id: str, unused: bool = False) -> None:
-        if unused:
-            request = Request("channels:giveback", {"lease": session.lease, "delivery": request_id, "unused": True})
-        else:
-            request = Request("calls:cancel", {"lease": session.lease, "request_id": request_id})
-        try:
-            await within(self.nodes.send(request), session.left(), session.lost)
-        except (Error, Stopped):
-            request.in_doubt = True
-        session.in_doubt |= request.in_doubt
-        self.sessions.put(session)
+    def _waiting_fields(self, call: Call, seconds: float) -> Json:
+        if seconds < 0.001 and call.can_try:
+            return {"try": True}
+        if len(self.nodes.waiting) >= _MAX_WAITING:
+            raise Refused(f"{call.what}: {_MAX_WAITING:,} calls of this client wait in the cluster, the most allowed; "
+                          "wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "waits"})
+        fields: Json = {"wait_limit": format_duration(min(max(seconds, 0.001), LONGEST_WAIT))}
+        if lineage := self._lineage(call):
+            fields.update(lineage=lineage, site=self._site)
+        return fields
 
     def _no_answer(self, call: Call) -> Unavailable:
         return Unavailable(f"{call.what}: no answer {_GRACE:g} s after its timeout{self.nodes.faults()}; "
                            "check the cluster with coordctl status")
 
 
-def _give_up(call: Call) -> Deadline:
-    """Return when the client stops waiting for an answer, if the outage limit has not passed before."""
-    return Deadline(call.deadline.left() + _GRACE if call.deadline else None)
+def _patience(call: Call) -> float:
+    """Return the seconds until the client stops waiting for an answer, if the outage limit has not passed before."""
+    return call.deadline.left() + _GRACE if call.deadline else math.inf

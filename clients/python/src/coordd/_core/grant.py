@@ -2,38 +2,63 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
+from typing import Any
 
 from ..errors import HoldLost
-from .nodes import Json
-from .sessions import Session
+from .events import Log
+from .messages import Json
+from .sessions import LOST_BY_CLOSE, Session
+from .waiting import Flag
+
+
+class FirstTime:
+    """A function that returns True to its first caller alone, in whatever thread."""
+
+    def __init__(self) -> None:
+        """Begin uncalled."""
+        self._unused = {"answer": True}
+
+    def __call__(self) -> bool:
+        """Report whether this is the first call."""
+        return self._unused.pop("answer", False)
 
 
 class Grant:
     """A hold and the session that serves it. Any thread may use it."""
 
-    def __init__(self, what: str, session: Session, request_id: str, answer: Json, faults: Callable[[], str]) -> None:
+    def __init__(
+        self, what: str, session: Session, request_id: str, answer: Json, faults: Callable[[], str], log: Log
+    ) -> None:
         """Take over the session. `what` names the object, and `faults` tells what is wrong with the nodes."""
         self.what = what
         self.session = session
         self.request_id = request_id
         self.answer = answer
         self.token = int(answer.get("token") or answer.get("term") or 0)
+        self.site = ""  # file:line of the call, if the client refuses deadlocks
+        self.span: Any = None  # coord.hold, if the program records spans
         self.ended = False
-        self.unused = False  # the release of a delivery must not count as an attempt
+        self.lost = Flag()  # the work under the hold must end
+        self.cancelled = False  # by the end of a grace period; the program sees a loss, but the lease goes on
         self._faults = faults
+        self._log = log
         self._loss = ""
-        self._listeners: list[Callable[[], object]] = []
-        self._mutex = threading.RLock()
-        session.on_lost = self._tell_listeners
+        self._ends, self._reports = FirstTime(), FirstTime()
+        self.unused = session.unused  # applies again if the program never gets the grant
+        session.holds, session.unused = True, ""
+        session.lost.listen(self.loss)
 
     def loss(self) -> str:
         """Return why the hold is lost, or "". A hold that ended in time is not lost."""
-        with self._mutex:
-            if not self._loss and not self.ended and (why := self.session.loss()):
-                self._loss = why + self._faults()
-            return self._loss
+        # Another thread may end the hold and drop its session at any time, so `ended` is read again.
+        if not self._loss and not self.ended and (why := self.session.loss()) and not self.ended:
+            self._loss = why + self._faults()
+            if self.session.is_of_this_process() and self._reports():
+                self.lost.set()
+                if why != LOST_BY_CLOSE:
+                    self._log.report("lost", object=self.what, reason=self._loss)
+        return self._loss or ("the program stops, and its grace period is over" if self.cancelled else "")
 
     def error(self) -> HoldLost:
         """Return the error that says why the hold is lost, or that it has ended."""
@@ -51,42 +76,29 @@ class Grant:
 
         Look for a loss afterwards, because the client may have been closed just before.
         """
-        with self._mutex:
-            if not self.ended:
-                self.session.worker = worker
+        if not self.ended:
+            self.session.worker = worker
+
+    def cancel(self) -> None:
+        """End the work under the hold as a loss does."""
+        if not self.ended:
+            self.cancelled = True
+            self.lost.set()
 
     def end(self) -> bool:
-        """End the hold for the program. The caller that gets True must return or drop the session."""
-        with self._mutex:
-            if self.ended:
-                return False
-            self.loss()  # the last look at the clocks
-            self.ended = True
-            self.session.worker = None
-        self._tell_listeners()
+        """End the hold for the program. The caller that gets True must return or drop the session.
+
+        The renewals stop, so the lease ends the hold if an exception of a signal handler prevents that.
+        """
+        self.loss()  # the last look at the clocks
+        self.ended = True
+        if not self._ends():
+            return False
+        session = self.session
+        session.renewing, session.holds, session.worker = False, False, None
+        session.lost.forget(self.loss)
         return True
 
     def mark_lost(self, why: str) -> None:
         """Count the hold as lost, although it may have ended in time."""
-        with self._mutex:
-            self._loss = self._loss or why
-
-    def listen(self, listener: Callable[[], object]) -> None:
-        """Call the listener once if the hold is lost, in any thread. It must neither block nor raise."""
-        with self._mutex:
-            self._listeners.append(listener)
-        self._tell_listeners()
-
-    def forget(self, listener: Callable[[], object]) -> None:
-        """Undo `listen`."""
-        with self._mutex:
-            if listener in self._listeners:
-                self._listeners.remove(listener)
-
-    def _tell_listeners(self) -> None:
-        with self._mutex:
-            if not self.loss():
-                return
-            listeners, self._listeners = self._listeners, []
-        for listener in listeners:
-            listener()
+        self._loss = self._loss or why

@@ -1,50 +1,52 @@
-"""Sends a request to the nodes until one gives a final answer (rules K2 and K3)."""
+"""Sends a request to the nodes until one gives a final answer (rules K2, K3 and K18)."""
 
 from __future__ import annotations
 
-import asyncio
 import json
 import math
+import os
 import time
 from dataclasses import dataclass, field
-from typing import Any
 
 from ..errors import Refused, Unavailable
-from . import http
+from . import http, native
+from .events import Log
+from .messages import Json, parse_answer, parse_duration, parse_refusal
+from .pool import Pool
 from .settings import Endpoint, Settings
-from .waiting import Instant, Stopped, Turns, within
-
-Json = dict[str, Any]
+from .waiting import Flag, Instant, Stopped, Turns, sleep, within
 
 _MAX_SHORT_REQUESTS = 64  # each has a connection, so a burst of releases would otherwise open thousands
+_FEW_WAITS, _MANY_WAITS = 16, 100
+_SPARE_FILES = 64  # that more than a few waits leave to renewals and to the program
+_REPEATS_PER_SECOND = 20  # of many waits together
 
 # Seconds.
+FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 _ANSWER_LIMIT = 3.0
+_LONGEST_POLL = 25.0
 _FIRST_CONTACT_LIMIT = 5.0
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.05, 1.0
-_AVOID_FAILED_LEADER = 60.0
+_DISTRUST = 60.0  # for so long after a failure, a node is not followed as the leader, and gets no longer polls
 _OUTAGE_GAP = 15.0  # two failures that are further apart belong to different outages
 
-
-def format_duration(seconds: float) -> str:
-    """Return a duration as the API has it."""
-    return f"{seconds:.3f}s"
+RESTORED = "the cluster was restored from a backup"
 
 
-def parse_duration(text: str | None) -> float:
-    """Return the seconds of a duration of the API, which may be missing."""
-    return float((text or "0s").rstrip("s"))
-
-
-@dataclass
+@dataclass(eq=False)
 class Request:
     """A request below /v1/. Without a body it is a GET."""
 
     path: str
     body: Json | None = None
+    cluster: str = ""  # the only cluster in which it has a meaning; in a restored one, its answer is SESSION_OVER
     wait: float = 0  # seconds after which the node shall answer WAITING
+    traceparent: str = ""
+    stream: bool = False  # the answer is the first line; the caller reads the others from `connection`, and closes it
     in_doubt: bool = False  # an attempt without a final answer may have taken effect, or may still arrive
-    sent: Instant = field(default_factory=Instant)  # when the last attempt began
+    # Of the last attempt:
+    sent: Instant = field(init=False)
+    node: Node = field(init=False)
+    connection: http.Connection | None = None
 
 
 class Repeat(Exception):
@@ -66,20 +68,28 @@ class Node:
     def __init__(self, endpoint: Endpoint, settings: Settings) -> None:
         """Begin without connections."""
         self.address = str(endpoint)
-        self.pool = http.Pool(endpoint, settings.tls)
+        self.pool = Pool(endpoint, settings.tls)
         self.fault = ""  # of the last attempt
+        self.reason: str | None = None  # of that fault, if coordd has answered
         self.failed_at = -math.inf
+        self.fails = Flag()  # set and replaced by the next failure
+
+    def is_trusted(self) -> bool:
+        """Report whether the node has not failed lately."""
+        return time.monotonic() - self.failed_at > _DISTRUST
 
 
 class Nodes:
     """The nodes of one cluster."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, log: Log) -> None:
         """Begin with the first endpoint."""
         self._settings = settings
+        self._log = log
         self._nodes = [Node(endpoint, settings) for endpoint in settings.endpoints]
         self.current = self._nodes[0]
-        self._cluster = settings.cluster
+        self.cluster = settings.cluster
+        self.waiting: set[Request] = set()  # the calls that may wait in the cluster
         self._ever_answered = False
         self._short_requests = Turns(_MAX_SHORT_REQUESTS)
         # All requests share the start of an outage. Otherwise those that wait for each other would add up their limits.
@@ -87,65 +97,85 @@ class Nodes:
 
     async def send(self, request: Request) -> Json:
         """Return the answer to a request. Raise Refused, or Unavailable after the outage limit."""
-        began, failures, pause = time.monotonic(), 0, _FIRST_PAUSE
+        began, failures, pause = time.monotonic(), 0, FIRST_PAUSE
         while True:
             try:
                 return await self._attempt_in_turn(request)
             except _Waiting:
-                began, failures, pause = time.monotonic(), 0, _FIRST_PAUSE
+                began, failures, pause = time.monotonic(), 0, FIRST_PAUSE
                 continue
             except Repeat as repeat:
                 delay = repeat.delay
+                self._log.report("retry", node=request.node.address, path=request.path, reason=str(repeat))
             failures += 1
             if delay is None and failures % len(self._nodes) == 0:
-                delay, pause = pause, min(2 * pause, _LONGEST_PAUSE)
-            await asyncio.sleep(delay or 0)
+                if await self._follow_restore():
+                    continue
+                delay, pause = pause, min(2 * pause, LONGEST_PAUSE)
+            await sleep(delay or 0)
             limit = self._settings.outage_limit
             if not self._ever_answered:
                 limit = min(limit, _FIRST_CONTACT_LIMIT)
             if failures >= len(self._nodes) and time.monotonic() - min(began, self._outage_began) >= limit:
-                raise Unavailable(f"no node has served this client for {limit:g} s{self.faults()}; "
-                                  "check that coordd runs, and the endpoints (COORD_ENDPOINTS)")
+                raise Unavailable(f"no node has served this client for {limit:g} s{self.faults()}; {self._advice()}")
 
     async def attempt(self, node: Node, request: Request) -> Json:
         """Send a request once, and return its answer. Raise Refused or Repeat."""
-        was_in_doubt, request.sent = request.in_doubt, Instant()
+        was_in_doubt, cluster = request.in_doubt, self.cluster
+        request.sent, request.node = Instant(), node
+        if request.cluster not in ("", cluster):
+            raise Refused(RESTORED, reason="SESSION_OVER")
         try:
-            response = await self._exchange(node, request)
-        except Stopped:
-            raise self._failed(node, "no answer in time") from None
-        except EOFError:
-            raise self._failed(node, "it closed the connection") from None
-        except http.FAILURES as error:
-            raise self._failed(node, str(error) or type(error).__name__) from None
-        body = _parse(response)
+            response = await self._exchange(node, request, cluster)
+        except (Stopped, *http.FAILURES) as error:
+            raise self.failed(request, fault_of(error)) from None
+        body = parse_answer(response.status, response.body)
         if body is None:
-            raise self._failed(node, f"its answer with status {response.status} is not one of coordd")
-        if response.status == 200:
-            self._follow(node, response)
+            raise self.failed(request, f"its answer with status {response.status} is not one of coordd")
+        if "error" not in body:
+            self._follow(request, response)
             request.in_doubt = was_in_doubt
             return body
 
         refusal = body["error"]
-        reason, message = refusal.get("reason", ""), str(refusal.get("message", ""))
+        reason, message = refusal["reason"], str(refusal.get("message", ""))
         if reason == "WRONG_CLUSTER":
             request.in_doubt = was_in_doubt
-            raise self._failed(node, message)
+            raise self.failed(request, message, reason)
         self._ever_answered = True
         if reason == "WAITING":
             self._served(node)
             raise _Waiting(message)
         if response.status == 429 and refusal.get("repeat"):
-            request.in_doubt, node.fault = was_in_doubt, message
-            raise Repeat(message, max(parse_duration(refusal.get("retry_after")), _FIRST_PAUSE))
+            request.in_doubt, node.fault, node.reason = was_in_doubt, message, reason
+            raise Repeat(message, max(parse_duration(refusal.get("retry_after")), FIRST_PAUSE))
         if response.status == 503 or refusal.get("repeat"):
-            raise self._failed(node, message)
+            raise self.failed(request, message, reason)
         self._served(node)
         request.in_doubt = was_in_doubt
-        raise Refused(message, reason=reason, metadata=refusal.get("metadata"))
+        raise parse_refusal(refusal)
 
-    def move_on(self, node: Node) -> Node:
-        """Leave a node that has failed or is slow, and return the next one."""
+    def failed(self, request: Request, fault: str, reason: str | None = None) -> Repeat:
+        """Note that the node of a request has failed it."""
+        node, now = request.node, time.monotonic()
+        if now - max(other.failed_at for other in self._nodes) > _OUTAGE_GAP:
+            self._outage_began = now
+        self._outage_began = min(self._outage_began, now)
+        if request.stream and request.connection:
+            request.connection.close()
+        following = self.move_on(request)
+        if not node.fault:
+            self._log.report("failover", node=node.address, next=following.address, reason=fault)
+        node.fault, node.reason, node.failed_at = fault, reason, now
+        fails, node.fails = node.fails, Flag()
+        fails.set()
+        return Repeat(fault)
+
+    def move_on(self, request: Request) -> Node:
+        """Leave the node that has failed a request or is slow with it, and return the next one."""
+        node = request.node
+        if request.connection:
+            node.pool.avoid(request.connection.address)
         following = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
         if self.current is node:
             self.current = following
@@ -159,75 +189,108 @@ class Nodes:
     def close(self) -> None:
         """Close the idle connections."""
         for node in self._nodes:
-            node.pool.clear()
+            node.pool.close()
 
     async def _attempt_in_turn(self, request: Request) -> Json:
         if request.wait:
             return await self.attempt(self.current, request)
-        await self._short_requests.enter(math.inf)
-        try:
+        with self._short_requests.ticket() as turn:
+            await turn.wait()
             return await self.attempt(self.current, request)
-        finally:
-            self._short_requests.leave()
 
-    async def _exchange(self, node: Node, request: Request) -> http.Response:
+    async def _exchange(self, node: Node, request: Request, cluster: str) -> http.Response:
+        wait, stops = request.wait, []
+        if wait and len(self.waiting) > _MANY_WAITS and node.is_trusted():  # rule K8
+            wait, stops = max(wait, min(len(self.waiting) / _REPEATS_PER_SECOND, _LONGEST_POLL)), [node.fails]
+        headers = self._headers(node, request, cluster, wait)
+        body = None if request.body is None else json.dumps(request.body, separators=(",", ":")).encode()
+        renewal, request.connection = request.path == "sessions:renew", None
+        if not (connection := node.pool.take(renewal)):
+            connection = await node.pool.connect(_ANSWER_LIMIT)
+        try:
+            if wait and len(self.waiting) > _FEW_WAITS:
+                _check_files(connection)
+            request.connection, request.in_doubt = connection, True
+            exchange = connection.exchange(f"/v1/{request.path}", headers, body, request.stream)
+            response = await within(exchange, _ANSWER_LIMIT + wait, *stops)
+        except BaseException as error:
+            connection.close()
+            if isinstance(error, Stopped) and stops and stops[0].is_set:
+                raise _Waiting("the node has failed another request") from None
+            raise
+        if not request.stream:
+            node.pool.put(connection, renewal)
+        elif response.status != 200:
+            connection.close()
+        return response
+
+    def _headers(self, node: Node, request: Request, cluster: str, wait: float) -> dict[str, str]:
         headers = {"Host": node.address}
-        if request.wait:
-            headers["Prefer"] = f"wait={round(request.wait, 3):g}"
-        if self._cluster:
-            headers["Coord-Cluster"] = self._cluster
+        if wait:
+            headers["Prefer"] = f"wait={round(wait, 3):g}"
+        if cluster:
+            headers["Coord-Cluster"] = cluster
+        if request.traceparent:
+            headers["traceparent"] = request.traceparent
         if self._settings.token:
             headers["Authorization"] = f"Bearer {self._settings.token()}"
-        body = None if request.body is None else json.dumps(request.body, separators=(",", ":")).encode()
+        return headers
 
-        async def exchange() -> http.Response:
-            connection = await within(node.pool.take(), _ANSWER_LIMIT, discard=node.pool.put)
-            request.in_doubt = True
-            try:
-                response = await connection.exchange(f"/v1/{request.path}", headers, body)
-            except BaseException:
-                connection.close()
-                raise
-            node.pool.put(connection)
-            return response
-
-        return await within(exchange(), _ANSWER_LIMIT + request.wait)
-
-    def _follow(self, node: Node, response: http.Response) -> None:
+    def _follow(self, request: Request, response: http.Response) -> None:
         """Learn the cluster and its leader from a successful answer."""
-        cluster = response.headers.get("coord-cluster", "")
-        if not self._cluster and cluster.isascii() and cluster.isprintable():
-            self._cluster = cluster
+        cluster = _cluster_of(response)
+        self.cluster = self.cluster or cluster
         # An id may have a second part, which the program need not name.
-        if cluster and any(ours != its for ours, its in zip(self._cluster.split("/"), cluster.split("/"))):
-            raise self._failed(node, f"it belongs to cluster {cluster}, not {self._cluster}")
+        if cluster and any(ours != its for ours, its in zip(self.cluster.split("/"), cluster.split("/"))):
+            raise self.failed(request, f"it belongs to cluster {cluster}, not {self.cluster}", "WRONG_CLUSTER")
         self._ever_answered = True
-        self._served(node)
+        self._served(request.node)
         leader = response.headers.get("coord-leader")
         for other in self._nodes:
-            if other.address == leader and time.monotonic() - other.failed_at > _AVOID_FAILED_LEADER:
+            if other.address == leader and other.is_trusted():
                 self.current = other
+
+    async def _follow_restore(self) -> bool:
+        """Move to the one cluster that was restored from ours, if no node of ours answers. Report whether it has."""
+        old, found = self.cluster, {}
+        if self._settings.cluster or any(not n.fault or n.reason not in (None, "WRONG_CLUSTER") for n in self._nodes):
+            return False
+        for node in [node for node in self._nodes if node.reason]:
+            with native.suppress(Stopped, *http.FAILURES):
+                response = await self._exchange(node, Request("status"), "")
+                status = parse_answer(response.status, response.body) or {}
+                if old.partition("/")[0] in [status.get("cluster_id"), *status.get("restored_from", [])]:
+                    found[_cluster_of(response) or old] = node
+        if len(found) == 1 and old not in found and self.cluster == old:
+            [(self.cluster, self.current)] = found.items()
+            self._served(self.current)
+            self._log.report("restored", node=self.current.address, cluster=self.cluster)
+        return self.cluster != old
 
     def _served(self, node: Node) -> None:
         node.fault, self._outage_began = "", math.inf
 
-    def _failed(self, node: Node, fault: str) -> Repeat:
-        now = time.monotonic()
-        if now - max(other.failed_at for other in self._nodes) > _OUTAGE_GAP:
-            self._outage_began = now
-        self._outage_began = min(self._outage_began, now)
-        node.fault, node.failed_at = fault, now
-        node.pool.clear()
-        self.move_on(node)
-        return Repeat(fault)
+    def _advice(self) -> str:
+        if not self._settings.cluster and all(node.reason == "WRONG_CLUSTER" for node in self._nodes):
+            return "if the cluster was replaced, make a new client or restart the program"
+        return "check that coordd runs, and the endpoints (COORD_ENDPOINTS)"
 
 
-def _parse(response: http.Response) -> Json | None:
-    """Return the body, or None if it is not one of coordd, such as the error page of a proxy."""
-    try:
-        body = json.loads(response.body)
-    except ValueError:
-        return None
-    if isinstance(body, dict) and (response.status == 200 or isinstance(body.get("error"), dict)):
-        return body
-    return None
+def fault_of(error: BaseException) -> str:
+    """Say what an error of a connection means, or raise it if it is an alarm of the program."""
+    native.raise_if_alarm(error)
+    known = {Stopped: "no answer in time", EOFError: "it closed the connection"}
+    return next((text for kind, text in known.items() if isinstance(error, kind)), str(error) or type(error).__name__)
+
+
+def _cluster_of(response: http.Response) -> str:
+    cluster = response.headers.get("coord-cluster", "")
+    return cluster if cluster.isascii() and cluster.isprintable() else ""
+
+
+def _check_files(connection: http.Connection) -> None:
+    """Refuse a wait on one of the last files. A new file gets the lowest free number, so the number tells."""
+    limit = os.sysconf("SC_OPEN_MAX") if hasattr(os, "sysconf") else -1
+    if 0 < limit <= connection.fileno + min(_SPARE_FILES, limit // 4):
+        raise Refused(f"each wait needs a file, and this process has used up most of its {limit:,}; raise the limit "
+                      "(ulimit -n), or wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "files"})

@@ -1,4 +1,4 @@
-"""The calls of each primitive. They run in the client's thread."""
+"""The calls of each primitive."""
 
 from __future__ import annotations
 
@@ -11,15 +11,11 @@ from ..errors import Error, HoldLost, NotAcquired, QueueClosed, Refused
 from ..holder import Holder
 from .calls import RELEASE_WAIT, Call, Calls, SessionLost
 from .grant import Grant
-from .nodes import Json, format_duration, parse_duration
+from .messages import Json, encode, format_duration, parse_holder
+from .spans import Subject
 from .waiting import Deadline, Stopped, within
 
 _MAX_REQUESTS_IN_DOUBT = 100  # fewer than the cluster remembers of a session
-
-
-def encode(data: bytes) -> str:
-    """Return bytes as the API has them."""
-    return base64.b64encode(data).decode()
 
 
 async def describe(calls: Calls, kind: str, name: str) -> Json:
@@ -30,22 +26,33 @@ async def describe(calls: Calls, kind: str, name: str) -> Json:
 
 @dataclass(frozen=True)
 class Holdable:
-    """A lock, a semaphore or an election, and the call that acquires it."""
+    """One or more locks, a semaphore or an election, and the call that acquires it."""
 
     kind: str
-    name: str
+    names: tuple[str, ...]
     path: str
     fields: Json
 
     @property
+    def name(self) -> str:
+        """The names as one text."""
+        return ", ".join(self.names)
+
+    @property
     def what(self) -> str:
-        """Name the object in errors."""
+        """The object as errors name it."""
         return f"{self.kind} {self.name}"
+
+    @property
+    def subject(self) -> Subject:
+        """The object as spans name it."""
+        shared = self.kind == "semaphore" or self.fields.get("shared")
+        return Subject(self.kind, self.name, "shared" if shared else "exclusive")
 
     async def acquire(self, calls: Calls, deadline: Deadline) -> Grant | None:
         """Return the grant, or None at the deadline."""
-        queue = (self.kind, self.name, self.fields.get("group"))
-        return await calls.hold(Call(self.what, self.path, self.fields, deadline, queue))
+        queue = (self.kind, self.names, self.fields.get("group"))
+        return await calls.hold(Call(self.what, self.path, self.fields, deadline, queue, can_deadlock=True))
 
     async def require(self, calls: Calls, timeout: float | None) -> Grant:
         """Return the grant, or raise NotAcquired with the holders."""
@@ -61,32 +68,22 @@ class Holdable:
         raise NotAcquired(f"{self.what}: not acquired within {timeout} s{held_by}", holders=holders)
 
     async def holders(self, calls: Calls) -> list[Holder]:
-        """Return up to 100 holders."""
-        return [_holder(party) for party in (await describe(calls, self.kind, self.name)).get("holders", [])]
+        """Return up to 100 holders of each name."""
+        states = [await describe(calls, self.kind, name) for name in self.names]
+        return [parse_holder(party) for state in states for party in state.get("holders", [])]
 
     async def is_taken(self, calls: Calls) -> bool:
-        """Report whether a lock has a holder, or a semaphore no free permit."""
+        """Report whether a lock has a holder, or a semaphore too few free permits."""
+        if self.kind != "semaphore":
+            return bool(await self.holders(calls))
         state = await describe(calls, self.kind, self.name)
-        if self.kind == "semaphore":
-            return bool(state) and int(state["held"]) >= int(state["limit"])
-        return bool(state.get("holders"))
-
-
-def _holder(party: Json) -> Holder:
-    who = party.get("who") or {}
-    metadata = who.get("metadata") or {}
-    pid = metadata.get("pid", "")
-    return Holder(
-        name=who.get("name", ""), host=metadata.get("host", ""), pid=int(pid) if pid.isdecimal() else 0,
-        session_id=int(party.get("session_id", 0)), token=int(party.get("token", 0)), shared=party.get("shared", False),
-        note=party.get("note", ""), value=party.get("value", ""), held_for=parse_duration(party.get("for")),
-    )
+        return bool(state) and int(state["held"]) + int(self.fields.get("count", 1)) > int(state["limit"])
 
 
 async def leader(calls: Calls, name: str) -> Holder | None:
     """Return the leader of an election, or None."""
     answer = await calls.read("elections:leader", name=name)
-    return _holder({**answer["leader"], "value": answer["value"], "token": answer["term"]}) if answer else None
+    return parse_holder({**answer["leader"], "value": answer["value"], "token": answer["term"]}) if answer else None
 
 
 async def await_signal(calls: Calls, name: str, lock: Holdable, held: Grant, deadline: Deadline) -> tuple[Grant, bool]:
@@ -98,6 +95,7 @@ async def await_signal(calls: Calls, name: str, lock: Holdable, held: Grant, dea
     if not held.end():
         raise held.error()
     session, timed_out = held.session, False
+    session.renewing = True
     # A late copy of an old request must not outlast the cluster's memory of it (rule K4).
     if not session.in_doubt or session.requests < _MAX_REQUESTS_IN_DOUBT:
         fields = {"name": name, "lock": lock.name, "hold": held.request_id, "note": lock.fields["note"]}
@@ -145,10 +143,26 @@ class Once:
 
     async def begin(self, calls: Calls) -> Grant | bytes:
         """Return the result, or the right to store it."""
-        grant = None
-        while not grant:
-            grant = await calls.hold(Call(self.what, "onces:begin", {"name": self.name}, Deadline(None)))
+        grant = await self.require(calls, None)
         return grant if grant.token else self._result(calls, grant)
+
+    async def require(self, calls: Calls, timeout: float | None) -> Grant:
+        """Return the right to store the result if the grant has a token. Otherwise its answer has the result."""
+        call = Call(self.what, "onces:begin", {"name": self.name}, Deadline(timeout), can_deadlock=True)
+        if grant := await calls.hold(call):
+            return grant
+        raise NotAcquired(f"{self.what}: somebody else still runs its function after {timeout} s")
+
+    async def begin_value(self, calls: Calls, timeout: float | None) -> Grant | bytes:
+        """Return the result as JSON, or the right to store it."""
+        grant = await self.require(calls, timeout)
+        if grant.token:
+            return grant
+        result = self._result(calls, grant)
+        if grant.answer.get("end") == "ONCE_END_PANICKED":
+            raise Error(f"{self.what}: its function has panicked in a Go program: {result.decode(errors='replace')}; "
+                        "delete it to run the function again")
+        return result or b"null"
 
     async def complete(self, calls: Calls, run: Grant, result: bytes, keep: float = 0) -> bool:
         """Store the result for `keep` seconds, or for good. Return False if the right to do so is lost."""
@@ -195,6 +209,11 @@ class Channel:
     name: str
     capacity: int
 
+    @property
+    def what(self) -> str:
+        """The object as errors name it."""
+        return f"queue {self.name}"
+
     async def put(self, calls: Calls, element: bytes, delay: float, deadline: Deadline) -> bool:
         """Send an element. Return False if there is no room by the deadline."""
         call = self._call("send", deadline, element=encode(element))
@@ -205,10 +224,14 @@ class Channel:
         except Refused as refusal:
             raise self._error(refusal) from None
 
-    async def get(self, calls: Calls, deadline: Deadline) -> Grant | None:
-        """Receive an element, or None at the deadline."""
+    async def get(self, calls: Calls, deadline: Deadline, priority: int = 0, requeue: bool = False) -> Grant | None:
+        """Receive an element, or None at the deadline. `requeue` is that of Call."""
+        call = self._call("receive", deadline, acknowledge=True)
+        call.requeue = requeue
+        if priority:
+            call.fields["priority"], call.queue = priority, (call.queue, priority)
         try:
-            return await calls.hold(self._call("receive", deadline, acknowledge=True))
+            return await calls.hold(call)
         except Refused as refusal:
             raise self._error(refusal) from None
 
@@ -237,10 +260,10 @@ class Channel:
 
     def _call(self, verb: str, deadline: Deadline | None = None, **more: Any) -> Call:
         fields = {"name": self.name, "capacity": self.capacity, "codec": "json", **more}
-        return Call(f"queue {self.name}", f"channels:{verb}", fields, deadline, ("chan", self.name, verb))
+        return Call(self.what, f"channels:{verb}", fields, deadline, ("chan", self.name, verb))
 
     def _error(self, refusal: Refused) -> Error:
-        return QueueClosed(f"queue {self.name}: it is closed") if refusal.reason == "CLOSED" else refusal
+        return QueueClosed(f"{self.what}: it is closed") if refusal.reason == "CLOSED" else refusal
 
 
 async def settle(calls: Calls, delivery: Grant, verb: str, **fields: Any) -> None:

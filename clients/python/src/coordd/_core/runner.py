@@ -1,46 +1,63 @@
-"""The client's own thread, and the jobs that the program gives it."""
+"""Runs the calls of one client for the program's threads and tasks, and ends the client."""
 
 from __future__ import annotations
 
 import asyncio
-import atexit
 import contextlib
+import math
 import os
-import selectors
+import sys
 import threading
-from collections.abc import Callable, Coroutine
-from typing import Any, Generic, TypeVar
+from collections.abc import Callable, Coroutine, Iterator
+from contextvars import ContextVar
+from typing import Any, Protocol, TypeVar
 
 from ..errors import ClientClosed
-from .calls import RELEASE_WAIT, Calls, job_grants
+from . import exits, native, spans
+from .arguments import valid_text
+from .calls import RELEASE_WAIT, Calls, Link
 from .grant import Grant
 from .sessions import CLOSED
 from .settings import Settings
-from .waiting import Deadline
+from .spans import Subject
+from .waiting import Deadline, Flag, Job, Stopped, Wait, sleep
 
 T = TypeVar("T")
 Work = Callable[[Calls], Coroutine[Any, Any, T]]
 
-# A blocked thread gets an interrupt only when it wakes. Each one that wakes needs the GIL, so a thousand threads at
-# the shortest interval would starve the client's thread, which renews the leases.
-_SHORTEST_WAKE_INTERVAL = 0.1  # seconds
-_MAX_WAKES_PER_SECOND = 500  # of all threads together
-
-_BLOCK_WAIT = 2.0  # seconds after which `close` returns although a block still runs
-
-_blocked: set[threading.Lock] = set()  # the locks for which threads wait
+# Seconds.
+_BLOCK_WAIT = 2.0  # after which `close` returns although a block still runs
+_LOG_WAIT = 0.2
+_DRAIN_INTERVAL = 0.02
 
 
-def wait_for_release(lock: threading.Lock, deadline: Deadline) -> None:
-    """Block until the lock is released or the deadline passes. The thread wakes now and then to get interrupts."""
-    try:
-        _blocked.add(lock)
-        while (left := deadline.left()) > 0:
-            interval = max(_SHORTEST_WAKE_INTERVAL, len(_blocked) / _MAX_WAKES_PER_SECOND)
-            if lock.acquire(timeout=min(left, interval)):
-                return
-    finally:
-        _blocked.discard(lock)
+class OpenBlock(Protocol):
+    """A hold whose `with` block has begun."""
+
+    _runner: Runner
+    _grant: Grant
+    _guard: Any
+    _entered: bool
+
+
+open_blocks: ContextVar[tuple[OpenBlock, ...]] = ContextVar("coordd.open_blocks", default=())
+"""The blocks in which the present code runs or was started, the outermost first. Some may have ended."""
+
+
+def open_block(block: OpenBlock) -> Callable[[], None]:
+    """Enter a block and its span into the caller's context. Return the function that takes them out."""
+    token = open_blocks.set((*(outer for outer in open_blocks.get() if outer._entered), block))
+    restore_span = block._grant.span and spans.make_current(block._grant.span)
+
+    def close() -> None:
+        others = tuple(other for other in open_blocks.get() if other._entered)  # blocks can end in any order
+        with contextlib.suppress(ValueError, RuntimeError):  # it ends in another context, or a second time
+            open_blocks.reset(token)
+            open_blocks.set(others)
+            if restore_span:
+                restore_span()
+
+    return close
 
 
 def call_in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
@@ -50,176 +67,184 @@ def call_in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]
 
 
 class Runner:
-    """Runs work in the client's thread, which it starts on first use and again after a fork."""
+    """Has the link of a client, which it makes on first use and again after a fork.
+
+    If a caller is interrupted or cancelled, its work is undone. Work that must run `to_the_end`, because it ends a
+    hold, goes on in the client's thread instead, and may also begin after the client was closed.
+    """
 
     def __init__(self, settings: Settings) -> None:
         """Start nothing yet."""
         self._settings = settings
-        self._threads: dict[int, _Thread] = {}  # by process id; a child must not let its parent's be finalized
+        self._links: dict[int, Link] = {}  # by process id; a child must not let its parent's be finalized
         self._closed = False
 
-    def run(self, work: Work[T], *, to_the_end: bool = False) -> T:
-        """Block until the work is done. If this thread is interrupted, undo it, unless it must run to the end."""
-        done = threading.Lock()
-        done.acquire()
-        job = _Job(self._thread(to_the_end), work, done.release, to_the_end)
-        try:
-            job.start()
-            wait_for_release(done, Deadline(None))
+    def link(self, *, even_if_closed: bool = False) -> Link:
+        """Return the link of this process, or raise ClientClosed."""
+        link = self._links.get(os.getpid())
+        if link is None and not self._closed:
+            new = Link(self._settings)
+            new.keeper.advance(Job(self._end_after_close(new)))
+            link = self._links.setdefault(os.getpid(), new)
+            if link is new and not self._closed:
+                exits.register(self._close_at_exit)
+            else:
+                new.sessions.close(False)
+        if link is None or link.sessions.closed.is_set and not even_if_closed:
+            raise ClientClosed(CLOSED)
+        return link
+
+    def held(self) -> list[Grant]:
+        """Return the grants of this client in whose blocks the caller runs."""
+        return [block._grant for block in open_blocks.get() if block._runner is self and not block._grant.ended]
+
+    def run(self, work: Work[T], subject: Subject | None = None, *stops: Flag, to_the_end: bool = False) -> T:
+        """Do the work in this thread. A stop ends it with ClientClosed. Spans are recorded if there is a subject."""
+        if any(stop.is_set for stop in stops):
+            raise ClientClosed(CLOSED)
+        with self._job(work, subject, stops, to_the_end) as (link, job):
+            try:
+                return job.run()
+            except BaseException:
+                _leave(link, job, to_the_end)
+                raise
+
+    async def run_async(self, work: Work[T], subject: Subject | None = None, *, to_the_end: bool = False) -> T:
+        """Do the work for this task.
+
+        The task makes the first exchange itself, which is all that most calls need. The client's thread does the
+        rest, so that a blocked event loop neither keeps others waiting nor looks like an outage.
+        """
+        cancelled = Flag()
+        with self._job(work, subject, (cancelled,), to_the_end) as (link, job):
+            try:
+                if (wait := job.step()) and wait.socket and wait.event == native.READ:
+                    await _wait_in_loop(wait)
+                    job.step()
+            except BaseException:
+                _leave(link, job, to_the_end)
+                raise
+            if not job.done.is_set:
+                try:
+                    link.keeper.advance(job)
+                    await await_flag(job.done)
+                finally:
+                    cancelled.set()
             return job.result()
-        except BaseException:
-            if not to_the_end:
-                job.abandon()
-            raise
 
-    async def run_async(self, work: Work[T], *, to_the_end: bool = False) -> T:
-        """Wait until the work is done. If this task is cancelled, undo it, unless it must run to the end."""
-        loop, done = asyncio.get_running_loop(), asyncio.Event()
-        job = _Job(self._thread(to_the_end), work, lambda: call_in_loop(loop, done.set), to_the_end)
-        try:
-            job.start()
-            await done.wait()
-            return job.result()
-        except BaseException:
-            if not to_the_end:
-                job.abandon()
-            raise
+    def abandon(self, grant: Grant) -> None:
+        """End a hold unless it has ended, without waiting for the cluster."""
+        if grant.end() and (link := self._links.get(os.getpid())):
+            link.sessions.drop(grant.session)
 
-    def close(self, caller: object, *, blocks_can_run: bool = True) -> None:
-        """Close the sessions, and wait briefly for the blocks of threads or tasks other than the caller.
+    def close(self, caller: object, grace: float | None = None, *, blocks_can_run: bool = True) -> Flag:
+        """Begin to close the client. The flag is set when the caller, a thread or a task, has waited long enough.
 
-        The client's thread ends when all blocks or their leases have.
+        With a grace period in seconds, the client first takes no new work, and waits until nothing is held.
         """
         self._closed = True
-        if os.getpid() in self._threads:
-            thread = self._threads[os.getpid()]
-            with contextlib.suppress(ClientClosed):  # the thread is ending
-                if self.run(lambda _: thread.close(caller, blocks_can_run), to_the_end=True):
-                    return
-            if thread.is_alive():
-                thread.join()
-        atexit.unregister(self._close_at_exit)
+        link = self._links.get(os.getpid())
+        if link is None:
+            done = Flag()
+            done.set()
+            return done
+        if grace is None:
+            link.sessions.close(blocks_can_run)
+        else:
+            link.sessions.stopping.set()
+        closing = Job(_close(link, caller, Deadline(grace or 0)))
+        link.keeper.advance(closing)
+        return closing.done
 
-    def _close_at_exit(self) -> None:
-        # Daemon threads still run. Without any, a block that is open now will never continue.
-        me = threading.current_thread()
-        others = [thread for thread in threading.enumerate() if thread is not me and not isinstance(thread, _Thread)]
-        self.close(me, blocks_can_run=bool(others))
-
-    def _thread(self, to_the_end: bool) -> _Thread:
-        thread = self._threads.get(os.getpid())
-        if self._closed and not (thread and to_the_end):  # a block still ends its hold
-            raise ClientClosed(CLOSED)
-        if thread is None:
-            new = _Thread(self._settings)
-            thread = self._threads.setdefault(os.getpid(), new)
-            if thread is new:
-                new.start()
-                atexit.register(self._close_at_exit)
-            else:
-                new.loop.close()
-        return thread
-
-
-class _Thread(threading.Thread):
-    """A thread with an event loop that serves one client."""
-
-    def __init__(self, settings: Settings) -> None:
-        super().__init__(name="coordd", daemon=True)
-        # A child process would share an epoll or a kqueue with its parent, and could remove sockets from it.
-        self.loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.DefaultSelector)())
-        self.calls = Calls(settings)
-        self.cancellable: set[asyncio.Task[Any]] = set()  # the jobs that need not run to the end
-        self._ttl = settings.ttl
-        self._accepting = True
-        self._mutex = threading.Lock()  # for _accepting, so that no job arrives after the last round of the loop
-        self._closing = self.loop.create_future()
-
-    def run(self) -> None:
+    @contextlib.contextmanager
+    def _job(
+        self, work: Work[T], subject: Subject | None, stops: tuple[Flag, ...], to_the_end: bool
+    ) -> Iterator[tuple[Link, Job[T]]]:
+        link = self.link(even_if_closed=to_the_end)
+        calls = Calls(link, self.held(), _call_site() if self._settings.detect_deadlocks else "")
+        if recorded := subject and spans.begin(subject):
+            calls.traceparent = recorded.traceparent
+        job = Job(work(calls), link.keeper.ended) if to_the_end else Job(work(calls), link.sessions.closed, *stops)
         try:
-            self.loop.run_until_complete(self._serve())
-        finally:
-            self.loop.close()
+            yield link, job
+            if recorded:
+                recorded.end(job.result())
+        except BaseException as error:
+            job.done.listen(calls.undo)
+            if recorded:
+                recorded.end(error)
+            if isinstance(error, Stopped):
+                raise ClientClosed(CLOSED) from None
+            raise
 
-    def submit(self, begin: Callable[[], None]) -> None:
-        with self._mutex:
-            if not self._accepting:
-                raise ClientClosed(CLOSED)
-            self.loop.call_soon_threadsafe(begin)
+    async def _end_after_close(self, link: Link) -> None:
+        """End the client's thread when all blocks or their leases have ended."""
+        await link.sessions.closed.wait()
+        await link.sessions.await_blocks(self._settings.ttl)
+        await link.sessions.await_endings(RELEASE_WAIT)
+        await link.log.flush(_LOG_WAIT)
+        link.nodes.close()
+        link.keeper.stop()
+        if self._closed:
+            exits.unregister(self._close_at_exit)
 
-    async def close(self, caller: object, blocks_can_run: bool) -> bool:
-        """Begin the end of the thread. Report whether it stays for blocks that still run."""
-        sessions = self.calls.sessions
-        sessions.close(blocks_can_run)
-        if not self._closing.done():
-            self._closing.set_result(None)
-        await sessions.await_blocks(_BLOCK_WAIT, caller)
+    def _close_at_exit(self, others_run: bool) -> None:
+        # Without other threads, a block that is open now will never continue.
+        Job(self.close(threading.current_thread(), blocks_can_run=others_run).wait()).run()
+
+
+async def _close(link: Link, caller: object, grace: Deadline) -> None:
+    sessions = link.sessions
+    while sessions.has_holds(caller) and grace.left() > 0:
+        await sleep(_DRAIN_INTERVAL)
+    sessions.close(True)
+    await sessions.await_blocks(_BLOCK_WAIT, caller)
+    if sessions.has_blocks():
         await sessions.await_endings(RELEASE_WAIT)
-        return sessions.has_blocks()
-
-    async def _serve(self) -> None:
-        sessions = self.calls.sessions
-        await self._closing
-        await sessions.await_endings(RELEASE_WAIT)
-        if sessions.has_blocks():
-            for task in self.cancellable:  # a block may wait for one of them
-                task.cancel()
-            await sessions.await_blocks(self._ttl)
-            await sessions.await_endings(RELEASE_WAIT)
-        with self._mutex:
-            self._accepting = False
-        await asyncio.sleep(0)  # the last jobs begin
-        while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-        self.calls.nodes.close()
-        await asyncio.sleep(0)  # the connections close in the next round of the loop
+    else:
+        await link.keeper.ended.wait()
 
 
-class _Job(Generic[T]):
-    """One piece of work. It either hands its grants to the program, or abandons them."""
+def _leave(link: Link, job: Job[Any], to_the_end: bool) -> None:
+    if to_the_end:
+        link.keeper.advance(job)
+    else:
+        job.close()
 
-    def __init__(self, thread: _Thread, work: Work[T], on_done: Callable[[], object], to_the_end: bool) -> None:
-        self._thread = thread
-        self._work = work
-        self._on_done = on_done
-        self._to_the_end = to_the_end
-        self._grants: list[Grant] = []
-        self._task: asyncio.Task[T] | None = None
 
-    def start(self) -> None:
-        self._thread.submit(self._begin)
+async def await_flag(flag: Flag, seconds: float = math.inf) -> None:
+    """Wait in the running event loop until a flag is set, but at most that long."""
+    job = Job(flag.wait(seconds))
+    while wait := job.step():
+        await _wait_in_loop(wait)
 
-    def result(self) -> T:
-        if self._task is None or self._task.cancelled():
-            raise ClientClosed(CLOSED)
-        return self._task.result()
 
-    def abandon(self) -> None:
-        def undo() -> None:
-            if self._task:
-                self._task.cancel()
-                self._task.add_done_callback(lambda _: self._abandon_grants())
+async def _wait_in_loop(wait: Wait) -> None:
+    loop, over = asyncio.get_running_loop(), asyncio.Event()
 
-        call_in_loop(self._thread.loop, undo)
+    def wake() -> None:
+        call_in_loop(loop, over.set)
 
-    def _begin(self) -> None:
-        self._task = asyncio.ensure_future(self._run())
-        self._task.add_done_callback(self._end)
-        if not self._to_the_end:
-            self._thread.cancellable.add(self._task)
+    if wait.socket:
+        try:
+            loop.add_reader(wait.socket.fileno, over.set)
+        except NotImplementedError:  # the default loop on Windows
+            return
+    timer = loop.call_later(wait.seconds(), over.set) if wait.until < math.inf else None
+    try:
+        wait.listen(wake)
+        await over.wait()
+    finally:
+        wait.forget(wake)
+        if timer:
+            timer.cancel()
+        if wait.socket:
+            loop.remove_reader(wait.socket.fileno)
 
-    async def _run(self) -> T:
-        job_grants.set(self._grants)
-        return await self._work(self._thread.calls)
 
-    def _end(self, task: asyncio.Task[T]) -> None:
-        self._thread.cancellable.discard(task)
-        if task.cancelled() or task.exception():
-            self._abandon_grants()
-        self._on_done()
-
-    def _abandon_grants(self) -> None:
-        for grant in self._grants:
-            self._thread.calls.abandon(grant)
+def _call_site() -> str:
+    """Return file:line of the program's call."""
+    frame = sys._getframe(1)
+    while frame.f_back and str(frame.f_globals.get("__name__")).partition(".")[0] in ("coordd", "contextlib"):
+        frame = frame.f_back
+    return valid_text(f"{os.path.basename(frame.f_code.co_filename)}:{frame.f_lineno}")

@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar, Union
 
+from . import native
+
 T = TypeVar("T")
 File = Union[str, "os.PathLike[str]", None]
 
@@ -48,6 +50,7 @@ class Settings:
     cluster: str
     tls: Callable[[], ssl.SSLContext] | None
     token: Callable[[], str] | None
+    detect_deadlocks: bool
 
 
 def parse_endpoints(endpoints: str | Sequence[str]) -> list[Endpoint]:
@@ -133,12 +136,10 @@ class _Reloading(Generic[T]):
             raise ValueError(f"read {', '.join(map(str, files))}: {error}") from error
 
     def get(self) -> T:
-        try:
+        with native.suppress(OSError, ValueError):  # for example, the certificate is replaced, but its key is not yet
             versions = self._stat()
             if versions != self._versions:
                 self._value, self._versions = self._load(), versions
-        except (OSError, ValueError):
-            pass  # for example, the certificate is replaced already, but its key is not
         return self._value
 
     def _stat(self) -> list[tuple[int, int, int]]:

@@ -1,13 +1,15 @@
-"""Deadlines, and ways to wait in the client's event loop."""
+"""Deadlines, and the ways in which the client's coroutines wait."""
 
 from __future__ import annotations
 
-import asyncio
+import contextlib
 import math
 import time
-from collections import deque
-from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+import types
+from collections.abc import Callable, Coroutine, Generator, Iterator
+from typing import Any, Generic, Protocol, TypeVar
+
+from . import native
 
 T = TypeVar("T")
 
@@ -39,75 +41,188 @@ class Instant:
         return max(time.monotonic() - self.monotonic, time.time() - self._wall)
 
 
+class Flag:
+    """An event that stays set. Any thread and any signal handler may use it."""
+
+    def __init__(self) -> None:
+        """Begin unset."""
+        self.is_set = False
+        self._listeners: dict[Callable[[], object], None] = {}
+
+    def set(self) -> None:
+        """Set the flag, and call its listeners."""
+        self.is_set = True
+        for listener in self._listeners.copy():
+            listener()
+
+    def listen(self, listener: Callable[[], object]) -> None:
+        """Call the listener at least once when the flag is set, in any thread. It must neither block nor raise."""
+        self._listeners[listener] = None
+        if self.is_set:
+            listener()
+
+    def forget(self, listener: Callable[[], object]) -> None:
+        """Undo `listen`."""
+        self._listeners.pop(listener, None)
+
+    async def wait(self, seconds: float = math.inf) -> bool:
+        """Wait at most that long, and report whether the flag is set."""
+        until = time.monotonic() + seconds
+        while not self.is_set and time.monotonic() < until:
+            await Wait(until=until, flags=(self,))
+        return self.is_set
+
+
+class Socket(Protocol):
+    """A connection for which a coroutine can wait."""
+
+    fileno: int
+
+    def abort(self) -> None:
+        """Wake the thread that waits for the connection, which is of no use afterwards."""
+
+
+class Wait:
+    """Suspends a coroutine until the socket is ready, the monotonic time has come or a flag is set, or less long."""
+
+    def __init__(
+        self, socket: Socket | None = None, event: int = native.READ, until: float = math.inf,
+        flags: tuple[Flag, ...] = (),
+    ) -> None:
+        """Describe the wait."""
+        self.socket = socket
+        self.event = event
+        self.until = until
+        self.flags = flags
+
+    def __await__(self) -> Generator[Wait, None, None]:
+        """Hand the wait to whoever runs the coroutine."""
+        yield self
+
+    def seconds(self) -> float:
+        """Return how long to sleep."""
+        return min(max(self.until - time.monotonic(), 0), native.LONGEST_SLEEP)
+
+    def listen(self, wake: Callable[[], object]) -> None:
+        """Listen to all flags."""
+        for flag in self.flags:
+            flag.listen(wake)
+
+    def forget(self, wake: Callable[[], object]) -> None:
+        """Undo `listen`."""
+        for flag in self.flags:
+            flag.forget(wake)
+
+
 class Stopped(Exception):
-    """`within` has cancelled its work."""
+    """The work was cancelled."""
 
 
-async def within(
-    work: Coroutine[Any, Any, T],
-    seconds: float,
-    stop: asyncio.Future[None] | None = None,
-    discard: Callable[[T], object] | None = None,
-) -> T:
-    """Return the result of work, or raise Stopped after that many seconds or when stop is done.
+@types.coroutine
+def within(work: Coroutine[Any, Any, T], seconds: float, *stops: Flag) -> Generator[Wait, None, T]:
+    """Return the result of work. Close it and raise Stopped if it waits after that many seconds, or after a stop.
 
-    If the result crosses a cancellation, it goes to discard. asyncio.wait_for would not do: before Python 3.12 it
-    can swallow the cancellation.
+    The work first sees what has arrived in time, and its own flags, so that it can tell an unknown outcome.
     """
-    def clean_up(ended: asyncio.Future[T]) -> None:
-        if not ended.cancelled() and not ended.exception() and discard:  # asyncio logs errors that nobody asked for
-            discard(ended.result())
-
-    task = asyncio.ensure_future(work)
+    until = time.monotonic() + seconds
     try:
-        awaited: list[asyncio.Future[Any]] = [task] if stop is None else [task, stop]
-        await asyncio.wait(awaited, timeout=_finite(seconds), return_when=asyncio.FIRST_COMPLETED)
-        if not task.done():
-            raise Stopped
-    except BaseException:
-        task.cancel()
-        task.add_done_callback(clean_up)
-        raise
-    return task.result()
+        while True:
+            wait: Wait = work.send(None)
+            if time.monotonic() >= until:
+                raise Stopped
+            own = wait.flags
+            wait.until, wait.flags = min(wait.until, until), own + stops
+            yield wait
+            for stop in stops:
+                if stop.is_set and not any(flag.is_set for flag in own):
+                    raise Stopped
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    finally:
+        work.close()
 
 
-def _finite(seconds: float) -> float | None:
-    return None if seconds == math.inf else max(seconds, 0)
+async def sleep(seconds: float) -> None:
+    """Wait that long."""
+    await Flag().wait(seconds)
+
+
+class Job(Generic[T]):
+    """A coroutine with its result. One thread at a time advances it."""
+
+    _value: T
+
+    def __init__(self, work: Coroutine[Any, Any, T], *stops: Flag) -> None:
+        """Begin nothing yet. A stop ends the job with Stopped."""
+        self.done = Flag()
+        self._work = work
+        self._steps = within(work, math.inf, *stops)
+        self._error: Exception | None = Stopped()
+
+    def step(self) -> Wait | None:
+        """Run the job up to its next wait. Return None at its end."""
+        try:
+            return self._steps.send(None)
+        except StopIteration as end:
+            self._value, self._error = end.value, None
+        except Exception as error:
+            self._error = error
+        self.done.set()
+        return None
+
+    def run(self) -> T:
+        """Run the job to its end in this thread, which sleeps without waking while the job waits."""
+        while wait := self.step():
+            doze, wake = (None, wait.socket.abort) if wait.socket else native.sleeper()
+            try:
+                wait.listen(wake)
+                if wait.socket:
+                    native.await_socket(wait.socket.fileno, wait.event, wait.seconds())
+                elif doze:
+                    doze(wait.seconds())
+            finally:
+                wait.forget(wake)
+        return self.result()
+
+    def close(self) -> None:
+        """End the job where it waits."""
+        self._work.close()
+        self.done.set()
+
+    def result(self) -> T:
+        """Return the result of a job that is done, or raise its error."""
+        if self._error:
+            raise self._error
+        return self._value
 
 
 class Turns:
-    """Lets a number of tasks proceed at a time, in the order of their arrival."""
+    """Lets a number of coroutines proceed at a time, in the order of their arrival."""
 
     def __init__(self, places: int) -> None:
         """Begin with all places free."""
-        self._free = places
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._places = places
+        self._tickets: list[Flag] = []
 
-    async def enter(self, seconds: float) -> bool:
-        """Wait for a place, and return False if there is none in time. After True, call leave."""
-        if self._free:
-            self._free -= 1
-            return True
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append(turn)
+    @contextlib.contextmanager
+    def ticket(self) -> Iterator[Flag]:
+        """Stand in line for the length of the block. The flag is set when it is the caller's turn."""
+        ticket = Flag()
         try:
-            await asyncio.wait([turn], timeout=_finite(seconds))
-        except asyncio.CancelledError:
-            if turn.done():
-                self.leave()
-            raise
+            self._tickets.append(ticket)
+            if ticket in self._tickets[:self._places]:
+                ticket.is_set = True
+            yield ticket
         finally:
-            if not turn.done():
-                self._waiting.remove(turn)
-        return turn.done()
+            try:
+                self._leave(ticket)
+            except BaseException:  # of a signal handler; the line must not stand still for ever
+                self._leave(ticket)
+                raise
 
-    def leave(self) -> None:
-        """Pass the place on."""
-        if self._waiting:
-            self._waiting.popleft().set_result(None)
-        else:
-            self._free += 1
-
-    def has_free_place(self) -> bool:
-        """Report whether a task could enter at once."""
-        return self._free > 0
+    def _leave(self, ticket: Flag) -> None:
+        if ticket in self._tickets:
+            self._tickets.remove(ticket)
+        for first in self._tickets[:self._places]:
+            first.set()

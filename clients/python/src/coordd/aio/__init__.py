@@ -1,14 +1,20 @@
 """The classes for asyncio, with its names and meanings. `AsyncClient` makes them.
 
 Every method that asks the cluster is a coroutine, also where that of asyncio is not, such as `release` and `locked`.
+Actions, predicates and the functions of workers, leaders and onces may be coroutine functions. To interrupt a task
+means to cancel it.
 """
 
+from ._style import BrokenBarrierError
 from .client import AsyncClient
+from .elections import Election
 from .hold import Delivery, Hold, Leadership
 from .locks import Condition, Lock, Semaphore
-from .objects import Barrier, BrokenBarrierError, Election, Event, Limiter, Queue
+from .objects import Barrier, Event, Limiter
+from .queues import Queue
+from .values import Map, Once
 
 __all__ = [
     "AsyncClient", "Barrier", "BrokenBarrierError", "Condition", "Delivery", "Election", "Event", "Hold", "Leadership",
-    "Limiter", "Lock", "Queue", "Semaphore",
+    "Limiter", "Lock", "Map", "Once", "Queue", "Semaphore",
 ]

@@ -1,23 +1,27 @@
-"""The client for asyncio."""
+"""The client for tasks."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
-from .._core.shared import BaseClient, lock_target, semaphore_target
+from .._core import arguments
+from .._core.base import BaseClient
+from . import _style
+from .elections import Election
 from .hold import Hold
 from .locks import Condition, Lock, Semaphore
-from .objects import Barrier, Election, Event, Limiter, Queue
+from .objects import Barrier, Event, Limiter
+from .queues import Queue
+from .values import Map, Once
 
 
 class AsyncClient(BaseClient[Hold]):
-    """A client of one cluster. Make one for the whole program; any task in any event loop may use it.
+    """A client of one cluster. Make one for the whole program; any task may use it, and so may a forked child.
 
-    A thread of its own renews the leases, so a blocked event loop does not lose them.
+    A thread of its own renews the leases, so a program that blocks does not lose them.
 
     Its methods make objects without asking the cluster. A name has 1 to 256 bytes and means the same object in all
-    processes and languages. With `interrupt=False`, the loss of a hold does not cancel its task.
+    processes and languages. The argument `interrupt` overrides that of the client for one object.
     """
 
     async def __aenter__(self) -> AsyncClient:
@@ -34,28 +38,50 @@ class AsyncClient(BaseClient[Hold]):
         Others get a hold at once or, if an `async with` block runs under it, when the block or the lease has ended.
         The call waits up to 2 s for the blocks of other tasks.
         """
-        await asyncio.to_thread(self._runner.close, asyncio.current_task())
+        await _style.wait(self._runner.close(_style.current()))
+
+    async def shutdown(self, timeout: float = 20) -> None:
+        """Take no new work, wait up to `timeout` seconds until nothing is held, and close the client.
+
+        Workers and candidates stop. Calls that acquire or receive raise ClientClosed, except inside the block of
+        a hold. Unfinished elements lose no attempt.
+        """
+        await _style.wait(self._runner.close(_style.current(), arguments.check_seconds("timeout", timeout)))
 
     def lock(
-        self, name: str, *, shared: bool = False, timeout: float | None = None, note: str = "", interrupt: bool = True
+        self, name: str, *, shared: bool = False, timeout: float | None = None, note: str = "",
+        interrupt: bool | None = None, min_hold: float = 0, lock_delay: float = 0,
     ) -> Lock:
         """Return a lock. Holders of a `shared` lock exclude only those of an exclusive one.
 
         `async with` waits for `timeout` seconds, or for ever. Others see the `note` of a holder or a waiter.
+        Nobody else gets the lock within `min_hold` seconds of its grant, even after a release, or within `lock_delay`
+        seconds after the lease of its holder has run out.
         """
-        return Lock(self._runner, self._holdings, lock_target(name, shared, note), timeout, interrupt)
+        return self.lock_all([name], shared=shared, timeout=timeout, note=note, interrupt=interrupt, min_hold=min_hold,
+                             lock_delay=lock_delay)
+
+    def lock_all(
+        self, names: Iterable[str], *, shared: bool = False, timeout: float | None = None, note: str = "",
+        interrupt: bool | None = None, min_hold: float = 0, lock_delay: float = 0,
+    ) -> Lock:
+        """Return up to 1,024 locks as one, which takes all of them in one step and has one token. See `lock`."""
+        target = arguments.locks(names, shared, note, arguments.durations(min_hold=min_hold, lock_delay=lock_delay))
+        return Lock(self._runner, self._holdings, target, timeout, self._interrupts(interrupt))
 
     def semaphore(
-        self, name: str, value: int = 1, *, group: str = "", timeout: float | None = None, note: str = "",
-        interrupt: bool = True, idle_timeout: float | None = None,
+        self, name: str, value: int = 1, *, weight: int = 1, group: str = "", timeout: float | None = None,
+        note: str = "", interrupt: bool | None = None, idle_timeout: float | None = None,
     ) -> Semaphore:
         """Return a semaphore with `value` permits. The cluster keeps the first value, and refuses other ones.
 
-        Waiters of different groups, such as tenants, take turns. `timeout` and `note` are as for `lock`.
+        Each acquisition of this object takes `weight` permits in one step. Waiters of different groups, such as
+        tenants, take turns. `timeout` and `note` are as for `lock`.
         If its first use has an `idle_timeout`, the cluster deletes it when nobody has used it for so many seconds.
         """
-        target = semaphore_target(name, value, group, note, idle_timeout)
-        return Semaphore(self._runner, self._holdings, target, timeout, interrupt)
+        options = {"group": group, "note": note, **arguments.idle_timeout(idle_timeout)}
+        target = arguments.permits(name, value, weight, options)
+        return Semaphore(self._runner, self._holdings, target, timeout, self._interrupts(interrupt))
 
     def condition(self, name: str, lock: Lock | None = None) -> Condition:
         """Return a condition. Its default lock has the same name."""
@@ -70,18 +96,25 @@ class AsyncClient(BaseClient[Hold]):
     ) -> Barrier:
         """Return a barrier, whose name has at most 231 bytes. The last party to arrive runs its `action`.
 
-        The action may be a coroutine function. `timeout` is the default of `Barrier.wait`. The cluster keeps the first
-        number of parties, and refuses others.
+        `timeout` is the default of `Barrier.wait`. The cluster keeps the first number of parties, and refuses others.
         """
         return Barrier(self._runner, name, parties, action, timeout)
 
-    def queue(self, name: str, maxsize: int = 0, *, interrupt: bool = True) -> Queue:
+    def queue(self, name: str, maxsize: int = 0, *, interrupt: bool | None = None) -> Queue:
         """Return a queue for `maxsize` elements, by default 65,536. All its users must name the same size."""
-        return Queue(self._runner, name, maxsize, interrupt)
+        return Queue(self._runner, name, maxsize, self._interrupts(interrupt))
 
-    def election(self, name: str, *, interrupt: bool = True) -> Election:
-        """Return an election."""
-        return Election(self._runner, name, interrupt)
+    def election(self, name: str, *, interrupt: bool | None = None, lock_delay: float = 0) -> Election:
+        """Return an election. Nobody leads for `lock_delay` seconds after the lease of this leader has run out."""
+        return Election(self._runner, name, self._interrupts(interrupt), lock_delay)
+
+    def once(self, name: str, *, keep: float = 0, interrupt: bool | None = None) -> Once:
+        """Return a once. The cluster keeps its value for `keep` seconds or, with 0, until it is deleted."""
+        return Once(self._runner, name, keep, self._interrupts(interrupt))
+
+    def map(self, name: str, *, idle_timeout: float | None = None) -> Map:
+        """Return a map. `idle_timeout` is as for `semaphore`."""
+        return Map(self._runner, name, idle_timeout)
 
     def limiter(self, name: str, rate: float, burst: int = 1) -> Limiter:
         """Return a limiter that gains `rate` tokens a second, up to `burst`. All its users must name the same ones."""

@@ -1,76 +1,124 @@
-"""What a task holds: a lock, a permit, a leadership or an element of a queue."""
+"""What a task holds: a lock, a permit, a leadership, an element of a queue or the run of a once."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable
+from functools import cached_property
 from types import TracebackType
 from typing import Any, TypeVar
 
-from .._core import operations, shared
-from .._core.grant import Grant
-from .._core.runner import Runner, call_in_loop
+from .._core import arguments, operations, spans
+from .._core.grant import FirstTime, Grant
+from .._core.holdings import Holdings
+from .._core.loops import Worker
+from .._core.messages import parse_value
+from .._core.runner import Runner, open_block
+from .._core.waiting import Deadline
 from ..errors import ClientClosed, Error, HoldLost, Refused
-from ._cancel import Guard
+from . import _style
+from ._interrupt import Guard
+from ._style import run
 
 _Self = TypeVar("_Self", bound="Hold")
 
 
-class Hold(shared.BaseHold):
-    """One acquisition. As an asynchronous context manager it is released at the end of the block.
+class Hold:
+    """One acquisition. As a context manager it is released at the end of the block.
 
-    If the hold is lost inside the block, the task is cancelled, and the block raises HoldLost.
+    If the hold is lost inside the block, the task is interrupted, and the block raises HoldLost.
     """
 
     def __init__(
-        self, runner: Runner, grant: Grant, interrupt: bool, holdings: shared.Holdings[Hold] | None = None
+        self, runner: Runner, grant: Grant, interrupt: bool, holdings: Holdings[Hold] | None = None,
+        function: object = None,
     ) -> None:
-        """Wrap a grant. Programs get holds from the objects of a client."""
-        super().__init__(runner, grant, interrupt)
+        """Wrap a grant, for a function of the program if the client runs the block. Programs make no holds."""
+        self._runner = runner
+        self._grant = grant
+        self._interrupt = interrupt
         self._holdings = holdings
-        self._task: asyncio.Task[Any] | None = None  # that runs the `async with` block
+        self._function = function
+        self._entered = False  # an `async with` block ends the hold
+        self._task: object = None  # that runs this block
+        self._close_block: Callable[[], None] | None = None
         self._guard: Guard | None = None
-        self._callbacks: list[Callable[[], None]] = []
+        self._callbacks: list[Callable[[], object]] = []
+
+    def __repr__(self) -> str:
+        """Name the object, the state and the token."""
+        state = "lost" if self.lost else "ended" if self._grant.ended else "held"
+        return f"<{type(self).__name__} of {self._grant.what}: {state}, token {self.token}>"
 
     async def __aenter__(self: _Self) -> _Self:
         """Begin the work under the hold. Raises HoldLost if it is too late."""
-        self._grant.begin_work(asyncio.current_task())
+        self._task = _style.current()
+        self._grant.begin_work(self._task)
         if self.lost or self._grant.ended:
             await self._release()
             raise self._grant.error()
-        self._entered, self._task = True, asyncio.current_task()
-        self._arm()
+        self._entered, self._close_block = True, open_block(self)
+        if self._interrupt:
+            self._guard = self._guard or Guard(self._function)
+            self._guard.arm(self._grant)
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
         """End the hold. Raises HoldLost if it was lost, unless the block has raised something else."""
-        cancelled_by_loss = self._guard.leave() if self._guard else False
-        self._entered = False
         try:
+            self._entered = False
+            interrupted = self._guard.leave(error) if self._guard else False
+            if self._close_block:
+                self._close_block()
             await self._finish(error)
         finally:
             await self._release()
-        if self.lost and (error is None or cancelled_by_loss and isinstance(error, asyncio.CancelledError)):
+        if interrupted or error is None and self.lost:
             raise self._grant.error() from error
+
+    @property
+    def token(self) -> int:
+        """The fencing token, which is greater than that of all earlier holders. Shared locks and permits have 0."""
+        return self._grant.token
+
+    @property
+    def slots(self) -> list[int]:
+        """The numbers of the permits, from 0, which no other holder has. Empty for other holds."""
+        return [int(slot) for slot in self._grant.answer.get("slots", [])]
+
+    @property
+    def slot(self) -> int | None:
+        """The first of `slots`, or None."""
+        return next(iter(self.slots), None)
+
+    @property
+    def lost(self) -> bool:
+        """Whether the hold was lost before its release. This reads the clocks, and does not ask the cluster."""
+        return bool(self._grant.loss())
 
     def check(self) -> None:
         """Raise HoldLost if the hold is lost or released. Call it just before an action that must not happen late."""
         if self.lost and self._guard and self._guard.guards_caller():
-            self._guard.disarm()  # the error ends the work, and a cancellation would hit its clean-up
+            self._guard.disarm()  # the error ends the work, and an interrupt would hit its clean-up
+        self._grant.check()
+
+    async def sleep(self, seconds: float) -> None:
+        """Sleep that long, but raise HoldLost as soon as the hold is lost."""
+        await _style.wait(self._grant.lost, Deadline(seconds).left())
         self._grant.check()
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Call a function in the running event loop if the hold is lost, for example to cancel other tasks."""
-        loop = asyncio.get_running_loop()
+        """Call a function beside the task if the hold is lost, for example to cancel a query or to kill a process."""
+        start, first_time = _style.starter(callback), FirstTime()
 
-        def start() -> None:
-            call_in_loop(loop, callback)
+        def start_once() -> None:
+            if first_time():
+                start()
 
-        self._callbacks.append(start)
-        self._grant.listen(start)
+        self._callbacks.append(start_once)
+        self._grant.lost.listen(start_once)
 
     async def release(self) -> None:
         """Release the hold, from any task. Raises HoldLost if it was lost before. It can be repeated.
@@ -84,28 +132,29 @@ class Hold(shared.BaseHold):
     async def _finish(self, error: BaseException | None) -> None:
         """Do what the end of an `async with` block needs before the release."""
 
-    def _arm(self) -> None:
-        if self._entered and self._interrupt and self._task:
-            self._guard = Guard(self._grant, self._task)
-
     def _replace(self, grant: Grant) -> None:
         """Continue with the grant that a condition got for the lock."""
-        self._grant = grant
+        grant.span, self._grant = self._grant.span, grant
+        for callback in self._callbacks:
+            grant.lost.listen(callback)
         if self._entered:
             grant.begin_work(self._task)
-        for callback in self._callbacks:
-            grant.listen(callback)
-        self._arm()
+            if self._guard:
+                self._guard.arm(grant)
 
-    async def _release(self) -> None:
+    async def _release(self, requeue: bool = False) -> None:
         grant = self._grant
         if self._guard:
             self._guard.disarm()
         if self._holdings and not self._entered:
             self._holdings.remove(self)
-        if grant.end():
-            with contextlib.suppress(ClientClosed):  # the session is closed, or its lease ends
-                await self._runner.run_async(lambda calls: calls.release(grant), to_the_end=True)
+        try:
+            if not grant.ended:
+                await run(self._runner, lambda calls: calls.release(grant, requeue), to_the_end=True)
+        except ClientClosed:
+            pass  # the session is closed, or its lease ends
+        finally:
+            spans.end(grant.span, grant.loss())
 
 
 class Leadership(Hold):
@@ -113,22 +162,36 @@ class Leadership(Hold):
 
     async def proclaim(self, value: str) -> None:
         """Change the value that others see, with at most 4 KiB. Raises HoldLost or OutcomeUnknown."""
-        fields = {"leadership": self._grant.request_id, "value": shared.valid_text(value)}
-        await self._runner.run_async(lambda calls: calls.change_hold(self._grant, "elections:proclaim", fields))
+        fields = {"leadership": self._grant.request_id, "value": arguments.valid_text(value)}
+        await run(self._runner, lambda calls: calls.change_hold(self._grant, "elections:proclaim", fields))
 
     async def resign(self) -> None:
         """Let the next candidate lead. This is `release`."""
         await self.release()
 
 
-class Delivery(Hold, shared.BaseDelivery):
+class Delivery(Hold):
     """An element of a queue. It goes to another receiver unless this one acknowledges it.
 
     An `async with` block acknowledges it at its end, or rejects it if the block raises an exception.
     """
 
+    _worker: Worker | None = None  # learns whether its jobs succeed
+
+    @cached_property
+    def value(self) -> Any:
+        """The element, decoded from JSON. Raises ValueError if its sender did not send JSON."""
+        return parse_value(self._grant.answer.get("element", ""))
+
+    @property
+    def attempt(self) -> int:
+        """How often the element was delivered, from 1."""
+        return int(self._grant.answer.get("attempt", 1))
+
     async def ack(self) -> None:
         """Remove the element for good. Raises HoldLost if another receiver gets it, or OutcomeUnknown."""
+        if self._worker:
+            self._worker.succeeded()
         await self._settle("acknowledge")
 
     async def nack(self, reason: str = "", *, permanent: bool = False) -> None:
@@ -136,65 +199,37 @@ class Delivery(Hold, shared.BaseDelivery):
 
         With `permanent` it moves to the dead-letter queue at once, or Refused is raised if there is none.
         """
-        await self._settle("nack", reason=shared.failure_reason(reason), permanent=permanent)
+        if self._worker and not permanent:
+            self._worker.failed(self.attempt)
+        await self._settle("nack", reason=arguments.failure_reason(reason), permanent=permanent)
 
     async def requeue(self) -> None:
         """Give the element back without counting the attempt, because the program stops. See `release`."""
-        self._grant.unused = True
+        await self._release(requeue=True)
         await self.release()
 
     async def _finish(self, error: BaseException | None) -> None:
+        if self._grant.cancelled or error and self._worker and self._worker.is_stopped():  # the stop may be the cause
+            await self._release(requeue=True)
         if self._grant.ended or self.lost:
             return
         if error is None:
             await self.ack()
         elif isinstance(error, Exception):
             with contextlib.suppress(Error):  # the release returns the element too
-                await self.nack(shared.failure_reason(error))
+                await self.nack(arguments.failure_reason(error))
 
     async def _settle(self, verb: str, **fields: object) -> None:
+        grant = self._grant
         if self._guard:
             self._guard.disarm()
+        if grant.cancelled:
+            await self.requeue()  # it raises HoldLost
         try:
-            await self._runner.run_async(
-                lambda calls: operations.settle(calls, self._grant, verb, **fields), to_the_end=True)
+            await run(self._runner, lambda calls: operations.settle(calls, grant, verb, **fields), to_the_end=True)
         except Refused:
-            self._arm()  # the element is still held
+            if self._entered and self._guard:
+                self._guard.arm(grant)  # the element is still held
             raise
         except ClientClosed:
-            raise HoldLost(f"{self._grant.what}: lost, because the client was closed") from None
-
-
-class PendingHold(Coroutine[Any, Any, _Self]):
-    """A coroutine that returns a hold. `async with` awaits it, and then enters the hold."""
-
-    def __init__(self, acquisition: Coroutine[Any, Any, _Self]) -> None:
-        """Wrap a coroutine."""
-        self._acquisition = acquisition
-
-    async def __aenter__(self) -> _Self:
-        """Wait for the hold, and begin the work under it."""
-        self._hold = await self._acquisition
-        return await self._hold.__aenter__()
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
-    ) -> None:
-        """End the hold."""
-        await self._hold.__aexit__(kind, error, at)
-
-    def __await__(self) -> Generator[Any, None, _Self]:
-        """Wait for the hold."""
-        return self._acquisition.__await__()
-
-    def send(self, value: Any) -> Any:
-        """Resume the coroutine."""
-        return self._acquisition.send(value)
-
-    def throw(self, *error: Any) -> Any:
-        """Raise an exception in the coroutine."""
-        return self._acquisition.throw(*error)
-
-    def close(self) -> None:
-        """Close the coroutine."""
-        self._acquisition.close()
+            raise HoldLost(f"{grant.what}: lost, because the client was closed") from None

@@ -1,23 +1,24 @@
-"""Locks, semaphores and conditions for asyncio."""
+"""Locks, semaphores and conditions for tasks."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import inspect
 import operator
 from collections.abc import Awaitable, Callable
 from types import TracebackType
-from typing import TypeVar, cast
+from typing import TypeVar
 
-from .._core import blocks, operations, shared
+from .._core import arguments, blocks, operations
 from .._core.blocks import Block
 from .._core.grant import Grant
+from .._core.holdings import Holdings, Origin
 from .._core.operations import Holdable
 from .._core.runner import Runner
 from .._core.waiting import Deadline
 from ..errors import Error
 from ..holder import Holder
+from . import _signatures, _style
+from ._style import run
 from .hold import Hold
 
 T = TypeVar("T")
@@ -29,7 +30,7 @@ class _Acquirable:
     _NOT_HELD: type[Exception] = RuntimeError
 
     def __init__(
-        self, runner: Runner, holdings: shared.Holdings[Hold], target: Holdable, timeout: float | None, interrupt: bool
+        self, runner: Runner, holdings: Holdings[Hold], target: Holdable, timeout: float | None, interrupt: bool
     ) -> None:
         self._runner = runner
         self._holdings = holdings
@@ -43,16 +44,20 @@ class _Acquirable:
     async def __aenter__(self) -> Hold:
         """Acquire, and return the hold. Raises NotAcquired after the timeout that the object was made with."""
         block = blocks.begin()
-        self._holdings.refuse_reentry(self._target, asyncio.current_task(), "task")
-        grant = await self._runner.run_async(lambda calls: self._target.require(calls, self._timeout))
-        return await self._keep(grant, block).__aenter__()
+        self._holdings.refuse_reentry(self._target, _style.current(), "task")
+        grant = await run(self._runner, lambda calls: self._target.require(calls, self._timeout), self._target.subject)
+        try:
+            return await self._keep(grant, block).__aenter__()
+        except BaseException:  # also of a signal handler; the block will not end the hold
+            self._runner.abandon(grant)
+            raise
 
     @blocks.ends_block
     async def __aexit__(
         self, block: Block, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
         """Release the block's hold. Raises HoldLost if it was lost, unless the block has raised something else."""
-        await self._claim(block).__aexit__(kind, error, at)
+        await self._end(block, kind, error, at)
 
     @property
     def name(self) -> str:
@@ -66,40 +71,48 @@ class _Acquirable:
 
     async def holders(self) -> list[Holder]:
         """Ask the cluster who holds the object. It names up to 100 holders."""
-        return await self._runner.run_async(self._target.holders)
+        return await run(self._runner, self._target.holders)
 
-    async def acquire(self, *, timeout: float | None = None) -> bool:
-        """Acquire, and report whether that succeeded within `timeout` seconds; 0 only tries, and None waits for ever.
+    async def locked(self) -> bool:
+        """Ask the cluster whether anybody holds the lock, or the semaphore has too few free permits."""
+        return await run(self._runner, self._target.is_taken)
 
-        `hold` then has the token. A loss does not cancel the task as it does in an `async with` block.
-        Raises ReentrantUse if this task would wait for its own lock, Unavailable, or Refused.
-        """
+    async def _acquire(self, timeout: float | None) -> bool:
         if timeout is None or timeout > 0:
-            self._holdings.refuse_reentry(self._target, asyncio.current_task(), "task")
+            self._holdings.refuse_reentry(self._target, _style.current(), "task")
         deadline = Deadline(timeout)
-        grant = await self._runner.run_async(lambda calls: self._target.acquire(calls, deadline))
+        grant = await run(self._runner, lambda calls: self._target.acquire(calls, deadline), self._target.subject)
         return bool(grant and self._keep(grant))
 
     def _keep(self, grant: Grant, block: Block | None = None) -> Hold:
         hold = Hold(self._runner, grant, self._interrupt, self._holdings)
-        self._holdings.add(hold, shared.Origin(self, asyncio.current_task(), block))
+        self._holdings.add(hold, Origin(self._target, self, _style.current(), block, _style.caller_runs()))
         return hold
 
     def _find(self, count: int) -> list[Hold]:
-        holds = self._holdings.find(self._target, self, asyncio.current_task())
+        holds = self._holdings.find(self._target, self, _style.current())
         if len(holds) < count:
             raise self._NOT_HELD(f"{self._target.what}: this client holds it {len(holds)} times, not {count}; "
                                  "a client can release only what it has acquired")
         return holds[:count]
 
-    def _claim(self, block: Block) -> Hold:
-        if hold := self._holdings.claim(self._target, self, asyncio.current_task(), block):
-            return hold
-        raise self._NOT_HELD(f"{self._target.what}: the block has no hold to release; "
-                             "after a `release` inside the block, acquire again before its end")
+    async def _end(
+        self, block: Block, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        hold = None
+        try:
+            if not (hold := self._holdings.claim(self._target, self, _style.current(), block)):
+                raise self._NOT_HELD(f"{self._target.what}: the block has no hold to release; "
+                                     "after a `release` inside the block, acquire again before its end")
+            await hold.__aexit__(kind, error, at)
+        except BaseException:  # that of a signal handler may have prevented the release
+            if hold := hold or self._holdings.claim(self._target, self, _style.current(), block):
+                self._runner.abandon(hold._grant)
+                self._holdings.remove(hold)
+            raise
 
 
-class Lock(_Acquirable):
+class Lock(_Acquirable, _signatures.Lock):
     """An `asyncio.Lock` for many processes. `AsyncClient.lock` makes one, and all locks with one name are the same."""
 
     async def release(self) -> None:
@@ -108,12 +121,8 @@ class Lock(_Acquirable):
         self._holdings.remove(hold)
         await hold.release()
 
-    async def locked(self) -> bool:
-        """Ask the cluster whether anybody holds the lock."""
-        return await self._runner.run_async(self._target.is_taken)
 
-
-class Semaphore(_Acquirable):
+class Semaphore(_Acquirable, _signatures.Semaphore):
     """An `asyncio.BoundedSemaphore` for many processes. `AsyncClient.semaphore` makes one.
 
     A permit belongs to the client that acquired it, and returns to the semaphore if its process dies.
@@ -121,26 +130,24 @@ class Semaphore(_Acquirable):
 
     _NOT_HELD = ValueError
 
-    async def locked(self) -> bool:
-        """Ask the cluster whether all permits are taken."""
-        return await self._runner.run_async(self._target.is_taken)
-
     async def release(self, n: int = 1) -> None:
-        """Release n permits, from any task. Raises ValueError if this client holds fewer, or HoldLost."""
+        """Undo n acquisitions, from any task. Raises ValueError if this client has fewer, or HoldLost."""
         async with contextlib.AsyncExitStack() as releases:
-            for hold in self._find(shared.check_count("n", n)):
+            for hold in self._find(arguments.check_count("n", n)):
                 self._holdings.remove(hold)
                 releases.push_async_callback(hold.release)
 
 
-class Condition:
+class Condition(_signatures.Lock):
     """An `asyncio.Condition` for many processes. `AsyncClient.condition` makes one."""
 
     def __init__(self, runner: Runner, name: str, lock: Lock) -> None:
         """Wrap a lock. Use `AsyncClient.condition` instead."""
         if not isinstance(lock, Lock) or lock._runner is not runner or lock._target.fields["shared"]:
             raise ValueError(f"condition {name}: its lock must be an exclusive lock of the same client")
-        self.name = shared.check_name(name)
+        if len(lock._target.names) > 1 or {"min_hold", "lock_delay"} & lock._target.fields.keys():
+            raise ValueError(f"condition {name}: its lock must have one name, and neither min_hold nor lock_delay")
+        self.name = arguments.check_name(name)
         self._runner = runner
         self._lock = lock
 
@@ -153,11 +160,7 @@ class Condition:
         self, block: Block, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
         """Release the lock."""
-        await self._lock._claim(block).__aexit__(kind, error, at)
-
-    async def acquire(self, *, timeout: float | None = None) -> bool:
-        """Acquire the lock; see `Lock.acquire`."""
-        return await self._lock.acquire(timeout=timeout)
+        await self._lock._end(block, kind, error, at)
 
     async def release(self) -> None:
         """Release the lock; see `Lock.release`."""
@@ -171,21 +174,21 @@ class Condition:
         """Release the lock, wait for a notification, and acquire the lock again. The hold then has a new token.
 
         Returns False if `timeout` seconds pass before the task is notified and has the lock. After a fault it may
-        return True without a notification, so wait in a loop or use `wait_for`. Raises RuntimeError if this client
-        does not hold the lock. After any other error the hold is lost, unless the lock could be acquired again.
+        return True without a notification, so wait in a loop or use `wait_for`. Raises RuntimeError without the
+        lock. After any other error the hold is lost, unless the lock could be acquired again.
         """
         deadline, hold, target = Deadline(timeout), self._own_hold(), self._lock._target
         held = hold._grant
         if hold._guard:
             hold._guard.disarm()
         try:
-            grant, notified = await self._runner.run_async(
-                lambda calls: operations.await_signal(calls, self.name, target, held, deadline))
+            grant, notified = await run(
+                self._runner, lambda calls: operations.await_signal(calls, self.name, target, held, deadline))
         except BaseException as error:
             held.mark_lost("a wait for its condition has failed")
-            if isinstance(error, asyncio.CancelledError):  # the caller expects to hold the lock afterwards
+            if not isinstance(error, (Error, GeneratorExit)):  # the caller expects to hold the lock afterwards
                 with contextlib.suppress(Error):
-                    grant = await self._runner.run_async(lambda calls: operations.lock_again(calls, target, held))
+                    grant = await run(self._runner, lambda calls: operations.lock_again(calls, target, held))
                     hold._replace(grant)
             raise
         hold._replace(grant)
@@ -193,17 +196,12 @@ class Condition:
         return notified
 
     async def wait_for(self, predicate: Callable[[], T | Awaitable[T]], timeout: float | None = None) -> T:
-        """Wait until the predicate is true or `timeout` seconds have passed, and return its last result.
-
-        The predicate may be a coroutine function, because shared state is usually in another process.
-        """
+        """Wait until the predicate is true or `timeout` seconds have passed, and return its last result."""
         deadline = Deadline(timeout)
         while True:
-            result = predicate()
-            if inspect.isawaitable(result):
-                result = await result
+            result: T = await _style.resolved(predicate())
             if result or deadline.left() <= 0:
-                return cast(T, result)
+                return result
             await self.wait(deadline.left())
 
     async def notify(self, n: int = 1) -> None:
@@ -214,15 +212,19 @@ class Condition:
         """Wake all waiters, in all processes. Raises RuntimeError without the lock."""
         await self._signal(None)
 
+    async def _acquire(self, timeout: float | None) -> bool:
+        return await self._lock._acquire(timeout)
+
     async def _signal(self, count: int | None) -> None:
         self._own_hold()
-        await self._runner.run_async(lambda calls: operations.signal(calls, self.name, count))
+        await run(self._runner, lambda calls: operations.signal(calls, self.name, count))
 
     def _own_hold(self) -> Hold:
-        # As in asyncio, any task may use the lock: asyncio.wait_for runs a wait in a task of its own.
-        holds = self._lock._holdings.find(self._lock._target, self._lock, asyncio.current_task())
+        holdings, caller = self._lock._holdings, _style.current()
+        holds = [hold for hold in holdings.find(self._lock._target, self._lock, caller)
+                 if not _style.CONDITION_HAS_OWNER or holdings.is_owner(hold, caller) and not hold._grant.ended]
         if not holds:
-            raise RuntimeError(f"condition {self.name}: its lock is not held; use `async with condition:`")
+            raise RuntimeError(f"condition {self.name}: this task does not hold its lock; use `async with condition:`")
         hold = holds[0]
         hold.check()
         return hold

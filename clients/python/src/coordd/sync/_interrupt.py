@@ -1,88 +1,108 @@
-"""Interrupts the thread that works under a lost hold, as Ctrl-C interrupts the main thread.
+"""Interrupts the thread that works under a lost hold.
 
-The interpreter raises the exception before the thread's next instruction. A thread has at most one interrupt under
-way, so that the loss of several holds does not interrupt its `finally` blocks too. Only a hold that
-begins after the interrupt can cause another one.
+An exception at an arbitrary instruction, as that of Ctrl-C, can leave a lock of any library locked. So the thread is
+traced from the loss on, and the interrupt waits for a line of the program's own code inside the block, outside all
+handlers. A call of the client from such a place ends at once, and raises the interrupt as its error.
 """
 
 from __future__ import annotations
 
-import ctypes
-import threading
+from collections.abc import Callable
+from types import FrameType
+from typing import TypeVar
 
+from .._core import native
 from .._core.grant import Grant
+from .._core.runner import open_blocks
+from .._core.waiting import Flag, Stopped
+from ..errors import ClientClosed
+from ._scope import Scope
+from ._tracer import Tracer
+
+T = TypeVar("T")
 
 
 class Interrupted(BaseException):
     """A hold is lost. `except Exception` does not catch this, and the hold's `with` block turns it into HoldLost."""
 
-    def __str__(self) -> str:
-        """Explain the exception. A program sees it if it is raised just as the block begins or ends."""
-        return "a hold of coordd was lost at the start or the end of its `with` block; somebody else may have it now"
-
-
-class _ThreadState:
-    def __init__(self) -> None:
-        self.thread = threading.current_thread()
-        self.mutex = threading.RLock()
-        self.guards: list[Guard] = []  # those that may interrupt, the outermost first
-        self.cause: Guard | None = None  # the guard whose interrupt is under way
-
-
-_local = threading.local()
+    guard: Guard
 
 
 class Guard:
-    """Interrupts the thread that made it when a grant is lost."""
+    """Interrupts the thread that made it, once, when a grant is lost."""
 
-    def __init__(self, grant: Grant) -> None:
-        """Prepare the guard of the present thread."""
-        self._grant = grant
-        self._state: _ThreadState = vars(_local).setdefault("state", _ThreadState())
-        with self._state.mutex:  # an earlier interrupt is set aside while this guard's block runs
-            self._earlier_cause = self._state.cause
-            self._state.cause = None
+    def __init__(self, function: object = None) -> None:
+        """Prepare to guard the block that begins. If that is the client's, it calls this function of the program."""
+        self._scope = Scope(function)
+        self._tracer = Tracer.current()
+        self._greenlet = (gevent := native.gevent()) and gevent.getcurrent()
+        self._grant: Grant | None = None  # while it is armed
+        self._traced = False
 
     def guards_caller(self) -> bool:
-        """Report whether the present thread is the one that the guard would interrupt."""
-        return self._state.thread is threading.current_thread()
+        """Report whether the caller runs inside the block."""
+        return self._scope.is_running()
 
-    def arm(self) -> None:
+    def arm(self, grant: Grant) -> None:
         """Allow the interrupt."""
-        with self._state.mutex:
-            self._state.guards.append(self)
-        self._grant.listen(self._fire)
+        self._grant = grant
+        grant.lost.listen(self._fire)
 
     def disarm(self) -> None:
-        """Prevent the interrupt. One that was sent just before may be raised here."""
-        with self._state.mutex:
-            if self in self._state.guards:
-                self._state.guards.remove(self)
-        self._grant.forget(self._fire)
+        """Prevent the interrupt."""
+        grant, self._grant = self._grant, None
+        if grant:
+            grant.lost.forget(self._fire)
+        self._tracer.checks.pop(self._check, None)
 
     def leave(self, error: BaseException | None) -> bool:
-        """End the guarded block, which has raised `error`. Report whether an interrupt must go on to an outer block."""
-        try:
-            self.disarm()
-        except Interrupted as late:
-            error = late
-            self.disarm()
-        state = self._state
-        with state.mutex:
-            if state.cause is self:
-                state.cause = next((outer for outer in state.guards if outer._grant.loss()), None)
-                goes_on = state.cause is not None
-            else:
-                goes_on = state.cause is not None and isinstance(error, Interrupted)
-            state.cause = state.cause or self._earlier_cause
-            return goes_on
+        """End the block. Report whether its error is an interrupt that ends here, and concerns no outer block."""
+        self.disarm()
+        if self._traced:
+            self._tracer.settle()
+        if not isinstance(error, Interrupted) or error.guard is not self:
+            return False
+        for outer, grant in _armed_guards():
+            if grant.lost.is_set and outer._scope.is_block and outer._scope.allows_interrupt_of_call(unwinding=True):
+                outer.disarm()
+                error.guard = outer
+                return False
+        return True
 
     def _fire(self) -> None:
-        state = self._state
-        with state.mutex:
-            # The id of a thread that has ended may belong to another one. Only CPython has this function.
-            if self in state.guards and not state.cause and state.thread.is_alive() and hasattr(ctypes, "pythonapi"):
-                state.cause = self
-                state.guards.remove(self)
-                thread_id = ctypes.c_ulong(state.thread.ident or 0)
-                ctypes.pythonapi.PyThreadState_SetAsyncExc(thread_id, ctypes.py_object(Interrupted))
+        if self._scope.exists:
+            self._traced = True
+            self._tracer.checks[self._check] = None
+            self._tracer.start(self._greenlet)
+
+    def _check(self, frame: FrameType) -> None:
+        grant = self._grant
+        if not grant or not grant.lost.is_set:  # it was disarmed while it fired
+            self._tracer.checks.pop(self._check, None)
+        elif self._scope.allows_interrupt_at_line(frame):
+            raise self._interrupt(grant)
+
+    def _interrupt(self, grant: Grant) -> BaseException:
+        self.disarm()
+        if not self._scope.is_block:  # nothing is known to turn an interrupt into HoldLost
+            return grant.error()
+        interrupt = Interrupted(f"{grant.what} is lost")
+        interrupt.guard = self
+        return interrupt
+
+
+def interruptible(call: Callable[[list[Flag]], T]) -> T:
+    """Make a call of the client that ends when one of the flags is set, which are those of the blocks around it."""
+    guards = [(guard, grant) for guard, grant in _armed_guards() if guard._scope.allows_interrupt_of_call()]
+    try:
+        return call([grant.lost for _, grant in guards])
+    except (Stopped, ClientClosed):
+        for guard, grant in guards:
+            if grant.lost.is_set:
+                raise guard._interrupt(grant) from None
+        raise
+
+
+def _armed_guards() -> list[tuple[Guard, Grant]]:
+    guards = [block._guard for block in open_blocks.get()]
+    return [(guard, grant) for guard in guards if isinstance(guard, Guard) and (grant := guard._grant)]

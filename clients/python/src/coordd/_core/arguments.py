@@ -1,0 +1,136 @@
+"""Checks the arguments of the program, and turns them into fields of the API."""
+
+from __future__ import annotations
+
+import json
+import math
+import operator
+import sys
+import unicodedata
+from collections.abc import Iterable
+
+from .messages import Json, encode, format_duration
+from .operations import Channel, Holdable
+
+_MAX_IDLE_TIMEOUT = 3660 * 86_400
+_MAX_NAME = 256  # bytes
+_MAX_ELEMENT = 64 << 10  # bytes
+_MAX_CAPACITY = 65_536
+_MAX_REASON = 1_024  # bytes
+_MAX_KEY = 1_024  # bytes
+_MAX_LOCKS = 1_024
+
+
+def check_name(name: str, reserve: int = 0) -> str:
+    """Return the name of an object, or raise TypeError or ValueError."""
+    if not isinstance(name, str):
+        raise TypeError(f"a name must be a str, not {type(name).__name__}")
+    limit = _MAX_NAME - reserve
+    if any(unicodedata.category(c) in ("Cc", "Cs") for c in name[:limit]) or not 0 < len(name.encode()) <= limit:
+        raise ValueError(f"the name {name[:80]!r} is not 1 to {limit} bytes of UTF-8 without control characters")
+    return name
+
+
+def check_count(argument: str, count: int, most: int = 1 << 40) -> int:
+    """Return a whole number from 1 up, or raise TypeError or ValueError."""
+    if not 1 <= operator.index(count) <= most:
+        raise ValueError(f"{argument} is {count}; choose 1 to {most:,}")
+    return int(count)
+
+
+def check_seconds(argument: str, seconds: float) -> float:
+    """Return a finite time from 0 up, or raise ValueError."""
+    if not 0 <= seconds < math.inf:
+        raise ValueError(f"{argument} is {seconds}; choose 0 or more seconds")
+    return seconds
+
+
+def valid_text(text: str) -> str:
+    """Return the text without lone surrogates, which file names can contain and UTF-8 cannot."""
+    return str.encode(text, errors="replace").decode()
+
+
+def failure_reason(reason: str | BaseException) -> str:
+    """Return the reason for a failed attempt, as short as the cluster needs it."""
+    text = reason if isinstance(reason, str) else f"{type(reason).__name__}: {reason}"
+    return valid_text(text).encode()[:_MAX_REASON].decode(errors="ignore")
+
+
+def durations(**seconds: float) -> Json:
+    """Return the fields for those times that are not 0."""
+    return {field: format_duration(check_seconds(field, time)) for field, time in seconds.items() if time}
+
+
+def idle_timeout(seconds: float | None) -> Json:
+    """Return the field for an idle timeout, or none, because older nodes refuse it."""
+    if seconds is not None and not 1 <= seconds <= _MAX_IDLE_TIMEOUT:
+        raise ValueError(f"idle_timeout is {seconds}; choose 1 to {_MAX_IDLE_TIMEOUT:,} seconds")
+    return durations(idle_timeout=seconds or 0)
+
+
+def locks(names: Iterable[str], shared: bool, note: str, options: Json) -> Holdable:
+    """Describe locks that are taken together."""
+    if isinstance(names, str):
+        raise TypeError("names is one str; give a list of names")
+    unique = sorted(set(map(check_name, names)))
+    check_count("the number of names", len(unique), _MAX_LOCKS)
+    fields = {"names": unique, "shared": bool(shared), "note": note, **options}
+    return Holdable("lock", tuple(unique), "locks:lock", fields)
+
+
+def permits(name: str, value: int, weight: int, options: Json) -> Holdable:
+    """Describe permits of a semaphore."""
+    fields = {"name": check_name(name), "limit": check_count("value", value), **options}
+    if weight != 1:
+        fields["count"] = check_count("weight", weight, value)
+    return Holdable("semaphore", (name,), "semaphores:acquire", fields)
+
+
+def candidate(name: str, value: str, options: Json) -> Holdable:
+    """Describe a candidate of an election."""
+    return Holdable("election", (name,), "elections:campaign", {"name": name, "value": valid_text(value), **options})
+
+
+def channel(name: str, maxsize: int) -> Channel:
+    """Describe a queue. As in the standard library, a size of 0 or less is the largest one."""
+    return Channel(check_name(name), check_count("maxsize", maxsize, _MAX_CAPACITY) if maxsize > 0 else _MAX_CAPACITY)
+
+
+def map_key(key: str) -> str:
+    """Return a key of a map as the API has it, or raise TypeError or ValueError."""
+    if not isinstance(key, str):
+        raise TypeError(f"a key must be a str, not {type(key).__name__}")
+    if len(data := key.encode(errors="surrogateescape")) > _MAX_KEY:
+        raise ValueError(f"the key has {len(data):,} bytes, more than {_MAX_KEY:,}; use a hash of it")
+    return encode(data)
+
+
+def map_value(value: object) -> str:
+    """Return a value of a map as the API has it, or raise TypeError or ValueError."""
+    return encode(element(value))
+
+
+def element(item: object) -> bytes:
+    """Return an item as JSON, or raise TypeError or ValueError."""
+    data = json.dumps(item, separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
+    if len(data) > _MAX_ELEMENT:
+        raise ValueError(f"the item has {len(data):,} bytes as JSON, more than {_MAX_ELEMENT:,}; "
+                         "store it elsewhere, and send its key")
+    return data
+
+
+def retry_policy(max_attempts: int, dead_letter: str, backoff: float, max_backoff: float) -> Json:
+    """Describe a retry policy."""
+    return {
+        "max_attempts": operator.index(max_attempts),
+        "dead_letter": dead_letter and check_name(dead_letter),
+        "backoff": format_duration(check_seconds("backoff", backoff)),
+        "max_backoff": format_duration(check_seconds("max_backoff", max_backoff)),
+    }
+
+
+def bucket(rate: float, burst: int) -> Json:
+    """Describe the bucket of a limiter."""
+    if not rate >= 0:
+        raise ValueError(f"rate is {rate}; choose 0 or more tokens a second")
+    return {"rate": min(float(rate), sys.float_info.max), "burst": check_count("burst", burst)}

@@ -1,0 +1,56 @@
+"""Writes to the logger `coordd` (rule K11)."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+
+from . import native
+from .waiting import Deadline, sleep
+
+_logger = logging.getLogger("coordd")
+_logger.addHandler(logging.NullHandler())
+
+_MAX_UNWRITTEN = 4_096  # beyond that, the oldest are dropped
+_EVENTS = {
+    "retry": (logging.DEBUG, "repeating %(path)s, which failed at %(node)s: %(reason)s"),
+    "failover": (logging.WARNING, "node %(node)s has failed: %(reason)s; trying %(next)s"),
+    "lost": (logging.ERROR, "%(object)s is lost, because %(reason)s"),
+    "restored": (logging.WARNING, "continuing at %(node)s in cluster %(cluster)s, which was restored from a backup"),
+    "failed": (logging.WARNING, "%(object)s: %(reason)s"),
+}
+
+
+class Log:
+    """Passes events to the program's handlers in a short-lived thread, because a handler may block."""
+
+    def __init__(self) -> None:
+        """Begin without a thread."""
+        self._unwritten: deque[tuple[str, dict[str, str], BaseException | None]] = deque(maxlen=_MAX_UNWRITTEN)
+        self._writing = native.original("_thread", "allocate_lock")()  # nobody waits for it
+        self._start = native.starter(self._write, native.THREAD_NAME)
+
+    def report(self, event: str, error: BaseException | None = None, **fields: str) -> None:
+        """Log an event, with the traceback of the error."""
+        if _EVENTS[event][0] >= _logger.getEffectiveLevel():  # isEnabledFor would take the mutex of logging
+            self._unwritten.append((event, fields, error))
+            self._wake()
+
+    async def flush(self, seconds: float) -> None:
+        """Wait at most that long until everything is written."""
+        deadline = Deadline(seconds)
+        while self._writing.locked() and deadline.left() > 0:
+            await sleep(0.005)
+
+    def _wake(self) -> None:
+        if self._unwritten and self._writing.acquire(blocking=False):
+            self._start()
+
+    def _write(self) -> None:
+        try:
+            while self._unwritten:
+                event, fields, error = self._unwritten.popleft()
+                _logger.log(*_EVENTS[event], fields, exc_info=error, extra={"coordd": {"event": event, **fields}})
+        finally:
+            self._writing.release()
+            self._wake()

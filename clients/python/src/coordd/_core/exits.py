@@ -1,0 +1,50 @@
+"""Calls functions at the end of the process, also in a child of `multiprocessing`, which may skip `atexit`."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import sys
+import threading
+from collections.abc import Callable
+
+from .native import THREAD_NAME
+
+_functions: set[Callable[[bool], None]] = set()
+_children: set[int] = set()  # the ids of the processes that have a finalizer
+
+
+def register(function: Callable[[bool], None]) -> None:
+    """Call the function at the end of this process. Its argument says whether daemon threads of the program run."""
+    _functions.add(function)
+    util = sys.modules.get("multiprocessing.util")
+    if util and util.process.parent_process() and os.getpid() not in _children:
+        _children.add(os.getpid())
+        util.Finalize(None, _end_child, exitpriority=-1_000)
+
+
+def unregister(function: Callable[[bool], None]) -> None:
+    """Undo `register`."""
+    _functions.discard(function)
+
+
+@atexit.register  # at the import, so that the program's own functions run before it and can use the client
+def _end() -> None:
+    for function in _functions.copy():
+        function(bool(_other_threads()))
+
+
+def _end_child() -> None:
+    def end_after_threads() -> None:
+        while running := [thread for thread in _other_threads() if not thread.daemon]:
+            running[0].join()
+        _end()
+
+    if all(thread.daemon for thread in _other_threads()):
+        _end()
+    else:  # the child waits for its threads only after its finalizers
+        threading.Thread(target=end_after_threads, name=THREAD_NAME, daemon=False).start()
+
+
+def _other_threads() -> list[threading.Thread]:
+    return [each for each in threading.enumerate() if each is not threading.main_thread() and each.name != THREAD_NAME]

@@ -1,0 +1,107 @@
+"""The client's own thread."""
+
+from __future__ import annotations
+
+import contextlib
+import heapq
+import itertools
+import math
+import socket
+import time
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from . import native
+from .waiting import Flag, Job, Wait
+
+
+class Keeper:
+    """Runs jobs side by side in one thread: renewals, closes of sessions, and calls that their callers hand over.
+
+    It is no loop of asyncio, because gevent and other libraries patch the parts of that.
+    """
+
+    def __init__(self) -> None:
+        """Start the thread."""
+        self.ended = Flag()
+        self._stopping = False
+        self._asleep = False
+        self._ready: deque[Job[Any]] = deque()
+        self._bell, self._ear = (native.new_socket(fileno=end.detach()) for end in socket.socketpair())
+        # Only the thread uses the other fields.
+        self._poll = native.new_poll()
+        self._waits: dict[Job[Any], tuple[Wait, Callable[[], None]]] = {}
+        self._sockets: dict[int, Job[Any]] = {}
+        self._timers: list[tuple[float, int, Job[Any]]] = []  # a heap, also with times of waits that have ended
+        self._numbers = itertools.count()
+        native.start_thread(self._run)
+
+    def advance(self, job: Job[Any]) -> None:
+        """Let the thread run a job, which nobody else may advance from now on. After `stop`, it closes the job."""
+        self._ready.append(job)
+        if self.ended.is_set:
+            self._close_ready()
+        elif self._asleep:
+            with native.suppress(OSError):  # the thread has enough to read, or has ended
+                self._bell.send(b"!")
+
+    def stop(self) -> None:
+        """End the thread. Only its jobs may call this."""
+        self._stopping = True
+
+    def _run(self) -> None:
+        self._poll.register(self._ear.fileno(), native.READ)
+        try:
+            while not self._stopping:
+                self._sleep()
+                for job in dict.fromkeys([self._ready.popleft() for _ in range(len(self._ready))]):
+                    self._end_wait(job)
+                    if not job.done.is_set and (wait := job.step()):
+                        self._begin_wait(job, wait)
+        finally:
+            for job in list(self._waits):
+                self._end_wait(job)
+                job.close()
+            self._bell.close()
+            self._ear.close()
+            self.ended.set()
+            self._close_ready()
+
+    def _sleep(self) -> None:
+        self._asleep = True  # before the look at _ready, so that a later job rings the bell
+        seconds = 0 if self._ready else Wait(until=self._timers[0][0] if self._timers else math.inf).seconds()
+        events = self._poll.poll(1000 * seconds)
+        self._asleep = False
+        for fileno, _ in events:
+            if fileno in self._sockets:
+                self._ready.append(self._sockets[fileno])
+            else:
+                self._ear.recv(1 << 16)
+        while self._timers and self._timers[0][0] <= time.monotonic():
+            self._ready.append(heapq.heappop(self._timers)[2])
+        if len(self._timers) > 2 * len(self._waits):
+            self._timers = sorted((wait.until, next(self._numbers), job) for job, (wait, _) in self._waits.items())
+
+    def _begin_wait(self, job: Job[Any], wait: Wait) -> None:
+        wake = partial(self.advance, job)
+        self._waits[job] = wait, wake
+        heapq.heappush(self._timers, (wait.until, next(self._numbers), job))
+        if wait.socket:
+            self._sockets[wait.socket.fileno] = job
+            self._poll.register(wait.socket.fileno, wait.event)
+        wait.listen(wake)
+
+    def _end_wait(self, job: Job[Any]) -> None:
+        if job in self._waits:
+            wait, wake = self._waits.pop(job)
+            wait.forget(wake)
+            if wait.socket:
+                del self._sockets[wait.socket.fileno]
+                self._poll.unregister(wait.socket.fileno)
+
+    def _close_ready(self) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self._ready.popleft().close()

@@ -1,0 +1,180 @@
+"""What workers, leaders and watches need to go on through faults, and to stop in order (rules K13 and K14)."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from typing import Any, Protocol, TypeVar
+
+from ..errors import ClientClosed, QueueClosed, Refused, Unavailable
+from .arguments import check_seconds
+from .calls import Calls
+from .grant import Grant
+from .nodes import FIRST_PAUSE, LONGEST_PAUSE
+from .operations import Channel, Holdable
+from .runner import Runner
+from .waiting import Deadline, Flag, Job, Stopped, Turns, sleep, within
+
+T = TypeVar("T")
+
+_FAILING_PRIORITY = -(1 << 31)  # all other receivers go first
+_MIN_FAILURE_PAUSE, _MAX_FAILURE_PAUSE = 0.1, 10.0  # seconds
+_STOP_INTERVAL = 0.1  # seconds between two looks at the program's event
+
+
+async def persist(calls: Calls, what: str, attempt: Callable[[], Awaitable[T]]) -> T:
+    """Repeat an attempt through outages, and while a limit is reached."""
+    pause, quiet = FIRST_PAUSE, Deadline(0)
+    while True:
+        try:
+            return await attempt()
+        except (Unavailable, Refused) as error:
+            if isinstance(error, Refused) and error.reason != "LIMIT":
+                raise
+            if quiet.left() <= 0:
+                calls.link.log.report("failed", object=what, reason=str(error).removeprefix(f"{what}: "))
+                quiet = Deadline(60)
+        await sleep(pause)
+        pause = min(2 * pause, LONGEST_PAUSE)
+
+
+class StopEvent(Protocol):
+    """An Event of threading, asyncio, multiprocessing or gevent. They share no way to wait, so loops look at it."""
+
+    def is_set(self) -> bool:
+        """Report whether the loop shall stop."""
+
+
+class Loop:
+    """One run of a worker or a candidate, as a context manager."""
+
+    def __init__(self, runner: Runner, event: StopEvent | None, grace: float) -> None:
+        """Prepare a loop whose work has so many seconds to finish after a stop."""
+        self.stop = Flag()  # it takes no new work
+        self._link = runner.link()
+        self._event = event
+        self._outer_losses = [grant.lost for grant in runner.held()]  # there is no grace under a lost hold
+        self._grace = check_seconds("grace", grace)
+        self._grace_over = Flag()
+        self.is_stopped()  # a wrong event fails here
+
+    def __enter__(self) -> None:
+        """Begin to look out for a stop."""
+        self._link.sessions.stopping.listen(self.stop.set)
+        self._link.keeper.advance(Job(self._time_grace(), self._grace_over))
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> bool:
+        """Cancel whatever still runs. The shutdown of the client is a stop, and no error."""
+        self._link.sessions.stopping.forget(self.stop.set)
+        self.stop.set()
+        self._grace_over.set()
+        return isinstance(error, ClientClosed) and self._link.sessions.stopping.is_set
+
+    @contextlib.contextmanager
+    def cancelling(self, grant: Grant) -> Iterator[None]:
+        """Cancel a grant at the end of the grace period. If the block succeeds all the same, its work counts."""
+        try:
+            self._grace_over.listen(grant.cancel)
+            yield
+        finally:
+            self._grace_over.forget(grant.cancel)
+        grant.cancelled = False
+
+    def is_stopped(self) -> bool:
+        """Report whether the stop has begun."""
+        if self._event is not None and self._event.is_set():
+            self.stop.set()
+        return self.stop.is_set
+
+    async def _time_grace(self) -> None:
+        while not self.is_stopped():
+            await self.stop.wait(math.inf if self._event is None else _STOP_INTERVAL)
+        with contextlib.suppress(Stopped):
+            await within(sleep(self._grace), math.inf, *self._outer_losses)
+        self._grace_over.set()
+
+    async def _until_stop(self, calls: Calls, take: Callable[[Calls], Coroutine[Any, Any, Grant]]) -> Grant | None:
+        try:
+            grant = None if self.is_stopped() else await within(take(calls), math.inf, self.stop)
+        except (Stopped, QueueClosed):
+            return None
+        if grant and self.is_stopped():
+            await calls.release(grant, requeue=True)
+            return None
+        return grant
+
+
+class Candidate(Loop):
+    """Campaigns again and again."""
+
+    def __init__(self, runner: Runner, event: StopEvent | None, grace: float, election: Holdable) -> None:
+        """Prepare the loop."""
+        super().__init__(runner, event, grace)
+        self._election = election
+        self._pause = 0.0
+        self._steady = Deadline(0)  # if a leadership is lost before this, the next campaign waits longer
+
+    async def next(self, calls: Calls) -> Grant | None:
+        """Return the next leadership, or None after a stop."""
+        return await self._until_stop(calls, self._campaign)
+
+    async def _campaign(self, calls: Calls) -> Grant:
+        self._pause = min(2 * self._pause or FIRST_PAUSE, LONGEST_PAUSE) if self._steady.left() > 0 else 0
+        await sleep(self._pause)
+        grant = await persist(calls, self._election.what, lambda: self._election.require(calls, None))
+        self._steady = Deadline(LONGEST_PAUSE)
+        return grant
+
+
+class Worker(Loop):
+    """Receives elements for several threads or tasks. From a failure until a success, it admits one after each pause.
+
+    The pauses are those of WorkerBackoff in the Go package internal/core, which gives their reasons.
+    """
+
+    def __init__(self, runner: Runner, event: StopEvent | None, grace: float, channel: Channel) -> None:
+        """Prepare the loop."""
+        super().__init__(runner, event, grace)
+        self._channel = channel
+        self._receivers = Turns(1)
+        self._pause = 0.0  # 0 unless the worker is failing
+        self._longest_pause = _MAX_FAILURE_PAUSE
+        self._next = Deadline(0)
+        self._recovers = Flag()  # set and replaced by the next success
+
+    async def next(self, calls: Calls) -> Grant | None:
+        """Return the next element, or None after a stop, and when the channel is closed and empty."""
+        return await self._until_stop(calls, self._receive)
+
+    def succeeded(self) -> None:
+        """End the pauses."""
+        self._pause, self._longest_pause, self._next = 0, _MIN_FAILURE_PAUSE, Deadline(0)
+        recovers, self._recovers = self._recovers, Flag()
+        recovers.set()
+
+    def failed(self, attempt: int) -> None:
+        """Note that an attempt at a job has failed."""
+        longest = max(self._longest_pause * (4 if attempt == 1 else 1), attempt * _MIN_FAILURE_PAUSE)
+        self._pause, self._longest_pause = max(self._pause, _MIN_FAILURE_PAUSE), min(longest, _MAX_FAILURE_PAUSE)
+        self._next = Deadline(self._pause)
+
+    def report(self, attempt: int, error: Exception) -> None:
+        """Log the error of a job."""
+        self._link.log.report("failed", error, object=self._channel.what,
+                              reason=f"attempt {attempt} at a job has failed: {error!r}")
+
+    async def _receive(self, calls: Calls) -> Grant:
+        with self._receivers.ticket() as turn:
+            await turn.wait()
+            while True:
+                while self._next.left() > 0:
+                    await self._recovers.wait(self._next.left())
+                grant = await persist(calls, self._channel.what, lambda: self._channel.get(
+                    calls, Deadline(None), priority=_FAILING_PRIORITY if self._pause else 0, requeue=True))
+                if grant and self._next.left() <= 0:
+                    self._pause = min(2 * self._pause, self._longest_pause)
+                    self._next = Deadline(self._pause)
+                    return grant
+                if grant:  # it was asked for before the failure
+                    await calls.release(grant, requeue=True)

@@ -1,0 +1,121 @@
+"""Threads and blocking waits, with or without gevent.
+
+Under gevent, the program's greenlets wait cooperatively. The client's own thread is a real one all the same, so a
+greenlet that computes keeps its holds. gevent may patch the program after this import, as with `gunicorn --preload`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import socket
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from typing import Any
+
+READ, WRITE = 1, 4  # POLLIN and POLLOUT
+THREAD_NAME = "coordd"
+
+LONGEST_SLEEP = 0.5 if os.name == "nt" else 86_400.0  # seconds; on Windows, Ctrl-C does not end a wait
+
+
+def original(module: str, name: str) -> Any:
+    """Return a member of an imported module as it was before gevent patched it."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey.get_original(module, name) if monkey else getattr(sys.modules[module], name)
+
+
+def gevent() -> Any:
+    """Return the module gevent if it has patched the program, and otherwise None."""
+    monkey = sys.modules.get("gevent.monkey")
+    return sys.modules["gevent"] if monkey and monkey.is_module_patched("socket") else None
+
+
+def _can_switch() -> bool:
+    green = gevent()
+    return bool(green) and green.getcurrent() is not green.get_hub()  # a signal handler may run in the hub
+
+
+def raise_if_alarm(error: BaseException) -> None:
+    """Raise the error if a signal handler of the program has raised it. Its TimeoutError would pass for an OSError."""
+    if isinstance(error, TimeoutError) and error.errno is None:
+        raise error
+
+
+@contextlib.contextmanager
+def suppress(*kinds: type[Exception]) -> Iterator[None]:
+    """Suppress these errors, but no alarm."""
+    try:
+        yield
+    except kinds as error:
+        raise_if_alarm(error)
+
+
+def new_socket(family: int = -1, fileno: int | None = None) -> socket.socket:
+    """Return a stream socket that never blocks, and that any thread may use."""
+    made: socket.socket = original("socket", "socket")(family, socket.SOCK_STREAM, fileno=fileno)
+    made.setblocking(False)
+    return made
+
+
+def start_thread(function: Callable[[], object]) -> None:
+    """Run code of the client in a real daemon thread. Raise RuntimeError if the interpreter starts no more."""
+    if gevent():
+        original("_thread", "start_new_thread")(function, ())
+    else:
+        threading.Thread(target=function, name=THREAD_NAME, daemon=True).start()
+
+
+def starter(function: Callable[[], object], name: str) -> Callable[[], object]:
+    """Return a function with which any thread starts code of the program, in a thread or greenlet like the caller."""
+    if green := gevent():
+        loop = green.get_hub().loop
+        return lambda: loop.run_callback_threadsafe(green.spawn, function)
+
+    def start() -> None:
+        with contextlib.suppress(RuntimeError):  # the interpreter exits
+            threading.Thread(target=function, name=name, daemon=True).start()
+
+    return start
+
+
+def sleeper() -> tuple[Callable[[float], object], Callable[[], object]]:
+    """Return a function that sleeps for some seconds, and one with which any thread ends or prevents that sleep."""
+    if _can_switch():
+        event, loop = sys.modules["gevent.event"].Event(), gevent().get_hub().loop
+        return event.wait, lambda: loop.run_callback_threadsafe(event.set)
+    lock = original("_thread", "allocate_lock")()
+    lock.acquire()
+
+    def wake() -> None:
+        with contextlib.suppress(RuntimeError):  # it is awake
+            lock.release()
+
+    return lambda seconds: lock.acquire(timeout=seconds), wake
+
+
+def await_socket(fileno: int, event: int, seconds: float) -> None:
+    """Block until the socket is ready for READ or WRITE, or the time has passed."""
+    poll = sys.modules["gevent.select"].poll() if _can_switch() else new_poll()
+    poll.register(fileno, event)
+    poll.poll(1000 * seconds)
+
+
+def new_poll() -> Any:
+    """Return a `select.poll` that blocks its thread. An epoll or a kqueue would be shared with a forked child."""
+    return original("select", "poll")() if hasattr(select, "poll") else _Select()
+
+
+class _Select:
+    """Stands in for `select.poll` on systems without it."""
+
+    def __init__(self) -> None:
+        self._events: dict[int, int] = {}
+        self.register, self.unregister = self._events.__setitem__, self._events.pop
+
+    def poll(self, milliseconds: float) -> list[tuple[int, int]]:
+        readers, writers = ([fileno for fileno, its in self._events.items() if its == event] for event in (READ, WRITE))
+        ready = original("select", "select")(readers, writers, writers, milliseconds / 1000)
+        return [(fileno, self._events[fileno]) for filenos in ready for fileno in filenos]

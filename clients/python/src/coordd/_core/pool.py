@@ -1,0 +1,130 @@
+"""The addresses of one endpoint, and the connections to them (rule K2)."""
+
+from __future__ import annotations
+
+import contextlib
+import ipaddress
+import math
+import socket
+import ssl
+import time
+from collections.abc import Callable
+
+from . import native
+from .http import Address, Connection
+from .settings import Endpoint
+from .waiting import Deadline, Flag, Stopped, within
+
+_MAX_IDLE_CONNECTIONS = 64
+
+# Seconds.
+_LOOKUP_INTERVAL = 1.0
+_ADDRESS_LIMIT = 0.5  # to connect to an address, if there is another one to try
+
+
+class Pool:
+    """The idle connections to one node. One of them is kept for renewals, in case the process runs out of files."""
+
+    def __init__(self, endpoint: Endpoint, tls: Callable[[], ssl.SSLContext] | None) -> None:
+        """Begin without connections."""
+        self._endpoint = endpoint
+        self._tls = tls
+        self._idle: list[Connection] = []
+        self._reserved: list[Connection] = []
+        self._closed = False
+        self._addresses: dict[Address, float] = {}  # with the time of the last failure
+        self._looked_up = Flag()
+        self._lookup_error = ""
+        self._next_lookup = -math.inf
+        with contextlib.suppress(ValueError):  # it is a name
+            family = socket.AF_INET if ipaddress.ip_address(endpoint.host).version == 4 else socket.AF_INET6
+            self._addresses, self._next_lookup = {(family, (endpoint.host, endpoint.port)): -math.inf}, math.inf
+
+    def take(self, renewal: bool) -> Connection | None:
+        """Return an idle connection, if there is one. Put it back or close it."""
+        while connection := renewal and _pop(self._reserved) or _pop(self._idle):
+            if connection.is_usable():
+                return connection
+            connection.close()
+        return None
+
+    async def connect(self, seconds: float) -> Connection:
+        """Return a new connection, or raise Stopped after that long. Put it back or close it."""
+        deadline = Deadline(seconds)
+        *others, last = await within(self._resolve(), seconds)
+        for address in others:
+            with native.suppress(OSError, Stopped):
+                return await within(self._connect(address, _ADDRESS_LIMIT), deadline.left())
+            if deadline.left() <= 0:
+                raise Stopped
+        return await within(self._connect(last, math.inf), deadline.left())
+
+    def put(self, connection: Connection, renewal: bool) -> None:
+        """Keep a connection for another request."""
+        if renewal and not self._reserved:
+            self._reserved.append(connection)
+        elif len(self._idle) < _MAX_IDLE_CONNECTIONS:
+            self._idle.append(connection)
+        else:
+            connection.close()
+        if self._closed:
+            self.close()
+
+    def avoid(self, address: Address) -> None:
+        """Try this address last, and close the idle connections: behind a proxy, new ones may reach another node."""
+        self._addresses[address] = time.monotonic()
+        self._clear()
+
+    def close(self) -> None:
+        """Close the idle connections, and all that are put back later."""
+        self._closed = True
+        self._clear()
+
+    def _clear(self) -> None:
+        while connection := _pop(self._idle) or _pop(self._reserved):
+            connection.close()
+
+    async def _connect(self, address: Address, seconds: float) -> Connection:
+        connection = Connection(address)
+        try:
+            await within(connection.connect(), seconds)
+            if self._tls:
+                await connection.start_tls(self._tls(), self._endpoint.host)
+        except BaseException:
+            self._addresses[address] = time.monotonic()
+            connection.close()
+            raise
+        return connection
+
+    async def _resolve(self) -> list[Address]:
+        """Return the known addresses, the best first. Wait for the resolver only if there are none."""
+        if time.monotonic() >= self._next_lookup:
+            self._looked_up = done = Flag()
+            self._next_lookup = math.inf
+            try:
+                native.start_thread(lambda: self._look_up(done))
+            except RuntimeError:  # the interpreter exits
+                self._look_up(done)
+        if not self._addresses:
+            await self._looked_up.wait()
+        if addresses := self._addresses.copy():
+            return sorted(addresses, key=addresses.__getitem__)
+        raise OSError(self._lookup_error)
+
+    def _look_up(self, done: Flag) -> None:
+        try:
+            getaddrinfo = native.original("socket", "getaddrinfo")
+            found = getaddrinfo(self._endpoint.host, self._endpoint.port, type=socket.SOCK_STREAM)
+            self._addresses = {(family, at): self._addresses.get((family, at), -math.inf) for family, *_, at in found}
+        except (OSError, ValueError) as error:
+            self._lookup_error = str(error)
+        finally:
+            self._next_lookup = time.monotonic() + _LOOKUP_INTERVAL
+            done.set()
+
+
+def _pop(connections: list[Connection]) -> Connection | None:
+    try:
+        return connections.pop()
+    except IndexError:
+        return None

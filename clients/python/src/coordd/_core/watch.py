@@ -1,0 +1,111 @@
+"""Follows the changes of one object (rule K15)."""
+
+from __future__ import annotations
+
+import abc
+from typing import Generic, Optional, TypeVar
+from urllib.parse import urlencode
+
+from ..errors import Refused
+from ..holder import Holder
+from . import http
+from .calls import Calls
+from .loops import persist
+from .messages import Json, parse_answer, parse_holder
+from .nodes import FIRST_PAUSE, Request, fault_of
+from .waiting import Stopped, sleep, within
+
+T = TypeVar("T")
+
+_SILENCE_LIMIT = 8.0  # seconds; a node sends its revision every 5 s
+
+
+class Watch(abc.ABC, Generic[T]):
+    """Turns a stream of changes into events. The stream is read only while the program waits for an event."""
+
+    def __init__(self, kind: str, name: str) -> None:
+        """Connect nothing yet. Call `close` in the end."""
+        self._query = {"kind": kind, "name": name}
+        self._what = f"{kind} {name}"
+        self._revision: str | None = None  # up to which the changes were seen; None to begin with the present state
+        self._cluster = ""  # of that revision
+        self._streams: dict[str, Request] = {}  # the open one, unless `_read` has taken it out
+        self._closed = False
+
+    async def next(self, calls: Calls) -> list[T]:
+        """Wait for one or more events."""
+        while True:
+            try:
+                if events := await persist(calls, self._what, lambda: self._events(calls)):
+                    return events
+            except Refused as refusal:
+                if refusal.reason != "SESSION_OVER":  # the cluster was restored
+                    raise
+                self._begin_again()
+
+    def close(self) -> None:
+        """Close the stream, from any thread."""
+        self._closed = True
+        self._begin_again()
+
+    @abc.abstractmethod
+    async def _events(self, calls: Calls) -> list[T]:
+        """Read once, and return the events, if any."""
+
+    def _begin_again(self) -> None:
+        self._revision, self._cluster = None, ""
+        if (stream := self._streams.pop("open", None)) and stream.connection:
+            stream.connection.close()
+
+    async def _read(self, calls: Calls) -> Json:
+        """Return the next WatchResponse, which is empty after a failure."""
+        query = self._query if self._revision is None else {**self._query, "after": self._revision}
+        request = self._streams.pop("open", None) or Request(
+            f"objects:watch?{urlencode(query)}", cluster=self._cluster, stream=True)
+        try:
+            if request.connection:
+                line = parse_answer(200, await within(request.connection.read_line(), _SILENCE_LIMIT)) or {}
+            else:
+                line = await calls.nodes.send(request)
+                self._cluster = calls.nodes.cluster
+            if "result" not in line:  # if the error is final, the next request gets it too
+                raise ValueError(line.get("error", {}).get("message", "its answer is not one of coordd"))
+        except (Stopped, *http.FAILURES) as error:
+            calls.nodes.failed(request, fault_of(error))
+            await sleep(FIRST_PAUSE)
+            return {}
+        except BaseException:
+            if request.connection:
+                request.connection.close()
+            raise
+        response: Json = line["result"]
+        self._streams["open"], self._revision = request, response["revision"]
+        if self._closed:
+            self.close()
+        return response
+
+
+class LeaderWatch(Watch[Optional[Holder]]):
+    """Reports the leader of an election, or None for a vacancy."""
+
+    def __init__(self, name: str) -> None:
+        """Name the election."""
+        super().__init__("election", name)
+        self._reported: tuple[int, str] | None = None  # the term and the value; the term of a vacancy is 0
+
+    async def _events(self, calls: Calls) -> list[Holder | None]:
+        response, events = await self._read(calls), []
+        states: list[Json | None] = []
+        if (present := response.get("present")) is not None:  # a leader in its lock-delay has failed
+            states.append(next((party for party in present["holders"] if party.get("delayed") in (None, "0s")), None))
+        for change in response.get("changes", []):
+            if change["type"] in ("CHANGE_TYPE_GRANTED", "CHANGE_TYPE_PROCLAIMED"):
+                states.append(change)
+            elif change.get("end_reason") != "END_REASON_TRANSFERRED":
+                states.append(None)
+        for state in states:
+            leader = parse_holder(state) if state else None
+            if (seen := (leader.token, leader.value) if leader else (0, "")) != self._reported:
+                self._reported = seen
+                events.append(leader)
+        return events

@@ -1,0 +1,153 @@
+"""The methods whose signatures follow `asyncio`, and so differ from those for threads."""
+
+from __future__ import annotations
+
+import abc
+from collections.abc import Coroutine, Generator
+from types import TracebackType
+from typing import Any, TypeVar
+
+from .._core.barrier import Rounds
+from .._core.runner import Runner
+from .._core.waiting import Deadline
+from ._style import run
+from .hold import Delivery, Hold, Leadership
+
+H = TypeVar("H", bound=Hold)
+
+
+class Lock(abc.ABC):
+    """Of a lock, a semaphore and a condition."""
+
+    @abc.abstractmethod
+    async def _acquire(self, timeout: float | None) -> bool: ...
+
+    async def acquire(self, *, timeout: float | None = None) -> bool:
+        """Acquire, and report whether that succeeded within `timeout` seconds; 0 only tries, and None waits for ever.
+
+        `hold` then has the token. A loss does not cancel the task as it does in an `async with` block.
+        Raises ReentrantUse if this task would wait for its own lock, Unavailable, or Refused.
+        """
+        return await self._acquire(timeout)
+
+
+Semaphore = Lock
+
+
+class Barrier(abc.ABC):
+    """Of a barrier."""
+
+    _runner: Runner
+    _rounds: Rounds
+
+    @abc.abstractmethod
+    async def wait(self) -> int:
+        """Wait for all parties."""
+
+    async def __aenter__(self) -> int:
+        """Wait for all parties; see `wait`."""
+        return await self.wait()
+
+    async def __aexit__(self, *_: object) -> None:
+        """Do nothing."""
+
+    async def n_waiting(self) -> int:
+        """Ask the cluster how many parties wait now."""
+        return await run(self._runner, self._rounds.waiting)
+
+    async def broken(self) -> bool:
+        """Ask the cluster whether the barrier is broken."""
+        return await run(self._runner, self._rounds.is_broken)
+
+
+class Limiter(abc.ABC):
+    """Of a limiter."""
+
+    @abc.abstractmethod
+    async def _take(self, tokens: int, deadline: Deadline) -> bool: ...
+
+    async def acquire(self, *, timeout: float | None = None, tokens: int = 1) -> bool:
+        """Take tokens, at most the burst, and report whether that succeeded within `timeout` seconds.
+
+        Raises Unavailable, OutcomeUnknown, or Refused, for example if the limiter has another rate.
+        """
+        return await self._take(tokens, Deadline(timeout))
+
+
+class Queue(abc.ABC):
+    """Of a queue."""
+
+    @abc.abstractmethod
+    async def _put(self, item: object, delay: float, deadline: Deadline) -> None: ...
+
+    @abc.abstractmethod
+    async def _get(self, timeout: float | None) -> Delivery: ...
+
+    async def put(self, item: object, *, timeout: float | None = None, delay: float = 0) -> None:
+        """Add an item of at most 64 KiB as JSON, exactly once. It can be received after `delay` seconds.
+
+        Raises asyncio.QueueFull if there is no room within `timeout` seconds, QueueClosed, Unavailable or
+        OutcomeUnknown. If the task is cancelled, the item may or may not have been added.
+        """
+        await self._put(item, delay, Deadline(timeout))
+
+    def get(self, *, timeout: float | None = None) -> PendingHold[Delivery]:
+        """Return the next element as a Delivery, which you must acknowledge or reject.
+
+        Await the result, or use it in `async with`. Raises asyncio.QueueEmpty if there is no element within `timeout`
+        seconds, QueueClosed or Unavailable.
+        """
+        return PendingHold(self._get(timeout))
+
+    def get_nowait(self) -> PendingHold[Delivery]:
+        """Return the next element, or raise asyncio.QueueEmpty."""
+        return self.get(timeout=0)
+
+
+class Election(abc.ABC):
+    """Of an election."""
+
+    @abc.abstractmethod
+    async def _campaign(self, value: str, timeout: float | None) -> Leadership: ...
+
+    def campaign(self, value: str = "", timeout: float | None = None) -> PendingHold[Leadership]:
+        """Wait until this candidate leads. Others see `value`, such as an address, with at most 4 KiB.
+
+        Await the result, or use it in `async with`. Raises NotAcquired after `timeout` seconds, or Unavailable.
+        """
+        return PendingHold(self._campaign(value, timeout))
+
+
+class PendingHold(Coroutine[Any, Any, H]):
+    """A coroutine that returns a hold. `async with` awaits it, and then enters the hold."""
+
+    def __init__(self, acquisition: Coroutine[Any, Any, H]) -> None:
+        """Wrap a coroutine."""
+        self._acquisition = acquisition
+
+    async def __aenter__(self) -> H:
+        """Wait for the hold, and begin the work under it."""
+        self._hold = await self._acquisition
+        return await self._hold.__aenter__()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
+    ) -> None:
+        """End the hold."""
+        await self._hold.__aexit__(kind, error, at)
+
+    def __await__(self) -> Generator[Any, None, H]:
+        """Wait for the hold."""
+        return self._acquisition.__await__()
+
+    def send(self, value: Any) -> Any:
+        """Resume the coroutine."""
+        return self._acquisition.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        """Raise an exception in the coroutine."""
+        return self._acquisition.throw(*error)
+
+    def close(self) -> None:
+        """Close the coroutine."""
+        self._acquisition.close()

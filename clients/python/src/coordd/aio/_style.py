@@ -1,0 +1,65 @@
+"""What tasks do in another way than threads. The module of this name for threads has the same members."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import math
+import threading
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from .._core.runner import Runner, await_flag, call_in_loop
+from .._core.waiting import Flag
+
+BrokenBarrierError: type[RuntimeError] = getattr(asyncio, "BrokenBarrierError", threading.BrokenBarrierError)
+"""The error of asyncio, or that of threading before Python 3.11."""
+Empty, Full = asyncio.QueueEmpty, asyncio.QueueFull
+
+CONDITION_HAS_OWNER = False  # asyncio.wait_for runs a wait in a task of its own
+
+run = Runner.run_async
+
+
+def current() -> object:
+    """Return the present task."""
+    return asyncio.current_task()
+
+
+def caller_runs() -> Callable[[], bool]:
+    """Return a function that tells whether a task still runs the code of this call. Tasks are not reused."""
+    return lambda: True
+
+
+async def wait(flag: Flag, seconds: float = math.inf) -> None:
+    """Wait until the flag is set, but at most that long."""
+    await asyncio.sleep(0)  # a cancellation that is due arrives here
+    await await_flag(flag, seconds)
+
+
+def starter(function: Callable[[], object]) -> Callable[[], object]:
+    """Return a function with which any thread calls this one in the running loop."""
+    loop = asyncio.get_running_loop()
+    return lambda: call_in_loop(loop, function)
+
+
+def check_function(function: object) -> None:
+    """Raise TypeError unless the client can call this."""
+    if not callable(function):
+        raise TypeError(f"{function!r} is no function; pass the function without calling it")
+
+
+async def resolved(result: object) -> Any:
+    """Return the result of a function of the program."""
+    return await result if inspect.isawaitable(result) else result
+
+
+async def side_by_side(function: Callable[[], Awaitable[None]], count: int, stop: Flag) -> None:
+    """Run a function in several tasks to their end. After an error or a cancellation, set `stop`, wait, and raise."""
+    tasks = [asyncio.ensure_future(function()) for _ in range(count)]
+    try:
+        await asyncio.gather(*(asyncio.shield(task) for task in tasks))
+    except (Exception, asyncio.CancelledError):
+        stop.set()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        raise

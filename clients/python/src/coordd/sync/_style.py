@@ -1,0 +1,94 @@
+"""What threads do in another way than tasks. The module of this name for asyncio has the same members."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import queue
+import threading
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from .._core import native
+from .._core.runner import Runner, Work
+from .._core.spans import Subject
+from .._core.waiting import Flag, Job
+from ._interrupt import interruptible
+from ._scope import Scope
+
+T = TypeVar("T")
+
+BrokenBarrierError = threading.BrokenBarrierError
+Empty, Full = queue.Empty, queue.Full
+
+CONDITION_HAS_OWNER = True
+
+
+def run(runner: Runner, work: Work[T], subject: Subject | None = None, *, to_the_end: bool = False) -> T:
+    """Do work in this thread; see Runner."""
+    if to_the_end:
+        return runner.run(work, to_the_end=True)
+    return interruptible(lambda losses: runner.run(work, subject, *losses))
+
+
+def current() -> object:
+    """Return the present thread."""
+    return threading.current_thread()
+
+
+def caller_runs() -> Callable[[], bool]:
+    """Return a function that tells whether a thread still runs the code of this call, unlike a thread of a pool."""
+    return Scope().is_running
+
+
+def wait(flag: Flag, seconds: float = math.inf) -> None:
+    """Wait until the flag is set, but at most that long."""
+    interruptible(lambda losses: Job(flag.wait(seconds), *losses).run())
+
+
+def starter(function: Callable[[], object]) -> Callable[[], object]:
+    """Return a function with which any thread calls this one in a new thread."""
+    return native.starter(function, "coordd on_lost")
+
+
+def check_function(function: object) -> None:
+    """Raise TypeError unless the client can call this."""
+    if not callable(function):
+        raise TypeError(f"{function!r} is no function; pass the function without calling it")
+    if inspect.iscoroutinefunction(function):
+        raise TypeError(f"{function!r} is a coroutine function; use AsyncClient")
+
+
+def resolved(result: object) -> Any:
+    """Return the result of a function of the program. A coroutine has not done its work, and is no success."""
+    if inspect.iscoroutine(result):
+        raise TypeError(f"the function has returned {result!r}; use AsyncClient")
+    return result
+
+
+def side_by_side(function: Callable[[], None], count: int, stop: Flag) -> None:
+    """Run a function in several threads to their end. After an error or an interrupt, set `stop`, wait, and raise."""
+    errors: list[BaseException] = []
+    ends: list[Flag] = []
+
+    def serve(end: Flag) -> None:
+        try:
+            function()
+        except BaseException as error:
+            errors.append(error)
+            stop.set()
+        finally:
+            end.set()
+
+    try:
+        for _ in range(count):
+            threading.Thread(target=serve, args=[end := Flag()], name="coordd worker", daemon=True).start()
+            ends.append(end)
+        for end in ends:
+            wait(end)
+    finally:
+        stop.set()
+        for end in ends:
+            wait(end)
+    if errors:
+        raise errors[0]

@@ -1,0 +1,184 @@
+"""Programs with host names, signal handlers, children, greenlets or few files. test/hosts has whole frameworks."""
+
+import signal
+
+import pytest
+
+from support import assert_ends_quietly, needs, until
+
+
+def test_a_host_name_works_after_the_main_thread_has_ended(start, operator, name):
+    assert_ends_quietly(start("""
+        import concurrent.futures.thread
+        named = coordd.Client(endpoints.replace("127.0.0.1", "localhost"), ttl=3600, cluster="")
+
+        def work():
+            threading.main_thread().join()
+            assert all(named.lock(f"{name}/{number}").acquire() for number in range(4))
+
+        threading.Thread(target=work).start()
+    """))
+    until(lambda: not any(operator.holders("lock", f"{name}/{number}") for number in range(4)))
+
+
+@pytest.mark.parametrize("fillers", [0, 3], ids=["accepts", "drops connections"])
+def test_a_silent_first_address_and_a_stalled_resolver_are_passed_by(start, fillers):
+    assert_ends_quietly(start(f"""
+        import socket
+        silent, fillers = socket.create_server(("127.0.0.1", 0), backlog=0), [socket.socket() for _ in range({fillers})]
+        for filler in fillers:
+            filler.setblocking(False)
+            filler.connect_ex(silent.getsockname())
+        addresses = [silent.getsockname(), ("127.0.0.1", int(endpoints.split(":")[1]))]
+        answers = [[(socket.AF_INET, socket.SOCK_STREAM, 6, "", address) for address in addresses]]
+        socket.getaddrinfo = lambda *_, **__: answers.pop() if answers else time.sleep(3600)
+        assert coordd.Client(endpoints.replace("127.0.0.1", "localhost"), cluster="").lock(name).acquire()
+    """))
+
+
+@pytest.mark.parametrize("handler", ["client.close()", "raise TimeoutError"])
+def test_a_signal_handler_can_run_at_any_moment(start, operator, name, handler):
+    assert_ends_quietly(start(f"""
+        import random, warnings
+        warnings.filterwarnings("ignore", "coroutine .* was never awaited")
+
+        def on_alarm(*_):
+            {handler}
+
+        signal.signal(signal.SIGALRM, on_alarm)
+        sys.unraisablehook = lambda _: signal.setitimer(signal.ITIMER_REAL, 0.01)  # it has hit a finalizer
+        for number in range(100):
+            with coordd.Client(endpoints, ttl=3600, cluster="") as client:
+                client.lock(name).locked()
+                try:
+                    signal.setitimer(signal.ITIMER_REAL, 0.001 + random.random() / 100)
+                    while True:
+                        with client.lock(f"{{name}}/{{number}}"):
+                            pass
+                except (coordd.ClientClosed, coordd.HoldLost, TimeoutError):
+                    pass
+    """))
+    until(lambda: not any(operator.holders("lock", f"{name}/{number}") for number in range(100)))
+
+
+def test_children_of_a_busy_parent_release_at_their_end(start, operator, name):
+    assert_ends_quietly(start("""
+        import multiprocessing
+
+        def child(number):
+            assert client.lock(f"{name}/{number}").acquire()
+            if number % 2:
+                threading.Timer(0.1, lambda: client.lock(f"{name}/{number}").hold.check()).start()
+
+        def stay_busy():
+            while not done.is_set():
+                with client._holdings._mutex:
+                    client.lock(name).locked()
+
+        done = threading.Event()
+        threading.Thread(target=stay_busy).start()
+        for number in range(6):
+            process = multiprocessing.get_context("fork").Process(target=child, args=[number])
+            process.start()
+            process.join()
+        done.set()
+    """))
+    until(lambda: not any(operator.holders("lock", f"{name}/{number}") for number in range(6)))
+
+
+def test_a_child_cannot_end_a_delivery_of_its_parent(start):
+    assert_ends_quietly(start("""
+        import contextlib, multiprocessing
+        client.queue(name).put("mail")
+        job = client.queue(name).get()
+
+        def child():
+            with contextlib.suppress(coordd.HoldLost):
+                job.ack()
+            client.close()
+
+        process = multiprocessing.get_context("fork").Process(target=child)
+        process.start()
+        process.join()
+        job.ack()
+    """))
+
+
+def test_greenlets_wait_for_each_other_and_are_interrupted_alone(start):
+    needs("gevent")
+    assert_ends_quietly(start("""
+        import warnings
+        warnings.simplefilter("ignore")  # gevent patches after the import of ssl, as with gunicorn --preload
+        import gevent.monkey
+        gevent.monkey.patch_all()
+        holds, told = [], gevent.event.Event()
+
+        def hold_until_lost():
+            try:
+                with client.lock(name) as hold:
+                    hold.on_lost(told.set)
+                    holds.append(hold)
+                    while True:
+                        gevent.sleep(0.01)
+            except coordd.HoldLost:
+                return "lost"
+
+        greenlets = [gevent.spawn(hold_until_lost) for _ in range(3)]
+        for _ in greenlets:
+            while not holds:
+                gevent.sleep(0.01)
+            assert asyncio._get_running_loop() is None
+            gevent.get_hub().threadpool.apply(holds.pop()._grant.session.lose, ["the test wants it"])
+        assert [greenlet.get() for greenlet in greenlets] == ["lost"] * 3 and told.wait(60)
+
+        with coordd.Client(endpoints, ttl=6, cluster="").lock(name) as hold:
+            opened = hold._grant.session.renewed
+            while hold._grant.session.renewed is opened:  # no other greenlet runs until the renewal
+                gevent.monkey.get_original("time", "sleep")(0.01)
+    """))
+
+
+def test_waits_leave_files_to_renewals_and_to_the_program(start):
+    assert_ends_quietly(start("""
+        import resource
+        resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128))
+
+        async def main():
+            waits = []
+            while not (refused := [wait for wait in waits if wait.done()]):
+                waits.append(asyncio.create_task(aclient.event(name).wait()))
+                await aclient.event(name).is_set()
+            assert all("ulimit -n" in str(wait.exception()) for wait in refused)
+            open(os.devnull).close()
+            for wait in waits:
+                wait.cancel()
+            await asyncio.gather(*waits, return_exceptions=True)
+
+        asyncio.run(main())
+    """))
+
+
+def test_a_waiting_thread_does_not_wake(start, client, name):
+    with client.lock(name):
+        program = start("""
+            calls = []
+            sys.setprofile(lambda *_: calls.append(time.monotonic()))
+            client.lock(name).acquire(timeout=1)
+            sys.setprofile(None)
+            assert max(later - earlier for earlier, later in zip(calls, calls[1:])) > 0.3
+        """)
+        assert_ends_quietly(program)
+
+
+def test_ctrl_c_stops_a_worker_in_order(start, client, name):
+    client.queue(name).put("mail")
+    program = start("""
+        try:
+            client.queue(name).work(lambda job: print("working") or job.sleep(3600), grace=0.1)
+        except KeyboardInterrupt:
+            pass
+    """)
+    assert program.stdout.readline() == "working\n"
+    program.send_signal(signal.SIGINT)
+    assert_ends_quietly(program)
+    assert client.queue(name).get().attempt == 1

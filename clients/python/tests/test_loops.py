@@ -1,0 +1,202 @@
+"""Workers and leaders, and how they stop."""
+
+import asyncio
+import gc
+import queue
+import threading
+
+import pytest
+
+import coordd
+from support import BRIEF, PATIENCE, Job, assert_blocked, async_until, in_event_loop, lasts, lose, until, work
+
+
+def filled(client, name, *items):
+    jobs = client.queue(name)
+    for item in items:
+        jobs.put(item)
+    return jobs
+
+
+def drain(jobs, count):
+    return sorted((job.value, job.attempt) for job in [jobs.get(timeout=PATIENCE) for _ in range(count)])
+
+
+def test_a_worker_runs_jobs_side_by_side_until_the_queue_is_closed(client, name):
+    jobs, together, done = filled(client, name, *range(8)), threading.Barrier(4, timeout=PATIENCE), []
+    jobs.close()
+    jobs.work(lambda job: done.append((job.value, job.attempt, together.wait())[:2]), 4)
+    assert sorted(done) == [(number, 1) for number in range(8)]
+
+
+def test_a_failing_worker_slows_down_and_logs(client, name, caplog):
+    def handle(job):
+        if job.attempt < 4:
+            raise OSError("the disk is full")
+
+    jobs = filled(client, name, "mail")
+    jobs.close()
+    with lasts(0.1 + 0.2 + 0.4):
+        jobs.work(handle, 3)
+    until(lambda: caplog.text.count("OSError: the disk is full") == 3)
+
+
+def test_a_failing_worker_lets_others_go_first(client, connect, operator, name):
+    jobs, stop = filled(client, name, "bad"), threading.Event()
+    jobs.set_retry_policy(max_attempts=1, dead_letter=f"{name}.dead")
+    broken = Job(jobs.work, lambda job: 1 / 0, stop=stop)
+    operator.await_waiters("chan", name)
+    sound = Job(connect().queue(name).get)
+    operator.await_waiters("chan", name, 2)
+    jobs.put("good")
+    assert sound.result().value == "good"
+    stop.set()
+    broken.result()
+
+
+def test_a_worker_goes_on_after_a_loss(client, name):
+    def handle(job):
+        attempts.append(job.attempt)
+        if job.attempt == 1:
+            lose(job)
+            work()
+
+    jobs, attempts = filled(client, name, "mail"), []
+    jobs.close()
+    jobs.work(handle)
+    assert attempts == [1, 2]
+
+
+@pytest.mark.parametrize("interrupt", [True, False])
+def test_a_job_that_ends_after_the_stop_counts(client, name, interrupt):
+    def handle(job):
+        stop.set()
+        job.sleep(0.3) if interrupt else until(lambda: job.lost)
+
+    jobs, stop = filled(client, name, "first", "second"), threading.Event()
+    client.queue(name, interrupt=interrupt).work(handle, stop=stop, grace=PATIENCE if interrupt else 0)
+    assert drain(jobs, 1) == [("second", 1)] and jobs.empty()
+
+
+@pytest.mark.parametrize("how", ["event", "shutdown"])
+def test_jobs_that_outlast_the_grace_period_lose_no_attempt(client, connect, name, how):
+    def handle(job):
+        begun.append(job)
+        work()
+
+    jobs, other, stop, begun = filled(client, name, "a", "b"), connect(), threading.Event(), []
+    worker = Job(other.queue(name).work, handle, 3, stop=stop, grace=BRIEF if how == "event" else 3600)
+    until(lambda: len(begun) == 2)
+    stop.set() if how == "event" else other.shutdown(BRIEF)
+    assert worker.result() is None
+    assert drain(jobs, 2) == [("a", 1), ("b", 1)]
+
+
+@in_event_loop
+async def test_a_cancelled_worker_stops_in_order(client, aclient, name):
+    async def handle(job):
+        begun.append(job)
+        await asyncio.sleep(3600)
+
+    jobs, begun = filled(client, name, "a", "b", "c"), []
+    worker = asyncio.create_task(aclient.queue(name).work(handle, 2, grace=0.3))
+    await async_until(lambda: len(begun) == 2)
+    worker.cancel()
+    with lasts(0.3), pytest.raises(asyncio.CancelledError):
+        await worker
+    assert drain(jobs, 3) == [("a", 1), ("b", 1), ("c", 1)]
+
+
+def test_a_worker_reports_what_it_cannot_overcome(client, name):
+    jobs = filled(client, name, "mail")
+    with pytest.raises(coordd.Refused):
+        client.queue(name, 7).work(print, 2)
+    with pytest.raises(TypeError, match="AsyncClient"):
+        jobs.work(asyncio.sleep)
+    with pytest.raises(coordd.ClientClosed):
+        jobs.work(lambda job: client.close())
+
+
+def test_a_job_that_was_long_awaited_is_requeued_without_an_attempt(client, name):
+    jobs = filled(client, name, "mail")
+    job = jobs.get()
+    job._grant.session.in_doubt = True  # as after the answer WAITING
+    job.requeue()
+    assert drain(jobs, 1) == [("mail", 1)]
+
+
+def test_a_loop_gives_back_the_jobs_that_it_drops(client, name):
+    jobs, kept = filled(client, name, "kept", "dropped", "last"), []
+    with pytest.warns(RuntimeWarning, match="with job"):
+        for job in jobs:
+            if job.value != "dropped":
+                kept.append(job)
+            if job.value == "last":
+                break
+        gc.collect()
+    assert drain(jobs, 1) == [("dropped", 2)]
+    for job in kept:
+        job.ack()
+
+
+def test_shutdown_serves_running_blocks_and_no_new_work(client, connect, operator, name):
+    def run():
+        with other.lock(name):
+            entered.set()
+            proceed.wait(PATIENCE)
+            with other.lock(f"{name}/inner"):
+                return "finished"
+
+    other, entered, proceed = connect(), threading.Event(), threading.Event()
+    block = Job(run)
+    assert entered.wait(PATIENCE)
+    waiter = Job(other.lock(name).acquire)
+    operator.await_waiters("lock", name)
+    shutdown = Job(other.shutdown, 3600)
+    for call in waiter.result, other.lock(f"{name}/new").acquire:
+        with pytest.raises(coordd.ClientClosed, match="shuts down"):
+            call()
+    assert_blocked(shutdown)
+    proceed.set()
+    assert block.result() == "finished" and shutdown.result() is None
+    until(lambda: not client.lock(name).locked())
+
+
+def test_a_leader_campaigns_again_after_a_loss(client, operator, name):
+    def lead(leadership):
+        terms.append(leadership.token)
+        if len(terms) == 1:
+            operator.take_away(client, "election", name)
+            work()
+        return "done"
+
+    terms = []
+    assert client.election(name).run(lead) == "done"
+    assert terms[0] < terms[1]
+    with pytest.raises(ZeroDivisionError):
+        client.election(name).run(lambda _: 1 / 0)
+    until(lambda: client.election(name).leader() is None)
+
+
+@in_event_loop
+async def test_a_stop_ends_a_leader_and_a_candidate(aclient, operator, name):
+    stop, election = asyncio.Event(), aclient.election(name)
+    runs = asyncio.gather(*(election.run(lambda _: asyncio.sleep(3600), stop=stop, grace=0.2) for _ in range(2)))
+    await async_until(lambda: operator.waiters("election", name))
+    stop.set()
+    with lasts(0.2):
+        assert await runs == [None, None]
+    await async_until(lambda: not operator.holders("election", name))
+
+
+def test_an_observer_sees_each_leader_and_value(client, connect, name):
+    other, seen = connect(), queue.SimpleQueue()
+    observer = Job(lambda: [seen.put(leader and leader.value) for leader in other.election(name).observe()])
+    assert seen.get(timeout=PATIENCE) is None
+    with client.election(name).campaign("a") as leadership:
+        leadership.proclaim("b")
+        assert next(client.election(name).observe()).token == leadership.token
+    assert [seen.get(timeout=PATIENCE) for _ in range(3)] == ["a", "b", None]
+    other.close()
+    with pytest.raises(coordd.ClientClosed):
+        observer.result()
