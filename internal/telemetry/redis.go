@@ -18,12 +18,12 @@ const (
 type RedisCommand uint8
 
 // redisCommands is one above the last command.
-const redisCommands RedisCommand = 34
+const redisCommands RedisCommand = 39
 
 func (c RedisCommand) String() string {
 	return nameOf(uint8(c), "set", "setnx", "get", "mget", "exists", "ttl", "pttl", "expire", "pexpire", "expireat", "pexpireat",
 		"persist", "del", "unlink", "delex", "delifeq", "coord.token", "eval", "evalsha", "script", "hello", "auth", "quit", "ping",
-		"echo", "select", "client", "info", "command", "wait", "cluster", "subscribe", "other")
+		"echo", "select", "client", "info", "command", "wait", "cluster", "subscribe", "multi", "exec", "discard", "watch", "unwatch", "other")
 }
 
 // RedisCommandNamed returns the command with this name in lower case, or the one that stands for all others.

@@ -25,6 +25,9 @@ func redisBugs() []bug {
 		{"redis-place-lost", "a try does not keep the place of its client", inServer + "TestPlacesKeepTheirOrder", []edit{{
 			dir + "places.go", "	t.places[place] = now\n", "",
 		}}},
+		{"redis-watch-ignored", "EXEC changes a key that has changed since WATCH", "test/redis TestTransactionsWithRealRedis", []edit{{
+			"internal/node/redis/transaction.go", "	op.Match, op.Compare = keyop.MatchStamp, w.key.Value\n", "	op.Match = keyop.MatchOwner\n",
+		}}},
 		{"redis-client-op", "any client may send ops on keys, in the name of any owner", inServer + "TestOnlyNodesMaySendKeyOps", []edit{{
 			"internal/server/admission/caller.go", "nodeKey, ownCallKey, certificateKey", "nodeKey, certificateKey",
 		}}},

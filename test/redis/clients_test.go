@@ -97,6 +97,7 @@ func TestClients(t *testing.T) {
 	run("one lock", testOneLock)
 	run("locks outlive the leader", testLocksOutliveLeader)
 	run("rueidislock", testRueidislock)
+	t.Run("behind HAProxy", func(t *testing.T) { testHAProxy(t, coordd, installed) })
 }
 
 // testLocksOutliveLeader lets each kind of client hold a lock of its own while the leader is killed.

@@ -1,8 +1,10 @@
 package redis
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -110,15 +112,37 @@ func TestAuditLog(t *testing.T) {
 
 func TestTokenExpiresOnOpenConnection(t *testing.T) {
 	inBubble(t, options{credentials: true}, func(_ *testing.T, n *node) {
-		c := n.login("alice")
+		c, idle := n.login("alice"), n.login("alice")
 		time.Sleep(59 * time.Minute)
 		c.do("SET job/1 v NX", "+OK")
-		time.Sleep(2 * time.Minute)
+		time.Sleep(time.Minute)
 		c.do("DEL job/1", noAuth)
 		c.do("PING", noAuth)
 		c.do("AUTH alice-secret", wrongPass)
 		c.do("AUTH bob-secret", "+OK")
+		idle.wantEnd() // so that its client connects again, with its new token
+		time.Sleep(time.Minute)
 		c.do("EXISTS job/1", ":1")
+	})
+}
+
+// Rule R1: rules also see the part of a key that the name of its lock leaves out.
+func TestRightsForLongKeys(t *testing.T) {
+	inBubble(t, options{credentials: true}, func(_ *testing.T, n *node) {
+		c, bob := n.login("limited"), n.login("bob")
+		for _, filler := range []string{strings.Repeat("x", 300), "\xff\n"} {
+			key := func(middle string) string { return "job/" + filler + middle + filler }
+			c.do("SET "+key("/open/")+" v NX", "+OK")
+			c.do("SET other/"+filler+" v NX", "-NOPERM ...")
+			c.do("SET "+key("/secret/")+" v NX", "-NOPERM ...")
+			c.do("MGET job/1 "+key("/secret/"), "-NOPERM ...")
+			bob.do("SET "+key("/shared/")+" v NX", "+OK")
+			c.do("DEL "+key("/shared/"), "-NOPERM ...")
+		}
+		name := fmt.Sprintf("job/#%x#/prod", sha256.Sum256([]byte("job/\xff/prod")))
+		c.do("SET "+name+" v NX", "-NOPERM ...")
+		bob.do("SET job/\xff/prod v NX", "+OK")
+		bob.do("EXISTS "+name, ":1")
 	})
 }
 

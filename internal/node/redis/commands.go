@@ -18,6 +18,7 @@ type access uint8
 const (
 	anybody    access = iota + 1 // also before AUTH
 	noKeys                       // it names no key
+	transacts                    // it begins, guards or ends a transaction, and is never queued
 	readsKey                     // its first argument
 	readsKeys                    // all its arguments
 	writesKey                    // its first argument
@@ -71,6 +72,11 @@ func newCommandTable() commandTable {
 	add("EVAL text numkeys key... arg...", -3, runsScript, (*conn).eval, "Does what a known script of a lock library does.")
 	add("EVALSHA sha1 numkeys key... arg...", -3, runsScript, (*conn).evalSHA, "Does what the known script with this SHA1 does.")
 	add("SCRIPT LOAD text|EXISTS sha1...|FLUSH", -2, noKeys, (*conn).script, "Checks whether scripts are known.")
+	add("MULTI", 1, transacts, (*conn).multi, "Begins a transaction: one command about keys, or SETNX and EXPIRE.")
+	add("EXEC", 1, transacts, (*conn).exec, "Executes a transaction in one step, or refuses all of it.")
+	add("DISCARD", 1, transacts, (*conn).discard, "Drops a transaction.")
+	add("WATCH key", -2, transacts, (*conn).watchKey, "Lets the next transaction free or extend a lock only if it has not changed.")
+	add("UNWATCH", 1, noKeys, (*conn).unwatch, "Ends WATCH.")
 	add("HELLO [2|3 [AUTH user token] [SETNAME name]]", -1, anybody, (*conn).hello, "Chooses the version of the protocol, and authenticates.")
 	add("AUTH [user] token", -2, anybody, (*conn).auth, "Authenticates with a token.")
 	add("QUIT", -1, anybody, (*conn).quit, "Closes the connection.")

@@ -5,8 +5,11 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"coordd.dev/internal/node/redis/resp"
@@ -24,9 +27,10 @@ const (
 	maxGreeting = 4 << 10
 	authTimeout = 30 * time.Second
 
-	flushSize    = 16 << 10         // of replies that are sent although more commands wait
-	writeTimeout = 10 * time.Second // for a client that does not read its replies
-	lingerTime   = time.Second      // for a client to read the last reply and to close
+	flushSize    = 16 << 10               // of replies that are sent although more commands wait
+	writeTimeout = 10 * time.Second       // for a client that does not read its replies
+	lingerTime   = time.Second            // for a client to read the last reply and to close
+	resetTime    = 100 * time.Millisecond // for the host of a client that has left to reset the connection
 )
 
 // These end a connection after the replies so far.
@@ -35,7 +39,7 @@ var (
 	errHTTP = errors.New("the client has sent an HTTP request")
 )
 
-// A conn is the connection of one client. Only the goroutine of serve uses its fields.
+// A conn is the connection of one client. Only the goroutine of serve changes its plain fields.
 type conn struct {
 	port   *Port
 	raw    net.Conn
@@ -47,6 +51,12 @@ type conn struct {
 	limit    int // size of a command
 	out      resp.Writer
 	writeErr error // once it is set, replies are dropped
+
+	mayHaveLeft atomic.Bool // the client has closed its sending side, and perhaps the whole connection
+	dismissed   atomic.Bool // no further command is executed
+
+	tx    *transaction // nil unless MULTI has begun one
+	watch *watch       // nil without WATCH
 
 	command *command // that is being executed
 	refused bool     // its op has changed no key
@@ -83,16 +93,23 @@ func (c *conn) liftLimits() {
 
 // serve executes commands until the connection or the port ends.
 func (c *conn) serve() {
-	connected, disconnect := context.WithCancel(context.Background())
-	go func() {
-		defer disconnect()
-		c.in.fill(c.stream)
-	}()
+	connected, disconnect := context.WithCancel(c.port.closing)
+	defer disconnect()
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		if errors.Is(c.in.fill(c.stream), io.EOF) {
+			c.mayHaveLeft.Store(true)
+		} else {
+			disconnect()
+		}
+	})
+	c.port.conns.add(c)
+	defer c.port.conns.remove(c)
 	defer context.AfterFunc(c.port.stopping, c.in.close)()
 	defer context.AfterFunc(c.port.closing, func() { _ = c.raw.Close() })()
 
 	var err error
-	for err == nil && c.port.stopping.Err() == nil {
+	for err == nil && c.port.stopping.Err() == nil && !c.dismissed.Load() {
 		err = c.serveCommand(connected)
 	}
 	c.in.close()
@@ -100,10 +117,16 @@ func (c *conn) serve() {
 	if c.flush() == nil && c.closeWrite() == nil && !idle {
 		// If the client is still sending, Close resets the connection, and that can destroy the last replies.
 		_ = c.stream.SetReadDeadline(time.Now().Add(lingerTime))
-		<-connected.Done()
+		reading.Wait()
 	}
 	_ = c.raw.Close()
-	<-connected.Done()
+	reading.Wait()
+}
+
+// dismiss ends the connection after the command that is under way. Any goroutine may call it.
+func (c *conn) dismiss() {
+	c.dismissed.Store(true)
+	c.in.close()
 }
 
 // closeWrite tells the client that no more replies will come.
@@ -140,6 +163,7 @@ func (c *conn) serveCommand(ctx context.Context) error {
 // refuseInput answers input that is no command. It returns nil if the next command can be read.
 func (c *conn) refuseInput(err error) error {
 	if errors.Is(err, resp.ErrTooLarge) {
+		c.failTransaction()
 		c.port.metrics.Refusals.Add(telemetry.LimitSize, 1)
 		if c.limit == maxGreeting {
 			c.out.Error(string(errNoAuth))
@@ -154,8 +178,24 @@ func (c *conn) refuseInput(err error) error {
 	return err
 }
 
-// dispatch makes the checks that all commands share, in the order of Redis, and runs the command.
+// dispatch runs a command, or queues it in a transaction.
 func (c *conn) dispatch(ctx context.Context, args []string) error {
+	cmd := c.command
+	switch err := c.checkCommand(args); {
+	case err != nil && cmd.name == "EXEC":
+		c.tx, c.watch = nil, nil
+		return err
+	case err != nil:
+		c.failTransaction()
+		return err
+	case c.tx != nil && cmd.access != transacts && cmd.name != "QUIT":
+		return c.enqueue(args[1:])
+	}
+	return cmd.run(c, ctx, args[1:])
+}
+
+// checkCommand makes the checks that all commands share, in the order of Redis.
+func (c *conn) checkCommand(args []string) error {
 	cmd := c.command
 	switch {
 	case cmd.run == nil && (strings.EqualFold(args[0], "POST") || strings.EqualFold(args[0], "Host:")):
@@ -165,25 +205,45 @@ func (c *conn) dispatch(ctx context.Context, args []string) error {
 		return unknownCommand(args[0])
 	case len(args) < -cmd.arity, cmd.arity > 0 && len(args) != cmd.arity:
 		return wrongArity(cmd.name)
+	case cmd.access != anybody:
+		return c.client.CheckAuthenticated(cmd.name)
 	}
-	if cmd.access != anybody {
-		if err := c.client.CheckAuthenticated(cmd.name); err != nil {
-			return err
-		}
-	}
-	return cmd.run(c, ctx, args[1:])
+	return nil
 }
 
-// flush sends the replies so far. After a failure it closes the connection, and drops all further replies.
+// flush sends the replies so far.
 func (c *conn) flush() error {
-	if replies := c.out.Bytes(); len(replies) > 0 && c.writeErr == nil {
-		_ = c.stream.SetWriteDeadline(time.Now().Add(writeTimeout)) // if it fails, so does Write
-		if _, err := c.stream.Write(replies); err != nil {
-			c.writeErr = fmt.Errorf("write reply: %w", err)
-			_ = c.raw.Close()
-			c.in.close()
-		}
-	}
+	c.write(c.out.Bytes())
 	c.out.Reset()
 	return c.writeErr
+}
+
+// flushGrant is flush for a reply that grants a lock. It fails if the client has left (rule R6).
+//
+// A client that has left looks like one that has only closed its sending side, until its host answers some data with
+// a reset. A reset after the whole reply would prove nothing, so the first byte goes ahead alone.
+func (c *conn) flushGrant() error {
+	if !c.mayHaveLeft.Swap(false) {
+		return c.flush()
+	}
+	reply := c.out.Bytes()
+	if c.write(reply[:1]); c.writeErr == nil {
+		time.Sleep(resetTime)
+	}
+	c.write(reply[1:])
+	c.out.Reset()
+	return c.writeErr
+}
+
+// write sends data. After a failure it closes the connection, and drops all further data.
+func (c *conn) write(data []byte) {
+	if len(data) == 0 || c.writeErr != nil {
+		return
+	}
+	_ = c.stream.SetWriteDeadline(time.Now().Add(writeTimeout)) // if it fails, so does Write
+	if _, err := c.stream.Write(data); err != nil {
+		c.writeErr = fmt.Errorf("write reply: %w", err)
+		_ = c.raw.Close()
+		c.in.close()
+	}
 }

@@ -46,11 +46,10 @@ func TestRepliesDoNotWaitForLaterCommands(t *testing.T) {
 // Rule R6: a lock does not stay taken for a client that cannot learn of it.
 func TestEndOfConnectionFreesKey(t *testing.T) {
 	for name, end := range map[string]func(*client){
-		"half close": func(c *client) { c.closeWrite() },
-		"close":      func(c *client) { _ = c.Close() },
-		"half close behind more commands": func(c *client) {
+		"close": func(c *client) { _ = c.Close() },
+		"close behind more commands": func(c *client) {
 			c.write(strings.Repeat("PING\r\n", 5_000))
-			c.closeWrite()
+			_ = c.Close()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -62,13 +61,25 @@ func TestEndOfConnectionFreesKey(t *testing.T) {
 				synctest.Wait()
 				end(c)
 				n.engine.release()
-				if name != "close" {
-					c.wantEnd()
-				}
 				other.do("SET k w NX", "+OK")
 			})
 		})
 	}
+}
+
+// TCP accepts one write for a client that has left, and fails only the next.
+func TestResetAfterFirstWriteFreesKey(t *testing.T) {
+	inBubble(t, options{}, func(t *testing.T, n *node) {
+		c := n.dial()
+		n.engine.hold()
+		c.send("SET k v NX")
+		c.closeWrite()
+		n.engine.release()
+		_, err := c.Read(make([]byte, 100))
+		must(t, err, c.Close())
+		time.Sleep(2 * resetTime)
+		n.dial().do("EXISTS k", ":0")
+	})
 }
 
 func TestCommandsBeforeTheEndAreExecuted(t *testing.T) {
@@ -80,17 +91,17 @@ func TestCommandsBeforeTheEndAreExecuted(t *testing.T) {
 		c.send("DEL a", "PEXPIRE b 5000", "PING", "SET d v NX", "DEL c")
 		c.closeWrite()
 		n.engine.release()
-		c.want(":1", ":1", "+PONG")
+		c.want(":1", ":1", "+PONG", "+OK", ":1")
 		c.wantEnd()
-		other.do("MGET a c d", "*3", "$-1", "$1", "v", "$-1")
+		other.do("MGET a c d", "*3", "$-1", "$-1", "$1", "v")
 
 		// Locks are also freed for a client that does not wait for the replies.
 		c = n.dial()
 		n.engine.hold()
-		c.send("DEL b", "DEL c")
+		c.send("DEL b", "DEL d")
 		must(t, c.Close())
 		n.engine.release()
-		other.do("EXISTS b c", ":0")
+		other.do("EXISTS b d", ":0")
 	})
 }
 
@@ -134,11 +145,8 @@ func TestLimitsKeepTheConnection(t *testing.T) {
 		c.do("SET k v"+value+" NX", "-"+string(errLongValue))
 		c.do("DELIFEQ k v"+value, "-"+string(errLongValue))
 		c.do("SET k "+strings.Repeat(value, 300)+" NX", "-"+string(errTooLarge))
-		c.do("GET k"+longest[0], "-ERR invalid key \"k"+longest[0][:maxQuoted-1]+"\": a key must be 1 to 256 bytes...")
-		c.do("SELECT 10", "+OK")
-		c.do("GET "+longest[0], "-ERR invalid key \""+longest[0][:maxQuoted]+"\": a key must be 1 to 251 bytes...")
-		if got := n.count("coord.refusals", "coord.limit=size"); got != 6 {
-			t.Errorf("%d refusals were counted, want 6", got)
+		if got := n.count("coord.refusals", "coord.limit=size"); got != 4 {
+			t.Errorf("%d refusals were counted, want 4", got)
 		}
 	})
 }
@@ -151,7 +159,6 @@ func TestTextOfClientsInErrors(t *testing.T) {
 		c := n.dial()
 		c.do("a\r\n+OK\xff", "-ERR unknown command 'a  +OK?': coordd speaks...")
 		c.do(strings.Repeat("x", 1_000), "-ERR unknown command '"+strings.Repeat("x", maxQuoted)+"': coordd speaks...")
-		c.do("GET a\r\nb", `-ERR invalid key "a\r\nb"...`)
 		c.do("CLIENT SETNAME a\nb", "-ERR Client names cannot contain...")
 		c.do("CLIENT SETNAME "+strings.Repeat("n", 1_000), "+OK")
 		c.do("CLIENT GETNAME", "$256", strings.Repeat("n", maxLabel))

@@ -29,10 +29,12 @@ const (
 	errNoPasswords errorReply = "ERR AUTH <password> called without any password configured for the default user. " +
 		"Remove the password from the client, or start coordd with --credentials-file"
 	errPlainSet    errorReply = errSyntax + ": SET needs NX, XX or IFEQ; coordd stores locks, not data; see docs/redis.md"
-	errTooLarge    errorReply = "ERR the command is larger than 64 KiB; a key may have 256 bytes, and a value 4096"
+	errTooLarge    errorReply = "ERR the command is larger than 64 KiB; use shorter keys, or fewer"
 	errLongValue   errorReply = "ERR the value is longer than 4096 bytes; use a short random value"
 	errTooManyKeys errorReply = "ERR a command may have at most 100 keys"
 	errNeedsTLS    errorReply = "ERR this port needs TLS: use rediss://, or redis-cli --tls"
+	errOtherValue  errorReply = "ERR SET XX cannot replace the value of a lock, which may have another holder by now; " +
+		"send the value that took it, or use IFEQ. ShedLock does that from version 6.7"
 )
 
 const (
@@ -46,7 +48,14 @@ func errorf(format string, args ...any) errorReply { return errorReply(fmt.Sprin
 func shorten(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "?") }
 
 func unknownCommand(name string) errorReply {
-	return errorf("ERR unknown command '%s': coordd speaks the lock subset of Redis; see docs/redis.md", shorten(name, maxQuoted))
+	advice := "coordd speaks the lock subset of Redis"
+	switch upper(name) {
+	case "GETSET":
+		advice = "a lock whose value is its deadline never expires; free it with DEL, and take it with SET NX EX"
+	case "SENTINEL":
+		advice = "coordd needs no Sentinel; connect as to a single server"
+	}
+	return errorf("ERR unknown command '%s': %s; see docs/redis.md", shorten(name, maxQuoted), advice)
 }
 
 func unknownSubcommand(name string) errorReply {

@@ -5,14 +5,19 @@ import (
 	"slices"
 	"strconv"
 
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
 	"coordd.dev/internal/server/keys"
 	"coordd.dev/internal/telemetry"
 )
 
+// A step is the op of a command, and the way to word its result.
+type step struct {
+	op    keyop.Op // its Names have the prefix of the database, and may have duplicates
+	reply func([]keyop.Key)
+}
+
 // execute has the cluster execute an op whose Names are keys as the client gave them, perhaps with duplicates. It
-// calls reply with one element for each of them.
+// calls reply with one element for each of them. In a transaction it only notes the step for EXEC.
 func (c *conn) execute(ctx context.Context, op keyop.Op, reply func([]keyop.Key)) error {
 	if len(op.Names) > keyop.MaxKeys {
 		return c.tooLarge(errTooManyKeys)
@@ -22,20 +27,28 @@ func (c *conn) execute(ctx context.Context, op keyop.Op, reply func([]keyop.Key)
 	}
 	names := make([]string, len(op.Names))
 	for i, key := range op.Names {
-		var err error
-		if names[i], err = c.lockName(key); err != nil {
-			return err
-		}
+		names[i] = c.withDatabase(key)
 	}
-	op.Names = distinct(names)
+	op.Names = names
+	if c.tx != nil {
+		c.tx.steps = append(c.tx.steps, step{op, reply})
+		return nil
+	}
+	return c.runStep(ctx, step{op, reply})
+}
+
+// runStep has the cluster execute a step, and writes its reply.
+func (c *conn) runStep(ctx context.Context, s step) error {
+	op := s.op
+	op.Names = distinct(op.Names)
 	if err := c.flush(); err != nil && op.Verb == keyop.Take {
 		return err
 	}
 	return c.client.Do(ctx, c.command.name, op, func(r keyop.Result) error {
 		c.refused = op.Verb != keyop.Read && r.NumApplied() == 0
-		reply(expand(&op, r.Keys, names))
+		s.reply(expand(&op, r.Keys, s.op.Names))
 		if slices.ContainsFunc(r.Keys, func(k keyop.Key) bool { return k.Created }) {
-			return c.flush() // if the client cannot learn that it has the lock, Do frees it (rule R6)
+			return c.flushGrant() // if the client cannot learn that it has the lock, Do frees it (rule R6)
 		}
 		return nil
 	})
@@ -47,21 +60,12 @@ func (c *conn) tooLarge(reply errorReply) error {
 	return reply
 }
 
-// lockName returns the name of the lock that a key stands for (rule R1).
-func (c *conn) lockName(key string) (string, error) {
-	name := key
-	if c.database != 0 {
-		name = "db" + strconv.FormatInt(c.database, 10) + ":" + key
+// withDatabase returns a key with the prefix of the selected database (rule R1).
+func (c *conn) withDatabase(key string) string {
+	if c.database == 0 {
+		return key
 	}
-	if key != "" && core.ValidName(name) {
-		return name, nil
-	}
-	most := core.MaxName - (len(name) - len(key))
-	reply := errorf("ERR invalid key %q: a key must be 1 to %d bytes of UTF-8 without control characters", key[:min(len(key), maxQuoted)], most)
-	if len(key) > most {
-		return "", c.tooLarge(reply)
-	}
-	return "", reply
+	return "db" + strconv.FormatInt(c.database, 10) + ":" + key
 }
 
 // distinct returns the first occurrence of each name.

@@ -17,6 +17,7 @@ func FuzzConnection(f *testing.F) {
 		"HELLO 3 SETNAME n\nCLIENT SETINFO LIB-NAME l\nCLIENT INFO\nINFO server\nCOMMAND DOCS get x\nCOMMAND INFO set x\n",
 		"SET k v NX GET PX 5\nSET k w IFEQ v EXAT 1\nPEXPIRE k -1 LT\nMGET k k\nDELEX k IFEQ v\nTTL k\nCOORD.TOKEN k v\n",
 		encode("SELECT 1", "EVALSHA "+takeAllSHA1+" 2 k k v 10", "SCRIPT LOAD x", "WAIT 1 0", "SUBSCRIBE "+masterChangedChannel, "PING"),
+		"MULTI\nSETNX k v\nEXPIRE k 9\nEXEC\nWATCH k\nMULTI\nDEL k\nEXEC\nMULTI\nGET " + tieBreakerKey + "\nEXEC\nDISCARD\n",
 		"\"\n",
 	} {
 		f.Add(seed)

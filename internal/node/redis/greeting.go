@@ -113,11 +113,14 @@ func (c *conn) quit(context.Context, []string) error {
 	return errQuit
 }
 
-// ping is PING [message].
+// ping is PING [message]. It fails while the node cannot serve (rule R19).
 func (c *conn) ping(_ context.Context, args []string) error {
-	switch {
+	c.client.ProbeLeader()
+	switch err := c.port.trouble(); {
 	case len(args) > 1:
 		return wrongArity(c.command.name)
+	case err != nil:
+		return err
 	case c.subscribed && !c.out.RESP3: // the client expects the form of a message
 		c.out.Array(2)
 		c.out.Bulk("pong")

@@ -115,6 +115,10 @@ func writeCredentials(t *testing.T) string {
 	text := `{"principals": [` + strings.Join([]string{
 		principal("alice", fmt.Sprintf(`, "expires": %q`, time.Now().Add(time.Hour).Format(time.RFC3339)), "job/*", `"read", "acquire"`),
 		principal("bob", "", "job/*", `"read", "acquire"`),
+		principal("limited", "", "job/*", `"read", "acquire", "admin"]},
+			{"kind": "lock", "name": "job/*/prod", "deny": true, "verbs": ["acquire"]},
+			{"kind": "lock", "name": "job/*/secret/*", "deny": true, "verbs": ["read", "acquire"]},
+			{"kind": "lock", "name": "job/*/shared/*", "deny": true, "verbs": ["admin"`),
 		principal("reader", "", "*", `"read"`),
 		principal("root", "", "*", `"read", "acquire", "admin"`),
 	}, ",") + "]}"

@@ -26,9 +26,13 @@ func (c *conn) info(_ context.Context, args []string) error {
 	}
 	add("Server", "redis_version:"+redisVersion, "redis_mode:standalone", "coordd_version:"+p.cfg.Version,
 		fmt.Sprintf("uptime_in_seconds:%d", time.Since(p.started)/time.Second))
-	add("Clients", fmt.Sprintf("connected_clients:%d", p.connections.Load()))
+	add("Clients", fmt.Sprintf("connected_clients:%d", p.conns.len()))
 	add("Memory", "maxmemory_policy:noeviction")
-	add("Persistence", "loading:0")
+	if p.trouble() == nil {
+		add("Persistence", "loading:0")
+	} else {
+		add("Persistence", "loading:1")
+	}
 	add("Replication", "role:master", "connected_slaves:0")
 	add("Cluster", "cluster_enabled:0")
 	c.out.Text(strings.Join(sections, "\r\n"))

@@ -32,8 +32,8 @@ func newInput(limit int, beforeWait func()) *input {
 	return in
 }
 
-// fill copies from r until r fails or ends. After close it drops what it reads.
-func (in *input) fill(r io.Reader) {
+// fill copies from r until r fails or ends, and returns that error. After close it drops what it reads.
+func (in *input) fill(r io.Reader) error {
 	buf := make([]byte, readSize)
 	for {
 		n, err := r.Read(buf)
@@ -48,7 +48,7 @@ func (in *input) fill(r io.Reader) {
 		}
 		in.mu.Unlock()
 		if err != nil {
-			return
+			return err
 		}
 	}
 }

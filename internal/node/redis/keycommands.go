@@ -14,7 +14,7 @@ const tieBreakerKey = "__Booksleeve_TieBreak"
 
 // get is GET key.
 func (c *conn) get(ctx context.Context, args []string) error {
-	if args[0] == tieBreakerKey {
+	if args[0] == tieBreakerKey && c.tx == nil {
 		c.out.Nil()
 		return nil
 	}

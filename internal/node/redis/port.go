@@ -48,9 +48,10 @@ type Port struct {
 	metrics  *telemetry.Redis
 	started  time.Time
 
-	lastID      atomic.Int64 // of a connection
-	connections atomic.Int64 // that are open
-	warned      atomic.Int64 // Unix time of the last warning about an HTTP request
+	lastID  atomic.Int64 // of a connection
+	conns   connSet
+	failing atomic.Bool  // the node has not been ready for failAfter
+	warned  atomic.Int64 // Unix time of the last warning about an HTTP request
 
 	stopping context.Context //nolint:containedctx // ends when Stop begins; connections register with it
 	closing  context.Context //nolint:containedctx // likewise, when commands have had their time
@@ -84,6 +85,10 @@ func (p *Port) Serve(l net.Listener) {
 	p.serving.Add(1)
 	p.mu.Unlock()
 	defer p.serving.Done()
+
+	monitoring, endMonitor := context.WithCancel(p.stopping)
+	defer endMonitor()
+	p.serving.Go(func() { p.monitor(monitoring) })
 
 	var conns sync.WaitGroup
 	defer conns.Wait()
@@ -123,10 +128,8 @@ func (p *Port) Stop(ctx context.Context) error {
 }
 
 func (p *Port) serveConn(raw net.Conn) {
-	p.connections.Add(1)
 	p.metrics.AddConnections(1)
 	defer p.metrics.AddConnections(-1)
-	defer p.connections.Add(-1)
 	defer raw.Close()
 	if p.cfg.TLS == nil {
 		newConn(p, raw, raw, nil).serve()

@@ -81,7 +81,7 @@ func (o *setOptions) op(value string, now time.Time) (op keyop.Op, err error) {
 		}
 		return op, nil
 	case "XX":
-		op.Compare = value // it never takes over the lock of another client
+		op.Compare, op.Reveal = value, true // it never takes over the lock of another client
 	default:
 		op.Compare, op.Reveal = o.compare, o.get
 		if !passed {
@@ -114,7 +114,9 @@ func (c *conn) set(ctx context.Context, args []string) error {
 			c.out.Status("OK")
 		case k.Applied && o.condition != "NX":
 			c.out.Bulk(op.Compare)
-		case k.Applied, !op.Reveal:
+		case o.condition == "XX" && k.Holder == keyop.HolderKey && k.Value != op.Compare:
+			c.out.Error(string(errOtherValue)) // nil would say that there is no such key
+		case k.Applied, !o.get, o.condition == "XX":
 			c.out.Nil()
 		case o.condition == "NX":
 			c.out.Bulk(k.Value) // never nil, which would tell the client that it has the lock

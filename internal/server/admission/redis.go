@@ -67,15 +67,21 @@ func (c *Controller) CheckLogin(caller *Caller, method string) error {
 	return nil
 }
 
+// LoginLapsed reports whether a Redis client has logged in with credentials that are not valid any more.
+func (c *Controller) LoginLapsed(caller *Caller) bool {
+	return caller.identity.Principal != "" && c.cfg.Rights.Revalidate(caller.identity) != nil
+}
+
 // AdmitKeyOp checks the rights and the quota of a Redis client, and counts the op until leave is called. It
-// fills in the owner and the client of op, and lets an administrator match the keys of other owners.
-func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op) (leave func(), err error) {
+// fills in the owner and the client of op, and lets an administrator match the keys of other owners. keys has the
+// whole key for each of op.Names.
+func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op, keys []string) (leave func(), err error) {
 	if c.cfg.Rights != nil {
-		if n, why := c.missingPermission(caller, keyPermissions(keyVerb(op), op.Names)); why != "" {
+		if n, why := c.missingKeyPermission(caller, keyVerb(op), op.Names, keys); why != "" {
 			return nil, c.forbidden(caller, method, *n, why)
 		}
 		if op.Match == keyop.MatchOwner && op.Verb != keyop.Read {
-			if _, why := c.missingPermission(caller, keyPermissions(rights.Admin, op.Names)); why == "" {
+			if _, why := c.missingKeyPermission(caller, rights.Admin, op.Names, keys); why == "" {
 				op.Match = keyop.MatchAnyOwner
 			}
 		}
@@ -90,6 +96,22 @@ func (c *Controller) AdmitKeyOp(caller *Caller, method string, op *keyop.Op) (le
 		return func() {}, nil
 	}
 	return c.countCall(method, client)
+}
+
+// missingKeyPermission is missingPermission for locks and their keys. A rule may deny a part of a key that the name
+// of its lock leaves out (rule R1). The reason never quotes such a key, which may be large or binary.
+func (c *Controller) missingKeyPermission(caller *Caller, v rights.Verb, names, keys []string) (*Permission, string) {
+	permissions := keyPermissions(v, names)
+	for i, key := range keys {
+		if key == names[i] {
+			continue
+		}
+		whole := rights.Resource{Kind: rights.Kind(core.Lock), Name: key} // resource would clip it
+		if ok, _ := c.cfg.Rights.Authorize(caller.Principal(), v, whole); !ok {
+			return &permissions[i], fmt.Sprintf("the rules of %s do not allow %s of the whole key of %s", caller.Principal(), v, permissions[i].on)
+		}
+	}
+	return c.missingPermission(caller, permissions)
 }
 
 // RecordKeyOp records an op that was admitted, with its result. It returns an error if the op was refused

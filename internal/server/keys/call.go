@@ -35,6 +35,7 @@ func (c *call) await(ctx, sending context.Context) (outcome, error) {
 	case <-sending.Done():
 	}
 	c.session.withdraw(c)
+	c.session.link.probeLeader()
 	limit := time.NewTimer(outcomeLimit)
 	defer limit.Stop()
 	select {

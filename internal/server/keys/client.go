@@ -4,16 +4,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/keyop"
-	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/protocol"
@@ -33,18 +31,19 @@ const (
 	whoNode = "node" // the key of the node's name in the description of a client
 )
 
-// A Client is one connection of a Redis client. One goroutine at a time may use it.
+// A Client is one connection of a Redis client. One goroutine at a time may use it, except for LoginLapsed.
 type Client struct {
 	service *Service
 	address string
-	caller  *admission.Caller
+	caller  atomic.Pointer[admission.Caller]
 	link    *link  // of its principal; nil until it is needed
 	who     string // encoded description of the client
 }
 
 // Connect returns the Client of a new connection. state is nil without TLS.
 func (s *Service) Connect(address string, state *tls.ConnectionState) *Client {
-	c := &Client{service: s, address: address, caller: s.cfg.Admission.IdentifyConnection(address, state)}
+	c := &Client{service: s, address: address}
+	c.caller.Store(s.cfg.Admission.IdentifyConnection(address, state))
 	c.Describe("", "")
 	return c
 }
@@ -70,27 +69,32 @@ func (c *Client) Authenticate(user, password string) error {
 	if !gate.HasRights() {
 		return ErrNoPasswords
 	}
-	caller, ok := gate.Login(c.caller, methodPrefix+"AUTH", user, password)
+	caller, ok := gate.Login(c.caller.Load(), methodPrefix+"AUTH", user, password)
 	if !ok {
 		return ErrWrongPassword
 	}
-	c.caller, c.link = caller, nil
+	c.caller.Store(caller)
+	c.link = nil
 	c.who = protocol.WithPrincipal(c.who, c.Principal())
 	return nil
 }
 
 // CheckAuthenticated returns ErrUnauthenticated if the client needs credentials and has none that are valid now.
 func (c *Client) CheckAuthenticated(command string) error {
-	return refusalOf(c.service.cfg.Admission.CheckLogin(c.caller, methodPrefix+command))
+	return refusalOf(c.service.cfg.Admission.CheckLogin(c.caller.Load(), methodPrefix+command))
 }
 
+// LoginLapsed reports whether the client's token or certificate was accepted, and is not valid any more.
+func (c *Client) LoginLapsed() bool { return c.service.cfg.Admission.LoginLapsed(c.caller.Load()) }
+
 // Principal returns the principal of the client, or "" if it has none.
-func (c *Client) Principal() string { return c.caller.Principal() }
+func (c *Client) Principal() string { return c.caller.Load().Principal() }
 
 // Do executes op and calls answer with its result, whose status is OK. command names it in errors and in the
-// audit log. Do fills in the fields of op that concern the client and the Options.
+// audit log. Do fills in the fields of op that concern the client and the Options. op.Names may have any bytes
+// and any length (rule R1).
 //
-// ctx must end as soon as the connection ends. If the result has created keys, answer must write the reply to
+// ctx must end as soon as the connection breaks. If the result has created keys, answer must write the reply to
 // the connection and return the error of that. If ctx ends first or answer fails, Do frees these keys (rule R6).
 // Other ops than a take are executed even if ctx has ended.
 //
@@ -100,11 +104,12 @@ func (c *Client) Do(ctx context.Context, command string, op keyop.Op, answer fun
 	if err := c.CheckAuthenticated(command); err != nil {
 		return err
 	}
-	if !op.Valid() || op.Verb == keyop.Undo {
+	keys := op.Names
+	if op.Names = lockNames(keys); !op.Valid() || op.Verb == keyop.Undo {
 		return errInvalid()
 	}
 	s, method := c.service, methodPrefix+command
-	leave, err := s.cfg.Admission.AdmitKeyOp(c.caller, method, &op)
+	leave, err := s.cfg.Admission.AdmitKeyOp(c.caller.Load(), method, &op, keys)
 	if err != nil {
 		return refusalOf(err)
 	}
@@ -183,7 +188,7 @@ func (c *Client) take(ctx context.Context, op *keyop.Op, finish func(outcome) er
 // checkResult records an op in the audit log, and returns an error unless it was executed.
 func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 	s := c.service
-	if err := s.cfg.Admission.RecordKeyOp(c.caller, method, op, o.Result, o.index); err != nil {
+	if err := s.cfg.Admission.RecordKeyOp(c.caller.Load(), method, op, o.Result, o.index); err != nil {
 		return refusalOf(err)
 	}
 	switch o.Status {
@@ -192,9 +197,9 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 		return nil
 	case keyop.OverQuota, keyop.ClusterIsFull:
 		s.cfg.Refusals.Add(telemetry.LimitObjects, 1)
-		time.Sleep(s.cfg.Admission.RefusalDelay(c.caller, 1))
+		time.Sleep(s.cfg.Admission.RefusalDelay(c.caller.Load(), 1))
 		if u, ok := quota.DecodeUsage(o.Limit); ok { // from version 9 of the machine
-			return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller, u))
+			return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller.Load(), u))
 		}
 		return refuse(ErrLimit, "the client has %d keys, or the cluster as many locks as it may have; free some, or give them a TTL", keyop.MaxKeysPerClient)
 	default:
@@ -203,8 +208,8 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 }
 
 func errInvalid() error {
-	return refuse(ErrInvalid, "a command may have %d keys, each 1 to %d bytes of UTF-8 without control characters, a value of %d bytes, and a TTL of %d days",
-		keyop.MaxKeys, core.MaxName, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
+	return refuse(ErrInvalid, "a command may have %d keys, a value of %d bytes, and a TTL of %d days",
+		keyop.MaxKeys, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
 }
 
 // warnOfTwins logs a warning if a take seems to come from a Redlock client with the addresses of several nodes
@@ -218,26 +223,6 @@ func (s *Service) warnOfTwins(address string, op *keyop.Op, keys []keyop.Key) {
 		s.cfg.Logger.Warn("a Redis client asks several nodes for one lock with the same value. The nodes of a cluster are one Redis server, "+
 			"so a Redlock client never gets its quorum from them: give it one address", "lock", op.Names[0], "client", address, "other_node", other)
 	}
-}
-
-// checkUsable returns an error while the cluster has no keys to offer. It waits for the upgrade that a new
-// cluster begins with.
-func (s *Service) checkUsable(ctx context.Context) error {
-	state := s.cfg.Replica.State()
-	if state.Version < machine.VersionOfKeys && s.cfg.Replica.AwaitVersion(ctx, machine.VersionOfKeys) < machine.VersionOfKeys {
-		if l, _ := s.cfg.Log.Leadership(); l.LeaderID == "" {
-			return ErrUnavailable
-		}
-		return refuse(ErrUnavailable, "Redis clients need version %d of the state machine, which the cluster does not use yet; "+
-			"upgrade and start all members", machine.VersionOfKeys)
-	}
-	if err := state.RestoreWait(); err != nil {
-		return refuse(ErrUnavailable, "%v", err)
-	}
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return ErrUnavailable
-	}
-	return nil
 }
 
 // ForeignValue returns what GET shows of a lock whose holder is keyop.HolderOther: "coordd:", its session and

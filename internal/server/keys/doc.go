@@ -6,12 +6,17 @@
 //	                               +--> session of this node --> log --> machine.OpKey
 //
 //	client.go    one connection: who it is, and the steps of a command
+//	names.go     the name of the lock for a key
+//	ready.go     whether this node can serve
 //	link.go      the way to the leader for one principal: batches of checks, and its session
 //	session.go   a session of this node, and its stream
 //	takes.go     takes whose answer is not written yet
 //	checker.go   on the leader: refusals without an entry; places.go has the tries of clients that poll
 //
 // # Rules
+//
+// R1. A key that is a valid name is the name of its lock. For any other, the name has the SHA-256 of the key between
+// its readable beginning and end. The rules must allow both that name and the whole key.
 //
 // R5. A node sends ops in an ordinary session with a stream, one for each principal, so each takes effect
 // once and a change of the leader only delays its answer. An op that was not sent within 2 s, or that did not

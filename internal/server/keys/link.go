@@ -51,7 +51,7 @@ func (l *link) context(address string) context.Context {
 // check asks the leader whether it refuses op (rule R7). It tries until ctx ends.
 func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 	s := l.service
-	if err := s.checkUsable(ctx); err != nil || op.Verb == keyop.Read {
+	if err := s.checkUsable(ctx, op); err != nil || op.Verb == keyop.Read {
 		return Check{}, err
 	}
 	for {
@@ -63,6 +63,7 @@ func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 			return Check{}, refusal
 		}
 		if !pause(ctx, retryPause) {
+			l.probeLeader()
 			return Check{}, ErrUnavailable
 		}
 	}

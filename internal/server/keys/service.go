@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -39,6 +40,9 @@ type Leader interface {
 	// IsLocal reports whether this node leads and serves.
 	IsLocal() bool
 
+	// Ready returns an error unless this node is a working member that knows the leader.
+	Ready() error
+
 	CheckKeys(ctx context.Context, req *coordv1.CheckKeysRequest) (*coordv1.CheckKeysResponse, error)
 	Renew(ctx context.Context, req *coordv1.RenewRequest) (*coordv1.RenewResponse, error)
 
@@ -70,9 +74,11 @@ type Config struct {
 
 // A Service serves the Redis clients of one node. Several goroutines may use it at once.
 type Service struct {
-	cfg      Config
-	takes    pendingTakes
-	warnings *rate.Limiter
+	cfg       Config
+	takes     pendingTakes
+	warnings  *rate.Limiter
+	probing   atomic.Bool // a goroutine calls the leader until it answers
+	unreached atomic.Bool // its last call has failed
 
 	ctx     context.Context //nolint:containedctx // ends the goroutines, which begin when a client needs them
 	cancel  context.CancelFunc

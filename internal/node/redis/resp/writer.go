@@ -51,6 +51,15 @@ func (w *Writer) Nil() {
 	}
 }
 
+// NilArray writes that there is no array.
+func (w *Writer) NilArray() {
+	if w.RESP3 {
+		w.Nil()
+	} else {
+		w.Array(-1)
+	}
+}
+
 // Array begins an array. The next n replies are its elements.
 func (w *Writer) Array(n int) { w.number('*', int64(n)) }
 

@@ -1,0 +1,107 @@
+package redis
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// The times of rule R19.
+const (
+	monitorInterval = 250 * time.Millisecond
+	failAfter       = time.Second     // longer than a usual election
+	dismissAfter    = 2 * time.Second // as long as a command waits for a leader
+	loginInterval   = time.Second     // between checks of all credentials; a client has as long for another AUTH
+)
+
+// trouble returns the reason if the node cannot serve, and has not been able to for failAfter.
+func (p *Port) trouble() error {
+	if !p.failing.Load() {
+		return nil
+	}
+	return p.cfg.Keys.Ready()
+}
+
+// monitor ends the connections on which no command can succeed, so that their clients connect again: to another
+// node, or with another token. It returns when ctx ends.
+func (p *Port) monitor(ctx context.Context) {
+	ticker := time.NewTicker(monitorInterval)
+	defer ticker.Stop()
+	var elapsed, unready time.Duration // counted in ticks, so that a pause of the process ends no connection
+	var lapsed map[*conn]bool
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		if elapsed += monitorInterval; p.cfg.Credentials && elapsed%loginInterval == 0 {
+			lapsed = p.dismissLapsed(lapsed)
+		}
+		err := p.cfg.Keys.Ready()
+		if unready += monitorInterval; err == nil {
+			unready = 0
+		}
+		p.failing.Store(unready >= failAfter)
+		if err == nil || unready%dismissAfter != 0 {
+			continue
+		}
+		if unready == dismissAfter {
+			p.cfg.Logger.Info("closing the connections of Redis clients until this node can serve", "reason", err)
+		}
+		for _, c := range p.conns.all() {
+			c.dismiss()
+		}
+	}
+}
+
+// dismissLapsed returns the connections whose credentials are not valid any more, and ends those that the call
+// before has returned too.
+func (p *Port) dismissLapsed(before map[*conn]bool) map[*conn]bool {
+	lapsed := make(map[*conn]bool)
+	for _, c := range p.conns.all() {
+		if !c.client.LoginLapsed() {
+			continue
+		}
+		lapsed[c] = true
+		if before[c] {
+			c.dismiss()
+		}
+	}
+	return lapsed
+}
+
+// A connSet has the open connections of a port. The zero value is empty.
+type connSet struct {
+	mu    sync.Mutex
+	conns map[*conn]struct{}
+}
+
+func (s *connSet) add(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.conns == nil {
+		s.conns = make(map[*conn]struct{})
+	}
+	s.conns[c] = struct{}{}
+}
+
+func (s *connSet) remove(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.conns, c)
+}
+
+func (s *connSet) len() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns)
+}
+
+func (s *connSet) all() []*conn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.conns))
+}

@@ -1,0 +1,179 @@
+package redis_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"coordd.dev/internal/testenv"
+	"coordd.dev/internal/testenv/ports"
+	"coordd.dev/test/daemons"
+	"coordd.dev/test/jepsen-lite/rig"
+)
+
+// testHAProxy puts the manual's HAProxy before three nodes, and cuts a node off while clients extend their locks. Each
+// must move to a node that works, and keep its lock. The time for that is only logged, because the machine may stall.
+func testHAProxy(t *testing.T, coordd string, installed []kind) {
+	for _, victim := range []string{"follower", "leader"} {
+		t.Run(victim, func(t *testing.T) {
+			t.Parallel()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+			defer cancel()
+			cluster, network := startOnNetwork(ctx, t, coordd)
+			proxy, lockers := &daemons.Node{Redis: startHAProxy(t, cluster)}, map[string]locker{}
+			direct := dialRedis(t, cluster.Nodes()[0].Redis)
+			for _, k := range installed {
+				if !slices.Contains([]string{"redis-py", "redislock", "ioredis"}, k.name) {
+					continue
+				}
+				for i := range cluster.Nodes() { // HAProxy takes the nodes in turn
+					name := fmt.Sprint(k.name, "-", i)
+					lockers[name] = k.start(t, target{testbed: testbed{ctx: ctx}, node: proxy, name: name, ttl: 5 * time.Minute})
+					testenv.Eventually(t, func() error {
+						answer, err := lockers[name](ctx, take)
+						if answer == yes && err == nil {
+							return nil
+						}
+						direct.Del(ctx, name) // if the machine has stalled, the answer may be lost
+						return fmt.Errorf("%s: take answered %q: %w", name, answer, err)
+					})
+				}
+			}
+			leader, err := cluster.Leader(ctx)
+			check(t, err)
+			i := slices.IndexFunc(cluster.Nodes(), func(n *daemons.Node) bool { return (n == leader) == (victim == "leader") })
+			check(t, network.Set(rig.Rule{Loss: 1}, rig.LinksOf(nodeNames[i], nodeNames)...))
+			extendUntilUnhealthy(ctx, t, lockers, cluster.Nodes()[i])
+		})
+	}
+}
+
+// extendUntilUnhealthy lets all clients extend their locks until the node fails its health check, and then once more.
+func extendUntilUnhealthy(ctx context.Context, t *testing.T, lockers map[string]locker, node *daemons.Node) {
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	healthy, stop := context.WithCancel(ctx)
+	defer stop()
+	for name, l := range lockers {
+		clients.Go(func() {
+			var longest time.Duration
+			for last := false; !last; time.Sleep(stepPause) {
+				last = healthy.Err() != nil
+				start := time.Now()
+				if err := mustExtend(ctx, l); err != nil {
+					t.Errorf("%s: %v", name, err)
+					return
+				}
+				longest = max(longest, time.Since(start))
+			}
+			t.Logf("%s needed up to %.1f s to extend its lock", name, longest.Seconds())
+		})
+	}
+	testenv.Eventually(t, func() error {
+		if reply := ping(node.Redis); !strings.HasPrefix(reply, "-LOADING") {
+			return fmt.Errorf("the node that is cut off answers PING with %q", reply)
+		}
+		return nil
+	})
+}
+
+const stepPause = 50 * time.Millisecond
+
+// mustExtend tries to extend a lock until it gets an answer, which must be yes.
+func mustExtend(ctx context.Context, l locker) error {
+	for ; ; time.Sleep(stepPause) {
+		switch answer, err := l(ctx, extend); {
+		case err == nil && answer == yes:
+			return nil
+		case err == nil:
+			return errors.New("the lock is lost")
+		case ctx.Err() != nil:
+			return fmt.Errorf("extend lock: %w", err)
+		}
+	}
+}
+
+// ping returns the reply to PING on a new connection, or "" if there is none.
+func ping(address string) string {
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	_, _ = io.WriteString(conn, "PING\r\nQUIT\r\n") // if it fails, there is no reply
+	reply, _ := io.ReadAll(conn)
+	return string(reply)
+}
+
+// startHAProxy runs the configuration of the manual with other addresses, and returns the one for clients.
+func startHAProxy(t *testing.T, cluster *daemons.Cluster) string {
+	binary, err := exec.LookPath("haproxy")
+	if err != nil {
+		binary = "/usr/sbin/haproxy"
+	}
+	testenv.Needs(t, binary)
+	manual, err := os.ReadFile("../../docs/redis.md")
+	check(t, err)
+	_, config, _ := strings.Cut(string(manual), "```haproxy\n")
+	config, _, _ = strings.Cut(config, "```")
+	replace := func(old, address string) {
+		if !strings.Contains(config, old) {
+			t.Fatalf("the manual's configuration does not have %s", old)
+		}
+		config = strings.ReplaceAll(config, old, address)
+	}
+	block, err := ports.Reserve(1)
+	check(t, err)
+	t.Cleanup(func() { _ = block.Close() })
+	address, dir := block.Addresses()[0], t.TempDir()
+	replace("127.0.0.1:6379", address)
+	for i, n := range cluster.Nodes() {
+		replace(fmt.Sprintf("10.0.0.%d:7603", i+1), n.Redis)
+	}
+	file := filepath.Join(dir, "haproxy.cfg")
+	check(t, os.WriteFile(file, []byte(config), 0o600))
+	p := &daemons.Process{Name: "haproxy", Binary: binary, Args: []string{"-db", "-n", "100", "-f", file}, LogFile: filepath.Join(dir, "haproxy.log")}
+	check(t, p.Start())
+	t.Cleanup(func() {
+		daemons.PrintLogsIfFailed(t, dir)
+		check(t, p.Kill())
+	})
+	testenv.Eventually(t, func() error {
+		if reply := ping(address); !strings.HasPrefix(reply, "+PONG") {
+			return fmt.Errorf("PING through HAProxy gets %q", reply)
+		}
+		return nil
+	})
+	return address
+}
+
+var nodeNames = []string{"n1", "n2", "n3"}
+
+// startOnNetwork starts a cluster on loopback whose links can be cut.
+func startOnNetwork(ctx context.Context, t *testing.T, coordd string) (*daemons.Cluster, *rig.Network) {
+	network := rig.New(rig.Config{Proxies: true})
+	t.Cleanup(func() { check(t, network.Close()) })
+	var configs []daemons.NodeConfig
+	for _, name := range nodeNames {
+		host, err := network.Host(name)
+		check(t, err)
+		config := host.NodeConfig("")
+		config.Redis, _ = host.RedisAddresses()
+		configs = append(configs, config)
+	}
+	cluster := daemons.NewFromConfigs(coordd, t.TempDir(), configs)
+	cluster.StopAfter(t)
+	check(t, cluster.Start(ctx))
+	t.Cleanup(network.Heal) // so that all nodes stop at once
+	return cluster, network
+}
