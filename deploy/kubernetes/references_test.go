@@ -79,6 +79,11 @@ func TestPortsExist(t *testing.T) {
 				}
 			}
 		}
+		for _, name := range []string{"client", "admin", "redis"} {
+			if !slices.ContainsFunc(m.clients.Spec.Ports, func(p corev1.ServicePort) bool { return p.Name == name }) {
+				t.Errorf("programs cannot reach the port %s", name)
+			}
+		}
 		for _, p := range c.Ports {
 			if listen := "--listen-" + p.Name + "=:" + strconv.Itoa(int(p.ContainerPort)); !slices.Contains(args, listen) {
 				t.Errorf("coordd does not listen on the port %s: %s is missing", p.Name, listen)

@@ -32,3 +32,4 @@ spec:
       ports:
         - port: 7600
         - port: 7602
+        - port: 7603

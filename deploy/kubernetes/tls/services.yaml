@@ -18,6 +18,9 @@ spec:
     - name: admin
       port: 7602
       targetPort: admin
+    - name: redis
+      port: 7603
+      targetPort: redis
 ---
 # Gives each node a name that stays when its pod gets another address: coordd-0.coordd-nodes and so on.
 apiVersion: v1

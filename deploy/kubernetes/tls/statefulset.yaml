@@ -68,6 +68,7 @@ spec:
             - --listen-client=:7600
             - --listen-peer=:7601
             - --listen-admin=:7602
+            - --listen-redis=:7603
             - --advertise-client=$(POD_NAME).coordd-nodes.$(POD_NAMESPACE).svc:7600
             - --advertise-peer=$(POD_NAME).coordd-nodes.$(POD_NAMESPACE).svc:7601
             # These two have effect only until the cluster has formed.
@@ -114,6 +115,8 @@ spec:
               containerPort: 7601
             - name: admin
               containerPort: 7602
+            - name: redis
+              containerPort: 7603
           # Only /readyz depends on the other nodes. So no node is restarted because it waits for them, for
           # example after all machines were off.
           startupProbe:
