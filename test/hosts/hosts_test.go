@@ -1,0 +1,189 @@
+package hosts
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"coordd.dev/internal/testenv"
+)
+
+var (
+	full     = flag.Bool("full", false, "run the tests with real hosts")
+	only     = flag.String("hosts", "", "run only the hosts whose names match this regular `expression`")
+	duration = flag.Duration("duration", time.Minute, "least time for which the hosts get requests")
+	python   = flag.String("python", "/usr/bin/python3", "the Python that has the frameworks")
+)
+
+const root = "../.."
+
+// A spec says how to run a host. Its commands are for a shell in a copy of testdata/python and testdata/node.
+type spec struct {
+	name    string
+	prepare string // runs once
+	serve   string // runs a server on $PORT until it gets TERM
+	proxy   string // between the host and the nodes: nginx, haproxy, or none
+}
+
+const (
+	gunicorn = `env DJANGO_SETTINGS_MODULE=settings "$PYTHON" -m gunicorn views -b 127.0.0.1:$PORT --timeout 120 --graceful-timeout 120 `
+	uvicorn  = `"$PYTHON" -m uvicorn --host 127.0.0.1 --port $PORT --no-access-log `
+	celery   = `"$PYTHON" -m celery -A tasks worker -n $PORT@localhost -Q $PORT -c 8 --prefetch-multiplier 1 --without-mingle --without-gossip`
+	esbuild  = `node_modules/esbuild/bin/esbuild server.mjs --bundle --platform=node --outfile=server.cjs `
+	vitest   = `node node_modules/vitest/vitest.mjs run --no-cache --no-color --testTimeout 0 --hookTimeout 0`
+)
+
+var specs = []spec{
+	{name: "gunicorn-sync-preload", serve: gunicorn + "--workers 8 --preload"},
+	{name: "gunicorn-threads", serve: gunicorn + "--threads 8"},
+	{name: "gunicorn-gevent", serve: gunicorn + "-k gevent"},
+	{name: "gunicorn-gevent-preload", serve: gunicorn + "-k gevent --workers 2 --preload"},
+	{name: "fastapi-sync", serve: uvicorn + "fastapi_sync:app"},
+	{name: "fastapi-async", serve: uvicorn + "fastapi_async:app"},
+	{name: "celery", serve: celery},
+	{name: "multiprocessing-fork", serve: `"$PYTHON" pool.py fork`},
+	{name: "multiprocessing-spawn", serve: `"$PYTHON" pool.py spawn`},
+	{name: "node-esm", serve: "node server.mjs"},
+	{name: "node-commonjs", prepare: esbuild + "--external:coordd", serve: "node server.cjs"},
+	{name: "node-bundle", prepare: esbuild + "--minify && rm -r node_modules", serve: "node server.cjs"},
+	{name: "node-vitest", serve: vitest},
+	{name: "python-nginx", serve: gunicorn + "--threads 8", proxy: "nginx"},
+	{name: "python-haproxy", serve: uvicorn + "fastapi_async:app", proxy: "haproxy"},
+	{name: "node-nginx", serve: "node server.mjs", proxy: "nginx"},
+	{name: "node-haproxy", serve: "node server.mjs", proxy: "haproxy"},
+}
+
+func TestHosts(t *testing.T) {
+	c := startCluster(t)
+	const imports = "import gunicorn, gevent, django, fastapi, uvicorn, celery, redis"
+	if out, err := exec.CommandContext(t.Context(), *python, "-c", imports).CombinedOutput(); err != nil {
+		testenv.Missing(t, "%s: %v; CONTRIBUTING.md says what to install\n%s", *python, err, out)
+	}
+	selected, err := regexp.Compile(*only)
+	check(t, err)
+	var hosts []*host
+	for _, s := range specs {
+		if selected.MatchString(s.name) {
+			hosts = append(hosts, newHost(t, c, s))
+		}
+	}
+	if len(hosts) == 0 {
+		t.Fatalf("no host matches %q", *only)
+	}
+	// all takes a step in all hosts at once. It leaves out those that have failed.
+	all := func(name string, step func(*host) error) {
+		began := time.Now()
+		var steps sync.WaitGroup
+		for _, h := range hosts {
+			steps.Go(func() {
+				if h.failed {
+					return
+				}
+				if err := step(h); err != nil {
+					h.failed = true
+					h.load.cancel()
+					t.Errorf("%s: %s: %v\n%s", h.name, name, err, h.logs())
+				}
+			})
+		}
+		steps.Wait()
+		t.Logf("%s: %.0f s", name, time.Since(began).Seconds())
+	}
+
+	all("start", (*host).start)
+	end := time.After(*duration)
+	c.whileCutOff(t, func() { all("work while a node is cut off", (*host).awaitAnswers) })
+	check(t, c.Nodes()[0].AwaitReady(t.Context()))
+	// No server stops during a fault, because a client that reaches no leader then rightly leaves its holds to the lease.
+	all("work after the node is back", (*host).awaitAnswers)
+	all("stop a server", (*host).stopOne)
+	all("restart it", (*host).start)
+	restart := c.killLeader(t)
+	all("work after the leader was killed", (*host).awaitAnswers)
+	restart()
+	all("work with all nodes", (*host).awaitAnswers)
+	<-end
+	all("stop", (*host).stop)
+	all("check the journal", func(h *host) error {
+		t.Logf("%s has answered %d requests", h.name, len(h.load.numbers()))
+		return h.checkJournal()
+	})
+	all("check the logs", (*host).checkLogs)
+}
+
+// The checks find mistakes that are planted in a sample.
+func TestPlantedMistakes(t *testing.T) {
+	c := startCluster(t)
+	var mistakes sync.WaitGroup // t.Parallel would run only one for each processor
+	for _, m := range []struct {
+		name, old, new, want string
+		check                func(*host) error
+	}{
+		{"shared-lock", "() => billing.nextNumber()", `{ mode: "shared" }, () => billing.nextNumber()`, "the count is wrong", (*host).checkJournal},
+		{"one-slot", "permit.slot", "0", "slot 0 has two users", (*host).checkJournal},
+		{"no-close", "client.close()", "process.exit()", "still has running/no-close", (*host).stopOne},
+		{"refused", "const shop =", `const shop = "x".repeat(300) +`, "503", (*host).awaitAnswers},
+	} {
+		mistakes.Go(func() {
+			t.Run(m.name, func(t *testing.T) {
+				h := newHost(t, c, spec{name: m.name, serve: "node server.mjs"})
+				file := filepath.Join(h.dir, "server.mjs")
+				write(t, file, strings.Replace(read(t, file), m.old, m.new, 1))
+				started := h.start()
+				testenv.Eventually(t, func() error {
+					if err := m.check(h); err == nil || !strings.Contains(err.Error(), m.want) {
+						return errors.Join(fmt.Errorf("the check does not report %q", m.want), err, started)
+					}
+					return nil
+				})
+			})
+		})
+	}
+	mistakes.Wait()
+}
+
+func TestManualHasTheSamples(t *testing.T) {
+	page := read(t, root+"/docs/frameworks.md")
+	files, err := filepath.Glob("testdata/*/*.*")
+	check(t, err)
+	sample := regexp.MustCompile(`(?s)The sample begins\.(\n.*\n)\S+ The sample ends\.`)
+	samples := 0
+	for _, file := range files {
+		if m := sample.FindStringSubmatch(read(t, file)); m != nil {
+			samples++
+			if !strings.Contains(page, m[1]+"```") {
+				t.Errorf("docs/frameworks.md lacks the sample of %s", file)
+			}
+		}
+	}
+	if blocks := strings.Count(page, "\n```") / 2; blocks != samples {
+		t.Errorf("docs/frameworks.md has %d blocks of code, but the tests run %d samples", blocks, samples)
+	}
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func read(t *testing.T, file string) string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	check(t, err)
+	return string(text)
+}
+
+func write(t *testing.T, file, text string) {
+	t.Helper()
+	check(t, os.WriteFile(file, []byte(text), 0o600))
+}

@@ -1,0 +1,145 @@
+package hosts
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const (
+	callers      = 16 // half of them for each server
+	pollInterval = 250 * time.Millisecond
+)
+
+// A sender asks server 0 or 1 for an invoice, and returns its number.
+type sender func(ctx context.Context, server int) (int, error)
+
+// errNoAnswer is what a sender gets from a server that starts or stops.
+var errNoAnswer = errors.New("no answer")
+
+// A load is callers that each send one request after the other.
+type load struct {
+	start   func() // only its first call has an effect
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	answers []int
+	latest  [2]time.Time // for each server, the start of the newest request that it has answered
+	err     error        // the first answer that was no number
+}
+
+func newLoad(t *testing.T, send sender) *load {
+	ctx, cancel := context.WithCancel(t.Context())
+	l := &load{cancel: cancel}
+	l.start = sync.OnceFunc(func() {
+		for i := range callers {
+			l.running.Go(func() { l.call(ctx, send, i%2) })
+		}
+	})
+	t.Cleanup(l.running.Wait)
+	return l
+}
+
+func (l *load) call(ctx context.Context, send sender, server int) {
+	for ctx.Err() == nil {
+		began := time.Now()
+		number, err := send(ctx, server)
+		if errors.Is(err, errNoAnswer) {
+			time.Sleep(time.Second)
+			continue
+		}
+		l.mu.Lock()
+		if err != nil {
+			l.err = cmp.Or(l.err, err)
+			l.cancel()
+		} else {
+			l.answers = append(l.answers, number)
+			if began.After(l.latest[server]) {
+				l.latest[server] = began
+			}
+		}
+		l.mu.Unlock()
+	}
+}
+
+// answeredSince reports whether both servers have answered a request that began after a time.
+func (l *load) answeredSince(since time.Time) (bool, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.latest[0].After(since) && l.latest[1].After(since), l.err
+}
+
+func (l *load) numbers() []int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.answers)
+}
+
+func (l *load) stop() error {
+	l.cancel()
+	l.running.Wait()
+	return l.err
+}
+
+func overHTTP(shop string, addresses []string) sender {
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	return func(ctx context.Context, server int) (int, error) {
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addresses[server]+"/"+shop, nil)
+		if err != nil {
+			return 0, err
+		}
+		response, err := client.Do(request)
+		if err != nil {
+			return 0, errNoAnswer
+		}
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		if response.StatusCode != http.StatusOK {
+			return 0, fmt.Errorf("a request got %s: %s", response.Status, body)
+		}
+		if err != nil {
+			return 0, errNoAnswer
+		}
+		return strconv.Atoi(string(body))
+	}
+}
+
+// celeryMessage calls the task in version 2 of Celery's protocol. It needs an id, a body and a queue.
+const celeryMessage = `{"headers": {"task": "tasks.invoice", "id": %[1]q}, "body": %[2]q,
+"content-type": "application/json", "content-encoding": "utf-8",
+"properties": {"delivery_tag": %[1]q, "delivery_info": {"exchange": %[3]q, "routing_key": %[3]q}}}`
+
+// overCelery sends tasks through Redis. Each server reads a queue that is named after its port.
+func overCelery(t *testing.T, shop, broker string, addresses []string) sender {
+	client := redis.NewClient(&redis.Options{Addr: broker, ReadTimeout: -1, WriteTimeout: -1})
+	t.Cleanup(func() { check(t, client.Close()) })
+	return func(ctx context.Context, server int) (int, error) {
+		id, queue := rand.Text(), port(addresses[server])
+		if client.LPush(ctx, queue, fmt.Sprintf(celeryMessage, id, fmt.Sprintf("[[%q], {}, {}]", shop), queue)).Err() != nil {
+			return 0, errNoAnswer
+		}
+		for ; ctx.Err() == nil; time.Sleep(pollInterval) {
+			if text, err := client.Get(ctx, "celery-task-meta-"+id).Bytes(); err == nil {
+				var task struct{ Result int }
+				if json.Unmarshal(text, &task) != nil {
+					return 0, fmt.Errorf("a task has failed: %s", text)
+				}
+				return task.Result, nil
+			}
+		}
+		return 0, errNoAnswer
+	}
+}
