@@ -43,7 +43,11 @@ PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 NORACE := channel|election|latch|limiter|lock|table|internal/core(/.*)?|test/(sim|jepsen-lite/report)
 NORACE := $(NORACE)|internal/(arch|buildinfo)|test/(cluster-sim(/.*)?|compat|crash|docs|e2e|overlay|planted|quickstart)
 # SKIPRACE is a regular expression for further ones, such as SKIPRACE='examples/.*'.
-RACE    = $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE)$(if $(SKIPRACE),|$(SKIPRACE)))$$')
+RACE    = $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE)$(if $(SKIPRACE),|$(SKIPRACE)))$$') $(ONLYRACE)
+# ONLYRACE has the import paths of packages that `make test-system` leaves to `make race`.
+SYSTEM  = $(if $(ONLYRACE),$(filter-out $(ONLYRACE),$(shell $(GO) list $(ALL))),$(ALL))
+# The race detector needs cgo. The programs that the tests build keep the caller's setting, and so come from Go's cache.
+RACETEST = CGO_ENABLED=1 $(GOTEST) -race -count=1 -cpu 1 -exec 'env CGO_ENABLED=$(CGO_ENABLED)'
 
 # Many tests wait most of the time, so one more package runs than there are processors.
 OVERLAP = -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))
@@ -74,7 +78,7 @@ ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race compile-race fuzz exact abuse crash sim cluster-sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
+.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race compile-race compile-releases client-tools fuzz exact abuse crash sim cluster-sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -123,20 +127,34 @@ test-binaries:
 test-system: export GOGC = 200
 test-system: export TEST_BINARIES = $(CURDIR)/bin/test
 test-system: test-binaries ## run all Go tests at full size, also those with real processes, ports and time
-	$(GOTEST) -count=1 $(OVERLAP) -timeout 20m ./test/e2e ./cmd/... $(ALL)
+	$(GOTEST) -count=1 $(OVERLAP) -timeout 20m ./test/e2e ./cmd/... $(SYSTEM)
 
-clients/typescript/node_modules: clients/typescript/package-lock.json
-	cd clients/typescript && npm ci --ignore-scripts --no-audit --no-fund
+%/node_modules: %/package-lock.json
+	cd $* && npm ci --ignore-scripts --no-audit --no-fund
 	touch $@
+
+# Debian lacks OpenTelemetry for Python. It is pure Python, so PYTHON can import it from an environment of conda-forge.
+OPENTELEMETRY = PYTHONPATH='$(CURDIR)/bin/opentelemetry/lib/python3.11/site-packages'
+
+client-tools: clients/typescript/node_modules test/hosts/testdata/node/node_modules
+	@if $(OPENTELEMETRY) $(PYTHON) -c 'import opentelemetry.sdk.trace' 2>/dev/null; then :; \
+	elif command -v micromamba >/dev/null; then \
+		micromamba create -q -y -p '$(CURDIR)/bin/opentelemetry' -c conda-forge python=3.11 opentelemetry-sdk; \
+	else \
+		echo "The tests of Python's spans cannot run: install opentelemetry-sdk for $(PYTHON), or install micromamba, with which make gets it." >&2; \
+		[ -z "$$CI" ]; \
+	fi
 
 test-clients: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
 test-clients: export TEST_BINARIES = $(CURDIR)/bin/test
-test-clients: test-binaries clients/typescript/node_modules ## test the clients for Python and TypeScript, also under faults
-	cd clients/python && $(PYTHON) -m pytest -q
+test-clients: test-binaries client-tools ## test the clients for Python and TypeScript, also in frameworks and under faults
+	cd clients/python && $(OPENTELEMETRY) $(PYTHON) -m pytest -q
 	cd clients/typescript && npm test
 	$(GOTEST) ./test/clients ./examples/recipes/go -count=1 -timeout 15m -args -full
+	$(GOTEST) ./test/hosts -count=1 -v -timeout 15m -args -full -python '$(PYTHON)'
 
 # -count=1: Go's cache of test results does not notice that the programs have changed.
+test-packages: export GOGC = 200
 test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the nodes of the manifests; needs root
 	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -v -p 1 -parallel 12 -timeout 20m ./install ./kubernetes -args -full
 	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
@@ -145,10 +163,6 @@ test-packages: clients/typescript/node_modules ## install the packages in small 
 test-redis: ## let Redis client libraries use a cluster whose leader is killed
 	if command -v npm >/dev/null; then cd test/redis/testdata/clients && npm ci --ignore-scripts --no-audit --no-fund; fi
 	$(GOTEST) ./test/redis -run TestClients -count=1 -v -timeout 10m -args -full
-
-test/console/testdata/axe/node_modules: test/console/testdata/axe/package-lock.json
-	cd test/console/testdata/axe && npm ci --ignore-scripts --no-audit --no-fund
-	touch $@
 
 CONSOLETEST = TEST_BINARIES='$(CURDIR)/bin/test' $(GOTEST) ./test/console -tags chromium -count=1 -timeout 30m
 
@@ -169,12 +183,12 @@ test-etcd: ## run the tests with real processes or real time on etcd
 race: export GORACE = atexit_sleep_ms=0
 race: export GOGC = 200
 race: ## run the tests under the race detector, with fewer rounds
-	$(GOTEST) -race -count=1 -cpu 1 $(OVERLAP) -timeout 15m $(RACE)
-	$(GOTEST) -race -count=1 -cpu 1 ./internal/core/machine -run TestSnapshotWhileApplying
+	$(RACETEST) $(OVERLAP) -timeout 15m $(RACE)
+	$(RACETEST) ./internal/core/machine -run TestSnapshotWhileApplying
 
 # Compiles for `make race`, and links nothing. CI does this while other tests wait.
 compile-race:
-	$(GO) list -race -export -test $(RACE) >/dev/null
+	CGO_ENABLED=1 $(GO) list -race -export -test $(RACE) >/dev/null
 
 fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together
 	.ci/fuzz $(FUZZTIME)
@@ -204,21 +218,34 @@ jepsen-soak: ## the same with five nodes for DURATION=20m; writes a report to je
 	$(GO) run ./test/jepsen-lite -engine $(ENGINE) -duration $(DURATION) -nodes 5 -out jepsen-soak $(if $(SEED),-seed $(SEED)) $(JEPSENFLAGS)
 
 # In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for half a minute more.
-compat: ## check that data, API, commands, nodes and clients of earlier releases still work
+compat: clients/typescript/node_modules ## check that data, API, commands, nodes and clients of earlier releases still work
 	$(GOTEST) ./test/compat -count=1 -parallel 4 -timeout 30m -args -full
 	for release in $(RELEASE); do \
 		$(GO) run ./test/jepsen-lite -release $$release -seed 1 -duration 75s -faults 'process: *,network: leader alone' || exit; \
 	done
 
+# Compiles the releases for `make compat`, and links nothing. CI does this while other tests wait.
+compile-releases:
+	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(RELEASE); do \
+		git archive --prefix=$$release/ $$release | tar -x -C "$$dir" && \
+		$(SOLO) list -C "$$dir/$$release" -export ./cmd/... ./client/... ./coordtest >/dev/null || exit; \
+	done && $(SOLO) list -C "$$dir/$$release" -export -tags failpoints ./cmd/coordd ./test/jepsen-lite >/dev/null
+
+# Outside the workspace, the linter would compile the product again for the tests and for the examples. go list checks
+# that their modules are complete without it.
+lint: export GOGC = 200
 lint: ## check format, golangci-lint and the .proto files
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted; run gofmt -w:"; echo "$$unformatted"; exit 1; fi
-	for module in . test examples deploy; do (cd $$module && $(TOOL) golangci-lint run ./...) || exit; done
+	for module in . test examples; do $(SOLO) list -C $$module -deps -test ./... >/dev/null || exit; done
+	linter=$$($(TOOL) -n golangci-lint) && "$$linter" run $(ALL)
+	cd deploy && $(TOOL) golangci-lint run ./...
 	cd api && $(TOOL) buf lint
 
 lint-clients: clients/typescript/node_modules ## check Python and TypeScript with their linters and type checkers
-	cd clients/python && $(PYTHON) -m flake8 . ../../test/clients ../../examples/recipes/python ../../deploy/install/testdata
+	cd clients/python && $(PYTHON) -m flake8 . ../../test/clients ../../test/compat/samples ../../examples/recipes/python ../../deploy/install/testdata
+	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/hosts/testdata/python
 	cd clients/python && $(PYTHON) -m mypy
-	cd clients/typescript && npm run build && npm run lint
+	cd clients/typescript && npm run build && npm run lint -- test/hosts
 
 generate: ## generate the Go code of the protocol
 	cd api && $(TOOL) buf generate

@@ -36,7 +36,7 @@ func main() {
 func TestVersionByWayOfBuilding(t *testing.T) {
 	testenv.System(t)
 	dir := writeModule(t)
-	environ := []string{"GOENV=off", "GOFLAGS=", "GOWORK=off", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_SYSTEM=/dev/null"}
+	environ := []string{"GOENV=off", "GOFLAGS=-trimpath", "GOWORK=off", "GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_SYSTEM=/dev/null"}
 	git := func(args ...string) {
 		t.Helper()
 		runIn(t, dir, environ, "git", append([]string{"-c", "user.name=test", "-c", "user.email=test@example.com"}, args...)...)
@@ -77,7 +77,7 @@ func TestVersionOfInstalledModule(t *testing.T) {
 
 	environ := []string{
 		"GOENV=off", "GOPROXY=file://" + proxy, "GONOPROXY=none", "GOPRIVATE=", "GOSUMDB=off", "GOWORK=off",
-		"GOFLAGS=-modcacherw", "GOMODCACHE=" + t.TempDir(), "GOBIN=" + bin,
+		"GOFLAGS=-trimpath -modcacherw", "GOMODCACHE=" + t.TempDir(), "GOBIN=" + bin,
 	}
 	runIn(t, t.TempDir(), environ, "go", "install", "coordd.dev/cmd/program@latest")
 	checkVersion(t, "go install", runIn(t, bin, nil, "./program"), `v1\.5\.0`)
