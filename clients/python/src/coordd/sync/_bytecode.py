@@ -54,10 +54,17 @@ class _Analysis:
 
         self._exits = {self._lines[index] for index, step in numbered
                        if step.opname == "WITH_EXCEPT_START" and sys.version_info >= (3, 10)}
+        self._jumps: set[int] = set()
+        if (3, 12) <= sys.version_info < (3, 14):  # an exception at a jump within a line skips the frame's handlers
+            for index, step in numbered:
+                if step.opname == "JUMP_BACKWARD" and self._lines[index] == self._lines[self._index[step.argval]]:
+                    self._jumps |= {index, self._index[step.argval]}
 
     def can_raise(self, offset: int) -> bool:
         index = self._index.get(offset)
-        return index is not None and self._lines[index] not in self._exits and self._works(index)
+        if index is None or index in self._jumps or self._lines[index] in self._exits:
+            return False
+        return self._works(index)
 
     def _lines_of_handler(self, root: int) -> set[int]:
         seen, todo = set(), [root]
@@ -75,8 +82,6 @@ class _Analysis:
 
     def _works(self, start: int) -> bool:
         """Report whether an instruction begins an expression, repeats a loop, or is in a loop that does nothing."""
-        if (3, 12) <= sys.version_info < (3, 14) and self._steps[start].opname in _GOTOS:
-            return False  # an exception of a trace function at a jump can skip all handlers of the frame
         path, index = [], start
         while index not in path and (step := self._steps[index]).opname in ("NOP", "EXTENDED_ARG", *_GOTOS):
             path.append(index)
