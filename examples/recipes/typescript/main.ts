@@ -8,7 +8,7 @@ import { closeInput } from "./work.js";
 
 const [name = "", ...args] = process.argv.slice(2);
 const [argument = ""] = args;
-const client = new Client({ name: "recipe", outageLimit: Infinity });
+const client = new Client({ name: "recipe" });
 const known: Record<string, () => Promise<void>> = {
   "run-under-lock": () => recipes.runUnderLock(client),
   "skip-if-busy": () => recipes.skipIfBusy(client),
@@ -28,8 +28,6 @@ try {
   const recipe = known[name];
   if (!recipe) throw new Error(`name one of the recipes ${Object.keys(known).sort().join(", ")}`);
   await recipe();
-} catch (error) {
-  if (!(error instanceof Error && error.name === "AbortError")) throw error;
 } finally {
   closeInput();
   await client.close();

@@ -48,8 +48,7 @@ export async function stopOnLoss(client: Client) {
       }
     });
   } catch (error) {
-    const stolen = error instanceof DOMException && error.name === "AbortError";
-    if (!stolen && !(error instanceof HoldLostError)) throw error;
+    if (!(error instanceof HoldLostError)) throw error;
     console.log("stopped: the lock is lost");
   }
 }
@@ -60,8 +59,7 @@ export async function useSlot(client: Client) {
 }
 
 export async function lead(client: Client, address: string) {
-  await using leadership = await client.election("scheduler").campaign(address);
-  await work("schedule jobs", leadership.signal);
+  await client.election("scheduler").run(address, ({ signal }) => work("schedule jobs", signal));
 }
 
 export async function findLeader(client: Client) {
@@ -76,21 +74,9 @@ export async function submitJob(client: Client, file: string) {
 }
 
 export async function processJobs(client: Client) {
-  const stopper = new AbortController();
-  const stop = stopper.signal; // it ends this function with an AbortError
-  process.once("SIGTERM", () => stopper.abort());
-  let pause = 0;
-  for await (const job of client.queue<string>("images", { capacity: 100 }).deliveries({ signal: stop })) {
-    try {
-      await work(`resize ${job.value}, attempt ${job.attempt}`, AbortSignal.any([job.signal, stop]));
-      await job.ack();
-      pause = 0;
-    } catch (error) {
-      await (stop.aborted ? job.requeue() : job.nack(String(error))).catch(console.error);
-      pause = Math.min(2 * pause || 100, 10_000);
-      await sleep(pause, undefined, { signal: stop });
-    }
-  }
+  process.once("SIGTERM", () => void client.shutdown());
+  const images = client.queue<string>("images", { capacity: 100 });
+  await images.work((job) => work(`resize ${job.value}, attempt ${job.attempt}`, job.signal));
 }
 
 export async function limitRate(client: Client, cities: string[]) {
