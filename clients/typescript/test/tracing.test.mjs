@@ -1,6 +1,7 @@
 // The spans of rule K12, with OpenTelemetry's SDK.
 
 import assert from "node:assert/strict";
+import http from "node:http";
 import { beforeEach, test } from "node:test";
 import { context, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
@@ -43,6 +44,14 @@ test("a queue has spans only within a trace", async (t) => {
   await tracer.startActiveSpan("request", use);
   const recorded = exporter.getFinishedSpans().map(({ name, kind, attributes }) => [name, kind, attributes["messaging.destination.name"]]);
   assert.deepEqual(recorded, [["coord.send", SpanKind.CLIENT, "q"], ["coord.receive", SpanKind.CLIENT, "q"]]);
+});
+
+test("an instrumentation of node:http records no request, so it keeps the traceparent", async (t) => {
+  const { request } = http;
+  const instrumented = t.mock.method(http, "request", (options) => (tracer.startSpan("POST").end(), request(options)));
+  await connect(t).locks.request("http", () => {});
+  assert(instrumented.mock.callCount() > 0);
+  assert.deepEqual(spans("POST"), []);
 });
 
 test("a program without a context manager has spans too", async (t) => {
