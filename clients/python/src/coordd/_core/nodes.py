@@ -107,6 +107,8 @@ class Nodes:
             except Repeat as repeat:
                 delay = repeat.delay
                 self._log.report("retry", node=request.node.address, path=request.path, reason=str(repeat))
+            if not failures and request.wait:  # a prolonged poll is no part of the outage
+                began = max(began, time.monotonic() - request.wait - _ANSWER_LIMIT)
             failures += 1
             if delay is None and failures % len(self._nodes) == 0:
                 if await self._follow_restore():
