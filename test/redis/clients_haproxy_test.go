@@ -18,7 +18,6 @@ import (
 	"coordd.dev/internal/testenv"
 	"coordd.dev/internal/testenv/ports"
 	"coordd.dev/test/daemons"
-	"coordd.dev/test/jepsen-lite/rig"
 )
 
 // testHAProxy puts the manual's HAProxy before three nodes, and cuts a node off while clients extend their locks. Each
@@ -29,7 +28,7 @@ func testHAProxy(t *testing.T, coordd string, installed []kind) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
-			cluster, network := startOnNetwork(ctx, t, coordd)
+			cluster, relays := startBehindRelays(ctx, t, coordd)
 			proxy, lockers := &daemons.Node{Redis: startHAProxy(t, cluster)}, map[string]locker{}
 			direct := dialRedis(t, cluster.Nodes()[0].Redis)
 			for _, k := range installed {
@@ -52,14 +51,15 @@ func testHAProxy(t *testing.T, coordd string, installed []kind) {
 			leader, err := cluster.Leader(ctx)
 			check(t, err)
 			i := slices.IndexFunc(cluster.Nodes(), func(n *daemons.Node) bool { return (n == leader) == (victim == "leader") })
-			check(t, network.Set(rig.Rule{Loss: 1}, rig.LinksOf(nodeNames[i], nodeNames)...))
-			extendUntilUnhealthy(ctx, t, lockers, cluster.Nodes()[i])
+			relays[i].cut()
+			// A leader that nobody can call goes on leading, so then it is the followers that cannot serve.
+			extendUntilUnhealthy(ctx, t, lockers, cluster)
 		})
 	}
 }
 
-// extendUntilUnhealthy lets all clients extend their locks until the node fails its health check, and then once more.
-func extendUntilUnhealthy(ctx context.Context, t *testing.T, lockers map[string]locker, node *daemons.Node) {
+// extendUntilUnhealthy lets all clients extend their locks until a node fails its health check, and then once more.
+func extendUntilUnhealthy(ctx context.Context, t *testing.T, lockers map[string]locker, cluster *daemons.Cluster) {
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	healthy, stop := context.WithCancel(ctx)
@@ -80,8 +80,12 @@ func extendUntilUnhealthy(ctx context.Context, t *testing.T, lockers map[string]
 		})
 	}
 	testenv.Eventually(t, func() error {
-		if reply := ping(node.Redis); !strings.HasPrefix(reply, "-LOADING") {
-			return fmt.Errorf("the node that is cut off answers PING with %q", reply)
+		var replies string
+		for _, n := range cluster.Nodes() {
+			replies += ping(n.Redis)
+		}
+		if !strings.Contains(replies, "-LOADING") {
+			return fmt.Errorf("no node fails its health check: %q", replies)
 		}
 		return nil
 	})
@@ -115,6 +119,13 @@ func ping(address string) string {
 	return string(reply)
 }
 
+func reserve(t *testing.T, n int) []string {
+	block, err := ports.Reserve(n)
+	check(t, err)
+	t.Cleanup(func() { _ = block.Close() })
+	return block.Addresses()
+}
+
 // startHAProxy runs the configuration of the manual with other addresses, and returns the one for clients.
 func startHAProxy(t *testing.T, cluster *daemons.Cluster) string {
 	binary, err := exec.LookPath("haproxy")
@@ -132,10 +143,7 @@ func startHAProxy(t *testing.T, cluster *daemons.Cluster) string {
 		}
 		config = strings.ReplaceAll(config, old, address)
 	}
-	block, err := ports.Reserve(1)
-	check(t, err)
-	t.Cleanup(func() { _ = block.Close() })
-	address, dir := block.Addresses()[0], t.TempDir()
+	address, dir := reserve(t, 1)[0], t.TempDir()
 	replace("127.0.0.1:6379", address)
 	for i, n := range cluster.Nodes() {
 		replace(fmt.Sprintf("10.0.0.%d:7603", i+1), n.Redis)
@@ -157,23 +165,63 @@ func startHAProxy(t *testing.T, cluster *daemons.Cluster) string {
 	return address
 }
 
-var nodeNames = []string{"n1", "n2", "n3"}
-
-// startOnNetwork starts a cluster on loopback whose links can be cut.
-func startOnNetwork(ctx context.Context, t *testing.T, coordd string) (*daemons.Cluster, *rig.Network) {
-	network := rig.New(rig.Config{Proxies: true})
-	t.Cleanup(func() { check(t, network.Close()) })
+// startBehindRelays starts three nodes, each of which the others reach only through its relay.
+func startBehindRelays(ctx context.Context, t *testing.T, coordd string) (cluster *daemons.Cluster, relays []relay) {
 	var configs []daemons.NodeConfig
-	for _, name := range nodeNames {
-		host, err := network.Host(name)
-		check(t, err)
-		config := host.NodeConfig("")
-		config.Redis, _ = host.RedisAddresses()
-		configs = append(configs, config)
+	for i := range 3 {
+		a := reserve(t, 4)
+		relays = append(relays, startRelay(t, a[0]))
+		configs = append(configs, daemons.NodeConfig{
+			Name: fmt.Sprint("n", i+1), Peer: a[0], AdvertisePeer: relays[i].address, Client: a[1], Admin: a[2], Redis: a[3],
+		})
 	}
-	cluster := daemons.NewFromConfigs(coordd, t.TempDir(), configs)
+	cluster = daemons.NewFromConfigs(coordd, t.TempDir(), configs)
 	cluster.StopAfter(t)
 	check(t, cluster.Start(ctx))
-	t.Cleanup(network.Heal) // so that all nodes stop at once
-	return cluster, network
+	return cluster, relays
+}
+
+// A relay passes connections on. After cut it drops their data, as a broken network does.
+type relay struct {
+	address string
+	cut     func()
+}
+
+func startRelay(t *testing.T, to string) relay {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	intact, cut := context.WithCancel(context.Background())
+	pass := func(dst, src net.Conn) {
+		defer dst.Close()
+		for buf := make([]byte, 32<<10); ; {
+			n, err := src.Read(buf)
+			if err != nil {
+				return
+			}
+			if intact.Err() == nil {
+				_, _ = dst.Write(buf[:n]) // the other direction notices a failure
+			}
+		}
+	}
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			in, err := l.Accept()
+			if err != nil {
+				return
+			}
+			out, err := net.Dial("tcp", to)
+			if err != nil {
+				_ = in.Close()
+				continue
+			}
+			running.Go(func() { pass(in, out) })
+			running.Go(func() { pass(out, in) })
+		}
+	})
+	t.Cleanup(func() { // after the nodes have stopped
+		_ = l.Close()
+		running.Wait()
+	})
+	return relay{l.Addr().String(), cut}
 }
