@@ -3,6 +3,8 @@
 //   - TestVectors replays the scripts in clients/vectors against nodes that the test plays.
 //   - TestFaults, TestLeaderFails and TestTLS let a client use real coordd processes.
 //   - TestOneLock and TestOneQueue let the Go client and all others work together while leaders are killed.
+//   - TestRestoredCluster replaces a client's cluster by one that is restored from its backup.
+//   - TestDeadlockOfThreeLanguages and TestSharedValues run the programs testdata/together.* beside the Go client.
 //
 // These need the flag -full. They test the clients for Python and TypeScript or, with -driver 'COMMAND', another one.
 // $PYTHON can name the interpreter. A test whose program is missing is skipped, or fails if CI is set.
@@ -59,6 +61,8 @@
 //	answer     The request with this label, which had the reply silence, now gets a reply.
 //	automatic  From now on, requests for these paths get these replies and need no step; null ends that. At first,
 //	           sessions are opened and renewed automatically. They are always closed so, but a step can wait for that.
+//	replace    From now on, these nodes belong to other clusters than c1, and have this status. They answer requests
+//	           for it, and with WRONG_CLUSTER, by themselves. A request of an earlier session must not get further.
 //	quiet      For so many seconds there is no result and no request that needs a step, or none for the path in of.
 //	wait       Time passes until the stopwatch shows so many seconds.
 //	write      $FILE gets this text.
@@ -67,5 +71,5 @@
 // of clients/vectors/replies.json. reply_headers adds headers. In an expected body, "*" is any text but the empty one, and
 // "<=5s" a duration above 0. A step with stopwatch restarts the stopwatch, just before it sends its command or reply. A request
 // or result with after must not come before the stopwatch shows that time; nothing has to be fast. A step with times is
-// repeated, with $i counting from 1. The nodes take locks:unlock for calls:cancel, and answer each GET with NOT_FOUND.
+// repeated, with $i counting from 1. The nodes take locks:unlock for calls:cancel, and answer other GETs with NOT_FOUND.
 package clients

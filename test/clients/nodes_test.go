@@ -106,7 +106,8 @@ type reply struct {
 	Status  int               `json:"status"` // 0 drops the connection
 	Headers map[string]string `json:"headers"`
 	Body    object            `json:"body"`
-	Text    string            `json:"text"` // instead of a body
+	Text    string            `json:"text"`    // instead of a body
+	Interim []int             `json:"interim"` // answers with status 1xx that come first
 }
 
 // A script is the three nodes of a vector.
@@ -114,10 +115,12 @@ type script struct {
 	addresses map[string]string // by the name of the node
 	requests  inbox[*request]   // those that need a step, and those that close a session
 
-	mu        sync.Mutex
-	replies   map[string]reply
-	automatic object // replies by path
-	sessions  int    // opened so far
+	mu          sync.Mutex
+	replies     map[string]reply
+	automatic   object            // replies by path
+	sessions    int               // opened so far
+	replaced    map[string]object // the status of each node that has left the cluster c1
+	oldSessions int               // opened before that
 }
 
 func startScript(t *testing.T) *script {
@@ -157,6 +160,10 @@ func (s *script) serve(node string, w http.ResponseWriter, in *http.Request) {
 	if in.Method == http.MethodGet {
 		automatic = "NOT_FOUND" // a client may ask who holds a lock, for the text of an error
 	}
+	cluster, answered := s.serveReplaced(r)
+	if answered {
+		automatic = "silence"
+	}
 	if automatic == nil || r.path == closePath || r.fault != nil {
 		s.requests.add(r)
 	}
@@ -169,9 +176,12 @@ func (s *script) serve(node string, w http.ResponseWriter, in *http.Request) {
 		if reply.Status == 0 {
 			panic(http.ErrAbortHandler)
 		}
+		for _, status := range reply.Interim {
+			w.WriteHeader(status)
+		}
 		w.Header().Set("Content-Type", "application/json")
 		if reply.Status == http.StatusOK {
-			w.Header().Set("Coord-Cluster", "c1")
+			w.Header().Set("Coord-Cluster", cluster)
 		}
 		for name, value := range reply.Headers {
 			w.Header().Set(name, value)
@@ -182,6 +192,42 @@ func (s *script) serve(node string, w http.ResponseWriter, in *http.Request) {
 		}
 		_, _ = io.WriteString(w, reply.Text) // the client may have given up
 	}
+}
+
+// replace moves nodes to other clusters.
+func (s *script) replace(statuses map[string]object) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.replaced, s.oldSessions = statuses, s.sessions
+}
+
+// serveReplaced returns the cluster of a request's node. If the node was replaced, it answers requests for its
+// status and for another cluster, and marks those of old sessions as faulty.
+func (s *script) serveReplaced(r *request) (cluster string, answered bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	status := s.replaced[r.node]
+	if status == nil {
+		return "c1", false
+	}
+	cluster = status["cluster_id"].(string)
+	if engine, ok := status["engine_cluster_id"].(string); ok {
+		cluster += "/" + engine
+	}
+	switch named := r.header.Get("Coord-Cluster"); {
+	case named != "" && named != cluster:
+		r.reply <- substitute(s.replies["WRONG_CLUSTER"], strings.NewReplacer("c2", cluster))
+		return cluster, true
+	case r.path == "status":
+		r.reply <- reply{Status: http.StatusOK, Body: merge(object{"engine_cluster_id": "", "restored_from": []string{}}, status)}
+		return cluster, true
+	}
+	for session := 1; session <= s.oldSessions; session++ {
+		if strings.Contains(encode(r.body), encode(lease(session))) {
+			r.fault = fmt.Errorf("session %d belongs to the old cluster", session)
+		}
+	}
+	return cluster, false
 }
 
 func (s *script) automate(replies object) {

@@ -85,6 +85,8 @@ func (r *replay) play(s step) error {
 		r.script.answer(r.labelled[s.Answer], s.Reply, s.ReplyHeaders)
 	case s.Automatic != nil:
 		r.script.automate(s.Automatic)
+	case s.Replace != nil:
+		r.script.replace(s.Replace)
 	case s.Write != "":
 		return os.WriteFile(r.file, []byte(s.Write), 0o600)
 	default:
@@ -184,7 +186,9 @@ func (r *replay) expectQuiet(s step) error {
 	if err := pause(r.ctx, seconds(s.Quiet)); err != nil {
 		return err
 	}
-	unexpected := func(got *request) bool { return got.path == s.Of || s.Of == "" && got.path != closePath }
+	unexpected := func(got *request) bool {
+		return got.fault != nil || got.path == s.Of || s.Of == "" && got.path != closePath
+	}
 	if slices.ContainsFunc(r.script.requests.all(), unexpected) {
 		return errors.New("there is an unexpected request")
 	}

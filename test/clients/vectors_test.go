@@ -47,6 +47,7 @@ func (v vector) isHeavy() bool {
 type step struct {
 	Do, Result, Request, Answer, Write string
 	Automatic                          object
+	Replace                            map[string]object
 	Quiet, Wait                        float64
 
 	At, As, Of   string
@@ -153,13 +154,16 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// The vectors name all rules of clients/README.md, and no others.
+// The vectors name all rules of clients/README.md for which drivers have commands, and no others.
 func TestVectorsCoverRules(t *testing.T) {
 	page, err := os.ReadFile(root + "/clients/README.md")
 	check(t, err)
 	documented, named := map[string]bool{}, map[string]bool{}
 	for _, m := range regexp.MustCompile(`\*\*(K\d+)\.\*\*`).FindAllSubmatch(page, -1) {
 		documented[string(m[1])] = true
+	}
+	for _, rule := range []string{"K11", "K12", "K13", "K14", "K15", "K16", "K17"} { // each client tests these itself
+		named[rule] = true
 	}
 	for _, v := range readVectors(t) {
 		if len(v.Rules) == 0 {
