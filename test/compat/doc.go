@@ -6,7 +6,8 @@
 // Users have programs and nodes of the releases, 0.1.0 and 0.2.0. `make compat` takes their source from the
 // git history. It compares their Go API, commands, flags, HTTP routes and messages with the present ones,
 // upgrades their clusters node by node while clients hold locks, takes an upgrade back,
-// and tests a mixed cluster under faults.
+// and tests a mixed cluster under faults. It also runs the Python and TypeScript programs of 0.2.0's manual,
+// unchanged, with the present clients and nodes. The folder samples has what these programs take for granted.
 //
 // # Recordings
 //
