@@ -61,6 +61,30 @@ def test_a_signal_handler_can_run_at_any_moment(start, operator, name, handler):
     until(lambda: not any(operator.holders("lock", f"{name}/{number}") for number in range(100)))
 
 
+def test_a_signal_handler_does_not_queue_behind_the_call_that_it_interrupts(start, client, operator, name):
+    program = start("""
+        signal.signal(signal.SIGUSR1, lambda *_: client.queue(name).get().ack())
+        client.queue(name).get().ack()
+    """)
+    operator.await_waiters("chan", name)
+    program.send_signal(signal.SIGUSR1)
+    operator.await_waiters("chan", name, 2)
+    for item in "ab":
+        client.queue(name).put(item)
+    assert_ends_quietly(program)
+
+
+def test_leases_ignore_a_mocked_clock(start):
+    assert_ends_quietly(start("""
+        from unittest import mock
+        with coordd.Client(endpoints, ttl=6, cluster="").lock(name) as hold:
+            opened = hold._grant.session.renewed
+            with mock.patch("time.time"), mock.patch("time.monotonic", return_value=0):
+                while hold._grant.session.renewed is opened:
+                    hold.sleep(0.01)
+    """))
+
+
 def test_children_of_a_busy_parent_release_at_their_end(start, operator, name):
     assert_ends_quietly(start("""
         import multiprocessing

@@ -102,8 +102,8 @@ def many_ways_out(a, b):
 
 
 def test_no_line_that_allows_an_interrupt_skips_a_clean_up(client, name, monkeypatch):
-    allows = Scope.allows_interrupt_at_line
-    monkeypatch.setattr(Scope, "allows_interrupt_at_line", lambda *at: allows(*at) and next(lines) == chosen)
+    allows = Scope.interrupt_at_line
+    monkeypatch.setattr(Scope, "interrupt_at_line", lambda *at: allows(*at) and next(lines) == chosen and allows(*at))
     for chosen in itertools.count():
         a, b, lines, finished = threading.Lock(), threading.Lock(), itertools.count(), False
         with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
@@ -172,7 +172,7 @@ def in_exit(clean_up):
 
 
 def in_signal_handler(clean_up):
-    signal.signal(signal.SIGUSR1, lambda *_: clean_up())
+    signal.signal(signal.SIGUSR1, lambda *_: (signal.signal(signal.SIGUSR1, signal.SIG_IGN), clean_up()))
     signal.raise_signal(signal.SIGUSR1)
 
 
@@ -243,6 +243,28 @@ def test_the_blocks_of_wrappers_are_interrupted(client, name):
         decorated()
 
 
+def test_a_block_before_the_yield_of_a_context_manager_is_interrupted(client, name):
+    @contextlib.contextmanager
+    def set_up():
+        with client.lock(name) as hold:
+            lose(hold)
+            work()
+        yield
+
+    with pytest.raises(coordd.HoldLost), set_up():
+        pass
+
+
+def test_a_decorated_helper_acquires_for_its_caller(client, name):
+    @wrapped(contextlib.nullcontext())
+    def acquire():
+        client.lock(name).acquire()
+
+    acquire()
+    with pytest.raises(coordd.ReentrantUse):
+        acquire()
+
+
 def test_without_a_statement_the_interrupt_is_the_public_error(client, name):
     stack = contextlib.ExitStack()
     with pytest.raises(coordd.HoldLost):
@@ -259,7 +281,10 @@ def test_a_generator_is_interrupted_and_not_its_consumer(client, name):
             work()
 
     rows = stream()
-    lose(next(rows))
+    hold = next(rows)
+    with pytest.raises(coordd.ReentrantUse):
+        client.lock(name).acquire()
+    lose(hold)
     with pytest.raises(coordd.HoldLost):
         next(rows)
 

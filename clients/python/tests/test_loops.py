@@ -67,15 +67,15 @@ def test_a_worker_goes_on_after_a_loss(client, name):
     assert attempts == [1, 2]
 
 
-@pytest.mark.parametrize("interrupt", [True, False])
-def test_a_job_that_ends_after_the_stop_counts(client, name, interrupt):
+@pytest.mark.parametrize("grace, left", [(PATIENCE, ["second"]), (0, ["first", "second"])])
+def test_a_job_that_returns_counts_only_within_the_grace_period(client, name, grace, left):
     def handle(job):
         stop.set()
-        job.sleep(0.3) if interrupt else until(lambda: job.lost)
+        job.sleep(0.3) if grace else until(lambda: job.lost)
 
     jobs, stop = filled(client, name, "first", "second"), threading.Event()
-    client.queue(name, interrupt=interrupt).work(handle, stop=stop, grace=PATIENCE if interrupt else 0)
-    assert drain(jobs, 1) == [("second", 1)] and jobs.empty()
+    client.queue(name, interrupt=False).work(handle, stop=stop, grace=grace)
+    assert drain(jobs, len(left)) == [(value, 1) for value in left] and jobs.empty()
 
 
 @pytest.mark.parametrize("how", ["event", "shutdown"])
@@ -160,6 +160,14 @@ def test_shutdown_serves_running_blocks_and_no_new_work(client, connect, operato
     proceed.set()
     assert block.result() == "finished" and shutdown.result() is None
     until(lambda: not client.lock(name).locked())
+
+
+def test_a_shutdown_inside_a_block_lets_it_finish(client, name):
+    with client.lock(name) as hold:
+        client.shutdown(3600)
+        hold.sleep(BRIEF)
+        Job(client.event(name).set).result()
+    until(lambda: type(Job(client.lock(name).locked).exception()) is coordd.ClientClosed)
 
 
 def test_a_leader_campaigns_again_after_a_loss(client, operator, name):

@@ -39,8 +39,8 @@ def no_cluster_header():
 
 def slow_clocks():
     """Notice a deadline late."""
-    monotonic, wall = time.monotonic, time.time
-    time.monotonic, time.time = lambda: monotonic() / 10, lambda: wall() / 10
+    read = time.clock_gettime
+    time.clock_gettime = lambda clock: read(clock) / 10
 
 
 globals()[sys.argv[1]]()

@@ -41,6 +41,7 @@ class Call:
     queue: Hashable = None  # calls for the same queue take turns, unless this is None
     can_try: bool = True
     can_deadlock: bool = False
+    is_new_work: bool = True  # a client that shuts down refuses it outside of blocks
     requeue: bool = False  # if the call is given up, an element that it has received loses no attempt
 
 
@@ -68,6 +69,7 @@ class Calls:
         """Begin in the blocks of these grants. With a `site`, file:line, the calls ask for the refusal of deadlocks."""
         self.link, self.nodes, self.sessions = link, link.nodes, link.sessions
         self.traceparent = ""
+        self.takes_turns = True
         self._held = held
         self._site = site
         self._grants: list[Grant] = []
@@ -90,8 +92,8 @@ class Calls:
 
     async def hold(self, call: Call) -> Grant | None:
         """Make a call for a hold. Return None if its deadline passes."""
-        stops = [] if self._held else [self.sessions.stopping]
-        if self._held or not self.sessions.stopping.is_set:
+        stops = [self.sessions.stopping] if call.is_new_work and not self._held else []
+        if not (stops and stops[0].is_set):
             with contextlib.suppress(Stopped):
                 answer = await within(self._make_in_turn(call, changes=False), math.inf, *stops)
                 return None if answer is None else self._grants[-1]
@@ -190,7 +192,8 @@ class Calls:
 
     async def _make_in_turn(self, call: Call, *, changes: bool) -> Json | None:
         """Make a call when earlier calls for the same queue have ended, or when it can only try."""
-        if call.queue is None or call.deadline is None or call.deadline.left() <= 0 or self._lineage(call):
+        exempt = call.queue is None or not self.takes_turns or self._lineage(call)
+        if exempt or call.deadline is None or call.deadline.left() <= 0:
             return await self._make(call, changes)
         with self.link.queues.setdefault(call.queue, Turns(1)).ticket() as turn:
             await turn.wait(call.deadline.left())

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import atexit
+import multiprocessing
 import os
-import sys
 import threading
 from collections.abc import Callable
+from importlib import import_module
 
 from .native import THREAD_NAME
 
@@ -17,10 +18,9 @@ _children: set[int] = set()  # the ids of the processes that have a finalizer
 def register(function: Callable[[bool], None]) -> None:
     """Call the function at the end of this process. Its argument says whether daemon threads of the program run."""
     _functions.add(function)
-    util = sys.modules.get("multiprocessing.util")
-    if util and util.process.parent_process() and os.getpid() not in _children:
+    if multiprocessing.parent_process() and os.getpid() not in _children:
         _children.add(os.getpid())
-        util.Finalize(None, _end_child, exitpriority=-1_000)
+        import_module("multiprocessing.util").Finalize(None, _end_child, exitpriority=-1_000)
 
 
 def unregister(function: Callable[[bool], None]) -> None:

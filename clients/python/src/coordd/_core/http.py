@@ -7,7 +7,6 @@ import contextlib
 import os
 import socket
 import ssl
-import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -79,7 +78,7 @@ class Connection:
             self._socket.recv(1)
         except OSError as error:
             native.raise_if_alarm(error)
-            return isinstance(error, BlockingIOError) and not self._received and time.monotonic() < self._usable_until
+            return isinstance(error, BlockingIOError) and not self._received and native.monotonic() < self._usable_until
         return False
 
     def abort(self) -> None:
@@ -119,7 +118,7 @@ class Connection:
             await self._read_part()
         response.body = _cut(self._body, len(self._body))
         keep = response.headers.get("connection", "").lower() != "close"
-        self._usable_until = time.monotonic() + _MAX_IDLE_SECONDS if keep else 0
+        self._usable_until = native.monotonic() + _MAX_IDLE_SECONDS if keep else 0
         return response
 
     async def read_line(self) -> bytes:

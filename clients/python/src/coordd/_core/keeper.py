@@ -7,7 +7,6 @@ import heapq
 import itertools
 import math
 import socket
-import time
 from collections import deque
 from collections.abc import Callable
 from functools import partial
@@ -79,7 +78,7 @@ class Keeper:
                 self._ready.append(self._sockets[fileno])
             else:
                 self._ear.recv(1 << 16)
-        while self._timers and self._timers[0][0] <= time.monotonic():
+        while self._timers and self._timers[0][0] <= native.monotonic():
             self._ready.append(heapq.heappop(self._timers)[2])
         if len(self._timers) > 2 * len(self._waits):
             self._timers = sorted((wait.until, next(self._numbers), job) for job, (wait, _) in self._waits.items())

@@ -73,13 +73,12 @@ class Loop:
 
     @contextlib.contextmanager
     def cancelling(self, grant: Grant) -> Iterator[None]:
-        """Cancel a grant at the end of the grace period. If the block succeeds all the same, its work counts."""
+        """Cancel a grant at the end of the grace period. Work that returns after that may be unfinished."""
         try:
             self._grace_over.listen(grant.cancel)
             yield
         finally:
             self._grace_over.forget(grant.cancel)
-        grant.cancelled = False
 
     def is_stopped(self) -> bool:
         """Report whether the stop has begun."""

@@ -1,4 +1,4 @@
-"""Threads and blocking waits, with or without gevent.
+"""Threads, clocks and blocking waits, with or without gevent.
 
 Under gevent, the program's greenlets wait cooperatively. The client's own thread is a real one all the same, so a
 greenlet that computes keeps its holds. gevent may patch the program after this import, as with `gunicorn --preload`.
@@ -12,13 +12,22 @@ import select
 import socket
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
+from functools import partial
+from importlib import import_module
 from typing import Any
 
 READ, WRITE = 1, 4  # POLLIN and POLLOUT
 THREAD_NAME = "coordd"
 
 LONGEST_SLEEP = 0.5 if os.name == "nt" else 86_400.0  # seconds; on Windows, Ctrl-C does not end a wait
+
+# A lease runs in real time, also while a test of the program replaces functions of `time`, or references to them.
+monotonic: Callable[[], float] = partial(time.monotonic)
+wall: Callable[[], float] = partial(time.time)
+if hasattr(time, "clock_gettime"):  # freezegun leaves this one alone, also if it began before this import
+    monotonic, wall = (partial(time.clock_gettime, clock) for clock in (time.CLOCK_MONOTONIC, time.CLOCK_REALTIME))
 
 
 def original(module: str, name: str) -> Any:
@@ -33,9 +42,10 @@ def gevent() -> Any:
     return sys.modules["gevent"] if monkey and monkey.is_module_patched("socket") else None
 
 
-def _can_switch() -> bool:
+def is_hub() -> bool:
+    """Report whether the caller is gevent's hub, as a signal handler may be. While it waits, no greenlet runs."""
     green = gevent()
-    return bool(green) and green.getcurrent() is not green.get_hub()  # a signal handler may run in the hub
+    return bool(green) and green.getcurrent() is green.get_hub()
 
 
 def raise_if_alarm(error: BaseException) -> None:
@@ -83,8 +93,8 @@ def starter(function: Callable[[], object], name: str) -> Callable[[], object]:
 
 def sleeper() -> tuple[Callable[[float], object], Callable[[], object]]:
     """Return a function that sleeps for some seconds, and one with which any thread ends or prevents that sleep."""
-    if _can_switch():
-        event, loop = sys.modules["gevent.event"].Event(), gevent().get_hub().loop
+    if gevent() and not is_hub():
+        event, loop = import_module("gevent.event").Event(), gevent().get_hub().loop
         return event.wait, lambda: loop.run_callback_threadsafe(event.set)
     lock = original("_thread", "allocate_lock")()
     lock.acquire()
@@ -98,7 +108,7 @@ def sleeper() -> tuple[Callable[[float], object], Callable[[], object]]:
 
 def await_socket(fileno: int, event: int, seconds: float) -> None:
     """Block until the socket is ready for READ or WRITE, or the time has passed."""
-    poll = sys.modules["gevent.select"].poll() if _can_switch() else new_poll()
+    poll = import_module("gevent.select").poll() if gevent() and not is_hub() else new_poll()
     poll.register(fileno, event)
     poll.poll(1000 * seconds)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import math
 import os
-import time
 from dataclasses import dataclass, field
 
 from ..errors import Refused, Unavailable
@@ -76,7 +75,7 @@ class Node:
 
     def is_trusted(self) -> bool:
         """Report whether the node has not failed lately."""
-        return time.monotonic() - self.failed_at > _DISTRUST
+        return native.monotonic() - self.failed_at > _DISTRUST
 
 
 class Nodes:
@@ -97,18 +96,18 @@ class Nodes:
 
     async def send(self, request: Request) -> Json:
         """Return the answer to a request. Raise Refused, or Unavailable after the outage limit."""
-        began, failures, pause = time.monotonic(), 0, FIRST_PAUSE
+        began, failures, pause = native.monotonic(), 0, FIRST_PAUSE
         while True:
             try:
                 return await self._attempt_in_turn(request)
             except _Waiting:
-                began, failures, pause = time.monotonic(), 0, FIRST_PAUSE
+                began, failures, pause = native.monotonic(), 0, FIRST_PAUSE
                 continue
             except Repeat as repeat:
                 delay = repeat.delay
                 self._log.report("retry", node=request.node.address, path=request.path, reason=str(repeat))
             if not failures and request.wait:  # a prolonged poll is no part of the outage
-                began = max(began, time.monotonic() - request.wait - _ANSWER_LIMIT)
+                began = max(began, native.monotonic() - request.wait - _ANSWER_LIMIT)
             failures += 1
             if delay is None and failures % len(self._nodes) == 0:
                 if await self._follow_restore():
@@ -118,7 +117,7 @@ class Nodes:
             limit = self._settings.outage_limit
             if not self._ever_answered:
                 limit = min(limit, _FIRST_CONTACT_LIMIT)
-            if failures >= len(self._nodes) and time.monotonic() - min(began, self._outage_began) >= limit:
+            if failures >= len(self._nodes) and native.monotonic() - min(began, self._outage_began) >= limit:
                 raise Unavailable(f"no node has served this client for {limit:g} s{self.faults()}; {self._advice()}")
 
     async def attempt(self, node: Node, request: Request) -> Json:
@@ -159,7 +158,7 @@ class Nodes:
 
     def failed(self, request: Request, fault: str, reason: str | None = None) -> Repeat:
         """Note that the node of a request has failed it."""
-        node, now = request.node, time.monotonic()
+        node, now = request.node, native.monotonic()
         if now - max(other.failed_at for other in self._nodes) > _OUTAGE_GAP:
             self._outage_began = now
         self._outage_began = min(self._outage_began, now)

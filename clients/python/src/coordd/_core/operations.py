@@ -143,19 +143,12 @@ class Once:
 
     async def begin(self, calls: Calls) -> Grant | bytes:
         """Return the result, or the right to store it."""
-        grant = await self.require(calls, None)
+        grant = await self._require(calls, None, is_new_work=False)
         return grant if grant.token else self._result(calls, grant)
-
-    async def require(self, calls: Calls, timeout: float | None) -> Grant:
-        """Return the right to store the result if the grant has a token. Otherwise its answer has the result."""
-        call = Call(self.what, "onces:begin", {"name": self.name}, Deadline(timeout), can_deadlock=True)
-        if grant := await calls.hold(call):
-            return grant
-        raise NotAcquired(f"{self.what}: somebody else still runs its function after {timeout} s")
 
     async def begin_value(self, calls: Calls, timeout: float | None) -> Grant | bytes:
         """Return the result as JSON, or the right to store it."""
-        grant = await self.require(calls, timeout)
+        grant = await self._require(calls, timeout, is_new_work=True)
         if grant.token:
             return grant
         result = self._result(calls, grant)
@@ -195,6 +188,14 @@ class Once:
         except Refused as refusal:
             if refusal.reason != "NOT_FOUND":
                 raise
+
+    async def _require(self, calls: Calls, timeout: float | None, is_new_work: bool) -> Grant:
+        """Return the right to store the result if the grant has a token. Otherwise its answer has the result."""
+        call = Call(self.what, "onces:begin", {"name": self.name}, Deadline(timeout), can_deadlock=True,
+                    is_new_work=is_new_work)
+        if grant := await calls.hold(call):
+            return grant
+        raise NotAcquired(f"{self.what}: somebody else still runs its function after {timeout} s")
 
     @staticmethod
     def _result(calls: Calls, grant: Grant) -> bytes:

@@ -7,7 +7,6 @@ import ipaddress
 import math
 import socket
 import ssl
-import time
 from collections.abc import Callable
 
 from . import native
@@ -72,7 +71,7 @@ class Pool:
 
     def avoid(self, address: Address) -> None:
         """Try this address last, and close the idle connections: behind a proxy, new ones may reach another node."""
-        self._addresses[address] = time.monotonic()
+        self._addresses[address] = native.monotonic()
         self._clear()
 
     def close(self) -> None:
@@ -91,14 +90,14 @@ class Pool:
             if self._tls:
                 await connection.start_tls(self._tls(), self._endpoint.host)
         except BaseException:
-            self._addresses[address] = time.monotonic()
+            self._addresses[address] = native.monotonic()
             connection.close()
             raise
         return connection
 
     async def _resolve(self) -> list[Address]:
         """Return the known addresses, the best first. Wait for the resolver only if there are none."""
-        if time.monotonic() >= self._next_lookup:
+        if native.monotonic() >= self._next_lookup:
             self._looked_up = done = Flag()
             self._next_lookup = math.inf
             try:
@@ -119,7 +118,7 @@ class Pool:
         except (OSError, ValueError) as error:
             self._lookup_error = str(error)
         finally:
-            self._next_lookup = time.monotonic() + _LOOKUP_INTERVAL
+            self._next_lookup = native.monotonic() + _LOOKUP_INTERVAL
             done.set()
 
 

@@ -43,6 +43,8 @@ class OpenBlock(Protocol):
 open_blocks: ContextVar[tuple[OpenBlock, ...]] = ContextVar("coordd.open_blocks", default=())
 """The blocks in which the present code runs or was started, the outermost first. Some may have ended."""
 
+_in_call = ContextVar("coordd.in_call", default=False)  # only a signal handler or a finalizer finds this set
+
 
 def open_block(block: OpenBlock) -> Callable[[], None]:
     """Enter a block and its span into the caller's context. Return the function that takes them out."""
@@ -96,18 +98,23 @@ class Runner:
 
     def held(self) -> list[Grant]:
         """Return the grants of this client in whose blocks the caller runs."""
-        return [block._grant for block in open_blocks.get() if block._runner is self and not block._grant.ended]
+        grants = [block._grant for block in open_blocks.get() if block._runner is self]
+        return [grant for grant in grants if not grant.ended and grant.session.is_of_this_process()]
 
     def run(self, work: Work[T], subject: Subject | None = None, *stops: Flag, to_the_end: bool = False) -> T:
         """Do the work in this thread. A stop ends it with ClientClosed. Spans are recorded if there is a subject."""
         if any(stop.is_set for stop in stops):
             raise ClientClosed(CLOSED)
         with self._job(work, subject, stops, to_the_end) as (link, job):
+            nested = _in_call.get()
             try:
+                _in_call.set(True)
                 return job.run()
             except BaseException:
                 _leave(link, job, to_the_end)
                 raise
+            finally:
+                _in_call.set(nested)
 
     async def run_async(self, work: Work[T], subject: Subject | None = None, *, to_the_end: bool = False) -> T:
         """Do the work for this task.
@@ -140,21 +147,21 @@ class Runner:
     def close(self, caller: object, grace: float | None = None, *, blocks_can_run: bool = True) -> Flag:
         """Begin to close the client. The flag is set when the caller, a thread or a task, has waited long enough.
 
-        With a grace period in seconds, the client first takes no new work, and waits until nothing is held.
+        With a grace period in seconds, the client first takes no new work, and waits until nothing is held. A caller
+        that would keep this work from running, as a signal handler can, does not wait.
         """
-        self._closed = True
-        link = self._links.get(os.getpid())
-        if link is None:
-            done = Flag()
-            done.set()
-            return done
+        self._closed, at_once = True, Flag()
+        at_once.set()
+        if not (link := self._links.get(os.getpid())):
+            return at_once
         if grace is None:
             link.sessions.close(blocks_can_run)
         else:
             link.sessions.stopping.set()
         closing = Job(_close(link, caller, Deadline(grace or 0)))
         link.keeper.advance(closing)
-        return closing.done
+        in_the_way = _in_call.get() or native.is_hub() or caller in link.sessions.holders()
+        return at_once if grace and in_the_way else closing.done
 
     @contextlib.contextmanager
     def _job(
@@ -162,6 +169,7 @@ class Runner:
     ) -> Iterator[tuple[Link, Job[T]]]:
         link = self.link(even_if_closed=to_the_end)
         calls = Calls(link, self.held(), _call_site() if self._settings.detect_deadlocks else "")
+        calls.takes_turns = not _in_call.get()  # the call that it has interrupted may have the turn
         if recorded := subject and spans.begin(subject):
             calls.traceparent = recorded.traceparent
         job = Job(work(calls), link.keeper.ended) if to_the_end else Job(work(calls), link.sessions.closed, *stops)
@@ -195,7 +203,7 @@ class Runner:
 
 async def _close(link: Link, caller: object, grace: Deadline) -> None:
     sessions = link.sessions
-    while sessions.has_holds(caller) and grace.left() > 0:
+    while sessions.holders() and grace.left() > 0:
         await sleep(_DRAIN_INTERVAL)
     sessions.close(True)
     await sessions.await_blocks(_BLOCK_WAIT, caller)

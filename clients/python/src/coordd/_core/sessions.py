@@ -6,9 +6,9 @@ import contextlib
 import os
 import secrets
 import socket
-import time
 
 from ..errors import ClientClosed, Error, Refused
+from . import native
 from .keeper import Keeper
 from .messages import Json, format_duration
 from .nodes import RESTORED, Node, Nodes, Repeat, Request
@@ -120,7 +120,7 @@ class Sessions:
             self.drop(session)
         else:
             session.renewing = True
-            self._idle[session] = time.monotonic()
+            self._idle[session] = native.monotonic()
 
     def drop(self, session: Session) -> None:
         """Give up a session with everything in it (rule K5). `closed` is set when the cluster knows, or never will."""
@@ -144,9 +144,9 @@ class Sessions:
             if session.worker is None or not blocks_can_run:
                 self.drop(session)
 
-    def has_holds(self, caller: object) -> bool:
-        """Report whether the program holds something, except in blocks of the caller."""
-        return any(session.holds and session.worker is not caller for session in self._live.copy())
+    def holders(self) -> list[object]:
+        """Return for each hold of the program the thread or task that runs its block, or None."""
+        return [session.worker for session in self._live.copy() if session.holds]
 
     def has_blocks(self) -> bool:
         """Report whether a session that `close` has left to its block is still open."""
@@ -250,6 +250,6 @@ class Sessions:
             elif age > oldest and session.renewing:
                 oldest = age
         for session, since in self._idle.copy().items():
-            if (session.lost.is_set or time.monotonic() - since >= self._ttl) and self._idle.pop(session, 0):
+            if (session.lost.is_set or native.monotonic() - since >= self._ttl) and self._idle.pop(session, 0):
                 self.drop(session)
         return oldest

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import math
-import time
 import types
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from typing import Any, Generic, Protocol, TypeVar
@@ -21,11 +20,11 @@ class Deadline:
         """Start the timeout."""
         if timeout is not None and math.isnan(timeout):
             raise ValueError("timeout is NaN; give a number of seconds")
-        self._end = math.inf if timeout is None else time.monotonic() + max(timeout, 0)
+        self._end = math.inf if timeout is None else native.monotonic() + max(timeout, 0)
 
     def left(self) -> float:
         """Return the seconds until the end, which are negative afterwards."""
-        return self._end - time.monotonic()
+        return self._end - native.monotonic()
 
 
 class Instant:
@@ -33,12 +32,12 @@ class Instant:
 
     def __init__(self) -> None:
         """Read the clocks."""
-        self.monotonic = time.monotonic()
-        self._wall = time.time()
+        self.monotonic = native.monotonic()
+        self._wall = native.wall()
 
     def age(self) -> float:
         """Return the seconds since the moment."""
-        return max(time.monotonic() - self.monotonic, time.time() - self._wall)
+        return max(native.monotonic() - self.monotonic, native.wall() - self._wall)
 
 
 class Flag:
@@ -67,8 +66,8 @@ class Flag:
 
     async def wait(self, seconds: float = math.inf) -> bool:
         """Wait at most that long, and report whether the flag is set."""
-        until = time.monotonic() + seconds
-        while not self.is_set and time.monotonic() < until:
+        until = native.monotonic() + seconds
+        while not self.is_set and native.monotonic() < until:
             await Wait(until=until, flags=(self,))
         return self.is_set
 
@@ -101,7 +100,7 @@ class Wait:
 
     def seconds(self) -> float:
         """Return how long to sleep."""
-        return min(max(self.until - time.monotonic(), 0), native.LONGEST_SLEEP)
+        return min(max(self.until - native.monotonic(), 0), native.LONGEST_SLEEP)
 
     def listen(self, wake: Callable[[], object]) -> None:
         """Listen to all flags."""
@@ -124,11 +123,11 @@ def within(work: Coroutine[Any, Any, T], seconds: float, *stops: Flag) -> Genera
 
     The work first sees what has arrived in time, and its own flags, so that it can tell an unknown outcome.
     """
-    until = time.monotonic() + seconds
+    until = native.monotonic() + seconds
     try:
         while True:
             wait: Wait = work.send(None)
-            if time.monotonic() >= until:
+            if native.monotonic() >= until:
                 raise Stopped
             own = wait.flags
             wait.until, wait.flags = min(wait.until, until), own + stops

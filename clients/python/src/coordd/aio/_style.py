@@ -40,7 +40,12 @@ async def wait(flag: Flag, seconds: float = math.inf) -> None:
 def starter(function: Callable[[], object]) -> Callable[[], object]:
     """Return a function with which any thread calls this one in the running loop."""
     loop = asyncio.get_running_loop()
-    return lambda: call_in_loop(loop, function)
+
+    def call() -> None:
+        if inspect.isawaitable(result := function()):
+            asyncio.ensure_future(result)
+
+    return lambda: call_in_loop(loop, call)
 
 
 def check_function(function: object) -> None:
@@ -52,6 +57,16 @@ def check_function(function: object) -> None:
 async def resolved(result: object) -> Any:
     """Return the result of a function of the program."""
     return await result if inspect.isawaitable(result) else result
+
+
+async def finish_job(result: object) -> None:
+    """Wait for the function of a worker. If it has awaited something that was cancelled, only its job fails."""
+    try:
+        await resolved(result)
+    except asyncio.CancelledError as error:
+        if getattr(asyncio.current_task(), "cancelling", lambda: True)():  # unknown before Python 3.11
+            raise
+        raise RuntimeError("the job has awaited something that was cancelled") from error
 
 
 async def side_by_side(function: Callable[[], Awaitable[None]], count: int, stop: Flag) -> None:

@@ -44,7 +44,8 @@ class AsyncClient(BaseClient[Hold]):
         """Take no new work, wait up to `timeout` seconds until nothing is held, and close the client.
 
         Workers and candidates stop. Calls that acquire or receive raise ClientClosed, except inside the block of
-        a hold. Unfinished elements lose no attempt.
+        a hold. Unfinished elements lose no attempt. If the caller would keep running work from finishing, because it is
+        inside a block or is a signal handler, this returns at once, and the client closes later.
         """
         await _style.wait(self._runner.close(_style.current(), arguments.check_seconds("timeout", timeout)))
 

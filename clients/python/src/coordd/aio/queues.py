@@ -121,7 +121,7 @@ class Queue(_signatures.Queue):
             try:
                 async with job:
                     with worker.cancelling(grant):
-                        await _style.resolved(function(job))
+                        await _style.finish_job(function(job))
             except Exception as error:
                 if not (job.lost and isinstance(error, HoldLost)):
                     worker.report(job.attempt, error)

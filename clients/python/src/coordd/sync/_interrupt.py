@@ -16,7 +16,7 @@ from .._core.grant import Grant
 from .._core.runner import open_blocks
 from .._core.waiting import Flag, Stopped
 from ..errors import ClientClosed
-from ._scope import Scope
+from ._scope import Anchor, Scope
 from ._tracer import Tracer
 
 T = TypeVar("T")
@@ -63,28 +63,28 @@ class Guard:
         if not isinstance(error, Interrupted) or error.guard is not self:
             return False
         for outer, grant in _armed_guards():
-            if grant.lost.is_set and outer._scope.is_block and outer._scope.allows_interrupt_of_call(unwinding=True):
+            anchor = outer._scope.interrupt_of_call(lost=True, unwinding=True) if grant.lost.is_set else None
+            if anchor and anchor.is_block:
                 outer.disarm()
                 error.guard = outer
                 return False
         return True
 
     def _fire(self) -> None:
-        if self._scope.exists:
-            self._traced = True
-            self._tracer.checks[self._check] = None
-            self._tracer.start(self._greenlet)
+        self._traced = True
+        self._tracer.checks[self._check] = None
+        self._tracer.start(self._greenlet)
 
     def _check(self, frame: FrameType) -> None:
         grant = self._grant
         if not grant or not grant.lost.is_set:  # it was disarmed while it fired
             self._tracer.checks.pop(self._check, None)
-        elif self._scope.allows_interrupt_at_line(frame):
-            raise self._interrupt(grant)
+        elif anchor := self._scope.interrupt_at_line(frame):
+            raise self._interrupt(grant, anchor)
 
-    def _interrupt(self, grant: Grant) -> BaseException:
+    def _interrupt(self, grant: Grant, anchor: Anchor) -> BaseException:
         self.disarm()
-        if not self._scope.is_block:  # nothing is known to turn an interrupt into HoldLost
+        if not anchor.is_block:  # nothing is known to turn an interrupt into HoldLost
             return grant.error()
         interrupt = Interrupted(f"{grant.what} is lost")
         interrupt.guard = self
@@ -93,13 +93,14 @@ class Guard:
 
 def interruptible(call: Callable[[list[Flag]], T]) -> T:
     """Make a call of the client that ends when one of the flags is set, which are those of the blocks around it."""
-    guards = [(guard, grant) for guard, grant in _armed_guards() if guard._scope.allows_interrupt_of_call()]
+    guards = [(guard, grant, anchor) for guard, grant in _armed_guards()
+              if (anchor := guard._scope.interrupt_of_call(lost=grant.lost.is_set))]
     try:
-        return call([grant.lost for _, grant in guards])
+        return call([grant.lost for _, grant, _ in guards])
     except (Stopped, ClientClosed):
-        for guard, grant in guards:
+        for guard, grant, anchor in guards:
             if grant.lost.is_set:
-                raise guard._interrupt(grant) from None
+                raise guard._interrupt(grant, anchor) from None
         raise
 
 

@@ -9,11 +9,12 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
-from types import FrameType
+from types import CodeType, FrameType
 
 from . import _bytecode
 
 _STANDARD_LIBRARY = os.path.join(os.path.dirname(enum.Enum.__new__.__code__.co_filename), "")
+_INTERMEDIARIES = ("coordd", "contextlib")  # between a statement of the program and the call that it makes
 _DECORATORS = ("contextlib", "functools")  # the only standard modules through which an interrupt may pass
 _ORDINARY_METHODS = ("__init__", "__call__", "__iter__", "__next__")  # other special ones may be part of a clean-up
 
@@ -32,94 +33,106 @@ class _Mark:
         """Do nothing: a frame has only one free field, that for its trace function."""
 
 
-class Scope:
-    """The frame under which the work of a hold runs. Make it within the call that acquires or enters the hold.
+class Anchor:
+    """A frame under which the work of a hold runs. It has no reference to the frame, so a generator can still end."""
 
-    That is the frame of the `with` statement, or of the one around the context managers that wrap it. Without such a
-    statement, as with `acquire` or an ExitStack, it is the outermost of the program's functions that made the call. If
-    a framework has called `__enter__`, there is none: its thread goes on to other work.
-    """
-
-    def __init__(self, function: object = None) -> None:
-        """Look at the stack. If the client has the `with` statement, it runs this function of the program there."""
-        self._packages: set[str] = set()  # they are the program's own, wherever they are installed
-        frame = self._find_statement()
-        if function is not None:
-            function = inspect.unwrap(getattr(function, "func", function))  # type: ignore[arg-type]
-            self._packages.add(str(getattr(function, "__module__", "")).partition(".")[0])
-        self.is_block = frame is not None and _bytecode.enters_block(frame)
-        if not self.is_block:
-            frame = self._outermost_own(frame)
-        self.exists = frame is not None
-        self._id, self._code = (id(frame), frame.f_code) if frame else (0, None)
-        self._line = frame.f_lineno if frame else 0
-        self._error = sys.exc_info()[1]
-        if frame and not self.is_block:
+    def __init__(self, frame: FrameType, is_block: bool) -> None:
+        """Note the frame. If `is_block`, it runs a `with` statement whose end is that of the hold."""
+        self.is_block = is_block
+        self.line = frame.f_lineno
+        self._id, self._code = id(frame), frame.f_code
+        if not is_block:
             frame.f_trace = self._mark = frame.f_trace or _Mark()
 
-    def is_running(self) -> bool:
-        """Report whether the caller runs under the frame."""
-        return bool(self._frames_from(sys._getframe()))
-
-    def allows_interrupt_at_line(self, frame: FrameType) -> bool:
-        """Report whether the present thread may be interrupted at the line that this frame begins."""
-        return self._classify(frame) is _Code.OWN and _bytecode.can_raise(frame) and self._allows(frame)
-
-    def allows_interrupt_of_call(self, *, unwinding: bool = False) -> bool:
-        """Report whether the present call of the client may raise an interrupt, or pass one on that is unwinding."""
-        return self._allows(next((frame for frame in stack(sys._getframe()) if self._is_frame(frame) or not (
-            _package(frame) in ("coordd", "contextlib") or _wraps_block(frame))), None), unwinding)
-
-    def _allows(self, top: FrameType | None, unwinding: bool = False) -> bool:
-        frames = self._frames_from(top)
-        if not frames or not unwinding and sys.exc_info()[1] not in (None, self._error):
-            return False
-        *inner, outermost = frames
-        return not _bytecode.is_in_handler(outermost, self._line) and all(map(self._lets_pass, inner))
-
-    def _lets_pass(self, frame: FrameType) -> bool:
-        name, kind = frame.f_code.co_name, self._classify(frame)
-        if kind is _Code.STANDARD and _package(frame) not in _DECORATORS:
-            return False
-        if name.startswith("__") and name.endswith("__") and name not in _ORDINARY_METHODS:
-            return False
-        return not _bytecode.is_in_handler(frame) and not _handles_signal(frame)
-
-    def _find_statement(self) -> FrameType | None:
-        """Return the first frame that does not merely pass the call on, and note the program's packages up to it."""
-        for frame in stack(sys._getframe(2)):
-            package = _package(frame)
-            enters = _bytecode.enters_block(frame)
-            if package in ("coordd", "contextlib") and not enters:
-                continue
-            if enters or not self._packages:
-                self._packages.add(package)
-            if not _wraps_block(frame):
-                return frame
-        return None
-
-    def _outermost_own(self, top: FrameType | None) -> FrameType | None:
-        found = None
-        for frame in stack(top):
-            if self._classify(frame) is not _Code.OWN:
-                break
-            found = frame
-        return found
-
-    def _is_frame(self, frame: FrameType) -> bool:
+    def is_frame(self, frame: FrameType) -> bool:
+        """Report whether this is the frame."""
         if id(frame) != self._id or frame.f_code is not self._code:
             return False
         # The frame of a block outlives it. A tracer replaces the mark of other frames.
         return self.is_block or frame.f_trace is self._mark or not isinstance(frame.f_trace, (_Mark, type(None)))
 
-    def _frames_from(self, top: FrameType | None) -> list[FrameType]:
-        """Return the frames from this one down to that of the scope, or none if that is not among its callers."""
-        frames = []
+
+class Scope:
+    """The frames under which the work of a hold runs. Make it within the call that acquires or enters the hold.
+
+    These are the frames of the `with` statement, and of those around the context managers that wrap it. Without such a
+    statement, as with `acquire` or an ExitStack, it is the outermost of the program's functions that made the call.
+    The frame of a framework that has called `__enter__` is none of them, because its thread goes on to other work.
+    """
+
+    def __init__(self, function: object = None) -> None:
+        """Look at the stack. If the client has the `with` statement, it runs this function of the program there."""
+        self._packages: set[str] = set()  # they are the program's own, wherever they are installed
+        self._anchors: list[Anchor] = []
+        self._consumers: list[Anchor] = []  # of a generator with the statement; it owns the hold, but ends no block
+        self._error = sys.exc_info()[1]
+        for frame in stack(sys._getframe(1)):
+            package, enters = _package(frame), _bytecode.enters_block(frame)
+            if package in _INTERMEDIARIES and not enters:
+                continue
+            if enters or not self._packages:
+                self._packages.add(package)
+            if enters:
+                self._anchors.append(Anchor(frame, is_block=True))
+            if not _wraps_block(frame):
+                if not enters:
+                    self._anchors += self._outermost_own(frame)
+                elif frame.f_code.co_flags & inspect.CO_GENERATOR:
+                    self._consumers = self._outermost_own(frame.f_back)
+                break
+        if function is not None:
+            function = inspect.unwrap(getattr(function, "func", function))  # type: ignore[arg-type]
+            self._packages.add(str(getattr(function, "__module__", "")).partition(".")[0])
+
+    def is_running(self) -> bool:
+        """Report whether the caller is part of the work that has the hold."""
+        anchors = self._anchors + self._consumers
+        return any(anchor.is_frame(frame) for frame in stack(sys._getframe()) for anchor in anchors)
+
+    def interrupt_at_line(self, frame: FrameType) -> Anchor | None:
+        """Return where an interrupt at the line that this frame begins would end, or None if there must be none."""
+        safe = self._classify(frame) is _Code.OWN and _bytecode.can_raise(frame)
+        return self._way_out(frame, lost=True) if safe and not self._handles_error() else None
+
+    def interrupt_of_call(self, *, lost: bool, unwinding: bool = False) -> Anchor | None:
+        """Return the same for an interrupt that the present call of the client raises, or passes on if `unwinding`."""
+        caller = next((frame for frame in stack(sys._getframe()) if self._anchor_of(frame) or not (
+            _package(frame) in _INTERMEDIARIES or _wraps_block(frame))), None)
+        return self._way_out(caller, lost) if unwinding or not self._handles_error() else None
+
+    def _handles_error(self) -> bool:
+        error = sys.exc_info()[1]
+        return error is not None and error is not self._error
+
+    def _anchor_of(self, frame: FrameType) -> Anchor | None:
+        return next((anchor for anchor in self._anchors if anchor.is_frame(frame)), None)
+
+    def _way_out(self, top: FrameType | None, lost: bool) -> Anchor | None:
+        passed: list[FrameType] = []
         for frame in stack(top):
-            frames.append(frame)
-            if self._is_frame(frame):
-                return frames
-        return []
+            if anchor := self._anchor_of(frame):
+                if _bytecode.is_in_handler(frame, anchor.line) or not all(map(self._lets_pass, passed)):
+                    return None
+                return None if lost and any(map(_handles_signal, passed)) else anchor
+            passed.append(frame)
+        return None
+
+    def _lets_pass(self, frame: FrameType) -> bool:
+        name = frame.f_code.co_name
+        if self._classify(frame) is _Code.STANDARD and _package(frame) not in _DECORATORS:
+            return False
+        if name.startswith("__") and name.endswith("__") and name not in _ORDINARY_METHODS:
+            return False
+        return not _bytecode.is_in_handler(frame) and not _is_signal_handler(frame.f_code)
+
+    def _outermost_own(self, top: FrameType | None) -> list[Anchor]:
+        found = None
+        for frame in stack(top):
+            if self._classify(frame) is _Code.OWN:
+                found = frame
+            elif _package(frame) not in _DECORATORS:
+                break
+        return [Anchor(found, is_block=False)] if found else []
 
     def _classify(self, frame: FrameType) -> _Code:
         package = _package(frame)
@@ -157,9 +170,18 @@ def _classify_file(path: str) -> _Code:
     return _Code.STANDARD if path.startswith((_STANDARD_LIBRARY, "<frozen ")) else _Code.OWN
 
 
+def _is_signal_handler(code: CodeType) -> bool:
+    getsignal = sys.modules["_signal"].getsignal  # that of `signal` takes far longer, for its enums
+    handlers = filter(callable, map(getsignal, range(1, signal.NSIG)))
+    return any(getattr(handler, "__code__", None) is code for handler in handlers)
+
+
 def _handles_signal(frame: FrameType) -> bool:
-    handlers = filter(callable, map(_getsignal, range(1, signal.NSIG)))
-    return any(getattr(getattr(handler, "func", handler), "__code__", None) is frame.f_code for handler in handlers)
+    """Report whether a function has got its caller's frame, as every signal handler does, also one that is replaced.
 
-
-_getsignal = sys.modules["_signal"].getsignal  # that of `signal` takes a hundred times as long, for its enums
+    Call this only after a loss, because the copy of the variables prolongs the life of their values.
+    """
+    if not frame.f_code.co_flags & inspect.CO_OPTIMIZED:
+        return False
+    values = (value[-1] if type(value) is tuple and value else value for value in frame.f_locals.values())
+    return any(value is frame.f_back for value in values)

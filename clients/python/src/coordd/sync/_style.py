@@ -66,6 +66,9 @@ def resolved(result: object) -> Any:
     return result
 
 
+finish_job = resolved
+
+
 def side_by_side(function: Callable[[], None], count: int, stop: Flag) -> None:
     """Run a function in several threads to their end. After an error or an interrupt, set `stop`, wait, and raise."""
     errors: list[BaseException] = []

@@ -67,10 +67,11 @@ class Tracer:
             if _monitoring:
                 self._start_by_monitoring(greenlet)
             elif _HAS_C_API:
-                with contextlib.suppress(ctypes.ArgumentError, RuntimeError):  # the thread has ended
-                    ctypes.pythonapi._PyEval_SetTrace(self._state, _trampoline(), ctypes.py_object(_trace))
+                ctypes.pythonapi._PyEval_SetTrace(self._state, _trampoline(), ctypes.py_object(_trace))
             for frame in self._frames(greenlet):
                 frame.f_trace = _trace
+        except Exception:
+            pass  # the thread has ended, or an audit hook forbids tracing; the end of the block still reports the loss
         finally:
             if collects:
                 gc.enable()
@@ -103,11 +104,15 @@ class Tracer:
 
 def _trace(frame: FrameType, event: str, _: object) -> Any:
     tracer = getattr(_local, "tracer", None)
-    if tracer and not tracer.checks:
-        tracer.settle()
-    elif tracer and event == "line":
-        for check in tracer.checks.copy():
-            check(frame)
+    try:
+        if tracer and not tracer.checks:
+            tracer.settle()
+        elif tracer and event == "line":
+            for check in tracer.checks.copy():
+                check(frame)
+    finally:
+        if sys.version_info < (3, 13):
+            frame.f_locals  # these versions write their copy back, which would undo what other threads stored in cells
     return _trace
 
 

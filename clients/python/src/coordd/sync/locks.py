@@ -5,12 +5,13 @@ from __future__ import annotations
 
 import contextlib
 import operator
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from types import TracebackType
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from .._core import arguments, blocks, operations
 from .._core.blocks import Block
+from .._core.calls import Calls
 from .._core.grant import Grant
 from .._core.holdings import Holdings, Origin
 from .._core.operations import Holdable
@@ -46,11 +47,17 @@ class _Acquirable:
         """Acquire, and return the hold. Raises NotAcquired after the timeout that the object was made with."""
         block = blocks.begin()
         self._holdings.refuse_reentry(self._target, _style.current(), "thread")
-        grant = run(self._runner, lambda calls: self._target.require(calls, self._timeout), self._target.subject)
+        begun: list[Calls] = []
+
+        def require(calls: Calls) -> Coroutine[Any, Any, Grant]:
+            begun.append(calls)
+            return self._target.require(calls, self._timeout)
+
         try:
-            return self._keep(grant, block).__enter__()
-        except BaseException:  # also of a signal handler; the block will not end the hold
-            self._runner.abandon(grant)
+            return self._keep(run(self._runner, require, self._target.subject), block).__enter__()
+        except BaseException:  # a signal handler may raise it after the grant, and then no block ends the hold
+            for calls in begun:
+                calls.undo()
             raise
 
     @blocks.ends_block

@@ -122,7 +122,7 @@ class Queue(_signatures.Queue):
             try:
                 with job:
                     with worker.cancelling(grant):
-                        _style.resolved(function(job))
+                        _style.finish_job(function(job))
             except Exception as error:
                 if not (job.lost and isinstance(error, HoldLost)):
                     worker.report(job.attempt, error)

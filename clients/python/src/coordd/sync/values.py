@@ -40,7 +40,7 @@ class Once:
 
         If the function raises an exception or its process dies, the next caller runs it, with a greater `hold.token`.
         Raises NotAcquired if another one still runs it after `timeout` seconds, HoldLost, OutcomeUnknown or
-        Unavailable.
+        Unavailable. A function that calls its own once waits for itself.
         """
         _style.check_function(function)
         subject = Subject("once", self.name, "exclusive")
