@@ -18,7 +18,7 @@ const exec = promisify(execFile);
 const linux = { skip: process.platform !== "linux" && "it needs Linux" };
 const portOf = (address) => Number(address.split(":")[1]);
 
-describe("a client", { concurrency: true, timeout: 120_000 }, () => {
+describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
   test("renews by host name and with a token file while the thread pool is blocked", async (t) => {
     const directory = mkdtempSync(join(tmpdir(), "coordd-test-"));
     t.after(() => rmSync(directory, { recursive: true }));
@@ -104,6 +104,16 @@ describe("a client", { concurrency: true, timeout: 120_000 }, () => {
     await Promise.all([deliver(), theft]);
     assert.equal((await node.describe("lock", "bystander")).holders[0].revoked, false);
   });
+
+  for (const [reason, status, code] of [["FORBIDDEN", 403, 7], ["UNFIT", 400, 9]]) {
+    test(`steals by revoking the session if the revocation of the hold is ${reason}`, async (t) => {
+      const refuse = (answer) => answer.writeHead(status).end(JSON.stringify({ error: { code, status: "", reason } }));
+      const { locks } = connect(t, { endpoints: await startProxy(t, { "/v1/holds:revoke": refuse }) });
+      const hold = await connect(t, { ttl: shortTTL }).locks.acquire(reason);
+      const released = aborted(hold.signal).then(() => hold.release());
+      await Promise.all([locks.acquire(reason, { steal: true }), assert.rejects(released, { revoked: true })]);
+    });
+  }
 
   test("that is the default one continues in a new cluster, and another says what to do", async (t) => {
     let target = endpoint;
