@@ -142,7 +142,7 @@ export class Calls {
   /** Refuses new work, and reports whether all holds have ended within so many ms. */
   drain(grace: number): Promise<boolean> {
     this.#draining.abort(new ClientClosedError("the client shuts down; to acquire for running work, pass the signal of its hold"));
-    return within(grace, this.scopes.idle().then(() => true)).catch(() => false);
+    return within(grace, this.scopes.idle().then(() => true)).catch(() => false).finally(keepAlive());
   }
 
   async close(): Promise<void> {
@@ -215,6 +215,10 @@ export class Calls {
     for (;;) {
       const session = await this.#pool.take(signal);
       const requestId = session.nextRequestId();
+      // The mark comes first, because the close of the client reaches the session before this call has noticed it.
+      const markUnused = (): void => void (session.unused = requestId);
+      if (call.giveBack) markUnused();
+      const forget = hold ? onAbort(this.draining, markUnused) : ignore;
       try {
         call.onSession?.(session.id);
         const answer = await this.#send(run, session, requestId);
@@ -231,13 +235,14 @@ export class Calls {
         const unknown = !hold && session.doubtful && (signal.aborted || !isRefusal(error, ...RESULTS));
         // Only after a refusal is it certain that the session holds nothing. The reason of a signal can look like one.
         const refused = error instanceof RefusedError && error.reason !== "NOT_YOURS" && !signal.aborted;
-        if (hold && signal.aborted && (call.giveBack || this.draining.aborted)) session.unused = requestId;
         if (refused) this.#pool.put(session);
         else run.cleanup = this.#pool.discard(session);
         if (unknown) throw outcomeUnknown(call.what, error);
         const again = error instanceof SessionLost || (run.end === Infinity && isRefusal(error, "TIMED_OUT"));
         if (run.outer.length > 0 && isRefusal(error, "INVALID")) run.outer = []; // an older node knows no lineage
         else if (!again) throw error;
+      } finally {
+        forget();
       }
     }
   }
@@ -246,6 +251,7 @@ export class Calls {
     const { what, site, delayed = false } = call;
     const { seq = "0" } = answer;
     const named = site === undefined || seq === "0" ? undefined : { session_id: session.id, seq, site };
+    session.unused = undefined;
     session.delayed = delayed;
     trace?.granted(answer);
     return { what, pool: this.#pool, session, requestId, scopes: this.scopes, named, trace, draining: this.draining };

@@ -124,7 +124,7 @@ export abstract class Hold {
   protected markUnused(): void {
     const { session, requestId } = this.#grant;
     Object.assign(this.#releaseRequest.body, { unused: true });
-    if (session.loss() === "closed") session.unused = requestId;
+    if (!session.loss() || session.loss() === "closed") session.unused = requestId;
   }
 
   /** @internal Whether the program has ended the hold. */

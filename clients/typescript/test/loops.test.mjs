@@ -16,7 +16,7 @@ async function queueOf(client, name, ...values) {
   return queue;
 }
 
-describe("loops", { concurrency: true, timeout: 120_000 }, () => {
+describe("loops", { concurrency: 4, timeout: 240_000 }, () => {
   test("a leader runs again after a loss, and an observer sees each change", async (t) => {
     const election = connect(t, { ttl: shortTTL }).election("again");
     const observer = election.observe();
@@ -150,6 +150,32 @@ describe("loops", { concurrency: true, timeout: 120_000 }, () => {
     const endpoints = await startProxy(t, { "/v1/channels:receive": (_, forward) => forward(endpoint, () => stop.abort()) });
     await connect(t, { endpoints }).queue("crossing").work({ signal: stop.signal }, unreachable);
     assert.equal((await queue.get()).attempt, 1);
+  });
+
+  for (const [method, end] of [["work", "shutdown"], ["work", "close"], ["process", "shutdown"]]) {
+    test(`an element whose delivery to ${method} crosses the ${end} costs no attempt`, async (t) => {
+      const queue = await queueOf(connect(t), `crossing/${method}/${end}`, 1);
+      const endpoints = await startProxy(t, { "/v1/channels:receive": (_, forward) => forward(endpoint, () => client[end]()) });
+      const client = connect(t, { endpoints });
+      await client.queue(queue.name)[method](unreachable).catch((error) => assert(error instanceof ClientClosedError));
+      assert.equal((await queue.get()).attempt, 1);
+    });
+  }
+
+  test("a requeue that the close of the client interrupts costs no attempt", async (t) => {
+    const client = connect(t);
+    const job = await (await queueOf(client, "interrupted", 1)).get();
+    await Promise.all([job.requeue(), client.close()]);
+    assert.equal((await connect(t).queue("interrupted").get()).attempt, 1);
+  });
+
+  test("a shutdown keeps its process alive while a release gets no answer", async (t) => {
+    const endpoints = await startProxy(t, { "/v1/locks:unlock": () => {} });
+    const { line, exit } = node.run(t, `import { Client } from "coordd";
+      const client = new Client({ endpoints: "${endpoints}", ttl: 600_000 });
+      await client.locks.request("unanswered", () => {});
+      console.log(await client.shutdown({ grace: 500 }));`);
+    assert.deepEqual([await line(), await exit], ["false", 0]);
   });
 
   test("a shutdown refuses new work, and serves running work", async (t) => {
