@@ -1,6 +1,6 @@
 // The events of rule K11. Each has a channel of node:diagnostics_channel, such as coordd:retry.
 
-import { channel } from "node:diagnostics_channel";
+import { type Channel, channel } from "node:diagnostics_channel";
 
 /** The message of each channel, by its name after `coordd:`. A node is `host:port`. */
 export interface Events {
@@ -16,7 +16,10 @@ export interface Events {
   failed: { object: string; reason: string; error: unknown };
 }
 
+/** If Node collects a channel that nobody refers to, it can drop a subscription that follows soon after. */
+const channels: Partial<Record<keyof Events, Channel>> = {};
+
 /** @internal */
 export function publish<Name extends keyof Events>(name: Name, message: Events[Name]): void {
-  channel(`coordd:${name}`).publish(message);
+  (channels[name] ??= channel(`coordd:${name}`)).publish(message);
 }
