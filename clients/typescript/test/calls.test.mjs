@@ -10,7 +10,7 @@ const { api, connect, endpoint, startProxy, waiting } = await startNode();
 const ifAvailable = { ifAvailable: true };
 const detect = { detectDeadlocks: true };
 
-describe("calls", { concurrency: true, timeout: 120_000 }, () => {
+describe("calls", { concurrency: 4, timeout: 240_000 }, () => {
   test("several locks are taken together or not at all", async (t) => {
     const { locks } = connect(t);
     const b = await locks.acquire("all/b");

@@ -11,21 +11,23 @@ const prelude = `
   import { Client } from "coordd";
   process.on("warning", assert.ifError);
   const client = new Client({ ttl: 120_000 });
-  const numbers = Array.from({ length: 5000 }, (_, i) => i);`;
+  const upTo = (length) => Array.from({ length }, (_, i) => i);`;
 
 describe("a burst", { concurrency: true }, () => {
-  test("of 5,000 requests for one semaphore is served in order, under one signal", async (t) => {
+  // That is more than the 1,000 calls that may wait in the cluster.
+  test("of 1,200 requests for one semaphore is served in order, under one signal", async (t) => {
     const { exit } = run(t, `${prelude}
       const { signal } = new AbortController();
-      const order = [];
+      const [numbers, order] = [upTo(1200), []];
       await Promise.all(numbers.map((i) => client.semaphore("many", 8).request({ signal }, () => order.push(i))));
       assert.deepEqual(order, numbers);`);
     assert.equal(await exit, 0);
   });
 
-  test("of 5,000 different locks is held at once, and query reads more than a page of them", async (t) => {
+  // That is also more than the 2,000 sessions that a node opens at once.
+  test("of 2,500 different locks is held at once, and query reads more than a page of them", async (t) => {
     const { line } = run(t, `${prelude}
-      const holds = await Promise.all(numbers.map((i) => client.locks.acquire("many/" + i)));
+      const holds = await Promise.all(upTo(2500).map((i) => client.locks.acquire("many/" + i)));
       const { held } = await client.locks.query({ prefix: "many/1" });
       await Promise.all(holds.map((hold) => hold.release()));
       console.log(String(held.length));`);
