@@ -49,6 +49,32 @@ func TestRollingUpgradeToRedis(t *testing.T) {
 	}
 }
 
+// TestRedisBesideOlderMembers uses the port of a new node under a leader of 0.2.0. Long keys work, and WATCH is refused,
+// because the old nodes do not know stamps.
+func TestRedisBesideOlderMembers(t *testing.T) {
+	needHistory(t)
+	coordd, _ := present(t)
+	oldCoordd, oldCoordctl := programs(t, releases[1].commit)
+	block, err := ports.Reserve(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = block.Close() }) // after the nodes have stopped
+	u := startUpgrade(t, oldCoordd, oldCoordctl, nil)
+	nodes, address, key := u.cluster.Nodes(), block.Addresses()[0], strings.Repeat("\xff", 1_000)
+	nodes[0].Args = append(nodes[0].Args, "--listen-redis", address)
+	u.replace(nodes[0], coordd)
+	u.makeLeader(nodes[1])
+	wantReply(u.ctx, t, "+OK", address, "SET", key, "v", "NX")
+	wantReply(u.ctx, t, "+PONG", address, "PING")
+	if got, err := redis(u.ctx, address, "WATCH", key); !strings.HasPrefix(got, "-LOADING ") {
+		t.Errorf("WATCH: %q, %v, want -LOADING", got, err)
+	}
+	wantReply(u.ctx, t, "+PONG", address, "PING") // so the old leader has answered the probe of the first
+	wantReply(u.ctx, t, ":1", address, "EXPIRE", key, "1000")
+	u.awaitSameState()
+}
+
 // wantLoading makes a node the leader, and checks that the Redis ports refuse commands. Afterwards every node
 // must have applied the whole log.
 func (u *upgrade) wantLoading(leader *daemons.Node, addresses []string) {
