@@ -58,8 +58,9 @@ func newHost(t *testing.T, c *cluster, s spec) *host {
 		env = append(env, "CELERY_BROKER_URL=redis://"+broker, "CELERY_RESULT_BACKEND=redis://"+broker)
 		send = overCelery(t, s.name, broker, addresses)
 	}
+	serve := "nice -n 10 " + s.serve // on a busy machine, a hundred workers would keep the nodes from electing a leader
 	for _, address := range addresses {
-		h.servers = append(h.servers, newProcess(t, h.dir, port(address), s.serve, append([]string{"PORT=" + port(address)}, env...)...))
+		h.servers = append(h.servers, newProcess(t, h.dir, port(address), serve, append([]string{"PORT=" + port(address)}, env...)...))
 	}
 	h.load = newLoad(t, send)
 	return h
@@ -73,20 +74,23 @@ var starting = make(chan struct{}, 2*runtime.NumCPU())
 func (h *host) start() error {
 	starting <- struct{}{}
 	defer func() { <-starting }()
-	for _, server := range h.servers {
+	began := time.Now()
+	for i, server := range h.servers {
 		if server.Done() == nil {
 			if err := server.Start(); err != nil {
 				return err
 			}
 		}
+		h.load.probe(i)
 	}
-	h.load.start()
-	return h.awaitAnswers()
+	return h.awaitAnswersSince(began)
 }
 
 // awaitAnswers waits until each server has answered a request that began after this call.
-func (h *host) awaitAnswers() error {
-	for began := time.Now(); ; time.Sleep(pollInterval) {
+func (h *host) awaitAnswers() error { return h.awaitAnswersSince(time.Now()) }
+
+func (h *host) awaitAnswersSince(began time.Time) error {
+	for ; ; time.Sleep(pollInterval) {
 		if done, err := h.load.answeredSince(began); done || err != nil {
 			return err
 		}

@@ -99,18 +99,32 @@ func TestHosts(t *testing.T) {
 	}
 
 	all("start", (*host).start)
-	end := time.After(*duration)
+	end := time.Now().Add(*duration)
+	all("work", func(h *host) error {
+		h.load.start()
+		return h.awaitAnswers()
+	})
 	c.whileCutOff(t, func() { all("work while a node is cut off", (*host).awaitAnswers) })
 	check(t, c.Nodes()[0].AwaitReady(t.Context()))
 	// No server stops during a fault, because a client that reaches no leader then rightly leaves its holds to the lease.
 	all("work after the node is back", (*host).awaitAnswers)
-	all("stop a server", (*host).stopOne)
+	// The requests under way go on, but new ones would leave a slow machine no time to start the servers.
+	paused := time.Now()
+	all("stop a server", func(h *host) error {
+		h.load.paused.Store(true)
+		return h.stopOne()
+	})
 	all("restart it", (*host).start)
+	end = end.Add(time.Since(paused))
+	all("work after the restart", func(h *host) error {
+		h.load.paused.Store(false)
+		return h.awaitAnswers()
+	})
 	restart := c.killLeader(t)
 	all("work after the leader was killed", (*host).awaitAnswers)
 	restart()
 	all("work with all nodes", (*host).awaitAnswers)
-	<-end
+	time.Sleep(time.Until(end))
 	all("stop", (*host).stop)
 	all("check the journal", func(h *host) error {
 		t.Logf("%s has answered %d requests", h.name, len(h.load.numbers()))
@@ -138,6 +152,7 @@ func TestPlantedMistakes(t *testing.T) {
 				file := filepath.Join(h.dir, "server.mjs")
 				write(t, file, strings.Replace(read(t, file), m.old, m.new, 1))
 				started := h.start()
+				h.load.start()
 				testenv.Eventually(t, func() error {
 					if err := m.check(h); err == nil || !strings.Contains(err.Error(), m.want) {
 						return errors.Join(fmt.Errorf("the check does not report %q", m.want), err, started)

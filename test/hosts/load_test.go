@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -31,8 +32,10 @@ var errNoAnswer = errors.New("no answer")
 
 // A load is callers that each send one request after the other.
 type load struct {
-	start   func() // only its first call has an effect
+	ctx     context.Context
+	send    sender
 	cancel  context.CancelFunc
+	paused  atomic.Bool // the callers begin no new requests
 	running sync.WaitGroup
 
 	mu      sync.Mutex
@@ -43,35 +46,50 @@ type load struct {
 
 func newLoad(t *testing.T, send sender) *load {
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{cancel: cancel}
-	l.start = sync.OnceFunc(func() {
-		for i := range callers {
-			l.running.Go(func() { l.call(ctx, send, i%2) })
-		}
-	})
+	l := &load{ctx: ctx, send: send, cancel: cancel}
 	t.Cleanup(l.running.Wait)
 	return l
 }
 
-func (l *load) call(ctx context.Context, send sender, server int) {
-	for ctx.Err() == nil {
-		began := time.Now()
-		number, err := send(ctx, server)
-		if errors.Is(err, errNoAnswer) {
-			time.Sleep(time.Second)
-			continue
-		}
-		l.mu.Lock()
-		if err != nil {
-			l.err = cmp.Or(l.err, err)
-			l.cancel()
-		} else {
-			l.answers = append(l.answers, number)
-			if began.After(l.latest[server]) {
-				l.latest[server] = began
+// probe sends one request to a server, in the background.
+func (l *load) probe(server int) { l.running.Go(func() { l.call(server) }) }
+
+func (l *load) start() {
+	for i := range callers {
+		l.running.Go(func() {
+			for l.ctx.Err() == nil {
+				if l.paused.Load() {
+					time.Sleep(time.Second)
+				} else {
+					l.call(i % 2)
+				}
 			}
+		})
+	}
+}
+
+// call repeats a request until it is answered.
+func (l *load) call(server int) {
+	for ; l.ctx.Err() == nil; time.Sleep(time.Second) {
+		began := time.Now()
+		if number, err := l.send(l.ctx, server); !errors.Is(err, errNoAnswer) {
+			l.record(server, began, number, err)
+			return
 		}
-		l.mu.Unlock()
+	}
+}
+
+func (l *load) record(server int, began time.Time, number int, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil {
+		l.err = cmp.Or(l.err, err)
+		l.cancel()
+		return
+	}
+	l.answers = append(l.answers, number)
+	if began.After(l.latest[server]) {
+		l.latest[server] = began
 	}
 }
 

@@ -16,15 +16,15 @@ export function holdUntilExit(client) {
 export async function nextNumber() {
   (await running).throwIfLost();
   const number = Number(readFileSync("counter", "utf8")) + 1;
-  await sleep(Math.random() * 300);
+  await sleep(Math.random() * 500);
   writeFileSync("counter", String(number));
   record("number", number);
   return number;
 }
 
-/** Uses a slot for a second on average, which sets the pace of the test. */
+/** Uses a slot for 1.5 s on average, which sets the pace of the test. */
 export async function printInvoice(number, slot) {
   record("begin", slot);
-  await sleep(Math.random() * 2000);
+  await sleep(Math.random() * 3000);
   record("end", slot);
 }

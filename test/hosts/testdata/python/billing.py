@@ -21,16 +21,16 @@ def next_number():
     """Count so slowly that two callers without a lock get the same number."""
     _check_hold()
     number = _add_one(int(Path("counter").read_text()))
-    time.sleep(random.uniform(0, 0.3))
+    time.sleep(random.uniform(0, 0.5))
     Path("counter").write_text(str(number))
     _record("number", number)
     return number
 
 
 def print_invoice(number, slot):
-    """Use a slot for a second on average, which sets the pace of the test."""
+    """Use a slot for 1.5 s on average, which sets the pace of the test."""
     _record("begin", slot)
-    time.sleep(random.uniform(0, 2))
+    time.sleep(random.uniform(0, 3))
     _record("end", slot)
 
 
