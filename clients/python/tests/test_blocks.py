@@ -3,12 +3,13 @@
 import asyncio
 import contextlib
 import gc
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import coordd
-from support import Job, in_event_loop
+from support import Job, in_event_loop, until
 
 
 class Wrapper:
@@ -190,3 +191,20 @@ def test_direct_calls_in_other_threads_and_on_other_handles_end_each_hold_once(c
     for job in [Job(client.semaphore(name, 4).__exit__, None, None, None) for _ in holds]:
         job.result()
     assert held(*holds) == [False] * 4
+
+
+@pytest.mark.parametrize("function", ["end", "__exit__", "claim", "_release", "release", "_send"])
+def test_an_exception_of_a_signal_handler_at_the_end_of_a_block_leaks_nothing(client, name, function):
+    def alarm(frame, event, _):
+        if event == "call" and frame.f_code.co_name == function:
+            raise TimeoutError
+
+    with contextlib.suppress(TimeoutError):
+        with client.lock(name):
+            sys.setprofile(alarm)
+        pytest.fail("there was no alarm")
+    until(lambda: not client.lock(name).locked())
+
+
+def test_an_exit_stack_that_is_dropped_keeps_its_hold(client, name):
+    assert held(contextlib.ExitStack().enter_context(client.lock(name))) == [True]

@@ -19,10 +19,10 @@ def test_retries_failovers_and_losses_are_logged(coordd_endpoints, operator, nam
             client.lock(name).acquire()
             client.lock(f"{name}/until the close").acquire()
             operator.take_away(client, "lock", name)
-    until(lambda: "is lost" in caplog.text)
+    until(lambda: f"{name} is lost" in caplog.text)
     events = [record.coordd for record in caplog.records]
-    assert [(event["event"], event["node"]) for event in events[:2]] == [("failover", down), ("retry", down)]
-    assert [event["object"] for event in events if event["event"] == "lost"] == [f"lock {name}"]
+    assert [event["event"] for event in events if event.get("node") == down][:2] == ["failover", "retry"]
+    assert [event["object"] for event in events if name in event.get("object", "")] == [f"lock {name}"]
 
 
 def test_a_stalled_log_delays_nothing(client, operator, name, monkeypatch):

@@ -13,11 +13,13 @@ frame: that of the `with` statement around the wrapper.
 
 from __future__ import annotations
 
+import dis
+import inspect
 import sys
 from collections.abc import Callable
 from types import FrameType, MethodType, TracebackType
 from typing import Optional, TypeVar, cast
-from weakref import WeakValueDictionary
+from weakref import WeakValueDictionary, ref
 
 S = TypeVar("S")
 R = TypeVar("R")
@@ -25,7 +27,16 @@ _Kind = Optional[type[BaseException]]
 _Error = Optional[BaseException]
 _Traceback = Optional[TracebackType]
 
+_ENTERS = {dis.opmap.get(name) for name in ("SETUP_WITH", "BEFORE_WITH")}
+_LOAD_SPECIAL = dis.opmap.get("LOAD_SPECIAL")  # from Python 3.14 on, an ordinary call of `__enter__` follows this
+_RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 _WRAPPERS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"}
+
+
+def enters_block(frame: FrameType) -> bool:
+    """Report whether the frame is calling `__enter__` for a `with` statement."""
+    code = frame.f_code.co_code
+    return code[frame.f_lasti] in _ENTERS or code[frame.f_lasti - 2] == _LOAD_SPECIAL
 
 
 class Block:
@@ -36,6 +47,12 @@ class Block:
         while frame.f_code.co_name in _WRAPPERS and frame.f_back:
             frame = frame.f_back
         self.frame: FrameType | None = frame
+        self.exit: ref[object] | None = None  # the method that a `with` statement has yet to call
+
+    def if_exit_is_skipped(self, function: Callable[[], object]) -> None:
+        """Call a function if the statement drops its `__exit__`, because a signal handler has raised at its start."""
+        if self.exit and (method := self.exit()):
+            self.exit = ref(method, lambda _: function())
 
     @property
     def paired(self) -> bool:
@@ -56,6 +73,9 @@ def begin() -> Block:
     block = Block(sys._getframe(1))
     if looked_up := _lookups.pop(id(block.frame), None):
         looked_up.pair()
+        # The collector drops the method of an abandoned generator before that has run its clean-up.
+        if not block.frame or not enters_block(block.frame) or block.frame.f_code.co_flags & _RESUMABLE:
+            looked_up.exit = None
     return looked_up or block
 
 
@@ -76,9 +96,12 @@ class _Exit:
 
         def end(handle: object, kind: _Kind, error: _Error, at: _Traceback) -> object:
             _lookups.pop(id(block.frame), None)
-            return self._method(handle, block, kind, error, at)
+            result = self._method(handle, block, kind, error, at)
+            block.exit = None
+            return result
 
         end.__name__, end.__doc__ = self._method.__name__, self._method.__doc__
         if handle is None:
             return end
+        block.exit = ref(end)
         return MethodType(end, handle)

@@ -94,7 +94,14 @@ class _Acquirable:
     def _keep(self, grant: Grant, block: Block | None = None) -> Hold:
         hold = Hold(self._runner, grant, self._interrupt, self._holdings)
         self._holdings.add(hold, Origin(self._target, self, _style.current(), block, _style.caller_runs()))
+        if block:
+            block.if_exit_is_skipped(lambda: self._abandon(hold))
         return hold
+
+    def _abandon(self, hold: Hold) -> None:
+        self._runner.abandon(hold._grant)
+        if hold._guard:
+            hold._guard.disarm()
 
     def _find(self, count: int) -> list[Hold]:
         holds = self._holdings.find(self._target, self, _style.current())
@@ -114,7 +121,7 @@ class _Acquirable:
             await hold.__aexit__(kind, error, at)
         except BaseException:  # that of a signal handler may have prevented the release
             if hold := hold or self._holdings.claim(self._target, self, _style.current(), block):
-                self._runner.abandon(hold._grant)
+                self._abandon(hold)
                 self._holdings.remove(hold)
             raise
 

@@ -10,18 +10,10 @@ import functools
 import sys
 from types import CodeType, FrameType
 
-_ENTERS = {dis.opmap.get(name) for name in ("SETUP_WITH", "BEFORE_WITH")}
-_LOAD_SPECIAL = dis.opmap.get("LOAD_SPECIAL")  # from Python 3.14 on, an ordinary call of `__enter__` follows this
 _GOTOS = {"JUMP_ABSOLUTE", "JUMP_FORWARD", "JUMP_BACKWARD", "JUMP_BACKWARD_NO_INTERRUPT"}
 _ENDS_OF_HANDLERS = {"POP_EXCEPT", "RERAISE", "END_ASYNC_FOR", "WITH_EXCEPT_START"}
 _EXITS = {"RETURN_VALUE", "RETURN_CONST", "RAISE_VARARGS"}
 _BEGINNINGS_OF_WORK = ("LOAD_", "PUSH_NULL", "BUILD_", "FOR_ITER")
-
-
-def enters_block(frame: FrameType) -> bool:
-    """Report whether the frame is calling `__enter__` for a `with` statement."""
-    code = frame.f_code.co_code
-    return code[frame.f_lasti] in _ENTERS or code[frame.f_lasti - 2] == _LOAD_SPECIAL
 
 
 def is_in_handler(frame: FrameType, block_line: int = 0) -> bool:

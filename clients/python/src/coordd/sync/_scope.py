@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from types import CodeType, FrameType
 
+from .._core.blocks import enters_block
 from . import _bytecode
 
 _STANDARD_LIBRARY = os.path.join(os.path.dirname(enum.Enum.__new__.__code__.co_filename), "")
@@ -67,7 +68,7 @@ class Scope:
         self._consumers: list[Anchor] = []  # of a generator with the statement; it owns the hold, but ends no block
         self._error = sys.exc_info()[1]
         for frame in stack(sys._getframe(1)):
-            package, enters = _package(frame), _bytecode.enters_block(frame)
+            package, enters = _package(frame), enters_block(frame)
             if package in _INTERMEDIARIES and not enters:
                 continue
             if enters or not self._packages:
