@@ -33,7 +33,7 @@ const (
 	importTypeScript = `import { computeForAMinute, db, pay, publish, revokeLeader, send, source, train } from "./surroundings.js";`
 )
 
-// samples has all blocks that use these clients, except those of docs/languages.md, which are the recipes.
+// samples has all blocks that use these clients, except the recipes.
 var samples = []sample{
 	{"README.md", 0, importPython, "", `paid 42 [1-9]`},
 	{"README.md", 1, "", "", `paid 42 [1-9]\d*n`},
