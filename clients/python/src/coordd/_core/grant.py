@@ -44,7 +44,8 @@ class Grant:
         self._faults = faults
         self._log = log
         self._loss = ""
-        self._ends, self._reports = FirstTime(), FirstTime()
+        self._reports = FirstTime()
+        self._unended = [True]
         self.unused = session.unused  # applies again if the program never gets the grant
         session.holds, session.unused = True, ""
         session.lost.listen(self.loss)
@@ -92,7 +93,9 @@ class Grant:
         """
         self.loss()  # the last look at the clocks
         self.ended = True
-        if not self._ends():
+        try:
+            del self._unended[0]  # no call, after which a signal handler could raise before the renewals have stopped
+        except IndexError:
             return False
         session = self.session
         session.renewing, session.holds, session.worker = False, False, None

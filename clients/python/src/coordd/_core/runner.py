@@ -37,7 +37,6 @@ class OpenBlock(Protocol):
     _runner: Runner
     _grant: Grant
     _guard: Any
-    _entered: bool
 
 
 open_blocks: ContextVar[tuple[OpenBlock, ...]] = ContextVar("coordd.open_blocks", default=())
@@ -48,11 +47,11 @@ _in_call = ContextVar("coordd.in_call", default=False)  # only a signal handler 
 
 def open_block(block: OpenBlock) -> Callable[[], None]:
     """Enter a block and its span into the caller's context. Return the function that takes them out."""
-    token = open_blocks.set((*(outer for outer in open_blocks.get() if outer._entered), block))
+    token = open_blocks.set((*(outer for outer in open_blocks.get() if not outer._grant.ended), block))
     restore_span = block._grant.span and spans.make_current(block._grant.span)
 
     def close() -> None:
-        others = tuple(other for other in open_blocks.get() if other._entered)  # blocks can end in any order
+        others = tuple(other for other in open_blocks.get() if other is not block)  # blocks can end in any order
         with contextlib.suppress(ValueError, RuntimeError):  # it ends in another context, or a second time
             open_blocks.reset(token)
             open_blocks.set(others)

@@ -100,6 +100,7 @@ class _Acquirable:
 
     def _abandon(self, hold: Hold) -> None:
         self._runner.abandon(hold._grant)
+        self._holdings.remove(hold)
         if hold._guard:
             hold._guard.disarm()
 
@@ -122,7 +123,6 @@ class _Acquirable:
         except BaseException:  # that of a signal handler may have prevented the release
             if hold := hold or self._holdings.claim(self._target, self, _style.current(), block):
                 self._abandon(hold)
-                self._holdings.remove(hold)
             raise
 
 
