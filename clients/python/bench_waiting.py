@@ -12,7 +12,7 @@ import coordd
 import coordd.testing
 
 THREADS = 500
-SETTLE, MEASURE = 20, 50  # seconds; each wait is repeated at least twice in the measurement
+SETTLE, MEASURE = 20, 50  # seconds; each wait is repeated at least once in the measurement
 
 
 def measure(endpoints: str, locks: int) -> float:

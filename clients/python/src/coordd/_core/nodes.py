@@ -18,12 +18,12 @@ from .waiting import Flag, Instant, Stopped, Turns, sleep, within
 _MAX_SHORT_REQUESTS = 64  # each has a connection, so a burst of releases would otherwise open thousands
 _FEW_WAITS, _MANY_WAITS = 16, 100
 _SPARE_FILES = 64  # that more than a few waits leave to renewals and to the program
-_REPEATS_PER_SECOND = 20  # of many waits together
+_REPEATS_PER_SECOND = 10  # of many waits together
 
 # Seconds.
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 _ANSWER_LIMIT = 3.0
-_LONGEST_POLL = 25.0
+_LONGEST_POLL = 50.0  # most proxies allow a minute
 _FIRST_CONTACT_LIMIT = 5.0
 _DISTRUST = 60.0  # for so long after a failure, a node is not followed as the leader, and gets no longer polls
 _OUTAGE_GAP = 15.0  # two failures that are further apart belong to different outages
