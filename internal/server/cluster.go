@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,8 +20,8 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// cluster implements coordv1.ClusterServiceServer. Every node answers Status and CollectDebug; all
-// other methods run on the leader only.
+// cluster implements coordv1.ClusterServiceServer. Every node answers Status, AwaitLeader and
+// CollectDebug; all other methods run on the leader only.
 type cluster struct {
 	coordv1.UnimplementedClusterServiceServer
 	*Server
@@ -70,7 +69,7 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 		Bytes: stats.Bytes, EtcdLeader: stats.EtcdLeader,
 	}
 	if leadership.LeaderID != "" {
-		out.LeaderAddress = c.leadership.AddressOf(leadership.LeaderID)
+		out.LeaderAddress = c.clientAddress(ctx, leadership.LeaderID)
 	}
 	if wait := state.OpensIn(); wait > 0 {
 		out.SessionsOpenIn = durationpb.New(wait)
@@ -85,14 +84,13 @@ func (c *cluster) Status(ctx context.Context, _ *coordv1.StatusRequest) (*coordv
 }
 
 func (c *cluster) describeMember(ctx context.Context, m raftstore.Member, leader string) *coordv1.Member {
-	out := &coordv1.Member{Id: m.ID, PeerAddress: m.Address, Voter: m.Voter, Leader: m.ID == leader}
+	out := &coordv1.Member{Id: m.ID, PeerAddress: m.Address, Voter: m.Voter, Leader: m.ID == leader, ClientAddress: c.clientAddress(ctx, m.ID)}
 	if m.ID == c.cfg.NodeID {
 		out.Name = c.cfg.NodeName
-		out.ClientAddress, _ = c.cfg.Locate(ctx, m.ID) // "" if it is unknown
 		return out
 	}
 	contact := c.cfg.Contact(m.ID)
-	out.Name, out.ClientAddress = contact.Name, cmp.Or(c.leadership.AddressOf(m.ID), contact.Client)
+	out.Name = contact.Name
 	if !contact.Heard.IsZero() {
 		out.HeardAgo = durationpb.New(time.Since(contact.Heard))
 	}

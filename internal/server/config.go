@@ -17,6 +17,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/stats"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/backup"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/audit"
@@ -149,7 +150,8 @@ func (c Config) rpcTelemetry() []otelgrpc.Option {
 		otelgrpc.WithMeterProvider(c.MeterProvider),
 		otelgrpc.WithPropagators(c.Propagator),
 		otelgrpc.WithFilter(func(i *stats.RPCTagInfo) bool {
-			return strings.HasPrefix(i.FullMethodName, protocolPrefix)
+			// AwaitLeader would look like a slow call.
+			return strings.HasPrefix(i.FullMethodName, protocolPrefix) && i.FullMethodName != coordv1.ClusterService_AwaitLeader_FullMethodName
 		}),
 	}
 }

@@ -95,6 +95,7 @@ func TestMethodsAllowedBeforeRestore(t *testing.T) {
 	slices.Sort(allowed)
 	want := []string{
 		coordv1.ClusterService_AddMember_FullMethodName,
+		coordv1.ClusterService_AwaitLeader_FullMethodName,
 		coordv1.ClusterService_CollectDebug_FullMethodName,
 		coordv1.ClusterService_FinishUpgrade_FullMethodName,
 		coordv1.ClusterService_RemoveMember_FullMethodName,

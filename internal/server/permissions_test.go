@@ -28,7 +28,7 @@ func methodsByPermission() map[string]string {
 			"SessionService/Attach SessionService/AttachMany SessionService/Renew SessionService/OpenSession SessionService/CloseSession SessionService/CancelCall " +
 			"LockService/Unlock SemaphoreService/Release ElectionService/Proclaim ElectionService/Resign ElectionService/TransferLeadership " +
 			"ChannelService/Acknowledge ChannelService/GiveBack ChannelService/Nack OnceService/Complete OnceService/Abandon ClusterService/Status " +
-			"OverviewService/GetActivity OverviewService/SurveyMembers InspectService/CheckRight UsageService/GetUsage",
+			"ClusterService/AwaitLeader OverviewService/GetActivity OverviewService/SurveyMembers InspectService/CheckRight UsageService/GetUsage",
 		"read": "ElectionService/GetLeader MapService/Load MapService/Range InspectService/ListObjects InspectService/DescribeObject " +
 			"InspectService/ExplainObject InspectService/GetHistory InspectService/Watch " +
 			"OverviewService/SearchObjects OverviewService/GetObject OverviewService/GetContention UsageService/ListDeadLetters",

@@ -61,10 +61,15 @@ func (s *Server) route(ctx context.Context, action string) (leader string, err e
 // protocolPrefix begins the names of all methods of the API of coordd.
 const protocolPrefix = "/coord.v1."
 
-// local reports whether every node answers a method itself: Status, CollectDebug, the overview, health
-// checks and reflection. Other methods are answered locally if the request says stale.
+// local reports whether every node answers a method itself: Status, AwaitLeader, CollectDebug, the
+// overview, health checks and reflection. Other methods are answered locally if the request says stale.
 func local(method string) bool {
-	return !strings.HasPrefix(method, protocolPrefix) || isOverview(method) ||
+	return servesAnyCluster(method) || isOverview(method) || method == coordv1.ClusterService_AwaitLeader_FullMethodName
+}
+
+// servesAnyCluster reports whether a method concerns only the node, so that clients of other clusters may call it.
+func servesAnyCluster(method string) bool {
+	return !strings.HasPrefix(method, protocolPrefix) ||
 		method == coordv1.ClusterService_Status_FullMethodName || method == coordv1.ClusterService_CollectDebug_FullMethodName
 }
 
@@ -279,7 +284,7 @@ func (s *Server) Leader() (address string, known bool) {
 // checks the forwarded call.
 func (s *Server) checkCallCluster(ctx context.Context, method string) error {
 	named := metadata.ValueFromIncomingContext(ctx, endpoint.MetadataKey)
-	if len(named) == 0 || local(method) && !isOverview(method) {
+	if len(named) == 0 || servesAnyCluster(method) {
 		return nil
 	}
 	want, err := endpoint.ParseCluster(named[0])

@@ -617,6 +617,114 @@ func (x *Counts) GetWaiters() int64 {
 	return 0
 }
 
+type AwaitLeaderRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The latest term whose leader the client knows, or 0.
+	AfterTerm     uint64 `protobuf:"varint,1,opt,name=after_term,json=afterTerm,proto3" json:"after_term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitLeaderRequest) Reset() {
+	*x = AwaitLeaderRequest{}
+	mi := &file_coord_v1_cluster_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitLeaderRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitLeaderRequest) ProtoMessage() {}
+
+func (x *AwaitLeaderRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_cluster_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitLeaderRequest.ProtoReflect.Descriptor instead.
+func (*AwaitLeaderRequest) Descriptor() ([]byte, []int) {
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AwaitLeaderRequest) GetAfterTerm() uint64 {
+	if x != nil {
+		return x.AfterTerm
+	}
+	return 0
+}
+
+// AwaitLeaderResponse is empty if the node knows no leader.
+type AwaitLeaderResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	// The address of the leader for clients, or empty if it is not known.
+	LeaderAddress string `protobuf:"bytes,2,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
+	// Whether the node that answers is that leader.
+	Leading       bool `protobuf:"varint,3,opt,name=leading,proto3" json:"leading,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitLeaderResponse) Reset() {
+	*x = AwaitLeaderResponse{}
+	mi := &file_coord_v1_cluster_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitLeaderResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitLeaderResponse) ProtoMessage() {}
+
+func (x *AwaitLeaderResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_cluster_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitLeaderResponse.ProtoReflect.Descriptor instead.
+func (*AwaitLeaderResponse) Descriptor() ([]byte, []int) {
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *AwaitLeaderResponse) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *AwaitLeaderResponse) GetLeaderAddress() string {
+	if x != nil {
+		return x.LeaderAddress
+	}
+	return ""
+}
+
+func (x *AwaitLeaderResponse) GetLeading() bool {
+	if x != nil {
+		return x.Leading
+	}
+	return false
+}
+
 type AddMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The address as host:port at which the other nodes reach the node.
@@ -629,7 +737,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[6]
+	mi := &file_coord_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +749,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[6]
+	mi := &file_coord_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +762,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AddMemberRequest) GetPeerAddress() string {
@@ -680,7 +788,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[7]
+	mi := &file_coord_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +800,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[7]
+	mi := &file_coord_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +813,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AddMemberResponse) GetMember() *Member {
@@ -724,7 +832,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[8]
+	mi := &file_coord_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +844,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[8]
+	mi := &file_coord_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +857,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveMemberRequest) GetNodeId() string {
@@ -767,7 +875,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[9]
+	mi := &file_coord_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +887,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[9]
+	mi := &file_coord_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +900,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 type TransferLeaderRequest struct {
@@ -805,7 +913,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[10]
+	mi := &file_coord_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +925,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[10]
+	mi := &file_coord_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +938,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TransferLeaderRequest) GetNodeId() string {
@@ -850,7 +958,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[11]
+	mi := &file_coord_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +970,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[11]
+	mi := &file_coord_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +983,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TransferLeaderResponse) GetLeaderId() string {
@@ -893,7 +1001,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[12]
+	mi := &file_coord_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -905,7 +1013,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[12]
+	mi := &file_coord_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -918,7 +1026,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type FinishUpgradeResponse struct {
@@ -932,7 +1040,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[13]
+	mi := &file_coord_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1052,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[13]
+	mi := &file_coord_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1065,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FinishUpgradeResponse) GetPreviousMachineVersion() uint64 {
@@ -982,7 +1090,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[14]
+	mi := &file_coord_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1102,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[14]
+	mi := &file_coord_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1115,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 type SaveSnapshotResponse struct {
@@ -1019,7 +1127,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[15]
+	mi := &file_coord_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1139,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[15]
+	mi := &file_coord_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1152,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SaveSnapshotResponse) GetData() []byte {
@@ -1067,7 +1175,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[16]
+	mi := &file_coord_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1187,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[16]
+	mi := &file_coord_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1200,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RestoreSnapshotRequest) GetData() []byte {
@@ -1125,7 +1233,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[17]
+	mi := &file_coord_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1245,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[17]
+	mi := &file_coord_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1258,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RestoreSnapshotResponse) GetFromClusterId() string {
@@ -1189,7 +1297,7 @@ type SkipRestoreWaitRequest struct {
 
 func (x *SkipRestoreWaitRequest) Reset() {
 	*x = SkipRestoreWaitRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[18]
+	mi := &file_coord_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1201,7 +1309,7 @@ func (x *SkipRestoreWaitRequest) String() string {
 func (*SkipRestoreWaitRequest) ProtoMessage() {}
 
 func (x *SkipRestoreWaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[18]
+	mi := &file_coord_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1214,7 +1322,7 @@ func (x *SkipRestoreWaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipRestoreWaitRequest.ProtoReflect.Descriptor instead.
 func (*SkipRestoreWaitRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 type SkipRestoreWaitResponse struct {
@@ -1227,7 +1335,7 @@ type SkipRestoreWaitResponse struct {
 
 func (x *SkipRestoreWaitResponse) Reset() {
 	*x = SkipRestoreWaitResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[19]
+	mi := &file_coord_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1239,7 +1347,7 @@ func (x *SkipRestoreWaitResponse) String() string {
 func (*SkipRestoreWaitResponse) ProtoMessage() {}
 
 func (x *SkipRestoreWaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[19]
+	mi := &file_coord_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1252,7 +1360,7 @@ func (x *SkipRestoreWaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipRestoreWaitResponse.ProtoReflect.Descriptor instead.
 func (*SkipRestoreWaitResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SkipRestoreWaitResponse) GetSkipped() *durationpb.Duration {
@@ -1275,7 +1383,7 @@ type CollectDebugRequest struct {
 
 func (x *CollectDebugRequest) Reset() {
 	*x = CollectDebugRequest{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[20]
+	mi := &file_coord_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1395,7 @@ func (x *CollectDebugRequest) String() string {
 func (*CollectDebugRequest) ProtoMessage() {}
 
 func (x *CollectDebugRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[20]
+	mi := &file_coord_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1408,7 @@ func (x *CollectDebugRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectDebugRequest.ProtoReflect.Descriptor instead.
 func (*CollectDebugRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CollectDebugRequest) GetIncludeNames() bool {
@@ -1330,7 +1438,7 @@ type CollectDebugResponse struct {
 
 func (x *CollectDebugResponse) Reset() {
 	*x = CollectDebugResponse{}
-	mi := &file_coord_v1_cluster_proto_msgTypes[21]
+	mi := &file_coord_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1342,7 +1450,7 @@ func (x *CollectDebugResponse) String() string {
 func (*CollectDebugResponse) ProtoMessage() {}
 
 func (x *CollectDebugResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_cluster_proto_msgTypes[21]
+	mi := &file_coord_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1355,7 +1463,7 @@ func (x *CollectDebugResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectDebugResponse.ProtoReflect.Descriptor instead.
 func (*CollectDebugResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_coord_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CollectDebugResponse) GetFile() string {
@@ -1432,7 +1540,14 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\x06Counts\x12\x1a\n" +
 	"\bsessions\x18\x01 \x01(\x03R\bsessions\x12\x14\n" +
 	"\x05holds\x18\x02 \x01(\x03R\x05holds\x12\x18\n" +
-	"\awaiters\x18\x03 \x01(\x03R\awaiters\"N\n" +
+	"\awaiters\x18\x03 \x01(\x03R\awaiters\"3\n" +
+	"\x12AwaitLeaderRequest\x12\x1d\n" +
+	"\n" +
+	"after_term\x18\x01 \x01(\x04R\tafterTerm\"j\n" +
+	"\x13AwaitLeaderResponse\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12%\n" +
+	"\x0eleader_address\x18\x02 \x01(\tR\rleaderAddress\x12\x18\n" +
+	"\aleading\x18\x03 \x01(\bR\aleading\"N\n" +
 	"\x10AddMemberRequest\x12!\n" +
 	"\fpeer_address\x18\x01 \x01(\tR\vpeerAddress\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"=\n" +
@@ -1469,9 +1584,10 @@ const file_coord_v1_cluster_proto_rawDesc = "" +
 	"\bhash_key\x18\x02 \x01(\fR\ahashKey\">\n" +
 	"\x14CollectDebugResponse\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data2\x80\x06\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data2\xd1\x06\n" +
 	"\x0eClusterService\x12;\n" +
-	"\x06Status\x12\x17.coord.v1.StatusRequest\x1a\x18.coord.v1.StatusResponse\x12I\n" +
+	"\x06Status\x12\x17.coord.v1.StatusRequest\x1a\x18.coord.v1.StatusResponse\x12O\n" +
+	"\vAwaitLeader\x12\x1c.coord.v1.AwaitLeaderRequest\x1a\x1d.coord.v1.AwaitLeaderResponse\"\x03\x90\x02\x01\x12I\n" +
 	"\tAddMember\x12\x1a.coord.v1.AddMemberRequest\x1a\x1b.coord.v1.AddMemberResponse\"\x03\x90\x02\x02\x12R\n" +
 	"\fRemoveMember\x12\x1d.coord.v1.RemoveMemberRequest\x1a\x1e.coord.v1.RemoveMemberResponse\"\x03\x90\x02\x02\x12X\n" +
 	"\x0eTransferLeader\x12\x1f.coord.v1.TransferLeaderRequest\x1a .coord.v1.TransferLeaderResponse\"\x03\x90\x02\x02\x12U\n" +
@@ -1493,7 +1609,7 @@ func file_coord_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_coord_v1_cluster_proto_rawDescData
 }
 
-var file_coord_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_coord_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_coord_v1_cluster_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 0: coord.v1.StatusRequest
 	(*StatusResponse)(nil),          // 1: coord.v1.StatusResponse
@@ -1501,57 +1617,61 @@ var file_coord_v1_cluster_proto_goTypes = []any{
 	(*Log)(nil),                     // 3: coord.v1.Log
 	(*Member)(nil),                  // 4: coord.v1.Member
 	(*Counts)(nil),                  // 5: coord.v1.Counts
-	(*AddMemberRequest)(nil),        // 6: coord.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),       // 7: coord.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),     // 8: coord.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),    // 9: coord.v1.RemoveMemberResponse
-	(*TransferLeaderRequest)(nil),   // 10: coord.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 11: coord.v1.TransferLeaderResponse
-	(*FinishUpgradeRequest)(nil),    // 12: coord.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),   // 13: coord.v1.FinishUpgradeResponse
-	(*SaveSnapshotRequest)(nil),     // 14: coord.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),    // 15: coord.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),  // 16: coord.v1.RestoreSnapshotRequest
-	(*RestoreSnapshotResponse)(nil), // 17: coord.v1.RestoreSnapshotResponse
-	(*SkipRestoreWaitRequest)(nil),  // 18: coord.v1.SkipRestoreWaitRequest
-	(*SkipRestoreWaitResponse)(nil), // 19: coord.v1.SkipRestoreWaitResponse
-	(*CollectDebugRequest)(nil),     // 20: coord.v1.CollectDebugRequest
-	(*CollectDebugResponse)(nil),    // 21: coord.v1.CollectDebugResponse
-	(*durationpb.Duration)(nil),     // 22: google.protobuf.Duration
+	(*AwaitLeaderRequest)(nil),      // 6: coord.v1.AwaitLeaderRequest
+	(*AwaitLeaderResponse)(nil),     // 7: coord.v1.AwaitLeaderResponse
+	(*AddMemberRequest)(nil),        // 8: coord.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),       // 9: coord.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),     // 10: coord.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),    // 11: coord.v1.RemoveMemberResponse
+	(*TransferLeaderRequest)(nil),   // 12: coord.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 13: coord.v1.TransferLeaderResponse
+	(*FinishUpgradeRequest)(nil),    // 14: coord.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),   // 15: coord.v1.FinishUpgradeResponse
+	(*SaveSnapshotRequest)(nil),     // 16: coord.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),    // 17: coord.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),  // 18: coord.v1.RestoreSnapshotRequest
+	(*RestoreSnapshotResponse)(nil), // 19: coord.v1.RestoreSnapshotResponse
+	(*SkipRestoreWaitRequest)(nil),  // 20: coord.v1.SkipRestoreWaitRequest
+	(*SkipRestoreWaitResponse)(nil), // 21: coord.v1.SkipRestoreWaitResponse
+	(*CollectDebugRequest)(nil),     // 22: coord.v1.CollectDebugRequest
+	(*CollectDebugResponse)(nil),    // 23: coord.v1.CollectDebugResponse
+	(*durationpb.Duration)(nil),     // 24: google.protobuf.Duration
 }
 var file_coord_v1_cluster_proto_depIdxs = []int32{
-	22, // 0: coord.v1.StatusResponse.clock:type_name -> google.protobuf.Duration
+	24, // 0: coord.v1.StatusResponse.clock:type_name -> google.protobuf.Duration
 	4,  // 1: coord.v1.StatusResponse.members:type_name -> coord.v1.Member
 	5,  // 2: coord.v1.StatusResponse.counts:type_name -> coord.v1.Counts
 	3,  // 3: coord.v1.StatusResponse.log:type_name -> coord.v1.Log
-	22, // 4: coord.v1.StatusResponse.sessions_open_in:type_name -> google.protobuf.Duration
+	24, // 4: coord.v1.StatusResponse.sessions_open_in:type_name -> google.protobuf.Duration
 	2,  // 5: coord.v1.StatusResponse.scheduled_backups:type_name -> coord.v1.ScheduledBackups
-	22, // 6: coord.v1.ScheduledBackups.interval:type_name -> google.protobuf.Duration
-	22, // 7: coord.v1.ScheduledBackups.age:type_name -> google.protobuf.Duration
-	22, // 8: coord.v1.Member.heard_ago:type_name -> google.protobuf.Duration
+	24, // 6: coord.v1.ScheduledBackups.interval:type_name -> google.protobuf.Duration
+	24, // 7: coord.v1.ScheduledBackups.age:type_name -> google.protobuf.Duration
+	24, // 8: coord.v1.Member.heard_ago:type_name -> google.protobuf.Duration
 	4,  // 9: coord.v1.AddMemberResponse.member:type_name -> coord.v1.Member
-	22, // 10: coord.v1.RestoreSnapshotResponse.opens_in:type_name -> google.protobuf.Duration
-	22, // 11: coord.v1.SkipRestoreWaitResponse.skipped:type_name -> google.protobuf.Duration
+	24, // 10: coord.v1.RestoreSnapshotResponse.opens_in:type_name -> google.protobuf.Duration
+	24, // 11: coord.v1.SkipRestoreWaitResponse.skipped:type_name -> google.protobuf.Duration
 	0,  // 12: coord.v1.ClusterService.Status:input_type -> coord.v1.StatusRequest
-	6,  // 13: coord.v1.ClusterService.AddMember:input_type -> coord.v1.AddMemberRequest
-	8,  // 14: coord.v1.ClusterService.RemoveMember:input_type -> coord.v1.RemoveMemberRequest
-	10, // 15: coord.v1.ClusterService.TransferLeader:input_type -> coord.v1.TransferLeaderRequest
-	12, // 16: coord.v1.ClusterService.FinishUpgrade:input_type -> coord.v1.FinishUpgradeRequest
-	14, // 17: coord.v1.ClusterService.SaveSnapshot:input_type -> coord.v1.SaveSnapshotRequest
-	16, // 18: coord.v1.ClusterService.RestoreSnapshot:input_type -> coord.v1.RestoreSnapshotRequest
-	18, // 19: coord.v1.ClusterService.SkipRestoreWait:input_type -> coord.v1.SkipRestoreWaitRequest
-	20, // 20: coord.v1.ClusterService.CollectDebug:input_type -> coord.v1.CollectDebugRequest
-	1,  // 21: coord.v1.ClusterService.Status:output_type -> coord.v1.StatusResponse
-	7,  // 22: coord.v1.ClusterService.AddMember:output_type -> coord.v1.AddMemberResponse
-	9,  // 23: coord.v1.ClusterService.RemoveMember:output_type -> coord.v1.RemoveMemberResponse
-	11, // 24: coord.v1.ClusterService.TransferLeader:output_type -> coord.v1.TransferLeaderResponse
-	13, // 25: coord.v1.ClusterService.FinishUpgrade:output_type -> coord.v1.FinishUpgradeResponse
-	15, // 26: coord.v1.ClusterService.SaveSnapshot:output_type -> coord.v1.SaveSnapshotResponse
-	17, // 27: coord.v1.ClusterService.RestoreSnapshot:output_type -> coord.v1.RestoreSnapshotResponse
-	19, // 28: coord.v1.ClusterService.SkipRestoreWait:output_type -> coord.v1.SkipRestoreWaitResponse
-	21, // 29: coord.v1.ClusterService.CollectDebug:output_type -> coord.v1.CollectDebugResponse
-	21, // [21:30] is the sub-list for method output_type
-	12, // [12:21] is the sub-list for method input_type
+	6,  // 13: coord.v1.ClusterService.AwaitLeader:input_type -> coord.v1.AwaitLeaderRequest
+	8,  // 14: coord.v1.ClusterService.AddMember:input_type -> coord.v1.AddMemberRequest
+	10, // 15: coord.v1.ClusterService.RemoveMember:input_type -> coord.v1.RemoveMemberRequest
+	12, // 16: coord.v1.ClusterService.TransferLeader:input_type -> coord.v1.TransferLeaderRequest
+	14, // 17: coord.v1.ClusterService.FinishUpgrade:input_type -> coord.v1.FinishUpgradeRequest
+	16, // 18: coord.v1.ClusterService.SaveSnapshot:input_type -> coord.v1.SaveSnapshotRequest
+	18, // 19: coord.v1.ClusterService.RestoreSnapshot:input_type -> coord.v1.RestoreSnapshotRequest
+	20, // 20: coord.v1.ClusterService.SkipRestoreWait:input_type -> coord.v1.SkipRestoreWaitRequest
+	22, // 21: coord.v1.ClusterService.CollectDebug:input_type -> coord.v1.CollectDebugRequest
+	1,  // 22: coord.v1.ClusterService.Status:output_type -> coord.v1.StatusResponse
+	7,  // 23: coord.v1.ClusterService.AwaitLeader:output_type -> coord.v1.AwaitLeaderResponse
+	9,  // 24: coord.v1.ClusterService.AddMember:output_type -> coord.v1.AddMemberResponse
+	11, // 25: coord.v1.ClusterService.RemoveMember:output_type -> coord.v1.RemoveMemberResponse
+	13, // 26: coord.v1.ClusterService.TransferLeader:output_type -> coord.v1.TransferLeaderResponse
+	15, // 27: coord.v1.ClusterService.FinishUpgrade:output_type -> coord.v1.FinishUpgradeResponse
+	17, // 28: coord.v1.ClusterService.SaveSnapshot:output_type -> coord.v1.SaveSnapshotResponse
+	19, // 29: coord.v1.ClusterService.RestoreSnapshot:output_type -> coord.v1.RestoreSnapshotResponse
+	21, // 30: coord.v1.ClusterService.SkipRestoreWait:output_type -> coord.v1.SkipRestoreWaitResponse
+	23, // 31: coord.v1.ClusterService.CollectDebug:output_type -> coord.v1.CollectDebugResponse
+	22, // [22:32] is the sub-list for method output_type
+	12, // [12:22] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -1568,7 +1688,7 @@ func file_coord_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_cluster_proto_rawDesc), len(file_coord_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

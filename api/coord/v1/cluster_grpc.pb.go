@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	ClusterService_Status_FullMethodName          = "/coord.v1.ClusterService/Status"
+	ClusterService_AwaitLeader_FullMethodName     = "/coord.v1.ClusterService/AwaitLeader"
 	ClusterService_AddMember_FullMethodName       = "/coord.v1.ClusterService/AddMember"
 	ClusterService_RemoveMember_FullMethodName    = "/coord.v1.ClusterService/RemoveMember"
 	ClusterService_TransferLeader_FullMethodName  = "/coord.v1.ClusterService/TransferLeader"
@@ -35,10 +36,14 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // ClusterService manages the nodes and the whole state of the cluster. The leader answers all calls
-// except Status and CollectDebug.
+// except Status, AwaitLeader and CollectDebug.
 type ClusterServiceClient interface {
 	// Status describes the node that is asked. It never waits, and works without a leader.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
+	// AwaitLeader returns when the node that is asked knows a leader of a later term, and after 30
+	// seconds at the latest. A client keeps one such call at a follower, to learn at once that a silent
+	// leader was replaced. The leader answers without waiting, because it cannot report its own loss.
+	AwaitLeader(ctx context.Context, in *AwaitLeaderRequest, opts ...grpc.CallOption) (*AwaitLeaderResponse, error)
 	// AddMember adds the node at a peer address. The leader gives it a vote once it has caught up,
 	// which Status shows. The node must run with --join, and belong to this cluster or to none. If
 	// the node is a member already, only a new address has an effect.
@@ -82,6 +87,16 @@ func (c *clusterServiceClient) Status(ctx context.Context, in *StatusRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusResponse)
 	err := c.cc.Invoke(ctx, ClusterService_Status_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) AwaitLeader(ctx context.Context, in *AwaitLeaderRequest, opts ...grpc.CallOption) (*AwaitLeaderResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitLeaderResponse)
+	err := c.cc.Invoke(ctx, ClusterService_AwaitLeader_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -194,10 +209,14 @@ type ClusterService_CollectDebugClient = grpc.ServerStreamingClient[CollectDebug
 // for forward compatibility.
 //
 // ClusterService manages the nodes and the whole state of the cluster. The leader answers all calls
-// except Status and CollectDebug.
+// except Status, AwaitLeader and CollectDebug.
 type ClusterServiceServer interface {
 	// Status describes the node that is asked. It never waits, and works without a leader.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
+	// AwaitLeader returns when the node that is asked knows a leader of a later term, and after 30
+	// seconds at the latest. A client keeps one such call at a follower, to learn at once that a silent
+	// leader was replaced. The leader answers without waiting, because it cannot report its own loss.
+	AwaitLeader(context.Context, *AwaitLeaderRequest) (*AwaitLeaderResponse, error)
 	// AddMember adds the node at a peer address. The leader gives it a vote once it has caught up,
 	// which Status shows. The node must run with --join, and belong to this cluster or to none. If
 	// the node is a member already, only a new address has an effect.
@@ -239,6 +258,9 @@ type UnimplementedClusterServiceServer struct{}
 
 func (UnimplementedClusterServiceServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedClusterServiceServer) AwaitLeader(context.Context, *AwaitLeaderRequest) (*AwaitLeaderResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitLeader not implemented")
 }
 func (UnimplementedClusterServiceServer) AddMember(context.Context, *AddMemberRequest) (*AddMemberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AddMember not implemented")
@@ -299,6 +321,24 @@ func _ClusterService_Status_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServiceServer).Status(ctx, req.(*StatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_AwaitLeader_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitLeaderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).AwaitLeader(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_AwaitLeader_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).AwaitLeader(ctx, req.(*AwaitLeaderRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -432,6 +472,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Status",
 			Handler:    _ClusterService_Status_Handler,
+		},
+		{
+			MethodName: "AwaitLeader",
+			Handler:    _ClusterService_AwaitLeader_Handler,
 		},
 		{
 			MethodName: "AddMember",

@@ -83,6 +83,7 @@ http:
     - {selector: coord.v1.UsageService.RedriveDeadLetter, post: "/v1/deadletters:redrive", body: "*"}
 
     - {selector: coord.v1.ClusterService.Status, get: "/v1/status"}
+    - {selector: coord.v1.ClusterService.AwaitLeader, get: "/v1/leader"}
     - {selector: coord.v1.ClusterService.AddMember, post: "/v1/members:add", body: "*"}
     - {selector: coord.v1.ClusterService.RemoveMember, post: "/v1/members:remove", body: "*"}
     - {selector: coord.v1.ClusterService.TransferLeader, post: "/v1/members:transfer", body: "*"}

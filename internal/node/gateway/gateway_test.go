@@ -161,6 +161,7 @@ var paths = map[string]string{
 	"OverviewService/GetContention":      "GET /v1/overview/contention",
 	"OverviewService/GetActivity":        "GET /v1/overview/activity",
 	"OverviewService/SurveyMembers":      "GET /v1/overview/members",
+	"ClusterService/AwaitLeader":         "GET /v1/leader",
 	"ClusterService/Status":              "GET /v1/status",
 	"ClusterService/AddMember":           "POST /v1/members:add",
 	"ClusterService/RemoveMember":        "POST /v1/members:remove",

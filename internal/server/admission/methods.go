@@ -30,6 +30,7 @@ type MethodRule struct {
 	permissions    []Permission               // of every request
 	permissionsFor func(req any) []Permission // of one request; if it returns none, nobody may make the call
 	opensSession   bool                       // the audit log records the session
+	awaitsLeader   bool                       // each program keeps one such call open, which must not use up the quota of its other calls
 	alwaysAudited  bool                       // it is an operator's change, although it needs no admin
 	neverLimited   bool                       // it renews or releases, or checks the node: load never prevents it (rule H1)
 }
@@ -170,6 +171,7 @@ func otherMethods() map[string]MethodRule {
 		coordv1.UsageService_ListDeadLetters_FullMethodName:   namedObject(rights.Read, core.Channel),
 		coordv1.UsageService_RedriveDeadLetter_FullMethodName: {permissionsFor: namedObject(rights.Acquire, core.Channel).permissionsFor, alwaysAudited: true},
 
+		coordv1.ClusterService_AwaitLeader_FullMethodName:     {awaitsLeader: true},
 		coordv1.ClusterService_Status_FullMethodName:          neverLimited(),
 		coordv1.ClusterService_AddMember_FullMethodName:       clusterAdmin(),
 		coordv1.ClusterService_RemoveMember_FullMethodName:    clusterAdmin(),

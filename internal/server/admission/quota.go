@@ -31,7 +31,7 @@ const (
 // again, so a client of n nodes can have n times as much at the leader. The state machine applies
 // the quotas that hold for the whole cluster.
 type Quota struct {
-	Streams int // streams of sessions; default StreamsPerClient
+	Streams int // streams of sessions, and as many calls of AwaitLeader; default StreamsPerClient
 	Calls   int // unary calls, including those that wait; default CallsPerClient
 	Watches int // watches and other streams; default 1,024
 	Wide    int // watches of more than one object; default 24
@@ -64,6 +64,7 @@ const (
 	usageCalls
 	usageWatches
 	usageWide
+	usageAwaitLeader
 	usagePending // bytes that wait for their commit
 	numUsageKinds
 )
@@ -211,6 +212,12 @@ func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRu
 	client := c.countedClient(ctx)
 	if client == quota.Nobody || isExempt(rule, req) {
 		return func() {}, nil
+	}
+	if rule.awaitsLeader {
+		if !c.quotas.acquire(client, usageAwaitLeader, c.quotas.quota.Streams) {
+			return nil, errQuota(method, client, c.quotas.quota.Streams, "calls that wait for the next leader")
+		}
+		return func() { c.quotas.release(client, usageAwaitLeader) }, nil
 	}
 	if rule.opensSession && !c.quotas.openSession(client) {
 		return nil, c.errOpensTooFast(method, client)

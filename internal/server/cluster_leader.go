@@ -1,0 +1,54 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/server/apierror"
+	"coordd.dev/raftstore"
+)
+
+// awaitLeaderLimit is less than the minute after which many proxies end a silent request.
+const awaitLeaderLimit = 30 * time.Second
+
+// AwaitLeader implements coordv1.ClusterServiceServer. It names a leader before that has committed its
+// first entry, so that clients connect meanwhile. Their calls then wait in route.
+func (c *cluster) AwaitLeader(ctx context.Context, req *coordv1.AwaitLeaderRequest) (*coordv1.AwaitLeaderResponse, error) {
+	limit := time.NewTimer(awaitLeaderLimit)
+	defer limit.Stop()
+	for {
+		l, changed := c.cfg.Log.Leadership()
+		if l.LeaderID == c.cfg.NodeID || l.LeaderID != "" && l.Term > req.GetAfterTerm() {
+			return c.describeLeader(ctx, l), nil
+		}
+		select {
+		case <-changed:
+		case <-limit.C:
+			return c.describeLeader(ctx, l), nil
+		case <-c.stopping:
+			return nil, apierror.Stopping()
+		case <-ctx.Done():
+			return nil, status.FromContextError(ctx.Err()).Err()
+		}
+	}
+}
+
+func (c *cluster) describeLeader(ctx context.Context, l raftstore.Leadership) *coordv1.AwaitLeaderResponse {
+	if l.LeaderID == "" {
+		return &coordv1.AwaitLeaderResponse{}
+	}
+	return &coordv1.AwaitLeaderResponse{Term: l.Term, LeaderAddress: c.clientAddress(ctx, l.LeaderID), Leading: l.LeaderID == c.cfg.NodeID}
+}
+
+// clientAddress returns where clients reach a member, or "" if that is unknown. It asks no other node.
+func (c *cluster) clientAddress(ctx context.Context, id string) string {
+	if id == c.cfg.NodeID {
+		address, _ := c.cfg.Locate(ctx, id) // "" after an error
+		return address
+	}
+	return cmp.Or(c.leadership.AddressOf(id), c.cfg.Contact(id).Client)
+}
