@@ -19,6 +19,16 @@ type baseline struct {
 
 const baselineTries = 300
 
+// printFloor compares a lone Lock with the least that it can take: a round trip to the leader, one from there to a
+// follower, and the follower's sync.
+func (f *baseline) printFloor(out io.Writer, lone speed) {
+	floor := 2*f.RoundTrip + f.Sync
+	us := func(d time.Duration) time.Duration { return d.Round(time.Microsecond) }
+	fmt.Fprintf(out, "The floor of a lone Lock is %v: two round trips of %v and a sync of %v.\n", us(floor), us(f.RoundTrip), us(f.Sync))
+	fmt.Fprintf(out, "coordd's median is %v, or %.2f times the floor. Its p99 is %.1f times the median.\n\n",
+		us(lone.P50), float64(lone.P50)/float64(floor), float64(lone.P99)/float64(lone.P50))
+}
+
 // measureBaseline measures on the disk of dir.
 func measureBaseline(dir string) (f *baseline, err error) {
 	f = &baseline{}

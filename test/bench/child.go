@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,12 +9,12 @@ import (
 	"os/exec"
 )
 
-// A child is another process of this program. It reads lines from its standard input, and writes lines of
+// A child is another process of this program, or a driver. It reads lines from its standard input, and writes lines of
 // JSON.
 type child struct {
 	cmd   *exec.Cmd
 	stdin io.WriteCloser
-	lines *bufio.Scanner
+	lines *json.Decoder
 }
 
 func startChild(args ...string) (*child, error) {
@@ -23,7 +22,10 @@ func startChild(args ...string) (*child, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start another process: %w", err)
 	}
-	cmd := exec.Command(self, args...)
+	return startProcess(exec.Command(self, args...))
+}
+
+func startProcess(cmd *exec.Cmd) (*child, error) {
 	cmd.Stderr = os.Stderr
 	stdin, err1 := cmd.StdinPipe()
 	stdout, err2 := cmd.StdoutPipe()
@@ -33,7 +35,7 @@ func startChild(args ...string) (*child, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start another process: %w", err)
 	}
-	return &child{cmd: cmd, stdin: stdin, lines: bufio.NewScanner(stdout)}, nil
+	return &child{cmd: cmd, stdin: stdin, lines: json.NewDecoder(stdout)}, nil
 }
 
 func (c *child) write(line string) error {
@@ -45,10 +47,7 @@ func (c *child) write(line string) error {
 
 // read waits for the next line and decodes it.
 func (c *child) read(to any) error {
-	if !c.lines.Scan() {
-		return errors.Join(fmt.Errorf("process %q has ended", c.cmd.Args[1]), c.lines.Err())
-	}
-	if err := json.Unmarshal(c.lines.Bytes(), to); err != nil {
+	if err := c.lines.Decode(to); err != nil {
 		return fmt.Errorf("read from process %q: %w", c.cmd.Args[1], err)
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/test/bench/loop"
 	"coordd.dev/test/daemons"
 )
 
@@ -71,7 +72,7 @@ func (r *failoverReport) measureCoordd(ctx context.Context, b *bench) (err error
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	load := startLoad(ctx, func(i int) mutex { return &coorddMutex{mutex: c.Mutex(fmt.Sprintf("own/%d", i))} })
+	load := startLoad(ctx, func(i int) mutex { return loop.Awaited(c.Mutex(fmt.Sprintf("own/%d", i))) })
 	defer func() { err = errors.Join(err, load.stop()) }()
 
 	for i := range b.kills + vanishedLeaders {

@@ -15,6 +15,7 @@ import (
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 
+	"coordd.dev/test/bench/loop"
 	"coordd.dev/test/daemons"
 )
 
@@ -71,7 +72,7 @@ func (r *fairnessResult) measure(ctx context.Context, d *daemons.Cluster) (err e
 	defer func() { err = errors.Join(err, closeAll(natives)) }()
 	var locks []mutex
 	for _, c := range natives {
-		locks = append(locks, &coorddMutex{mutex: c.Mutex(lock)})
+		locks = append(locks, loop.Awaited(c.Mutex(lock)))
 	}
 	for i := range fairClients - r.Native {
 		c := redis.NewClient(&redis.Options{Addr: d.Nodes()[i%nodes].Redis})

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,18 +11,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"coordd.dev/test/bench/loop"
 	"coordd.dev/test/daemons"
 )
 
-// A result is what was measured for one system and workload in one round.
-type result struct {
-	System    string        `json:"system"`
-	Workload  workload      `json:"match"`
-	Round     int           `json:"round"`
+// A speed has the rate and the latencies of operations.
+type speed struct {
 	PerSecond float64       `json:"per_second"`
 	P50       time.Duration `json:"p50_ns"`
 	P99       time.Duration `json:"p99_ns"`
@@ -32,101 +29,29 @@ type result struct {
 }
 
 // summarize returns the rate and the percentiles of operations that were completed within elapsed.
-func summarize(latencies []time.Duration, elapsed time.Duration) result {
-	all := slices.Sorted(slices.Values(latencies))
+func summarize(latencies []time.Duration, elapsed time.Duration) speed {
+	return speedOf(loop.Sample{PerSecond: float64(len(latencies)) / elapsed.Seconds(), Latencies: latencies})
+}
+
+func speedOf(s loop.Sample) speed {
+	all := slices.Sorted(slices.Values(s.Latencies))
 	at := func(q float64) time.Duration {
 		if len(all) == 0 {
 			return 0
 		}
 		return all[min(int(q*float64(len(all))), len(all)-1)]
 	}
-	return result{
-		PerSecond: float64(len(all)) / elapsed.Seconds(),
-		P50:       at(0.50), P99: at(0.99), P999: at(0.999), N: len(all),
-	}
+	return speed{PerSecond: s.PerSecond, P50: at(0.50), P99: at(0.99), P999: at(0.999), N: len(all)}
 }
 
-// median returns the result with the median rate.
-func median(points []result) result {
-	sorted := slices.SortedFunc(slices.Values(points), func(a, b result) int {
-		return cmp.Compare(a.PerSecond, b.PerSecond)
-	})
-	return sorted[len(sorted)/2]
-}
-
-// An opWorker is one of the goroutines of measureOps.
-type opWorker struct {
-	ops []completedOp
-	err error
-}
-
-// A completedOp is an operation with its end, since the start of measureOps, and its latency.
-type completedOp struct{ at, took time.Duration }
-
-// measureOps lets n goroutines call op in a loop, and returns the result for the operations that
-// end within the time measure. This time begins after warm, but not before each goroutine has
-// completed an operation, because if all wait for one lock, the first to get it have waited least.
-func measureOps(n int, warm, measure time.Duration, op func(worker int) (time.Duration, error)) (result, error) {
-	var stop atomic.Bool
-	var first, group sync.WaitGroup
-	workers := make([]opWorker, n)
-	began := time.Now()
-	first.Add(n)
-	for i := range workers {
-		group.Go(func() {
-			w := &workers[i]
-			for j := 0; !stop.Load() && w.err == nil; j++ {
-				var took time.Duration
-				took, w.err = op(i)
-				w.ops = append(w.ops, completedOp{time.Since(began), took})
-				if j == 0 {
-					first.Done()
-				}
-			}
-		})
-	}
-	time.Sleep(warm)
-	first.Wait()
-	from := time.Since(began)
-	time.Sleep(measure)
-	to := time.Since(began)
-	stop.Store(true)
-	group.Wait()
-
-	var errs []error
-	var latencies []time.Duration
-	for _, w := range workers {
-		errs = append(errs, w.err)
-		for _, e := range w.ops {
-			if e.at > from && e.at <= to {
-				latencies = append(latencies, e.took)
-			}
-		}
-	}
-	return summarize(latencies, to-from), errors.Join(errs...)
-}
-
-// clockTick is the unit of times in /proc/PID/stat. It is the same on every Linux that Go supports.
-const clockTick = 10 * time.Millisecond
-
-// cpuOf returns the processor time of a process, including system calls.
+// cpuOf returns the processor time of a process on Linux, including system calls. /proc has it only in ticks of 10 ms.
 func cpuOf(pid int) (time.Duration, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, fmt.Errorf("read processor time: %w", err)
+	var t unix.Timespec
+	clock := ^int32(pid)<<3 | 2 // as clock_getcpuclockid(3) computes it
+	if err := unix.ClockGettime(clock, &t); err != nil {
+		return 0, fmt.Errorf("read processor time of process %d: %w", pid, err)
 	}
-	// The second field is the command in parentheses. utime and stime are fields 14 and 15.
-	_, rest, _ := strings.Cut(string(b), ") ")
-	fields := strings.Fields(rest)
-	if len(fields) < 13 {
-		return 0, fmt.Errorf("read processor time: /proc/%d/stat is %q", pid, b)
-	}
-	user, err1 := strconv.ParseInt(fields[11], 10, 64)
-	system, err2 := strconv.ParseInt(fields[12], 10, 64)
-	if err := errors.Join(err1, err2); err != nil {
-		return 0, fmt.Errorf("read processor time: %w", err)
-	}
-	return time.Duration(user+system) * clockTick, nil
+	return time.Duration(t.Nano()), nil
 }
 
 // A memory says how much memory a node uses.

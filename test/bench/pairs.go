@@ -1,175 +1,95 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
-	"strings"
-	"sync/atomic"
 	"time"
+
+	"coordd.dev/test/bench/loop"
 )
 
-// A workload is one way of using locks.
-type workload struct {
-	Goroutines int  `json:"goroutines"`
-	Sessions   int  `json:"sessions"` // all goroutines together
-	OneLock    bool `json:"one_lock"` // all goroutines use the same lock; otherwise, each has its own
+// A result is what was measured for one system and workload in one round.
+type result struct {
+	System   string        `json:"system"`
+	Workload loop.Workload `json:"workload"`
+	speed
 }
+
+// ownLocks returns the workload in which each caller has a lock and a session of its own.
+func ownLocks(callers int) loop.Workload { return loop.Workload{Callers: callers, Sessions: callers} }
 
 // workloads returns the workloads in the order of the table.
-func workloads() []workload {
-	return []workload{
-		{Goroutines: 1, Sessions: 1},
-		{Goroutines: 8, Sessions: 8},
-		{Goroutines: maxSessions, Sessions: maxSessions},
-		{Goroutines: maxSessions, Sessions: numConnections},
-		{OneLock: true, Goroutines: 8, Sessions: 8},
-		{OneLock: true, Goroutines: maxSessions, Sessions: maxSessions},
+func workloads() []loop.Workload {
+	return []loop.Workload{
+		ownLocks(1), ownLocks(8), ownLocks(maxSessions),
+		{Callers: maxSessions, Sessions: numConnections},
+		{OneLock: true, Callers: 8, Sessions: 8},
+		{OneLock: true, Callers: maxSessions, Sessions: maxSessions},
 	}
 }
 
-func (w workload) String() string {
-	locks := "own locks"
-	if w.OneLock {
-		locks = "one lock"
-	}
-	text := fmt.Sprintf("%s, %d goroutines, %d sessions", locks, w.Goroutines, w.Sessions)
-	return strings.ReplaceAll(strings.ReplaceAll(text, " 1 goroutines", " 1 goroutine"), " 1 sessions", " 1 session")
-}
+// hasConnections reports whether each caller has a connection of its own, which systems without sessions need.
+func hasConnections(w loop.Workload) bool { return w.Callers == w.Sessions }
 
-// hasConnections reports whether each goroutine has a connection of its own, which systems without
-// sessions need.
-func (w workload) hasConnections() bool { return w.Goroutines == w.Sessions }
-
-// measureSystems measures pairs of Lock and Unlock with all systems.
+// measureSystems measures pairs of Lock and Unlock with all systems. In each round, one after the other is started,
+// measured with all workloads, and stopped.
 func (b *bench) measureSystems(ctx context.Context) (err error) {
 	all := contenders()
 	if b.report.Baseline, err = measureBaseline(b.dir); err != nil {
 		return err
 	}
-	if b.report.Pairs, err = b.measureInTurn(ctx, all, workloads()); err != nil {
-		return err
+	for round := range b.rounds {
+		for _, c := range all {
+			if err := b.measureContender(ctx, c, round); err != nil && !b.leavesOut(c.name, err) {
+				return fmt.Errorf("%s: %w", c.name, err)
+			}
+		}
 	}
 	b.printPairs(all)
 	return nil
 }
 
-// measureInTurn lets the systems take turns: each is started, measured with all workloads, and stopped, in each round.
-func (b *bench) measureInTurn(ctx context.Context, all []contender, loads []workload) (results []result, err error) {
-	for round := range b.rounds {
-		for _, c := range all {
-			measured, err := b.measureContender(ctx, c, loads, round)
-			if missing := (*notInstalledError)(nil); errors.As(err, &missing) {
-				if round == 0 {
-					b.progress("%s is left out: %v", c.name, missing)
-				}
-				continue
-			}
-			if err != nil {
-				return nil, fmt.Errorf("%s: %w", c.name, err)
-			}
-			results = append(results, measured...)
-		}
+// measureContender starts a system and measures it with each of the workloads that it supports. A JVM takes so long to
+// warm up that it has all its rounds in the first.
+func (b *bench) measureContender(ctx context.Context, c contender, round int) (err error) {
+	selected := slices.DeleteFunc(workloads(), func(w loop.Workload) bool {
+		return c.supports != nil && !c.supports(w) || !b.selects(c.name, w)
+	})
+	if len(selected) == 0 || c.jvm && round > 0 {
+		return nil
 	}
-	return results, nil
-}
-
-// measureContender starts a system and measures it with each of the workloads that it supports.
-func (b *bench) measureContender(ctx context.Context, c contender, loads []workload, round int) (results []result, err error) {
-	var selected []workload
-	for _, w := range loads {
-		if (c.supports == nil || c.supports(w)) && b.only.MatchString(c.name+", "+w.String()) {
-			selected = append(selected, w)
-		}
-	}
-	if len(selected) == 0 {
-		return nil, nil
-	}
-	b.progress("pairs of Lock and Unlock, round %d of %d: %s", round+1, b.rounds, c.name)
+	b.progress("round %d of %d: %s", round+1, b.rounds, c.name)
 	dir, err := b.newDir("pairs")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s, err := c.start(ctx, b, dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { err = errors.Join(err, s.close(), os.RemoveAll(dir)) }()
+	if c.jvm {
+		selected = slices.Repeat(selected, b.rounds)
+		// The compiler discards code that meets a new case, so the cases alternate.
+		loads := slices.Repeat([]loop.Workload{ownLocks(maxSessions), {OneLock: true, Callers: 8, Sessions: 8}, ownLocks(8)}, 3)
+		for _, w := range loads {
+			if _, err := loop.Run(ctx, loop.Request{Workload: w, Warm: b.warmJVM / time.Duration(len(loads))}, s.mutex); err != nil {
+				return fmt.Errorf("warm up: %w", err)
+			}
+		}
+	}
 	for _, w := range selected {
-		r, err := s.measurePairs(ctx, w, b.warm, b.measure)
+		sample, err := loop.Run(ctx, loop.Request{Workload: w, Warm: b.warm, Measure: b.measure}, s.mutex)
 		if err != nil {
-			return nil, fmt.Errorf("%v: %w", w, err)
+			return fmt.Errorf("%v: %w", w, err)
 		}
-		r.System, r.Workload, r.Round = c.name, w, round
-		results = append(results, r)
+		b.report.Pairs = append(b.report.Pairs, result{c.name, w, speedOf(sample)})
 	}
-	return results, nil
-}
-
-// A criticalSection checks a lock: only one goroutine may be inside at a time, no increment of a plain
-// counter may get lost, and the tokens must rise.
-type criticalSection struct {
-	inside atomic.Int32
-	count  atomic.Int64 // incremented by Load and Store
-	token  atomic.Uint64
-}
-
-// enter enters and leaves the critical section. It returns false if the lock failed. The token is 0 if
-// the system has none.
-func (c *criticalSection) enter(token uint64) bool {
-	alone := c.inside.Add(1) == 1
-	n := c.count.Load()
-	// Without this, goroutines that should be excluded would hardly ever be inside at the same
-	// time.
-	runtime.Gosched()
-	c.count.Store(n + 1)
-	rises := token == 0 || token > c.token.Swap(token)
-	return c.inside.Add(-1) == 0 && alone && rises
-}
-
-// measurePairs measures how often all goroutines of a workload can Lock and Unlock. The latencies
-// are those of Lock.
-func (s *system) measurePairs(ctx context.Context, w workload, warm, measure time.Duration) (result, error) {
-	locks, sections := make([]mutex, w.Goroutines), make([]*criticalSection, w.Goroutines)
-	for i := range locks {
-		name := fmt.Sprintf("own/%d", i)
-		sections[i] = new(criticalSection)
-		if w.OneLock {
-			name, sections[i] = "one", sections[0]
-		}
-		locks[i] = s.mutex(i%w.Sessions, name)
-	}
-	var broken, passes atomic.Int64
-	r, err := measureOps(w.Goroutines, warm, measure, func(i int) (time.Duration, error) {
-		start := time.Now()
-		token, err := locks[i].Lock(ctx)
-		took := time.Since(start)
-		if err != nil {
-			return 0, err
-		}
-		passes.Add(1)
-		if !sections[i].enter(token) {
-			broken.Add(1)
-		}
-		return took, locks[i].Unlock(ctx)
-	})
-	if err != nil {
-		return r, err
-	}
-	lost := passes.Load()
-	if w.OneLock {
-		sections = sections[:1]
-	}
-	for _, s := range sections {
-		lost -= s.count.Load()
-	}
-	if n := broken.Load(); n > 0 || lost != 0 {
-		err = fmt.Errorf("the checker found %d holds that overlap or whose tokens do not rise, and %d lost increments", n, lost)
-	}
-	return r, err
+	return nil
 }
 
 // medians returns the result with the median rate of each system and workload, in the order of the
@@ -184,7 +104,8 @@ func medians(all []result) (chosen []result) {
 				rounds = append(rounds, r)
 			}
 		}
-		chosen = append(chosen, median(rounds))
+		slices.SortFunc(rounds, func(a, b result) int { return cmp.Compare(a.PerSecond, b.PerSecond) })
+		chosen = append(chosen, rounds[len(rounds)/2])
 		all = slices.DeleteFunc(slices.Clone(all), same)
 	}
 	return chosen
@@ -202,7 +123,7 @@ func (b *bench) printPairs(all []contender) {
 				etcd = r.PerSecond
 			}
 		}
-		key := []string{w.String()[:3], fmt.Sprint(w.Goroutines), fmt.Sprint(w.Sessions)}
+		key := []string{w.String()[:3], fmt.Sprint(w.Callers), fmt.Sprint(w.Sessions)}
 		for _, r := range results {
 			if r.Workload != w {
 				continue
@@ -222,6 +143,10 @@ func (b *bench) printPairs(all []contender) {
 	for _, c := range all {
 		fmt.Fprintf(b.text, "- %s: %s\n", c.name, c.note)
 	}
-	fmt.Fprintf(b.text, "\nA small write with fsync took %v, a round trip over loopback %v.\n", b.report.Baseline.Sync, b.report.Baseline.RoundTrip)
 	fmt.Fprintln(b.text)
+	for _, r := range results {
+		if r.System == "coordd" && r.Workload == ownLocks(1) {
+			b.report.Baseline.printFloor(b.text, r.speed)
+		}
+	}
 }

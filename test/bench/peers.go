@@ -102,35 +102,17 @@ func (s *system) startServers(ctx context.Context, servers map[string]*daemons.P
 	return nil
 }
 
-// startRedis starts a server that syncs each change to disk before it answers.
-func startRedis(ctx context.Context, _ *bench, dir string) (*system, error) {
-	binary, err := exec.LookPath("redis-server")
-	if err != nil {
-		return nil, &notInstalledError{"there is no redis-server on PATH"}
-	}
+// startPostgres starts a server and opens a connection for each session, because a session-level lock
+// belongs to a connection.
+func startPostgres(ctx context.Context, _ *bench, _ string) (*system, error) {
 	block, err := ports.Reserve(1)
 	if err != nil {
 		return nil, err
 	}
-	s := &system{}
-	s.onClose(block.Close)
-	address := block.Addresses()[0]
-	_, port, _ := strings.Cut(address, ":")
-	c := s.openRedsync(address)
-	err = s.startServers(ctx, map[string]*daemons.Process{address: {
-		Name: "redis-server", Binary: binary, LogFile: filepath.Join(dir, "redis.log"),
-		Args: []string{"--bind", "127.0.0.1", "--port", port, "--dir", dir, "--save", "", "--appendonly", "yes", "--appendfsync", "always"},
-	}}, func(ctx context.Context, _ string) error { return c.Ping(ctx).Err() })
-	if err != nil {
-		return nil, errors.Join(err, s.close())
-	}
-	return s, nil
-}
-
-// startPostgres starts a server and opens a connection for each session, because a session-level lock
-// belongs to a connection.
-func startPostgres(ctx context.Context, _ *bench, _ string) (*system, error) {
-	server, err := postgres.Start(ctx, fmt.Sprintf("max_connections=%d", maxSessions+10))
+	defer block.Close()
+	address := block.Addresses()[0] // the production setting would not delay a Unix socket
+	host, port, _ := strings.Cut(address, ":")
+	server, err := postgres.Start(ctx, fmt.Sprintf("max_connections=%d", maxSessions+10), "listen_addresses="+host, "port="+port)
 	if errors.Is(err, postgres.ErrNotInstalled) {
 		return nil, &notInstalledError{err.Error()}
 	}
@@ -149,7 +131,7 @@ func startPostgres(ctx context.Context, _ *bench, _ string) (*system, error) {
 		})
 	})
 	err = forEach(sessionOpeners, maxSessions, func(i int) (err error) {
-		open[i], err = pgx.Connect(ctx, server.URL())
+		open[i], err = pgx.Connect(ctx, "postgres://postgres@"+address+"/postgres?sslmode=disable")
 		return err
 	})
 	if err != nil {

@@ -3,7 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"image/color"
 	"os"
+	"path/filepath"
 
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/plotter"
@@ -14,11 +16,11 @@ import (
 )
 
 const (
-	plotWidth, plotHeight = 24 * vg.Centimeter, 12 * vg.Centimeter
-	plotMargin            = 10 // points
+	plotWidth, panelHeight = 24 * vg.Centimeter, 8 * vg.Centimeter
+	plotMargin             = 10 // points
 
 	// The scale leaves room for the legend on the right.
-	plotFrom, plotTo = 50, 900_000
+	plotFrom, plotTo = 30, 900_000
 )
 
 // glyphs are the shapes for the systems, in their order: those of coordd are filled.
@@ -29,10 +31,46 @@ func glyphs() []draw.GlyphDrawer {
 	}
 }
 
-// plotPairs draws the pairs a second of each system and workload, on a logarithmic scale, into an SVG file.
-func plotPairs(results []result, file string) error {
-	p := plot.New()
-	p.Title.Text = "Pairs of Lock and Unlock a second"
+// plotPairs draws an SVG file with a panel for each setting whose results are in the directory.
+func plotPairs(dir string) error {
+	var panels []*plot.Plot
+	for _, setting := range []string{production, local} {
+		var r report
+		if err := readResults(dir, setting, &r); err != nil {
+			return err
+		}
+		if len(r.Pairs) == 0 {
+			continue
+		}
+		p, err := r.panel()
+		if err != nil {
+			return err
+		}
+		panels = append(panels, p)
+	}
+	c := vgsvg.New(plotWidth, panelHeight*vg.Length(len(panels)))
+	page, tiles := draw.New(c), draw.Tiles{Rows: len(panels), Cols: 1}
+	page.SetColor(color.White)
+	page.Fill(page.Path())
+	for i, p := range panels {
+		p.Draw(draw.Crop(tiles.At(page, 0, i), plotMargin, -plotMargin, plotMargin, -plotMargin))
+	}
+	f, err := os.Create(filepath.Join(dir, plotFile))
+	if err != nil {
+		return fmt.Errorf("write plot: %w", err)
+	}
+	_, err = c.WriteTo(f)
+	if err = errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("write plot: %w", err)
+	}
+	return nil
+}
+
+// panel plots the pairs a second of each system and workload, on a logarithmic scale.
+func (r *report) panel() (*plot.Plot, error) {
+	p, results := plot.New(), medians(r.Pairs)
+	p.Title.Text = fmt.Sprintf("Pairs of Lock and Unlock a second in the %s setting: round trip %.2f ms, sync %.2f ms",
+		r.Setting, r.Baseline.RoundTrip.Seconds()*1000, r.Baseline.Sync.Seconds()*1000)
 	p.Title.Padding = vg.Points(plotMargin)
 	p.Add(plotter.NewGrid())
 	all := workloads()
@@ -50,7 +88,7 @@ func plotPairs(results []result, file string) error {
 		}
 		s, err := plotter.NewScatter(points)
 		if err != nil {
-			return fmt.Errorf("plot %s: %w", c.name, err)
+			return nil, fmt.Errorf("plot %s: %w", c.name, err)
 		}
 		s.Color, s.Shape, s.Radius = plotutil.DarkColors[i%len(plotutil.DarkColors)], glyphs()[i], vg.Points(4)
 		p.Add(s)
@@ -62,16 +100,5 @@ func plotPairs(results []result, file string) error {
 		labels = append(labels, plot.Tick{Value: float64(len(all) - row), Label: w.String()})
 	}
 	p.Y.Tick.Marker, p.Y.Min, p.Y.Max = labels, 0.5, float64(len(all))+0.5
-
-	c := vgsvg.New(plotWidth, plotHeight)
-	p.Draw(draw.Crop(draw.New(c), plotMargin, -plotMargin, plotMargin, -plotMargin))
-	f, err := os.Create(file)
-	if err != nil {
-		return fmt.Errorf("write plot: %w", err)
-	}
-	_, err = c.WriteTo(f)
-	if err = errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write plot: %w", err)
-	}
-	return nil
+	return p, nil
 }

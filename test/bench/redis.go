@@ -5,59 +5,76 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
+	"os/exec"
+	"path/filepath"
+	"strings"
 
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 
+	"coordd.dev/internal/testenv/ports"
+	"coordd.dev/test/bench/loop"
 	"coordd.dev/test/daemons"
 )
 
 // redisServer is the name of the system with which the Redis port is compared.
 const redisServer = "redis-server"
 
-// redisContenders returns the servers that the same Redis client is measured with, in the order of the table.
-func redisContenders() []contender {
-	return []contender{
-		{name: "coordd, at the leader", start: startRedisPort(true)},
-		{name: "coordd, at a follower", start: startRedisPort(false)},
-		{name: redisServer, start: startRedis},
+// startRedisServer starts a server that syncs each change to disk before it answers. It runs until s is closed.
+func (b *bench) startRedisServer(ctx context.Context, s *system) (address string, pid int, err error) {
+	binary, err := exec.LookPath(redisServer)
+	if err != nil {
+		return "", 0, &notInstalledError{"there is no redis-server on PATH"}
 	}
-}
-
-func redisWorkloads() []workload {
-	return []workload{{Goroutines: 1, Sessions: 1}, {Goroutines: 64, Sessions: 64}, {Goroutines: maxSessions, Sessions: maxSessions}}
-}
-
-// startRedisPort returns a function that starts a cluster, and connects redsync to its leader or to a follower.
-func startRedisPort(leads bool) func(ctx context.Context, b *bench, dir string) (*system, error) {
-	return func(ctx context.Context, b *bench, dir string) (*system, error) {
-		d, err := daemons.StartWithRedis(ctx, b.coordd, dir, nodes)
-		if err != nil {
-			return nil, err
-		}
-		s := &system{}
-		s.onClose(d.Stop)
-		leader, err := d.Leader(ctx)
-		if err != nil {
-			return nil, errors.Join(err, s.close())
-		}
-		i := slices.IndexFunc(d.Nodes(), func(n *daemons.Node) bool { return (n == leader) == leads })
-		s.openRedsync(d.Nodes()[i].Redis)
-		return s, nil
+	dir, err := b.newDir("redis")
+	if err != nil {
+		return "", 0, err
 	}
+	block, err := ports.Reserve(1)
+	if err != nil {
+		return "", 0, err
+	}
+	s.onClose(block.Close)
+	address = block.Addresses()[0]
+	host, port, _ := strings.Cut(address, ":")
+	p := &daemons.Process{
+		Name: redisServer, Binary: binary, LogFile: filepath.Join(dir, "redis.log"),
+		Args: []string{"--bind", host, "--port", port, "--dir", dir, "--save", "", "--appendonly", "yes", "--appendfsync", "always"},
+	}
+	c := redis.NewClient(&redis.Options{Addr: address})
+	defer c.Close()
+	err = s.startServers(ctx, map[string]*daemons.Process{address: p}, func(ctx context.Context, _ string) error { return c.Ping(ctx).Err() })
+	return address, p.PID(), err
 }
 
-// openRedsync lets the system lock with redsync, through a pool that has a connection for each goroutine.
-func (s *system) openRedsync(address string) *redis.Client {
+// startRedis starts a redis-server, and connects redsync to it.
+func startRedis(ctx context.Context, b *bench, _ string) (*system, error) {
+	s := &system{}
+	address, _, err := b.startRedisServer(ctx, s)
+	if err != nil {
+		return nil, errors.Join(err, s.close())
+	}
+	s.mutex = s.openRedsync(address)
+	return s, nil
+}
+
+// openRedsync returns a function that makes mutexes of redsync. Their pool has a connection for each goroutine.
+func (s *system) openRedsync(address string) func(int, string) mutex {
 	c := redis.NewClient(&redis.Options{Addr: address, PoolSize: maxSessions})
 	s.onClose(c.Close)
 	locks := redsync.New(goredis.NewPool(c))
-	s.mutex = func(_ int, lock string) mutex {
+	return func(_ int, lock string) mutex {
 		return redisMutex{locks.NewMutex(lock, redsync.WithExpiry(sessionTTL))}
 	}
-	return c
+}
+
+// withRedsync makes redsync in this process the client.
+func (u *subject) withRedsync(s *system, address string) *subject {
+	open := s.openRedsync(address)
+	u.client = os.Getpid()
+	u.run = func(ctx context.Context, r loop.Request) (loop.Sample, error) { return loop.Run(ctx, r, open) }
+	return u
 }
 
 type redisMutex struct{ mutex *redsync.Mutex }
@@ -70,33 +87,35 @@ func (m redisMutex) Unlock(ctx context.Context) error {
 }
 
 // measureRedisPairs measures pairs of Lock and Unlock of redsync. The servers take turns.
-func (b *bench) measureRedisPairs(ctx context.Context) (err error) {
-	if b.report.RedisPairs, err = b.measureInTurn(ctx, redisContenders(), redisWorkloads()); err != nil {
-		return err
-	}
-	results := medians(b.report.RedisPairs)
-	t := table{texts: 2}
-	t.add("clients", "server", "pairs/s", "x", "p50 ms", "p99 ms", "p99.9 ms")
-	for _, w := range redisWorkloads() {
-		base := slices.IndexFunc(results, func(r result) bool { return r.Workload == w && r.System == redisServer })
-		clients := fmt.Sprint(w.Goroutines)
-		for _, r := range results {
-			if r.Workload != w {
-				continue
-			}
-			ratio := ""
-			if base >= 0 {
-				ratio = fmt.Sprintf("%.2f", r.PerSecond/results[base].PerSecond)
-			}
-			t.add(clients, r.System, formatCount(r.PerSecond), ratio,
-				formatMilliseconds(r.P50), formatMilliseconds(r.P99), formatMilliseconds(r.P999))
-			clients = ""
+func (b *bench) measureRedisPairs(ctx context.Context) error {
+	rows := &b.report.RedisPairs
+	err := b.inRounds(ctx, func(s *system, clusters []*cluster) error {
+		var subjects []*subject
+		for _, c := range clusters {
+			subjects = append(subjects, c.subject("coordd, at the leader").withRedsync(s, c.leader.Redis))
 		}
+		address, pid, err := b.startRedisServer(ctx, s)
+		if err == nil {
+			subjects = append(subjects, (&subject{name: redisServer, server: pid}).withRedsync(s, address))
+		} else if !b.leavesOut(redisServer, err) {
+			return err
+		}
+		for _, c := range clusters {
+			subjects = append(subjects, c.subject("coordd, at a follower").withRedsync(s, c.followers[0].Redis))
+		}
+		for _, callers := range []int{1, 64, maxSessions} {
+			if err := b.takeTurns(ctx, rows, subjects, ownLocks(callers)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		rows.print(b.text, "server of redsync", column{"pairs/s, times redis-server", func(r *row) string {
+			return r.ratio(rows.find(redisServer, "", r.Workload), turn.rate)
+		}})
 	}
-	fmt.Fprintf(b.text, "Pairs of Lock and Unlock of redsync. Median of %d rounds; x is the ratio to %s; the times are of Lock.\n\n",
-		b.rounds, redisServer)
-	t.print(b.text)
-	return nil
+	return err
 }
 
 // withAndWithoutQueue calls measure with a cluster that has Redis ports, and then with one that has --redis-queue too.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -9,18 +10,19 @@ import (
 	"runtime"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
-const (
-	resultsFile = "results.json"
-	plotFile    = "pairs.svg"
-)
+const plotFile = "pairs.svg"
 
-// A report has everything that was measured. Its fields are missing for parts that were not.
+// A report has everything that was measured in one setting. Its fields are missing for parts that were not.
 type report struct {
 	Machine    string            `json:"machine"`
+	Setting    string            `json:"setting"`
 	Baseline   *baseline         `json:"baseline,omitempty"`
 	Pairs      []result          `json:"pairs,omitempty"`
+	Builds     comparison        `json:"builds,omitempty"`
+	Followers  comparison        `json:"followers,omitempty"`
 	Delegation *delegationReport `json:"delegation,omitempty"`
 	HotLock    []hotLockResult   `json:"hot_lock,omitempty"`
 	Failover   *failoverReport   `json:"failover,omitempty"`
@@ -29,13 +31,13 @@ type report struct {
 	Backup     []backupStep      `json:"backup,omitempty"`
 	Scale      *scaleReport      `json:"scale,omitempty"`
 
-	RedisPairs    []result         `json:"redis_pairs,omitempty"`
+	RedisPairs    comparison       `json:"redis_pairs,omitempty"`
 	RedisFairness []fairnessResult `json:"redis_fairness,omitempty"`
 	RedisPolling  []pollingResult  `json:"redis_polling,omitempty"`
 }
 
-// write writes the report into a directory, and a plot of the pairs if they were measured. With "", it
-// does nothing.
+// write writes the report into a directory, and plots the pairs if they were measured. Earlier results of other parts
+// stay. With "", it does nothing.
 func (r *report) write(dir string) error {
 	if dir == "" {
 		return nil
@@ -43,9 +45,19 @@ func (r *report) write(dir string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return fmt.Errorf("write results: %w", err)
 	}
-	b, err := json.MarshalIndent(r, "", "  ")
+	var fields map[string]json.RawMessage
+	if err := readResults(dir, r.Setting, &fields); err != nil {
+		return err
+	}
+	b, err := json.Marshal(r)
 	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, resultsFile), append(b, '\n'), 0o600)
+		err = json.Unmarshal(b, &fields)
+	}
+	if err == nil {
+		b, err = json.MarshalIndent(fields, "", "  ")
+	}
+	if err == nil {
+		err = os.WriteFile(resultsFile(dir, r.Setting), append(b, '\n'), 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("write results: %w", err)
@@ -53,7 +65,21 @@ func (r *report) write(dir string) error {
 	if len(r.Pairs) == 0 {
 		return nil
 	}
-	return plotPairs(medians(r.Pairs), filepath.Join(dir, plotFile))
+	return plotPairs(dir)
+}
+
+func resultsFile(dir, setting string) string { return filepath.Join(dir, setting+".json") }
+
+// readResults decodes the results of a setting, if the directory has them.
+func readResults(dir, setting string, to any) error {
+	b, err := os.ReadFile(resultsFile(dir, setting))
+	if err == nil {
+		err = json.Unmarshal(b, to)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("read results of the %s setting: %w", setting, err)
+	}
+	return nil
 }
 
 // describeMachine returns the number and name of the processors.
@@ -79,7 +105,7 @@ func (t *table) print(out io.Writer) {
 	widths := make([]int, len(t.rows[0]))
 	for _, row := range t.rows {
 		for i, cell := range row {
-			widths[i] = max(widths[i], len(cell))
+			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
 		}
 	}
 	for i, row := range t.rows {

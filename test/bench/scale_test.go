@@ -42,7 +42,7 @@ func TestScale(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
-	b, err := os.ReadFile(filepath.Join(results, resultsFile))
+	b, err := os.ReadFile(resultsFile(results, local))
 	if err != nil {
 		t.Fatal(err)
 	}

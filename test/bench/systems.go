@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"coordd.dev/test/bench/loop"
 	"coordd.dev/test/daemons"
 )
 
@@ -21,9 +22,10 @@ const (
 
 // A contender is a lock service that can be measured.
 type contender struct {
-	name, note string              // the note says what it promises
-	supports   func(workload) bool // nil if it supports all
+	name, note string                   // the note says what it promises
+	supports   func(loop.Workload) bool // nil if it supports all
 	start      func(ctx context.Context, b *bench, dir string) (*system, error)
+	jvm        bool // it is slow until its code has been compiled
 }
 
 // A notInstalledError says that a program is missing, which is no fault.
@@ -31,24 +33,29 @@ type notInstalledError struct{ reason string }
 
 func (e *notInstalledError) Error() string { return e.reason }
 
+// leavesOut reports whether err is a notInstalledError, and then tells the user.
+func (b *bench) leavesOut(name string, err error) bool {
+	missing, ok := errors.AsType[*notInstalledError](err)
+	if ok {
+		b.progress("%s is left out: %v", name, missing)
+	}
+	return ok
+}
+
 // contenders returns all systems in the order of the table.
 func contenders() []contender {
 	return []contender{
 		{
 			name: "coordd", note: "three nodes; each operation is replicated and synced to disk",
 			start: func(ctx context.Context, b *bench, dir string) (*system, error) {
-				return startCoordd(ctx, b.coordd, dir)
+				return startCoordd(ctx, b.coordd, dir, loop.Awaited)
 			},
 		},
 		{
 			name: "coordd, Unlock not awaited", note: "the same, but the goroutines go on while Unlock is committed",
-			supports: func(w workload) bool { return !w.OneLock },
+			supports: func(w loop.Workload) bool { return !w.OneLock },
 			start: func(ctx context.Context, b *bench, dir string) (*system, error) {
-				s, err := startCoordd(ctx, b.coordd, dir)
-				if err == nil {
-					s.mutex = ignoreUnlock(s.mutex)
-				}
-				return s, err
+				return startCoordd(ctx, b.coordd, dir, loop.NotAwaited)
 			},
 		},
 		{
@@ -61,15 +68,15 @@ func contenders() []contender {
 		},
 		{
 			name: "ZooKeeper", note: "three servers and the lock of go-zookeeper; replicated and synced",
-			supports: workload.hasConnections, start: startZooKeeper,
+			supports: hasConnections, start: startZooKeeper, jvm: true,
 		},
 		{
 			name: "Redis", note: "one server with appendfsync always, and redsync; locks are lost with the server, and waiters poll",
-			supports: func(w workload) bool { return w.hasConnections() && !w.OneLock }, start: startRedis,
+			supports: func(w loop.Workload) bool { return hasConnections(w) && !w.OneLock }, start: startRedis,
 		},
 		{
 			name: "PostgreSQL", note: "one server with session-level advisory locks; they are in memory only",
-			supports: workload.hasConnections, start: startPostgres,
+			supports: hasConnections, start: startPostgres,
 		},
 	}
 }
@@ -80,12 +87,7 @@ type system struct {
 	closers []func() error
 }
 
-// A mutex is the handle of one client for a lock. Lock and Unlock return after they were committed. The
-// tokens of a lock must rise; they are 0 if the system has none.
-type mutex interface {
-	Lock(ctx context.Context) (token uint64, err error)
-	Unlock(ctx context.Context) error
-}
+type mutex = loop.Mutex
 
 // onClose makes close call f before the functions that were added earlier.
 func (s *system) onClose(f func() error) { s.closers = append(s.closers, f) }
@@ -103,12 +105,6 @@ func (s *system) close() error {
 // startEtcd starts three members of etcd with its default settings: they sync their data to disk, and do
 // not compact it.
 func startEtcd(ctx context.Context, b *bench, dir string) (*daemons.Etcd, error) {
-	if b.etcd == "" {
-		var err error
-		if b.etcd, err = daemons.Build(ctx, daemons.EtcdPackage, b.dir); err != nil {
-			return nil, err
-		}
-	}
 	e, err := daemons.NewEtcd(b.etcd, dir, nodes,
 		"--heartbeat-interval", "100", "--election-timeout", "1000", "--auto-compaction-retention", "0")
 	if err != nil {

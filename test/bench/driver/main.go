@@ -1,0 +1,69 @@
+// Command driver locks and unlocks with the Go client, as the benchmark tells it. It is a program of its own so that
+// it can be built with the client of a release, and so that its processor time can be measured.
+//
+//	driver awaited|not-awaited ENDPOINTS
+//
+// It answers each [loop.Request] on its standard input with a [loop.Sample], both as a line of JSON. driver.py and
+// driver.mjs do the same for other clients, but only with a lock for each caller and without pauses.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/test/bench/loop"
+)
+
+const (
+	connections = 8 // that the sessions share
+
+	// The TTL is long so that a driver does not disturb the turns of others with renewals.
+	ttl = 10 * time.Minute
+)
+
+func main() {
+	if err := run(context.Background(), os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, "driver:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, args []string) error {
+	kinds := map[string]func(*client.Mutex) loop.Mutex{"awaited": loop.Awaited, "not-awaited": loop.NotAwaited}
+	if len(args) != 2 || kinds[args[0]] == nil {
+		return errors.New("usage: driver awaited|not-awaited ENDPOINTS")
+	}
+	var sessions []*client.Client
+	for requests := json.NewDecoder(os.Stdin); requests.More(); {
+		var r loop.Request
+		err := requests.Decode(&r)
+		if err != nil {
+			return fmt.Errorf("read request: %w", err)
+		}
+		for i := len(sessions); i < r.Sessions; i++ {
+			var c *client.Client
+			if i < connections {
+				c, err = client.Dial(ctx, args[1], client.WithName("bench"), client.WithTTL(ttl))
+			} else {
+				c, err = sessions[i%connections].NewSession(ctx)
+			}
+			if err != nil {
+				return err
+			}
+			sessions = append(sessions, c)
+		}
+		sample, err := loop.Run(ctx, r, func(i int, lock string) loop.Mutex { return kinds[args[0]](sessions[i].Mutex(lock)) })
+		if err != nil {
+			return err
+		}
+		if err := json.NewEncoder(os.Stdout).Encode(sample); err != nil {
+			return fmt.Errorf("write sample: %w", err)
+		}
+	}
+	return nil
+}
