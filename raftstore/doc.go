@@ -17,8 +17,9 @@
 //	caller ◄──── done ──── proposer             on the node that proposed the entry
 //
 // While one entry is replicated, new commands collect in the queue and form the next entry. This
-// is called group commit: the cluster's disks sync once for many commands. The steps of long work
-// join the entries of other commands (background.go).
+// is called group commit: the cluster's disks sync once for many commands. An entry waits briefly for
+// callers that return at once (gather.go). The steps of long work join the entries of other commands
+// (background.go).
 //
 // # Invariants
 //

@@ -69,7 +69,7 @@ type Log struct {
 	mu               sync.Mutex
 	phase            phase
 	asleep           bool  // the proposer waits for wake
-	wakeAt           int   // wake the proposer once so many commands wait
+	wakeAt           int   // wake the proposer once queue has so many commands
 	tickRequested    bool  // propose an entry even if no command waits
 	ahead            queue // commands with the urgency Ahead
 	background       queue // commands of ProposeBackground
@@ -260,15 +260,12 @@ func (l *Log) admit(c command, u Urgency) error {
 // that the proposer falls asleep: waking it for every command would cost more than all other work for
 // the command. It is called with mu held.
 func (l *Log) shouldWake() bool {
-	wake := l.asleep && l.numWaiting() >= l.wakeAt
+	wake := l.asleep && l.queue.len() >= l.wakeAt
 	if wake {
 		l.asleep = false
 	}
 	return wake
 }
-
-// numWaiting returns how many commands wait, except in the background. It is called with mu held.
-func (l *Log) numWaiting() int { return l.ahead.len() + l.queue.len() }
 
 func (l *Log) wakeProposer(wake bool) {
 	if !wake {

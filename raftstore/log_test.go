@@ -3,7 +3,6 @@ package raftstore_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -38,38 +37,6 @@ func TestGroupCommit(t *testing.T) {
 		want := []string{"a: 7 a", "b: 8 b", "c: 8 c"}
 		if diff := cmp.Diff(want, got.received); diff != "" {
 			t.Errorf("answers (-want +got):\n%s", diff)
-		}
-	})
-}
-
-// An entry waits for as many commands as the last one had, but at most for half of the time that the
-// last one took.
-func TestNextCommands(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		e, l := startLog(t, raftstore.Config{})
-		submit := func(c string) { l.Submit([]byte(c), 0, raftstore.Ordinary, nil) }
-		l.Tick()
-		entry := <-e.appends
-		submit("a")
-		submit("b")
-		entry.commit(1)
-		entry = <-e.appends
-		var got []string
-		for _, next := range [][]string{{"c", "d"}, {"e"}, {"f"}} {
-			time.Sleep(8 * time.Millisecond)
-			entry.commit(2)
-			answered := time.Now()
-			for _, c := range next {
-				time.Sleep(time.Millisecond)
-				submit(c)
-			}
-			entry = <-e.appends
-			got = append(got, fmt.Sprint(entry.commands(), " after ", time.Since(answered)))
-		}
-		entry.commit(3)
-		want := []string{"[c d] after 2ms", "[e] after 4ms", "[f] after 1ms"}
-		if diff := cmp.Diff(want, got); diff != "" {
-			t.Errorf("entries (-want +got):\n%s", diff)
 		}
 	})
 }

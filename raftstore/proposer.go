@@ -11,15 +11,9 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-const (
-	// retryAfter is how long a leader waits after a failed entry before it begins another leadership in
-	// the same term.
-	retryAfter = 100 * time.Millisecond
-
-	// maxGatherTime limits how long an entry waits for more commands, because the last entry may have
-	// taken seconds on a disk that stalled.
-	maxGatherTime = 50 * time.Millisecond
-)
+// retryAfter is how long a leader waits after a failed entry before it begins another leadership in
+// the same term.
+const retryAfter = 100 * time.Millisecond
 
 // A proposer turns the commands of a Log into entries. Its fields belong to its goroutine.
 type proposer struct {
@@ -30,9 +24,9 @@ type proposer struct {
 	lastTerm     uint64    // the term of the last entry proposed
 	lastProposed time.Time // when that was, by the monotonic clock
 
-	batch      []command // the commands of the entry in flight
-	commands   [][]byte  // their data
-	foreground int       // how many of them are not of ProposeBackground
+	batch    []command // the commands of the entry in flight
+	commands [][]byte  // their data
+	calls    int       // how many of them are neither Ahead nor of ProposeBackground
 
 	entryWaiter chan<- error // Log.entryWaiter for the entry in flight
 }
@@ -75,10 +69,7 @@ func (p *proposer) lead(ctx context.Context, state State, changed <-chan struct{
 	stopRounds := p.log.startRounds(ctx, term)
 	defer stopRounds()
 	p.publish(state, true)
-	// Callers often submit the next command as soon as the last one is answered. If an entry did not wait
-	// for these commands, the callers would split into two groups, each of which also waits for the
-	// entry of the other. An entry therefore waits for as many commands as the last one had, but at
-	// most for half of the time that the last one took.
+	var g gatherer
 	expected, gather := 0, time.NewTimer(0)
 	defer gather.Stop()
 	for {
@@ -102,23 +93,26 @@ func (p *proposer) lead(ctx context.Context, state State, changed <-chan struct{
 			}
 			continue
 		}
-		expected = p.foreground
-		took, err := p.commitBatch(ctx, term)
+		gather.Stop()
+		took, missed, err := p.commitBatch(ctx, term)
 		if err != nil {
 			return err
 		}
-		gather.Reset(min(took/2, maxGatherTime))
+		var limit time.Duration
+		if expected, limit = g.next(p.calls, missed, took); expected > 0 {
+			gather.Reset(limit)
+		}
 	}
 }
 
-// fillBatch moves waiting commands to the batch if there are at least atLeast, or if a tick was
-// requested. Otherwise it returns false, and the next command or tick wakes the proposer.
+// fillBatch moves waiting commands to the batch if an entry is due: Log.queue has at least atLeast commands, and any
+// command or tick waits. Otherwise it returns false, and the command or tick that makes an entry due wakes the proposer.
 func (p *proposer) fillBatch(atLeast int) bool {
 	l := p.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	waiting := l.numWaiting()
-	if l.phase == phaseClosed || waiting < atLeast || waiting == 0 && !l.tickRequested {
+	waiting := l.queue.len()
+	if l.phase == phaseClosed || waiting < atLeast || waiting+l.ahead.len() == 0 && !l.tickRequested {
 		l.asleep, l.wakeAt = true, atLeast
 		return false
 	}
@@ -128,14 +122,14 @@ func (p *proposer) fillBatch(atLeast int) bool {
 	if l.ahead.len() == 0 {
 		p.batch = l.queue.take(p.batch, p.cfg.MaxEntryBytes)
 	}
-	p.foreground = len(p.batch)
+	p.calls = waiting - l.queue.len()
 	p.batch = append(p.batch, l.background.take(nil, 0, 0)...) // at most one
 	return true
 }
 
 // commitBatch appends the batch as an entry and answers its commands. It returns how long the engine
-// took.
-func (p *proposer) commitBatch(ctx context.Context, term uint64) (time.Duration, error) {
+// took, and how many commands were in Log.queue then.
+func (p *proposer) commitBatch(ctx context.Context, term uint64) (took time.Duration, missed int, err error) {
 	entry, results, err := p.appendEntry(ctx, term)
 	failpoint.Here(failpoint.EntryApplied)
 	if p.entryWaiter != nil {
@@ -147,6 +141,7 @@ func (p *proposer) commitBatch(ctx context.Context, term uint64) (time.Duration,
 	}
 	p.log.mu.Lock()
 	p.log.uncommittedBytes -= size
+	missed = p.log.queue.len()
 	p.log.mu.Unlock()
 	for i := range p.batch {
 		var result any
@@ -158,7 +153,7 @@ func (p *proposer) commitBatch(ctx context.Context, term uint64) (time.Duration,
 	}
 	clear(p.batch)
 	p.batch = p.batch[:0]
-	return entry.ReturnedAt.Sub(entry.ProposedAt), err
+	return entry.ReturnedAt.Sub(entry.ProposedAt), missed, err
 }
 
 // appendEntry appends the batch, which may be empty, as one entry.
