@@ -154,9 +154,10 @@ test-clients: test-binaries client-tools ## test the clients for Python and Type
 	$(GOTEST) ./test/hosts -count=1 -v -timeout 15m -args -full -python '$(PYTHON)'
 
 # -count=1: Go's cache of test results does not notice that the programs have changed.
+# SKIPINSTALL is a regular expression for tests to leave out.
 test-packages: export GOGC = 200
 test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the nodes of the manifests; needs root
-	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -v -p 1 -parallel 12 -timeout 20m ./install ./kubernetes -args -full
+	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -v -p 1 -parallel 12 -timeout 20m -skip '$(SKIPINSTALL)' ./install ./kubernetes -args -full
 	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
 
 # Without npm, the tests of the libraries for Node.js say that they are missing.
