@@ -5,7 +5,6 @@ import (
 	"net/http"
 
 	"coordd.dev/internal/node/clientport"
-	"coordd.dev/internal/node/gateway"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/telemetry"
 )
@@ -19,18 +18,4 @@ func (n *Node) openClientPort(api http.Handler, refusals *telemetry.Refusals) (n
 	clientport.Configure(s.http)
 	s.start(port.HTTP())
 	return port, s
-}
-
-// describe tells the gateway what this node knows about its cluster.
-func (n *Node) describe() gateway.Node {
-	srv := n.server.Load()
-	if srv == nil {
-		return gateway.Node{}
-	}
-	var self gateway.Node
-	self.Leader, self.HasLeader = srv.Leader()
-	if cluster := srv.Cluster(); cluster.ID != "" {
-		self.Cluster = cluster.String()
-	}
-	return self
 }

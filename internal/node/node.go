@@ -188,11 +188,10 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 		return err
 	}
 	defer closing("audit log", access.close)
-	api, err := gateway.New(n.describe, n.apiHosts())
+	api, err := gateway.New(func() gateway.Server { return n.server.Load() }, n.apiHosts())
 	if err != nil {
 		return err
 	}
-	defer closing("gateway", api.Close)
 	admin := n.openAdmin(adminHandler(n.health, telemetry.metrics, api, n.cfg.Pprof), n.newConsole(api, access))
 	defer closing("admin port", admin.close)
 	acceptClients, acceptRedis := refuseConnections(n.ports.Client), refuseConnections(n.ports.Redis)
@@ -229,7 +228,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	defer redis.wait()
 	grpcClients, jsonClients := n.openClientPort(api, telemetry.refusals)
 	defer closing("client port", jsonClients.close)
-	return n.serve(ctx, srv, redis, log, []net.Listener{grpcClients, admission.FromGateway(api.Listener()), admission.FromNodes(n.mux.Calls())})
+	return n.serve(ctx, srv, redis, log, []net.Listener{grpcClients, admission.FromNodes(n.mux.Calls())})
 }
 
 func (n *Node) logStart() {

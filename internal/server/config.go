@@ -85,7 +85,7 @@ type Config struct {
 	// Contact returns what this node knows about another member. It does not block, and may be nil.
 	Contact func(nodeID string) membership.Contact
 	// TLS is required of the connections of clients, unless it is nil. It does not apply to listeners
-	// from admission.FromGateway and admission.FromNodes, nor to connections that have TLS already.
+	// from admission.FromNodes, nor to connections that have TLS already.
 	TLS *tls.Config
 	// Debug adds files about the process and its machine to those of CollectDebug. It removes secrets and
 	// names from them with r. It may be nil.

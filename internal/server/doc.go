@@ -29,7 +29,7 @@
 //  5. Arguments of a unary call are checked here, before the machine knows the request id.
 //  6. Every queue, message and list has a limit.
 //  7. A backup is the state after a command of its own. Only the last command of a restore has an effect.
-//  8. Every goroutine has ended when Stop returns.
+//  8. Every goroutine has ended when Stop returns, and so has every direct call of the HTTP gateway (direct.go).
 //
 // The clock of the cluster advances with log entries. The run loop (run.go) therefore proposes an empty entry when
 // something falls due, such as the end of a lease, and every few seconds until then. No session has a timer.
@@ -38,7 +38,7 @@
 //
 // gRPC clients refuse messages above 4 MiB by default, and a client that refuses a frame of its stream
 // would get the same frame again. Every answer is therefore smaller; TestAnswersFit checks the largest one of each
-// method. Nodes and the HTTP gateway, which forward answers, accept any size.
+// method. Nodes, which forward answers, accept any size.
 //
 //	answer                            largest   limited by
 //	Attached                          4 MiB     results kept for a session

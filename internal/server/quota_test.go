@@ -249,8 +249,7 @@ func (n *node) dialFromHost(host string) *grpc.ClientConn {
 	return dial(n.t, lis)
 }
 
-// Without credentials, each host is a client with a quota, except the host of the node itself. Behind
-// the HTTP gateway the host is the last address in X-Forwarded-For.
+// Without credentials, each host is a client with a quota, except the host of the node itself.
 func TestQuotaOfHosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeaderWith(t, func(c *server.Config, _ *raftstore.Config) { c.PerClient = admission.Quota{Streams: 1, Calls: 1} })
@@ -261,24 +260,17 @@ func TestQuotaOfHosts(t *testing.T) {
 			return err
 		}
 		busy, busyIPv6, other, local := n.dialFromHost("10.0.0.1"), n.dialFromHost("::ffff:10.0.0.1"), n.dialFromHost("fe80::1"), n.dialFromHost("127.0.0.1")
-		lis := bufconn.Listen(1 << 16)
-		go func() { _ = n.server.Serve(admission.FromGateway(lis)) }()
-		gateway := dial(t, lis)
-		for _, c := range []*grpc.ClientConn{busy, busyIPv6, other, local, gateway} {
+		for _, c := range []*grpc.ClientConn{busy, busyIPv6, other, local} {
 			defer c.Close()
 		}
 		if err := errors.Join(open(busy), open(other), open(local), open(local), open(n.conn), open(n.conn)); err != nil {
 			t.Fatal(err)
 		}
 		wantQuotaRefusal(t, open(busy))
-		wantQuotaRefusal(t, open(busyIPv6))
-		err := open(metadataConn{gateway, []string{"x-forwarded-for", "10.0.0.9, 10.0.0.1"}})
+		err := open(busyIPv6)
 		wantQuotaRefusal(t, err)
 		if message := status.Convert(err).Message(); !strings.Contains(message, "host 10.0.0.1 has 1 streams") {
 			t.Errorf("the message is %q, want the host 10.0.0.1", message)
-		}
-		if err := open(metadataConn{gateway, []string{"x-forwarded-for", "10.0.0.1, 10.0.0.9"}}); err != nil {
-			t.Error(err)
 		}
 	})
 }

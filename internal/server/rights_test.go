@@ -269,7 +269,7 @@ func TestSessionBelongsToPrincipal(t *testing.T) {
 func TestForwardedIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startSecured(t, principalJSON("p", ""), principalJSON("root", allRights()))
-		identity := []string{"coordd-principal", "root", "coordd-address", "10.0.0.1:1", "coordd-node", "n2", "coordd-certificate", "root"}
+		identity := []string{"coordd-principal", "root", "coordd-address", "10.0.0.1:1", "coordd-node", "n2"}
 		list := func(conn grpc.ClientConnInterface) error {
 			_, err := coordv1.NewSessionServiceClient(conn).ListSessions(t.Context(), &coordv1.ListSessionsRequest{})
 			return err

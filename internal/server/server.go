@@ -17,6 +17,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
+	"google.golang.org/grpc/stats"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/channel"
@@ -37,6 +38,8 @@ const (
 	// maxMessage limits received messages. The largest is an Attach that asks for as many calls as a
 	// session can have, each in a range of its own. All others are smaller than half of it.
 	maxMessage = 2 << 20
+
+	maxResponse = 4 << 20 // clients do not accept more
 
 	// maxStreams is the number of streams on one connection. Each session has one, all sessions of a
 	// process share a connection, and so do the calls that another node forwards.
@@ -62,6 +65,9 @@ const (
 type Server struct {
 	cfg        Config
 	grpc       *grpc.Server
+	services   registry
+	stats      []stats.Handler // of calls over gRPC and direct calls
+	direct     directCalls
 	health     healthStatus
 	telemetry  *telemetry.Server
 	queues     usage.QueueCache
@@ -98,6 +104,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg:      cfg.withDefaults(),
 		health:   healthStatus{Server: health.NewServer()},
+		direct:   directCalls{cancels: make(map[*context.CancelCauseFunc]struct{})},
 		renewals: replica.NewRenewals(cfg.Log),
 		saves:    make(chan struct{}, maxSaves),
 		debugs:   make(chan struct{}, maxDebugCalls),
@@ -129,6 +136,7 @@ func New(cfg Config) (*Server, error) {
 		Options: cfg.Keys, NodeID: cfg.NodeID, NodeName: s.cfg.NodeName, Leader: leaderLink{s}, Checker: s.keyChecker,
 		Log: cfg.Log, Replica: cfg.Replica, Admission: s.admission, Refusals: s.telemetry.Refusals, Logger: s.cfg.Logger,
 	})
+	s.stats = []stats.Handler{otelgrpc.NewServerHandler(s.cfg.rpcTelemetry()...), admission.ConnectionTagger{Refusals: s.telemetry.Refusals}}
 	s.grpc = grpc.NewServer(s.options()...)
 	s.registerServices()
 
@@ -143,32 +151,33 @@ func New(cfg Config) (*Server, error) {
 }
 
 func (s *Server) registerServices() {
-	coordv1.RegisterSessionServiceServer(s.grpc, &sessions{Server: s})
-	coordv1.RegisterLockServiceServer(s.grpc, &locks{Server: s})
-	coordv1.RegisterSemaphoreServiceServer(s.grpc, &semaphores{Server: s})
-	coordv1.RegisterElectionServiceServer(s.grpc, &elections{Server: s})
-	coordv1.RegisterChannelServiceServer(s.grpc, &channels{Server: s})
-	coordv1.RegisterWaitGroupServiceServer(s.grpc, &waitGroups{Server: s})
-	coordv1.RegisterOnceServiceServer(s.grpc, &onces{Server: s})
-	coordv1.RegisterCondServiceServer(s.grpc, &conds{Server: s})
-	coordv1.RegisterMapServiceServer(s.grpc, &tables{Server: s})
-	coordv1.RegisterLimiterServiceServer(s.grpc, &limiters{Server: s})
-	coordv1.RegisterSelectServiceServer(s.grpc, &selects{Server: s})
-	coordv1.RegisterObjectServiceServer(s.grpc, &objects{Server: s})
-	coordv1.RegisterInspectServiceServer(s.grpc, &inspect{Server: s})
-	coordv1.RegisterOverviewServiceServer(s.grpc, &overview{Server: s})
-	coordv1.RegisterUsageServiceServer(s.grpc, &usageService{Server: s, teamScans: make(chan struct{}, 1), adminScans: make(chan struct{}, 1)})
-	coordv1.RegisterClusterServiceServer(s.grpc, &cluster{Server: s})
+	s.services = registry{s.grpc, make(map[string]directMethod)}
+	coordv1.RegisterSessionServiceServer(s.services, &sessions{Server: s})
+	coordv1.RegisterLockServiceServer(s.services, &locks{Server: s})
+	coordv1.RegisterSemaphoreServiceServer(s.services, &semaphores{Server: s})
+	coordv1.RegisterElectionServiceServer(s.services, &elections{Server: s})
+	coordv1.RegisterChannelServiceServer(s.services, &channels{Server: s})
+	coordv1.RegisterWaitGroupServiceServer(s.services, &waitGroups{Server: s})
+	coordv1.RegisterOnceServiceServer(s.services, &onces{Server: s})
+	coordv1.RegisterCondServiceServer(s.services, &conds{Server: s})
+	coordv1.RegisterMapServiceServer(s.services, &tables{Server: s})
+	coordv1.RegisterLimiterServiceServer(s.services, &limiters{Server: s})
+	coordv1.RegisterSelectServiceServer(s.services, &selects{Server: s})
+	coordv1.RegisterObjectServiceServer(s.services, &objects{Server: s})
+	coordv1.RegisterInspectServiceServer(s.services, &inspect{Server: s})
+	coordv1.RegisterOverviewServiceServer(s.services, &overview{Server: s})
+	coordv1.RegisterUsageServiceServer(s.services, &usageService{Server: s, teamScans: make(chan struct{}, 1), adminScans: make(chan struct{}, 1)})
+	coordv1.RegisterClusterServiceServer(s.services, &cluster{Server: s})
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.health.services = servicesOf(s.grpc)
 }
 
 func (s *Server) options() []grpc.ServerOption {
-	return []grpc.ServerOption{
+	options := []grpc.ServerOption{
 		grpc.Creds(admission.NewCredentials(s.cfg.TLS)),
 		grpc.MaxRecvMsgSize(maxMessage),
-		grpc.MaxSendMsgSize(4 << 20), // clients do not accept more
+		grpc.MaxSendMsgSize(maxResponse),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxHeaderListSize(headerBytes),
 		grpc.InitialWindowSize(windowBytes),
@@ -181,11 +190,13 @@ func (s *Server) options() []grpc.ServerOption {
 			MinTime: minPing, PermitWithoutStream: true,
 		}),
 		grpc.WaitForHandlers(true),
-		grpc.StatsHandler(otelgrpc.NewServerHandler(s.cfg.rpcTelemetry()...)),
-		grpc.StatsHandler(admission.ConnectionTagger{Refusals: s.telemetry.Refusals}),
 		grpc.ChainUnaryInterceptor(s.unary),
 		grpc.ChainStreamInterceptor(s.stream),
 	}
+	for _, h := range s.stats {
+		options = append(options, grpc.StatsHandler(h))
+	}
+	return options
 }
 
 // Serve serves the connections that lis accepts. It returns nil after Stop, or the error for which
@@ -212,6 +223,7 @@ func (s *Server) fail(err error) {
 	s.hub.Close(s.leaving)
 	s.forward.close(apierror.Stopping())
 	s.grpc.Stop()
+	s.direct.cutOff()
 	s.forward.closeConns()
 }
 
@@ -306,6 +318,7 @@ func (s *Server) drain(ctx context.Context) (err error) {
 	done := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
+		s.direct.drain()
 		close(done)
 	}()
 	for err == nil {
@@ -325,6 +338,7 @@ func (s *Server) drain(ctx context.Context) (err error) {
 		}
 	}
 	s.grpc.Stop() // also ends GracefulStop
+	s.direct.cutOff()
 	<-done
 	return fmt.Errorf("drain calls: %w", err)
 }

@@ -8,11 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc/test/bufconn"
-
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/server/admission"
-	"coordd.dev/internal/server/apierror"
 	"coordd.dev/raftstore"
 )
 
@@ -235,40 +231,6 @@ func TestWaitLimitOfConnection(t *testing.T) {
 		}
 		wantReason(t, (<-second).err, coordv1.Reason_REASON_SESSION_OVER)
 		wantReason(t, (<-more).err, coordv1.Reason_REASON_SESSION_OVER)
-	})
-}
-
-// The connections of the HTTP gateway have no limit, because many clients share them.
-func TestWaitLimitOfGateway(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := startLeader(t)
-		lis := bufconn.Listen(1 << 16)
-		served := make(chan error, 1)
-		go func() { served <- n.server.Serve(admission.FromGateway(lis)) }()
-		conn := dial(t, lis)
-		p := newUnaryClient(t, conn)
-		p.mustLock("1", "x")
-		var waiting sync.WaitGroup
-		for i := range maxWaitingCalls + 1 {
-			waiting.Go(func() {
-				if _, err := p.lock(t.Context(), fmt.Sprint("w", i), "x"); apierror.ReasonOf(err) != coordv1.Reason_REASON_SESSION_OVER {
-					t.Errorf("a waiting call ended with %v, want SESSION_OVER", err)
-				}
-			})
-		}
-		synctest.Wait()
-		n.wantCounts(1, maxWaitingCalls+1)
-		if err := p.closeSession(); err != nil {
-			t.Error(err)
-		}
-		waiting.Wait()
-		_ = conn.Close()
-		if err := n.server.Stop(t.Context()); err != nil {
-			t.Error(err)
-		}
-		if err := <-served; err != nil {
-			t.Error(err)
-		}
 	})
 }
 

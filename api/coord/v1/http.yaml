@@ -1,5 +1,5 @@
-# The paths of HTTP/JSON, for protoc-gen-grpc-gateway: the .proto files stay free of them.
-# docs/api.md says it to people.
+# The paths of HTTP/JSON, in the form that generators of clients read. The .proto files stay free of them.
+# internal/node/gateway/routes.go implements them, and docs/api.md describes them.
 type: google.api.Service
 config_version: 3
 http:

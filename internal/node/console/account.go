@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"path"
 	"strings"
-	"unicode"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/node/console/signin"
@@ -59,19 +58,9 @@ func (c *Console) auditRefusal(r *http.Request, token string) {
 	if c.cfg.Serving() != nil || token == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(gateway.OnBehalfOf(r, visibleASCII(token)), readTimeout)
+	ctx, cancel := context.WithTimeout(gateway.OnBehalfOf(r, token), readTimeout)
 	defer cancel()
 	_, _ = coordv1.NewClusterServiceClient(c.cfg.Conn).Status(ctx, &coordv1.StatusRequest{})
-}
-
-// visibleASCII replaces the characters that metadata of gRPC cannot have.
-func visibleASCII(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r <= ' ' || r >= unicode.MaxASCII {
-			return '?'
-		}
-		return r
-	}, s)
 }
 
 func (c *Console) signOut(w http.ResponseWriter, r *http.Request, v *view) {

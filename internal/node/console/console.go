@@ -32,7 +32,7 @@ const securityPolicy = "default-src 'none'; script-src 'self'; style-src 'self';
 
 // Config configures a Console.
 type Config struct {
-	// Conn leads to the gRPC server of this node, which must trust it as it trusts the gateway.
+	// Conn leads to the server of this node. Its calls get a context from gateway.OnBehalfOf.
 	Conn grpc.ClientConnInterface
 	// Serving returns why the node has no server at the moment, or nil. It must not block.
 	Serving func() error

@@ -1,5 +1,5 @@
 // Package console serves the pages on which people see who holds what and who waits, and on which they revoke
-// sessions and holds. It is a client of the node's own gRPC server, like the gateway:
+// sessions and holds. It calls the node's own server through the gateway:
 //
 //	request -> host, origin, sign-in, CSRF token -> page -> calls in the user's name -> html/template
 //

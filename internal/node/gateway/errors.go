@@ -1,8 +1,8 @@
 package gateway
 
 import (
-	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -10,7 +10,6 @@ import (
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	statuspb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -111,91 +110,36 @@ func codeName(c codes.Code) string {
 	return strings.ToUpper(b.String())
 }
 
-// A marshaler writes messages as JSONPb does, except for the error that ends a stream: it has the
-// form of all other errors, on one line.
-type marshaler struct{ *runtime.JSONPb }
-
-// Marshal implements runtime.Marshaler.
-func (m marshaler) Marshal(v any) ([]byte, error) {
-	if chunk, ok := v.(map[string]proto.Message); ok {
-		if st, ok := chunk["error"].(*statuspb.Status); ok {
-			return json.Marshal(map[string]errorBody{"error": newErrorBody(status.FromProto(st))})
-		}
+// askToCorrect adds the next step to a fault of a request. It returns nil for nil.
+func askToCorrect(err error) error {
+	if err == nil {
+		return nil
 	}
-	return m.JSONPb.Marshal(v)
+	return fmt.Errorf("%w; correct it", err)
 }
 
-// writeRPCError answers with an error of the RPC, or of the translation of the request.
-func writeRPCError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
-	st := status.Convert(err)
-	body := newErrorBody(st)
-	if st.Code() == codes.InvalidArgument && len(st.Details()) == 0 {
-		body.Message = "request: " + body.Message + "; correct it"
-	}
+// writeRPCError answers with the error of a unary call.
+func writeRPCError(w http.ResponseWriter, st *status.Status) {
 	for _, d := range st.Details() {
 		if retry, ok := d.(*errdetails.RetryInfo); ok {
 			w.Header().Set("Retry-After", strconv.Itoa(int(retry.GetRetryDelay().AsDuration().Seconds()+1)))
 		}
 	}
-	writeBody(w, runtime.HTTPStatusFromCode(st.Code()), body)
+	writeBody(w, runtime.HTTPStatusFromCode(st.Code()), newErrorBody(st))
 }
 
-// writeRoutingError answers a request that fits no path of the API.
-func writeRoutingError(ctx context.Context, mux *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, code int) {
-	switch code {
-	case http.StatusNotFound:
-		writeError(w, code, codes.Unimplemented, "request: the path "+strconv.Quote(r.URL.Path)+" does not exist; docs/api.md lists all paths")
-	case http.StatusMethodNotAllowed:
-		if r.Method == http.MethodGet {
-			writeWrongMethod(w, http.MethodPost)
-			return
-		}
-		// Each path has either GET or POST. The mux tells which one only by routing a request.
-		get := r.WithContext(context.WithValue(ctx, wrongMethodKey{}, true))
-		get.Method = http.MethodGet
-		mux.ServeHTTP(w, get)
-	default:
-		writeError(w, code, codes.InvalidArgument, "request: malformed; docs/api.md has examples")
+// writeHeader sends the status of a response, with the header that HTTP demands of status 401.
+func writeHeader(w http.ResponseWriter, httpCode int) {
+	if httpCode == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", `Bearer realm="coordd"`)
 	}
+	w.WriteHeader(httpCode)
 }
-
-type wrongMethodKey struct{}
-
-// refuseWrongMethod is a middleware that refuses the requests that writeRoutingError has routed again.
-func refuseWrongMethod(next runtime.HandlerFunc) runtime.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request, path map[string]string) {
-		if r.Context().Value(wrongMethodKey{}) != nil {
-			writeWrongMethod(w, http.MethodGet)
-			return
-		}
-		next(w, r, path)
-	}
-}
-
-func writeWrongMethod(w http.ResponseWriter, allowed string) {
-	w.Header().Set("Allow", allowed)
-	writeError(w, http.StatusMethodNotAllowed, codes.Unimplemented, "request: the path does not support this method; use "+allowed)
-}
-
-// A challenger adds the header that HTTP demands of status 401. It wraps the writer because grpc-gateway
-// writes the refusal of a stream by itself.
-type challenger struct{ http.ResponseWriter }
-
-// WriteHeader implements http.ResponseWriter.
-func (c challenger) WriteHeader(code int) {
-	if code == http.StatusUnauthorized {
-		c.Header().Set("WWW-Authenticate", `Bearer realm="coordd"`)
-	}
-	c.ResponseWriter.WriteHeader(code)
-}
-
-// Unwrap lets http.ResponseController flush a stream.
-func (c challenger) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
 // WriteUnauthenticated answers a request without a client certificate on a port that requires one.
 func WriteUnauthenticated(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
-	writeError(challenger{w}, http.StatusUnauthorized, codes.Unauthenticated,
+	writeError(w, http.StatusUnauthorized, codes.Unauthenticated,
 		"request: there is no client certificate; send one that a CA in --trusted-ca-file has signed")
 }
 
@@ -216,6 +160,6 @@ func writeBody(w http.ResponseWriter, httpCode int, body errorBody) {
 		text = []byte(`{"error": {"message": "the error could not be written"}}`)
 	}
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(httpCode)
+	writeHeader(w, httpCode)
 	_, _ = w.Write(append(text, '\n')) // it fails only if the client has disconnected
 }

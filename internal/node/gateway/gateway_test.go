@@ -4,60 +4,80 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/node/gateway"
 )
 
-// serve returns a gateway to a gRPC server. For methods that register does not provide, the server
-// returns an error with the name of the method.
-func serve(t *testing.T, register func(*grpc.Server), opts ...grpc.ServerOption) *gateway.Gateway {
-	t.Helper()
-	return serveAt(t, gateway.Node{Cluster: "c1/e1", HasLeader: true, Leader: "n1:7600"}, register, opts...)
+// A handler answers the unary calls of a fakeServer.
+type handler func(ctx context.Context, method string, req proto.Message) (proto.Message, error)
+
+// A fakeServer is a gateway.Server. Its streams call the handler for each response, until it fails.
+type fakeServer struct {
+	handle  handler
+	cluster endpoint.Cluster
+	leader  string
 }
 
-// serveAt is serve for a node that knows the given facts.
-func serveAt(t *testing.T, node gateway.Node, register func(*grpc.Server), opts ...grpc.ServerOption) *gateway.Gateway {
+func (s fakeServer) Cluster() endpoint.Cluster { return s.cluster }
+func (s fakeServer) Leader() (string, bool)    { return s.leader, s.leader != "" }
+
+func (s fakeServer) Call(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+	return s.handle(ctx, method, req)
+}
+
+func (s fakeServer) Stream(ctx context.Context, method string, req proto.Message, send func(context.Context, proto.Message) error) error {
+	for {
+		response, err := s.handle(ctx, method, req)
+		if err == nil {
+			err = send(ctx, response)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// serve returns a gateway to a server that knows its cluster and the leader.
+func serve(t *testing.T, handle handler) *gateway.Gateway {
 	t.Helper()
-	g, err := gateway.New(func() gateway.Node { return node }, gateway.Hosts{"Coordd.example:7600", ""})
+	return serveAt(t, fakeServer{handle, endpoint.Cluster{ID: "c1", Engine: "e1"}, "n1:7600"})
+}
+
+func serveAt(t *testing.T, s fakeServer) *gateway.Gateway {
+	t.Helper()
+	g, err := gateway.New(func() gateway.Server { return s }, gateway.Hosts{"Coordd.example:7600", ""})
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := grpc.NewServer(append(opts, grpc.UnknownServiceHandler(func(_ any, ss grpc.ServerStream) error {
-		method, _ := grpc.MethodFromServerStream(ss)
-		return status.Error(codes.Unimplemented, method)
-	}))...)
-	if register != nil {
-		register(srv)
-	}
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(g.Listener()) }()
-	t.Cleanup(func() {
-		srv.Stop()
-		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) { // if Stop came before Serve
-			t.Error(err)
-		}
-		if err := g.Close(); err != nil {
-			t.Error(err)
-		}
-	})
 	return g
+}
+
+// unimplemented is a handler that returns an error with the name of the method.
+func unimplemented(_ context.Context, method string, _ proto.Message) (proto.Message, error) {
+	return nil, status.Error(codes.Unimplemented, method)
+}
+
+func failWith(err error) handler {
+	return func(context.Context, string, proto.Message) (proto.Message, error) { return nil, err }
 }
 
 // An errorResponse is the body of a response that reports an error.
@@ -101,84 +121,26 @@ func wantError(t *testing.T, r *http.Response, code int) errorResponse {
 	return body
 }
 
-// paths has the HTTP method and path of each RPC.
-var paths = map[string]string{
-	"SessionService/OpenSession":         "POST /v1/sessions:open",
-	"SessionService/CloseSession":        "POST /v1/sessions:close",
-	"SessionService/Renew":               "POST /v1/sessions:renew",
-	"SessionService/RevokeSession":       "POST /v1/sessions:revoke",
-	"SessionService/ListSessions":        "GET /v1/sessions",
-	"SessionService/CancelCall":          "POST /v1/calls:cancel",
-	"LockService/Lock":                   "POST /v1/locks:lock",
-	"LockService/Unlock":                 "POST /v1/locks:unlock",
-	"SemaphoreService/Acquire":           "POST /v1/semaphores:acquire",
-	"SemaphoreService/Release":           "POST /v1/semaphores:release",
-	"SemaphoreService/Resize":            "POST /v1/semaphores:resize",
-	"ElectionService/Campaign":           "POST /v1/elections:campaign",
-	"ElectionService/Proclaim":           "POST /v1/elections:proclaim",
-	"ElectionService/Resign":             "POST /v1/elections:resign",
-	"ElectionService/TransferLeadership": "POST /v1/elections:transfer",
-	"ElectionService/GetLeader":          "GET /v1/elections:leader?name=x",
-	"ChannelService/Send":                "POST /v1/channels:send",
-	"ChannelService/Receive":             "POST /v1/channels:receive",
-	"ChannelService/Acknowledge":         "POST /v1/channels:acknowledge",
-	"ChannelService/GiveBack":            "POST /v1/channels:giveback",
-	"ChannelService/CloseChannel":        "POST /v1/channels:close",
-	"ChannelService/ResizeChannel":       "POST /v1/channels:resize",
-	"ChannelService/Nack":                "POST /v1/channels:nack",
-	"ChannelService/SetRetryPolicy":      "POST /v1/channels:setretrypolicy",
-	"ChannelService/Redrive":             "POST /v1/channels:redrive",
-	"LimiterService/TakeTokens":          "POST /v1/limiters:take",
-	"LimiterService/ReserveTokens":       "POST /v1/limiters:reserve",
-	"LimiterService/CancelReservation":   "POST /v1/limiters:cancel",
-	"LimiterService/AdjustTokens":        "POST /v1/limiters:adjust",
-	"LimiterService/SetLimiter":          "POST /v1/limiters:set",
-	"WaitGroupService/Add":               "POST /v1/waitgroups:add",
-	"WaitGroupService/Wait":              "POST /v1/waitgroups:wait",
-	"OnceService/Begin":                  "POST /v1/onces:begin",
-	"OnceService/Complete":               "POST /v1/onces:complete",
-	"OnceService/Abandon":                "POST /v1/onces:abandon",
-	"CondService/AwaitSignal":            "POST /v1/conds:await",
-	"CondService/Signal":                 "POST /v1/conds:signal",
-	"CondService/Broadcast":              "POST /v1/conds:broadcast",
-	"MapService/Load":                    "GET /v1/maps:load?name=x&key=aw%3D%3D",
-	"MapService/Range":                   "GET /v1/maps:range?name=x",
-	"MapService/Update":                  "POST /v1/maps:update",
-	"SelectService/Select":               "POST /v1/objects:select",
-	"SelectService/LockAll":              "POST /v1/objects:lockall",
-	"ObjectService/RevokeHold":           "POST /v1/holds:revoke",
-	"ObjectService/DeleteObject":         "POST /v1/objects:delete",
-	"InspectService/ListObjects":         "GET /v1/objects",
-	"InspectService/DescribeObject":      "GET /v1/objects:describe?kind=lock&name=x",
-	"InspectService/ExplainObject":       "GET /v1/objects:explain?kind=KIND_LOCK&name=x",
-	"InspectService/GetHistory":          "GET /v1/objects:history?kind=lock&name=x",
-	"InspectService/CheckRight":          "GET /v1/rights:check?verb=read&resource=lock/x",
-	"InspectService/GetWaitGraph":        "GET /v1/objects:waits?kind=lock&name=x",
-	"InspectService/Watch":               "GET /v1/objects:watch?kind=lock&name=x",
-	"OverviewService/SearchObjects":      "GET /v1/overview/objects?contains=x",
-	"OverviewService/GetObject":          "GET /v1/overview/object?kind=lock&name=x",
-	"OverviewService/SearchSessions":     "GET /v1/overview/sessions",
-	"OverviewService/GetContention":      "GET /v1/overview/contention",
-	"OverviewService/GetActivity":        "GET /v1/overview/activity",
-	"OverviewService/SurveyMembers":      "GET /v1/overview/members",
-	"ClusterService/AwaitLeader":         "GET /v1/leader",
-	"ClusterService/Status":              "GET /v1/status",
-	"ClusterService/AddMember":           "POST /v1/members:add",
-	"ClusterService/RemoveMember":        "POST /v1/members:remove",
-	"ClusterService/TransferLeader":      "POST /v1/members:transfer",
-	"ClusterService/FinishUpgrade":       "POST /v1/upgrade:finish",
-	"ClusterService/SkipRestoreWait":     "POST /v1/snapshots:skipwait",
+// publishedPaths returns the HTTP method and path of each RPC in http.yaml.
+func publishedPaths(t *testing.T) map[string]string {
+	t.Helper()
+	text, err := os.ReadFile("../../../api/coord/v1/http.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	paths := map[string]string{}
+	for _, m := range regexp.MustCompile(`selector: coord\.v1\.(\w+)\.(\w+), (\w+): "(.*?)"`).FindAllStringSubmatch(string(text), -1) {
+		paths[m[1]+"/"+m[2]] = strings.ToUpper(m[3]) + " " + m[4]
+	}
+	return paths
 }
 
 func TestPaths(t *testing.T) {
-	g := serve(t, nil)
-	for _, file := range []protoreflect.FileDescriptor{
-		coordv1.File_coord_v1_session_proto, coordv1.File_coord_v1_lock_proto, coordv1.File_coord_v1_semaphore_proto,
-		coordv1.File_coord_v1_election_proto, coordv1.File_coord_v1_channel_proto, coordv1.File_coord_v1_waitgroup_proto,
-		coordv1.File_coord_v1_once_proto, coordv1.File_coord_v1_cond_proto, coordv1.File_coord_v1_map_proto,
-		coordv1.File_coord_v1_select_proto, coordv1.File_coord_v1_object_proto, coordv1.File_coord_v1_limiter_proto,
-		coordv1.File_coord_v1_inspect_proto, coordv1.File_coord_v1_cluster_proto,
-	} {
+	g, paths := serve(t, unimplemented), publishedPaths(t)
+	for file := range protoregistry.GlobalFiles.RangeFiles {
+		if file.Package() != "coord.v1" || file.Services().Len() == 0 {
+			continue
+		}
 		service := file.Services().Get(0)
 		for i := range service.Methods().Len() {
 			method := string(service.Name()) + "/" + string(service.Methods().Get(i).Name())
@@ -213,11 +175,10 @@ func TestPaths(t *testing.T) {
 	wantError(t, request(t, g, http.MethodGet, "/v1/nothing", ""), http.StatusNotFound)
 }
 
-// A stub implements two services. It keeps the last request of Lock, whose result depends on the
+// A stub implements three methods. It keeps the last request of Lock, whose result depends on the
 // name of the lock.
 type stub struct {
-	coordv1.UnimplementedLockServiceServer
-	coordv1.UnimplementedInspectServiceServer
+	revision uint64 // of the next response of Watch
 	locked   *coordv1.LockRequest
 	metadata metadata.MD
 	waits    chan struct{} // closed when the RPC for the lock "wait" begins
@@ -255,25 +216,22 @@ func (s *stub) Lock(ctx context.Context, req *coordv1.LockRequest) (*coordv1.Loc
 	return &coordv1.LockResponse{}, nil
 }
 
-func (s *stub) DescribeObject(_ context.Context, req *coordv1.DescribeObjectRequest) (*coordv1.DescribeObjectResponse, error) {
-	return &coordv1.DescribeObjectResponse{Description: &coordv1.Description{Kind: req.GetKind(), Name: req.GetName(), Revision: 1 << 60}}, nil
-}
-
-func (s *stub) Watch(_ *coordv1.WatchRequest, ss grpc.ServerStreamingServer[coordv1.WatchResponse]) error {
-	for i := range uint64(3) {
-		if err := ss.Send(&coordv1.WatchResponse{Revision: i}); err != nil {
-			return err
-		}
+func (s *stub) handle(ctx context.Context, _ string, req proto.Message) (proto.Message, error) {
+	switch req := req.(type) {
+	case *coordv1.LockRequest:
+		return s.Lock(ctx, req)
+	case *coordv1.DescribeObjectRequest:
+		return &coordv1.DescribeObjectResponse{Description: &coordv1.Description{Kind: req.GetKind(), Name: req.GetName(), Revision: 1 << 60}}, nil
 	}
-	return status.Error(codes.Unavailable, "the end")
+	if s.revision++; s.revision > 3 {
+		return nil, status.Error(codes.Unavailable, "the end")
+	}
+	return &coordv1.WatchResponse{Revision: s.revision - 1}, nil
 }
 
-func serveStub(t *testing.T, opts ...grpc.ServerOption) (*gateway.Gateway, *stub) {
+func serveStub(t *testing.T) (*gateway.Gateway, *stub) {
 	s := &stub{ended: make(chan struct{}), waits: make(chan struct{})}
-	return serve(t, func(srv *grpc.Server) {
-		coordv1.RegisterLockServiceServer(srv, s)
-		coordv1.RegisterInspectServiceServer(srv, s)
-	}, opts...), s
+	return serve(t, s.handle), s
 }
 
 func wantBody(t *testing.T, r *http.Response, want string) {
@@ -296,19 +254,14 @@ func TestRequestIsTranslated(t *testing.T) {
 	const lease = `"lease": {"session_id": "1152921504606846976", "secret": "AAECAwQFBgcICQoLDA0ODw=="}`
 	r := request(t, g, http.MethodPost, "/v1/locks:lock", `{`+lease+`, "request_id": "1", "names": ["x"], "wait_limit": "1.5s"}`,
 		"Traceparent", "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01",
-		"Grpc-Metadata-Coordd-Forwarded-By", "me", "Coordd-Forwarded-By", "me", "Cookie", "secret")
+		"Grpc-Metadata-Coordd-Forwarded-By", "me", "Coordd-Forwarded-By", "me", "Cookie", "secret", "Tracestate", "not=ASCII\xff")
 	wantBody(t, r, lockedJSON)
 	if s.locked.GetLease().GetSessionId() != 1<<60 || len(s.locked.GetLease().GetSecret()) != 16 ||
 		s.locked.GetWaitLimit().AsDuration().Seconds() != 1.5 {
 		t.Errorf("the server received %v", s.locked)
 	}
-	if len(s.metadata.Get("traceparent")) != 1 {
-		t.Errorf("the metadata %v has no trace context", s.metadata)
-	}
-	for key := range s.metadata {
-		if strings.Contains(key, "forwarded-by") || strings.Contains(key, "cookie") {
-			t.Errorf("a header of the client became the metadata %s", key)
-		}
+	if len(s.metadata.Get("traceparent")) != 1 || len(s.metadata) != 1 {
+		t.Errorf("the metadata is %v, want only traceparent", s.metadata)
 	}
 	// Fields may also have the names that protojson uses by default.
 	wantBody(t, request(t, g, http.MethodPost, "/v1/locks:lock", `{"requestId": "2", "names": ["x"]}`), lockedJSON)
@@ -392,19 +345,27 @@ func TestDisconnectCancelsRPC(t *testing.T) {
 	<-done
 }
 
-// Each connection to the server carries one call at a time here, and one call waits.
-func TestShortCallsDoNotQueueBehindWaits(t *testing.T) {
+func TestBodyMayBeEmptyOrGoOn(t *testing.T) {
+	g := serve(t, unimplemented)
+	for _, body := range []string{"", " \n", `{"names": ["x"]}}`} {
+		wantError(t, request(t, g, http.MethodPost, "/v1/locks:lock", body, "Content-Type", "Application/JSON; charset=utf-8"), http.StatusNotImplemented)
+	}
+}
+
+func TestGRPCTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, s := serveStub(t, grpc.MaxConcurrentStreams(1))
-		ctx, cancel := context.WithCancel(t.Context())
-		r := httptest.NewRequest(http.MethodPost, "/v1/locks:lock", strings.NewReader(`{"names": ["wait"]}`)).WithContext(ctx)
-		r.Header.Set("Content-Type", "application/json")
-		go g.ServeHTTP(httptest.NewRecorder(), r)
-		<-s.waits
-		if r := request(t, g, http.MethodGet, "/v1/objects:describe?kind=lock&name=x", ""); r.StatusCode != http.StatusOK {
-			t.Errorf("status is %s", r.Status)
+		g := serve(t, answerAfterAMinute)
+		for timeout, want := range map[string]int{"59S": 504, "500m": 504, "2M": 200, "0S": 200, "5s": 400, "S": 400} {
+			if r := request(t, g, http.MethodPost, "/v1/locks:lock", "{}", "Grpc-Timeout", timeout); r.StatusCode != want {
+				t.Errorf("%s: status is %s, want %d", timeout, r.Status, want)
+			}
 		}
-		cancel()
-		<-s.ended
 	})
+}
+
+func TestConnRefusesInvalidUTF8(t *testing.T) {
+	client := coordv1.NewInspectServiceClient(serve(t, unimplemented).Conn())
+	if _, err := client.ListObjects(t.Context(), &coordv1.ListObjectsRequest{Prefix: "\xff"}); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("the error is %v, want InvalidArgument", err)
+	}
 }

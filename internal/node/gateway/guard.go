@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"mime"
@@ -18,65 +17,60 @@ const (
 	bodyTimeout = 10 * time.Second
 )
 
-// guard refuses requests of web pages, and reads the body of all others before it calls next. Slow or
-// large bodies therefore never reach next.
-func guard(hosts Hosts, next http.Handler) http.Handler {
-	crossOrigin := http.NewCrossOriginProtection()
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Cache-Control", "no-store")
-		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if r.ContentLength != 0 {
-			// The deadline also applies to requests that are refused here, because the HTTP server
-			// reads the rest of a body before it sends the response. A ResponseRecorder of a test
-			// does not support deadlines.
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
-		}
-		if crossOrigin.Check(r) != nil {
-			writeError(w, http.StatusForbidden, codes.PermissionDenied,
-				"request: it comes from a web page of another origin; use a program instead of a browser")
-			return
-		}
-		if hosts.isRebound(r) {
-			writeError(w, http.StatusForbidden, codes.PermissionDenied,
-				"request: its Host "+strconv.Quote(r.Host)+" is no name of this node; use an IP address or localhost, or add the name to coordd --api-hosts")
-			return
-		}
-		if !readBody(w, r) {
-			return
-		}
-		next.ServeHTTP(challenger{w}, withPreferredWait(r))
-	})
+// guard refuses requests of web pages, and returns the body of all others. ok is false if it has answered.
+func (g *Gateway) guard(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
+	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	if r.ContentLength != 0 {
+		// The deadline also applies to requests that are refused here, because the HTTP server
+		// reads the rest of a body before it sends the response. A ResponseRecorder of a test
+		// does not support deadlines.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
+	}
+	if g.crossOrigin.Check(r) != nil {
+		writeError(w, http.StatusForbidden, codes.PermissionDenied,
+			"request: it comes from a web page of another origin; use a program instead of a browser")
+		return nil, false
+	}
+	if g.hosts.isRebound(r) {
+		writeError(w, http.StatusForbidden, codes.PermissionDenied,
+			"request: its Host "+strconv.Quote(r.Host)+" is no name of this node; use an IP address or localhost, or add the name to coordd --api-hosts")
+		return nil, false
+	}
+	return readBody(w, r)
 }
 
-// readBody reads the whole body, so that the handler behind it does not have to wait for it. It
-// returns false if it has refused the request. Only a POST needs a body; that of another method is
-// read and dropped.
-func readBody(w http.ResponseWriter, r *http.Request) bool {
-	post := r.Method == http.MethodPost
-	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	if post && (err != nil || media != "application/json") {
+// readBody reads the whole body, or refuses the request. Only a POST needs a body, but that of another
+// method has the same limits.
+func readBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
+	if r.Method == http.MethodPost && !isJSON(r.Header.Get("Content-Type")) {
 		writeError(w, http.StatusUnsupportedMediaType, codes.InvalidArgument,
 			"request: its Content-Type is not application/json; set it, as curl --json '{...}' does")
-		return false
+		return nil, false
 	}
 	if r.ContentLength == 0 {
-		return true
+		return nil, true
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodySize))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		writeError(w, http.StatusRequestEntityTooLarge, codes.InvalidArgument,
 			"request: its body is larger than 1 MiB; send less")
-		return false
+		return nil, false
 	}
 	if err != nil {
 		late := newErrorBody(status.New(codes.InvalidArgument, "request: its body did not arrive within 10 s; send it again"))
 		late.Repeat = true
 		writeBody(w, http.StatusBadRequest, late)
-		return false
+		return nil, false
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise the deadline would end a call that waits
-	if r.Body = http.NoBody; post {
-		r.Body = io.NopCloser(bytes.NewReader(body))
+	return body, true
+}
+
+func isJSON(contentType string) bool {
+	if contentType == "application/json" {
+		return true
 	}
-	return true
+	media, _, err := mime.ParseMediaType(contentType)
+	return err == nil && media == "application/json"
 }

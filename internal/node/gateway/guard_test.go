@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
@@ -140,7 +139,7 @@ func TestLargeBodyIsRefused(t *testing.T) {
 }
 
 func TestNoParameterIsIgnored(t *testing.T) {
-	g := serve(t, nil)
+	g := serve(t, unimplemented)
 	for target, want := range map[string]string{
 		"GET /v1/objects?kind=lock&prefx=a":     `"prefx" is unknown (this path has kind, prefix,`,
 		"GET /v1/objects:watch?kind=lock&nam=a": `"nam" is unknown`,
@@ -148,6 +147,7 @@ func TestNoParameterIsIgnored(t *testing.T) {
 		"GET /v1/objects?kind=lock&prefix=a;1":  "percent-encode",
 		"GET /v1/objects?kind=lock&prefix=100%": "percent-encode",
 		"GET /v1/objects?kind=lock&kind=map":    "too many values",
+		"GET /v1/objects?kind=lock&prefix=%ff":  "UTF-8",
 		"POST /v1/locks:lock?try=true":          "put them into the body",
 	} {
 		method, url, _ := strings.Cut(target, " ")
@@ -159,11 +159,7 @@ func TestNoParameterIsIgnored(t *testing.T) {
 }
 
 func TestUnauthenticatedHasChallenge(t *testing.T) {
-	g, _ := serveStub(t, grpc.UnaryInterceptor(func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
-		return nil, status.Error(codes.Unauthenticated, "no token")
-	}), grpc.StreamInterceptor(func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
-		return status.Error(codes.Unauthenticated, "no token")
-	}))
+	g := serve(t, failWith(status.Error(codes.Unauthenticated, "no token")))
 	for _, target := range []string{"/v1/objects:describe", "/v1/objects:watch"} {
 		r := request(t, g, http.MethodGet, target, "")
 		if wantError(t, r, http.StatusUnauthorized); r.Header.Get("WWW-Authenticate") != `Bearer realm="coordd"` {

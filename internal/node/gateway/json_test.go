@@ -5,9 +5,6 @@ import (
 	"net/http"
 	"testing"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -20,37 +17,9 @@ type recorder struct {
 	response proto.Message
 }
 
-// serve returns a gateway to a server that uses r for all methods.
-func (r *recorder) serve(t *testing.T) http.Handler {
-	t.Helper()
-	return serve(t, func(srv *grpc.Server) {
-		for _, service := range []*grpc.ServiceDesc{
-			&coordv1.ChannelService_ServiceDesc, &coordv1.WaitGroupService_ServiceDesc, &coordv1.OnceService_ServiceDesc,
-			&coordv1.CondService_ServiceDesc, &coordv1.MapService_ServiceDesc, &coordv1.SelectService_ServiceDesc,
-			&coordv1.ObjectService_ServiceDesc,
-		} {
-			srv.RegisterService(&grpc.ServiceDesc{
-				ServiceName: service.ServiceName, HandlerType: (*any)(nil), Methods: service.Methods,
-			}, allServices{})
-		}
-	}, grpc.UnaryInterceptor(func(_ context.Context, req any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
-		r.request, _ = req.(proto.Message)
-		if r.response == nil {
-			return nil, status.Error(codes.Internal, "unexpected request")
-		}
-		return r.response, nil
-	}))
-}
-
-// allServices satisfies the interfaces of the services. Its methods are never called.
-type allServices struct {
-	coordv1.ChannelServiceServer
-	coordv1.WaitGroupServiceServer
-	coordv1.OnceServiceServer
-	coordv1.CondServiceServer
-	coordv1.MapServiceServer
-	coordv1.SelectServiceServer
-	coordv1.ObjectServiceServer
+func (r *recorder) handle(_ context.Context, _ string, req proto.Message) (proto.Message, error) {
+	r.request = req
+	return r.response, nil
 }
 
 // The JSON of requests and responses is part of the API, so it must never change.
@@ -140,7 +109,7 @@ func TestJSONOfServices(t *testing.T) {
 		},
 	}
 	r := &recorder{}
-	g := r.serve(t)
+	g := serve(t, r.handle)
 	for name, test := range tests {
 		method := http.MethodPost
 		if test.body == "" {

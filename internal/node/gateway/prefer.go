@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 // Bounds of the preference wait. A shorter request could end before its call has reached the leader,
@@ -23,21 +25,20 @@ const (
 // has it: a gRPC client sets a deadline instead.
 const reasonWaiting = "WAITING"
 
-type preferredWaitKey struct{}
-
-// withPreferredWait puts the preference wait of a request into its context, if it has a valid one.
-func withPreferredWait(r *http.Request) *http.Request {
-	wait, ok := parsePreferredWait(r.Header.Values("Prefer"))
-	if !ok {
-		return r
+// preferredWait returns after how long a request should end, or 0 if it has no preference or its call
+// cannot wait.
+func preferredWait(r *http.Request, req proto.Message) time.Duration {
+	_, mayWait := req.(interface{ GetWaitLimit() *durationpb.Duration })
+	if q, ok := req.(interface{ GetTry() bool }); !mayWait || ok && q.GetTry() {
+		return 0
 	}
-	return r.WithContext(context.WithValue(r.Context(), preferredWaitKey{}, wait))
+	return parsePreferredWait(r.Header["Prefer"])
 }
 
-// parsePreferredWait returns the preference wait in the values of Prefer headers. As RFC 7240 demands,
+// parsePreferredWait returns the preference wait in the values of Prefer headers, or 0. As RFC 7240 demands,
 // only its first occurrence counts, and what is unknown or malformed is ignored. Unlike there, the
 // seconds may have decimals.
-func parsePreferredWait(headers []string) (wait time.Duration, ok bool) {
+func parsePreferredWait(headers []string) time.Duration {
 	for _, preference := range splitList(strings.Join(headers, ",")) {
 		preference, _, _ = strings.Cut(preference, ";") // parameters
 		name, value, _ := strings.Cut(preference, "=")
@@ -47,11 +48,11 @@ func parsePreferredWait(headers []string) (wait time.Duration, ok bool) {
 		value = strings.Trim(value, " \t\"")
 		seconds, err := strconv.ParseFloat(value, 64)
 		if err != nil || strings.Trim(value, "0123456789.") != "" {
-			return 0, false
+			return 0
 		}
-		return max(minPreferredWait, time.Duration(min(seconds, maxPreferredWait.Seconds())*float64(time.Second))), true
+		return max(minPreferredWait, time.Duration(min(seconds, maxPreferredWait.Seconds())*float64(time.Second)))
 	}
-	return 0, false
+	return 0
 }
 
 // splitList splits the value of a header at the commas outside quoted strings.
@@ -76,27 +77,26 @@ func splitList(list string) []string {
 
 var errPreferredWaitOver = errors.New("the preferred wait is over")
 
-// limitWait runs the RPC of a call that may wait, and ends it after the preferred wait of its request.
-// The call itself goes on waiting in the cluster.
+// callWithin makes a unary call, and stops waiting for its result after wait, unless that is 0. The call
+// itself goes on waiting in the cluster.
 //
-// The RPC is cancelled and has no deadline, because the server would see a deadline too, and its error
-// could arrive first.
-func (c conns) limitWait(ctx context.Context, invoke func(context.Context) error) error {
-	wait, ok := ctx.Value(preferredWaitKey{}).(time.Duration)
-	if !ok {
-		return invoke(ctx)
+// The RPC is cancelled and has no deadline, because a follower would forward a deadline, and the leader's
+// error could arrive first.
+func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string, req proto.Message) (proto.Message, error) {
+	if wait == 0 {
+		return g.server().Call(ctx, rpc, req)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer time.AfterFunc(wait, func() { cancel(errPreferredWaitOver) }).Stop()
-	err := invoke(ctx)
-	switch {
-	case status.Code(err) != codes.Canceled || !errors.Is(context.Cause(ctx), errPreferredWaitOver):
-		return err
-	case !c.node().HasLeader: // WAITING would keep the client at a node that is cut off from the others
-		return newStatus(codes.Unavailable, "NO_LEADER",
+	response, err := g.server().Call(ctx, rpc, req)
+	if status.Code(err) != codes.Canceled || !errors.Is(context.Cause(ctx), errPreferredWaitOver) {
+		return response, err
+	}
+	if _, known := g.server().Leader(); !known { // WAITING would keep the client at a node that is cut off from the others
+		return nil, newStatus(codes.Unavailable, "NO_LEADER",
 			"call: no leader is known at this node; send the same request to another node").Err()
 	}
-	return newStatus(codes.Aborted, reasonWaiting,
+	return nil, newStatus(codes.Aborted, reasonWaiting,
 		"call: it has no result after the time in the header Prefer, and keeps its place; send the same request again, or cancel the call").Err()
 }

@@ -9,33 +9,22 @@ import (
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/node/gateway"
 )
 
-// answerWith makes a server answer each unary call with the result of answer.
-func answerWith(answer func(ctx context.Context) (any, error)) grpc.ServerOption {
-	return grpc.UnaryInterceptor(func(ctx context.Context, _ any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
-		return answer(ctx)
-	})
-}
-
-func registerLocks(srv *grpc.Server) { coordv1.RegisterLockServiceServer(srv, &stub{}) }
-
-// answerAfterAMinute makes each call succeed after a minute, with an empty message.
-func answerAfterAMinute() grpc.ServerOption {
-	return answerWith(func(ctx context.Context) (any, error) {
-		select {
-		case <-time.After(time.Minute):
-			return &coordv1.LockResponse{}, nil
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	})
+// answerAfterAMinute is a handler that succeeds after a minute, with lockedJSON.
+func answerAfterAMinute(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
+	select {
+	case <-time.After(time.Minute):
+		return &coordv1.LockResponse{}, nil
+	case <-ctx.Done():
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
 }
 
 func TestErrorsSayWhetherToRepeat(t *testing.T) {
@@ -68,7 +57,7 @@ func TestErrorsSayWhetherToRepeat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g := serve(t, registerLocks, answerWith(func(context.Context) (any, error) { return nil, st.Err() }))
+		g := serve(t, failWith(st.Err()))
 		e := wantError(t, request(t, g, http.MethodPost, "/v1/locks:lock", "{}", "Prefer", "wait=600"), tt.status).Error
 		if e.Repeat != tt.repeat || e.Reason != tt.reason || e.RetryAfter != "" {
 			t.Errorf("%+v: error is %+v", tt, e)
@@ -95,7 +84,7 @@ func TestMissingCertificateHasAReason(t *testing.T) {
 func TestPreferWait(t *testing.T) {
 	const ignored = time.Minute
 	synctest.Test(t, func(t *testing.T) {
-		g := serve(t, registerLocks, answerAfterAMinute())
+		g := serve(t, answerAfterAMinute)
 		for prefer, want := range map[string]time.Duration{
 			"wait=5":                            5 * time.Second,
 			"wait=1.5":                          1500 * time.Millisecond,
@@ -128,8 +117,8 @@ func TestPreferWait(t *testing.T) {
 
 func TestCallsThatCannotWaitIgnorePrefer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := serve(t, registerLocks, answerAfterAMinute())
-		wantBody(t, request(t, g, http.MethodPost, "/v1/locks:unlock", "{}", "Prefer", "wait=1"), "{}")
+		g := serve(t, answerAfterAMinute)
+		wantBody(t, request(t, g, http.MethodPost, "/v1/locks:unlock", "{}", "Prefer", "wait=1"), lockedJSON)
 		wantBody(t, request(t, g, http.MethodPost, "/v1/locks:lock", `{"try": true}`, "Prefer", "wait=1"), lockedJSON)
 	})
 }
@@ -137,7 +126,7 @@ func TestCallsThatCannotWaitIgnorePrefer(t *testing.T) {
 // A client repeats WAITING at the same node, which would not help here.
 func TestNodeWithoutLeaderDoesNotAnswerWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := serveAt(t, gateway.Node{Cluster: "c1"}, registerLocks, answerAfterAMinute())
+		g := serveAt(t, fakeServer{handle: answerAfterAMinute})
 		e := wantError(t, request(t, g, http.MethodPost, "/v1/locks:lock", "{}", "Prefer", "wait=1"), http.StatusServiceUnavailable).Error
 		if e.Reason != "NO_LEADER" || !e.Repeat {
 			t.Errorf("error is %+v", e)
@@ -153,7 +142,7 @@ func TestAnswersNameClusterAndLeader(t *testing.T) {
 			t.Errorf("%s: headers are %v", path, h)
 		}
 	}
-	h := request(t, serveAt(t, gateway.Node{}, registerLocks), http.MethodPost, "/v1/locks:lock", `{"names": ["x"]}`).Header
+	h := request(t, serveAt(t, fakeServer{handle: new(stub).handle}), http.MethodPost, "/v1/locks:lock", `{"names": ["x"]}`).Header
 	if h["Coord-Cluster"] != nil || h["Coord-Leader"] != nil {
 		t.Errorf("a node that knows neither sends the headers %v", h)
 	}

@@ -22,14 +22,12 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// Keys of metadata. The first four are accepted from other nodes only, the next two from the gateway only.
+// Keys of metadata. The first four are accepted from other nodes only.
 const (
-	principalKey     = "coordd-principal"   // of the client whose call another node forwards
-	addressKey       = "coordd-address"     // of that client
-	nodeKey          = "coordd-node"        // the node that forwards the call
-	ownCallKey       = "coordd-own-call"    // set if that node makes the call itself, for its Redis clients
-	certificateKey   = "coordd-certificate" // the name in the verified certificate of an HTTP client
-	forwardedForKey  = "x-forwarded-for"
+	principalKey     = "coordd-principal" // of the client whose call another node forwards
+	addressKey       = "coordd-address"   // of that client
+	nodeKey          = "coordd-node"      // the node that forwards the call
+	ownCallKey       = "coordd-own-call"  // set if that node makes the call itself, for its Redis clients
 	authorizationKey = "authorization"
 )
 
@@ -106,17 +104,13 @@ func (c *Controller) identify(ctx context.Context) (caller *Caller, known bool, 
 		err := c.identifyForwarded(ctx, caller)
 		return caller, err == nil && caller.identity.Principal != "", err
 	}
-	_, shared := p.Addr.(gatewayAddr)
-	if from := metadata.ValueFromIncomingContext(ctx, forwardedForKey); shared && len(from) > 0 {
-		caller.address = from[0][strings.LastIndexByte(from[0], ' ')+1:] // the gateway added the last one
-	}
 	if c.cfg.Rights != nil {
 		if tokens := metadata.ValueFromIncomingContext(ctx, authorizationKey); len(tokens) > 0 {
 			err := c.identifyByToken(caller, tokens)
 			return caller, err == nil, err
 		}
 	}
-	name, err := certificateName(ctx, p, shared)
+	name, err := certificateName(p)
 	switch {
 	case err != nil || name == "":
 		return caller, false, err
@@ -162,16 +156,8 @@ func (c *Controller) identifyByToken(caller *Caller, values []string) error {
 	return err
 }
 
-// certificateName returns the name in the client's verified certificate, or "" if it has none. An
-// HTTP client has shown its certificate to the gateway, which passes the name on.
-func certificateName(ctx context.Context, p *peer.Peer, shared bool) (string, error) {
-	if v := metadata.ValueFromIncomingContext(ctx, certificateKey); shared && len(v) == 1 {
-		name, err := url.PathUnescape(v[0])
-		if err != nil || name == "" {
-			return "", errors.New("the certificate does not have exactly one name")
-		}
-		return name, nil
-	}
+// certificateName returns the name in the client's verified certificate, or "" if it has none.
+func certificateName(p *peer.Peer) (string, error) {
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok || len(info.State.VerifiedChains) == 0 {
 		return "", nil
@@ -183,7 +169,7 @@ func certificateName(ctx context.Context, p *peer.Peer, shared bool) (string, er
 // what the client may have sent under these keys. The token stays here, because the other node does
 // not need it.
 func ForwardIdentity(ctx context.Context, out metadata.MD, nodeID string) {
-	for _, key := range []string{principalKey, addressKey, nodeKey, ownCallKey, certificateKey, forwardedForKey, authorizationKey} {
+	for _, key := range []string{principalKey, addressKey, nodeKey, ownCallKey, authorizationKey} {
 		out.Delete(key)
 	}
 	if caller := CallerOf(ctx); caller != nil {

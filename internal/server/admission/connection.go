@@ -22,10 +22,10 @@ import (
 // Limits of calls that wait. Each of them needs a goroutine.
 const (
 	maxWaitingCalls = 200    // of one connection, including calls that are forwarded to the leader
-	maxGatewayCalls = 10_000 // the same for the connection of a gateway
+	maxGatewayCalls = 10_000 // the same for all direct calls of the gateway together
 )
 
-// A connection is what this node knows of a connection of a client, a gateway or another node.
+// A connection is what this node knows of a connection of a client or another node.
 type connection struct {
 	fromNode     bool
 	maxWaiting   int64
@@ -34,23 +34,13 @@ type connection struct {
 
 type connectionKey struct{}
 
-// FromGateway marks the connections that l accepts as those of a gateway, which has many clients.
-func FromGateway(l net.Listener) net.Listener {
-	return markedListener{l, func(a net.Addr) net.Addr { return gatewayAddr{a} }}
-}
-
 // FromNodes marks the connections that l accepts as those of other nodes. They forward calls, and
 // are trusted to say whose calls these are.
-func FromNodes(l net.Listener) net.Listener {
-	return markedListener{l, func(a net.Addr) net.Addr { return nodeAddr{a} }}
-}
+func FromNodes(l net.Listener) net.Listener { return markedListener{l} }
 
 // A markedListener marks its connections by the type of their remote address, because gRPC passes
 // on nothing else about a connection.
-type markedListener struct {
-	net.Listener
-	mark func(net.Addr) net.Addr
-}
+type markedListener struct{ net.Listener }
 
 // Accept implements net.Listener.
 func (l markedListener) Accept() (net.Conn, error) {
@@ -58,36 +48,24 @@ func (l markedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return markedConn{c, l.mark(c.RemoteAddr())}, nil
+	return markedConn{c}, nil
 }
 
-type markedConn struct {
-	net.Conn
-	from net.Addr
-}
+type markedConn struct{ net.Conn }
 
 // RemoteAddr implements net.Conn.
-func (c markedConn) RemoteAddr() net.Addr { return c.from }
+func (c markedConn) RemoteAddr() net.Addr { return nodeAddr{c.Conn.RemoteAddr()} }
 
-type (
-	gatewayAddr struct{ net.Addr }
-	nodeAddr    struct{ net.Addr }
-)
+type nodeAddr struct{ net.Addr }
 
 // ConnectionTagger is a stats.Handler that gives each connection its state. gRPC has no other hook
-// for new connections. It also counts messages that gRPC refuses because of their size.
+// for new connections. It also counts messages that are refused because of their size.
 type ConnectionTagger struct{ Refusals *telemetry.Refusals }
 
 // TagConn implements stats.Handler.
 func (ConnectionTagger) TagConn(ctx context.Context, info *stats.ConnTagInfo) context.Context {
-	l := &connection{maxWaiting: maxWaitingCalls}
-	switch info.RemoteAddr.(type) {
-	case gatewayAddr:
-		l.maxWaiting = maxGatewayCalls
-	case nodeAddr:
-		l.fromNode = true
-	}
-	return context.WithValue(ctx, connectionKey{}, l)
+	_, fromNode := info.RemoteAddr.(nodeAddr)
+	return context.WithValue(ctx, connectionKey{}, &connection{fromNode: fromNode, maxWaiting: maxWaitingCalls})
 }
 
 // TagRPC implements stats.Handler.
@@ -113,7 +91,7 @@ func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(
 	}
 	l, ok := ctx.Value(connectionKey{}).(*connection)
 	if !ok {
-		return func() {}, nil
+		l = c.gateway
 	}
 	if l.waitingCalls.Add(1) > l.maxWaiting {
 		l.waitingCalls.Add(-1)
@@ -130,23 +108,15 @@ func IsForwarded(ctx context.Context) bool {
 	return ok && l.fromNode
 }
 
-// A connectionInfo is the AuthInfo of calls from the gateway or another node. The owner of the
+// A connectionInfo is the AuthInfo of calls from another node. The owner of the
 // listener is responsible for their identity.
-type connectionInfo struct {
-	credentials.CommonAuthInfo
-	fromNode bool // otherwise from the gateway, in this process
-}
+type connectionInfo struct{ credentials.CommonAuthInfo }
 
 // AuthType implements credentials.AuthInfo.
-func (d connectionInfo) AuthType() string {
-	if d.fromNode {
-		return "passed"
-	}
-	return "shared"
-}
+func (connectionInfo) AuthType() string { return "passed" }
 
 // serverCredentials authenticate connections. A gRPC server has only one kind of credentials for
-// all its listeners, so connections of the gateway and of other nodes are recognized by their Go
+// all its listeners, so connections of other nodes are recognized by their Go
 // type. All others are clients, which need TLS if it is configured. An address would not do,
 // because a client could have any.
 type serverCredentials struct {
@@ -168,15 +138,13 @@ func (d serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials
 			State: secured.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 		}, nil
 	}
-	marked, ok := conn.(markedConn)
-	if !ok {
+	if _, ok := conn.(markedConn); !ok {
 		guest := &handshakeConn{Conn: conn}
 		secured, info, err := d.TransportCredentials.ServerHandshake(guest)
 		guest.done = err == nil
 		return secured, info, err
 	}
-	_, passed := marked.from.(nodeAddr)
-	return conn, connectionInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, passed}, nil
+	return conn, connectionInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
 }
 
 // A handshakeConn is the connection of a client during the TLS handshake. If that fails, Close

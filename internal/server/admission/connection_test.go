@@ -16,7 +16,9 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/test/bufconn"
 
+	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
+	"coordd.dev/internal/server/apierror"
 )
 
 // issue returns a certificate of the CA.
@@ -91,10 +93,8 @@ func TestCredentialsOfListeners(t *testing.T) {
 	if info, err := authInfoOf(t, conf, direct, insecure.NewCredentials()); err == nil {
 		t.Errorf("the TLS port serves plain text, with the AuthInfo %T", info)
 	}
-	for want, wrap := range map[string]func(net.Listener) net.Listener{"shared": FromGateway, "passed": FromNodes} {
-		if info, err := authInfoOf(t, conf, wrap, insecure.NewCredentials()); err != nil || info.AuthType() != want {
-			t.Errorf("the AuthInfo is %T, %v, want the type %s", info, err, want)
-		}
+	if info, err := authInfoOf(t, conf, FromNodes, insecure.NewCredentials()); err != nil || info.AuthType() != "passed" {
+		t.Errorf("another node has the AuthInfo %T, %v", info, err)
 	}
 	// A connection of an unknown type needs the credentials of a client.
 	if info, err := authInfoOf(t, conf, newWrappedListener, insecure.NewCredentials()); err == nil {
@@ -120,4 +120,15 @@ func poolOf(c *x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	pool.AddCert(c)
 	return pool
+}
+
+// Direct calls have no connection, and share a higher limit.
+func TestWaitLimitOfGateway(t *testing.T) {
+	c := New(Config{})
+	for i := range maxGatewayCalls + 1 {
+		_, err := c.LimitWaitingCall(t.Context(), &coordv1.LockRequest{})
+		if refused := apierror.ReasonOf(err) == coordv1.Reason_REASON_LIMIT; refused != (i == maxGatewayCalls) {
+			t.Fatalf("with %d calls waiting, the error is %v", i, err)
+		}
+	}
 }

@@ -35,12 +35,16 @@ type Controller struct {
 	cfg     Config
 	methods map[string]MethodRule // by full method name; never changed
 	quotas  *quotaTable
+	gateway *connection // counts direct calls, which have no gRPC connection
 }
 
 // New returns a Controller. It starts no goroutines and need not be closed.
 func New(cfg Config) *Controller {
 	cfg.Quota = cfg.Quota.withDefaults()
-	return &Controller{cfg: cfg, methods: methodRules(), quotas: newQuotaTable(cfg.Quota, cfg.Logger, cfg.Refusals)}
+	return &Controller{
+		cfg: cfg, methods: methodRules(), quotas: newQuotaTable(cfg.Quota, cfg.Logger, cfg.Refusals),
+		gateway: &connection{maxWaiting: maxGatewayCalls},
+	}
 }
 
 // Admit identifies the caller, on the node to which the client is connected. It refuses the call if

@@ -1,0 +1,212 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/stats"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"coordd.dev/internal/server/apierror"
+)
+
+// A direct call comes from the HTTP gateway of this process, and runs on the goroutine of its request. It
+// passes the same interceptors and stats handlers as a call over gRPC. This file does the rest of what the
+// gRPC server does for a call: it limits sizes, converts errors, and lets Stop wait for the call or end it.
+
+// Call serves a unary method directly. ctx has the client as its peer, and the incoming metadata. The
+// caller must change neither the request nor the response, because they are not copied.
+func (s *Server) Call(ctx context.Context, method string, req proto.Message) (response proto.Message, err error) {
+	m := s.services.methods[method]
+	if m.unary == nil {
+		return nil, status.Errorf(codes.Unimplemented, "%s is not a unary method", method)
+	}
+	err = s.serveDirect(ctx, method, req, func(ctx context.Context) error {
+		decodeNothing := func(any) error { return nil } // the interceptor supplies the request
+		out, err := m.unary(m.service, ctx, decodeNothing, func(ctx context.Context, _ any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+			return s.unary(ctx, req, info, handler)
+		})
+		if err != nil {
+			return err
+		}
+		response = out.(proto.Message)
+		return checkSize("response", response, maxResponse)
+	})
+	return response, err
+}
+
+// Stream is Call for a method with one request and a stream of responses. It passes each response to
+// send, which must return when its context ends.
+func (s *Server) Stream(ctx context.Context, method string, req proto.Message, send func(context.Context, proto.Message) error) error {
+	m := s.services.methods[method]
+	if m.stream == nil {
+		return status.Errorf(codes.Unimplemented, "%s is not a method with a stream", method)
+	}
+	return s.serveDirect(ctx, method, req, func(ctx context.Context) error {
+		return s.stream(m.service, &directStream{ctx, req, send}, &grpc.StreamServerInfo{FullMethod: method, IsServerStream: true}, m.stream)
+	})
+}
+
+func (s *Server) serveDirect(ctx context.Context, method string, req proto.Message, serve func(context.Context) error) error {
+	if err := ctx.Err(); err != nil {
+		return status.FromContextError(err).Err()
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if !s.direct.add(&cancel) {
+		return apierror.Stopping()
+	}
+	defer s.direct.remove(&cancel)
+	defer crashOnPanic()
+
+	info, begin := &stats.RPCTagInfo{FullMethodName: method}, time.Now()
+	for _, h := range s.stats {
+		ctx = h.TagRPC(ctx, info)
+	}
+	err := checkSize("request", req, maxMessage)
+	if err == nil {
+		err = serve(ctx)
+	}
+	end := &stats.End{BeginTime: begin, EndTime: time.Now(), Error: directError(ctx, err)}
+	for _, h := range s.stats {
+		h.HandleRPC(ctx, end)
+	}
+	return end.Error
+}
+
+var errCutOff = errors.New("call: the node stopped before the answer, so the outcome is unknown; ask another node")
+
+// directError returns the status that a client of gRPC would get for the result of a handler.
+func directError(ctx context.Context, err error) error {
+	if err != nil && errors.Is(context.Cause(ctx), errCutOff) {
+		return status.Error(codes.Unavailable, errCutOff.Error())
+	}
+	if _, ok := status.FromError(err); !ok {
+		return status.FromContextError(err).Err()
+	}
+	return err
+}
+
+func checkSize(what string, m proto.Message, limit int) error {
+	if size := proto.Size(m); size > limit {
+		return status.Errorf(codes.ResourceExhausted, "%s: it has %d bytes as protobuf, but at most %d are allowed", what, size, limit)
+	}
+	return nil
+}
+
+// crashOnPanic, if deferred, makes a panic end the process. An HTTP server would recover from it, and the
+// node would go on leading with whatever mutexes the handler held.
+func crashOnPanic() {
+	if v := recover(); v != nil {
+		go panic(fmt.Sprintf("%v\n\n%s", v, debug.Stack()))
+		select {}
+	}
+}
+
+// A registry registers services with the gRPC server, and keeps their methods for direct calls.
+type registry struct {
+	grpc    *grpc.Server
+	methods map[string]directMethod // by full name
+}
+
+type directMethod struct {
+	service any
+	unary   grpc.MethodHandler
+	stream  grpc.StreamHandler
+}
+
+// RegisterService implements grpc.ServiceRegistrar.
+func (r registry) RegisterService(desc *grpc.ServiceDesc, service any) {
+	r.grpc.RegisterService(desc, service)
+	for _, m := range desc.Methods {
+		r.methods["/"+desc.ServiceName+"/"+m.MethodName] = directMethod{service: service, unary: m.Handler}
+	}
+	for _, m := range desc.Streams {
+		r.methods["/"+desc.ServiceName+"/"+m.StreamName] = directMethod{service: service, stream: m.Handler}
+	}
+}
+
+// directCalls are the direct calls in progress.
+type directCalls struct {
+	running sync.WaitGroup
+
+	mu      sync.Mutex
+	closed  bool
+	cancels map[*context.CancelCauseFunc]struct{}
+}
+
+// add returns false if new calls are refused.
+func (d *directCalls) add(cancel *context.CancelCauseFunc) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed {
+		return false
+	}
+	d.cancels[cancel] = struct{}{}
+	d.running.Add(1)
+	return true
+}
+
+func (d *directCalls) remove(cancel *context.CancelCauseFunc) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.cancels, cancel)
+	d.running.Done()
+}
+
+// drain refuses new calls, and waits for the others.
+func (d *directCalls) drain() {
+	d.mu.Lock()
+	d.closed = true
+	d.mu.Unlock()
+	d.running.Wait()
+}
+
+// cutOff is like drain, but cancels the calls first.
+func (d *directCalls) cutOff() {
+	d.mu.Lock()
+	d.closed = true
+	for cancel := range d.cancels {
+		(*cancel)(errCutOff)
+	}
+	d.mu.Unlock()
+	d.running.Wait()
+}
+
+// A directStream is the grpc.ServerStream of a direct call. It drops headers and trailers.
+type directStream struct {
+	ctx  context.Context //nolint:containedctx // a stream has the context of its call
+	req  proto.Message   // nil after RecvMsg
+	send func(context.Context, proto.Message) error
+}
+
+func (d *directStream) Context() context.Context   { return d.ctx }
+func (*directStream) SetHeader(metadata.MD) error  { return nil }
+func (*directStream) SendHeader(metadata.MD) error { return nil }
+func (*directStream) SetTrailer(metadata.MD)       {}
+
+func (d *directStream) RecvMsg(m any) error {
+	if d.req == nil {
+		return io.EOF
+	}
+	proto.Merge(m.(proto.Message), d.req)
+	d.req = nil
+	return nil
+}
+
+func (d *directStream) SendMsg(m any) error {
+	response := m.(proto.Message)
+	if err := checkSize("response", response, maxResponse); err != nil {
+		return err
+	}
+	return d.send(d.ctx, response)
+}
