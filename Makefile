@@ -32,6 +32,9 @@ CLUSTERFLAGS ?=
 # Flags for coordd dev in `make run`, such as RUNFLAGS='--nodes 1'.
 RUNFLAGS ?=
 
+# Flags for `make bench` and `make bench-quick`, such as BENCHFLAGS='-release ca6b221'; test/bench/doc.go has examples.
+BENCHFLAGS ?=
+
 # Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
 CONSOLEFLAGS ?=
 
@@ -78,7 +81,7 @@ ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race compile-race compile-releases client-tools fuzz exact abuse crash sim cluster-sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-quick bench-scale bench-console check clean
+.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race compile-race compile-releases client-tools fuzz exact abuse crash sim cluster-sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-libraries bench-quick bench-scale bench-console check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -243,19 +246,23 @@ lint: ## check format, golangci-lint and the .proto files
 	cd api && $(TOOL) buf lint
 
 lint-clients: clients/typescript/node_modules ## check Python and TypeScript with their linters and type checkers
-	cd clients/python && $(PYTHON) -m flake8 . ../../test/clients ../../test/compat/samples ../../examples/recipes/python ../../deploy/install/testdata
+	cd clients/python && $(PYTHON) -m flake8 . ../../test/bench ../../test/clients ../../test/compat/samples ../../examples/recipes/python ../../deploy/install/testdata
 	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/hosts/testdata/python
 	cd clients/python && $(PYTHON) -m mypy
-	cd clients/typescript && npm run build && npm run lint -- test/hosts
+	cd clients/typescript && npm run build && npm run lint -- test/hosts test/bench
 
 generate: ## generate the Go code of the protocol
 	cd api && $(TOOL) buf generate
 
-bench: ## measure everything in about ten minutes, and compare with other systems; results in bench-results/
-	$(GO) run ./test/bench -out bench-results
+bench-libraries: clients/typescript/node_modules test/redis/testdata/clients/node_modules
+	cd clients/typescript && npm run build
+
+bench: ## measure everything in about half an hour, and compare with other systems; results in bench-results/
+	if command -v npm >/dev/null; then $(MAKE) bench-libraries; fi
+	$(GO) run ./test/bench -out bench-results -python '$(PYTHON)' $(BENCHFLAGS)
 
 bench-quick: ## compare only Lock and Unlock with the locks of other systems
-	$(GO) run ./test/bench -parts pairs
+	$(GO) run ./test/bench -parts pairs -settings local $(BENCHFLAGS)
 
 bench-scale: ## measure a million locks, snapshots, a restart, and 100,000 sessions
 	$(GO) run ./test/bench -scale

@@ -22,12 +22,14 @@ type options struct {
 	rounds        int
 	warm, measure time.Duration
 	warmJVM       time.Duration
+	warmNode      int
 	kills         int
 	dir, out      string
 	programs      string
 	onlyPrepare   bool
 	coordd        string
 	otherNodes    []build
+	python        string
 	release       string
 	scale         scaleConfig
 	backupMiB     int
@@ -46,6 +48,7 @@ func parse(args []string) (options, error) {
 	f.IntVar(&s.rounds, "rounds", 3, "number of rounds in which the systems take turns")
 	f.DurationVar(&s.warm, "warm", 200*time.Millisecond, "time before a measurement")
 	f.DurationVar(&s.warmJVM, "warm-jvm", 30*time.Second, "time under load before ZooKeeper is measured")
+	f.IntVar(&s.warmNode, "warm-node", 6000, "number of pairs before a client in Node is measured")
 	f.DurationVar(&s.measure, "measure", 800*time.Millisecond, "time for which a row is measured in each round")
 	f.IntVar(&s.kills, "kills", 30, "number of leaders to kill")
 	f.StringVar(&s.dir, "dir", ".", "directory for the data of the nodes; the local setting measures its disk")
@@ -55,6 +58,7 @@ func parse(args []string) (options, error) {
 	f.StringVar(&s.coordd, "coordd", "", "path of the coordd program; the default is a new build")
 	f.Func("build", "compare with the coordd program `NAME=PATH` and the present clients; may be repeated", s.addBuild)
 	f.StringVar(&s.release, "release", "", "compare with the nodes and clients of this `commit`")
+	f.StringVar(&s.python, "python", "python3", "the Python for the part clients")
 	f.IntVar(&s.backupMiB, "backup", 0, "instead save, restore and compare a cluster with this many MiB of values")
 	f.StringVar(&s.engine, "engine", "raft", "with -backup: the engine of the nodes")
 	f.StringVar(&s.teams, "teams", "", "instead let one team use up its share of these resources: sessions,maps,map_bytes,channels,channel_bytes")

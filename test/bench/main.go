@@ -18,6 +18,7 @@ import (
 // A bench is one run of this program.
 type bench struct {
 	options
+	root   string  // of the checkout
 	etcd   string  // path of the program
 	builds []build // the present one first
 	dir    string  // for the data of the nodes; removed at the end
@@ -39,6 +40,7 @@ func parts() []part {
 		{"pairs", (*bench).measureSystems, true},
 		{"builds", (*bench).measureBuilds, true},
 		{"followers", (*bench).measureFollowers, true},
+		{"clients", (*bench).measureClients, true},
 		{"delegation", (*bench).measureDelegation, false},
 		{"hot", (*bench).measureHotLock, false},
 		{"failover", (*bench).measureFailover, true},

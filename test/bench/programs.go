@@ -15,19 +15,24 @@ import (
 
 const (
 	presentBuild  = "present"
-	driverPackage = "coordd.dev/test/bench/driver"
+	driverDir     = "test/bench/driver"
+	driverPackage = "coordd.dev/" + driverDir
+	typeScriptDir = "clients/typescript"
 )
 
 // A build is a version of the nodes and their clients.
 type build struct {
 	name           string
 	coordd, driver string // paths of the programs
-	source         string // of the clients for Python and TypeScript; "" is the checkout
+	source         string // tree with the clients for Python and TypeScript
 }
 
 // prepare builds the programs that the parts need, unless they are in the directory b.programs. It comes before all
 // measurements, because the production setting has no network for downloads.
-func (b *bench) prepare(ctx context.Context) error {
+func (b *bench) prepare(ctx context.Context) (err error) {
+	if b.root, err = overlay.Root(ctx); err != nil {
+		return err
+	}
 	var errs []error
 	program := func(name, pkg string) string {
 		path := filepath.Join(b.programs, name)
@@ -47,7 +52,7 @@ func (b *bench) prepare(ctx context.Context) error {
 	b.builds = append([]build{{name: presentBuild, coordd: b.coordd}}, b.otherNodes...)
 	if b.hasPart("builds", "followers", "clients") {
 		for i := range b.builds {
-			b.builds[i].driver = program("driver", driverPackage)
+			b.builds[i].driver, b.builds[i].source = program("driver", driverPackage), b.root
 		}
 	}
 	if b.release != "" {
@@ -55,7 +60,10 @@ func (b *bench) prepare(ctx context.Context) error {
 		r := build{name: b.release, coordd: filepath.Join(dir, "coordd"), driver: filepath.Join(dir, "driver"), source: dir}
 		if !exists(r.coordd) || !exists(r.driver) {
 			b.progress("building release %s", b.release)
-			errs = append(errs, buildRelease(ctx, b.release, dir))
+			errs = append(errs, buildRelease(ctx, b.root, b.release, dir))
+		}
+		if b.hasPart("clients") {
+			errs = append(errs, buildTypeScript(ctx, b.root, dir))
 		}
 		b.builds = append(b.builds, r)
 	}
@@ -67,25 +75,33 @@ func (b *bench) hasPart(names ...string) bool {
 }
 
 // buildRelease writes the source of a commit to dir, and builds its coordd and the present driver there.
-func buildRelease(ctx context.Context, commit, dir string) error {
-	root, err := overlay.Root(ctx)
-	if err != nil {
-		return err
-	}
+func buildRelease(ctx context.Context, root, commit, dir string) error {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return fmt.Errorf("make a directory: %w", err)
 	}
 	if err := overlay.Checkout(ctx, root, commit, dir); err != nil {
 		return err
 	}
-	err = os.RemoveAll(filepath.Join(dir, "test")) // with its go.mod, so that the driver joins the module of the client
-	for _, pkg := range []string{"test/bench/loop", "test/bench/driver"} {
+	err := os.RemoveAll(filepath.Join(dir, "test")) // with its go.mod, so that the driver joins the module of the client
+	for _, pkg := range []string{"test/bench/loop", driverDir} {
 		err = errors.Join(err, os.CopyFS(filepath.Join(dir, pkg), os.DirFS(filepath.Join(root, pkg))))
 	}
 	if err != nil {
 		return fmt.Errorf("copy the driver: %w", err)
 	}
 	return runIn(ctx, dir, "env", "GOWORK=off", "go", "build", "-ldflags=-s", "-o", ".", daemons.CoorddPackage, driverPackage)
+}
+
+// buildTypeScript builds the client of a release with the tools of the checkout, if those are installed.
+func buildTypeScript(ctx context.Context, root, release string) error {
+	tools, dir := filepath.Join(root, typeScriptDir, "node_modules"), filepath.Join(release, typeScriptDir)
+	if !exists(tools) || exists(filepath.Join(dir, "dist")) {
+		return nil
+	}
+	if err := os.Symlink(tools, filepath.Join(dir, "node_modules")); err != nil && !errors.Is(err, os.ErrExist) {
+		return fmt.Errorf("link the tools for TypeScript: %w", err)
+	}
+	return runIn(ctx, dir, "npm", "run", "build")
 }
 
 func runIn(ctx context.Context, dir, name string, args ...string) error {

@@ -23,6 +23,7 @@ type report struct {
 	Pairs      []result          `json:"pairs,omitempty"`
 	Builds     comparison        `json:"builds,omitempty"`
 	Followers  comparison        `json:"followers,omitempty"`
+	Clients    comparison        `json:"clients,omitempty"`
 	Delegation *delegationReport `json:"delegation,omitempty"`
 	HotLock    []hotLockResult   `json:"hot_lock,omitempty"`
 	Failover   *failoverReport   `json:"failover,omitempty"`
