@@ -47,7 +47,7 @@ func parse(args []string) (options, error) {
 	f.TextVar(s.only, "only", regexp.MustCompile(""), "measure only rows whose \"SYSTEM, WORKLOAD\" matches this regular `expression`, such as 'coordd.*own'")
 	f.IntVar(&s.rounds, "rounds", 3, "number of rounds in which the systems take turns")
 	f.DurationVar(&s.warm, "warm", 200*time.Millisecond, "time before a measurement")
-	f.DurationVar(&s.warmJVM, "warm-jvm", 30*time.Second, "time under load before ZooKeeper is measured")
+	f.DurationVar(&s.warmJVM, "warm-jvm", 10*time.Second, "time under load before ZooKeeper is measured")
 	f.IntVar(&s.warmNode, "warm-node", 6000, "number of pairs before a client in Node is measured")
 	f.DurationVar(&s.measure, "measure", 800*time.Millisecond, "time for which a row is measured in each round")
 	f.IntVar(&s.kills, "kills", 30, "number of leaders to kill")

@@ -74,8 +74,7 @@ func (b *bench) measureContender(ctx context.Context, c contender, round int) (e
 	defer func() { err = errors.Join(err, s.close(), os.RemoveAll(dir)) }()
 	if c.jvm {
 		selected = slices.Repeat(selected, b.rounds)
-		// The compiler discards code that meets a new case, so the cases alternate.
-		loads := slices.Repeat([]loop.Workload{ownLocks(maxSessions), {OneLock: true, Callers: 8, Sessions: 8}, ownLocks(8)}, 3)
+		loads := []loop.Workload{ownLocks(maxSessions), {OneLock: true, Callers: 8, Sessions: 8}}
 		for _, w := range loads {
 			if _, err := loop.Run(ctx, loop.Request{Workload: w, Warm: b.warmJVM / time.Duration(len(loads))}, s.mutex); err != nil {
 				return fmt.Errorf("warm up: %w", err)

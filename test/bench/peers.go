@@ -221,6 +221,9 @@ func zooKeeperServers(java, dir string, addresses []string) (map[string]*daemons
 		servers[address] = &daemons.Process{
 			Name: "ZooKeeper", Binary: java, LogFile: data + ".log",
 			Args: []string{
+				// On two processors, the optimizing compiler still takes nearly half of the servers' time after 25 s of load.
+				// The quick one is done after a few seconds, and ZooKeeper is a third faster with it in a run of this length.
+				"-XX:TieredStopAtLevel=1",
 				"-Xmx512m", "-Dzookeeper.root.logger=WARN,CONSOLE", "-Dzookeeper.log.dir=" + dir,
 				"-cp", zooKeeperArchive, "org.apache.zookeeper.server.quorum.QuorumPeerMain", data + ".cfg",
 			},

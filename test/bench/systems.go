@@ -67,7 +67,7 @@ func contenders() []contender {
 			start: startConcurrency,
 		},
 		{
-			name: "ZooKeeper", note: "three servers and the lock of go-zookeeper; replicated and synced",
+			name: "ZooKeeper", note: "three servers, warmed up with the JVM's quick compiler, and go-zookeeper at random servers; replicated and synced",
 			supports: hasConnections, start: startZooKeeper, jvm: true,
 		},
 		{
