@@ -1,13 +1,22 @@
 package keyop
 
 import (
+	"slices"
 	"time"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/wire"
 )
 
-const maxUint = 1<<64 - 1
+const (
+	maxUint = 1<<64 - 1
+
+	// usualSize is enough for the encoding of most ops and results, so that it can be built on the stack.
+	usualSize = 256
+)
+
+// Encode returns the encoding of the op.
+func (op *Op) Encode() []byte { return slices.Clone(op.Append(make([]byte, 0, usualSize))) }
 
 // Append appends the encoding of the op.
 func (op *Op) Append(b []byte) []byte {
@@ -42,6 +51,9 @@ func DecodeOp(d *wire.Decoder) *Op {
 	op.Owner, op.Client, op.Metadata = d.String(), d.String(), d.String()
 	return op
 }
+
+// Encode returns the encoding of the result.
+func (r Result) Encode() string { return string(r.Append(make([]byte, 0, usualSize))) }
 
 // Append appends the encoding of the result.
 func (r Result) Append(b []byte) []byte {

@@ -60,7 +60,7 @@ func (m *Machine) isDelegated(name string) bool {
 
 // firstHold returns one of the holds of a lock.
 func (m *Machine) firstHold(name string) (core.ID, session.Hold, bool) {
-	for id := range m.locks.Holders(lockNamed(name)) {
+	if id, held := m.locks.NextHolder(lockNamed(name), core.ID{}); held {
 		h, _ := m.sessions.Hold(id)
 		return id, h, true
 	}
@@ -125,8 +125,8 @@ func (m *Machine) planKey(op *keyop.Op, name string, elapsed int64) (keyop.Key, 
 	if !held {
 		return m.planFreeLock(op, name), keyop.OK
 	}
-	l, _ := m.sessions.Lease(id.Session)
 	st, _ := m.sessions.State(id.Session)
+	l := *st.Lease()
 	k := keyop.Key{Holder: keyop.HolderOther, Session: id.Session, Token: h.Token, Remaining: holdRemaining(l, st, &h, m.clock+core.Clock(elapsed))}
 	if op.Reveal {
 		k.Metadata = l.Metadata

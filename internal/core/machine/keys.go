@@ -36,7 +36,7 @@ func (m *Machine) applyKeyOp(id core.ID, op *keyop.Op) {
 	default:
 		m.leaveKeys(op, r.Keys)
 	}
-	answer := session.StoredResult{Code: core.Done, Data: string(r.Append(nil))}
+	answer := session.StoredResult{Code: core.Done, Data: r.Encode()}
 	if changed {
 		answer.Value = int64(m.index) //nolint:gosec // a log has fewer than 2^63 entries
 		m.answerAndStore(id, answer)
@@ -65,7 +65,7 @@ func (m *Machine) changeKey(op *keyop.Op, name string, k *keyop.Key) {
 	switch {
 	case !k.Applied:
 	case op.Verb == keyop.Free:
-		m.endSession(k.Session, EndReleased)
+		m.freeKey(k.Session)
 	case op.Verb != keyop.Take:
 		m.extendKey(op, k)
 	case k.Holder == keyop.HolderNone:
@@ -103,6 +103,12 @@ func (m *Machine) openKeySession(l session.Lease) core.ID {
 	id := core.ID{Session: m.sessions.Open(l, 0, m.clock), Seq: keySeq}
 	m.sessions.UseSeq(id)
 	return id
+}
+
+// freeKey is endSession for a key that holds its lock. Its session has nothing else, so nothing is searched for.
+func (m *Machine) freeKey(s core.SessionID) {
+	m.release(core.ID{Session: s, Seq: keySeq}, EndReleased)
+	m.sessions.End(s, m.clock)
 }
 
 // keyWait returns the wait for the lock of a key.
@@ -180,7 +186,7 @@ func (m *Machine) confirms(op *keyop.Op, k *keyop.Key) bool {
 func (m *Machine) undoTake(sessions []core.SessionID) {
 	for _, s := range sessions {
 		if key := m.sessions.Key(s); key != nil && !key.Confirmed && !key.Place {
-			m.endSession(s, EndReleased)
+			m.freeKey(s)
 		}
 	}
 }

@@ -189,7 +189,7 @@ func (t *Table) End(s core.SessionID, clock core.Clock) {
 	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {
 		t.keys.remove(k)
-		t.Forget(s)
+		t.remove(s) // it has no stored results
 		return
 	}
 	forget := clock + core.Clock(GracePeriod)
@@ -208,6 +208,11 @@ func (t *Table) Forget(s core.SessionID) {
 	for _, id := range collectKeys(t.ResultsOf(s)) {
 		t.results.Delete(id)
 	}
+	t.remove(s)
+}
+
+// remove removes the lease, the state and the timer of a session.
+func (t *Table) remove(s core.SessionID) {
 	t.stopLeaseTimer(s)
 	*t.slot(s) = cachedState{}
 	t.leases.Delete(sessionKey(s))
@@ -270,14 +275,11 @@ func (t *Table) AtByteLimit(s core.SessionID) bool {
 
 // Ack removes the stored results of a session's seqs from first to last.
 func (t *Table) Ack(s core.SessionID, first, last core.Seq) {
-	var ids []core.ID
-	for id := range t.results.From(core.ID{Session: s, Seq: first}) {
-		if id.Session != s || id.Seq > last {
-			break
+	for {
+		id, ok := t.results.First(core.ID{Session: s, Seq: first})
+		if !ok || id.Session != s || id.Seq > last {
+			return
 		}
-		ids = append(ids, id)
-	}
-	for _, id := range ids {
 		k, _ := t.results.Delete(id)
 		t.addOpenCalls(id, -1)
 		t.modify(s).resultBytes -= int64(len(k.Data))
