@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/server/keys"
@@ -77,7 +76,7 @@ func (n nodeStream) SendMsg(response any) error { return n.Send(response.(*coord
 func (n nodeStream) RecvMsg(request any) error {
 	next, err := n.Recv()
 	if err == nil {
-		proto.Merge(request.(*coordv1.AttachRequest), next)
+		request.(*coordv1.AttachRequest).Frame = next.GetFrame()
 	}
 	return err
 }

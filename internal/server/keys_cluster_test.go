@@ -27,6 +27,13 @@ import (
 type redisCluster struct {
 	*raftCluster
 	beforeKeyOp atomic.Pointer[func()] // is called once, when the first node is about to apply an op on keys
+	stall       atomic.Pointer[stalledReplica]
+}
+
+// A stalledReplica applies no entry until resume is closed.
+type stalledReplica struct {
+	replica *replica.Replica
+	resume  <-chan struct{}
 }
 
 type hookedMachine struct {
@@ -35,6 +42,9 @@ type hookedMachine struct {
 }
 
 func (m hookedMachine) Apply(index uint64, e raftstore.Entry) ([]any, error) {
+	if s := m.cluster.stall.Load(); s != nil && s.replica == m.Replica {
+		<-s.resume
+	}
 	for _, data := range e.Commands {
 		c, _ := machine.DecodeCommand(data)
 		if f, ok := c.(*machine.Frame); ok && len(f.Ops) > 0 && f.Ops[0].Type == machine.OpKey {
@@ -51,7 +61,11 @@ func startRedisCluster(t *testing.T, options keys.Options) *redisCluster {
 }
 
 func startRedisClusterWith(t *testing.T, configure func(*server.Config, *raftstore.Config)) *redisCluster {
-	c := &redisCluster{raftCluster: &raftCluster{t: t, network: hrafttest.NewNetwork(), configure: configure}}
+	return startRedisClusterOn(t, hrafttest.NewNetwork(), configure)
+}
+
+func startRedisClusterOn(t *testing.T, network *hrafttest.Network, configure func(*server.Config, *raftstore.Config)) *redisCluster {
+	c := &redisCluster{raftCluster: &raftCluster{t: t, network: network, configure: configure}}
 	c.machine = func(r *replica.Replica) raftstore.Machine { return hookedMachine{r, c} }
 	c.start()
 	if _, _, err := c.nodes[c.leader()].log.Propose(t.Context(), machine.AppendCommand(nil, &machine.Upgrade{Version: machine.Version})); err != nil {

@@ -22,6 +22,9 @@ func redisBugs() []bug {
 		{"redis-poll-entries", "each try of a client that polls makes an entry", inServer + "TestPollingMakesNoEntries", []edit{{
 			dir + "checker.go", "checks[i].Result = k.Refused, k.Result", "checks[i].Result = k.Refused && op.Verb != keyop.Take, k.Result",
 		}}},
+		{"redis-stale-guess", "a follower that lags behind sends each try to the log", inServer + "TestPollingAtAFollowerThatLagsBehind", []edit{{
+			dir + "hints.go", "max(known.until, applied+1)", "known.until",
+		}}},
 		{"redis-place-lost", "a try does not keep the place of its client", inServer + "TestPlacesKeepTheirOrder", []edit{{
 			dir + "places.go", "	t.places[place] = now\n", "",
 		}}},

@@ -85,6 +85,9 @@ func distinct(names []string) []string {
 // expand returns what an op did to each of names, from its results for op.Names. A key that is named twice is freed
 // only once. Holders that are no keys of the client get the value that GET shows (rule R10).
 func expand(op *keyop.Op, results []keyop.Key, names []string) []keyop.Key {
+	if len(names) == len(results) && !op.Reveal {
+		return results
+	}
 	all := make([]keyop.Key, len(names))
 	for i, name := range names {
 		k := results[slices.Index(op.Names, name)]

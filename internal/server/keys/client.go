@@ -118,6 +118,9 @@ func (c *Client) Do(ctx context.Context, command string, op keyop.Op, answer fun
 		c.link = s.linkOf(c.Principal())
 	}
 	finish := func(o outcome) error {
+		if applied := s.cfg.Replica.Index(); o.index > applied && len(op.Names) == 1 {
+			s.hints.noteChange(&op, o.index, applied)
+		}
 		if err := c.checkResult(method, &op, o); err != nil {
 			return err
 		}

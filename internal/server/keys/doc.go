@@ -9,6 +9,7 @@
 //	names.go     the name of the lock for a key
 //	ready.go     whether this node can serve
 //	link.go      the way to the leader for one principal: batches of checks, and its session
+//	hints.go     on a follower: which ops will probably succeed, and so skip the Checker
 //	session.go   a session of this node, and its stream
 //	takes.go     takes whose answer is not written yet
 //	checker.go   on the leader: refusals without an entry; places.go has the tries of clients that poll
@@ -32,10 +33,11 @@
 // TTL, as with Redis, and so does the death of the node. With Options.UniqueValues, an equal value counts as
 // a repetition.
 //
-// R7. Polling makes no log entry. The leader first checks an op against its state, and only an op that may
+// R7. Polling makes next to no log entries. The leader first checks an op against its state, and only an op that may
 // change something goes through the log. Before the leader refuses an op, it confirms with a majority that it
 // still leads, so refusals are linearizable too. Reads go through the log, because only an entry tells the
-// time of the cluster.
+// time of the cluster. A follower skips the check if its replica, or a change that it has just answered, says
+// that the op will succeed. It does so for one op of a lock, and then waits for that success or for the next entry.
 //
 // R9. With Options.Queue, a client that is refused twice within a second with the same name and value gets a
 // place in the queue of the lock. The leader remembers the tries, and ends a place a second after the last one.

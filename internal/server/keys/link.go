@@ -48,13 +48,14 @@ func (l *link) context(address string) context.Context {
 	return admission.WithNodeCaller(l.service.ctx, l.principal, address, l.service.cfg.NodeID)
 }
 
-// check asks the leader whether it refuses op (rule R7). It tries until ctx ends.
+// check asks the leader whether it refuses op, unless that is unlikely (rule R7). It tries until ctx ends.
 func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 	s := l.service
-	if err := s.checkUsable(ctx, op); err != nil || op.Verb == keyop.Read {
+	if err := s.checkUsable(ctx, op); err != nil || op.Verb == keyop.Read || l.maySkipCheck(op) {
 		return Check{}, err
 	}
 	for {
+		_, changed := s.cfg.Log.Leadership()
 		c, err := l.checkOnce(ctx, op)
 		if err == nil {
 			return c, nil
@@ -62,11 +63,25 @@ func (l *link) check(ctx context.Context, op *keyop.Op) (Check, error) {
 		if refusal := refusalOf(err); refusal != nil {
 			return Check{}, refusal
 		}
-		if !pause(ctx, retryPause) {
+		if !pause(ctx, retryPause, changed) {
 			l.probeLeader()
 			return Check{}, ErrUnavailable
 		}
 	}
+}
+
+// maySkipCheck reports whether this node is a follower that expects op to succeed. It must be in contact with the
+// leader, because a check without an answer has had no effect, while the outcome of an op would be unknown. With
+// Queue the leader must see every try (rule R9).
+func (l *link) maySkipCheck(op *keyop.Op) bool {
+	s := l.service
+	if now, _ := s.cfg.Log.Leadership(); now.Leading || now.LeaderID == "" || s.unreached.Load() || op.Queue || len(op.Names) > 1 {
+		return false
+	}
+	l.mu.Lock()
+	attached := l.session != nil && l.session.isAttached()
+	l.mu.Unlock()
+	return attached && s.hints.guess(op, s.cfg.Replica.Index(), func() bool { return !s.cfg.Replica.CheckKeyOp(op).Refused })
 }
 
 func (l *link) checkOnce(ctx context.Context, op *keyop.Op) (Check, error) {
@@ -78,7 +93,7 @@ func (l *link) checkOnce(ctx context.Context, op *keyop.Op) (Check, error) {
 		}
 		return checks[0], nil
 	}
-	e := &checkEntry{op: op.Append(nil), abandoned: ctx.Done(), done: make(chan struct{})}
+	e := &checkEntry{op: op.Encode(), abandoned: ctx.Done(), done: make(chan struct{})}
 	l.mu.Lock()
 	l.waiting = append(l.waiting, e)
 	l.checking = l.checking || s.start(l.sendChecks)
@@ -157,7 +172,7 @@ func (l *link) send(ctx context.Context, address string, op *keyop.Op) (*call, e
 	if op.Verb == keyop.Read || op.Verb == keyop.Undo { // it does no harm to execute these twice
 		class = clientsession.ClassRead
 	}
-	body := op.Append(nil)
+	body := op.Encode()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.session != nil {

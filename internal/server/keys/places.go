@@ -87,7 +87,7 @@ func (t *tries) silent(places []core.SessionID, now time.Time) (silent []core.Se
 // leads. It sets no timer while there are no places.
 func (c *Checker) EndSilentPlaces(ctx context.Context) {
 	c.tries.silent(nil, time.Now()) // the tries of an earlier term say nothing about this one
-	for c.replica.AwaitPlaces(ctx) && pause(ctx, sweepInterval) {
+	for c.replica.AwaitPlaces(ctx) && pause(ctx, sweepInterval, nil) {
 		if silent := c.tries.silent(c.replica.Places(), time.Now()); len(silent) > 0 {
 			c.log.Submit(machine.AppendCommand(nil, &machine.EndPlaces{Sessions: silent}), 0, raftstore.Urgent, nil)
 		}

@@ -19,7 +19,7 @@ import (
 const (
 	sendLimit    = 2 * time.Second       // after which an op is not sent any more (rule R5)
 	outcomeLimit = 3 * time.Second       // to wait after that for the outcome of an op that was sent
-	retryPause   = 20 * time.Millisecond // after a call to the leader has failed
+	retryPause   = 20 * time.Millisecond // after a call to the leader has failed, unless the leader has changed
 	closeLimit   = time.Second           // to undo takes and to close sessions when the node stops
 	warnInterval = 10 * time.Minute      // between two warnings about Redlock clients
 )
@@ -76,6 +76,7 @@ type Config struct {
 type Service struct {
 	cfg       Config
 	takes     pendingTakes
+	hints     hints
 	warnings  *rate.Limiter
 	probing   atomic.Bool // a goroutine calls the leader until it answers
 	unreached atomic.Bool // its last call has failed
@@ -148,13 +149,15 @@ func (s *Service) Acknowledgers() int {
 	return voters / 2
 }
 
-// pause waits before the next try. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
+// pause waits before the next try, but not once changed is closed. It returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration, changed <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
 		return true
+	case <-changed:
+		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}

@@ -78,6 +78,13 @@ func (s *session) withdraw(c *call) {
 	s.dispatch()
 }
 
+// isAttached reports whether the leader has accepted the present stream.
+func (s *session) isAttached() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stream != nil && s.stream.session != 0 && s.stream.ctx.Err() == nil
+}
+
 // whyUnavailable returns the error for a call that could not be sent.
 func (s *session) whyUnavailable() error {
 	s.mu.Lock()
@@ -196,13 +203,14 @@ func (s *session) renew(ctx context.Context) {
 func (s *session) keepAttached(ctx context.Context) {
 	for {
 		wait := retryPause
+		_, changed := s.link.service.cfg.Log.Leadership()
 		if st := s.connect(ctx); st != nil {
 			err := s.link.service.cfg.Leader.Attach(st)
 			if s.disconnect(st, err) {
 				wait = maxRetryPause
 			}
 		}
-		if !pause(ctx, wait) {
+		if !pause(ctx, wait, changed) {
 			return
 		}
 	}

@@ -3,6 +3,7 @@ package keys
 import (
 	"context"
 	"errors"
+	"runtime"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -53,6 +54,9 @@ func (st *stream) Recv() (*coordv1.AttachRequest, error) {
 		}
 		select {
 		case <-st.wake:
+			if len(st.owner.link.window) > 1 {
+				runtime.Gosched() // other connections that can run add their ops, which then share a frame
+			}
 		case <-st.ctx.Done():
 			return nil, context.Cause(st.ctx)
 		}
@@ -105,7 +109,7 @@ func (st *stream) encodeAttach() *coordv1.AttachRequest {
 }
 
 func encodeFrame(f clientsession.Frame) *coordv1.AttachRequest {
-	ops := &coordv1.Ops{Acknowledged: encodeRanges(f.Acks)}
+	ops := &coordv1.Ops{Acknowledged: encodeRanges(f.Acks), Ops: make([]*coordv1.Op, 0, len(f.Ops))}
 	for _, op := range f.Ops {
 		out := &coordv1.Op{Seq: op.Seq}
 		switch op.Type {
