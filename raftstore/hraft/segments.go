@@ -203,7 +203,7 @@ func (s segmentFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("repair the end of the log: %w", err), f.Close())
 	}
-	return f, nil
+	return &segmentFile{File: f}, nil
 }
 
 // Create is part of types.VFS.
@@ -217,5 +217,24 @@ func (s segmentFS) Create(dir, name string, size uint64) (types.WritableFile, er
 		_ = f.Close()
 		return nil, fmt.Errorf("create segment: %w", err)
 	}
-	return f, nil
+	return &segmentFile{File: &f.(*walfs.File).File, syncNew: f.Sync}, nil
+}
+
+// A segmentFile syncs only its data. With fsync, a file system with a journal would also commit the time of each
+// change, which takes a second write.
+type segmentFile struct {
+	*os.File
+	syncNew func() error // syncs a new file with its name and mode; nil once it has succeeded
+}
+
+// Sync is part of types.WritableFile. raft-wal has one writer at a time.
+func (f *segmentFile) Sync() error {
+	if f.syncNew == nil {
+		return syncData(f.File)
+	}
+	err := f.syncNew()
+	if err == nil {
+		f.syncNew = nil
+	}
+	return err
 }
