@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -42,7 +43,9 @@ type link struct {
 	activity          activityCounter
 	lastDialError     atomic.Pointer[error]
 	leads             bool              // the node was the leader when the link was chosen
-	unreachableLeader string            // otherwise, the address of the leader, which could not be reached
+	term              uint64            // in which it led, if other nodes can succeed it; else 0
+	stopAwaiting      func()            // ends dropWhenReplaced, or is nil
+	unreachableLeader string            // if it did not lead, the address of the leader, which could not be reached
 	shared            *multistream.Link // carries the streams of many sessions, or nil; guarded by conn.mu
 	notShared         bool              // the node does not know AttachMany; guarded by conn.mu
 	cluster           endpoint.Cluster  // named in each call but Status; set before the first of them
@@ -54,9 +57,15 @@ func (l *link) stale(st *coordv1.StatusResponse) bool {
 		return true
 	}
 	if l.leads {
-		return !st.GetLeading()
+		return !isElected(st)
 	}
 	return st.GetLeaderAddress() != l.unreachableLeader
+}
+
+// isElected reports whether a node is the leader. It may still have to commit its first entry, and lets calls wait
+// until then.
+func isElected(st *coordv1.StatusResponse) bool {
+	return st.GetLeading() || st.GetLeaderId() != "" && st.GetLeaderId() == st.GetNodeId()
 }
 
 func (n network) link(addr string) (*link, error) {
@@ -87,7 +96,9 @@ func (n network) link(addr string) (*link, error) {
 		grpc.WithUnaryInterceptor(l.unaryInterceptor),
 		grpc.WithStreamInterceptor(l.streamInterceptor),
 		// This uses the global OpenTelemetry providers, which belong to the program.
-		grpc.WithStatsHandler(otelgrpc.NewClientHandler()),
+		grpc.WithStatsHandler(otelgrpc.NewClientHandler(otelgrpc.WithFilter(func(i *stats.RPCTagInfo) bool {
+			return i.FullMethodName != coordv1.ClusterService_AwaitLeader_FullMethodName // it would look like a slow call
+		}))),
 		grpc.WithStatsHandler(&l.activity),
 	}
 	if n.token != nil {
@@ -126,6 +137,13 @@ func (l *link) status(ctx context.Context) (*coordv1.StatusResponse, error) {
 	return coordv1.NewClusterServiceClient(l.cc).Status(ctx, &coordv1.StatusRequest{})
 }
 
+// awaitLeader waits until the node leads, or knows the leader of a later term.
+func (l *link) awaitLeader(ctx context.Context, after uint64, timeout time.Duration) (*coordv1.AwaitLeaderResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return coordv1.NewClusterServiceClient(l.cc).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: after})
+}
+
 // askUntilAnswered asks for the status again after each timeout, until ctx ends.
 func (l *link) askUntilAnswered(ctx context.Context) (*coordv1.StatusResponse, error) {
 	for {
@@ -146,4 +164,9 @@ func (l *link) fault(err error) string {
 }
 
 // close may be called several times. An error only says that l was closed before.
-func (l *link) close() { _ = l.cc.Close() }
+func (l *link) close() {
+	if l.stopAwaiting != nil {
+		l.stopAwaiting()
+	}
+	_ = l.cc.Close()
+}

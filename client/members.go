@@ -38,7 +38,7 @@ func (c *conn) pollMembers(ctx context.Context) {
 // learnMembers stores the addresses of the members if the status is from the leader, because no
 // other node knows all of them.
 func (c *conn) learnMembers(st *coordv1.StatusResponse) {
-	if !st.GetLeading() {
+	if !isElected(st) {
 		return
 	}
 	var addrs []string

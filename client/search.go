@@ -20,7 +20,17 @@ const (
 	// minCompareTime is for how long a new client at least waits for all endpoints after it has
 	// found a leader, so that it can check that they belong to one cluster.
 	minCompareTime = 100 * time.Millisecond
+
+	// electionWait is how long a search lets the nodes wait for the successor of a leader that the client has lost.
+	// Until the election they name the lost leader or none, and the client would connect to all of them again and again.
+	electionWait = 300 * time.Millisecond
 )
+
+// A searchHint is what the end of a link says about the next leader. Each field may be zero.
+type searchHint struct {
+	leader   string // its address, as a node has said
+	lostTerm uint64 // the term of the link
+}
 
 // A probe asks one node for its status.
 type probe struct {
@@ -38,6 +48,7 @@ type probe struct {
 type finder struct {
 	conn    *conn
 	own     ownCluster
+	hint    searchHint
 	members []string // addresses of the nodes of own
 	results chan probe
 	asked   map[string]bool
@@ -61,7 +72,7 @@ type finder struct {
 // addresses among each other, the link is to a node that passes calls on. If a backup of the
 // client's cluster was restored into another one, and the old one does not answer any more, the
 // link is to the new cluster.
-func (c *conn) find(ctx context.Context, hint string) (*link, error) {
+func (c *conn) find(ctx context.Context, hint searchHint) (*link, error) {
 	own, members := c.knownCluster()
 	l, next, err := c.findIn(ctx, own, hint, members)
 	if next.ID == "" {
@@ -71,24 +82,25 @@ func (c *conn) find(ctx context.Context, hint string) (*link, error) {
 		return l, err
 	}
 	c.warnOnce("the cluster was restored from a backup: the client continues in the new one", "old", own.String(), "new", next.String())
-	l, _, err = c.findIn(ctx, ownCluster{Cluster: next, found: true}, "", nil)
+	l, _, err = c.findIn(ctx, ownCluster{Cluster: next, found: true}, searchHint{}, nil)
 	return l, err
 }
 
 // findIn looks for the leader of one cluster. If next is not zero, the client has to look in that
 // cluster instead.
-func (c *conn) findIn(ctx context.Context, own ownCluster, hint string, members []string) (_ *link, next endpoint.Cluster, _ error) {
+func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, members []string) (_ *link, next endpoint.Cluster, _ error) {
 	probing, cancel := context.WithCancel(ctx)
 	f := &finder{
 		conn:    c,
 		own:     own,
+		hint:    hint,
 		members: members,
 		results: make(chan probe),
 		asked:   make(map[string]bool),
 		faults:  make(map[string]string),
 		names:   make(map[string]string),
 	}
-	for _, addr := range slices.Concat([]string{hint}, c.endpoints, members) {
+	for _, addr := range slices.Concat([]string{hint.leader}, c.endpoints, members) {
 		f.ask(probing, addr, own.Cluster)
 	}
 	leader := f.awaitLeader(probing)
@@ -98,6 +110,9 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint string, members 
 	if leader != nil {
 		chosen = leader
 		leader.link.leads = true
+		if len(leader.status.GetMembers()) > 1 {
+			leader.link.term = leader.status.GetTerm()
+		}
 		if f.relay != nil {
 			f.relay.link.close()
 		}
@@ -140,6 +155,9 @@ func (f *finder) ask(ctx context.Context, addr string, want endpoint.Cluster) {
 		p := probe{addr: addr, want: want}
 		start := f.conn.clock.now()
 		if p.link, p.err = f.conn.network.link(addr); p.err == nil {
+			if f.hint.lostTerm != 0 {
+				_, _ = p.link.awaitLeader(ctx, f.hint.lostTerm, electionWait) // the status has the result, or the fault
+			}
 			p.status, p.err = p.link.status(ctx)
 		}
 		p.took = f.conn.clock.now() - start
@@ -172,7 +190,7 @@ func (f *finder) awaitLeader(ctx context.Context) *probe {
 			f.failed(p)
 		case !f.classify(p):
 			p.link.close()
-		case p.status.GetLeading() && p.status.GetClusterId() != "":
+		case isElected(p.status) && p.status.GetClusterId() != "":
 			f.conn.learnMembers(p.status)
 			if !f.own.found {
 				f.awaitEndpoints(max(minCompareTime, p.took))

@@ -55,7 +55,7 @@ func TestFoundingLeaderIsWaitedFor(t *testing.T) {
 		c := newConn(network{dial: dial}, []string{leader, follower})
 		defer c.wg.Wait()
 		defer c.stop()
-		l, err := c.find(t.Context(), "")
+		l, err := c.find(t.Context(), searchHint{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestAddressesOfANameAreCompared(t *testing.T) {
 				defer c.wg.Wait()
 				defer c.stop()
 				began := time.Now()
-				l, err := c.find(t.Context(), "")
+				l, err := c.find(t.Context(), searchHint{})
 				if !errors.Is(err, tc.want) {
 					t.Errorf("got %v, want %v", err, tc.want)
 				}

@@ -179,7 +179,7 @@ func (c *conn) checkSuspect(ctx context.Context, l *link) {
 			cancel()
 		}
 	})
-	better, _ := c.find(ctx, "")
+	better, _ := c.find(ctx, searchHint{})
 	if better == nil || better.addr != l.addr {
 		cancel()
 	} // else the node is alive, and l has the rest of the time to answer

@@ -57,6 +57,7 @@ var limitSources = map[string]string{
 	"finished requests":                   "session.MaxEndedRequests",
 	"connections of a host":               "admission.b.PerHost",
 	"sessions of the Go client":           "admission.StreamsPerClient",
+	"calls that wait for the next leader": "admission.StreamsPerClient",
 	"other calls in progress":             "admission.CallsPerClient",
 	"such calls that wait":                "admission.maxWaitingCalls",
 	"changes that wait at the leader":     "admission.maxPendingBytes",
