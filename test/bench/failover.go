@@ -24,11 +24,23 @@ const (
 	vanishedLeaders = 8
 	killedEtcd      = 5
 
-	// An outage has ended when there were enoughGrants in the calmTime after it.
+	// timeBetweenLosses begins when the last lost leader is started again, whether or not it catches up in that time.
+	timeBetweenLosses = 1500 * time.Millisecond
+
+	// An outage has ended when there were more than enoughGrants for each caller after it, and calmTime has passed.
 	calmTime     = 200 * time.Millisecond
-	enoughGrants = 50
+	enoughGrants = 3
 	outageLimit  = time.Minute
 )
+
+// The rows of the table, which the flag -only selects.
+const (
+	killedRow   = "coordd: process killed"
+	vanishedRow = "coordd: stopped answering"
+	etcdRow     = "etcd: process killed"
+)
+
+var errLeaderChanged = errors.New("the leader changed before the trial; the machine may be too busy")
 
 // A failoverReport has the outages after the loss of leaders. Its nodes and clients are under load.
 type failoverReport struct {
@@ -44,6 +56,8 @@ type outage struct {
 	Committed time.Duration `json:"committed_ns"` // its first entry is committed, so that it serves clients
 	Found     time.Duration `json:"found_ns"`     // the client is connected to it
 	Granted   time.Duration `json:"granted_ns"`   // the next grant of a lock
+
+	Others map[string]time.Duration `json:"others_ns,omitempty"` // as Granted, for the clients other than Go's
 }
 
 // measureFailover loses leaders of coordd in both ways, and kills some of etcd.
@@ -57,53 +71,87 @@ func (b *bench) measureFailover(ctx context.Context) error {
 		return err
 	}
 	r.print(b)
+	if len(r.Vanished) > 0 {
+		r.printClients(b)
+	}
 	return nil
 }
 
 func (r *failoverReport) measureCoordd(ctx context.Context, b *bench) (err error) {
-	d, _, stop, err := b.startNodes(ctx, "failover", "--log-format", "json", "--log-level", "debug") // for readLog
+	dir, err := b.newDir("failover")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, stop()) }()
+	d, err := daemons.StartWithRedis(ctx, b.coordd, dir, nodes, "--log-format", "json", "--log-level", "debug") // for readLog
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Stop(), os.RemoveAll(dir)) }()
 	found := &timeLog{}
 	c, err := client.Dial(ctx, d.Target(), client.WithName("bench"), client.WithTTL(sessionTTL), client.WithLogger(slog.New(found)))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	load := startLoad(ctx, func(i int) mutex { return loop.Awaited(c.Mutex(fmt.Sprintf("own/%d", i))) })
+	load := startLoad(ctx, failoverClients, 0, func(i int) mutex { return loop.Awaited(c.Mutex(fmt.Sprintf("own/%d", i))) })
 	defer func() { err = errors.Join(err, load.stop()) }()
 
 	for i := range b.kills + vanishedLeaders {
-		signal, to := syscall.SIGKILL, &r.Killed
+		row, signal, to := killedRow, syscall.SIGKILL, &r.Killed
 		if i >= b.kills {
-			signal, to = syscall.SIGSTOP, &r.Vanished
+			row, signal, to = vanishedRow, syscall.SIGSTOP, &r.Vanished
 		}
-		if i%10 == 0 || i == b.kills {
+		if !b.only.MatchString(row) {
+			continue
+		}
+		if i%4 == 0 {
 			b.progress("losing leader %d of %d (%v)", i+1, b.kills+vanishedLeaders, signal)
 		}
-		o, err := loseLeader(ctx, d, load, found, signal)
+		o, err := b.loseLeader(ctx, d, load, found, signal)
+		if errors.Is(err, errLeaderChanged) {
+			o, err = b.loseLeader(ctx, d, load, found, signal)
+		}
 		if err != nil {
 			return err
 		}
 		*to = append(*to, o)
 	}
-	return nil
+	for _, n := range d.Nodes() { // a node that has only just started does not stop in order
+		err = errors.Join(err, n.AwaitReady(ctx))
+	}
+	return err
 }
 
-// loseLeader sends the leader a signal, measures the outage, and starts the node again.
-func loseLeader(ctx context.Context, d *daemons.Cluster, load *load, found *timeLog, signal syscall.Signal) (o outage, err error) {
+// loseLeader waits for timeBetweenLosses, sends the leader a signal, measures the outage, and starts the node again.
+func (b *bench) loseLeader(ctx context.Context, d *daemons.Cluster, goLoad *load, found *timeLog, signal syscall.Signal) (o outage, err error) {
 	leader, err := d.Leader(ctx)
 	if err != nil {
 		return o, err
+	}
+	var others map[string]*load
+	if signal == syscall.SIGSTOP {
+		s := &system{}
+		defer func() { err = errors.Join(err, s.close()) }()
+		if others, err = b.startOtherLoads(ctx, s, d, leader); err != nil {
+			return o, err
+		}
+	}
+	time.Sleep(timeBetweenLosses)
+	if st, err := leader.Status(ctx); err == nil && !st.GetLeading() {
+		return o, errLeaderChanged
 	}
 	lost := time.Now()
 	if err := leader.Signal(signal); err != nil {
 		return o, err
 	}
-	if o.Granted, err = load.awaitGrant(ctx, lost); err != nil {
+	if o.Granted, err = goLoad.awaitGrant(ctx, lost); err != nil {
 		return o, err
+	}
+	o.Others = make(map[string]time.Duration)
+	for name, l := range others {
+		if o.Others[name], err = l.awaitGrant(ctx, lost); err != nil {
+			return o, fmt.Errorf("%s: %w", name, err)
+		}
 	}
 	o.Found = found.firstAfter(lost)
 	for _, n := range d.Nodes() {
@@ -118,7 +166,7 @@ func loseLeader(ctx context.Context, d *daemons.Cluster, load *load, found *time
 	} else if err := leader.Kill(); err != nil {
 		return o, err
 	}
-	return o, errors.Join(leader.Start(), leader.AwaitReady(ctx))
+	return o, leader.Start()
 }
 
 // readLog finds out from the log of a node what happened after the leader was lost.
@@ -155,6 +203,9 @@ func (o *outage) readLog(file string, lost time.Time) error {
 }
 
 func (r *failoverReport) measureEtcd(ctx context.Context, b *bench) (err error) {
+	if !b.only.MatchString(etcdRow) {
+		return nil
+	}
 	dir, err := b.newDir("failover-etcd")
 	if err != nil {
 		return err
@@ -169,7 +220,7 @@ func (r *failoverReport) measureEtcd(ctx context.Context, b *bench) (err error) 
 	if err := s.openConcurrency(ctx, e.Endpoints()); err != nil {
 		return err
 	}
-	load := startLoad(ctx, func(i int) mutex { return s.mutex(i, fmt.Sprintf("own/%d", i)) })
+	load := startLoad(ctx, failoverClients, 0, func(i int) mutex { return s.mutex(i, fmt.Sprintf("own/%d", i)) })
 	s.onClose(load.stop)
 	b.progress("killing %d leaders of etcd", killedEtcd)
 	for range killedEtcd {
@@ -193,8 +244,9 @@ func (r *failoverReport) measureEtcd(ctx context.Context, b *bench) (err error) 
 	return nil
 }
 
-// A load is goroutines that lock and unlock their own locks without pause, and note each grant.
+// A load has the times of the grants to callers that lock and unlock their own locks.
 type load struct {
+	callers int
 	end     context.CancelFunc
 	running sync.WaitGroup
 
@@ -202,23 +254,27 @@ type load struct {
 	grants []time.Time // in order
 }
 
-func startLoad(ctx context.Context, open func(i int) mutex) *load {
-	l := &load{}
+func startLoad(ctx context.Context, callers int, pause time.Duration, open func(i int) mutex) *load {
+	l := &load{callers: callers}
 	ctx, l.end = context.WithCancel(ctx)
-	for i := range failoverClients {
+	for i := range callers {
 		l.running.Go(func() {
-			for m := open(i); ctx.Err() == nil; {
+			for m := open(i); ctx.Err() == nil; time.Sleep(pause) {
 				if _, err := m.Lock(ctx); err != nil {
 					continue // the outcome may be unknown after the loss of the leader
 				}
-				l.mu.Lock()
-				l.grants = append(l.grants, time.Now())
-				l.mu.Unlock()
+				l.recordGrant()
 				_ = m.Unlock(ctx) // the same
 			}
 		})
 	}
 	return l
+}
+
+func (l *load) recordGrant() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.grants = append(l.grants, time.Now())
 }
 
 func (l *load) stop() error {
@@ -243,7 +299,7 @@ func (l *load) awaitGrant(ctx context.Context, lost time.Time) (time.Duration, e
 		since := l.grants[max(0, before-1):]
 		l.mu.Unlock()
 		end := endOfLongestGap(since)
-		if len(since)-end > enoughGrants && time.Since(since[end]) >= calmTime {
+		if len(since)-end > enoughGrants*l.callers && time.Since(since[end]) >= calmTime {
 			return since[end].Sub(lost), nil
 		}
 	}
@@ -297,14 +353,15 @@ func (l *timeLog) firstAfter(t time.Time) time.Duration {
 }
 
 func (r *failoverReport) print(b *bench) {
-	fmt.Fprintf(b.text, "Loss of the leader while %d goroutines lock and unlock: ms until each step, median (longest).\n\n", failoverClients)
+	fmt.Fprintf(b.text, "Loss of the leader while %d goroutines lock and unlock: ms until each step, median (longest).\n"+
+		"coordd loses each leader %v after the last one was started again.\n\n", failoverClients, timeBetweenLosses)
 	t := table{texts: 1}
 	t.add("leader lost", "times", "noticed", "elected", "first commit", "client connected", "next grant")
 	for _, row := range []struct {
 		name    string
 		outages []outage
 	}{
-		{"coordd: process killed", r.Killed}, {"coordd: stopped answering", r.Vanished}, {"etcd: process killed", r.Etcd},
+		{killedRow, r.Killed}, {vanishedRow, r.Vanished}, {etcdRow, r.Etcd},
 	} {
 		cells := []string{row.name, fmt.Sprint(len(row.outages))}
 		for _, step := range []func(outage) time.Duration{
@@ -323,7 +380,7 @@ func (r *failoverReport) print(b *bench) {
 func summarizeStep(outages []outage, step func(outage) time.Duration) string {
 	var times []time.Duration
 	for _, o := range outages {
-		if t := step(o); t > 0 {
+		if t := step(o); t != 0 {
 			times = append(times, t)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // answers that were on their way do not count.
 func TestAwaitGrant(t *testing.T) {
 	lost := time.Now().Add(-time.Second)
-	l := &load{}
+	l := &load{callers: failoverClients}
 	for at := -20; at < 700; at++ {
 		if at <= 5 || at >= 60 {
 			l.grants = append(l.grants, lost.Add(time.Duration(at)*time.Millisecond))

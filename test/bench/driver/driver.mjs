@@ -1,11 +1,12 @@
 // Locks and unlocks from Node, as the benchmark tells it; main.go describes input and output.
 //
-//   driver.mjs client|socket|ioredis ADDRESS DIRECTORY_OF_THE_LIBRARY
+//   driver.mjs client|socket|ioredis|failover ADDRESS DIRECTORY_OF_THE_LIBRARY
 
 import { randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
 
 const [kind, address, directory] = process.argv.slice(2);
 const [host, port] = address.split(":");
@@ -93,6 +94,16 @@ async function measure(pair, { callers, warm_ns, measure_ns }) {
   return sample;
 }
 
+/** Writes a line for each grant, until the process is killed. */
+async function reportGrants() {
+  const { locks } = new (library().Client)({ endpoints: address.split(",") });
+  for (;;) {
+    await locks.request(`node/${process.pid}`, () => console.log("{}"));
+    await sleep(5);
+  }
+}
+
+if (kind === "failover") await reportGrants();
 const pair = kinds[kind]();
 for await (const line of createInterface({ input: process.stdin })) {
   console.log(JSON.stringify(await measure(pair, JSON.parse(line))));

@@ -1,6 +1,6 @@
 """Locks and unlocks from Python, as the benchmark tells it; main.go describes input and output.
 
-Usage: driver.py threads|asyncio|socket|redis-py ADDRESS
+Usage: driver.py threads|asyncio|socket|redis-py|failover ADDRESS
 """
 
 import asyncio
@@ -8,10 +8,11 @@ import contextlib
 import functools
 import itertools
 import json
+import os
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from time import perf_counter_ns as now
+from time import perf_counter_ns as now, sleep
 
 import coordd
 
@@ -121,7 +122,17 @@ async def _with_asyncio(address):
             turn.report()
 
 
-if sys.argv[1] == "asyncio":
+def _report_grants(endpoints):
+    client = coordd.Client(endpoints)
+    while True:
+        with client.lock(f"python/{os.getpid()}"):
+            print("{}", flush=True)
+        sleep(0.005)
+
+
+if sys.argv[1] == "failover":
+    _report_grants(sys.argv[2])
+elif sys.argv[1] == "asyncio":
     asyncio.run(_with_asyncio(sys.argv[2]))
 else:
     _with_threads(_connect(*sys.argv[1:]))
