@@ -26,7 +26,8 @@ def check_name(name: str, reserve: int = 0) -> str:
     if not isinstance(name, str):
         raise TypeError(f"a name must be a str, not {type(name).__name__}")
     limit = _MAX_NAME - reserve
-    if any(unicodedata.category(c) in ("Cc", "Cs") for c in name[:limit]) or not 0 < len(name.encode()) <= limit:
+    has_controls = not name.isprintable() and any(unicodedata.category(c) in ("Cc", "Cs") for c in name[:limit])
+    if has_controls or not 0 < len(name.encode()) <= limit:
         raise ValueError(f"the name {name[:80]!r} is not 1 to {limit} bytes of UTF-8 without control characters")
     return name
 
@@ -68,14 +69,21 @@ def idle_timeout(seconds: float | None) -> Json:
     return durations(idle_timeout=seconds or 0)
 
 
-def locks(names: Iterable[str], shared: bool, note: str, options: Json) -> Holdable:
-    """Describe locks that are taken together."""
+def lock_names(names: Iterable[str]) -> tuple[str, ...]:
+    """Return the names of locks that are taken together, in order and each once."""
     if isinstance(names, str):
         raise TypeError("names is one str; give a list of names")
-    unique = sorted(set(map(check_name, names)))
+    unique = tuple(sorted(set(map(check_name, names))))
     check_count("the number of names", len(unique), _MAX_LOCKS)
-    fields = {"names": unique, "shared": bool(shared), "note": note, **options}
-    return Holdable("lock", tuple(unique), "locks:lock", fields)
+    return unique
+
+
+def locks(names: tuple[str, ...], shared: bool, note: str, min_hold: float, lock_delay: float) -> Holdable:
+    """Describe locks whose names are checked."""
+    fields = {"names": names, "shared": bool(shared), "note": note}
+    if min_hold or lock_delay:
+        fields.update(durations(min_hold=min_hold, lock_delay=lock_delay))
+    return Holdable("lock", names, "locks:lock", fields)
 
 
 def permits(name: str, value: int, weight: int, options: Json) -> Holdable:

@@ -17,9 +17,10 @@ import dis
 import inspect
 import sys
 from collections.abc import Callable
+from functools import partial
 from types import FrameType, MethodType, TracebackType
-from typing import Optional, TypeVar, cast
-from weakref import WeakValueDictionary, ref
+from typing import Any, Optional, TypeVar, cast
+from weakref import ref
 
 S = TypeVar("S")
 R = TypeVar("R")
@@ -43,11 +44,10 @@ class Block:
     """The start or the end of a `with` block, or both if it is paired."""
 
     def __init__(self, frame: FrameType) -> None:
-        """Find the frame of the statement, which is this one or one of its callers."""
-        while frame.f_code.co_name in _WRAPPERS and frame.f_back:
-            frame = frame.f_back
+        """Note the frame of the statement."""
         self.frame: FrameType | None = frame
         self.exit: ref[object] | None = None  # the method that a `with` statement has yet to call
+        self.hold: Any = None  # that its start has acquired
 
     def if_exit_is_skipped(self, function: Callable[[], object]) -> None:
         """Call a function if the statement drops its `__exit__`, because a signal handler has raised at its start."""
@@ -65,18 +65,27 @@ class Block:
 
 
 # The latest lookup of each frame, by the id of the frame, until the method is paired, called or discarded.
-_lookups: WeakValueDictionary[int, Block] = WeakValueDictionary()
+_lookups: dict[int, ref[Block]] = {}
 
 
 def begin() -> Block:
     """Return the block that the caller, a method `__enter__` or `__aenter__`, begins."""
-    block = Block(sys._getframe(1))
-    if looked_up := _lookups.pop(id(block.frame), None):
-        looked_up.pair()
-        # The collector drops the method of an abandoned generator before that has run its clean-up.
-        if not block.frame or not enters_block(block.frame) or block.frame.f_code.co_flags & _RESUMABLE:
-            looked_up.exit = None
-    return looked_up or block
+    frame = _statement(sys._getframe(1))
+    lookup = _lookups.pop(id(frame), None)
+    if not lookup or not (block := lookup()):
+        return Block(frame)
+    block.pair()
+    # The collector drops the method of an abandoned generator before that has run its clean-up.
+    if frame.f_code.co_flags & _RESUMABLE or not enters_block(frame):
+        block.exit = None
+    return block
+
+
+def _statement(frame: FrameType) -> FrameType:
+    """Return the frame of the `with` statement, which is this one or one of its callers."""
+    while frame.f_code.co_name in _WRAPPERS and frame.f_back:
+        frame = frame.f_back
+    return frame
 
 
 def ends_block(
@@ -91,11 +100,13 @@ class _Exit:
         self._method = method
 
     def __get__(self, handle: object, _: type | None = None) -> Callable[..., object]:
-        block = Block(sys._getframe(1))
-        _lookups[id(block.frame)] = block
+        block = Block(_statement(sys._getframe(1)))
+        key = id(block.frame)
+        _lookups[key] = ref(block, partial(_lookups.pop, key))
 
         def end(handle: object, kind: _Kind, error: _Error, at: _Traceback) -> object:
-            _lookups.pop(id(block.frame), None)
+            if block.frame:
+                _lookups.pop(key, None)
             result = self._method(handle, block, kind, error, at)
             block.exit = None
             return result

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
-from collections.abc import Hashable, Sequence
+from collections.abc import Coroutine, Hashable, Sequence
 from dataclasses import dataclass
+from functools import partial
+from typing import Any
 from urllib.parse import urlencode
-from weakref import WeakValueDictionary
+from weakref import ref
 
 from ..errors import ClientClosed, Error, OutcomeUnknown, Refused, Unavailable
 from .events import Log
@@ -26,6 +27,7 @@ _GRACE = 5.0  # after a timeout, for its answer
 
 _MAX_WAITING = 1_000  # each has a connection, and a node allows 2,000 for each host
 _MAX_LINEAGE = 64
+_NO_LIMIT = format_duration(LONGEST_WAIT)
 _NOT_GRANTED = ("BUSY", "TIMED_OUT")
 _RESULTS = (*_NOT_GRANTED, "CLOSED", "MISMATCH", "NOT_FOUND")  # these are also the results of earlier attempts
 
@@ -58,8 +60,13 @@ class Link:
         self.keeper = Keeper()
         self.nodes = Nodes(settings, self.log)
         self.sessions = Sessions(self.nodes, self.keeper, settings)
-        self.queues: WeakValueDictionary[Hashable, Turns] = WeakValueDictionary()
         self.poll = min(max(settings.ttl / 3, 1), 10)
+        self._queues: dict[Hashable, ref[Turns]] = {}  # a WeakValueDictionary takes several times as long
+
+    def turns(self, queue: Hashable) -> Turns:
+        """Return the line of the calls for a queue. It is forgotten with its last reference."""
+        new = Turns(1)
+        return self._queues.setdefault(queue, ref(new, partial(self._queues.pop, queue)))() or new
 
 
 class Calls:
@@ -94,9 +101,11 @@ class Calls:
         """Make a call for a hold. Return None if its deadline passes."""
         stops = [self.sessions.stopping] if call.is_new_work and not self._held else []
         if not (stops and stops[0].is_set):
-            with contextlib.suppress(Stopped):
+            try:
                 answer = await within(self._make_in_turn(call, changes=False), math.inf, *stops)
                 return None if answer is None else self._grants[-1]
+            except Stopped:
+                pass
         raise ClientClosed(f"{call.what}: the client shuts down, and takes no new work")
 
     async def change(self, call: Call) -> Json | None:
@@ -144,7 +153,7 @@ class Calls:
             self.sessions.drop(session)
             await session.closed.wait(RELEASE_WAIT)
             return
-        request, session.in_doubt = session.request("calls:cancel", request_id=grant.request_id), True
+        request, session.in_doubt = session.request("calls:cancel", {"request_id": grant.request_id}), True
         try:
             await within(self.nodes.send(request), RELEASE_WAIT, session.lost)
             session.in_doubt = request.in_doubt
@@ -190,14 +199,12 @@ class Calls:
             raise OutcomeUnknown(f"{call.what}: the call may or may not have taken effect: {why}")
         raise failure
 
-    async def _make_in_turn(self, call: Call, *, changes: bool) -> Json | None:
+    def _make_in_turn(self, call: Call, *, changes: bool) -> Coroutine[Any, Any, Json | None]:
         """Make a call when earlier calls for the same queue have ended, or when it can only try."""
         exempt = call.queue is None or not self.takes_turns or self._lineage(call)
         if exempt or call.deadline is None or call.deadline.left() <= 0:
-            return await self._make(call, changes)
-        with self.link.queues.setdefault(call.queue, Turns(1)).ticket() as turn:
-            await turn.wait(call.deadline.left())
-            return await self._make(call, changes)
+            return self._make(call, changes)
+        return self.link.turns(call.queue).run(lambda: self._make(call, changes), call.deadline)
 
     async def _make(self, call: Call, changes: bool) -> Json | None:
         """Make a call in a session of its own, and in a new one if that is lost. A hold is added to the grants."""
@@ -240,7 +247,7 @@ class Calls:
 
     def _request(self, session: Session, request_id: str, call: Call) -> Request:
         waiting = self._waiting_fields(call, call.deadline.left()) if call.deadline else {}
-        request = session.request(call.path, request_id=request_id, **call.fields, **waiting)
+        request = session.request(call.path, {"request_id": request_id, **call.fields, **waiting})
         request.traceparent = self.traceparent
         if "wait_limit" in waiting:
             request.wait = self.link.poll
@@ -258,7 +265,7 @@ class Calls:
         if len(self.nodes.waiting) >= _MAX_WAITING:
             raise Refused(f"{call.what}: {_MAX_WAITING:,} calls of this client wait in the cluster, the most allowed; "
                           "wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "waits"})
-        fields: Json = {"wait_limit": format_duration(min(max(seconds, 0.001), LONGEST_WAIT))}
+        fields: Json = {"wait_limit": format_duration(max(seconds, 0.001)) if seconds < LONGEST_WAIT else _NO_LIMIT}
         if lineage := self._lineage(call):
             fields.update(lineage=lineage, site=self._site)
         return fields

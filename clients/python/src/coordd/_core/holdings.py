@@ -76,6 +76,10 @@ class Holdings(Generic[H]):
         A paired block gets its own hold. If it has given that up with `release`, it gets one that was acquired again,
         but never that of another paired block. Other calls of `__exit__` get the latest hold that fits them best.
         """
+        own: H = end.hold
+        if (origin := self._origins.get(own)) and origin.block is end:
+            return own
+
         def fit(hold: H) -> tuple[bool, ...]:
             origin = holds[hold]
             same_frame = not end.paired and origin.block is not None and origin.block.frame is end.frame
@@ -99,7 +103,8 @@ class Holdings(Generic[H]):
     def refuse_reentry(self, target: Holdable, owner: object, owner_kind: str) -> None:
         """Raise ReentrantUse if the owner holds one of the locks, and has not gone on to other work, as in a pool."""
         for name in target.names if target.kind == "lock" else ():
-            for hold, origin in self._by_object.get(("lock", name), {}).copy().items():
+            holds = self._by_object.get(("lock", name))
+            for hold, origin in holds.copy().items() if holds else ():
                 if origin.owner is owner and not (hold._grant.ended or hold._grant.loss()) and origin.is_running():
                     raise ReentrantUse(f"lock {name}: this {owner_kind} holds it already, and locks are not "
                                        "re-entrant; pass the hold to the inner code instead of acquiring the lock "

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import _thread
 import contextlib
+import functools
 import os
 import socket
 import ssl
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -21,17 +21,21 @@ _MAX_BODY = 64 << 20  # bytes; a node's answer has at most 4 MiB before it becom
 _READ_SIZE = 64 << 10
 _MAX_IDLE_SECONDS = 30.0  # less than a node and most proxies allow
 
+_NOT_HTTP = "it does not answer in HTTP; check the port and TLS, and upgrade coordd if it is older than this client"
+
 # What reading or writing can raise. ValueError is a malformed response.
 FAILURES = (OSError, EOFError, ValueError)
 
 
-@dataclass
-class Response:
-    """A response. The names of the headers are in lower case."""
+@dataclass(frozen=True)
+class Head:
+    """What the client needs of the head of a response."""
 
     status: int
-    headers: dict[str, str]
-    body: bytes = b""
+    framing: int | str  # of the body: its length, "chunked", or "close"
+    keep_alive: bool
+    cluster: str
+    leader: str
 
 
 class Connection:
@@ -42,11 +46,13 @@ class Connection:
         self.address = address
         self._socket = native.new_socket(address[0])
         self.fileno = self._socket.fileno()
+        self.readable = native.new_poll()
+        self.readable.register(self.fileno, native.READ)
         self._closing = _thread.RLock()  # type: ignore[attr-defined]
         self._tls: ssl.SSLObject | None = None
         self._received = bytearray()
         self._body = bytearray()
-        self._framing: int | str = 0  # of the rest of the body: its length, "chunked", or "close"
+        self._framing: int | str = 0  # of the rest of the body
         self._usable_until = 0.0
 
     async def connect(self) -> None:
@@ -65,21 +71,22 @@ class Connection:
     async def start_tls(self, context: ssl.SSLContext, host: str) -> None:
         """Make the handshake. TLS works on buffers, because gevent would bind an SSLSocket to one thread."""
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
+        tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         while True:
             with contextlib.suppress(ssl.SSLWantReadError):
-                return self._tls.do_handshake()  # its last message leaves with the first request
-            await self._send(self._outgoing.read())
-            self._incoming.write(await self._receive())
+                tls.do_handshake()  # its last message leaves with the first request
+                self._tls = tls
+                return
+            data = self._outgoing.read()
+            while data and (data := self._send(data)):
+                await Wait(self, native.WRITE)
+            await Wait(self)
+            self._receive()
+            self._incoming.write(_cut(self._received, len(self._received)))
 
     def is_usable(self) -> bool:
-        """Report whether the connection can carry another request."""
-        try:
-            self._socket.recv(1)
-        except OSError as error:
-            native.raise_if_alarm(error)
-            return isinstance(error, BlockingIOError) and not self._received and native.monotonic() < self._usable_until
-        return False
+        """Report whether the connection can carry another request. On a closed one, that would be in doubt."""
+        return native.monotonic() < self._usable_until and not self._received and not self.readable.poll(0)
 
     def abort(self) -> None:
         """Wake the thread that waits for the connection, which is of no use afterwards."""
@@ -95,33 +102,36 @@ class Connection:
         with self._closing:
             self._socket.close()
 
-    async def exchange(self, path: str, headers: Mapping[str, str], body: bytes | None, stream: bool) -> Response:
-        """POST the body, or GET if it is None. The caller has checked that path and headers are printable ASCII.
+    async def exchange(self, path: str, headers: str, body: str | None, stream: bool) -> tuple[Head, bytearray]:
+        """POST the body, or GET if it is None. All texts are ASCII, and each header ends with CRLF.
 
         The response of a stream has only the first line, and `read_line` returns the others.
         """
-        lines = [f"{'GET' if body is None else 'POST'} {path} HTTP/1.1"]
-        lines += [f"{name}: {value}" for name, value in headers.items()]
-        if body is not None:
-            lines += ["Content-Type: application/json", f"Content-Length: {len(body)}"]
-        data = "\r\n".join([*lines, "", ""]).encode("ascii") + (body or b"")
+        if body is None:
+            data = f"GET {path} HTTP/1.1\r\n{headers}\r\n".encode()
+        else:
+            data = (f"POST {path} HTTP/1.1\r\n{headers}Content-Type: application/json\r\n"
+                    f"Content-Length: {len(body)}\r\n\r\n{body}").encode()
         if self._tls:
             self._tls.write(data)
             data = self._outgoing.read()
-        await self._send(data)
-        while (response := await self._read_head()).status < 200:
-            pass
-        if stream and response.status == 200:
-            response.body = await self.read_line()
-            return response
+        while data := self._send(data):
+            await Wait(self, native.WRITE)
+        while not (head := self._received and self._take_head()):
+            await Wait(self)
+            self._receive()
+        self._framing = head.framing
+        if stream and head.status == 200:
+            return head, await self.read_line()
+        if self._framing == len(self._received):
+            self._body, self._received, self._framing = self._received, self._body, 0
         while self._framing:
             await self._read_part()
-        response.body = _cut(self._body, len(self._body))
-        keep = response.headers.get("connection", "").lower() != "close"
-        self._usable_until = native.monotonic() + _MAX_IDLE_SECONDS if keep else 0
-        return response
+        content, self._body = self._body, bytearray()
+        self._usable_until = native.monotonic() + _MAX_IDLE_SECONDS if head.keep_alive else 0
+        return head, content
 
-    async def read_line(self) -> bytes:
+    async def read_line(self) -> bytearray:
         """Return the next line of the body."""
         while (end := self._body.find(b"\n")) < 0:
             if not self._framing:
@@ -129,20 +139,18 @@ class Connection:
             await self._read_part()
         return _cut(self._body, end + 1)
 
-    async def _read_head(self) -> Response:
-        if await self._read_exactly(5) != b"HTTP/":
-            raise ValueError("it does not answer in HTTP; check the port and TLS, and upgrade coordd if it is older "
-                             "than this client")
-        first, *lines = (await self._read_until(b"\r\n\r\n")).decode("latin-1").rstrip().split("\r\n")
-        fields = (line.partition(":") for line in lines)
-        status, headers = int(first[4:7]), {name.lower(): value.strip() for name, _, value in fields}
-        if status < 200 or status in (204, 304):
-            self._framing = 0
-        elif headers.get("transfer-encoding", "").lower() == "chunked":
-            self._framing = "chunked"
-        else:
-            self._framing = int(headers["content-length"]) if "content-length" in headers else "close"
-        return Response(status, headers)
+    def _take_head(self) -> Head | None:
+        """Return the head of the final response, if all of it has arrived."""
+        while (end := self._received.find(b"\r\n\r\n")) >= 0:
+            head = _parse_head(self._received[:end].decode("latin-1"))
+            del self._received[:end + 4]
+            if head.status >= 200:
+                return head
+        if not b"HTTP/".startswith(self._received[:5]):
+            raise ValueError(_NOT_HTTP)
+        if len(self._received) > _MAX_HEAD:
+            raise ValueError("the head of its answer is too long")
+        return None
 
     async def _read_part(self) -> None:
         if isinstance(self._framing, int):
@@ -161,51 +169,67 @@ class Connection:
                 pass  # trailers
             self._framing = 0
 
-    async def _read_exactly(self, size: int) -> bytes:
+    async def _read_exactly(self, size: int) -> bytearray:
         if not 0 <= size <= _MAX_BODY - len(self._body):
             raise ValueError("its answer is too large")
         while len(self._received) < size:
-            await self._fill()
+            await Wait(self)
+            self._receive()
         return _cut(self._received, size)
 
-    async def _read_until(self, separator: bytes) -> bytes:
+    async def _read_until(self, separator: bytes) -> bytearray:
         while (end := self._received.find(separator)) < 0:
             if len(self._received) > _MAX_HEAD:
                 raise ValueError("the head of its answer is too long")
-            await self._fill()
+            await Wait(self)
+            self._receive()
         return _cut(self._received, end + len(separator))
 
-    async def _fill(self) -> None:
-        while self._tls:
-            with contextlib.suppress(ssl.SSLWantReadError):
-                self._received += _unless_ended(self._tls.read(_READ_SIZE))
-                return
-            self._incoming.write(await self._receive())
-        self._received += await self._receive()
+    def _receive(self) -> None:
+        """Take what has arrived, which may be nothing."""
+        try:
+            data = self._socket.recv(_READ_SIZE)
+        except BlockingIOError:
+            return
+        if not data:
+            raise EOFError
+        if not self._tls:
+            self._received += data
+            return
+        self._incoming.write(data)
+        with contextlib.suppress(ssl.SSLWantReadError):
+            while data := self._tls.read(_READ_SIZE):
+                self._received += data
+            self.abort()  # TLS has ended, and the next read reports that
 
-    async def _receive(self) -> bytes:
-        while True:
-            await Wait(self)
-            try:
-                return _unless_ended(self._socket.recv(_READ_SIZE))
-            except BlockingIOError:
-                pass
-
-    async def _send(self, data: bytes) -> None:
-        while data:
-            try:
-                data = data[self._socket.send(data):]
-            except BlockingIOError:
-                await Wait(self, native.WRITE)
-
-
-def _unless_ended(data: bytes) -> bytes:
-    if not data:
-        raise EOFError
-    return data
+    def _send(self, data: bytes) -> bytes:
+        """Send as much as the socket takes, and return the rest."""
+        try:
+            return data[self._socket.send(data):]
+        except BlockingIOError:
+            return data
 
 
-def _cut(buffer: bytearray, size: int) -> bytes:
-    data = bytes(buffer[:size])
+@functools.lru_cache(maxsize=32)  # within a second, the heads of a node differ only in the length
+def _parse_head(text: str) -> Head:
+    if not text.startswith("HTTP/"):
+        raise ValueError(_NOT_HTTP)
+    first, *lines = text.split("\r\n")
+    fields = (line.partition(":") for line in lines)
+    status, headers = int(first[9:12]), {name.lower(): value.strip() for name, _, value in fields}
+    framing: int | str
+    if status < 200 or status in (204, 304):
+        framing = 0
+    elif headers.get("transfer-encoding", "").lower() == "chunked":
+        framing = "chunked"
+    else:
+        framing = int(headers["content-length"]) if "content-length" in headers else "close"
+    cluster = headers.get("coord-cluster", "")
+    return Head(status, framing, headers.get("connection", "").lower() != "close",
+                cluster if cluster.isascii() and cluster.isprintable() else "", headers.get("coord-leader", ""))
+
+
+def _cut(buffer: bytearray, size: int) -> bytearray:
+    data = buffer[:size]
     del buffer[:size]
     return data

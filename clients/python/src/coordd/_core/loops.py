@@ -144,7 +144,7 @@ class Worker(Loop):
 
     async def next(self, calls: Calls) -> Grant | None:
         """Return the next element, or None after a stop, and when the channel is closed and empty."""
-        return await self._until_stop(calls, self._receive)
+        return await self._until_stop(calls, lambda calls: self._receivers.run(lambda: self._receive(calls)))
 
     def succeeded(self) -> None:
         """End the pauses."""
@@ -164,16 +164,14 @@ class Worker(Loop):
                               reason=f"attempt {attempt} at a job has failed: {error!r}")
 
     async def _receive(self, calls: Calls) -> Grant:
-        with self._receivers.ticket() as turn:
-            await turn.wait()
-            while True:
-                while self._next.left() > 0:
-                    await self._recovers.wait(self._next.left())
-                grant = await persist(calls, self._channel.what, lambda: self._channel.get(
-                    calls, Deadline(None), priority=_FAILING_PRIORITY if self._pause else 0, requeue=True))
-                if grant and self._next.left() <= 0:
-                    self._pause = min(2 * self._pause, self._longest_pause)
-                    self._next = Deadline(self._pause)
-                    return grant
-                if grant:  # it was asked for before the failure
-                    await calls.release(grant, requeue=True)
+        while True:
+            while self._next.left() > 0:
+                await self._recovers.wait(self._next.left())
+            grant = await persist(calls, self._channel.what, lambda: self._channel.get(
+                calls, Deadline(None), priority=_FAILING_PRIORITY if self._pause else 0, requeue=True))
+            if grant and self._next.left() <= 0:
+                self._pause = min(2 * self._pause, self._longest_pause)
+                self._next = Deadline(self._pause)
+                return grant
+            if grant:  # it was asked for before the failure
+                await calls.release(grant, requeue=True)

@@ -32,10 +32,10 @@ def parse_value(text: str) -> Any:
     return json.loads(base64.b64decode(text))
 
 
-def parse_answer(status: int, data: bytes) -> Json | None:
+def parse_answer(status: int, data: bytearray) -> Json | None:
     """Return the body of an answer, or None if it is not one of coordd, such as the error of a proxy (rule K3)."""
     try:
-        body = json.loads(data)
+        body = json.loads(data.decode())
     except (ValueError, RecursionError):
         return None
     if not isinstance(body, dict):

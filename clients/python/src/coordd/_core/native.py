@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from importlib import import_module
-from typing import Any
+from typing import Any, Protocol
 
 READ, WRITE = 1, 4  # POLLIN and POLLOUT
 THREAD_NAME = "coordd"
@@ -28,6 +28,16 @@ monotonic: Callable[[], float] = partial(time.monotonic)
 wall: Callable[[], float] = partial(time.time)
 if hasattr(time, "clock_gettime"):  # freezegun leaves this one alone, also if it began before this import
     monotonic, wall = (partial(time.clock_gettime, clock) for clock in (time.CLOCK_MONOTONIC, time.CLOCK_REALTIME))
+
+
+class Socket(Protocol):
+    """A connection for which a coroutine can wait."""
+
+    fileno: int
+    readable: Any  # a result of `new_poll` that has only this socket, for READ
+
+    def abort(self) -> None:
+        """Wake the thread that waits for the connection, which is of no use afterwards."""
 
 
 def original(module: str, name: str) -> Any:
@@ -106,10 +116,12 @@ def sleeper() -> tuple[Callable[[float], object], Callable[[], object]]:
     return lambda seconds: lock.acquire(timeout=seconds), wake
 
 
-def await_socket(fileno: int, event: int, seconds: float) -> None:
+def await_socket(connection: Socket, event: int, seconds: float) -> None:
     """Block until the socket is ready for READ or WRITE, or the time has passed."""
-    poll = import_module("gevent.select").poll() if gevent() and not is_hub() else new_poll()
-    poll.register(fileno, event)
+    poll, green = connection.readable, gevent() and not is_hub()
+    if green or event != READ:
+        poll = import_module("gevent.select").poll() if green else new_poll()
+        poll.register(connection.fileno, event)
     poll.poll(1000 * seconds)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import math
 import os
@@ -99,7 +100,9 @@ class Nodes:
         began, failures, pause = native.monotonic(), 0, FIRST_PAUSE
         while True:
             try:
-                return await self._attempt_in_turn(request)
+                if request.wait:
+                    return await self.attempt(request)
+                return await self._short_requests.run(lambda: self.attempt(request))
             except _Waiting:
                 began, failures, pause = native.monotonic(), 0, FIRST_PAUSE
                 continue
@@ -120,21 +123,22 @@ class Nodes:
             if failures >= len(self._nodes) and native.monotonic() - min(began, self._outage_began) >= limit:
                 raise Unavailable(f"no node has served this client for {limit:g} s{self.faults()}; {self._advice()}")
 
-    async def attempt(self, node: Node, request: Request) -> Json:
-        """Send a request once, and return its answer. Raise Refused or Repeat."""
+    async def attempt(self, request: Request, node: Node | None = None) -> Json:
+        """Send a request once, by default to the current node, and return its answer. Raise Refused or Repeat."""
+        node = node or self.current
         was_in_doubt, cluster = request.in_doubt, self.cluster
         request.sent, request.node = Instant(), node
         if request.cluster not in ("", cluster):
             raise Refused(RESTORED, reason="SESSION_OVER")
         try:
-            response = await self._exchange(node, request, cluster)
+            head, content = await self._exchange(node, request, cluster)
         except (Stopped, *http.FAILURES) as error:
             raise self.failed(request, fault_of(error)) from None
-        body = parse_answer(response.status, response.body)
+        body = parse_answer(head.status, content)
         if body is None:
-            raise self.failed(request, f"its answer with status {response.status} is not one of coordd")
+            raise self.failed(request, f"its answer with status {head.status} is not one of coordd")
         if "error" not in body:
-            self._follow(request, response)
+            self._follow(request, head)
             request.in_doubt = was_in_doubt
             return body
 
@@ -147,10 +151,10 @@ class Nodes:
         if reason == "WAITING":
             self._served(node)
             raise _Waiting(message)
-        if response.status == 429 and refusal.get("repeat"):
+        if head.status == 429 and refusal.get("repeat"):
             request.in_doubt, node.fault, node.reason = was_in_doubt, message, reason
             raise Repeat(message, max(parse_duration(refusal.get("retry_after")), FIRST_PAUSE))
-        if response.status == 503 or refusal.get("repeat"):
+        if head.status == 503 or refusal.get("repeat"):
             raise self.failed(request, message, reason)
         self._served(node)
         request.in_doubt = was_in_doubt
@@ -192,19 +196,12 @@ class Nodes:
         for node in self._nodes:
             node.pool.close()
 
-    async def _attempt_in_turn(self, request: Request) -> Json:
-        if request.wait:
-            return await self.attempt(self.current, request)
-        with self._short_requests.ticket() as turn:
-            await turn.wait()
-            return await self.attempt(self.current, request)
-
-    async def _exchange(self, node: Node, request: Request, cluster: str) -> http.Response:
+    async def _exchange(self, node: Node, request: Request, cluster: str) -> tuple[http.Head, bytearray]:
         wait, stops = request.wait, []
         if wait and len(self.waiting) > _MANY_WAITS and node.is_trusted():  # rule K8
             wait, stops = max(wait, min(len(self.waiting) / _REPEATS_PER_SECOND, _LONGEST_POLL)), [node.fails]
         headers = self._headers(node, request, cluster, wait)
-        body = None if request.body is None else json.dumps(request.body, separators=(",", ":")).encode()
+        body = None if request.body is None else json.dumps(request.body)
         renewal, request.connection = request.path == "sessions:renew", None
         if not (connection := node.pool.take(renewal)):
             connection = await node.pool.connect(_ANSWER_LIMIT)
@@ -213,7 +210,7 @@ class Nodes:
                 _check_files(connection)
             request.connection, request.in_doubt = connection, True
             exchange = connection.exchange(f"/v1/{request.path}", headers, body, request.stream)
-            response = await within(exchange, _ANSWER_LIMIT + wait, *stops)
+            head, content = await within(exchange, _ANSWER_LIMIT + wait, *stops)
         except BaseException as error:
             connection.close()
             if isinstance(error, Stopped) and stops and stops[0].is_set:
@@ -221,35 +218,35 @@ class Nodes:
             raise
         if not request.stream:
             node.pool.put(connection, renewal)
-        elif response.status != 200:
+        elif head.status != 200:
             connection.close()
-        return response
+        return head, content
 
-    def _headers(self, node: Node, request: Request, cluster: str, wait: float) -> dict[str, str]:
-        headers = {"Host": node.address}
+    def _headers(self, node: Node, request: Request, cluster: str, wait: float) -> str:
+        headers = f"Host: {node.address}\r\n"
         if wait:
-            headers["Prefer"] = f"wait={round(wait, 3):g}"
+            headers += _prefer(wait)
         if cluster:
-            headers["Coord-Cluster"] = cluster
+            headers += f"Coord-Cluster: {cluster}\r\n"
         if request.traceparent:
-            headers["traceparent"] = request.traceparent
+            headers += f"traceparent: {request.traceparent}\r\n"
         if self._settings.token:
-            headers["Authorization"] = f"Bearer {self._settings.token()}"
+            headers += f"Authorization: Bearer {self._settings.token()}\r\n"
         return headers
 
-    def _follow(self, request: Request, response: http.Response) -> None:
+    def _follow(self, request: Request, head: http.Head) -> None:
         """Learn the cluster and its leader from a successful answer."""
-        cluster = _cluster_of(response)
-        self.cluster = self.cluster or cluster
-        # An id may have a second part, which the program need not name.
-        if cluster and any(ours != its for ours, its in zip(self.cluster.split("/"), cluster.split("/"))):
-            raise self.failed(request, f"it belongs to cluster {cluster}, not {self.cluster}", "WRONG_CLUSTER")
+        if head.cluster and head.cluster != self.cluster:
+            self.cluster = self.cluster or head.cluster
+            # An id may have a second part, which the program need not name.
+            if any(ours != its for ours, its in zip(self.cluster.split("/"), head.cluster.split("/"))):
+                raise self.failed(request, f"it belongs to cluster {head.cluster}, not {self.cluster}", "WRONG_CLUSTER")
         self._ever_answered = True
         self._served(request.node)
-        leader = response.headers.get("coord-leader")
-        for other in self._nodes:
-            if other.address == leader and other.is_trusted():
-                self.current = other
+        if head.leader != self.current.address:
+            for other in self._nodes:
+                if other.address == head.leader and other.is_trusted():
+                    self.current = other
 
     async def _follow_restore(self) -> bool:
         """Move to the one cluster that was restored from ours, if no node of ours answers. Report whether it has."""
@@ -258,10 +255,10 @@ class Nodes:
             return False
         for node in [node for node in self._nodes if node.reason]:
             with native.suppress(Stopped, *http.FAILURES):
-                response = await self._exchange(node, Request("status"), "")
-                status = parse_answer(response.status, response.body) or {}
+                head, content = await self._exchange(node, Request("status"), "")
+                status = parse_answer(head.status, content) or {}
                 if old.partition("/")[0] in [status.get("cluster_id"), *status.get("restored_from", [])]:
-                    found[_cluster_of(response) or old] = node
+                    found[head.cluster or old] = node
         if len(found) == 1 and old not in found and self.cluster == old:
             [(self.cluster, self.current)] = found.items()
             self._served(self.current)
@@ -284,9 +281,9 @@ def fault_of(error: BaseException) -> str:
     return next((text for kind, text in known.items() if isinstance(error, kind)), str(error) or type(error).__name__)
 
 
-def _cluster_of(response: http.Response) -> str:
-    cluster = response.headers.get("coord-cluster", "")
-    return cluster if cluster.isascii() and cluster.isprintable() else ""
+@functools.lru_cache(maxsize=16)
+def _prefer(wait: float) -> str:
+    return f"Prefer: wait={round(wait, 3):g}\r\n"
 
 
 def _check_files(connection: http.Connection) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+from collections.abc import Coroutine
 from dataclasses import dataclass
 from typing import Any
 
@@ -24,35 +25,20 @@ async def describe(calls: Calls, kind: str, name: str) -> Json:
     return dict(answer["description"]) if answer else {}
 
 
-@dataclass(frozen=True)
-class Holdable:
+class Holdable(Subject):
     """One or more locks, a semaphore or an election, and the call that acquires it."""
 
-    kind: str
-    names: tuple[str, ...]
-    path: str
-    fields: Json
+    def __init__(self, kind: str, names: tuple[str, ...], path: str, fields: Json) -> None:
+        """Describe the object and its call."""
+        self.kind, self.names, self.path, self.fields = kind, names, path, fields
+        self.name = ", ".join(names)
+        self.mode = "shared" if kind == "semaphore" or fields.get("shared") else "exclusive"
+        self.what = f"{kind} {self.name}"  # as errors name it
 
-    @property
-    def name(self) -> str:
-        """The names as one text."""
-        return ", ".join(self.names)
-
-    @property
-    def what(self) -> str:
-        """The object as errors name it."""
-        return f"{self.kind} {self.name}"
-
-    @property
-    def subject(self) -> Subject:
-        """The object as spans name it."""
-        shared = self.kind == "semaphore" or self.fields.get("shared")
-        return Subject(self.kind, self.name, "shared" if shared else "exclusive")
-
-    async def acquire(self, calls: Calls, deadline: Deadline) -> Grant | None:
+    def acquire(self, calls: Calls, deadline: Deadline) -> Coroutine[Any, Any, Grant | None]:
         """Return the grant, or None at the deadline."""
         queue = (self.kind, self.names, self.fields.get("group"))
-        return await calls.hold(Call(self.what, self.path, self.fields, deadline, queue, can_deadlock=True))
+        return calls.hold(Call(self.what, self.path, self.fields, deadline, queue, can_deadlock=True))
 
     async def require(self, calls: Calls, timeout: float | None) -> Grant:
         """Return the grant, or raise NotAcquired with the holders."""

@@ -8,7 +8,7 @@ import math
 import os
 import sys
 import threading
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from typing import Any, Protocol, TypeVar
 
@@ -19,7 +19,7 @@ from .calls import RELEASE_WAIT, Calls, Link
 from .grant import Grant
 from .sessions import CLOSED
 from .settings import Settings
-from .spans import Subject
+from .spans import Spans, Subject
 from .waiting import Deadline, Flag, Job, Stopped, Wait, sleep
 
 T = TypeVar("T")
@@ -47,16 +47,21 @@ _in_call = ContextVar("coordd.in_call", default=False)  # only a signal handler 
 
 def open_block(block: OpenBlock) -> Callable[[], None]:
     """Enter a block and its span into the caller's context. Return the function that takes them out."""
-    token = open_blocks.set((*(outer for outer in open_blocks.get() if not outer._grant.ended), block))
+    before = open_blocks.get()
+    inside = (*[outer for outer in before if not outer._grant.ended], block) if before else (block,)
+    token = open_blocks.set(inside)
     restore_span = block._grant.span and spans.make_current(block._grant.span)
 
     def close() -> None:
-        others = tuple(other for other in open_blocks.get() if other is not block)  # blocks can end in any order
-        with contextlib.suppress(ValueError, RuntimeError):  # it ends in another context, or a second time
+        present = open_blocks.get()
+        try:
             open_blocks.reset(token)
-            open_blocks.set(others)
-            if restore_span:
-                restore_span()
+        except (ValueError, RuntimeError):  # it ends in another context, or a second time
+            return
+        if before or present is not inside:  # blocks can end in any order
+            open_blocks.set(tuple(other for other in present if other is not block))
+        if restore_span:
+            restore_span()
 
     return close
 
@@ -97,23 +102,33 @@ class Runner:
 
     def held(self) -> list[Grant]:
         """Return the grants of this client in whose blocks the caller runs."""
-        grants = [block._grant for block in open_blocks.get() if block._runner is self]
-        return [grant for grant in grants if not grant.ended and grant.session.is_of_this_process()]
+        grants = []
+        for block in open_blocks.get():
+            if block._runner is self and not block._grant.ended and block._grant.session.is_of_this_process():
+                grants.append(block._grant)
+        return grants
 
     def run(self, work: Work[T], subject: Subject | None = None, *stops: Flag, to_the_end: bool = False) -> T:
         """Do the work in this thread. A stop ends it with ClientClosed. Spans are recorded if there is a subject."""
-        if any(stop.is_set for stop in stops):
+        if stops and any(stop.is_set for stop in stops):
             raise ClientClosed(CLOSED)
-        with self._job(work, subject, stops, to_the_end) as (link, job):
-            nested = _in_call.get()
+        nested = _in_call.get()
+        calls, job, recorded = self._begin(work, subject, stops, to_the_end)
+        try:
             try:
                 _in_call.set(True)
-                return job.run()
+                result = job.run()
             except BaseException:
-                _leave(link, job, to_the_end)
+                _leave(calls.link, job, to_the_end)
                 raise
             finally:
                 _in_call.set(nested)
+            if recorded:
+                recorded.end(result)
+            return result
+        except BaseException as error:
+            _fail(calls, job, recorded, error)
+            raise
 
     async def run_async(self, work: Work[T], subject: Subject | None = None, *, to_the_end: bool = False) -> T:
         """Do the work for this task.
@@ -122,21 +137,27 @@ class Runner:
         rest, so that a blocked event loop neither keeps others waiting nor looks like an outage.
         """
         cancelled = Flag()
-        with self._job(work, subject, (cancelled,), to_the_end) as (link, job):
+        calls, job, recorded = self._begin(work, subject, (cancelled,), to_the_end)
+        try:
             try:
                 if (wait := job.step()) and wait.socket and wait.event == native.READ:
                     await _wait_in_loop(wait)
                     job.step()
             except BaseException:
-                _leave(link, job, to_the_end)
+                _leave(calls.link, job, to_the_end)
                 raise
             if not job.done.is_set:
                 try:
-                    link.keeper.advance(job)
+                    calls.link.keeper.advance(job)
                     await await_flag(job.done)
                 finally:
                     cancelled.set()
+            if recorded:
+                recorded.end(job.result())
             return job.result()
+        except BaseException as error:
+            _fail(calls, job, recorded, error)
+            raise
 
     def abandon(self, grant: Grant) -> None:
         """End a hold unless it has ended, without waiting for the cluster."""
@@ -162,27 +183,16 @@ class Runner:
         in_the_way = _in_call.get() or native.is_hub() or caller in link.sessions.holders()
         return at_once if grace and in_the_way else closing.done
 
-    @contextlib.contextmanager
-    def _job(
+    def _begin(
         self, work: Work[T], subject: Subject | None, stops: tuple[Flag, ...], to_the_end: bool
-    ) -> Iterator[tuple[Link, Job[T]]]:
+    ) -> tuple[Calls, Job[T], Spans | None]:
         link = self.link(even_if_closed=to_the_end)
         calls = Calls(link, self.held(), _call_site() if self._settings.detect_deadlocks else "")
         calls.takes_turns = not _in_call.get()  # the call that it has interrupted may have the turn
-        if recorded := subject and spans.begin(subject):
+        if recorded := spans.begin(subject) if subject else None:
             calls.traceparent = recorded.traceparent
         job = Job(work(calls), link.keeper.ended) if to_the_end else Job(work(calls), link.sessions.closed, *stops)
-        try:
-            yield link, job
-            if recorded:
-                recorded.end(job.result())
-        except BaseException as error:
-            job.done.listen(calls.undo)
-            if recorded:
-                recorded.end(error)
-            if isinstance(error, Stopped):
-                raise ClientClosed(CLOSED) from None
-            raise
+        return calls, job, recorded
 
     async def _end_after_close(self, link: Link) -> None:
         """End the client's thread when all blocks or their leases have ended."""
@@ -219,6 +229,15 @@ def _leave(link: Link, job: Job[Any], to_the_end: bool) -> None:
         job.close()
 
 
+def _fail(calls: Calls, job: Job[Any], recorded: Spans | None, error: BaseException) -> None:
+    """Undo work whose result the program does not get, and raise ClientClosed if it was stopped."""
+    job.done.listen(calls.undo)
+    if recorded:
+        recorded.end(error)
+    if isinstance(error, Stopped):
+        raise ClientClosed(CLOSED) from None
+
+
 async def await_flag(flag: Flag, seconds: float = math.inf) -> None:
     """Wait in the running event loop until a flag is set, but at most that long."""
     job = Job(flag.wait(seconds))
@@ -227,20 +246,25 @@ async def await_flag(flag: Flag, seconds: float = math.inf) -> None:
 
 
 async def _wait_in_loop(wait: Wait) -> None:
-    loop, over = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    over = loop.create_future()
+
+    def end() -> None:
+        if not over.done():
+            over.set_result(None)
 
     def wake() -> None:
-        call_in_loop(loop, over.set)
+        call_in_loop(loop, end)
 
     if wait.socket:
         try:
-            loop.add_reader(wait.socket.fileno, over.set)
+            loop.add_reader(wait.socket.fileno, end)
         except NotImplementedError:  # the default loop on Windows
             return
-    timer = loop.call_later(wait.seconds(), over.set) if wait.until < math.inf else None
+    timer = loop.call_later(wait.seconds(), end) if wait.until < math.inf else None
     try:
         wait.listen(wake)
-        await over.wait()
+        await over
     finally:
         wait.forget(wake)
         if timer:

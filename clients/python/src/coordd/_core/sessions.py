@@ -45,7 +45,7 @@ class Session:
         self._pid = os.getpid()
         self._loss = ""
 
-    def request(self, path: str, **fields: object) -> Request:
+    def request(self, path: str, fields: Json) -> Request:
         """Return a request of this session."""
         return Request(path, {"lease": self.lease, **fields}, self.cluster)
 
@@ -95,21 +95,20 @@ class Sessions:
         keeper.advance(Job(self._keep(), self.closed))
 
     def take_idle(self) -> Session | None:
-        """Return a session for one call, if one is idle. Pass it to `put` or `drop` afterwards."""
+        """Return a session for one call, if one is idle. It may be lost. Pass it to `put` or `drop` afterwards."""
         if self.closed.is_set:
             raise ClientClosed(CLOSED)
         try:
-            while (session := self._idle.popitem()[0]).loss():
-                self.drop(session)
+            return self._idle.popitem()[0]
         except KeyError:
             return None
-        return session
 
     async def take(self) -> Session:
         """Return a session for one call. Pass it to `put` or `drop` afterwards."""
-        with self._opening.ticket() as turn:
-            await turn.wait()
+        async def in_turn() -> Session:
             return self.take_idle() or await self._open()
+
+        return await self._opening.run(in_turn)
 
     def put(self, session: Session) -> None:
         """Take back a session that holds nothing and waits for nothing."""
@@ -174,7 +173,7 @@ class Sessions:
         request = Request("sessions:renew", {"leases": [session.lease for session in sessions]}, sessions[0].cluster)
         self._unanswered = request
         try:
-            answer = await self._nodes.attempt(node, request)
+            answer = await self._nodes.attempt(request, node)
         except Repeat:
             return  # _keep tries again
         except Refused as refusal:
@@ -213,9 +212,9 @@ class Sessions:
     async def _send_close(self, session: Session) -> None:
         if session.lock_delay and session.loss() == _EXPIRED:
             return
-        requests, deadline = [session.request("sessions:close")], Deadline(self._ttl)  # then the lease has ended
+        requests, deadline = [session.request("sessions:close", {})], Deadline(self._ttl)  # then the lease has ended
         if unused := session.unused or self.stopping.is_set and session.delivery:
-            requests.insert(0, session.request("channels:giveback", delivery=unused, unused=True))
+            requests.insert(0, session.request("channels:giveback", {"delivery": unused, "unused": True}))
         for request in requests:
             with contextlib.suppress(Error, Stopped):
                 await within(self._nodes.send(request), deadline.left())

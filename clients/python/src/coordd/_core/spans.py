@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from dataclasses import dataclass
+from typing import Any
 
 from .grant import Grant
 
 
-class Subject(NamedTuple):
+@dataclass
+class Subject:
     """The object of a call. The mode is "exclusive" or "shared" for a hold, and "send" or "receive" for a channel."""
 
     kind: str
@@ -49,7 +51,7 @@ class Spans:
 def begin(subject: Subject) -> Spans | None:
     """Begin the spans of a call, or return None if they would not be recorded."""
     trace = _api()
-    if not hasattr(trace, "get_tracer"):
+    if not trace or not hasattr(trace, "get_tracer"):
         return None
     tracer, attributes = trace.get_tracer("coordd"), {"coord.kind": subject.kind, "coord.name": subject.name}
     if subject.kind != "chan":

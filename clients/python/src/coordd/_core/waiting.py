@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import math
 import types
-from collections.abc import Callable, Coroutine, Generator, Iterator
-from typing import Any, Generic, Protocol, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Generator
+from typing import Any, Generic, TypeVar
 
 from . import native
 
@@ -37,7 +36,8 @@ class Instant:
 
     def age(self) -> float:
         """Return the seconds since the moment."""
-        return max(native.monotonic() - self.monotonic, native.wall() - self._wall)
+        monotonic, wall = native.monotonic() - self.monotonic, native.wall() - self._wall
+        return monotonic if monotonic > wall else wall
 
 
 class Flag:
@@ -51,8 +51,9 @@ class Flag:
     def set(self) -> None:
         """Set the flag, and call its listeners."""
         self.is_set = True
-        for listener in self._listeners.copy():
-            listener()
+        if self._listeners:
+            for listener in self._listeners.copy():
+                listener()
 
     def listen(self, listener: Callable[[], object]) -> None:
         """Call the listener at least once when the flag is set, in any thread. It must neither block nor raise."""
@@ -72,20 +73,11 @@ class Flag:
         return self.is_set
 
 
-class Socket(Protocol):
-    """A connection for which a coroutine can wait."""
-
-    fileno: int
-
-    def abort(self) -> None:
-        """Wake the thread that waits for the connection, which is of no use afterwards."""
-
-
 class Wait:
     """Suspends a coroutine until the socket is ready, the monotonic time has come or a flag is set, or less long."""
 
     def __init__(
-        self, socket: Socket | None = None, event: int = native.READ, until: float = math.inf,
+        self, socket: native.Socket | None = None, event: int = native.READ, until: float = math.inf,
         flags: tuple[Flag, ...] = (),
     ) -> None:
         """Describe the wait."""
@@ -100,7 +92,8 @@ class Wait:
 
     def seconds(self) -> float:
         """Return how long to sleep."""
-        return min(max(self.until - native.monotonic(), 0), native.LONGEST_SLEEP)
+        left = self.until - native.monotonic()
+        return 0 if left < 0 else left if left < native.LONGEST_SLEEP else native.LONGEST_SLEEP
 
     def listen(self, wake: Callable[[], object]) -> None:
         """Listen to all flags."""
@@ -123,14 +116,17 @@ def within(work: Coroutine[Any, Any, T], seconds: float, *stops: Flag) -> Genera
 
     The work first sees what has arrived in time, and its own flags, so that it can tell an unknown outcome.
     """
-    until = native.monotonic() + seconds
+    timed = seconds < math.inf
+    until = native.monotonic() + seconds if timed else seconds
     try:
         while True:
             wait: Wait = work.send(None)
-            if native.monotonic() >= until:
+            if timed and native.monotonic() >= until:
                 raise Stopped
+            if until < wait.until:
+                wait.until = until
             own = wait.flags
-            wait.until, wait.flags = min(wait.until, until), own + stops
+            wait.flags = own + stops
             yield wait
             for stop in stops:
                 if stop.is_set and not any(flag.is_set for flag in own):
@@ -138,8 +134,9 @@ def within(work: Coroutine[Any, Any, T], seconds: float, *stops: Flag) -> Genera
     except StopIteration as end:
         result: T = end.value
         return result
-    finally:
+    except BaseException:
         work.close()
+        raise
 
 
 async def sleep(seconds: float) -> None:
@@ -177,7 +174,7 @@ class Job(Generic[T]):
             try:
                 wait.listen(wake)
                 if wait.socket:
-                    native.await_socket(wait.socket.fileno, wait.event, wait.seconds())
+                    native.await_socket(wait.socket, wait.event, wait.seconds())
                 elif doze:
                     doze(wait.seconds())
             finally:
@@ -203,16 +200,19 @@ class Turns:
         """Begin with all places free."""
         self._places = places
         self._tickets: list[Flag] = []
+        self._waiting: set[Flag] = set()  # the tickets that may need a wake-up
 
-    @contextlib.contextmanager
-    def ticket(self) -> Iterator[Flag]:
-        """Stand in line for the length of the block. The flag is set when it is the caller's turn."""
+    async def run(self, work: Callable[[], Awaitable[T]], deadline: Deadline | None = None) -> T:
+        """Do the work when it is the caller's turn, or at the deadline."""
         ticket = Flag()
         try:
             self._tickets.append(ticket)
-            if ticket in self._tickets[:self._places]:
-                ticket.is_set = True
-            yield ticket
+            if len(self._tickets) > self._places:
+                self._waiting.add(ticket)  # before the look at the line, so that whoever leaves it later sees that
+                if ticket not in self._tickets[:self._places]:
+                    await ticket.wait(deadline.left() if deadline else math.inf)
+                self._waiting.discard(ticket)
+            return await work()
         finally:
             try:
                 self._leave(ticket)
@@ -223,5 +223,7 @@ class Turns:
     def _leave(self, ticket: Flag) -> None:
         if ticket in self._tickets:
             self._tickets.remove(ticket)
-        for first in self._tickets[:self._places]:
-            first.set()
+        if self._waiting:
+            self._waiting.discard(ticket)
+            for first in self._waiting.intersection(self._tickets[:self._places]):
+                first.set()

@@ -9,6 +9,7 @@ from weakref import WeakKeyDictionary
 
 from .._core.grant import Grant
 from .._core.runner import call_in_loop
+from ._scope import Scope
 
 # How many guards have cancelled each task. Task.cancelling would tell, but only from Python 3.11 on.
 _cancellations: WeakKeyDictionary[asyncio.Task[Any], int] = WeakKeyDictionary()
@@ -17,8 +18,8 @@ _cancellations: WeakKeyDictionary[asyncio.Task[Any], int] = WeakKeyDictionary()
 class Guard:
     """Cancels the task that made it when a grant is lost."""
 
-    def __init__(self, function: object = None) -> None:
-        """Prepare to guard the block that begins. Only the guard of a thread needs the `function` that it calls."""
+    def __init__(self, scope: Scope) -> None:
+        """Prepare to guard the block that begins. Only the guard of a thread needs its scope."""
         self._task = cast("asyncio.Task[Any]", asyncio.current_task())
         self._grant: Grant | None = None
         self._fired = False

@@ -26,11 +26,6 @@ def current() -> object:
     return asyncio.current_task()
 
 
-def caller_runs() -> Callable[[], bool]:
-    """Return a function that tells whether a task still runs the code of this call. Tasks are not reused."""
-    return lambda: True
-
-
 async def wait(flag: Flag, seconds: float = math.inf) -> None:
     """Wait until the flag is set, but at most that long."""
     await asyncio.sleep(0)  # a cancellation that is due arrives here

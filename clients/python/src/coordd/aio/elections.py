@@ -42,7 +42,7 @@ class Election(_signatures.Election):
         target = arguments.candidate(self.name, value, self._options)
         candidate = Candidate(self._runner, stop, grace, target)
         with candidate:
-            while grant := await run(self._runner, candidate.next, target.subject):
+            while grant := await run(self._runner, candidate.next, target):
                 try:
                     async with Leadership(self._runner, grant, self._interrupt, function=function) as leadership:
                         with candidate.cancelling(grant):
@@ -70,5 +70,5 @@ class Election(_signatures.Election):
 
     async def _campaign(self, value: str, timeout: float | None) -> Leadership:
         target = arguments.candidate(self.name, value, self._options)
-        grant = await run(self._runner, lambda calls: target.require(calls, timeout), target.subject)
+        grant = await run(self._runner, lambda calls: target.require(calls, timeout), target)
         return Leadership(self._runner, grant, self._interrupt)

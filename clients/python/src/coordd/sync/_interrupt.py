@@ -31,9 +31,9 @@ class Interrupted(BaseException):
 class Guard:
     """Interrupts the thread that made it, once, when a grant is lost."""
 
-    def __init__(self, function: object = None) -> None:
-        """Prepare to guard the block that begins. If that is the client's, it calls this function of the program."""
-        self._scope = Scope(function)
+    def __init__(self, scope: Scope) -> None:
+        """Prepare to guard the block that begins."""
+        self._scope = scope
         self._tracer = Tracer.current()
         self._greenlet = (gevent := native.gevent()) and gevent.getcurrent()
         self._grant: Grant | None = None  # while it is armed
@@ -53,7 +53,8 @@ class Guard:
         grant, self._grant = self._grant, None
         if grant:
             grant.lost.forget(self._fire)
-        self._tracer.checks.pop(self._check, None)
+        if self._traced:
+            self._tracer.checks.pop(self._check, None)
 
     def leave(self, error: BaseException | None) -> bool:
         """End the block. Report whether its error is an interrupt that ends here, and concerns no outer block."""

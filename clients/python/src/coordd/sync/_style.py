@@ -10,11 +10,10 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from .._core import native
-from .._core.runner import Runner, Work
+from .._core.runner import Runner, Work, open_blocks
 from .._core.spans import Subject
 from .._core.waiting import Flag, Job
 from ._interrupt import interruptible
-from ._scope import Scope
 
 T = TypeVar("T")
 
@@ -26,19 +25,14 @@ CONDITION_HAS_OWNER = True
 
 def run(runner: Runner, work: Work[T], subject: Subject | None = None, *, to_the_end: bool = False) -> T:
     """Do work in this thread; see Runner."""
-    if to_the_end:
-        return runner.run(work, to_the_end=True)
+    if to_the_end or not open_blocks.get():
+        return runner.run(work, subject, to_the_end=to_the_end)
     return interruptible(lambda losses: runner.run(work, subject, *losses))
 
 
 def current() -> object:
     """Return the present thread."""
     return threading.current_thread()
-
-
-def caller_runs() -> Callable[[], bool]:
-    """Return a function that tells whether a thread still runs the code of this call, unlike a thread of a pool."""
-    return Scope().is_running
 
 
 def wait(flag: Flag, seconds: float = math.inf) -> None:

@@ -60,15 +60,15 @@ class Client(BaseClient[Hold]):
         Nobody else gets the lock within `min_hold` seconds of its grant, even after a release, or within `lock_delay`
         seconds after the lease of its holder has run out.
         """
-        return self.lock_all([name], shared=shared, timeout=timeout, note=note, interrupt=interrupt, min_hold=min_hold,
-                             lock_delay=lock_delay)
+        target = arguments.locks((arguments.check_name(name),), shared, note, min_hold, lock_delay)
+        return Lock(self._runner, self._holdings, target, timeout, self._interrupts(interrupt))
 
     def lock_all(
         self, names: Iterable[str], *, shared: bool = False, timeout: float | None = None, note: str = "",
         interrupt: bool | None = None, min_hold: float = 0, lock_delay: float = 0,
     ) -> Lock:
         """Return up to 1,024 locks as one, which takes all of them in one step and has one token. See `lock`."""
-        target = arguments.locks(names, shared, note, arguments.durations(min_hold=min_hold, lock_delay=lock_delay))
+        target = arguments.locks(arguments.lock_names(names), shared, note, min_hold, lock_delay)
         return Lock(self._runner, self._holdings, target, timeout, self._interrupts(interrupt))
 
     def semaphore(

@@ -19,6 +19,7 @@ from .._core.waiting import Deadline
 from ..errors import ClientClosed, Error, HoldLost, Refused
 from . import _style
 from ._interrupt import Guard
+from ._scope import Scope
 from ._style import run
 
 _Self = TypeVar("_Self", bound="Hold")
@@ -43,6 +44,7 @@ class Hold:
         self._entered = False  # a `with` block ends the hold
         self._thread: object = None  # that runs this block
         self._close_block: Callable[[], None] | None = None
+        self._scope: Scope | None = None  # of the block, if the same statement has acquired the hold
         self._guard: Guard | None = None
         self._callbacks: list[Callable[[], object]] = []
 
@@ -60,7 +62,7 @@ class Hold:
             raise self._grant.error()
         self._entered, self._close_block = True, open_block(self)
         if self._interrupt:
-            self._guard = self._guard or Guard(self._function)
+            self._guard = self._guard or Guard(self._scope or Scope(self._function))
             self._guard.arm(self._grant)
         return self
 
@@ -73,6 +75,7 @@ class Hold:
             interrupted = self._guard.leave(error) if self._guard else False
             if self._close_block:
                 self._close_block()
+                self._close_block = None  # it refers to the hold, and only the collector frees a cycle
             self._finish(error)
         finally:
             self._release()
@@ -155,7 +158,8 @@ class Hold:
         except ClientClosed:
             pass  # the session is closed, or its lease ends
         finally:
-            spans.end(grant.span, grant.loss())
+            if grant.span:
+                spans.end(grant.span, grant.loss())
 
 
 class Leadership(Hold):

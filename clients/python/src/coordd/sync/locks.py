@@ -20,6 +20,7 @@ from .._core.waiting import Deadline
 from ..errors import Error
 from ..holder import Holder
 from . import _signatures, _style
+from ._scope import Scope
 from ._style import run
 from .hold import Hold
 
@@ -54,7 +55,7 @@ class _Acquirable:
             return self._target.require(calls, self._timeout)
 
         try:
-            return self._keep(run(self._runner, require, self._target.subject), block).__enter__()
+            return self._keep(run(self._runner, require, self._target), Scope(), block).__enter__()
         except BaseException:  # a signal handler may raise it after the grant, and then no block ends the hold
             for calls in begun:
                 calls.undo()
@@ -89,13 +90,14 @@ class _Acquirable:
         if timeout is None or timeout > 0:
             self._holdings.refuse_reentry(self._target, _style.current(), "thread")
         deadline = Deadline(timeout)
-        grant = run(self._runner, lambda calls: self._target.acquire(calls, deadline), self._target.subject)
-        return bool(grant and self._keep(grant))
+        grant = run(self._runner, lambda calls: self._target.acquire(calls, deadline), self._target)
+        return bool(grant and self._keep(grant, Scope()))
 
-    def _keep(self, grant: Grant, block: Block | None = None) -> Hold:
+    def _keep(self, grant: Grant, scope: Scope, block: Block | None = None) -> Hold:
         hold = Hold(self._runner, grant, self._interrupt, self._holdings)
-        self._holdings.add(hold, Origin(self._target, self, _style.current(), block, _style.caller_runs()))
+        self._holdings.add(hold, Origin(self._target, self, _style.current(), block, scope.is_running))
         if block:
+            block.hold, hold._scope = hold, scope
             block.if_exit_is_skipped(lambda: self._abandon(hold))
         return hold
 
