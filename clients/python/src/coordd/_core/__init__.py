@@ -6,6 +6,7 @@
     operations, barrier       the calls of the other primitives
     calls, grant              one call and its end (K8 to K10, K16); what a call holds
     sessions                  opens, renews and loses sessions (K4 to K7)
+    leaders                   learns of a new leader (K19)
     nodes, pool, http         repeats a request until a node answers it (K2, K3, K18)
     keeper, events            the client's own thread; its log (K11)
     waiting, native           how all of these wait, also under gevent

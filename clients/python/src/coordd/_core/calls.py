@@ -14,11 +14,12 @@ from ..errors import ClientClosed, Error, OutcomeUnknown, Refused, Unavailable
 from .events import Log
 from .grant import Grant
 from .keeper import Keeper
+from .leaders import follow_leaders
 from .messages import Json, format_duration
 from .nodes import Nodes, Request
 from .sessions import Session, Sessions
 from .settings import Settings
-from .waiting import Deadline, Stopped, Turns, within
+from .waiting import Deadline, Job, Stopped, Turns, within
 
 # Seconds.
 LONGEST_WAIT = 366 * 86_400.0
@@ -62,6 +63,8 @@ class Link:
         self.sessions = Sessions(self.nodes, self.keeper, settings)
         self.poll = min(max(settings.ttl / 3, 1), 10)
         self._queues: dict[Hashable, ref[Turns]] = {}  # a WeakValueDictionary takes several times as long
+        if len(settings.endpoints) > 1:
+            self.keeper.advance(Job(follow_leaders(self.nodes), self.sessions.closed))
 
     def turns(self, queue: Hashable) -> Turns:
         """Return the line of the calls for a queue. It is forgotten with its last reference."""

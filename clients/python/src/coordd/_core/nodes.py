@@ -14,7 +14,7 @@ from .events import Log
 from .messages import Json, parse_answer, parse_duration, parse_refusal
 from .pool import Pool
 from .settings import Endpoint, Settings
-from .waiting import Flag, Instant, Stopped, Turns, sleep, within
+from .waiting import Flag, Instant, Stopped, Turns, within
 
 _MAX_SHORT_REQUESTS = 64  # each has a connection, so a burst of releases would otherwise open thousands
 _FEW_WAITS, _MANY_WAITS = 16, 100
@@ -40,12 +40,14 @@ class Request:
     body: Json | None = None
     cluster: str = ""  # the only cluster in which it has a meaning; in a restored one, its answer is SESSION_OVER
     wait: float = 0  # seconds after which the node shall answer WAITING
+    delay: float = 0  # seconds for which the node may keep a request without `wait`
     traceparent: str = ""
     stream: bool = False  # the answer is the first line; the caller reads the others from `connection`, and closes it
     in_doubt: bool = False  # an attempt without a final answer may have taken effect, or may still arrive
     # Of the last attempt:
     sent: Instant = field(init=False)
     node: Node = field(init=False)
+    moved: Flag = field(init=False)  # ends it, because another node leads now
     connection: http.Connection | None = None
 
 
@@ -56,6 +58,10 @@ class Repeat(Exception):
         """Make the error."""
         super().__init__(fault)
         self.delay = delay
+
+
+class _Moved(Repeat):
+    """Another node leads now. That of the request has not failed."""
 
 
 class _Waiting(Repeat):
@@ -73,6 +79,7 @@ class Node:
         self.reason: str | None = None  # of that fault, if coordd has answered
         self.failed_at = -math.inf
         self.fails = Flag()  # set and replaced by the next failure
+        self.moved = Flag()  # set and replaced when the client moves to a new leader at another node
 
     def is_trusted(self) -> bool:
         """Report whether the node has not failed lately."""
@@ -86,11 +93,13 @@ class Nodes:
         """Begin with the first endpoint."""
         self._settings = settings
         self._log = log
-        self._nodes = [Node(endpoint, settings) for endpoint in settings.endpoints]
-        self.current = self._nodes[0]
+        self.all = [Node(endpoint, settings) for endpoint in settings.endpoints]
+        self.current = self.all[0]
         self.cluster = settings.cluster
         self.waiting: set[Request] = set()  # the calls that may wait in the cluster
-        self._ever_answered = False
+        self.answered = Flag()  # by any node
+        self._new_leader = Flag()  # set and replaced by `move_to`
+        self._moved_at = -math.inf
         self._short_requests = Turns(_MAX_SHORT_REQUESTS)
         # All requests share the start of an outage. Otherwise those that wait for each other would add up their limits.
         self._outage_began = math.inf
@@ -99,6 +108,7 @@ class Nodes:
         """Return the answer to a request. Raise Refused, or Unavailable after the outage limit."""
         began, failures, pause = native.monotonic(), 0, FIRST_PAUSE
         while True:
+            new_leader = self._new_leader
             try:
                 if request.wait:
                     return await self.attempt(request)
@@ -109,23 +119,33 @@ class Nodes:
             except Repeat as repeat:
                 delay = repeat.delay
                 self._log.report("retry", node=request.node.address, path=request.path, reason=str(repeat))
+                if isinstance(repeat, _Moved):
+                    continue
             if not failures and request.wait:  # a prolonged poll is no part of the outage
                 began = max(began, native.monotonic() - request.wait - _ANSWER_LIMIT)
             failures += 1
-            if delay is None and failures % len(self._nodes) == 0:
+            if delay is None and failures % len(self.all) == 0:
                 if await self._follow_restore():
                     continue
                 delay, pause = pause, min(2 * pause, LONGEST_PAUSE)
-            await sleep(delay or 0)
+            await new_leader.wait(delay or 0)
             limit = self._settings.outage_limit
-            if not self._ever_answered:
+            if not self.answered.is_set:
                 limit = min(limit, _FIRST_CONTACT_LIMIT)
-            if failures >= len(self._nodes) and native.monotonic() - min(began, self._outage_began) >= limit:
+            if failures >= len(self.all) and native.monotonic() - min(began, self._outage_began) >= limit:
                 raise Unavailable(f"no node has served this client for {limit:g} s{self.faults()}; {self._advice()}")
 
     async def attempt(self, request: Request, node: Node | None = None) -> Json:
-        """Send a request once, by default to the current node, and return its answer. Raise Refused or Repeat."""
-        node = node or self.current
+        """Send a request once, and return its answer. Raise Refused or Repeat.
+
+        Without a node, it goes to the current one, and ends if another one becomes the leader.
+        """
+        if node:
+            request.moved = Flag()
+        else:
+            while not node or node is not self.current:  # otherwise it could miss a `move_to` in another thread
+                node = self.current
+                request.moved = node.moved
         was_in_doubt, cluster = request.in_doubt, self.cluster
         request.sent, request.node = Instant(), node
         if request.cluster not in ("", cluster):
@@ -147,7 +167,7 @@ class Nodes:
         if reason == "WRONG_CLUSTER":
             request.in_doubt = was_in_doubt
             raise self.failed(request, message, reason)
-        self._ever_answered = True
+        self.answered.set()
         if reason == "WAITING":
             self._served(node)
             raise _Waiting(message)
@@ -161,13 +181,15 @@ class Nodes:
         raise parse_refusal(refusal)
 
     def failed(self, request: Request, fault: str, reason: str | None = None) -> Repeat:
-        """Note that the node of a request has failed it."""
-        node, now = request.node, native.monotonic()
-        if now - max(other.failed_at for other in self._nodes) > _OUTAGE_GAP:
-            self._outage_began = now
-        self._outage_began = min(self._outage_began, now)
+        """Note that the node of a request has failed it, unless the client has moved to a new leader meanwhile."""
         if request.stream and request.connection:
             request.connection.close()
+        if request.moved.is_set:
+            return _Moved("the leader changed")
+        node, now = request.node, native.monotonic()
+        if now - max(other.failed_at for other in self.all) > _OUTAGE_GAP:
+            self._outage_began = now
+        self._outage_began = min(self._outage_began, now)
         following = self.move_on(request)
         if not node.fault:
             self._log.report("failover", node=node.address, next=following.address, reason=fault)
@@ -176,24 +198,48 @@ class Nodes:
         fails.set()
         return Repeat(fault)
 
+    def after(self, node: Node) -> Node:
+        """Return the next node in the order of the endpoints."""
+        return self.all[(self.all.index(node) + 1) % len(self.all)]
+
     def move_on(self, request: Request) -> Node:
         """Leave the node that has failed a request or is slow with it, and return the next one."""
         node = request.node
         if request.connection:
             node.pool.avoid(request.connection.address)
-        following = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
-        if self.current is node:
+        following = self.after(node)
+        # A new leader fails the requests that it had forwarded to the old one, which may be the next node.
+        if self.current is node and request.sent.monotonic >= self._moved_at:
             self.current = following
         return following
 
+    def move_to(self, leader: Node) -> None:
+        """Make a node the current one, and repeat the requests at all others there (rule K19)."""
+        self._moved_at, self.current = native.monotonic(), leader
+        for node in self.all:
+            if node is not leader:
+                moved, node.moved = node.moved, Flag()
+                moved.set()
+        new_leader, self._new_leader = self._new_leader, Flag()
+        new_leader.set()
+
+    async def inquire(self, node: Node, path: str, cluster: str, seconds: float = 0) -> tuple[str, Json]:
+        """GET from a node that may wait so long, and record no fault. Return its cluster and answer, or empty ones."""
+        request = Request(path, delay=seconds)
+        request.moved = Flag()
+        with native.suppress(Stopped, *http.FAILURES):
+            head, content = await self._exchange(node, request, cluster)
+            return head.cluster, parse_answer(head.status, content) or {}
+        return "", {}
+
     def faults(self) -> str:
         """Return what is wrong with each node, in parentheses after a space, or ""."""
-        faults = "; ".join(f"{node.address}: {node.fault}" for node in self._nodes if node.fault)
+        faults = "; ".join(f"{node.address}: {node.fault}" for node in self.all if node.fault)
         return f" ({faults})" if faults else ""
 
     def close(self) -> None:
         """Close the idle connections."""
-        for node in self._nodes:
+        for node in self.all:
             node.pool.close()
 
     async def _exchange(self, node: Node, request: Request, cluster: str) -> tuple[http.Head, bytearray]:
@@ -204,13 +250,13 @@ class Nodes:
         body = None if request.body is None else json.dumps(request.body)
         renewal, request.connection = request.path == "sessions:renew", None
         if not (connection := node.pool.take(renewal)):
-            connection = await node.pool.connect(_ANSWER_LIMIT)
+            connection = await within(node.pool.connect(_ANSWER_LIMIT), math.inf, request.moved)
         try:
             if wait and len(self.waiting) > _FEW_WAITS:
                 _check_files(connection)
             request.connection, request.in_doubt = connection, True
             exchange = connection.exchange(f"/v1/{request.path}", headers, body, request.stream)
-            head, content = await within(exchange, _ANSWER_LIMIT + wait, *stops)
+            head, content = await within(exchange, _ANSWER_LIMIT + request.delay + wait, request.moved, *stops)
         except BaseException as error:
             connection.close()
             if isinstance(error, Stopped) and stops and stops[0].is_set:
@@ -241,24 +287,22 @@ class Nodes:
             # An id may have a second part, which the program need not name.
             if any(ours != its for ours, its in zip(self.cluster.split("/"), head.cluster.split("/"))):
                 raise self.failed(request, f"it belongs to cluster {head.cluster}, not {self.cluster}", "WRONG_CLUSTER")
-        self._ever_answered = True
+        self.answered.set()
         self._served(request.node)
-        if head.leader != self.current.address:
-            for other in self._nodes:
+        if head.leader != self.current.address and not request.moved.is_set:
+            for other in self.all:
                 if other.address == head.leader and other.is_trusted():
                     self.current = other
 
     async def _follow_restore(self) -> bool:
         """Move to the one cluster that was restored from ours, if no node of ours answers. Report whether it has."""
         old, found = self.cluster, {}
-        if self._settings.cluster or any(not n.fault or n.reason not in (None, "WRONG_CLUSTER") for n in self._nodes):
+        if self._settings.cluster or any(not n.fault or n.reason not in (None, "WRONG_CLUSTER") for n in self.all):
             return False
-        for node in [node for node in self._nodes if node.reason]:
-            with native.suppress(Stopped, *http.FAILURES):
-                head, content = await self._exchange(node, Request("status"), "")
-                status = parse_answer(head.status, content) or {}
-                if old.partition("/")[0] in [status.get("cluster_id"), *status.get("restored_from", [])]:
-                    found[head.cluster or old] = node
+        for node in [node for node in self.all if node.reason]:
+            cluster, status = await self.inquire(node, "status", "")
+            if old.partition("/")[0] in [status.get("cluster_id"), *status.get("restored_from", [])]:
+                found[cluster or old] = node
         if len(found) == 1 and old not in found and self.cluster == old:
             [(self.cluster, self.current)] = found.items()
             self._served(self.current)
@@ -269,7 +313,7 @@ class Nodes:
         node.fault, self._outage_began = "", math.inf
 
     def _advice(self) -> str:
-        if not self._settings.cluster and all(node.reason == "WRONG_CLUSTER" for node in self._nodes):
+        if not self._settings.cluster and all(node.reason == "WRONG_CLUSTER" for node in self.all):
             return "if the cluster was replaced, make a new client or restart the program"
         return "check that coordd runs, and the endpoints (COORD_ENDPOINTS)"
 

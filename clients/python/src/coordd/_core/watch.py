@@ -13,7 +13,7 @@ from .calls import Calls
 from .loops import persist
 from .messages import Json, parse_answer, parse_holder
 from .nodes import FIRST_PAUSE, Request, fault_of
-from .waiting import Stopped, sleep, within
+from .waiting import Stopped, within
 
 T = TypeVar("T")
 
@@ -64,7 +64,8 @@ class Watch(abc.ABC, Generic[T]):
             f"objects:watch?{urlencode(query)}", cluster=self._cluster, stream=True)
         try:
             if request.connection:
-                line = parse_answer(200, await within(request.connection.read_line(), _SILENCE_LIMIT)) or {}
+                data = await within(request.connection.read_line(), _SILENCE_LIMIT, request.moved)
+                line = parse_answer(200, data) or {}
             else:
                 line = await calls.nodes.send(request)
                 self._cluster = calls.nodes.cluster
@@ -72,7 +73,7 @@ class Watch(abc.ABC, Generic[T]):
                 raise ValueError(line.get("error", {}).get("message", "its answer is not one of coordd"))
         except (Stopped, *http.FAILURES) as error:
             calls.nodes.failed(request, fault_of(error))
-            await sleep(FIRST_PAUSE)
+            await request.moved.wait(FIRST_PAUSE)
             return {}
         except BaseException:
             if request.connection:
