@@ -12,18 +12,6 @@ from .sessions import LOST_BY_CLOSE, Session
 from .waiting import Flag
 
 
-class FirstTime:
-    """A function that returns True to its first caller alone, in whatever thread."""
-
-    def __init__(self) -> None:
-        """Begin uncalled."""
-        self._unused = {"answer": True}
-
-    def __call__(self) -> bool:
-        """Report whether this is the first call."""
-        return self._unused.pop("answer", False)
-
-
 class Grant:
     """A hold and the session that serves it. Any thread may use it."""
 
@@ -44,7 +32,7 @@ class Grant:
         self._faults = faults
         self._log = log
         self._loss = ""
-        self._reports = FirstTime()
+        self._unreported = {"loss": True}
         self._unended = [True]
         self.unused = session.unused  # applies again if the program never gets the grant
         session.holds, session.unused = True, ""
@@ -55,7 +43,7 @@ class Grant:
         # Another thread may end the hold and drop its session at any time, so `ended` is read again.
         if not self._loss and not self.ended and (why := self.session.loss()) and not self.ended:
             self._loss = why + self._faults()
-            if self.session.is_of_this_process() and self._reports():
+            if self.session.is_of_this_process() and self._unreported.pop("loss", False):
                 self.lost.set()
                 if why != LOST_BY_CLOSE:
                     self._log.report("lost", object=self.what, reason=self._loss)

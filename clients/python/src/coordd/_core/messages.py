@@ -35,7 +35,7 @@ def parse_value(text: str) -> Any:
 def parse_answer(status: int, data: bytearray) -> Json | None:
     """Return the body of an answer, or None if it is not one of coordd, such as the error of a proxy (rule K3)."""
     try:
-        body = json.loads(data.decode())
+        body = {} if data == b"{}" else json.loads(data.decode())
     except (ValueError, RecursionError):
         return None
     if not isinstance(body, dict):

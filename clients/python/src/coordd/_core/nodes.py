@@ -287,7 +287,8 @@ class Nodes:
             # An id may have a second part, which the program need not name.
             if any(ours != its for ours, its in zip(self.cluster.split("/"), head.cluster.split("/"))):
                 raise self.failed(request, f"it belongs to cluster {head.cluster}, not {self.cluster}", "WRONG_CLUSTER")
-        self.answered.set()
+        if not self.answered.is_set:
+            self.answered.set()
         self._served(request.node)
         if head.leader != self.current.address and not request.moved.is_set:
             for other in self.all:

@@ -60,7 +60,7 @@ class Session:
 
     def loss(self) -> str:
         """Return why the session is lost, or "". Once it is lost, it stays so."""
-        if not self.is_of_this_process():
+        if os.getpid() != self._pid:
             return "it belongs to the parent of this process"
         if not self._loss and self.renewed.age() >= self._lifetime:
             self.lose(_EXPIRED)

@@ -98,12 +98,14 @@ class Wait:
     def listen(self, wake: Callable[[], object]) -> None:
         """Listen to all flags."""
         for flag in self.flags:
-            flag.listen(wake)
+            flag._listeners[wake] = None
+            if flag.is_set:
+                wake()
 
     def forget(self, wake: Callable[[], object]) -> None:
         """Undo `listen`."""
         for flag in self.flags:
-            flag.forget(wake)
+            flag._listeners.pop(wake, None)
 
 
 class Stopped(Exception):
@@ -129,7 +131,7 @@ def within(work: Coroutine[Any, Any, T], seconds: float, *stops: Flag) -> Genera
             wait.flags = own + stops
             yield wait
             for stop in stops:
-                if stop.is_set and not any(flag.is_set for flag in own):
+                if stop.is_set and not _any_set(own):
                     raise Stopped
     except StopIteration as end:
         result: T = end.value
@@ -137,6 +139,10 @@ def within(work: Coroutine[Any, Any, T], seconds: float, *stops: Flag) -> Genera
     except BaseException:
         work.close()
         raise
+
+
+def _any_set(flags: tuple[Flag, ...]) -> bool:
+    return any(flag.is_set for flag in flags)
 
 
 async def sleep(seconds: float) -> None:
@@ -150,20 +156,29 @@ class Job(Generic[T]):
     _value: T
 
     def __init__(self, work: Coroutine[Any, Any, T], *stops: Flag) -> None:
-        """Begin nothing yet. A stop ends the job with Stopped."""
+        """Begin nothing yet. A stop ends the job with Stopped, as in `within`."""
         self.done = Flag()
         self._work = work
-        self._steps = within(work, math.inf, *stops)
-        self._error: Exception | None = Stopped()
+        self._stops = stops
+        self._awaited: tuple[Flag, ...] | None = None  # the work's own flags in its last wait
+        self._error: Exception | type[Stopped] | None = Stopped
 
     def step(self) -> Wait | None:
         """Run the job up to its next wait. Return None at its end."""
         try:
-            return self._steps.send(None)
+            if self._awaited is not None:
+                for stop in self._stops:
+                    if stop.is_set and not _any_set(self._awaited):
+                        raise Stopped
+            wait: Wait = self._work.send(None)
+            self._awaited = wait.flags
+            wait.flags += self._stops
+            return wait
         except StopIteration as end:
             self._value, self._error = end.value, None
         except Exception as error:
             self._error = error
+            self._work.close()
         self.done.set()
         return None
 

@@ -22,17 +22,14 @@ Empty, Full = queue.Empty, queue.Full
 
 CONDITION_HAS_OWNER = True
 
+current = threading.current_thread
+
 
 def run(runner: Runner, work: Work[T], subject: Subject | None = None, *, to_the_end: bool = False) -> T:
     """Do work in this thread; see Runner."""
     if to_the_end or not open_blocks.get():
         return runner.run(work, subject, to_the_end=to_the_end)
     return interruptible(lambda losses: runner.run(work, subject, *losses))
-
-
-def current() -> object:
-    """Return the present thread."""
-    return threading.current_thread()
 
 
 def wait(flag: Flag, seconds: float = math.inf) -> None:

@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import Any, TypeVar
 
 from .._core import arguments, operations, spans
-from .._core.grant import FirstTime, Grant
+from .._core.grant import Grant
 from .._core.holdings import Holdings
 from .._core.loops import Worker
 from .._core.messages import parse_value
@@ -57,7 +57,7 @@ class Hold:
         """Begin the work under the hold. Raises HoldLost if it is too late."""
         self._thread = _style.current()
         self._grant.begin_work(self._thread)
-        if self.lost or self._grant.ended:
+        if self._grant.loss() or self._grant.ended:
             self._release()
             raise self._grant.error()
         self._entered, self._close_block = True, open_block(self)
@@ -79,7 +79,7 @@ class Hold:
             self._finish(error)
         finally:
             self._release()
-        if interrupted or error is None and self.lost:
+        if interrupted or error is None and self._grant.loss():
             raise self._grant.error() from error
 
     @property
@@ -115,10 +115,10 @@ class Hold:
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Call a function beside the thread if the hold is lost, for example to cancel a query or to kill a process."""
-        start, first_time = _style.starter(callback), FirstTime()
+        unstarted = {"callback": _style.starter(callback)}
 
         def start_once() -> None:
-            if first_time():
+            if start := unstarted.pop("callback", None):
                 start()
 
         self._callbacks.append(start_once)
