@@ -1,5 +1,6 @@
 // Runs the calls of a client: their waits (rule K8), their order (rule K9) and their ends (rule K10).
 
+import { Cancellation, onAbort, type Signal, withSignals } from "./cancellation.js";
 import * as check from "./check.js";
 import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { ClientClosedError, isRefusal, messageOf, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
@@ -11,7 +12,7 @@ import { type Session, SessionLost } from "./session.js";
 import type { Settings } from "./settings.js";
 import { type Subject, Trace } from "./tracing.js";
 import { Transport } from "./transport.js";
-import { Gate, ignore, keepAlive, onAbort, within, withSignals } from "./waiting.js";
+import { Gate, ignore, keepAlive, within } from "./waiting.js";
 
 const LONGEST_WAIT = 366 * check.DAY;
 const TIMEOUT_GRACE = 5000;
@@ -29,7 +30,7 @@ export interface Call {
   queue?: unknown[] | "exempt";
   /** Infinity for none. With 0 the call only tries. */
   timeout?: number;
-  signal?: AbortSignal | undefined;
+  signal?: Signal | undefined;
   /** Keeps a call that only tries in order with the other calls of its queue, instead of letting it go ahead. */
   ordered?: boolean;
   /** Called with the id of each session in which the call is sent. */
@@ -56,7 +57,7 @@ export interface Grant {
   named: NamedHold | undefined;
   trace: Trace | undefined;
   /** Aborts when a shutdown begins. */
-  draining: AbortSignal;
+  draining: Signal;
 }
 
 /** A call in progress. */
@@ -65,7 +66,7 @@ interface Run<T> {
   /** The end of the program's timeout, on the monotonic clock. */
   end: number;
   /** Aborts when the program or the client gives up. */
-  signal: AbortSignal;
+  signal: Signal;
   /** Makes the hold. A change has no such function. */
   hold: ((answer: never, grant: Grant) => T) | undefined;
   /** The holds that the call names as its lineage, as long as they last. */
@@ -78,8 +79,8 @@ interface Run<T> {
 export class Calls {
   readonly transport: Transport;
   readonly scopes: Scopes;
-  readonly #draining = new AbortController();
-  readonly #closed = new AbortController();
+  readonly #draining = new Cancellation();
+  readonly #closed = new Cancellation();
   readonly #pool: Pool;
   readonly #queues = new Map<string, Gate>();
   readonly #preferredWait: number;
@@ -88,7 +89,7 @@ export class Calls {
   constructor(settings: Settings) {
     this.transport = new Transport(settings, publish, () => this.#pool.loseAll("replaced"));
     this.scopes = new Scopes(settings.detectDeadlocks);
-    this.#pool = new Pool(settings, this.transport, this.#closed.signal);
+    this.#pool = new Pool(settings, this.transport, this.#closed);
     this.#preferredWait = Math.min(Math.max(settings.ttl / 3, 1000), 10_000);
   }
 
@@ -97,13 +98,13 @@ export class Calls {
   }
 
   /** Aborts when a shutdown begins. */
-  get draining(): AbortSignal {
-    return this.#draining.signal;
+  get draining(): Signal {
+    return this.#draining;
   }
 
   /** Whether the client shuts down or is closed. */
   get stopping(): boolean {
-    return this.draining.aborted || this.#closed.signal.aborted;
+    return this.draining.aborted || this.#closed.aborted;
   }
 
   who(): ReturnType<Pool["who"]> {
@@ -111,7 +112,7 @@ export class Calls {
   }
 
   throwIfClosed(): void {
-    this.#closed.signal.throwIfAborted();
+    this.#closed.throwIfAborted();
   }
 
   /** Runs a call for a hold. If it would have to wait beyond its timeout, it throws a TimeoutError. */
@@ -125,16 +126,17 @@ export class Calls {
   }
 
   /** Sends a request that needs no session. It returns undefined for NOT_FOUND. */
-  async ask<T>(path: string, body?: object, signal?: AbortSignal): Promise<T | undefined> {
+  async ask<T>(path: string, fields?: object, signal?: Signal): Promise<T | undefined> {
+    const body = fields && JSON.stringify(fields);
     try {
-      return await this.pending(signal, async ({ signal }) => (await this.transport.send<T>({ path, body, signal })).body);
+      return await this.pending(signal, async (signal) => (await this.transport.send<T>({ path, body, signal })).body);
     } catch (error) {
       if (isRefusal(error, "NOT_FOUND")) return undefined;
       throw error;
     }
   }
 
-  async describe(kind: string, name: string, signal?: AbortSignal): Promise<Description | undefined> {
+  async describe(kind: string, name: string, signal?: Signal): Promise<Description | undefined> {
     const path = `objects:describe?kind=${kind}&name=${encodeURIComponent(name)}`;
     return (await this.ask<{ description: Description }>(path, undefined, signal))?.description;
   }
@@ -153,37 +155,40 @@ export class Calls {
   }
 
   /** Keeps the process alive during the work, and aborts the work with the signal or when the client closes. */
-  pending<T>(signal: AbortSignal | undefined, work: (controller: AbortController) => Promise<T>): Promise<T> {
-    return withSignals([signal, this.#closed.signal], work).finally(keepAlive());
+  pending<T>(signal: Signal | undefined, work: (signal: Signal) => Promise<T>): Promise<T> {
+    return withSignals([signal, this.#closed], work).finally(keepAlive());
   }
 
-  #run<T>(call: Call, hold: Run<T>["hold"]): Promise<T> {
+  async #run<T>(call: Call, hold: Run<T>["hold"]): Promise<T> {
     const { timeout = Infinity } = call;
-    return this.pending(call.signal, async (controller) => {
-      controller.signal.throwIfAborted();
-      const scopes = hold ? this.scopes.current() : [];
-      const refuseNewWork = (reason: unknown): void => {
-        if (!this.scopes.isWork(scopes, call.signal)) controller.abort(reason);
-      };
-      const forget = hold ? onAbort(this.draining, refuseNewWork) : ignore;
-      const outer = call.site === undefined || call.steals ? [] : scopes.filter(({ named }) => named);
-      const trace = call.subject && Trace.begin(call.subject);
-      const run: Run<T> = { call, hold, end: monotonic() + timeout, signal: controller.signal, outer, trace };
-      const giveUp = (): void =>
-        controller.abort(this.transport.unavailable(`${call.what}: no answer within ${TIMEOUT_GRACE} ms after the timeout`));
-      const timer = timeout === Infinity ? undefined : setTimeout(giveUp, timeout + TIMEOUT_GRACE);
-      try {
-        const inTurn = Array.isArray(call.queue) && (timeout > 0 ? outer.length === 0 : call.ordered);
-        return await (inTurn ? this.#runInTurn(run) : this.#runInSessions(run));
-      } catch (error) {
-        trace?.end(error);
-        if (call.giveBack) await run.cleanup;
-        throw isRefusal(error, "BUSY", "TIMED_OUT") ? new Timeout(error.message) : error;
-      } finally {
-        clearTimeout(timer);
-        forget();
-      }
-    });
+    call.signal?.throwIfAborted();
+    this.throwIfClosed();
+    const signal = new Cancellation();
+    const scopes = hold ? this.scopes.current() : [];
+    const refuseNewWork = (reason: unknown): void => {
+      if (!this.scopes.isWork(scopes, call.signal)) signal.abort(reason);
+    };
+    const forget = hold ? onAbort(this.draining, refuseNewWork) : ignore;
+    const outer = call.site === undefined || call.steals ? [] : scopes.filter(({ named }) => named);
+    const trace = call.subject && Trace.begin(call.subject);
+    const run: Run<T> = { call, hold, end: monotonic() + timeout, signal, outer, trace };
+    const giveUp = (): void => signal.abort(this.transport.unavailable(`${call.what}: no answer within ${TIMEOUT_GRACE} ms after the timeout`));
+    const timer = timeout === Infinity ? undefined : setTimeout(giveUp, timeout + TIMEOUT_GRACE);
+    const unfollow = signal.follow(call.signal, this.#closed);
+    const letExit = keepAlive();
+    try {
+      const inTurn = Array.isArray(call.queue) && (timeout > 0 ? outer.length === 0 : call.ordered);
+      return await (inTurn ? this.#runInTurn(run) : this.#runInSessions(run));
+    } catch (error) {
+      trace?.end(error);
+      if (call.giveBack) await run.cleanup;
+      throw isRefusal(error, "BUSY", "TIMED_OUT") ? new Timeout(error.message) : error;
+    } finally {
+      clearTimeout(timer);
+      forget();
+      unfollow();
+      letExit();
+    }
   }
 
   /** Waits in the client until the earlier calls for the same queue have ended, or the timeout has passed (rule K9). */
@@ -191,7 +196,7 @@ export class Calls {
     const key = JSON.stringify([run.call.path, run.call.queue]);
     const gate = this.#queues.get(key) ?? new Gate(1);
     this.#queues.set(key, gate);
-    if (!(await enterInTime(gate, run))) return this.#runInSessions(run);
+    if (!gate.tryEnter() && !(await enterInTime(gate, run))) return this.#runInSessions(run);
     try {
       return await this.#runInSessions(run);
     } catch (error) {
@@ -261,19 +266,20 @@ export class Calls {
   async #send({ call, end, signal, outer, trace }: Run<unknown>, session: Session, requestId: string): Promise<never> {
     const { path } = call;
     const traceparent = trace?.traceparent;
-    const body = { ...call.body, request_id: requestId };
+    const body: Record<string, unknown> = Object.assign({ request_id: requestId }, call.body); // much faster than a spread
     if (!call.queue) return session.send({ path, body, signal });
     const left = Math.min(end - monotonic(), LONGEST_WAIT);
-    if (left <= 0) return session.send({ path, body: { ...body, try: true }, signal, traceparent });
+    if (left <= 0) return session.send({ path, body: Object.assign(body, { try: true }), signal, traceparent });
     if (this.#waiting >= MAX_WAITING) {
       const message = `${call.what}: the client already waits for ${MAX_WAITING} objects; wait for fewer at a time`;
       throw new RefusedError(message, "LIMIT", { limit: "waiting" });
     }
     const lineage = this.scopes.lineage(outer);
     if (lineage.length > 0) Object.assign(body, { lineage, site: call.site });
+    body.wait_limit = duration(left);
     this.#waiting++;
     try {
-      return await session.send({ path, body: { ...body, wait_limit: duration(left) }, wait: this.#preferredWait, signal, traceparent });
+      return await session.send({ path, body, wait: this.#preferredWait, signal, traceparent });
     } finally {
       this.#waiting--;
     }
@@ -287,17 +293,17 @@ export class Timeout extends DOMException {
   }
 }
 
-/** Enters the gate, or returns false if the timeout of the call passes first. */
+/** Waits for a place in the gate, or returns false if the timeout of the call passes first. */
 async function enterInTime(gate: Gate, { call, signal }: Run<unknown>): Promise<boolean> {
   const { timeout = Infinity } = call;
-  if (timeout === 0 || timeout === Infinity) return gate.enter(signal).then(() => true);
-  return withSignals([signal], async (controller) => {
-    const timer = setTimeout(() => controller.abort(), Math.ceil(timeout) + 1);
+  if (timeout === 0 || timeout === Infinity) return gate.waiters.wait(signal).then(() => true);
+  return withSignals([signal], async (cancellation) => {
+    const timer = setTimeout(() => cancellation.abort(), Math.ceil(timeout) + 1);
     try {
-      await gate.enter(controller.signal);
+      await gate.waiters.wait(cancellation);
       return true;
     } catch (error) {
-      if (signal.aborted || !controller.signal.aborted) throw error;
+      if (signal.aborted || !cancellation.aborted) throw error;
       return false;
     } finally {
       clearTimeout(timer);
@@ -311,11 +317,10 @@ export function outcomeUnknown(what: string, cause: unknown): OutcomeUnknownErro
 }
 
 /** Returns the result of a call, or null if the call only tried and would have had to wait. */
-export async function orNull<T>(ifAvailable: boolean | undefined, result: Promise<T>): Promise<T | null> {
-  try {
-    return await result;
-  } catch (error) {
-    if (ifAvailable && error instanceof Timeout) return null;
+export function orNull<T>(ifAvailable: boolean | undefined, result: Promise<T>): Promise<T | null> {
+  if (!ifAvailable) return result;
+  return result.catch((error: unknown) => {
+    if (error instanceof Timeout) return null;
     throw error;
-  }
+  });
 }

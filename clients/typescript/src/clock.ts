@@ -32,6 +32,4 @@ function original<Name extends keyof typeof timers>(name: Name): (typeof timers)
 export const setTimeout = original("setTimeout");
 export const clearTimeout = original("clearTimeout");
 export const setInterval = original("setInterval");
-export const clearInterval = original("clearInterval");
 export const setImmediate = original("setImmediate");
-export const clearImmediate = original("clearImmediate");

@@ -34,6 +34,6 @@ export function fromFiles<T>(paths: (string | undefined)[], build: (contents: (B
     }
     return last.value;
   };
-  current();
-  return current;
+  const first = current();
+  return named.length > 0 ? current : () => first;
 }

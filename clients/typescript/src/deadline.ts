@@ -17,14 +17,16 @@ export type Loss = keyof typeof LOSSES;
 
 const LOSS_CODES = [undefined, ...(Object.keys(LOSSES) as Loss[])];
 
-// The cells of the memory: the start of the last renewal on both clocks, and an index into LOSS_CODES.
+// The cells of the memory: the start of the last renewal on both clocks, an index into LOSS_CODES, and 1 during a pause.
 const MONOTONIC = 0;
 const WALL = 1;
 const LOSS = 2;
+const PAUSED = 3;
 
 export class Deadline {
   readonly #cells: BigInt64Array;
   readonly #lifetime: number;
+  readonly #interval: number;
 
   constructor(
     ttl: number,
@@ -32,23 +34,32 @@ export class Deadline {
   ) {
     this.#cells = new BigInt64Array(memory);
     this.#lifetime = ttl - Math.max(ttl / 10, 50);
+    this.#interval = ttl / 3;
   }
 
   /** Returns the deadline of a session that was opened by a request that began at this time. */
   static after(began: Instant, ttl: number): Deadline {
-    const deadline = new Deadline(ttl, new SharedArrayBuffer(3 * BigInt64Array.BYTES_PER_ELEMENT));
+    const deadline = new Deadline(ttl, new SharedArrayBuffer(4 * BigInt64Array.BYTES_PER_ELEMENT));
     deadline.#store(began);
     return deadline;
   }
 
-  /** The time since the start of the last renewal, on the clock that has advanced more. */
-  age(): number {
-    const { monotonic, wall } = now();
-    return Math.max(monotonic - this.#load(MONOTONIC), wall - this.#load(WALL));
+  /** Whether the session must not be renewed, because its hold is being released (rule K5). */
+  get paused(): boolean {
+    return this.#load(PAUSED) === 1;
+  }
+
+  set paused(paused: boolean) {
+    Atomics.store(this.#cells, PAUSED, paused ? 1n : 0n);
+  }
+
+  /** Returns the ms until the next renewal is due (rule K6). */
+  untilRenewal(): number {
+    return this.#interval - this.#age();
   }
 
   remaining(): number {
-    return this.#lifetime - this.age();
+    return this.#lifetime - this.#age();
   }
 
   /** Looks at the clocks, and returns why the session is lost, if it is. */
@@ -65,6 +76,12 @@ export class Deadline {
   /** Records a renewal, unless it comes too late or a newer one has overtaken it. */
   renew(began: Instant): void {
     if (!this.loss() && began.monotonic > this.#load(MONOTONIC)) this.#store(began);
+  }
+
+  /** The time since the start of the last renewal, on the clock that has advanced more. */
+  #age(): number {
+    const { monotonic, wall } = now();
+    return Math.max(monotonic - this.#load(MONOTONIC), wall - this.#load(WALL));
   }
 
   #load(cell: number): number {

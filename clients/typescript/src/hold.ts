@@ -1,22 +1,23 @@
 // What locks, permits, leaderships and deliveries have in common: their loss (rule K7) and their release (rules K5 and K10).
 
 import { type Grant, outcomeUnknown, RESULTS } from "./calls.js";
+import { onAbort } from "./cancellation.js";
 import { LOSSES } from "./deadline.js";
 import "./dispose.js";
 import { HoldLostError, isRefusal, type OutcomeUnknownError } from "./errors.js";
 import { publish } from "./events.js";
 import type { Scope } from "./scopes.js";
 import { SessionLost } from "./session.js";
-import { briefly, ignore, keepAlive, onAbort } from "./waiting.js";
+import { briefly, ignore, keepAlive } from "./waiting.js";
 
 /** One acquisition of an object. It keeps the process alive until it is released or lost. */
 export abstract class Hold {
   readonly #grant: Grant;
   readonly #releaseRequest: { path: string; body: object };
-  readonly #ended = new AbortController();
   readonly #scope: Scope;
   readonly #closeScope: () => void;
   readonly #cleanups: (() => void)[];
+  #controller: AbortController | undefined;
   #loss: HoldLostError | undefined;
   /** Set if the hold was lost during a change that may have taken effect. */
   #unknown: OutcomeUnknownError | undefined;
@@ -24,6 +25,8 @@ export abstract class Hold {
   #lossThrown = false;
   #released: Promise<void> | undefined;
   #workEnded = ignore;
+  /** Rejects the result of `run`. */
+  #rejectRun: (error: unknown) => void = ignore;
   /** The end of the latest change. A session serves one call at a time (rule K4). */
   #lastChange: Promise<unknown> = Promise.resolve();
 
@@ -31,7 +34,7 @@ export abstract class Hold {
   constructor(grant: Grant, path: string, field: string) {
     this.#grant = grant;
     this.#releaseRequest = { path, body: { [field]: grant.requestId } };
-    this.#scope = { signal: this.#ended.signal, named: grant.named };
+    this.#scope = { signal: undefined, named: grant.named };
     this.#closeScope = grant.scopes.open(this.#scope);
     this.#cleanups = [keepAlive()];
     this.#cleanups.push(onAbort(grant.session.signal, () => this.#onLoss()));
@@ -43,7 +46,7 @@ export abstract class Hold {
    */
   get signal(): AbortSignal {
     this.#look();
-    return this.#ended.signal;
+    return (this.#scope.signal ??= this.#ended().signal);
   }
 
   /** Whether the hold was lost. It reads the clocks, so it is right even just after the event loop was blocked. */
@@ -94,7 +97,7 @@ export abstract class Hold {
 
   /** @internal Aborts the signal, although the hold continues. */
   interrupt(reason: unknown): void {
-    this.#ended.abort(reason);
+    this.#ended().abort(reason);
   }
 
   /**
@@ -111,11 +114,8 @@ export abstract class Hold {
       }
     };
     return new Promise((resolve, reject) => {
-      onAbort(this.#ended.signal, () => {
-        // The loss interrupts a change in progress, whose outcome must not look like a failure.
-        const loss = this.#loss;
-        if (loss) void this.#lastChange.then(() => reject(this.#unknown ?? loss));
-      });
+      this.#rejectRun = reject;
+      if (this.#loss) reject(this.#loss);
       void work().then(resolve, reject);
     });
   }
@@ -180,41 +180,52 @@ export abstract class Hold {
     const loss = this.#grant.session.loss() ?? "over";
     this.#loss = new HoldLostError(`${this.#grant.what} is lost: ${LOSSES[loss]}; stop the work under it`, loss === "revoked");
     this.#closeScope();
-    this.#abort(this.#loss);
+    this.#cleanUp();
+    // The loss interrupts a change in progress, whose outcome must not look like a failure.
+    void this.#lastChange.then(() => this.#rejectRun(this.#unknown ?? this.#loss));
+    this.#ended().abort(this.#loss);
     if (loss !== "closed") publish("lost", { object: this.#grant.what, reason: LOSSES[loss] });
     else if (this.#grant.draining.aborted) this.cutOff();
   }
 
-  #abort(reason: Error): void {
-    this.#cleanups.forEach((cleanup) => cleanup());
+  #cleanUp(): void {
+    for (const cleanup of this.#cleanups) cleanup();
     this.#grant.trace?.end(this.#loss);
-    this.#ended.abort(reason);
+  }
+
+  /** Returns the controller of `signal`, and aborts it after a release. It is made on demand, because it is costly. */
+  #ended(): AbortController {
+    this.#controller ??= new AbortController();
+    if (this.#released) this.#controller.abort(this.#loss ?? new DOMException(`${this.#grant.what} was released`, "AbortError"));
+    return this.#controller;
   }
 
   /** Ends the hold for the program at once, and then in the cluster. */
   #end(needsRelease: boolean): Promise<void> {
     if (!this.#released) {
-      this.#released = briefly(this.#finish(needsRelease).finally(this.#workEnded));
+      this.#released = briefly(this.#finish(needsRelease));
       this.#scope.named = undefined;
-      this.#abort(new DOMException(`${this.#grant.what} was released`, "AbortError"));
+      this.#cleanUp();
+      if (this.#controller) this.#ended();
     }
     return this.#released;
   }
 
   async #finish(needsRelease: boolean): Promise<void> {
     const { session, pool } = this.#grant;
-    if (needsRelease) session.stopRenewing();
+    if (needsRelease) session.pauseRenewals();
     try {
       await this.#lastChange;
       if (session.loss()) throw session.signal.reason;
       if (needsRelease) {
         await session.send(this.#releaseRequest);
-        session.startRenewing();
+        session.resumeRenewals();
       }
       pool.put(session);
     } catch {
       await pool.discard(session);
     }
     this.#closeScope(); // only now, because a shutdown must not cut the release short
+    this.#workEnded();
   }
 }

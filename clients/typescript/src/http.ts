@@ -1,152 +1,131 @@
-// One HTTP exchange with one node, with the credentials of the client (rule K1).
+// One HTTP exchange with one node, with the credentials of the client (rule K1), on a connection that is kept for the next.
 
-import * as http from "node:http";
-import * as https from "node:https";
-import { createSecureContext } from "node:tls";
+import * as net from "node:net";
+import * as tls from "node:tls";
+import { Connection, type ExchangeOptions, type HttpResult } from "./connection.js";
 import { fromFiles, parseToken } from "./credentials.js";
 import { MAX_SHORT_REQUESTS } from "./descriptors.js";
 import { messageOf } from "./errors.js";
 import type { Node } from "./node.js";
 import type { Endpoint, Settings } from "./settings.js";
 import { untraced } from "./tracing.js";
-import { abortable, afterSilence, ignore, onAbort, within } from "./waiting.js";
-
-const MAX_ANSWER_BYTES = 32 << 20;
-const AGENT_OPTIONS = { keepAlive: true, maxFreeSockets: MAX_SHORT_REQUESTS, timeout: 15_000 };
+import { abortable, within } from "./waiting.js";
 
 /** How long an address may take to accept a connection if the name has further ones, as in Node's own `connect`. */
 const CONNECT_PATIENCE = 250;
 
-export interface HttpRequest {
+export interface HttpRequest extends ExchangeOptions {
   path: string;
-  headers: Record<string, string>;
+  /** Results of `header`, joined. */
+  headers: string;
   /** A request without a body is a GET. */
   body?: string | undefined;
-  timeout: number;
-  signal?: AbortSignal | undefined;
-  /** Return an answer with status 200 after its first line. */
-  stream?: boolean | undefined;
 }
 
-/** The further lines of a stream. Their owner must close them. */
-export interface Lines {
-  /** Rejects at the end of the stream. */
-  next(): Promise<string>;
-  close(): void;
+/** Returns the line of a header, or nothing if it has no value. */
+export function header(name: string, value: string | undefined): string {
+  if (value === undefined) return "";
+  if (/[\0\r\n]/.test(value)) throw new TypeError(`the header ${name} must be one line of text`);
+  return `${name}: ${value}\r\n`;
 }
 
-/** An answer, or why there is none, and the address of the connection. Without one, the node cannot have seen the request. */
-export type HttpResult = { address?: string } & (
-  | { status: number; headers: http.IncomingHttpHeaders; body: string; rest?: Lines }
-  | { fault: string; connected: boolean }
-);
+/** The address of a node that was used last, and what is kept for further requests to it with the same certificates. */
+interface Origin {
+  address: string;
+  secureContext: tls.SecureContext | undefined;
+  /** Lets the next TLS handshake be a short one. */
+  session: Buffer | undefined;
+  idle: Connection[];
+}
 
 export class Connections {
-  readonly #tls: boolean;
-  readonly #agent: () => http.Agent;
-  readonly #token: () => string | undefined;
+  readonly #secureContext: () => tls.SecureContext | undefined;
+  readonly #authorization: () => string;
+  readonly #origins = new Map<Endpoint, Origin>();
+  readonly #open = new Set<Connection>();
 
   /** Throws if a file of the settings cannot be used. */
-  constructor({ tls, caFile, certFile, keyFile, tokenFile }: Settings) {
-    this.#tls = tls;
-    this.#token = fromFiles([tokenFile], ([token]) => token && parseToken(token));
-    this.#agent = fromFiles([caFile, certFile, keyFile], ([ca, cert, key]) => {
-      if (!tls) return new http.Agent(AGENT_OPTIONS);
+  constructor({ tls: secure, caFile, certFile, keyFile, tokenFile }: Settings) {
+    this.#authorization = fromFiles([tokenFile], ([token]) => header("Authorization", token && `Bearer ${parseToken(token)}`));
+    this.#secureContext = fromFiles([caFile, certFile, keyFile], ([ca, cert, key]) => {
       if (ca?.includes("-----BEGIN") === false) throw new Error("the authority's file has no PEM certificate");
-      const secureContext = createSecureContext({ ca, cert, key });
-      return new https.Agent({ ...AGENT_OPTIONS, secureContext, rejectUnauthorized: true });
+      return secure ? tls.createSecureContext({ ca, cert, key }) : undefined;
     });
   }
 
   /** Sends a request once, to the first address that accepts a connection. A timeout and an abort are faults like any other. */
-  async exchange(node: Node, request: HttpRequest): Promise<HttpResult> {
+  exchange(node: Node, request: HttpRequest): Promise<HttpResult> {
+    const { addresses } = node;
+    return addresses.length === 1 ? this.#exchangeAt(node.endpoint, addresses[0] as string, request) : this.#exchangeByName(node, request);
+  }
+
+  close(): void {
+    for (const connection of this.#open) connection.close();
+  }
+
+  async #exchangeByName(node: Node, request: HttpRequest): Promise<HttpResult> {
     try {
       if (node.addresses.length === 0) await within(request.timeout, abortable(node.resolve(), request.signal));
     } catch (error) {
-      return { fault: `look up ${node.endpoint.host}: ${messageOf(error)}`, connected: false };
+      return { address: undefined, fault: `look up ${node.endpoint.host}: ${messageOf(error)}` };
     }
     const { addresses } = node;
     for (const address of addresses.slice(0, -1)) {
       const result = await this.#exchangeAt(node.endpoint, address, request, CONNECT_PATIENCE);
-      if (!("fault" in result) || result.connected || request.signal?.aborted) return result;
+      if (result.address !== undefined || request.signal?.aborted) return result;
       node.avoid(address);
     }
     return this.#exchangeAt(node.endpoint, addresses.at(-1) as string, request);
   }
 
-  close(): void {
-    this.#agent().destroy();
+  #exchangeAt(endpoint: Endpoint, address: string, request: HttpRequest, patience?: number): Promise<HttpResult> {
+    const { path, headers, body } = request;
+    if (/[^!-~]/.test(path)) throw new TypeError(`the path ${JSON.stringify(path)} has characters that are not escaped`);
+    const head = `${path} HTTP/1.1\r\nHost: ${endpoint.address}\r\n${headers}${this.#authorization()}`;
+    const text =
+      body === undefined
+        ? `GET ${head}\r\n`
+        : `POST ${head}Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
+    const origin = this.#originOf(endpoint, address);
+    while (origin.idle.at(-1)?.stale) origin.idle.pop()?.close();
+    return (origin.idle.pop() ?? this.#connect(endpoint, origin, patience)).exchange(text, request);
   }
 
-  #exchangeAt(endpoint: Endpoint, address: string, given: HttpRequest, patience?: number): Promise<HttpResult> {
-    const { body, timeout, signal, stream } = given;
-    const request = this.#begin(endpoint, address, given);
-    return new Promise((resolve) => {
-      let connected = false;
-      const cleanups: (() => void)[] = [];
-      const finish = (result: HttpResult): void => {
-        cleanups.forEach((cleanup) => cleanup());
-        resolve(connected ? Object.assign(result, { address }) : result);
-      };
-      const fail = (error: unknown): void => {
-        finish({ fault: messageOf(error), connected });
-        request.destroy();
-      };
-      cleanups.push(afterSilence(timeout, fail));
-      request.on("error", fail);
-      request.on("socket", (socket) => {
-        socket.unref();
-        connected = request.reusedSocket;
-        if (connected) return;
-        socket.once(this.#tls ? "secureConnect" : "connect", () => (connected = true));
-        if (patience !== undefined) socket.once("connect", afterSilence(patience, fail));
-      });
-      request.on("response", (response) => void (stream && response.statusCode === 200 ? readLine : read)(response).then(finish, fail));
-      request.end(body);
-      cleanups.push(onAbort(signal, () => fail("aborted")));
-    });
+  #originOf(endpoint: Endpoint, address: string): Origin {
+    const secureContext = this.#secureContext();
+    const last = this.#origins.get(endpoint);
+    if (last?.address === address && last.secureContext === secureContext) return last;
+    for (const connection of last?.idle.splice(0) ?? []) connection.close();
+    const origin = { address, secureContext, session: undefined, idle: [] };
+    this.#origins.set(endpoint, origin);
+    return origin;
   }
 
-  #begin({ address: name, port }: Endpoint, host: string, { path, headers: given, body }: HttpRequest): http.ClientRequest {
-    const headers: Record<string, string> = { Host: name, ...given }; // TLS checks the certificate for this name
-    const token = this.#token();
-    if (token !== undefined) headers.Authorization = `Bearer ${token}`;
-    if (body !== undefined) headers["Content-Type"] = "application/json";
-    const options = { agent: this.#agent(), host, port, method: body === undefined ? "GET" : "POST", path, headers };
-    return untraced(() => (this.#tls ? https : http).request(options));
+  #connect(endpoint: Endpoint, origin: Origin, patience: number | undefined): Connection {
+    const { address, idle } = origin;
+    const events = {
+      idle: (): void => {
+        if (idle.length < MAX_SHORT_REQUESTS && this.#origins.get(endpoint) === origin) idle.push(connection);
+        else connection.close();
+      },
+      closed: (): void => {
+        this.#open.delete(connection);
+        if (idle.includes(connection)) idle.splice(idle.indexOf(connection), 1);
+      },
+    };
+    const connection = new Connection((onread) => untraced(() => dial(endpoint, origin, onread)), address, events, patience);
+    this.#open.add(connection);
+    return connection;
   }
 }
 
-function read(response: http.IncomingMessage): Promise<HttpResult> {
-  return new Promise((resolve, reject) => {
-    const chunks: Buffer[] = [];
-    let bytes = 0;
-    response.on("error", reject);
-    response.on("data", (chunk: Buffer) => {
-      bytes += chunk.length;
-      if (bytes > MAX_ANSWER_BYTES) reject(new Error("the answer is too large"));
-      else chunks.push(chunk);
-    });
-    response.on("end", () => {
-      resolve({ status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks).toString() });
-    });
-  });
-}
-
-/** Reads the first line. It reads further ones only on demand, so that a slow program does not fill its memory. */
-async function readLine(response: http.IncomingMessage): Promise<HttpResult> {
-  const chunks: AsyncIterator<string> = response.on("error", ignore).setEncoding("utf8")[Symbol.asyncIterator]();
-  let text = "";
-  const next = async (): Promise<string> => {
-    while (!text.includes("\n")) {
-      if (text.length > MAX_ANSWER_BYTES) throw new Error("the answer is too large");
-      const chunk = await chunks.next();
-      if (chunk.done && text === "") throw new Error("the stream has ended");
-      text += chunk.done ? "\n" : chunk.value;
-    }
-    const line = text.slice(0, text.indexOf("\n"));
-    text = text.slice(line.length + 1);
-    return line;
-  };
-  return { status: 200, headers: response.headers, body: await next(), rest: { next, close: () => response.destroy() } };
+function dial({ host: name, port }: Endpoint, origin: Origin, onread: net.OnReadOpts): net.Socket {
+  const { address: host, secureContext, session } = origin;
+  const options = { host, port, onread };
+  if (!secureContext) return net.connect(options);
+  const servername = net.isIP(name) ? undefined : name; // TLS checks the certificate for this name, or else for the address
+  return tls
+    .connect({ ...options, servername, secureContext, session, rejectUnauthorized: true })
+    .on("session", (next) => (origin.session = next))
+    .on("error", () => (origin.session = undefined));
 }

@@ -1,13 +1,13 @@
 // The Web Locks API. Section numbers are those of the standard; docs/typescript.md lists the differences.
 
 import { type Call, type Calls, type Grant, orNull } from "./calls.js";
+import { onAbort } from "./cancellation.js";
 import * as check from "./check.js";
 import { HoldLostError, RevokedLock } from "./errors.js";
 import { Hold } from "./hold.js";
 import { type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
 import { type LocalRequest, type LockManagerSnapshot, type LockMode, type QueryOptions, snapshot } from "./query.js";
 import { steal } from "./steal.js";
-import { onAbort } from "./waiting.js";
 
 const MAX_NAMES = 1024;
 
@@ -174,7 +174,9 @@ function excludes(earlier: LocalRequest, mode: LockMode): boolean {
   return mode === "exclusive" || (earlier.mode === "exclusive" && !earlier.ifAvailable);
 }
 
-interface LockRequest extends Pick<Call, "timeout" | "signal"> {
+interface LockRequest {
+  timeout: number;
+  signal: AbortSignal | undefined;
   names: string[];
   mode: LockMode;
   note: string;
@@ -200,7 +202,7 @@ function parse(givenNames: unknown[], given: LockOptions | undefined): LockReque
   const { mode: givenMode = "exclusive" } = options as { mode?: unknown };
   const mode = String(givenMode);
   if (mode !== "exclusive" && mode !== "shared") throw new TypeError(`mode must be "exclusive" or "shared", not ${check.show(mode)}`);
-  const wait = waitOf(options);
+  const { timeout, signal } = waitOf(options);
   const ifAvailable = Boolean(options.ifAvailable);
   const steal = Boolean(options.steal);
 
@@ -210,10 +212,10 @@ function parse(givenNames: unknown[], given: LockOptions | undefined): LockReque
   if (names.some((name) => name.startsWith("-"))) refuse('names that begin with "-" are reserved; choose another name');
   if (steal && ifAvailable) refuse("steal and ifAvailable exclude each other");
   if (steal && mode !== "exclusive") refuse('steal needs the mode "exclusive"');
-  if (wait.signal && (steal || ifAvailable)) refuse("signal cannot be combined with steal or ifAvailable");
+  if (signal && (steal || ifAvailable)) refuse("signal cannot be combined with steal or ifAvailable");
   const note = check.text("note", options.note ?? "", 4096);
   for (const name of names) check.name("the name of a lock", name);
   const minHold = durationOf("minHold", options.minHold, 0, check.DAY);
   const lockDelay = durationOf("lockDelay", options.lockDelay, 0, check.DAY);
-  return { names, mode, note, ifAvailable, steal, minHold, lockDelay, ...wait };
+  return { names, mode, note, ifAvailable, steal, minHold, lockDelay, timeout, signal };
 }

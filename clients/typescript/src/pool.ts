@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { hostname } from "node:os";
+import { onAbort, type Signal } from "./cancellation.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import { Deadline, type Loss } from "./deadline.js";
 import { CoorddError, RefusedError, UnavailableError } from "./errors.js";
@@ -10,7 +11,7 @@ import { Renewer } from "./renewer.js";
 import { Session } from "./session.js";
 import type { Settings } from "./settings.js";
 import type { Transport } from "./transport.js";
-import { briefly, onAbort, Waiters } from "./waiting.js";
+import { briefly, Waiters } from "./waiting.js";
 
 const MAX_IDLE = 16;
 const MAX_OPENING = 8;
@@ -33,7 +34,7 @@ export class Pool {
   constructor(
     private readonly settings: Settings,
     private readonly transport: Transport,
-    private readonly closed: AbortSignal,
+    private readonly closed: Signal,
   ) {}
 
   /** Describes this client to others. */
@@ -42,7 +43,7 @@ export class Pool {
   }
 
   /** Returns a session for the caller alone, who must pass it to put or to discard. */
-  async take(signal: AbortSignal): Promise<Session> {
+  async take(signal: Signal): Promise<Session> {
     signal.throwIfAborted();
     const idle = [...this.#idle.keys()].findLast((session) => !session.loss());
     if (idle) {
@@ -115,7 +116,7 @@ export class Pool {
     const renewer = (this.#renewer ??= this.#startRenewer());
     await renewer.ready;
     const { ttl } = this.settings;
-    const request = { path: "sessions:open", body: { ttl: duration(ttl), who: this.who() }, signal: this.closed };
+    const request = { path: "sessions:open", body: JSON.stringify({ ttl: duration(ttl), who: this.who() }), signal: this.closed };
     const { body, began } = await this.transport.send<{ lease?: Lease }>(request);
     if (!body.lease) throw new CoorddError("open a session: the answer has no lease; check that the endpoints are nodes of coordd");
 

@@ -27,7 +27,6 @@ const LONGEST_REQUEST = 60_000;
 const LONGEST_SLEEP = 1000;
 
 const settings = workerData as Settings;
-const interval = settings.ttl / 3;
 const patience = Math.min(settings.ttl / 10, 1000);
 const transport = new Transport(settings, (event, message) => report({ event, message }));
 const sessions = new Map<string, { lease: Lease; deadline: Deadline }>();
@@ -53,29 +52,32 @@ function wakeWithin(ms: number): void {
 function tick(): void {
   alarm = undefined;
   const lost: string[] = [];
-  let oldest = 0;
+  let due = Infinity;
   for (const [id, { deadline }] of sessions) {
+    // The time is read before the pause. So if this skips a renewal, Session.resumeRenewals finds it due, and sends an order.
+    const left = deadline.untilRenewal();
     if (deadline.loss()) lost.push(id);
-    else oldest = Math.max(oldest, deadline.age());
+    else if (left > 0 || !deadline.paused) due = Math.min(due, left);
   }
   for (const id of lost) sessions.delete(id);
   if (lost.length > 0) report({ lost });
   if (sessions.size === 0) return;
 
-  const delay = Math.max(interval - oldest, unanswered ? unanswered.began + patience - monotonic() : 0);
+  const delay = Math.max(due, unanswered ? unanswered.began + patience - monotonic() : 0);
   if (delay <= 0) void renew();
   wakeWithin(delay <= 0 ? patience : delay);
 }
 
 async function renew(): Promise<void> {
+  const batch = [...sessions.values()].filter(({ deadline }) => !deadline.paused);
+  if (batch.length === 0) return;
   if (unanswered) {
     transport.leave(unanswered, unanswered.fault);
     transport.retrying(unanswered, PATH, unanswered.fault.reason);
   }
   const node = transport.current;
   const sent = (unanswered = { node, address: node.addresses[0], began: monotonic(), fault: { reason: `no answer in ${patience} ms` } });
-  const batch = [...sessions.values()];
-  const request = { path: PATH, body: { leases: batch.map(({ lease }) => lease) } };
+  const request = { path: PATH, body: JSON.stringify({ leases: batch.map(({ lease }) => lease) }) };
   const attempt = await transport.attempt(request, Math.min(settings.ttl, LONGEST_REQUEST));
   if (attempt.kind !== "answer") {
     sent.address = attempt.address;
@@ -102,6 +104,6 @@ parentPort?.on("message", (order: Order) => {
   // While renewals fail, this thread knows better which node to ask.
   if (order.route.cluster !== transport.cluster) unanswered = undefined;
   if (!unanswered) transport.route = order.route;
-  wakeWithin(interval - deadline.age());
+  wakeWithin(deadline.untilRenewal());
 });
 report({ lost: [] });

@@ -2,6 +2,7 @@
 // for a shutdown. An AsyncLocalStorage in use slows down all promises of Node 20, so a plain hold does not enter it.
 
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { Signal } from "./cancellation.js";
 import type { NamedHold } from "./protocol.js";
 import { ignore, Waiters } from "./waiting.js";
 
@@ -9,16 +10,16 @@ const MAX_LINEAGE = 64;
 
 /** A hold, as far as the calls under it are concerned. */
 export interface Scope {
-  /** The signal that the program gets with the hold. */
-  signal: AbortSignal;
+  /** The signal of the hold, once the program has asked for it. */
+  signal: AbortSignal | undefined;
   /** Set if the search for deadlocks uses the hold. */
   named: NamedHold | undefined;
 }
 
 export class Scopes {
   readonly #storage = new AsyncLocalStorage<Scope[]>();
-  /** The signals of the holds that have not ended. */
-  readonly #open = new Set<AbortSignal | undefined>();
+  /** The holds that have not ended. */
+  readonly #open = new Set<Scope>();
   readonly #idle = new Waiters<undefined>();
 
   constructor(readonly detectDeadlocks: boolean) {
@@ -27,10 +28,10 @@ export class Scopes {
   }
 
   /** Registers a hold until the returned function is called. */
-  open({ signal }: Scope): () => void {
-    this.#open.add(signal);
+  open(scope: Scope): () => void {
+    this.#open.add(scope);
     return () => {
-      this.#open.delete(signal);
+      this.#open.delete(scope);
       if (this.#open.size === 0) this.#idle.serve(undefined);
     };
   }
@@ -42,7 +43,7 @@ export class Scopes {
 
   /** Returns the holds in whose blocks the caller runs, the outermost first. */
   current(): Scope[] {
-    return this.#storage.getStore()?.filter(({ signal }) => this.#open.has(signal)) ?? [];
+    return this.#storage.getStore()?.filter((scope) => this.#open.has(scope)) ?? [];
   }
 
   run<T>(scope: Scope, callback: () => T): T {
@@ -55,12 +56,12 @@ export class Scopes {
   }
 
   /** Reports whether a call with these scopes and this signal belongs to the work under a hold. */
-  isWork(scopes: Scope[], signal: AbortSignal | undefined): boolean {
-    return this.#open.has(signal) || scopes.some((scope) => this.#open.has(scope.signal));
+  isWork(scopes: Scope[], signal: Signal | undefined): boolean {
+    return scopes.some((scope) => this.#open.has(scope)) || (signal !== undefined && [...this.#open].some((scope) => scope.signal === signal));
   }
 
   lineage(scopes: Scope[]): NamedHold[] {
-    return scopes.flatMap(({ signal, named }) => (named && this.#open.has(signal) ? [named] : [])).slice(-MAX_LINEAGE);
+    return scopes.flatMap((scope) => (scope.named && this.#open.has(scope) ? [scope.named] : [])).slice(-MAX_LINEAGE);
   }
 
   /**

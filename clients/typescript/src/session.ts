@@ -1,15 +1,20 @@
 // One session, which serves one call or one hold at a time (rule K4).
 
+import { Cancellation, type Signal } from "./cancellation.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import type { Deadline, Loss } from "./deadline.js";
 import { isRefusal } from "./errors.js";
 import type { Lease } from "./protocol.js";
 import type { Renewer } from "./renewer.js";
 import type { Request, Transport } from "./transport.js";
-import { afterSilence, ignore, withSignals } from "./waiting.js";
+import { afterSilence, ignore } from "./waiting.js";
 
 /** Thrown by a request whose session is lost. It reaches the program only as the cause of another error. */
 export class SessionLost extends Error {}
+
+export interface SessionRequest extends Pick<Request, "path" | "wait" | "signal" | "traceparent" | "onDoubt"> {
+  body: object;
+}
 
 export class Session {
   /** Whether one of its requests was ever in doubt. Such a session is not used again (rule K4). */
@@ -21,8 +26,12 @@ export class Session {
   /** Whether its hold has a lock-delay, which the cluster applies only if the lease ends without a close. */
   delayed = false;
   readonly #cluster: string | undefined;
-  readonly #lost = new AbortController();
+  /** The JSON of a request, up to the comma after its lease. */
+  readonly #bodyStart: string;
+  readonly #lost = new Cancellation();
   #requests = 0;
+  /** The addresses of the current node in the last order to the renewal thread. */
+  #addresses: readonly string[] | undefined;
   #timer: NodeJS.Timeout | undefined;
   #closed: Promise<void> | undefined;
 
@@ -33,7 +42,8 @@ export class Session {
     private readonly renewer: Renewer,
   ) {
     this.#cluster = transport.cluster;
-    this.startRenewing();
+    this.#bodyStart = `{"lease":${JSON.stringify(lease)},`;
+    this.resumeRenewals();
     this.#watch();
   }
 
@@ -42,8 +52,8 @@ export class Session {
   }
 
   /** Aborts when the session is lost. */
-  get signal(): AbortSignal {
-    return this.#lost.signal;
+  get signal(): Signal {
+    return this.#lost;
   }
 
   /** Looks at the clocks, and returns why the session is lost, if it is (rule K7). */
@@ -51,7 +61,7 @@ export class Session {
     const loss = this.deadline.loss();
     if (loss && !this.signal.aborted) {
       clearTimeout(this.#timer);
-      this.stopRenewing();
+      this.renewer.send({ type: "stop", id: this.id });
       this.#lost.abort(new SessionLost(`the session ${this.id} is lost`));
     }
     return loss;
@@ -62,35 +72,42 @@ export class Session {
     this.loss();
   }
 
-  startRenewing(): void {
-    this.renewer.send({ type: "start", lease: this.lease, memory: this.deadline.memory, route: this.transport.route });
+  pauseRenewals(): void {
+    this.deadline.paused = true;
   }
 
-  stopRenewing(): void {
-    this.renewer.send({ type: "stop", id: this.id });
+  /** Wakes the renewal thread only if it has skipped a renewal (rule K4), or must learn of another node. */
+  resumeRenewals(): void {
+    const { deadline, transport } = this;
+    deadline.paused = false;
+    if (this.#addresses === transport.current.addresses && deadline.untilRenewal() > 0) return;
+    this.#addresses = transport.current.addresses;
+    this.renewer.send({ type: "start", lease: this.lease, memory: deadline.memory, route: transport.route });
   }
 
   nextRequestId(): string {
     return String(++this.#requests);
   }
 
-  /** Sends a request with the lease. It ends as Transport.send does, or with SessionLost. */
-  async send<T>(request: Request): Promise<T> {
-    const body = { lease: this.lease, ...request.body };
+  /** Sends a request, whose body has at least one field, with the lease. It ends as Transport.send does, or with SessionLost. */
+  async send<T>(request: SessionRequest): Promise<T> {
+    const { path, wait, traceparent } = request;
+    const body = this.#bodyStart + JSON.stringify(request.body).slice(1);
     const onDoubt = (): void => {
       this.doubtful = true;
       request.onDoubt?.();
     };
     this.loss();
+    const signal = new Cancellation();
+    const forget = signal.follow(request.signal, this.signal);
     try {
-      const answer = await withSignals([request.signal, this.signal], ({ signal }) =>
-        this.transport.send<T>({ ...request, body, signal, onDoubt }),
-      );
-      return answer.body;
+      return (await this.transport.send<T>({ path, body, wait, traceparent, signal, onDoubt })).body;
     } catch (error) {
       if (!isRefusal(error, "SESSION_OVER")) throw error;
       this.lose(error.metadata.revoked ? "revoked" : "over");
       throw this.signal.reason;
+    } finally {
+      forget();
     }
   }
 
@@ -102,10 +119,10 @@ export class Session {
 
   async #close(ttl: number): Promise<void> {
     if (this.delayed && (this.loss() === "expired" || this.loss() === "unrenewed")) return;
-    const limit = new AbortController();
+    const limit = new Cancellation();
     const cancel = afterSilence(ttl, (error) => limit.abort(error));
     const send = (path: string, fields?: object): Promise<unknown> =>
-      this.transport.send({ path, body: { lease: this.lease, ...fields }, signal: limit.signal, cluster: this.#cluster }).catch(ignore);
+      this.transport.send({ path, body: JSON.stringify({ lease: this.lease, ...fields }), signal: limit, cluster: this.#cluster }).catch(ignore);
     if (this.unused !== undefined) await send("channels:giveback", { delivery: this.unused, unused: true });
     await send("sessions:close");
     cancel();

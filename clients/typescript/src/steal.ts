@@ -2,8 +2,9 @@
 // So each holder is told, and keeps the lock until it has stopped or its lease has ended: there are never two.
 
 import type { Call, Calls } from "./calls.js";
+import { type Signal, withSignals } from "./cancellation.js";
 import { isRefusal } from "./errors.js";
-import { sleep, withSignals } from "./waiting.js";
+import { sleep } from "./waiting.js";
 
 const HIGHEST_PRIORITY = 2 ** 31 - 1;
 const FIRST_PAUSE = 20;
@@ -11,31 +12,31 @@ const LONGEST_PAUSE = 500;
 
 /** Runs the call for a lock, and revokes whoever holds the lock until the call has ended. */
 export function steal<H>(calls: Calls, name: string, call: Call, acquire: (call: Call) => Promise<H>): Promise<H> {
-  return withSignals([call.signal], async (controller) => {
+  return withSignals([call.signal], async (signal) => {
     let own: string | undefined;
     const result = acquire({
       ...call,
       body: { ...call.body, priority: HIGHEST_PRIORITY },
       queue: [name, HIGHEST_PRIORITY],
       steals: true,
-      signal: controller.signal,
+      signal: signal,
       onSession: (id) => {
         own = id;
         call.onSession?.(id);
       },
     });
-    const revoking = revokeHolders(calls, name, () => own, controller.signal).catch((error: unknown) => controller.abort(error));
+    const revoking = revokeHolders(calls, name, () => own, signal).catch((error: unknown) => signal.abort(error));
     try {
       return await result;
     } finally {
-      controller.abort();
+      signal.abort();
       await revoking;
     }
   });
 }
 
 /** Ends only with an error or with the signal. It looks again and again, because another steal may be served first. */
-async function revokeHolders(calls: Calls, name: string, own: () => string | undefined, signal: AbortSignal): Promise<never> {
+async function revokeHolders(calls: Calls, name: string, own: () => string | undefined, signal: Signal): Promise<never> {
   for (let pause = FIRST_PAUSE; ; pause = Math.min(2 * pause, LONGEST_PAUSE)) {
     await sleep(pause, signal);
     if (own() === undefined) continue;

@@ -79,7 +79,7 @@ export class Trace {
   }
 }
 
-/** Hides a request from the instrumentation of node:http, which would replace its traceparent. */
+/** Hides a connection from the instrumentation of node:net, because it serves the calls of many traces. */
 export function untraced<T>(work: () => T): T {
   return withValue(SUPPRESSED, true, work);
 }

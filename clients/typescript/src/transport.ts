@@ -2,11 +2,13 @@
 // restored cluster (rule K18).
 
 import { type Failure, failureOf, parseObject } from "./answers.js";
+import type { Signal } from "./cancellation.js";
 import { clearTimeout, type Instant, monotonic, now, setTimeout } from "./clock.js";
+import type { HttpResult, Lines } from "./connection.js";
 import { MAX_SHORT_REQUESTS, waitingRequests } from "./descriptors.js";
 import { UnavailableError } from "./errors.js";
 import type { publish } from "./events.js";
-import { Connections, type HttpResult, type Lines } from "./http.js";
+import { Connections, header } from "./http.js";
 import { type Fault, Node } from "./node.js";
 import type { Status } from "./protocol.js";
 import type { Settings } from "./settings.js";
@@ -25,11 +27,11 @@ const REPLACED_AFTER = 1500;
 export interface Request {
   /** The part of the URL after /v1/. */
   path: string;
-  /** A request without a body is a GET. */
-  body?: object;
+  /** JSON. A request without a body is a GET. */
+  body?: string | undefined;
   /** How long the node may wait before it answers WAITING, in ms (rule K8). */
   wait?: number | undefined;
-  signal?: AbortSignal | undefined;
+  signal?: Signal | undefined;
   /** Called when an attempt may have taken effect, or may still arrive. */
   onDoubt?: () => void;
   traceparent?: string | undefined;
@@ -140,14 +142,12 @@ export class Transport {
 
   /** Sends a request once, to the current node. */
   async attempt({ path, body, wait, signal, traceparent, stream }: Request, timeout: number): Promise<Attempt> {
-    const headers: Record<string, string> = {};
-    if (this.cluster !== undefined) headers["Coord-Cluster"] = this.cluster;
-    if (wait !== undefined) headers.Prefer = `wait=${Math.round(wait) / 1000}`;
-    if (traceparent !== undefined) headers.traceparent = traceparent;
+    const prefer = wait === undefined ? undefined : `wait=${Math.round(wait) / 1000}`;
+    const headers = header("Coord-Cluster", this.cluster) + header("Prefer", prefer) + header("traceparent", traceparent);
     for (const each of this.#nodes) each.refresh(); // a fail-over must not wait for a lookup either
     const node = this.current;
     const began = now();
-    const request = { path: `/v1/${path}`, headers, body: body && JSON.stringify(body), timeout, signal, stream };
+    const request = { path: `/v1/${path}`, headers, body, timeout, signal, stream };
     const result = await this.#connections.exchange(node, request);
     const outcome = this.#classify(result);
     if (outcome.kind !== "answer" && "rest" in result) result.rest?.close();
@@ -155,7 +155,9 @@ export class Transport {
       this.#everAnswered = true;
       node.fault = undefined;
     }
-    return Object.assign(outcome, { node, address: result.address, began });
+    const { address } = result;
+    if (outcome.kind !== "answer") return { ...outcome, node, address, began };
+    return { kind: "answer", body: outcome.body, rest: outcome.rest, node, address, began };
   }
 
   /** Records that a node has failed. The next one becomes current, unless another request has moved on already. */
@@ -189,7 +191,7 @@ export class Transport {
   async #attemptAtCurrent(given: Request): Promise<Attempt> {
     const short = given.wait === undefined;
     const gate = short ? this.#shortRequests : waitingRequests;
-    await gate.enter(given.signal);
+    if (!gate.tryEnter()) await gate.waiters.wait(given.signal);
     try {
       given.signal?.throwIfAborted();
       if (given.cluster !== undefined && given.cluster !== this.cluster) throw new ClusterChanged();
@@ -208,16 +210,16 @@ export class Transport {
   }
 
   #classify(result: HttpResult): Outcome {
-    if ("fault" in result) return { kind: "fault", reason: result.fault, inDoubt: result.connected };
+    if ("fault" in result) return { kind: "fault", reason: result.fault, inDoubt: result.address !== undefined };
     const { status, headers, rest } = result;
     const body = status === 200 && parseObject(result.body);
     if (!body || (rest && !body.result)) return failureOf(status, result.body);
-    const cluster = headers["coord-cluster"]?.toString();
+    const cluster = headers.get("coord-cluster");
     this.cluster ??= cluster;
     if (cluster !== undefined && !sameCluster(cluster, this.cluster ?? cluster)) {
       return { kind: "fault", reason: `the node belongs to another cluster, ${cluster}`, cluster: "other", inDoubt: true };
     }
-    const leader = this.#nodes.find(({ endpoint }) => endpoint.address === headers["coord-leader"]);
+    const leader = this.#nodes.find(({ endpoint }) => endpoint.address === headers.get("coord-leader"));
     if (leader && monotonic() - leader.failedAt > FAILURE_MEMORY) this.current = leader;
     return { kind: "answer", body, rest };
   }
@@ -247,7 +249,7 @@ export class Transport {
 
   /** Returns the cluster of a node, with its own id and those of the clusters from which it was restored. */
   async #clusterOf(node: Node): Promise<{ node: Node; cluster: string; ids: string[] } | undefined> {
-    const result = await this.#connections.exchange(node, { path: "/v1/status", headers: {}, timeout: ANSWER_TIMEOUT });
+    const result = await this.#connections.exchange(node, { path: "/v1/status", headers: "", timeout: ANSWER_TIMEOUT });
     if ("fault" in result || result.status !== 200) return undefined;
     const { cluster_id: id, engine_cluster_id: engine, restored_from: origins = [] }: Status = parseObject(result.body) ?? {};
     return id ? { node, cluster: engine ? `${id}/${engine}` : id, ids: [id, ...origins] } : undefined;

@@ -1,7 +1,8 @@
 // Tools for waiting. The sockets and the thread of a client never keep the process alive. Calls and holds
 // do so with keepAlive, and releases with `briefly`.
 
-import { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from "./clock.js";
+import { onAbort, type Signal } from "./cancellation.js";
+import { clearTimeout, monotonic, setImmediate, setInterval, setTimeout } from "./clock.js";
 
 /** How long a program waits for a release or a close, which then continues in the background (rule K10). */
 const BRIEF_WAIT = 2000;
@@ -13,10 +14,18 @@ export function backoff(pauses: number): number {
   return Math.min(50 * 2 ** pauses, 1000);
 }
 
+/** One timer serves all callers of keepAlive. */
+const alive: { callers: number; timer?: NodeJS.Timeout } = { callers: 0 };
+
 /** Keeps the process alive until the returned function is called. */
 export function keepAlive(): () => void {
-  const timer = setInterval(ignore, 2 ** 30);
-  return () => clearInterval(timer);
+  const timer = (alive.timer ??= setInterval(ignore, 2 ** 30)).ref();
+  let ended = false;
+  alive.callers++;
+  return () => {
+    if (!ended && --alive.callers === 0) timer.unref();
+    ended = true;
+  };
 }
 
 /** Waits until the work has ended in any way, but at most two seconds. */
@@ -31,64 +40,75 @@ export function briefly(work: Promise<unknown>): Promise<void> {
   });
 }
 
-export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+export function sleep(ms: number, signal?: Signal): Promise<void> {
   let timer: NodeJS.Timeout;
   const elapsed = new Promise<void>((resolve) => (timer = setTimeout(resolve, ms).unref()));
   return abortable(elapsed, signal).finally(() => clearTimeout(timer));
 }
 
 /** Waits for the work, or rejects with the reason of the signal while the work goes on. */
-export function abortable<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+export function abortable<T>(work: Promise<T>, signal: Signal | undefined): Promise<T> {
   return new Promise((resolve, reject) => void work.then(resolve, reject).finally(onAbort(signal, reject)));
+}
+
+/** Calls `fail` unless it is stopped in time. Starting it again is cheap, because it keeps a timer that is early enough. */
+export class Watchdog {
+  #limit = 0;
+  #due = Infinity;
+  #timer: NodeJS.Timeout | undefined;
+  #timerDue = Infinity;
+
+  constructor(private readonly fail: (error: Error) => void) {}
+
+  get overdue(): boolean {
+    return monotonic() >= this.#due;
+  }
+
+  start(ms: number): void {
+    this.#limit = ms;
+    this.#due = monotonic() + ms;
+    if (this.#due < this.#timerDue) this.#setTimer();
+  }
+
+  stop(): void {
+    this.#due = Infinity;
+  }
+
+  /** Stops it, and frees its timer. */
+  close(): void {
+    this.stop();
+    this.#setTimer();
+  }
+
+  #setTimer(): void {
+    clearTimeout(this.#timer);
+    this.#timerDue = this.#due;
+    if (this.#due === Infinity) return;
+    // After a blocked event loop, timers run before sockets are read. The answer may be there already.
+    const expire = (): void => void setImmediate((time) => this.#check(time), monotonic());
+    this.#timer = setTimeout(expire, Math.max(Math.ceil(this.#due - monotonic()), 1)).unref();
+  }
+
+  #check(time: number): void {
+    if (time < this.#due) {
+      this.#setTimer();
+    } else {
+      this.close();
+      this.fail(new Error(`no answer in ${Math.round(this.#limit)} ms`));
+    }
+  }
 }
 
 /** Calls `fail` after so many ms, unless the returned function is called first. */
 export function afterSilence(ms: number, fail: (error: Error) => void): () => void {
-  // After a blocked event loop, timers run before sockets are read. The answer may be there already.
-  let expiry: ReturnType<typeof setImmediate> | undefined;
-  const timer = setTimeout(() => (expiry = setImmediate(fail, new Error(`no answer in ${Math.round(ms)} ms`))), ms).unref();
-  return () => {
-    clearTimeout(timer);
-    clearImmediate(expiry);
-  };
+  const watchdog = new Watchdog(fail);
+  watchdog.start(ms);
+  return () => watchdog.close();
 }
 
 /** Waits for the work, or rejects after so many ms while the work goes on. */
 export function within<T>(ms: number, work: Promise<T>): Promise<T> {
   return new Promise((resolve, reject) => void work.then(resolve, reject).finally(afterSilence(ms, reject)));
-}
-
-const listeners = new WeakMap<AbortSignal, Set<() => void>>();
-
-/**
- * Calls the listener when the signal aborts, or now if it has, and returns a function that removes it.
- * All listeners of a signal share one registration, because Node warns about more than ten.
- */
-export function onAbort(signal: AbortSignal | undefined, listener: (reason: unknown) => void): () => void {
-  if (signal?.aborted) listener(signal.reason);
-  if (!signal || signal.aborted) return ignore;
-  const all = listeners.get(signal) ?? new Set();
-  if (!listeners.has(signal)) {
-    listeners.set(signal, all);
-    signal.addEventListener("abort", () => all.forEach((call) => call()), { once: true });
-  }
-  const call = (): void => listener(signal.reason);
-  all.add(call);
-  return () => all.delete(call);
-}
-
-/** Runs work with a controller that also aborts when one of the signals does. */
-export async function withSignals<T>(
-  signals: (AbortSignal | undefined)[],
-  work: (controller: AbortController) => Promise<T>,
-): Promise<T> {
-  const controller = new AbortController();
-  const forget = signals.map((signal) => onAbort(signal, (reason) => controller.abort(reason)));
-  try {
-    return await work(controller);
-  } finally {
-    forget.forEach((call) => call());
-  }
 }
 
 /** Callers that wait for a value each, and are served in order. */
@@ -100,7 +120,7 @@ export class Waiters<T> {
   }
 
   /** Waits to be served, or rejects with the reason of the signal. */
-  wait(signal?: AbortSignal): Promise<T> {
+  wait(signal?: Signal): Promise<T> {
     return new Promise((resolve, reject) => {
       const waiter = { resolve, reject, forget: ignore };
       this.#waiters.add(waiter);
@@ -113,7 +133,7 @@ export class Waiters<T> {
 
   /** Serves the first waiter, and reports whether there was one. */
   serve(value: T): boolean {
-    const [first] = this.#waiters;
+    const first = this.#waiters.values().next().value;
     if (!first) return false;
     this.#waiters.delete(first);
     first.forget();
@@ -146,9 +166,11 @@ export class Gate {
     return this.#inside > this.limit / 2;
   }
 
-  async enter(signal?: AbortSignal): Promise<void> {
-    if (this.#inside < this.limit) this.#inside++;
-    else await this.waiters.wait(signal);
+  /** Enters if a place is free. Otherwise the caller can wait for one with `waiters.wait`. */
+  tryEnter(): boolean {
+    if (this.#inside >= this.limit) return false;
+    this.#inside++;
+    return true;
   }
 
   leave(): void {

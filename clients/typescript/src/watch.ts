@@ -2,12 +2,13 @@
 
 import { type Failure, failureOf, parseObject } from "./answers.js";
 import type { Calls } from "./calls.js";
+import { onAbort, type Signal } from "./cancellation.js";
+import type { Lines } from "./connection.js";
 import { isRefusal, messageOf } from "./errors.js";
-import type { Lines } from "./http.js";
 import { persist } from "./loops.js";
 import type { Changes } from "./protocol.js";
 import { type Answer, ClusterChanged } from "./transport.js";
-import { abortable, backoff, onAbort, sleep, within } from "./waiting.js";
+import { abortable, backoff, sleep, within } from "./waiting.js";
 
 const PATH = "objects:watch";
 
@@ -24,11 +25,11 @@ export interface Position {
  * Yields the changes after a position or, without one, the present state and then the changes. It returns if the
  * position has lost its meaning, as in a restored cluster; the caller then reads the state again.
  */
-export async function* watch(calls: Calls, kind: string, name: string, signal: AbortSignal | undefined, after?: Position): AsyncGenerator<Changes> {
+export async function* watch(calls: Calls, kind: string, name: string, signal: Signal | undefined, after?: Position): AsyncGenerator<Changes> {
   const { transport } = calls;
   const open = (): Promise<Answer<{ result: Changes }>> => {
     const path = `${PATH}?kind=${kind}&name=${encodeURIComponent(name)}${after ? `&after=${after.revision}` : ""}`;
-    return calls.pending(signal, ({ signal }) => transport.send({ path, signal, stream: true, cluster: after?.cluster }));
+    return calls.pending(signal, (signal) => transport.send({ path, signal, stream: true, cluster: after?.cluster }));
   };
   for (let failures = 0; ; failures++) {
     try {
@@ -44,19 +45,19 @@ export async function* watch(calls: Calls, kind: string, name: string, signal: A
       if (error instanceof ClusterChanged || (after && isRefusal(error, "INVALID"))) return;
       throw error;
     }
-    await calls.pending(signal, ({ signal }) => sleep(backoff(failures), signal));
+    await calls.pending(signal, (signal) => sleep(backoff(failures), signal));
   }
 }
 
 /** Yields the responses of one stream. It returns after a failure that rule K3 repeats. */
-async function* read(calls: Calls, answer: Answer<{ result: Changes }>, signal: AbortSignal | undefined): AsyncGenerator<Changes> {
+async function* read(calls: Calls, answer: Answer<{ result: Changes }>, signal: Signal | undefined): AsyncGenerator<Changes> {
   const lines = answer.rest as Lines;
   const forget = onAbort(signal, () => lines.close());
   try {
     let next: Changes | Failure = answer.body.result;
     while (!("kind" in next)) {
       yield next;
-      next = await calls.pending(signal, ({ signal }) => abortable(readNext(lines), signal));
+      next = await calls.pending(signal, (signal) => abortable(readNext(lines), signal));
     }
     if (next.kind === "refusal") throw next.error;
     calls.transport.leave(answer, next);

@@ -1,13 +1,14 @@
 // One call of Queue.work (rule K14).
 
 import type { Calls } from "./calls.js";
+import { Cancellation, onAbort, type Signal, withSignals } from "./cancellation.js";
 import { clearTimeout, setTimeout } from "./clock.js";
 import type { Delivery } from "./delivery.js";
 import { ClientClosedError, messageOf, QueueClosedError } from "./errors.js";
 import { Undecodable } from "./json.js";
 import { persist, reportFailure, runWithGrace } from "./loops.js";
 import { Pacer } from "./pacer.js";
-import { ignore, onAbort, Waiters, withSignals } from "./waiting.js";
+import { ignore, Waiters } from "./waiting.js";
 
 /** With this priority, a failing worker gets an element only if no other receiver waits. */
 const LOWEST_PRIORITY = -(2 ** 31);
@@ -16,7 +17,7 @@ export interface Work<T> {
   what: string;
   concurrency: number;
   grace: number;
-  receive: (signal: AbortSignal, priority: number | undefined) => Promise<Delivery<T>>;
+  receive: (signal: Signal, priority: number | undefined) => Promise<Delivery<T>>;
   callback: (job: Delivery<T>) => unknown;
 }
 
@@ -26,19 +27,19 @@ export class Worker<T> {
   /** Wakes the loop that takes elements. */
   readonly #wakeup = new Waiters<undefined>();
   /** Begins the grace period. A shutdown does not, because it has a grace period of its own. */
-  readonly #stop = new AbortController();
+  readonly #stop = new Cancellation();
 
   constructor(
     private readonly calls: Calls,
     private readonly work: Work<T>,
   ) {}
 
-  async run(signal: AbortSignal | undefined): Promise<void> {
+  async run(signal: Signal | undefined): Promise<void> {
     const { calls } = this;
     calls.throwIfClosed();
     const forget = onAbort(signal, (reason) => this.#stop.abort(reason));
     try {
-      await withSignals([signal, calls.draining], (taking) => calls.pending(taking.signal, ({ signal }) => this.#takeAll(signal)));
+      await withSignals([signal, calls.draining], (taking) => calls.pending(taking, (signal) => this.#takeAll(signal)));
     } catch (error) {
       const stopped = signal?.aborted || (calls.draining.aborted && error instanceof ClientClosedError);
       if (stopped || error instanceof QueueClosedError) return;
@@ -50,7 +51,7 @@ export class Worker<T> {
     }
   }
 
-  async #takeAll(taking: AbortSignal): Promise<never> {
+  async #takeAll(taking: Signal): Promise<never> {
     for (;;) {
       await this.#awaitTurn(taking);
       const job = await this.#take(taking);
@@ -66,7 +67,7 @@ export class Worker<T> {
     }
   }
 
-  async #awaitTurn(taking: AbortSignal): Promise<void> {
+  async #awaitTurn(taking: Signal): Promise<void> {
     for (;;) {
       const pause = this.#pacer.remaining;
       if (pause === 0 && this.#jobs.size < this.work.concurrency) return;
@@ -75,7 +76,7 @@ export class Worker<T> {
     }
   }
 
-  async #take(taking: AbortSignal): Promise<Delivery<T> | undefined> {
+  async #take(taking: Signal): Promise<Delivery<T> | undefined> {
     const { what, receive } = this.work;
     try {
       return await persist(this.calls, what, taking, () => receive(taking, this.#pacer.failing ? LOWEST_PRIORITY : undefined));
@@ -91,12 +92,12 @@ export class Worker<T> {
   async #process(job: Delivery<T>): Promise<void> {
     const { what, grace, callback } = this.work;
     try {
-      await runWithGrace(job, this.#stop.signal, grace, callback);
+      await runWithGrace(job, this.#stop, grace, callback);
       if (job.failed) this.#pacer.failed(job.attempt);
       else this.#pacer.succeeded();
       if (!job.released) await job.ack().catch((error: unknown) => reportFailure(what, error));
     } catch (error) {
-      if (this.#stop.signal.aborted || this.calls.stopping) {
+      if (this.#stop.aborted || this.calls.stopping) {
         await job.requeue().catch(ignore); // the stop may be the cause, also through a signal to a child process
       } else {
         const open = !job.released && !job.lost;

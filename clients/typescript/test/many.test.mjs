@@ -42,7 +42,7 @@ describe("a burst", { concurrency: true }, () => {
       import { settingsOf } from "./dist/settings.js";
       import { keepAlive } from "./dist/waiting.js";
       let opened = 0;
-      const transport = { route: { current: 0, addresses: [] }, send: async () => ({ body: { lease: { session_id: String(++opened) } }, began: now() }) };
+      const transport = { current: { addresses: [] }, route: { current: 0, addresses: [] }, send: async () => ({ body: { lease: { session_id: String(++opened) } }, began: now() }) };
       const { signal } = new AbortController();
       const pool = new Pool(settingsOf({ ttl: 3_600_000 }), transport, signal);
       const results = await Promise.allSettled(Array.from({ length: 10_001 }, () => pool.take(signal))).finally(keepAlive());

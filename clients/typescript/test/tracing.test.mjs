@@ -1,7 +1,7 @@
 // The spans of rule K12, with OpenTelemetry's SDK.
 
 import assert from "node:assert/strict";
-import http from "node:http";
+import net from "node:net";
 import { beforeEach, test } from "node:test";
 import { context, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
@@ -46,12 +46,12 @@ test("a queue has spans only within a trace", async (t) => {
   assert.deepEqual(recorded, [["coord.send", SpanKind.CLIENT, "q"], ["coord.receive", SpanKind.CLIENT, "q"]]);
 });
 
-test("an instrumentation of node:http records no request, so it keeps the traceparent", async (t) => {
-  const { request } = http;
-  const instrumented = t.mock.method(http, "request", (options) => (tracer.startSpan("POST").end(), request(options)));
-  await connect(t).locks.request("http", () => {});
+test("an instrumentation of node:net records no connection", async (t) => {
+  const original = net.connect;
+  const instrumented = t.mock.method(net, "connect", (options) => (tracer.startSpan("tcp.connect").end(), original(options)));
+  await connect(t).locks.request("net", () => {});
   assert(instrumented.mock.callCount() > 0);
-  assert.deepEqual(spans("POST"), []);
+  assert.deepEqual(spans("tcp.connect"), []);
 });
 
 test("a program without a context manager has spans too", async (t) => {

@@ -1,0 +1,70 @@
+// Cancels work inside the client. An AbortController takes about as much processor time as a request, so the client
+// makes one only for a signal that it hands to the program.
+
+/** A signal of the program, or one of the client. */
+export type Signal = AbortSignal | Cancellation;
+
+type Listener = (reason: unknown) => void;
+
+/** An AbortController and its signal in one. */
+export class Cancellation {
+  aborted = false;
+  reason: unknown;
+  readonly #listeners = new Set<Listener>();
+
+  abort(reason?: unknown): void {
+    if (this.aborted) return;
+    this.aborted = true;
+    this.reason = reason;
+    for (const listener of this.#listeners) listener(reason);
+  }
+
+  throwIfAborted(): void {
+    if (this.aborted) throw this.reason;
+  }
+
+  /** Adds a listener until the returned function is called. */
+  listen(listener: Listener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** Aborts with either of the signals, until the returned function is called. */
+  follow(first: Signal | undefined, second?: Signal): () => void {
+    const abort = (reason: unknown): void => this.abort(reason);
+    const forgetFirst = onAbort(first, abort);
+    const forgetSecond = onAbort(second, abort);
+    return () => {
+      forgetFirst();
+      forgetSecond();
+    };
+  }
+}
+
+/** All listeners of an AbortSignal share one registration, because Node warns about more than ten. */
+const relays = new WeakMap<AbortSignal, Cancellation>();
+
+function addRelay(signal: AbortSignal): Cancellation {
+  const relay = new Cancellation();
+  relays.set(signal, relay);
+  signal.addEventListener("abort", () => relay.abort(signal.reason), { once: true });
+  return relay;
+}
+
+/** Calls the listener when the signal aborts, or now if it has, and returns a function that removes it. */
+export function onAbort(signal: Signal | undefined, listener: Listener): () => void {
+  if (signal?.aborted) listener(signal.reason);
+  if (!signal || signal.aborted) return () => {};
+  return (signal instanceof Cancellation ? signal : (relays.get(signal) ?? addRelay(signal))).listen(listener);
+}
+
+/** Runs work with a cancellation that also aborts when one of the signals does. */
+export async function withSignals<T>(signals: [Signal | undefined, Signal?], work: (signal: Cancellation) => Promise<T>): Promise<T> {
+  const signal = new Cancellation();
+  const forget = signal.follow(...signals);
+  try {
+    return await work(signal);
+  } finally {
+    forget();
+  }
+}
