@@ -14,12 +14,16 @@ import { abortable, within } from "./waiting.js";
 /** How long an address may take to accept a connection if the name has further ones, as in Node's own `connect`. */
 const CONNECT_PATIENCE = 250;
 
+/** The fault of a request that `closeOthers` has ended. Its node has not failed (rule K19). */
+const LEADER_CHANGED = "the leader changed";
+
 export interface HttpRequest extends ExchangeOptions {
   path: string;
   /** Results of `header`, joined. */
   headers: string;
   /** A request without a body is a GET. */
   body?: string | undefined;
+  connectTimeout?: number;
 }
 
 /** Returns the line of a header, or nothing if it has no value. */
@@ -42,7 +46,7 @@ export class Connections {
   readonly #secureContext: () => tls.SecureContext | undefined;
   readonly #authorization: () => string;
   readonly #origins = new Map<Endpoint, Origin>();
-  readonly #open = new Set<Connection>();
+  readonly #open = new Map<Connection, Endpoint>();
 
   /** Throws if a file of the settings cannot be used. */
   constructor({ tls: secure, caFile, certFile, keyFile, tokenFile }: Settings) {
@@ -60,7 +64,12 @@ export class Connections {
   }
 
   close(): void {
-    for (const connection of this.#open) connection.close();
+    for (const connection of this.#open.keys()) connection.close();
+  }
+
+  /** Ends the requests at all other nodes. */
+  closeOthers(leader: Node): void {
+    for (const [connection, endpoint] of this.#open) if (endpoint !== leader.endpoint) connection.close(LEADER_CHANGED);
   }
 
   async #exchangeByName(node: Node, request: HttpRequest): Promise<HttpResult> {
@@ -72,13 +81,13 @@ export class Connections {
     const { addresses } = node;
     for (const address of addresses.slice(0, -1)) {
       const result = await this.#exchangeAt(node.endpoint, address, request, CONNECT_PATIENCE);
-      if (result.address !== undefined || request.signal?.aborted) return result;
+      if (!("fault" in result) || result.address !== undefined || result.fault === LEADER_CHANGED || request.signal?.aborted) return result;
       node.avoid(address);
     }
     return this.#exchangeAt(node.endpoint, addresses.at(-1) as string, request);
   }
 
-  #exchangeAt(endpoint: Endpoint, address: string, request: HttpRequest, patience?: number): Promise<HttpResult> {
+  #exchangeAt(endpoint: Endpoint, address: string, request: HttpRequest, patience = request.connectTimeout): Promise<HttpResult> {
     const { path, headers, body } = request;
     if (/[^!-~]/.test(path)) throw new TypeError(`the path ${JSON.stringify(path)} has characters that are not escaped`);
     const head = `${path} HTTP/1.1\r\nHost: ${endpoint.address}\r\n${headers}${this.#authorization()}`;
@@ -114,7 +123,7 @@ export class Connections {
       },
     };
     const connection = new Connection((onread) => untraced(() => dial(endpoint, origin, onread)), address, events, patience);
-    this.#open.add(connection);
+    this.#open.set(connection, endpoint);
     return connection;
   }
 }

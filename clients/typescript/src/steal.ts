@@ -19,7 +19,7 @@ export function steal<H>(calls: Calls, name: string, call: Call, acquire: (call:
       body: { ...call.body, priority: HIGHEST_PRIORITY },
       queue: [name, HIGHEST_PRIORITY],
       steals: true,
-      signal: signal,
+      signal,
       onSession: (id) => {
         own = id;
         call.onSession?.(id);

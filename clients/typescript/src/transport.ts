@@ -1,14 +1,15 @@
 // Chooses the node for a request (rule K2), repeats the request until its answer is final (rule K3), and follows a
-// restored cluster (rule K18).
+// restored cluster (rule K18) and a new leader (rule K19).
 
 import { type Failure, failureOf, parseObject } from "./answers.js";
-import type { Signal } from "./cancellation.js";
+import { Cancellation, type Signal } from "./cancellation.js";
 import { clearTimeout, type Instant, monotonic, now, setTimeout } from "./clock.js";
 import type { HttpResult, Lines } from "./connection.js";
 import { MAX_SHORT_REQUESTS, waitingRequests } from "./descriptors.js";
 import { UnavailableError } from "./errors.js";
 import type { publish } from "./events.js";
 import { Connections, header } from "./http.js";
+import { followLeaders } from "./leader.js";
 import { type Fault, Node } from "./node.js";
 import type { Status } from "./protocol.js";
 import type { Settings } from "./settings.js";
@@ -72,6 +73,9 @@ export class Transport {
   readonly #nodes: Node[];
   readonly #connections: Connections;
   readonly #shortRequests = new Gate(MAX_SHORT_REQUESTS);
+  readonly #closed = new Cancellation();
+  #following = false;
+  #movedAt = -Infinity;
   #everAnswered = false;
   #draining: NodeJS.Timeout | undefined;
   #search: Promise<void> | undefined;
@@ -107,6 +111,10 @@ export class Transport {
     for (;;) {
       const { cluster } = this;
       const attempt = await this.#attemptAtCurrent(request);
+      if (!this.#following && this.#everAnswered && this.#nodes.length > 1) {
+        this.#following = true;
+        followLeaders(this, this.#nodes, this.#connections, this.#closed).catch(ignore);
+      }
       if (attempt.kind === "answer") return attempt as Answer<T>;
       if (attempt.kind === "refusal") throw attempt.error;
       if (attempt.inDoubt) request.onDoubt?.();
@@ -116,6 +124,10 @@ export class Transport {
         if (attempt.pause === 0) continue;
         this.retrying(attempt, request.path, attempt.reason);
         await sleep(attempt.pause, signal);
+        continue;
+      }
+      if (this.movedSince(attempt.began)) {
+        this.retrying(attempt, request.path, attempt.reason);
         continue;
       }
       this.leave(attempt, attempt);
@@ -149,7 +161,7 @@ export class Transport {
     const began = now();
     const request = { path: `/v1/${path}`, headers, body, timeout, signal, stream };
     const result = await this.#connections.exchange(node, request);
-    const outcome = this.#classify(result);
+    const outcome = this.#classify(result, began);
     if (outcome.kind !== "answer" && "rest" in result) result.rest?.close();
     if (outcome.kind !== "fault") {
       this.#everAnswered = true;
@@ -170,6 +182,18 @@ export class Transport {
     if (!failedBefore) this.report("failover", { node: node.endpoint.address, next: this.current.endpoint.address, reason: fault.reason });
   }
 
+  /** Makes a node the current one, and repeats there the requests that are under way at others. */
+  moveTo(node: Node): void {
+    this.current = node;
+    this.#movedAt = monotonic();
+    this.#connections.closeOthers(node);
+  }
+
+  /** Whether the leader has changed since a request began. Its result then says nothing about which node to use. */
+  movedSince(began: Instant): boolean {
+    return began.monotonic <= this.#movedAt;
+  }
+
   /** Reports that a request is repeated. It leaves out the query, which can contain the key of a map. */
   retrying({ node }: Target, path: string, reason: string): void {
     this.report("retry", { node: node.endpoint.address, path: path.replace(/\?.*/, ""), reason });
@@ -185,6 +209,7 @@ export class Transport {
   }
 
   close(): void {
+    this.#closed.abort();
     this.#connections.close();
   }
 
@@ -209,7 +234,7 @@ export class Transport {
     }
   }
 
-  #classify(result: HttpResult): Outcome {
+  #classify(result: HttpResult, began: Instant): Outcome {
     if ("fault" in result) return { kind: "fault", reason: result.fault, inDoubt: result.address !== undefined };
     const { status, headers, rest } = result;
     const body = status === 200 && parseObject(result.body);
@@ -220,7 +245,7 @@ export class Transport {
       return { kind: "fault", reason: `the node belongs to another cluster, ${cluster}`, cluster: "other", inDoubt: true };
     }
     const leader = this.#nodes.find(({ endpoint }) => endpoint.address === headers.get("coord-leader"));
-    if (leader && monotonic() - leader.failedAt > FAILURE_MEMORY) this.current = leader;
+    if (leader && !this.movedSince(began) && monotonic() - leader.failedAt > FAILURE_MEMORY) this.current = leader;
     return { kind: "answer", body, rest };
   }
 

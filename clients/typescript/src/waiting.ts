@@ -17,9 +17,16 @@ export function backoff(pauses: number): number {
 /** One timer serves all callers of keepAlive. */
 const alive: { callers: number; timer?: NodeJS.Timeout } = { callers: 0 };
 
+/** A timer that stayed would keep this module in memory, which Jest loads again for each test file. */
+function dropUnusedTimer(): void {
+  if (alive.callers > 0) return;
+  clearTimeout(alive.timer);
+  alive.timer = undefined;
+}
+
 /** Keeps the process alive until the returned function is called. */
 export function keepAlive(): () => void {
-  const timer = (alive.timer ??= setInterval(ignore, 2 ** 30)).ref();
+  const timer = (alive.timer ??= setInterval(dropUnusedTimer, 10_000)).ref();
   let ended = false;
   alive.callers++;
   return () => {

@@ -60,7 +60,7 @@ async function* read(calls: Calls, answer: Answer<{ result: Changes }>, signal: 
       next = await calls.pending(signal, (signal) => abortable(readNext(lines), signal));
     }
     if (next.kind === "refusal") throw next.error;
-    calls.transport.leave(answer, next);
+    if (!calls.transport.movedSince(answer.began)) calls.transport.leave(answer, next);
     calls.transport.retrying(answer, PATH, next.reason);
   } finally {
     forget();

@@ -98,7 +98,7 @@ test("a path or a header cannot add a line to a request", async (t) => {
 });
 
 test("a stream is read only as fast as the program asks", async (t) => {
-  const line = "€".repeat(100_000);
+  const line = `${"€".repeat(99)}${"a".repeat(200)}`.repeat(500);
   const { get, sockets } = await serve(t, (socket) => socket.end(`${ok}\r\n${`${line}\n`.repeat(60)}last`));
   const [slow, fast] = [await get({ stream: true }), await get({ stream: true })];
   for (const { body, rest } of [fast, slow]) {

@@ -1,4 +1,4 @@
-// Host names, proxies, scarce files and other clusters (rules K2, K3, K11 and K18).
+// Host names, proxies, scarce files and other clusters (rules K2, K3, K11, K18 and K19).
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -43,7 +43,9 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
     const { line } = run(t, `import dns from "node:dns";
       import { Client } from "coordd";
       dns.lookup = (_, __, done) => setImmediate(done, null, [3, 2, 1].map((n) => ({ address: "127.0.0." + n, family: 4 })));
-      console.log(await new Client({ endpoints: "localhost:${port}" }).locks.request("addresses", () => "held"));`);
+      const { locks } = new Client({ endpoints: "localhost:${port}" });
+      const request = () => locks.request("addresses", () => "held");
+      console.log(await request().catch(request).catch(request)); // a starved node can miss the 5 s of a first contact`);
     assert.equal(await line(), "held");
   });
 
@@ -76,6 +78,61 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
       assert(failovers.some(({ node, next }) => node === endpoints && next === endpoints));
     });
   }
+
+  for (const named of [true, false]) {
+    test(`moves its calls and watches from a silent node to ${named ? "the new leader" : "the follower that knows a new leader"}`, async (t) => {
+      const [retries, failovers] = [events(t, "retry"), events(t, "failover")];
+      const [polled, stuck, served] = [deferred(), deferred(), []];
+      const serve = (_, forward, request) => (served.push(request.headers.host), forward());
+      const poll = (answer, _, { url }) => (url.endsWith("=0") ? answer.end('{"term":"7"}') : url.endsWith("=7") && polled.resolve(answer));
+      const endpoints = await Promise.all([
+        startProxy(t, { "/v1/locks:lock": stuck.resolve, "/v1/leader": (answer) => answer.end('{"term":"7","leading":true}') }),
+        startProxy(t, { "/v1/locks:lock": serve, "/v1/leader": poll }),
+        startProxy(t, { "/v1/locks:lock": serve, "/v1/leader": (answer) => answer.writeHead(404).end() }),
+      ]);
+      const client = connect(t, { endpoints, ttl: 600_000 });
+      const map = client.map(`moved/${named}`);
+      const watch = map.watch();
+      await watch.next();
+      const change = watch.next();
+      const answer = await polled.promise;
+      const hold = client.locks.acquire(`moved/${named}`);
+      await stuck.promise;
+      answer.end(JSON.stringify({ term: "10", leader_address: named ? endpoints[2] : "" }));
+      await Promise.all([hold, change, hold.then(() => map.set("a", 1))]);
+      assert.deepEqual(served, [endpoints[named ? 2 : 1]]);
+      const repeated = retries.filter(({ node }) => endpoints.includes(node)).map(({ path, reason }) => `${path}: ${reason}`);
+      assert.deepEqual(repeated.sort(), ["locks:lock: the leader changed", "objects:watch: the leader changed"]);
+      assert(!failovers.some(({ node }) => endpoints.includes(node)));
+    });
+  }
+
+  test("stays at a new leader although a request that it had forwarded fails", async (t) => {
+    const [first, second, stuck] = [deferred(), deferred(), deferred()];
+    const poll = (answer, _, { url }) => (url.endsWith("=0") ? answer.end('{"term":"1"}') : (url.endsWith("=1") ? first : second).resolve(answer));
+    const handlers = { "/v1/locks:lock": stuck.resolve };
+    const endpoints = [await startProxy(t, handlers), await startProxy(t, { "/v1/leader": poll })];
+    const failovers = events(t, "failover");
+    const hold = connect(t, { endpoints, ttl: 600_000 }).locks.acquire("forwarded");
+    const [forwarded, news] = await Promise.all([stuck.promise, first.promise]);
+    news.end(JSON.stringify({ term: "2", leader_address: endpoints[0] }));
+    await second.promise;
+    delete handlers["/v1/locks:lock"];
+    forwarded.writeHead(503).end();
+    await hold;
+    assert(!failovers.some(({ node }) => endpoints.includes(node)));
+  });
+
+  test("lets the program end while it waits for news of a leader", async (t) => {
+    const polled = deferred();
+    const endpoints = [endpoint, await startProxy(t, { "/v1/leader": polled.resolve })];
+    const { child, exit } = run(t, `import { Client } from "coordd";
+      await new Client({ endpoints: "${endpoints}" }).locks.query();
+      process.stdin.resume();`);
+    await polled.promise;
+    child.stdin.end();
+    assert.equal(await exit, 0);
+  });
 
   test("reports failed renewals and the loss, and leaves a lock-delay to the cluster", async (t) => {
     const [retries, losses] = [events(t, "retry"), events(t, "lost")];

@@ -84,6 +84,15 @@ test("the holds are lost if the renewal thread ends, and the next call starts an
   assert((await locks.acquire("thread")).token > hold.token);
 });
 
+test("a further lock needs no AbortController and no message to the thread, and its signal is right after the release", async (t) => {
+  const { locks } = connect(t, { ttl: 600_000 });
+  await locks.request("cheap", () => {});
+  const costly = [t.mock.method(Worker.prototype, "postMessage"), t.mock.getter(AbortController.prototype, "signal")];
+  const lock = await locks.request("cheap", (lock) => lock);
+  assert.deepEqual(costly.map(({ mock }) => mock.callCount()), [0, 0]);
+  assert.equal(lock.signal.reason.name, "AbortError");
+});
+
 test("disposal throws a loss, unless the program has already got it", async (t) => {
   const client = connect(t);
   await client.queue("lost").put(1);

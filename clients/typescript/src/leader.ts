@@ -1,0 +1,57 @@
+// Lets a follower tell the client of each new leader, because a leader that vanishes closes no connection (rule K19).
+
+import { parseObject } from "./answers.js";
+import type { Signal } from "./cancellation.js";
+import { monotonic } from "./clock.js";
+import { type Connections, header } from "./http.js";
+import type { Node } from "./node.js";
+import { sleep } from "./waiting.js";
+
+const FIRST_PAUSE = 1000;
+const LONGEST_PAUSE = 30_000;
+
+/** A node answers after 30 s at the latest. */
+const POLL_TIMEOUT = 33_000;
+
+/** A socket keeps the process alive while it connects, even after `unref`. */
+const CONNECT_TIMEOUT = 1000;
+
+/** The transport, as far as the search is concerned. */
+interface Routing {
+  readonly current: Node;
+  readonly cluster: string | undefined;
+  moveTo(node: Node): void;
+}
+
+/** Moves the client to each new leader. It ends only with the reason of the signal. */
+export async function followLeaders(routing: Routing, nodes: Node[], connections: Connections, signal: Signal): Promise<never> {
+  await sleep(FIRST_PAUSE, signal); // a short program sends no request
+  let index = nodes.indexOf(routing.current) + 1 + Math.floor(Math.random() * (nodes.length - 1));
+  let known = { cluster: routing.cluster, term: 0n };
+  let misses = 0;
+  for (;;) {
+    if (known.cluster !== routing.cluster) known = { cluster: routing.cluster, term: 0n };
+    const node = nodes[index % nodes.length] as Node;
+    const began = monotonic();
+    const request = { path: `/v1/leader?after_term=${known.term}`, headers: header("Coord-Cluster", known.cluster), signal };
+    const result = await connections.exchange(node, { ...request, timeout: POLL_TIMEOUT, connectTimeout: CONNECT_TIMEOUT });
+    signal.throwIfAborted();
+    if (known.cluster !== routing.cluster) continue;
+
+    const answer = "status" in result && result.status === 200 ? parseObject(result.body) : undefined;
+    const term = typeof answer?.term === "string" && /^\d+$/.test(answer.term) ? BigInt(answer.term) : undefined;
+    const risen = term !== undefined && term > known.term;
+    if (risen) {
+      if (known.term > 0n) routing.moveTo(nodes.find(({ endpoint }) => endpoint.address === answer?.leader_address) ?? node);
+      known.term = term;
+    }
+    if (term === undefined || answer?.leading) {
+      index++;
+      const rounds = ++misses / nodes.length;
+      if (Number.isInteger(rounds)) await sleep(Math.min(FIRST_PAUSE * 2 ** (rounds - 1), LONGEST_PAUSE), signal);
+    } else {
+      misses = 0;
+      if (!risen) await sleep(Math.max(began + FIRST_PAUSE - monotonic(), 0), signal);
+    }
+  }
+}
