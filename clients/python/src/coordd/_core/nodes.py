@@ -99,7 +99,7 @@ class Nodes:
         self.waiting: set[Request] = set()  # the calls that may wait in the cluster
         self.answered = Flag()  # by any node
         self._new_leader = Flag()  # set and replaced by `move_to`
-        self._moved_at = -math.inf
+        self._moved_at = -math.inf  # requests from before do not change the current node
         self._short_requests = Turns(_MAX_SHORT_REQUESTS)
         # All requests share the start of an outage. Otherwise those that wait for each other would add up their limits.
         self._outage_began = math.inf
@@ -290,7 +290,7 @@ class Nodes:
         if not self.answered.is_set:
             self.answered.set()
         self._served(request.node)
-        if head.leader != self.current.address and not request.moved.is_set:
+        if head.leader != self.current.address and request.sent.monotonic >= self._moved_at:
             for other in self.all:
                 if other.address == head.leader and other.is_trusted():
                     self.current = other
