@@ -42,15 +42,19 @@ func (b *bench) measureSystems(ctx context.Context) (err error) {
 	if b.report.Baseline, err = measureBaseline(b.dir); err != nil {
 		return err
 	}
+	var failed error
 	for round := range b.rounds {
 		for _, c := range all {
 			if err := b.measureContender(ctx, c, round); err != nil && !b.leavesOut(c.name, err) {
-				return fmt.Errorf("%s: %w", c.name, err)
+				failed = errors.Join(failed, fmt.Errorf("%s: %w", c.name, err))
+			}
+			if ctx.Err() != nil {
+				return ctx.Err()
 			}
 		}
 	}
 	b.printPairs(all)
-	return nil
+	return failed
 }
 
 // measureContender starts a system and measures it with each of the workloads that it supports. A JVM takes so long to

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -20,15 +22,18 @@ const (
 const productionCommand = "in-production"
 
 // measureSettings measures the parts in each setting. args are those of this process.
-func (b *bench) measureSettings(ctx context.Context, args []string) error {
+func (b *bench) measureSettings(ctx context.Context, args []string) (err error) {
 	if slices.Contains(b.settings, local) {
-		if err := b.measureParts(ctx); err != nil {
-			return err
-		}
+		err = b.measureParts(ctx)
 	}
-	if !slices.Contains(b.settings, production) {
-		return nil
+	if slices.Contains(b.settings, production) && ctx.Err() == nil {
+		err = errors.Join(err, b.measureInProduction(ctx, args))
 	}
+	return err
+}
+
+// measureInProduction runs this program again, inside the production setting.
+func (b *bench) measureInProduction(ctx context.Context, args []string) error {
 	if err := latency.Check(); err != nil {
 		return fmt.Errorf("this machine can only measure with -settings %s: %w", local, err)
 	}
@@ -48,8 +53,9 @@ func (b *bench) measureSettings(ctx context.Context, args []string) error {
 	return nil
 }
 
-// measureParts measures in the setting of this process, and writes the results after each part.
-func (b *bench) measureParts(ctx context.Context) error {
+// measureParts measures in the setting of this process, and writes the results after each part. It goes on after a
+// part has failed, because a run takes long.
+func (b *bench) measureParts(ctx context.Context) (failed error) {
 	for _, p := range b.parts {
 		if !p.bothSettings && b.report.Setting == production && slices.Contains(b.settings, local) {
 			continue
@@ -57,12 +63,12 @@ func (b *bench) measureParts(ctx context.Context) error {
 		fmt.Fprintf(b.text, "## %s, %s setting\n\n", p.name, b.report.Setting)
 		began := time.Now()
 		if err := p.run(b, ctx); err != nil {
-			return fmt.Errorf("measure %s: %w", p.name, err)
+			failed = errors.Join(failed, fmt.Errorf("measure %s: %w", p.name, err))
 		}
 		b.progress("%s took %v", p.name, time.Since(began).Round(time.Second))
-		if err := b.report.write(b.out); err != nil {
-			return err
+		if err := cmp.Or(ctx.Err(), b.report.write(b.out)); err != nil {
+			return errors.Join(failed, err)
 		}
 	}
-	return nil
+	return failed
 }
