@@ -1,7 +1,7 @@
 package main
 
 import (
-	"errors"
+	"bytes"
 	"fmt"
 	"image/color"
 	"os"
@@ -55,12 +55,11 @@ func plotPairs(dir string) error {
 	for i, p := range panels {
 		p.Draw(draw.Crop(tiles.At(page, 0, i), plotMargin, -plotMargin, plotMargin, -plotMargin))
 	}
-	f, err := os.Create(filepath.Join(dir, plotFile))
-	if err != nil {
-		return fmt.Errorf("write plot: %w", err)
-	}
-	_, err = c.WriteTo(f)
-	if err = errors.Join(err, f.Close()); err != nil {
+	var svg bytes.Buffer
+	_, _ = c.WriteTo(&svg) // a buffer never fails
+	// The layout assumes the widths of a font that a viewer may lack. Those of monospaced fonts are alike.
+	text := bytes.ReplaceAll(svg.Bytes(), []byte("Liberation Mono"), []byte("monospace"))
+	if err := os.WriteFile(filepath.Join(dir, plotFile), text, 0o600); err != nil {
 		return fmt.Errorf("write plot: %w", err)
 	}
 	return nil
@@ -71,6 +70,10 @@ func (r *report) panel() (*plot.Plot, error) {
 	p, results := plot.New(), medians(r.Pairs)
 	p.Title.Text = fmt.Sprintf("Pairs of Lock and Unlock a second in the %s setting: round trip %.2f ms, sync %.2f ms",
 		r.Setting, r.Baseline.RoundTrip.Seconds()*1000, r.Baseline.Sync.Seconds()*1000)
+	for _, style := range []*draw.TextStyle{&p.Title.TextStyle, &p.Legend.TextStyle, &p.X.Tick.Label, &p.Y.Tick.Label} {
+		style.Font.Variant, style.Font.Size = "Mono", 9
+	}
+	p.Legend.Top, p.Legend.Padding = true, 2
 	p.Title.Padding = vg.Points(plotMargin)
 	p.Add(plotter.NewGrid())
 	all := workloads()
@@ -94,7 +97,7 @@ func (r *report) panel() (*plot.Plot, error) {
 		p.Add(s)
 		p.Legend.Add(c.name, s)
 	}
-	p.X.Scale, p.X.Tick.Marker, p.X.Min, p.X.Max = plot.LogScale{}, plot.LogTicks{Prec: -1}, plotFrom, plotTo
+	p.X.Scale, p.X.Tick.Marker, p.X.Min, p.X.Max = plot.LogScale{}, plot.LogTicks{Prec: -1}, max(1, min(p.X.Min, plotFrom)), plotTo
 	var labels plot.ConstantTicks
 	for row, w := range all {
 		labels = append(labels, plot.Tick{Value: float64(len(all) - row), Label: w.String()})
