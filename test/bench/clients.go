@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"coordd.dev/test/bench/loop"
 )
@@ -19,6 +20,7 @@ const (
 	pythonThreads  = "Python, threads"
 	pythonAsyncio  = "Python, asyncio"
 	redisPy        = "redis-py, redis-server"
+	redisAsyncio   = "redis-py with asyncio, redis-server"
 	typeScript     = "TypeScript"
 	nodeSocket     = "JSON from a Node socket"
 	ioredis        = "ioredis, redis-server"
@@ -98,6 +100,7 @@ func (b *bench) startClients(ctx context.Context, s *system) (subjects []*subjec
 		{pythonThreads, "threads", b.pythonDriver, clusters},
 		{redisPy, "redis-py", b.pythonDriver, nil},
 		{pythonAsyncio, "asyncio", b.pythonDriver, clusters},
+		{redisAsyncio, "redis-asyncio", b.pythonDriver, nil},
 		{nodeSocket, "socket", b.nodeDriver, clusters[:1]},
 		{typeScript, "client", b.nodeDriver, clusters},
 		{ioredis, "ioredis", b.nodeDriver, nil},
@@ -121,7 +124,7 @@ func (b *bench) pythonDriver(ctx context.Context, of build, kind, address string
 	if _, err := exec.LookPath(b.python); err != nil {
 		return nil, &notInstalledError{err.Error()}
 	}
-	if kind == "redis-py" && runIn(ctx, b.dir, b.python, "-c", "from redis import Redis") != nil {
+	if strings.HasPrefix(kind, "redis") && runIn(ctx, b.dir, b.python, "-c", "import redis.asyncio") != nil {
 		return nil, &notInstalledError{b.python + " lacks the package redis"}
 	}
 	cmd := exec.CommandContext(ctx, b.python, filepath.Join(b.root, driverDir, "driver.py"), kind, address)
@@ -153,7 +156,9 @@ func (c comparison) ratioOfCost(r *row) string {
 		return times("leader", turn.server, goLibrary, r.Build, "Go")
 	case pythonSocket + withSingleNode:
 		return times("node", turn.server, goLibrary+withSingleNode, r.Build, "Go")
-	case pythonThreads, pythonAsyncio:
+	case pythonAsyncio:
+		return times("client", turn.client, redisAsyncio, "", "redis-py with asyncio")
+	case pythonThreads:
 		return times("client", turn.client, redisPy, "", "redis-py")
 	case typeScript:
 		return times("client", turn.client, nodeSocket, presentBuild, "a socket")

@@ -47,7 +47,7 @@
 // # Comparing builds
 //
 // The parts builds, followers, clients and redis-pairs also measure the nodes of each -build, and the nodes and clients
-// of -release. All clusters stay up and take turns of 100 ms, and ratios are taken between neighbouring turns. The
+// of -release. All clusters stay up and take turns of 100 to 400 ms. Ratios are taken between neighbouring turns. The
 // interval of a ratio covers the noise between turns. But two clusters of one build also differ, and each round starts
 // new ones, except in the part clients. So raise -rounds to confirm a difference of a few percent.
 //

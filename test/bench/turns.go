@@ -115,12 +115,12 @@ func (b *bench) selects(system string, w loop.Workload) bool {
 func (b *bench) takeTurns(ctx context.Context, to *comparison, subjects []*subject, w loop.Workload) error {
 	subjects = slices.DeleteFunc(slices.Clone(subjects), func(u *subject) bool { return !b.selects(u.name, w) })
 	turns := max(1, b.measure/turnTime)
-	if w.OneLock && w.Callers == maxSessions {
-		turns = max(1, turns/4) // in each turn, the queue needs about a second to fill and to drain
+	if w.Callers == maxSessions {
+		turns = max(1, turns/4) // a short turn would hardly hold one pair of each caller
 	}
 	for _, u := range subjects {
 		warm := loop.Request{Workload: w, Warm: b.warm}
-		warm.OneLock = false // for the same reason
+		warm.OneLock = false // a long queue needs a second to fill and to drain
 		_, err := u.run(ctx, warm)
 		if err := errors.Join(err, to.row(u, w).countLog(ctx, u, -1)); err != nil {
 			return fmt.Errorf("%s, %v: %w", u.name, w, err)

@@ -1,6 +1,6 @@
 """Locks and unlocks from Python, as the benchmark tells it; main.go describes input and output.
 
-Usage: driver.py threads|asyncio|socket|redis-py|failover ADDRESS
+Usage: driver.py threads|asyncio|socket|redis-py|redis-asyncio|failover ADDRESS
 """
 
 import asyncio
@@ -98,12 +98,15 @@ class Turn:
 def _connect(kind, address):
     if kind == "threads":
         return coordd.Client(address, ttl=TTL).lock
+    if kind == "asyncio":
+        return coordd.AsyncClient(address, ttl=TTL).lock
     if kind == "socket":
         session_of = functools.cache(lambda name: BareSession(address))
         return lambda name: session_of(name).lock(name)
-    import redis  # only this kind needs it
+    import redis.asyncio  # only the remaining kinds need it
 
-    return functools.partial(redis.Redis.from_url(f"redis://{address}").lock, timeout=TTL)
+    library = redis if kind == "redis-py" else redis.asyncio
+    return functools.partial(library.Redis.from_url(f"redis://{address}").lock, timeout=TTL)
 
 
 def _with_threads(lock):
@@ -114,12 +117,12 @@ def _with_threads(lock):
             turn.report()
 
 
-async def _with_asyncio(address):
-    async with coordd.AsyncClient(address, ttl=TTL) as client:
-        while line := await asyncio.to_thread(sys.stdin.readline):
-            turn = Turn(json.loads(line))
-            await asyncio.gather(*(turn.loop_async(client.lock, name) for name in turn.names))
-            turn.report()
+async def _with_asyncio(kind, address):
+    lock = _connect(kind, address)
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        turn = Turn(json.loads(line))
+        await asyncio.gather(*(turn.loop_async(lock, name) for name in turn.names))
+        turn.report()
 
 
 def _report_grants(endpoints):
@@ -132,7 +135,7 @@ def _report_grants(endpoints):
 
 if sys.argv[1] == "failover":
     _report_grants(sys.argv[2])
-elif sys.argv[1] == "asyncio":
-    asyncio.run(_with_asyncio(sys.argv[2]))
+elif sys.argv[1].endswith("asyncio"):
+    asyncio.run(_with_asyncio(*sys.argv[1:]))
 else:
     _with_threads(_connect(*sys.argv[1:]))
