@@ -35,7 +35,7 @@ func (t *Table) Check(calls map[core.ID]core.Clock) error {
 			return fmt.Errorf("the state of session %v refers to a wrong lease", core.SessionID(s))
 		}
 	}
-	return errors.Join(t.leases.Check(), t.states.Check(), t.holds.Check(), t.results.Check(), t.recalls.Check(),
+	return errors.Join(t.leases.Check(), t.states.Check(), t.holds.flushed().Check(), t.results.Check(), t.recalls.Check(),
 		t.checkRequests(), t.checkBytes(), t.checkKeys(), t.checkRecalls())
 }
 

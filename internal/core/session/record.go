@@ -209,7 +209,7 @@ func decodeResult(d *wire.Decoder) StoredResult {
 // Sum returns a hash of all records, by which replicas notice that they differ.
 func (t *Table) Sum() uint64 {
 	t.flush()
-	return t.leases.Sum() + 3*t.states.Sum() + 5*t.holds.Sum() + 7*t.results.Sum() + 11*uint64(t.lastID) +
+	return t.leases.Sum() + 3*t.states.Sum() + 5*t.holds.flushed().Sum() + 7*t.results.Sum() + 11*uint64(t.lastID) +
 		23*t.requests.records.Sum() + 67*t.recalls.Sum()
 }
 
@@ -218,7 +218,7 @@ func (t *Table) Copy() Table {
 	t.flush()
 	c := *t
 	c.leases, c.states = t.leases.Copy(), t.states.Copy()
-	c.holds, c.results, c.recalls = t.holds.Copy(), t.results.Copy(), t.recalls.Copy()
+	c.holds, c.results, c.recalls = holdTable{table: t.holds.flushed().Copy()}, t.results.Copy(), t.recalls.Copy()
 	c.timers, c.recallsByTime = t.timers.Copy(), t.recallsByTime.Copy()
 	c.requests, c.keys = t.requests.copy(), t.keys.copy()
 	c.cache = make([]cachedState, cacheSize)
@@ -231,7 +231,7 @@ func (t *Table) Save(emit func([]byte) error) error {
 	if err := emit(wire.AppendUint(nil, t.lastID)); err != nil {
 		return err
 	}
-	return errors.Join(t.leases.Save(emit), t.states.Save(emit), t.holds.Save(emit), t.results.Save(emit))
+	return errors.Join(t.leases.Save(emit), t.states.Save(emit), t.holds.flushed().Save(emit), t.results.Save(emit))
 }
 
 // Restore reads what Save emitted into an empty table. It also sets all timers except those of
@@ -258,7 +258,7 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	if err := t.states.Restore(take, func(d *wire.Decoder) (sessionKey, State) { return num(d), decodeState(d) }); err != nil {
 		return err
 	}
-	if err := t.holds.Restore(take, func(d *wire.Decoder) (core.ID, Hold) { return core.DecodeID(d), decodeHold(d) }); err != nil {
+	if err := t.holds.flushed().Restore(take, func(d *wire.Decoder) (core.ID, Hold) { return core.DecodeID(d), decodeHold(d) }); err != nil {
 		return err
 	}
 	if err := t.results.Restore(take, func(d *wire.Decoder) (core.ID, StoredResult) { return core.DecodeID(d), decodeResult(d) }); err != nil {
@@ -277,7 +277,7 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 		}
 		t.setLeaseTimer(s, t.dueAt(s))
 	}
-	for id, h := range t.holds.All() {
+	for id, h := range t.holds.flushed().All() {
 		if h.DelayedUntil != 0 {
 			t.SetTimer(h.DelayedUntil, id)
 		}

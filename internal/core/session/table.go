@@ -24,7 +24,7 @@ const (
 	MaxDataBytes = 4 << 20
 )
 
-// cacheSize is the number of slots in the cache of states. They take 50 KB.
+// cacheSize is the number of slots for states, and of those for holds. Together they take 90 KB.
 const cacheSize = 512
 
 // A Table has all sessions. Create it with NewTable. Only one goroutine may use it: even methods
@@ -32,7 +32,7 @@ const cacheSize = 512
 type Table struct {
 	leases  cow.Table[sessionKey, *Lease]
 	states  cow.Table[sessionKey, State]
-	holds   cow.Table[core.ID, Hold]
+	holds   holdTable
 	results cow.Table[core.ID, StoredResult]
 	recalls cow.Table[core.ID, recall]
 	lastID  core.SessionID
@@ -62,7 +62,7 @@ func NewTable() Table {
 	return Table{
 		leases:  cow.NewTable[sessionKey, *Lease](),
 		states:  cow.NewTable[sessionKey, State](),
-		holds:   cow.NewTable[core.ID, Hold](),
+		holds:   holdTable{table: cow.NewTable[core.ID, Hold]()},
 		results: cow.NewTable[core.ID, StoredResult](),
 		recalls: cow.NewTable[core.ID, recall](),
 		timers:  cow.NewIndex[timer, struct{}](),
@@ -227,17 +227,13 @@ func (t *Table) RemoveWait(id core.ID) { t.addOpenCalls(id, -1) }
 
 // AddHold stores the hold of a call.
 func (t *Table) AddHold(id core.ID, h Hold) {
-	if _, had := t.holds.Put(id, h); had {
-		panic("session: the call has a hold already")
-	}
+	t.holds.add(id, h)
 	t.addOpenCalls(id, 1)
 }
 
 // UpdateHold replaces the hold of a call.
 func (t *Table) UpdateHold(id core.ID, h Hold) {
-	if _, had := t.holds.Put(id, h); !had {
-		panic("session: the call has no hold")
-	}
+	t.holds.replace(id, h)
 	if h.DelayedUntil != 0 {
 		t.endRecall(id)
 	}
@@ -245,7 +241,7 @@ func (t *Table) UpdateHold(id core.ID, h Hold) {
 
 // RemoveHold removes the hold of a call. ok is false if the call holds nothing.
 func (t *Table) RemoveHold(id core.ID) (Hold, bool) {
-	h, ok := t.holds.Delete(id)
+	h, ok := t.holds.remove(id)
 	if ok {
 		t.addOpenCalls(id, -1)
 		t.endRecall(id)
@@ -287,14 +283,14 @@ func (t *Table) Ack(s core.SessionID, first, last core.Seq) {
 }
 
 // Hold returns the hold of a call.
-func (t *Table) Hold(id core.ID) (Hold, bool) { return t.holds.Get(id) }
+func (t *Table) Hold(id core.ID) (Hold, bool) { return t.holds.get(id) }
 
 // Result returns the stored result of a call.
 func (t *Table) Result(id core.ID) (StoredResult, bool) { return t.results.Get(id) }
 
 // HoldsOf yields the holds of a session, ordered by seq. They must not change meanwhile.
 func (t *Table) HoldsOf(s core.SessionID) iter.Seq2[core.ID, Hold] {
-	return ofSession(&t.holds, s)
+	return t.holds.of(s)
 }
 
 // ResultsOf yields the stored results of a session, ordered by seq. They must not change meanwhile.
@@ -303,11 +299,11 @@ func (t *Table) ResultsOf(s core.SessionID) iter.Seq2[core.ID, StoredResult] {
 }
 
 // Holds yields all holds, ordered by session and seq.
-func (t *Table) Holds() iter.Seq2[core.ID, Hold] { return t.holds.All() }
+func (t *Table) Holds() iter.Seq2[core.ID, Hold] { return t.holds.flushed().All() }
 
 // ScanHolds yields the holds from the given session on. The table must not change meanwhile.
 func (t *Table) ScanHolds(from core.SessionID) iter.Seq2[core.ID, Hold] {
-	return t.holds.Scan(core.ID{Session: from})
+	return t.holds.flushed().Scan(core.ID{Session: from})
 }
 
 // Sessions yields all sessions, including those that have ended.
@@ -323,7 +319,7 @@ func (t *Table) Sessions() iter.Seq2[core.SessionID, State] {
 }
 
 // Len returns the number of live sessions, without key sessions, and the number of holds.
-func (t *Table) Len() (sessions, holds int64) { return t.numLive, int64(t.holds.Len()) }
+func (t *Table) Len() (sessions, holds int64) { return t.numLive, int64(t.holds.len()) }
 
 // slot returns the only slot in which the state of a session can be.
 func (t *Table) slot(s core.SessionID) *cachedState { return &t.cache[s%cacheSize] }

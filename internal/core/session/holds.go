@@ -1,0 +1,111 @@
+package session
+
+import (
+	"iter"
+
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/cow"
+)
+
+// A holdTable has the holds of all sessions. Most holds end before their session gets the next one. So a new hold
+// stays in a slot until another one needs the slot or all holds are read, and a short hold costs neither
+// searches nor hashes. Each hold is either in its slot or in the table; no result depends on which.
+type holdTable struct {
+	table     cow.Table[core.ID, Hold]
+	recent    []recentHold // cacheSize slots, by session; nil before the first add
+	numRecent int
+}
+
+type recentHold struct {
+	id   core.ID // its session is 0 if the slot is empty
+	hold Hold
+}
+
+// recentOf returns the slot that has a hold of the session, or nil.
+func (t *holdTable) recentOf(s core.SessionID) *recentHold {
+	if t.numRecent == 0 || s == 0 || t.recent[s%cacheSize].id.Session != s {
+		return nil
+	}
+	return &t.recent[s%cacheSize]
+}
+
+func (t *holdTable) add(id core.ID, h Hold) {
+	if t.recent == nil {
+		t.recent = make([]recentHold, cacheSize)
+	}
+	r := &t.recent[id.Session%cacheSize]
+	t.write(r)
+	*r = recentHold{id, h}
+	t.numRecent++
+}
+
+func (t *holdTable) get(id core.ID) (Hold, bool) {
+	if r := t.recentOf(id.Session); r != nil && r.id == id {
+		return r.hold, true
+	}
+	return t.table.Get(id)
+}
+
+func (t *holdTable) replace(id core.ID, h Hold) {
+	if r := t.recentOf(id.Session); r != nil && r.id == id {
+		r.hold = h
+	} else if _, had := t.table.Put(id, h); !had {
+		panic("session: the call has no hold")
+	}
+}
+
+func (t *holdTable) remove(id core.ID) (Hold, bool) {
+	if r := t.recentOf(id.Session); r != nil && r.id == id {
+		return t.take(r).hold, true
+	}
+	return t.table.Delete(id)
+}
+
+func (t *holdTable) len() int { return t.table.Len() + t.numRecent }
+
+// of yields the holds of a session, ordered by seq. It moves no hold, so it may run during another iteration.
+func (t *holdTable) of(s core.SessionID) iter.Seq2[core.ID, Hold] {
+	return func(yield func(core.ID, Hold) bool) {
+		r := t.recentOf(s)
+		for id, h := range ofSession(&t.table, s) {
+			if r != nil && r.id.Seq < id.Seq {
+				if !yield(r.id, r.hold) {
+					return
+				}
+				r = nil
+			}
+			if !yield(id, h) {
+				return
+			}
+		}
+		if r != nil {
+			yield(r.id, r.hold)
+		}
+	}
+}
+
+// flushed moves all holds to the table, and returns it. It must not be called during an iteration with of.
+func (t *holdTable) flushed() *cow.Table[core.ID, Hold] {
+	for i := 0; t.numRecent > 0; i++ {
+		t.write(&t.recent[i])
+	}
+	return &t.table
+}
+
+// write moves the hold of a slot, if there is one, to the table.
+func (t *holdTable) write(r *recentHold) {
+	if r.id.Session == 0 {
+		return
+	}
+	taken := t.take(r)
+	if _, had := t.table.Put(taken.id, taken.hold); had {
+		panic("session: the call has two holds")
+	}
+}
+
+// take empties a slot.
+func (t *holdTable) take(r *recentHold) (taken recentHold) {
+	taken, *r = *r, recentHold{}
+	t.numRecent--
+	return taken
+}
