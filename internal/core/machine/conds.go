@@ -22,7 +22,11 @@ func (m *Machine) condWait(id core.ID, to core.Seq, op *Wait) {
 		m.answer(id, core.Invalid, 0)
 		return
 	}
-	if code, value := m.admit(op); code != 0 {
+	code, value := checkWait(op)
+	if code == 0 {
+		code, value = m.admit(op)
+	}
+	if code != 0 {
 		m.answer(id, code, value)
 		return
 	}

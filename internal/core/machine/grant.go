@@ -73,6 +73,9 @@ func (m *Machine) markWaiter(id core.ID, on core.Object) {
 // ranks (rule D5). Then it looks at the changed objects: it removes those that are no longer needed,
 // moves dead letters into those that have room, and sets their timers.
 func (m *Machine) serveRunnable() {
+	if m.runnable.Len() == 0 && len(m.shortened) == 0 && len(m.changed) == 0 {
+		return
+	}
 	m.grantRunnable()
 	for i := 0; i < len(m.changed); i++ { // the loop may add more
 		on := m.changed[i]
@@ -198,15 +201,11 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 	}
 	for _, a := range h.Arms {
 		m.addHoldChange(ChangeGranted, id, a, &h).Waited = int64(m.clock - w.Since)
-		if isSemaphore(a) {
-			m.queues.Serve(w, a.On)
-		}
-	}
-	if m.version >= VersionOfLimiters {
-		m.assignSlots(id, h.Arms)
 	}
 	m.sessions.AddHold(id, h)
-	m.sessions.AddHeldBytes(id, m.elementBytes(id, &h))
+	if !isOneLock(h.Arms) {
+		m.recordPermitsAndData(id, w, &h)
+	}
 	if key := m.sessions.Key(id.Session); key != nil { // no client listens to a key session
 		if key.Place {
 			m.startTurn(id.Session)
@@ -221,6 +220,19 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 	if st, _ := m.sessions.State(id.Session); st.Revoked {
 		m.answer(id, core.Recalled, 0) // its other holds were recalled when it was revoked (rule A6)
 	}
+}
+
+// recordPermitsAndData records the rounds and slots of a new hold's permits, and the size of its element.
+func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *session.Hold) {
+	for _, a := range h.Arms {
+		if isSemaphore(a) {
+			m.queues.Serve(w, a.On)
+		}
+	}
+	if m.version >= VersionOfLimiters {
+		m.assignSlots(id, h.Arms)
+	}
+	m.sessions.AddHeldBytes(id, m.elementBytes(id, h))
 }
 
 // armForHold returns the granted arm for the hold. The hold must not keep the waiter's other arms
@@ -245,10 +257,14 @@ func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 // emitGrant tells a client that its call holds. waitedFor is the trace of the hold that the call
 // waited for.
 func (m *Machine) emitGrant(id core.ID, h session.Hold, r core.Result, waitedFor string) {
+	var slots []SlotRange
+	if !isOneLock(h.Arms) {
+		slots = m.slotsOf(id, h.Arms...)
+	}
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
 		Code: core.Granted, Token: h.Token, Delegated: h.Arms[0].Delegated, Arm: int(h.ArmIndex),
-		Value: r.Value, Data: r.Data, WaitedFor: waitedFor, Slots: m.slotsOf(id, h.Arms...), DeadLetter: r.DeadLetter,
+		Value: r.Value, Data: r.Data, WaitedFor: waitedFor, Slots: slots, DeadLetter: r.DeadLetter,
 	})
 }
 

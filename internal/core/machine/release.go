@@ -76,7 +76,9 @@ func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	if h.DelayedUntil != 0 {
 		m.sessions.StopTimer(h.DelayedUntil, id)
 	}
-	m.sessions.AddHeldBytes(id, -m.elementBytes(id, &h))
+	if !isOneLock(h.Arms) {
+		m.sessions.AddHeldBytes(id, -m.elementBytes(id, &h))
+	}
 	for _, a := range h.Arms {
 		switch {
 		case why == EndAcked:
@@ -107,8 +109,10 @@ func (m *Machine) afterRelease(id core.ID, a core.Arm, h *session.Hold, why Endi
 		m.recordRelease(a.On, h.Options.Get().Trace)
 		m.markAllRunnable(a.On)
 	}
-	m.markChanged(a.On)
-	m.markUsed(a.On)
+	if a.On.Kind != core.Lock {
+		m.markChanged(a.On)
+		m.markUsed(a.On)
+	}
 }
 
 // A releaseInfo describes the last release of an object in this entry. It tells a new holder for

@@ -16,29 +16,24 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
 	}
-	if slices.ContainsFunc(op.Arms, receives) && m.overQuota(id.Session) {
-		m.answer(id, core.Full, session.MaxDataBytes)
-		return
-	}
-	if !m.mayDelegate(id, op) {
-		m.answer(id, core.Invalid, 0)
-		return
-	}
-	if slices.ContainsFunc(op.Arms, isCond) {
-		m.answer(id, core.Invalid, 0) // only condWait releases the lock that belongs to the wait
-		return
+	plain := op.isPlainLock()
+	if !plain {
+		if code, value := m.checkFeatures(id, op); code != 0 {
+			m.answer(id, code, value)
+			return
+		}
 	}
 	if code, value := m.admit(op); code != 0 {
 		m.answer(id, code, value)
 		return
 	}
 	w := m.newWaiter(op)
-	if m.version >= VersionOfLimiters {
+	if !plain && m.version >= VersionOfLimiters {
 		m.queues.AssignRounds(&w)
 	}
 	m.recheckBehind(&w)
 	arm, ok := m.try(id, &w)
-	for ok && m.refuseOverQuota(id, &w, arm) {
+	for ok && !plain && m.refuseOverQuota(id, &w, arm) {
 		arm, ok = m.try(id, &w)
 	}
 	switch {
@@ -48,9 +43,34 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 		m.answerBusy(id, &w)
 	case op.FailFast && op.TimeLimit > 0 && m.expectedWait(&w) > op.TimeLimit:
 		m.answer(id, core.TimedOut, 0)
-	case !m.tooManyWaitingBytes(id, op.Arms):
+	case plain || !m.tooManyWaitingBytes(id, op.Arms):
 		m.park(id, w, op.TimeLimit)
 	}
+}
+
+// isPlainLock reports whether a wait asks for one lock, without delegation and without an option that has to
+// be checked. Most waits do. They skip the steps of all other features, which would do nothing for them.
+func (w *Wait) isPlainLock() bool {
+	return isOneLock(w.Arms) && !w.Arms[0].Delegated && w.Arms[0].Value == "" && w.Commit == core.CommitAny &&
+		w.LockDelay == 0 && w.TimeLimit == 0 && w.MinHold == 0 && !w.FailFast &&
+		w.Note == "" && w.Trace == "" && w.Group == "" && w.Lineage == nil
+}
+
+// isOneLock reports whether the only arm is that of a lock, which has no rounds, slots, data or timers.
+func isOneLock(arms []core.Arm) bool { return len(arms) == 1 && arms[0].On.Kind == core.Lock }
+
+// checkFeatures checks everything that a plain lock does not use. It returns 0, or why the wait is refused and
+// the limit that it breaks.
+func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
+	switch {
+	case slices.ContainsFunc(op.Arms, receives) && m.overQuota(id.Session):
+		return core.Full, session.MaxDataBytes
+	case !m.mayDelegate(id, op):
+		return core.Invalid, 0
+	case slices.ContainsFunc(op.Arms, isCond):
+		return core.Invalid, 0 // only condWait releases the lock that belongs to the wait
+	}
+	return checkWait(op)
 }
 
 // receives reports whether an arm receives from a channel, so that its result may have data.
@@ -72,9 +92,8 @@ func (m *Machine) newWaiter(op *Wait) waitqueue.Waiter {
 	}
 }
 
-// admit checks a wait before it is tried. It returns 0, or why the wait is refused and the limit
-// that it breaks.
-func (m *Machine) admit(op *Wait) (core.Code, int64) {
+// checkWait checks what does not depend on the state. It returns 0, or Invalid and the limit that the wait breaks.
+func checkWait(op *Wait) (core.Code, int64) {
 	switch {
 	case len(op.Arms) == 0 || len(op.Arms) > core.MaxArms:
 		return core.Invalid, core.MaxArms
@@ -96,9 +115,12 @@ func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	if code, value := checkWaitOptions(op); code != 0 {
 		return code, value
 	}
-	if code, value := checkLineage(op.Lineage); code != 0 {
-		return code, value
-	}
+	return checkLineage(op.Lineage)
+}
+
+// admit asks the objects and the ledger whether they accept a valid wait. It returns 0, or why the wait is
+// refused and the limit that it breaks.
+func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	for _, a := range op.Arms {
 		if op.Commit == core.CommitAll && !AllowedInLockAll(a.On.Kind) {
 			return core.Invalid, 0
@@ -126,6 +148,9 @@ func (m *Machine) admit(op *Wait) (core.Code, int64) {
 
 // admitArm asks the table of the arm's object whether it accepts the arm.
 func (m *Machine) admitArm(a core.Arm) (core.Code, int64) {
+	if a.On.Kind == core.Lock {
+		return m.locks.Admit(a)
+	}
 	if a.On.Kind != core.Channel {
 		m.markUsed(a.On)
 		m.markChanged(a.On) // a limiter needs its timer, whatever becomes of the call
@@ -358,10 +383,11 @@ func (m *Machine) unpark(id core.ID) bool {
 // cancelWait ends a wait that got nothing. If a single Signal of a cond had woken the waiter, the
 // Signal goes to the next waiter of the cond. It returns false if the call does not wait.
 func (m *Machine) cancelWait(id core.ID) bool {
-	w, _ := m.queues.Get(id)
-	if !m.unpark(id) {
+	w, waits := m.queues.Get(id)
+	if !waits {
 		return false
 	}
+	m.unpark(id)
 	if len(w.Arms) == 1 {
 		if cond, took := lock.TookSignal(w.Arms[0]); took {
 			m.wakeWaiters(cond, 1)
