@@ -159,16 +159,34 @@ func decodeOutcomes(b []byte) *coordv1.AttachResponse_Outcomes {
 	if n == 0 {
 		return nil
 	}
-	slab, list := make([]coordv1.Outcome, n), make([]*coordv1.Outcome, n)
-	for i := range slab {
+	frame := NewOutcomes(n)
+	for _, o := range frame.Outcomes.GetOutcomes() {
 		elements.key()
-		if !decodeOutcome(reader{rest: elements.bytes()}, &slab[i]) {
+		if !decodeOutcome(reader{rest: elements.bytes()}, o) {
 			return nil
 		}
-		list[i] = &slab[i]
 	}
 	if elements.failed {
 		return nil
+	}
+	return frame
+}
+
+// NewOutcomes returns a frame with n empty outcomes. Most frames have one, and take a single allocation.
+func NewOutcomes(n int) *coordv1.AttachResponse_Outcomes {
+	if n == 1 {
+		m := new(struct {
+			frame    coordv1.AttachResponse_Outcomes
+			outcomes coordv1.Outcomes
+			list     [1]*coordv1.Outcome
+			outcome  coordv1.Outcome
+		})
+		m.frame.Outcomes, m.outcomes.Outcomes, m.list[0] = &m.outcomes, m.list[:], &m.outcome
+		return &m.frame
+	}
+	slab, list := make([]coordv1.Outcome, n), make([]*coordv1.Outcome, n)
+	for i := range slab {
+		list[i] = &slab[i]
 	}
 	return &coordv1.AttachResponse_Outcomes{Outcomes: &coordv1.Outcomes{Outcomes: list}}
 }

@@ -147,7 +147,8 @@ func (l *Link) Deliver(parts []*coordv1.StreamPart, accept func(*Stream)) {
 }
 
 // sort is the part of Deliver that needs mu. It returns the streams whose function of ReceiveWith has to be called.
-func (l *Link) sort(parts []*coordv1.StreamPart, accept func(*Stream)) (receivers []*Stream) {
+func (l *Link) sort(parts []*coordv1.StreamPart, accept func(*Stream)) []*Stream {
+	receivers := make([]*Stream, 0, len(parts))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range parts {

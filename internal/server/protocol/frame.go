@@ -151,9 +151,16 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 	return out, nil
 }
 
-// ParseFrame converts the ops of a session's stream. It returns an error only if the frame makes no
-// sense as a whole. Call RestrictFrame before the frame is proposed.
-func ParseFrame(session core.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
+// A FrameParser has the memory for a frame with one op, as most frames are. The zero value is ready for use.
+type FrameParser struct {
+	frame machine.Frame
+	op    [1]machine.Op
+	arm   [1]core.Arm
+}
+
+// Parse converts the ops of a session's stream. It returns an error only if the frame makes no sense as a whole.
+// The frame is valid until p changes. Call RestrictFrame before it is proposed.
+func (p *FrameParser) Parse(session core.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
 	if n := len(in.GetOps()); n > maxOps {
 		return nil, apierror.Invalid("frame: it has %d ops, more than the allowed %d; send the rest in another frame", n, maxOps)
 	}
@@ -161,12 +168,13 @@ func ParseFrame(session core.SessionID, epoch uint64, in *coordv1.Ops) (*machine
 	if err != nil {
 		return nil, err
 	}
-	out := &machine.Frame{Session: session, Epoch: epoch, Acked: acked}
+	*p = FrameParser{frame: machine.Frame{Session: session, Epoch: epoch, Acked: acked}}
+	out := &p.frame
 	if len(in.GetOps()) == 0 {
 		return out, nil
 	}
-	arms := make([]core.Arm, 0, countArms(in.GetOps())) // one allocation for all ops
-	out.Ops = make([]machine.Op, len(in.GetOps()))
+	arms := slices.Grow(p.arm[:0], countArms(in.GetOps())) // at most one allocation for all ops
+	out.Ops = slices.Grow(p.op[:0], len(in.GetOps()))[:len(in.GetOps())]
 	for i, op := range in.GetOps() {
 		arms = parseOp(&out.Ops[i], op, arms)
 	}

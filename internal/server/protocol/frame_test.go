@@ -100,7 +100,7 @@ func wantSameEnum[E ~uint8](t *testing.T, message map[int32]string, internal map
 }
 
 func TestParseFrame(t *testing.T) {
-	got, err := ParseFrame(7, 8, &coordv1.Ops{
+	got, err := new(FrameParser).Parse(7, 8, &coordv1.Ops{
 		Acknowledged: []*coordv1.SeqRange{{First: 1, Last: 2}, {First: 4, Last: 4}},
 		Ops: []*coordv1.Op{
 			{Seq: 5, Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{
@@ -231,7 +231,7 @@ func FuzzFrame(f *testing.F) {
 		} else if apierror.ReasonOf(err) != coordv1.Reason_REASON_INVALID {
 			t.Errorf("ParseAttach returned %v, want INVALID", err)
 		}
-		frame, err := ParseFrame(7, 1, request.GetOps())
+		frame, err := new(FrameParser).Parse(7, 1, request.GetOps())
 		if err != nil {
 			if apierror.ReasonOf(err) != coordv1.Reason_REASON_INVALID {
 				t.Errorf("ParseFrame returned %v, want INVALID", err)

@@ -11,6 +11,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/multistream"
 )
 
 // Limits of one AttachResponse. A frame ends with the outcome that reaches one of them.
@@ -101,28 +102,26 @@ func EncodeOutcomes(batch []Outcome) (*coordv1.AttachResponse, []Outcome) {
 		size += batch[n].Size()
 		n++
 	}
-	slab := make([]coordv1.Outcome, n)
-	out := make([]*coordv1.Outcome, n)
-	for i := range slab {
-		from, to := &batch[i], &slab[i]
+	frame := multistream.NewOutcomes(n)
+	for i, to := range frame.Outcomes.GetOutcomes() {
+		from := &batch[i]
 		to.Seq, to.Code, to.Token = uint64(from.Seq), coordv1.Code(from.Code), uint64(from.Token)
 		to.Arm, to.Value, to.Delegated = from.Arm, from.Value, from.Delegated
 		if from.Description != nil {
 			to.Description = EncodeDescription(from.Description)
 		}
 		to.WaitedFor, to.Data = Bytes(from.WaitedFor), Bytes(from.Data)
-		to.Slots, to.DeadLetter, to.ExpiresIn = encodeSlotRanges(from.Slots), EncodeDeadLetter(from.DeadLetter), OptionalDuration(from.ExpiresIn)
+		if from.Slots != nil || from.DeadLetter != nil || from.ExpiresIn != 0 {
+			to.Slots, to.DeadLetter, to.ExpiresIn = encodeSlotRanges(from.Slots), EncodeDeadLetter(from.DeadLetter), OptionalDuration(from.ExpiresIn)
+		}
 		for i := range from.Cycle {
 			to.Cycle = append(to.Cycle, EncodeCycleWait(&from.Cycle[i]))
 		}
 		if from.Entries != nil {
 			to.Entries = EncodeEntries(from.Entries)
 		}
-		out[i] = to
 	}
-	return &coordv1.AttachResponse{Frame: &coordv1.AttachResponse_Outcomes{
-		Outcomes: &coordv1.Outcomes{Outcomes: out},
-	}}, batch[n:]
+	return &coordv1.AttachResponse{Frame: frame}, batch[n:]
 }
 
 // Bytes returns nil for an empty text, so that its field takes no space in the message.

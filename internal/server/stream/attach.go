@@ -50,10 +50,13 @@ type Server struct {
 	cfg     Config
 	hub     *Hub
 	readers sync.WaitGroup
+	parsers sync.Pool // of *protocol.FrameParser
 }
 
 // New returns a Server whose streams get their events from hub.
-func New(cfg Config, hub *Hub) *Server { return &Server{cfg: cfg, hub: hub} }
+func New(cfg Config, hub *Hub) *Server {
+	return &Server{cfg: cfg, hub: hub, parsers: sync.Pool{New: func() any { return new(protocol.FrameParser) }}}
+}
 
 // Wait returns once the goroutines of all streams have ended. Call it after the handlers have
 // returned.
@@ -312,7 +315,9 @@ func (a *attachment) readFrame() error {
 	if ops == nil {
 		return apierror.Invalid("stream: a frame has no ops; send ops after the first frame")
 	}
-	frame, err := protocol.ParseFrame(a.session, a.key.epoch, ops)
+	parser := a.server.parsers.Get().(*protocol.FrameParser)
+	defer a.server.parsers.Put(parser)
+	frame, err := parser.Parse(a.session, a.key.epoch, ops)
 	if err != nil {
 		return err
 	}
@@ -329,11 +334,13 @@ func (a *attachment) submitFrame(frame *machine.Frame) {
 	allowed := a.admission.PermitOps(a.caller, frame, a.reasons.add)
 	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // after PermitOps, which would forbid its replacements
 	a.server.cfg.Renewals.Flush()
-	a.submit(frame, protocol.FrameUrgency(frame), func(index uint64) {
-		if len(allowed) > 0 {
+	applied := func(uint64) {}
+	if len(allowed) > 0 {
+		applied = func(index uint64) {
 			a.admission.RecordAllowed(a.caller, coordv1.SessionService_Attach_FullMethodName, allowed, "", index)
 		}
-	})
+	}
+	a.submit(frame, protocol.FrameUrgency(frame), applied)
 }
 
 // source returns the session that proposes the command, or the client instance if it has no session
