@@ -21,8 +21,8 @@ import (
 
 const (
 	failoverClients = 16 // goroutines with a lock each
-	vanishedLeaders = 8
-	killedEtcd      = 5
+	vanishedLeaders = 6
+	killedEtcd      = 3
 
 	// timeBetweenLosses begins when the last lost leader is started again, whether or not it catches up in that time.
 	timeBetweenLosses = 1500 * time.Millisecond

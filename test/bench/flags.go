@@ -50,7 +50,7 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&s.warmJVM, "warm-jvm", 10*time.Second, "time under load before ZooKeeper is measured")
 	f.IntVar(&s.warmNode, "warm-node", 6000, "number of pairs before a client in Node is measured")
 	f.DurationVar(&s.measure, "measure", 800*time.Millisecond, "time for which a row is measured in each round")
-	f.IntVar(&s.kills, "kills", 20, "number of leaders to kill")
+	f.IntVar(&s.kills, "kills", 16, "number of leaders to kill")
 	f.StringVar(&s.dir, "dir", ".", "directory for the data of the nodes; the local setting measures its disk")
 	f.StringVar(&s.out, "out", "", "add the results to those in this directory, and draw "+plotFile)
 	f.StringVar(&s.programs, "programs", "", "keep the programs in this directory; those that are there are not built again")
