@@ -67,7 +67,7 @@ func (m *Machine) execute(id core.ID, op *Op) {
 	m.opCount++
 	m.ledger.SetCaller(m.sessions.Client(id.Session))
 	switch {
-	case m.version < Version && op.Version() > m.version:
+	case op.Version() > m.version:
 		m.answer(id, core.Invalid, 0)
 	case op.IdleTimeout != 0:
 		m.executeWithIdleTimeout(id, op)

@@ -16,9 +16,6 @@ import (
 func RestrictFrame(f *machine.Frame, version uint64) {
 	for i := range f.Ops {
 		op := &f.Ops[i]
-		if version >= machine.Version && op.Type != machine.OpNoop { // only a RequireVersion can ask for more
-			continue
-		}
 		if version < machine.VersionOfDelegation {
 			for k := range op.Wait.Arms {
 				op.Wait.Arms[k].Delegated = false
