@@ -15,11 +15,7 @@ const require = createRequire(import.meta.url);
 const shared = { mode: "shared" };
 const notSupported = domException("NotSupportedError");
 
-/** A try gives up after 5 s. On a starved machine, the thread of a new client can take longer to start. */
-const isFree = (client, name, mode) =>
-  client.locks
-    .request(name, { mode, ifAvailable: true }, (lock) => lock !== null)
-    .catch((error) => (error.message.includes("no fault seen") ? isFree(client, name, mode) : Promise.reject(error)));
+const isFree = (client, name, mode) => client.locks.request(name, { mode, ifAvailable: true }, (lock) => lock !== null);
 const lockInCluster = async (name) => (await api(`objects:describe?kind=lock&name=${name}`)).description;
 const queued = (name, count) => until(async () => (await lockInCluster(name))?.waiters.length === count);
 
