@@ -13,10 +13,11 @@ import (
 //
 // So waiting pays if the callers return within the time of a commit, and only delays those that pause. The log cannot
 // know which it has: after an Unlock, it is even another caller that returns. It therefore tries, and goes on while
-// the tries succeed.
+// the tries succeed. Between tries, an entry waits at most half a commit, for as many commands as the last one had:
+// smaller entries would cost busy nodes more time than they save.
 const (
 	// A wait that succeeds earns one credit, up to maxCredit, and one that fails costs failureCost. If the credit does
-	// not cover that, some entries do not wait. Their number doubles from minRest to maxRest, until waits succeed again.
+	// not cover that, some entries do not try. Their number doubles from minRest to maxRest, until waits succeed again.
 	maxCredit   = 24
 	failureCost = 4
 	minRest     = 8
@@ -49,16 +50,18 @@ func (g *gatherer) next(size, missed int, took time.Duration) (want int, limit t
 	g.active[0], g.wanted = size+missed, 0
 	sorted := g.active
 	slices.Sort(sorted[:])
-	callers := sorted[len(sorted)/2]
+	callers := sorted[len(sorted)/4] // the lower quartile leaves out those that come from a pause
 	switch {
-	case callers > maxGroup:
-		return size, min(took/2, maxGatherTime) // only so that the groups do not get smaller
 	case g.rest > 0:
 		g.rest--
-	case callers > 1 && size+missed <= callers: // one caller more has come from a pause, and must not wait for the others
+	case callers < 2 || callers > maxGroup:
+	case size+missed > callers: // one caller more has come from a pause, and must not wait for the others
+		return 0, 0
+	default:
 		g.wanted = callers
+		return callers, min(took+time.Duration(callers)*timePerCaller, 2*took, maxGatherTime)
 	}
-	return g.wanted, min(took+time.Duration(callers)*timePerCaller, 2*took, maxGatherTime)
+	return size, min(took/2, maxGatherTime)
 }
 
 // score judges the last wait. It has failed if too few commands came, or if many came after it: then they arrive at

@@ -34,15 +34,15 @@ func startSteadyLog(t *testing.T) *raftstore.Log {
 }
 
 // callInLoops runs one caller for each of the longest pauses. It returns the sorted times that the log took for the
-// calls of the last two of three seconds, by the pause of their callers.
-func callInLoops(t *testing.T, l *raftstore.Log, pauses []time.Duration) map[time.Duration][]time.Duration {
+// calls after the first second, by the pause of their callers.
+func callInLoops(t *testing.T, l *raftstore.Log, pauses []time.Duration, duration time.Duration) map[time.Duration][]time.Duration {
 	began, times := time.Now(), make([][]time.Duration, len(pauses))
 	var callers sync.WaitGroup
 	for i, pause := range pauses {
 		callers.Go(func() {
 			random := rand.New(rand.NewPCG(1, uint64(i)))
 			time.Sleep(time.Duration(i) * commitTime / 3)
-			for time.Since(began) < 3*time.Second {
+			for time.Since(began) < duration {
 				time.Sleep(wayBack + time.Duration(random.Int64N(int64(pause+50*time.Microsecond))))
 				called := time.Now()
 				if _, _, err := l.Propose(t.Context(), []byte("x")); err != nil {
@@ -70,23 +70,24 @@ func TestCallersAreJoined(t *testing.T) {
 	for _, n := range []int{1, 2, 8, 32} {
 		synctest.Test(t, func(t *testing.T) {
 			l := startSteadyLog(t)
-			callInLoops(t, l, slices.Repeat([]time.Duration{10 * time.Millisecond}, 8))
-			if got := p99(callInLoops(t, l, make([]time.Duration, n))[0]); got > commitTime*11/10 {
+			callInLoops(t, l, slices.Repeat([]time.Duration{10 * time.Millisecond}, 8), 3*time.Second)
+			if got := p99(callInLoops(t, l, make([]time.Duration, n), 3*time.Second)[0]); got > commitTime*11/10 {
 				t.Errorf("%d callers: p99 is %v, and a commit takes %v", n, got, commitTime)
 			}
 		})
 	}
 }
 
-// Callers that pause wait for the entry in flight and for their own, as they would if no entry waited.
-func TestCallersThatPauseDoNotWait(t *testing.T) {
+// Callers that pause wait for the entry in flight, half a commit and their own entry, as they would without tries to join them.
+// A try delays a few calls more, so the percentile needs over a thousand calls.
+func TestCallersThatPauseAreNotJoined(t *testing.T) {
 	for _, c := range []struct {
 		pausing, others int
 		pause           time.Duration
 	}{{2, 0, 8 * time.Millisecond}, {8, 0, 8 * time.Millisecond}, {64, 0, 40 * time.Millisecond}, {2, 8, 40 * time.Millisecond}} {
 		synctest.Test(t, func(t *testing.T) {
 			pauses := append(make([]time.Duration, c.others), slices.Repeat([]time.Duration{c.pause}, c.pausing)...)
-			if got := p99(callInLoops(t, startSteadyLog(t), pauses)[c.pause]); got > 2*commitTime {
+			if got := p99(callInLoops(t, startSteadyLog(t), pauses, 15*time.Second)[c.pause]); got > commitTime*5/2 {
 				t.Errorf("%+v: p99 is %v, and a commit takes %v", c, got, commitTime)
 			}
 		})
