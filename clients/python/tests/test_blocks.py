@@ -193,6 +193,16 @@ def test_direct_calls_in_other_threads_and_on_other_handles_end_each_hold_once(c
     assert held(*holds) == [False] * 4
 
 
+def test_an_end_that_was_looked_up_early_releases_no_other_lock(client, name):
+    first, second = client.lock(f"{name}/1"), client.lock(f"{name}/2")
+    first.__enter__()
+    end = first.__exit__
+    second.__enter__()
+    end(None, None, None)
+    assert (first.locked(), second.locked()) == (False, True)
+    second.__exit__(None, None, None)
+
+
 @pytest.mark.parametrize("function", ["end", "__exit__", "claim", "_release", "release", "_send"])
 def test_an_exception_of_a_signal_handler_at_the_end_of_a_block_leaks_nothing(client, name, function):
     def alarm(frame, event, _):

@@ -77,7 +77,7 @@ class Holdings(Generic[H]):
         but never that of another paired block. Other calls of `__exit__` get the latest hold that fits them best.
         """
         own: H = end.hold
-        if (origin := self._origins.get(own)) and origin.block is end:
+        if (origin := self._origins.get(own)) and origin.block is end and origin.handle is handle:
             return own
 
         def fit(hold: H) -> tuple[bool, ...]:
