@@ -99,6 +99,19 @@ def test_a_call_stays_at_a_new_leader_that_had_forwarded_it(nodes):
         assert call.result() is False
 
 
+def test_the_client_does_not_move_to_a_new_leader_that_has_failed_it(nodes):
+    new, follower, _ = nodes
+    with connected(nodes) as client:
+        answer(follower.expect("leader?after_term=0"), {"term": "6"})
+        poll, call = follower.expect("leader?after_term=6"), begin(client.lock("a").locked)
+        answer(new.expect("objects:describe"), "bad gateway", 502)
+        repeated = follower.expect("objects:describe")
+        answer(poll, {"term": "7", "leader_address": new.address})
+        follower.expect("leader?after_term=7")
+        answer(repeated, FREE)
+        assert call.result() is False
+
+
 def test_a_watch_leaves_a_silent_leader_although_a_follower_is_too_old_to_tell(nodes):
     old, new, follower = nodes
     with connected(nodes) as client:

@@ -74,6 +74,11 @@ export class Connection {
     });
   }
 
+  /** Whether it carries a request or a stream. */
+  get busy(): boolean {
+    return this.#exchange !== undefined;
+  }
+
   /** Whether it has been idle for too long, although a blocked event loop has kept it from closing. */
   get stale(): boolean {
     return this.#watchdog.overdue;
@@ -134,8 +139,8 @@ export class Connection {
     this.#exchange = undefined;
     this.#answer(exchange, decode(body));
     const idleTime = Math.min(parser.keepAlive - IDLE_MARGIN, MAX_IDLE_TIME);
-    // A server can refuse a request before it has read all of it.
-    if (idleTime > 0 && this.#socket.writableLength === 0) {
+    // A server can refuse a request before it has read all of it. TLS may report the end of a write only after the answer.
+    if (idleTime > 0 && (parser.head?.status === 200 || this.#socket.writableLength === 0)) {
       this.#watchdog.start(idleTime);
       this.events.idle();
     } else {

@@ -46,7 +46,7 @@ export abstract class Hold {
    */
   get signal(): AbortSignal {
     this.#look();
-    return (this.#scope.signal ??= this.#ended().signal);
+    return (this.#scope.signal ??= this.#updateController().signal);
   }
 
   /** Whether the hold was lost. It reads the clocks, so it is right even just after the event loop was blocked. */
@@ -97,7 +97,7 @@ export abstract class Hold {
 
   /** @internal Aborts the signal, although the hold continues. */
   interrupt(reason: unknown): void {
-    this.#ended().abort(reason);
+    this.#updateController().abort(reason);
   }
 
   /**
@@ -183,7 +183,7 @@ export abstract class Hold {
     this.#cleanUp();
     // The loss interrupts a change in progress, whose outcome must not look like a failure.
     void this.#lastChange.then(() => this.#rejectRun(this.#unknown ?? this.#loss));
-    this.#ended().abort(this.#loss);
+    this.#updateController().abort(this.#loss);
     if (loss !== "closed") publish("lost", { object: this.#grant.what, reason: LOSSES[loss] });
     else if (this.#grant.draining.aborted) this.cutOff();
   }
@@ -194,7 +194,7 @@ export abstract class Hold {
   }
 
   /** Returns the controller of `signal`, and aborts it after a release. It is made on demand, because it is costly. */
-  #ended(): AbortController {
+  #updateController(): AbortController {
     this.#controller ??= new AbortController();
     if (this.#released) this.#controller.abort(this.#loss ?? new DOMException(`${this.#grant.what} was released`, "AbortError"));
     return this.#controller;
@@ -206,7 +206,7 @@ export abstract class Hold {
       this.#released = briefly(this.#finish(needsRelease));
       this.#scope.named = undefined;
       this.#cleanUp();
-      if (this.#controller) this.#ended();
+      if (this.#controller) this.#updateController();
     }
     return this.#released;
   }

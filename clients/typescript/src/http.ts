@@ -15,7 +15,7 @@ import { abortable, within } from "./waiting.js";
 const CONNECT_PATIENCE = 250;
 
 /** The fault of a request that `closeOthers` has ended. Its node has not failed (rule K19). */
-const LEADER_CHANGED = "the leader changed";
+export const LEADER_CHANGED = "the leader changed";
 
 export interface HttpRequest extends ExchangeOptions {
   path: string;
@@ -55,6 +55,11 @@ export class Connections {
       if (ca?.includes("-----BEGIN") === false) throw new Error("the authority's file has no PEM certificate");
       return secure ? tls.createSecureContext({ ca, cert, key }) : undefined;
     });
+  }
+
+  /** Whether a request or a stream is under way. */
+  get busy(): boolean {
+    return [...this.#open.keys()].some(({ busy }) => busy);
   }
 
   /** Sends a request once, to the first address that accepts a connection. A timeout and an abort are faults like any other. */

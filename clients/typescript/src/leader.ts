@@ -20,16 +20,18 @@ const CONNECT_TIMEOUT = 1000;
 interface Routing {
   readonly current: Node;
   readonly cluster: string | undefined;
+  readonly inUse: boolean;
+  trusted(address: unknown): Node | undefined;
   moveTo(node: Node): void;
 }
 
-/** Moves the client to each new leader. It ends only with the reason of the signal. */
-export async function followLeaders(routing: Routing, nodes: Node[], connections: Connections, signal: Signal): Promise<never> {
+/** Moves the client to each new leader. It ends when the client is not in use, so that a forgotten one can be collected. */
+export async function followLeaders(routing: Routing, nodes: Node[], connections: Connections, signal: Signal): Promise<void> {
   await sleep(FIRST_PAUSE, signal); // a short program sends no request
   let index = nodes.indexOf(routing.current) + 1 + Math.floor(Math.random() * (nodes.length - 1));
   let known = { cluster: routing.cluster, term: 0n };
   let misses = 0;
-  for (;;) {
+  while (routing.inUse) {
     if (known.cluster !== routing.cluster) known = { cluster: routing.cluster, term: 0n };
     const node = nodes[index % nodes.length] as Node;
     const began = monotonic();
@@ -42,7 +44,7 @@ export async function followLeaders(routing: Routing, nodes: Node[], connections
     const term = typeof answer?.term === "string" && /^\d+$/.test(answer.term) ? BigInt(answer.term) : undefined;
     const risen = term !== undefined && term > known.term;
     if (risen) {
-      if (known.term > 0n) routing.moveTo(nodes.find(({ endpoint }) => endpoint.address === answer?.leader_address) ?? node);
+      if (known.term > 0n) routing.moveTo(routing.trusted(answer?.leader_address) ?? node);
       known.term = term;
     }
     if (term === undefined || answer?.leading) {

@@ -43,6 +43,7 @@ export class Session {
   ) {
     this.#cluster = transport.cluster;
     this.#bodyStart = `{"lease":${JSON.stringify(lease)},`;
+    transport.sessions++;
     this.resumeRenewals();
     this.#watch();
   }
@@ -61,6 +62,7 @@ export class Session {
     const loss = this.deadline.loss();
     if (loss && !this.signal.aborted) {
       clearTimeout(this.#timer);
+      this.transport.sessions--;
       this.renewer.send({ type: "stop", id: this.id });
       this.#lost.abort(new SessionLost(`the session ${this.id} is lost`));
     }

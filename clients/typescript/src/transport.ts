@@ -19,6 +19,9 @@ const ANSWER_TIMEOUT = 3000;
 const FIRST_CONTACT_LIMIT = 5000;
 const FAILURE_MEMORY = 60_000;
 
+/** For how long after its last request a client without sessions and watches is still in use. */
+const UNUSED_AFTER = 15_000;
+
 /** How long a waiting request keeps its connection while connections are scarce. */
 const SHORT_WAIT = 500;
 
@@ -70,12 +73,15 @@ export class ClusterChanged extends Error {}
 export class Transport {
   current: Node;
   cluster: string | undefined;
+  /** The number of sessions that are neither lost nor closed. */
+  sessions = 0;
   readonly #nodes: Node[];
   readonly #connections: Connections;
   readonly #shortRequests = new Gate(MAX_SHORT_REQUESTS);
   readonly #closed = new Cancellation();
   #following = false;
   #movedAt = -Infinity;
+  #usedAt = -Infinity;
   #everAnswered = false;
   #draining: NodeJS.Timeout | undefined;
   #search: Promise<void> | undefined;
@@ -103,6 +109,10 @@ export class Transport {
     });
   }
 
+  get inUse(): boolean {
+    return this.sessions > 0 || this.#connections.busy || monotonic() - this.#usedAt < UNUSED_AFTER;
+  }
+
   /** Returns the answer, or throws a RefusedError, an UnavailableError or the reason of the signal. */
   async send<T>(request: Request): Promise<Answer<T>> {
     const { signal, wait = 0 } = request;
@@ -111,9 +121,10 @@ export class Transport {
     for (;;) {
       const { cluster } = this;
       const attempt = await this.#attemptAtCurrent(request);
+      this.#usedAt = attempt.began.monotonic;
       if (!this.#following && this.#everAnswered && this.#nodes.length > 1) {
         this.#following = true;
-        followLeaders(this, this.#nodes, this.#connections, this.#closed).catch(ignore);
+        followLeaders(this, this.#nodes, this.#connections, this.#closed).then(() => (this.#following = false), ignore);
       }
       if (attempt.kind === "answer") return attempt as Answer<T>;
       if (attempt.kind === "refusal") throw attempt.error;
@@ -182,6 +193,11 @@ export class Transport {
     if (!failedBefore) this.report("failover", { node: node.endpoint.address, next: this.current.endpoint.address, reason: fault.reason });
   }
 
+  /** Returns the node with this address, unless it has failed lately. */
+  trusted(address: unknown): Node | undefined {
+    return this.#nodes.find(({ endpoint, failedAt }) => endpoint.address === address && monotonic() - failedAt > FAILURE_MEMORY);
+  }
+
   /** Makes a node the current one, and repeats there the requests that are under way at others. */
   moveTo(node: Node): void {
     this.current = node;
@@ -244,8 +260,7 @@ export class Transport {
     if (cluster !== undefined && !sameCluster(cluster, this.cluster ?? cluster)) {
       return { kind: "fault", reason: `the node belongs to another cluster, ${cluster}`, cluster: "other", inDoubt: true };
     }
-    const leader = this.#nodes.find(({ endpoint }) => endpoint.address === headers.get("coord-leader"));
-    if (leader && !this.movedSince(began) && monotonic() - leader.failedAt > FAILURE_MEMORY) this.current = leader;
+    if (!this.movedSince(began)) this.current = this.trusted(headers.get("coord-leader")) ?? this.current;
     return { kind: "answer", body, rest };
   }
 

@@ -3,8 +3,10 @@
 import { type Failure, failureOf, parseObject } from "./answers.js";
 import type { Calls } from "./calls.js";
 import { onAbort, type Signal } from "./cancellation.js";
+import { now } from "./clock.js";
 import type { Lines } from "./connection.js";
 import { isRefusal, messageOf } from "./errors.js";
+import { LEADER_CHANGED } from "./http.js";
 import { persist } from "./loops.js";
 import type { Changes } from "./protocol.js";
 import { type Answer, ClusterChanged } from "./transport.js";
@@ -55,12 +57,14 @@ async function* read(calls: Calls, answer: Answer<{ result: Changes }>, signal: 
   const forget = onAbort(signal, () => lines.close());
   try {
     let next: Changes | Failure = answer.body.result;
+    let heard = answer.began;
     while (!("kind" in next)) {
+      heard = now();
       yield next;
       next = await calls.pending(signal, (signal) => abortable(readNext(lines), signal));
     }
     if (next.kind === "refusal") throw next.error;
-    if (!calls.transport.movedSince(answer.began)) calls.transport.leave(answer, next);
+    if (next.reason !== LEADER_CHANGED && !calls.transport.movedSince(heard)) calls.transport.leave(answer, next);
     calls.transport.retrying(answer, PATH, next.reason);
   } finally {
     forget();

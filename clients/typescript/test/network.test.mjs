@@ -43,9 +43,7 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
     const { line } = run(t, `import dns from "node:dns";
       import { Client } from "coordd";
       dns.lookup = (_, __, done) => setImmediate(done, null, [3, 2, 1].map((n) => ({ address: "127.0.0." + n, family: 4 })));
-      const { locks } = new Client({ endpoints: "localhost:${port}" });
-      const request = () => locks.request("addresses", () => "held");
-      console.log(await request().catch(request).catch(request)); // a starved node can miss the 5 s of a first contact`);
+      console.log(await new Client({ endpoints: "localhost:${port}" }).locks.request("addresses", () => "held"));`);
     assert.equal(await line(), "held");
   });
 
@@ -121,6 +119,25 @@ describe("a client", { concurrency: 4, timeout: 240_000 }, () => {
     forwarded.writeHead(503).end();
     await hold;
     assert(!failovers.some(({ node }) => endpoints.includes(node)));
+  });
+
+  test("asks for news of a leader no more when it is not in use", async (t) => {
+    const [polled, polls] = [deferred(), []];
+    const poll = (answer) => (polls.push(answer), polled.resolve(answer));
+    const endpoints = [endpoint, await startProxy(t, { "/v1/leader": poll })];
+    const { child, line } = run(t, `let skipped = 0;
+      const { uptime } = process;
+      process.uptime = () => uptime() + skipped;
+      const { Client } = await import("coordd");
+      await new Client({ endpoints: "${endpoints}" }).locks.query();
+      process.stdin.on("data", () => console.log((skipped = 20)));`);
+    const answer = await polled.promise;
+    child.stdin.write("\n");
+    await line();
+    const { socket } = answer;
+    answer.setHeader("Keep-Alive", "timeout=2").end('{"term":"1"}');
+    await until(() => socket.closed || polls.length > 1);
+    assert.equal(polls.length, 1);
   });
 
   test("lets the program end while it waits for news of a leader", async (t) => {

@@ -69,7 +69,8 @@ class Link:
     def turns(self, queue: Hashable) -> Turns:
         """Return the line of the calls for a queue. It is forgotten with its last reference."""
         new = Turns(1)
-        return self._queues.setdefault(queue, ref(new, partial(self._queues.pop, queue)))() or new
+        forget = partial(self._queues.pop, queue)  # only a stored reference calls it, and is the default of pop
+        return self._queues.setdefault(queue, ref(new, forget))() or new
 
 
 class Calls:

@@ -32,7 +32,7 @@ class Grant:
         self._faults = faults
         self._log = log
         self._loss = ""
-        self._unreported = {"loss": True}
+        self._unreported = {"loss": True}  # only one thread can pop it, and none needs a mutex
         self._unended = [True]
         self.unused = session.unused  # applies again if the program never gets the grant
         session.holds, session.unused = True, ""

@@ -18,7 +18,7 @@ Address = tuple[int, Any]  # the family, and the address of a socket
 
 _MAX_HEAD = 64 << 10  # bytes
 _MAX_BODY = 64 << 20  # bytes; a node's answer has at most 4 MiB before it becomes JSON
-_READ_SIZE = 16 << 10
+_READ_SIZE = 64 << 10
 _MAX_IDLE_SECONDS = 30.0  # less than a node and most proxies allow
 
 _NOT_HTTP = "it does not answer in HTTP; check the port and TLS, and upgrade coordd if it is older than this client"

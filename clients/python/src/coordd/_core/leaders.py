@@ -17,18 +17,21 @@ async def follow_leaders(nodes: Nodes) -> None:
     """Keep one request open at a follower, and move to each new leader. There must be several nodes."""
     await nodes.answered.wait()
     await sleep(_START_DELAY)
-    node = secrets.choice([node for node in nodes.all if node is not nodes.current])
+    current = nodes.current  # another thread may change it
+    node = secrets.choice([node for node in nodes.all if node is not current])
     cluster, known, misses, pause = nodes.cluster, 0, 0, _FIRST_PAUSE
     while True:
         earliest_repeat = Deadline(_FIRST_PAUSE)
-        _, answer = await nodes.inquire(node, f"leader?after_term={known}", cluster, _POLL)
+        its_cluster, answer = await nodes.inquire(node, f"leader?after_term={known}", cluster, _POLL)
+        if nodes.cluster and not cluster:  # the client has learnt it meanwhile
+            cluster = its_cluster
         if cluster != nodes.cluster:  # a restored cluster has terms of its own
             cluster, known = nodes.cluster, 0
             continue
         term = str(answer.get("term"))
         if term.isdecimal() and int(term) > known:
             if known:
-                nodes.move_to(next((each for each in nodes.all if each.address == answer.get("leader_address")), node))
+                nodes.move_to(nodes.trusted(answer.get("leader_address")) or node)
             known, earliest_repeat = int(term), Deadline(0)
         if term.isdecimal() and not answer.get("leading"):
             misses, pause = 0, _FIRST_PAUSE

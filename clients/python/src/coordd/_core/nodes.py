@@ -202,14 +202,20 @@ class Nodes:
         """Return the next node in the order of the endpoints."""
         return self.all[(self.all.index(node) + 1) % len(self.all)]
 
+    def trusted(self, address: object) -> Node | None:
+        """Return the node with this address, unless it has failed lately."""
+        return next((node for node in self.all if node.address == address and node.is_trusted()), None)
+
     def move_on(self, request: Request) -> Node:
         """Leave the node that has failed a request or is slow with it, and return the next one."""
         node = request.node
         if request.connection:
             node.pool.avoid(request.connection.address)
-        following = self.after(node)
         # A new leader fails the requests that it had forwarded to the old one, which may be the next node.
-        if self.current is node and request.sent.monotonic >= self._moved_at:
+        if request.sent.monotonic < self._moved_at:
+            return self.current
+        following = self.after(node)
+        if self.current is node:
             self.current = following
         return following
 
@@ -291,9 +297,8 @@ class Nodes:
             self.answered.set()
         self._served(request.node)
         if head.leader != self.current.address and request.sent.monotonic >= self._moved_at:
-            for other in self.all:
-                if other.address == head.leader and other.is_trusted():
-                    self.current = other
+            if leader := self.trusted(head.leader):
+                self.current = leader
 
     async def _follow_restore(self) -> bool:
         """Move to the one cluster that was restored from ours, if no node of ours answers. Report whether it has."""

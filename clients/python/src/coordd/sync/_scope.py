@@ -67,7 +67,7 @@ class Scope:
         self._anchors: list[Anchor] = []
         self._consumers: list[Anchor] = []  # of a generator with the statement; it owns the hold, but ends no block
         self._error = sys.exc_info()[1]
-        frame: FrameType | None = sys._getframe(1)
+        frame: FrameType | None = sys._getframe(1)  # of the client itself, so the search begins above it
         while frame and (frame := frame.f_back):
             package, enters = _package(frame), enters_block(frame)
             if package in _INTERMEDIARIES and not enters:
