@@ -68,13 +68,20 @@ func testDev(t *testing.T, engine string) {
 	}
 }
 
-// watchForStalls returns a function that reports whether this process has got no processor time for a quarter of
-// a second, at any time since the call.
+// watchForStalls returns a function that reports whether this process has waited a quarter of a second for a
+// processor or for the disk, at any time since the call.
 func watchForStalls(t *testing.T) (stalled func() bool) {
+	t.Helper()
 	const stall = 250 * time.Millisecond
+	probe, err := os.OpenFile(filepath.Join(t.TempDir(), "probe"), os.O_CREATE|os.O_WRONLY|os.O_SYNC, 0o600)
+	if err != nil {
+		t.Fatal(err)
+	}
 	answers, last := make(chan bool), time.Now()
 	go func() {
+		defer probe.Close()
 		for seen := false; t.Context().Err() == nil; {
+			_, _ = probe.WriteString(".") // a write that fails excuses no warning
 			now := time.Now()
 			seen, last = seen || now.Sub(last) > stall, now
 			select {
