@@ -43,7 +43,7 @@ func (b *bench) measureBuilds(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.report.Builds.print(b.text, "Unlock", commandsColumn())
+	b.report.Builds.printTables(b.text, "Unlock", commandsColumn())
 	if r := b.report.Builds.find("awaited", presentBuild, ownLocks(1)); r != nil {
 		base.printFloor(b.text, r.Total.speed)
 	}

@@ -52,7 +52,7 @@ func (b *bench) measureClients(ctx context.Context) (err error) {
 			}
 		}
 	}
-	b.report.Clients.print(b.text, "client", column{"ratio of µs", b.report.Clients.ratioOfCost})
+	b.report.Clients.printTables(b.text, "client", column{"ratio of µs", b.report.Clients.ratioOfCost})
 	return nil
 }
 

@@ -113,8 +113,8 @@ func commandsColumn() column {
 	}}
 }
 
-// print prints the rows, and then the ratios between the builds. what is the title of the subjects' names.
-func (c comparison) print(out io.Writer, what string, extra column) {
+// printTables prints the rows, and then the ratios between the builds. what is the title of the subjects' names.
+func (c comparison) printTables(out io.Writer, what string, extra column) {
 	t, ratios := table{texts: 3}, table{texts: 3}
 	t.add("workload", what, "build", "pairs/s", "p50 ms", "p99 ms", "p99.9 ms", "client µs", "leader µs", "followers µs", extra.title)
 	ratios.add("workload", what, "other build", "pairs/s", "p50", "p99 of a turn", "client µs", "leader µs")

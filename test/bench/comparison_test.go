@@ -34,7 +34,7 @@ func TestTurnsRemoveNoise(t *testing.T) {
 		t.Fatal(err)
 	}
 	var out strings.Builder
-	rows.print(&out, "client", commandsColumn())
+	rows.printTables(&out, "client", commandsColumn())
 	if want := "| old         | 1.50 (1.47-1.53) |"; !strings.Contains(out.String(), want) {
 		t.Errorf("the output lacks %q:\n%s", want, &out)
 	}

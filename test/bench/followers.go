@@ -40,7 +40,7 @@ func (b *bench) measureFollowers(ctx context.Context) error {
 		return nil
 	})
 	if err == nil {
-		b.report.Followers.print(b.text, "followers", commandsColumn())
+		b.report.Followers.printTables(b.text, "followers", commandsColumn())
 	}
 	return err
 }

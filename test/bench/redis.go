@@ -111,7 +111,7 @@ func (b *bench) measureRedisPairs(ctx context.Context) error {
 		return nil
 	})
 	if err == nil {
-		rows.print(b.text, "server of redsync", column{"pairs/s, times redis-server", func(r *row) string {
+		rows.printTables(b.text, "server of redsync", column{"pairs/s, times redis-server", func(r *row) string {
 			return r.ratio(rows.find(redisServer, "", r.Workload), turn.rate)
 		}})
 	}

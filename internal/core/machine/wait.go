@@ -360,11 +360,11 @@ func (m *Machine) park(id core.ID, w waitqueue.Waiter, limit int64) {
 }
 
 // unpark takes a call out of its queues, and marks the waiters that become the heads of these
-// queues. It returns false if the call does not wait.
-func (m *Machine) unpark(id core.ID) bool {
+// queues. It does nothing if the call does not wait.
+func (m *Machine) unpark(id core.ID) {
 	w, ok := m.queues.Remove(id, m.markRunnable)
 	if !ok {
-		return false
+		return
 	}
 	if w.Deadline != 0 {
 		m.sessions.StopTimer(w.Deadline, id)
@@ -377,7 +377,6 @@ func (m *Machine) unpark(id core.ID) bool {
 	for _, a := range w.Arms {
 		m.markChanged(a.On)
 	}
-	return true
 }
 
 // cancelWait ends a wait that got nothing. If a single Signal of a cond had woken the waiter, the
