@@ -127,7 +127,9 @@ func (r *comparison) checkRequests(t *rapid.T, s core.SessionID, a *modelSession
 		}
 	}
 	if len(a.ended) > session.MaxEndedRequests {
-		if _, ok := r.table.Request(s, a.ended[len(a.ended)-1-session.MaxEndedRequests].id); ok {
+		// A later call may have the id of a forgotten request.
+		forgotten := a.ended[len(a.ended)-1-session.MaxEndedRequests]
+		if asked, ok := r.table.Request(s, forgotten.id); ok && asked.Seq == forgotten.seq {
 			t.Fatalf("session %v remembers too many ended requests", s)
 		}
 	}
