@@ -1,0 +1,200 @@
+package humanize
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+)
+
+// A ShardSet is a set of shards as one thing. All lists of shards in it are ascending.
+type ShardSet struct {
+	Name  string
+	Count int // of shards
+
+	// Members has the workers, the oldest first; then the other owners; then the standbys that are listed.
+	Members  []ShardMember
+	Workers  int // members with a share
+	Standbys int // also those that are not listed
+
+	Owners  []*coordv1.Party // for each shard; nil if it has no owner
+	Unowned []int
+	Delayed []int         // those of Unowned that are in their lock-delay
+	Delay   time.Duration // until the last lock-delay ends
+
+	// These say that the reader lacks the right to the semaphore, or to the elections.
+	WorkersHidden, OwnersHidden bool
+}
+
+// A ShardMember is a client that takes part in a set of shards.
+type ShardMember struct {
+	Party  *coordv1.Party // its call on the semaphore, or else its first leadership
+	Value  string         // as the client chose it
+	Role   ShardRole
+	Shards []int
+}
+
+// A ShardRole says how a client takes part in a set of shards. JSON has the same words.
+type ShardRole string
+
+// The roles in a set of shards.
+const (
+	ShardWorker  ShardRole = "worker"  // has a share
+	ShardLeaving ShardRole = "leaving" // is no worker any more, and still has shards
+	ShardForeign ShardRole = "foreign" // uses an object of the set in another way, or with another number of shards
+	ShardOwner   ShardRole = "owner"   // a worker or leaving; the semaphore, which would tell, is hidden
+	ShardStandby ShardRole = "standby" // waits for a share
+)
+
+// ShardParts are the objects of which a set of shards consists, as far as the reader may see them.
+type ShardParts struct {
+	Name      string
+	Semaphore *coordv1.Description     // nil if there is none
+	Elections []*coordv1.ObjectSummary // in any order; those that are no shards of the set are ignored
+
+	SemaphoreHidden, ElectionsHidden bool
+}
+
+// InUse reports whether a worker or an owner shows that the parts are a set of shards. Without both, only
+// the history of its elections tells a set from a plain semaphore.
+func (p ShardParts) InUse() bool {
+	return slices.ContainsFunc(p.Semaphore.GetHolders(), isWorker) || slices.ContainsFunc(p.Semaphore.GetWaiters(), isWorker) || p.notedCount() > 0
+}
+
+func isWorker(p *coordv1.Party) bool { return p.GetGroup() == core.ShardsGroup }
+
+// notedCount returns the number of shards according to the first owner, or 0.
+func (p ShardParts) notedCount() int {
+	for _, e := range p.Elections {
+		if set, _, n := ShardOf(e.GetName(), e.GetHolder().GetNote()); n > 0 && set == p.Name {
+			return n
+		}
+	}
+	return 0
+}
+
+// ShardOf tells by the name of an election and the note of a leader which shard of which set it is. n is the
+// number of shards in the set, or 0 if the election is no shard.
+func ShardOf(election, note string) (set string, shard, n int) {
+	set, shard, ok := core.ParseShardName(election)
+	n, _ = strconv.Atoi(strings.TrimFunc(note, func(r rune) bool { return r < '0' || r > '9' })) // checked below
+	if !ok || shard >= n || n > core.MaxShards || note != core.ShardNote(n) {
+		return "", 0, 0
+	}
+	return set, shard, n
+}
+
+// NewShardSet puts the parts together. It returns nil if neither the semaphore nor an owner gives a possible
+// number of shards.
+func NewShardSet(p ShardParts) *ShardSet {
+	n := cmp.Or(p.Semaphore.GetLimit(), int64(p.notedCount()))
+	if n < 1 || n > core.MaxShards {
+		return nil
+	}
+	s := &ShardSet{Name: p.Name, Count: int(n), Owners: make([]*coordv1.Party, n), WorkersHidden: p.SemaphoreHidden, OwnersHidden: p.ElectionsHidden}
+	s.Standbys = int(p.Semaphore.GetHeld() + p.Semaphore.GetWaiting()) // less the listed calls of others
+	for _, h := range p.Semaphore.GetHolders() {
+		role := ShardForeign
+		if isWorker(h) {
+			role = ShardWorker
+			s.Workers++
+		}
+		s.Standbys -= int(h.GetCount())
+		s.Members = append(s.Members, ShardMember{Party: h, Value: h.GetNote(), Role: role})
+	}
+	if !s.OwnersHidden {
+		s.addOwners(p.Elections)
+	}
+	for _, w := range p.Semaphore.GetWaiters() {
+		role := ShardStandby
+		if !isWorker(w) {
+			role = ShardForeign
+			s.Standbys--
+		}
+		s.Members = append(s.Members, ShardMember{Party: w, Value: w.GetNote(), Role: role})
+	}
+	return s
+}
+
+func (s *ShardSet) addOwners(elections []*coordv1.ObjectSummary) {
+	for _, e := range elections {
+		if set, shard, ok := core.ParseShardName(e.GetName()); ok && set == s.Name && shard < s.Count {
+			s.Owners[shard] = e.GetHolder()
+		}
+	}
+	for shard, p := range s.Owners {
+		if left := p.GetDelayed(); left != nil {
+			s.Owners[shard], s.Delayed, s.Delay = nil, append(s.Delayed, shard), max(s.Delay, left.AsDuration())
+		}
+		if s.Owners[shard] == nil {
+			s.Unowned = append(s.Unowned, shard)
+			continue
+		}
+		m := s.memberFor(p)
+		m.Shards = append(m.Shards, shard)
+	}
+}
+
+// memberFor returns the member that has a leadership, and adds it if it has no permit. Nothing tells apart
+// the workers of one session that have the same value, so their shards are divided evenly.
+func (s *ShardSet) memberFor(leader *coordv1.Party) (found *ShardMember) {
+	role := ShardLeaving
+	if leader.GetNote() != core.ShardNote(s.Count) {
+		role = ShardForeign
+	} else if s.WorkersHidden {
+		role = ShardOwner
+	}
+	for i := range s.Members {
+		m := &s.Members[i]
+		same := m.Party.GetSessionId() == leader.GetSessionId() && m.Value == leader.GetValue() && (m.Role == ShardForeign) == (role == ShardForeign)
+		if same && (found == nil || len(m.Shards) < len(found.Shards)) {
+			found = m
+		}
+	}
+	if found != nil {
+		return found
+	}
+	s.Members = append(s.Members, ShardMember{Party: leader, Value: leader.GetValue(), Role: role})
+	return &s.Members[len(s.Members)-1]
+}
+
+// Client names the process of a member, without its value.
+func (m ShardMember) Client() string { return Client(m.Party.GetSessionId(), m.Party.GetWho(), "") }
+
+// State returns the role of a member and what is wrong with it, for example "worker, may be dead".
+func (m ShardMember) State() string {
+	switch {
+	case MayBeDead(m.Party):
+		return string(m.Role) + ", may be dead"
+	case m.Party.GetRevoked():
+		return string(m.Role) + ", revoked"
+	}
+	return string(m.Role)
+}
+
+// Ranges returns ascending numbers in the form "0-3, 7, 9-10", or "none".
+func Ranges(numbers []int) string { return FirstRanges(numbers, len(numbers)) }
+
+// FirstRanges is Ranges with at most limit ranges. It counts the other numbers: "0-3, 7 and 2 more".
+func FirstRanges(numbers []int, limit int) string {
+	var ranges []string
+	for len(numbers) > 0 {
+		if len(ranges) == limit {
+			return fmt.Sprintf("%s and %d more", strings.Join(ranges, ", "), len(numbers))
+		}
+		n, text := 1, strconv.Itoa(numbers[0])
+		for n < len(numbers) && numbers[n] == numbers[0]+n {
+			n++
+		}
+		if n > 1 {
+			text += "-" + strconv.Itoa(numbers[n-1])
+		}
+		ranges, numbers = append(ranges, text), numbers[n:]
+	}
+	return cmp.Or(strings.Join(ranges, ", "), "none")
+}

@@ -1,0 +1,143 @@
+package humanize
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// rangesInSentence is how many ranges of shards a sentence names.
+const rangesInSentence = 12
+
+// Summary describes a set in a few words: "16 shards, 2 without an owner, 3 workers, 1 standby".
+func (s *ShardSet) Summary() string {
+	text := Plural(s.Count, "shard")
+	if n := len(s.Unowned); n > 0 {
+		text += fmt.Sprintf(", %d without an owner", n)
+	}
+	if !s.WorkersHidden {
+		text += ", " + Plural(s.Workers, "worker")
+	}
+	if s.Standbys > 0 {
+		text += ", " + Plural(s.Standbys, "standby")
+	}
+	return text
+}
+
+// Table returns a row of titles and a row for each member, or nil if there is no member.
+func (s *ShardSet) Table() [][]string {
+	if len(s.Members) == 0 {
+		return nil
+	}
+	rows := [][]string{{"VALUE", "STATE", "CLIENT", "SESSION", "OWNS", "SHARDS"}}
+	for _, m := range s.Members {
+		owns, shards := strconv.Itoa(len(m.Shards)), Ranges(m.Shards)
+		if s.OwnersHidden {
+			owns, shards = "-", "-"
+		}
+		rows = append(rows, []string{QuoteOrDash(m.Value), m.State(), m.Client(), SessionID(m.Party.GetSessionId()), owns, shards})
+	}
+	return rows
+}
+
+// A Severity says how much attention a finding needs.
+type Severity int
+
+// The severities, from the lowest.
+const (
+	Info Severity = iota + 1
+	Warning
+	Danger
+)
+
+// A ShardFinding is one or two sentences about a set of shards.
+type ShardFinding struct {
+	Severity Severity
+	Text     string
+}
+
+// Findings says whether all shards have an owner, and if not, why and what happens next. The most severe
+// comes first. There is at least one, and their number does not grow with the set.
+func (s *ShardSet) Findings() (all []ShardFinding) {
+	addf := func(when bool, severity Severity, format string, args ...any) {
+		if when {
+			all = append(all, ShardFinding{severity, fmt.Sprintf(format, args...)})
+		}
+	}
+	addf(len(s.Unowned) > 0, Danger, "Nobody owns %s.", shardsText(s.Unowned))
+	addf(s.Workers == 0 && !s.WorkersHidden, Danger, "No worker is running. Start one, or delete the semaphore %s if the set is no longer needed.", QuoteFull(s.Name))
+	addf(len(s.Delayed) > 0, Warning, "A lock-delay keeps all workers from %s for up to %s, because the last owner may still be working.", shardsText(s.Delayed), Duration(s.Delay))
+	if g := s.group(func(m ShardMember) bool { return MayBeDead(m.Party) && m.Role != ShardStandby }); g.size > 0 {
+		addf(true, Warning, "A renewal is overdue from %s, which may be dead. Without one, the lease ends within %s%s.", g, Duration(g.leaseLeft), g.about(", and with it the hold of "))
+	}
+	if g := s.group(func(m ShardMember) bool { return m.Role == ShardForeign }); g.size > 0 {
+		addf(true, Warning, "Objects of the set are used in another way, or with another number of shards, by %s%s. Stop that, or use another name for it.", g, g.about(", so no worker gets "))
+	}
+	if g := s.group(func(m ShardMember) bool { return m.Role == ShardLeaving }); g.size > 0 {
+		addf(true, Info, "The set is waiting for %s to stop the work on %s and leave.", g, shardsText(g.shards))
+	}
+	if least, most := s.shares(); !s.OwnersHidden {
+		addf(most-least > 1, Info, "The workers own between %d and %d shards. A shard moves when its owner has stopped the work on it; if this lasts, look at the worker with the most.", least, most)
+		addf(len(all) == 0 && s.WorkersHidden, Info, "Every shard has an owner.")
+		addf(len(all) == 0, Info, "Every shard has an owner, and the shares are even.")
+	}
+	addf(s.WorkersHidden, Info, "To see the workers and standbys, you need the right read of %s.", QuoteFull("semaphore/"+s.Name))
+	addf(s.OwnersHidden, Info, "To see which shards have an owner, you need the right read of %s.", QuoteFull("election/"+s.Name+"/*"))
+	return all
+}
+
+// shares returns the lowest and the highest number of shards that a worker owns. Without workers, most is below least.
+func (s *ShardSet) shares() (least, most int) {
+	least = s.Count
+	for _, m := range s.Members {
+		if m.Role == ShardWorker {
+			least, most = min(least, len(m.Shards)), max(most, len(m.Shards))
+		}
+	}
+	return least, most
+}
+
+// A memberGroup stands for the members that one finding is about.
+type memberGroup struct {
+	first     ShardMember
+	size      int
+	shards    []int
+	leaseLeft time.Duration // the longest
+}
+
+func (s *ShardSet) group(has func(ShardMember) bool) (g memberGroup) {
+	for _, m := range slices.Backward(s.Members) {
+		if has(m) {
+			g = memberGroup{m, g.size + 1, append(g.shards, m.Shards...), max(g.leaseLeft, LeaseLeft(m.Party))}
+		}
+	}
+	slices.Sort(g.shards)
+	return g
+}
+
+func (g memberGroup) String() string {
+	name := g.first.Client()
+	if p := g.first.Party; g.first.Value != "" {
+		name = Client(p.GetSessionId(), p.GetWho(), Quote(g.first.Value))
+	}
+	if g.size > 1 {
+		name += " and " + Plural(g.size-1, "other")
+	}
+	return name
+}
+
+// about returns the shards of the group after some words, or "" if it has none.
+func (g memberGroup) about(words string) string {
+	if len(g.shards) == 0 {
+		return ""
+	}
+	return words + shardsText(g.shards)
+}
+
+func shardsText(shards []int) string {
+	if len(shards) == 1 {
+		return "shard " + Ranges(shards)
+	}
+	return "shards " + FirstRanges(shards, rangesInSentence)
+}
