@@ -6,7 +6,7 @@ import { clearTimeout, monotonic, setTimeout } from "./clock.js";
 import { ClientClosedError, isRefusal, messageOf, OutcomeUnknownError, RefusedError, UnavailableError } from "./errors.js";
 import { publish } from "./events.js";
 import { Pool } from "./pool.js";
-import { type Description, duration, type Granted, type NamedHold } from "./protocol.js";
+import { type Description, duration, type Granted, type NamedHold, type ObjectPage } from "./protocol.js";
 import { type Scope, Scopes } from "./scopes.js";
 import { type Session, SessionLost } from "./session.js";
 import type { Settings } from "./settings.js";
@@ -45,6 +45,11 @@ export interface Call {
   giveBack?: boolean;
   /** The hold has a lock-delay. */
   delayed?: boolean;
+  /**
+   * The call stands for the callers of a flight. It names no lineage and ignores a shutdown, which concern each caller.
+   * It and its hold outlast the outage limit, because another session would not get the result.
+   */
+  shared?: boolean;
 }
 
 /** What a hold is made from. */
@@ -141,6 +146,19 @@ export class Calls {
     return (await this.ask<{ description: Description }>(path, undefined, signal))?.description;
   }
 
+  /** Returns the objects of all pages. Each page is read at its own moment. */
+  async list(kind: string, prefix: string, signal?: Signal): Promise<ObjectPage["objects"]> {
+    const objects: ObjectPage["objects"] = [];
+    const path = `objects?kind=${kind}&page_size=1000&prefix=${encodeURIComponent(prefix)}`;
+    let token = "";
+    do {
+      const page = await this.ask<ObjectPage>(`${path}&page_token=${encodeURIComponent(token)}`, undefined, signal);
+      objects.push(...(page?.objects ?? []));
+      token = page?.next_page_token ?? "";
+    } while (token !== "");
+    return objects;
+  }
+
   /** Refuses new work, and reports whether all holds have ended within so many ms. */
   drain(grace: number): Promise<boolean> {
     this.#draining.abort(new ClientClosedError("the client shuts down; to acquire for running work, pass the signal of its hold"));
@@ -164,11 +182,12 @@ export class Calls {
     call.signal?.throwIfAborted();
     this.throwIfClosed();
     const signal = new Cancellation();
-    const scopes = hold ? this.scopes.current() : [];
+    const forCaller = hold && !call.shared;
+    const scopes = forCaller ? this.scopes.current() : [];
     const refuseNewWork = (reason: unknown): void => {
       if (!this.scopes.isWork(scopes, call.signal)) signal.abort(reason);
     };
-    const forget = hold ? onAbort(this.draining, refuseNewWork) : ignore;
+    const forget = forCaller ? onAbort(this.draining, refuseNewWork) : ignore;
     const outer = call.site === undefined || call.steals ? [] : scopes.filter(({ named }) => named);
     const trace = call.subject && Trace.begin(call.subject);
     const run: Run<T> = { call, hold, end: monotonic() + timeout, signal, outer, trace };
@@ -220,6 +239,7 @@ export class Calls {
     for (;;) {
       const session = await this.#pool.take(signal);
       const requestId = session.nextRequestId();
+      session.persistent = call.shared ?? false;
       // The mark comes first, because the close of the client reaches the session before this call has noticed it.
       const markUnused = (): void => void (session.unused = requestId);
       if (call.giveBack) markUnused();

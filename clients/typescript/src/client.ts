@@ -2,6 +2,7 @@ import { Calls } from "./calls.js";
 import * as check from "./check.js";
 import "./dispose.js";
 import { Election } from "./election.js";
+import { Flight, type FlightSettings } from "./flight.js";
 import { Limiter, type LimiterOptions } from "./limiter.js";
 import { LockManager } from "./locks.js";
 import { type MapSettings, SharedMap } from "./map.js";
@@ -10,6 +11,8 @@ import { graceOf } from "./options.js";
 import { Queue, type QueueOptions } from "./queue.js";
 import { Semaphore, type SemaphoreSettings } from "./semaphore.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
+import { Shards } from "./shards.js";
+import type { SharedCall } from "./shared-call.js";
 
 /**
  * A client of one cluster. It connects with its first call, and one is enough for a process.
@@ -17,6 +20,8 @@ import { type ClientOptions, settingsOf } from "./settings.js";
  */
 export class Client {
   readonly #calls: Calls;
+  /** The calls of all flights, by the name of their once, so that a program need not keep its handles. */
+  readonly #flights = new Map<string, SharedCall>();
   #drained: Promise<boolean> | undefined;
   #closed: Promise<void> | undefined;
   readonly locks: LockManager;
@@ -41,6 +46,11 @@ export class Client {
     return new Election(this.#calls, name);
   }
 
+  /** Returns the set of shards with this name. `count` is from 1 to 1,024, and must be that of the set's workers. */
+  shards(name: string, count: number): Shards {
+    return new Shards(this.#calls, name, count);
+  }
+
   /** Returns the queue with this name. Received elements are not checked against `T`. */
   queue<T = unknown>(name: string, options?: QueueOptions): Queue<T> {
     return new Queue(this.#calls, name, options);
@@ -55,6 +65,11 @@ export class Client {
     return new Once(this.#calls, name, settings);
   }
 
+  /** Returns the flight with this name. The values of other callers are not checked against `T`. */
+  flight<T = unknown>(name: string, settings?: FlightSettings): Flight<T> {
+    return new Flight(this.#calls, this.#flights, name, settings);
+  }
+
   /** Returns the map with this name. Stored values are not checked against `V`. */
   map<V = unknown>(name: string, settings?: MapSettings): SharedMap<V> {
     return new SharedMap(this.#calls, name, settings);
@@ -65,7 +80,7 @@ export class Client {
    * the client. It reports whether they ended in time. Deliveries that are left cost no attempt.
    *
    * Meanwhile calls for holds reject with a ClientClosedError, unless they belong to running work: they come from a
-   * callback of `Queue.work` or `Election.run`, or their `signal` is that of a hold. Do not await it under a hold.
+   * callback of `Queue.work`, `Election.run` or `Flight.do`, or their `signal` is that of a hold. Do not await it under a hold.
    */
   async shutdown(options?: { grace?: number | undefined }): Promise<boolean> {
     const finished = await (this.#drained ??= this.#calls.drain(graceOf(check.options(options).grace)));

@@ -96,9 +96,9 @@ export class Election {
     const signal = check.signal(check.options(options).signal);
     let last: Leader | null | undefined;
     for (;;) {
-      for await (const changes of watch(this.#calls, "election", this.name, signal)) {
+      for await (const changes of watch(this.#calls, "election", { name: this.name }, signal)) {
         for (const leader of leadersIn(changes)) {
-          if (last === undefined || leader?.token !== last?.token || leader?.value !== last?.value) yield (last = leader);
+          if (last === undefined || !sameLeader(leader, last)) yield (last = leader);
         }
       }
     }
@@ -135,12 +135,19 @@ function leaderOf(holder: Party | Change): Leader {
   return { value: holder.value, token: BigInt(holder.token), ...identityOf(holder) };
 }
 
-/** Yields the states of the election that one response of a watch shows. */
-function* leadersIn({ present, changes = [] }: Changes): Generator<Leader | null> {
-  if (present) {
-    const [holder] = present.holders;
-    yield holder && !holder.delayed ? leaderOf(holder) : null;
-  }
+/** @internal A holder in its lock-delay does not lead. */
+export function leaderOrNull(holder: Party | null | undefined): Leader | null {
+  return holder && !holder.delayed ? leaderOf(holder) : null;
+}
+
+/** @internal */
+export function sameLeader(a: Leader | null | undefined, b: Leader | null | undefined): boolean {
+  return a?.token === b?.token && a?.value === b?.value;
+}
+
+/** @internal Yields the states of the election that one response of a watch shows. */
+export function* leadersIn({ present, changes = [] }: Partial<Changes>): Generator<Leader | null> {
+  if (present) yield leaderOrNull(present.holders[0]);
   for (const change of changes) {
     const ended = change.type === "CHANGE_TYPE_ENDED" || change.type === "CHANGE_TYPE_DELAYED";
     if (change.type === "CHANGE_TYPE_GRANTED" || change.type === "CHANGE_TYPE_PROCLAIMED") yield leaderOf(change);

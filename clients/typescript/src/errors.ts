@@ -73,13 +73,16 @@ export interface CycleWait extends Identity {
   wants: ObjectSite;
 }
 
-/** The call could never proceed. Release what you hold. Only a client with `detectDeadlocks` gets this error. */
+/**
+ * The call could never proceed. Release what you hold. Only a client with `detectDeadlocks` gets this error, and the
+ * function of a flight that asks for its own key.
+ */
 export class DeadlockError extends RefusedError {
   override name = "DeadlockError";
 
   constructor(
     message: string,
-    /** The calls that wait for each other. It is empty if the cluster's first answer was lost. */
+    /** The calls that wait for each other. It is empty if the cluster's first answer was lost, or the client has refused the call. */
     readonly cycle: readonly CycleWait[],
   ) {
     super(message, "DEADLOCK");
@@ -94,6 +97,19 @@ export class StaleTokenError extends CoorddError {
     message: string,
     /** The greater token, if it is known. */
     readonly seen?: bigint,
+  ) {
+    super(message);
+  }
+}
+
+/** The function of a flight has failed in another client. The next call runs it again. */
+export class FlightError extends CoorddError {
+  override name = "FlightError";
+
+  constructor(
+    message: string,
+    /** The message of the function's error, cut to 1,024 bytes. */
+    readonly text: string,
   ) {
     super(message);
   }
@@ -117,6 +133,6 @@ export function isRefusal(error: unknown, ...reasons: string[]): error is Refuse
 /** @internal Returns the text of anything that was thrown. */
 export function messageOf(error: unknown): string {
   if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join(", ");
-  if (error instanceof Error || types.isNativeError(error)) return error.message;
+  if (error instanceof Error || types.isNativeError(error)) return typeof error.message === "string" ? error.message : inspect(error.message);
   return typeof error === "string" ? error : inspect(error); // String fails for an object without a prototype
 }

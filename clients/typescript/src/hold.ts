@@ -95,6 +95,11 @@ export abstract class Hold {
     return trace ? trace.run(scoped) : scoped();
   }
 
+  /** @internal Whether the present code runs in the scope of the hold. */
+  get inScope(): boolean {
+    return this.#grant.scopes.current().includes(this.#scope);
+  }
+
   /** @internal Aborts the signal, although the hold continues. */
   interrupt(reason: unknown): void {
     this.#updateController().abort(reason);
@@ -104,11 +109,11 @@ export abstract class Hold {
    * @internal Runs a callback, and releases the hold when it has ended. After a loss the result rejects at once,
    * but the session stays until the callback has ended (rule K7).
    */
-  run<T>(callback: () => T, signal?: AbortSignal): Promise<Awaited<T>> {
+  run<T>(callback: () => T, signal?: AbortSignal, tracked?: boolean): Promise<Awaited<T>> {
     const work = async (): Promise<Awaited<T>> => {
       try {
         signal?.throwIfAborted();
-        return await this.invoke(callback);
+        return await this.invoke(callback, tracked);
       } finally {
         await this.release();
       }

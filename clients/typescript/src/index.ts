@@ -1,6 +1,7 @@
-// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K18 the comments cite.
+// The client of coordd for Node. It follows clients/README.md, whose rules K1 to K23 the comments cite.
 //
 //   locks, semaphore, election, queue, limiter, once, map   the API; each turns its arguments into a call
+//   flight, shared-call, shards                             the API that is composed of onces and elections (K20 to K23)
 //   loops, worker, pacer, watch                             loops that outlast outages (K13 to K15)
 //   calls, hold, scopes                                     waits, order and ends of calls; loss, release and nesting (K8 to K10, K16)
 //   pool, session, deadline, clock                          sessions and their deadlines (K4, K5, K7)
@@ -16,6 +17,7 @@ export {
   CoorddError,
   type CycleWait,
   DeadlockError,
+  FlightError,
   HoldLostError,
   type ObjectSite,
   OutcomeUnknownError,
@@ -26,6 +28,7 @@ export {
 } from "./errors.js";
 export type { Events } from "./events.js";
 export * as fence from "./fence.js";
+export { Flight, type FlightOptions, type FlightSettings } from "./flight.js";
 export { Hold } from "./hold.js";
 export type { Identity } from "./identity.js";
 export { Limiter, type LimiterOptions, type TakeOptions } from "./limiter.js";
@@ -37,3 +40,4 @@ export type { LockInfo, LockManagerSnapshot, LockMode, QueryOptions } from "./qu
 export { type PutOptions, Queue, type QueueOptions, type RetryPolicy, type WorkOptions } from "./queue.js";
 export { Permit, Semaphore, type SemaphoreOptions, type SemaphoreSettings } from "./semaphore.js";
 export type { ClientOptions } from "./settings.js";
+export { Shards } from "./shards.js";

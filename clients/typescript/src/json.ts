@@ -3,13 +3,18 @@
 import * as check from "./check.js";
 import { CoorddError } from "./errors.js";
 
-const MAX_VALUE_BYTES = 65_536;
+export const MAX_VALUE_BYTES = 65_536;
 
 /** A stored value is not JSON. */
 export class Undecodable extends CoorddError {}
 
-/** Returns base64. It refuses the parts of a value that JSON would silently change, or that other languages could not read. */
+/** Returns the JSON of a value in base64. */
 export function encode(what: string, value: unknown): string {
+  return base64Of(stringify(what, value, MAX_VALUE_BYTES));
+}
+
+/** Refuses the parts of a value that JSON would silently change, or that other languages could not read. */
+export function stringify(what: string, value: unknown, maxBytes: number): string {
   const refuse = (part: string): never => {
     throw new TypeError(`${what} contains ${part}, which JSON cannot encode; convert it first`);
   };
@@ -24,7 +29,11 @@ export function encode(what: string, value: unknown): string {
   }
   const json = JSON.stringify(value, checkPart) as string | undefined;
   if (json === undefined) throw new TypeError(`${what} must be a JSON value, not ${check.show(value)}`);
-  return Buffer.from(check.text(what, json, MAX_VALUE_BYTES)).toString("base64");
+  return check.text(what, json, maxBytes);
+}
+
+export function base64Of(text: string): string {
+  return Buffer.from(text).toString("base64");
 }
 
 export function textOf(base64: string): string {

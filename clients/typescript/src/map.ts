@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Calls } from "./calls.js";
 import * as check from "./check.js";
-import { decode, encode, textOf } from "./json.js";
+import { base64Of, decode, encode, textOf } from "./json.js";
 import { persist } from "./loops.js";
 import { durationOf, type WatchOptions } from "./options.js";
 import { type Position, watch } from "./watch.js";
@@ -113,7 +113,7 @@ export class SharedMap<V = unknown> {
 
   /** Yields the changes, and applies them to `known`, until the map must be read again. */
   async *#changes(known: Entries, after: Position, signal: AbortSignal | undefined): AsyncGenerator<MapEvent<V>> {
-    for await (const { changes = [], skipped } of watch(this.#calls, "map", this.name, signal, after)) {
+    for await (const { changes = [], skipped } of watch(this.#calls, "map", { name: this.name }, signal, after)) {
       if (Number(skipped) > 0) return;
       for (const { type, key, data } of changes) {
         if (type === "CHANGE_TYPE_REMOVED") return;
@@ -165,5 +165,5 @@ export class SharedMap<V = unknown> {
 }
 
 function encodeKey(key: string): string {
-  return Buffer.from(check.text("the key", key, MAX_KEY_BYTES)).toString("base64");
+  return base64Of(check.text("the key", key, MAX_KEY_BYTES));
 }

@@ -7,6 +7,9 @@ import { Hold } from "./hold.js";
 import { decode, encode, textOf } from "./json.js";
 import { durationOf, splitArguments, waitOf, type WaitOptions } from "./options.js";
 
+/** @internal */
+export const MAX_KEEP = 3660 * check.DAY;
+
 export interface OnceSettings {
   /** How many ms the cluster keeps the value. After that the next caller runs the function again. Default: for ever. */
   keep?: number | undefined;
@@ -15,13 +18,15 @@ export interface OnceSettings {
 /** The hold of the caller that runs the function. Its fencing token is greater than that of every earlier run. */
 export type OnceRun = Pick<Hold, "signal" | "lost" | "throwIfLost"> & { readonly token: bigint };
 
-interface Begun {
+/** @internal */
+export interface Begun {
   token?: string;
   end?: string;
   result?: string;
 }
 
-class Run extends Hold {
+/** @internal */
+export class Run extends Hold {
   constructor(
     grant: Grant,
     readonly token: bigint,
@@ -29,8 +34,7 @@ class Run extends Hold {
     super(grant, "onces:abandon", "run");
   }
 
-  async complete(value: unknown, keep: string | undefined): Promise<Begun> {
-    const result = encode("the value", value ?? null);
+  async complete(result: string, keep: string | undefined): Promise<Begun> {
     await this.settle("onces:complete", "run", { result, keep });
     return { result };
   }
@@ -46,7 +50,7 @@ export class Once<T = unknown> {
   constructor(calls: Calls, name: string, settings?: OnceSettings) {
     this.#calls = calls;
     this.name = check.name("the name of a once", name);
-    this.#keep = durationOf("keep", check.options(settings).keep, 1, 3660 * check.DAY);
+    this.#keep = durationOf("keep", check.options(settings).keep, 1, MAX_KEEP);
   }
 
   /**
@@ -71,15 +75,16 @@ export class Once<T = unknown> {
       ...waitOf({ signal, timeout }),
     };
     const begun = await this.#calls.acquire(call, runOrResult);
-    const { end, result = "" } =
-      begun instanceof Run ? await begun.run(async () => begun.complete(await callback(begun), this.#keep), signal) : begun;
+    const work = async (run: Run): Promise<Begun> => run.complete(encode("the value", (await callback(run)) ?? null), this.#keep);
+    const { end, result = "" } = begun instanceof Run ? await begun.run(() => work(begun), signal) : begun;
     const advice = "delete the once to run it again";
     if (end === "ONCE_END_PANICKED") throw new CoorddError(`${call.what}: a Go program has stored a panic (${textOf(result)}); ${advice}`);
     return result === "" ? null : decode(result, `${call.what}: the stored value is not JSON; ${advice}`);
   }
 }
 
-function runOrResult(answer: Begun, grant: Grant): Run | Begun {
+/** @internal */
+export function runOrResult(answer: Begun, grant: Grant): Run | Begun {
   const token = BigInt(answer.token ?? 0);
   if (token !== 0n) return new Run(grant, token);
   if (answer.end === undefined) throw new CoorddError(`${grant.what}: the answer has no result; check that the endpoints are nodes of coordd`);

@@ -59,6 +59,8 @@ export interface Party extends Caller {
 
 export interface Change extends Caller {
   type: string;
+  name: string;
+  note: string;
   token: string;
   value: string;
   end_reason: string;
@@ -77,12 +79,13 @@ export interface Changes {
 export interface Description {
   holders: Party[];
   waiters: Party[];
+  limit: string;
   held: string;
   unacknowledged: string;
 }
 
 export interface ObjectPage {
-  objects: { name: string }[];
+  objects: { name: string; holder?: Party | null }[];
   next_page_token: string;
 }
 

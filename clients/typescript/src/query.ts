@@ -3,7 +3,7 @@
 import type { Calls } from "./calls.js";
 import * as check from "./check.js";
 import { type Identity, identityOf } from "./identity.js";
-import type { Description, ObjectPage, Party } from "./protocol.js";
+import type { Description, Party } from "./protocol.js";
 
 export type LockMode = "exclusive" | "shared";
 
@@ -44,7 +44,7 @@ const BATCH = 32;
 export async function snapshot(calls: Calls, options: QueryOptions, local: Map<string, LocalRequest[]>): Promise<LockManagerSnapshot> {
   const prefix = check.text("prefix", options.prefix ?? "", 256);
   const candidates =
-    options.name === undefined ? [...(await listLocks(calls, prefix)), ...local.keys()] : [check.name("name", options.name)];
+    options.name === undefined ? [...(await calls.list("lock", prefix)).map(({ name }) => name), ...local.keys()] : [check.name("name", options.name)];
   const names = [...new Set(candidates)].filter((name) => name.startsWith(prefix));
   const locks: LockManagerSnapshot[] = [];
   for (let i = 0; i < names.length; i += BATCH) {
@@ -54,18 +54,6 @@ export async function snapshot(calls: Calls, options: QueryOptions, local: Map<s
     locks.push(...(await Promise.all(batch.map(read))));
   }
   return { held: locks.flatMap((lock) => lock.held), pending: locks.flatMap((lock) => lock.pending) };
-}
-
-async function listLocks(calls: Calls, prefix: string): Promise<string[]> {
-  const names: string[] = [];
-  const path = `objects?kind=lock&page_size=1000&prefix=${encodeURIComponent(prefix)}`;
-  let token = "";
-  do {
-    const page = await calls.ask<ObjectPage>(`${path}&page_token=${encodeURIComponent(token)}`);
-    names.push(...(page?.objects ?? []).map(({ name }) => name));
-    token = page?.next_page_token ?? "";
-  } while (token !== "");
-  return names;
 }
 
 function merge(calls: Calls, name: string, lock: Description | undefined, local: LocalRequest[]): LockManagerSnapshot {

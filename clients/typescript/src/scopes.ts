@@ -50,6 +50,11 @@ export class Scopes {
     return this.#storage.run([...this.current(), scope], callback);
   }
 
+  /** Runs a callback outside the blocks of all holds. */
+  exit<T>(callback: () => T): T {
+    return this.#storage.run([], callback);
+  }
+
   /** Puts the rest of the calling function under the hold. */
   enter(scope: Scope): void {
     this.#storage.enterWith([...new Set(this.current()).add(scope)]);

@@ -25,6 +25,8 @@ export class Session {
   unused: string | undefined;
   /** Whether its hold has a lock-delay, which the cluster applies only if the lease ends without a close. */
   delayed = false;
+  /** Whether its requests are repeated beyond the outage limit, until the session is lost. */
+  persistent = false;
   readonly #cluster: string | undefined;
   /** The JSON of a request, up to the comma after its lease. */
   readonly #bodyStart: string;
@@ -103,7 +105,7 @@ export class Session {
     const signal = new Cancellation();
     const forget = signal.follow(request.signal, this.signal);
     try {
-      return (await this.transport.send<T>({ path, body, wait, traceparent, signal, onDoubt })).body;
+      return (await this.transport.send<T>({ path, body, wait, traceparent, signal, onDoubt, persistent: this.persistent })).body;
     } catch (error) {
       if (!isRefusal(error, "SESSION_OVER")) throw error;
       this.lose(error.metadata.revoked ? "revoked" : "over");

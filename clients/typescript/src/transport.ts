@@ -43,6 +43,8 @@ export interface Request {
   cluster?: string | undefined;
   /** The body of the answer is its first line, and `rest` has the others. */
   stream?: boolean;
+  /** The outage limit does not apply, so only a final answer or the signal ends the request. */
+  persistent?: boolean | undefined;
 }
 
 /** Where an attempt went. */
@@ -152,7 +154,7 @@ export class Transport {
         failures = outage = 0;
         continue;
       }
-      const limit = Math.min(this.settings.outageLimit, this.#everAnswered ? Infinity : FIRST_CONTACT_LIMIT);
+      const limit = request.persistent ? Infinity : Math.min(this.settings.outageLimit, this.#everAnswered ? Infinity : FIRST_CONTACT_LIMIT);
       if (rounds >= 1 && outage >= limit) throw this.unavailable(`no node has answered for ${limit} ms`);
       this.retrying(attempt, request.path, attempt.reason);
       if (Number.isInteger(rounds)) {

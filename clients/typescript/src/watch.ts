@@ -1,4 +1,4 @@
-// Reads the changes of one object, through failures of nodes (rule K15).
+// Reads the changes of objects, through failures of nodes (rule K15).
 
 import { type Failure, failureOf, parseObject } from "./answers.js";
 import type { Calls } from "./calls.js";
@@ -23,16 +23,26 @@ export interface Position {
   revision: string;
 }
 
+/** One object, or all whose names have a prefix. Older nodes know no prefix, and send all objects of the kind. */
+export type Selector = { name: string } | { prefix: string };
+
 /**
- * Yields the changes after a position or, without one, the present state and then the changes. It returns if the
- * position has lost its meaning, as in a restored cluster; the caller then reads the state again.
+ * Yields the changes after a position or, without one, the present state of a single object and then the changes. It
+ * returns if the position has lost its meaning, as in a restored cluster; the caller then reads the state again.
  */
-export async function* watch(calls: Calls, kind: string, name: string, signal: Signal | undefined, after?: Position): AsyncGenerator<Changes> {
+export async function* watch(calls: Calls, kind: string, of: Selector, signal: Signal | undefined, after?: Position): AsyncGenerator<Changes> {
   const { transport } = calls;
-  const open = (): Promise<Answer<{ result: Changes }>> => {
-    const path = `${PATH}?kind=${kind}&name=${encodeURIComponent(name)}${after ? `&after=${after.revision}` : ""}`;
+  const [field, name] = "name" in of ? ["name", of.name] : ["prefix", of.prefix];
+  const send = (filter: string): Promise<Answer<{ result: Changes }>> => {
+    const path = `${PATH}?kind=${kind}${filter}${after ? `&after=${after.revision}` : ""}`;
     return calls.pending(signal, (signal) => transport.send({ path, signal, stream: true, cluster: after?.cluster }));
   };
+  const open = (): ReturnType<typeof send> =>
+    send(`&${field}=${encodeURIComponent(name)}`).catch((error: unknown) => {
+      // INVALID can also mean that the position is lost. A wider watch needs more rights, so the caller first begins anew.
+      if (field === "prefix" && !after && isRefusal(error, "INVALID")) return send("");
+      throw error;
+    });
   for (let failures = 0; ; failures++) {
     try {
       const answer = await persist(calls, `${kind} ${JSON.stringify(name)}`, signal, open);

@@ -5,6 +5,7 @@ import { spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { createInterface } from "node:readline";
 import { after } from "node:test";
@@ -90,6 +91,11 @@ export async function startNode() {
       return { child, line: async () => (await lines.next()).value, exit: once(child, "exit").then(([code]) => code) };
     },
   };
+}
+
+/** Returns tables that all clients share. */
+export function vectors(name) {
+  return JSON.parse(readFileSync(new URL(`../../vectors/values/${name}.json`, import.meta.url), "utf8"));
 }
 
 /** Waits until the condition is true. */

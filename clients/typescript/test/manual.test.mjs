@@ -14,6 +14,8 @@ const expected = {
   "Loss": ["computeForAMinute", "publish"],
   "Semaphores, limiters and onces": ["train", "train", "loadRates"],
   "Elections": ["schedule", "show"],
+  "Flights": ["loadRates"],
+  "Shards": ["show", "show"],
   "Queues": ["send"],
   "Maps": ["show"],
   "Stopping": [],

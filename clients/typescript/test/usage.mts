@@ -19,6 +19,9 @@ export async function useValues(client: Client): Promise<number> {
   for await (const leader of client.election("e").observe()) if (leader) return leader.value.length;
   // @ts-expect-error The value has another type.
   await client.once<number>("o").run(() => "text");
+  // @ts-expect-error The value has another type.
+  await client.flight<number>("f").do("key", () => "text");
+  for await (const [owner] of client.shards("s", 4).observe()) if (owner) return client.flight("f").do(owner.value, { timeout: 1 }, async () => 7);
   return client.once("o").run(() => client.locks.requestAll(["a", "b"], ({ names }) => names.length));
 }
 
