@@ -21,6 +21,11 @@ PATIENCE = 60  # seconds after which something that must happen counts as missin
 BRIEF = 0.05  # seconds for a timeout that must pass, and for watching that something does not happen
 
 
+def vectors(name):
+    """Return the tables that all clients share."""
+    return json.loads((SOURCES.parents[1] / "vectors" / "values" / f"{name}.json").read_bytes())
+
+
 def until(condition):
     """Wait until condition returns a true value, and return that."""
     deadline = time.monotonic() + PATIENCE

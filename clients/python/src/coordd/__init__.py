@@ -16,6 +16,7 @@ from .errors import (
     ClientClosed,
     Deadlock,
     Error,
+    FlightError,
     HoldLost,
     NotAcquired,
     OutcomeUnknown,
@@ -28,10 +29,12 @@ from .errors import (
 from .holder import Holder, Waiter
 from .sync.client import Client
 from .sync.elections import Election
+from .sync.flights import Flight
 from .sync.hold import Delivery, Hold, Leadership
 from .sync.locks import Condition, Lock, Semaphore
 from .sync.objects import Barrier, Event, Limiter
 from .sync.queues import Queue
+from .sync.shards import Shards
 from .sync.values import Map, Once
 
 try:
@@ -41,7 +44,7 @@ except _metadata.PackageNotFoundError:  # the package runs from its sources
 
 __all__ = [
     "AsyncClient", "Barrier", "Change", "Client", "ClientClosed", "Condition", "Deadlock", "Delivery", "Election",
-    "Error", "Event", "Hold", "HoldLost", "Holder", "Leadership", "Limiter", "Lock", "Map", "NotAcquired", "Once",
-    "OutcomeUnknown", "Queue", "QueueClosed", "ReentrantUse", "Refused", "Semaphore", "StaleToken", "Unavailable",
-    "Waiter",
+    "Error", "Event", "Flight", "FlightError", "Hold", "HoldLost", "Holder", "Leadership", "Limiter", "Lock", "Map",
+    "NotAcquired", "Once", "OutcomeUnknown", "Queue", "QueueClosed", "ReentrantUse", "Refused", "Semaphore", "Shards",
+    "StaleToken", "Unavailable", "Waiter",
 ]

@@ -57,7 +57,16 @@ class NotAcquired(Error, TimeoutError):
 
 
 class ReentrantUse(Error, RuntimeError):
-    """A thread or a task has asked for a lock that it holds already, and would wait for itself."""
+    """A thread or a task has asked for a lock or a flight's key that it holds already, and would wait for itself."""
+
+
+class FlightError(Error):
+    """The function of a flight has failed for another client. `text` has up to 1,024 bytes of its error."""
+
+    def __init__(self, message: str, *, text: str = "") -> None:
+        """Make the error."""
+        super().__init__(message)
+        self.text = text
 
 
 class QueueClosed(Error):

@@ -3,6 +3,7 @@
     base, holdings, blocks    the constructor of the clients; which hold a release or a `with` block means
     runner, spans, exits      runs a call for a thread or a task, records it (K12), and closes the client
     loops, watch, maps        workers and leaders (K13, K14); watches (K15); maps (K17)
+    flights, shards           the call that the callers of a key share (K20, K21); the owners of shards (K22, K23)
     operations, barrier       the calls of the other primitives
     calls, grant              one call and its end (K8 to K10, K16); what a call holds
     sessions                  opens, renews and loses sessions (K4 to K7)

@@ -13,6 +13,7 @@ from .messages import Json, encode, format_duration
 from .operations import Channel, Holdable
 
 _MAX_IDLE_TIMEOUT = 3660 * 86_400
+_MAX_KEEP = 3_660 * 86_400  # seconds
 _MAX_NAME = 256  # bytes
 _MAX_ELEMENT = 64 << 10  # bytes
 _MAX_CAPACITY = 65_536
@@ -44,6 +45,13 @@ def check_seconds(argument: str, seconds: float) -> float:
     if not 0 <= seconds < math.inf:
         raise ValueError(f"{argument} is {seconds}; choose 0 or more seconds")
     return seconds
+
+
+def check_keep(keep: float, zero: str) -> float:
+    """Return the seconds for which a result stays, or raise ValueError. `zero` says what 0 does."""
+    if keep and not 0.001 <= keep <= _MAX_KEEP:
+        raise ValueError(f"keep is {keep}; choose 0.001 to {_MAX_KEEP:,} seconds, or 0 to {zero}")
+    return keep
 
 
 def valid_text(text: str) -> str:
@@ -104,11 +112,23 @@ def channel(name: str, maxsize: int) -> Channel:
     return Channel(check_name(name), check_count("maxsize", maxsize, _MAX_CAPACITY) if maxsize > 0 else _MAX_CAPACITY)
 
 
-def map_key(key: str) -> str:
-    """Return a key of a map as the API has it, or raise TypeError or ValueError."""
+def key_bytes(key: str) -> bytes:
+    """Return a key as UTF-8, or raise TypeError or ValueError."""
     if not isinstance(key, str):
         raise TypeError(f"a key must be a str, not {type(key).__name__}")
-    if len(data := key.encode(errors="surrogateescape")) > _MAX_KEY:
+    return key.encode(errors="surrogateescape")
+
+
+def flight_key(name: str, key: str) -> str:
+    """Return the name of the once for a key of a flight, or raise TypeError or ValueError."""
+    if (size := len(name.encode()) + len(key_bytes(key))) >= _MAX_NAME:
+        raise ValueError(f"the name and the key have {size:,} bytes, more than {_MAX_NAME - 1}; use a hash of the key")
+    return check_name(name + "/" + key)  # a format would give the name of an enum's member
+
+
+def map_key(key: str) -> str:
+    """Return a key of a map as the API has it, or raise TypeError or ValueError."""
+    if len(data := key_bytes(key)) > _MAX_KEY:
         raise ValueError(f"the key has {len(data):,} bytes, more than {_MAX_KEY:,}; use a hash of it")
     return encode(data)
 

@@ -19,7 +19,7 @@ from .messages import Json, format_duration
 from .nodes import Nodes, Request
 from .sessions import Session, Sessions
 from .settings import Settings
-from .waiting import Deadline, Job, Stopped, Turns, within
+from .waiting import Deadline, Flag, Job, Stopped, Turns, within
 
 # Seconds.
 LONGEST_WAIT = 366 * 86_400.0
@@ -46,6 +46,7 @@ class Call:
     can_deadlock: bool = False
     is_new_work: bool = True  # a client that shuts down refuses it outside of blocks
     requeue: bool = False  # if the call is given up, an element that it has received loses no attempt
+    outlasts_outage: bool = False  # its request is repeated for as long as its session lives
 
 
 class SessionLost(Exception):
@@ -62,6 +63,7 @@ class Link:
         self.nodes = Nodes(settings, self.log)
         self.sessions = Sessions(self.nodes, self.keeper, settings)
         self.poll = min(max(settings.ttl / 3, 1), 10)
+        self.flights: dict[str, Any] = {}  # the flights.SharedCall for each once
         self._queues: dict[Hashable, ref[Turns]] = {}  # a WeakValueDictionary takes several times as long
         if len(settings.endpoints) > 1:
             self.keeper.advance(Job(follow_leaders(self.nodes), self.sessions.closed))
@@ -85,6 +87,20 @@ class Calls:
         self._site = site
         self._grants: list[Grant] = []
 
+    def branch(self) -> Calls:
+        """Return calls with the same blocks and trace, which `undo` of these calls leaves alone."""
+        calls = Calls(self.link, self._held, self._site)
+        calls.traceparent = self.traceparent
+        return calls
+
+    def has_lineage(self) -> bool:
+        """Report whether waits name the holds of the caller (rule K16)."""
+        return bool(self._site and self._held)
+
+    def stops_of_new_work(self) -> list[Flag]:
+        """Return the flag of the client's shutdown, unless the caller is inside a block, which may finish its work."""
+        return [] if self._held else [self.sessions.stopping]
+
     def undo(self) -> None:
         """Give up everything that the calls have got."""
         for grant in self._grants:
@@ -103,7 +119,7 @@ class Calls:
 
     async def hold(self, call: Call) -> Grant | None:
         """Make a call for a hold. Return None if its deadline passes."""
-        stops = [self.sessions.stopping] if call.is_new_work and not self._held else []
+        stops = self.stops_of_new_work() if call.is_new_work else []
         if not (stops and stops[0].is_set):
             try:
                 answer = await within(self._make_in_turn(call, changes=False), math.inf, *stops)
@@ -116,11 +132,12 @@ class Calls:
         """Make a call that holds nothing afterwards. Return None if its deadline passes, or the object is in use."""
         return await self._make_in_turn(call, changes=True)
 
-    async def change_hold(self, grant: Grant, path: str, fields: Json) -> Json:
+    async def change_hold(self, grant: Grant, path: str, fields: Json, *, outlasts_outage: bool = False) -> Json:
         """Make a change in the session of a hold. Raise HoldLost if the hold is not valid."""
         grant.check()
+        call = Call(grant.what, path, fields, outlasts_outage=outlasts_outage)
         try:
-            return (await self.ask(grant.session, Call(grant.what, path, fields), changes=True))[1]
+            return (await self.ask(grant.session, call, changes=True))[1]
         except SessionLost:
             pass
         except Refused as refusal:
@@ -252,7 +269,7 @@ class Calls:
     def _request(self, session: Session, request_id: str, call: Call) -> Request:
         waiting = self._waiting_fields(call, call.deadline.left()) if call.deadline else {}
         request = session.request(call.path, {"request_id": request_id, **call.fields, **waiting})
-        request.traceparent = self.traceparent
+        request.traceparent, request.outlasts_outage = self.traceparent, call.outlasts_outage
         if "wait_limit" in waiting:
             request.wait = self.link.poll
         if call.path == "channels:receive":

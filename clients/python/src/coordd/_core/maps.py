@@ -64,7 +64,7 @@ class MapWatch(Watch[Change]):
 
     def __init__(self, entries: Entries) -> None:
         """Name the map."""
-        super().__init__("map", entries.name)
+        super().__init__(f"map {entries.name}", kind="map", name=entries.name)
         self._entries = entries
         self._reported: dict[str, str] = {}
 

@@ -69,6 +69,11 @@ def parse_holder(party: Json) -> Holder:
     )
 
 
+def is_delayed(party: Json) -> bool:
+    """Report whether a holder has failed, and only its lock-delay keeps the object closed."""
+    return party.get("delayed") not in (None, "0s")
+
+
 def _parse_waiter(wait: Json) -> Waiter:
     who, wants = parse_holder(wait), wait.get("wants") or {}
     return Waiter(name=who.name, host=who.host, pid=who.pid, wants=wants.get("name", ""), site=wants.get("site", ""),

@@ -43,6 +43,7 @@ class Request:
     delay: float = 0  # seconds for which the node may keep a request without `wait`
     traceparent: str = ""
     stream: bool = False  # the answer is the first line; the caller reads the others from `connection`, and closes it
+    outlasts_outage: bool = False  # the outage limit does not apply
     in_doubt: bool = False  # an attempt without a final answer may have taken effect, or may still arrive
     # Of the last attempt:
     sent: Instant = field(init=False)
@@ -129,7 +130,7 @@ class Nodes:
                     continue
                 delay, pause = pause, min(2 * pause, LONGEST_PAUSE)
             await new_leader.wait(delay or 0)
-            limit = self._settings.outage_limit
+            limit = math.inf if request.outlasts_outage else self._settings.outage_limit
             if not self.answered.is_set:
                 limit = min(limit, _FIRST_CONTACT_LIMIT)
             if failures >= len(self.all) and native.monotonic() - min(began, self._outage_began) >= limit:

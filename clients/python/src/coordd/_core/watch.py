@@ -1,4 +1,4 @@
-"""Follows the changes of one object (rule K15)."""
+"""Follows the changes of objects (rule K15)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ..holder import Holder
 from . import http
 from .calls import Calls
 from .loops import persist
-from .messages import Json, parse_answer, parse_holder
+from .messages import Json, is_delayed, parse_answer, parse_holder
 from .nodes import FIRST_PAUSE, Request, fault_of
 from .waiting import Stopped, within
 
@@ -23,10 +23,10 @@ _SILENCE_LIMIT = 8.0  # seconds; a node sends its revision every 5 s
 class Watch(abc.ABC, Generic[T]):
     """Turns a stream of changes into events. The stream is read only while the program waits for an event."""
 
-    def __init__(self, kind: str, name: str) -> None:
+    def __init__(self, what: str, **query: str) -> None:
         """Connect nothing yet. Call `close` in the end."""
-        self._query = {"kind": kind, "name": name}
-        self._what = f"{kind} {name}"
+        self._query = query
+        self._what = what
         self._revision: str | None = None  # up to which the changes were seen; None to begin with the present state
         self._cluster = ""  # of that revision
         self._streams: dict[str, Request] = {}  # the open one, unless `_read` has taken it out
@@ -91,14 +91,14 @@ class LeaderWatch(Watch[Optional[Holder]]):
 
     def __init__(self, name: str) -> None:
         """Name the election."""
-        super().__init__("election", name)
+        super().__init__(f"election {name}", kind="election", name=name)
         self._reported: tuple[int, str] | None = None  # the term and the value; the term of a vacancy is 0
 
     async def _events(self, calls: Calls) -> list[Holder | None]:
         response, events = await self._read(calls), []
         states: list[Json | None] = []
-        if (present := response.get("present")) is not None:  # a leader in its lock-delay has failed
-            states.append(next((party for party in present["holders"] if party.get("delayed") in (None, "0s")), None))
+        if (present := response.get("present")) is not None:
+            states.append(next((party for party in present["holders"] if not is_delayed(party)), None))
         for change in response.get("changes", []):
             if change["type"] in ("CHANGE_TYPE_GRANTED", "CHANGE_TYPE_PROCLAIMED"):
                 states.append(change)

@@ -20,6 +20,8 @@ CONDITION_HAS_OWNER = False  # asyncio.wait_for runs a wait in a task of its own
 
 run = Runner.run_async
 
+_spawned: set[asyncio.Future[None]] = set()  # a loop has only weak references to its tasks
+
 
 def current() -> object:
     """Return the present task."""
@@ -43,6 +45,31 @@ def starter(function: Callable[[], object]) -> Callable[[], object]:
     return lambda: call_in_loop(loop, call)
 
 
+def spawn(function: Callable[[], Awaitable[None]], ended: Callable[[], object]) -> None:
+    """Run a function in a new task with a copy of the caller's context. Call `ended` however that task ends."""
+    task = asyncio.ensure_future(function())
+    task.add_done_callback(lambda _: ended())
+    task.add_done_callback(_spawned.discard)
+    _spawned.add(task)
+
+
+def failure(error: BaseException) -> BaseException:
+    """Return what the callers of a spawned function get for its error. Raise one that stops the task or the program."""
+    if isinstance(error, asyncio.CancelledError):
+        if _is_cancelled():
+            raise error
+        failed = RuntimeError("the function has awaited something that was cancelled")
+        failed.__cause__ = error
+        return failed
+    if isinstance(error, (KeyboardInterrupt, SystemExit, GeneratorExit)):
+        raise error
+    return error
+
+
+def _is_cancelled() -> bool:
+    return bool(getattr(asyncio.current_task(), "cancelling", lambda: True)())  # unknown before Python 3.11
+
+
 def check_function(function: object) -> None:
     """Raise TypeError unless the client can call this."""
     if not callable(function):
@@ -59,7 +86,7 @@ async def finish_job(result: object) -> None:
     try:
         await resolved(result)
     except asyncio.CancelledError as error:
-        if getattr(asyncio.current_task(), "cancelling", lambda: True)():  # unknown before Python 3.11
+        if _is_cancelled():
             raise
         raise RuntimeError("the job has awaited something that was cancelled") from error
 

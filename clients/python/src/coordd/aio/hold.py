@@ -1,4 +1,4 @@
-"""What a task holds: a lock, a permit, a leadership, an element of a queue or the run of a once."""
+"""What a task holds: a lock, a permit, a leadership, an element of a queue or the run of a once or a flight."""
 
 from __future__ import annotations
 

@@ -17,7 +17,6 @@ from . import _style
 from ._style import run
 from .hold import Hold
 
-_MAX_KEEP = 3_660 * 86_400  # seconds
 _MISSING = object()
 
 
@@ -26,12 +25,10 @@ class Once:
 
     def __init__(self, runner: Runner, name: str, keep: float, interrupt: bool) -> None:
         """Name the once. Use `AsyncClient.once` instead."""
-        if keep and not 0.001 <= keep <= _MAX_KEEP:
-            raise ValueError(f"keep is {keep}; choose 0.001 to {_MAX_KEEP:,} seconds, or 0 to keep the value for good")
         self.name = arguments.check_name(name)
         self._runner = runner
         self._once = operations.Once(f"once {name}", name)
-        self._keep = keep
+        self._keep = arguments.check_keep(keep, "keep the value for good")
         self._interrupt = interrupt
 
     async def do(self, function: Callable[[Hold], object], timeout: float | None = None) -> Any:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import inspect
 import math
 import queue
@@ -13,7 +14,7 @@ from .._core import native
 from .._core.runner import Runner, Work, open_blocks
 from .._core.spans import Subject
 from .._core.waiting import Flag, Job
-from ._interrupt import interruptible
+from ._interrupt import Interrupted, interruptible
 
 T = TypeVar("T")
 
@@ -40,6 +41,33 @@ def wait(flag: Flag, seconds: float = math.inf) -> None:
 def starter(function: Callable[[], object]) -> Callable[[], object]:
     """Return a function with which any thread calls this one in a new thread."""
     return native.starter(function, "coordd on_lost")
+
+
+def spawn(function: Callable[[], None], ended: Callable[[], object]) -> None:
+    """Run a function in a new thread with a copy of the caller's context. Call `ended` however that thread ends."""
+    context = contextvars.copy_context()
+
+    def serve() -> None:
+        try:
+            context.run(function)
+        finally:
+            ended()
+
+    if green := native.gevent():
+        green.spawn(serve)  # unlike a patched thread, it passes the exception of a signal on to the main greenlet
+    else:
+        threading.Thread(target=serve, name="coordd flight", daemon=True).start()
+
+
+def failure(error: BaseException) -> BaseException:
+    """Return what the callers of a spawned function get for its error. Raise one that stops its block or the program.
+
+    Only under gevent can the exception of a signal handler arrive in such a function.
+    """
+    stops = (KeyboardInterrupt, SystemExit, green.GreenletExit) if (green := native.gevent()) else ()
+    if isinstance(error, (Interrupted, *stops)):
+        raise error
+    return error
 
 
 def check_function(function: object) -> None:

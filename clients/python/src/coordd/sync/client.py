@@ -9,10 +9,12 @@ from .._core import arguments
 from .._core.base import BaseClient
 from . import _style
 from .elections import Election
+from .flights import Flight
 from .hold import Hold
 from .locks import Condition, Lock, Semaphore
 from .objects import Barrier, Event, Limiter
 from .queues import Queue
+from .shards import Shards
 from .values import Map, Once
 
 
@@ -110,9 +112,17 @@ class Client(BaseClient[Hold]):
         """Return an election. Nobody leads for `lock_delay` seconds after the lease of this leader has run out."""
         return Election(self._runner, name, self._interrupts(interrupt), lock_delay)
 
+    def shards(self, name: str, n: int) -> Shards:
+        """Return a set of 1 to 1,024 shards, to route requests to their owners. Its workers must have the same n."""
+        return Shards(self._runner, name, n)
+
     def once(self, name: str, *, keep: float = 0, interrupt: bool | None = None) -> Once:
         """Return a once. The cluster keeps its value for `keep` seconds or, with 0, until it is deleted."""
         return Once(self._runner, name, keep, self._interrupts(interrupt))
+
+    def flight(self, name: str, keep: float = 0, *, interrupt: bool | None = None) -> Flight:
+        """Return a flight. Later callers get a value for `keep` seconds; with 0, only those who waited for it do."""
+        return Flight(self._runner, name, keep, self._interrupts(interrupt))
 
     def map(self, name: str, *, idle_timeout: float | None = None) -> Map:
         """Return a map. `idle_timeout` is as for `semaphore`."""

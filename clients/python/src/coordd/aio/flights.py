@@ -1,0 +1,68 @@
+"""Flights for tasks."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from .._core import arguments, flights, spans
+from .._core.grant import Grant
+from .._core.runner import Runner
+from .._core.waiting import Deadline
+from ..errors import ClientClosed, HoldLost
+from . import _style
+from ._style import run
+from .hold import Hold
+
+
+class Flight:
+    """Runs a function in one process for all who ask for a key at the same time. `AsyncClient.flight` makes one."""
+
+    def __init__(self, runner: Runner, name: str, keep: float, interrupt: bool) -> None:
+        """Name the flight. Use `AsyncClient.flight` instead."""
+        self.name = arguments.check_name(name, reserve=len("/"))
+        self._runner = runner
+        self._keep = arguments.check_keep(keep, "give the value only to those who wait")
+        self._interrupt = interrupt
+
+    async def do(self, key: str, function: Callable[[Hold], object], timeout: float | None = None) -> Any:
+        """Return the value of the key's present run, or its kept value. If there is neither, run `function(hold)`.
+
+        Name and key together have at most 255 bytes. Each caller gets its own copy of the value, which is JSON of at
+        most 65,526 bytes. If the function raises an exception or returns something else, the callers of this client
+        get that exception, and all others FlightError. An error is never kept.
+
+        The function runs in a new task with the caller's context variables, and goes on if its callers leave, so it
+        must limit its own time. If its hold is lost or its process dies, a waiting caller runs its own function with
+        a greater `hold.token`. So a function can run twice.
+
+        This waits through outages. It raises NotAcquired if there is no result after `timeout` seconds, ReentrantUse
+        inside the function of the same key, Refused, OutcomeUnknown or ClientClosed.
+        """
+        name, deadline = arguments.flight_key(self.name, key), Deadline(timeout)
+        _style.check_function(function)
+        if timeout is not None and timeout <= 0:  # elsewhere 0 means to try, which a flight cannot do
+            raise ValueError(f"timeout is {timeout}; choose more than 0 seconds, or None to wait for ever")
+        while True:
+            with contextlib.closing(flights.Caller(name, deadline)) as caller:
+                if grant := await run(self._runner, caller.join, spans.Subject("once", name, "exclusive")):
+                    _style.spawn(partial(self._run, caller.call, grant, function), caller.call.end)
+                    caller.must_start = False
+                await _style.wait(caller.call.done, deadline.left())
+                if (result := caller.result()) is not None:
+                    return flights.parse_result(name, result)
+
+    async def _run(self, call: flights.SharedCall, grant: Grant, function: Callable[[Hold], object]) -> None:
+        if not call.begin():
+            spans.end(grant.span, "its callers have left")
+            return
+        result: bytes | BaseException
+        with contextlib.suppress(HoldLost, ClientClosed):
+            async with Hold(self._runner, grant, self._interrupt, function=function) as hold:
+                try:
+                    result = flights.format_value(await _style.resolved(function(hold)))
+                except BaseException as error:
+                    result = _style.failure(error)
+                await run(self._runner, lambda calls: call.complete(calls, grant, result, self._keep), to_the_end=True)
