@@ -168,9 +168,8 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 	}
 }
 
-// deliver gives a call the result of its arm. The result of a once stays in the once and is not
-// stored for each of its possibly many waiters (rule B3). The result of a wait group is stored,
-// because its counter may rise again.
+// deliver gives a call the result of its arm. The result of a wait group is stored, because its counter may
+// rise again. That of a once is stored only if its waiter could miss it, because a once may have many (rule B3).
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} //nolint:gosec // below core.MaxArms
 	switch {
@@ -179,11 +178,21 @@ func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Resul
 	case r.Code == core.Done && w.Arms[arm].On.Kind != core.Once:
 		m.answerAndStore(id, stored)
 	case r.Code == core.Done:
+		left := m.dueIn(w.Arms[arm].On)
+		if parked && left != 0 && w.Arms[arm].Side == core.SideNone && m.storesOnceResults(id.Session) {
+			stored.Expires = true
+			m.sessions.StoreResult(id, stored)
+		}
 		m.answerResult(id, stored)
-		m.events[len(m.events)-1].ExpiresIn = m.dueIn(w.Arms[arm].On)
+		m.events[len(m.events)-1].ExpiresIn = left
 	default:
 		m.answerResult(id, stored)
 	}
+}
+
+// storesOnceResults reports whether a session needs a copy of a result that expires, and has room for it.
+func (m *Machine) storesOnceResults(s core.SessionID) bool {
+	return m.version >= versionOfOnceResults && !m.sessions.Unary(s) && !m.overQuota(s)
 }
 
 // grant gives a call its hold.

@@ -124,7 +124,13 @@ func (m *model) finishLatchWait(c *modelCall, arm int) bool {
 			m.reached["read instead of running"]++
 		}
 		c.state = closed
-		m.answerResult(c.s, c.seq, modelResult{code: core.Done, value: done.how, arm: arm, data: done.data})
+		r := modelResult{code: core.Done, value: done.how, arm: arm, data: done.data}
+		if waited && a.Side == core.SideNone && m.until(done.expires) != 0 && m.version >= 9 {
+			r.expiresIn = 1
+			m.storeResult(c.s, c.seq, r)
+		} else {
+			m.answerResult(c.s, c.seq, r)
+		}
 		m.events[len(m.events)-1] += expiryText(m.until(done.expires))
 	default:
 		if a.On.Kind == core.Once {

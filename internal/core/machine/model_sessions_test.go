@@ -187,6 +187,7 @@ func (m *model) answerRetry(s *modelSession, seq core.Seq) {
 			m.reached["a later arm's result again"]++
 		}
 		m.answerResult(s, seq, c.modelResult)
+		m.events[len(m.events)-1] += expiryText(c.expiresIn)
 	}
 }
 

@@ -70,6 +70,8 @@ type modelResult struct {
 	value int64
 	arm   int
 	data  string
+
+	expiresIn int64 // what a retry on a stream learns
 }
 
 type modelLimit struct{ stored, limit int64 }

@@ -147,7 +147,9 @@ func (m *Machine) answerRetry(id core.ID) {
 		return
 	}
 	if k, ok := m.sessions.Result(id); ok {
-		m.answerResult(id, k)
+		if m.answerResult(id, k); k.Expires {
+			m.events[len(m.events)-1].ExpiresIn = 1 // the shortest time, since 0 would mean that the result stays
+		}
 		return
 	}
 	m.answer(id, core.Over, 0)

@@ -16,7 +16,7 @@ import (
 //	8  revokes single holds
 //	9  adds quotas, a reserve above the old limits, idle timeouts, cleanups, the times of elements and the stamps of keys;
 //	   bounds the work of an entry (rule H4); returns an element without counting the attempt, also without a retry policy;
-//	   gives an idle revoked session no further hold
+//	   gives an idle revoked session no further hold; stores the result of a once that expires for its waiters
 const (
 	// Version is the latest version that this build knows.
 	Version = 9
@@ -48,6 +48,7 @@ const (
 
 	versionOfRequeue     = 9 // an unused hold is no attempt, also in a channel without a retry policy
 	versionOfIdleRevoked = 9 // refuses new waits of a revoked session without a stream that neither holds nor waits
+	versionOfOnceResults = 9 // a waiter gets the result of a once also if that expires before the client attaches again
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.

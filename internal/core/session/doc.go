@@ -59,6 +59,8 @@
 // unacknowledged elements, because an Attach has all of them sent again. After that, calls are
 // answered with Full. This also happens to a receive that waits already; it takes nothing from the
 // channel. The results of an ended session stay for GracePeriod, for the session that replaces it.
+// The result of a once stays in the once, where a repeated call finds it. If it expires, it is also stored for the
+// calls that have waited to run the function, while their sessions have room: a repeated call would run it again.
 //
 // B4. Cancelling a wait and releasing a hold are the same op, which names the seq of the call to
 // end. If the call waits, it leaves its queues; if it holds, the hold is released; a stored result

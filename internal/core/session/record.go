@@ -74,6 +74,7 @@ type StoredResult struct {
 	Code     core.Code
 	Value    int64
 	ArmIndex uint16 // which arm of a wait was granted
+	Expires  bool   // it is the result of a once that expires, and may have done so
 	Data     string
 }
 
@@ -184,13 +185,20 @@ func decodeHold(d *wire.Decoder) Hold {
 // are encoded as in the first version, which had no such fields.
 const flagMore core.Code = 1 << 7
 
+// flagExpires is added to the encoded arm index of a result that has Expires.
+const flagExpires = 1 << 16
+
 // Append appends the encoding of the result.
 func (k StoredResult) Append(b []byte) []byte {
-	if k.ArmIndex == 0 && k.Data == "" {
+	arm := uint32(k.ArmIndex)
+	if k.Expires {
+		arm |= flagExpires
+	}
+	if arm == 0 && k.Data == "" {
 		return wire.AppendInt(wire.AppendUint(b, k.Code), k.Value)
 	}
 	b = wire.AppendInt(wire.AppendUint(b, k.Code|flagMore), k.Value)
-	return wire.AppendString(wire.AppendUint(b, k.ArmIndex), k.Data)
+	return wire.AppendString(wire.AppendUint(b, arm), k.Data)
 }
 
 func decodeResult(d *wire.Decoder) StoredResult {
@@ -199,8 +207,9 @@ func decodeResult(d *wire.Decoder) StoredResult {
 	if code&flagMore == 0 {
 		return k
 	}
-	k.ArmIndex, k.Data = uint16(d.Uint(1<<16-1)), d.String() //nolint:gosec // bounded by the argument
-	if k.ArmIndex == 0 && k.Data == "" {
+	arm := d.Uint(2*flagExpires - 1)
+	k.ArmIndex, k.Expires, k.Data = uint16(arm&(flagExpires-1)), arm&flagExpires != 0, d.String()
+	if arm == 0 && k.Data == "" {
 		d.Fail("a result without the data that it announces")
 	}
 	return k

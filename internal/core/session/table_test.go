@@ -176,7 +176,8 @@ func (r *comparison) storeResult(t *rapid.T) {
 	}
 	id := r.nextCall(s, a)
 	a.results[id.Seq] = session.StoredResult{
-		Code: core.Done, Value: int64(id.Seq), ArmIndex: rapid.Uint16Range(0, 2).Draw(t, "arm"), Data: drawData(t),
+		Expires: rapid.Bool().Draw(t, "expires"),
+		Code:    core.Done, Value: int64(id.Seq), ArmIndex: rapid.Uint16Range(0, 2).Draw(t, "arm"), Data: drawData(t),
 	}
 	r.table.StoreResult(id, a.results[id.Seq])
 }
