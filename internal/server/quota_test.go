@@ -172,6 +172,38 @@ func TestWatchQuota(t *testing.T) {
 	})
 }
 
+// Each process that routes requests to shards has such a watch.
+func TestWatchOfAPrefixNeedsOnlyItsRightsAndIsNotWide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startSecuredWithQuota(t, admission.Quota{Wide: 1}, principalJSON("p", ruleJSON("*", "mail/*", "read", "")), principalJSON("q", allRights()))
+		watch := func(prefix string) (watchStream, error) {
+			w, err := coordv1.NewInspectServiceClient(n.as("p")).Watch(t.Context(), &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_LOCK, Prefix: prefix})
+			if err == nil {
+				_, err = w.Recv()
+			}
+			return w, err
+		}
+		_, err := watch("mail")
+		wantReason(t, err, coordv1.Reason_REASON_FORBIDDEN)
+		var watches []watchStream
+		for _, prefix := range []string{"mail/", "mail/", "mail/1"} {
+			w, err := watch(prefix)
+			if err != nil {
+				t.Fatal(err)
+			}
+			watches = append(watches, w)
+		}
+		_, err = watch("mail/2")
+		wantQuotaRefusal(t, err)
+		c := n.newStreamClientAs("q", 1)
+		c.mustLock("mailbox")
+		c.mustLock("mail/1")
+		for _, w := range watches {
+			wantChanges(t, w, "2 mail/1 granted of 1")
+		}
+	})
+}
+
 // A client can open 2 sessions a second, and up to 3 at once after a pause. Resuming a session does not
 // count.
 func TestOpenQuota(t *testing.T) {

@@ -166,6 +166,8 @@ func TestInvalidWatch(t *testing.T) {
 		"future revision":   {After: proto.Uint64(1)},
 		"unknown kind":      {Kind: 99},
 		"name without kind": {Name: "x"},
+		"name and prefix":   {Kind: coordv1.Kind_KIND_LOCK, Name: "a", Prefix: "a"},
+		"long prefix":       {Prefix: strings.Repeat("a", 257)},
 		"invalid name":      {Kind: coordv1.Kind_KIND_LOCK, Name: "a\nb"},
 	}, func(t *testing.T, req *coordv1.WatchRequest) {
 		_, err := startLeader(t).watch(req).Recv()

@@ -1365,7 +1365,11 @@ type WatchRequest struct {
 	// The last revision that the client has seen, or 0 to start before the first change. If it is not
 	// set, the watch starts with the present state of the object. The first response is sent at once
 	// in either case.
-	After         *uint64 `protobuf:"varint,3,opt,name=after,proto3,oneof" json:"after,omitempty"`
+	After *uint64 `protobuf:"varint,3,opt,name=after,proto3,oneof" json:"after,omitempty"`
+	// In place of name: only the objects whose names begin with this text. The watch then needs only the
+	// rights for these. With a kind and a final slash, it does not count as a watch of several objects.
+	// Nodes of release 0.2.0 and earlier ignore the field in gRPC, and refuse it in a URL.
+	Prefix        string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1419,6 +1423,13 @@ func (x *WatchRequest) GetAfter() uint64 {
 		return *x.After
 	}
 	return 0
+}
+
+func (x *WatchRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
 }
 
 // WatchResponse contains changes, or the state with which a watch starts.
@@ -1901,11 +1912,12 @@ const file_coord_v1_inspect_proto_rawDesc = "" +
 	"\bfrom_seq\x18\x03 \x01(\x04R\afromSeq\x12\"\n" +
 	"\rto_session_id\x18\x04 \x01(\x04R\vtoSessionId\x12\x15\n" +
 	"\x06to_seq\x18\x05 \x01(\x04R\x05toSeq\x12\x1d\n" +
-	"\x02on\x18\x06 \x01(\v2\r.coord.v1.RefR\x02on\"k\n" +
+	"\x02on\x18\x06 \x01(\v2\r.coord.v1.RefR\x02on\"\x83\x01\n" +
 	"\fWatchRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
-	"\x05after\x18\x03 \x01(\x04H\x00R\x05after\x88\x01\x01B\b\n" +
+	"\x05after\x18\x03 \x01(\x04H\x00R\x05after\x88\x01\x01\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\tR\x06prefixB\b\n" +
 	"\x06_after\"\xa8\x01\n" +
 	"\rWatchResponse\x120\n" +
 	"\achanges\x18\x01 \x03(\v2\x16.coord.v1.ObjectChangeR\achanges\x12/\n" +

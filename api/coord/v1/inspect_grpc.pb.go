@@ -50,8 +50,8 @@ type InspectServiceClient interface {
 	GetHistory(ctx context.Context, in *GetHistoryRequest, opts ...grpc.CallOption) (*GetHistoryResponse, error)
 	// GetWaitGraph returns which calls wait for which others: for one object, or for all.
 	GetWaitGraph(ctx context.Context, in *GetWaitGraphRequest, opts ...grpc.CallOption) (*GetWaitGraphResponse, error)
-	// Watch sends the changes of one object, or of all objects of a kind, in order. It ends only with
-	// an error; call it again with the last revision.
+	// Watch sends the changes of one object, or of all objects of a kind or with a prefix, in order. It ends
+	// only with an error; call it again with the last revision.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 	// CheckRight says whether the leader's credentials file gives a principal a right, and by which rule.
 	CheckRight(ctx context.Context, in *CheckRightRequest, opts ...grpc.CallOption) (*CheckRightResponse, error)
@@ -166,8 +166,8 @@ type InspectServiceServer interface {
 	GetHistory(context.Context, *GetHistoryRequest) (*GetHistoryResponse, error)
 	// GetWaitGraph returns which calls wait for which others: for one object, or for all.
 	GetWaitGraph(context.Context, *GetWaitGraphRequest) (*GetWaitGraphResponse, error)
-	// Watch sends the changes of one object, or of all objects of a kind, in order. It ends only with
-	// an error; call it again with the last revision.
+	// Watch sends the changes of one object, or of all objects of a kind or with a prefix, in order. It ends
+	// only with an error; call it again with the last revision.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	// CheckRight says whether the leader's credentials file gives a principal a right, and by which rule.
 	CheckRight(context.Context, *CheckRightRequest) (*CheckRightResponse, error)

@@ -310,7 +310,7 @@ func listPermissions(r listRequest) []Permission {
 // watchPermissions needs all objects that match the watch, for the same reason as listPermissions.
 func watchPermissions(r *coordv1.WatchRequest) []Permission {
 	if r.GetName() == "" {
-		return []Permission{{rights.Read, withPrefix(r.GetKind(), "")}}
+		return []Permission{{rights.Read, withPrefix(r.GetKind(), r.GetPrefix())}}
 	}
 	return []Permission{{rights.Read, resource(protocol.ParseKind(r.GetKind()), r.GetName())}}
 }

@@ -7,6 +7,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/telemetry"
 )
 
@@ -85,7 +86,7 @@ func (u *streamUsage) checkFirstMessage(m any) error {
 			return u.controller.errOpensTooFast(u.method, u.client)
 		}
 	case *coordv1.WatchRequest:
-		if m.GetName() == "" && !u.countWide() {
+		if protocol.ParseFilter(m).IsWide() && !u.countWide() {
 			return errQuota(u.method, u.client, q.quota.Wide, "watches of more than one object")
 		}
 	}

@@ -402,3 +402,8 @@ func ParseIdleTimeout(action string, d *durationpb.Duration) (int64, error) {
 	}
 	return n, nil
 }
+
+// ParseFilter returns the objects that a watch asks for, without checking them.
+func ParseFilter(r *coordv1.WatchRequest) machine.Filter {
+	return machine.Filter{Kind: ParseKind(r.GetKind()), Name: r.GetName(), Prefix: r.GetPrefix()}
+}

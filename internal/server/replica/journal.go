@@ -26,7 +26,7 @@ const (
 	// the changes in the journal, as a new one does.
 	maxQueuedChanges = 1_024
 
-	// MaxWatches limits the watches of a node, and MaxWideWatches those of more than one object: each
+	// MaxWatches limits the watches of a node, and MaxWideWatches those with a wide filter: each
 	// change has to be compared with all of these while the log waits.
 	MaxWatches     = 10_000
 	MaxWideWatches = 256
@@ -63,8 +63,8 @@ type Journal struct {
 	start        uint64 // revision of the first change since reset, which has slot 0
 	last         uint64 // revision of the latest
 	watchers     map[*Watcher]struct{}
-	wideWatchers map[*Watcher]struct{}                 // those of more than one object
-	byObject     map[core.Object]map[*Watcher]struct{} // all others
+	wideWatchers map[*Watcher]struct{}                    // those with a wide filter
+	byFilter     map[machine.Filter]map[*Watcher]struct{} // all others
 }
 
 func newJournal(limit uint64, most int) *Journal {
@@ -73,7 +73,7 @@ func newJournal(limit uint64, most int) *Journal {
 		maxTextBytes: most,
 		watchers:     make(map[*Watcher]struct{}),
 		wideWatchers: make(map[*Watcher]struct{}),
-		byObject:     make(map[core.Object]map[*Watcher]struct{}),
+		byFilter:     make(map[machine.Filter]map[*Watcher]struct{}),
 	}
 }
 
@@ -146,11 +146,13 @@ func (j *Journal) reset(revision uint64) {
 
 // notify passes a change to the watchers of its object. It requires mu.
 func (j *Journal) notify(c *machine.Change) {
-	for w := range j.byObject[c.On] {
-		w.push(c)
+	for f := range machine.NarrowFilters(c.On) {
+		for w := range j.byFilter[f] {
+			w.push(c)
+		}
 	}
 	for w := range j.wideWatchers {
-		if w.matches(c) {
+		if w.On.Matches(c.On) {
 			w.push(c)
 		}
 	}
@@ -189,7 +191,7 @@ func (j *Journal) History(on core.Object, most int) []KeptChange {
 // A Watcher is one watch. One goroutine reads it.
 type Watcher struct {
 	journal *Journal
-	On      core.Object   // Name "" is all of the kind, Kind 0 all
+	On      machine.Filter
 	Ready   chan struct{} // of one
 
 	// Guarded by the mutex of the journal.
@@ -200,23 +202,23 @@ type Watcher struct {
 
 // Watch returns a Watcher for all changes after a revision, or nil if the node has too many. Call
 // Close to end it.
-func (j *Journal) Watch(on core.Object, after uint64) *Watcher {
+func (j *Journal) Watch(on machine.Filter, after uint64) *Watcher {
 	w := &Watcher{journal: j, On: on, Ready: make(chan struct{}, 1), seen: after, behind: true}
 	w.Ready <- struct{}{}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.watchers) == MaxWatches || on.Name == "" && len(j.wideWatchers) == MaxWideWatches {
+	if len(j.watchers) == MaxWatches || on.IsWide() && len(j.wideWatchers) == MaxWideWatches {
 		return nil
 	}
 	j.watchers[w] = struct{}{}
-	if on.Name == "" {
+	if on.IsWide() {
 		j.wideWatchers[w] = struct{}{}
 		return w
 	}
-	if j.byObject[on] == nil {
-		j.byObject[on] = make(map[*Watcher]struct{})
+	if j.byFilter[on] == nil {
+		j.byFilter[on] = make(map[*Watcher]struct{})
 	}
-	j.byObject[on][w] = struct{}{}
+	j.byFilter[on][w] = struct{}{}
 	return w
 }
 
@@ -227,13 +229,9 @@ func (w *Watcher) Close() {
 	defer j.mu.Unlock()
 	delete(j.watchers, w)
 	delete(j.wideWatchers, w)
-	if delete(j.byObject[w.On], w); len(j.byObject[w.On]) == 0 {
-		delete(j.byObject, w.On)
+	if delete(j.byFilter[w.On], w); len(j.byFilter[w.On]) == 0 {
+		delete(j.byFilter, w.On)
 	}
-}
-
-func (w *Watcher) matches(c *machine.Change) bool {
-	return (w.On.Kind == 0 || w.On.Kind == c.On.Kind) && (w.On.Name == "" || w.On.Name == c.On.Name)
 }
 
 // push requires the mutex of the journal.
@@ -300,7 +298,7 @@ func (w *Watcher) scan(b *Batch) {
 	}
 	end := min(j.last, w.seen+maxScannedChanges)
 	for r := w.seen + 1; r <= end; r++ {
-		if c := j.slotOf(r); w.matches(&c.Change) {
+		if c := j.slotOf(r); w.On.Matches(c.On) {
 			b.Changes = append(b.Changes, c.Change)
 		}
 	}

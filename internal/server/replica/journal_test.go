@@ -37,26 +37,27 @@ func (m *model) first() uint64 {
 // A reader reads a watch.
 type reader struct {
 	watcher *Watcher
-	on      core.Object
+	on      machine.Filter
 	at      uint64 // last revision that the reader knows
 }
 
-// drawObject draws an object, or with wide maybe all objects of a kind or all objects.
-func drawObject(t *rapid.T, wide bool) core.Object {
-	on := core.Object{
+func drawObject(t *rapid.T) core.Object {
+	return core.Object{
 		Kind: core.Kind(rapid.IntRange(1, 2).Draw(t, "kind")),
-		Name: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "name"),
+		Name: rapid.SampledFrom([]string{"a/", "a/b/c", "b"}).Draw(t, "name"),
 	}
-	if wide && rapid.Bool().Draw(t, "all of the kind") {
-		if on.Name = ""; rapid.Bool().Draw(t, "all kinds") {
-			on.Kind = 0
-		}
-	}
-	return on
 }
 
-func covers(on core.Object, c *machine.Change) bool {
-	return (on.Kind == 0 || on.Kind == c.On.Kind) && (on.Name == "" || on.Name == c.On.Name)
+func drawFilter(t *rapid.T) machine.Filter {
+	on := drawObject(t)
+	if rapid.Bool().Draw(t, "one object") {
+		return machine.Filter{Kind: on.Kind, Name: on.Name}
+	}
+	return machine.Filter{Kind: core.Kind(rapid.IntRange(0, 2).Draw(t, "kind")), Prefix: on.Name[:rapid.IntRange(0, len(on.Name)).Draw(t, "prefix")]}
+}
+
+func covers(on machine.Filter, c *machine.Change) bool {
+	return (on.Kind == 0 || on.Kind == c.On.Kind) && (on.Name == "" && strings.HasPrefix(c.On.Name, on.Prefix) || on.Name == c.On.Name)
 }
 
 // A watch gets every change of its objects once and in order, or learns how many changes it may have
@@ -76,7 +77,7 @@ func anyJournal(t *rapid.T) {
 			for range rapid.IntRange(0, 30).Draw(t, "changes") {
 				m.last++
 				changes = append(changes, machine.Change{
-					Revision: m.last, On: drawObject(t, false),
+					Revision: m.last, On: drawObject(t),
 					Note: strings.Repeat("n", rapid.IntRange(0, 20).Draw(t, "note")),
 					Type: machine.ChangeType(rapid.IntRange(1, 2).Draw(t, "type")),
 				})
@@ -85,7 +86,7 @@ func anyJournal(t *rapid.T) {
 			j.append(changes, time.Unix(int64(m.last), 0), 1)
 		},
 		"watch": func(t *rapid.T) {
-			r := &reader{on: drawObject(t, true), at: rapid.Uint64Range(0, m.last).Draw(t, "after")}
+			r := &reader{on: drawFilter(t), at: rapid.Uint64Range(0, m.last).Draw(t, "after")}
 			r.watcher = j.Watch(r.on, r.at)
 			readers = append(readers, r)
 		},
@@ -114,7 +115,7 @@ func anyJournal(t *rapid.T) {
 		}
 		r.watcher.Close()
 	}
-	if n := len(j.watchers) + len(j.wideWatchers) + len(j.byObject); n != 0 {
+	if n := len(j.watchers) + len(j.wideWatchers) + len(j.byFilter); n != 0 {
 		t.Fatalf("the journal still has %d entries of closed watches", n)
 	}
 }
@@ -158,7 +159,7 @@ func (r *reader) read(t *rapid.T, m *model) {
 
 // compareHistory compares the last ended holds of an object.
 func compareHistory(t *rapid.T, j *Journal, m *model) {
-	on, most := drawObject(t, false), rapid.IntRange(1, 5).Draw(t, "most")
+	on, most := drawObject(t), rapid.IntRange(1, 5).Draw(t, "most")
 	var want []uint64
 	for i := len(m.all) - 1; i >= 0 && len(want) < most; i-- {
 		if c := &m.all[i]; c.Revision >= m.first() && c.Type == machine.ChangeEnded && c.On == on {
@@ -181,7 +182,7 @@ func compareHistory(t *rapid.T, j *Journal, m *model) {
 // has.
 func TestUnreadWatchFallsBehind(t *testing.T) {
 	j, on := newJournal(10*maxQueuedChanges, maxTextBytes), core.Object{Kind: core.Lock, Name: "x"}
-	w := j.Watch(on, 0)
+	w := j.Watch(machine.Filter{Kind: on.Kind, Name: on.Name}, 0)
 	defer w.Close()
 	w.Take()
 	for r := range uint64(3 * maxQueuedChanges) {
@@ -209,15 +210,15 @@ func TestUnreadWatchFallsBehind(t *testing.T) {
 // Watches are limited, and those of more than one object have a smaller limit of their own.
 func TestWatchLimits(t *testing.T) {
 	j := newJournal(1, maxTextBytes)
-	lock := core.Object{Kind: core.Lock}
+	lock := machine.Filter{Kind: core.Lock}
 	var wide *Watcher
 	for range MaxWideWatches {
 		wide = j.Watch(lock, 0)
 	}
-	if wide == nil || j.Watch(core.Object{}, 0) != nil {
+	if wide == nil || j.Watch(machine.Filter{}, 0) != nil {
 		t.Errorf("the limit of watches of many objects is not %d", MaxWideWatches)
 	}
-	one := core.Object{Kind: core.Lock, Name: "x"}
+	one := machine.Filter{Kind: core.Lock, Name: "x"}
 	var named *Watcher
 	for range MaxWatches - MaxWideWatches {
 		named = j.Watch(one, 0)
