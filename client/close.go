@@ -47,7 +47,7 @@ func (c *Client) Shutdown(ctx context.Context) error {
 // of c. Calls with a context return [ErrClientClosed].
 //
 // Before it releases, Close waits until the functions that c is calling have returned: those of the
-// methods Do, of a [Once], of [Election.Run], [Chan.Work] and [WaitGroup.Go], and the body of a loop over
+// methods Do, of a [Once], of [Election.Run], [Shards.Run], [Chan.Work] and [WaitGroup.Go], and the body of a loop over
 // [Chan.Deliveries]. They have as long as after a loss: a tenth of the TTL, but at most a second, plus the
 // time of [WithEndEarly]. If such a function calls Close itself, Close waits for all of that time. Close
 // cannot wait for work that follows a Lock or a LockContext.
@@ -163,7 +163,17 @@ func (s *session) refusal(ctx context.Context) <-chan struct{} {
 			return s.closing
 		}
 	}
+	if ctx.Value(untilCloseKey{}) != nil {
+		return s.closing
+	}
 	return s.draining
+}
+
+type untilCloseKey struct{}
+
+// servedUntilClose returns the context for a call that several callers share. Shutdown refuses each of them instead.
+func servedUntilClose(ctx context.Context) context.Context {
+	return context.WithValue(ctx, untilCloseKey{}, true)
 }
 
 // refuses reports whether a call with ctx comes too late, because of Shutdown or Close. If mu is held

@@ -12,7 +12,7 @@ import (
 // A call that still waits gives up at once, and a loss still ends the context at once.
 //
 // It is for the methods that run a function: Do of a [Mutex], [RWMutex], [Semaphore] or [Once], [Election.Run],
-// [WaitGroup.GoContext] and [Chan.Work]. The default is 20 s for Work, and 0 for the others. Choose a few seconds
+// [Shards.Run], [WaitGroup.GoContext] and [Chan.Work]. The default is 20 s for Work, and 0 for the others. Choose a few seconds
 // less than the service manager waits before it kills the process.
 func WithGrace(d time.Duration) HandleOption {
 	return handleOption{"WithGrace", holdKinds | kinds(KindWaitGroup), func(c *handleConfig) { c.grace, c.hasGrace = d, true }}

@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -53,29 +54,46 @@ func (c *Client) handleOptions(kind Kind, opts []HandleOption) handleConfig {
 	for _, o := range opts {
 		o := o.handle()
 		if o.set(&h); o.kinds&kinds(kind) == 0 {
-			c.session.warnOnce("an option has no meaning for this kind of object", "option", o.name, "kind", kind.String())
+			c.warnOfOption(o, kind.String())
 		}
 	}
 	return h
 }
 
+// onlyOptions is handleOptions for a handle that is composed of other objects. It ignores all but the named options.
+func (c *Client) onlyOptions(kind string, opts []HandleOption, names ...string) handleConfig {
+	var h handleConfig
+	for _, o := range opts {
+		if o := o.handle(); slices.Contains(names, o.name) {
+			o.set(&h)
+		} else {
+			c.warnOfOption(o, kind)
+		}
+	}
+	return h
+}
+
+func (c *Client) warnOfOption(o handleOption, kind string) {
+	c.session.warnOnce("an option has no meaning for this kind of object", "option", o.name, "kind", kind)
+}
+
 // WithNote sets a text that other clients and operators see with the holder, such as the reason for
-// a lock. It may have up to 4 KiB. It is for all handles but a [Map].
+// a lock. It may have up to 4 KiB. It is for all handles but a [Map] and [Shards].
 func WithNote(text string) HandleOption {
 	return handleOption{"WithNote", ^kinds(KindMap), func(c *handleConfig) { c.note = text }}
 }
 
 // WithLockDelay keeps a lock unavailable for d after its holder was lost, but not after Unlock. Use
 // it if writes of a lost holder may arrive late, and nothing checks the [Token]. The default is 0,
-// the maximum 24 h. It is for a [Mutex], [RWMutex], [Semaphore], [Election] or [Once], and for the
-// deliveries of a [Chan].
+// the maximum 24 h. It is for a [Mutex], [RWMutex], [Semaphore], [Election], [Once] or [Flight], for [Shards], and
+// for the deliveries of a [Chan].
 func WithLockDelay(d time.Duration) HandleOption {
 	return handleOption{"WithLockDelay", holdKinds, func(c *handleConfig) { c.delay = d }}
 }
 
 // WithPriority lets the calls of a handle overtake all that wait with a lower priority. Those with the
 // same one are served in the order in which they came. The default is 0. It is for a [Mutex], [RWMutex],
-// [Semaphore], [Election], [Once] or [Limiter]. For a [Chan] it is the priority of its receivers, and of the
+// [Semaphore], [Election], [Once], [Flight] or [Limiter]. For a [Chan] it is the priority of its receivers, and of the
 // elements that [Chan.OnSend] sends.
 func WithPriority(p int) HandleOption {
 	return handleOption{"WithPriority", holdKinds | kinds(KindLimiter), func(c *handleConfig) { c.priority = p }}
@@ -110,6 +128,8 @@ func WithMinHold(d time.Duration) HandleOption {
 // WithKeep makes the cluster forget that a [Once] is done when d has passed since its function returned.
 // The next caller then runs its function. What counts is the option of the handle that ran the function.
 // The maximum is 3,660 days, and the default of 0 keeps the once until [Client.Delete].
+//
+// For a [Flight], d is how long later callers get the value of a run. There the default of 0 keeps nothing.
 func WithKeep(d time.Duration) HandleOption {
 	return handleOption{"WithKeep", kinds(KindOnce), func(c *handleConfig) { c.keep = d }}
 }

@@ -88,10 +88,15 @@ func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T
 }
 
 // OnceValueContext is like [OnceValue], but stores the result only if f succeeds. If f returns an
-// error, that call returns it and the next one runs f again. So does the first call after a result has
-// expired ([WithKeep]).
+// error, that call returns it and the next one runs f again. Use [OnceValueOf] for a value that expires, and a
+// [Flight] if all callers that wait shall share an error.
 func OnceValueContext[T any](c *Client, name string, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
-	o := c.Once(name)
+	return OnceValueOf(c.Once(name), f)
+}
+
+// OnceValueOf is [OnceValueContext] for a [Once] with options. With [WithKeep], calls need no network until shortly
+// before the value expires, and the first call after its expiry runs f again.
+func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
 	return func(ctx context.Context) (v T, err error) {
 		r, err := o.run(ctx, func(ctx context.Context, t Token) ([]byte, error) {
 			v, err := f(ctx, t)

@@ -12,32 +12,6 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// Observe yields the present state of the election and then each change, in order, until ctx ends,
-// the client is closed, or the loop stops. It continues over reconnects. It ends after the first
-// error.
-//
-// Each new leader has a greater term. If a state has the same term as the one before, the leader
-// has changed its value, or the election has become vacant; there is no vacancy between two leaders
-// if the first one called [Leadership.TransferTo]. In a change, Leader.Who has only the session,
-// name, metadata, note and token.
-//
-// A slow loop does not delay the election. If the cluster no longer keeps the changes that the loop
-// has not seen, Observe continues with the present state, and Leader.Missed says how many it left
-// out.
-func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
-	return func(yield func(Leader, error) bool) {
-		op := "observe " + e.ref().String()
-		if err := checkName(e.name); err != nil {
-			yield(Leader{}, fmt.Errorf("%s: %w", op, err))
-			return
-		}
-		o := newObserver(e, yield)
-		if err := e.session.runWatch(ctx, op, o.run); err != nil {
-			yield(Leader{}, err)
-		}
-	}
-}
-
 // An Event is a change of a Map.
 type Event[K comparable, V any] struct {
 	Type EventType
@@ -106,9 +80,11 @@ func (s *session) runWatch(ctx context.Context, op string, run func(context.Cont
 
 // A watcher follows the changes of one object over reconnects and changes of the leader.
 type watcher struct {
-	ref    Ref
-	conn   *conn
-	outage outageLog
+	ref      Ref
+	isPrefix bool // it follows all objects whose names begin with ref.Name
+	conn     *conn
+	link     *link // of the latest stream
+	outage   outageLog
 
 	revision    uint64 // the changes up to this one were handled
 	hasRevision bool   // revision is valid, also if it is 0 because nothing has ever happened
@@ -119,12 +95,19 @@ type watcher struct {
 	// returns an error, run ends with it.
 	onResponse    func(*coordv1.WatchResponse) error
 	onHistoryLost func() error
+	onRetry       func() // may be nil
 }
 
 func newWatcher(s *session, ref Ref) watcher {
 	return watcher{
 		ref: ref, conn: s.conn, outage: outageLog{logger: s.cfg.network.logger.With(ref.Kind.String(), ref.Name)},
 	}
+}
+
+// startOver makes the next stream begin with the present state.
+func (w *watcher) startOver() error {
+	w.revision, w.hasRevision = 0, false
+	return nil
 }
 
 // run watches until the loop is stopped, which returns nil, or until an error that a retry cannot
@@ -152,6 +135,9 @@ func (w *watcher) run(ctx context.Context) error {
 		default:
 			w.outage.begin()
 			w.conn.pause(ctx, b, err)
+			if w.onRetry != nil {
+				w.onRetry()
+			}
 		}
 	}
 }
@@ -163,9 +149,13 @@ func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	w.link = l
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	req := &coordv1.WatchRequest{Kind: coordv1.Kind(w.ref.Kind), Name: w.ref.Name}
+	if w.isPrefix {
+		req.Name, req.Prefix = "", w.ref.Name
+	}
 	if w.hasRevision {
 		req.After = new(w.revision)
 	}
@@ -293,89 +283,4 @@ func (w *mapWatcher[K, V]) handleResponse(resp *coordv1.WatchResponse) error {
 
 func (w *mapWatcher[K, V]) yieldEvent(e Event[K, V]) {
 	w.stopped = w.stopped || !w.yield(e, nil)
-}
-
-// An observer turns the changes of an election into its states, and yields each state once.
-type observer struct {
-	watcher
-	yield func(Leader, error) bool
-
-	hasState bool   // last is valid
-	last     Leader // the state that was yielded last
-	missed   uint64 // changes that were missed since then
-}
-
-func newObserver(e *Election, yield func(Leader, error) bool) *observer {
-	o := &observer{watcher: newWatcher(e.session, e.ref()), yield: yield}
-	o.onResponse, o.onHistoryLost = o.handleResponse, func() error {
-		o.revision, o.hasRevision, o.missed = 0, false, o.missed+1
-		return nil
-	}
-	return o
-}
-
-func (o *observer) handleResponse(resp *coordv1.WatchResponse) error {
-	o.missed += resp.GetSkipped()
-	if d := resp.GetPresent(); d != nil {
-		now := o.currentState(d)
-		same := now.Vacant == o.last.Vacant && now.Term == o.last.Term && now.Value == o.last.Value
-		if !o.hasState || !same {
-			o.yieldState(now)
-		}
-	}
-	for _, c := range resp.GetChanges() {
-		if now, ok := o.afterChange(c); ok && c.GetRevision() > o.revision {
-			o.yieldState(now)
-		}
-	}
-	return nil
-}
-
-// currentState returns the state that a description shows. If nobody leads, it has the values of
-// the last leader: that of the description if its lock-delay still runs, else the one that was
-// yielded.
-func (o *observer) currentState(d *coordv1.Description) Leader {
-	now := leaderFrom(d)
-	if !now.Vacant {
-		return now
-	}
-	now = o.last
-	if p := holderOf(d); p != nil {
-		now = Leader{Value: p.GetValue(), Term: Token(p.GetToken()), Who: holderFrom(p)}
-	}
-	now.Vacant = true
-	return now
-}
-
-// afterChange returns the state after a change. ok is false if the state is still the same.
-func (o *observer) afterChange(c *coordv1.ObjectChange) (now Leader, ok bool) {
-	switch term := Token(c.GetToken()); c.GetType() {
-	case coordv1.ChangeType_CHANGE_TYPE_GRANTED, coordv1.ChangeType_CHANGE_TYPE_PROCLAIMED:
-		return Leader{Value: c.GetValue(), Term: term, Who: Holder{
-			Session:   sessionID(c.GetSessionId()),
-			Name:      c.GetWho().GetName(),
-			Metadata:  c.GetWho().GetMetadata(),
-			Principal: c.GetWho().GetPrincipal(),
-			Note:      c.GetNote(),
-			Token:     term,
-			Count:     c.GetCount(),
-		}}, true
-	case coordv1.ChangeType_CHANGE_TYPE_ENDED, coordv1.ChangeType_CHANGE_TYPE_DELAYED:
-		now = o.last
-		now.Vacant = true
-		// After a transfer the next change, of the same log entry, has the next leader.
-		transferred := c.GetEndReason() == coordv1.EndReason_END_REASON_TRANSFERRED
-		return now, term == o.last.Term && !o.last.Vacant && !transferred
-	default: // elections have no other changes
-	}
-	return Leader{}, false
-}
-
-func (o *observer) yieldState(now Leader) {
-	if o.stopped {
-		return
-	}
-	o.hasState, o.last = true, now
-	now.Missed, o.missed = o.missed, 0
-	o.stopped = !o.yield(now, nil)
 }

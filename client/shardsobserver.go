@@ -1,0 +1,113 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"slices"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+)
+
+// listPageSize is the largest page of ListObjects.
+const listPageSize = 1_000
+
+// Observe yields the owners of all shards, by their numbers, at first and after changes. Each slice is a new one. The loop
+// goes on until ctx ends, the client is closed, or it stops, also over reconnects. It ends after the first error.
+//
+// Changes that come together are yielded together, and the term of a shard never falls. What Observe yields can be out of
+// date, so a request may reach a former owner. The owner must check the context of its shard, and a store the term.
+func (s *Shards) Observe(ctx context.Context) iter.Seq2[[]Leader, error] {
+	return func(yield func([]Leader, error) bool) {
+		err := s.session.runWatch(ctx, "observe shards "+s.name, func(ctx context.Context) error {
+			if s.invalid != nil {
+				return s.invalid
+			}
+			o := &shardObserver{
+				watcher: newWatcher(s.session, Ref{Kind: KindElection, Name: s.name + "/"}),
+				set:     s, owners: slices.Repeat([]Leader{{Vacant: true}}, s.n), changed: true,
+			}
+			o.isPrefix, o.onHistoryLost = true, o.startOver
+			o.onResponse = func(r *coordv1.WatchResponse) error {
+				err := o.update(ctx, r)
+				if err == nil && o.changed {
+					o.changed, o.stopped = false, !yield(slices.Clone(o.owners), nil)
+				}
+				return err
+			}
+			return o.run(ctx)
+		})
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// A shardObserver lists the owners after its watch has begun, and then applies the changes. The list may
+// contain some of those already.
+type shardObserver struct {
+	watcher
+	set     *Shards
+	owners  []Leader
+	changed bool // since the owners were yielded
+}
+
+func (o *shardObserver) update(ctx context.Context, r *coordv1.WatchResponse) error {
+	check := !o.hasRevision || r.GetSkipped() > 0
+	if check {
+		if err := o.list(ctx); err != nil {
+			return err
+		}
+	}
+	for _, c := range r.GetChanges() {
+		set, shard, _ := core.ParseShardName(c.GetName())
+		if set != o.set.name { // an older node ignores the prefix
+			continue
+		}
+		check = check || c.GetNote() != core.ShardNote(o.set.n)
+		now := leaderInChange(c)
+		now.Vacant = c.GetType() == coordv1.ChangeType_CHANGE_TYPE_ENDED || c.GetType() == coordv1.ChangeType_CHANGE_TYPE_DELAYED
+		o.setOwner(shard, now)
+	}
+	if !check {
+		return nil
+	}
+	_, err := o.set.workers(ctx) // checks n
+	return err
+}
+
+// setOwner ignores what is older than the known state.
+func (o *shardObserver) setOwner(shard int, now Leader) {
+	if shard >= len(o.owners) {
+		return
+	}
+	if known := &o.owners[shard]; now.Term > known.Term || now.Term == known.Term && now.Vacant && !known.Vacant {
+		*known, o.changed = now, true
+	}
+}
+
+// list reads all owners. After an error that may pass, the watcher calls it again.
+func (o *shardObserver) list(ctx context.Context) error {
+	listed := slices.Clone(o.owners)
+	for shard := range listed {
+		listed[shard].Vacant = true
+	}
+	req := &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: o.ref.Name, PageSize: listPageSize}
+	for more := true; more; more = req.GetPageToken() != "" {
+		page, err := coordv1.NewInspectServiceClient(o.link.cc).ListObjects(ctx, req)
+		if err != nil {
+			return newCallError(err)
+		}
+		for _, object := range page.GetObjects() {
+			set, shard, _ := core.ParseShardName(object.GetName())
+			if p := object.GetHolder(); set == o.set.name && shard < len(listed) && p != nil {
+				listed[shard] = Leader{Vacant: p.GetDelayed() != nil, Value: p.GetValue(), Term: Token(p.GetToken()), Who: holderFrom(p)}
+			}
+		}
+		req.PageToken = page.GetNextPageToken()
+	}
+	for shard, now := range listed {
+		o.setOwner(shard, now)
+	}
+	return nil
+}

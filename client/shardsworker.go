@@ -1,0 +1,226 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+// A shardWorker is a call of [Shards.Run] while it has one permit.
+//
+// Nobody assigns shards. Each worker computes the size of its share from its rank among the workers. Above that size
+// it gives up shards, and below it campaigns for all others. The ranks go by age, so no share grows when a worker
+// joins, and none shrinks when one leaves: that is why no shard moves between two workers that stay. An old view of the
+// workers only delays this, because the elections alone decide who owns a shard.
+//
+// The goroutine of run owns the fields. Other goroutines follow the share, campaign and call f.
+type shardWorker struct {
+	set       *Shards
+	f         func(ctx context.Context, shard int, term Token) error
+	campaigns []*acquireRequest // by shard
+	permit    *hold
+
+	share       int
+	owned       map[int]*ownedShard // those whose f has not returned
+	kept        []*ownedShard       // of these, those that are not moving; the latest last
+	endCampaign context.CancelFunc  // nil unless a campaign is under way
+
+	shares     chan int
+	won        chan campaignResult
+	returned   chan *ownedShard
+	goroutines sync.WaitGroup
+}
+
+type ownedShard struct {
+	shard int
+	hold  *hold
+	stop  context.CancelCauseFunc
+
+	result error // of f
+	early  bool  // f has returned while its context was alive
+}
+
+// run works until the worker leaves, and returns when it has given up everything. lost is set if the reason
+// is the loss of the permit.
+func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
+	w.owned = make(map[int]*ownedShard)
+	w.shares, w.won, w.returned = make(chan int), make(chan campaignResult, 1), make(chan *ownedShard, w.set.n)
+	defer w.goroutines.Wait()
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	working, endGrace := withGrace(running, w.set.cfg.grace)
+	defer endGrace()
+	working, abort := context.WithCancelCause(working)
+	defer abort(nil)
+
+	finished, err := w.serve(ctx, working)
+	// The permit goes first, so that the other workers campaign for each shard when it becomes free.
+	lost, _ = errors.AsType[*LostError](w.set.session.releaseChecked(w.permit))
+	switch {
+	case lost != nil:
+		abort(lost)
+	case !errors.Is(err, ErrClientClosed): // Shutdown has its own grace period
+		stop()
+	}
+	w.resignAll()
+	switch {
+	case finished != nil:
+		return nil, finished.result
+	case ctx.Err() != nil:
+		return nil, contextEnded(ctx, "shards "+w.set.name, nil)
+	}
+	return lost, w.set.wrap(err)
+}
+
+// serve keeps the worker at its share until it must leave: because of an error, or because the function of a shard has
+// finished. The functions get the context working.
+func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard, err error) {
+	member, leave := context.WithCancelCause(ContextWithoutLineage(ctx)) // no hold waits for a campaign
+	defer leave(nil)
+	w.goroutines.Go(func() { leave(w.followShare(member)) })
+	for {
+		select {
+		case <-member.Done():
+			return nil, context.Cause(member)
+		case <-w.permit.Lost():
+			return nil, w.permit.Err()
+		case w.share = <-w.shares:
+		case r := <-w.won:
+			w.endCampaign = nil
+			for _, o := range r.shards {
+				// A campaign goes on in the next session, and the share may have shrunk since it began.
+				if len(w.kept) < w.share && w.permit.Err() == nil && member.Err() == nil {
+					w.start(working, o)
+				} else {
+					w.set.session.releaseUnused(o.hold)
+				}
+			}
+			if r.err != nil {
+				return nil, r.err
+			}
+		case o := <-w.returned:
+			switch {
+			case ctx.Err() != nil:
+				w.returned <- o // for resignAll
+				return nil, ctx.Err()
+			case o.early:
+				w.returned <- o
+				return o, nil
+			}
+			w.resign(o)
+		}
+		w.balance(member)
+	}
+}
+
+// balance stops the shards above the share, or campaigns for those that are missing.
+func (w *shardWorker) balance(member context.Context) {
+	for len(w.kept) > w.share {
+		w.kept[len(w.kept)-1].stop(ErrShardMoved)
+		w.kept = w.kept[:len(w.kept)-1]
+	}
+	switch missing := min(w.share-len(w.kept), w.set.n-len(w.owned)); {
+	case missing == 0 && w.endCampaign != nil:
+		w.endCampaign()
+	case missing > 0 && w.endCampaign == nil:
+		var others []int
+		for shard := range w.set.n {
+			if w.owned[shard] == nil {
+				others = append(others, shard)
+			}
+		}
+		waiting, end := context.WithCancel(member)
+		w.endCampaign = end
+		w.goroutines.Go(func() {
+			defer end()
+			w.won <- w.campaign(member, waiting, others, missing)
+		})
+	}
+}
+
+// start calls f for a shard that the worker has won.
+func (w *shardWorker) start(ctx context.Context, o *ownedShard) {
+	ctx, o.stop = context.WithCancelCause(ctx)
+	w.owned[o.shard], w.kept = o, append(w.kept, o)
+	w.goroutines.Go(func() {
+		ctx, end := o.hold.within(ctx)
+		defer end()
+		defer func() {
+			o.early = ctx.Err() == nil && o.hold.Err() == nil
+			w.returned <- o
+		}()
+		o.result = errGoexit
+		o.result = w.set.session.callBack(func() error { return w.f(ctx, o.shard, o.hold.Token()) })
+	})
+}
+
+// resign gives up a shard whose f has returned. It does not wait for the cluster, which may be out of reach.
+func (w *shardWorker) resign(o *ownedShard) {
+	o.stop(nil)
+	w.set.session.release(o.hold)
+	delete(w.owned, o.shard)
+	w.kept = slices.DeleteFunc(w.kept, func(k *ownedShard) bool { return k == o })
+	if w.endCampaign != nil {
+		w.endCampaign() // the next one includes this shard
+	}
+}
+
+// resignAll gives up what the last campaign has won, and each shard when its f returns.
+func (w *shardWorker) resignAll() {
+	if w.endCampaign != nil {
+		for _, o := range (<-w.won).shards {
+			w.set.session.releaseUnused(o.hold)
+		}
+	}
+	for len(w.owned) > 0 {
+		w.resign(<-w.returned)
+	}
+}
+
+// followShare sends the share of the worker after each change of the workers, until an error occurs.
+func (w *shardWorker) followShare(ctx context.Context) error {
+	s := w.set
+	changed, failed := make(chan struct{}, 1), make(chan error, 1)
+	watch := newWatcher(s.session, Ref{Kind: KindSemaphore, Name: s.name})
+	watch.onResponse = func(r *coordv1.WatchResponse) error {
+		if r.GetPresent() != nil || len(r.GetChanges()) > 0 {
+			notify(changed)
+		}
+		return nil
+	}
+	watch.onHistoryLost = watch.startOver
+	watch.onRetry = func() { notify(changed) } // the others count on this worker, even if a limit refuses its watch
+	w.goroutines.Go(func() { failed <- s.session.runWatch(ctx, "watch the workers", watch.run) })
+	for b := new(backOff); ; {
+		select {
+		case <-changed:
+		case err := <-failed:
+			return err
+		}
+		workers, err := s.workers(ctx)
+		if errors.Is(err, ErrLimit) {
+			s.session.conn.pause(ctx, b, err)
+			notify(changed)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		rank := slices.IndexFunc(workers, func(p *coordv1.Party) bool { return holdID{p.GetSessionId(), p.GetSeq()} == w.permit.id })
+		select {
+		case w.shares <- shareOf(s.n, len(workers), rank):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// shareOf returns how many of n shards the worker with a rank owns. A standby has the rank -1.
+func shareOf(n, workers, rank int) int {
+	if rank < 0 {
+		return 0
+	}
+	return (n - rank + workers - 1) / workers
+}
