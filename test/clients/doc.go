@@ -4,7 +4,8 @@
 //   - TestFaults, TestLeaderFails and TestTLS let a client use real coordd processes.
 //   - TestOneLock and TestOneQueue let the Go client and all others work together while leaders are killed.
 //   - TestRestoredCluster replaces a client's cluster by one that is restored from its backup.
-//   - TestDeadlockOfThreeLanguages and TestSharedValues run the programs testdata/together.* beside the Go client.
+//   - TestDeadlockOfThreeLanguages, TestSharedValues, TestOneFlight and TestRouting run the programs testdata/together.*
+//     beside the Go client.
 //
 // These need the flag -full. They test the clients for Python and TypeScript or, with -driver 'COMMAND', another one.
 // $PYTHON can name the interpreter. A test whose program is missing is skipped, or fails if CI is set.

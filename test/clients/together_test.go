@@ -23,6 +23,10 @@ import (
 //	                   deadlock, with "program held wanted site" for each wait, or null.
 //	once NAME VALUE    The value is that of the once, whose function returns VALUE.
 //	swap KEY OLD NEW   The value says whether the map "values" had OLD, and now has NEW.
+//	flight KEY N       N callers ask the flight "together" for KEY. A function writes running, and reads its value or
+//	                   error as a line. The value is a list with a flightOutcome for each caller.
+//	route KEYS         The value has "shard owner term" for each key, or "shard", in the 8 shards "tenants".
+//	observe KEYS       The same from the next report of the program's one observer.
 
 // startTogether starts a node, a Go client, and the programs in Python and TypeScript.
 func startTogether(t *testing.T) (ctx context.Context, c *client.Client, programs []*driver) {
