@@ -20,6 +20,7 @@ type row struct {
 type cache struct {
 	client   *client.Client
 	versions *versions
+	fills    *client.Flight[row]
 	read     func(ctx context.Context, key string) (row, error)
 
 	mu      sync.Mutex
@@ -32,6 +33,8 @@ type cache struct {
 func newCache(c *client.Client, p demo.Env, read func(context.Context, string) (row, error)) *cache {
 	return &cache{
 		client: c, versions: newVersions(c, p), read: read,
+		// A process that needs a row a moment after the others gets it from the cluster too.
+		fills: client.NewFlight[row](c, p.Object("fill"), client.WithKeep(10*time.Second)),
 		began: make(chan struct{}), known: make(map[string]int64), rows: make(map[string]row),
 	}
 }

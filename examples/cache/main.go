@@ -35,7 +35,6 @@ func play() demo.Program {
 		Cleanup: []client.Ref{
 			{Kind: client.KindMap, Name: "database"},
 			{Kind: client.KindMap, Name: "versions"},
-			{Kind: client.KindOnce, Name: fillName("lamp", 3)},
 		},
 	}
 }

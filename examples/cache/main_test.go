@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -25,13 +26,14 @@ type table struct {
 	now   atomic.Int64 // version of the row
 	reads atomic.Int64
 	slow  func() // called after the row was read and before it is returned
+	err   error
 }
 
 func (d *table) read(context.Context, string) (row, error) {
 	d.reads.Add(1)
 	version := d.now.Load()
 	d.slow()
-	return row{fmt.Sprint(version), version}, nil
+	return row{fmt.Sprint(version), version}, d.err
 }
 
 func part() demo.Env { return demo.Env{Run: "test"} }
@@ -87,22 +89,37 @@ func TestNoOldRow(t *testing.T) {
 		if n := d.reads.Load(); n > 2*versions {
 			t.Errorf("%d versions of the row were read %d times", versions, n)
 		}
-		left(t, writer)
 	})
 }
 
-// left reports results of fill that were not deleted, except for the last version.
-func left(t *testing.T, v *versions) {
-	t.Helper()
-	latest, _, err := v.of.LoadContext(t.Context(), "x")
-	if err != nil {
-		t.Error(err)
-	}
-	for known := range latest {
-		if _, err := v.client.Describe(t.Context(), client.KindOnce, v.part.Object(fillName("x", known))); err == nil {
-			t.Errorf("the result of fill for version %d was not deleted", known)
+// A failing database gets one read for all processes. The cluster does not keep the error, and keeps the row only for a while.
+func TestSharedFill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := coordtest.New(t)
+		d := &table{slow: func() { time.Sleep(time.Second) }, err: errors.New("overloaded")}
+		get := func(want string, reads int64) {
+			t.Helper()
+			var readers sync.WaitGroup
+			for range 3 {
+				s, stop := open(t, cluster, d)
+				defer stop()
+				readers.Go(func() {
+					if _, err := s.get(t.Context(), "x"); !strings.Contains(fmt.Sprint(err), want) {
+						t.Errorf("got the error %v, want %s", err, want)
+					}
+				})
+			}
+			if readers.Wait(); d.reads.Load() != reads {
+				t.Errorf("the row was read %d times, want %d", d.reads.Load(), reads)
+			}
 		}
-	}
+		get("overloaded", 1)
+		d.err = nil
+		get("<nil>", 2)
+		get("<nil>", 2)
+		time.Sleep(time.Minute)
+		get("<nil>", 3)
+	})
 }
 
 // A row that was read before a change, but arrives after it, is not returned.
@@ -131,7 +148,6 @@ func TestRowChangesWhileItIsRead(t *testing.T) {
 		if r := <-got; r.Version != 1 {
 			t.Errorf("got version %d", r.Version)
 		}
-		left(t, s.versions)
 	})
 }
 
