@@ -44,16 +44,26 @@ var languages = []struct {
 	{"ts", "../typescript/recipes.ts", "\nexport ", prepareTypeScript},
 }
 
-// The last part of the page has a section for each check. Each section has one code block in each language, and together these are the
-// file of the language without its imports.
+// The part for three languages has a section for each check. Each section has one code block in each language, and together these are the
+// file of the language without its imports. The blocks of the last part are composed.go.
 func TestPage(t *testing.T) {
 	shown := map[string][]string{}
 	var titles []string
 	_, page, _ := strings.Cut(read(t, "../../../docs/recipes.md"), "\n## Go, Python and TypeScript side by side\n")
+	page, last, _ := strings.Cut(page, "\n## Trees, pools and groups in Go\n")
+	block := regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```")
+	var composed []string
+	for _, m := range block.FindAllStringSubmatch(last, -1) {
+		composed = append(composed, m[2])
+	}
+	_, source, _ := strings.Cut(read(t, "composed.go"), "\n)\n\n")
+	if diff := cmp.Diff(source, strings.Join(composed, "\n")); diff != "" {
+		t.Errorf("the page differs from composed.go (-file +page):\n%s", diff)
+	}
 	for _, section := range strings.Split(page, "\n### ")[1:] {
 		title, _, _ := strings.Cut(section, "\n")
 		titles = append(titles, title)
-		blocks := regexp.MustCompile("(?s)\n```(\\w*)\n(.*?\n)```").FindAllStringSubmatch(section, -1)
+		blocks := block.FindAllStringSubmatch(section, -1)
 		if len(blocks) != len(languages) {
 			t.Errorf("%q has %d code blocks, want one in each language", title, len(blocks))
 		}

@@ -60,6 +60,18 @@ func run(args []string) error {
 		"submit-job":    func() error { return submitJob(ctx, c, argument) },
 		"process-jobs":  func() error { return processJobs(ctx, c) },
 		"limit-rate":    func() error { return limitRate(ctx, c, args[1:]) },
+		"lock-tree": func() error {
+			return lockTree(ctx, c, argument, func(ctx context.Context, _ client.Token) error { return work(ctx, "change "+argument) })
+		},
+		"use-device": func() error {
+			return useDevice(ctx, c, args[1:], func(ctx context.Context, device string, _ client.Token) error { return work(ctx, "test on "+device) })
+		},
+		"run-in-group": func() error {
+			if len(args) < 3 {
+				return errors.New("usage: run-in-group GROUP MY-TASK OTHER-TASKS")
+			}
+			return runInGroup(ctx, c, argument, args[2:], args[2], func(ctx context.Context, _ client.Token) error { return work(ctx, "import "+args[2]) })
+		},
 	}
 	if recipes[name] == nil {
 		return fmt.Errorf("name one of the recipes %v", slices.Sorted(maps.Keys(recipes)))
