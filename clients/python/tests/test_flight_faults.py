@@ -8,6 +8,7 @@ import socket
 import pytest
 
 import coordd
+from coordd._core.flights import Caller
 from coordd._core.nodes import Nodes
 from flight_runs import Run, await_callers, never
 from support import (
@@ -182,6 +183,18 @@ def test_ctrl_c_ends_the_wait_and_not_the_function(start, client, name):
     program.send_signal(signal.SIGINT)
     assert_ends_quietly(program)
     assert client.flight(name).do("k", never) is True
+
+
+def test_ctrl_c_while_a_caller_leaves_does_not_block_the_key(client, connect, name, monkeypatch):
+    def interrupt(_):
+        monkeypatch.undo()
+        raise KeyboardInterrupt
+
+    run = Run(connect(), name, lambda _: 1)
+    monkeypatch.setattr(Caller, "close", interrupt)
+    pytest.raises(KeyboardInterrupt, client.flight(name).do, "k", never, BRIEF)
+    assert not client._runner.link().flights
+    run.finish()
 
 
 def test_a_forked_child_waits_for_the_run_of_its_parent(start, operator, name):

@@ -206,7 +206,7 @@ class Caller:
         return None
 
     def close(self) -> None:
-        """Leave the call. The last caller gives it up."""
+        """Leave the call. The last caller gives it up. This can be repeated."""
         if hasattr(self, "call"):
             self.call.callers.discard(self)
             if self.must_start or not self.call.callers:

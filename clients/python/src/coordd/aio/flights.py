@@ -46,7 +46,9 @@ class Flight:
         if timeout is not None and timeout <= 0:  # elsewhere 0 means to try, which a flight cannot do
             raise ValueError(f"timeout is {timeout}; choose more than 0 seconds, or None to wait for ever")
         while True:
-            with contextlib.closing(flights.Caller(name, deadline)) as caller:
+            caller = flights.Caller(name, deadline)
+            # Twice, because Ctrl-C can cut one close short, and the call would then hold the key for ever.
+            with contextlib.closing(caller), contextlib.closing(caller):
                 if grant := await run(self._runner, caller.join, spans.Subject("once", name, "exclusive")):
                     _style.spawn(partial(self._run, caller.call, grant, function), caller.call.end)
                     caller.must_start = False
