@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"io"
 	"strings"
@@ -16,18 +17,7 @@ import (
 func TestExplainWatch(t *testing.T) {
 	cluster := newCluster(t)
 	_, out, _ := startWatch(t, cluster.Target(), "explain", "lock", "x", "-w", "-o", "wide")
-	until := func(text string) {
-		t.Helper()
-		for {
-			line, err := out.ReadString('\n')
-			if err != nil {
-				t.Fatalf("no line has %q: %v", text, err)
-			}
-			if strings.Contains(line, text) {
-				return
-			}
-		}
-	}
+	until := lineAwaiter(t, out)
 	until("You can have it at once")
 	c := cluster.Dial(client.WithTTL(time.Hour), client.WithName("who"))
 	h, err := c.Mutex("x").LockContext(t.Context())
@@ -41,6 +31,61 @@ func TestExplainWatch(t *testing.T) {
 	}
 	until("Nobody holds lock x")
 	until("The last holder was ")
+}
+
+// lineAwaiter returns a function that reads up to the next line with a text.
+func lineAwaiter(t *testing.T, out *bufio.Reader) func(text string) {
+	return func(text string) {
+		t.Helper()
+		for {
+			line, err := out.ReadString('\n')
+			if err != nil {
+				t.Fatalf("no line has %q: %v", text, err)
+			}
+			if strings.Contains(line, text) {
+				return
+			}
+		}
+	}
+}
+
+// A set of shards is explained before, while and after it has a worker, and so is the key of a flight.
+func TestExplainShardsAndFlight(t *testing.T) {
+	cluster := newCluster(t)
+	explains := func(name string, texts ...string) {
+		t.Helper()
+		out, err := coordctl(cluster.Target(), "explain", name).CombinedOutput()
+		for _, text := range texts {
+			if err != nil || !strings.Contains(string(out), text) {
+				t.Errorf("explain %s: %v; %q is missing in\n%s", name, err, text, out)
+			}
+		}
+	}
+	_, out, _ := startWatch(t, cluster.Target(), "explain", "shards", "mail", "-w")
+	until := lineAwaiter(t, out)
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	for _, name := range []string{"ann", "bob"} {
+		c := cluster.Dial(client.WithTTL(time.Hour), client.WithName(name))
+		calls.Go(func() {
+			_ = c.Shards("mail", 4).Run(ctx, name, func(ctx context.Context, _ int, _ client.Token) error { <-ctx.Done(); return nil })
+		})
+		calls.Go(func() {
+			_, _ = client.NewFlight[int](c, "token").Do(ctx, "u1", func(context.Context, client.Token) (int, error) { <-ctx.Done(); return 1, nil })
+		})
+		until("the shares are even")
+	}
+	explains("mail", "The set mail has 4 shards, 2 workers.", "(ann)", "(bob)")
+	explains("mail/3", "It is shard 3 of the set mail", "explain shards mail")
+	cluster.AwaitWaiters(client.KindOnce, "token/u1", 1)
+	explains("token/u1", ") runs its function", "1 client is waiting: ", "(ann)", "(bob)")
+
+	stop()
+	until("4 without an owner, no worker")
+	explains("mail", "Nobody owns shards 0-3.")
+	explains("mail/3", "It is shard 3 of the set mail")
 }
 
 // Onces and conds, which only programs create, are described and explained too.

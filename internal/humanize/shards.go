@@ -60,8 +60,8 @@ type ShardParts struct {
 	SemaphoreHidden, ElectionsHidden bool
 }
 
-// InUse reports whether a worker or an owner shows that the parts are a set of shards. Without both, only
-// the history of its elections tells a set from a plain semaphore.
+// InUse reports whether a worker or an owner shows that the parts are a set of shards. Without both, a set
+// looks like a plain semaphore.
 func (p ShardParts) InUse() bool {
 	return slices.ContainsFunc(p.Semaphore.GetHolders(), isWorker) || slices.ContainsFunc(p.Semaphore.GetWaiters(), isWorker) || p.notedCount() > 0
 }
@@ -87,6 +87,27 @@ func ShardOf(election, note string) (set string, shard, n int) {
 		return "", 0, 0
 	}
 	return set, shard, n
+}
+
+// ShardOfObject is ShardOf for any object, by its holder or else by its last hold.
+func ShardOfObject(d *coordv1.Description, past []*coordv1.PastHold) (set string, shard, n int) {
+	switch {
+	case d.GetKind() != coordv1.Kind_KIND_ELECTION:
+	case len(d.GetHolders()) > 0:
+		return ShardOf(d.GetName(), d.GetHolders()[0].GetNote())
+	case len(past) > 0:
+		return ShardOf(d.GetName(), past[0].GetNote())
+	}
+	return "", 0, 0
+}
+
+// ShardSetIn returns the set of shards in an answer of the overview, or nil if it has another object.
+func ShardSetIn(r *coordv1.GetObjectResponse) *ShardSet {
+	d, owners := r.GetExplanation().GetDescription(), r.GetShards()
+	if owners == nil {
+		return nil
+	}
+	return NewShardSet(ShardParts{Name: d.GetName(), Semaphore: d, Elections: owners.GetElections(), ElectionsHidden: owners.GetHidden()})
 }
 
 // NewShardSet puts the parts together. It returns nil if neither the semaphore nor an owner gives a possible
@@ -175,6 +196,11 @@ func (m ShardMember) State() string {
 		return string(m.Role) + ", revoked"
 	}
 	return string(m.Role)
+}
+
+// Remarkable reports whether a set at rest would not have a member in this state.
+func (m ShardMember) Remarkable() bool {
+	return m.Role == ShardLeaving || m.Role == ShardForeign || MayBeDead(m.Party) || m.Party.GetRevoked()
 }
 
 // Ranges returns ascending numbers in the form "0-3, 7, 9-10", or "none".

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
 )
 
 // rangesInSentence is how many ranges of shards a sentence names.
@@ -12,17 +14,47 @@ const rangesInSentence = 12
 
 // Summary describes a set in a few words: "16 shards, 2 without an owner, 3 workers, 1 standby".
 func (s *ShardSet) Summary() string {
-	text := Plural(s.Count, "shard")
-	if n := len(s.Unowned); n > 0 {
-		text += fmt.Sprintf(", %d without an owner", n)
+	if s.WorkersHidden {
+		return shardCountsText(s.Count, len(s.Unowned))
 	}
-	if !s.WorkersHidden {
-		text += ", " + Plural(s.Workers, "worker")
+	return shardCountsText(s.Count, len(s.Unowned)) + workerCountsText(s.Workers, s.Standbys)
+}
+
+// FoundShards is ShardSet.Summary for an object in a list that stands for a set.
+func FoundShards(o *coordv1.FoundObject) string {
+	c := o.GetShards()
+	return shardCountsText(int(o.GetSummary().GetLimit()), int(c.GetUnowned())) + workerCountsText(int(c.GetWorkers()), int(c.GetStandbys()))
+}
+
+// FoundKind is Kind for an object in a list, which may stand for a set of shards.
+func FoundKind(o *coordv1.FoundObject) string {
+	if o.GetShards() != nil {
+		return "shards"
 	}
-	if s.Standbys > 0 {
-		text += ", " + Plural(s.Standbys, "standby")
+	return Kind(o.GetSummary().GetKind())
+}
+
+func shardCountsText(shards, unowned int) string {
+	if unowned == 0 {
+		return Plural(shards, "shard")
+	}
+	return fmt.Sprintf("%s, %d without an owner", Plural(shards, "shard"), unowned)
+}
+
+func workerCountsText(workers, standbys int) string {
+	text := ", " + Plural(workers, "worker")
+	if standbys > 0 {
+		text += ", " + Plural(standbys, "standby")
 	}
 	return text
+}
+
+// WorkerWaits says what a graph of waits leaves out, or returns "".
+func WorkerWaits(r *coordv1.GetContentionResponse) string {
+	if r.GetWorkerWaits() == 0 {
+		return ""
+	}
+	return "This leaves out " + Plural(int(r.GetWorkerWaits()), "worker") + " waiting for a shard or standing by, which holds up no program."
 }
 
 // Table returns a row of titles and a row for each member, or nil if there is no member.

@@ -44,6 +44,11 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 		History:          historyOf(past, func(*replica.KeptChange) time.Time { return time.Now() }).GetHolds(),
 		FirstDeadLetters: slices.Repeat([]*coordv1.DeadLetter{letter}, firstDeadLetters),
 	}
+	shards := make([]machine.Summary, core.MaxShards)
+	for i := range shards {
+		shards[i] = machine.Summary{On: election(i).On, Holder: &view.Describe(election(1).On).Holders[0]}
+	}
+	set := &coordv1.GetObjectResponse{Explanation: explainHolds(view.Describe(election(0).On), nil), Shards: shardOwnersOf(shards)}
 	session := &coordv1.Session{SessionId: math.MaxUint64, Who: protocol.DecodeWho(largestWho(tb))}
 	member := &coordv1.MemberHealth{
 		Member: &coordv1.Member{Id: longName(0), PeerAddress: longName(0), ClientAddress: longName(0)}, Problem: shortProblem(strings.Repeat("p", 1<<20)),
@@ -51,7 +56,7 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 	activity := &coordv1.Activity{Commits: math.MaxInt64, Grants: math.MaxInt64, Waiting: math.MaxInt64}
 
 	to["OverviewService.SearchObjects"] = []proto.Message{objects}
-	to["OverviewService.GetObject"] = []proto.Message{object}
+	to["OverviewService.GetObject"] = []proto.Message{object, set}
 	to["OverviewService.SearchSessions"] = []proto.Message{&coordv1.SearchSessionsResponse{Sessions: slices.Repeat([]*coordv1.Session{session}, searchMost)}}
 	to["OverviewService.GetContention"] = []proto.Message{largestContention(tb)}
 	to["OverviewService.GetActivity"] = []proto.Message{&coordv1.GetActivityResponse{

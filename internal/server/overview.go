@@ -78,16 +78,23 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 	if err != nil {
 		return nil, err
 	}
-	view := o.view()
-	found := view.SearchObjects(&machine.ObjectSearch{
+	search := &machine.ObjectSearch{
 		Scope: scope, Page: page, Session: core.SessionID(req.GetSessionId()),
 		Contains: machine.NewSubstring(protocol.Clip(req.GetContains(), core.MaxName)),
-	})
+	}
+	if req.GetGroupShards() {
+		search.ShardSets = o.cfg.Replica.ShardSets()
+	}
+	view := o.view()
+	found := view.SearchObjects(search)
 	out := &coordv1.SearchObjectsResponse{Index: view.Index(), Total: found.Total, Contended: found.Contended}
 	counts := make(map[string]map[string]int64) // by dead-letter channel, which many channels may share
 	for i := range found.Objects {
 		s := &found.Objects[i]
 		object := &coordv1.FoundObject{Summary: summaryOf(&s.Summary), SessionHolds: s.SessionHolds, SessionWaits: s.SessionWaits}
+		if c := s.Shards; c != nil {
+			object.Shards = &coordv1.ShardCounts{Unowned: int64(c.Unowned), Workers: int64(c.Workers), Standbys: int64(c.Standbys)}
+		}
 		if s.Waiting > 0 {
 			object.LongestWait = protocol.Duration(s.LongestWait)
 		}
@@ -127,6 +134,11 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 		return nil, apierror.Invalid("%s: history_limit is %d; choose 1 to %d", action, holds, pastHoldsMost)
 	}
 	view := o.view()
+	if req.GetGroupShards() {
+		if owners := o.shardOwners(ctx, view, on); owners != nil {
+			return &coordv1.GetObjectResponse{Explanation: explainHolds(view.Describe(on), nil), Shards: owners, Now: timestamppb.Now()}, nil
+		}
+	}
 	past := o.cfg.Replica.Journal.History(on, max(holds, explainedHolds))
 	out := &coordv1.GetObjectResponse{
 		Explanation: explainPage(view, on, page, past[:min(len(past), explainedHolds)]),
@@ -230,7 +242,7 @@ func touches(cycle []machine.CycleWait, scope *machine.Scope) bool {
 }
 
 func contentionOf(c machine.Contention) *coordv1.GetContentionResponse {
-	out := &coordv1.GetContentionResponse{Contended: c.Contended, Cycles: c.Cycles, Cut: c.Cut}
+	out := &coordv1.GetContentionResponse{Contended: c.Contended, Cycles: c.Cycles, Cut: c.Cut, WorkerWaits: c.WorkerWaits}
 	for _, client := range c.Clients {
 		out.Clients = append(out.Clients, &coordv1.ContendingClient{
 			SessionId: uint64(client.Session), Who: protocol.DecodeWho(client.Metadata), Redis: client.Key,

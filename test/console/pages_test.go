@@ -44,16 +44,22 @@ func TestAccessibility(t *testing.T) {
 		b.load(v.path)
 		b.want("main", v.says)
 		b.freeze()
-		run(b, chromedp.Evaluate[chromedp.Void](axe))
-		// Each rule runs at both widths, and each rule about colors in both schemes.
-		b.emulate(wide, light)
-		for _, violation := range eval[[]string](b, audit) {
-			t.Errorf("%s, wide and light: %s", v.name, violation)
-		}
-		b.emulate(narrow, dark)
-		for _, violation := range eval[[]string](b, audit) {
-			t.Errorf("%s, narrow and dark: %s", v.name, violation)
-		}
+		b.wantAccessible(axe, v.name)
+	}
+}
+
+// wantAccessible runs axe-core on the page, and leaves the window narrow and dark.
+func (b *tab) wantAccessible(axe, name string) {
+	b.t.Helper()
+	run(b, chromedp.Evaluate[chromedp.Void](axe))
+	// Each rule runs at both widths, and each rule about colors in both schemes.
+	b.emulate(wide, light)
+	for _, violation := range eval[[]string](b, audit) {
+		b.t.Errorf("%s, wide and light: %s", name, violation)
+	}
+	b.emulate(narrow, dark)
+	for _, violation := range eval[[]string](b, audit) {
+		b.t.Errorf("%s, narrow and dark: %s", name, violation)
 	}
 }
 

@@ -36,7 +36,10 @@ type SearchObjectsRequest struct {
 	// The number of matching objects to skip.
 	Offset int32 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// At most 200. If it is not set, 50.
-	Limit         int32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit int32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	// If kind is not set: a matching semaphore that belongs to a set of shards stands for the whole set,
+	// whose elections are left out. Sets in which a shard has no owner come before all other objects.
+	GroupShards   bool `protobuf:"varint,7,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +114,13 @@ func (x *SearchObjectsRequest) GetLimit() int32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *SearchObjectsRequest) GetGroupShards() bool {
+	if x != nil {
+		return x.GroupShards
+	}
+	return false
 }
 
 type SearchObjectsResponse struct {
@@ -195,8 +205,10 @@ type FoundObject struct {
 	DeadLetters int64  `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// If the search names a session: whether it holds the object, and whether it waits for it. Both may
 	// be true.
-	SessionHolds  bool `protobuf:"varint,5,opt,name=session_holds,json=sessionHolds,proto3" json:"session_holds,omitempty"`
-	SessionWaits  bool `protobuf:"varint,6,opt,name=session_waits,json=sessionWaits,proto3" json:"session_waits,omitempty"`
+	SessionHolds bool `protobuf:"varint,5,opt,name=session_holds,json=sessionHolds,proto3" json:"session_holds,omitempty"`
+	SessionWaits bool `protobuf:"varint,6,opt,name=session_waits,json=sessionWaits,proto3" json:"session_waits,omitempty"`
+	// It is set if the object stands for a set of shards. Their number is the limit in summary.
+	Shards        *ShardCounts `protobuf:"bytes,7,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -273,6 +285,77 @@ func (x *FoundObject) GetSessionWaits() bool {
 	return false
 }
 
+func (x *FoundObject) GetShards() *ShardCounts {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+// ShardCounts summarizes a set of shards. A node knows a set from when it sees an owner of a shard until
+// the semaphore is deleted. At a restart it may forget the sets that have no owner.
+type ShardCounts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shards without an owner, also those in their lock-delay.
+	Unowned int64 `protobuf:"varint,1,opt,name=unowned,proto3" json:"unowned,omitempty"`
+	// The workers that have a share, and the others.
+	Workers       int64 `protobuf:"varint,2,opt,name=workers,proto3" json:"workers,omitempty"`
+	Standbys      int64 `protobuf:"varint,3,opt,name=standbys,proto3" json:"standbys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardCounts) Reset() {
+	*x = ShardCounts{}
+	mi := &file_coord_v1_overview_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardCounts) ProtoMessage() {}
+
+func (x *ShardCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_overview_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardCounts.ProtoReflect.Descriptor instead.
+func (*ShardCounts) Descriptor() ([]byte, []int) {
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ShardCounts) GetUnowned() int64 {
+	if x != nil {
+		return x.Unowned
+	}
+	return 0
+}
+
+func (x *ShardCounts) GetWorkers() int64 {
+	if x != nil {
+		return x.Workers
+	}
+	return 0
+}
+
+func (x *ShardCounts) GetStandbys() int64 {
+	if x != nil {
+		return x.Standbys
+	}
+	return 0
+}
+
 type GetObjectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
@@ -282,14 +365,17 @@ type GetObjectRequest struct {
 	// At most 100. If it is not set, 50.
 	WaiterLimit int32 `protobuf:"varint,4,opt,name=waiter_limit,json=waiterLimit,proto3" json:"waiter_limit,omitempty"`
 	// At most 200 past holds. If it is not set, 30.
-	HistoryLimit  int32 `protobuf:"varint,5,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
+	HistoryLimit int32 `protobuf:"varint,5,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
+	// For the semaphore of a set of shards, return shards instead of history and expected waits. The
+	// waiters are then the first 100.
+	GroupShards   bool `protobuf:"varint,6,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetObjectRequest) Reset() {
 	*x = GetObjectRequest{}
-	mi := &file_coord_v1_overview_proto_msgTypes[3]
+	mi := &file_coord_v1_overview_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +387,7 @@ func (x *GetObjectRequest) String() string {
 func (*GetObjectRequest) ProtoMessage() {}
 
 func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[3]
+	mi := &file_coord_v1_overview_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +400,7 @@ func (x *GetObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectRequest.ProtoReflect.Descriptor instead.
 func (*GetObjectRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{3}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetObjectRequest) GetKind() Kind {
@@ -352,6 +438,13 @@ func (x *GetObjectRequest) GetHistoryLimit() int32 {
 	return 0
 }
 
+func (x *GetObjectRequest) GetGroupShards() bool {
+	if x != nil {
+		return x.GroupShards
+	}
+	return false
+}
+
 type GetObjectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As from ExplainObject, except that the waiters and their expected waits are those of the page.
@@ -364,13 +457,15 @@ type GetObjectResponse struct {
 	// and the number of all, as in FoundObject.
 	FirstDeadLetters []*DeadLetter `protobuf:"bytes,4,rep,name=first_dead_letters,json=firstDeadLetters,proto3" json:"first_dead_letters,omitempty"`
 	DeadLetters      int64         `protobuf:"varint,5,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// See group_shards.
+	Shards        *ShardOwners `protobuf:"bytes,6,opt,name=shards,proto3" json:"shards,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetObjectResponse) Reset() {
 	*x = GetObjectResponse{}
-	mi := &file_coord_v1_overview_proto_msgTypes[4]
+	mi := &file_coord_v1_overview_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -382,7 +477,7 @@ func (x *GetObjectResponse) String() string {
 func (*GetObjectResponse) ProtoMessage() {}
 
 func (x *GetObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[4]
+	mi := &file_coord_v1_overview_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -395,7 +490,7 @@ func (x *GetObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetObjectResponse.ProtoReflect.Descriptor instead.
 func (*GetObjectResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{4}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetObjectResponse) GetExplanation() *ExplainObjectResponse {
@@ -433,6 +528,69 @@ func (x *GetObjectResponse) GetDeadLetters() int64 {
 	return 0
 }
 
+func (x *GetObjectResponse) GetShards() *ShardOwners {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+// ShardOwners has the holders of all shards of a set at one log entry.
+type ShardOwners struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Those that are held. Notes and values are cut after 256 bytes. If the metadata of the holders have
+	// more than 768 KiB in all, the last ones have none.
+	Elections []*ObjectSummary `protobuf:"bytes,1,rep,name=elections,proto3" json:"elections,omitempty"`
+	// The caller may not read all of the elections, and gets none.
+	Hidden        bool `protobuf:"varint,2,opt,name=hidden,proto3" json:"hidden,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardOwners) Reset() {
+	*x = ShardOwners{}
+	mi := &file_coord_v1_overview_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardOwners) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardOwners) ProtoMessage() {}
+
+func (x *ShardOwners) ProtoReflect() protoreflect.Message {
+	mi := &file_coord_v1_overview_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardOwners.ProtoReflect.Descriptor instead.
+func (*ShardOwners) Descriptor() ([]byte, []int) {
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ShardOwners) GetElections() []*ObjectSummary {
+	if x != nil {
+		return x.Elections
+	}
+	return nil
+}
+
+func (x *ShardOwners) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
+}
+
 type SearchSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A part of the client's name or principal, of a value of its metadata, or of the id in 16
@@ -453,7 +611,7 @@ type SearchSessionsRequest struct {
 
 func (x *SearchSessionsRequest) Reset() {
 	*x = SearchSessionsRequest{}
-	mi := &file_coord_v1_overview_proto_msgTypes[5]
+	mi := &file_coord_v1_overview_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -465,7 +623,7 @@ func (x *SearchSessionsRequest) String() string {
 func (*SearchSessionsRequest) ProtoMessage() {}
 
 func (x *SearchSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[5]
+	mi := &file_coord_v1_overview_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -478,7 +636,7 @@ func (x *SearchSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchSessionsRequest.ProtoReflect.Descriptor instead.
 func (*SearchSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{5}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SearchSessionsRequest) GetContains() string {
@@ -535,7 +693,7 @@ type SearchSessionsResponse struct {
 
 func (x *SearchSessionsResponse) Reset() {
 	*x = SearchSessionsResponse{}
-	mi := &file_coord_v1_overview_proto_msgTypes[6]
+	mi := &file_coord_v1_overview_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +705,7 @@ func (x *SearchSessionsResponse) String() string {
 func (*SearchSessionsResponse) ProtoMessage() {}
 
 func (x *SearchSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[6]
+	mi := &file_coord_v1_overview_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +718,7 @@ func (x *SearchSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchSessionsResponse.ProtoReflect.Descriptor instead.
 func (*SearchSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{6}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SearchSessionsResponse) GetIndex() uint64 {
@@ -595,7 +753,7 @@ type GetContentionRequest struct {
 
 func (x *GetContentionRequest) Reset() {
 	*x = GetContentionRequest{}
-	mi := &file_coord_v1_overview_proto_msgTypes[7]
+	mi := &file_coord_v1_overview_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +765,7 @@ func (x *GetContentionRequest) String() string {
 func (*GetContentionRequest) ProtoMessage() {}
 
 func (x *GetContentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[7]
+	mi := &file_coord_v1_overview_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +778,7 @@ func (x *GetContentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContentionRequest.ProtoReflect.Descriptor instead.
 func (*GetContentionRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{7}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetContentionRequest) GetKind() Kind {
@@ -654,14 +812,17 @@ type GetContentionResponse struct {
 	// the latest first.
 	Refused []*RefusedDeadlock `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
 	// The search for cycles would have taken too long, so none are marked.
-	Cut           bool `protobuf:"varint,8,opt,name=cut,proto3" json:"cut,omitempty"`
+	Cut bool `protobuf:"varint,8,opt,name=cut,proto3" json:"cut,omitempty"`
+	// The number of calls with which workers of sets of shards wait for a shard or stand by. They hold up
+	// no program, so all other fields leave them out.
+	WorkerWaits   int64 `protobuf:"varint,9,opt,name=worker_waits,json=workerWaits,proto3" json:"worker_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetContentionResponse) Reset() {
 	*x = GetContentionResponse{}
-	mi := &file_coord_v1_overview_proto_msgTypes[8]
+	mi := &file_coord_v1_overview_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +834,7 @@ func (x *GetContentionResponse) String() string {
 func (*GetContentionResponse) ProtoMessage() {}
 
 func (x *GetContentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[8]
+	mi := &file_coord_v1_overview_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +847,7 @@ func (x *GetContentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetContentionResponse.ProtoReflect.Descriptor instead.
 func (*GetContentionResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{8}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetContentionResponse) GetIndex() uint64 {
@@ -745,6 +906,13 @@ func (x *GetContentionResponse) GetCut() bool {
 	return false
 }
 
+func (x *GetContentionResponse) GetWorkerWaits() int64 {
+	if x != nil {
+		return x.WorkerWaits
+	}
+	return 0
+}
+
 // ContendingClient is a client that holds or waits. A session with a stream is a client of its own.
 // Other sessions are one client if their metadata have the same "host" and "pid", and also the same
 // "client" or none.
@@ -760,7 +928,7 @@ type ContendingClient struct {
 
 func (x *ContendingClient) Reset() {
 	*x = ContendingClient{}
-	mi := &file_coord_v1_overview_proto_msgTypes[9]
+	mi := &file_coord_v1_overview_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +940,7 @@ func (x *ContendingClient) String() string {
 func (*ContendingClient) ProtoMessage() {}
 
 func (x *ContendingClient) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[9]
+	mi := &file_coord_v1_overview_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +953,7 @@ func (x *ContendingClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContendingClient.ProtoReflect.Descriptor instead.
 func (*ContendingClient) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{9}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ContendingClient) GetSessionId() uint64 {
@@ -824,7 +992,7 @@ type ContendedObject struct {
 
 func (x *ContendedObject) Reset() {
 	*x = ContendedObject{}
-	mi := &file_coord_v1_overview_proto_msgTypes[10]
+	mi := &file_coord_v1_overview_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +1004,7 @@ func (x *ContendedObject) String() string {
 func (*ContendedObject) ProtoMessage() {}
 
 func (x *ContendedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[10]
+	mi := &file_coord_v1_overview_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +1017,7 @@ func (x *ContendedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContendedObject.ProtoReflect.Descriptor instead.
 func (*ContendedObject) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{10}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ContendedObject) GetKind() Kind {
@@ -909,7 +1077,7 @@ type ContentionEdge struct {
 
 func (x *ContentionEdge) Reset() {
 	*x = ContentionEdge{}
-	mi := &file_coord_v1_overview_proto_msgTypes[11]
+	mi := &file_coord_v1_overview_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1089,7 @@ func (x *ContentionEdge) String() string {
 func (*ContentionEdge) ProtoMessage() {}
 
 func (x *ContentionEdge) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[11]
+	mi := &file_coord_v1_overview_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1102,7 @@ func (x *ContentionEdge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContentionEdge.ProtoReflect.Descriptor instead.
 func (*ContentionEdge) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{11}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ContentionEdge) GetClient() int32 {
@@ -998,7 +1166,7 @@ type RefusedDeadlock struct {
 
 func (x *RefusedDeadlock) Reset() {
 	*x = RefusedDeadlock{}
-	mi := &file_coord_v1_overview_proto_msgTypes[12]
+	mi := &file_coord_v1_overview_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1178,7 @@ func (x *RefusedDeadlock) String() string {
 func (*RefusedDeadlock) ProtoMessage() {}
 
 func (x *RefusedDeadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[12]
+	mi := &file_coord_v1_overview_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1191,7 @@ func (x *RefusedDeadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedDeadlock.ProtoReflect.Descriptor instead.
 func (*RefusedDeadlock) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{12}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RefusedDeadlock) GetAgo() *durationpb.Duration {
@@ -1048,7 +1216,7 @@ type GetActivityRequest struct {
 
 func (x *GetActivityRequest) Reset() {
 	*x = GetActivityRequest{}
-	mi := &file_coord_v1_overview_proto_msgTypes[13]
+	mi := &file_coord_v1_overview_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1228,7 @@ func (x *GetActivityRequest) String() string {
 func (*GetActivityRequest) ProtoMessage() {}
 
 func (x *GetActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[13]
+	mi := &file_coord_v1_overview_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1241,7 @@ func (x *GetActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActivityRequest.ProtoReflect.Descriptor instead.
 func (*GetActivityRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{13}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{15}
 }
 
 type GetActivityResponse struct {
@@ -1089,7 +1257,7 @@ type GetActivityResponse struct {
 
 func (x *GetActivityResponse) Reset() {
 	*x = GetActivityResponse{}
-	mi := &file_coord_v1_overview_proto_msgTypes[14]
+	mi := &file_coord_v1_overview_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1101,7 +1269,7 @@ func (x *GetActivityResponse) String() string {
 func (*GetActivityResponse) ProtoMessage() {}
 
 func (x *GetActivityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[14]
+	mi := &file_coord_v1_overview_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1114,7 +1282,7 @@ func (x *GetActivityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActivityResponse.ProtoReflect.Descriptor instead.
 func (*GetActivityResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{14}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetActivityResponse) GetInterval() *durationpb.Duration {
@@ -1151,7 +1319,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_coord_v1_overview_proto_msgTypes[15]
+	mi := &file_coord_v1_overview_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1163,7 +1331,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[15]
+	mi := &file_coord_v1_overview_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1176,7 +1344,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{15}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Activity) GetStart() *timestamppb.Timestamp {
@@ -1236,7 +1404,7 @@ type SurveyMembersRequest struct {
 
 func (x *SurveyMembersRequest) Reset() {
 	*x = SurveyMembersRequest{}
-	mi := &file_coord_v1_overview_proto_msgTypes[16]
+	mi := &file_coord_v1_overview_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1416,7 @@ func (x *SurveyMembersRequest) String() string {
 func (*SurveyMembersRequest) ProtoMessage() {}
 
 func (x *SurveyMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[16]
+	mi := &file_coord_v1_overview_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1429,7 @@ func (x *SurveyMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyMembersRequest.ProtoReflect.Descriptor instead.
 func (*SurveyMembersRequest) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{16}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{18}
 }
 
 type SurveyMembersResponse struct {
@@ -1273,7 +1441,7 @@ type SurveyMembersResponse struct {
 
 func (x *SurveyMembersResponse) Reset() {
 	*x = SurveyMembersResponse{}
-	mi := &file_coord_v1_overview_proto_msgTypes[17]
+	mi := &file_coord_v1_overview_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1453,7 @@ func (x *SurveyMembersResponse) String() string {
 func (*SurveyMembersResponse) ProtoMessage() {}
 
 func (x *SurveyMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[17]
+	mi := &file_coord_v1_overview_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1466,7 @@ func (x *SurveyMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyMembersResponse.ProtoReflect.Descriptor instead.
 func (*SurveyMembersResponse) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{17}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SurveyMembersResponse) GetMembers() []*MemberHealth {
@@ -1326,7 +1494,7 @@ type MemberHealth struct {
 
 func (x *MemberHealth) Reset() {
 	*x = MemberHealth{}
-	mi := &file_coord_v1_overview_proto_msgTypes[18]
+	mi := &file_coord_v1_overview_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1506,7 @@ func (x *MemberHealth) String() string {
 func (*MemberHealth) ProtoMessage() {}
 
 func (x *MemberHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_coord_v1_overview_proto_msgTypes[18]
+	mi := &file_coord_v1_overview_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1519,7 @@ func (x *MemberHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberHealth.ProtoReflect.Descriptor instead.
 func (*MemberHealth) Descriptor() ([]byte, []int) {
-	return file_coord_v1_overview_proto_rawDescGZIP(), []int{18}
+	return file_coord_v1_overview_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MemberHealth) GetMember() *Member {
@@ -1393,7 +1561,7 @@ var File_coord_v1_overview_proto protoreflect.FileDescriptor
 
 const file_coord_v1_overview_proto_rawDesc = "" +
 	"\n" +
-	"\x17coord/v1/overview.proto\x12\bcoord.v1\x1a\x16coord/v1/cluster.proto\x1a\x16coord/v1/inspect.proto\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbb\x01\n" +
+	"\x17coord/v1/overview.proto\x12\bcoord.v1\x1a\x16coord/v1/cluster.proto\x1a\x16coord/v1/inspect.proto\x1a\x16coord/v1/session.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xde\x01\n" +
 	"\x14SearchObjectsRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1a\n" +
@@ -1401,12 +1569,13 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\n" +
 	"session_id\x18\x04 \x01(\x04R\tsessionId\x12\x16\n" +
 	"\x06offset\x18\x05 \x01(\x05R\x06offset\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\x05R\x05limit\"\x92\x01\n" +
+	"\x05limit\x18\x06 \x01(\x05R\x05limit\x12!\n" +
+	"\fgroup_shards\x18\a \x01(\bR\vgroupShards\"\x92\x01\n" +
 	"\x15SearchObjectsResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12/\n" +
 	"\aobjects\x18\x02 \x03(\v2\x15.coord.v1.FoundObjectR\aobjects\x12\x14\n" +
 	"\x05total\x18\x03 \x01(\x03R\x05total\x12\x1c\n" +
-	"\tcontended\x18\x04 \x01(\x03R\tcontended\"\x8c\x02\n" +
+	"\tcontended\x18\x04 \x01(\x03R\tcontended\"\xbb\x02\n" +
 	"\vFoundObject\x121\n" +
 	"\asummary\x18\x01 \x01(\v2\x17.coord.v1.ObjectSummaryR\asummary\x12<\n" +
 	"\flongest_wait\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x12\x1f\n" +
@@ -1414,19 +1583,29 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"deadLetter\x12!\n" +
 	"\fdead_letters\x18\x04 \x01(\x03R\vdeadLetters\x12#\n" +
 	"\rsession_holds\x18\x05 \x01(\bR\fsessionHolds\x12#\n" +
-	"\rsession_waits\x18\x06 \x01(\bR\fsessionWaits\"\xb7\x01\n" +
+	"\rsession_waits\x18\x06 \x01(\bR\fsessionWaits\x12-\n" +
+	"\x06shards\x18\a \x01(\v2\x15.coord.v1.ShardCountsR\x06shards\"]\n" +
+	"\vShardCounts\x12\x18\n" +
+	"\aunowned\x18\x01 \x01(\x03R\aunowned\x12\x18\n" +
+	"\aworkers\x18\x02 \x01(\x03R\aworkers\x12\x1a\n" +
+	"\bstandbys\x18\x03 \x01(\x03R\bstandbys\"\xda\x01\n" +
 	"\x10GetObjectRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
 	"\rwaiter_offset\x18\x03 \x01(\x05R\fwaiterOffset\x12!\n" +
 	"\fwaiter_limit\x18\x04 \x01(\x05R\vwaiterLimit\x12#\n" +
-	"\rhistory_limit\x18\x05 \x01(\x05R\fhistoryLimit\"\x99\x02\n" +
+	"\rhistory_limit\x18\x05 \x01(\x05R\fhistoryLimit\x12!\n" +
+	"\fgroup_shards\x18\x06 \x01(\bR\vgroupShards\"\xc8\x02\n" +
 	"\x11GetObjectResponse\x12A\n" +
 	"\vexplanation\x18\x01 \x01(\v2\x1f.coord.v1.ExplainObjectResponseR\vexplanation\x12,\n" +
 	"\ahistory\x18\x02 \x03(\v2\x12.coord.v1.PastHoldR\ahistory\x12,\n" +
 	"\x03now\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x12B\n" +
 	"\x12first_dead_letters\x18\x04 \x03(\v2\x14.coord.v1.DeadLetterR\x10firstDeadLetters\x12!\n" +
-	"\fdead_letters\x18\x05 \x01(\x03R\vdeadLetters\"\xb0\x01\n" +
+	"\fdead_letters\x18\x05 \x01(\x03R\vdeadLetters\x12-\n" +
+	"\x06shards\x18\x06 \x01(\v2\x15.coord.v1.ShardOwnersR\x06shards\"\\\n" +
+	"\vShardOwners\x125\n" +
+	"\telections\x18\x01 \x03(\v2\x17.coord.v1.ObjectSummaryR\telections\x12\x16\n" +
+	"\x06hidden\x18\x02 \x01(\bR\x06hidden\"\xb0\x01\n" +
 	"\x15SearchSessionsRequest\x12\x1a\n" +
 	"\bcontains\x18\x01 \x01(\tR\bcontains\x12\x1d\n" +
 	"\n" +
@@ -1441,7 +1620,7 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\x05total\x18\x03 \x01(\x03R\x05total\"R\n" +
 	"\x14GetContentionRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x16\n" +
-	"\x06prefix\x18\x02 \x01(\tR\x06prefix\"\xc5\x02\n" +
+	"\x06prefix\x18\x02 \x01(\tR\x06prefix\"\xe8\x02\n" +
 	"\x15GetContentionResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
 	"\aclients\x18\x02 \x03(\v2\x1a.coord.v1.ContendingClientR\aclients\x123\n" +
@@ -1450,7 +1629,8 @@ const file_coord_v1_overview_proto_rawDesc = "" +
 	"\tcontended\x18\x05 \x01(\x03R\tcontended\x12\x16\n" +
 	"\x06cycles\x18\x06 \x01(\x03R\x06cycles\x123\n" +
 	"\arefused\x18\a \x03(\v2\x19.coord.v1.RefusedDeadlockR\arefused\x12\x10\n" +
-	"\x03cut\x18\b \x01(\bR\x03cut\"h\n" +
+	"\x03cut\x18\b \x01(\bR\x03cut\x12!\n" +
+	"\fworker_waits\x18\t \x01(\x03R\vworkerWaits\"h\n" +
 	"\x10ContendingClient\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x1f\n" +
@@ -1515,86 +1695,91 @@ func file_coord_v1_overview_proto_rawDescGZIP() []byte {
 	return file_coord_v1_overview_proto_rawDescData
 }
 
-var file_coord_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_coord_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_coord_v1_overview_proto_goTypes = []any{
 	(*SearchObjectsRequest)(nil),   // 0: coord.v1.SearchObjectsRequest
 	(*SearchObjectsResponse)(nil),  // 1: coord.v1.SearchObjectsResponse
 	(*FoundObject)(nil),            // 2: coord.v1.FoundObject
-	(*GetObjectRequest)(nil),       // 3: coord.v1.GetObjectRequest
-	(*GetObjectResponse)(nil),      // 4: coord.v1.GetObjectResponse
-	(*SearchSessionsRequest)(nil),  // 5: coord.v1.SearchSessionsRequest
-	(*SearchSessionsResponse)(nil), // 6: coord.v1.SearchSessionsResponse
-	(*GetContentionRequest)(nil),   // 7: coord.v1.GetContentionRequest
-	(*GetContentionResponse)(nil),  // 8: coord.v1.GetContentionResponse
-	(*ContendingClient)(nil),       // 9: coord.v1.ContendingClient
-	(*ContendedObject)(nil),        // 10: coord.v1.ContendedObject
-	(*ContentionEdge)(nil),         // 11: coord.v1.ContentionEdge
-	(*RefusedDeadlock)(nil),        // 12: coord.v1.RefusedDeadlock
-	(*GetActivityRequest)(nil),     // 13: coord.v1.GetActivityRequest
-	(*GetActivityResponse)(nil),    // 14: coord.v1.GetActivityResponse
-	(*Activity)(nil),               // 15: coord.v1.Activity
-	(*SurveyMembersRequest)(nil),   // 16: coord.v1.SurveyMembersRequest
-	(*SurveyMembersResponse)(nil),  // 17: coord.v1.SurveyMembersResponse
-	(*MemberHealth)(nil),           // 18: coord.v1.MemberHealth
-	(Kind)(0),                      // 19: coord.v1.Kind
-	(*ObjectSummary)(nil),          // 20: coord.v1.ObjectSummary
-	(*durationpb.Duration)(nil),    // 21: google.protobuf.Duration
-	(*ExplainObjectResponse)(nil),  // 22: coord.v1.ExplainObjectResponse
-	(*PastHold)(nil),               // 23: coord.v1.PastHold
-	(*timestamppb.Timestamp)(nil),  // 24: google.protobuf.Timestamp
-	(*DeadLetter)(nil),             // 25: coord.v1.DeadLetter
-	(*Session)(nil),                // 26: coord.v1.Session
-	(*Who)(nil),                    // 27: coord.v1.Who
-	(*CycleWait)(nil),              // 28: coord.v1.CycleWait
-	(*Member)(nil),                 // 29: coord.v1.Member
+	(*ShardCounts)(nil),            // 3: coord.v1.ShardCounts
+	(*GetObjectRequest)(nil),       // 4: coord.v1.GetObjectRequest
+	(*GetObjectResponse)(nil),      // 5: coord.v1.GetObjectResponse
+	(*ShardOwners)(nil),            // 6: coord.v1.ShardOwners
+	(*SearchSessionsRequest)(nil),  // 7: coord.v1.SearchSessionsRequest
+	(*SearchSessionsResponse)(nil), // 8: coord.v1.SearchSessionsResponse
+	(*GetContentionRequest)(nil),   // 9: coord.v1.GetContentionRequest
+	(*GetContentionResponse)(nil),  // 10: coord.v1.GetContentionResponse
+	(*ContendingClient)(nil),       // 11: coord.v1.ContendingClient
+	(*ContendedObject)(nil),        // 12: coord.v1.ContendedObject
+	(*ContentionEdge)(nil),         // 13: coord.v1.ContentionEdge
+	(*RefusedDeadlock)(nil),        // 14: coord.v1.RefusedDeadlock
+	(*GetActivityRequest)(nil),     // 15: coord.v1.GetActivityRequest
+	(*GetActivityResponse)(nil),    // 16: coord.v1.GetActivityResponse
+	(*Activity)(nil),               // 17: coord.v1.Activity
+	(*SurveyMembersRequest)(nil),   // 18: coord.v1.SurveyMembersRequest
+	(*SurveyMembersResponse)(nil),  // 19: coord.v1.SurveyMembersResponse
+	(*MemberHealth)(nil),           // 20: coord.v1.MemberHealth
+	(Kind)(0),                      // 21: coord.v1.Kind
+	(*ObjectSummary)(nil),          // 22: coord.v1.ObjectSummary
+	(*durationpb.Duration)(nil),    // 23: google.protobuf.Duration
+	(*ExplainObjectResponse)(nil),  // 24: coord.v1.ExplainObjectResponse
+	(*PastHold)(nil),               // 25: coord.v1.PastHold
+	(*timestamppb.Timestamp)(nil),  // 26: google.protobuf.Timestamp
+	(*DeadLetter)(nil),             // 27: coord.v1.DeadLetter
+	(*Session)(nil),                // 28: coord.v1.Session
+	(*Who)(nil),                    // 29: coord.v1.Who
+	(*CycleWait)(nil),              // 30: coord.v1.CycleWait
+	(*Member)(nil),                 // 31: coord.v1.Member
 }
 var file_coord_v1_overview_proto_depIdxs = []int32{
-	19, // 0: coord.v1.SearchObjectsRequest.kind:type_name -> coord.v1.Kind
+	21, // 0: coord.v1.SearchObjectsRequest.kind:type_name -> coord.v1.Kind
 	2,  // 1: coord.v1.SearchObjectsResponse.objects:type_name -> coord.v1.FoundObject
-	20, // 2: coord.v1.FoundObject.summary:type_name -> coord.v1.ObjectSummary
-	21, // 3: coord.v1.FoundObject.longest_wait:type_name -> google.protobuf.Duration
-	19, // 4: coord.v1.GetObjectRequest.kind:type_name -> coord.v1.Kind
-	22, // 5: coord.v1.GetObjectResponse.explanation:type_name -> coord.v1.ExplainObjectResponse
-	23, // 6: coord.v1.GetObjectResponse.history:type_name -> coord.v1.PastHold
-	24, // 7: coord.v1.GetObjectResponse.now:type_name -> google.protobuf.Timestamp
-	25, // 8: coord.v1.GetObjectResponse.first_dead_letters:type_name -> coord.v1.DeadLetter
-	26, // 9: coord.v1.SearchSessionsResponse.sessions:type_name -> coord.v1.Session
-	19, // 10: coord.v1.GetContentionRequest.kind:type_name -> coord.v1.Kind
-	9,  // 11: coord.v1.GetContentionResponse.clients:type_name -> coord.v1.ContendingClient
-	10, // 12: coord.v1.GetContentionResponse.objects:type_name -> coord.v1.ContendedObject
-	11, // 13: coord.v1.GetContentionResponse.edges:type_name -> coord.v1.ContentionEdge
-	12, // 14: coord.v1.GetContentionResponse.refused:type_name -> coord.v1.RefusedDeadlock
-	27, // 15: coord.v1.ContendingClient.who:type_name -> coord.v1.Who
-	19, // 16: coord.v1.ContendedObject.kind:type_name -> coord.v1.Kind
-	21, // 17: coord.v1.ContendedObject.longest_wait:type_name -> google.protobuf.Duration
-	21, // 18: coord.v1.ContentionEdge.for:type_name -> google.protobuf.Duration
-	21, // 19: coord.v1.RefusedDeadlock.ago:type_name -> google.protobuf.Duration
-	28, // 20: coord.v1.RefusedDeadlock.waits:type_name -> coord.v1.CycleWait
-	21, // 21: coord.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
-	15, // 22: coord.v1.GetActivityResponse.intervals:type_name -> coord.v1.Activity
-	24, // 23: coord.v1.Activity.start:type_name -> google.protobuf.Timestamp
-	21, // 24: coord.v1.Activity.covered:type_name -> google.protobuf.Duration
-	21, // 25: coord.v1.Activity.mean_wait:type_name -> google.protobuf.Duration
-	21, // 26: coord.v1.Activity.longest_wait:type_name -> google.protobuf.Duration
-	18, // 27: coord.v1.SurveyMembersResponse.members:type_name -> coord.v1.MemberHealth
-	29, // 28: coord.v1.MemberHealth.member:type_name -> coord.v1.Member
-	0,  // 29: coord.v1.OverviewService.SearchObjects:input_type -> coord.v1.SearchObjectsRequest
-	3,  // 30: coord.v1.OverviewService.GetObject:input_type -> coord.v1.GetObjectRequest
-	5,  // 31: coord.v1.OverviewService.SearchSessions:input_type -> coord.v1.SearchSessionsRequest
-	7,  // 32: coord.v1.OverviewService.GetContention:input_type -> coord.v1.GetContentionRequest
-	13, // 33: coord.v1.OverviewService.GetActivity:input_type -> coord.v1.GetActivityRequest
-	16, // 34: coord.v1.OverviewService.SurveyMembers:input_type -> coord.v1.SurveyMembersRequest
-	1,  // 35: coord.v1.OverviewService.SearchObjects:output_type -> coord.v1.SearchObjectsResponse
-	4,  // 36: coord.v1.OverviewService.GetObject:output_type -> coord.v1.GetObjectResponse
-	6,  // 37: coord.v1.OverviewService.SearchSessions:output_type -> coord.v1.SearchSessionsResponse
-	8,  // 38: coord.v1.OverviewService.GetContention:output_type -> coord.v1.GetContentionResponse
-	14, // 39: coord.v1.OverviewService.GetActivity:output_type -> coord.v1.GetActivityResponse
-	17, // 40: coord.v1.OverviewService.SurveyMembers:output_type -> coord.v1.SurveyMembersResponse
-	35, // [35:41] is the sub-list for method output_type
-	29, // [29:35] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	22, // 2: coord.v1.FoundObject.summary:type_name -> coord.v1.ObjectSummary
+	23, // 3: coord.v1.FoundObject.longest_wait:type_name -> google.protobuf.Duration
+	3,  // 4: coord.v1.FoundObject.shards:type_name -> coord.v1.ShardCounts
+	21, // 5: coord.v1.GetObjectRequest.kind:type_name -> coord.v1.Kind
+	24, // 6: coord.v1.GetObjectResponse.explanation:type_name -> coord.v1.ExplainObjectResponse
+	25, // 7: coord.v1.GetObjectResponse.history:type_name -> coord.v1.PastHold
+	26, // 8: coord.v1.GetObjectResponse.now:type_name -> google.protobuf.Timestamp
+	27, // 9: coord.v1.GetObjectResponse.first_dead_letters:type_name -> coord.v1.DeadLetter
+	6,  // 10: coord.v1.GetObjectResponse.shards:type_name -> coord.v1.ShardOwners
+	22, // 11: coord.v1.ShardOwners.elections:type_name -> coord.v1.ObjectSummary
+	28, // 12: coord.v1.SearchSessionsResponse.sessions:type_name -> coord.v1.Session
+	21, // 13: coord.v1.GetContentionRequest.kind:type_name -> coord.v1.Kind
+	11, // 14: coord.v1.GetContentionResponse.clients:type_name -> coord.v1.ContendingClient
+	12, // 15: coord.v1.GetContentionResponse.objects:type_name -> coord.v1.ContendedObject
+	13, // 16: coord.v1.GetContentionResponse.edges:type_name -> coord.v1.ContentionEdge
+	14, // 17: coord.v1.GetContentionResponse.refused:type_name -> coord.v1.RefusedDeadlock
+	29, // 18: coord.v1.ContendingClient.who:type_name -> coord.v1.Who
+	21, // 19: coord.v1.ContendedObject.kind:type_name -> coord.v1.Kind
+	23, // 20: coord.v1.ContendedObject.longest_wait:type_name -> google.protobuf.Duration
+	23, // 21: coord.v1.ContentionEdge.for:type_name -> google.protobuf.Duration
+	23, // 22: coord.v1.RefusedDeadlock.ago:type_name -> google.protobuf.Duration
+	30, // 23: coord.v1.RefusedDeadlock.waits:type_name -> coord.v1.CycleWait
+	23, // 24: coord.v1.GetActivityResponse.interval:type_name -> google.protobuf.Duration
+	17, // 25: coord.v1.GetActivityResponse.intervals:type_name -> coord.v1.Activity
+	26, // 26: coord.v1.Activity.start:type_name -> google.protobuf.Timestamp
+	23, // 27: coord.v1.Activity.covered:type_name -> google.protobuf.Duration
+	23, // 28: coord.v1.Activity.mean_wait:type_name -> google.protobuf.Duration
+	23, // 29: coord.v1.Activity.longest_wait:type_name -> google.protobuf.Duration
+	20, // 30: coord.v1.SurveyMembersResponse.members:type_name -> coord.v1.MemberHealth
+	31, // 31: coord.v1.MemberHealth.member:type_name -> coord.v1.Member
+	0,  // 32: coord.v1.OverviewService.SearchObjects:input_type -> coord.v1.SearchObjectsRequest
+	4,  // 33: coord.v1.OverviewService.GetObject:input_type -> coord.v1.GetObjectRequest
+	7,  // 34: coord.v1.OverviewService.SearchSessions:input_type -> coord.v1.SearchSessionsRequest
+	9,  // 35: coord.v1.OverviewService.GetContention:input_type -> coord.v1.GetContentionRequest
+	15, // 36: coord.v1.OverviewService.GetActivity:input_type -> coord.v1.GetActivityRequest
+	18, // 37: coord.v1.OverviewService.SurveyMembers:input_type -> coord.v1.SurveyMembersRequest
+	1,  // 38: coord.v1.OverviewService.SearchObjects:output_type -> coord.v1.SearchObjectsResponse
+	5,  // 39: coord.v1.OverviewService.GetObject:output_type -> coord.v1.GetObjectResponse
+	8,  // 40: coord.v1.OverviewService.SearchSessions:output_type -> coord.v1.SearchSessionsResponse
+	10, // 41: coord.v1.OverviewService.GetContention:output_type -> coord.v1.GetContentionResponse
+	16, // 42: coord.v1.OverviewService.GetActivity:output_type -> coord.v1.GetActivityResponse
+	19, // 43: coord.v1.OverviewService.SurveyMembers:output_type -> coord.v1.SurveyMembersResponse
+	38, // [38:44] is the sub-list for method output_type
+	32, // [32:38] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_coord_v1_overview_proto_init() }
@@ -1611,7 +1796,7 @@ func file_coord_v1_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coord_v1_overview_proto_rawDesc), len(file_coord_v1_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -142,7 +142,7 @@ func (d *describer) display(ctx context.Context, revision uint64) (display, erro
 		return display{}, err
 	}
 	past, err := d.fetchPast(ctx)
-	return display{desc.GetRevision(), newDescriptionJSON(desc, past), d.tables(desc, past)}, err
+	return display{revision: desc.GetRevision(), json: newDescriptionJSON(desc, past), text: d.tables(desc, past)}, err
 }
 
 // print prints the object in the format of -o.

@@ -14,6 +14,7 @@ type displayWatcher struct {
 	fetch func(ctx context.Context, revision uint64) (display, error) // returns the present state, not older than revision
 
 	shownRevision uint64
+	shownState    string
 	printedBefore bool
 }
 
@@ -22,6 +23,10 @@ type display struct {
 	revision uint64
 	json     any
 	text     string
+
+	// state is the content without times. It is set if the content can change without a change that the watch
+	// reports. Such a display is fetched at each heartbeat too, and printed if its state is new.
+	state string
 }
 
 func (w *displayWatcher) run(ctx context.Context, n *app.Nodes, r app.Resource, name, action string) error {
@@ -34,14 +39,19 @@ func (w *displayWatcher) run(ctx context.Context, n *app.Nodes, r app.Resource, 
 func (w *displayWatcher) handle(ctx context.Context, r *coordv1.WatchResponse, restarted bool) error {
 	inPlace := w.Output != app.FormatJSON && app.IsTerminal(w.Stdout)
 	changed := restarted || len(r.GetChanges()) > 0 && r.GetRevision() > w.shownRevision
-	if !changed && !inPlace {
+	heartbeat := len(r.GetChanges()) == 0
+	if !changed && (!heartbeat || !inPlace && w.shownState == "") {
 		return nil
 	}
 	v, err := w.fetch(ctx, r.GetRevision())
 	if err != nil {
 		return err
 	}
-	w.shownRevision = v.revision
+	same := v.state != "" && v.state == w.shownState
+	w.shownRevision, w.shownState = v.revision, v.state
+	if same && !inPlace {
+		return nil
+	}
 	if inPlace {
 		if err := w.PrintText("\x1b[H\x1b[2J"); err != nil {
 			return err

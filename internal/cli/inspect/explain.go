@@ -26,6 +26,9 @@ whether the holder is alive; who waits; how long the wait may take, judged by th
 holds; whether it is in a deadlock; and what you can do. Objects of other kinds are
 described in sentences too.
 
+For a set of shards, whose KIND is shards, it shows the workers, the shards of each, and
+the shards without an owner.
+
 Without KIND, the name is looked up in all kinds. The id of a session explains the
 session. With -o wide, the tables of coordctl describe follow.
 
@@ -37,6 +40,7 @@ Exit codes: 0 ok, 2 several kinds have an object with that name, 3 there is none
 there was none lately.`,
 		Example: `  coordctl explain deploy
   coordctl explain election cron -w
+  coordctl explain shards mail -w
   coordctl explain 000000000000002a`,
 		Annotations:           map[string]string{app.SupportsWide: ""},
 		DisableFlagsInUseLine: true,
@@ -47,7 +51,7 @@ there was none lately.`,
 				return app.UsageError(cmd, "NAME is empty")
 			}
 			session := len(args) == 1
-			if len(args) == 2 {
+			if e.shards = len(args) == 2 && args[0] == "shards"; len(args) == 2 && !e.shards {
 				t, err := app.ParseResource(args[0])
 				switch {
 				case err != nil:
@@ -74,6 +78,7 @@ there was none lately.`,
 type explainer struct {
 	*app.App
 	resources []app.Resource // kinds in which the name is looked up
+	shards    bool           // the name is that of a set of shards instead
 	name      string
 	action    string
 	nodes     *app.Nodes
@@ -86,6 +91,9 @@ func (e *explainer) run(ctx context.Context, session, watch bool) (err error) {
 	defer e.nodes.Close()
 	if watch {
 		return e.Interruptible(ctx, func(ctx context.Context) error {
+			if e.shards {
+				return e.watchShards(ctx)
+			}
 			return (&displayWatcher{App: e.App, fetch: e.display}).run(ctx, e.nodes, e.resources[0], e.name, e.action)
 		})
 	}
@@ -108,12 +116,12 @@ func (e *explainer) display(ctx context.Context, revision uint64) (display, erro
 	if err != nil {
 		return display{}, err
 	}
-	return display{max(revision, x.desc.GetRevision()), x, e.text(x)}, nil
+	return display{revision: max(revision, x.desc.GetRevision()), json: x, text: e.text(x)}, nil
 }
 
 // text returns the explanation for people.
 func (e *explainer) text(x *explanation) string {
-	s := strings.Join(x.Sentences, "\n") + "\n"
+	s := strings.Join(x.Sentences, "\n") + "\n" + membersTable(x.set)
 	if e.Output != app.FormatWide || x.desc == nil {
 		return s
 	}
@@ -124,6 +132,9 @@ func (e *explainer) text(x *explanation) string {
 
 // find looks the name up. session allows it to be the id of a session.
 func (e *explainer) find(ctx context.Context, session bool) (*explanation, error) {
+	if e.shards {
+		return e.findShards(ctx)
+	}
 	var found []*coordv1.ExplainObjectResponse
 	for _, t := range e.resources {
 		r, err := e.fetch(ctx, t)
@@ -140,6 +151,11 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 		return e.explainAbsent(ctx, session)
 	case 1:
 		d := found[0].GetDescription()
+		if len(e.resources) > 1 {
+			if x, err := e.asShards(ctx, d); x != nil || err != nil {
+				return x, err
+			}
+		}
 		var dead *deadlock
 		if d.GetWaiting() > 0 || len(d.GetHolders()) > 0 {
 			dead = fetchContention(ctx, e.nodes, e.action, d.GetKind(), d.GetName()).deadlockOf(d.GetKind(), d.GetName(), d.GetHolders())
@@ -196,7 +212,8 @@ func (e *explainer) explainAbsent(ctx context.Context, session bool) (*explanati
 // explainFree explains an object that nobody holds or waits for. past has its last hold, if that is
 // known.
 func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *explanation {
-	x := &explanation{Object: new(newDescriptionJSON(&coordv1.Description{Kind: r.Kind, Name: e.name}, past))}
+	d := &coordv1.Description{Kind: r.Kind, Name: e.name}
+	x := &explanation{Object: new(newDescriptionJSON(d, past))}
 	if grantedInTurn(r.Kind) {
 		x.addf("Nobody holds %s %s, and nobody waits for it.", r.Name, humanize.QuoteFull(e.name))
 	} else {
@@ -210,7 +227,9 @@ func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *expla
 		x.addf("The last holder was %s, for %s: %s at %s%s.", humanize.Client(p.GetSessionId(), p.GetWho(), p.GetNote()),
 			humanize.Duration(p.GetHeld().AsDuration()), end, clockTime(p.GetEnded().AsTime()), reason)
 	}
-	x.addf("You can have it at once.")
+	if !e.addSet(x, d, past) {
+		x.addf("You can have it at once.")
+	}
 	return x
 }
 
@@ -275,6 +294,8 @@ func withNow(command string) string { return strings.Replace(command, " revoke "
 type explanation struct {
 	Object    *descriptionJSON `json:"object,omitempty"`
 	Session   *sessionJSON     `json:"session,omitempty"`
+	Shards    *shardSetJSON    `json:"shards,omitempty"`
+	PartOf    string           `json:"part_of_shards,omitempty"` // the name of the set
 	HoldTimes *holdTimesJSON   `json:"hold_times,omitempty"`
 	Waits     []string         `json:"expected_waits,omitempty"` // for each waiter, in order
 	Next      string           `json:"expected_wait_of_next,omitempty"`
@@ -283,6 +304,7 @@ type explanation struct {
 	Command   string           `json:"command,omitempty"` // revokes the hold or its session
 
 	desc *coordv1.Description // nil if nobody holds the object or waits for it
+	set  *humanize.ShardSet
 }
 
 type holdTimesJSON struct {

@@ -12,9 +12,10 @@ import (
 const maxChain = 8
 
 // waitChain explains why an object with waiters is not released yet: its holder waits for another
-// object, whose holder may wait in turn. It returns nothing if the node does not answer.
+// object, whose holder may wait in turn. It returns nothing if the node does not answer, and for a shard,
+// whose waiters would take any other one too.
 func (e *explainer) waitChain(ctx context.Context, d *coordv1.Description) (sentences []string) {
-	if d.GetWaiting() == 0 || !grantedInTurn(d.GetKind()) {
+	if _, _, shards := humanize.ShardOfObject(d, nil); shards > 0 || d.GetWaiting() == 0 || !grantedInTurn(d.GetKind()) {
 		return nil
 	}
 	r, err := fetchWaitGraph(ctx, e.nodes, e.action, &coordv1.GetWaitGraphRequest{Kind: d.GetKind(), Name: d.GetName(), Limit: maxGraphEdges})

@@ -50,6 +50,9 @@ func (x *explanation) addWaiters(d *coordv1.Description, side coordv1.Side) {
 	if n == 0 {
 		return
 	}
+	if d.GetKind() != coordv1.Kind_KIND_CHAN && n == len(d.GetWaiters()) {
+		n = int(d.GetWaiting()) // also those that are not listed
+	}
 	toDo := ""
 	if side != coordv1.Side_SIDE_UNSPECIFIED {
 		toDo = " to " + humanize.Side(side)

@@ -1,7 +1,9 @@
 package inspect
 
 import (
+	"context"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -9,6 +11,8 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/server/apierror"
 )
 
 // explain tells an operator what is going on and what to do, in these sentences.
@@ -200,5 +204,63 @@ You can have it at once`).MatchString(out) {
 	node.past = nil
 	if code, out, _ := node.run(t, "explain", "deploy"); code != app.ExitNotFound || out != "" {
 		t.Errorf("without a last holder: exit code %d: %s", code, out)
+	}
+}
+
+// largeSet returns a node with one worker that owns all but the last of 1,024 shards, which take two pages.
+func largeSet() *fakeNode {
+	n := &fakeNode{explain: busyLock(0)}
+	d := n.explain.GetDescription()
+	d.Kind, d.Name, d.Limit, d.Held = coordv1.Kind_KIND_SEMAPHORE, "mail", core.MaxShards, 1
+	d.Holders[0].Group, d.Holders[0].Note = core.ShardsGroup, "a\x1b[2J"
+	for shard := range core.MaxShards - 1 {
+		n.objects = append(n.objects, &coordv1.ObjectSummary{
+			Kind: coordv1.Kind_KIND_ELECTION, Name: core.ShardName("mail", shard),
+			Holder: &coordv1.Party{SessionId: 1, Value: "a\x1b[2J", Note: core.ShardNote(core.MaxShards)},
+		})
+	}
+	return n
+}
+
+func TestExplainShards(t *testing.T) {
+	forbidden := []error{apierror.New(coordv1.Reason_REASON_FORBIDDEN, "no right", nil)}
+	for _, c := range []struct {
+		args       string
+		listErrors []error
+		code       int
+		want       string
+	}{
+		{"mail", nil, 0, `Nobody owns shard 1023. VALUE STATE CLIENT SESSION OWNS SHARDS "a\x1b[2J" worker host-0 pid 812 (billing) 0000000000000001 1023 0-1022`},
+		{"shards mail -o json", nil, 0, `"workers": 1, "standbys": 0, "unowned": [ 1023 ], "in_lock_delay": [],`},
+		{"semaphore mail", nil, 0, "explain shards mail"},
+		{"shards mail", forbidden, 0, "1024 shards, 1 worker. To see which shards have an owner, you need the right read of election/mail/*."},
+		{"shards mail -o json", forbidden, 0, `"unowned": null`},
+		{"shards other", nil, 3, "there is no such set of shards"},
+	} {
+		n := largeSet()
+		n.errors = c.listErrors
+		code, out, errs := n.run(t, strings.Fields("explain "+c.args)...)
+		if code != c.code || !strings.Contains(strings.Join(strings.Fields(out+errs), " "), c.want) {
+			t.Errorf("explain %s: want code %d and %q, got %d and\n%s%s", c.args, c.code, c.want, code, out, errs)
+		}
+	}
+}
+
+// The watch does not report workers that own nothing, so each heartbeat reads the set. Only a new state is printed.
+func TestWatchOfShardsPrintsNewStates(t *testing.T) {
+	var out strings.Builder
+	states := []string{"a", "a", "b"}
+	w := &displayWatcher{App: &app.App{Stdout: &out}, fetch: func(context.Context, uint64) (display, error) {
+		state := states[0]
+		states = states[1:]
+		return display{revision: 9, text: state, state: state}, nil
+	}}
+	for i, r := range []*coordv1.WatchResponse{{}, {Revision: 9, Changes: []*coordv1.ObjectChange{{}}}, {}, {}} {
+		if err := w.handle(t.Context(), r, i == 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if out.String() != "a\nb" {
+		t.Errorf("got %q, want a and b", &out)
 	}
 }

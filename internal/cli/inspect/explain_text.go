@@ -36,12 +36,16 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string, de
 		return x
 	}
 	x.addf("%s", holderSentence(d))
+	times := r.GetHoldTimes()
+	if e.addSet(x, d, nil) {
+		times = nil // workers keep their holds for as long as they can, so past ones predict nothing
+	}
 	for i, p := range d.GetHolders() {
 		if i == maxHoldersExplained {
 			x.addMoreHolders(len(d.GetHolders()) - i)
 			break
 		}
-		x.addHolder(p, r.GetHoldTimes(), len(d.GetHolders()) > 1 || d.GetKind() == coordv1.Kind_KIND_SEMAPHORE)
+		x.addHolder(p, times, len(d.GetHolders()) > 1 || d.GetKind() == coordv1.Kind_KIND_SEMAPHORE)
 	}
 	x.addQueue(d)
 	x.Sentences = append(x.Sentences, chain...)
@@ -49,7 +53,9 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string, de
 		e.addDeadlock(x, d, dead)
 		return x
 	}
-	x.addForecast(r)
+	if x.PartOf == "" {
+		x.addForecast(r)
+	}
 	e.addAdvice(x, d)
 	return x
 }
@@ -312,7 +318,7 @@ func (e *explainer) addAdvice(x *explanation, d *coordv1.Description) {
 	case p.GetRedis():
 		e.addKeyAdvice(x, p)
 		return
-	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && d.GetHeld() < d.GetLimit() && d.GetWaiting() == 0:
+	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && d.GetHeld() < d.GetLimit() && d.GetWaiting() == 0 && x.PartOf == "":
 		x.addf("You can have %s at once.", humanize.Plural(int(d.GetLimit()-d.GetHeld()), "permit"))
 		return
 	case unlock != "" && p.GetRevoked():

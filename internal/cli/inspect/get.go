@@ -225,8 +225,7 @@ func isNotFound(err error) bool {
 // maySkip reports whether a search in all kinds goes on although the cluster has refused the kind t. Nodes
 // and credentials files that are older than limiters refuse those.
 func maySkip(t app.Resource, searched []app.Resource, err error) bool {
-	f, ok := errors.AsType[*app.Failure](err)
-	return ok && f.Code == app.ExitRefused && t.Kind == coordv1.Kind_KIND_LIMITER && len(searched) == len(app.ObjectResources())
+	return isRefused(err) && t.Kind == coordv1.Kind_KIND_LIMITER && len(searched) == len(app.ObjectResources())
 }
 
 // searchPrefix returns the start of a name, which notFoundFailure takes to be typed correctly.

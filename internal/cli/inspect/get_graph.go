@@ -134,7 +134,14 @@ func (g *graphPrinter) print(r *coordv1.GetWaitGraphResponse) error {
 
 // writeWait writes a call that waits, and below it what it waits for.
 func (g *graphPrinter) writeWait(b *strings.Builder, graph waitGraph, c *coordv1.WaitGraphCall) {
-	fmt.Fprintf(b, "%s has waited %s for %s\n", partyCell(g.App, c.GetParty()), humanize.Duration(c.GetParty().GetFor().AsDuration()), objectsText(c.GetObjects()))
+	fmt.Fprintf(b, "%s has waited %s for ", partyCell(g.App, c.GetParty()), humanize.Duration(c.GetParty().GetFor().AsDuration()))
+	for _, o := range c.GetObjects() {
+		if set, _, n := humanize.ShardOf(o.GetName(), c.GetParty().GetNote()); n > 0 && o.GetKind() == coordv1.Kind_KIND_ELECTION {
+			fmt.Fprintf(b, "any shard of %s\n", humanize.Quote(set))
+			return
+		}
+	}
+	fmt.Fprintln(b, objectsText(c.GetObjects()))
 	for _, e := range graph.from[callIDOf(c)] {
 		to := graph.calls[toOf(e)]
 		if e.GetType() == coordv1.WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_AHEAD {

@@ -16,7 +16,7 @@ func TestTabsAndBack(t *testing.T) {
 	u.types("Backtab")
 	u.sees("[7 Activity]")
 	u.types("Tab j Enter")
-	u.sent("GetObject", `kind: KIND_LIMITER name: "api" waiter_limit: 100`)
+	u.sent("GetObject", `kind: KIND_LIMITER name: "api" waiter_limit: 100 group_shards: true`)
 	u.types("j Enter")
 	u.sent("SearchSessions", `session_id: 11`)
 	u.types("Esc Esc Esc")
@@ -29,11 +29,11 @@ func TestTabsAndBack(t *testing.T) {
 func TestSearch(t *testing.T) {
 	u := newUser(t, Config{}, newNode(""))
 	u.types("/ q r 日 Left 本 Backspace")
-	u.sent("SearchObjects", `contains: "qr日" limit: 100`)
+	u.sent("SearchObjects", `contains: "qr日" limit: 100 group_shards: true`)
 	u.types("Enter")
 	u.sees(`4 objects with "qr日"`, "Esc back")
 	u.types("Esc")
-	u.sent("SearchObjects", `limit: 100`)
+	u.sent("SearchObjects", `limit: 100 group_shards: true`)
 }
 
 func TestPaging(t *testing.T) {
@@ -45,10 +45,10 @@ func TestPaging(t *testing.T) {
 	u.types("k")
 	u.sees("(1 to 4 shown)", "> channel")
 	u.types("End Right")
-	u.sent("SearchObjects", `offset: 99900 limit: 100`)
+	u.sent("SearchObjects", `offset: 99900 limit: 100 group_shards: true`)
 	u.changes("SearchObjects", "total: 100000", "total: 250")
 	u.waits(DefaultInterval)
-	u.sent("SearchObjects", `offset: 200 limit: 100`)
+	u.sent("SearchObjects", `offset: 200 limit: 100 group_shards: true`)
 
 	u.changes("GetObject", "waiting: 2", "waiting: 10000")
 	u.types("Home Enter ]")

@@ -139,7 +139,7 @@ func isRefusal(err error) bool {
 func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient) (err error) {
 	q := s.query
 	offset, limit := int32(q.offset), int32(q.limit) //nolint:gosec // no list in memory has that many rows
-	search := &coordv1.SearchObjectsRequest{Kind: q.kind, Prefix: q.prefix, Contains: q.search, SessionId: q.session, Offset: offset, Limit: limit}
+	search := &coordv1.SearchObjectsRequest{Kind: q.kind, Prefix: q.prefix, Contains: q.search, SessionId: q.session, Offset: offset, Limit: limit, GroupShards: true}
 	switch q.view {
 	case viewObjects, viewLimiters, viewQueues:
 		s.objects, err = node.SearchObjects(ctx, search)
@@ -147,7 +147,7 @@ func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient)
 			s.contention, err = node.GetContention(ctx, &coordv1.GetContentionRequest{Kind: q.kind, Prefix: q.prefix})
 		}
 	case viewObject:
-		s.object, err = node.GetObject(ctx, &coordv1.GetObjectRequest{Kind: q.kind, Name: q.name, WaiterOffset: offset, WaiterLimit: limit})
+		s.object, err = node.GetObject(ctx, &coordv1.GetObjectRequest{Kind: q.kind, Name: q.name, WaiterOffset: offset, WaiterLimit: limit, GroupShards: true})
 	case viewWaits:
 		s.contention, err = node.GetContention(ctx, &coordv1.GetContentionRequest{Kind: q.kind, Prefix: q.prefix})
 	case viewSessions:

@@ -26,8 +26,8 @@ func (p *page) objects(s *snapshot) {
 	}, func(f *coordv1.FoundObject) []string {
 		o := f.GetSummary()
 		return []string{
-			humanize.Kind(o.GetKind()), quote(o.GetName()), count(o.GetWaiting()), duration(f.GetLongestWait()),
-			duration(o.GetHolder().GetFor()), when(s.inCycle(o), "[CYCLE] ") + holderOrState(o),
+			humanize.FoundKind(f), quote(o.GetName()), count(o.GetWaiting()), duration(f.GetLongestWait()),
+			duration(o.GetHolder().GetFor()), when(s.inCycle(o), "[CYCLE] ") + holderOrState(f),
 		}
 	})
 }
@@ -94,7 +94,7 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 		if f.GetDeadLetters() > 0 && s.query.view == viewQueues {
 			st = styleWarning
 		}
-		if s.inCycle(f.GetSummary()) {
+		if s.inCycle(f.GetSummary()) || f.GetShards().GetUnowned() > 0 {
 			st = styleDanger
 		}
 		rows = append(rows, tableRow{cells(f), st, foundSubject(f)})
@@ -114,7 +114,7 @@ func foundSubject(f *coordv1.FoundObject) *subject {
 		id: objectName(o.GetKind(), o.GetName()), opens: viewObject, kind: o.GetKind(), name: o.GetName(),
 		deadLetter: f.GetDeadLetter(), deadLetters: f.GetDeadLetters(),
 	}
-	if h := o.GetHolder(); o.GetHolders() == 1 && h != nil {
+	if h := o.GetHolder(); o.GetHolders() == 1 && h != nil && f.GetShards() == nil {
 		about.session, about.client, about.hold = h.GetSessionId(), humanize.Party(h), h
 	}
 	return about
@@ -128,7 +128,11 @@ func holderCount(o *coordv1.ObjectSummary) string {
 }
 
 // holderOrState names the only holder of an object, and says what else there is to know about it.
-func holderOrState(o *coordv1.ObjectSummary) string {
+func holderOrState(f *coordv1.FoundObject) string {
+	if f.GetShards() != nil {
+		return humanize.FoundShards(f)
+	}
+	o := f.GetSummary()
 	state, holder := humanize.Summary(o), ""
 	switch h := o.GetHolder(); {
 	case o.GetHolders() > 1:

@@ -12,8 +12,12 @@ import (
 func (p *page) object(s *snapshot) {
 	q, x := s.query, s.object.GetExplanation()
 	d := x.GetDescription()
-	p.total = d.GetWaiting()
 	p.about = &subject{kind: q.kind, name: q.name, deadLetter: d.GetRetryPolicy().GetDeadLetter(), deadLetters: s.object.GetDeadLetters()}
+	if set := humanize.ShardSetIn(s.object); set != nil {
+		p.shards(set)
+		return
+	}
+	p.total = d.GetWaiting()
 	state := "nobody holds it or waits for it"
 	if humanize.Exists(d) {
 		state = humanize.State(d)

@@ -98,7 +98,7 @@ func (p *page) sessionObjects(s *snapshot) {
 		if about.session != id {
 			about.session, about.client, about.hold = id, p.about.client, nil
 		}
-		rows = append(rows, tableRow{[]string{humanize.Role(f), humanize.Kind(o.GetKind()), quote(o.GetName()), count(o.GetWaiting()), holderOrState(o)}, stylePlain, about})
+		rows = append(rows, tableRow{[]string{humanize.Role(f), humanize.FoundKind(f), quote(o.GetName()), count(o.GetWaiting()), holderOrState(f)}, stylePlain, about})
 	}
 	p.addTable([]column{
 		{title: "ROLE"},
@@ -122,7 +122,7 @@ func sessionSummary(s *snapshot) []string {
 	}
 	for _, f := range s.objects.GetObjects() {
 		o := f.GetSummary()
-		lines = append(lines, "  "+humanize.Role(f)+" "+objectName(o.GetKind(), o.GetName()))
+		lines = append(lines, "  "+humanize.Role(f)+" "+humanize.FoundKind(f)+" "+quote(o.GetName()))
 	}
 	if more := s.objects.GetTotal() - int64(len(s.objects.GetObjects())); more > 0 {
 		lines = append(lines, "  and "+plural(more, "more object"))

@@ -106,7 +106,7 @@ func TestForbiddenViewsSaySo(t *testing.T) {
 	}
 	config := Config{Kind: coordv1.Kind_KIND_LOCK, Prefix: "deploy/"}
 	u := newUser(t, config, node)
-	u.sent("SearchObjects", `kind: KIND_LOCK prefix: "deploy/" limit: 100`)
+	u.sent("SearchObjects", `kind: KIND_LOCK prefix: "deploy/" limit: 100 group_shards: true`)
 	u.types("2")
 	u.sent("GetContention", `kind: KIND_LOCK prefix: "deploy/"`)
 	u.types("5")
@@ -148,4 +148,20 @@ func TestFirstViewShowsDeadlocks(t *testing.T) {
 	newUser(t, Config{}, node).sees("DEADLOCK: 1 cycle of waits; view 2, Waits", "[CYCLE]")
 	node.answers["GetContention"] = `contended: 1`
 	newUser(t, Config{}, node).sees("!DEADLOCK", "!CYCLE")
+}
+
+func TestShards(t *testing.T) {
+	n := newNode("")
+	n.answers["SearchObjects"] = `total: 1 objects {summary {kind: KIND_SEMAPHORE name: "mail" limit: 3} shards {unowned: 2 workers: 1}}`
+	n.answers["GetObject"] = `
+		explanation {description {name: "mail" limit: 3 held: 1 holders {session_id: 10 group: "coordd:shards" note: "ann:80" count: 1}}}
+		shards {elections {name: "mail/1" holder {session_id: 10 note: "one of 3 shards" value: "ann:80"}}}`
+	n.answers["GetContention"] = `worker_waits: 2`
+	u := newUser(t, Config{}, n)
+	u.sees("shards mail", "3 shards, 2 without an owner")
+	u.types("Enter")
+	u.sent("GetObject", `kind: KIND_SEMAPHORE name: "mail" waiter_limit: 100 group_shards: true`)
+	u.sees("Nobody owns shards 0, 2.", "ann:80 worker")
+	u.types("2")
+	u.sees("This leaves out 2 workers")
 }

@@ -37,6 +37,9 @@ func (p *page) waits(s *snapshot) {
 	if c.GetCut() {
 		p.print(styleWarning, "There are too many waits to search them all, so cycles may be missing.")
 	}
+	if text := humanize.WorkerWaits(c); text != "" {
+		p.print(stylePlain, text)
+	}
 	p.fixed = len(p.rows)
 	g.cycles()
 	for i := range g.contended {

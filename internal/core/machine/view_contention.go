@@ -23,6 +23,8 @@ type Contention struct {
 	Contended int64 // objects with waiters, also those that are left out
 	Cycles    int64 // also those that are left out
 	Cut       bool  // the search for cycles gave up
+
+	WorkerWaits int64 // waits of workers of shards, which all other fields leave out
 }
 
 // A ContendingClient is a client in a Contention.
@@ -56,14 +58,14 @@ type ContentionEdge struct {
 // scope. processOf interprets the metadata of a session without a stream; such sessions are one client if
 // their process is known and the same.
 func (v View) Contention(scope *Scope, minAge int64, processOf func(metadata string) Process) Contention {
-	waits := v.listWaits()
+	waits, ofWorkers := v.listWaits().withoutWorkers(scope)
 	queues := waits.matching(scope.Has)
 	if len(queues) == 0 {
-		return Contention{}
+		return Contention{WorkerWaits: ofWorkers}
 	}
 	g := v.buildClientGraph(waits, minAge, processOf)
 	b := contentionBuilder{clientGraph: g, cycles: g.findCycles(queues), indexes: make(map[int32]int32)}
-	b.out = Contention{Contended: int64(len(queues)), Cycles: int64(b.cycles.count), Cut: g.cut}
+	b.out = Contention{Contended: int64(len(queues)), Cycles: int64(b.cycles.count), Cut: g.cut, WorkerWaits: ofWorkers}
 	shown := b.chooseObjects(queues)
 	b.findChains(shown)
 	for _, queue := range shown {

@@ -14,6 +14,8 @@ type ObjectSearch struct {
 	Page
 	Contains Substring      // a part of the name
 	Session  core.SessionID // unless it is 0, only objects that this session holds or waits for
+
+	ShardSets []string // the sets whose semaphores, if they match, stand for their elections too
 }
 
 // FoundObjects is the result of an ObjectSearch.
@@ -29,22 +31,28 @@ type FoundObject struct {
 	LongestWait int64 // age of the oldest waiting call in nanoseconds, if one waits
 
 	SessionHolds, SessionWaits bool // what the session of the search does with the object; both may be true
+
+	Shards *ShardCounts // if the object stands for a set of shards
 }
 
 // SearchObjects returns objects, the longest wait first. Objects without waiters follow in the order
-// of kind and name.
+// of kind and name. Sets of shards in which one has no owner come before all.
 func (v View) SearchObjects(s *ObjectSearch) FoundObjects {
 	waits, own := v.listWaits(), v.objectsOfSession(s.Session)
-	contended := waits.matching(func(on core.Object) bool {
+	matches := func(on core.Object) bool {
 		return s.Has(on) && s.Contains.In(on.Name) && (s.Session == 0 || own.holds(on) || own.waitsFor(on))
-	})
-	found := FoundObjects{Total: int64(len(contended)), Contended: int64(len(contended))}
-	if s.Offset < found.Contended {
-		for _, i := range waits.longestWaits(contended, int(s.Offset+s.Limit))[s.Offset:] {
+	}
+	sets := v.groupShards(s, matches)
+	found := v.pageOf(sets.unowned, s.Page, waits)
+	contended := waits.matching(func(on core.Object) bool { return matches(on) && !sets.removes(on) })
+	if from, to := max(s.Offset-found.Total, 0), s.Offset+s.Limit-found.Total; from < int64(len(contended)) && to > 0 {
+		for _, i := range waits.longestWaits(contended, int(to))[from:] {
 			found.Objects = append(found.Objects, FoundObject{Summary: v.summarize(waits.queues[i].on), LongestWait: waits.longestWait(i, v.m.clock)})
 		}
 	}
-	scan := idleScan{v: v, search: s, waits: waits, own: own, contended: contended, total: found.Total}
+	found.Total += int64(len(contended))
+	found.Contended += int64(len(contended))
+	scan := idleScan{v: v, search: s, waits: waits, own: own, sets: sets, contended: contended, total: found.Total}
 	for kind := range core.Kinds() {
 		if s.hasKind(kind) {
 			scan.addKind(kind)
@@ -56,8 +64,28 @@ func (v View) SearchObjects(s *ObjectSearch) FoundObjects {
 	for i := range found.Objects {
 		o := &found.Objects[i]
 		o.SessionHolds, o.SessionWaits = own.holds(o.On), own.waitsFor(o.On)
+		if o.Shards = sets.ofSemaphore(o.On); o.Shards != nil {
+			o.Shards.Workers, o.Shards.Standbys = v.countWorkers(o.On)
+		}
 	}
 	found.Total = scan.total
+	return found
+}
+
+// pageOf counts objects, and returns those on a page.
+func (v View) pageOf(objects []core.Object, page Page, waits *waitList) (found FoundObjects) {
+	for _, on := range objects {
+		var o FoundObject
+		if i, ok := slices.BinarySearchFunc(waits.queues, on, func(q listedQueue, on core.Object) int { return q.on.Compare(on) }); ok {
+			o.LongestWait = waits.longestWait(int32(i), v.m.clock)
+			found.Contended++
+		}
+		if page.has(found.Total) {
+			o.Summary = v.summarize(on)
+			found.Objects = append(found.Objects, o)
+		}
+		found.Total++
+	}
 	return found
 }
 
@@ -67,6 +95,7 @@ type idleScan struct {
 	search *ObjectSearch
 	waits  *waitList
 	own    sessionObjects
+	sets   shardGroups
 
 	contended []int32 // the matching queues that the scan has not passed yet
 	total     int64   // of the objects so far, after all that have waiters
@@ -88,7 +117,7 @@ func (c *idleScan) addKind(kind core.Kind) {
 			return
 		case on.Kind != kind || s.Prefix != "" && !strings.HasPrefix(on.Name, s.Prefix):
 			return
-		case !s.Contains.In(on.Name) || len(c.contended) > 0 && c.skipTo(on):
+		case !s.Contains.In(on.Name) || len(c.contended) > 0 && c.skipTo(on) || kind != core.Lock && c.sets.removes(on):
 			continue
 		case s.has(c.total):
 			c.page = append(c.page, on)

@@ -19,6 +19,7 @@ type listedWait struct {
 	arms     []core.Arm
 	began    waitStart
 	needsAll bool
+	ofWorker bool // of a set of shards
 }
 
 // A waitStart sorts waits, the oldest first.
@@ -44,27 +45,60 @@ type listedQueue struct {
 	oldest     waitStart
 }
 
-// listWaits reads all queues. It reads no name, because each would be a cache miss.
+// listWaits reads all queues. It reads no name of a lock, because each would be a cache miss.
 func (v View) listWaits() *waitList {
 	q := &v.m.queues
 	l := &waitList{make([]listedWait, 0, q.Len()), make([]listedArm, 0, q.NumArms()), make([]listedQueue, 0, q.NumObjects())}
 	for id, w := range q.All() {
-		l.waits = append(l.waits, listedWait{id, w.Arms, waitStart{w.Since, w.Ticket}, w.Commit == core.CommitAll})
+		l.waits = append(l.waits, listedWait{id, w.Arms, waitStart{w.Since, w.Ticket}, w.Commit == core.CommitAll, v.m.isWorkerWait(w.Arms, w.Options)})
 	}
 	for id, arm := range q.Arms(core.Object{}) {
 		l.arms = append(l.arms, listedArm{l.indexOf(id), int32(arm)})
 	}
 	first := int32(0)
 	for on, arms := range q.Objects() {
-		queue := listedQueue{on, first, first + int32(arms), waitStart{since: core.Never}}
-		for _, a := range l.arms[queue.first:queue.end] {
-			if began := l.waits[a.wait].began; began.Compare(queue.oldest) < 0 {
-				queue.oldest = began
-			}
-		}
-		l.queues, first = append(l.queues, queue), queue.end
+		l.addQueue(on, first, first+int32(arms))
+		first += int32(arms)
 	}
 	return l
+}
+
+func (l *waitList) addQueue(on core.Object, first, end int32) {
+	queue := listedQueue{on, first, end, waitStart{since: core.Never}}
+	for _, a := range l.arms[first:end] {
+		if began := l.waits[a.wait].began; began.Compare(queue.oldest) < 0 {
+			queue.oldest = began
+		}
+	}
+	l.queues = append(l.queues, queue)
+}
+
+// withoutWorkers returns the list without the waits of workers of shards, and how many of these are in a scope.
+func (l *waitList) withoutWorkers(scope *Scope) (rest *waitList, inScope int64) {
+	if !slices.ContainsFunc(l.waits, func(w listedWait) bool { return w.ofWorker }) {
+		return l, 0
+	}
+	rest = new(waitList)
+	indexes := make([]int32, len(l.waits)) // in rest
+	for i, w := range l.waits {
+		if !w.ofWorker {
+			indexes[i], rest.waits = int32(len(rest.waits)), append(rest.waits, w)
+		} else if scope.Has(w.arms[0].On) {
+			inScope++
+		}
+	}
+	for _, q := range l.queues {
+		first := len(rest.arms)
+		for _, a := range l.arms[q.first:q.end] {
+			if !l.waits[a.wait].ofWorker {
+				rest.arms = append(rest.arms, listedArm{indexes[a.wait], a.arm})
+			}
+		}
+		if len(rest.arms) > first {
+			rest.addQueue(q.on, int32(first), int32(len(rest.arms)))
+		}
+	}
+	return rest, inScope
 }
 
 // indexOf returns the index of a wait. slices.BinarySearchFunc would copy each wait that it compares.

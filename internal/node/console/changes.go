@@ -98,7 +98,7 @@ func (c *Console) askToRelease(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	r, err := c.getObject(ctx, v)
+	r, err := c.getObject(ctx, v, false)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 type objectPage struct {
 	Findings []finding
 	Facts    []fact
+	Set      *shardsPage // if it is not nil, the following fields are empty
 	Holders  []partyRow
 	Waiters  []partyRow
 	Waiting  int64
@@ -54,8 +55,8 @@ type historyRow struct {
 	Lost             bool
 }
 
-// getObject returns the object that the query names.
-func (c *Console) getObject(ctx context.Context, v *view) (*coordv1.GetObjectResponse, error) {
+// getObject returns the object that the query names. With groupShards, a semaphore may stand for a set of shards.
+func (c *Console) getObject(ctx context.Context, v *view, groupShards bool) (*coordv1.GetObjectResponse, error) {
 	kind, err := v.kind()
 	if err != nil {
 		return nil, err
@@ -64,13 +65,17 @@ func (c *Console) getObject(ctx context.Context, v *view) (*coordv1.GetObjectRes
 	if err != nil {
 		return nil, err
 	}
-	return c.overview.GetObject(ctx, &coordv1.GetObjectRequest{Kind: kind, Name: v.input.Get("name"), WaiterOffset: offset, WaiterLimit: pageSize})
+	return c.overview.GetObject(ctx, &coordv1.GetObjectRequest{Kind: kind, Name: v.input.Get("name"), WaiterOffset: offset, WaiterLimit: pageSize, GroupShards: groupShards})
 }
 
 func (c *Console) loadObject(ctx context.Context, v *view) error {
-	r, err := c.getObject(ctx, v)
+	r, err := c.getObject(ctx, v, !v.input.Has("plain"))
 	if err != nil {
 		return err
+	}
+	if s := humanize.ShardSetIn(r); s != nil {
+		v.Title, v.Content = "shards "+humanize.Sanitize(s.Name), v.newShardsPage(s)
+		return nil
 	}
 	x := r.GetExplanation()
 	d := x.GetDescription()
@@ -79,7 +84,7 @@ func (c *Console) loadObject(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	page := &objectPage{Findings: v.diagnose(x, graph), Facts: v.factsOf(x), Waiting: d.GetWaiting()}
+	page := &objectPage{Findings: append(v.findSet(r), v.diagnose(x, graph)...), Facts: v.factsOf(x), Waiting: d.GetWaiting()}
 	for _, p := range d.GetHolders() {
 		page.Holders = append(page.Holders, v.newHolderRow(d, p))
 	}

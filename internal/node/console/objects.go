@@ -37,6 +37,7 @@ type objectRow struct {
 	Waiting     int64
 	LongestWait string
 	Deadlocked  bool
+	Unowned     bool // it is a set in which a shard has no owner
 
 	Rate, Tokens string // of a limiter
 	Limit, Held  int64  // burst of a limiter; capacity and elements of a channel
@@ -92,7 +93,7 @@ func (c *Console) listObjects(ctx context.Context, v *view, req *coordv1.SearchO
 	if err != nil {
 		return nil, err
 	}
-	req.Offset, req.Limit = offset, pageSize
+	req.Offset, req.Limit, req.GroupShards = offset, pageSize, true
 	r, err := c.overview.SearchObjects(ctx, req)
 	if err != nil {
 		return nil, err
@@ -107,11 +108,13 @@ func (c *Console) listObjects(ctx context.Context, v *view, req *coordv1.SearchO
 func (v *view) newObjectRow(o *coordv1.FoundObject) objectRow {
 	s := o.GetSummary()
 	row := objectRow{
-		ID: rowID(humanize.Kind(s.GetKind()), s.GetName()), Name: v.objectLink(s.GetKind(), s.GetName()), Kind: humanize.Kind(s.GetKind()),
+		ID: rowID(humanize.Kind(s.GetKind()), s.GetName()), Name: v.objectLink(s.GetKind(), s.GetName()), Kind: humanize.FoundKind(o),
 		Role: humanize.Role(o), State: stateCell(s), Waiting: s.GetWaiting(), Limit: s.GetLimit(), Held: s.GetHeld(), Delayed: s.GetDelayed(),
 		DeadLetter: v.objectLink(coordv1.Kind_KIND_CHAN, o.GetDeadLetter()), DeadLetters: o.GetDeadLetters(),
 	}
-	if p := s.GetHolder(); p != nil {
+	if o.GetShards() != nil {
+		row.State, row.Unowned = humanize.FoundShards(o), o.GetShards().GetUnowned() > 0
+	} else if p := s.GetHolder(); p != nil {
 		row.Holder, row.Note = v.clientLink(p.GetSessionId(), p.GetWho()), shorten(p.GetNote())
 		row.HeldFor = humanize.Duration(p.GetFor().AsDuration())
 	}
@@ -157,6 +160,7 @@ type graphPage struct {
 	Drawing          template.HTML
 	Shown, Contended int64 // objects
 	Cut              bool
+	WorkerWaits      string
 	Refused          []refusedDeadlock
 }
 
@@ -174,7 +178,7 @@ func (c *Console) loadGraph(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	page := &graphPage{Shown: int64(len(r.GetObjects())), Contended: r.GetContended(), Cut: r.GetCut()}
+	page := &graphPage{Shown: int64(len(r.GetObjects())), Contended: r.GetContended(), Cut: r.GetCut(), WorkerWaits: humanize.WorkerWaits(r)}
 	if page.Drawing, err = figure.Contention(r, v.figureLinks()); err != nil {
 		return err
 	}

@@ -62,6 +62,7 @@ type Replica struct {
 	clockOrigins clockOrigins        // to date past changes
 	activity     activityRing
 	refused      []RefusedDeadlock // the latest, oldest first
+	shardSets    shardSets
 }
 
 // New returns a replica with an empty state.
@@ -72,6 +73,7 @@ func New() *Replica {
 		founded:    make(chan struct{}),
 		firstPlace: make(chan struct{}),
 		machine:    machine.New(),
+		shardSets:  shardSets{},
 	}
 	r.state.Store(&State{})
 	r.sources.Store(new([]string))
@@ -138,6 +140,7 @@ func (r *Replica) apply(index uint64, e raftstore.Entry, commands []machine.Comm
 	defer r.mu.Unlock()
 	results, events := r.machine.Apply(index, int64(e.Increment), commands)
 	r.noteCommands(e.Term, commands)
+	r.shardSets.follow(r.machine)
 	r.publish()
 	if r.activity.started() {
 		r.activity.addEntry(r.applied, r.machine.Changes(), r.state.Load().Counts.Waiters)
@@ -274,8 +277,9 @@ func (r *Replica) Restore(from io.Reader) error {
 	case err != nil:
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
+	sets := shardSetsOf(m)
 	r.mu.Lock()
-	r.machine = m
+	r.machine, r.shardSets = m, sets
 	r.publish()
 	if r.activity.started() {
 		r.activity.setWaiting(r.applied, m.Counts().Waiters)

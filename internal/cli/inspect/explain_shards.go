@@ -1,0 +1,187 @@
+package inspect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
+)
+
+// findShards carries out explain shards NAME, which takes the user's word that the semaphore is a set.
+func (e *explainer) findShards(ctx context.Context) (*explanation, error) {
+	r, err := e.fetch(ctx, app.Resource{Kind: coordv1.Kind_KIND_SEMAPHORE})
+	if err != nil && !isNotFound(err) && !isRefused(err) {
+		return nil, err
+	}
+	parts := humanize.ShardParts{Name: e.name, Semaphore: r.GetDescription(), SemaphoreHidden: isRefused(err)}
+	if err := e.listShards(ctx, &parts); err != nil {
+		return nil, err
+	}
+	switch x := explainShards(parts); {
+	case x != nil:
+		return x, nil
+	case parts.SemaphoreHidden:
+		return nil, err
+	}
+	return nil, &app.Failure{Action: e.action, Reason: "there is no such set of shards", Hint: "each set is a semaphore; see coordctl get semaphores", Code: app.ExitNotFound}
+}
+
+// asShards explains an object as a set of shards. It returns nil if the object is none.
+func (e *explainer) asShards(ctx context.Context, d *coordv1.Description) (*explanation, error) {
+	parts := humanize.ShardParts{Name: e.name, Semaphore: d}
+	if d.GetKind() != coordv1.Kind_KIND_SEMAPHORE || !parts.InUse() && !e.nodeKnowsSet(ctx) {
+		return nil, nil
+	}
+	if err := e.listShards(ctx, &parts); err != nil {
+		return nil, err
+	}
+	return explainShards(parts), nil
+}
+
+// nodeKnowsSet reports whether a node remembers that a semaphore without workers is a set. Older nodes do not.
+func (e *explainer) nodeKnowsSet(ctx context.Context) (known bool) {
+	_ = e.nodes.Call(ctx, e.action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		r, err := coordv1.NewOverviewServiceClient(conn).GetObject(ctx,
+			&coordv1.GetObjectRequest{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: e.name, WaiterLimit: 1, HistoryLimit: 1, GroupShards: true})
+		known = r.GetShards() != nil
+		return err
+	})
+	return known
+}
+
+// listShards adds the elections to the parts of a set.
+func (e *explainer) listShards(ctx context.Context, parts *humanize.ShardParts) error {
+	req := &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: e.name + "/", PageSize: pageSize}
+	for {
+		page, err := e.nodes.ListObjects(ctx, e.action, req)
+		if parts.ElectionsHidden = isRefused(err); err != nil && !parts.ElectionsHidden {
+			return err
+		}
+		parts.Elections = append(parts.Elections, page.GetObjects()...)
+		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
+			return nil
+		}
+	}
+}
+
+func isRefused(err error) bool {
+	f, ok := errors.AsType[*app.Failure](err)
+	return ok && f.Code == app.ExitRefused
+}
+
+// explainShards returns nil if the parts cannot be a set.
+func explainShards(parts humanize.ShardParts) *explanation {
+	s := humanize.NewShardSet(parts)
+	if s == nil {
+		return nil
+	}
+	x := &explanation{Shards: newShardSetJSON(s), set: s, desc: parts.Semaphore}
+	if x.desc != nil {
+		x.Object = new(newDescriptionJSON(x.desc, nil))
+	}
+	x.addf("The set %s has %s.", humanize.QuoteFull(s.Name), s.Summary())
+	for _, f := range s.Findings() {
+		x.addf("%s", f.Text)
+	}
+	return x
+}
+
+// membersTable returns the members of a set after an empty line, or "" if there are none. s may be nil.
+func membersTable(s *humanize.ShardSet) string {
+	if s == nil || len(s.Members) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	t := pagedTable{w: &b, rows: s.Table()}
+	t.dropEmpty()
+	_ = t.flush() // a Builder does not fail
+	return "\n" + b.String()
+}
+
+// addSet points from the semaphore of a set, or from one of its elections, to the set. It reports whether the
+// object is such a part.
+func (e *explainer) addSet(x *explanation, d *coordv1.Description, past []*coordv1.PastHold) bool {
+	command := e.commandPrefix() + "explain shards "
+	if set, shard, n := humanize.ShardOfObject(d, past); n > 0 {
+		x.PartOf = set
+		x.addf("It is shard %d of the set %s, which has %s. See all of it: %s", shard, humanize.QuoteFull(set), humanize.Plural(n, "shard"), command+shell.Operand(set))
+	} else if (humanize.ShardParts{Semaphore: d}).InUse() {
+		x.PartOf = d.GetName()
+		x.addf("Its holders are the workers of a set of shards. See all of it: %s", command+shell.Operand(d.GetName()))
+	}
+	return x.PartOf != ""
+}
+
+// watchShards carries out explain shards NAME -w. It follows the owners, or the workers if it may not read these.
+func (e *explainer) watchShards(ctx context.Context) error {
+	var parts humanize.ShardParts
+	if err := e.listShards(ctx, &parts); err != nil {
+		return err
+	}
+	req := &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: e.name + "/"}
+	if parts.ElectionsHidden {
+		req = &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: e.name}
+	}
+	w := &displayWatcher{App: e.App, fetch: e.displayShards}
+	return (&watcher{app: e.App, nodes: e.nodes, action: e.action, req: req, handle: w.handle}).run(ctx)
+}
+
+// displayShards returns the present explanation of a set, which may not exist yet.
+func (e *explainer) displayShards(ctx context.Context, revision uint64) (display, error) {
+	x, err := e.findShards(ctx)
+	state := "absent"
+	switch {
+	case isNotFound(err):
+		x = new(explanation)
+		x.addf("There is no set of shards %s.", humanize.QuoteFull(e.name))
+	case err != nil:
+		return display{}, err
+	default:
+		state = fmt.Sprint(x.set.Summary(), x.set.Delayed, x.set.Table())
+	}
+	return display{revision: max(revision, x.desc.GetRevision()), json: x, text: e.text(x), state: state}, nil
+}
+
+// shardSetJSON is a set of shards. What the user may not read is null.
+type shardSetJSON struct {
+	Name     string            `json:"name"`
+	Count    int               `json:"count"`
+	Workers  *int              `json:"workers"`
+	Standbys *int              `json:"standbys"`
+	Unowned  []int             `json:"unowned"`
+	Delayed  []int             `json:"in_lock_delay"` // a part of Unowned
+	Members  []shardMemberJSON `json:"members"`
+}
+
+type shardMemberJSON struct {
+	Value     string             `json:"value"`
+	Role      humanize.ShardRole `json:"role"`
+	Session   string             `json:"session_id"`
+	Who       string             `json:"who"`
+	MayBeDead bool               `json:"may_be_dead,omitempty"`
+	Shards    []int              `json:"shards"`
+}
+
+func newShardSetJSON(s *humanize.ShardSet) *shardSetJSON {
+	list := func(shards []int) []int {
+		if s.OwnersHidden {
+			return nil
+		}
+		return append([]int{}, shards...)
+	}
+	v := &shardSetJSON{Name: s.Name, Count: s.Count, Unowned: list(s.Unowned), Delayed: list(s.Delayed), Members: []shardMemberJSON{}}
+	if !s.WorkersHidden {
+		v.Workers, v.Standbys = &s.Workers, &s.Standbys
+	}
+	for _, m := range s.Members {
+		v.Members = append(v.Members, shardMemberJSON{m.Value, m.Role, humanize.SessionID(m.Party.GetSessionId()), m.Client(), humanize.MayBeDead(m.Party), list(m.Shards)})
+	}
+	return v
+}

@@ -1,0 +1,36 @@
+package top
+
+import "coordd.dev/internal/humanize"
+
+// shards shows a set of shards in place of its semaphore.
+func (p *page) shards(s *humanize.ShardSet) {
+	p.print(styleHeading, "Shards "+quote(s.Name)+": "+s.Summary())
+	styles := map[humanize.Severity]style{humanize.Info: stylePlain, humanize.Warning: styleWarning, humanize.Danger: styleDanger}
+	for _, f := range s.Findings() {
+		p.print(styles[f.Severity], f.Text)
+	}
+	if len(s.Members) == 0 {
+		return
+	}
+	p.heading("Workers")
+	var rows []tableRow
+	table := s.Table()
+	for i, m := range s.Members {
+		about, st := p.partySubject(m.Party), stylePlain
+		if m.Role == humanize.ShardWorker {
+			about.hold = m.Party
+		}
+		if m.Remarkable() {
+			st = styleWarning
+		}
+		rows = append(rows, tableRow{table[i+1], st, about})
+	}
+	p.addTable([]column{
+		{title: "VALUE", name: true},
+		{title: "STATE"},
+		{title: "CLIENT", optional: 2},
+		{title: "SESSION", number: true, optional: 3},
+		{title: "OWNS", number: true},
+		{title: "SHARDS", optional: 1},
+	}, rows)
+}

@@ -1,0 +1,87 @@
+package console
+
+import (
+	"fmt"
+	"strconv"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/humanize"
+)
+
+// A shardsPage shows a set of shards, in place of its semaphore.
+type shardsPage struct {
+	Members      []shardMemberRow
+	Cells        []shardCell // nil if the owners are hidden
+	SemaphoreURL string
+}
+
+type shardMemberRow struct {
+	ID          string
+	Client      link
+	Value       string
+	State       string
+	Remarkable  bool
+	For, Shards string
+	Owns        int
+}
+
+// A shardCell is one shard in the map of its set.
+type shardCell struct {
+	link
+	Level, Problem string // a class of the stylesheet, and its meaning; both are empty for a shard with a live owner
+}
+
+func (v *view) newShardsPage(s *humanize.ShardSet) *objectPage {
+	set := &shardsPage{SemaphoreURL: pageURL("object", "kind", "semaphore", "name", s.Name, "plain", "1")}
+	page := &objectPage{Set: set}
+	levels := map[humanize.Severity]string{humanize.Info: "info", humanize.Warning: "warning", humanize.Danger: "danger"}
+	for _, f := range s.Findings() {
+		page.Findings = append(page.Findings, finding{Level: levels[f.Severity], Text: f.Text})
+	}
+	add := func(name string, n int) {
+		page.Facts = append(page.Facts, fact{name, link{Text: humanize.Count(int64(n))}})
+	}
+	add("Shards", s.Count)
+	if !s.OwnersHidden {
+		add("Without an owner", len(s.Unowned))
+		set.Cells = v.newShardCells(s)
+	}
+	add("Workers", s.Workers)
+	add("Standbys", s.Standbys)
+	for _, m := range s.Members {
+		p := m.Party
+		set.Members = append(set.Members, shardMemberRow{
+			ID: rowID(fmt.Sprint(p.GetSessionId(), p.GetSeq())), Client: v.clientLink(p.GetSessionId(), p.GetWho()), Value: shorten(m.Value),
+			State: m.State(), Remarkable: m.Remarkable(), For: humanize.Duration(p.GetFor().AsDuration()),
+			Owns: len(m.Shards), Shards: humanize.Ranges(m.Shards),
+		})
+	}
+	return page
+}
+
+func (v *view) newShardCells(s *humanize.ShardSet) []shardCell {
+	cells := make([]shardCell, s.Count)
+	for shard, owner := range s.Owners {
+		c := &cells[shard]
+		c.link = link{strconv.Itoa(shard), v.objectURL(coordv1.Kind_KIND_ELECTION, core.ShardName(s.Name, shard))}
+		switch {
+		case owner == nil:
+			c.Level, c.Problem = "danger", "no owner"
+		case humanize.MayBeDead(owner):
+			c.Level, c.Problem = "warning", "the owner may be dead"
+		}
+	}
+	return cells
+}
+
+// findSet returns a finding that leads from the election of a shard to its set, or none.
+func (v *view) findSet(r *coordv1.GetObjectResponse) []finding {
+	set, shard, n := humanize.ShardOfObject(r.GetExplanation().GetDescription(), r.GetHistory())
+	if n == 0 {
+		return nil
+	}
+	f := findingf("info", "This is shard %d of the set", shard)
+	f.More = v.objectLink(coordv1.Kind_KIND_SEMAPHORE, set)
+	return []finding{f}
+}

@@ -1,0 +1,42 @@
+package server
+
+import (
+	"context"
+	"strings"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
+)
+
+// ownersMetadataBytes limits the metadata of the owners of a set's shards in one answer.
+const ownersMetadataBytes = 768 << 10
+
+// shardOwners returns the owners if an object is the semaphore of a set of shards, and otherwise nil.
+func (o *overview) shardOwners(ctx context.Context, view machine.View, on core.Object) *coordv1.ShardOwners {
+	n := view.NumShards(on.Name)
+	if on.Kind != core.Semaphore || n == 0 || !o.cfg.Replica.IsShardSet(on.Name) {
+		return nil
+	}
+	for shard := range n {
+		if !o.admission.MayRead(ctx, core.Object{Kind: core.Election, Name: core.ShardName(on.Name, shard)}) {
+			return &coordv1.ShardOwners{Hidden: true}
+		}
+	}
+	return shardOwnersOf(view.Shards(on.Name))
+}
+
+// shardOwnersOf cuts texts and never leaves a shard out, because that would look like one without an owner.
+func shardOwnersOf(held []machine.Summary) *coordv1.ShardOwners {
+	cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), core.MaxWorkerValue)], "") }
+	out, metadataBytes := new(coordv1.ShardOwners), 0
+	for i := range held {
+		p := held[i].Holder
+		p.Note, p.Value = cut(p.Note), cut(p.Value)
+		if metadataBytes += len(p.Metadata); metadataBytes > ownersMetadataBytes {
+			p.Metadata = ""
+		}
+		out.Elections = append(out.Elections, summaryOf(&held[i]))
+	}
+	return out
+}
