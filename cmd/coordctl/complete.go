@@ -40,7 +40,7 @@ func argumentSources() map[string][]nameSource {
 	lock, semaphore, election := objectsOf(coordv1.Kind_KIND_LOCK), objectsOf(coordv1.Kind_KIND_SEMAPHORE), objectsOf(coordv1.Kind_KIND_ELECTION)
 	channel, group, table := objectsOf(coordv1.Kind_KIND_CHAN), objectsOf(coordv1.Kind_KIND_WAIT_GROUP), objectsOf(coordv1.Kind_KIND_MAP)
 	return map[string][]nameSource{
-		"lock": {lock}, "sem": {semaphore}, "elect": {election}, "once": {objectsOf(coordv1.Kind_KIND_ONCE)}, "cron": {},
+		"lock": {lock}, "sem": {semaphore}, "elect": {election}, "shards": {semaphore}, "once": {objectsOf(coordv1.Kind_KIND_ONCE)}, "cron": {},
 		"send": {channel}, "recv": {channel}, "close": {channel}, "retry-policy": {channel}, "redrive": {channel}, "purge": {channel},
 		"limit":         {objectsOf(coordv1.Kind_KIND_LIMITER)},
 		"waitgroup run": {group}, "waitgroup add": {group}, "waitgroup done": {group}, "waitgroup wait": {group},

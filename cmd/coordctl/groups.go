@@ -14,7 +14,7 @@ func groupCommands(root *cobra.Command) {
 		title    string
 		commands []string
 	}{
-		{"Run a command when it is its turn:", []string{"lock", "sem", "limit", "elect", "once", "cron"}},
+		{"Run a command when it is its turn:", []string{"lock", "sem", "limit", "elect", "shards", "once", "cron"}},
 		{"Share work and data:", []string{"send", "recv", "close", "retry-policy", "redrive", "waitgroup", "map"}},
 		{"See who holds what, and who waits:", []string{"get", "describe", "explain", "top"}},
 		{"Operate a cluster:", []string{"status", "usage", "debug", "member", "session", "unlock", "delete", "purge", "snapshot", "upgrade", "cert", "token", "can-i", "bench"}},
@@ -54,6 +54,7 @@ func commandSynonyms() map[string][]string {
 		"coordctl redrive":        {"requeue", "retry", "replay", "dlq"},
 		"coordctl retry-policy":   {"policy"},
 		"coordctl elect":          {"election", "leader", "campaign"},
+		"coordctl shards":         {"partition", "partitions"},
 		"coordctl cron":           {"crontab", "schedule", "timer"},
 		"coordctl send":           {"publish", "push", "enqueue"},
 		"coordctl recv":           {"receive", "consume", "pop", "dequeue"},

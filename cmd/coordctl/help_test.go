@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	needsInterrupt = regexp.MustCompile(`(get|describe|explain|status) .*-w|--observe|map watch|waitgroup add|coordctl cron .* -- `)
+	needsInterrupt = regexp.MustCompile(`(get|describe|explain|status) .*-w|--observe|map watch|waitgroup add|coordctl (cron|shards) .* -- `)
 	otherCluster   = regexp.MustCompile(`--endpoints`)
 )
 

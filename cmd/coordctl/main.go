@@ -37,8 +37,8 @@ func rootCommand(a *app.App) *cobra.Command {
 of an election in a coordd cluster. It also uses the rate limiters, channels, wait groups
 and maps of the cluster, and shows who holds what and who waits.
 
-Exit codes of lock, sem, limit, elect, once, recv --ack and waitgroup run are those of
-the command that they run, and these:
+Exit codes of lock, sem, limit, elect, shards, once, recv --ack and waitgroup run are
+those of the command that they run, and these:
 
    75  not acquired            125  coordctl failed
    79  the lock was lost       126  the command cannot be run

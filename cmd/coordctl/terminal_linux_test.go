@@ -87,6 +87,25 @@ func TestKeyboardInterruptsOnce(t *testing.T) {
 	}
 }
 
+// The commands of shards are outside the foreground group, so coordctl passes each ^C on, and adds no TERM.
+func TestKeyboardInterruptsAllShards(t *testing.T) {
+	screen, tty := openTerminal(t)
+	cmd := coordctl(newCluster(t).Target(), "shards", "--count", "2", "keyboard", "--", "sh", "-c",
+		`trap 'n=$((n+1)); echo "$COORD_SHARD got $n"' INT; n=0; cat; echo "$COORD_SHARD got 0"; while [ $n -lt 2 ]; do sleep 0.01; done; exit 3`)
+	screen.run(t, tty, cmd)
+	for _, n := range []string{"0", "1"} {
+		screen.until(t, "0 got "+n)
+		screen.until(t, "1 got "+n)
+		if _, err := io.WriteString(screen, "\x03"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	screen.until(t, "")
+	if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 3 || strings.Count(screen.seen.String(), "got 2") != 2 {
+		t.Errorf("coordctl: %v\n%s", err, &screen.seen)
+	}
+}
+
 // Without a shell, as under ssh -t, nobody could continue a stopped job. The kernel then ignores ^Z, unless it
 // takes the parent of the command for such a shell.
 func TestSuspendKeyNeedsShell(t *testing.T) {

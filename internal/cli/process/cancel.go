@@ -8,9 +8,10 @@ import (
 // A cancellation is what coordctl knows about the signals that have asked a job to end. While the command runs,
 // it decides what they mean. Once it has ended, the processes that it has left are ended and waited for.
 type cancellation struct {
-	askedToEnd bool // coordctl has got such a signal
-	terminated bool // one was neither INT nor HUP, which may also mean "cancel this query" or "reload"
-	cancelled  bool // the command has ended, and not by itself
+	askedToEnd  bool // coordctl has got such a signal
+	terminated  bool // one was neither INT nor HUP, which may also mean "cancel this query" or "reload"
+	interrupted bool // one was not HUP
+	cancelled   bool // the command has ended, and the rest of the job has to end too
 
 	before        []process    // the processes that ran at the last signal, without daemons
 	daemonsBefore []process    // the daemons among them
@@ -20,6 +21,7 @@ type cancellation struct {
 // noteSignal notes the processes that run when a signal comes, and which of them it does not reach.
 func (c *Child) noteSignal(sig syscall.Signal, attached, daemons []process) {
 	c.askedToEnd = true
+	c.interrupted = c.interrupted || sig != syscall.SIGHUP
 	c.terminated = c.terminated || sig != syscall.SIGINT && sig != syscall.SIGHUP
 	c.before, c.daemonsBefore, c.unreached = attached, daemons, make(map[int]bool)
 	for _, p := range slices.Concat(attached, daemons) {
@@ -37,6 +39,11 @@ func (c *Child) noteSignal(sig syscall.Signal, attached, daemons []process) {
 // checkCancelled decides whether a signal has cancelled the job. The command has just ended.
 func (c *Child) checkCancelled() bool {
 	switch {
+	case c.confined:
+		c.cancelled = true
+		if !c.interrupted {
+			c.before, c.unreached = nil, make(map[int]bool)
+		}
 	case c.askedToEnd && !c.terminated && c.ExitStatus() == 0: // it may have gone on to its normal end
 		attached, _ := c.running()
 		c.cancelled = slices.ContainsFunc(attached, func(p process) bool { return slices.ContainsFunc(c.before, p.is) })
@@ -66,6 +73,9 @@ func (c *cancellation) includes(daemon process) bool {
 // terminateOrphans sends TERM once to the processes that the signal has not reached. It leaves those alone whose
 // parent still runs, because timeout(1), sudo and an inner coordctl pass the signal on themselves.
 func (c *Child) terminateOrphans(running []process) {
+	if c.confined {
+		c.noteNewGroups(running)
+	}
 	orphaned := map[int]bool{c.root: true} // the children of these have no parent that is cleaning up
 	for _, p := range running {
 		switch {

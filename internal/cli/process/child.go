@@ -46,11 +46,11 @@ func (c *Child) note(r report, ok bool) {
 }
 
 // release lets go of the processes that are left. A keeper that has none can start the next command, unless it has
-// left the session of the terminal.
+// left the session of the terminal, or has a deadline.
 func (c *Child) release() {
 	switch {
 	case c.keeper == nil:
-	case c.Adopts && c.Empty && !c.launcher.terminal:
+	case c.Adopts && c.Empty && !c.launcher.terminal && !c.confined:
 		c.launcher.keeper = c.keeper
 	default:
 		c.keeper.stop()

@@ -5,6 +5,7 @@ import "time"
 const (
 	SuspendCheckInterval = time.Second           // the latest time at which a suspend of the machine is noticed
 	exitCheckInterval    = 20 * time.Millisecond // how often to look for grandchildren: only their parents learn of their end
+	slowStop             = 10 * time.Second      // a command that takes longer to stop may be ignoring TERM
 )
 
 // A countdown is the time from TERM to KILL. It takes whichever clock says that more time has passed,

@@ -17,6 +17,8 @@
 //     It reports the processes that it cannot stop, and daemons, which it leaves alone.
 //   - coordctl dies. The keeper kills all its processes at once.
 //
+// Several jobs can run side by side, each below its own keeper. [NewConfinedLauncher] has their stricter rules.
+//
 // On Linux the package finds the processes of a job in /proc. On other systems it only knows the command, and
 // its process group if it has one. The package never calls the cluster.
 package process

@@ -15,6 +15,7 @@ type job struct {
 	report
 	name     string // of the command
 	ownGroup bool   // the command leads a process group that may still have members
+	confined bool   // see NewConfinedLauncher
 	session  int    // of coordctl
 	root     int    // the process whose descendants they are: the keeper, or coordctl if the keeper was killed
 	since    uint64 // children of root that began before this tick of the kernel are not part of the job
@@ -59,13 +60,14 @@ func (j *job) running() (attached, daemons []process) {
 
 // scan looks once for the processes that running returns.
 func (j *job) scan() (attached, daemons []process) {
-	all, ok := processes()
+	all, ok := j.candidates()
 	if !ok || !j.Adopts {
 		return j.runningGroup(), nil
 	}
 	children := make(map[int][]process)
 	for _, p := range all {
-		if p.parent != j.root || p.start >= j.since && p.name != witnessName {
+		otherJob := j.confined && p.name == keeperName && j.since != 0 // the own keeper was killed
+		if p.parent != j.root || p.start >= j.since && p.name != witnessName && !otherJob {
 			children[p.parent] = append(children[p.parent], p)
 		}
 	}
@@ -77,7 +79,7 @@ func (j *job) scan() (attached, daemons []process) {
 		shown = shown || p.pid == j.PID || j.ownGroup && p.group == j.PID
 		switch {
 		case p.zombie, p.name == keeperName: // the keeper of an inner coordctl ends with that coordctl and its job
-		case p.session == j.session, p.session == j.PID:
+		case j.confined, p.session == j.session, p.session == j.PID:
 			attached = append(attached, p)
 		default:
 			daemons = append(daemons, p)
@@ -88,6 +90,17 @@ func (j *job) scan() (attached, daemons []process) {
 	}
 	j.hidden = j.root != os.Getpid() && len(attached)+len(daemons) == 0
 	return attached, daemons
+}
+
+// candidates returns processes among which those of the job are. A thousand confined jobs cannot each read all
+// processes of the machine. The quicker way may miss one, so such a job is over only when its keeper has no children.
+func (j *job) candidates() ([]process, bool) {
+	if j.confined {
+		if found, ok := descendants(j.root); ok {
+			return found, true
+		}
+	}
+	return processes()
 }
 
 // runningGroup is running for processes of which only kill(2) tells that they exist. One process stands for

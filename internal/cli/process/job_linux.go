@@ -41,8 +41,7 @@ func startTime(pid int) uint64 {
 // processes returns all processes. ok is false if /proc is missing or belongs to another process
 // namespace.
 func processes() ([]process, bool) {
-	self, err := os.Readlink("/proc/self")
-	if err != nil || self != strconv.Itoa(os.Getpid()) {
+	if !hasOwnProc() {
 		return nil, false
 	}
 	dir, err := os.Open("/proc")
@@ -63,6 +62,35 @@ func processes() ([]process, bool) {
 		}
 	}
 	return all, true
+}
+
+func hasOwnProc() bool {
+	self, err := os.Readlink("/proc/self")
+	return err == nil && self == strconv.Itoa(os.Getpid())
+}
+
+// descendants returns the processes below root. It may miss one whose parent or sibling ends meanwhile. ok is false
+// as for processes, and if the kernel does not list children.
+func descendants(root int) (found []process, ok bool) {
+	if !hasOwnProc() {
+		return nil, false
+	}
+	seen := make(map[int]bool)
+	for queue := []int{root}; len(queue) > 0; queue = queue[1:] {
+		dir := fmt.Sprintf("/proc/%d/task/", queue[0])
+		threads, _ := os.ReadDir(dir) // it may have ended
+		for _, thread := range threads {
+			children, err := os.ReadFile(dir + thread.Name() + "/children")
+			ok = ok || err == nil
+			for child := range bytes.FieldsSeq(children) {
+				pid, _ := strconv.Atoi(string(child))
+				if p, exists := readStat(pid); exists && !seen[pid] {
+					seen[pid], found, queue = true, append(found, p), append(queue, pid)
+				}
+			}
+		}
+	}
+	return found, ok
 }
 
 // readStat returns a process, unless it is gone. It is called for each process of the machine, so it does

@@ -22,5 +22,8 @@ func endingSignals() []os.Signal { return nil }
 // startTime returns 0, because the start of a process is not known without /proc.
 func startTime(int) uint64 { return 0 }
 
+// descendants reports that there is no /proc.
+func descendants(int) ([]process, bool) { return nil, false }
+
 // processes reports that there is no /proc.
 func processes() ([]process, bool) { return nil, false }

@@ -10,25 +10,29 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"coordd.dev/internal/cli/app"
 )
 
-// A request asks the keeper to start a command.
+// A request asks the keeper to start a command. One without a command only moves the deadline.
 type request struct {
 	Command
-	OwnGroup bool // the command is to lead a process group
-	Group    int  // otherwise it joins this one; 0: that of the keeper
+	OwnGroup bool    // the command is to lead a process group
+	Group    int     // otherwise it joins this one; 0: that of the keeper
+	Deadline instant // at which the keeper kills a confined job; 0 for other jobs
 }
 
 // A report is what the keeper knows about a job. It sends one when it is ready for its first request, one in
 // answer to each request, and one whenever the rest changes.
 type report struct {
-	Adopts bool               // orphans become children of the keeper
-	PID    int                // of the command; 0 if it was not started
-	Errno  syscall.Errno      // why it was not started
-	Ended  bool               // the command has ended
-	Status syscall.WaitStatus // how it has ended
-	Reaped int                // how many children have ended after the command
-	Empty  bool               // the keeper has no children left
+	Adopts  bool               // orphans become children of the keeper
+	PID     int                // of the command; 0 if it was not started
+	Errno   syscall.Errno      // why it was not started
+	Ended   bool               // the command has ended
+	Status  syscall.WaitStatus // how it has ended
+	Reaped  int                // how many children have ended after the command
+	Empty   bool               // the keeper has no children left
+	Expired bool               // the keeper has killed the job at its deadline
 }
 
 // unreadInputLimit is how long the keeper goes on to write the input, if the command has ended but left
@@ -62,6 +66,7 @@ func keep(conn *os.File, signals <-chan os.Signal) {
 			requests <- r
 		}
 	}()
+	deadline := app.NewTimer(0)
 	for told := (report{PID: -1}); ; {
 		if told != k.report {
 			told = k.report
@@ -74,10 +79,22 @@ func keep(conn *os.File, signals <-chan os.Signal) {
 			if k.PID != 0 {
 				k.reap()
 			}
+		case <-deadline.C:
+			k.Expired = true
+			if k.PID != 0 && !k.Ended {
+				_ = k.signal(syscall.SIGKILL) // before the search for other groups, which all keepers begin now
+			}
+			k.killJob("did not renew its lease")
 		case r, ok := <-requests:
 			if !ok {
-				k.killJob()
+				k.killJob("was killed")
 				return
+			}
+			if k.confined = r.Deadline != 0; k.confined {
+				deadline.Reset(time.Duration(r.Deadline - instantNow()))
+			}
+			if r.Path == "" {
+				continue
 			}
 			k.report, k.ownGroup = report{Adopts: k.Adopts}, r.OwnGroup
 			if err := k.start(r); err != nil && !errors.As(err, &k.Errno) {
@@ -146,15 +163,15 @@ func (k *keeper) reap() {
 }
 
 // killJob kills all processes of the job, daemons too. It goes on until none is left that it may signal,
-// because a process can start another one before KILL arrives.
-func (k *keeper) killJob() {
+// because a process can start another one before KILL arrives. why says what has happened to coordctl.
+func (k *keeper) killJob(why string) {
 	for pause := exitCheckInterval; k.PID != 0; pause = min(2*pause, SuspendCheckInterval) {
 		k.reap()
 		all := slices.Concat(k.running())
 		_ = k.signalEach(all, syscall.SIGKILL)
 		if denied := notSignalable(all); len(denied) == len(all) {
 			if len(denied) > 0 {
-				fmt.Fprintf(os.Stderr, "coordctl: was killed; %s\n", Survivors{denied, ofOtherUser})
+				fmt.Fprintf(os.Stderr, "coordctl: %s; %s\n", why, Survivors{denied, ofOtherUser})
 			}
 			return
 		}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"syscall"
+	"time"
 
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
@@ -39,6 +40,7 @@ type Launcher struct {
 	terminal bool        // coordctl has a controlling terminal
 	keeper   *keeperConn // for the next command; nil if there is none yet
 	witness  witness
+	deadline func() time.Time // nil unless the jobs are confined
 }
 
 // A keeperConn is a keeper as coordctl sees it.
@@ -84,9 +86,11 @@ func hasControllingTerminal() bool {
 func (l *Launcher) startKeeper() (*keeperConn, error) {
 	// A group whose leader is outside the process namespace has no id, and the command can only inherit it.
 	ownGroup := !l.terminal || syscall.Getpgrp() != 0
-	h, err := startHelper(keeperName, &exec.Cmd{
-		Stdin: l.app.Stdin, Stdout: l.app.Stdout, Stderr: l.app.Stderr, SysProcAttr: &syscall.SysProcAttr{Setpgid: ownGroup},
-	})
+	cmd := &exec.Cmd{Stdout: l.app.Stdout, Stderr: l.app.Stderr, SysProcAttr: &syscall.SysProcAttr{Setpgid: ownGroup}}
+	if !l.confines() {
+		cmd.Stdin = l.app.Stdin
+	}
+	h, err := startHelper(keeperName, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +142,7 @@ func (l *Launcher) Start(cmd *Command) (*Child, *app.Failure) {
 		return nil, startFailure(cmd.Args[0], &fs.PathError{Op: "exec", Path: cmd.Path, Err: answer.Errno})
 	}
 	c.job = newJob(c.keeper.cmd.Process.Pid, answer)
-	c.ownGroup, c.name = r.OwnGroup, cmd.Path
+	c.ownGroup, c.confined, c.name = r.OwnGroup, l.confines(), cmd.Path
 	return c, nil
 }
 
@@ -154,6 +158,9 @@ func (l *Launcher) send(c *Child, r request) (err error) {
 	}
 	if l.terminal { // as late as possible, because the command misses the signals before its start
 		l.witness.reset()
+	}
+	if l.confines() {
+		r.Deadline = instantOf(l.deadline())
 	}
 	if err := c.keeper.out.Encode(r); err != nil {
 		return fmt.Errorf("ask %s: %w", keeperName, err)

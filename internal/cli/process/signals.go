@@ -28,15 +28,20 @@ func AsksToEnd(sig os.Signal) bool {
 	return sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 && sig != syscall.SIGWINCH
 }
 
-// takeSignals returns the signals for c that were sent to this process before the call, also those that are
-// still on their way. It sends itself SIGIO and waits for that, because the kernel delivers lower numbers first.
-func takeSignals(c <-chan os.Signal) (sent []os.Signal) {
+// FlushSignals waits until all subscribers have the signals that were sent to this process before the call.
+// It sends itself SIGIO and waits for that, because the kernel delivers lower numbers first.
+func FlushSignals() {
 	last := make(chan os.Signal, 1)
 	signal.Notify(last, syscall.SIGIO)
 	if syscall.Kill(os.Getpid(), syscall.SIGIO) == nil {
 		<-last
 	}
 	signal.Stop(last) // waits for handlers in other threads
+}
+
+// takeSignals returns the signals for c that were sent before the call, also those that are still on their way.
+func takeSignals(c <-chan os.Signal) (sent []os.Signal) {
+	FlushSignals()
 	for len(c) > 0 {
 		sent = append(sent, <-c)
 	}

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"slices"
@@ -16,6 +17,7 @@ import (
 type Supervisor struct {
 	Signals     <-chan os.Signal
 	Resizes     <-chan os.Signal // SIGWINCH
+	Stop        <-chan struct{}  // closed to stop only this job, as TERM would
 	Lost        <-chan struct{}  // closed when the hold is lost
 	HoldErr     func() error     // nil as long as the hold is valid by the clock
 	KillAfter   time.Duration    // from TERM to KILL
@@ -25,6 +27,8 @@ type Supervisor struct {
 
 	OnSurvivors  func(why StopReason, s Survivors)   // called for processes that could not be stopped
 	OnWaiting    func(s Survivors)                   // called if a cancelled job is slow to end
+	OnEnded      func()                              // called when the command of a confined job has ended by itself, or after HUP
+	OnSlowStop   func()                              // called if the command still runs long after Stop, and nothing limits that
 	OnGrace      func()                              // called when the grace period begins
 	OnLostSignal func(sig syscall.Signal, err error) // called for a signal that could not be passed on
 }
@@ -45,14 +49,19 @@ const (
 // The client declares the hold lost KillAfter before the lease can end in the cluster. TERM at that
 // time and KILL after KillAfter therefore end the processes before another client can get the lock.
 func (g Supervisor) Supervise(c *Child) StopReason {
+	if c.confined {
+		stopExtending := c.extendDeadline(g.Lost)
+		defer stopExtending()
+	}
 	defer c.release()
 	limit := app.NewTimer(g.MaxRun)
 	defer limit.Stop()
 	s := shutdown{Supervisor: g, child: c, reason: NotStopped, nextCheck: app.NewTimer(0), graceOver: app.NewTimer(0)}
 	defer s.nextCheck.Stop()
 	defer s.graceOver.Stop()
+	var slow <-chan time.Time
 
-	for lost := g.Lost; ; {
+	for lost, stop := g.Lost, g.Stop; ; {
 		select {
 		case r, ok := <-c.reports():
 			ended := c.Ended
@@ -65,6 +74,14 @@ func (g Supervisor) Supervise(c *Child) StopReason {
 			s.handle(sig)
 		case sig := <-g.Resizes:
 			g.forward(c, sig)
+		case <-stop:
+			stop = nil
+			s.stop()
+			slow = time.After(slowStop)
+		case <-slow:
+			if !c.Ended && s.reason == NotStopped && g.Grace == nil {
+				g.OnSlowStop()
+			}
 		case <-lost:
 			lost = nil
 			s.checkHold(true)
@@ -131,7 +148,7 @@ type shutdown struct {
 
 // checkHold stops the job if the hold is lost. After a pause, the job may end before the client notices that.
 func (s *shutdown) checkHold(lost bool) {
-	if s.reason < HoldLost && (lost || s.HoldErr() != nil) {
+	if s.reason < HoldLost && (lost || s.child.Expired || s.HoldErr() != nil) {
 		s.start(HoldLost, s.lostAt())
 	}
 }
@@ -139,21 +156,31 @@ func (s *shutdown) checkHold(lost bool) {
 // commandEnded handles the end of the command. It returns true if there is nothing else to wait for.
 func (s *shutdown) commandEnded() (over bool) {
 	c := s.child
-	if c.Adopts && c.Empty && s.Grace == nil { // with a grace period, a TERM that came just before a success counts too
+	if c.Adopts && c.Empty && s.Grace == nil && !c.confined { // with a grace period, a TERM that came just before a success counts too
 		if c.ExitStatus() != 0 { // a service manager may have signalled both
 			c.stopping = slices.ContainsFunc(takeSignals(s.Signals), AsksToEnd) || c.stopping
 		}
 		s.checkHold(false)
 		return s.reason == NotStopped
 	}
-	for _, sig := range takeSignals(s.Signals) { // the command may have been quicker to act on a signal for both
-		s.handle(sig)
+	if !c.confined || s.undisturbed() { // takeSignals is slow if hundreds of jobs call it at once
+		for _, sig := range takeSignals(s.Signals) { // the command may have been quicker to act on a signal for both
+			s.handle(sig)
+		}
 	}
 	if s.reason == NotStopped && c.checkCancelled() {
 		s.cancelledAt = time.Now()
 	}
 	s.checkHold(false)
+	if c.confined && s.undisturbed() {
+		s.OnEnded()
+	}
 	return s.reason == NotStopped && !c.cancelled
+}
+
+// undisturbed reports whether nothing has begun to stop the job.
+func (s *shutdown) undisturbed() bool {
+	return s.reason == NotStopped && !s.child.interrupted && !s.child.stopping && !s.child.Expired
 }
 
 // awaitCancelled is check for a job that a signal has cancelled. Its processes may take as long as they need,
@@ -197,7 +224,7 @@ func (s *shutdown) check() (gone bool) {
 		}
 	}
 	attached, daemons := s.child.running()
-	if ended && len(attached) == 0 {
+	if ended && len(attached) == 0 && !(s.child.confined && s.child.hidden) {
 		switch {
 		case s.reported == s.reason:
 			s.child.overrun = time.Since(s.untilKill.from)
@@ -215,6 +242,8 @@ func (s *shutdown) check() (gone bool) {
 	switch {
 	case s.reported == s.reason:
 		s.nextCheck.Reset(SuspendCheckInterval)
+	case s.child.confined && s.child.Adopts && s.child.keeper != nil: // the keeper reports the end of each orphan
+		s.nextCheck.Reset(cmp.Or(s.untilKill.step(), s.KillTimeout))
 	case ended || s.untilKill.over():
 		s.nextCheck.Reset(exitCheckInterval)
 	default:

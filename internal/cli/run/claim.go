@@ -34,11 +34,16 @@ type AcquireFunc func(ctx context.Context, c *client.Client) (Hold, error)
 // right to run a once, an element of a channel, or a place in a wait group. Its methods are those of
 // [client.Hold].
 type Hold interface {
+	holdState
+	Unlock(ctx context.Context) error
+}
+
+// A holdState is the part of a Hold that a running command depends on.
+type holdState interface {
 	Token() client.Token
 	Context() context.Context
 	Err() error
 	Lost() <-chan struct{}
-	Unlock(ctx context.Context) error
 }
 
 // An inputHold is a Hold that has something for the command, such as an element or the numbers of permits.

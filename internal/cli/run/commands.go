@@ -9,6 +9,6 @@ import (
 // Commands returns the commands of this package.
 func Commands(a *app.App) []*cobra.Command {
 	return []*cobra.Command{
-		lockCommand(a), semCommand(a), limitCommand(a), electCommand(a), onceCommand(a), cronCommand(a),
+		lockCommand(a), semCommand(a), limitCommand(a), electCommand(a), shardsCommand(a), onceCommand(a), cronCommand(a),
 	}
 }

@@ -1,5 +1,5 @@
 // Package run has the commands of coordctl that run another command when it is its turn: lock, sem, limit,
-// elect, once and cron. recv --ack and waitgroup run use its runner too.
+// elect, shards, once and cron. recv --ack and waitgroup run use its runner too.
 //
 // A command describes its object in a [Claim], so the runner does not depend on the kind of the object.
 // All commands take these steps:
@@ -30,6 +30,9 @@
 //
 // limit shares the path up to acquire. Its command holds nothing, so only --max-run stops it.
 //
-// After a loss, coordctl does not stop daemons that the command has started, and it cannot stop a write that
+// shards leaves acquiring and releasing to the client, and runs the command once for each shard, side by side and
+// without standard input; see shards_worker.go.
+//
+// After a loss, only shards stops daemons that the command has started, and coordctl cannot stop a write that
 // is under way. The fencing token protects against both.
 package run

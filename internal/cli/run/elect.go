@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -43,16 +42,10 @@ a second, standard error says so.
 	flags.StringVar(&value, "value", "", "what others see of this leader, at most 4 KiB (default: host and pid)")
 	flags.IntVar(&priority, "priority", 0, "a candidate with a higher priority is elected first")
 	flags.BoolVar(&observe, "observe", false, "run no command, and print who leads until interrupted")
-	onFlagError := cmd.FlagErrorFunc()
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		if slices.Contains(a.Args, "--observe") {
-			return observeUsageError(cmd, err.Error())
-		}
-		return onFlagError(cmd, err)
-	})
+	plainFlagErrors(a, cmd, "--observe")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if observe {
-			return observeCommand(a, cmd, args)
+			return observeCommand(a, cmd, args, (*observer).printLeaders)
 		}
 		if !flags.Changed("value") {
 			value = processName()

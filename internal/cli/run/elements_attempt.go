@@ -55,8 +55,7 @@ func (w *elementWorker) process(ctx context.Context, c *client.Client, element e
 // survive returns the results of process after err, which is nil or says that the element may be lost. A worker
 // goes on after an outage, but not after an operator has revoked its element.
 func (w *elementWorker) survive(follow bool, element elementHold, err error) (goOn bool, _ error) {
-	lost, _ := errors.AsType[*client.LostError](element.Err())
-	if err == nil || !follow || lost != nil && lost.Reason == client.ReasonRevoked {
+	if err == nil || !follow || isRevoked(element.Err()) {
 		return follow && err == nil, err
 	}
 	w.warnf("%s; coordctl goes on", err)
@@ -64,14 +63,14 @@ func (w *elementWorker) survive(follow bool, element elementHold, err error) (go
 }
 
 // failureReason says how the command ended. err comes from runCommand.
-func (w *elementWorker) failureReason(c *process.Child, err error) string {
-	name := humanize.Quote(w.argv[0])
+func (r *runner) failureReason(c *process.Child, err error) string {
+	name := humanize.Quote(r.argv[0])
 	exit, exited := errors.AsType[app.ExitCode](err)
 	switch {
 	case c == nil:
 		return err.Error()
 	case !exited:
-		return name + " ran longer than " + humanize.Duration(w.maxRun)
+		return name + " ran longer than " + humanize.Duration(r.maxRun)
 	}
 	s := fmt.Sprintf("%s exited with %d", name, int(exit))
 	if sig := c.KilledBy(); sig != 0 {

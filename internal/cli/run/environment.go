@@ -18,6 +18,10 @@ const (
 	envAttempt = "COORD_ATTEMPT"
 	envSlot    = "COORD_SLOT"
 
+	// An inner coordctl passes these on, because its command still works for the shard.
+	envShard      = "COORD_SHARD"
+	envShardCount = "COORD_SHARD_COUNT"
+
 	envDeadChannel  = "COORD_DEAD_CHANNEL"
 	envDeadAttempts = "COORD_DEAD_ATTEMPTS"
 	envDeadReason   = "COORD_DEAD_REASON"

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -19,58 +20,76 @@ import (
 	"coordd.dev/internal/humanize"
 )
 
-// observeCommand checks the command line of elect --observe, and runs it.
-func observeCommand(a *app.App, cmd *cobra.Command, args []string) error {
-	for _, name := range []string{"value", "priority", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
-		if cmd.Flags().Changed(name) {
-			return observeUsageError(cmd, "--"+name+" cannot be combined with --observe, which runs no command")
-		}
+// observeCommand checks the command line of --observe, and runs it.
+func observeCommand(a *app.App, cmd *cobra.Command, args []string, follow followFunc) error {
+	if err := refuseRunFlags(cmd, "--observe"); err != nil {
+		return err
 	}
 	switch {
 	case len(args) == 0 || args[0] == "":
-		return observeUsageError(cmd, "NAME is missing")
+		return plainUsageError(cmd, "NAME is missing")
 	case cmd.ArgsLenAtDash() >= 0:
-		return observeUsageError(cmd, "--observe runs no command: leave out -- and what follows")
+		return plainUsageError(cmd, "--observe runs no command: leave out -- and what follows")
 	case len(args) > 1:
-		return observeUsageError(cmd, "more than one NAME: "+strings.Join(humanize.QuoteAll(args), " "))
+		return plainUsageError(cmd, "more than one NAME: "+strings.Join(humanize.QuoteAll(args), " "))
 	}
-	limit := dialTimeout
-	if cmd.Flags().Changed("timeout") {
-		limit = time.Duration(a.Timeout)
-	}
-	return observeElection(cmd.Context(), a, args[0], limit)
+	o := &observer{App: a, verb: cmd.Name(), name: args[0]}
+	return o.run(cmd.Context(), follow)
 }
 
-// observeUsageError is app.UsageError for elect --observe, which runs no command.
-func observeUsageError(cmd *cobra.Command, reason string) *app.Failure {
+// refuseRunFlags returns a failure if a flag is set that needs a command. mode is the flag that runs none.
+func refuseRunFlags(cmd *cobra.Command, mode string) error {
+	for _, name := range []string{"value", "priority", "wait", "conflict-exit-code", "ttl", "kill-after", "max-run", "grace"} {
+		if cmd.Flags().Changed(name) {
+			return plainUsageError(cmd, "--"+name+" cannot be combined with "+mode+", which runs no command")
+		}
+	}
+	return nil
+}
+
+// plainFlagErrors makes a wrong flag a plainUsageError if the command line has one of the flags in modes.
+func plainFlagErrors(a *app.App, cmd *cobra.Command, modes ...string) {
+	onFlagError := cmd.FlagErrorFunc()
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		for _, arg := range a.Args {
+			if flag, _, _ := strings.Cut(arg, "="); slices.Contains(modes, flag) {
+				return plainUsageError(cmd, err.Error())
+			}
+		}
+		return onFlagError(cmd, err)
+	})
+}
+
+// plainUsageError is app.UsageError for a mode such as --observe, which runs no command.
+func plainUsageError(cmd *cobra.Command, reason string) *app.Failure {
 	return app.WithUsageCode(app.UsageError(cmd, reason))
 }
 
-// An observer carries out elect --observe.
+// An observer carries out --observe.
 type observer struct {
 	*app.App
+	verb    string // elect or shards
 	name    string
 	targets []string
 }
 
-// observeElection prints who leads until a signal comes or nobody reads stdout any more. limit is for the first
-// answer of the cluster.
-func observeElection(ctx context.Context, a *app.App, name string, limit time.Duration) error {
-	targets, err := a.Targets()
+// A followFunc prints the states of an object until ctx ends.
+type followFunc func(o *observer, ctx context.Context) error
+
+// run lets follow print until a signal comes or nobody reads stdout any more.
+func (o *observer) run(ctx context.Context, follow followFunc) error {
+	targets, err := o.Targets()
 	if err != nil {
 		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitUsage}
 	}
-	o := &observer{App: a, name: name, targets: targets}
+	o.targets = targets
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := cancelOnInterrupt(cancel)
 	defer stop()
-	stopReaderWatch := app.OnReaderGone(a.Stdout, func() { cancel(app.WriteError(syscall.EPIPE)) })
+	stopReaderWatch := app.OnReaderGone(o.Stdout, func() { cancel(app.WriteError(syscall.EPIPE)) })
 	defer stopReaderWatch()
-	c, err := o.connect(ctx, limit)
-	if err == nil {
-		err = errors.Join(o.print(ctx, c), c.Close())
-	}
+	err = follow(o, ctx)
 	if e, ok := errors.AsType[*app.SignalError](context.Cause(ctx)); ok {
 		return app.ExitCode(app.ExitSignal + int(e.Sig))
 	}
@@ -109,14 +128,18 @@ func cancelOnInterrupt(cancel context.CancelCauseFunc) (stop func()) {
 	}
 }
 
-func (o *observer) title() string { return "elect " + humanize.Quote(o.name) }
+func (o *observer) title() string { return o.verb + " " + humanize.Quote(o.name) }
 
 func (o *observer) warnf(format string, args ...any) {
 	fmt.Fprintf(o.Log(), "coordctl: "+o.title()+": "+format+"\n", args...)
 }
 
 // connect opens a session.
-func (o *observer) connect(ctx context.Context, limit time.Duration) (*client.Client, error) {
+func (o *observer) connect(ctx context.Context) (*client.Client, error) {
+	limit := dialTimeout
+	if o.TimeoutSet {
+		limit = time.Duration(o.Timeout)
+	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	stopNotice := app.RunAfter(app.QuietPeriod, func() {
@@ -124,15 +147,20 @@ func (o *observer) connect(ctx context.Context, limit time.Duration) (*client.Cl
 	})
 	defer stopNotice()
 	c, err := client.Dial(ctx, strings.Join(o.targets, ","),
-		o.DialOptions("coordctl elect --observe", client.WithLogger(slog.New(reachabilityLog{o})))...)
+		o.DialOptions("coordctl "+o.verb+" --observe", client.WithLogger(slog.New(reachabilityLog{o})))...)
 	if err != nil {
 		return nil, app.DialError(o.title(), o.targets, err, limit, app.ExitUnavailable)
 	}
 	return c, nil
 }
 
-// print writes a line for each state of the election.
-func (o *observer) print(ctx context.Context, c *client.Client) error {
+// printLeaders writes a line for each state of the election.
+func (o *observer) printLeaders(ctx context.Context) (err error) {
+	c, err := o.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
 	for l, err := range c.Election(o.name).Observe(ctx) {
 		if err != nil {
 			reason := strings.TrimPrefix(err.Error(), "observe election "+o.name+": ")

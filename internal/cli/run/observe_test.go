@@ -53,7 +53,7 @@ func TestObserveOutput(t *testing.T) {
 // The user sees only the log messages that say whether the cluster can be reached.
 func TestReachabilityLog(t *testing.T) {
 	var stderr bytes.Buffer
-	log := slog.New(reachabilityLog{&observer{App: &app.App{Stderr: &stderr}, name: "cron"}}).With("election", "cron").WithGroup("g")
+	log := slog.New(reachabilityLog{&observer{App: &app.App{Stderr: &stderr}, verb: "elect", name: "cron"}}).With("election", "cron").WithGroup("g")
 	log.Warn("session lost", "reason", "lease expired")
 	log.Debug("observer at ease")
 	log.Warn("observer out of reach of the cluster")

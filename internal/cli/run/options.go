@@ -21,6 +21,7 @@ type Options struct {
 	argv          []string
 	env           []string // further variables for the command
 	quiet         bool     // do not report a wait
+	confined      bool     // several commands run side by side, each with its own launcher
 	nonblock      bool
 	wait          time.Duration // 0: without limit
 	conflictCode  int           // exit code if the claim is not acquired

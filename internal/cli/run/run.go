@@ -27,6 +27,7 @@ type runner struct {
 	ancestors lineage        // what the coordctl processes hold inside which this one runs
 	signals   chan os.Signal // for the command; before it runs, a signal ends the wait
 	launcher  *process.Launcher
+	onLost    func(*client.LostError) // may be nil
 }
 
 const (
@@ -65,8 +66,10 @@ func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run fu
 	a.Log() // so that the last message cannot block either
 	process.CatchSignals(r.signals)
 	defer signal.Stop(r.signals)
-	r.launcher = process.NewLauncher(a)
-	defer r.launcher.Close()
+	if !o.confined {
+		r.launcher = process.NewLauncher(a)
+		defer r.launcher.Close()
+	}
 	return run(r, ctx, cmd)
 }
 
@@ -85,6 +88,15 @@ func (r *runner) acquireAndRun(ctx context.Context, cmd *process.Command) error 
 
 // runCommand runs the command until it ends. It returns no child if the command was not started.
 func (r *runner) runCommand(c *client.Client, hold Hold, cmd *process.Command) (*process.Child, error) {
+	child, err := r.startCommand(c, hold, cmd)
+	if err != nil {
+		return nil, err
+	}
+	return child, r.awaitCommand(r.supervisor(hold), hold, child)
+}
+
+// startCommand starts the command with the variables of hold.
+func (r *runner) startCommand(c *client.Client, hold holdState, cmd *process.Command) (*process.Child, error) {
 	if hold.Err() != nil { // the process was paused after the grant
 		return nil, r.lostError(hold, "was not started")
 	}
@@ -101,24 +113,28 @@ func (r *runner) runCommand(c *client.Client, hold Hold, cmd *process.Command) (
 	if fail != nil {
 		return nil, fail
 	}
+	return child, nil
+}
+
+// awaitCommand supervises the command until it ends, and returns the result of coordctl.
+func (r *runner) awaitCommand(s process.Supervisor, hold holdState, child *process.Child) error {
 	// SIGWINCH is passed on, but must not end a wait. coordctl cannot know what it means to the command:
 	// Apache's httpd, for example, stops.
 	resizes := make(chan os.Signal, 1)
 	signal.Notify(resizes, syscall.SIGWINCH)
 	defer signal.Stop(resizes)
-	s := r.supervisor(hold)
 	s.Resizes = resizes
 	switch s.Supervise(child) {
 	case process.HoldLost:
-		return child, r.lostError(hold, child.Outcome())
+		return r.lostError(hold, child.Outcome())
 	case process.MaxRunOver:
-		return child, r.failure(r.timeUp(process.MaxRunOver)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
+		return r.failure(r.timeUp(process.MaxRunOver)+": "+humanize.Quote(r.argv[0])+" "+child.Outcome(), "", app.ExitTimeout)
 	case process.NotStopped, process.GraceOver:
 	}
 	if status := child.ExitStatus(); status != 0 {
-		return child, app.ExitCode(status)
+		return app.ExitCode(status)
 	}
-	return child, nil
+	return nil
 }
 
 // release gives up the hold and closes the session. If the cluster does not confirm that in time, the
@@ -162,13 +178,13 @@ func (r *runner) failure(reason, hint string, code int) *app.Failure {
 
 // lostError returns the failure of a run whose hold was lost. outcome tells what happened to the
 // command.
-func (r *runner) lostError(hold Hold, outcome string) *app.Failure {
-	return r.failure(lossReason(hold)+"; "+humanize.Quote(r.argv[0])+" "+outcome, "", app.ExitLost)
+func (r *runner) lostError(hold holdState, outcome string) *app.Failure {
+	return r.failure(lossReason(hold.Err())+"; "+humanize.Quote(r.argv[0])+" "+outcome, "", app.ExitLost)
 }
 
 // lossReason returns why a hold was lost.
-func lossReason(hold Hold) string {
-	lost, ok := errors.AsType[*client.LostError](hold.Err())
+func lossReason(err error) string {
+	lost, ok := errors.AsType[*client.LostError](err)
 	switch {
 	case !ok:
 		return "lost: the lease could not be renewed in time"
@@ -179,7 +195,7 @@ func lossReason(hold Hold) string {
 }
 
 // supervisor returns the supervisor of a command that runs under hold.
-func (r *runner) supervisor(hold Hold) process.Supervisor {
+func (r *runner) supervisor(hold holdState) process.Supervisor {
 	return process.Supervisor{
 		Signals: r.signals, Lost: hold.Lost(), HoldErr: hold.Err,
 		KillAfter: r.killAfter, KillTimeout: min(r.ttl/20, time.Second), MaxRun: r.maxRun, Grace: r.grace,
@@ -191,12 +207,12 @@ func (r *runner) supervisor(hold Hold) process.Supervisor {
 }
 
 // reportSurvivors tells the user at once that processes run on without the lock, or after --max-run.
-func (r *runner) reportSurvivors(hold Hold, reason process.StopReason, s process.Survivors) {
+func (r *runner) reportSurvivors(hold holdState, reason process.StopReason, s process.Survivors) {
 	if reason != process.HoldLost {
 		r.warnf("%s: %s; %s; coordctl releases nothing until it ends", r.title(), r.timeUp(reason), s)
 		return
 	}
-	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold), s, r.claim.Exposure(hold.Token()))
+	r.warnf("%s: %s; %s; %s", r.title(), lossReason(hold.Err()), s, r.claim.Exposure(hold.Token()))
 }
 
 // timeUp says which time of the command is over.

@@ -1,0 +1,85 @@
+package process
+
+import (
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"coordd.dev/internal/cli/app"
+)
+
+// NewConfinedLauncher returns a launcher for one of several jobs that run side by side. The caller must close it.
+// coordctl outlives such a job and may start it again, so a confined job leaves nothing behind:
+//
+//   - It has a process group of its own, also with a terminal, and no standard input.
+//   - Daemons are a part of it like other processes. What is left when the command ends gets TERM, and is waited for.
+//   - Its keeper kills it at the time that deadline has last returned, in case coordctl is suspended.
+//
+// Only one launcher at a time may be in Start, or a keeper would inherit the connection of another one.
+func NewConfinedLauncher(a *app.App, deadline func() time.Time) *Launcher {
+	adoptOrphans() // in case a keeper is killed
+	return &Launcher{app: a, deadline: deadline}
+}
+
+func (l *Launcher) confines() bool { return l.deadline != nil }
+
+// An instant is a time on the monotonic clock of the system, which is the same in all processes.
+type instant time.Duration
+
+func instantNow() instant {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // fails only for an unknown clock
+	return instant(now.Nano())
+}
+
+// instantOf converts t. A pause during the call makes the result earlier, never later.
+func instantOf(t time.Time) instant { return instantNow() + instant(time.Until(t)) }
+
+// extendDeadline tells the keeper the deadline of a confined job again and again, until stop is called or lost is
+// closed. It has its own goroutine, because a supervisor can be slow while many jobs stop at once.
+func (c *Child) extendDeadline(lost <-chan struct{}) (stop func()) {
+	keeper, done := c.keeper, make(chan struct{})
+	var extending sync.WaitGroup
+	extending.Go(func() {
+		for {
+			deadline := c.launcher.deadline()
+			if keeper.out.Encode(request{Deadline: instantOf(deadline)}) != nil {
+				return // the keeper has ended
+			}
+			select {
+			case <-time.After(max(time.Until(deadline)/2, exitCheckInterval)):
+			case <-lost:
+				return
+			case <-done:
+				return
+			}
+		}
+	})
+	return func() {
+		close(done)
+		extending.Wait()
+	}
+}
+
+// noteNewGroups marks the process groups in the rest of a confined job that have not been asked to end.
+func (c *Child) noteNewGroups(left []process) {
+	for _, p := range left {
+		if !slices.ContainsFunc(c.before, func(b process) bool { return b.group == p.group }) {
+			c.unreached[-p.group] = true
+			c.before = append(c.before, p)
+		}
+	}
+}
+
+// stop acts as TERM does, unless a signal has stopped the job already: many programs take a second one for "at once".
+func (s *shutdown) stop() {
+	for len(s.Signals) > 0 {
+		s.handle(<-s.Signals)
+	}
+	if !s.child.interrupted && s.reason == NotStopped {
+		s.handle(syscall.SIGTERM)
+	}
+}

@@ -1,0 +1,223 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/humanize"
+)
+
+// The pause between two readings of a set. The shortest one gathers the changes of a hand-over. The longest one
+// finds what no watch reports: an overdue renewal, or a node that has gone silent.
+const (
+	minReadPause = 100 * time.Millisecond
+	maxReadPause = 5 * time.Second
+)
+
+// A shardObserver carries out shards --observe. It reads the whole set after changes, because
+// [client.Shards.Observe] needs the count, and follows neither workers nor standbys.
+type shardObserver struct {
+	*observer
+	nodes       *app.Nodes
+	shown       string // the last state that was printed
+	unreachable bool   // an outage has been reported
+}
+
+// printShards prints the set now and after changes. Once it has printed something, it outlasts outages.
+func (o *observer) printShards(ctx context.Context) error {
+	nodes, err := o.OpenNodes()
+	if err != nil {
+		return err
+	}
+	defer nodes.Close()
+	s := &shardObserver{observer: o, nodes: nodes}
+	for failures := 0; ctx.Err() == nil; pause(ctx, app.QuietPeriod) {
+		err := s.show(ctx)
+		if err == nil {
+			failures, err = 0, s.follow(ctx)
+		}
+		if err == nil {
+			continue
+		}
+		if code := app.AsFailure(err).Code; s.shown == "" || code != app.ExitUnavailable && code != app.ExitTimeout {
+			return err
+		}
+		if failures++; failures == 2 {
+			s.unreachable = true
+			s.warnf("out of reach of the cluster")
+		}
+	}
+	return nil
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// follow shows the set after each message of its watches, also the first. It returns nil when a watch ends.
+func (s *shardObserver) follow(ctx context.Context) error {
+	conn, err := s.nodes.Conn()
+	if err != nil {
+		return err
+	}
+	var watches sync.WaitGroup
+	defer watches.Wait()
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	changed := make(chan struct{}, 1)
+	for _, req := range []*coordv1.WatchRequest{
+		{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: s.name}, {Kind: coordv1.Kind_KIND_ELECTION, Prefix: s.name + "/"},
+	} {
+		watches.Go(func() {
+			defer stop()
+			notifyChanges(watching, conn, req, changed)
+		})
+	}
+	for {
+		select {
+		case <-watching.Done():
+			return nil
+		case <-changed:
+			pause(ctx, minReadPause)
+		case <-time.After(maxReadPause):
+		}
+		if err := s.show(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// notifyChanges sends to changed until the watch ends. If the reason matters, the next reading fails too.
+func notifyChanges(ctx context.Context, conn grpc.ClientConnInterface, req *coordv1.WatchRequest, changed chan<- struct{}) {
+	stream, err := coordv1.NewInspectServiceClient(conn).Watch(ctx, req)
+	for err == nil {
+		_, err = stream.Recv()
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// show reads the set, and prints it if it differs from the last time.
+func (s *shardObserver) show(ctx context.Context) error {
+	set, err := s.read(ctx)
+	if err != nil {
+		return err
+	}
+	if s.unreachable {
+		s.unreachable = false
+		s.warnf("in reach of the cluster again")
+	}
+	format := shardsText
+	if s.Output == app.FormatJSON {
+		format = shardsJSONLine
+	}
+	text, err := format(set)
+	if err != nil || text == s.shown {
+		return err
+	}
+	s.shown = text
+	return s.PrintText(text)
+}
+
+// read returns a set without shards if there is none.
+func (s *shardObserver) read(ctx context.Context) (*humanize.ShardSet, error) {
+	parts := humanize.ShardParts{Name: s.name}
+	err := s.nodes.Call(ctx, s.title(), func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		r, err := coordv1.NewInspectServiceClient(conn).DescribeObject(ctx, &coordv1.DescribeObjectRequest{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: s.name})
+		parts.Semaphore = r.GetDescription()
+		return err
+	})
+	if err != nil && app.AsFailure(err).Code != app.ExitNotFound {
+		return nil, err
+	}
+	req := &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: s.name + "/", PageSize: 1_000}
+	for more := true; more; more = req.GetPageToken() != "" {
+		page, err := s.nodes.ListObjects(ctx, s.title(), req)
+		if err != nil {
+			return nil, err
+		}
+		parts.Elections, req.PageToken = append(parts.Elections, page.GetObjects()...), page.GetNextPageToken()
+	}
+	return cmp.Or(humanize.NewShardSet(parts), &humanize.ShardSet{Name: s.name}), nil
+}
+
+// shardsText returns a state for people. An empty line ends it.
+func shardsText(set *humanize.ShardSet) (string, error) {
+	if set.Count == 0 {
+		return humanize.Quote(set.Name) + ": no worker has joined\n\n", nil
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s: %s\n", humanize.Quote(set.Name), set.Summary())
+	err := app.WriteTable(&b, func(t *app.Table) {
+		for _, row := range set.Table() {
+			t.Row(row...)
+		}
+	})
+	if len(set.Unowned) > 0 {
+		fmt.Fprintf(&b, "without an owner: %s\n", humanize.Ranges(set.Unowned))
+	}
+	return b.String() + "\n", err
+}
+
+type shardsJSON struct {
+	Count    int               `json:"count"` // 0 if there is no such set
+	Members  []shardMemberJSON `json:"members"`
+	Standbys int               `json:"standbys"` // also those that Members does not list
+	Owners   []shardOwnerJSON  `json:"owners"`   // by shard
+	Unowned  []int             `json:"unowned"`
+}
+
+type shardMemberJSON struct {
+	Role     humanize.ShardRole `json:"role"`
+	Value    string             `json:"value"`
+	Session  string             `json:"session"`
+	Name     string             `json:"name,omitempty"`
+	Metadata map[string]string  `json:"metadata,omitempty"`
+	Shards   []int              `json:"shards"`
+}
+
+// A shardOwnerJSON is a leaderJSON without the fields that the member has.
+type shardOwnerJSON struct {
+	State   string `json:"state"` // leader or vacant
+	Term    string `json:"term"`
+	Value   string `json:"value"`
+	Session string `json:"session,omitempty"`
+}
+
+// shardsJSONLine returns a state for programs. No list in it is null.
+func shardsJSONLine(set *humanize.ShardSet) (string, error) {
+	v := shardsJSON{
+		Count: set.Count, Standbys: set.Standbys,
+		Members: []shardMemberJSON{}, Owners: []shardOwnerJSON{}, Unowned: append([]int{}, set.Unowned...),
+	}
+	for _, m := range set.Members {
+		v.Members = append(v.Members, shardMemberJSON{
+			Role: m.Role, Value: m.Value, Session: humanize.SessionID(m.Party.GetSessionId()),
+			Name: m.Party.GetWho().GetName(), Metadata: m.Party.GetWho().GetMetadata(), Shards: append([]int{}, m.Shards...),
+		})
+	}
+	for _, p := range set.Owners {
+		owner := shardOwnerJSON{State: "vacant", Term: client.Token(p.GetToken()).String(), Value: p.GetValue()}
+		if p != nil {
+			owner.State, owner.Session = "leader", humanize.SessionID(p.GetSessionId())
+		}
+		v.Owners = append(v.Owners, owner)
+	}
+	line, err := json.Marshal(v)
+	return string(line) + "\n", err
+}

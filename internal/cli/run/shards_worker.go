@@ -1,0 +1,236 @@
+package run
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
+	"coordd.dev/internal/cli/process"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/shell"
+)
+
+// restartPause is the time after a loss before a command starts again, if the client still has its shard.
+const restartPause = 100 * time.Millisecond
+
+// A shardWorker runs the command for each shard that [client.Shards.Run] gives it. Each run has a copy of the runner,
+// with its own keeper and its own subscription to signals. The worker itself only decides when to leave the set.
+type shardWorker struct {
+	*runner
+	count       int
+	client      *client.Client
+	leave       context.CancelFunc // ends Run
+	starting    chan struct{}      // has an element while a command starts
+	graceNotice sync.Once
+
+	mu      sync.Mutex
+	holds   map[*shardHold]bool // of the commands that start or run
+	leaving bool
+	decided bool  // result is final
+	result  error // of coordctl
+}
+
+// forShards works for the set until a signal comes, or a command ends by itself.
+func forShards(ctx context.Context, a *app.App, o *Options, name string, count int, value string) error {
+	o.confined = true
+	claim := Claim{Kind: client.KindSemaphore, Name: name}
+	return withRunner(ctx, a, o, claim, func(r *runner, ctx context.Context, cmd *process.Command) error {
+		w := &shardWorker{runner: r, count: count, starting: make(chan struct{}, 1), holds: make(map[*shardHold]bool)}
+		r.onLost = w.noteLoss
+		ctx, w.leave = context.WithCancel(ctx)
+		var signals sync.WaitGroup
+		signals.Go(func() { w.leaveOnSignal(ctx) })
+		err := w.work(ctx, value, cmd)
+		w.leave()
+		signals.Wait()
+		if w.leaving {
+			return w.result
+		}
+		return err
+	})
+}
+
+// work returns when all commands have ended. Its error counts only if the worker has not chosen to leave.
+func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Command) (err error) {
+	if w.client, err = w.connect(ctx); err != nil {
+		return err
+	}
+	defer w.release(ctx, w.client, nil)
+	if err := w.checkAncestors(ctx, w.client); err != nil {
+		return err
+	}
+	stopNotice := app.RunAfter(app.QuietPeriod, func() { w.reportIdle(ctx) })
+	defer stopNotice()
+	err = w.client.Shards(w.claim.Name, w.count).Run(ctx, value, func(ctx context.Context, shard int, term client.Token) error {
+		// A keeper that got its new deadline too late kills the job of a shard that is not lost.
+		for ctx.Err() == nil {
+			w.runShard(ctx, shard, term, *cmd)
+			pause(ctx, restartPause)
+		}
+		return nil
+	})
+	if err == nil {
+		return nil
+	}
+	return w.joinError(err)
+}
+
+// joinError returns the failure for an error of Run.
+func (w *shardWorker) joinError(err error) error {
+	if m, ok := errors.AsType[*client.MismatchError](err); ok {
+		return w.failure(fmt.Sprintf("the set has %s, not %d", humanize.Plural(int(m.Limit), "shard"), w.count),
+			fmt.Sprintf("give --count %d, or stop all workers and run coordctl delete semaphore %s", m.Limit, shell.Operand(w.claim.Name)), app.ExitCoordctl)
+	}
+	f := w.refusal(err, "")
+	f.Reason = strings.TrimPrefix(f.Reason, "shards "+w.claim.Name+": ")
+	return f
+}
+
+// reportIdle tells the user why no command has started.
+func (w *shardWorker) reportIdle(ctx context.Context) {
+	if w.idle() && ctx.Err() == nil {
+		w.warnf("waiting for %s: this worker owns no shard yet; coordctl explain %s shows the owners", humanize.Quote(w.claim.Name), shell.Operand(w.claim.Name))
+	}
+}
+
+func (w *shardWorker) idle() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.holds) == 0
+}
+
+// leaveOnSignal leaves the set at the first signal that asks to end. Running commands decide what HUP means.
+func (w *shardWorker) leaveOnSignal(ctx context.Context) {
+	for e := w.awaitSignal(ctx); e != nil; e = w.awaitSignal(ctx) {
+		if e.Sig == syscall.SIGHUP && !w.idle() {
+			continue
+		}
+		process.FlushSignals() // a command that has not got the signal would get TERM
+		w.mu.Lock()
+		if !w.leaving {
+			w.leaving, w.result = true, app.ExitCode(app.ExitSignal+int(e.Sig)) // stays if no command runs
+		}
+		w.mu.Unlock()
+		w.leave()
+	}
+}
+
+// finish leaves the set. result becomes that of coordctl, unless an earlier one was final. finish reports whether
+// the worker leaves because of this call.
+func (w *shardWorker) finish(result error, final bool) (first bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.decided {
+		w.result, w.decided = result, final
+	}
+	first, w.leaving = !w.leaving, true
+	w.leave()
+	return first
+}
+
+// runShard runs the command for a shard once. ctx comes from Run.
+func (w *shardWorker) runShard(ctx context.Context, shard int, term client.Token, cmd process.Command) {
+	hold, forget := w.newHold(ctx, shard, term)
+	defer forget()
+	r := *w.runner
+	r.claim = Claim{Kind: client.KindElection, Name: hold.name, Exposure: exposedTo("another worker may get the shard")}
+	r.launcher = process.NewConfinedLauncher(r.App, func() time.Time { return hold.deadline().Add(r.killAfter) })
+	defer r.launcher.Close()
+	r.signals = make(chan os.Signal, cap(w.signals))
+	defer signal.Stop(r.signals)
+
+	child, err := w.startInTurn(ctx, &r, hold, &cmd)
+	if child == nil && err == nil {
+		return
+	}
+	if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitCoordctl {
+		f.Hint = "each shard needs 2 open files and about 10 threads: raise the limits, or start more workers"
+	}
+	if child != nil {
+		err = r.awaitCommand(w.shardSupervisor(ctx, &r, hold, child), hold, child)
+	}
+	w.mu.Lock()
+	leaving, reported := w.leaving, hold.reported
+	w.mu.Unlock()
+	f, failed := errors.AsType[*app.Failure](err)
+	switch lost := failed && f.Code == app.ExitLost; {
+	case leaving && !isMoving(ctx), !lost && ctx.Err() == nil:
+		w.finish(err, err != nil)
+	case !lost, reported, child == nil:
+	case hold.Err() == nil:
+		r.warnf("%s: %s was killed, because coordctl had stalled; if this repeats, raise --ttl", r.title(), humanize.Quote(r.argv[0]))
+	case isRevoked(hold.Err()):
+		r.warnf("%s; the worker goes on, and may get the shard again; to prevent that, stop coordctl", err)
+	}
+}
+
+func isMoving(ctx context.Context) bool { return errors.Is(context.Cause(ctx), client.ErrShardMoved) }
+
+func isRevoked(err error) bool {
+	lost, ok := errors.AsType[*client.LostError](err)
+	return ok && lost.Reason == client.ReasonRevoked
+}
+
+// startInTurn starts the command when no other one starts. It returns nil twice if ctx has ended by then.
+func (w *shardWorker) startInTurn(ctx context.Context, r *runner, hold *shardHold, cmd *process.Command) (*process.Child, error) {
+	select {
+	case w.starting <- struct{}{}:
+		defer func() { <-w.starting }()
+	case <-ctx.Done():
+	}
+	if ctx.Err() != nil {
+		return nil, nil
+	}
+	process.CatchSignals(r.signals) // after an earlier signal, the end of ctx stops the command
+	return r.startCommand(w.client, hold, cmd)
+}
+
+// shardSupervisor returns the supervisor for the command of one shard, whose runner is r.
+func (w *shardWorker) shardSupervisor(ctx context.Context, r *runner, hold *shardHold, child *process.Child) process.Supervisor {
+	s := r.supervisor(hold)
+	s.Stop = hold.stop
+	s.OnGrace = func() {
+		if !isMoving(ctx) {
+			w.graceNotice.Do(w.reportGrace)
+		}
+	}
+	s.OnSlowStop = func() {
+		r.warnf("%s: waiting: %s still runs after TERM, so no other worker gets the shard; --grace sets a limit", r.title(), humanize.Quote(r.argv[0]))
+	}
+	s.OnEnded = func() {
+		exit := app.ExitCode(child.ExitStatus())
+		if ctx.Err() == nil && w.finish(exit, true) {
+			r.warnf("%s: %s; the worker stops its other commands, and leaves", r.title(), r.failureReason(child, exit))
+		}
+	}
+	return s
+}
+
+// noteLoss takes the loss of a shard, or that of the worker's permit and so of all its shards. The context from Run
+// cannot tell a command that is already stopping.
+func (w *shardWorker) noteLoss(lost *client.LostError) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	all := lost.Kind == client.KindSemaphore
+	for h := range w.holds {
+		if all || h.name == lost.Name && h.Token() == lost.Token {
+			h.reported = h.reported || all
+			h.lose(lost)
+		}
+	}
+	if all && !w.leaving {
+		hint := ""
+		if isRevoked(lost) {
+			hint = "; to prevent that, stop coordctl"
+		}
+		w.warnf("%s: %s; the worker stops its commands, and joins again%s", w.title(), lossReason(lost), hint)
+	}
+}
