@@ -110,7 +110,8 @@ func (s *ShardSet) Findings() (all []ShardFinding) {
 		addf(true, Info, "The set is waiting for %s to stop the work on %s and leave.", g, shardsText(g.shards))
 	}
 	if least, most := s.shares(); !s.OwnersHidden {
-		addf(most-least > 1, Info, "The workers own between %d and %d shards. A shard moves when its owner has stopped the work on it; if this lasts, look at the worker with the most.", least, most)
+		addf(len(s.Unowned) > len(s.Delayed) && s.Workers > 0, Info, "Workers below their share take free shards at once; if this lasts, look at the worker with the fewest.")
+		addf(most-least > 1 && len(s.Unowned) == 0, Info, "The workers own between %d and %d shards. A shard moves when its owner has stopped the work on it; if this lasts, look at the worker with the most.", least, most)
 		addf(len(all) == 0 && s.WorkersHidden, Info, "Every shard has an owner.")
 		addf(len(all) == 0, Info, "Every shard has an owner, and the shares are even.")
 	}

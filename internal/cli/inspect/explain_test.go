@@ -230,7 +230,8 @@ func TestExplainShards(t *testing.T) {
 		code       int
 		want       string
 	}{
-		{"mail", nil, 0, `Nobody owns shard 1023. VALUE STATE CLIENT SESSION OWNS SHARDS "a\x1b[2J" worker host-0 pid 812 (billing) 0000000000000001 1023 0-1022`},
+		{"mail", nil, 0, "Nobody owns shard 1023."},
+		{"mail", nil, 0, `VALUE STATE CLIENT SESSION OWNS SHARDS "a\x1b[2J" worker host-0 pid 812 (billing) 0000000000000001 1023 0-1022`},
 		{"shards mail -o json", nil, 0, `"workers": 1, "standbys": 0, "unowned": [ 1023 ], "in_lock_delay": [],`},
 		{"semaphore mail", nil, 0, "explain shards mail"},
 		{"shards mail", forbidden, 0, "1024 shards, 1 worker. To see which shards have an owner, you need the right read of election/mail/*."},
