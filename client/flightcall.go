@@ -82,11 +82,7 @@ func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller)
 
 // declareHolds tells the cluster that the holds in ctx wait for the run, and answers the caller if that is a deadlock.
 func (c *flightCall) declareHolds(ctx context.Context, caller *flightCaller) {
-	select {
-	case <-time.After(declareAfter):
-	case <-ctx.Done():
-		return
-	}
+	sleep(ctx, declareAfter)
 	select {
 	case c.declaring <- struct{}{}:
 		defer func() { <-c.declaring }()

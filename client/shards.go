@@ -5,10 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 )
+
+// maxRejoinDelay is how long a revoked worker stays away at most.
+const maxRejoinDelay = 5 * time.Second
 
 // ErrShardMoved is the cause with which the context of a shard ends when another worker is to get the shard.
 // The worker owns it until its function returns.
@@ -54,8 +58,8 @@ func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 // When ctx ends, Run first stops being a worker. It ends the contexts of the functions after the grace period
 // ([WithGrace], none by default), gives up each shard as its function returns, and then returns the error of ctx.
 //
-// If f returns while its ctx is alive, Run stops in the same way and returns that result. So retry inside f: a shard
-// that always fails would end one worker after the other. A panic of f ends the program, as in any goroutine.
+// If f returns while its ctx is alive, Run stops in the same way and returns that result. So retry inside f, and wait for ctx
+// if there is nothing to do: otherwise one shard ends one worker after the other. A panic of f ends the program, as in any goroutine.
 func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Context, shard int, term Token) error) error {
 	if s.invalid != nil {
 		return s.wrap(s.invalid)
@@ -68,6 +72,9 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 		campaigns[shard] = s.election(shard).request(value)
 	}
 	if err := campaigns[0].invalid; err != nil {
+		return s.wrap(err)
+	}
+	if _, err := s.workers(ctx); err != nil { // a worker that may not read them must not make the others give up shards
 		return s.wrap(err)
 	}
 	workers := Semaphore{name: s.name, limit: int64(s.n), cfg: handleConfig{note: value, group: core.ShardsGroup}}
@@ -87,7 +94,20 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 		if lost.Held >= maxRetryDelay {
 			b.reset()
 		}
+		if lost.Reason == ReasonRevoked {
+			s.awaitRenewal(ctx)
+		}
 		s.session.conn.pause(ctx, b, lost)
+	}
+}
+
+// awaitRenewal gives the client time to learn whether its whole session is revoked. Until then the worker would get and lose
+// one permit after the other, and shards would move each time.
+func (s *Shards) awaitRenewal(ctx context.Context) {
+	select {
+	case <-time.After(min(s.session.cfg.ttl/2, maxRejoinDelay)):
+	case <-s.session.refusal(ctx):
+	case <-ctx.Done():
 	}
 }
 

@@ -7,8 +7,10 @@ import (
 	"maps"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -160,8 +162,59 @@ func TestShardsHaveStandbys(t *testing.T) {
 		for i := range 103 {
 			f.start(c, fmt.Sprint(i))
 		}
-		time.Sleep(time.Second)
+		time.Sleep(5 * time.Second)
 		f.wantEven(100)
+	})
+}
+
+// In a large set, a worker waits only for some of the shards at a time.
+func TestAWorkerFindsShardsOutsideItsWindow(t *testing.T) {
+	withShards(t, 1, 400, func(t *testing.T, f *shardFixture) {
+		var slow atomic.Bool
+		defer slow.Store(false)
+		f.work = func(ctx context.Context, _ string, shard int) error {
+			if <-ctx.Done(); slow.Load() {
+				time.Sleep(time.Duration(shard) * time.Millisecond)
+			}
+			return nil
+		}
+		c := f.cluster.Dial()
+		for i := range 39 {
+			f.start(c, fmt.Sprint(i))
+		}
+		time.Sleep(5 * time.Second)
+		f.moves()
+		slow.Store(true)
+		f.join("last")
+		f.wantEven(40)
+		wantEqual(t, "moves", f.moves(), 10)
+	})
+}
+
+func TestWorkersAtRestMakeNoCalls(t *testing.T) {
+	withShards(t, 1, 8, func(t *testing.T, f *shardFixture) {
+		for _, w := range []*shardWorker{f.join("a"), f.join("b")} {
+			first := must(w.RWMutex("m").RLockContext(t.Context()))(t)
+			time.Sleep(time.Minute)
+			second := must(w.RWMutex("m").RLockContext(t.Context()))(t)
+			holders := must(w.Describe(t.Context(), client.KindLock, "m"))(t).Holders
+			wantEqual(t, "calls between two locks", holders[1].Seq-holders[0].Seq-1, 0)
+			noErr(t, errors.Join(first.Unlock(t.Context()), second.Unlock(t.Context())))
+		}
+	})
+}
+
+func TestAWorkerWithARevokedSessionJoinsOnce(t *testing.T) {
+	withShards(t, 1, 4, func(t *testing.T, f *shardFixture) {
+		losses := make(chan *client.LostError, 1000)
+		f.start(f.cluster.Dial(client.WithOnLost(func(e *client.LostError) { losses <- e })), "a")
+		time.Sleep(time.Second)
+		b := f.join("b")
+		id := must(strconv.ParseUint(string(must(b.Shards("mail", 4).Workers(t.Context()))(t)[0].Session), 16, 64))(t)
+		must(coordv1.NewSessionServiceClient(b.Link()).RevokeSession(t.Context(), &coordv1.RevokeSessionRequest{SessionId: id}))(t)
+		time.Sleep(10 * time.Second)
+		f.wantShares("a:2 b:2")
+		wantEqual(t, "losses: two shards and the permit", len(losses), 3)
 	})
 }
 
@@ -279,7 +332,7 @@ func TestRunEndsWithAFunctionThatReturns(t *testing.T) {
 func TestRevokeAShardOrAWorker(t *testing.T) {
 	for _, now := range []bool{false, true} {
 		withShards(t, 1, 4, func(t *testing.T, f *shardFixture) {
-			f.opts = []client.HandleOption{client.WithGrace(time.Hour)}
+			f.opts = []client.HandleOption{client.WithGrace(time.Minute)}
 			a := f.join("a")
 			f.moves()
 			revokeHold(t, a.Client, coordv1.Kind_KIND_ELECTION, "mail/1", now)

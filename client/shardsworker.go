@@ -3,11 +3,17 @@ package client
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
 )
+
+// After a change, each worker reads the list of all workers. It then pauses for listPause times the square of their number,
+// so that many changes do not keep the cluster busy: for 3 ms with 8 workers, and for 500 ms with 100.
+const listPause = 50 * time.Microsecond
 
 // A shardWorker is a call of [Shards.Run] while it has one permit.
 //
@@ -24,15 +30,19 @@ type shardWorker struct {
 	permit    *hold
 
 	share       int
+	workers     int                 // their number
+	order       []int               // of all shards, for the next campaign
 	owned       map[int]*ownedShard // those whose f has not returned
 	kept        []*ownedShard       // of these, those that are not moving; the latest last
 	endCampaign context.CancelFunc  // nil unless a campaign is under way
 
-	shares     chan int
+	shares     chan shardShare
 	won        chan campaignResult
 	returned   chan *ownedShard
 	goroutines sync.WaitGroup
 }
+
+type shardShare struct{ shards, workers int }
 
 type ownedShard struct {
 	shard int
@@ -46,8 +56,9 @@ type ownedShard struct {
 // run works until the worker leaves, and returns when it has given up everything. lost is set if the reason
 // is the loss of the permit.
 func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
+	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) //nolint:gosec // it only has to differ between workers
 	w.owned = make(map[int]*ownedShard)
-	w.shares, w.won, w.returned = make(chan int), make(chan campaignResult, 1), make(chan *ownedShard, w.set.n)
+	w.shares, w.won, w.returned = make(chan shardShare), make(chan campaignResult, 1), make(chan *ownedShard, w.set.n)
 	defer w.goroutines.Wait()
 	running, stop := context.WithCancel(ctx)
 	defer stop()
@@ -87,9 +98,10 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 			return nil, context.Cause(member)
 		case <-w.permit.Lost():
 			return nil, w.permit.Err()
-		case w.share = <-w.shares:
+		case s := <-w.shares:
+			w.share, w.workers = s.shards, s.workers
 		case r := <-w.won:
-			w.endCampaign = nil
+			w.endCampaign, w.order = nil, slices.Concat(w.order[r.passed:], w.order[:r.passed])
 			for _, o := range r.shards {
 				// A campaign goes on in the next session, and the share may have shrunk since it began.
 				if len(w.kept) < w.share && w.permit.Err() == nil && member.Err() == nil {
@@ -126,17 +138,13 @@ func (w *shardWorker) balance(member context.Context) {
 	case missing == 0 && w.endCampaign != nil:
 		w.endCampaign()
 	case missing > 0 && w.endCampaign == nil:
-		var others []int
-		for shard := range w.set.n {
-			if w.owned[shard] == nil {
-				others = append(others, shard)
-			}
-		}
+		others := slices.DeleteFunc(slices.Clone(w.order), func(shard int) bool { return w.owned[shard] != nil })
+		c := campaign{shards: others, most: missing, window: maxCampaignArms / w.workers}
 		waiting, end := context.WithCancel(member)
 		w.endCampaign = end
 		w.goroutines.Go(func() {
 			defer end()
-			w.won <- w.campaign(member, waiting, others, missing)
+			w.won <- w.campaign(member, waiting, c)
 		})
 	}
 }
@@ -211,9 +219,10 @@ func (w *shardWorker) followShare(ctx context.Context) error {
 		}
 		rank := slices.IndexFunc(workers, func(p *coordv1.Party) bool { return holdID{p.GetSessionId(), p.GetSeq()} == w.permit.id })
 		select {
-		case w.shares <- shareOf(s.n, len(workers), rank):
+		case w.shares <- shardShare{shareOf(s.n, len(workers), rank), len(workers)}:
 		case <-ctx.Done():
 		}
+		sleep(ctx, time.Duration(len(workers)*len(workers))*listPause)
 	}
 }
 

@@ -76,3 +76,11 @@ func (s *session) advance() {
 		s.conn.renewals.add(dueLease{s, lease})
 	}
 }
+
+// sleep returns after d, or when ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
