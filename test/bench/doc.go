@@ -25,6 +25,10 @@
 //   - clients: Go, Python, TypeScript, and JSON on bare sockets, beside redis-py and ioredis with a redis-server. The
 //     callers share a client, but each bare socket has its own session.
 //   - failover: how long no lock is granted after the leader was lost, and where that time goes.
+//   - shards: how many shards move when workers come and go, and the time from the return of one function to the call of the
+//     next one. The workers are clients in this process, each with a connection of its own.
+//   - shards-start: 100 such workers that start together, beside a client that takes a lock every 5 ms.
+//   - flight: runs of Flight.Do a second, each with a new key.
 //   - redis-pairs: redsync with the Redis port, and with a redis-server.
 //
 // These run in the production setting only if -settings names no other:

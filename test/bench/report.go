@@ -29,6 +29,9 @@ type report struct {
 	Failover   *failoverReport   `json:"failover,omitempty"`
 	Queue      *queueReport      `json:"queue,omitempty"`
 	Worker     *workerReport     `json:"worker,omitempty"`
+	Shards     []shardStep       `json:"shards,omitempty"`
+	ShardStart []shardPhase      `json:"shard_start,omitempty"`
+	Flight     []flightResult    `json:"flight,omitempty"`
 	Backup     []backupStep      `json:"backup,omitempty"`
 	Scale      *scaleReport      `json:"scale,omitempty"`
 
