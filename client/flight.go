@@ -27,11 +27,12 @@ const (
 // singleflight.Group of golang.org/x/sync. With [WithKeep], later callers get the value too. Use it to refresh a token or to
 // fill a cache once. A run costs two commits and a kept value one, so it is no cache for every request.
 //
-// In the cluster, a key is the once NAME/KEY; [Client.Delete] removes its kept value. Operators see the keys, and values are
-// written to the log and to backups, so keep secrets out of both.
+// In the cluster, a key is the once NAME/KEY; [Client.Delete] removes its kept value. Operators see the keys, and values and the
+// texts of errors are written to the log and to backups, so keep secrets out of them.
 type Flight[T any] struct{ group flightGroup }
 
 // A FlightError is the failure of a function that another process, or another [Flight] of this one, has run.
+// [errors.Is] does not find the original in it, so put outcomes that callers must tell apart into the value.
 type FlightError struct {
 	Text string // of the original error, cut at 1,024 bytes
 }
@@ -57,6 +58,7 @@ func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 //
 // Do returns when ctx ends, and waits until then if the cluster is out of reach. A function that has begun continues, so
 // it must set its own time limit. Its context has the values of ctx, and ends only if the run is lost or the client is closed.
+// [Client.Shutdown] waits for it.
 //
 // If the process that runs f dies or loses its session, the result is dropped, and a caller that waits runs its own
 // function. So f can run twice: fence its reads and writes with t.

@@ -21,11 +21,11 @@ import (
 
 // goSamples returns the Go code of the manual and of the client's package documentation. Samples that are no
 // whole files are bodies of functions, or declarations for them, with names such as "docs/go.md 2". The tests of
-// examples/recipes/go run the last part of docs/recipes.md.
+// examples/recipes/go run the last two parts of docs/recipes.md.
 func goSamples(t *testing.T) (files, functions map[string]string) {
 	t.Helper()
 	files, functions = map[string]string{}, map[string]string{}
-	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md", "docs/services.md", "docs/recipes.md"} {
+	for _, page := range []string{"README.md", "docs/go.md", "docs/semantics.md", "docs/services.md", "docs/shards.md", "docs/recipes.md"} {
 		text, _, _ := strings.Cut(read(t, page), "\n## Go, Python and TypeScript side by side\n")
 		for i, block := range goBlock.FindAllStringSubmatch(text, -1) {
 			if name := goFile.FindStringSubmatch(block[1]); name != nil {
@@ -84,7 +84,7 @@ func TestSamplesStopInOrder(t *testing.T) {
 		sample := exec.CommandContext(ctx, program, name, db.URL())
 		sample.Env = append(os.Environ(), "COORD_ENDPOINTS="+node.Client)
 		want := "the work has ended"
-		if strings.Contains(text, "WithGrace") || strings.Contains(text, ".Work(") {
+		if strings.Contains(text, "WithGrace") || strings.Contains(text, ".Work(") || strings.Contains(text, "NewFlight") {
 			want += " with <nil>"
 		}
 		if log, err := stopAt(sample, "working"); err != nil || !strings.Contains(log, want) {
