@@ -35,7 +35,7 @@ var limitSources = map[string]string{
 	"tokens that a call takes":            "core.MaxTokens",
 	"delay of an element":                 "core.MaxDelay",
 	"value of a candidate":                "core.MaxCandidate",
-	"[shards]":                            "core.MaxShards",
+	"[shards]":                            "core.MaxArms",
 	"workers that own shards":             "machine.maxParties",
 	"value of a worker":                   "core.MaxWorkerValue",
 	"text of an error that a flight":      "client.maxFlightError",
