@@ -18,10 +18,11 @@ import (
 //   - Daemons are a part of it like other processes. What is left when the command ends gets TERM, and is waited for.
 //   - Its keeper kills it at the time that deadline has last returned, in case coordctl is suspended.
 //
-// Only one launcher at a time may be in Start, or a keeper would inherit the connection of another one.
-func NewConfinedLauncher(a *app.App, deadline func() time.Time) *Launcher {
+// Only one launcher at a time may be in Start, or a keeper would inherit the connection of another one. All launchers
+// share scanning, and hold it while they read /proc: hundreds of busy goroutines would delay the renewal of the lease.
+func NewConfinedLauncher(a *app.App, scanning *sync.Mutex, deadline func() time.Time) *Launcher {
 	adoptOrphans() // in case a keeper is killed
-	return &Launcher{app: a, deadline: deadline}
+	return &Launcher{app: a, scanning: scanning, deadline: deadline}
 }
 
 func (l *Launcher) confines() bool { return l.deadline != nil }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -13,13 +14,14 @@ import (
 // A job is the command and the processes that it has started.
 type job struct {
 	report
-	name     string // of the command
-	ownGroup bool   // the command leads a process group that may still have members
-	confined bool   // see NewConfinedLauncher
-	session  int    // of coordctl
-	root     int    // the process whose descendants they are: the keeper, or coordctl if the keeper was killed
-	since    uint64 // children of root that began before this tick of the kernel are not part of the job
-	hidden   bool   // when running last looked, the job had processes, but /proc showed none
+	name     string      // of the command
+	ownGroup bool        // the command leads a process group that may still have members
+	confined bool        // see NewConfinedLauncher
+	scanning *sync.Mutex // shared by the confined jobs of coordctl; otherwise nil
+	session  int         // of coordctl
+	root     int         // the process whose descendants they are: the keeper, or coordctl if the keeper was killed
+	since    uint64      // children of root that began before this tick of the kernel are not part of the job
+	hidden   bool        // when running last looked, the job had processes, but /proc showed none
 }
 
 // A process is the command, or one that the command has started.
@@ -95,6 +97,10 @@ func (j *job) scan() (attached, daemons []process) {
 // candidates returns processes among which those of the job are. A thousand confined jobs cannot each read all
 // processes of the machine. The quicker way may miss one, so such a job is over only when its keeper has no children.
 func (j *job) candidates() ([]process, bool) {
+	if j.scanning != nil {
+		j.scanning.Lock()
+		defer j.scanning.Unlock()
+	}
 	if j.confined {
 		if found, ok := descendants(j.root); ok {
 			return found, true

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"sync"
 	"syscall"
 	"time"
 
@@ -41,6 +42,7 @@ type Launcher struct {
 	keeper   *keeperConn // for the next command; nil if there is none yet
 	witness  witness
 	deadline func() time.Time // nil unless the jobs are confined
+	scanning *sync.Mutex      // likewise
 }
 
 // A keeperConn is a keeper as coordctl sees it.
@@ -142,7 +144,8 @@ func (l *Launcher) Start(cmd *Command) (*Child, *app.Failure) {
 		return nil, startFailure(cmd.Args[0], &fs.PathError{Op: "exec", Path: cmd.Path, Err: answer.Errno})
 	}
 	c.job = newJob(c.keeper.cmd.Process.Pid, answer)
-	c.ownGroup, c.confined, c.name = r.OwnGroup, l.confines(), cmd.Path
+	c.ownGroup, c.name = r.OwnGroup, cmd.Path
+	c.confined, c.scanning = l.confines(), l.scanning
 	return c, nil
 }
 

@@ -29,6 +29,7 @@ type shardWorker struct {
 	client      *client.Client
 	leave       context.CancelFunc // ends Run
 	starting    chan struct{}      // has an element while a command starts
+	scanning    sync.Mutex         // for the launchers
 	graceNotice sync.Once
 
 	mu      sync.Mutex
@@ -142,7 +143,7 @@ func (w *shardWorker) runShard(ctx context.Context, shard int, term client.Token
 	defer forget()
 	r := *w.runner
 	r.claim = Claim{Kind: client.KindElection, Name: hold.name, Exposure: exposedTo("another worker may get the shard")}
-	r.launcher = process.NewConfinedLauncher(r.App, func() time.Time { return hold.deadline().Add(r.killAfter) })
+	r.launcher = process.NewConfinedLauncher(r.App, &w.scanning, func() time.Time { return hold.deadline().Add(r.killAfter) })
 	defer r.launcher.Close()
 	r.signals = make(chan os.Signal, cap(w.signals))
 	defer signal.Stop(r.signals)
