@@ -46,7 +46,7 @@ func argumentSources() map[string][]nameSource {
 		"waitgroup run": {group}, "waitgroup add": {group}, "waitgroup done": {group}, "waitgroup wait": {group},
 		"map get": {table, mapKeys}, "map put": {table, mapKeys}, "map delete": {table, mapKeys}, "map list": {table}, "map watch": {table},
 		"get":      {kindPlurals, namesOfKind},
-		"describe": {kindNames, namesOfKind}, "delete": {kindNamesAndAll, namesOfKind}, "explain": {kindsAndNames, namesOfKind},
+		"describe": {kindNames, namesOfKind}, "delete": {kindNamesAndAll, namesOfKind}, "explain": {kindsAndNames, namesOfKindOrSet},
 		"session revoke": {sessionNames}, "unlock": {heldKindsAndLocks, namesOfKind}, "can-i": {verbNames, kindNames},
 		"member rm": {memberNames}, "member replace": {memberNames}, "member transfer": {memberNames}, "member add": {},
 		"usage": {prefixes},
@@ -138,6 +138,14 @@ func namesOfKind(ctx context.Context, n *app.Nodes, before []string, prefix stri
 	return objectsOf(t.Kind)(ctx, n, before, prefix)
 }
 
+// namesOfKindOrSet also offers sets of shards, each of which is a semaphore.
+func namesOfKindOrSet(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
+	if before[0] == "shards" {
+		before = []string{"semaphore"}
+	}
+	return namesOfKind(ctx, n, before, prefix)
+}
+
 func kindNames(context.Context, *app.Nodes, []string, string) (names []string, err error) {
 	for _, t := range app.ObjectResources() {
 		names = append(names, t.Name)
@@ -189,7 +197,7 @@ func kindPlurals(context.Context, *app.Nodes, []string, string) ([]string, error
 func kindsAndNames(ctx context.Context, n *app.Nodes, before []string, prefix string) ([]string, error) {
 	kinds, _ := kindNames(ctx, n, before, prefix)
 	names, err := objectsOf(coordv1.Kind_KIND_UNSPECIFIED)(ctx, n, before, prefix)
-	return append(kinds, names...), err
+	return slices.Concat(kinds, []string{"shards"}, names), err
 }
 
 // heldKindsAndLocks offers the kinds that have holders, and the names of locks.

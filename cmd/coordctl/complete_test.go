@@ -82,6 +82,7 @@ func TestCompletion(t *testing.T) {
 		"describe nonsense |":           {noFiles},
 		"delete waitgroup bu|":          {"build", noFiles},
 		"explain d|":                    {"deploy/a", "deploy/b", noFiles},
+		"explain sh|":                   {"shards", noFiles},
 		"explain ma|":                   {"map", noFiles},
 		"get |":                         {"all", "locks", "semaphores", "elections", "channels", "waitgroups", "onces", "conds", "maps", "limiters", "sessions", "members", noFiles},
 		"get all dep|":                  {"deploy/a", "deploy/b", noFiles},

@@ -174,43 +174,22 @@ func shardsText(set *humanize.ShardSet) (string, error) {
 	return b.String() + "\n", err
 }
 
+// shardsJSON is a set as explain has it, with the owner of each shard.
 type shardsJSON struct {
-	Count    int               `json:"count"` // 0 if there is no such set
-	Members  []shardMemberJSON `json:"members"`
-	Standbys int               `json:"standbys"` // also those that Members does not list
-	Owners   []shardOwnerJSON  `json:"owners"`   // by shard
-	Unowned  []int             `json:"unowned"`
+	*app.ShardSetJSON
+	Owners []shardOwnerJSON `json:"owners"`
 }
 
-type shardMemberJSON struct {
-	Role     humanize.ShardRole `json:"role"`
-	Value    string             `json:"value"`
-	Session  string             `json:"session"`
-	Name     string             `json:"name,omitempty"`
-	Metadata map[string]string  `json:"metadata,omitempty"`
-	Shards   []int              `json:"shards"`
-}
-
-// A shardOwnerJSON is a leaderJSON without the fields that the member has.
 type shardOwnerJSON struct {
 	State   string `json:"state"` // leader or vacant
 	Term    string `json:"term"`
 	Value   string `json:"value"`
-	Session string `json:"session,omitempty"`
+	Session string `json:"session_id,omitempty"`
 }
 
 // shardsJSONLine returns a state for programs. No list in it is null.
 func shardsJSONLine(set *humanize.ShardSet) (string, error) {
-	v := shardsJSON{
-		Count: set.Count, Standbys: set.Standbys,
-		Members: []shardMemberJSON{}, Owners: []shardOwnerJSON{}, Unowned: append([]int{}, set.Unowned...),
-	}
-	for _, m := range set.Members {
-		v.Members = append(v.Members, shardMemberJSON{
-			Role: m.Role, Value: m.Value, Session: humanize.SessionID(m.Party.GetSessionId()),
-			Name: m.Party.GetWho().GetName(), Metadata: m.Party.GetWho().GetMetadata(), Shards: append([]int{}, m.Shards...),
-		})
-	}
+	v := shardsJSON{app.NewShardSetJSON(set), []shardOwnerJSON{}}
 	for _, p := range set.Owners {
 		owner := shardOwnerJSON{State: "vacant", Term: client.Token(p.GetToken()).String(), Value: p.GetValue()}
 		if p != nil {

@@ -1,0 +1,42 @@
+package app
+
+import "coordd.dev/internal/humanize"
+
+// ShardSetJSON is a set of shards. What the user may not read is null.
+type ShardSetJSON struct {
+	Name     string            `json:"name"`
+	Count    int               `json:"count"`
+	Workers  *int              `json:"workers"`
+	Standbys *int              `json:"standbys"`
+	Unowned  []int             `json:"unowned"`
+	Delayed  []int             `json:"in_lock_delay"` // a part of Unowned
+	Members  []ShardMemberJSON `json:"members"`
+}
+
+// ShardMemberJSON is a client that takes part in a set of shards.
+type ShardMemberJSON struct {
+	Value     string             `json:"value"`
+	Role      humanize.ShardRole `json:"role"`
+	Session   string             `json:"session_id"`
+	Who       string             `json:"who"`
+	MayBeDead bool               `json:"may_be_dead,omitempty"`
+	Shards    []int              `json:"shards"`
+}
+
+// NewShardSetJSON returns the form of s for JSON.
+func NewShardSetJSON(s *humanize.ShardSet) *ShardSetJSON {
+	list := func(shards []int) []int {
+		if s.OwnersHidden {
+			return nil
+		}
+		return append([]int{}, shards...)
+	}
+	v := &ShardSetJSON{Name: s.Name, Count: s.Count, Unowned: list(s.Unowned), Delayed: list(s.Delayed), Members: []ShardMemberJSON{}}
+	if !s.WorkersHidden {
+		v.Workers, v.Standbys = &s.Workers, &s.Standbys
+	}
+	for _, m := range s.Members {
+		v.Members = append(v.Members, ShardMemberJSON{m.Value, m.Role, humanize.SessionID(m.Party.GetSessionId()), m.Client(), humanize.MayBeDead(m.Party), list(m.Shards)})
+	}
+	return v
+}
