@@ -3,6 +3,7 @@
 //
 //	make cluster-sim                                  search for a minute, from a random seed on
 //	make cluster-sim CLUSTERFLAGS='-steps 1000000'    search until so many faults have happened
+//	make cluster-sim CLUSTERFLAGS='-workload shards'  search with one workload
 //	make cluster-sim CASE='seed=7 steps=0-3,17'       repeat one run, and print its trace
 //	make cluster-sim CASE=seed=7 CLUSTERFLAGS=-logs   add the logs of nodes and clients
 //	make planted PLANTED="-search 5m raft-16-commit"  see how soon the search finds a known bug

@@ -31,7 +31,7 @@ type settings struct {
 	seed             uint64
 	duration, shrink time.Duration
 	steps, repeat    int
-	only             string
+	only, workload   string
 	plain, logs      bool
 }
 
@@ -41,6 +41,7 @@ func main() {
 	flag.DurationVar(&s.duration, "duration", time.Minute, "search at least this long")
 	flag.IntVar(&s.steps, "steps", 0, "search for at least this many fault steps")
 	flag.DurationVar(&s.shrink, "shrink", 2*time.Minute, "shrink a failure for at most this long")
+	flag.StringVar(&s.workload, "workload", "", "search with only this workload, such as shards")
 	flag.StringVar(&s.only, "case", "", "run only this case, such as 'seed=7 steps=0-3,17', and print its trace")
 	flag.IntVar(&s.repeat, "repeat", 1, "with -case: run it this often, and count the runs that were the same")
 	flag.BoolVar(&s.logs, "logs", false, "with -case: add the logs of nodes and clients to the trace")
@@ -90,7 +91,9 @@ func searchSeeds(ctx context.Context, program search.Program, s settings, out io
 	fmt.Fprintf(out, "Searching from seed %d on.\n", s.seed)
 	var totals search.Totals
 	began, reported := time.Now(), time.Now()
-	failed, err := program.Search(ctx, s.seed, &totals, func() bool {
+	first := trial.New(s.seed, trial.DefaultSteps)
+	first.Only = s.workload
+	failed, err := program.Search(ctx, first, &totals, func() bool {
 		if time.Since(reported) > progressInterval {
 			reported = time.Now()
 			fmt.Fprintf(out, "%6v  %v\n", time.Since(began).Round(time.Second), &totals)
@@ -110,7 +113,7 @@ func searchSeeds(ctx context.Context, program search.Program, s settings, out io
 	minutes := totals.CPU.Minutes()
 	fmt.Fprintf(out, "No violation in %v.\nIn each processor minute: %.0f seeds, %.0f fault steps, %.0f minutes of virtual time.\n",
 		&totals, float64(totals.Seeds)/minutes, float64(totals.Steps)/minutes, totals.Virtual.Minutes()/minutes)
-	if missed := totals.Unreached(); len(missed) > 0 && totals.Steps >= coverageSteps {
+	if missed := totals.Unreached(); len(missed) > 0 && totals.Steps >= coverageSteps && s.workload == "" {
 		return fmt.Errorf("the search has not reached %q, so it proves nothing about that; change the faults in test/cluster-sim/world", missed)
 	}
 	return nil

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -34,17 +35,21 @@ func build(ctx context.Context, dir string, s settings) (binaries, error) {
 	if err != nil {
 		return b, err
 	}
-	clock := rig.ClockEdits()
+	edits, err := readEdits(s.editsFile)
+	if err != nil {
+		return b, err
+	}
+	edits = append(edits, rig.ClockEdits()...)
 	olderVersion, err := olderVersionEdit(root)
 	if err != nil {
 		return b, err
 	}
 	failpoints := []string{"-tags", "failpoints"}
 	all := []program{
-		{&b.coordd, "coordd.dev/cmd/coordd", clock, failpoints},
-		{&b.older, "coordd.dev/cmd/coordd", append(clock[:len(clock):len(clock)], olderVersion), failpoints},
+		{&b.coordd, "coordd.dev/cmd/coordd", edits, failpoints},
+		{&b.older, "coordd.dev/cmd/coordd", append(slices.Clip(edits), olderVersion), failpoints},
 		{&b.coordctl, "coordd.dev/cmd/coordctl", nil, nil},
-		{&b.worker, "coordd.dev/test/jepsen-lite", clock, nil},
+		{&b.worker, "coordd.dev/test/jepsen-lite", edits, nil},
 	}
 	if s.engine.external {
 		all = append(all, program{&b.etcd, daemons.EtcdPackage, nil, nil})
@@ -64,6 +69,21 @@ func build(ctx context.Context, dir string, s settings) (binaries, error) {
 		others.Go(func() error { return p.build(ctx, root, dir) })
 	}
 	return b, others.Wait()
+}
+
+// readEdits returns the edits in a file, or none if path is empty.
+func readEdits(path string) (edits []overlay.Edit, err error) {
+	if path == "" {
+		return nil, nil
+	}
+	data, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(data, &edits)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read edits: %w", err)
+	}
+	return edits, nil
 }
 
 // buildRelease builds nodes and clients from the source of a release. Their clocks cannot be set,

@@ -54,6 +54,17 @@
 // As in Redis, a release whose reply was lost may still be executed later, and then frees any key with
 // its value. The checkers leave these keys out.
 //
+// # Shards and flights
+//
+//	shards   no shard has two owners, the shares become even, and a join or a leave moves no other shards
+//	flight   one function runs at a time, all who wait get its result, and nobody gets that of a lost run
+//
+// Both use sessions with three different leases, so that one fault ends some and only interrupts others.
+// Shares have no time limit: they must be even after 300 prompt answers of the cluster in a row. Moves
+// are judged only in a set whose workers are in one process and have lost no session. A caller counts as
+// a waiter only if the function has seen it in the queue. The run names each case that it had no chance
+// to judge, and does not fail for that.
+//
 // # What fails a run
 //
 //   - A checker finds an answer that the documentation does not allow.

@@ -68,6 +68,7 @@ type settings struct {
 	proxies       bool
 	engine        engine
 	release       string
+	editsFile     string
 	delegation    bool
 	list          bool
 	faultPatterns []string // empty for all faults
@@ -107,6 +108,7 @@ func parseFlags(args []string, out io.Writer) (settings, error) {
 	f.BoolVar(&s.keep, "keep", false, "keep histories, logs and data even if the run passes")
 	f.BoolVar(&s.proxies, "proxies", false, "connect the nodes through proxies on loopback instead of namespaces")
 	f.StringVar(&s.release, "release", "", "`commit` or tag of a release that some nodes and clients run")
+	f.StringVar(&s.editsFile, "edits", "", "JSON `file` with edits to the sources of nodes and clients; test/planted passes its bugs in it")
 	f.BoolVar(&s.delegation, "delegation", false, "let the clients keep locks that nobody else wants (client.WithDelegation)")
 	f.BoolVar(&s.list, "list", false, "list all faults and workloads, and exit")
 	f.Func("engine", "where the nodes keep their log: `raft|etcd|etcd-external`; etcd runs inside the nodes, etcd-external beside them (default raft)",

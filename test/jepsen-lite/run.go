@@ -247,6 +247,10 @@ func (h *harness) checkHistories(r *report.Run) {
 		}
 		for _, v := range l.Check(byWorkload[l.Name]) {
 			r.Verdicts = append(r.Verdicts, v)
+			for _, name := range v.Unjudged {
+				h.logf("the checker %q of %s had no %s to judge", v.Checker, v.Object, name)
+				r.About[l.Name] += " This run had no " + name + " to judge."
+			}
 			r.FenceViolations += v.Counts[load.CountFenceViolations]
 			r.LateWrites += v.Counts[load.CountLateWrites]
 			r.Passes += v.Counts[load.CountPasses]

@@ -136,7 +136,7 @@ func (c workerConfig) runThread(ctx context.Context, conn *client.Client, record
 	seed := fnv.New64a()
 	fmt.Fprint(seed, c.Process, l.Name, i)
 	return l.Work(ctx, conn, &load.Worker{
-		Rand: rand.New(rand.NewPCG(c.Seed, seed.Sum64())), History: recorder, Pace: c.Pace,
+		Rand: rand.New(rand.NewPCG(c.Seed, seed.Sum64())), History: recorder, Pace: c.Pace, Crowd: true,
 		Dial: c.dial, DialRedis: c.dialRedis, Register: c.Register, Endpoints: c.Endpoints,
 	}, c.Final)
 }

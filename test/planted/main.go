@@ -1,5 +1,5 @@
 // Command planted checks that the tests catch known bugs. It puts one bug at a time into the source
-// code, runs the simulation (test/sim) or the test that must catch the bug, and prints what failed
+// code, runs the simulation or the test that must catch the bug, and prints what failed
 // and how soon.
 //
 //	go run ./test/planted                  try all bugs; make planted does the same
@@ -7,6 +7,8 @@
 //	go run ./test/planted -list            list the bugs
 //	go run ./test/planted -search 5m 'raft-*'
 //	                                       let test/cluster-sim search for these, in place of their tests
+//	go run ./test/planted -jepsen '-seed 1 -workloads flight' 'flight-*'
+//	                                       the same with test/jepsen-lite
 //
 // A bug is a list of edits of source files. The edited files exist only in the build, never in the
 // tree (package overlay). If the text that an edit replaces changes, the tests of this package fail
@@ -24,7 +26,6 @@ import (
 	"strings"
 	"time"
 
-	"coordd.dev/test/cluster-sim/search"
 	"coordd.dev/test/overlay"
 )
 
@@ -39,6 +40,7 @@ func mainErr(ctx context.Context, args []string, out io.Writer) error {
 	f := flag.NewFlagSet("planted", flag.ContinueOnError)
 	simTime := f.Duration("duration", 10*time.Second, "run the simulation at least this long for each bug")
 	searchTime := f.Duration("search", 0, "let the simulation of the whole cluster search this long for each bug, from a random seed on")
+	jepsenFlags := f.String("jepsen", "", "run test/jepsen-lite with these `flags` for each bug")
 	listOnly := f.Bool("list", false, "list the bugs and try none")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -66,18 +68,17 @@ func mainErr(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if *searchTime > 0 {
-		world, err := search.Build(ctx, root, dir, edits, false)
-		if err != nil {
-			return err
-		}
-		return tryAll(ctx, searcher{world, *searchTime}.try, chosen, out)
-	}
 	list, err := overlay.Write(root, dir, edits)
 	if err != nil {
 		return err
 	}
-	r := &runner{root: root, dir: dir, overlay: list, simTime: *simTime, programs: map[string]string{}}
+	r := &runner{root: root, dir: dir, edits: edits, overlay: list, simTime: *simTime, searchTime: *searchTime, programs: map[string]string{}}
+	switch {
+	case *jepsenFlags != "":
+		return tryAll(ctx, (&jepsenRunner{runner: r, flags: *jepsenFlags}).try, chosen, out)
+	case *searchTime > 0:
+		return tryAll(ctx, r.searchAtRandom, chosen, out)
+	}
 	return tryAll(ctx, r.try, chosen, out)
 }
 

@@ -131,7 +131,7 @@ func TestCatchersExist(t *testing.T) {
 	}
 	for _, b := range bugs() {
 		pkg, test, _ := strings.Cut(b.catcher, " ")
-		if pkg == simulation {
+		if pkg == simulation || pkg == clusterSimulation {
 			continue
 		}
 		files, err := filepath.Glob(filepath.Join(root, pkg, "*_test.go"))

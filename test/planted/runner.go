@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"coordd.dev/test/overlay"
 )
 
 // testLimit is how long a test may take with a bug. A test that hangs has caught the bug.
@@ -22,11 +24,13 @@ const seedsPerSecond = 800
 
 // A runner runs the simulation and the tests of packages, with and without bugs.
 type runner struct {
-	root     string            // of the module
-	dir      string            // for the programs
-	overlay  string            // argument of go build -overlay
-	simTime  time.Duration     // for each bug
-	programs map[string]string // by package
+	root       string            // of the module
+	dir        string            // for the programs
+	edits      []overlay.Edit    // with all bugs
+	overlay    string            // argument of go build -overlay
+	simTime    time.Duration     // for each bug
+	searchTime time.Duration     // for each bug, in searchAtRandom
+	programs   map[string]string // by package
 }
 
 // A result says whether a bug was caught, and how.
@@ -41,6 +45,9 @@ type result struct {
 // try runs the catcher of a bug with the bug.
 func (r *runner) try(ctx context.Context, number int, b *bug) (result, error) {
 	pkg, args, _ := strings.Cut(b.catcher, " ")
+	if pkg == clusterSimulation {
+		return r.searchWorkload(ctx, number, args)
+	}
 	program, err := r.build(ctx, pkg)
 	if err != nil {
 		return result{}, err
@@ -51,15 +58,15 @@ func (r *runner) try(ctx context.Context, number int, b *bug) (result, error) {
 	return r.test(ctx, program, number, pkg, args)
 }
 
-// build builds the simulation, or the tests of another package, unless it has done so before. It
-// returns the path of the program.
+// build builds the simulation, jepsen-lite, or the tests of another package, unless it has done so
+// before. It returns the path of the program.
 func (r *runner) build(ctx context.Context, pkg string) (string, error) {
 	if program := r.programs[pkg]; program != "" {
 		return program, nil
 	}
 	program := filepath.Join(r.dir, strings.ReplaceAll("bin/"+pkg, "/", "-"))
 	args := []string{"test", "-c", "-vet=off"}
-	if pkg == simulation {
+	if pkg == simulation || pkg == jepsenLite {
 		args = []string{"build", "-buildvcs=false"}
 	}
 	cmd := exec.CommandContext(ctx, "go", append(args, "-o", program, "-overlay", r.overlay, "-ldflags=-w", "./"+pkg)...)

@@ -79,11 +79,11 @@ func (t *Totals) String() string {
 		t.Seeds, t.Steps, t.Entries, t.Operations, t.Virtual.Round(time.Second), t.CPU.Round(time.Second))
 }
 
-// Search runs the seeds from first on, until one fails or enough returns true. It returns the run that has
-// failed, or nil.
-func (p Program) Search(ctx context.Context, first uint64, t *Totals, enough func() bool) (*Run, error) {
+// Search runs first, and then the same case with the following seeds, until one fails or enough returns true.
+// It returns the run that has failed, or nil.
+func (p Program) Search(ctx context.Context, first trial.Case, t *Totals, enough func() bool) (*Run, error) {
 	seeds := func(yield func(trial.Case) bool) {
-		for seed := first; !enough() && yield(trial.New(seed, trial.DefaultSteps)); seed++ {
+		for c := first; !enough() && yield(c); c.Seed++ {
 		}
 	}
 	for r, err := range p.RunAll(ctx, seeds) {
@@ -136,7 +136,7 @@ func (p Program) firstFailure(ctx context.Context, cases iter.Seq[trial.Case], c
 func variants(r *Run, schedules uint64) iter.Seq[trial.Case] {
 	var cases []trial.Case
 	add := func(steps []int, without ...string) {
-		cases = append(cases, trial.Case{Seed: r.Case.Seed, Steps: steps, Without: slices.Concat(r.Case.Without, without)})
+		cases = append(cases, trial.Case{Seed: r.Case.Seed, Steps: steps, Only: r.Case.Only, Without: slices.Concat(r.Case.Without, without)})
 	}
 	steps := r.Taken
 	for n := 0; n < len(steps); n = max(n+1, n*3/2) {

@@ -15,6 +15,7 @@ const DefaultSteps = 300
 type Case struct {
 	Seed     uint64   // chooses the settings, the workloads and the steps
 	Steps    []int    // the numbers of the steps that are taken, in rising order
+	Only     string   // a workload that runs in place of those of the seed
 	Without  []string // workloads that are left out
 	Schedule uint64   // chooses latencies and the order of goroutines, together with Seed
 }
@@ -33,6 +34,9 @@ func (c Case) String() string {
 	text := fmt.Sprintf("seed=%d", c.Seed)
 	if !slices.Equal(c.Steps, New(0, DefaultSteps).Steps) {
 		text += " steps=" + formatRanges(c.Steps)
+	}
+	if c.Only != "" {
+		text += " only=" + c.Only
 	}
 	if len(c.Without) > 0 {
 		text += " without=" + strings.Join(c.Without, ",")
@@ -57,10 +61,12 @@ func Parse(text string) (c Case, err error) {
 			c.Schedule, err = strconv.ParseUint(value, 10, 64)
 		case "steps":
 			c.Steps, err = parseRanges(value)
+		case "only":
+			c.Only = value
 		case "without":
 			c.Without = strings.Split(value, ",")
 		default:
-			err = errors.New("a case has only seed, steps, without and schedule")
+			err = errors.New("the fields of a case are seed, steps, only, without and schedule")
 		}
 		if err != nil {
 			return c, fmt.Errorf("case %q: %s: %w", text, field, err)

@@ -95,7 +95,7 @@ func (w *world) work(ctx context.Context, p *clientProcess, logger *slog.Logger,
 		}
 		worker := &load.Worker{
 			Rand: rand.New(rand.NewPCG(w.seed+number, uint64(len(l.About)))), History: p.history, Pace: w.plan.pace,
-			Dial: dial, Register: registerAddress, Endpoints: w.endpoints(clientPort),
+			Dial: dial, Register: registerAddress, Endpoints: w.endpoints(clientPort), Crowd: w.plan.crowd,
 			DialHTTP: func(ctx context.Context, _, address string) (net.Conn, error) { return connect(ctx, address) },
 			DialRedis: func(ctx context.Context) (net.Conn, error) {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -176,6 +176,12 @@ func (w *world) checkHistories() int {
 			w.count(lockedLocally, v.Counts[load.CountLocalPasses])
 			w.count(requestRepeated, v.Counts[load.CountRepeatedLocks])
 			w.count(lateRedisRelease, v.Counts[load.CountLateReleases])
+			w.count(shardsJoined, v.Counts[load.CountJoins])
+			w.count(shardsLeft, v.Counts[load.CountLeaves])
+			w.count(shardsRecovered, v.Counts[load.CountEvenAfterLoss])
+			w.count(flightErrorShared, v.Counts[load.CountSharedErrors])
+			w.count(flightResultLate, v.Counts[load.CountLateResults])
+			w.count(flightTakenOver, v.Counts[load.CountTakeOvers])
 			if len(v.Violations) > 0 && !v.OfEffort() {
 				w.noteOperations(v.Violations[0], byWorkload[l.Name])
 				w.failf(v.Checker, "%s: %s", v.Object, v.Violations[0])

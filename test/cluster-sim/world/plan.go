@@ -20,6 +20,7 @@ type plan struct {
 	delegation []bool // for each client
 	workloads  []load.Workload
 	pace       time.Duration // see load.Worker
+	crowd      bool          // the same
 
 	network, disk latency
 	snapshotTime  latency // to create, close or open a snapshot
@@ -89,12 +90,15 @@ func newPlan(c trial.Case) *plan {
 	for range oneOf(r, 1, 2, 2, 2, 3) {
 		p.delegation = append(p.delegation, r.IntN(2) == 0)
 	}
+	p.crowd = c.Seed%8 == 1
 	all := load.Workloads()
 	for _, i := range r.Perm(len(all))[:oneOf(r, 1, 1, 2, 3)] {
-		if !slices.Contains(c.Without, all[i].Name) {
-			p.workloads = append(p.workloads, all[i])
-		}
+		p.workloads = append(p.workloads, all[i])
 	}
+	if c.Only != "" {
+		p.workloads = slices.DeleteFunc(all, func(l load.Workload) bool { return l.Name != c.Only })
+	}
+	p.workloads = slices.DeleteFunc(p.workloads, func(l load.Workload) bool { return slices.Contains(c.Without, l.Name) })
 	m := newMix(r)
 	if slices.ContainsFunc(m.faults, func(f *fault) bool { return f.name == "add member" || f.name == "move member" }) {
 		p.spareHosts = oneOf(r, 1, 1, 2)

@@ -43,6 +43,12 @@ const (
 	lockedLocally       situation = "a client locks again without a commit"
 	requestRepeated     situation = "a request without a stream gets its lock after a lost answer"
 	lateRedisRelease    situation = "a Redis client cannot know whether its release is still on its way"
+	shardsJoined        situation = "the moves of shards are checked after a join"
+	shardsLeft          situation = "the moves of shards are checked after a leave"
+	shardsRecovered     situation = "shares become even after a worker has lost its session"
+	flightErrorShared   situation = "a waiter of a flight gets the error of another session"
+	flightResultLate    situation = "a waiter of a flight is out of reach when the run ends"
+	flightTakenOver     situation = "a waiter of a flight runs its function after a lost run"
 )
 
 func situations() []situation {
@@ -51,6 +57,7 @@ func situations() []situation {
 		crashInInstall, crashInFormation, stalledDisk, fastFailover, transferDone, transferFailed,
 		memberPromoted, memberRemoved, memberReplaced, memberMoved, progressOfMajority, progressAfterMinute, expiryTimed,
 		holdLost, outcomeUnknown, lateWriteRefused, updateLost, lockedLocally, requestRepeated, lateRedisRelease,
+		shardsJoined, shardsLeft, shardsRecovered, flightErrorShared, flightResultLate, flightTakenOver,
 	}
 }
 

@@ -35,6 +35,9 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 	t.Helper()
 	logging.Disable() // go-redis would print each failed connection
 	p := newPlan(c)
+	if len(p.workloads) == 0 && len(c.Without) == 0 {
+		t.Fatalf("No workload is called %q; go run ./test/jepsen-lite -list names them.", c.Only)
+	}
 	schedule := rand.New(rand.NewPCG(c.Seed, ^c.Schedule))
 	cryptotest.SetGlobalRandom(t, schedule.Uint64())
 	seeded.Seed(schedule.Uint64(), p.yields)

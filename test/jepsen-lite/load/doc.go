@@ -27,7 +27,7 @@
 //
 //  1. The checkers know what the documentation promises, and nothing about how the product works. The
 //     package imports clients, but no package of the server.
-//  2. Run returns soon after its context ends, and copes with a cluster that is down.
+//  2. Run returns soon after its context ends (shards within 20 s), and copes with a cluster that is down.
 //  3. Every call that may change something is in the history. If its error leaves open whether it had
 //     an effect, the outcome is Unknown.
 //  4. Each checker reports how much it has checked. A workload in which too little succeeded proves

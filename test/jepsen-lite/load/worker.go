@@ -40,6 +40,9 @@ type Worker struct {
 	// Pace is the average pause between two steps of a worker. It limits the load on the machine.
 	Pace time.Duration
 
+	// Crowd lets Final start more workers than a set of shards can use, which takes seconds of processor time.
+	Crowd bool
+
 	sessionLock *client.Hold // see sessionID
 }
 
@@ -67,6 +70,21 @@ func (l Workload) Work(ctx context.Context, conn *client.Client, w *Worker, fina
 		l.Run(ctx, w)
 	}
 	return errors.Join(err, w.Client.Close())
+}
+
+// fork returns a worker with the same client for another goroutine.
+func (w *Worker) fork() *Worker {
+	other := *w
+	other.Rand, other.sessionLock = rand.New(rand.NewPCG(w.Rand.Uint64(), 0)), nil
+	return &other
+}
+
+// leases returns TTLs for further sessions. The first often ends when the leader fails, and the last outlasts most faults.
+func (w *Worker) leases() []time.Duration { return []time.Duration{w.TTL / 2, w.TTL, 2 * w.TTL} }
+
+func (w *Worker) randomLease() time.Duration {
+	leases := w.leases()
+	return leases[w.Rand.IntN(len(leases))]
 }
 
 // repeat calls step until ctx ends, with pauses in between.
@@ -186,15 +204,18 @@ func (w *Worker) confirmSession(o *history.Op) {
 	}
 }
 
+// lockWitness takes a read lock that all workers share. The present session of c is valid as long as that lock is.
+// The deadline that the client reports for the session would not do, because the test may have changed its clock.
+func lockWitness(ctx context.Context, c *client.Client) (*client.Hold, error) {
+	return c.RWMutex("session-lock").RLockContext(ctx)
+}
+
 // sessionID returns the ID of the worker's session, or "" if there is no valid one at present.
-//
-// All workers share a read lock, and the session is valid as long as that lock is. The deadline that
-// the client reports for the session would not do, because the test may have changed its clock.
 func (w *Worker) sessionID(ctx context.Context) string {
 	if w.sessionLock == nil || w.sessionLock.Err() != nil {
 		ctx, cancel := context.WithTimeout(ctx, w.TTL)
 		defer cancel()
-		h, err := w.Client.RWMutex("session-lock").RLockContext(ctx)
+		h, err := lockWitness(ctx, w.Client)
 		if err != nil {
 			return ""
 		}

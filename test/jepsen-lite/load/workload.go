@@ -63,6 +63,8 @@ func Workloads() []Workload {
 		queueWorkload(),
 		redisWorkload(),
 		jsonWorkload(),
+		shardsWorkload(),
+		flightWorkload(),
 	}
 }
 
@@ -73,6 +75,7 @@ type Verdict struct {
 	Checked    int            `json:"checked"` // number of operations that the checker looked at
 	Violations []string       `json:"faults"`  // with the IDs of the operations; empty if the check passed
 	Counts     map[string]int `json:"counts,omitempty"`
+	Unjudged   []string       `json:"unjudged,omitempty"` // cases that the checker is about, but the history lacks
 }
 
 // OfEffort reports whether the verdict says only whether the history is long and varied enough to prove
@@ -98,6 +101,15 @@ func (v *Verdict) count(name string, n int) {
 		v.Counts = map[string]int{}
 	}
 	v.Counts[name] += n
+}
+
+// expect notes which of these counts are 0. That is no violation, because they depend on the faults and their timing.
+func (v *Verdict) expect(counts ...string) {
+	for _, name := range counts {
+		if v.Counts[name] == 0 {
+			v.Unjudged = append(v.Unjudged, name)
+		}
+	}
 }
 
 // CheckProgress checks that at least one operation a second succeeded, from the first operation to the

@@ -165,6 +165,7 @@ func (r *Run) successes() []int64 {
 		switch o.Verb {
 		case "stale", "watch", "observe": // one node answers these from its own state
 		case "read", "write", "run": // the register's server does these, or the function of a once
+		case "own", "quit": // the function of a shard also ends with the lease
 		case "reserve", "dokept": // these may end after a sleep, or with a result that the client remembers
 		default:
 			times = append(times, o.Return)
