@@ -58,6 +58,7 @@ func Run(t *testing.T, c trial.Case, dir string, report func(trial.Result)) {
 		}
 	})
 	if result.Violation == nil {
+		w.failed = make(chan struct{}) // a channel of the bubble cannot be closed outside
 		result.Operations = w.checkHistories()
 		result.Violation, result.Reached, result.Trace = w.violation, w.reached, w.trace()
 		report(result)
