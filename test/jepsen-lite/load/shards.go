@@ -82,11 +82,15 @@ func (w *Worker) changeOwnSet(ctx context.Context) {
 	settling, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { sleep(settling, settleGrace); cancel() })()
+	lease := w.randomLease
+	if w.Rand.IntN(2) == 0 { // so that the set outlasts changes of the leader
+		lease = func() time.Duration { return slices.Max(w.leases()) }
+	}
 	for range changesPerSet {
 		var change history.Op
 		if n := len(t.members); n == maxTeam || n > 1 && w.Rand.IntN(3) == 0 {
 			change.Old = t.leave(w.Rand.IntN(n))
-		} else if m, err := t.newMember(ctx, w.randomLease()); err == nil {
+		} else if m, err := t.newMember(ctx, lease()); err == nil {
 			change.Value = m.name
 			t.join(settling, m)
 		} else {
