@@ -46,6 +46,10 @@ func clientFeatures(ctx context.Context, c *client.Client) []feature {
 		{"WithGroup", func() error { return c.Semaphore("go", 10, client.WithGroup("tenant")).Acquire(ctx, 1) }},
 		{"WithMinHold", func() error { return c.Mutex("go", client.WithMinHold(time.Hour)).Do(ctx, nothing) }},
 		{"WithKeep", func() error { return c.Once("go", client.WithKeep(time.Hour)).DoContext(ctx, nothing) }},
+		{"Flight", func() error {
+			return errorOf(client.NewFlight[int](c, "flight").Do(ctx, "key", func(context.Context, client.Token) (int, error) { return 1, nil }))
+		}},
+		{"Shards", func() error { return ownAndObserve(ctx, c.Shards("shards", 1)) }},
 		{"SendAfter", func() error { return jobs.SendAfter(ctx, 1, time.Hour) }},
 		{"SetRetryPolicy", func() error {
 			return jobs.SetRetryPolicy(ctx, client.RetryPolicy{MaxAttempts: 1, DeadLetter: "go.dead"})
@@ -58,6 +62,18 @@ func clientFeatures(ctx context.Context, c *client.Client) []feature {
 		}},
 		{"Redrive", func() error { return errorOf(jobs.Redrive(ctx, 0)) }},
 	}
+}
+
+// ownAndObserve returns when a worker has seen itself as the owner of its shard.
+func ownAndObserve(ctx context.Context, s *client.Shards) error {
+	return s.Run(ctx, "worker", func(ctx context.Context, shard int, term client.Token) error {
+		for owners, err := range s.Observe(ctx) {
+			if err != nil || owners[shard].Term == term {
+				return err
+			}
+		}
+		return errors.New("the observer has ended without an error")
+	})
 }
 
 func unary[Request, Response any](a *api, call func(context.Context, Request, ...grpc.CallOption) (Response, error), req Request) feature {
