@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/cow"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/core/wire"
 )
@@ -53,7 +54,7 @@ func (r *Room) Restore(take func() (*wire.Decoder, error)) error {
 // Rehold enters the n holds of a snapshot. Restore has counted their permits already. It returns
 // false if a call holds an object twice.
 func (r *Room) Rehold(n int, holds iter.Seq2[core.ID, core.Arm]) bool {
-	ok := r.holders.Fill(n, func(yield func(holderKey, Share) bool) {
+	ok := cow.Fill(&r.holders, n, func(yield func(holderKey, Share) bool) {
 		for id, a := range holds {
 			if !yield(holderKey{a.On, id}, Share{a.Shared, a.N}) {
 				return

@@ -54,7 +54,8 @@ func (x *Index[K, V]) Copy() Index[K, V] { return Index[K, V]{x.copy()} }
 
 // Fill adds n entries, in any order, to an empty index. It returns false if two of them have the
 // same key. For many entries Fill is several times faster than Put, because it sorts them first.
-func (x *Index[K, V]) Fill(n int, entries iter.Seq2[K, V]) bool {
+// As a method, it would have the sort compiled for every table in each package above the machine.
+func Fill[K Key[K], V any](x *Index[K, V], n int, entries iter.Seq2[K, V]) bool {
 	all := make([]entry[K, V], 0, n)
 	for k, v := range entries {
 		all = append(all, entry[K, V]{k, v})

@@ -163,7 +163,7 @@ func TestFill(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		model := rapid.MapOf(rapid.IntRange(0, 1000), rapid.Int()).Draw(t, "model")
 		index := cow.NewIndex[key, int]()
-		if !index.Fill(len(model), func(yield func(key, int) bool) {
+		if !cow.Fill(&index, len(model), func(yield func(key, int) bool) {
 			for k, v := range model {
 				if !yield(key(k), v) {
 					return
@@ -195,7 +195,7 @@ func TestFill(t *testing.T) {
 		}
 	})
 	twice := cow.NewIndex[key, int]()
-	if twice.Fill(0, func(yield func(key, int) bool) { _ = yield(2, 0) && yield(1, 0) && yield(2, 1) }) {
+	if cow.Fill(&twice, 0, func(yield func(key, int) bool) { _ = yield(2, 0) && yield(1, 0) && yield(2, 1) }) {
 		t.Error("Fill returned true although a key comes twice")
 	}
 }
