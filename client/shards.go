@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -117,7 +116,7 @@ func (s *Shards) Of(key string) int {
 	if s.invalid != nil {
 		panic(fmt.Errorf("client: %w", s.wrap(s.invalid)))
 	}
-	return int(int64(crc32.ChecksumIEEE([]byte(key))) % int64(s.n))
+	return core.ShardOf(key, s.n)
 }
 
 // Owner returns the present owner of a shard, like [Election.Leader]. Each call asks the cluster, so use

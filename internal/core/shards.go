@@ -1,6 +1,7 @@
 package core
 
 import (
+	"hash/crc32"
 	"strconv"
 	"strings"
 )
@@ -18,6 +19,9 @@ const (
 	// ShardsGroup is the group in which workers acquire their permits. It tells them from other users of a semaphore.
 	ShardsGroup = "coordd:shards"
 )
+
+// ShardOf returns which of n shards has a key. The result must never change.
+func ShardOf(key string, n int) int { return int(int64(crc32.ChecksumIEEE([]byte(key))) % int64(n)) }
 
 // ShardName returns the name of the election for a shard of a set.
 func ShardName(set string, shard int) string { return set + "/" + strconv.Itoa(shard) }

@@ -1,6 +1,24 @@
 package app
 
-import "coordd.dev/internal/humanize"
+import (
+	"context"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/humanize"
+)
+
+// ListShards returns the elections among which the shards of a set are.
+func (n *Nodes) ListShards(ctx context.Context, action, set string) (elections []*coordv1.ObjectSummary, err error) {
+	req := &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: set + "/", PageSize: 1_000}
+	for more := true; more; more = req.GetPageToken() != "" {
+		page, err := n.ListObjects(ctx, action, req)
+		if err != nil {
+			return nil, err
+		}
+		elections, req.PageToken = append(elections, page.GetObjects()...), page.GetNextPageToken()
+	}
+	return elections, nil
+}
 
 // ShardSetJSON is a set of shards. What the user may not read is null.
 type ShardSetJSON struct {

@@ -292,16 +292,16 @@ func withNow(command string) string { return strings.Replace(command, " revoke "
 
 // An explanation is the result of explain.
 type explanation struct {
-	Object    *descriptionJSON `json:"object,omitempty"`
-	Session   *sessionJSON     `json:"session,omitempty"`
-	Shards    *shardSetJSON    `json:"shards,omitempty"`
-	PartOf    string           `json:"part_of_shards,omitempty"` // the name of the set
-	HoldTimes *holdTimesJSON   `json:"hold_times,omitempty"`
-	Waits     []string         `json:"expected_waits,omitempty"` // for each waiter, in order
-	Next      string           `json:"expected_wait_of_next,omitempty"`
-	Deadlock  []deadlockWait   `json:"deadlock,omitempty"`
-	Sentences []string         `json:"sentences"`
-	Command   string           `json:"command,omitempty"` // revokes the hold or its session
+	Object    *descriptionJSON  `json:"object,omitempty"`
+	Session   *sessionJSON      `json:"session,omitempty"`
+	Shards    *app.ShardSetJSON `json:"shards,omitempty"`
+	PartOf    string            `json:"part_of_shards,omitempty"` // the name of the set
+	HoldTimes *holdTimesJSON    `json:"hold_times,omitempty"`
+	Waits     []string          `json:"expected_waits,omitempty"` // for each waiter, in order
+	Next      string            `json:"expected_wait_of_next,omitempty"`
+	Deadlock  []deadlockWait    `json:"deadlock,omitempty"`
+	Sentences []string          `json:"sentences"`
+	Command   string            `json:"command,omitempty"` // revokes the hold or its session
 
 	desc *coordv1.Description // nil if nobody holds the object or waits for it
 	set  *humanize.ShardSet

@@ -57,18 +57,12 @@ func (e *explainer) nodeKnowsSet(ctx context.Context) (known bool) {
 }
 
 // listShards adds the elections to the parts of a set.
-func (e *explainer) listShards(ctx context.Context, parts *humanize.ShardParts) error {
-	req := &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: e.name + "/", PageSize: pageSize}
-	for {
-		page, err := e.nodes.ListObjects(ctx, e.action, req)
-		if parts.ElectionsHidden = isRefused(err); err != nil && !parts.ElectionsHidden {
-			return err
-		}
-		parts.Elections = append(parts.Elections, page.GetObjects()...)
-		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
-			return nil
-		}
+func (e *explainer) listShards(ctx context.Context, parts *humanize.ShardParts) (err error) {
+	parts.Elections, err = e.nodes.ListShards(ctx, e.action, e.name)
+	if parts.ElectionsHidden = isRefused(err); parts.ElectionsHidden {
+		return nil
 	}
+	return err
 }
 
 func isRefused(err error) bool {
@@ -82,7 +76,7 @@ func explainShards(parts humanize.ShardParts) *explanation {
 	if s == nil {
 		return nil
 	}
-	x := &explanation{Shards: newShardSetJSON(s), set: s, desc: parts.Semaphore}
+	x := &explanation{Shards: app.NewShardSetJSON(s), set: s, desc: parts.Semaphore}
 	if x.desc != nil {
 		x.Object = new(newDescriptionJSON(x.desc, nil))
 	}
@@ -147,41 +141,4 @@ func (e *explainer) displayShards(ctx context.Context, revision uint64) (display
 		state = fmt.Sprint(x.set.Summary(), x.set.Delayed, x.set.Table())
 	}
 	return display{revision: max(revision, x.desc.GetRevision()), json: x, text: e.text(x), state: state}, nil
-}
-
-// shardSetJSON is a set of shards. What the user may not read is null.
-type shardSetJSON struct {
-	Name     string            `json:"name"`
-	Count    int               `json:"count"`
-	Workers  *int              `json:"workers"`
-	Standbys *int              `json:"standbys"`
-	Unowned  []int             `json:"unowned"`
-	Delayed  []int             `json:"in_lock_delay"` // a part of Unowned
-	Members  []shardMemberJSON `json:"members"`
-}
-
-type shardMemberJSON struct {
-	Value     string             `json:"value"`
-	Role      humanize.ShardRole `json:"role"`
-	Session   string             `json:"session_id"`
-	Who       string             `json:"who"`
-	MayBeDead bool               `json:"may_be_dead,omitempty"`
-	Shards    []int              `json:"shards"`
-}
-
-func newShardSetJSON(s *humanize.ShardSet) *shardSetJSON {
-	list := func(shards []int) []int {
-		if s.OwnersHidden {
-			return nil
-		}
-		return append([]int{}, shards...)
-	}
-	v := &shardSetJSON{Name: s.Name, Count: s.Count, Unowned: list(s.Unowned), Delayed: list(s.Delayed), Members: []shardMemberJSON{}}
-	if !s.WorkersHidden {
-		v.Workers, v.Standbys = &s.Workers, &s.Standbys
-	}
-	for _, m := range s.Members {
-		v.Members = append(v.Members, shardMemberJSON{m.Value, m.Role, humanize.SessionID(m.Party.GetSessionId()), m.Client(), humanize.MayBeDead(m.Party), list(m.Shards)})
-	}
-	return v
 }

@@ -2,7 +2,6 @@ package run
 
 import (
 	"fmt"
-	"hash/crc32"
 	"strconv"
 	"unicode/utf8"
 
@@ -115,7 +114,7 @@ func checkShardCount(cmd *cobra.Command, count int) *app.Failure {
 	return nil
 }
 
-// printShardOf carries out shards --of, as [client.Shards.Of] does with a client. The number is also valid as JSON.
+// printShardOf carries out shards --of. The number is also valid as JSON.
 func printShardOf(a *app.App, cmd *cobra.Command, args []string, key string, count int) error {
 	if err := refuseRunFlags(cmd, "--of"); err != nil {
 		return err
@@ -131,5 +130,5 @@ func printShardOf(a *app.App, cmd *cobra.Command, args []string, key string, cou
 	if fail := checkShardCount(cmd, count); fail != nil {
 		return app.WithUsageCode(fail)
 	}
-	return a.PrintText(strconv.Itoa(int(crc32.ChecksumIEEE([]byte(key))%uint32(count))) + "\n")
+	return a.PrintText(strconv.Itoa(core.ShardOf(key, count)) + "\n")
 }

@@ -145,13 +145,8 @@ func (s *shardObserver) read(ctx context.Context) (*humanize.ShardSet, error) {
 	if err != nil && app.AsFailure(err).Code != app.ExitNotFound {
 		return nil, err
 	}
-	req := &coordv1.ListObjectsRequest{Kind: coordv1.Kind_KIND_ELECTION, Prefix: s.name + "/", PageSize: 1_000}
-	for more := true; more; more = req.GetPageToken() != "" {
-		page, err := s.nodes.ListObjects(ctx, s.title(), req)
-		if err != nil {
-			return nil, err
-		}
-		parts.Elections, req.PageToken = append(parts.Elections, page.GetObjects()...), page.GetNextPageToken()
+	if parts.Elections, err = s.nodes.ListShards(ctx, s.title(), s.name); err != nil {
+		return nil, err
 	}
 	return cmp.Or(humanize.NewShardSet(parts), &humanize.ShardSet{Name: s.name}), nil
 }
