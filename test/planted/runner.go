@@ -102,8 +102,8 @@ func (r *runner) simulate(ctx context.Context, program string, number int, with 
 	return res, err
 }
 
-// test runs a test with a bug. The failure does not count if the test fails without the bug as well,
-// or if it was only too slow and is as slow without the bug.
+// test runs a test with a bug. The failure does not count if the test fails without the bug as well.
+// A test that was only too slow gets three times as long as it needs without the bug.
 func (r *runner) test(ctx context.Context, program string, number int, pkg, name string) (result, error) {
 	args := []string{"-test.run", "^" + name + "$", "-test.failfast", "-test.timeout"}
 	begin := time.Now()
@@ -117,14 +117,16 @@ func (r *runner) test(ctx context.Context, program string, number int, pkg, name
 	}
 	begin = time.Now()
 	outWithout, failed, err := r.run(ctx, program, 0, pkg, append(args, (12*testLimit).String())...)
-	switch timedOut := strings.Contains(out, "panic: test timed out"); {
-	case failed:
+	if failed || err != nil {
 		res.message, res.outputWithout = "NOT CAUGHT: the test fails without the bug too", outWithout
-	case timedOut && time.Since(begin) > testLimit:
-		res.message = "NOT CAUGHT: the test takes as long without the bug"
-	default:
-		res.caught, res.message = true, firstFailure(out)
+		return res, err
 	}
+	if limit := 3 * time.Since(begin); limit > testLimit && strings.Contains(out, "panic: test timed out") {
+		if out, failed, err = r.run(ctx, program, number, pkg, append(args, limit.String())...); !failed {
+			return res, err
+		}
+	}
+	res.caught, res.message = true, firstFailure(out)
 	return res, err
 }
 
