@@ -22,7 +22,7 @@ import (
 	"coordd.dev/test/jepsen-lite/history"
 )
 
-// All workloads run on a cluster that loses its leader, while one of three client processes is paused. Two of these
+// The workloads run on a cluster that loses its leader, while one of three client processes is paused. Two of these
 // keep locks that nobody else wants. The checkers must pass.
 func TestWorkloads(t *testing.T) {
 	r := newTestRun(t, 3)
@@ -30,7 +30,7 @@ func TestWorkloads(t *testing.T) {
 	processes := []*client.Client{r.cluster.Dial(client.WithDelegation()), r.cluster.Dial(client.WithDelegation()), r.cluster.Dial()}
 	var workers []func() // started together, because it takes long to open a session while others work
 	for i, process := range processes {
-		for _, w := range withoutJSON() {
+		for _, w := range testedWorkloads() {
 			for thread := range testenv.Size(1, w.Threads) {
 				session, err := process.NewSession(ctx, client.WithTTL(ttlOf(w)))
 				if err != nil {
@@ -103,9 +103,10 @@ func TestLateWrite(t *testing.T) {
 	}
 }
 
-// withoutJSON returns the workloads that the nodes of coordtest can serve.
-func withoutJSON() []Workload {
-	return slices.DeleteFunc(Workloads(), func(w Workload) bool { return w.Name == "json" })
+// testedWorkloads returns the workloads for TestWorkloads. The nodes of coordtest serve no JSON. Shards and flights
+// are left to the tests of cluster-sim, because their many sessions would take the few seconds from the others.
+func testedWorkloads() []Workload {
+	return slices.DeleteFunc(Workloads(), func(w Workload) bool { return w.Name == "json" || w.Name == "shards" || w.Name == "flight" })
 }
 
 // A testRun has a cluster, a register server and a history for the workers of a test.
@@ -164,7 +165,7 @@ func (r *testRun) awaitProgress() {
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		for _, w := range withoutJSON() {
+		for _, w := range testedWorkloads() {
 			if !slices.ContainsFunc(ops, func(o *history.Op) bool {
 				return o.Outcome == history.OK && workloadOf([]*history.Op{o}) == w.Name
 			}) {
@@ -198,7 +199,7 @@ func (r *testRun) causeFaults(paused *client.Client) {
 func (r *testRun) finalReads() {
 	ctx, cancel := context.WithTimeout(r.t.Context(), testenv.Patience)
 	defer cancel()
-	for _, w := range withoutJSON() {
+	for _, w := range testedWorkloads() {
 		if w.Final == nil {
 			continue
 		}
@@ -229,7 +230,7 @@ func reportViolations(t *testing.T, ops []*history.Op) {
 		name, _, _ := strings.Cut(o.Object, "/")
 		byWorkload[name] = append(byWorkload[name], o)
 	}
-	for _, w := range withoutJSON() {
+	for _, w := range testedWorkloads() {
 		begin := time.Now()
 		verdicts := w.Check(byWorkload[w.Name])
 		t.Logf("%s: %d operations checked in %v", w.Name, len(byWorkload[w.Name]), time.Since(begin))
