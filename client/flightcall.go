@@ -94,13 +94,14 @@ func (c *flightCall) declareHolds(ctx context.Context, caller *flightCaller) {
 	}
 }
 
-// answer gives a caller its result, and reports whether it was still waiting.
-func (c *flightCall) answer(caller *flightCaller, r flightResult) bool {
+// answer gives a caller its result, unless it has one.
+func (c *flightCall) answer(caller *flightCaller, r flightResult) {
 	c.group.mu.Lock()
 	defer c.group.mu.Unlock()
-	return c.answerLocked(caller, r)
+	c.answerLocked(caller, r)
 }
 
+// answerLocked also reports whether the caller was still waiting.
 func (c *flightCall) answerLocked(caller *flightCaller, r flightResult) bool {
 	if caller.place == nil {
 		return false

@@ -54,7 +54,9 @@ func withShards(t *testing.T, nodes, n int, test func(t *testing.T, f *shardFixt
 			w.stop()
 		}
 		for _, w := range f.workers {
-			<-w.done
+			if err, unchecked := <-w.done; unchecked {
+				wantErr(t, err, context.Canceled)
+			}
 		}
 	})
 }

@@ -17,7 +17,10 @@ func TestObserveShards(t *testing.T) {
 		c := f.cluster.Dial()
 		s, states := c.Shards("mail", 6), make(chan []client.Leader, 1000)
 		go func() {
-			for owners := range s.Observe(t.Context()) {
+			for owners, err := range s.Observe(t.Context()) {
+				if t.Context().Err() == nil {
+					wantErr(t, err, nil)
+				}
 				states <- owners
 			}
 		}()
