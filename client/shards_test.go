@@ -26,7 +26,7 @@ type shardFixture struct {
 	cluster *coordtest.Cluster
 	n       int
 	opts    []client.HandleOption
-	work    func(ctx context.Context, worker string, shard int) error // by default it waits for ctx
+	work    func(ctx context.Context, worker string, shard int) error // of the workers that start next; by default it waits for ctx
 	workers []*shardWorker
 
 	mu     sync.Mutex
@@ -71,11 +71,12 @@ func (f *shardFixture) start(c *client.Client, name string) *shardWorker {
 	ctx, stop := context.WithCancel(f.t.Context())
 	w := &shardWorker{c, stop, make(chan error, 1)}
 	f.workers = append(f.workers, w)
+	shards, work := c.Shards("mail", f.n, f.opts...), f.work
 	go func() {
 		defer close(w.done)
-		w.done <- c.Shards("mail", f.n, f.opts...).Run(ctx, name, func(ctx context.Context, shard int, term client.Token) error {
+		w.done <- shards.Run(ctx, name, func(ctx context.Context, shard int, term client.Token) error {
 			defer f.own(name, shard, term)()
-			return f.work(ctx, name, shard)
+			return work(ctx, name, shard)
 		})
 	}()
 	return w
