@@ -95,5 +95,5 @@ func (r *Reservation) Cancel() {
 	body := &coordv1.Op{Op: &coordv1.Op_LimiterOp{LimiterOp: &coordv1.LimiterOp{
 		Name: r.limiter.name, Verb: coordv1.LimiterVerb_LIMITER_VERB_CANCEL, Reservation: r.id,
 	}}}
-	r.limiter.session.startCall(context.Background(), clientsession.ClassChange, body, &call{}) //nolint:errcheck,gosec // a closed client leaves the tokens spent
+	r.limiter.session.startCall(context.Background(), clientsession.ClassChange, body, &call{}) //nolint:errcheck // a closed client leaves the tokens spent
 }

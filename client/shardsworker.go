@@ -56,7 +56,7 @@ type ownedShard struct {
 // run works until the worker leaves, and returns when it has given up everything. lost is set if the reason
 // is the loss of the permit.
 func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
-	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) //nolint:gosec // it only has to differ between workers
+	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) // it only has to differ between workers
 	w.owned = make(map[int]*ownedShard)
 	w.shares, w.won, w.returned = make(chan shardShare), make(chan campaignResult, 1), make(chan *ownedShard, w.set.n)
 	defer w.goroutines.Wait()

@@ -88,7 +88,7 @@ func gather(ctx context.Context, c *client.Client, p demo.Env, workers []string,
 		if err != nil {
 			return err
 		}
-		r := got.(*client.RecvCase[result]).Value //nolint:forcetypeassert // all cases have this type
+		r := got.(*client.RecvCase[result]).Value
 		if r.N < next {
 			continue // a second result for the same number
 		}

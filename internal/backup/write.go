@@ -148,7 +148,7 @@ func (w *Writer) Close() error {
 func (w *Writer) writeFrame() {
 	content := w.frame[frameHeaderSize:]
 	w.crc = crc32.Update(w.crc, crc32.MakeTable(crc32.Castagnoli), content)
-	binary.LittleEndian.PutUint32(w.frame, uint32(len(content))) //nolint:gosec // at most MaxFrame
+	binary.LittleEndian.PutUint32(w.frame, uint32(len(content))) // at most MaxFrame
 	binary.LittleEndian.PutUint32(w.frame[4:], w.crc)
 	w.write(w.frame)
 	w.frame = w.frame[:frameHeaderSize]

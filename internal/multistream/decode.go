@@ -102,7 +102,7 @@ func decodeWait(r reader, seq uint64) *coordv1.Op {
 			m.arms[0] = &m.arm
 			m.wait.Arms = m.arms[:]
 		case waitCommit:
-			m.wait.Commit = coordv1.Commit(r.uint()) //nolint:gosec // as the library does
+			m.wait.Commit = coordv1.Commit(r.uint())
 		case waitTry:
 			m.wait.Try = r.uint() != 0
 		default:
@@ -119,7 +119,7 @@ func decodeArm(r reader, arm *coordv1.Arm) bool {
 	for r.more() {
 		switch r.key() {
 		case armKind:
-			arm.Kind = coordv1.Kind(r.uint()) //nolint:gosec // as the library does
+			arm.Kind = coordv1.Kind(r.uint())
 		case armName:
 			name := r.bytes()
 			if !utf8.Valid(name) {
@@ -197,13 +197,13 @@ func decodeOutcome(r reader, o *coordv1.Outcome) bool {
 		case outcomeSeq:
 			o.Seq = r.uint()
 		case outcomeCode:
-			o.Code = coordv1.Code(r.uint()) //nolint:gosec // as the library does
+			o.Code = coordv1.Code(r.uint())
 		case outcomeToken:
 			o.Token = r.uint()
 		case outcomeArm:
-			o.Arm = uint32(r.uint()) //nolint:gosec // as the library does
+			o.Arm = uint32(r.uint())
 		case outcomeValue:
-			o.Value = int64(r.uint()) //nolint:gosec // as the library does
+			o.Value = int64(r.uint())
 		case outcomeDelegated:
 			o.Delegated = r.uint() != 0
 		default:

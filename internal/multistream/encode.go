@@ -97,13 +97,13 @@ func appendWait(b []byte, w *coordv1.Wait) ([]byte, bool) {
 		return b, false
 	}
 	b, start := begin(b, waitArms)
-	b = appendUint(b, armKind, uint64(arm.GetKind())) //nolint:gosec // as the library does
+	b = appendUint(b, armKind, uint64(arm.GetKind()))
 	if name := arm.GetName(); name != "" {
 		b = protowire.AppendString(protowire.AppendVarint(b, armName), name)
 	}
 	b = appendBool(b, armShared, arm.GetShared())
 	b = end(appendBool(b, armDelegated, arm.GetDelegated()), start)
-	b = appendUint(b, waitCommit, uint64(w.GetCommit())) //nolint:gosec // as the library does
+	b = appendUint(b, waitCommit, uint64(w.GetCommit()))
 	return appendBool(b, waitTry, w.GetTry()), true
 }
 
@@ -121,10 +121,10 @@ func MarshalResponse(m *coordv1.AttachResponse) ([]byte, error) {
 			var element int
 			b, element = begin(b, outcomesOutcomes)
 			b = appendUint(b, outcomeSeq, o.GetSeq())
-			b = appendUint(b, outcomeCode, uint64(o.GetCode())) //nolint:gosec // as the library does
+			b = appendUint(b, outcomeCode, uint64(o.GetCode()))
 			b = appendUint(b, outcomeToken, o.GetToken())
 			b = appendUint(b, outcomeArm, uint64(o.GetArm()))
-			b = appendUint(b, outcomeValue, uint64(o.GetValue())) //nolint:gosec // as the library does
+			b = appendUint(b, outcomeValue, uint64(o.GetValue()))
 			b = end(appendBool(b, outcomeDelegated, o.GetDelegated()), element)
 		}
 		if known {
@@ -155,11 +155,11 @@ func begin(b []byte, key uint64) (_ []byte, start int) {
 // end completes a message that begin has begun.
 func end(b []byte, start int) []byte {
 	size := len(b) - start
-	more := protowire.SizeVarint(uint64(size)) - 1 //nolint:gosec // not negative
+	more := protowire.SizeVarint(uint64(size)) - 1
 	if more > 0 {
 		b = append(b, make([]byte, more)...)
 		copy(b[start+more:], b[start:start+size])
 	}
-	protowire.AppendVarint(b[:start-1], uint64(size)) //nolint:gosec // not negative
+	protowire.AppendVarint(b[:start-1], uint64(size))
 	return b
 }

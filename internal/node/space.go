@@ -17,7 +17,7 @@ func diskSpace(dir string) (available, size int64) {
 		return 0, 0
 	}
 	block := int64(disk.Bsize)
-	return int64(disk.Bavail) * block, int64(disk.Blocks) * block //nolint:gosec // no disk has 2^63 bytes
+	return int64(disk.Bavail) * block, int64(disk.Blocks) * block
 }
 
 func sameFileSystem(a, b string) bool {

@@ -186,9 +186,9 @@ func (n *Node) metricState() telemetry.NodeState {
 		}
 	}
 	if log.Last > 0 && log.First > 0 {
-		s.LogEntries = int64(log.Last + 1 - log.First) //nolint:gosec // a log has fewer than 2^63 entries
+		s.LogEntries = int64(log.Last + 1 - log.First)
 	}
-	s.EntriesBehind = int64(log.Behind) //nolint:gosec // as above
+	s.EntriesBehind = int64(log.Behind)
 	s.StorageBytes, s.SnapshotBytes, s.SnapshotTime = log.Bytes, log.SnapshotBytes, log.SnapshotTime
 	return s
 }

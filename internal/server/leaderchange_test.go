@@ -159,7 +159,7 @@ func TestLeaderChangesWithStreams(t *testing.T) {
 		var clients []*retryingClient
 		var users []*lockUser
 		for i := range 4 {
-			s, err := tryStreamClient(t, c.sessions(i%3), uint64(i)+1, time.Hour) //nolint:gosec // small
+			s, err := tryStreamClient(t, c.sessions(i%3), uint64(i)+1, time.Hour)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -66,7 +66,7 @@ func TestSurveyMembers(t *testing.T) {
 			case "wiped":
 				p.NodeID = "new"
 			}
-			p.Applied = 100 + uint64(time.Since(began).Milliseconds()) //nolint:gosec // not negative
+			p.Applied = 100 + uint64(time.Since(began).Milliseconds())
 			return p, nil
 		}, "fast", "slow", "behind", "silent", "down", "wiped")
 		got := answerTo(t, overview.SurveyMembers, ``)

@@ -160,7 +160,7 @@ func (s *Server) foundCluster() {
 	if s.cfg.Replica.ClusterID() != "" || !s.founding.CompareAndSwap(false, true) {
 		return
 	}
-	floor := core.Token(time.Now().UnixMilli()) << replica.TokensPerMilli //nolint:gosec // after 1970
+	floor := core.Token(time.Now().UnixMilli()) << replica.TokensPerMilli
 	data := machine.AppendCommand(nil, &machine.Bootstrap{Cluster: s.cfg.ClusterID, Floor: floor})
 	s.cfg.Log.Submit(data, 0, raftstore.Urgent, func(_ uint64, result any, err error) {
 		s.founding.Store(false)

@@ -267,7 +267,7 @@ func TestNoServiceBeforeClusterIsFounded(t *testing.T) {
 			t.Errorf("the session opened after %v, want %v", d, leaderWait/2)
 		}
 		token := a.mustLock("x").GetToken()
-		if floor := uint64(begin.UnixMilli()) << 20; token <= floor { //nolint:gosec // after 1970
+		if floor := uint64(begin.UnixMilli()) << 20; token <= floor {
 			t.Errorf("the first token is %d, want more than %d", token, floor)
 		}
 	})
@@ -303,7 +303,7 @@ func TestLogOfAnotherCluster(t *testing.T) {
 		n := startLeader(t)
 		other := startNode(t, func(c *server.Config, _ *raftstore.Config) { c.ClusterID = "c2" })
 		for i, entry := range n.loggedEntries() {
-			if _, err := other.replica.Apply(uint64(i)+1, entry); err != nil { //nolint:gosec // small
+			if _, err := other.replica.Apply(uint64(i)+1, entry); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -236,7 +236,7 @@ func TestRenewalsShareAnEntry(t *testing.T) {
 		n := startLeader(t)
 		clients := make([]*streamClient, 50)
 		for i := range clients {
-			clients[i] = n.newStreamClient(uint64(i) + 1) //nolint:gosec // small
+			clients[i] = n.newStreamClient(uint64(i) + 1)
 		}
 		before, begin := n.engine.numEntries(), time.Now()
 		var calls sync.WaitGroup

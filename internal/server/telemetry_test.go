@@ -297,7 +297,7 @@ func metricValues(t *testing.T, r sdkmetric.Reader) map[string]int64 {
 				values[m.Name] = d.DataPoints[0].Value
 			case metricdata.Histogram[float64]:
 				for _, p := range d.DataPoints {
-					values[m.Name] += int64(p.Count) //nolint:gosec // a few
+					values[m.Name] += int64(p.Count)
 				}
 			}
 		}

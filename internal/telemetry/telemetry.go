@@ -138,7 +138,7 @@ func setError(s trace.Span, err error) {
 }
 
 func indexAttribute(index uint64) attribute.KeyValue {
-	return attribute.Int64("coord.raft.index", int64(index)) //nolint:gosec // a log has fewer than 2^63 entries
+	return attribute.Int64("coord.raft.index", int64(index))
 }
 
 // Gauges are values that are read each time the metrics are collected.

@@ -125,7 +125,7 @@ func (e *Engine) read(ctx context.Context, key string, opts ...clientv3.OpOption
 			e.clearTrouble()
 			return res, nil
 		case !late || ctx.Err() != nil:
-			return nil, err //nolint:wrapcheck // the caller adds what it reads
+			return nil, err
 		}
 		e.reportTrouble(err)
 	}

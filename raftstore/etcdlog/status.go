@@ -158,7 +158,7 @@ func (e *Engine) readStats(ctx context.Context, history *historyMonitor) (s raft
 	history.check(ctx, e, state.revision)
 	members, err := e.cfg.Client.MemberList(ctx)
 	if err != nil {
-		return s, nil //nolint:nilerr // the user of etcd may lack the right to read this
+		return s, nil // the user of etcd may lack the right to read this
 	}
 	endpoint := ""
 	if at := e.cfg.Client.Endpoints(); len(at) > 0 {
@@ -166,7 +166,7 @@ func (e *Engine) readStats(ctx context.Context, history *historyMonitor) (s raft
 	}
 	status, err := e.cfg.Client.Status(ctx, endpoint)
 	if err != nil {
-		return s, nil //nolint:nilerr // as above
+		return s, nil
 	}
 	s.Bytes, s.EtcdQuota = status.DbSize, status.DbSizeQuota
 	for _, m := range members.Members {

@@ -157,7 +157,7 @@ func (d *Disk) Size() int64 {
 	var size int64
 	_ = filepath.WalkDir(d.dir, func(_ string, e fs.DirEntry, err error) error {
 		if err != nil {
-			return nil //nolint:nilerr // the file was deleted meanwhile
+			return nil // the file was deleted meanwhile
 		}
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
 			size += info.Size()

@@ -94,11 +94,11 @@ func newestSnapshotDir(dir string) (path string, newest raft.SnapshotMeta, err e
 func CheckSnapshot(dir string, check func(io.Reader) error) error {
 	path, _, err := newestSnapshotDir(dir)
 	if err != nil || path == "" {
-		return nil //nolint:nilerr // OpenDisk returns the error
+		return nil // OpenDisk returns the error
 	}
 	file, err := os.Open(filepath.Join(path, "state.bin"))
 	if err != nil {
-		return nil //nolint:nilerr // as above
+		return nil
 	}
 	defer file.Close()
 	return check(newFrameReader(file))
@@ -212,7 +212,7 @@ func checkSegment(path string, s types.SegmentInfo) error {
 // checkFrame reads the entry in a frame into b, and checks its format.
 func checkFrame(file io.ReaderAt, f frameInfo, b []byte) error {
 	if _, err := file.ReadAt(b, f.at+frameHeaderSize); err != nil {
-		return nil //nolint:nilerr // the frame is cut short, so it belongs to no complete write
+		return nil // the frame is cut short, so it belongs to no complete write
 	}
 	var l raft.Log
 	if new(wal.BinaryCodec).Decode(b, &l) != nil {

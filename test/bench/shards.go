@@ -99,7 +99,7 @@ func (b *bench) loseWorker(ctx context.Context, d *daemons.Cluster, s *shardSet,
 	conns := make(chan net.Conn, 100)
 	c, err := client.Dial(ctx, d.Target(), client.WithTTL(3*time.Second), client.WithLogger(slog.New(slog.DiscardHandler)),
 		client.WithDialer(func(_ context.Context, addr string) (net.Conn, error) {
-			conn, err := new(net.Dialer).DialContext(alive, "tcp", addr) //nolint:contextcheck // fails after the kill
+			conn, err := new(net.Dialer).DialContext(alive, "tcp", addr) // fails after the kill
 			if err == nil {
 				conns <- conn
 			}

@@ -92,7 +92,7 @@ func mapCounters(file string, n int) ([]sharedCounter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map counters: %w", err)
 	}
-	return unsafe.Slice((*sharedCounter)(unsafe.Pointer(unsafe.SliceData(b))), n), nil //nolint:gosec // the memory has this size and is never unmapped
+	return unsafe.Slice((*sharedCounter)(unsafe.Pointer(unsafe.SliceData(b))), n), nil // the memory has this size and is never unmapped
 }
 
 // A lockUser is one of the goroutines.

@@ -23,7 +23,7 @@ func testCron(ctx context.Context, t *testing.T, dir, endpoint string) {
 	for i := range examples {
 		e := &examples[i]
 		for _, program := range regexp.MustCompile(`\./\w+\.sh`).FindAllString(e.script, -1) {
-			if err := os.WriteFile(filepath.Join(dir, program), []byte("#!/bin/sh\necho $0\n"), 0o700); err != nil { //nolint:gosec // it is a program
+			if err := os.WriteFile(filepath.Join(dir, program), []byte("#!/bin/sh\necho $0\n"), 0o700); err != nil {
 				t.Fatal(err)
 			}
 			e.output += program

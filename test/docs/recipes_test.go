@@ -31,7 +31,7 @@ func testRecipes(ctx context.Context, t *testing.T, dir, endpoint string) {
 	}
 	for _, name := range recipePrograms {
 		script := "#!/bin/sh\necho \"$(basename \"$0\") $* has $COORD_LOCK_KIND $COORD_LOCK_NAME\"\n"
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(script), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}

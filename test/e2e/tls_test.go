@@ -282,7 +282,7 @@ func TestPeerPort(t *testing.T) {
 // certificate of the node, because only the node's checks are tested.
 func (d certDir) peerConfig(t *testing.T, name string) *tls.Config {
 	t.Helper()
-	conf := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // see above
+	conf := &tls.Config{InsecureSkipVerify: true}
 	if name != "" {
 		pair, err := tls.LoadX509KeyPair(d.file(name), d.file(name+"-key"))
 		must(t, err)

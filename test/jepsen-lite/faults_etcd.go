@@ -50,7 +50,7 @@ func (h *harness) startEtcd(ctx context.Context) (endpoints string, err error) {
 // file systems keep them together with the synced files in them, but the disks of this test do not, so
 // that a power failure would remove all data of a member.
 func syncDirectories(root string) error {
-	return filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error { //nolint:wrapcheck // the errors name the path
+	return filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.IsDir() {
 			return err
 		}

@@ -119,14 +119,14 @@ func parseFlags(args []string, out io.Writer) (settings, error) {
 	faults := f.String("faults", "", "comma-separated `patterns` of the faults to make, such as '*killed,disk: *'")
 	workloads := f.String("workloads", "", "comma-separated `names` of the workloads to run")
 	if err := f.Parse(args); err != nil {
-		return s, err //nolint:wrapcheck // it names the flag
+		return s, err
 	}
 	split := func(list string) []string {
 		return strings.FieldsFunc(list, func(c rune) bool { return c == ',' })
 	}
 	s.faultPatterns, s.workloadNames = split(*faults), split(*workloads)
 	if s.seed == 0 {
-		s.seed = uint64(time.Now().UnixNano()) % 1_000_000 //nolint:gosec // positive since 1970
+		s.seed = uint64(time.Now().UnixNano()) % 1_000_000
 	}
 	return s, s.validate(f.Args())
 }

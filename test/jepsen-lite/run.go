@@ -339,7 +339,7 @@ func (h *harness) writeReport(r *report.Run) error {
 		}
 		dir = h.dir
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // the report has no secrets
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
 	for name, write := range map[string]func(io.Writer) error{"index.html": r.WriteHTML, "run.json": r.WriteJSON} {
@@ -347,7 +347,7 @@ func (h *harness) writeReport(r *report.Run) error {
 		if err := write(&text); err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(dir, name), text.Bytes(), 0o644); err != nil { //nolint:gosec // the report has no secrets
+		if err := os.WriteFile(filepath.Join(dir, name), text.Bytes(), 0o644); err != nil {
 			return fmt.Errorf("write report: %w", err)
 		}
 	}

@@ -286,7 +286,7 @@ func (b *backup) commands(now int64) (out [][]byte) {
 		&machine.Bootstrap{Cluster: "sim", Floor: 1}, &machine.Upgrade{Version: machine.Version}, &machine.RestoreBegin{ID: "r"},
 	}
 	for piece := range slices.Chunk(b.data, machine.MaxPieceBytes) {
-		n := uint64(len(commands) - 3) //nolint:gosec // a length
+		n := uint64(len(commands) - 3)
 		commands = append(commands, &machine.RestorePiece{ID: "r", N: n, Data: string(piece)})
 	}
 	commands = append(commands, &machine.RestoreFinish{

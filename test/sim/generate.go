@@ -101,7 +101,7 @@ func (g generator) wait(o *object) *request {
 		w.TimeLimit = int64(upTo(g.r, g.ttl)) + 1
 	}
 	if chance(g.r, 6) {
-		w.Priority = int32(g.r.IntN(3)) - 1 //nolint:gosec // small
+		w.Priority = int32(g.r.IntN(3)) - 1
 	}
 	if g.w.usesVersion6() {
 		g.addWaitOptions(&w)
@@ -171,7 +171,7 @@ func (g generator) selectArms(arms []core.Arm) []core.Arm {
 // mapOp returns an operation on a map. An operation that compares expects the present value in half of the
 // cases.
 func (g generator) mapOp(o *object) *request {
-	op := &table.Op{Verb: table.Load + table.Verb(g.r.IntN(int(table.Range)))} //nolint:gosec // there are ten
+	op := &table.Op{Verb: table.Load + table.Verb(g.r.IntN(int(table.Range)))}
 	if op.Verb < table.Clear {
 		if op.Key = fmt.Sprint("k", g.r.IntN(3)); op.Key == "k0" && g.w.model.version >= machine.VersionOfEmptyKeys {
 			op.Key = ""
@@ -241,7 +241,7 @@ func (g generator) condWait(lock core.Object) *request {
 		w.TimeLimit = int64(upTo(g.r, g.ttl)) + 1
 	}
 	if chance(g.r, 6) {
-		w.Priority = int32(g.r.IntN(3)) - 1 //nolint:gosec // small
+		w.Priority = int32(g.r.IntN(3)) - 1
 	}
 	return &request{opType: machine.OpCondWait, wait: w}
 }

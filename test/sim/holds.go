@@ -18,7 +18,7 @@ func newObjects(n int, of kinds, r *rand.Rand) (out []*object) {
 		of |= 1 // a wait for a condition needs a lock
 	}
 	for i, name := range kindNames() {
-		kind := core.Lock + core.Kind(i) //nolint:gosec // there are few
+		kind := core.Lock + core.Kind(i)
 		if !of.has(kind) {
 			continue
 		}

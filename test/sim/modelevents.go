@@ -320,7 +320,7 @@ func (w *world) checkLeftovers() {
 		case x.cut:
 			want.State = core.WaitGroupCutShort
 		case x.onceResult != nil:
-			want.State = core.OnceDone + core.State(x.onceResult.ending-1) //nolint:gosec // 1 or 2
+			want.State = core.OnceDone + core.State(x.onceResult.ending-1)
 		}
 		got := d.Traits
 		got.Bytes, got.Codec = 0, ""

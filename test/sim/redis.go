@@ -38,7 +38,7 @@ type acquisition struct {
 
 func startRedisClient(w *world, id int) {
 	c := &redisClient{
-		w: w, id: id, clock: newClock(w.faultRand, w.Faults.has(faultRate)), rand: rand.New(rand.NewPCG(w.Seed, 9_000+uint64(id))), //nolint:gosec // small
+		w: w, id: id, clock: newClock(w.faultRand, w.Faults.has(faultRate)), rand: rand.New(rand.NewPCG(w.Seed, 9_000+uint64(id))),
 		owner: "ann",
 	}
 	if chance(c.rand, 4) {

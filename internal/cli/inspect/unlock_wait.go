@@ -73,11 +73,11 @@ func (u *unlocker) findHold(ctx context.Context, hold *coordv1.Party) (*coordv1.
 	case i >= 0:
 		return holders[i], nil
 	case len(holders) < minHoldersListed:
-		return nil, nil //nolint:nilnil // nil is the hold that has ended
+		return nil, nil // nil is the hold that has ended
 	}
 	_, err = u.revoke(ctx, hold) // the list may leave the hold out; revoking it again changes nothing
 	if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitNotFound {
-		return nil, nil //nolint:nilnil // as above
+		return nil, nil
 	}
 	return hold, err
 }

@@ -138,7 +138,7 @@ func isRefusal(err error) bool {
 
 func (s *snapshot) fill(ctx context.Context, node coordv1.OverviewServiceClient) (err error) {
 	q := s.query
-	offset, limit := int32(q.offset), int32(q.limit) //nolint:gosec // no list in memory has that many rows
+	offset, limit := int32(q.offset), int32(q.limit)
 	search := &coordv1.SearchObjectsRequest{Kind: q.kind, Prefix: q.prefix, Contains: q.search, SessionId: q.session, Offset: offset, Limit: limit, GroupShards: true}
 	switch q.view {
 	case viewObjects, viewLimiters, viewQueues:

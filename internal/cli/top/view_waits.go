@@ -43,7 +43,7 @@ func (p *page) waits(s *snapshot) {
 	p.fixed = len(p.rows)
 	g.cycles()
 	for i := range g.contended {
-		g.chain(int32(i)) //nolint:gosec // an index into a message
+		g.chain(int32(i))
 	}
 	for i, r := range c.GetRefused() {
 		p.refusedDeadlock(i, r)

@@ -24,7 +24,7 @@ func (m Manual) WriteTree(cmd *cobra.Command, dir string) error {
 		return fmt.Errorf("create directory: %w", err)
 	}
 	path := filepath.Join(dir, pageName(cmd)+"."+strconv.Itoa(m.Section))
-	if err := os.WriteFile(path, []byte(m.page(cmd)), 0o644); err != nil { //nolint:gosec // everyone may read a manual
+	if err := os.WriteFile(path, []byte(m.page(cmd)), 0o644); err != nil {
 		return fmt.Errorf("write page: %w", err)
 	}
 	for _, sub := range subcommands(cmd) {

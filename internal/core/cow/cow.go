@@ -311,7 +311,7 @@ func (t *Table[K, V]) Copy() Table[K, V] {
 // records with the same bytes in a row differ if their keys end at different places.
 func (t *Table[K, V]) hash(k K, v V) uint64 {
 	b := k.Append(t.scratch[:0])
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(b))) //nolint:gosec // keys are under 2 KiB
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(b))) // keys are under 2 KiB
 	b = v.Append(b)
 	t.scratch = b
 	return xxhash.Sum64(b)
@@ -324,7 +324,7 @@ var ErrDisorder = errors.New("records out of order")
 // Save emits the number of records, and then each record in order. The slice that emit gets is
 // valid only during the call.
 func (t *Table[K, V]) Save(emit func(record []byte) error) error {
-	if err := emit(wire.AppendUint(nil, uint64(t.Len()))); err != nil { //nolint:gosec // a length
+	if err := emit(wire.AppendUint(nil, uint64(t.Len()))); err != nil {
 		return err
 	}
 	var b []byte

@@ -72,7 +72,7 @@ func checkAgainstMap(t *rapid.T) {
 // The tables of the test above are small. This one grows and shrinks by several levels of nodes, and
 // copies from each phase stay as they were.
 func TestLargeTable(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // a fixed seed
+	random := rand.New(rand.NewPCG(1, 2))
 	table, model := cow.NewTable[key, val](), map[key]val{}
 	for k := key(20_000); k < 30_000; k++ { // in order, which fills nodes differently
 		table.Put(k, "first")

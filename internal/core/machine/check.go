@@ -301,7 +301,7 @@ func (c *checker) derived() {
 		c.failf(10, "%w", err)
 	}
 	for i, ch := range c.m.changes {
-		if ch.Revision != c.m.revision-uint64(len(c.m.changes)-1-i) { //nolint:gosec // not negative
+		if ch.Revision != c.m.revision-uint64(len(c.m.changes)-1-i) {
 			c.failf(10, "change %d of %d has revision %d, the last is %d", i, len(c.m.changes), ch.Revision, c.m.revision)
 		}
 	}

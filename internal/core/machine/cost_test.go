@@ -161,9 +161,9 @@ func TestSplit(t *testing.T) {
 		s := b.session()
 		b.do(s, sendTo("c", ""))
 		commands := b.commands(repeat(s, machine.Op{Type: machine.OpDescribe, On: object(core.Channel, "c")}), 200)
-		commands[0].(*machine.Frame).Acked = []machine.Range{{First: 1, Last: 1}} //nolint:forcetypeassert // a load of ops
+		commands[0].(*machine.Frame).Acked = []machine.Range{{First: 1, Last: 1}}
 		for _, entry := range entries(commands) {
-			heaviest = max(heaviest, len(entry[0].(*machine.Frame).Ops)) //nolint:forcetypeassert // as above
+			heaviest = max(heaviest, len(entry[0].(*machine.Frame).Ops))
 			_, events := b.apply(0, entry...)
 			for i := range events {
 				seqs = append(seqs, events[i].Seq)

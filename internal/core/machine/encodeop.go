@@ -202,7 +202,7 @@ func decodeWait(d *wire.Decoder) Wait {
 
 func decodeTable(d *wire.Decoder) *table.Op {
 	return &table.Op{
-		Verb: table.Verb(d.Uint(255)), Key: d.String(), Value: d.String(), Old: d.String(), Codec: d.String(), //nolint:gosec // bounded by the argument
+		Verb: table.Verb(d.Uint(255)), Key: d.String(), Value: d.String(), Old: d.String(), Codec: d.String(),
 	}
 }
 

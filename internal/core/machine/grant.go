@@ -171,7 +171,7 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 // deliver gives a call the result of its arm. The result of a wait group is stored, because its counter may
 // rise again. That of a once is stored only if its waiter could miss it, because a once may have many (rule B3).
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
-	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} //nolint:gosec // below core.MaxArms
+	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} // below core.MaxArms
 	switch {
 	case r.Code == core.Granted:
 		m.grant(id, w, arm, r, parked)
@@ -199,7 +199,7 @@ func (m *Machine) storesOnceResults(s core.SessionID) bool {
 func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	h := session.Hold{Arms: w.Arms, Since: m.clock, Options: w.Options.Held()}
 	if arm != allArms {
-		h.Arms, h.ArmIndex = m.armForHold(w.Arms, arm), uint16(arm) //nolint:gosec // below core.MaxArms
+		h.Arms, h.ArmIndex = m.armForHold(w.Arms, arm), uint16(arm) // below core.MaxArms
 	}
 	if slices.ContainsFunc(h.Arms, m.isExclusive) {
 		if m.lastToken == maxToken {

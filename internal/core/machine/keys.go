@@ -38,7 +38,7 @@ func (m *Machine) applyKeyOp(id core.ID, op *keyop.Op) {
 	}
 	answer := session.StoredResult{Code: core.Done, Data: r.Encode()}
 	if changed {
-		answer.Value = int64(m.index) //nolint:gosec // a log has fewer than 2^63 entries
+		answer.Value = int64(m.index)
 		m.answerAndStore(id, answer)
 	} else {
 		m.answerResult(id, answer)

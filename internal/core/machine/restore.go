@@ -134,7 +134,7 @@ func newStagedSnapshot(id string) stagedSnapshot {
 }
 
 // next returns the number of the next missing piece.
-func (s *stagedSnapshot) next() pieceNumber { return pieceNumber(s.pieces.Len()) } //nolint:gosec // a length
+func (s *stagedSnapshot) next() pieceNumber { return pieceNumber(s.pieces.Len()) }
 
 func (s *stagedSnapshot) copy() stagedSnapshot {
 	c := *s

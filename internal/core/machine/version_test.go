@@ -99,7 +99,7 @@ func TestRestoreNewer(t *testing.T) {
 		m.Apply(1, 0, []machine.Command{&machine.Bootstrap{Cluster: "new"}, &machine.Upgrade{Version: version}})
 		commands := restoreCommands(writeSnapshot(t, newer), 1000)
 		results, _ := m.Apply(2, 0, commands)
-		if got := results[len(results)-1].(machine.RestoreResult); got.Code != want { //nolint:forcetypeassert // a finish has no other
+		if got := results[len(results)-1].(machine.RestoreResult); got.Code != want {
 			t.Errorf("version %d: %+v", version, got)
 		}
 	}

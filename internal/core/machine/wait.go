@@ -283,7 +283,7 @@ func (m *Machine) try(id core.ID, w *waitqueue.Waiter) (arm int, ok bool) {
 
 // chooseArm chooses fairly between several arms that can proceed (rule D3).
 func (m *Machine) chooseArm(id core.ID, w *waitqueue.Waiter, ready int) int {
-	nth := int(mix64(m.opCount) % uint64(ready)) //nolint:gosec // ready is at most core.MaxArms
+	nth := int(mix64(m.opCount) % uint64(ready))
 	for i := range w.Arms {
 		if m.canProceed(id, w, i) {
 			if nth == 0 {

@@ -34,7 +34,7 @@ func Weight(c Command) int {
 		ops += c.Op.cost()
 	case *Attach:
 		for _, r := range c.Wanted {
-			ops += int64(min(r.Last-r.First, MaxWanted)/8 + 1) //nolint:gosec // at most MaxWanted
+			ops += int64(min(r.Last-r.First, MaxWanted)/8 + 1)
 		}
 	case *Describe:
 		ops = describeCost

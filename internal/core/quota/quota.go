@@ -94,7 +94,7 @@ func DecodeQuota(d *wire.Decoder) Quota {
 	return q
 }
 
-func decodeResource(d *wire.Decoder) Resource { return Resource(d.Uint(uint64(end - 1))) } //nolint:gosec // bounded by the argument
+func decodeResource(d *wire.Decoder) Resource { return Resource(d.Uint(uint64(end - 1))) }
 
 // A Usage is how much of one limit is used.
 type Usage struct {

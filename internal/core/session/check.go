@@ -87,7 +87,7 @@ func (t *Table) checkRequests() error {
 		if n > MaxEndedRequests || first.number != t.NumEnded(s)-n+1 {
 			return fmt.Errorf("%d ended requests of session %v are remembered, %d have ended", n, s, t.NumEnded(s))
 		}
-		total += int(n) //nolint:gosec // small
+		total += int(n)
 	}
 	if r.ids.Len() != r.records.Len() || r.byEnd.Len() != total {
 		return fmt.Errorf("there are %d requests with %d ids, and %d of %d ended requests are indexed", r.records.Len(), r.ids.Len(), r.byEnd.Len(), total)

@@ -202,7 +202,7 @@ func (k StoredResult) Append(b []byte) []byte {
 }
 
 func decodeResult(d *wire.Decoder) StoredResult {
-	code := core.Code(d.Uint(255)) //nolint:gosec // bounded by the argument
+	code := core.Code(d.Uint(255))
 	k := StoredResult{Code: code &^ flagMore, Value: d.Int()}
 	if code&flagMore == 0 {
 		return k

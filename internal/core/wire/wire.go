@@ -100,11 +100,11 @@ func (d *Decoder) Int() int64 {
 // Int32 reads a signed number of 32 bits.
 func (d *Decoder) Int32() int32 {
 	v := d.Int()
-	if v != int64(int32(v)) { //nolint:gosec // this finds out whether it overflows
+	if v != int64(int32(v)) {
 		d.Fail("invalid number")
 		return 0
 	}
-	return int32(v) //nolint:gosec // see above
+	return int32(v)
 }
 
 // Len reads the length of a list. It fails if the input has fewer bytes than the list has elements,
@@ -112,7 +112,7 @@ func (d *Decoder) Int32() int32 {
 // element that takes few bytes may still be a large struct, so callers should allocate for a few
 // elements at a time, and stop when Failed returns true.
 func (d *Decoder) Len() int {
-	return int(d.Uint(uint64(len(d.rest)))) //nolint:gosec // at most the length of the input
+	return int(d.Uint(uint64(len(d.rest))))
 }
 
 // String reads a string. The result is a copy, so that it does not keep the input in memory.

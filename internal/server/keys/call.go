@@ -56,7 +56,7 @@ func (c *call) outcome() (outcome, error) {
 		if err != nil {
 			return outcome{}, fmt.Errorf("%w: %w", ErrUnknown, err)
 		}
-		return outcome{r, uint64(answer.GetValue())}, nil //nolint:gosec // an index is not negative
+		return outcome{r, uint64(answer.GetValue())}, nil
 	case clientsession.Ended:
 		return outcome{}, c.session.whyUnavailable()
 	case clientsession.Refused:

@@ -195,7 +195,7 @@ func (s *session) renew(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state.Renewed(s.now(), lease, clientsession.Renewal(response.GetRenewals()[0])) //nolint:gosec // both have the same values
+	s.state.Renewed(s.now(), lease, clientsession.Renewal(response.GetRenewals()[0])) // both have the same values
 	s.dispatch()
 }
 

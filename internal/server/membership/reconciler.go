@@ -162,7 +162,7 @@ func (t *leaderTerm) updateAddress(ctx context.Context, m raftstore.Member, memb
 	}
 	p, err := t.cfg.Ask(ctx, at)
 	if err != nil || p.NodeID != m.ID || p.ClusterID != t.cfg.ClusterID {
-		return nil //nolint:nilerr // the next check asks again
+		return nil // the next check asks again
 	}
 	t.cfg.Logger.Info("member has moved", "node", m.ID, "from", m.Address, "to", at)
 	m.Address = at

@@ -91,7 +91,7 @@ func wantSameEnum[E ~uint8](t *testing.T, message map[int32]string, internal map
 	got := make(map[string]E)
 	for number, name := range message {
 		if number != 0 {
-			got[name] = E(number) //nolint:gosec // few
+			got[name] = E(number)
 		}
 	}
 	if diff := cmp.Diff(got, internal); diff != "" {
@@ -267,7 +267,7 @@ func wantAnswered(t *testing.T, f *machine.Frame) {
 	f.Session = 1
 	f.Acked = nil
 	for i := range f.Ops {
-		f.Ops[i].Seq = core.Seq(i) + 1 //nolint:gosec // small
+		f.Ops[i].Seq = core.Seq(i) + 1
 	}
 	_, events := m.Apply(3, 0, []machine.Command{f})
 	if err := m.Check(); err != nil {

@@ -70,7 +70,7 @@ func parseAmount(r quota.Resource, value json.RawMessage) int64 {
 	text := strings.TrimSpace(strings.Trim(string(value), `"`))
 	if r.IsBytes() && sizePattern.MatchString(text) {
 		n, _ := humanize.ParseBytes(text)
-		return int64(n) //nolint:gosec // an overflow is out of range
+		return int64(n) // an overflow is out of range
 	}
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n

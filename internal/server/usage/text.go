@@ -48,7 +48,7 @@ func subject(c quota.Client) string {
 
 func amount(r quota.Resource, n int64) string {
 	if r.IsBytes() {
-		return humanize.IBytes(uint64(n)) //nolint:gosec // not negative
+		return humanize.IBytes(uint64(n))
 	}
 	return humanize.Comma(n)
 }

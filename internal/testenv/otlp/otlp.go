@@ -158,8 +158,8 @@ func spanOf(s *tracev1.Span, resource map[string]string) Span {
 		TraceID:    hex.EncodeToString(s.GetTraceId()),
 		ID:         hex.EncodeToString(s.GetSpanId()),
 		Parent:     hex.EncodeToString(s.GetParentSpanId()),
-		Start:      time.Unix(0, int64(s.GetStartTimeUnixNano())), //nolint:gosec // before 2262
-		End:        time.Unix(0, int64(s.GetEndTimeUnixNano())),   //nolint:gosec // before 2262
+		Start:      time.Unix(0, int64(s.GetStartTimeUnixNano())),
+		End:        time.Unix(0, int64(s.GetEndTimeUnixNano())),
 		Error:      s.GetStatus().GetMessage(),
 		Attributes: attributesOf(s.GetAttributes()),
 		Resource:   resource,

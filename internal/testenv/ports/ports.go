@@ -55,7 +55,7 @@ func Reserve(n int) (*Block, error) {
 func reserveBlock(first, n int) (*Block, error) {
 	guard, err := net.Listen("tcp", loopback(first))
 	if err != nil {
-		return nil, err //nolint:wrapcheck // Reserve wraps it
+		return nil, err
 	}
 	b := &Block{guard: guard}
 	for port := first + 1; port <= first+n; port++ {

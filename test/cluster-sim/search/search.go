@@ -94,7 +94,7 @@ func (p Program) Search(ctx context.Context, first trial.Case, t *Totals, enough
 			return &r, nil
 		}
 	}
-	return nil, nil //nolint:nilnil // no run has failed
+	return nil, nil // no run has failed
 }
 
 // Shrink returns a run that fails the same check with fewer steps and workloads. It stops when ctx ends, and calls

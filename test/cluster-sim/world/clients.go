@@ -37,8 +37,8 @@ type clientProcess struct {
 func (w *world) serveRegister() (stop func()) {
 	l, err := w.network.Listen(registerAddress)
 	w.must(err)
-	s := &http.Server{Handler: load.NewRegister()} //nolint:gosec // its clients are ours
-	w.running.Go(func() { _ = s.Serve(l) })        // until Close
+	s := &http.Server{Handler: load.NewRegister()}
+	w.running.Go(func() { _ = s.Serve(l) }) // until Close
 	return func() { _ = s.Close() }
 }
 

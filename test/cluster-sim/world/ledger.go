@@ -118,7 +118,7 @@ func (l *ledger) last(d *disk) *entry {
 
 // note adds an event to the digest. The content of entries is left out, because it has the id of the process.
 func (l *ledger) note(values ...uint64) {
-	for _, v := range append(values, uint64(time.Now().UnixNano())) { //nolint:gosec // any bits will do
+	for _, v := range append(values, uint64(time.Now().UnixNano())) {
 		l.digest = (l.digest ^ v) * 0x100000001b3
 	}
 }

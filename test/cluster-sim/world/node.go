@@ -87,7 +87,7 @@ func (w *world) moveData(s *server, keep bool) {
 	s.dir = filepath.Join(w.dir, fmt.Sprint(w.directories))
 	err := os.Mkdir(s.dir, 0o700)
 	if data, missing := os.ReadFile(filepath.Join(old, identityFile)); keep && !errors.Is(missing, fs.ErrNotExist) {
-		err = errors.Join(err, missing, os.WriteFile(filepath.Join(s.dir, identityFile), data, 0o600)) //nolint:gosec // the path is ours
+		err = errors.Join(err, missing, os.WriteFile(filepath.Join(s.dir, identityFile), data, 0o600))
 	}
 	if _, missing := os.Stat(filepath.Join(old, "raft")); keep && missing == nil {
 		err = errors.Join(err, os.Mkdir(filepath.Join(s.dir, "raft"), 0o700))

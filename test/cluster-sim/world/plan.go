@@ -139,7 +139,7 @@ func newMix(r *rand.Rand) mix {
 }
 
 func (m *mix) step(seed uint64, number int) step {
-	r := rand.New(rand.NewPCG(seed, 1+uint64(number))) //nolint:gosec // the number is not negative
+	r := rand.New(rand.NewPCG(seed, 1+uint64(number)))
 	s := step{
 		number: number, fault: oneOf(r, m.faults...), trigger: oneOf(r, m.triggers...), leader: r.IntN(2) == 0,
 		after: time.Duration(r.ExpFloat64() * float64(m.gap)), lasts: logUniform(r, time.Millisecond, 2*time.Second),

@@ -123,7 +123,7 @@ func decode(r io.Reader) ([]*Op, error) {
 			return ops, nil // without the last line if it is incomplete: the process was killed
 		}
 		if err != nil {
-			return nil, err //nolint:wrapcheck // readFile adds the path
+			return nil, err
 		}
 		o := &Op{}
 		if err := json.Unmarshal(line, o); err != nil {

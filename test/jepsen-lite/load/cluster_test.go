@@ -36,7 +36,7 @@ func TestWorkloads(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				worker := r.newWorker(session, w, uint64(10*i+thread)) //nolint:gosec // a seed
+				worker := r.newWorker(session, w, uint64(10*i+thread))
 				workers = append(workers, func() {
 					w.Run(ctx, worker)
 					_ = session.Close()

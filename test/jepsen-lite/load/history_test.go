@@ -110,7 +110,7 @@ func parseField(t *testing.T, o *history.Op, field string) {
 	case "sure":
 		o.LastValid = parseNumber(t, value)
 	case "token":
-		o.Token = uint64(parseNumber(t, value)) //nolint:gosec // tests use small numbers
+		o.Token = uint64(parseNumber(t, value))
 	case "session":
 		o.Session = value
 	case "n":

@@ -166,7 +166,7 @@ func (b *objectHistory) describedGrants(known []*grant, v *Verdict) []*grant {
 	}
 	var others []*grant
 	for _, o := range b.descriptions {
-		token := uint64(o.N) //nolint:gosec // N was converted from a token
+		token := uint64(o.N) // N was converted from a token
 		if token == 0 {
 			continue
 		}

@@ -99,7 +99,7 @@ func (b *objectHistory) steps(grants []*grant) []timedStep {
 	}
 	number[0] = 0 // shared holds have token 0, and a description with token 0 shows no holder
 	for _, o := range b.descriptions {
-		step := holdStep{kind: stepDescribe, hold: number[uint64(o.N)]} //nolint:gosec // N was converted from a token
+		step := holdStep{kind: stepDescribe, hold: number[uint64(o.N)]} // N was converted from a token
 		steps = append(steps, timedStep{step, o, o.Call, o.Return, o.Call})
 	}
 	for _, o := range b.resizes {

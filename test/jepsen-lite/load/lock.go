@@ -260,7 +260,7 @@ func (w *Worker) connectAndClose(ctx context.Context, object string) {
 func closeWithAnswer(c *client.Client, h *client.Hold) error {
 	begin := time.Now()
 	if err := c.Close(); err != nil {
-		return err //nolint:wrapcheck // the history shows the client's own message
+		return err // the history shows the client's own message
 	}
 	lost, _ := errors.AsType[*client.LostError](h.Err())
 	switch {

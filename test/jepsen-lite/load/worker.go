@@ -136,7 +136,7 @@ func (w *Worker) releaseContext(ctx context.Context) (context.Context, context.C
 func period(d time.Duration) int64 { return history.Now() / int64(d) }
 
 // signed converts tokens, terms and revisions for the history. They have at most 63 bits.
-func signed[N ~uint64](n N) int64 { return int64(n) } //nolint:gosec // see above
+func signed[N ~uint64](n N) int64 { return int64(n) }
 
 // record calls the product and records the operation. Only the error ErrUnknown leaves open whether the
 // call had an effect; after any other error it had none. call may set fields of the operation.

@@ -115,12 +115,12 @@ func (c *clock) realDuration(d time.Duration) time.Duration {
 // reading, which time.Now never returns, stays as it is.
 func addToWall(t time.Time, d time.Duration) time.Time {
 	const hasMonotonic = 1 << 63
-	wall := (*uint64)(unsafe.Pointer(&t)) //nolint:gosec // TestAddToWall fails if Go changes the layout
+	wall := (*uint64)(unsafe.Pointer(&t)) // TestAddToWall fails if Go changes the layout
 	if d == 0 || *wall&hasMonotonic == 0 {
 		return t
 	}
 	to := t.Add(d)
 	seconds := to.Unix() - time.Date(1885, 1, 1, 0, 0, 0, 0, time.UTC).Unix()
-	*wall = hasMonotonic | uint64(seconds)<<30 | uint64(to.Nanosecond()) //nolint:gosec // after 1885
+	*wall = hasMonotonic | uint64(seconds)<<30 | uint64(to.Nanosecond())
 	return t
 }
