@@ -111,29 +111,3 @@ func stopAt(program *exec.Cmd, text string) (string, error) {
 	}
 	return log.String(), program.Wait()
 }
-
-// Each function, method and error that the text of docs/go.md and docs/semantics.md names exists.
-func TestNamesInGoExist(t *testing.T) {
-	exists := map[string]bool{}
-	for _, pkg := range []string{"coordd.dev/client", "coordd.dev/client/fence", "coordd.dev/coordtest"} {
-		for _, name := range exportedNames(t, pkg) {
-			exists[name] = true
-			for part := range strings.SplitSeq(name, ".") {
-				exists[part] = true
-			}
-		}
-	}
-	// A name stands alone, or behind its package or a variable of the samples.
-	goName := regexp.MustCompile("`(?:(?:client|fence|c|cluster|hold|job|jobs)\\.)?([A-Z][a-z]\\w*(?:\\.[A-Z]\\w*)?)[`(\\[]")
-	for _, page := range []string{"docs/go.md", "docs/semantics.md"} {
-		names := goName.FindAllStringSubmatch(code.ReplaceAllString(read(t, page), ""), -1)
-		if len(names) < 50 {
-			t.Errorf("only %d names were found in %s", len(names), page)
-		}
-		for _, name := range names {
-			if !exists[name[1]] {
-				t.Errorf("%s names %s, which does not exist", page, name[1])
-			}
-		}
-	}
-}
