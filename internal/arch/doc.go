@@ -9,6 +9,7 @@
 //  5. Programs that import the client or the API get only the modules that light_test.go lists.
 //  6. Only commands, tests and examples import an SDK of OpenTelemetry.
 //  7. The root module needs neither the module test nor examples, and they do not raise its versions.
+//  8. The client and coordtest type-check for Windows and macOS, and both programs for macOS.
 //
-// Packages below testdata break the rules for pure packages, to show that the tests notice it.
+// Packages below testdata break these rules, to show that the tests notice it.
 package arch

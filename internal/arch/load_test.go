@@ -22,6 +22,7 @@ type listed struct {
 	Export     string // file with its exported types
 	GoFiles    []string
 	Imports    []string
+	ImportMap  map[string]string // for the packages that the standard library vendors
 	Standard   bool
 	DepOnly    bool
 	Module     *struct{ Path, Version string }
@@ -33,7 +34,7 @@ func (p listed) relativePath() string { return strings.TrimPrefix(p.ImportPath, 
 // list runs go list in the root directory of the module.
 func list(t *testing.T, args ...string) []listed {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"list", "-json=ImportPath,Dir,Export,GoFiles,Imports,Standard,DepOnly,Module"}, args...)...)
+	cmd := exec.Command("go", append([]string{"list", "-json=ImportPath,Dir,Export,GoFiles,Imports,ImportMap,Standard,DepOnly,Module"}, args...)...)
 	cmd.Dir = "../.."
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr

@@ -1,3 +1,5 @@
+//go:build !windows
+
 package hraft
 
 import (
@@ -17,7 +19,6 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 
 	"coordd.dev/internal/durable"
-	"coordd.dev/raftstore"
 )
 
 // keptSnapshots is the number of snapshots on disk. A node starts only from the newest one. The one
@@ -112,7 +113,7 @@ func (d *Disk) openLog(dir, walDir string, logger *slog.Logger) error {
 		known = 0 // the snapshot may have replaced the log
 	}
 	var db metadb.BoltMetaDB // wal.Open does not close it after an error, and it stays locked
-	err = wrapDamage(recoverDamage(func() (err error) {
+	err = wrapLogDamage(recoverDamage(func() (err error) {
 		d.wal, err = wal.Open(walDir,
 			wal.WithMetaStore(&db),
 			wal.WithLogger(newHCLog(logger)),
@@ -199,23 +200,12 @@ func lockFile(name string) (*os.File, error) {
 	return f, nil
 }
 
-// ErrDamaged is returned if the data of this node are not those that it wrote: some are missing, or
-// differ. The node must not vote or serve with the rest. An error of the disk itself (EIO, no space,
-// read-only, no permission) is not ErrDamaged, because the data may be intact.
-var ErrDamaged = errors.New("data are damaged")
-
-// wrapDamage wraps an error of raft-wal, or of raft's snapshot store, in ErrDamaged, unless it comes
-// from the operating system. A missing file is damage too.
-func wrapDamage(err error) error {
-	var errno syscall.Errno
-	switch {
-	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, wal.ErrClosed), errors.Is(err, ErrDamaged),
-		errors.Is(err, raftstore.ErrNewerFormat):
-		return err
-	case errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist):
+// wrapLogDamage is wrapDamage for an error of raft-wal. A closed log is not damaged.
+func wrapLogDamage(err error) error {
+	if errors.Is(err, wal.ErrClosed) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrDamaged, err)
+	return wrapDamage(err)
 }
 
 // recoverDamage calls do and returns a panic of it as an error. With damaged data, the libraries read
@@ -230,9 +220,3 @@ func recoverDamage(do func() error) (err error) {
 	}()
 	return do()
 }
-
-// The libraries create files that all users can read. This package restricts them to the owner.
-const (
-	dirMode  = 0o700
-	fileMode = 0o600
-)

@@ -1,3 +1,5 @@
+//go:build !windows
+
 package hraft
 
 import (
@@ -28,7 +30,7 @@ type diskLog struct {
 
 // GetLog is part of raft.LogStore.
 func (d *diskLog) GetLog(index uint64, l *raft.Log) error {
-	return wrapDamage(recoverDamage(func() error { return d.WAL.GetLog(index, l) }))
+	return wrapLogDamage(recoverDamage(func() error { return d.WAL.GetLog(index, l) }))
 }
 
 // StoreLog is part of raft.LogStore.
@@ -90,15 +92,6 @@ func (d *diskLog) lowerEndMark(from uint64) error {
 		return err
 	}
 	return d.endMark.lower(left)
-}
-
-// newestPosition returns the last entry of the newest snapshot.
-func newestPosition(snapshots raft.SnapshotStore) (position, error) {
-	metas, err := snapshots.List()
-	if err != nil || len(metas) == 0 {
-		return position{}, err
-	}
-	return position{metas[0].Index, metas[0].Term}, nil
 }
 
 // verify checks the log when it is opened: together with the newest snapshot it reaches as far as the

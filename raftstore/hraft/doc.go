@@ -12,6 +12,9 @@
 // The leader sends an entry to the followers while it stores it. Once a majority has stored it, raft gives
 // it to the fsm of every node. The fsm of the leader returns the results to Engine.Append.
 //
+// On Windows, the package has no Disk and does not import raft-wal. The Engine works there with other stores,
+// which is all that package coordtest needs.
+//
 // # Invariants
 //
 //  1. An entry is verified before any of its commands is applied. It is applied only if it was stored in

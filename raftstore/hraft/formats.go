@@ -1,7 +1,8 @@
+//go:build !windows
+
 package hraft
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -23,11 +24,6 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// newerFormat returns the error for data that a later version of coordd wrote.
-func newerFormat(subject string, version, known byte) error {
-	return fmt.Errorf("%s of version %d, this coordd knows %d: %w", subject, version, known, raftstore.ErrNewerFormat)
-}
-
 // checkFormats returns an error that wraps raftstore.ErrNewerFormat if this build does not know the
 // version of something in a node's directory. It only reads. raft-wal, raft's snapshot store and
 // voteStore write as soon as they open their data, but a user who starts an older coordd by mistake
@@ -39,16 +35,6 @@ func checkFormats(dir string) error {
 		if err := recoverDamage(func() error { return check(dir) }); errors.Is(err, raftstore.ErrNewerFormat) {
 			return err
 		}
-	}
-	return nil
-}
-
-// checkMagic compares the beginning of a file with the magic that this build writes, whose last
-// character is the version.
-func checkMagic(head []byte, magic, subject string) error {
-	last := len(magic) - 1
-	if len(head) > last && string(head[:last]) == magic[:last] && head[last] > magic[last] && head[last] <= '9' {
-		return newerFormat(subject, head[last]-'0', magic[last]-'0')
 	}
 	return nil
 }
@@ -120,13 +106,6 @@ func checkSnapshots(dir string) error {
 	defer file.Close()
 	_, err = checkSnapshot(file)
 	return err
-}
-
-// checkSnapshot checks the beginning of a snapshot. The reader that it returns has the whole snapshot.
-func checkSnapshot(r io.Reader) (io.Reader, error) {
-	head := make([]byte, len(frameMagic))
-	n, _ := io.ReadFull(r, head) // the reader of the snapshot reports an error
-	return io.MultiReader(bytes.NewReader(head[:n]), r), checkMagic(head[:n], frameMagic, "the snapshot is")
 }
 
 // checkLog checks everything that raft-wal stores: its list of segments, the ballot, the segments and

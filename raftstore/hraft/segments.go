@@ -1,3 +1,5 @@
+//go:build !windows
+
 package hraft
 
 import (
@@ -6,7 +8,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"iter"
 	"os"
@@ -81,9 +82,6 @@ func repairTail(file *os.File, base, known uint64) error {
 	}
 	return file.Sync()
 }
-
-// crc32c returns the checksum that all formats of this package and of raft-wal use.
-func crc32c(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
 // lastWrite finds the last write that is complete.
 func lastWrite(file *os.File) (segmentWrite, error) {

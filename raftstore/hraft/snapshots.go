@@ -63,6 +63,15 @@ func positionOf(source io.ReadCloser) position {
 	}
 }
 
+// newestPosition returns the last entry of the newest snapshot.
+func newestPosition(snapshots raft.SnapshotStore) (position, error) {
+	metas, err := snapshots.List()
+	if err != nil || len(metas) == 0 {
+		return position{}, err
+	}
+	return position{metas[0].Index, metas[0].Term}, nil
+}
+
 // deleteStaleLog deletes a log that does not join on to the newest snapshot. This happens if the
 // process ended after it installed a leader's snapshot and before raft had deleted the old log. raft
 // cannot append to a log that ends before the snapshot. In a longer log, raft would send others the old
@@ -97,6 +106,12 @@ func deleteStaleLog(log raft.LogStore, snapshots raft.SnapshotStore) error {
 	}
 	return nil
 }
+
+// The libraries create files that all users can read. This package restricts them to the owner.
+const (
+	dirMode  = 0o700
+	fileMode = 0o600
+)
 
 // A snapshotFileStore is raft's snapshot store on files. It restricts access to the files and syncs them.
 type snapshotFileStore struct {

@@ -1,0 +1,58 @@
+package hraft
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"syscall"
+
+	"github.com/hashicorp/raft"
+
+	"coordd.dev/raftstore"
+)
+
+// ErrDamaged is returned if the data of this node are not those that it wrote: some are missing, or
+// differ. The node must not vote or serve with the rest. An error of the disk itself (EIO, no space,
+// read-only, no permission) is not ErrDamaged, because the data may be intact.
+var ErrDamaged = errors.New("data are damaged")
+
+// wrapDamage wraps an error of a store in ErrDamaged, unless it comes from the operating system.
+// A missing file is damage too.
+func wrapDamage(err error) error {
+	var errno syscall.Errno
+	switch {
+	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, ErrDamaged), errors.Is(err, raftstore.ErrNewerFormat):
+		return err
+	case errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist):
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrDamaged, err)
+}
+
+// crc32c returns the checksum that all formats of this package and of raft-wal use.
+func crc32c(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
+
+// newerFormat returns the error for data that a later version of coordd wrote.
+func newerFormat(subject string, version, known byte) error {
+	return fmt.Errorf("%s of version %d, this coordd knows %d: %w", subject, version, known, raftstore.ErrNewerFormat)
+}
+
+// checkMagic compares the beginning of a file with the magic that this build writes, whose last
+// character is the version.
+func checkMagic(head []byte, magic, subject string) error {
+	last := len(magic) - 1
+	if len(head) > last && string(head[:last]) == magic[:last] && head[last] > magic[last] && head[last] <= '9' {
+		return newerFormat(subject, head[last]-'0', magic[last]-'0')
+	}
+	return nil
+}
+
+// checkSnapshot checks the beginning of a snapshot. The reader that it returns has the whole snapshot.
+func checkSnapshot(r io.Reader) (io.Reader, error) {
+	head := make([]byte, len(frameMagic))
+	n, _ := io.ReadFull(r, head) // the reader of the snapshot reports an error
+	return io.MultiReader(bytes.NewReader(head[:n]), r), checkMagic(head[:n], frameMagic, "the snapshot is")
+}

@@ -1,0 +1,60 @@
+//go:build !windows
+
+package hraft
+
+import (
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"coordd.dev/raftstore"
+)
+
+// Replay applies everything on a disk to a new machine, first the newest snapshot and then the whole log.
+// It returns the index and the term of the last entry. Use it to recover the data of a node whose cluster
+// is lost. The last entries may be ones that the cluster never committed, whose callers were told that the
+// outcome is unknown.
+//
+// No Engine may be open on the disk.
+func Replay(disk *Disk, machine raftstore.Machine) (index, term uint64, err error) {
+	failure := newFailure()
+	f := newFSM(machine, failure)
+	f.onUnreadable = failure.report
+	log, snapshots := checksumLog{disk.LogStore}, positionedStore{disk.SnapshotStore, failure.report}
+	if err := deleteStaleLog(log, snapshots); err != nil {
+		return 0, 0, fmt.Errorf("replay: %w", err)
+	}
+	if err := restoreNewest(f, snapshots); err != nil {
+		return 0, 0, fmt.Errorf("replay: %w", err)
+	}
+	last, err := log.LastIndex()
+	if err != nil {
+		return 0, 0, fmt.Errorf("replay: read last index of log: %w", err)
+	}
+	for i := f.position().index + 1; i <= last; i++ {
+		var l raft.Log
+		if err := log.GetLog(i, &l); err != nil {
+			return 0, 0, fmt.Errorf("replay: read entry %d: %w", i, err)
+		}
+		f.Apply(&l)
+		if err := failure.get(); err != nil {
+			return 0, 0, fmt.Errorf("replay: %w", err)
+		}
+	}
+	at := f.position()
+	return at.index, at.term, nil
+}
+
+// restoreNewest restores the newest snapshot, if there is one.
+func restoreNewest(f *fsm, snapshots positionedStore) error {
+	metas, err := snapshots.List()
+	if err != nil || len(metas) == 0 {
+		return err
+	}
+	_, source, err := snapshots.Open(metas[0].ID)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	return f.Restore(source)
+}
