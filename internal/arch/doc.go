@@ -10,6 +10,7 @@
 //  6. Only commands, tests and examples import an SDK of OpenTelemetry.
 //  7. The root module needs neither the module test nor examples, and they do not raise its versions.
 //  8. The client and coordtest type-check for Windows and macOS, and both programs for macOS.
+//  9. The server and the node do not compile the generic tables of the machine again.
 //
 // Packages below testdata break these rules, to show that the tests notice it.
 package arch
