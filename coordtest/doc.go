@@ -22,4 +22,6 @@
 //
 // With package coordtest/onetcd, the nodes keep their log in etcd. Such a cluster cannot run inside
 // a bubble.
+//
+// This package does not compile with github.com/hashicorp/go-metrics v0.7.0; docs/go.md has a workaround.
 package coordtest
