@@ -94,7 +94,7 @@ func (b *binaries) buildRelease(ctx context.Context, root, dir, release string) 
 		return fmt.Errorf("make directory: %w", err)
 	}
 	if err := overlay.Checkout(ctx, root, release, tree); err != nil {
-		return err //nolint:wrapcheck // it names the release
+		return err
 	}
 	b.older, b.released = filepath.Join(tree, "bin", "coordd"), filepath.Join(tree, "bin", "jepsen-lite")
 	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-w", "-tags", "failpoints",
