@@ -3,6 +3,7 @@ package compat
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/client"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/test/daemons"
 )
@@ -23,6 +25,9 @@ const forever = 24 * time.Hour
 type api struct {
 	t   *testing.T
 	ctx context.Context
+
+	// Both are empty if the node has no credentials file.
+	credentialsFile, principal string
 
 	sessions   coordv1.SessionServiceClient
 	locks      coordv1.LockServiceClient
@@ -51,12 +56,29 @@ func dial(t *testing.T, address string) *api {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return &api{
-		t, ctx, coordv1.NewSessionServiceClient(cc), coordv1.NewLockServiceClient(cc), coordv1.NewSemaphoreServiceClient(cc),
+		t, ctx, "", "", coordv1.NewSessionServiceClient(cc), coordv1.NewLockServiceClient(cc), coordv1.NewSemaphoreServiceClient(cc),
 		coordv1.NewElectionServiceClient(cc), coordv1.NewChannelServiceClient(cc), coordv1.NewWaitGroupServiceClient(cc),
 		coordv1.NewOnceServiceClient(cc), coordv1.NewCondServiceClient(cc), coordv1.NewMapServiceClient(cc),
 		coordv1.NewSelectServiceClient(cc), coordv1.NewInspectServiceClient(cc), coordv1.NewUsageServiceClient(cc), coordv1.NewLimiterServiceClient(cc),
 		coordv1.NewClusterServiceClient(cc), coordv1.NewObjectServiceClient(cc),
 	}
+}
+
+// dialClient returns a Go client of the principal. Its metadata is fixed, so that recordings contain no host name.
+func (a *api) dialClient(n *daemons.Node, name string) *client.Client {
+	options := []client.Option{
+		client.WithInsecure(), client.WithTTL(forever), client.WithName(name),
+		client.WithMetadata("host", "h1"), client.WithMetadata("pid", "1"), client.WithLogger(slog.New(slog.DiscardHandler)),
+	}
+	if a.principal != "" {
+		options = append(options, client.WithCredentialsFile(a.tokenFile()))
+	}
+	c, err := client.Dial(a.ctx, n.Client, options...)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	a.t.Cleanup(func() { _ = c.Close() }) // after the data are recorded
+	return c
 }
 
 // must makes a call, and ends the test if it fails.
@@ -91,9 +113,10 @@ func park[Request, Response any](a *api, kind coordv1.Kind, name string, n int64
 
 // fill makes an object of every kind, in every state that is stored, mostly with two sessions. It waits
 // for a snapshot before it makes the last objects, so that the data have both a snapshot and a log.
-func (a *api) fill(n *daemons.Node) (first, second *coordv1.Lease) {
-	a.awaitStatus(n, "version of the machine with revoked holds", func(st *coordv1.StatusResponse) bool {
-		return st.GetMachineVersion() >= machine.VersionOfRevokeHold
+// It omits what the given version of the machine lacks, and the quotas if the node has no credentials file.
+func (a *api) fill(n *daemons.Node, version uint64) (first, second *coordv1.Lease) {
+	a.awaitStatus(fmt.Sprint("version ", version, " of the machine"), func(st *coordv1.StatusResponse) bool {
+		return st.GetMachineVersion() >= version
 	})
 	first, second = a.open("first"), a.open("second")
 	a.fillLocks(first, second)
@@ -102,24 +125,46 @@ func (a *api) fill(n *daemons.Node) (first, second *coordv1.Lease) {
 	a.fillJobs(first, second)
 	a.fillKeys(n)
 	a.fillRevoked(n)
-	a.awaitSnapshot(n, first)
+	hasTeams, hasQuotas := version >= machine.VersionOfQuotas, a.credentialsFile != ""
+	if hasTeams {
+		must(a, a.maps.Update, storeRequest(first, "common", admin))
+		must(a, a.channels.Send, sendRequest(first, "common", admin))
+		a.fillTeam(n, teamA)
+	}
+	if hasQuotas {
+		a.exhaustQuota(first, admin, adminMaps)
+	}
+
+	a.awaitSnapshot(first)
+
+	if hasQuotas {
+		writeFile(a.t, a.credentialsFile, credentials(raisedAdminMaps))
+		a.awaitQuota(raisedAdminMaps)
+		a.fillRevokedSessions(teamB)
+	}
 	a.fillMap(first)
+	if hasTeams {
+		a.fillTeam(n, teamB)
+	}
+	if hasQuotas {
+		a.fillQuotas(first)
+	}
 	return first, second
 }
 
 // awaitSnapshot waits until a snapshot has all objects that exist now. Renewals fill the log until one is due.
-func (a *api) awaitSnapshot(n *daemons.Node, lease *coordv1.Lease) {
+func (a *api) awaitSnapshot(lease *coordv1.Lease) {
 	filled := must(a, a.cluster.Status, &coordv1.StatusRequest{}).GetAppliedIndex()
-	a.awaitStatus(n, "snapshot", func(st *coordv1.StatusResponse) bool {
+	a.awaitStatus("snapshot", func(st *coordv1.StatusResponse) bool {
 		must(a, a.sessions.Renew, &coordv1.RenewRequest{Leases: []*coordv1.Lease{lease}})
 		return st.GetLog().GetSnapshotIndex() >= filled
 	})
 }
 
-// awaitStatus waits until the status of a node shows that it has something.
-func (a *api) awaitStatus(n *daemons.Node, what string, has func(*coordv1.StatusResponse) bool) {
+// awaitStatus waits until the status of the node shows that it has something.
+func (a *api) awaitStatus(what string, has func(*coordv1.StatusResponse) bool) {
 	for {
-		st, err := n.Status(a.ctx)
+		st, err := a.cluster.Status(a.ctx, &coordv1.StatusRequest{})
 		if has(st) {
 			return
 		}

@@ -5,121 +5,180 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"coordd.dev/internal/testenv"
 	"coordd.dev/test/daemons"
+	"coordd.dev/test/overlay"
 )
 
-// releaseOfClients is the first release with clients for Python and TypeScript.
-const releaseOfClients = "ca6b221"
+// A manual accounts for every Python, JavaScript and TypeScript block in the documentation of a release.
+type manual struct {
+	recipes string  // the page whose blocks the release's own test runs
+	redis   []block // not run, because they use Redis libraries instead of the clients
+	imports string  // the names that TypeScript samples import from samples/COMMIT/surroundings.ts
+	samples []sample
+}
 
-// A sample is a code block of that release's manual.
+// A block identifies a code block.
+type block struct {
+	page  string
+	index int // among the page's blocks in Python, JavaScript and TypeScript, from 0
+}
+
+// A sample describes how to run a block.
 type sample struct {
 	page          string
-	block         int    // among those in Python, JavaScript and TypeScript, from 0
+	index         int
 	before, after string // the code around it
 	prints        string // a regular expression
 }
 
-const (
-	importPython     = "from surroundings import *"
-	importLocks      = `import { locks } from "coordd";`
-	importTypeScript = `import { computeForAMinute, db, pay, publish, revokeLeader, send, source, train } from "./surroundings.js";`
+// A listing is the contents of a block.
+type listing struct{ language, code string }
+
+var (
+	codeBlock        = regexp.MustCompile("(?s)\n *```(python|js|javascript|ts|typescript)(\n.*?\n) *```")
+	missingFramework = regexp.MustCompile(`No module named '(django|fastapi|celery)'`)
 )
 
-// samples has all blocks that use these clients, except the recipes.
-var samples = []sample{
-	{"README.md", 0, importPython, "", `paid 42 [1-9]`},
-	{"README.md", 1, "", "", `paid 42 [1-9]\d*n`},
-	{"clients/python/README.md", 0, "", "", `token is [1-9]`},
-	{"clients/typescript/README.md", 0, "", "", `token [1-9]\d*n`},
-	{"docs/python.md", 0, "", "", `token is [1-9]`},
-	{"docs/python.md", 1, importPython, "", `updated 1`},
-	{"docs/python.md", 2, "import pytest", `if __name__ == "__main__": exit(pytest.main(["-p", "coordd.pytest_plugin", __file__]))`, `1 passed`},
-	{"docs/typescript.md", 0, "", "", `token [1-9]\d*n`},
-	{"docs/typescript.md", 1, importLocks, `console.log("token", hold.token);`, `token [1-9]\d*n`},
-	{"docs/typescript.md", 2, importLocks, "", `published 42 [1-9]\d*n`},
-	{"docs/typescript.md", 3, importLocks + `await locks.request("orders/42", async (lock) => {`, "});", `updated paid [1-9]`},
-	{"docs/typescript.md", 4, `void revokeLeader(); // the end of the sample then reports the loss
-		process.on("uncaughtException", (error) => console.log(error.name));`, `console.log("done");`, `trained 0\ndone\nHoldLostError`},
-	{"docs/typescript.md", 5, `import { Client } from "coordd";
-const client = new Client();
-for (const to of ["one", "two", "last"]) await client.queue("mail").put({ to });`, "", `sent one\nsent two\nsent last`},
+// TestManualOfClients runs the Python and TypeScript programs of each release with the current clients and nodes.
+func TestManualOfClients(t *testing.T) {
+	tested := needReleases(t, releases[1:]...)
+	testenv.Needs(t, "node", "npm", "python3")
+	now := checkout(t)
+	typescript := filepath.Join(now, "clients/typescript")
+	run(t, typescript, "npm", "run", "build")
+	for _, r := range tested {
+		t.Run(r.name, func(t *testing.T) {
+			t.Parallel()
+			old, dir := source(t, r.commit), t.TempDir()
+			project := filepath.Join(old, "examples/recipes/typescript")
+			run(t, project, "mkdir", "-p", "node_modules/coordd")
+			run(t, typescript, "cp", "-R", "dist", "package.json", filepath.Join(project, "node_modules/coordd"))
+			run(t, project, "cp", "-R", "node_modules", "package.json", "tsconfig.json", filepath.Join(now, "test/compat/samples", r.commit)+"/.", dir)
+			commands := r.manual.writeSamples(t, old, dir)
+			t.Run("recipes", func(t *testing.T) {
+				t.Parallel()
+				runOldRecipes(t, old, now)
+			})
+			t.Run("samples", func(t *testing.T) {
+				t.Parallel()
+				r.manual.runSamples(t, now, dir, commands)
+			})
+		})
+	}
 }
 
-// TestManualOfClients runs the release's Python and TypeScript programs with the present clients and nodes.
-func TestManualOfClients(t *testing.T) {
-	needHistory(t)
-	testenv.Needs(t, "node", "npm", "python3")
-	old, now := source(t, releaseOfClients), checkout(t)
-	project, typescript := filepath.Join(old, "examples/recipes/typescript"), filepath.Join(now, "clients/typescript")
-	run(t, typescript, "npm", "run", "build")
-	run(t, project, "mkdir", "-p", "node_modules/coordd")
-	run(t, typescript, "cp", "-R", "dist", "package.json", filepath.Join(project, "node_modules/coordd"))
-
-	dir := t.TempDir()
-	run(t, project, "cp", "-R", "node_modules", "package.json", "tsconfig.json", filepath.Join(now, "test/compat/samples")+"/.", dir)
-	commands := make([][]string, len(samples))
-	for i, s := range samples {
-		commands[i] = s.write(t, old, dir, fmt.Sprint("sample", i))
-	}
-	t.Run("recipes", func(t *testing.T) {
-		t.Parallel()
-		runOldRecipes(t, old, now)
-	})
-	t.Run("samples", func(t *testing.T) {
-		t.Parallel()
-		if out, err := output(t, typescript, "node_modules/.bin/tsc", "--project", dir, "--typeRoots", "node_modules/@types"); err != nil {
-			t.Fatalf("%s%v", out, err)
+// readBlocks returns the blocks in the documentation of a source tree.
+func readBlocks(t *testing.T, tree string) map[block]listing {
+	blocks := map[block]listing{}
+	for _, pattern := range []string{"README.md", "docs/*.md", "clients/*/README.md"} {
+		pages, _ := fs.Glob(os.DirFS(tree), pattern) // the only possible error is a malformed pattern
+		for _, page := range pages {
+			for i, m := range codeBlock.FindAllStringSubmatch(string(readFile(t, filepath.Join(tree, page))), -1) {
+				blocks[block{page, i}] = listing{m[1], m[2]}
+			}
 		}
-		env := append(os.Environ(), "COORD_ENDPOINTS="+daemons.StartForTest(t, 1).Target(), "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1",
-			"COORDD_BINARY="+daemons.BuildForTest(t, daemons.CoorddPackage), "PYTHONPATH="+filepath.Join(now, "clients/python/src"))
-		for i, s := range samples {
+	}
+	return blocks
+}
+
+// writeSamples writes one program per sample to dir, and returns the commands that run them after tsc. It fails
+// the test if the source tree old has a block that m does not account for.
+func (m *manual) writeSamples(t *testing.T, old, dir string) (commands [][]string) {
+	blocks := readBlocks(t, old)
+	for i, s := range m.samples {
+		b := block{s.page, s.index}
+		l, ok := blocks[b]
+		if !ok {
+			t.Fatalf("block %d of %s does not exist, or is listed twice", b.index, b.page)
+		}
+		delete(blocks, b)
+		name, text := fmt.Sprint("sample", i), s.before+l.code+s.after
+		if l.language == "python" {
+			writeFile(t, filepath.Join(dir, name+".py"), []byte(text))
+			commands = append(commands, []string{cmp.Or(os.Getenv("PYTHON"), "/usr/bin/python3"), "-B", "-u", name + ".py"})
+		} else { // imports are hoisted, and noTypes must come first
+			writeFile(t, filepath.Join(dir, name+".ts"), fmt.Appendf(nil, "%s\nimport { %s } from './surroundings.js';", text, m.imports))
+			commands = append(commands, []string{"node", "dist/" + name + ".js"})
+		}
+	}
+	for b := range blocks {
+		if b.page != m.recipes && !slices.Contains(m.redis, b) {
+			t.Errorf("block %d of %s is not tested: add it to samples_test.go", b.index, b.page)
+		}
+	}
+	return commands
+}
+
+// runSamples compiles the programs in dir and runs them. They run sequentially, because they share object names.
+func (m *manual) runSamples(t *testing.T, now, dir string, commands [][]string) {
+	typescript := filepath.Join(now, "clients/typescript")
+	if out, err := output(t, typescript, "node_modules/.bin/tsc", "--project", dir, "--typeRoots", "node_modules/@types"); err != nil {
+		t.Fatalf("%s%v", out, err)
+	}
+	env := append(os.Environ(), "COORD_ENDPOINTS="+daemons.StartForTest(t, 1).Target(), "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1",
+		"COORDD_BINARY="+daemons.BuildForTest(t, daemons.CoorddPackage), "PYTHONPATH="+filepath.Join(now, "clients/python/src"),
+		"FAKE_TIMERS="+filepath.Join(typescript, "node_modules/@sinonjs/fake-timers"))
+	for i, s := range m.samples {
+		t.Run(fmt.Sprint(s.page, ":", s.index), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+			defer cancel()
 			cmd := exec.CommandContext(ctx, commands[i][0], commands[i][1:]...)
 			cmd.Dir, cmd.Env = dir, env
-			if out, err := cmd.CombinedOutput(); err != nil || !regexp.MustCompile(s.prints).Match(out) {
-				t.Errorf("block %d of %s ended with %v, and must print %s:\n%s", s.block, s.page, err, s.prints, out)
+			out, err := cmd.CombinedOutput()
+			if missing := missingFramework.FindSubmatch(out); missing != nil {
+				testenv.Missing(t, "this sample needs the Debian package python3-%s", missing[1])
 			}
-			cancel()
-		}
-	})
+			if err != nil || !regexp.MustCompile(s.prints).Match(out) {
+				t.Errorf("the sample exited with %v, and must print %s:\n%s", err, s.prints, out)
+			}
+		})
+	}
 }
 
-// write makes a program in dir of a sample in the source tree old. It returns the command that runs it after tsc.
-func (s sample) write(t *testing.T, old, dir, name string) (command []string) {
-	page, err := os.ReadFile(filepath.Join(old, s.page))
+// runOldRecipes runs the release's own tests of its recipes with the current clients and coordd. TestPage checks
+// that the recipes are exactly the blocks of their page.
+func runOldRecipes(t *testing.T, old, now string) {
+	dir, clients := filepath.Join(old, "examples/recipes/go"), filepath.Join(old, "clients")
+	if err := errors.Join(os.RemoveAll(clients), os.Symlink(filepath.Join(now, "clients"), clients)); err != nil {
+		t.Fatal(err)
+	}
+	out, err := output(t, dir, "env", "GOWORK="+useCurrentNode(t, old, now), "TEST_BINARIES="+filepath.Dir(daemons.BuildForTest(t, daemons.CoorddPackage)),
+		"sh", "-c", "go test -trimpath -vet=off -ldflags=-s -v -run 'TestPage|TestRecipes/^(python|ts)$' *.go -args -full")
+	for _, test := range []string{"TestPage", "TestRecipes/python", "TestRecipes/ts"} {
+		if err != nil || !strings.Contains(out, "--- PASS: "+test+" ") {
+			t.Fatalf("the release's tests failed, or did not run %s: %v\n%s", test, err, out)
+		}
+	}
+}
+
+// useCurrentNode edits the source tree old so that its tests start the current coordd. It returns the workspace
+// in which to run them.
+func useCurrentNode(t *testing.T, old, now string) (workspace string) {
+	workspace = filepath.Join(old, "go.work")
+	if _, err := os.Stat(workspace); errors.Is(err, fs.ErrNotExist) {
+		// Without its go.mod, a single-module release gets all Go packages from the current workspace.
+		if err := os.Remove(filepath.Join(old, "go.mod")); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(now, "go.work")
+	}
+	// These tests import internal packages, so they need their own workspace. They must use the coordd in
+	// TEST_BINARIES without rebuilding it.
+	const file = "test/daemons/testing.go"
+	texts, err := overlay.Apply(old, []overlay.Edit{{File: file, Old: "return out, buildTo(ctx, pkg, out)\n", New: "return out, nil\n"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	block := regexp.MustCompile("(?s)\n```(python|js|ts)(\n.*?\n)```").FindAllStringSubmatch(string(page), -1)[s.block]
-	file, text := name+".py", s.before+block[2]+s.after
-	command = []string{cmp.Or(os.Getenv("PYTHON"), "/usr/bin/python3"), "-B", file}
-	if block[1] != "python" {
-		file, text, command = name+".ts", importTypeScript+text, []string{"node", "dist/" + name + ".js"}
-	}
-	if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return command
-}
-
-// runOldRecipes runs the release's own test of its recipes. Without the release's go.mod, that test gets its node and its
-// Go packages from the present workspace.
-func runOldRecipes(t *testing.T, old, now string) {
-	dir, clients := filepath.Join(old, "examples/recipes/go"), filepath.Join(old, "clients")
-	if err := errors.Join(os.Remove(filepath.Join(old, "go.mod")), os.RemoveAll(clients), os.Symlink(filepath.Join(now, "clients"), clients)); err != nil {
-		t.Fatal(err)
-	}
-	out, err := output(t, dir, "env", "GOWORK="+filepath.Join(now, "go.work"), "TEST_BINARIES="+filepath.Dir(daemons.BuildForTest(t, daemons.CoorddPackage)),
-		"sh", "-c", "go test -trimpath -vet=off -ldflags=-s -v -run 'TestRecipes/^(python|ts)$' *.go -args -full")
-	if err != nil || !strings.Contains(out, "--- PASS: TestRecipes/python ") || !strings.Contains(out, "--- PASS: TestRecipes/ts ") {
-		t.Errorf("the recipes have not passed in both languages: %v\n%s", err, out)
-	}
+	writeFile(t, filepath.Join(old, file), []byte(texts[file]))
+	return workspace
 }

@@ -21,11 +21,12 @@ import (
 // While an old member remains, the new nodes refuse commands under every leader, and no node stops. Then
 // the commands work, and see the holds from before the upgrade.
 func TestRollingUpgradeToRedis(t *testing.T) {
-	needHistory(t)
+	needReleases(t, releases[0])
 	coordd, _ := present(t)
 	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
 	for engine, flags := range engines {
 		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
 			block, err := ports.Reserve(3)
 			if err != nil {
 				t.Fatal(err)
@@ -52,7 +53,7 @@ func TestRollingUpgradeToRedis(t *testing.T) {
 // TestRedisBesideOlderMembers uses the port of a new node under a leader of 0.2.0. Long keys work, and WATCH is refused,
 // because the old nodes do not know stamps.
 func TestRedisBesideOlderMembers(t *testing.T) {
-	needHistory(t)
+	needReleases(t, releases[1])
 	coordd, _ := present(t)
 	oldCoordd, oldCoordctl := programs(t, releases[1].commit)
 	block, err := ports.Reserve(1)
@@ -118,8 +119,8 @@ func (u *upgrade) wantRedis(addresses []string) {
 
 // fillKeys takes two locks as a Redis client does: one with a TTL, and one without.
 func (a *api) fillKeys(n *daemons.Node) {
-	wantReply(a.ctx, a.t, "+OK", n.Redis, "SET", "key", "owner", "NX", "EX", fmt.Sprint(forever.Seconds()))
-	wantReply(a.ctx, a.t, "+OK", n.Redis, "SET", "lasting key", "owner", "NX")
+	a.wantReply(n, "+OK", "SET", "key", "owner", "NX", "EX", fmt.Sprint(forever.Seconds()))
+	a.wantReply(n, "+OK", "SET", "lasting key", "owner", "NX")
 }
 
 // hasKeys reports whether the state has the locks of fillKeys.
@@ -130,11 +131,23 @@ func (s state) hasKeys() bool {
 // useKeys checks that the keys of fillKeys still exclude other clients, and have their values and TTLs.
 func (a *api) useKeys(n *daemons.Node) {
 	a.t.Helper()
-	wantReply(a.ctx, a.t, ":-1", n.Redis, "TTL", "lasting key")
-	wantReply(a.ctx, a.t, "$-1", n.Redis, "SET", "key", "other", "NX")
-	wantReply(a.ctx, a.t, ":1", n.Redis, "PERSIST", "key") // 0 if it has no TTL
-	wantReply(a.ctx, a.t, "+OK", n.Redis, "SET", "key", "owner", "IFEQ", "owner")
-	wantReply(a.ctx, a.t, ":2", n.Redis, "DEL", "key", "lasting key")
+	a.wantReply(n, ":-1", "TTL", "lasting key")
+	a.wantReply(n, "$-1", "SET", "key", "other", "NX")
+	a.wantReply(n, ":1", "PERSIST", "key") // 0 if it has no TTL
+	a.wantReply(n, "+OK", "SET", "key", "owner", "IFEQ", "owner")
+	a.wantReply(n, ":2", "DEL", "key", "lasting key")
+}
+
+// wantReply sends a command as the principal of a, and checks the first line of the reply.
+func (a *api) wantReply(n *daemons.Node, reply string, command ...string) {
+	a.t.Helper()
+	commands := [][]string{command}
+	if a.principal != "" {
+		commands = [][]string{{"AUTH", a.principal}, command}
+	}
+	if got, err := pipeline(a.ctx, n.Redis, commands...); got != reply {
+		a.t.Errorf("%s: %q, %v, want %q", command, got, err, reply)
+	}
 }
 
 // wantReply checks the first line of the reply to a command.
@@ -147,19 +160,33 @@ func wantReply(ctx context.Context, t *testing.T, reply, address string, command
 
 // redis sends a command on a new connection, and returns the first line of the reply.
 func redis(ctx context.Context, address string, command ...string) (string, error) {
+	return pipeline(ctx, address, command)
+}
+
+// pipeline sends commands on a new connection, and returns the first line of the last reply. The other replies must
+// be single lines.
+func pipeline(ctx context.Context, address string, commands ...[]string) (reply string, err error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	request := fmt.Appendf(nil, "*%d\r\n", len(command))
-	for _, word := range command {
-		request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(word), word)
+	var request []byte
+	for _, command := range commands {
+		request = fmt.Appendf(request, "*%d\r\n", len(command))
+		for _, word := range command {
+			request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(word), word)
+		}
 	}
 	if _, err := conn.Write(request); err != nil {
 		return "", err
 	}
-	reply, err := bufio.NewReader(conn).ReadString('\n')
+	replies := bufio.NewReader(conn)
+	for range commands {
+		if reply, err = replies.ReadString('\n'); err != nil {
+			break
+		}
+	}
 	return strings.TrimSpace(reply), err
 }

@@ -2,38 +2,77 @@ package compat
 
 import (
 	"flag"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 )
 
-var full = flag.Bool("full", false, "also run the tests that take the releases from the git history")
-
-// A release is a version whose programs and nodes must work with the present ones.
+// A release is a version whose programs and nodes must work with the current ones.
 type release struct {
 	name, commit string
-	machine      uint64 // the latest version of the machine that it knows
+	machine      uint64  // the latest version of the machine that it knows
+	manual       *manual // nil if it has no Python and TypeScript clients
 }
 
 // releases has the oldest release first. That one lacks all features that depend on the version of the machine,
 // so it serves to test how a mixed cluster refuses them.
 var releases = []release{
-	{"0.1.0", "b9daec5", 3},
-	{"0.2.0", "ca6b221", 8},
+	{"0.1.0", "b9daec5", 3, nil},
+	{"0.2.0", "ca6b221", 8, &manual020},
+	{"0.3.0", "11a6ab38", 9, &manual030},
 }
 
-// needHistory skips a test that takes minutes because it builds the releases, unless -full is set. Such
-// tests run in parallel, because rolling upgrades wait most of the time.
-func needHistory(t *testing.T) {
+var (
+	full     = flag.Bool("full", false, "also run the tests that take the releases from the git history")
+	selected selection
+)
+
+func TestMain(m *testing.M) {
+	flag.Var(&selected, "releases", "with -full, build and test only the releases with these space-separated `commits` (default all)")
+	m.Run()
+}
+
+// A selection lists the commits of the releases to test. An empty selection includes all releases.
+type selection []string
+
+func (s *selection) String() string { return strings.Join(*s, " ") }
+
+func (s *selection) Set(value string) error {
+	var known []string
+	for _, r := range releases {
+		known = append(known, r.commit)
+	}
+	*s = strings.Fields(value)
+	for _, commit := range *s {
+		if !slices.Contains(known, commit) {
+			return fmt.Errorf("%s is not a release; choose from %s", commit, strings.Join(known, " "))
+		}
+	}
+	return nil
+}
+
+// needReleases returns the candidates that -releases selects. It skips the test if there are none, or if -full is
+// not set. Otherwise it marks the test as parallel, because rolling upgrades spend most of their time waiting.
+func needReleases(t *testing.T, candidates ...release) []release {
 	t.Helper()
 	if !*full {
 		t.Skip("the test needs the git history: run `make compat`")
 	}
+	candidates = slices.DeleteFunc(slices.Clone(candidates), func(r release) bool {
+		return len(selected) > 0 && !slices.Contains(selected, r.commit)
+	})
+	if len(candidates) == 0 {
+		t.Skip("the test applies to none of the releases in -releases")
+	}
 	t.Parallel()
+	return candidates
 }
 
-// eachRelease runs a check with the source tree of each release and the present one.
+// eachRelease runs a check with the source tree of each selected release and the current one. The checks run
+// sequentially, so that the first one fills the build cache for the others.
 func eachRelease(t *testing.T, check func(t *testing.T, old, now string)) {
-	needHistory(t)
-	for _, r := range releases {
+	for _, r := range needReleases(t, releases...) {
 		t.Run(r.name, func(t *testing.T) { check(t, source(t, r.commit), checkout(t)) })
 	}
 }

@@ -1,24 +1,16 @@
 package compat
 
 import (
-	"log/slog"
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/client"
 	"coordd.dev/test/daemons"
 )
 
 // fillRevoked makes the state of version 8 of the machine: a hold that is revoked, and that its client has not
 // given back yet. It needs the Go client, because a session without a stream is revoked as a whole.
 func (a *api) fillRevoked(n *daemons.Node) {
-	c, err := client.Dial(a.ctx, n.Client, client.WithInsecure(), client.WithTTL(forever), client.WithName("third"),
-		client.WithMetadata("host", "h1"), client.WithMetadata("pid", "1"), client.WithLogger(slog.New(slog.DiscardHandler)))
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	a.t.Cleanup(func() { _ = c.Close() }) // after the data are recorded
-	if _, err := c.Mutex("revoked").LockContext(a.ctx); err != nil {
+	if _, err := a.dialClient(n, "third").Mutex("revoked").LockContext(a.ctx); err != nil {
 		a.t.Fatal(err)
 	}
 	holder := a.revokedHolder()

@@ -13,46 +13,63 @@ import (
 	"coordd.dev/internal/core/machine"
 )
 
-// TestUpgradeTakenBack upgrades a cluster of the last release with --manual-upgrade, while it has objects of
+// TestUpgradeTakenBack upgrades a cluster of each release since 0.2.0 with --manual-upgrade, while it has objects of
 // every kind and clients hold locks. The new nodes write entries and snapshots, from which the old program
 // starts again. The second upgrade is finished.
 func TestUpgradeTakenBack(t *testing.T) {
-	needHistory(t)
-	r := releases[len(releases)-1]
+	for _, r := range needReleases(t, releases[1:]...) {
+		for engine, flags := range engines {
+			t.Run(r.name+"/"+engine, func(t *testing.T) {
+				t.Parallel()
+				testUpgradeTakenBack(t, r, flags)
+			})
+		}
+	}
+}
+
+func testUpgradeTakenBack(t *testing.T, r release, flags []string) {
 	coordd, coordctl := present(t)
 	oldCoordd, oldCoordctl := programs(t, r.commit)
-	for engine, flags := range engines {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			u := startUpgrade(t, oldCoordd, oldCoordctl, slices.Concat(flags, []string{"--snapshot-entries", "8", "--snapshot-interval", "100ms"}))
-			nodes := u.cluster.Nodes()
-			u.check(u.cluster.ListenRedis())
-			u.cluster.Setenv("COORDD_MANUAL_UPGRADE=true") // the old program only warns of it
-			u.replace(nodes[0], oldCoordd)                 // for its Redis port
-			first, second := u.makeLeader(nodes[0]).fill(nodes[0])
-			checkHolds := u.takeHolds()
-			u.wantOutput(coordctl, "upgrade finish", 5, "a node still runs an older coordd")
+	switches := r.machine < machine.Version // otherwise the upgrade only replaces the program
+	u := startUpgrade(t, oldCoordd, oldCoordctl, slices.Concat(flags, []string{"--snapshot-entries", "8", "--snapshot-interval", "100ms"}))
+	u.awaitVersion(r.machine)
+	nodes := u.cluster.Nodes()
+	u.check(u.cluster.ListenRedis())
+	u.cluster.Setenv("COORDD_MANUAL_UPGRADE=true") // 0.2.0 only warns of it
+	u.replace(nodes[0], oldCoordd)                 // for its Redis port
+	first, second := u.makeLeader(nodes[0]).fill(nodes[0], r.machine)
+	checkHolds := u.takeHolds()
+	if r.name == "0.2.0" { // it does not implement FinishUpgrade
+		u.wantOutput(coordctl, "upgrade finish", 5, "a node still runs an older coordd")
+	} else {
+		u.wantOutput(coordctl, "upgrade finish", 0, fmt.Sprint("already uses version ", r.machine))
+	}
 
-			u.replaceAll(coordd, r.machine)
-			u.wantOutput(coordctl, "status", 0, "coordctl upgrade finish")
-			u.wantOldUsage()
-			u.wantFeatures()
-			u.awaitSnapshots(first)
-			a := u.leaderAPI()
-			must(a, a.locks.Lock, &coordv1.LockRequest{Lease: a.open("late"), RequestId: "late", Names: []string{"after the snapshot"}})
+	u.replaceAll(coordd, r.machine)
+	if switches {
+		u.wantOutput(coordctl, "status", 0, "coordctl upgrade finish")
+	}
+	u.wantOldUsage()
+	u.wantFeatures()
+	u.awaitSnapshots(first)
+	a := u.leaderAPI()
+	must(a, a.locks.Lock, &coordv1.LockRequest{Lease: a.open("late"), RequestId: "late", Names: []string{"after the snapshot"}})
 
-			u.replaceAll(oldCoordd, r.machine)
-			u.wantListed(oldCoordctl)
+	u.replaceAll(oldCoordd, r.machine)
+	u.wantListed(oldCoordctl)
 
-			u.replaceAll(coordd, r.machine)
-			u.wantOutput(coordctl, "upgrade finish", 0, fmt.Sprintf("from version %d to version %d", r.machine, machine.Version))
-			u.awaitVersion(machine.Version)
-			u.wantOutput(coordctl, "upgrade finish", 0, "already uses")
-			u.awaitSameState()
-			u.wantOldUsage()
-			checkHolds()
-			u.leaderAPI().useSessions(first, second)
-		})
+	u.replaceAll(coordd, r.machine)
+	if switches {
+		u.wantOutput(coordctl, "upgrade finish", 0, fmt.Sprintf("from version %d to version %d", r.machine, machine.Version))
+	}
+	u.awaitVersion(machine.Version)
+	u.wantOutput(coordctl, "upgrade finish", 0, "already uses")
+	u.awaitSameState()
+	u.wantOldUsage()
+	checkHolds()
+	u.leaderAPI().useSessions(first, second)
+	if r.machine >= machine.VersionOfQuotas {
+		u.leaderAPI().useTeams(nodes[0], false)
 	}
 }
 

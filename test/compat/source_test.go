@@ -173,12 +173,12 @@ func TestAPIFilters(t *testing.T) {
 
 // TestCommands compares the commands and flags of coordctl and coordd, as their help lists them.
 func TestCommands(t *testing.T) {
-	needHistory(t)
+	tested := needReleases(t, releases...)
 	is := usage{}
 	coordd, coordctl := present(t)
 	is.read(t, coordd)
 	is.read(t, coordctl)
-	for _, r := range releases {
+	for _, r := range tested {
 		t.Run(r.name, func(t *testing.T) {
 			oldCoordd, oldCoordctl := programs(t, r.commit)
 			for _, program := range []string{oldCoordd, oldCoordctl} {

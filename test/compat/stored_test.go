@@ -1,13 +1,9 @@
 package compat
 
 import (
-	"archive/tar"
-	"compress/gzip"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -21,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/test/daemons"
 )
 
@@ -117,27 +114,12 @@ func (s state) fields(t *testing.T) map[string]any {
 	return fields
 }
 
-func (s state) write(t *testing.T, file string) {
-	t.Helper()
-	text, err := json.MarshalIndent(s.fields(t), "", "\t")
-	if err == nil {
-		err = os.WriteFile(file, append(text, '\n'), 0o600)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // expect compares the state with a recorded one, and returns the recorded
 // sessions.
 func (s state) expect(t *testing.T, file string) (first, second *coordv1.Lease) {
 	t.Helper()
-	text, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
 	var want map[string]json.RawMessage
-	if err := json.Unmarshal(text, &want); err != nil {
+	if err := json.Unmarshal(readFile(t, file), &want); err != nil {
 		t.Fatal(err)
 	}
 	first, second = new(coordv1.Lease), new(coordv1.Lease)
@@ -167,9 +149,16 @@ func (s state) expect(t *testing.T, file string) (first, second *coordv1.Lease) 
 	return first, second
 }
 
-// start starts a cluster of one node, which has a Redis port.
-func start(t *testing.T, binary, data string, flags ...string) (*daemons.Node, *api) {
+// start starts a cluster of one node, which has a Redis port. If credentials is not nil, the node gets a
+// credentials file with these contents, and the api authenticates as admin.
+func start(t *testing.T, binary, data string, credentials []byte, flags ...string) (*daemons.Node, *api) {
 	t.Helper()
+	var file string
+	if credentials != nil {
+		file = filepath.Join(t.TempDir(), "credentials.json")
+		writeFile(t, file, credentials)
+		flags = slices.Concat(flags, []string{"--credentials-file", file})
+	}
 	c, err := daemons.New(binary, t.TempDir(), 1, flags...)
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +180,9 @@ func start(t *testing.T, binary, data string, flags ...string) (*daemons.Node, *
 	if err := c.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return n, dial(t, n.Client)
+	a := dial(t, n.Client)
+	a.credentialsFile = file
+	return n, a.as(admin)
 }
 
 // engines are the flags with which a node stored each data directory.
@@ -203,14 +194,20 @@ var engines = map[string][]string{"raft": nil, "etcd": {"--engine", "etcd"}}
 func TestStoredData(t *testing.T) {
 	coordd, coordctl := present(t)
 	for _, commit := range recordings(t) {
+		dir, principals := filepath.Join("testdata", commit), recordedCredentials(t, commit)
 		for engine, flags := range engines {
 			t.Run(commit+"/"+engine, func(t *testing.T) {
 				t.Parallel()
 				data := t.TempDir()
-				unpack(t, filepath.Join("testdata", commit, engine+".tar.gz"), data)
-				n, a := start(t, coordd, data, flags...)
+				unpack(t, filepath.Join(dir, engine+".tar.gz"), data)
+				n, a := start(t, coordd, data, principals, flags...)
 				s := a.observe()
-				first, second := s.expect(t, filepath.Join("testdata", commit, engine+".json"))
+				first, second := s.expect(t, filepath.Join(dir, engine+".json"))
+				if principals != nil {
+					a.observeDetails(coordctl, n).expect(t, filepath.Join(dir, engine+".details.json"))
+					a.wantOverQuota(first, admin, adminMaps) // the stored refusal, from before the quota was raised
+					a.useTeams(n, false)
+				}
 				a.useSessions(first, second)
 				if s.hasJobs() {
 					a.useJobs(first, second)
@@ -225,9 +222,15 @@ func TestStoredData(t *testing.T) {
 		}
 		t.Run(commit+"/backup", func(t *testing.T) {
 			t.Parallel()
-			n, a := start(t, coordd, t.TempDir())
-			restore(t, coordctl, n, filepath.Join("testdata", commit, "backup"))
-			a.observe().expect(t, filepath.Join("testdata", commit, "restored.json"))
+			n, a := start(t, coordd, t.TempDir(), principals)
+			a.snapshot(coordctl, n, "restore", filepath.Join(dir, "backup"))
+			a.observe().expect(t, filepath.Join(dir, "restored.json"))
+			if principals != nil {
+				a.observeDetails(coordctl, n).expect(t, filepath.Join(dir, "restored.details.json"))
+				wantQuotasInBackup(t, filepath.Join(dir, "backup"))
+				must(a, a.cluster.SkipRestoreWait, &coordv1.SkipRestoreWaitRequest{})
+				a.useTeams(n, true)
+			}
 		})
 	}
 }
@@ -258,10 +261,19 @@ func (a *api) useSessions(first, second *coordv1.Lease) {
 	}
 }
 
-func restore(t *testing.T, coordctl string, n *daemons.Node, file string) {
-	t.Helper()
-	run(t, "", coordctl, "--endpoints", n.Client, "--timeout", "1m", "snapshot", "restore", file)
+// snapshot runs `coordctl snapshot save` or `coordctl snapshot restore` as the principal.
+func (a *api) snapshot(coordctl string, n *daemons.Node, verb, file string) {
+	a.t.Helper()
+	args := []string{"--endpoints", n.Client, "--timeout", "1m", "snapshot", verb, file}
+	if a.principal != "" {
+		args = append(args, "--token-file", a.tokenFile())
+	}
+	run(a.t, "", coordctl, args...)
 }
+
+// snapshotEntries is the number of entries between the snapshots of a recorded node. It exceeds what fill
+// writes before or after its snapshot, so the node takes exactly one.
+const snapshotEntries = 300
 
 // TestRecord is not a test. It adds a recording: see the package documentation.
 func TestRecord(t *testing.T) {
@@ -269,103 +281,34 @@ func TestRecord(t *testing.T) {
 		t.Skip("this adds a recording: see the package documentation")
 	}
 	dir := filepath.Join("testdata", *record)
-	if err := os.Mkdir(dir, 0o755); err != nil { //nolint:gosec // it is committed
+	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatalf("recorded files must not be written again: %v", err)
 	}
 	coordd, coordctl := programs(t, *record)
 	backup := filepath.Join(dir, "backup")
 	for engine, flags := range engines {
 		data := t.TempDir()
-		n, a := start(t, coordd, data, append(flags, "--snapshot-entries", "10", "--snapshot-interval", "1s")...)
-		first, second := a.fill(n)
+		n, a := start(t, coordd, data, credentials(adminMaps), append(flags, "--snapshot-entries", fmt.Sprint(snapshotEntries), "--snapshot-interval", "1s")...)
+		first, second := a.fill(n, machine.Version)
 		s := a.observe()
 		s.First, s.Second = first, second
-		s.write(t, filepath.Join(dir, engine+".json"))
+		writeJSON(t, filepath.Join(dir, engine+".json"), s.fields(t))
+		writeJSON(t, filepath.Join(dir, engine+".details.json"), a.observeDetails(coordctl, n))
 		if engine == "raft" {
-			run(t, "", coordctl, "--endpoints", n.Client, "snapshot", "save", backup)
+			a.snapshot(coordctl, n, "save", backup)
 		}
-		if err := n.Kill(); err != nil { // an orderly end would cancel the waits of open connections
+		if st := must(a, a.cluster.Status, &coordv1.StatusRequest{}); st.GetAppliedIndex() >= 2*snapshotEntries {
+			t.Fatalf("a second snapshot may have replaced the log at entry %d: raise snapshotEntries", st.GetAppliedIndex())
+		}
+		if err := n.Kill(); err != nil { // a graceful shutdown would cancel the waits of open connections
 			t.Fatal(err)
 		}
 		pack(t, data, filepath.Join(dir, engine+".tar.gz"))
 	}
-	n, a := start(t, coordd, t.TempDir())
-	restore(t, coordctl, n, backup)
-	a.observe().write(t, filepath.Join(dir, "restored.json"))
-}
-
-// pack writes the files below dir into an archive.
-func pack(t *testing.T, dir, file string) {
-	t.Helper()
-	out, err := os.Create(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	zipped, err := gzip.NewWriterLevel(out, gzip.BestCompression)
-	if err != nil {
-		t.Fatal(err)
-	}
-	archive := tar.NewWriter(zipped)
-	if err := errors.Join(archive.AddFS(os.DirFS(dir)), archive.Close(), zipped.Close(), out.Close()); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// unpack writes the files of an archive below dir. Long runs of zeros, which the files of a log
-// end with, become holes.
-func unpack(t *testing.T, file, dir string) {
-	t.Helper()
-	in, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer in.Close()
-	zipped, err := gzip.NewReader(in)
-	if err != nil {
-		t.Fatal(err)
-	}
-	archive := tar.NewReader(zipped)
-	for {
-		head, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		to := filepath.Join(dir, filepath.FromSlash(head.Name)) //nolint:gosec // the archive is this package's own
-		if head.FileInfo().IsDir() {
-			err = os.MkdirAll(to, 0o700)
-		} else {
-			err = errors.Join(os.MkdirAll(filepath.Dir(to), 0o700), writeSparse(to, archive, head.Size))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-func writeSparse(file string, from io.Reader, size int64) error {
-	out, err := os.OpenFile(file, os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer out.Close()
-	buf := make([]byte, 64<<10)
-	for at := int64(0); at < size; {
-		n, err := io.ReadFull(from, buf[:min(int64(len(buf)), size-at)])
-		if err != nil {
-			return err
-		}
-		for _, b := range buf[:n] {
-			if b != 0 {
-				if _, err := out.WriteAt(buf[:n], at); err != nil {
-					return err
-				}
-				break
-			}
-		}
-		at += int64(n)
-	}
-	return out.Truncate(size)
+	principals := credentials(raisedAdminMaps)
+	writeFile(t, filepath.Join(dir, "credentials.json"), principals)
+	n, a := start(t, coordd, t.TempDir(), principals)
+	a.snapshot(coordctl, n, "restore", backup)
+	writeJSON(t, filepath.Join(dir, "restored.json"), a.observe().fields(t))
+	writeJSON(t, filepath.Join(dir, "restored.details.json"), a.observeDetails(coordctl, n))
 }

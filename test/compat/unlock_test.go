@@ -14,7 +14,7 @@ import (
 // remains, coordctl unlock is refused under every leader. Then it takes locks away from the coordctl of that
 // release, which reports the loss.
 func TestRollingUpgradeToUnlock(t *testing.T) {
-	needHistory(t)
+	needReleases(t, releases[0])
 	coordd, coordctl := present(t)
 	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
 	u := startUpgrade(t, oldCoordd, oldCoordctl, nil)

@@ -26,11 +26,12 @@ import (
 // Until the last node is replaced, leaders of both versions refuse all that old nodes could not apply.
 // Then all of it works, and the holds are still there and have slots.
 func TestRollingUpgrade(t *testing.T) {
-	needHistory(t)
+	needReleases(t, releases[0])
 	coordd, coordctl := present(t)
 	oldCoordd, oldCoordctl := programs(t, releases[0].commit)
 	for engine, flags := range engines {
 		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
 			u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
 			checkHolds := u.takeHolds()
 			nodes := u.cluster.Nodes()
@@ -55,13 +56,14 @@ func TestRollingUpgrade(t *testing.T) {
 // TestRollingUpgrade. These work while the cluster is mixed, under an old leader and under a new one, and all
 // nodes get the same state.
 func TestRollingUpgradeOfLaterReleases(t *testing.T) {
-	needHistory(t)
+	later := needReleases(t, releases[1:]...)
 	coordd, coordctl := present(t)
-	for _, r := range releases[1:] {
+	for _, r := range later {
 		oldCoordd, oldCoordctl := programs(t, r.commit)
 		for engine, flags := range engines {
 			for leader, kind := range []string{"new leader", "old leader"} {
 				t.Run(r.name+"/"+engine+"/"+kind, func(t *testing.T) {
+					t.Parallel()
 					u := startUpgrade(t, oldCoordd, oldCoordctl, flags)
 					u.awaitVersion(r.machine)
 					checkHolds := u.takeHolds()
