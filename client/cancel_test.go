@@ -43,7 +43,6 @@ func TestCancelLeavesNothing(t *testing.T) {
 		_, err = b.Mutex("m").LockContext(cctx)
 		wantErr(t, err, context.Canceled, because)
 
-		synctest.Wait()
 		wantHeld(t, a, client.KindLock, "m", 1, 0)
 		if err := h.Unlock(t.Context()); err != nil {
 			t.Error(err)

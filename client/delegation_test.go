@@ -398,7 +398,7 @@ func TestShutdownWithDelegatedLock(t *testing.T) {
 	if err := a.Shutdown(t.Context()); err != nil {
 		t.Error(err)
 	}
-	wantHeld(t, b, client.KindLock, "m", 0, 0)
+	wantErr(t, errOf(b.Describe(t.Context(), client.KindLock, "m")), client.ErrNotFound)
 	if inside.Load() != 0 {
 		t.Error("a goroutine has locked a closed client")
 	}

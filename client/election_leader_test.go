@@ -125,7 +125,6 @@ func TestRunResignsAfterF(t *testing.T) {
 		defer stop()
 		err = a.Election("e").Run(wait, "a", nil)
 		wantErr(t, err, context.DeadlineExceeded)
-		synctest.Wait()
 		wantHeld(t, b, client.KindElection, "e", 1, 0)
 	})
 }

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -143,7 +142,6 @@ func TestAFunctionOutlastsItsCallers(t *testing.T) {
 		wantErr(t, (<-early).err, context.DeadlineExceeded)
 		wantHeld(t, c, client.KindOnce, "f/k", 1, 1)
 		<-late
-		synctest.Wait()
 		wantHeld(t, c, client.KindOnce, "f/k", 1, 0)
 		wantEqual(t, "calls", []int{a.Calls(), b.Calls()}, []int{1, 0})
 		wantEqual(t, "result", <-startDo(t.Context(), a, nil), flightOutcome{value: "first"})
