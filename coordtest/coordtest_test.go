@@ -192,8 +192,11 @@ func TestMisuseFailsTheTest(t *testing.T) {
 	})
 }
 
+// With go test -json, package testing replaces os.Stderr before the tests start.
+var stderr = os.Stderr
+
 func TestStandardLoggerIsNotRedirected(t *testing.T) {
-	if log.Writer() != os.Stderr || log.Flags() != log.LstdFlags {
+	if log.Writer() != stderr || log.Flags() != log.LstdFlags {
 		t.Errorf("the standard logger writes to a %T with the flags %d", log.Writer(), log.Flags())
 	}
 }
