@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"coordd.dev/client"
@@ -36,6 +37,7 @@ func TestLoggerCallsTheClient(t *testing.T) {
 		c := cluster.Dial(client.WithTTL(time.Second), client.WithLogger(slog.New(log)))
 		log.client.Store(c)
 		h := must(c.Mutex("m").LockContext(t.Context()))(t)
+		synctest.Wait() // until the client has logged its connection
 		log.hold.Store(h)
 		cluster.Pause(c)
 		<-h.Lost()
