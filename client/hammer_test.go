@@ -137,7 +137,7 @@ func TestHammerWithFaults(t *testing.T) {
 						ctx, cancel := context.WithTimeout(t.Context(), time.Duration(r.IntN(2000))*time.Millisecond)
 						h, err := c.Mutex(fmt.Sprint("m", n)).LockContext(ctx)
 						if err == nil {
-							time.Sleep(time.Duration(r.IntN(20)) * time.Millisecond)
+							time.Sleep(time.Duration(r.IntN(testenv.Size(100, 20))) * time.Millisecond) // longer holds, fewer rounds
 							guards[n].Lock()
 							if h.Err() == nil {
 								if h.Token() < tokens[n] {

@@ -71,7 +71,7 @@ func testLeaderChanges(c *raftCluster, change func(c *raftCluster, leader int), 
 				if holders++; holders != 1 {
 					c.t.Errorf("the lock has %d holders", holders)
 				}
-				time.Sleep(time.Millisecond)
+				time.Sleep(time.Duration(testenv.Size(5, 1)) * time.Millisecond) // longer holds, fewer rounds
 				holders--
 				u.unlock(round)
 			}
