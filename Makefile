@@ -1,73 +1,48 @@
-# `make` without a target lists the targets.
+# Run `make` to list the targets. Each section begins with the variables that you can set.
 
 GO ?= go
 
-# All targets compile with the same flags, so that each finds in Go's cache what another has compiled.
-export GOFLAGS := $(GOFLAGS) -trimpath
-
-# go.work joins the modules of the product, the tests and the examples. SOLO is Go without it: for what users
-# get, for the module deploy, and for the tools, because Go refuses -modfile in a workspace.
-ALL  := ./... ./test/... ./examples/...
-SOLO := GOWORK=off $(GO)
-TOOL := $(SOLO) tool -modfile='$(CURDIR)/tools/go.mod'
-
-# Without debug information, linking takes two thirds of the time. go vet is part of `make lint`.
-GOTEST := $(GO) test -vet=off -ldflags=-s
-
-# The version of build and packages, such as v1.2.0. Without it, the programs tell the tag or the commit.
-VERSION ?=
-LDFLAGS := $(if $(VERSION),-X coordd.dev/internal/buildinfo.linked=$(VERSION))
-# Go records the commit in a checkout, also if GOFLAGS says otherwise.
-BUILDVCS := $(shell git rev-parse --verify --quiet HEAD >/dev/null 2>&1 && echo -buildvcs=true)
-
-# Seconds for all fuzz targets together, and the least number of seconds and runs of the simulation.
-FUZZTIME ?= 60
-SIMTIME  ?= 20
-SEEDS    ?= 10000
-
-# For `make cluster-sim`: a case to repeat, such as CASE='seed=7 steps=0-3', and flags; test/cluster-sim/doc.go has examples.
-CASE         ?=
-CLUSTERFLAGS ?=
-
-# Flags for coordd dev in `make run`, such as RUNFLAGS='--nodes 1'.
-RUNFLAGS ?=
-
-# Flags for `make bench` and `make bench-quick`, such as BENCHFLAGS='-release ca6b221'; test/bench/doc.go has examples.
-BENCHFLAGS ?=
-
-# Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
-CONSOLEFLAGS ?=
-
-# The Python that has pytest, mypy and flake8. Debian's packages are for the one in /usr/bin.
+# The Python that has pytest, mypy and flake8. Debian's packages install them for the one in /usr/bin.
 PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 
-# `make race` leaves out packages that have no goroutines, and the tests that mainly read sources or run programs
-# that are built without the race detector. cluster-sim changes addresses of members, where raft has a harmless race.
-NORACE := channel|election|latch|limiter|lock|table|internal/core(/.*)?|test/(sim|jepsen-lite/report)
-NORACE := $(NORACE)|internal/(arch|buildinfo)|test/(cluster-sim(/.*)?|compat|crash|docs|e2e|overlay|planted|quickstart)
-# SKIPRACE is a regular expression for further ones, such as SKIPRACE='examples/.*'.
-RACE    = $$($(GO) list $(ALL) | grep -Ev '^coordd.dev/($(NORACE)$(if $(SKIPRACE),|$(SKIPRACE)))$$') $(ONLYRACE)
-# ONLYRACE has the import paths of packages that `make test-system` leaves to `make race`.
-SYSTEM  = $(if $(ONLYRACE),$(filter-out $(ONLYRACE),$(shell $(GO) list $(ALL))),$(ALL))
-# The race detector needs cgo. The programs that the tests build keep the caller's setting, and so come from Go's cache.
-RACETEST = CGO_ENABLED=1 $(GOTEST) -race -count=1 -cpu 1 -exec 'env CGO_ENABLED=$(CGO_ENABLED)'
+# Two test packages use SQLite. Linking the system's library, if there is one, saves a minute of compiling.
+TESTTAGS := $(if $(wildcard /usr/include/sqlite3.h),libsqlite3)
 
-# Many tests wait most of the time, so one more package runs than there are processors.
+# All targets compile with the same flags, so that they share Go's build cache.
+export GOFLAGS := $(GOFLAGS) -trimpath
+
+# go.work joins the product, the tests and the examples. SOLO is Go without the workspace: for the programs
+# that users get, and for the deploy module.
+ALL  := ./... ./test/... ./examples/...
+SOLO := GOWORK=off $(GO)
+
+# go vet is part of `make lint`. Linking is a third faster without debug information.
+TESTFLAGS := -vet=off -ldflags=-s
+
+# Go's cache of test results ignores new seeds and changes outside a test's module, so GOTEST bypasses it.
+GOTEST := $(GO) test $(TESTFLAGS) -tags '$(TESTTAGS)' -count=1 -timeout 30m
+
+# Many tests mostly wait, so run one more package than there are CPUs.
 OVERLAP = -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
-.DEFAULT_GOAL := help
-# Number of random cases that `make exact` checks.
-HISTORIES ?= 1000000
+# Trade memory for speed in the compiler, the linker, the linter and the tests.
+test test-system test-etcd test-packages race-concurrent race-other lint: export GOGC = 200
 
-# Duration of `make jepsen-soak`, and the engine of the nodes: raft, etcd (inside the nodes) or
-# etcd-external (processes of its own).
-DURATION ?= 20m
-ENGINE   ?= raft
+.PHONY: help
+help:
+	@awk -F ':.*## ' '/^### / { print "\n" substr($$0, 5) } /^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-# The releases whose nodes and clients `make compat` runs together with the present ones.
-RELEASE  ?= b9daec5 ca6b221
+### Build, run and install
 
-# Where `make install` puts its files. DESTDIR is put before each path, for those who build packages of their own.
+.PHONY: build run install uninstall packages generate clean
+
+# The version of the programs and packages, such as v1.2.0. By default, they report the tag or the commit.
+VERSION ?=
+
+# Flags for coordd dev, such as RUNFLAGS='--nodes 1'.
+RUNFLAGS ?=
+
+# Where `make install` puts its files. Packagers can prepend DESTDIR to each path.
 PREFIX  ?= /usr/local
 DESTDIR ?=
 prefix  = $(PREFIX)
@@ -75,22 +50,24 @@ bindir  = $(prefix)/bin
 datadir = $(prefix)/share
 mandir  = $(datadir)/man
 
-# What `make packages` builds: ONLY=deb,goproxy (or rpm, tarball, image, wheel, npm), PLATFORMS=linux/amd64, and
-# DIRTY=1 to build although files differ from the commit.
+# What `make packages` builds: ONLY=deb,goproxy (or rpm, tarball, image, wheel, npm) and PLATFORMS=linux/amd64.
+# DIRTY=1 allows uncommitted changes.
 ONLY      ?=
 PLATFORMS ?=
 DIRTY     ?=
 
-.PHONY: help build install uninstall packages run test test-binaries test-system test-clients test-packages test-redis test-console screenshots test-etcd race compile-race compile-releases client-tools fuzz exact abuse crash sim cluster-sim planted jepsen jepsen-soak compat lint lint-clients generate bench bench-libraries bench-quick bench-scale bench-console check clean
-
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+LDFLAGS := $(if $(VERSION),-X coordd.dev/internal/buildinfo.linked=$(VERSION))
+# In a checkout, record the commit even if GOFLAGS says otherwise.
+BUILDVCS := $(shell git rev-parse --verify --quiet HEAD >/dev/null 2>&1 && echo -buildvcs=true)
 
 build: ## build bin/coordd and bin/coordctl
 	$(SOLO) build $(BUILDVCS) -ldflags '$(LDFLAGS)' -o bin/ ./cmd/coordd ./cmd/coordctl
 
-# The script gets the paths in its environment, so that they may contain any character. After `make build` it
-# needs no Go, which root often lacks; so nothing outside a recipe of this file may run Go.
+run: build ## start a development cluster of three nodes
+	bin/coordd dev $(RUNFLAGS)
+
+# The script gets the paths in its environment, so they may contain any character. After `make build` it must
+# work without Go, which root often lacks. This file may therefore run Go only in recipes.
 install uninstall: export DESTDIR := $(DESTDIR)
 install uninstall: export VERSION := $(VERSION)
 install uninstall: export MAKE := $(MAKE)
@@ -108,154 +85,192 @@ packages: ## build the packages for which this machine has the tools into dist/
 	$(SOLO) run -C deploy ./packages -out ../dist $(if $(VERSION),-version '$(VERSION)') \
 		$(if $(ONLY),-only '$(ONLY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(DIRTY),-dirty)
 
-run: build ## start a development cluster of three nodes
-	bin/coordd dev $(RUNFLAGS)
+generate: tool-buf ## generate the Go code of the protocol
+	cd api && GOWORK=off ../bin/tools/buf generate
 
-# The quick tier; package internal/testenv has its rules. It leaves out the commands, and the packages that
-# contain etcd, which take long to link. GOGC=200 saves the compiler and the tests time.
-QUICK = $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Deps}}{{end}}' ./... \
+clean: ## remove the output of build, packages and run
+	rm -rf bin dist coordd-data
+
+### Test the Go code
+
+.PHONY: test stress test-system test-etcd race race-concurrent race-other
+
+# The packages, tests and flags of `make stress`; test/stress/doc.go has examples.
+PKG         ?= $(QUICK)
+RUN         ?=
+STRESSFLAGS ?=
+
+# The quick tier; package internal/testenv has its rules. It omits the commands and the packages that import
+# etcd, which are slow to link.
+QUICK = ./test/cluster-sim/world ./test/sim $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Deps}}{{end}}' ./... \
 	| grep -Ev '^coordd.dev/cmd/|go.etcd.io/etcd/' | cut -d ' ' -f 1)
 
-test: export GOGC = 200
+test stress: export RAPID_SEED = 1
+
 test: build ## run the quick tests, which need only Go
-	RAPID_SEED=1 $(GOTEST) -short -skip '^Example' $(QUICK) ./test/sim
-	$(GOTEST) -short -tags noetcd ./test/cluster-sim/world
-	$(GOTEST) -count=1 ./test/quickstart -args -bin '$(CURDIR)/bin'
+	$(GO) test $(TESTFLAGS) -short -skip '^Example' -tags noetcd $(QUICK)
+	$(GOTEST) ./test/quickstart -args -bin '$(CURDIR)/bin'
 
-# These programs are linked once for all packages; see daemons.Build.
-test-binaries:
-	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
+stress: ## repeat the quick tests to find flaky ones; PKG=./client and RUN=Flight select some
+	$(GO) run ./test/stress -run '$(value RUN)' $(STRESSFLAGS) $(PKG)
 
-# -count=1: each run has new seeds, and Go's cache of results does not notice changes outside the module of a test.
-test-system: export GOGC = 200
-test-system: export TEST_BINARIES = $(CURDIR)/bin/test
-test-system: test-binaries ## run all Go tests at full size, also those with real processes, ports and time
-	$(GOTEST) -count=1 $(OVERLAP) -timeout 20m ./test/e2e ./cmd/... $(SYSTEM)
+# The slowest packages come first.
+test-system: test-binaries ## run all Go tests at full size, including those with real processes, ports and time
+	$(GOTEST) $(OVERLAP) ./test/e2e ./cmd/... $(ALL)
 
-%/node_modules: %/package-lock.json
-	cd $* && npm ci --ignore-scripts --no-audit --no-fund
-	touch $@
+test-etcd: test-binaries ## run the tests with real processes or real time on the etcd engine
+	COORDD_ENGINE=etcd $(GOTEST) $(OVERLAP) -tags onetcd,$(TESTTAGS) ./test/e2e ./test/fence ./test/docs ./test/jepsen-lite/load \
+		./client ./cmd/coordctl ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
 
-# Debian lacks OpenTelemetry for Python. It is pure Python, so PYTHON can import it from an environment of conda-forge.
-OPENTELEMETRY = PYTHONPATH='$(CURDIR)/bin/opentelemetry/lib/python3.11/site-packages'
+# The packages whose goroutines interact on the path of a call.
+CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/server ./internal/server/keys \
+	./internal/server/replica ./internal/server/stream ./raftstore ./raftstore/hraft
 
-client-tools: clients/typescript/node_modules test/hosts/testdata/node/node_modules
-	@if $(OPENTELEMETRY) $(PYTHON) -c 'import opentelemetry.sdk.trace' 2>/dev/null; then :; \
-	elif command -v micromamba >/dev/null; then \
-		micromamba create -q -y -p '$(CURDIR)/bin/opentelemetry' -c conda-forge python=3.11 opentelemetry-sdk; \
-	else \
-		echo "The tests of Python's spans cannot run: install opentelemetry-sdk for $(PYTHON), or install micromamba, with which make gets it." >&2; \
-		[ -z "$$CI" ]; \
-	fi
+# The race detector has nothing to find in packages without goroutines, or in tests that mainly read source or run
+# other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
+PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report
+HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash docs e2e overlay planted quickstart stress)
+OTHER      = $$($(GO) list $(ALL) | grep -vxF "$$($(GO) list $(CONCURRENT) $(PURE) $(HARNESSES))")
 
-test-clients: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
-test-clients: export TEST_BINARIES = $(CURDIR)/bin/test
-test-clients: test-binaries client-tools ## test the clients for Python and TypeScript, also in frameworks and under faults
+# With more than one CPU, Go 1.26's race detector sometimes crashes when two timers of a testing/synctest bubble
+# fire at once. By default it also delays each exit by a second, and some tests start hundreds of processes.
+RACEFLAGS := -race -gcflags=all=-dwarf=false
+RACETEST   = GORACE=atexit_sleep_ms=0 $(GOTEST) $(RACEFLAGS) $(OVERLAP) -cpu 1
+
+race: race-concurrent race-other ## run the tests under the race detector, with fewer rounds
+
+race-concurrent: ## the part of race that covers the client, the server and the log
+	$(RACETEST) $(CONCURRENT)
+
+race-other: ## the rest of race
+	$(RACETEST) $(OTHER)
+	$(RACETEST) ./internal/core/machine -run TestSnapshotWhileApplying
+
+### Test with other software
+
+.PHONY: test-clients test-hosts test-redis test-console screenshots test-packages compat
+
+# Flags for `make screenshots` and `make bench-console`; test/console/doc.go has examples.
+CONSOLEFLAGS ?=
+
+# The commits of the releases that `make compat` checks.
+RELEASE ?= b9daec5 ca6b221 11a6ab38
+
+CONSOLETEST = $(GOTEST) ./test/console -tags chromium
+
+test-clients: test-binaries clients/typescript/node_modules opentelemetry ## test the Python and TypeScript clients, including under faults
 	cd clients/python && $(OPENTELEMETRY) $(PYTHON) -m pytest -q
 	cd clients/typescript && npm test
-	$(GOTEST) ./test/clients ./examples/recipes/go -count=1 -timeout 15m -args -full
-	$(GOTEST) ./test/hosts -count=1 -v -timeout 15m -args -full -python '$(PYTHON)'
+	$(GOTEST) ./test/clients ./examples/recipes/go -args -full
 
-# -count=1: Go's cache of test results does not notice that the programs have changed.
-# SKIPINSTALL is a regular expression for tests to leave out.
-test-packages: export GOGC = 200
-test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the nodes of the manifests; needs root
-	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -v -p 1 -parallel 12 -timeout 20m -skip '$(SKIPINSTALL)' ./install ./kubernetes -args -full
-	$(SOLO) test -C deploy -count=1 -vet=off -ldflags=-s -timeout 5m ./packages
+test-hosts: test-binaries typescript test/hosts/testdata/node/node_modules ## test these clients in frameworks and behind proxies
+	$(GOTEST) -v ./test/hosts -args -full -python '$(PYTHON)'
 
-# Without npm, the tests of the libraries for Node.js say that they are missing.
-test-redis: ## let Redis client libraries use a cluster whose leader is killed
-	if command -v npm >/dev/null; then cd test/redis/testdata/clients && npm ci --ignore-scripts --no-audit --no-fund; fi
-	$(GOTEST) ./test/redis -run TestClients -count=1 -v -timeout 10m -args -full
-
-CONSOLETEST = TEST_BINARIES='$(CURDIR)/bin/test' $(GOTEST) ./test/console -tags chromium -count=1 -timeout 30m
+# Without npm, the tests of the Node.js libraries report that these are missing.
+test-redis: ## run Redis client libraries against a cluster whose leader is killed
+	if command -v npm >/dev/null; then $(MAKE) test/redis/testdata/clients/node_modules; fi
+	$(GOTEST) -v ./test/redis -run TestClients -args -full
 
 test-console: test/console/testdata/axe/node_modules ## test the console in headless Chromium
 	$(CONSOLETEST) -v
 
-screenshots: ## make the pictures of the console in docs/images; takes three minutes
+screenshots: ## update the pictures of the console in docs/images; takes three minutes
 	$(CONSOLETEST) -v -run TestScreenshots -args -images '$(CURDIR)/docs/images' $(CONSOLEFLAGS)
 
-# -count=1: Go's cache of test results does not notice a change of COORDD_ENGINE.
-test-etcd: ## run the tests with real processes or real time on etcd
-	COORDD_ENGINE=etcd $(GOTEST) -tags onetcd -count=1 -timeout 20m ./test/e2e ./test/fence ./test/docs ./test/jepsen-lite/load \
-		./client ./cmd/coordctl ./internal/cli/... ./coordtest ./examples/...
+test-packages: clients/typescript/node_modules ## install the packages in small machines, and run the manifests; needs root
+	cd deploy && GOWORK=off $(GOTEST) -v -p 1 -parallel 12 ./install ./kubernetes -args -full
+	cd deploy && GOWORK=off $(GOTEST) ./packages
 
-# -cpu 1: with more processors, Go 1.26's race detector sometimes crashes when two timers of a
-# testing/synctest bubble fire at once. Packages still run in parallel. Tests start their own binary hundreds of
-# times, and by default the race detector lets each process sleep for a second when it exits.
-race: export GORACE = atexit_sleep_ms=0
-race: export GOGC = 200
-race: ## run the tests under the race detector, with fewer rounds
-	$(RACETEST) $(OVERLAP) -timeout 15m $(RACE)
-	$(RACETEST) ./internal/core/machine -run TestSnapshotWhileApplying
-
-# Compiles for `make race`, and links nothing. CI does this while other tests wait.
-compile-race:
-	CGO_ENABLED=1 $(GO) list -race -export -test $(RACE) >/dev/null
-
-fuzz: ## run all fuzz targets for FUZZTIME=60 seconds together
-	.ci/fuzz $(FUZZTIME)
-
-exact: ## compare the deadlock search with an exhaustive one in HISTORIES=1000000 random cases
-	$(GO) test ./internal/core/machine -run TestDeadlocksAreExact -histories $(HISTORIES) -timeout 60m
-
-crash: ## kill nodes at each critical point of their code, and start them again
-	$(GO) test ./test/crash -count=1 -v -timeout 30m -args -full
-
-abuse: ## attack a cluster with many connections, streams and waiting calls while others use it
-	$(GO) test ./test/e2e -run TestAttack -count=1 -v -timeout 15m -args -full
-
-sim: ## simulate clients and cluster under faults: SEEDS=10000 runs or more, for SIMTIME=20 seconds
-	$(GO) run ./test/sim -seeds $(SEEDS) -duration $(SIMTIME)s $(if $(SEED),-seed $(SEED))
-
-cluster-sim: ## run real nodes and clients under faults in virtual time for a minute; CASE repeats a failure
-	$(GO) run ./test/cluster-sim $(if $(SEED),-seed $(SEED)) $(if $(CASE),-case '$(CASE)') $(CLUSTERFLAGS)
-
-planted: ## check that a test catches each known bug; PLANTED='lifo chan-*' selects some
-	$(GO) run ./test/planted $(PLANTED)
-
-jepsen: ## run a cluster under faults for two minutes and check the answers; ENGINE=raft, etcd or etcd-external
-	$(GO) run ./test/jepsen-lite -engine $(ENGINE) $(if $(SEED),-seed $(SEED)) $(JEPSENFLAGS)
-
-jepsen-soak: ## the same with five nodes for DURATION=20m; writes a report to jepsen-soak/
-	$(GO) run ./test/jepsen-lite -engine $(ENGINE) -duration $(DURATION) -nodes 5 -out jepsen-soak $(if $(SEED),-seed $(SEED)) $(JEPSENFLAGS)
-
-# In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for half a minute more.
-compat: clients/typescript/node_modules ## check that data, API, commands, nodes and clients of earlier releases still work
-	$(GOTEST) ./test/compat -count=1 -parallel 4 -timeout 30m -args -full
+# In 75 seconds, a mixed cluster meets each of these faults, is upgraded, and runs for another half minute.
+compat: clients/typescript/node_modules ## check that the data, API, commands, nodes and clients of the releases still work
+	$(GOTEST) ./test/compat -parallel 4 -args -full -releases '$(RELEASE)'
 	for release in $(RELEASE); do \
 		$(GO) run ./test/jepsen-lite -release $$release -seed 1 -duration 75s -faults 'process: *,network: leader alone' || exit; \
 	done
 
-# Compiles the releases for `make compat`, and links nothing. CI does this while other tests wait.
-compile-releases:
-	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(RELEASE); do \
-		git archive --prefix=$$release/ $$release | tar -x -C "$$dir" && \
-		$(SOLO) list -C "$$dir/$$release" -export ./cmd/... ./client/... ./coordtest >/dev/null || exit; \
-	done && $(SOLO) list -C "$$dir/$$release" -export -tags failpoints ./cmd/coordd ./test/jepsen-lite >/dev/null
+### Search for bugs
 
-# Outside the workspace, the linter would compile the product again for the tests and for the examples. go list checks
-# that their modules are complete without it.
-lint: export GOGC = 200
-lint: ## check format, golangci-lint and the .proto files
+.PHONY: sim cluster-sim jepsen jepsen-soak crash abuse fuzz exact planted
+
+# The first seed of sim, cluster-sim and jepsen. The default is random.
+SEED ?=
+
+# The engine of jepsen: raft, etcd (embedded in the nodes) or etcd-external.
+ENGINE ?= raft
+
+# A case for cluster-sim to repeat, such as CASE='seed=7 steps=0-3'.
+CASE ?=
+
+# More flags; test/cluster-sim/doc.go and test/jepsen-lite/doc.go have examples.
+CLUSTERFLAGS ?=
+JEPSENFLAGS  ?=
+
+SEEDS     ?= 10000
+SIMTIME   ?= 20
+DURATION  ?= 20m
+FUZZTIME  ?= 60
+HISTORIES ?= 1000000
+
+SEEDFLAG = $(if $(SEED),-seed $(SEED))
+
+sim: ## simulate the core under faults, for at least SEEDS=10000 runs and SIMTIME=20 seconds
+	$(GO) run ./test/sim -seeds $(SEEDS) -duration $(SIMTIME)s $(SEEDFLAG)
+
+cluster-sim: ## run real nodes and clients under faults in virtual time for a minute; CASE repeats a failure
+	$(GO) run ./test/cluster-sim $(SEEDFLAG) $(if $(CASE),-case '$(CASE)') $(CLUSTERFLAGS)
+
+jepsen: ## run a cluster under faults for two minutes and check the history; ENGINE=raft, etcd or etcd-external
+	$(GO) run ./test/jepsen-lite -engine $(ENGINE) $(SEEDFLAG) $(JEPSENFLAGS)
+
+jepsen-soak: ## the same with five nodes for DURATION=20m; writes a report to jepsen-soak/
+	$(GO) run ./test/jepsen-lite -engine $(ENGINE) -duration $(DURATION) -nodes 5 -out jepsen-soak $(SEEDFLAG) $(JEPSENFLAGS)
+
+crash: ## kill nodes at each critical point of their code, and restart them
+	$(GOTEST) -v ./test/crash -args -full
+
+abuse: ## flood a cluster with connections, streams and waiting calls while other clients use it
+	$(GOTEST) -v ./test/e2e -run TestAttack -args -full
+
+fuzz: ## run all fuzz targets for a total of FUZZTIME=60 seconds
+	.ci/fuzz $(FUZZTIME)
+
+exact: ## compare the deadlock search with an exhaustive one in HISTORIES=1000000 random cases
+	$(GOTEST) ./internal/core/machine -run TestDeadlocksAreExact -timeout 60m -histories $(HISTORIES)
+
+planted: ## check that a test catches each known bug; PLANTED='lifo chan-*' selects some
+	$(GO) run ./test/planted $(PLANTED)
+
+### Check the source
+
+.PHONY: lint lint-clients cross check
+
+# Outside the workspace, the linter would compile the product again for the tests and for the examples. go list
+# checks that their modules are complete without the workspace.
+lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted; run gofmt -w:"; echo "$$unformatted"; exit 1; fi
 	for module in . test examples; do $(SOLO) list -C $$module -deps -test ./... >/dev/null || exit; done
-	linter=$$($(TOOL) -n golangci-lint) && "$$linter" run $(ALL)
-	cd deploy && $(TOOL) golangci-lint run ./...
-	cd api && $(TOOL) buf lint
+	bin/tools/golangci-lint run --build-tags 'chromium,$(TESTTAGS)' $(ALL)
+	cd deploy && GOWORK=off ../bin/tools/golangci-lint run ./...
+	cd api && ../bin/tools/buf lint
 
-lint-clients: clients/typescript/node_modules ## check Python and TypeScript with their linters and type checkers
+lint-clients: typescript ## run the linters and type checkers for Python and TypeScript
 	cd clients/python && $(PYTHON) -m flake8 . ../../test/bench ../../test/clients ../../test/compat/samples ../../examples/recipes/python ../../deploy/install/testdata
 	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/hosts/testdata/python
 	cd clients/python && $(PYTHON) -m mypy
-	cd clients/typescript && npm run build && npm run lint -- test/hosts test/bench
+	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples
 
-generate: ## generate the Go code of the protocol
-	cd api && $(TOOL) buf generate
+cross: ## type-check the client and coordtest for Windows and macOS, and the programs for macOS
+	$(GOTEST) -v ./internal/arch -run TestPlatforms -args -full
 
-bench-libraries: clients/typescript/node_modules test/redis/testdata/clients/node_modules
-	cd clients/typescript && npm run build
+check: generate lint lint-clients test test-system test-clients test-hosts race fuzz sim ## generate code, run the main checks, and verify that the tree is clean
+	@dirty=$$(git status --porcelain); if [ -n "$$dirty" ]; then echo "the tree is not clean:"; echo "$$dirty"; exit 1; fi
+
+### Measure
+
+.PHONY: bench bench-quick bench-scale bench-console
+
+# Flags for `make bench` and `make bench-quick`, such as BENCHFLAGS='-release 11a6ab38'; test/bench/doc.go has examples.
+BENCHFLAGS ?=
 
 bench: ## measure everything in about half an hour, and compare with other systems; results in bench-results/
 	if command -v npm >/dev/null; then $(MAKE) bench-libraries; fi
@@ -270,8 +285,45 @@ bench-scale: ## measure a million locks, snapshots, a restart, and 100,000 sessi
 bench-console: ## measure how fast the console's pages load, and what an open page costs a node
 	$(CONSOLETEST) -run '^$$' -bench . -benchtime 1x -args $(CONSOLEFLAGS)
 
-check: generate build lint lint-clients test test-system test-clients race fuzz sim ## run these targets, then check that the tree is clean
-	@dirty=$$(git status --porcelain); if [ -n "$$dirty" ]; then echo "the tree is not clean:"; echo "$$dirty"; exit 1; fi
+# Prerequisites of the targets above.
 
-clean: ## remove the files of build, packages and run
-	rm -rf bin dist coordd-data
+.PHONY: test-binaries typescript opentelemetry bench-libraries precompile
+
+# All tests share these programs; see daemons.Build.
+test-system test-etcd test-clients test-hosts: export TEST_BINARIES = $(CURDIR)/bin/test
+test-clients test-hosts: export COORDD_BINARY = $(CURDIR)/bin/test/coordd
+test-binaries:
+	$(GO) build -ldflags=-s -o bin/test/ ./cmd/coordd ./cmd/coordctl
+
+tool-%:
+	tools/build $*
+
+%/node_modules: %/package-lock.json
+	cd $* && npm ci --ignore-scripts --no-audit --no-fund
+	touch $@
+
+typescript: clients/typescript/node_modules
+	cd clients/typescript && npm run build
+
+bench-libraries: typescript test/redis/testdata/clients/node_modules
+
+# Debian lacks OpenTelemetry for Python. It is pure Python, so PYTHON can import it from a conda-forge environment.
+OPENTELEMETRY = PYTHONPATH='$(CURDIR)/bin/opentelemetry/lib/python3.11/site-packages'
+opentelemetry:
+	@if $(OPENTELEMETRY) $(PYTHON) -c 'import opentelemetry.sdk.trace' 2>/dev/null; then :; \
+	elif command -v micromamba >/dev/null; then \
+		micromamba create -q -y -p '$(CURDIR)/bin/opentelemetry' -c conda-forge python=3.11 opentelemetry-sdk; \
+	else \
+		echo "The tests of Python's spans cannot run: install opentelemetry-sdk for $(PYTHON), or install micromamba so that make can fetch it." >&2; \
+		[ -z "$$CI" ]; \
+	fi
+
+# Fills the build cache for test-packages, compat and race-other. CI does this while other tests wait.
+precompile:
+	CGO_ENABLED=0 $(SOLO) list -export ./cmd/... >/dev/null
+	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(RELEASE); do \
+		git archive --prefix=$$release/ $$release | tar -x -C "$$dir" && \
+		$(GO) list -C "$$dir/$$release" -export ./cmd/... ./client/... ./coordtest >/dev/null && \
+		$(GO) list -C "$$dir/$$release" -export -tags failpoints ./cmd/coordd ./test/jepsen-lite >/dev/null || exit; \
+	done
+	$(GO) list $(RACEFLAGS) -tags '$(TESTTAGS)' -export -test $(OTHER) >/dev/null

@@ -67,13 +67,13 @@ func (d details) expect(t *testing.T, file string) {
 }
 
 // loadBackup returns the state in a backup file.
-func loadBackup(t *testing.T, file string) *machine.Machine {
+func loadBackup(t *testing.T, file string) machine.Handle {
 	t.Helper()
 	r, err := backup.NewReader(bytes.NewReader(readFile(t, file)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m, err := machine.Restore(r)
+	m, err := machine.RestoreHandle(r)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -76,7 +76,7 @@ func run(t *testing.T, dir, name string, args ...string) string {
 func output(t *testing.T, dir, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(t.Context(), name, args...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOWORK=off") // only the root module counts, and Go refuses -modfile in a workspace
+	cmd.Env = append(os.Environ(), "GOWORK=off") // only the root module counts
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); err != nil {
@@ -101,7 +101,7 @@ func renamesInternal(change string) bool {
 func TestGoAPI(t *testing.T) {
 	eachRelease(t, func(t *testing.T, old, now string) {
 		exported := filepath.Join(t.TempDir(), "api")
-		tool := strings.TrimSpace(run(t, now, "go", "tool", "-modfile=tools/go.mod", "-n", "apidiff"))
+		tool := strings.TrimSpace(run(t, now, "tools/build", "apidiff"))
 		for _, dir := range []string{"bench", "cmd", "examples", "test"} { // programs do not import these
 			if err := os.RemoveAll(filepath.Join(old, dir)); err != nil {
 				t.Fatal(err)
@@ -120,7 +120,8 @@ func TestGoAPI(t *testing.T) {
 // TestMessages compares the messages and services, as bytes and as JSON.
 func TestMessages(t *testing.T) {
 	eachRelease(t, func(t *testing.T, old, now string) {
-		if out, err := output(t, filepath.Join(now, "api"), "go", "tool", "-modfile=../tools/go.mod", "buf", "breaking", "--against", filepath.Join(old, "api")); err != nil {
+		buf := strings.TrimSpace(run(t, now, "tools/build", "buf"))
+		if out, err := output(t, filepath.Join(now, "api"), buf, "breaking", "--against", filepath.Join(old, "api")); err != nil {
 			t.Errorf("the messages are not compatible with the release:\n%s%v", out, err)
 		}
 	})

@@ -96,11 +96,13 @@ func TestCommands(t *testing.T) {
 	node, dir := startNode(t)
 	t.Run("api", func(t *testing.T) { testAPI(ctx, t, node, "docs/api.md", 6, os.Getenv("PATH")) })
 	t.Run("curl", func(t *testing.T) {
-		tools := filepath.Join(t.TempDir(), "tools")
-		if err := linkTool(ctx, "grpcurl", tools); err != nil {
-			t.Fatal(err)
+		build := exec.CommandContext(ctx, "../../tools/build", "grpcurl")
+		build.Stderr = t.Output()
+		grpcurl, err := build.Output()
+		if err != nil {
+			t.Fatalf("build grpcurl: %v", err)
 		}
-		testAPI(ctx, t, node, "examples/curl/README.md", 14, tools+":"+os.Getenv("PATH"))
+		testAPI(ctx, t, node, "examples/curl/README.md", 14, filepath.Dir(string(grpcurl))+":"+os.Getenv("PATH"))
 	})
 	t.Run("cron", func(t *testing.T) { testCron(ctx, t, dir, node.Client) })
 	t.Run("recipes", func(t *testing.T) { testRecipes(ctx, t, dir, node.Client) })
@@ -132,26 +134,6 @@ func testAPI(ctx context.Context, t *testing.T, n *daemons.Node, page string, at
 			t.Errorf("%s:%d:\n%s\nprints\n%s\nbut the page shows\n%s", page, e.line, e.script, outputs[i], e.output)
 		}
 	}
-}
-
-// linkTool builds a tool of tools/go.mod, and makes a link to it in the new directory dir.
-func linkTool(ctx context.Context, name, dir string) error {
-	build := exec.CommandContext(ctx, "go", "tool", "-modfile=tools/go.mod", "-n", name) // -n prints the path
-	build.Dir = "../.."
-	build.Env = append(os.Environ(), "GOWORK=off") // Go refuses -modfile in a workspace
-	var stderr bytes.Buffer
-	build.Stderr = &stderr
-	path, err := build.Output()
-	if err != nil {
-		return fmt.Errorf("build %s: %w\n%s", name, err, &stderr)
-	}
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		return fmt.Errorf("link %s: %w", name, err)
-	}
-	if err := os.Symlink(strings.TrimSpace(string(path)), filepath.Join(dir, name)); err != nil {
-		return fmt.Errorf("link %s: %w", name, err)
-	}
-	return nil
 }
 
 // testAPI must notice an example that fails, and one that prints something else.

@@ -26,7 +26,7 @@ type cluster struct {
 
 func startCluster(t *testing.T) *cluster {
 	if !*full {
-		t.Skip("it needs -full; run make test-clients")
+		t.Skip("it needs -full; run make test-hosts")
 	}
 	t.Parallel()
 	c := new(cluster)

@@ -10,7 +10,7 @@
 //   - the numbers are 1, 2, 3 and so on, and no slot has two users at a time;
 //   - a process that has stopped in order holds nothing. Each one keeps a shared lock until its end for this purpose.
 //
-// All hosts share one cluster and run at the same time. After one `make test-clients`, this runs some of them briefly:
+// All hosts share one cluster and run at the same time. After one `make test-hosts`, this runs some of them briefly:
 //
 //	go test -trimpath ./test/hosts -v -run TestHosts -args -full -hosts 'gevent|nginx' -duration 0
 package hosts

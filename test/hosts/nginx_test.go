@@ -15,7 +15,7 @@ import (
 // Behind the manual's nginx, a watch delivers its first line while it is open, under each name that the node knows.
 func TestWatchBehindNginx(t *testing.T) {
 	if !*full {
-		t.Skip("it needs -full; run make test-clients")
+		t.Skip("it needs -full; run make test-hosts")
 	}
 	t.Parallel()
 	node := daemons.StartForTest(t, 1, "--api-hosts", "coordd,locks.example").Nodes()[0]
