@@ -59,6 +59,7 @@ func call(t *testing.T, cluster *coordtest.Cluster, recipe func(context.Context,
 func (p *caller) want(text string) *caller {
 	p.t.Helper()
 	time.Sleep(time.Second)
+	synctest.Wait() // synchronizes with all callers, so that the test can read their tokens
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !strings.Contains(p.state, text) {
