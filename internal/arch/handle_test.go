@@ -5,10 +5,13 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"coordd.dev/internal/testenv"
 )
 
 // The machine's generic tables add seconds of compile time to each package that instantiates them; see machine.Handle.
 func TestServerDoesNotInstantiateTables(t *testing.T) {
+	testenv.System(t) // it compiles the node
 	symbol := []byte("cow.(*Table[coordd.dev/internal/core.Object,coordd.dev/internal/core/machine.idleTimer]).Put")
 	for _, p := range list(t, "-export", "./internal/core/machine", "./internal/server/...", "./internal/node/...", "./coordtest") {
 		compiled, err := os.ReadFile(p.Export)

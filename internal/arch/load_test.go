@@ -34,7 +34,9 @@ func (p listed) relativePath() string { return strings.TrimPrefix(p.ImportPath, 
 // list runs go list in the root directory of the module.
 func list(t *testing.T, args ...string) []listed {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"list", "-json=ImportPath,Dir,Export,GoFiles,Imports,ImportMap,Standard,DepOnly,Module"}, args...)...)
+	const fields = "-json=ImportPath,Dir,Export,GoFiles,Imports,ImportMap,Standard,DepOnly,Module"
+	// With -trimpath, -export reuses the packages that make has compiled.
+	cmd := exec.Command("go", append([]string{"list", "-trimpath", "-buildvcs=false", fields}, args...)...)
 	cmd.Dir = "../.."
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr

@@ -1,11 +1,16 @@
 package arch
 
-import "testing"
+import (
+	"testing"
+
+	"coordd.dev/internal/testenv"
+)
 
 // Go takes the highest version that any module of a workspace names. Users get only the root module, so the
 // tests would otherwise run with other libraries than theirs. The test also fails if the root module or one of
 // its tests imports the module test or examples, which a user's go mod tidy could not find.
 func TestWorkspaceHasVersionsOfRootModule(t *testing.T) {
+	testenv.System(t) // it loads the whole module graph twice
 	versions := func(gowork string) map[string]string {
 		t.Setenv("GOWORK", gowork)
 		found := map[string]string{}
