@@ -26,7 +26,8 @@ GOTEST := $(GO) test $(TESTFLAGS) -tags '$(TESTTAGS)' -count=1 -timeout 30m
 OVERLAP = -p $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
 # Trade memory for speed in the compiler, the linker, the linter and the tests.
-test test-system test-etcd test-packages race-concurrent race-other lint: export GOGC = 200
+test: export GOGC = 400
+test-system test-etcd test-packages race-concurrent race-other lint: export GOGC = 200
 
 .PHONY: help
 help:
