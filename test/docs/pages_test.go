@@ -78,7 +78,8 @@ func TestLinks(t *testing.T) {
 func TestCitedDocuments(t *testing.T) {
 	var documents int
 	const exceptMadeUp = ":!deploy/packages/documents_test.go" // it writes documents of its own
-	for _, file := range tracked(t, "*.go", "*.proto", "Makefile", ".ci/*", "*.yml", "*.txtar", exceptMadeUp) {
+	const exceptReleased = ":!test/compat/samples_test.go"     // it names the documents of releases
+	for _, file := range tracked(t, "*.go", "*.proto", "Makefile", ".ci/*", "*.yml", "*.txtar", exceptMadeUp, exceptReleased) {
 		for _, name := range cited.FindAllString(read(t, file), -1) {
 			documents++
 			if _, err := os.Stat(filepath.Join("../..", name)); err != nil {
