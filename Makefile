@@ -324,7 +324,6 @@ precompile:
 	CGO_ENABLED=0 $(SOLO) list -export ./cmd/... >/dev/null
 	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && for release in $(RELEASE); do \
 		git archive --prefix=$$release/ $$release | tar -x -C "$$dir" && \
-		$(GO) list -C "$$dir/$$release" -export ./cmd/... ./client/... ./coordtest >/dev/null && \
-		$(GO) list -C "$$dir/$$release" -export -tags failpoints ./cmd/coordd ./test/jepsen-lite >/dev/null || exit; \
+		$(GO) list -C "$$dir/$$release" -export ./cmd/... ./client/... ./coordtest ./test/jepsen-lite >/dev/null || exit; \
 	done
 	$(GO) list $(RACEFLAGS) -tags '$(TESTTAGS)' -export -test $(OTHER) >/dev/null

@@ -59,7 +59,7 @@ func build(ctx context.Context, dir string, s settings) (binaries, error) {
 		return b, err
 	}
 	if s.release != "" {
-		if err := b.buildRelease(ctx, root, dir, s.release); err != nil {
+		if err := b.buildRelease(ctx, root, dir, s); err != nil {
 			return b, err
 		}
 		all = slices.DeleteFunc(all, func(p program) bool { return p.binary == &b.older })
@@ -88,20 +88,27 @@ func readEdits(path string) (edits []overlay.Edit, err error) {
 
 // buildRelease builds nodes and clients from the source of a release. Their clocks cannot be set,
 // because the edits for that match only the present source.
-func (b *binaries) buildRelease(ctx context.Context, root, dir, release string) error {
+func (b *binaries) buildRelease(ctx context.Context, root, dir string, s settings) error {
 	tree := filepath.Join(dir, "release")
 	if err := os.Mkdir(tree, 0o700); err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
-	if err := overlay.Checkout(ctx, root, release, tree); err != nil {
+	if err := overlay.Checkout(ctx, root, s.release, tree); err != nil {
 		return err
 	}
+	// Without failpoints, this build shares its compiled packages with test/compat.
+	tags := ""
+	for _, f := range failpointFaults() {
+		if selected, _ := matches(s.faultPatterns, f.kind); selected { // the patterns have been validated
+			tags = "failpoints"
+		}
+	}
 	b.older, b.released = filepath.Join(tree, "bin", "coordd"), filepath.Join(tree, "bin", "jepsen-lite")
-	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-w", "-tags", "failpoints",
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags", "-w", "-tags", tags,
 		"-o", filepath.Join(tree, "bin")+string(filepath.Separator), "./cmd/coordd", "./test/jepsen-lite")
 	build.Dir = tree
 	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("build release %s: %w\n%s", release, err, out)
+		return fmt.Errorf("build release %s: %w\n%s", s.release, err, out)
 	}
 	return nil
 }

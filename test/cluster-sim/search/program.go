@@ -32,21 +32,22 @@ type Program struct {
 // Build builds the world of the checkout at root into dir, with edits to the checkout. With plain, Go's runtime
 // has no overlay, and runs cannot be repeated.
 func Build(ctx context.Context, root, dir string, edits []overlay.Edit, plain bool) (Program, error) {
-	tags, gcflags := "noetcd", ""
+	tags, args := "noetcd", []string{"test", "-c", "-vet=off", "-ldflags=-w"}
 	if !plain {
 		runtime, err := runtimeEdits(ctx, root)
 		if err != nil {
 			return Program{}, err
 		}
 		tags, edits = tags+","+seeded.Tag, slices.Concat(edits, runtime)
-		gcflags = "all=-dwarf=false" // faster, and this build shares no compiled package with others anyway
+		// This build shares no compiled package with others, so it can use flags that compile faster.
+		args = append(args, "-gcflags=all=-dwarf=false", "-gcflags=github.com/redis/...=-N -l")
 	}
 	list, err := overlay.Write(root, dir, edits)
 	if err != nil {
 		return Program{}, fmt.Errorf("%w; update test/cluster-sim/seeded/edits.go for this version of Go, or use -plain", err)
 	}
 	p := Program{Path: filepath.Join(dir, "world")}
-	build := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-w", "-gcflags="+gcflags, "-tags", tags, "-overlay", list, "-o", p.Path, "./test/cluster-sim/world")
+	build := exec.CommandContext(ctx, "go", append(args, "-tags", tags, "-overlay", list, "-o", p.Path, "./test/cluster-sim/world")...)
 	build.Dir = root
 	out, err := build.CombinedOutput()
 	switch {
