@@ -103,17 +103,19 @@ STRESSFLAGS ?=
 
 # The quick tier; package internal/testenv has its rules. It omits the commands and the packages that import
 # etcd, which are slow to link.
-QUICK = ./test/cluster-sim/world ./test/sim $$($(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}} {{.Deps}}{{end}}' ./... \
-	| grep -Ev '^coordd.dev/cmd/|go.etcd.io/etcd/' | cut -d ' ' -f 1)
+HEAVY  := $(addprefix coordd.dev/,cmd/% coordtest/onetcd internal/node internal/node/etcd raftstore/etcdlog)
+TESTED  = $(shell $(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
+QUICK   = ./test/cluster-sim/world ./test/sim $(filter-out $(HEAVY),$(TESTED))
 
 test stress: export RAPID_SEED = 1
 
 test: build ## run the quick tests, which need only Go
-	$(GO) test $(TESTFLAGS) -short -skip '^Example' -tags noetcd $(QUICK)
+	$(info Compiling and running the quick tests.)
+	@$(GO) test $(TESTFLAGS) -short -skip '^Example' -tags noetcd $(QUICK)
 	$(GOTEST) ./test/quickstart -args -bin '$(CURDIR)/bin'
 
 stress: ## repeat the quick tests to find flaky ones; PKG=./client and RUN=Flight select some
-	$(GO) run ./test/stress -run '$(value RUN)' $(STRESSFLAGS) $(PKG)
+	@$(GO) run ./test/stress -run '$(value RUN)' $(STRESSFLAGS) $(PKG)
 
 # The slowest packages come first.
 test-system: test-binaries ## run all Go tests at full size, including those with real processes, ports and time

@@ -17,6 +17,9 @@ import (
 
 var bin = flag.String("bin", "", "directory with coordd and coordctl; without it the test builds them")
 
+// holdScript prints its token and waits for the end of its input. It needs no program from the PATH.
+const holdScript = "echo $COORD_FENCING_TOKEN; read line || true"
+
 // A lock stays with its holder when the leader is killed, and the next holder gets a greater token.
 func TestLockSurvivesLeader(t *testing.T) {
 	coordd, coordctl := program(t, "coordd"), program(t, "coordctl")
@@ -32,7 +35,7 @@ func TestLockSurvivesLeader(t *testing.T) {
 		return cmd
 	}
 
-	first, release := hold(t, lock("demo", "--", "sh", "-c", "echo $COORD_FENCING_TOKEN; cat"))
+	first, release := hold(t, lock("demo", "--", "/bin/sh", "-c", holdScript))
 	leader, err := cluster.Leader(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -40,21 +43,21 @@ func TestLockSurvivesLeader(t *testing.T) {
 	if err := leader.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	out, err := lock("-n", "demo", "--", "true").CombinedOutput()
+	out, err := lock("-n", "demo", "--", "/bin/sh", "-c", "true").CombinedOutput()
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 75 || !strings.Contains(string(out), "held for") {
 		t.Errorf("a second client got %v: %s; want exit code 75 and the holder", err, out)
 	}
 	release()
 
-	second, release := hold(t, lock("demo", "--", "sh", "-c", "echo $COORD_FENCING_TOKEN; cat"))
+	second, release := hold(t, lock("demo", "--", "/bin/sh", "-c", holdScript))
 	release()
 	if second <= first {
 		t.Errorf("token %d follows token %d", second, first)
 	}
 }
 
-// hold starts a coordctl whose command prints its token and then reads its input. release ends the input,
-// and fails the test unless the lock was held until then.
+// hold starts a coordctl that runs holdScript. release closes its input, and fails the test unless the lock
+// was held until then.
 func hold(t *testing.T, cmd *exec.Cmd) (token uint64, release func()) {
 	t.Helper()
 	cmd.Stderr = t.Output()
