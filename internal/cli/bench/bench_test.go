@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -130,6 +131,9 @@ func TestBenchRate(t *testing.T) {
 
 // A lock that lets everybody in is found out, and so is one whose tokens do not rise.
 func TestBenchFindsViolations(t *testing.T) {
+	// With one thread, a holder that yields lets the others in. With more, it may finish all passes while the
+	// kernel has suspended their threads.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		for name, lock := range map[string]func(pass int) client.Token{
 			"no exclusion":   func(int) client.Token { return 0 },
