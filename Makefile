@@ -272,7 +272,7 @@ check: generate lint lint-clients test test-system test-clients test-hosts race 
 
 .PHONY: bench bench-quick bench-scale bench-console
 
-# Flags for `make bench` and `make bench-quick`, such as BENCHFLAGS='-release 11a6ab38'; test/bench/doc.go has examples.
+# Flags for `make bench` and `make bench-quick`, such as BENCHFLAGS='-parts builds -release 11a6ab38'; see test/bench/doc.go.
 BENCHFLAGS ?=
 
 bench: ## measure everything in about half an hour, and compare with other systems; results in bench-results/
