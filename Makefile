@@ -109,9 +109,10 @@ QUICK   = ./test/cluster-sim/world ./test/sim $(filter-out $(HEAVY),$(TESTED))
 
 test stress: export RAPID_SEED = 1
 
+# Packages run in parallel, so more threads per package only add overhead. test-system and stress use several.
 test: build ## run the quick tests, which need only Go
 	$(info Compiling and running the quick tests.)
-	@$(GO) test $(TESTFLAGS) -short -skip '^Example' -tags noetcd $(QUICK)
+	@$(GO) test $(TESTFLAGS) -cpu 1 -short -skip '^Example' -tags noetcd $(QUICK)
 	$(GOTEST) ./test/quickstart -args -bin '$(CURDIR)/bin'
 
 stress: ## repeat the quick tests to find flaky ones; PKG=./client and RUN=Flight select some
