@@ -174,32 +174,27 @@ func TestMoveBetweenEngines(t *testing.T) {
 // from the data of the third.
 func TestOneSurvivor(t *testing.T) {
 	t.Parallel()
-	for _, engine := range []string{"raft", "etcd"} {
-		t.Run(engine, func(t *testing.T) {
-			t.Parallel()
-			ctx := testContext(t)
-			old := daemons.StartForTest(t, 3, "--engine", engine)
-			store(ctx, t, old)
-			load := startLockLoad(ctx, t, old)
-			load.await(20)
-			last := load.stop()
+	ctx := testContext(t)
+	old := daemons.StartForTest(t, 3)
+	store(ctx, t, old)
+	load := startLockLoad(ctx, t, old)
+	load.await(20)
+	last := load.stop()
 
-			leader, survivor := leaderStatus(ctx, t, old), old.Nodes()[0]
-			testenv.Eventually(t, func() error { // until it has the whole log
-				st, err := survivor.Status(ctx)
-				if err == nil && st.GetAppliedIndex() < leader.GetAppliedIndex() {
-					err = fmt.Errorf("entry %d of %d is applied", st.GetAppliedIndex(), leader.GetAppliedIndex())
-				}
-				return err
-			})
-			for _, n := range old.Nodes()[1:] {
-				must(t, n.Kill(), os.RemoveAll(n.Data))
-			}
-			must(t, survivor.Terminate())
-			restored := recoverFrom(ctx, t, survivor.Data)
-			checkRestored(ctx, t, restored, dial(ctx, t, restored), leader.GetClusterId(), last)
-		})
+	leader, survivor := leaderStatus(ctx, t, old), old.Nodes()[0]
+	testenv.Eventually(t, func() error { // until it has the whole log
+		st, err := survivor.Status(ctx)
+		if err == nil && st.GetAppliedIndex() < leader.GetAppliedIndex() {
+			err = fmt.Errorf("entry %d of %d is applied", st.GetAppliedIndex(), leader.GetAppliedIndex())
+		}
+		return err
+	})
+	for _, n := range old.Nodes()[1:] {
+		must(t, n.Kill(), os.RemoveAll(n.Data))
 	}
+	must(t, survivor.Terminate())
+	restored := recoverFrom(ctx, t, survivor.Data)
+	checkRestored(ctx, t, restored, dial(ctx, t, restored), leader.GetClusterId(), last)
 }
 
 // recoverFrom runs the three commands of docs/recovery.md on the data of a node. Only directories and

@@ -136,9 +136,11 @@ func TestReplaceInPlace(t *testing.T) {
 func TestStoppedNodeCatchesUpBeforeItIsReady(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string]func(context.Context, *testing.T) []string{
-		"raft":          func(context.Context, *testing.T) []string { return []string{"--engine", "raft"} },
-		"etcd":          func(context.Context, *testing.T) []string { return []string{"--engine", "etcd"} },
-		"external etcd": func(ctx context.Context, t *testing.T) []string { return onEtcd(startEtcd(ctx, t, 1, nil)) },
+		"local log": func(context.Context, *testing.T) []string { return nil },
+		"external etcd": func(ctx context.Context, t *testing.T) []string {
+			needEtcd(t)
+			return onEtcd(startEtcd(ctx, t, 1, nil))
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -2,7 +2,8 @@
 // SIGKILL or stopped with SIGSTOP, disks that fail, TLS, upgrades, the loss of a whole cluster, and
 // clients that attack a node. What virtual time can show is tested with package coordtest instead.
 //
-//	go test ./test/e2e                                          everything, the attack at a hundredth
+//	go test ./test/e2e                                          on raft, with 1% of the attack
+//	COORDD_ENGINE=etcd go test ./test/e2e                       on embedded and external etcd
 //	go test ./test/e2e -run TestAttack -count=1 -v -args -full  the whole attack: make abuse
 //
 // The tests wait for events. A time limit only ends a test that hangs, so a slow machine fails

@@ -45,6 +45,7 @@ func onEtcd(e *daemons.Etcd, more ...string) []string {
 // Eight shell loops increment a counter. Meanwhile the leaders of coordd and of etcd are killed in
 // turn, and etcd is compacted again and again.
 func TestCounterOnEtcd(t *testing.T) {
+	needEtcd(t)
 	t.Parallel()
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 3, nil)
@@ -79,6 +80,7 @@ func TestCounterOnEtcd(t *testing.T) {
 
 // Two clusters with different prefixes in one etcd share nothing.
 func TestPrefixes(t *testing.T) {
+	needEtcd(t)
 	t.Parallel()
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 1, nil)
@@ -99,6 +101,7 @@ func TestPrefixes(t *testing.T) {
 
 // coordd gives etcd a certificate, a name and a password. It needs no rights outside its prefix.
 func TestEtcdWithPassword(t *testing.T) {
+	needEtcd(t)
 	t.Parallel()
 	ctx := testContext(t)
 	certs := newCerts(ctx, t)
@@ -162,6 +165,7 @@ func expectExit(ctx context.Context, t *testing.T, reason string, flags ...strin
 // coordd works on an etcd that was just started with the flags of docs/operations.md, although this
 // has compacted nothing yet. It also works if coordd has to compact etcd.
 func TestNewEtcd(t *testing.T) {
+	needEtcd(t)
 	t.Parallel()
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 1, nil, "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "5m")
@@ -175,6 +179,7 @@ func TestNewEtcd(t *testing.T) {
 
 // A node refuses endpoints that lead to different etcd clusters.
 func TestEndpointsOfTwoEtcds(t *testing.T) {
+	needEtcd(t)
 	t.Parallel()
 	ctx := testContext(t)
 	a, b := startEtcd(ctx, t, 1, nil), startEtcd(ctx, t, 1, nil)
@@ -185,6 +190,7 @@ func TestEndpointsOfTwoEtcds(t *testing.T) {
 // While all of etcd is down, the nodes report it. A hold whose lease ends meanwhile is lost before
 // the lock is granted again. A hold with a longer lease survives.
 func TestEtcdDownAndBack(t *testing.T) {
+	needEtcd(t)
 	t.Parallel()
 	ctx := testContext(t)
 	e := startEtcd(ctx, t, 3, nil)

@@ -86,6 +86,14 @@ func needRaft(t *testing.T) {
 	}
 }
 
+// needEtcd leaves a test of the etcd engine to `make test-etcd`, so that CI runs it once.
+func needEtcd(t *testing.T) {
+	t.Helper()
+	if onRaft() {
+		t.Skip("tests the etcd engine: set COORDD_ENGINE=etcd, or run make test-etcd")
+	}
+}
+
 // onRaft reports whether nodes without the flag --engine use raft.
 func onRaft() bool {
 	engine := os.Getenv("COORDD_ENGINE")
