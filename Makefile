@@ -120,11 +120,11 @@ stress: ## repeat the quick tests to find flaky ones; PKG=./client and RUN=Fligh
 
 # The slowest packages come first.
 test-system: test-binaries ## run all Go tests at full size, including those with real processes, ports and time
-	$(GOTEST) $(OVERLAP) ./test/e2e ./cmd/... $(ALL)
+	$(GOTEST) $(OVERLAP) ./test/e2e ./test/docs ./cmd/... $(ALL)
 
 test-etcd: test-binaries ## run the tests with real processes or real time on the etcd engine
-	COORDD_ENGINE=etcd $(GOTEST) $(OVERLAP) -tags onetcd,$(TESTTAGS) ./test/e2e ./test/fence ./test/docs ./test/jepsen-lite/load \
-		./client ./cmd/coordctl ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
+	COORDD_ENGINE=etcd $(GOTEST) $(OVERLAP) -tags onetcd,$(TESTTAGS) ./test/e2e ./test/docs ./cmd/coordctl ./test/jepsen-lite/load \
+		./test/fence ./client ./internal/cli/bench ./internal/cli/inspect ./coordtest ./examples/...
 
 # The packages whose goroutines interact on the path of a call.
 CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/server ./internal/server/keys \
@@ -136,10 +136,12 @@ PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/co
 HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash docs e2e overlay planted quickstart stress)
 OTHER      = $$($(GO) list $(ALL) | grep -vxF "$$($(GO) list $(CONCURRENT) $(PURE) $(HARNESSES))")
 
+# Race builds share no packages with other builds, so they can use flags that compile faster.
+RACEFLAGS := -race -gcflags=all=-dwarf=false -gcflags='github.com/redis/...=-N -l -dwarf=false'
+
 # With more than one CPU, Go 1.26's race detector sometimes crashes when two timers of a testing/synctest bubble
 # fire at once. By default it also delays each exit by a second, and some tests start hundreds of processes.
-RACEFLAGS := -race -gcflags=all=-dwarf=false
-RACETEST   = GORACE=atexit_sleep_ms=0 $(GOTEST) $(RACEFLAGS) $(OVERLAP) -cpu 1
+RACETEST = GORACE=atexit_sleep_ms=0 $(GOTEST) $(RACEFLAGS) $(OVERLAP) -cpu 1
 
 race: race-concurrent race-other ## run the tests under the race detector, with fewer rounds
 
