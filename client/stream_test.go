@@ -239,3 +239,20 @@ func TestTextIsUTF8(t *testing.T) {
 		}
 	})
 }
+
+// The results take several messages, and more become ready while the server sends them. No later call flushes the stream.
+func TestConcurrentLargeResults(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		m := client.NewMap[string, string](cluster.Dial(), "m")
+		m.Store("key", strings.Repeat("x", 60_000))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		errs := make([]error, 60)
+		var loads sync.WaitGroup
+		for i := range errs {
+			loads.Go(func() { _, _, errs[i] = m.LoadContext(ctx, "key") })
+		}
+		loads.Wait()
+		noErr(t, errors.Join(errs...))
+	})
+}

@@ -142,10 +142,12 @@ func (a *attachment) writeShared() error {
 	return err
 }
 
-// sendNext sends the next message of the outbox, if there is one. more reports whether another one follows. If the
+// sendNext sends the next message of the outbox, if there is one. more reports whether to call it again. If the
 // stream is over, end makes the error for the client.
 func (a *attachment) sendNext() (more bool, end func() error) {
-	if a.unsent.attached == nil && len(a.unsent.outcomes) == 0 {
+	// A call that continues a batch may consume the wake-up for newer outcomes, so it always asks for another call.
+	continued := len(a.unsent.outcomes) > 0
+	if !continued {
 		a.takeOutbox()
 	}
 	if err := a.sendMessage(); err != nil {
@@ -158,7 +160,7 @@ func (a *attachment) sendNext() (more bool, end func() error) {
 	if a.unsent.outcomes = nil; cap(a.taken) > protocol.MaxFrameOutcomes {
 		a.taken = nil // it was unusually large
 	}
-	return false, a.unsent.end
+	return continued, a.unsent.end
 }
 
 // takeOutbox takes the contents of the outbox.
