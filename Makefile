@@ -250,6 +250,9 @@ planted: ## check that a test catches each known bug; PLANTED='lifo chan-*' sele
 
 .PHONY: lint lint-clients cross check
 
+# Cached findings contain absolute paths, so those from another checkout would not match the exclusions.
+lint: export GOLANGCI_LINT_CACHE = $(CURDIR)/bin/lint-cache
+
 # Outside the workspace, the linter would compile the product again for the tests and for the examples. go list
 # checks that their modules are complete without the workspace.
 lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf
