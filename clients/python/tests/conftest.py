@@ -39,6 +39,12 @@ def time_limit():
     signal.signal(signal.SIGALRM, previous)
 
 
+@pytest.fixture(autouse=True)
+def long_force_delay(monkeypatch):
+    """Keep a stalled machine from turning the first stage of an interrupt into the second."""
+    monkeypatch.setattr("coordd._core.grant._MAX_FORCE_DELAY", PATIENCE)
+
+
 @pytest.fixture
 def name():
     """Return a name that no other test uses."""

@@ -1,13 +1,15 @@
 """Closing a client tells its blocks, and leaves them their holds until they end."""
 
 import asyncio
+import contextlib
+import os
 import threading
 
 import pytest
 
 import coordd
 from coordd._core import waiting
-from support import BRIEF, PATIENCE, Job, async_until, in_event_loop, until
+from support import BRIEF, PATIENCE, Job, async_until, in_event_loop, results, until
 
 TTL = 3600  # only the client can free a hold during a test
 
@@ -157,3 +159,38 @@ def test_close_ends_a_call_of_a_block_that_no_node_answers(connect, name):
     client.close()
     with pytest.raises(coordd.ClientClosed):
         job.result()
+
+
+def test_two_threads_can_drop_one_session(connect, name):
+    def overtake():
+        del session.is_of_this_process
+        Job(sessions.drop, session).result()
+        return until(lambda: session.closed.is_set)
+
+    client = connect(ttl=TTL)
+    client.lock(name).acquire()
+    sessions, session = client._runner.link().sessions, client.lock(name).hold._grant.session
+    client.lock(name).hold._grant.end()
+    closes, send_close = [], sessions._send_close
+    sessions._send_close = lambda session: closes.append(session) or send_close(session)
+    session.is_of_this_process = overtake
+    sessions.drop(session)
+    Job(client.close).result()
+    assert closes == [session]
+
+
+def test_concurrent_closes_return(coordd_endpoints, name):
+    """Two threads close each client while its block unwinds. $CLOSES sets the number of clients."""
+    def block(client, number, entered):
+        with contextlib.suppress(coordd.HoldLost), client.lock(f"{name}/{number}") as hold:
+            entered.set()
+            hold.sleep(TTL)
+
+    def trial(number):
+        client, entered = coordd.Client(coordd_endpoints, ttl=TTL, cluster=""), threading.Event()
+        job = Job(block, client, number, entered)
+        assert entered.wait(PATIENCE)
+        results([Job(client.close), Job(client.close), job])
+
+    for first in range(0, int(os.environ.get("CLOSES", 200)), 20):
+        results([Job(trial, first + number) for number in range(20)])

@@ -135,6 +135,8 @@ def test_greenlets_wait_for_each_other_and_are_interrupted_alone(start):
         warnings.simplefilter("ignore")  # gevent patches after the import of ssl, as with gunicorn --preload
         import gevent.monkey
         gevent.monkey.patch_all()
+        import logging
+        logging.disable()
         holds, told = [], gevent.event.Event()
 
         def hold_until_lost():

@@ -308,6 +308,22 @@ def test_a_debugger_gets_its_trace_function_back(client, name):
     Job(run).result()
 
 
+def test_a_function_is_interrupted_before_during_and_after_debugging(client, name):
+    def run(debugger):
+        sys.settrace(debugger)
+        with client.lock(name) as hold:
+            holds.put(hold)
+            work()
+
+    holds = queue.SimpleQueue()
+    for debugger in None, lambda *_: debugger, None:
+        job = Job(run, debugger)
+        hold = holds.get(timeout=PATIENCE)
+        time.sleep(BRIEF)
+        lose(hold)
+        assert type(job.exception(PATIENCE / 2)) is coordd.HoldLost
+
+
 def test_a_hold_can_be_lost_after_its_thread_has_ended(client, name):
     holds = []
     thread = threading.Thread(target=lambda: holds.append(client.lock(name).__enter__()))

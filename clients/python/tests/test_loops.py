@@ -125,7 +125,8 @@ def test_a_job_that_was_long_awaited_is_requeued_without_an_attempt(client, name
     assert drain(jobs, 1) == [("mail", 1)]
 
 
-def test_a_loop_gives_back_the_jobs_that_it_drops(client, name):
+def test_a_loop_gives_back_the_jobs_that_it_drops(client, name, monkeypatch):
+    monkeypatch.setattr("coordd.sync.queues._FIRST_DROP_DELAY", 0)
     jobs, kept = filled(client, name, "kept", "dropped", "last"), []
     with pytest.warns(RuntimeWarning, match="with job"):
         for job in jobs:
@@ -137,6 +138,16 @@ def test_a_loop_gives_back_the_jobs_that_it_drops(client, name):
     assert drain(jobs, 1) == [("dropped", 2)]
     for job in kept:
         job.ack()
+
+
+def test_a_loop_without_acknowledgements_is_reported_and_backs_off(client, name, monkeypatch, caplog):
+    monkeypatch.setattr("coordd.sync.queues._FIRST_DROP_DELAY", BRIEF)
+    deliveries = iter(filled(client, name, "ada", "bob"))
+    with pytest.warns(RuntimeWarning), lasts((1 + 2 + 4) * BRIEF):
+        while (job := next(deliveries)).attempt < 4:
+            pass
+    job.ack()
+    until(lambda: f"without an acknowledgement, and will run again in {4 * BRIEF:g} s" in caplog.text)
 
 
 def test_shutdown_serves_running_blocks_and_no_new_work(client, connect, operator, name):

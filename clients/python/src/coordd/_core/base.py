@@ -29,11 +29,12 @@ class BaseClient(Generic[H]):
         cert_file: File = None,
         key_file: File = None,
         token_file: File = None,
-        tls: ssl.SSLContext | None = None,
+        tls: ssl.SSLContext | bool | None = None,
         insecure: bool = False,
         cluster: str | None = None,
         interrupt: bool = True,
         detect_deadlocks: bool = False,
+        exit_on_overrun: bool = False,
     ) -> None:
         """Make a client. It connects with its first call. Wrong settings raise ValueError.
 
@@ -44,12 +45,14 @@ class BaseClient(Generic[H]):
         outage_limit: seconds without service after which a call raises Unavailable; math.inf waits for ever.
         ca_file, cert_file, key_file: PEM files for TLS. They are read again when they change.
         token_file: a file with a bearer token.
-        tls: a context to use instead of the PEM files.
+        tls: a context to use instead of the PEM files, or True to trust the system's CAs if there is no ca_file.
         insecure: allow connections to other machines without TLS.
         cluster: the id of the only cluster to use. The default is COORD_CLUSTER, or the first one that answers.
         interrupt: end a `with` block when its hold is lost, by interrupting its thread or cancelling its task.
         detect_deadlocks: raise Deadlock for a wait inside a `with` block that could never end. A task or a thread
             that inherits the context of a block counts as part of it.
+        exit_on_overrun: exit the process with status 79, without cleanup, if a `with` block is still running when
+            the lease of its lost hold expires. Nothing else stops a call that blocks in C.
         """
         if endpoints is None:
             endpoints = os.environ.get("COORD_ENDPOINTS") or "127.0.0.1:7600"
@@ -67,6 +70,7 @@ class BaseClient(Generic[H]):
             tls=settings.tls_source(tls, ca_file, cert_file, key_file),
             token=settings.token_from_file(token_file),
             detect_deadlocks=detect_deadlocks,
+            exit_on_overrun=exit_on_overrun,
         ), insecure))
         self._holdings: Holdings[H] = Holdings()
         self._interrupt = interrupt

@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 from weakref import ref
 
 from ..errors import ClientClosed, Error, OutcomeUnknown, Refused, Unavailable
+from . import native
 from .events import Log
 from .grant import Grant
 from .keeper import Keeper
@@ -19,14 +20,15 @@ from .messages import Json, format_duration
 from .nodes import Nodes, Request
 from .sessions import Session, Sessions
 from .settings import Settings
-from .waiting import Deadline, Flag, Job, Stopped, Turns, within
+from .waiting import Deadline, Flag, Stopped, Turns, within
+from .watchdog import Watchdog
 
 # Seconds.
 LONGEST_WAIT = 366 * 86_400.0
 RELEASE_WAIT = 2.0  # after which a release goes on in the background
 _GRACE = 5.0  # after a timeout, for its answer
 
-_MAX_WAITING = 1_000  # each has a connection, and a node allows 2,000 for each host
+_MAX_WAITING = 1_000 if native.has_poll() else 400  # each has a connection, and a node allows 2,000 for each host
 _MAX_LINEAGE = 64
 _NO_LIMIT = format_duration(LONGEST_WAIT)
 _NOT_GRANTED = ("BUSY", "TIMED_OUT")
@@ -59,14 +61,15 @@ class Link:
     def __init__(self, settings: Settings) -> None:
         """Start the client's thread. The first call connects."""
         self.log = Log()
-        self.keeper = Keeper()
+        self.keeper = Keeper(self.log)
+        self.watchdog = Watchdog(self.log, settings.exit_on_overrun)
         self.nodes = Nodes(settings, self.log)
         self.sessions = Sessions(self.nodes, self.keeper, settings)
         self.poll = min(max(settings.ttl / 3, 1), 10)
         self.flights: dict[str, Any] = {}  # the flights.SharedCall for each once
         self._queues: dict[Hashable, ref[Turns]] = {}  # a WeakValueDictionary takes several times as long
         if len(settings.endpoints) > 1:
-            self.keeper.advance(Job(follow_leaders(self.nodes), self.sessions.closed))
+            self.keeper.spawn(follow_leaders(self.nodes), self.sessions.closed)
 
     def turns(self, queue: Hashable) -> Turns:
         """Return the line of the calls for a queue. It is forgotten with its last reference."""
@@ -144,12 +147,12 @@ class Calls:
             if refusal.reason != "NOT_FOUND":
                 raise
         if not grant.ended:  # the session stays open until the work under the hold has ended (rule K7)
-            grant.session.lose("the cluster does not know it any more")
+            grant.session.lose("the cluster does not know it any more", over=True)
         raise grant.error()
 
     def grant(self, what: str, session: Session, request_id: str, answer: Json) -> Grant:
         """Return the grant for the answer to a call."""
-        grant = Grant(what, session, request_id, answer, self.nodes.faults, self.link.log)
+        grant = Grant(what, session, request_id, answer, self.nodes.faults, self.link.watchdog)
         grant.site = self._site
         self._grants.append(grant)
         return grant
@@ -209,7 +212,8 @@ class Calls:
                 raise
             failure = refusal
             if refusal.reason == "SESSION_OVER":
-                session.lose("its session was revoked" if "revoked" in refusal.metadata else "its session has ended")
+                revoked = "revoked" in refusal.metadata
+                session.lose("its session was revoked" if revoked else "its session has ended", over=not revoked)
                 failure = SessionLost()
         finally:
             self.nodes.waiting.discard(request)

@@ -9,7 +9,6 @@ from . import native
 from .waiting import Deadline, sleep
 
 _logger = logging.getLogger("coordd")
-_logger.addHandler(logging.NullHandler())
 
 _MAX_UNWRITTEN = 4_096  # beyond that, the oldest are dropped
 _EVENTS = {
@@ -18,6 +17,9 @@ _EVENTS = {
     "lost": (logging.ERROR, "%(object)s is lost, because %(reason)s"),
     "restored": (logging.WARNING, "continuing at %(node)s in cluster %(cluster)s, which was restored from a backup"),
     "failed": (logging.WARNING, "%(object)s: %(reason)s"),
+    "overrun": (logging.ERROR, "%(object)s is lost and may have another holder, but its block is still running; "
+                               "%(action)s\n%(stack)s"),
+    "error": (logging.ERROR, "%(reason)s"),
 }
 
 
@@ -36,10 +38,14 @@ class Log:
             self._unwritten.append((event, fields, error))
             self._wake()
 
+    def is_busy(self) -> bool:
+        """Report whether an event has yet to be written."""
+        return bool(self._writing.locked())
+
     async def flush(self, seconds: float) -> None:
         """Wait at most that long until everything is written."""
         deadline = Deadline(seconds)
-        while self._writing.locked() and deadline.left() > 0:
+        while self.is_busy() and deadline.left() > 0:
             await sleep(0.005)
 
     def _wake(self) -> None:
@@ -50,6 +56,8 @@ class Log:
         try:
             while self._unwritten:
                 event, fields, error = self._unwritten.popleft()
+                if event == "failover" and not _logger.hasHandlers():  # routine, so not worth printing by default
+                    continue
                 _logger.log(*_EVENTS[event], fields, exc_info=error, extra={"coordd": {"event": event, **fields}})
         finally:
             self._writing.release()

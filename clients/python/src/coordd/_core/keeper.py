@@ -8,12 +8,13 @@ import itertools
 import math
 import socket
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
 
 from . import native
-from .waiting import Flag, Job, Wait
+from .events import Log
+from .waiting import Flag, Job, Stopped, Wait
 
 
 class Keeper:
@@ -22,9 +23,11 @@ class Keeper:
     It is no loop of asyncio, because gevent and other libraries patch the parts of that.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, log: Log) -> None:
         """Start the thread."""
+        self.failed = Flag()  # no more leases will be renewed
         self.ended = Flag()
+        self._log = log
         self._stopping = False
         self._asleep = False
         self._ready: deque[Job[Any]] = deque()
@@ -46,23 +49,50 @@ class Keeper:
             with native.suppress(OSError):  # the thread has enough to read, or has ended
                 self._bell.send(b"!")
 
+    def spawn(self, work: Coroutine[Any, Any, None], *stops: Flag) -> Flag:
+        """Run work in the background, and log its error. The returned flag is set at its end."""
+        job = Job(work, *stops)
+        self.adopt(job)
+        return job.done
+
+    def adopt(self, job: Job[Any]) -> None:
+        """Run a job whose result nobody awaits, and log its error."""
+        def report() -> None:
+            job.done.forget(report)
+            try:
+                job.result()
+            except Stopped:
+                pass
+            except Exception as error:
+                self._log.report("error", error, reason="background work of the coordd client has failed")
+
+        job.done.listen(report)
+        self.advance(job)
+
     def stop(self) -> None:
         """End the thread. Only its jobs may call this."""
         self._stopping = True
 
     def _run(self) -> None:
-        self._poll.register(self._ear.fileno(), native.READ)
+        batch: dict[Job[Any], None] = {}
         try:
+            self._poll.register(self._ear.fileno(), native.READ)
             while not self._stopping:
                 self._sleep()
-                for job in dict.fromkeys([self._ready.popleft() for _ in range(len(self._ready))]):
+                batch = dict.fromkeys([self._ready.popleft() for _ in range(len(self._ready))])
+                for job in batch:
                     self._end_wait(job)
                     if not job.done.is_set and (wait := job.step()):
                         self._begin_wait(job, wait)
+        except BaseException as error:
+            self._log.report("error", error, reason="the thread of the coordd client has failed; closing the client")
+            self.failed.set()
         finally:
-            for job in list(self._waits):
-                self._end_wait(job)
+            for wait, wake in self._waits.values():
+                wait.forget(wake)
+            for job in {*batch, *self._waits}:
                 job.close()
+            self._waits.clear()
             self._bell.close()
             self._ear.close()
             self.ended.set()

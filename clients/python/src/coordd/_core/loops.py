@@ -14,7 +14,7 @@ from .grant import Grant
 from .nodes import FIRST_PAUSE, LONGEST_PAUSE
 from .operations import Channel, Holdable
 from .runner import Runner
-from .waiting import Deadline, Flag, Job, Stopped, Turns, sleep, within
+from .waiting import Deadline, Flag, Stopped, Turns, sleep, within
 
 T = TypeVar("T")
 
@@ -62,7 +62,7 @@ class Loop:
     def __enter__(self) -> None:
         """Begin to look out for a stop."""
         self._link.sessions.stopping.listen(self.stop.set)
-        self._link.keeper.advance(Job(self._time_grace(), self._grace_over))
+        self._link.keeper.spawn(self._time_grace(), self._grace_over).listen(self._cancel)
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> bool:
         """Cancel whatever still runs. The shutdown of the client is a stop, and no error."""
@@ -91,6 +91,10 @@ class Loop:
             await self.stop.wait(math.inf if self._event is None else _STOP_INTERVAL)
         with contextlib.suppress(Stopped):
             await within(sleep(self._grace), math.inf, *self._outer_losses)
+
+    def _cancel(self) -> None:
+        if not self._link.sessions.closed.is_set:  # a loop must report the close, rather than return as if stopped
+            self.stop.set()
         self._grace_over.set()
 
     async def _until_stop(self, calls: Calls, take: Callable[[Calls], Coroutine[Any, Any, Grant]]) -> Grant | None:

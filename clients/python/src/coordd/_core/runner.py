@@ -90,7 +90,7 @@ class Runner:
         link = self._links.get(os.getpid())
         if link is None and not self._closed:
             new = Link(self._settings)
-            new.keeper.advance(Job(self._end_after_close(new)))
+            new.keeper.spawn(self._end_after_close(new))
             link = self._links.setdefault(os.getpid(), new)
             if link is new and not self._closed:
                 exits.register(self._close_at_exit)
@@ -164,6 +164,12 @@ class Runner:
         if grant.end() and (link := self._links.get(os.getpid())):
             link.sessions.drop(grant.session)
 
+    def abandon_later(self, grant: Grant, seconds: float) -> None:
+        """End a hold after a delay, or when it is lost. A shutdown does not wait for it."""
+        grant.session.holds = False
+        waited = self.link(even_if_closed=True).keeper.spawn(sleep(seconds), grant.session.lost)
+        waited.listen(lambda: self.abandon(grant))
+
     def close(self, caller: object, grace: float | None = None, *, blocks_can_run: bool = True) -> Flag:
         """Begin to close the client. The flag is set when the caller, a thread or a task, has waited long enough.
 
@@ -178,10 +184,9 @@ class Runner:
             link.sessions.close(blocks_can_run)
         else:
             link.sessions.stopping.set()
-        closing = Job(_close(link, caller, Deadline(grace or 0)))
-        link.keeper.advance(closing)
+        closing = link.keeper.spawn(_close(link, caller, Deadline(grace or 0)))
         in_the_way = _in_call.get() or native.is_hub() or caller in link.sessions.holders()
-        return at_once if grace and in_the_way else closing.done
+        return at_once if grace and in_the_way else closing
 
     def _begin(
         self, work: Work[T], subject: Subject | None, stops: tuple[Flag, ...], to_the_end: bool
@@ -223,8 +228,8 @@ async def _close(link: Link, caller: object, grace: Deadline) -> None:
 
 
 def _leave(link: Link, job: Job[Any], to_the_end: bool) -> None:
-    if to_the_end:
-        link.keeper.advance(job)
+    if to_the_end and not job.done.is_set:
+        link.keeper.adopt(job)
     else:
         job.close()
 

@@ -13,7 +13,7 @@ from .keeper import Keeper
 from .messages import Json, format_duration
 from .nodes import RESTORED, Node, Nodes, Repeat, Request
 from .settings import Settings
-from .waiting import Deadline, Flag, Instant, Job, Stopped, Turns, sleep, within
+from .waiting import Deadline, Flag, Instant, Stopped, Turns, Wait, sleep, within
 
 _MAX_SESSIONS = 10_000  # as many as one request can renew
 _MAX_IDLE = 16
@@ -24,10 +24,14 @@ LOST_BY_CLOSE = "the client was closed"
 _EXPIRED = "its lease was not renewed in time"
 
 
+def _lifetime(ttl: float) -> float:
+    return ttl - max(ttl / 10, 0.05)
+
+
 class Session:
     """A session of the cluster. It has one user at a time, but any thread may call `loss` and `lose`."""
 
-    def __init__(self, lease: Json, cluster: str, lifetime: float, opened: Instant) -> None:
+    def __init__(self, lease: Json, cluster: str, ttl: float, opened: Instant) -> None:
         """Begin the lease at the start of the request that opened the session."""
         self.lease = lease
         self.cluster = cluster
@@ -41,7 +45,8 @@ class Session:
         self.unused = ""  # the id of a request whose grant counts neither as an attempt nor for a minimum hold
         self.lock_delay = False  # its hold has one, which a close would skip
         self.lost, self.dropped, self.closed = Flag(), Flag(), Flag()  # they are set in this order
-        self._lifetime = lifetime
+        self._ttl, self._lifetime = ttl, _lifetime(ttl)
+        self._over = False
         self._pid = os.getpid()
         self._loss = ""
 
@@ -66,9 +71,16 @@ class Session:
             self.lose(_EXPIRED)
         return self._loss
 
-    def lose(self, why: str) -> None:
-        """Stop renewing the session, and tell its user, who drops it when the work under it has ended."""
-        self._loss = self._loss or why
+    def lease_left(self) -> float:
+        """Return the seconds until the cluster may grant the session's hold to someone else."""
+        return 0 if self._over else self._ttl - self.renewed.age()
+
+    def lose(self, why: str, *, over: bool = False) -> None:
+        """Stop renewing the session, and tell its user, who drops it when the work under it has ended.
+
+        `over` means that the cluster has already freed its hold.
+        """
+        self._loss, self._over = self._loss or why, self._over or over
         self.lost.set()
 
 
@@ -82,17 +94,18 @@ class Sessions:
         self._nodes = nodes
         self._keeper = keeper
         self._ttl = settings.ttl
-        self._lifetime = self._ttl - max(self._ttl / 10, 0.05)
+        self._lifetime = _lifetime(self._ttl)
         metadata = {"host": socket.gethostname(), "pid": str(os.getpid()), "client": secrets.token_hex(8)}
         self._who = {"name": settings.name, "metadata": metadata}
         self._live: dict[Session, None] = {}  # a set in the order of opening
         self._idle: dict[Session, float] = {}  # since when; whoever removes a session is its next user
         self._in_use: set[Session] = set()  # those that were live at `close`
-        self._ending: set[Session] = set()  # dropped, and not yet closed
+        self._ending: set[Session] = set()  # dropped, and not yet closed; only the client's thread uses it
         self._opening = Turns(_MAX_OPENING)
         self._opened = Flag()  # wakes `_keep`, which replaces it
         self._unanswered: Request | None = None  # the last renewal
-        keeper.advance(Job(self._keep(), self.closed))
+        keeper.failed.listen(self._fail)
+        keeper.spawn(self._keep(), self.closed).listen(self._fail)
 
     def take_idle(self) -> Session | None:
         """Return a session for one call, if one is idle. It may be lost. Pass it to `put` or `drop` afterwards."""
@@ -125,14 +138,10 @@ class Sessions:
         """Give up a session with everything in it (rule K5). `closed` is set when the cluster knows, or never will."""
         if session.dropped.is_set or not session.is_of_this_process():
             return
-        self._ending.add(session)
         session.lose("it was given up")
-        closing = Job(self._send_close(session))
-        closing.done.listen(lambda: self._ending.discard(session))
-        closing.done.listen(session.closed.set)
-        self._keeper.advance(closing)
-        session.dropped.set()
-        self._live.pop(session, None)
+        done = self._keeper.spawn(self._end(session))
+        done.listen(session.dropped.set)  # even if the client's thread has exited
+        done.listen(session.closed.set)
 
     def close(self, blocks_can_run: bool) -> None:
         """Lose all sessions, and close them. One under which a block runs is left for that block to drop (rule K7)."""
@@ -160,6 +169,7 @@ class Sessions:
 
     async def await_endings(self, seconds: float) -> None:
         """Wait for the answers to closes, until none has come for that many seconds."""
+        await Wait(until=0)  # lets the jobs of earlier drops begin
         while ending := self._ending.copy():
             deadline = Deadline(seconds)
             if not any([await session.closed.wait(deadline.left()) for session in ending]):
@@ -186,14 +196,19 @@ class Sessions:
             if renewal == "RENEWAL_RENEWED" and session.renewed in in_time:
                 session.renewed = request.sent
             elif renewal == "RENEWAL_OVER":
-                session.lose("its session has ended in the cluster")
+                session.lose("its session has ended in the cluster", over=True)
             elif renewal == "RENEWAL_REVOKED":
                 session.lose("its session was revoked")
 
-    def _lose_all(self) -> None:
+    def _fail(self) -> None:
+        if not self.closed.is_set:
+            self._lose_all("the client can no longer renew its leases (see its log)")
+            self.close(True)
+
+    def _lose_all(self, why: str = LOST_BY_CLOSE) -> None:
         for session in self._live.copy():
             self._in_use.add(session)
-            session.lose(LOST_BY_CLOSE)
+            session.lose(why)
 
     async def _open(self) -> Session:
         if len(self._live) + _MAX_OPENING > _MAX_SESSIONS:
@@ -201,13 +216,26 @@ class Sessions:
                           reason="LIMIT", metadata={"limit": "sessions"})
         request = Request("sessions:open", {"ttl": format_duration(self._ttl), "who": self._who})
         answer = await self._nodes.send(request)
-        session = Session(answer["lease"], self._nodes.cluster, self._lifetime, request.sent)
+        session = Session(answer["lease"], self._nodes.cluster, self._ttl, request.sent)
         self._live[session] = None
         self._opened.set()
         if self.closed.is_set:
             self.drop(session)
             raise ClientClosed(CLOSED)
         return session
+
+    async def _end(self, session: Session) -> None:
+        """Close a session once, however many threads have dropped it. This runs in the client's thread."""
+        if session.dropped.is_set:
+            await session.closed.wait()
+            return
+        self._live.pop(session, None)
+        self._ending.add(session)
+        session.dropped.set()
+        try:
+            await self._send_close(session)
+        finally:
+            self._ending.discard(session)
 
     async def _send_close(self, session: Session) -> None:
         if session.lock_delay and session.loss() == _EXPIRED:
@@ -232,7 +260,7 @@ class Sessions:
                 self._unanswered = None
             elif next_attempt.left() <= 0:
                 node = self._nodes.move_on(self._unanswered) if self._unanswered else self._nodes.current
-                self._keeper.advance(Job(self.renew(node)))
+                self._keeper.spawn(self.renew(node))
                 next_attempt = Deadline(interval)
             await sleep(min(interval, max(due_in, next_attempt.left()), self._lifetime - age))
 
@@ -243,7 +271,7 @@ class Sessions:
         for session in self._live.copy():
             age = ages.get(session.renewed) or ages.setdefault(session.renewed, session.renewed.age())
             if session.cluster and session.cluster != cluster:
-                session.lose(RESTORED)
+                session.lose(RESTORED, over=True)
             if session.lost.is_set or age >= self._lifetime and session.loss():
                 self._live.pop(session, None)
             elif age > oldest and session.renewing:

@@ -51,6 +51,7 @@ class Settings:
     tls: Callable[[], ssl.SSLContext] | None
     token: Callable[[], str] | None
     detect_deadlocks: bool
+    exit_on_overrun: bool
 
 
 def parse_endpoints(endpoints: str | Sequence[str]) -> list[Endpoint]:
@@ -86,10 +87,12 @@ def check(settings: Settings, insecure: bool) -> Settings:
 
 
 def tls_source(
-    given: ssl.SSLContext | None, ca_file: File, cert_file: File, key_file: File
+    given: ssl.SSLContext | bool | None, ca_file: File, cert_file: File, key_file: File
 ) -> Callable[[], ssl.SSLContext] | None:
-    """Return the source of the TLS context, or None if there is neither a context nor a file."""
-    if given:
+    """Return the source of the TLS context, or None if the program does not ask for TLS."""
+    if given and not isinstance(given, bool):
+        if not hasattr(given, "wrap_bio"):
+            raise TypeError(f"tls is {given!r}; pass True or an ssl.SSLContext, or name a PEM file with ca_file")
         fixed = given
         return lambda: fixed
     if bool(cert_file) != bool(key_file):
@@ -103,7 +106,7 @@ def tls_source(
         return context
 
     files = [Path(file) for file in (ca_file, cert_file, key_file) if file]
-    return _Reloading(files, load).get if files else None
+    return _Reloading(files, load).get if files or given else None
 
 
 def token_from_file(file: File) -> Callable[[], str] | None:

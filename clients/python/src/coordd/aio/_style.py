@@ -76,15 +76,16 @@ def check_function(function: object) -> None:
         raise TypeError(f"{function!r} is no function; pass the function without calling it")
 
 
-async def resolved(result: object) -> Any:
+async def call_program(function: Callable[..., object], *arguments: object) -> Any:
     """Return the result of a function of the program."""
+    result = function(*arguments)
     return await result if inspect.isawaitable(result) else result
 
 
-async def finish_job(result: object) -> None:
-    """Wait for the function of a worker. If it has awaited something that was cancelled, only its job fails."""
+async def run_job(function: Callable[..., object], job: object) -> None:
+    """Run the function of a worker. If it has awaited something that was cancelled, only its job fails."""
     try:
-        await resolved(result)
+        await call_program(function, job)
     except asyncio.CancelledError as error:
         if _is_cancelled():
             raise

@@ -46,7 +46,7 @@ class Election(_signatures.Election):
                 try:
                     async with Leadership(self._runner, grant, self._interrupt, function=function) as leadership:
                         with candidate.cancelling(grant):
-                            result: T = await _style.resolved(function(leadership))
+                            result: T = await _style.call_program(function, leadership)
                     return result
                 except Exception:
                     if not grant.loss():

@@ -215,7 +215,7 @@ class Condition(_signatures.Lock):
         """Wait until the predicate is true or `timeout` seconds have passed, and return its last result."""
         deadline = Deadline(timeout)
         while True:
-            result: T = await _style.resolved(predicate())
+            result: T = await _style.call_program(predicate)
             if result or deadline.left() <= 0:
                 return result
             await self.wait(deadline.left())

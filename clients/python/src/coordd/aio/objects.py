@@ -72,7 +72,7 @@ class Barrier(_signatures.Barrier):
         succeeded = False
         try:
             if self._action and isinstance(arrival.result, Grant):
-                await _style.resolved(self._action())
+                await _style.call_program(self._action)
             succeeded = True
         finally:
             passed = await run(

@@ -18,6 +18,7 @@ from ._style import run
 from .hold import Delivery
 
 _MAX_CONCURRENCY = 8_192  # each job has a session
+_FIRST_DROP_DELAY = 10.0  # seconds; it doubles with each attempt, up to about three hours
 
 
 class Queue(_signatures.Queue):
@@ -34,7 +35,7 @@ class Queue(_signatures.Queue):
     async def __aiter__(self) -> AsyncIterator[Delivery]:
         """Yield deliveries until the queue is closed and empty. Put each of them into an `async with` block.
 
-        One that the program drops without ending it is given back, with a warning. `work` is the simpler way.
+        One that the program drops without ending it is reported, and given back after a backoff. `work` is simpler.
         """
         while True:
             try:
@@ -110,9 +111,12 @@ class Queue(_signatures.Queue):
 
     def _give_back_dropped(self, grant: Grant) -> None:
         if not grant.ended and not grant.loss():
-            self._runner.abandon(grant)
-            warnings.warn(f"{grant.what}: a job was dropped without an acknowledgement, and will be delivered again; "
-                          "handle it in `async with job:`, or use Queue.work", RuntimeWarning, stacklevel=3)
+            delay = _FIRST_DROP_DELAY * 2 ** min(int(grant.answer.get("attempt", 1)) - 1, 10)
+            self._runner.abandon_later(grant, delay)
+            mistake = (f"{grant.what}: a job was dropped without an acknowledgement, and will run again in "
+                       f"{delay:g} s; handle it in `async with job:`, or use Queue.work")
+            grant.watchdog.log.report("error", reason=mistake)  # Python shows the warning only once
+            warnings.warn(mistake, RuntimeWarning, stacklevel=3)
 
     async def _serve(self, worker: Worker, function: Callable[[Delivery], object]) -> None:
         while grant := await run(self._runner, worker.next):
@@ -121,7 +125,7 @@ class Queue(_signatures.Queue):
             try:
                 async with job:
                     with worker.cancelling(grant):
-                        await _style.finish_job(function(job))
+                        await _style.run_job(function, job)
             except Exception as error:
                 if not (job.lost and isinstance(error, HoldLost)):
                     worker.report(job.attempt, error)

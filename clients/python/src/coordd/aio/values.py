@@ -45,7 +45,7 @@ class Once:
             return json.loads(begun)
         grant = begun
         async with Hold(self._runner, grant, self._interrupt, function=function) as hold:
-            value = arguments.element(await _style.resolved(function(hold)))
+            value = arguments.element(await _style.call_program(function, hold))
             if not await run(
                 self._runner, lambda calls: self._once.complete(calls, grant, value, self._keep), to_the_end=True
             ):

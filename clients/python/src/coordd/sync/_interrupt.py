@@ -1,12 +1,14 @@
-"""Interrupts the thread that works under a lost hold.
+"""Interrupts the thread that works under a lost hold, in two stages that each happen at most once.
 
-An exception at an arbitrary instruction, as that of Ctrl-C, can leave a lock of any library locked. So the thread is
-traced from the loss on, and the interrupt waits for a line of the program's own code inside the block, outside all
-handlers. A call of the client from such a place ends at once, and raises the interrupt as its error.
+An exception at an arbitrary instruction can leave a library's lock held. So the first stage waits for a safe point:
+a line of the program's own code inside the block, outside all handlers. If the block still runs when the grant is
+overdue, the second stage forces the interrupt in any code. A call of the client from such a place ends with it.
 """
 
 from __future__ import annotations
 
+import asyncio
+import threading
 from collections.abc import Callable
 from types import FrameType
 from typing import TypeVar
@@ -14,12 +16,15 @@ from typing import TypeVar
 from .._core import native
 from .._core.grant import Grant
 from .._core.runner import open_blocks
-from .._core.waiting import Flag, Stopped
+from .._core.waiting import Deadline, Flag, Stopped
 from ..errors import ClientClosed
-from ._scope import Anchor, Scope
+from ._bytecode import analyse
+from ._scope import Scope, cleans_up, is_fragile
 from ._tracer import Tracer
 
 T = TypeVar("T")
+
+_CLEANUP_TIME = 0.02  # seconds for which the second stage spares an ordinary `finally` clause
 
 
 class Interrupted(BaseException):
@@ -28,15 +33,19 @@ class Interrupted(BaseException):
     guard: Guard
 
 
+class _LoopInterrupted(Interrupted, SystemExit):
+    """An event loop would survive any other exception in a callback or a background task."""
+
+
 class Guard:
-    """Interrupts the thread that made it, once, when a grant is lost."""
+    """Interrupts the thread that made it when a grant is lost."""
 
     def __init__(self, scope: Scope) -> None:
         """Prepare to guard the block that begins."""
-        self._scope = scope
-        self._tracer = Tracer.current()
-        self._greenlet = (gevent := native.gevent()) and gevent.getcurrent()
+        self._scope, self._tracer, self._stack = scope, Tracer.current(), native.Stack()
         self._grant: Grant | None = None  # while it is armed
+        self._raised: BaseException | None = None  # by the first stage
+        self._patience: Deadline | None = None  # set when the second stage begins
         self._traced = False
 
     def guards_caller(self) -> bool:
@@ -45,14 +54,16 @@ class Guard:
 
     def arm(self, grant: Grant) -> None:
         """Allow the interrupt."""
-        self._grant = grant
-        grant.lost.listen(self._fire)
+        self._grant, self._patience = grant, None
+        grant.lost.listen(self._trace)
+        grant.overdue.listen(self._begin_second_stage)
 
     def disarm(self) -> None:
         """Prevent the interrupt."""
-        grant, self._grant = self._grant, None
+        grant, self._grant, self._raised = self._grant, None, None
         if grant:
-            grant.lost.forget(self._fire)
+            grant.lost.forget(self._trace)
+            grant.overdue.forget(self._begin_second_stage)
         if self._traced:
             self._tracer.checks.pop(self._check, None)
 
@@ -60,48 +71,96 @@ class Guard:
         """End the block. Report whether its error is an interrupt that ends here, and concerns no outer block."""
         self.disarm()
         if self._traced:
-            self._tracer.settle()
+            self._tracer.update()
         if not isinstance(error, Interrupted) or error.guard is not self:
             return False
         for outer, grant in _armed_guards():
-            anchor = outer._scope.interrupt_of_call(lost=True, unwinding=True) if grant.lost.is_set else None
-            if anchor and anchor.is_block:
-                outer.disarm()
-                error.guard = outer
+            anchor = outer._scope.safe_exit(outer._scope.caller()) if grant.lost.is_set else None
+            if anchor and anchor.is_block and not outer._raised:
+                error.guard, outer._raised = outer, error
                 return False
         return True
 
-    def _fire(self) -> None:
-        self._traced = True
-        self._tracer.checks[self._check] = None
-        self._tracer.start(self._greenlet)
+    def _trace(self) -> None:
+        if grant := self._grant:
+            self._traced, self._tracer.checks[self._check] = True, None
+            try:
+                self._tracer.start(self._stack.frames)
+            except ReferenceError:
+                pass  # the thread has exited
+            except Exception as error:
+                self._tracer.checks.pop(self._check, None)
+                self._traced = False
+                grant.watchdog.log.report("error", error, reason=f"the block of {grant.what} cannot be interrupted")
+
+    def _begin_second_stage(self) -> None:
+        self._patience = self._patience or Deadline(_CLEANUP_TIME)
+        self._trace()
 
     def _check(self, frame: FrameType) -> None:
-        grant = self._grant
-        if not grant or not grant.lost.is_set:  # it was disarmed while it fired
-            self._tracer.checks.pop(self._check, None)
-        elif anchor := self._scope.interrupt_at_line(frame):
-            raise self._interrupt(grant, anchor)
+        grant, scope = self._grant, self._scope
+        if not grant or not grant.lost.is_set or self._raised and self._raised in scope.errors():
+            self._pause()
+        elif self._patience and (forced := self._force_at(frame, grant, self._patience.left() > 0)):
+            raise forced
+        elif not self._raised and (anchor := scope.interrupt_at_line(frame)):
+            raise self._interrupt(grant, public=not anchor.is_block)
 
-    def _interrupt(self, grant: Grant, anchor: Anchor) -> BaseException:
-        self.disarm()
-        if not anchor.is_block:  # nothing is known to turn an interrupt into HoldLost
-            return grant.error()
-        interrupt = Interrupted(f"{grant.what} is lost")
+    def _pause(self) -> None:
+        """Let a cleanup run at full speed. The second stage keeps checking whether it has ended."""
+        self._tracer.checks.pop(self._check, None)
+        if (grant := self._grant) and self._patience:
+            grant.watchdog.schedule(self._trace, 0)
+
+    def _force_at(self, frame: FrameType, grant: Grant, patient: bool) -> BaseException | None:
+        points = analyse(frame.f_code)
+        if frame.f_lasti not in points.starts and frame.f_lasti not in points.calls:
+            return None
+        anchor, frames = self._scope.path(frame)
+        if is_fragile(frames) or self._is_unwinding(frame) or patient and cleans_up(anchor, frames):
+            return None
+        if anchor:
+            return self._interrupt(grant, forced=True)
+        # The block is in a suspended generator, or a hook has entered it. A pool's thread may have other work by now.
+        main = threading.main_thread()
+        owns = self._scope.is_running() or main.ident == threading.get_ident() and main.is_alive()
+        works = owns and not self._raised and self._scope.is_own(frame) and (self, grant) in _armed_guards()
+        return self._interrupt(grant, public=True) if works else None
+
+    def _is_unwinding(self, frame: FrameType | None) -> bool:
+        errors = self._scope.errors()
+        ending = any(error is self._raised or not isinstance(error, Exception) for error in errors)
+        return ending or bool(errors) and cleans_up(*self._scope.path(frame))
+
+    def _stop_for_call(self, grant: Grant) -> tuple[Flag, bool] | None:
+        """Return the flag that ends the current call of the client, and whether its error is HoldLost."""
+        scope, caller = self._scope, self._scope.caller()
+        if not (self._raised or scope.errors()) and (anchor := scope.safe_exit(caller, grant.lost.is_set)):
+            return grant.lost, not anchor.is_block
+        return (grant.overdue, False) if scope.path(caller)[0] and not self._is_unwinding(caller) else None
+
+    def _interrupt(self, grant: Grant, *, forced: bool = False, public: bool = False) -> BaseException:
+        """Return the exception to raise. It must be `public` unless a `with` statement will turn it into HoldLost."""
+        grant.lost.forget(self._trace)
+        grant.lost.set()  # starts the `on_lost` callbacks, if the thread that found the loss has not got to them yet
+        interrupt = (_LoopInterrupted if forced and asyncio._get_running_loop() else Interrupted)(grant.error())
         interrupt.guard = self
-        return interrupt
+        self._raised = error = grant.error() if public else interrupt
+        if forced:
+            self.disarm()
+        self._pause()
+        return error
 
 
 def interruptible(call: Callable[[list[Flag]], T]) -> T:
     """Make a call of the client that ends when one of the flags is set, which are those of the blocks around it."""
-    guards = [(guard, grant, anchor) for guard, grant in _armed_guards()
-              if (anchor := guard._scope.interrupt_of_call(lost=grant.lost.is_set))]
+    stops = [(guard, grant, *stop) for guard, grant in _armed_guards() if (stop := guard._stop_for_call(grant))]
     try:
-        return call([grant.lost for _, grant, _ in guards])
+        return call([flag for _, _, flag, _ in stops])
     except (Stopped, ClientClosed):
-        for guard, grant, anchor in guards:
-            if grant.lost.is_set:
-                raise guard._interrupt(grant, anchor) from None
+        for guard, grant, flag, public in stops:
+            if flag.is_set:
+                raise guard._interrupt(grant, forced=flag is grant.overdue, public=public) from None
         raise
 
 

@@ -1,37 +1,31 @@
-"""Tells from the stack whether a thread works under a hold, and whether it runs the program's own code."""
+"""Tells from the stack whether a thread works under a hold, and whether it can be interrupted there."""
 
 from __future__ import annotations
 
-import enum
-import functools
 import inspect
 import os
-import signal
 import sys
-from collections.abc import Iterator
-from types import CodeType, FrameType
+from types import FrameType
 
 from .._core.blocks import enters_block
-from . import _bytecode
+from .._core.native import stack
+from ._bytecode import analyse
 
-_STANDARD_LIBRARY = os.path.join(os.path.dirname(enum.Enum.__new__.__code__.co_filename), "")
+_STANDARD_DIRECTORY = os.path.dirname(inspect.unwrap.__code__.co_filename)  # empty in a frozen executable
 _INTERMEDIARIES = ("coordd", "contextlib")  # between a statement of the program and the call that it makes
-_DECORATORS = ("contextlib", "functools")  # the only standard modules through which an interrupt may pass
-_ORDINARY_METHODS = ("__init__", "__call__", "__iter__", "__next__")  # other special ones may be part of a clean-up
+_DECORATORS = ("contextlib", "functools")
+_ORDINARY_METHODS = ("__init__", "__call__", "__iter__", "__next__")  # other special methods may be part of a cleanup
 
-
-class _Code(enum.Enum):
-    OWN = enum.auto()
-    CLIENT = enum.auto()
-    STANDARD = enum.auto()
-    LIBRARY = enum.auto()
+# Even a forced interrupt waits until these return or call other code. They manage locks, and do no other work.
+_FRAGILE_PACKAGES = ("threading", "queue", "logging", "asyncio", "gevent", "contextlib", "importlib", "weakref")
+_FRAGILE_FUNCTIONS = ("acquire", "release", "__enter__", "__exit__")
 
 
 class _Mark:
     """Tells a frame from a later one with the same id. A reference to the frame would keep all its variables alive."""
 
     def __call__(self, *_: object) -> None:
-        """Do nothing: a frame has only one free field, that for its trace function."""
+        """Do nothing: the only writable field of a frame is its trace function."""
 
 
 class Anchor:
@@ -58,7 +52,7 @@ class Scope:
 
     These are the frames of the `with` statement, and of those around the context managers that wrap it. Without such a
     statement, as with `acquire` or an ExitStack, it is the outermost of the program's functions that made the call.
-    The frame of a framework that has called `__enter__` is none of them, because its thread goes on to other work.
+    The frame of a framework that has called `__enter__` is none of them, because its thread moves on to other work.
     """
 
     def __init__(self, function: object = None) -> None:
@@ -67,8 +61,7 @@ class Scope:
         self._anchors: list[Anchor] = []
         self._consumers: list[Anchor] = []  # of a generator with the statement; it owns the hold, but ends no block
         self._error = sys.exc_info()[1]
-        frame: FrameType | None = sys._getframe(1)  # of the client itself, so the search begins above it
-        while frame and (frame := frame.f_back):
+        for frame in stack(sys._getframe(1).f_back):
             package, enters = _package(frame), enters_block(frame)
             if package in _INTERMEDIARIES and not enters:
                 continue
@@ -91,71 +84,90 @@ class Scope:
         anchors = self._anchors + self._consumers
         return any(anchor.is_frame(frame) for frame in stack(sys._getframe()) for anchor in anchors)
 
-    def interrupt_at_line(self, frame: FrameType) -> Anchor | None:
-        """Return where an interrupt at the line that this frame begins would end, or None if there must be none."""
-        safe = self._classify(frame) is _Code.OWN and _bytecode.can_raise(frame)
-        return self._way_out(frame, lost=True) if safe and not self._handles_error() else None
+    def is_own(self, frame: FrameType) -> bool:
+        """Report whether the frame runs the program's own code, rather than a library or generated code."""
+        package, path = _package(frame), frame.f_code.co_filename
+        return package != "coordd" and not _is_standard(frame) and (
+            package in self._packages or bool(_STANDARD_DIRECTORY) and "-packages" not in path and path[:1] != "<")
 
-    def interrupt_of_call(self, *, lost: bool, unwinding: bool = False) -> Anchor | None:
-        """Return the same for an interrupt that the present call of the client raises, or passes on if `unwinding`."""
-        caller = next((frame for frame in stack(sys._getframe()) if self._anchor_of(frame) or not (
+    def errors(self) -> list[BaseException]:
+        """Return the exceptions that the thread has begun to handle inside the block, the latest first."""
+        errors, error = [], sys.exc_info()[1]
+        while error is not None and error is not self._error and len(errors) < 100:
+            errors.append(error)
+            error = error.__context__
+        return errors
+
+    def caller(self) -> FrameType | None:
+        """Return the frame that has made the current call of the client."""
+        return next((frame for frame in stack(sys._getframe()) if self._anchor_of(frame) or not (
             _package(frame) in _INTERMEDIARIES or _wraps_block(frame))), None)
-        return self._way_out(caller, lost) if unwinding or not self._handles_error() else None
 
-    def _handles_error(self) -> bool:
-        error = sys.exc_info()[1]
-        return error is not None and error is not self._error
+    def interrupt_at_line(self, frame: FrameType) -> Anchor | None:
+        """Return where an interrupt would end if the frame is at a safe point, and otherwise None."""
+        safe = self.is_own(frame) and frame.f_lasti in analyse(frame.f_code).starts and not self.errors()
+        return self.safe_exit(frame) if safe else None
+
+    def safe_exit(self, top: FrameType | None, lost: bool = True) -> Anchor | None:
+        """Return where an exception in this frame would end, unless it would cut short a handler or a callback."""
+        anchor, frames = self.path(top)
+        called = frames[:-1]
+        if not anchor or any(_is_standard(frame) and _package(frame) not in _DECORATORS for frame in called):
+            return None
+        return None if cleans_up(anchor, frames) or lost and any(map(_handles_signal, called)) else anchor
+
+    def path(self, top: FrameType | None) -> tuple[Anchor | None, list[FrameType]]:
+        """Return the nearest anchor, and the frames up to and including its own."""
+        frames = []
+        for frame in stack(top):
+            frames.append(frame)
+            if anchor := self._anchor_of(frame):
+                return anchor, frames
+        return None, frames
 
     def _anchor_of(self, frame: FrameType) -> Anchor | None:
         return next((anchor for anchor in self._anchors if anchor.is_frame(frame)), None)
 
-    def _way_out(self, top: FrameType | None, lost: bool) -> Anchor | None:
-        passed: list[FrameType] = []
-        for frame in stack(top):
-            if anchor := self._anchor_of(frame):
-                if _bytecode.is_in_handler(frame, anchor.line) or not all(map(self._lets_pass, passed)):
-                    return None
-                return None if lost and any(map(_handles_signal, passed)) else anchor
-            passed.append(frame)
-        return None
-
-    def _lets_pass(self, frame: FrameType) -> bool:
-        name = frame.f_code.co_name
-        if self._classify(frame) is _Code.STANDARD and _package(frame) not in _DECORATORS:
-            return False
-        if name.startswith("__") and name.endswith("__") and name not in _ORDINARY_METHODS:
-            return False
-        return not _bytecode.is_in_handler(frame) and not _is_signal_handler(frame.f_code)
-
     def _outermost_own(self, top: FrameType | None) -> list[Anchor]:
         found = None
         for frame in stack(top):
-            if self._classify(frame) is _Code.OWN:
+            if self.is_own(frame):
                 found = frame
             elif _package(frame) not in _DECORATORS:
                 break
         return [Anchor(found, is_block=False)] if found else []
 
-    def _classify(self, frame: FrameType) -> _Code:
-        package = _package(frame)
-        if package == "coordd":
-            return _Code.CLIENT
-        kind = _classify_file(frame.f_code.co_filename)
-        if kind is _Code.OWN and frame.f_code.co_filename.startswith("<") and package not in self._packages:
-            return _Code.LIBRARY  # generated, for example for a named tuple
-        return _Code.OWN if kind is _Code.LIBRARY and package in self._packages else kind
+
+def cleans_up(anchor: Anchor | None, frames: list[FrameType]) -> bool:
+    """Report whether a path contains a `finally` clause or a special method, other than those around the block."""
+    for frame in frames:
+        name, block = frame.f_code.co_name, anchor.line if anchor and frame is frames[-1] else 0
+        if not block and name.startswith("__") and name.endswith("__") and name not in _ORDINARY_METHODS:
+            return True
+        if any(frame.f_lineno in lines and block not in lines for lines in analyse(frame.f_code).finally_clauses):
+            return True
+    return False
 
 
-def stack(frame: FrameType | None) -> Iterator[FrameType]:
-    """Yield a frame and its callers."""
-    while frame:
-        yield frame
-        frame = frame.f_back
+def is_fragile(frames: list[FrameType]) -> bool:
+    """Report whether a path ends in the client, in code that manages locks, or in a finalizer, which drops errors."""
+    client = next((frame for frame in frames if _package(frame) == "coordd"), None)
+    if client and (client is frames[0] or client.f_code.co_name != "call_program"):
+        return True
+    names = [frame.f_code.co_name for frame in frames]
+    return _package(frames[0]) in _FRAGILE_PACKAGES or names[0] in _FRAGILE_FUNCTIONS or "__del__" in names[:-1]
 
 
 def _package(frame: FrameType) -> str:
     name = frame.f_globals.get("__name__")
     return str(name == "__main__" and frame.f_globals.get("__package__") or name).partition(".")[0]
+
+
+def _is_standard(frame: FrameType) -> bool:
+    if not _STANDARD_DIRECTORY:
+        return _package(frame) in getattr(sys, "stdlib_module_names", ("concurrent", *_FRAGILE_PACKAGES))
+    path = frame.f_code.co_filename
+    return path.startswith((_STANDARD_DIRECTORY + os.sep, "<frozen ")) and "-packages" not in path
 
 
 def _wraps_block(frame: FrameType) -> bool:
@@ -165,21 +177,8 @@ def _wraps_block(frame: FrameType) -> bool:
     return frame.f_code.co_name == "__enter__"
 
 
-@functools.lru_cache(maxsize=4_096)
-def _classify_file(path: str) -> _Code:
-    if "site-packages" in path or "dist-packages" in path:
-        return _Code.LIBRARY
-    return _Code.STANDARD if path.startswith((_STANDARD_LIBRARY, "<frozen ")) else _Code.OWN
-
-
-def _is_signal_handler(code: CodeType) -> bool:
-    getsignal = sys.modules["_signal"].getsignal  # that of `signal` takes far longer, for its enums
-    handlers = filter(callable, map(getsignal, range(1, signal.NSIG)))
-    return any(getattr(handler, "__code__", None) is code for handler in handlers)
-
-
 def _handles_signal(frame: FrameType) -> bool:
-    """Report whether a function has got its caller's frame, as every signal handler does, also one that is replaced.
+    """Report whether a function was passed its caller's frame, as every signal handler is.
 
     Call this only after a loss, because the copy of the variables prolongs the life of their values.
     """

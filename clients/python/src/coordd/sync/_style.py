@@ -78,14 +78,14 @@ def check_function(function: object) -> None:
         raise TypeError(f"{function!r} is a coroutine function; use AsyncClient")
 
 
-def resolved(result: object) -> Any:
-    """Return the result of a function of the program. A coroutine has not done its work, and is no success."""
-    if inspect.iscoroutine(result):
+def call_program(function: Callable[..., object], *arguments: object) -> Any:
+    """Return the result of a function of the program. The forced interrupt recognizes this frame by its name."""
+    if inspect.iscoroutine(result := function(*arguments)):  # it has not done its work
         raise TypeError(f"the function has returned {result!r}; use AsyncClient")
     return result
 
 
-finish_job = resolved
+run_job = call_program
 
 
 def side_by_side(function: Callable[[], None], count: int, stop: Flag) -> None:

@@ -47,7 +47,7 @@ class Election(_signatures.Election):
                 try:
                     with Leadership(self._runner, grant, self._interrupt, function=function) as leadership:
                         with candidate.cancelling(grant):
-                            result: T = _style.resolved(function(leadership))
+                            result: T = _style.call_program(function, leadership)
                     return result
                 except Exception:
                     if not grant.loss():

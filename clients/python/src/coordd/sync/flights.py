@@ -65,7 +65,7 @@ class Flight:
         with contextlib.suppress(HoldLost, ClientClosed):
             with Hold(self._runner, grant, self._interrupt, function=function) as hold:
                 try:
-                    result = flights.format_value(_style.resolved(function(hold)))
+                    result = flights.format_value(_style.call_program(function, hold))
                 except BaseException as error:
                     result = _style.failure(error)
                 run(self._runner, lambda calls: call.complete(calls, grant, result, self._keep), to_the_end=True)

@@ -216,7 +216,7 @@ class Condition(_signatures.Lock):
         """Wait until the predicate is true or `timeout` seconds have passed, and return its last result."""
         deadline = Deadline(timeout)
         while True:
-            result: T = _style.resolved(predicate())
+            result: T = _style.call_program(predicate)
             if result or deadline.left() <= 0:
                 return result
             self.wait(deadline.left())

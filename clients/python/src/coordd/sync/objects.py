@@ -73,7 +73,7 @@ class Barrier(_signatures.Barrier):
         succeeded = False
         try:
             if self._action and isinstance(arrival.result, Grant):
-                _style.resolved(self._action())
+                _style.call_program(self._action)
             succeeded = True
         finally:
             passed = run(
