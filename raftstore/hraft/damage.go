@@ -26,7 +26,7 @@ func wrapDamage(err error) error {
 	switch {
 	case err == nil, errors.Is(err, raft.ErrLogNotFound), errors.Is(err, ErrDamaged), errors.Is(err, raftstore.ErrNewerFormat):
 		return err
-	case errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrClosed), errors.As(err, &errno) && !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
 	return fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -30,7 +30,12 @@ type diskLog struct {
 
 // GetLog is part of raft.LogStore.
 func (d *diskLog) GetLog(index uint64, l *raft.Log) error {
-	return wrapLogDamage(recoverDamage(func() error { return d.WAL.GetLog(index, l) }))
+	read := func() error { return d.WAL.GetLog(index, l) }
+	err := recoverDamage(read)
+	if errors.Is(err, fs.ErrClosed) { // a truncation has closed the segment; the next read sees the shortened log
+		err = recoverDamage(read)
+	}
+	return wrapLogDamage(err)
 }
 
 // StoreLog is part of raft.LogStore.
@@ -186,8 +191,7 @@ func openEndMark(path string, newLog bool) (*endMark, error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case !newLog:
-		return nil, fmt.Errorf("%s is missing, although there are data: it was removed, or the data are from a version before the first release "+
-			"(then remove the directory)", path)
+		return nil, fmt.Errorf("%w: %s is missing", ErrDamaged, path)
 	default:
 		b := make([]byte, endMarkSlots*endMarkSlotSize)
 		for sequence := range uint64(endMarkSlots) {

@@ -162,6 +162,7 @@ func TestFault11DamagedFiles(t *testing.T) {
 		"another vote": { // the vote follows its name
 			func(l logDir) { l.change(metaFile, everyFlipped(keyBallot, len(keyBallot)+6)) }, "term and vote differs", 10,
 		},
+		"no end mark":    {func(l logDir) { l.remove("written") }, "written is missing", 10},
 		"no record":      {func(l logDir) { l.change("written", func(b []byte) []byte { clear(b); return b }) }, "has no record", 10},
 		"another record": {func(l logDir) { l.change("written", recorded(position{10, 9})) }, "of term 9 was written", 10},
 	} {
@@ -342,22 +343,13 @@ func TestSegmentCannotBeMade(t *testing.T) {
 // An error of the operating system is not ErrDamaged, so that no user deletes data because a disk is
 // full.
 func TestDiskErrorIsNotDamage(t *testing.T) {
-	for name, spoil := range map[string]func(l logDir){
-		"a directory": func(l logDir) { // EISDIR
-			l.remove(metaFile)
-			if err := os.Mkdir(filepath.Join(l.path, metaFile), dirMode); err != nil {
-				t.Fatal(err)
-			}
-		},
-		"no record of an older version": func(l logDir) { l.remove("written") },
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := logDir{t, t.TempDir()}
-			l.open(func(_ *Disk, log raft.LogStore) { l.store(log, 1, 10, 3) })
-			spoil(l)
-			if d, err := OpenDisk(l.path, nil); err == nil || errors.Is(err, ErrDamaged) {
-				t.Errorf("open: %v, %v", d, err)
-			}
-		})
+	l := logDir{t, t.TempDir()}
+	l.open(func(_ *Disk, log raft.LogStore) { l.store(log, 1, 10, 3) })
+	l.remove(metaFile)
+	if err := os.Mkdir(filepath.Join(l.path, metaFile), dirMode); err != nil { // causes EISDIR
+		t.Fatal(err)
+	}
+	if d, err := OpenDisk(l.path, nil); err == nil || errors.Is(err, ErrDamaged) {
+		t.Errorf("open: %v, %v", d, err)
 	}
 }
