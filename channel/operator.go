@@ -2,6 +2,7 @@ package channel
 
 import (
 	"iter"
+	"slices"
 
 	"coordd.dev/internal/core"
 )
@@ -24,6 +25,29 @@ func (r *Room) LastElement(obj core.Object) ElementID {
 // onlyDelayed it deletes only those whose time has not come. It stops when it has deleted maxBytes, counted as
 // for MaxStored, and returns the number and size of the deleted elements.
 func (r *Room) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
+	return r.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
+}
+
+// HeldElements returns the sorted send numbers of the elements that receivers hold. An element may keep its number when
+// it is given back.
+func (r *Room) HeldElements(obj core.Object) (numbers []uint64) {
+	c, _ := r.channels.Get(obj)
+	for key, d := range r.deliveries.From(deliveryKey{channel: c.number}) {
+		if key.channel != c.number {
+			break
+		}
+		numbers = append(numbers, d.sendNumber)
+	}
+	slices.Sort(numbers)
+	return numbers
+}
+
+// PurgeExcept is like Purge, but also leaves the elements in keep, an earlier result of HeldElements.
+func (r *Room) PurgeExcept(obj core.Object, last ElementID, keep []uint64, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
+	stays := func(number uint64) bool {
+		_, kept := slices.BinarySearch(keep, number)
+		return kept || number > last.Send
+	}
 	c, ok := r.channels.Get(obj)
 	if !ok || c.number != last.Channel {
 		return 0, 0
@@ -39,7 +63,7 @@ func (r *Room) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes
 		if key.channel != c.number || bytes >= maxBytes || aside && onlyDelayed {
 			break
 		}
-		if key.sendNumber > last.Send {
+		if stays(key.sendNumber) {
 			continue
 		}
 		if r.withheld.Delete(key); aside {
@@ -52,7 +76,7 @@ func (r *Room) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes
 		if at.channel != c.number || bytes >= maxBytes || onlyDelayed {
 			break
 		}
-		if at.sendNumber <= last.Send {
+		if !stays(at.sendNumber) {
 			r.buffered.Delete(at)
 			drop(&c.buffered, e)
 		}

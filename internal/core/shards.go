@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// A set of shards is a convention of clients; no result of the machine depends on it. Each worker of the set NAME holds
+// A set of shards is a convention of clients; the machine knows it only for rule E13. Each worker of the set NAME holds
 // one permit of the semaphore NAME, whose limit is the number of shards. Shard i is the election NAME/i.
 const (
 	// MaxShards is the largest number of shards in a set. A worker waits for all of them in one call.

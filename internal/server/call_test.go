@@ -48,6 +48,27 @@ func TestRetryOfLock(t *testing.T) {
 	})
 }
 
+// A flight uses this to check that its call is still waiting.
+func TestRetryWithTryLeavesTheCallWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startLeader(t)
+		a, b := n.newUnaryClient(), n.newUnaryClient()
+		a.mustLock("1", "x")
+		first := n.startBlockedLock(b, "1", "x")
+		try := &coordv1.LockRequest{Lease: b.lease, RequestId: "1", Names: []string{"x"}, Try: true}
+		_, err := b.locks.Lock(t.Context(), try)
+		wantReason(t, err, coordv1.Reason_REASON_BUSY)
+		n.wantCounts(1, 1)
+		a.mustUnlock("1")
+		if got := <-first; got.err != nil {
+			t.Fatal(got.err)
+		}
+		if _, err := b.locks.Lock(t.Context(), try); err != nil {
+			t.Errorf("after the grant, the retry returned %v", err)
+		}
+	})
+}
+
 func TestRequestIDOfAnotherMethod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startLeader(t)

@@ -38,6 +38,12 @@ func (s *usageService) DeleteObjects(ctx context.Context, req *coordv1.DeleteObj
 	if !kind.Stored() {
 		return nil, apierror.Invalid("%s: kind is %v; choose semaphores, wait groups, onces, maps, channels or limiters", action, req.GetKind())
 	}
+	if s.cfg.Replica.State().Version >= machine.VersionOfExactCleanup {
+		if req.GetPageToken() == "" {
+			return s.previewDeletion(ctx, kind, prefix, req.FromName)
+		}
+		return s.continueDeletion(ctx, action, kind, prefix, req.GetPageToken())
+	}
 	progress, err := s.cleanUp(ctx, cleanup{
 		action: action, token: req.GetPageToken(),
 		plan: func(v machine.View) machine.Plan { return v.PlanDelete(kind, prefix) },
@@ -81,7 +87,8 @@ func (s *usageService) PurgeChannel(ctx context.Context, req *coordv1.PurgeChann
 		plan: func(v machine.View) machine.Plan { return v.PlanPurge(req.GetName(), req.GetOnlyDelayed()) },
 		fits: func(c machine.Command) bool {
 			step, ok := c.(*machine.Purge)
-			return ok && step.Name == req.GetName() && step.OnlyDelayed == req.GetOnlyDelayed()
+			return ok && step.Name == req.GetName() && step.OnlyDelayed == req.GetOnlyDelayed() &&
+				(step.Keep == nil || s.cfg.Replica.State().Version >= machine.VersionOfExactCleanup)
 		},
 	})
 	return &coordv1.PurgeChannelResponse{Progress: progress}, err
@@ -101,11 +108,15 @@ func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.Cleanup
 	data, _ := base64.RawURLEncoding.DecodeString(c.token) // then it is no command either
 	step, err := machine.DecodeCommand(data)
 	if err != nil || !c.fits(step) {
-		return nil, apierror.Invalid("%s: page_token does not belong to this request; use the next_page_token of the last answer with the same fields", c.action)
+		return nil, wrongPageToken(c.action)
 	}
 	done, err := s.takeSteps(ctx, c.action, step)
 	admission.SetDetail(ctx, fmt.Sprintf("%sremoved=%d left=%d", c.detail, done.Removed, done.Left))
 	return progressOf(machine.Plan{StepResult: done}), err
+}
+
+func wrongPageToken(action string) error {
+	return apierror.Invalid("%s: page_token does not belong to this request; use the next_page_token of the last answer with the same fields, or start again", action)
 }
 
 // takeSteps proposes one step after the other for cleanupCallTime, and adds up their results.

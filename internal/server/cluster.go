@@ -155,7 +155,7 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 	case p.ClusterID == "":
 		return m, unsuited("%s: the node does not belong to a cluster yet; start it with --join and the peer addresses of this cluster", action)
 	case p.ClusterID != c.cfg.ClusterID:
-		return m, unsuited("%s: the node belongs to cluster %s, not to this one, %s; empty its data directory, and start it with --join and the peer addresses of this cluster",
+		return m, unsuited("%s: the node belongs to cluster %s, not to this one, %s; check the address. If nobody needs that cluster, empty its data directory, and start it with --join and the peer addresses of this cluster",
 			action, p.ClusterID, c.cfg.ClusterID)
 	case other >= 0:
 		return m, apierror.New(coordv1.Reason_REASON_UNFIT, fmt.Sprintf("%s: the address belongs to member %s; if the data of that member are lost, run: coordctl member replace %s %s",

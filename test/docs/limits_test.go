@@ -52,6 +52,7 @@ var limitSources = map[string]string{
 	"buffer of a channel":                 "core.MaxCapacity channel.MaxBytes",
 	"reason of a failed attempt":          "core.MaxReason",
 	"dead letters that one call":          "core.MaxRedrive",
+	"objects that one preview":            "server.maxPreviewed",
 	"holders that `Describe` shows":       "machine.maxParties",
 	"TTL (":                               "core.MinTTL core.MaxTTL",
 	"name and metadata":                   "core.MaxMetadata",

@@ -926,7 +926,7 @@ func (x *GetHistoryResponse) GetHolds() []*PastHold {
 	return nil
 }
 
-// PastHold is a hold that has ended.
+// PastHold is a hold that has ended or, for a wait group, a session that ended with open tasks.
 type PastHold struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`

@@ -391,7 +391,7 @@ type CleanupProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Objects, sessions or elements that are gone.
 	Removed int64 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
-	// Objects that are in use, or sessions whose clients are asked for their holds. For a channel, only the first
+	// Objects that are in use, new or changed, or sessions whose clients are asked for their holds. For a channel, only the first
 	// call counts the elements that stay.
 	Left int64 `protobuf:"varint,2,opt,name=left,proto3" json:"left,omitempty"`
 	// For the first call of DeleteObjects: some of the names.
@@ -463,9 +463,12 @@ func (x *CleanupProgress) GetNextPageToken() string {
 type DeleteObjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One that DeleteObject accepts.
-	Kind          Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
-	Prefix        string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Kind      Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
+	Prefix    string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// A cleanup deletes at most 100,000 objects. If this is not set, any others count as left. To delete more, set it
+	// to "" in the first call, and begin a further cleanup with each next_name.
+	FromName      *string `protobuf:"bytes,4,opt,name=from_name,json=fromName,proto3,oneof" json:"from_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -521,9 +524,18 @@ func (x *DeleteObjectsRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *DeleteObjectsRequest) GetFromName() string {
+	if x != nil && x.FromName != nil {
+		return *x.FromName
+	}
+	return ""
+}
+
 type DeleteObjectsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Progress      *CleanupProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Progress *CleanupProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	// For a first call with from_name: the first name that this cleanup does not cover, if there is one.
+	NextName      string `protobuf:"bytes,2,opt,name=next_name,json=nextName,proto3" json:"next_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -563,6 +575,13 @@ func (x *DeleteObjectsResponse) GetProgress() *CleanupProgress {
 		return x.Progress
 	}
 	return nil
+}
+
+func (x *DeleteObjectsResponse) GetNextName() string {
+	if x != nil {
+		return x.NextName
+	}
+	return ""
 }
 
 type RevokeSessionsRequest struct {
@@ -1101,14 +1120,18 @@ const file_coord_v1_usage_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x01(\x03R\aremoved\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\x03R\x04left\x12\x1a\n" +
 	"\bexamples\x18\x03 \x03(\tR\bexamples\x12&\n" +
-	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\"q\n" +
+	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\"\xa1\x01\n" +
 	"\x14DeleteObjectsRequest\x12\"\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x0e.coord.v1.KindR\x04kind\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\tR\x06prefix\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"N\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\x12 \n" +
+	"\tfrom_name\x18\x04 \x01(\tH\x00R\bfromName\x88\x01\x01B\f\n" +
+	"\n" +
+	"_from_name\"k\n" +
 	"\x15DeleteObjectsResponse\x125\n" +
-	"\bprogress\x18\x01 \x01(\v2\x19.coord.v1.CleanupProgressR\bprogress\"z\n" +
+	"\bprogress\x18\x01 \x01(\v2\x19.coord.v1.CleanupProgressR\bprogress\x12\x1b\n" +
+	"\tnext_name\x18\x02 \x01(\tR\bnextName\"z\n" +
 	"\x15RevokeSessionsRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x10\n" +
@@ -1223,6 +1246,7 @@ func file_coord_v1_usage_proto_init() {
 		return
 	}
 	file_coord_v1_session_proto_init()
+	file_coord_v1_usage_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

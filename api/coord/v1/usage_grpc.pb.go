@@ -43,13 +43,14 @@ type UsageServiceClient interface {
 	// any other caller only itself.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
 	// DeleteObjects deletes the objects of a kind whose names begin with a prefix, except those that are in
-	// use. It needs the right admin for all such names.
+	// use. From version 10 on, it deletes only objects that the first call has counted and that have not changed
+	// since. It needs the right admin for all such names.
 	DeleteObjects(ctx context.Context, in *DeleteObjectsRequest, opts ...grpc.CallOption) (*DeleteObjectsResponse, error)
 	// RevokeSessions revokes the sessions and Redis keys that a client has at the first call, as RevokeSession
 	// does. Sessions without holds and open tasks end at once. It needs the right admin for all sessions.
 	RevokeSessions(ctx context.Context, in *RevokeSessionsRequest, opts ...grpc.CallOption) (*RevokeSessionsResponse, error)
 	// PurgeChannel deletes the elements that a channel has at the first call. It leaves those that a receiver
-	// holds, or that fall due or fail meanwhile. The channel may be in use. It needs the right admin.
+	// holds then or later, or that fall due meanwhile. The channel may be in use. It needs the right admin.
 	PurgeChannel(ctx context.Context, in *PurgeChannelRequest, opts ...grpc.CallOption) (*PurgeChannelResponse, error)
 	// ListDeadLetters returns the elements that a channel has given up, without receiving them. It needs the
 	// right read for the channel and for its dead-letter channel.
@@ -143,13 +144,14 @@ type UsageServiceServer interface {
 	// any other caller only itself.
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
 	// DeleteObjects deletes the objects of a kind whose names begin with a prefix, except those that are in
-	// use. It needs the right admin for all such names.
+	// use. From version 10 on, it deletes only objects that the first call has counted and that have not changed
+	// since. It needs the right admin for all such names.
 	DeleteObjects(context.Context, *DeleteObjectsRequest) (*DeleteObjectsResponse, error)
 	// RevokeSessions revokes the sessions and Redis keys that a client has at the first call, as RevokeSession
 	// does. Sessions without holds and open tasks end at once. It needs the right admin for all sessions.
 	RevokeSessions(context.Context, *RevokeSessionsRequest) (*RevokeSessionsResponse, error)
 	// PurgeChannel deletes the elements that a channel has at the first call. It leaves those that a receiver
-	// holds, or that fall due or fail meanwhile. The channel may be in use. It needs the right admin.
+	// holds then or later, or that fall due meanwhile. The channel may be in use. It needs the right admin.
 	PurgeChannel(context.Context, *PurgeChannelRequest) (*PurgeChannelResponse, error)
 	// ListDeadLetters returns the elements that a channel has given up, without receiving them. It needs the
 	// right read for the channel and for its dead-letter channel.

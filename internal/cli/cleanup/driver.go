@@ -30,6 +30,8 @@ type task struct {
 	noun    string // what it counts
 	whyLeft string // why some stay, and what helps
 
+	whyAlsoLeft string // precedes whyLeft if more stay than the plan has said
+
 	unattended  bool // it goes ahead without a terminal and without --yes
 	changesLeft bool // it also acts on what stays
 
@@ -45,6 +47,7 @@ type part struct {
 	noun, scope string // such as "element" and "of channel jobs"
 	call        partCall
 	plan        *coordv1.CleanupProgress
+	rest        *part // set with the plan, if that covers only some of the things
 }
 
 // A partCall returns the plan if token is empty, and otherwise takes the next steps.
@@ -95,7 +98,9 @@ func (d *driver) run(ctx context.Context, t task) (err error) {
 			return err
 		}
 		err := d.carryOut(ctx)
-		d.done.Complete = err == nil
+		if d.done.Complete = err == nil; d.done.Left > d.planned.Left {
+			d.whyLeft = d.whyAlsoLeft + d.whyLeft
+		}
 		if printErr := d.print(d.done, d.doneText()); err == nil {
 			return printErr
 		}
@@ -112,14 +117,19 @@ func (d *driver) plan(ctx context.Context) (err error) {
 	}
 	progress := d.NewProgress("counting", int64(len(d.parts)), humanize.Count)
 	defer progress.End()
-	for _, p := range d.parts {
+	for i := 0; i < len(d.parts); i++ {
+		p := d.parts[i]
 		if p.plan, err = d.call(ctx, p, "", progress); err != nil {
 			return err
 		}
 		d.planned.Removed += p.plan.GetRemoved()
 		d.planned.Left += p.plan.GetLeft()
 		d.planned.Examples = append(d.planned.Examples, p.plan.GetExamples()...)
-		progress.Add(1)
+		if p.rest != nil {
+			d.parts = slices.Insert(d.parts, i+1, p.rest)
+		} else {
+			progress.Add(1)
+		}
 	}
 	return nil
 }

@@ -74,7 +74,8 @@ func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
 func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 	t := task{
 		action: "delete objects", verb: "delete", past: "deleted", noun: noun, countsLeft: true,
-		whyLeft: "in use; see by whom with `coordctl get " + word + " " + shell.Operand(prefix+"*") + "`",
+		whyAlsoLeft: "created or changed since the preview, or ",
+		whyLeft:     "in use; see by whom with `coordctl get " + word + " " + shell.Operand(prefix+"*") + "`",
 	}
 	for _, kind := range kinds {
 		if !core.Kind(kind.Kind).Stored() {
@@ -83,14 +84,23 @@ func deleteTask(word, noun string, kinds []app.Resource, prefix string) task {
 		if kind.Kind == coordv1.Kind_KIND_CHAN {
 			t.whyLeft += ", and empty channels with `coordctl purge --prefix " + shell.Quote(prefix) + "`"
 		}
-		t.parts = append(t.parts, &part{
-			noun: kind.Name, scope: "with the prefix " + humanize.QuoteFull(prefix),
-			call: func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {
-				return c.DeleteObjects(ctx, &coordv1.DeleteObjectsRequest{Kind: kind.Kind, Prefix: prefix, PageToken: token})
-			},
-		})
+		t.parts = append(t.parts, deletePart(kind, prefix, ""))
 	}
 	return t
+}
+
+// deletePart deletes as many objects as one preview can cover, from a name on.
+func deletePart(kind app.Resource, prefix, from string) *part {
+	p := &part{noun: kind.Name, scope: "with the prefix " + humanize.QuoteFull(prefix)}
+	p.call = func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {
+		r, err := c.DeleteObjects(ctx, &coordv1.DeleteObjectsRequest{Kind: kind.Kind, Prefix: prefix, FromName: &from, PageToken: token})
+		if next := r.GetNextName(); next != "" {
+			p.rest = deletePart(kind, prefix, next)
+			p.rest.noun = "more " + kind.Name
+		}
+		return r, err
+	}
+	return p
 }
 
 // WithRevokeByClient gives the command session revoke the form with --principal or --host. now is its flag --now.
@@ -108,7 +118,7 @@ func WithRevokeByClient(a *app.App, cmd *cobra.Command, now *bool) *cobra.Comman
 		return d.run(cmd.Context(), task{
 			action: "revoke sessions", verb: "end", past: "ended", noun: "session", changesLeft: true, countsLeft: true,
 			whyLeft: "with holds or tasks; such a session ends with its lease at the latest, or at once with " +
-				"`coordctl session revoke --now " + client.flag() + "`",
+				"`coordctl session revoke --now " + client.flag() + "`, even if its client is still writing",
 			parts: []*part{{
 				noun: "session", scope: "of " + client.name(),
 				call: func(ctx context.Context, c coordv1.UsageServiceClient, token string) (answer, error) {

@@ -19,6 +19,7 @@ const (
 )
 
 // DeleteObjects deletes the next objects of the kind of From whose names begin with Prefix. It leaves those that are in use.
+// It can exceed its preview, so DeleteListed replaces it from VersionOfExactCleanup on.
 type DeleteObjects struct {
 	From   core.Object // the first one; its name is at least Prefix
 	Prefix string
@@ -37,6 +38,7 @@ type Purge struct {
 	Name        string
 	Last        channel.ElementID
 	OnlyDelayed bool
+	Keep        []uint64 // sorted send numbers of the elements that receivers held at the preview
 }
 
 // RedriveLetter returns one dead letter to its channel. Its result is a core.Code.
@@ -53,7 +55,7 @@ func (*Purge) command() {}
 
 func (*RedriveLetter) command() {}
 
-// A StepResult is the result of DeleteObjects, RevokeSessions and Purge. Before VersionOfQuotas it is zero.
+// A StepResult is the result of DeleteObjects, DeleteListed, RevokeSessions and Purge. Before VersionOfQuotas it is zero.
 type StepResult struct {
 	Removed int64   // objects, sessions or elements that are gone
 	Left    int64   // objects that are in use, or sessions that were only asked for their holds
@@ -90,7 +92,7 @@ func (m *Machine) deleteObjects(c *DeleteObjects) (r StepResult) {
 func (m *Machine) inUse(on core.Object) bool {
 	t := m.Traits(on)
 	held := t.Unacked > 0 || t.Held > 0 && (on.Kind == core.Semaphore || on.Kind == core.WaitGroup) || on.Kind == core.Once && t.State == 0
-	return held || m.queues.NumArmsOn(on) > 0
+	return held || m.queues.NumArmsOn(on) > 0 || m.heldShards(on) > 0
 }
 
 // deleteWork returns the work of deleting the contents of an object. A limiter has at most one reservation for each token.
@@ -151,7 +153,7 @@ func (m *Machine) purge(c *Purge) (r StepResult) {
 
 func (m *Machine) purgeElements(c *Purge) (n, bytes int64) {
 	on := channel.Named(c.Name)
-	if n, bytes = m.channels.Purge(on, c.Last, c.OnlyDelayed, stepBytes); n > 0 {
+	if n, bytes = m.channels.PurgeExcept(on, c.Last, c.Keep, c.OnlyDelayed, stepBytes); n > 0 {
 		m.channelChanged(on, false)
 	}
 	return n, bytes

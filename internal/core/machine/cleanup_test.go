@@ -29,7 +29,7 @@ func (r *harness) cleanUp(p machine.Plan, removed, left int64) (steps int) {
 }
 
 func TestDeleteObjects(t *testing.T) {
-	r, a, _ := newTeams(t)
+	r, a, _ := newTeamsAt(t, machine.VersionOfQuotas)
 	for i := range 600 {
 		r.frame(a, resizeTo(object(core.Semaphore, numbered("a/", i)), 1), chanOp(sendArm("a/large", "x", 600)))
 	}
@@ -43,6 +43,53 @@ func TestDeleteObjects(t *testing.T) {
 	if n := r.machine.Traits(chanOf("a/worked")).Held; n != 2 {
 		t.Errorf("the channel that is in use has %d elements, want 2", n)
 	}
+}
+
+// exactCleanupCommands returns the commands that version 10 adds.
+func exactCleanupCommands() []machine.Command {
+	return []machine.Command{
+		&machine.DeleteListed{Objects: []machine.ListedObject{{On: chanOf("a/x"), Fingerprint: "1234567"}}},
+		&machine.Purge{Name: "q", Keep: []uint64{3, 300}},
+	}
+}
+
+func deleteAll(v machine.View, kinds ...core.Kind) *machine.DeleteListed {
+	c := new(machine.DeleteListed)
+	for _, kind := range kinds {
+		for o := range v.Deletable(core.Object{Kind: kind}, "") {
+			c.Objects = append(c.Objects, o.ListedObject)
+		}
+	}
+	return c
+}
+
+// An object is deleted in one step, and only if it is as the preview has seen it.
+func TestDeleteListed(t *testing.T) {
+	r, a, b := newTeams(t)
+	r.frame(a, slices.Repeat([]machine.Op{chanOp(sendArm("large", "x", 600)), chanOp(sendArm("claimed", "x", 600))}, 600)...)
+	r.frame(a, chanOp(sendArm("worked", "x", 2)), chanOp(sendArm("refilled", "x", 2)), mapOp("written", table.Store, "k", "1"))
+	r.frame(b, chanOp(ackArm("worked", 2)))
+	preview := deleteAll(r.machine.View(0), core.Channel, core.Map)
+	r.frame(b, endOp(1), chanOp(ackArm("claimed", 600)), chanOp(sendArm("refilled", "y", 2)), chanOp(recvArm("refilled", 2)))
+	r.frame(a, mapOp("written", table.Store, "k", "2"))
+	for _, want := range []machine.StepResult{{Removed: 1, Left: 4}, {Left: 4}} { // the second is a retry
+		if results, _ := r.apply(0, preview); results[0] != want {
+			t.Errorf("the step has the result %+v, want %+v", results[0], want)
+		}
+	}
+	r.check()
+	if large, claimed := r.machine.Traits(chanOf("large")).Held, r.machine.Traits(chanOf("claimed")).Held; large != 0 || claimed != 600 {
+		t.Errorf("the channels have %d and %d elements, want 0 and 600", large, claimed)
+	}
+}
+
+func TestPurgeLeavesWhatWasHeldAtItsPreview(t *testing.T) {
+	r, a, b := newTeams(t)
+	r.frame(a, chanOp(sendArm("q", "held", 2)), chanOp(sendArm("q", "old", 2)))
+	r.frame(b, chanOp(ackArm("q", 2)))
+	plan := r.machine.View(0).PlanPurge("q", false)
+	r.frame(b, endOp(1))
+	r.cleanUp(plan, 1, 1)
 }
 
 // A purge leaves what is held and what is sent after its plan, and lets senders proceed.

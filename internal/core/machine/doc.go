@@ -107,7 +107,8 @@
 //
 // C1. Tokens come from one counter for the whole cluster. Bootstrap and RestoreFinish carry a
 // floor, the wall clock in unix milliseconds << 20, and the counter continues above it. So a
-// rebuilt or restored cluster never repeats a token. A restore is refused if the wall clock is
+// rebuilt or restored cluster never repeats a token. The first leader after a cold start proposes
+// Bootstrap again, in case storage was rolled back (internal/node/tokenfloor.go). A restore is refused if the wall clock is
 // before the time of the backup. It needs an empty cluster, which keeps its id and clock. It ends
 // all sessions of the backup, and no session opens until every lease and lock-delay of the backup
 // would have run out. Session ids and revisions continue above the wall clock too, in unix
@@ -164,6 +165,9 @@
 // E12. The op that creates a semaphore or a map may give it an idle timeout. Each later arm, release, op
 // and Read in the log starts the timeout again. When it has passed, the object is deleted unless it is in
 // use. A resize removes the timeout. After a restore it counts from when sessions open.
+//
+// E13. The semaphore of a set of shards stores their number. It can be neither deleted nor resized while a shard
+// is held or in its lock-delay, because workers with another number would give a key a second owner.
 //
 // # Rules: delegation
 //
@@ -256,8 +260,8 @@
 // cost_search_test.go count the work.
 //
 // H5. A cleanup is a chain of commands without a session. Each removes at most 16 objects or sessions, or about
-// 16 KiB of elements, and returns the next one, so the machine keeps nothing between them. A step ends a session, or
-// deletes a map or a limiter, as a whole. An entry has at most one step.
+// 16 KiB of elements, and the machine keeps nothing between them. A step ends a session, or deletes an object, as a whole.
+// An entry has at most one step. No step removes anything that the preview did not count; see deletion.go.
 //
 // # Rules: what Check verifies
 //

@@ -37,6 +37,8 @@ const (
 	tagRevokeSessions
 	tagPurge
 	tagRedriveLetter
+	tagDeleteListed
+	tagPurgeKeeping
 )
 
 // flagClient is added to the tag of an Attach or an Open if its client follows the tag.

@@ -18,7 +18,13 @@ func appendCleanup(b []byte, c Command) []byte {
 		b = c.Client.Append(append(b, tagRevokeSessions))
 		return wire.AppendBool(wire.AppendUint(wire.AppendUint(b, c.From), c.Last), c.Now)
 	case *Purge:
-		return wire.AppendBool(appendElementID(wire.AppendString(append(b, tagPurge), c.Name), c.Last), c.OnlyDelayed)
+		return appendPurge(b, c)
+	case *DeleteListed:
+		b = wire.AppendUint(append(b, tagDeleteListed), uint64(len(c.Objects)))
+		for _, o := range c.Objects {
+			b = wire.AppendString(o.On.Append(b), o.Fingerprint)
+		}
+		return b
 	case *RedriveLetter:
 		return appendElementID(wire.AppendString(append(b, tagRedriveLetter), c.Name), c.ID)
 	}
@@ -34,12 +40,47 @@ func decodeCleanup(tag byte, d *wire.Decoder) Command {
 	case tagRevokeSessions:
 		return &RevokeSessions{quota.Client(d.String()), core.SessionID(d.Uint(maxUint)), core.SessionID(d.Uint(maxUint)), d.Bool()}
 	case tagPurge:
-		return &Purge{d.String(), decodeElementID(d), d.Bool()}
+		return &Purge{d.String(), decodeElementID(d), d.Bool(), nil}
+	case tagPurgeKeeping:
+		return &Purge{d.String(), decodeElementID(d), d.Bool(), decodeKeep(d)}
+	case tagDeleteListed:
+		c := new(DeleteListed)
+		for n := d.Len(); n > 0 && !d.Failed(); n-- {
+			c.Objects = append(c.Objects, ListedObject{core.DecodeObject(d), d.String()})
+		}
+		return c
 	case tagRedriveLetter:
 		return &RedriveLetter{d.String(), decodeElementID(d)}
 	}
 	d.Fail("unknown command")
 	return nil
+}
+
+func appendPurge(b []byte, c *Purge) []byte {
+	tag := len(b)
+	b = wire.AppendBool(appendElementID(wire.AppendString(append(b, tagPurge), c.Name), c.Last), c.OnlyDelayed)
+	if len(c.Keep) == 0 {
+		return b
+	}
+	b[tag] = tagPurgeKeeping
+	b = wire.AppendUint(b, uint64(len(c.Keep)))
+	last := uint64(0)
+	for _, number := range c.Keep {
+		b, last = wire.AppendUint(b, number-last), number
+	}
+	return b
+}
+
+func decodeKeep(d *wire.Decoder) (keep []uint64) {
+	last := uint64(0)
+	for n := d.Len(); n > 0 && !d.Failed(); n-- {
+		last += d.Uint(maxUint - last)
+		keep = append(keep, last)
+	}
+	if keep == nil {
+		d.Fail("a purge keeps nothing")
+	}
+	return keep
 }
 
 func appendElementID(b []byte, id channel.ElementID) []byte {

@@ -23,7 +23,8 @@ import (
 // sampleCommands returns every command and every op, with every field set.
 func sampleCommands() []machine.Command {
 	return slices.Concat(sessionCommands(), latchCommands(), channelCommands(), condCommands(), restoreSampleCommands(), versionCommands(), refuseCommands(),
-		[]machine.Command{&machine.WallTime{Now: restoreTime}}, version6Commands(), keyCommands(), revokeCommands(), quotaCommands())
+		[]machine.Command{&machine.WallTime{Now: restoreTime}}, version6Commands(), keyCommands(), revokeCommands(), quotaCommands(),
+		exactCleanupCommands())
 }
 
 func refuseCommands() []machine.Command {

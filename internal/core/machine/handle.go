@@ -76,6 +76,7 @@ type View interface {
 	Queues() iter.Seq[channel.Queue]
 	Letters(of core.Object) iter.Seq[channel.Letter]
 	PlanDelete(kind core.Kind, prefix string) (p Plan)
+	Deletable(from core.Object, prefix string) iter.Seq[Deletable]
 	PlanRevoke(c quota.Client, now bool) (p Plan)
 	PlanPurge(name string, onlyDelayed bool) (p Plan)
 }

@@ -207,6 +207,8 @@ func (m *Machine) applyCommand(c Command) any {
 		return m.setQuota(c)
 	case *DeleteObjects:
 		return m.deleteObjects(c)
+	case *DeleteListed:
+		return m.deleteListed(c)
 	case *RevokeSessions:
 		return m.revokeSessions(c)
 	case *Purge:

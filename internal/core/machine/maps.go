@@ -126,6 +126,9 @@ func (m *Machine) remove(id core.ID, on core.Object) (core.Code, int64) {
 	if n := m.queues.NumArmsOn(on); n > 0 {
 		return core.Busy, n
 	}
+	if n := m.heldShards(on); n > 0 {
+		return core.Busy, n
+	}
 	if on.Kind == core.Map {
 		m.addEntryChanges(id, on, m.maps.Do(on, table.Op{Verb: table.Clear}, m.nextRevision).Changes)
 	}

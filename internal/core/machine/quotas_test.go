@@ -19,8 +19,12 @@ const teamA, teamB quota.Client = "principal a", "principal b"
 
 // newTeams returns a machine of the latest version with a session of teamA and one of teamB.
 func newTeams(tb testing.TB) (r *harness, a, b core.SessionID) {
+	return newTeamsAt(tb, machine.Version)
+}
+
+func newTeamsAt(tb testing.TB, version uint64) (r *harness, a, b core.SessionID) {
 	r = newHarness(tb)
-	r.apply(0, &machine.Upgrade{Version: machine.Version})
+	r.apply(0, &machine.Upgrade{Version: version})
 	return r, r.openAs(teamA).Session, r.openAs(teamB).Session
 }
 
@@ -145,7 +149,7 @@ func quotaCommands() []machine.Command {
 
 // Owners, quotas, idle timeouts and times are in snapshots. A restore keeps all of them except the quotas.
 func TestGoldenNinthSnapshot(t *testing.T) {
-	r, a, b := newTeams(t)
+	r, a, b := newTeamsAt(t, machine.VersionOfQuotas)
 	r.apply(ms, &machine.WallTime{Now: restoreTime}, quotaCommands()[0])
 	for _, text := range []string{"acquire s 3/4", "send q/4 v codec=json", "recvack q", "do o", "lock x"} {
 		r.frame(a, opOf(t, text))
@@ -230,6 +234,8 @@ func drawOperatorCommand(random *rand.Rand, m *machine.Machine) machine.Command 
 	switch n := random.IntN(60); {
 	case n == 0:
 		return view.PlanRevoke(client, random.IntN(2) == 0).Next
+	case n <= core.NumKinds && core.Kind(n).Stored() && random.IntN(2) == 0:
+		return deleteAll(view, core.Kind(n))
 	case n <= core.NumKinds:
 		return &machine.DeleteObjects{From: core.Object{Kind: core.Kind(n)}}
 	}

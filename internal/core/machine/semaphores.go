@@ -2,6 +2,7 @@ package machine
 
 import (
 	"slices"
+	"strings"
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/session"
@@ -137,6 +138,10 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 		return
 	}
 	was, _ := m.locks.Semaphore(on)
+	if n := m.heldShards(on); n > 0 && limit != was.Limit {
+		m.answer(id, core.Busy, n)
+		return
+	}
 	code, value := m.locks.Resize(on, limit)
 	if code != core.Done {
 		m.answer(id, code, value)
@@ -156,6 +161,35 @@ func (m *Machine) resize(id core.ID, on core.Object, limit int64) {
 	m.addChange(ChangeResized, id, core.Arm{On: on, N: limit})
 	m.markRunnable(on, core.SideNone)
 	m.answerAndStore(id, session.StoredResult{Code: core.Done, Value: value})
+}
+
+// heldShards returns how many shards are held or in their lock-delay, if on is the semaphore of a set (rule E13).
+func (m *Machine) heldShards(on core.Object) (held int64) {
+	if on.Kind != core.Semaphore || m.version < versionOfShardGuard {
+		return 0
+	}
+	prefix := core.Object{Kind: core.Election, Name: on.Name + "/"}
+	if first, _ := m.elections.First(prefix); !strings.HasPrefix(first.Name, prefix.Name) {
+		return 0
+	}
+	n := m.numShards(on.Name)
+	note := core.ShardNote(n)
+	for shard := range n {
+		if id, ok := m.elections.Leader(core.Object{Kind: core.Election, Name: core.ShardName(on.Name, shard)}); ok {
+			if h, _ := m.sessions.Hold(id); h.Options.Get().Note == note {
+				held++
+			}
+		}
+	}
+	return held
+}
+
+// numShards returns the limit of the semaphore of a set, or 0 if there is none with a possible limit.
+func (m *Machine) numShards(set string) int {
+	if limit := m.Traits(core.Object{Kind: core.Semaphore, Name: set}).Limit; limit <= core.MaxShards {
+		return int(limit)
+	}
+	return 0
 }
 
 // refuseTooLarge refuses the waiters that ask an object for more permits or tokens than limit.

@@ -17,21 +17,23 @@ import (
 //	9  adds quotas, a reserve above the old limits, idle timeouts, cleanups, the times of elements and the stamps of keys;
 //	   bounds the work of an entry (rule H4); returns an element without counting the attempt, also without a retry policy;
 //	   gives an idle revoked session no further hold; stores the result of a once that expires for its waiters
+//	10 limits bulk deletions and purges to their previews; keeps the semaphore of a set of shards while a shard is held
 const (
 	// Version is the latest version that this build knows.
-	Version = 9
+	Version = 10
 
 	firstVersion = 1 // used until the first Upgrade
 
-	VersionOfOpRefuse        = 2 // adds OpRefuse
-	VersionOfSkipRestoreWait = 4 // adds SkipRestoreWait
-	VersionOfWallTime        = 4 // adds WallTime
-	VersionOfChannels        = 4 // resizes channels, and puts elements that return repeatedly behind the others
-	VersionOfEmptyKeys       = 4 // allows the empty string as a key of a map
-	VersionOfDelegation      = 5 // knows delegated arms
-	VersionOfKeys            = 7 // adds OpKey and EndPlaces
-	VersionOfRevokeHold      = 8 // adds RevokeHold
-	VersionOfStamps          = 9 // adds keyop.MatchStamp
+	VersionOfOpRefuse        = 2  // adds OpRefuse
+	VersionOfSkipRestoreWait = 4  // adds SkipRestoreWait
+	VersionOfWallTime        = 4  // adds WallTime
+	VersionOfChannels        = 4  // resizes channels, and puts elements that return repeatedly behind the others
+	VersionOfEmptyKeys       = 4  // allows the empty string as a key of a map
+	VersionOfDelegation      = 5  // knows delegated arms
+	VersionOfKeys            = 7  // adds OpKey and EndPlaces
+	VersionOfRevokeHold      = 8  // adds RevokeHold
+	VersionOfStamps          = 9  // adds keyop.MatchStamp
+	VersionOfExactCleanup    = 10 // adds DeleteListed and Purge.Keep
 
 	// These are in package core, because clients need them too.
 	VersionOfQuotas   = core.VersionOfQuotas
@@ -49,6 +51,8 @@ const (
 	versionOfRequeue     = 9 // an unused hold is no attempt, also in a channel without a retry policy
 	versionOfIdleRevoked = 9 // refuses new waits of a revoked session without a stream that neither holds nor waits
 	versionOfOnceResults = 9 // a waiter gets the result of a once also if that expires before the client attaches again
+
+	versionOfShardGuard = 10 // rule E13
 )
 
 // upgrade raises the version that the cluster may use. It never lowers it.

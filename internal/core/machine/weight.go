@@ -42,7 +42,7 @@ func Weight(c Command) int {
 		ops = mapCost(&c.Op)
 	case *List:
 		ops += min(max(c.Max, 1), maxListed)
-	case *DeleteObjects, *RevokeSessions, *Purge, *RedriveLetter:
+	case *DeleteObjects, *DeleteListed, *RevokeSessions, *Purge, *RedriveLetter:
 		ops = redriveCost
 	case *Revoke, *Sessions: // these read all holds of a session, or of all sessions
 		return maxWeight
@@ -80,7 +80,7 @@ func (op *Op) cost() int64 {
 		return op.Wait.cost()
 	case OpRelease, OpReleaseSlots:
 		return slotsCost + int64(len(op.Slots)/8)
-	case OpDescribe:
+	case OpDescribe, OpResize: // a resize may look up all shards of a set
 		return describeCost
 	case OpMap:
 		return mapCost(op.MapOp)

@@ -103,7 +103,9 @@ func explainBusy(op *machine.Op, o *Outcome) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_BUSY, text: "it was not free; ask again, or without try"}
 	switch d := o.Description; {
 	case op.Type == machine.OpDelete:
-		u.text = fmt.Sprintf("it is in use: %d calls hold it, wait for it or have an element of it; end them, then ask again", o.Value)
+		u.text = fmt.Sprintf("it is in use: %d calls hold it, wait for it or have an element or a shard of it; end them, then ask again", o.Value)
+	case op.Type == machine.OpResize:
+		u.text = fmt.Sprintf("it belongs to a set of shards, %d of which are held; stop all workers, then ask again", o.Value)
 	case op.Type == machine.OpRedrive:
 		u.text = "the channel is full; receive some of its elements, then ask again"
 	case d != nil:

@@ -165,7 +165,8 @@ func (j *Journal) LastRevision() uint64 {
 	return j.last
 }
 
-// History returns the holds of an object that ended last, the latest first.
+// History returns the holds of an object that ended last, the latest first. For a wait group, these are the sessions that
+// ended with open tasks.
 func (j *Journal) History(on core.Object, most int) []KeptChange {
 	var out []KeptChange
 	j.mu.Lock()
@@ -175,7 +176,7 @@ func (j *Journal) History(on core.Object, most int) []KeptChange {
 		j.mu.Lock()
 		stop := max(j.first(), next-min(next, maxScannedChanges)+1)
 		for ; next >= stop && len(out) < most; next-- {
-			if c := j.slotOf(next); c.Type == machine.ChangeEnded && c.On == on {
+			if c := j.slotOf(next); (c.Type == machine.ChangeEnded || c.Type == machine.ChangeCutShort) && c.On == on {
 				out = append(out, *c)
 			}
 		}
