@@ -29,6 +29,15 @@ type Config struct {
 	// TracerProvider and MeterProvider default to the global ones of OpenTelemetry.
 	TracerProvider trace.TracerProvider
 	MeterProvider  metric.MeterProvider
+
+	// Barrier is optional.
+	Barrier Barrier
+}
+
+// A Barrier adds a command to the entry that begins a leadership, and so precedes all other commands.
+type Barrier interface {
+	// Command returns the command, or nil. The leadership does not begin before it returns.
+	Command(ctx context.Context) []byte
 }
 
 func (c Config) withDefaults() Config {

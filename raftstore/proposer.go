@@ -59,7 +59,7 @@ func (p *proposer) run(ctx context.Context) {
 // ended, and otherwise the error of the entry that failed. Commands may still wait when it returns.
 func (p *proposer) lead(ctx context.Context, state State, changed <-chan struct{}) error {
 	term := state.Term
-	if _, _, err := p.appendEntry(ctx, term); err != nil {
+	if err := p.appendBarrier(ctx, term); err != nil {
 		return fmt.Errorf("append barrier: %w", err)
 	}
 	failpoint.Here(failpoint.LeadershipBegun)
@@ -103,6 +103,17 @@ func (p *proposer) lead(ctx context.Context, state State, changed <-chan struct{
 			gather.Reset(limit)
 		}
 	}
+}
+
+func (p *proposer) appendBarrier(ctx context.Context, term uint64) error {
+	if p.cfg.Barrier != nil {
+		if data := p.cfg.Barrier.Command(ctx); data != nil {
+			p.batch = append(p.batch, command{data: data})
+		}
+	}
+	_, _, err := p.appendEntry(ctx, term)
+	p.batch = p.batch[:0]
+	return err
 }
 
 // fillBatch moves waiting commands to the batch if an entry is due: Log.queue has at least atLeast commands, and any

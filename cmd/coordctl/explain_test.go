@@ -124,7 +124,7 @@ func TestOncesAndCondsAreExplained(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	contains(output("explain", "once", "init"), "done", "coordctl delete once init")
+	contains(output("explain", "once", "init"), "done", " delete once init")
 
 	mu := other.Mutex("m")
 	ready := other.Cond("ready", mu)

@@ -67,6 +67,6 @@ func (s *snapshotter) run(ctx context.Context, file string, stderr io.Writer) er
 	}
 	fmt.Fprintf(stderr, "coordd: saved %s: cluster %s at log index %d, with %d sessions\n",
 		file, header.Cluster, header.Index, header.Sessions)
-	fmt.Fprintf(stderr, "coordd: to continue from it, start new nodes with --await-restore, then run: coordctl snapshot restore %s\n", shell.Operand(file))
+	fmt.Fprintf(stderr, "coordd: to continue from it, stop all old nodes and their clients, start new nodes with --await-restore, then run: coordctl snapshot restore %s\n", shell.Operand(file))
 	return nil
 }

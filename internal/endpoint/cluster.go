@@ -99,7 +99,8 @@ func CheckSameCluster(nodes []NodeStatus, getStatus func(endpoint string) (*coor
 		}
 		if copies := findCopies(again); len(copies) > 0 {
 			return fmt.Errorf("the nodes at %s are copies of one data directory (node %s): stop all but one of them, "+
-				"empty the data directories of the others, and add those as new members", listEndpoints(copies[0]), copies[0][0].Status.GetNodeId())
+				"empty the data directories of the others, and add those as new members. %s",
+				listEndpoints(copies[0]), copies[0][0].Status.GetNodeId(), DiscardWarning)
 		}
 	}
 	return nil
@@ -202,3 +203,7 @@ func listEndpoints(nodes []NodeStatus) string {
 	}
 	return strings.Join(texts, " and ")
 }
+
+// DiscardWarning follows any advice to give up one of several clusters.
+const DiscardWarning = "Before you discard a cluster, stop its clients and run coordctl snapshot save there: its data and locks are lost, " +
+	"and the remaining cluster may issue lower fencing tokens"

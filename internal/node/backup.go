@@ -71,7 +71,8 @@ func replay(ctx context.Context, stopped *peer.StoppedNode, copied, etcdPrefix s
 		}
 		return replayEtcd(ctx, stopped, copied, etcdPrefix)
 	}
-	return nil, 0, errors.New("it has no log. With --etcd-endpoints the log is in that etcd: restore that etcd, and start the nodes again")
+	return nil, 0, errors.New("it has no log: use the data directory of another node. With --etcd-endpoints the log is in that etcd: " +
+		"start a node, and run coordctl snapshot save")
 }
 
 func replayRaft(dir string) (*replica.Replica, uint64, error) {

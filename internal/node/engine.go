@@ -6,12 +6,17 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
+	"time"
 
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/hraft"
 )
+
+// logIndexInterval is how often a node on an external etcd stores how far the log has reached.
+const logIndexInterval = 10 * time.Second
 
 // openEngine opens the engine once this node belongs to a cluster. storage is what the engine uses;
 // close it after the engine. Both are nil after an error, and if ctx ends first.
@@ -33,11 +38,58 @@ func (n *Node) openEngine(ctx context.Context) (engine raftstore.Engine, storage
 func (n *Node) checkEngineDirs(otherEngines ...string) error {
 	for _, dir := range otherEngines {
 		if dirExists(dir) {
-			return fmt.Errorf("directory %s has the data of another --engine, in %s: start this node with the same --engine as before, or choose "+
-				"another --data-dir. To change the engine, run coordctl snapshot save in the old cluster and coordctl snapshot restore in a new one", n.cfg.DataDir, dir)
+			return fmt.Errorf("directory %s has the data of another --engine, in %s: start this node with the same --engine as before. "+
+				"To change the engine, run coordctl snapshot save, stop all old nodes, %s", n.cfg.DataDir, dir, peer.AdviceRestore)
 		}
 	}
 	return nil
+}
+
+// missingData returns the error of a member whose directory lacks the data of its engine.
+func (n *Node) missingData(engine string) error {
+	if n.identity.LogIndex() > 0 {
+		return fmt.Errorf("directory %s belongs to cluster %s, whose log is in an external etcd: start this node with --engine etcd "+
+			"and the same --etcd-endpoints as before", n.cfg.DataDir, n.identity.ClusterID())
+	}
+	advice := peer.AdviceReplace
+	if n.identity.IsOnlyMember() {
+		advice = peer.AdviceRestore
+	}
+	return fmt.Errorf("directory %s belongs to a member of cluster %s, but %s's data in it are gone. If they were only moved, move them back, "+
+		"but never use an older copy. Otherwise %s", n.cfg.DataDir, n.identity.ClusterID(), engine, advice)
+}
+
+// explainEtcdPanic adds instructions if the embedded etcd has found its log shorter than the leader remembers it. etcd
+// has no error value for that.
+func explainEtcdPanic(err error) error {
+	if err == nil || !strings.Contains(err.Error(), "etcd: tocommit(") {
+		return err
+	}
+	return fmt.Errorf("%w\nthe data directory is an old copy, or its disk lost acknowledged writes: %s", err, peer.AdviceReplace)
+}
+
+func (c *Config) onExternalEtcd() bool { return c.Engine == EngineEtcd && !c.Etcd.embedded() }
+
+// trackLogIndex calls storeLogIndex periodically, until ctx is cancelled.
+func (n *Node) trackLogIndex(ctx context.Context) {
+	for n.cfg.onExternalEtcd() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(logIndexInterval):
+			n.storeLogIndex()
+		}
+	}
+}
+
+// storeLogIndex lets the next start detect that an external etcd was rolled back.
+func (n *Node) storeLogIndex() {
+	if !n.cfg.onExternalEtcd() {
+		return
+	}
+	if err := n.identity.SetLogIndex(n.replica.State().Index); err != nil {
+		n.logger.Warn("cannot store how far the log has reached, so a rollback of etcd may go undetected", "err", err)
+	}
 }
 
 func dirExists(dir string) bool {
@@ -63,8 +115,7 @@ func (n *Node) resetIfDamaged(failure error) error {
 	}
 	newID, aside, err := n.identity.ResetDamaged()
 	if errors.Is(err, peer.ErrNoOtherMember) {
-		return fmt.Errorf("%w; no other node has these data: put back a copy of %s, or start with an empty directory and restore a backup",
-			failure, n.cfg.DataDir)
+		return fmt.Errorf("%w; no other node has these data: %s", failure, peer.AdviceRestore)
 	}
 	if err != nil {
 		return errors.Join(failure, err)

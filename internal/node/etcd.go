@@ -65,7 +65,7 @@ func (n *Node) openExternalEtcd(ctx context.Context) (raftstore.Engine, io.Close
 	}
 	n.etcdClusterID = client.clusterID()
 	engine, err := etcdlog.Open(etcdlog.Config{
-		Client: client.Client, Prefix: n.cfg.Etcd.Prefix, Compact: n.cfg.Etcd.Compact,
+		Client: client.Client, Prefix: n.cfg.Etcd.Prefix, Compact: n.cfg.Etcd.Compact, MinIndex: n.identity.LogIndex(),
 		Self:    raftstore.Member{ID: n.identity.NodeID(), Address: n.peerAddress, Voter: true},
 		Machine: n.replica, Logger: n.engineLogger, SnapshotEntries: n.cfg.SnapshotEntries,
 	})
@@ -147,8 +147,8 @@ func (n *Node) joinEtcdCluster(ctx context.Context, client *etcdClient) error {
 	cluster, err := etcdlog.Cluster(ctx, client.Client, prefix)
 	if err == nil && cluster == "" {
 		err = fmt.Errorf("%w: directory %s belongs to cluster %s, and there are no keys below %s. Check --etcd-endpoints and --etcd-prefix. "+
-			"If etcd has lost its data, restore them, or begin a new cluster: empty the directory and start the node again",
-			errNoLogInEtcd, n.cfg.DataDir, n.identity.ClusterID(), prefix)
+			"If etcd has lost its data, do not restore etcd: stop all nodes, then %s",
+			errNoLogInEtcd, n.cfg.DataDir, n.identity.ClusterID(), prefix, peer.AdviceRestore)
 	}
 	if err != nil {
 		return err

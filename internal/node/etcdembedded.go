@@ -15,6 +15,7 @@ import (
 	"coordd.dev/internal/node/etcd"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
+	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 	"coordd.dev/raftstore/etcdlog"
 )
@@ -44,7 +45,11 @@ func (n *Node) openEmbeddedEtcd(ctx context.Context) (raftstore.Engine, io.Close
 		return nil, nil, err
 	}
 	n.etcdClusterID = member.ClusterID()
-	for !n.foundEtcdLog(ctx, member) {
+	for err := n.foundEtcdLog(ctx, member); err != nil; err = n.foundEtcdLog(ctx, member) {
+		if errors.Is(err, errInvalidSetting) {
+			return nil, nil, errors.Join(err, member.Close())
+		}
+		n.health.setEngine(fmt.Errorf("waiting for most members of etcd: %w", err))
 		select {
 		case <-time.After(unreadyInterval):
 		case <-member.Failed():
@@ -79,8 +84,7 @@ func (n *Node) startEtcdMember(ctx context.Context, initial []raftstore.Member) 
 	case etcd.HasData(cfg.Dir):
 		cfg.Members = []raftstore.Member{{ID: cfg.NodeID, Address: n.peerAddress}}
 	case n.identity.Phase() == peer.PhaseMember:
-		return nil, fmt.Errorf("directory %s belongs to a member of cluster %s, but etcd's data in it are gone: "+
-			"restore them, or empty the whole directory and add the node as a new one", n.cfg.DataDir, n.identity.ClusterID())
+		return nil, n.missingData("etcd")
 	case len(initial) == 0:
 		return n.joinEtcdMembers(ctx, cfg)
 	}
@@ -121,19 +125,20 @@ func (n *Node) joinEtcdMembers(ctx context.Context, cfg etcd.Config) (*etcd.Memb
 	}
 }
 
-// foundEtcdLog reports whether etcd has coordd's log, and creates it if not. A member that has the
-// log does not need the others to know that.
-func (n *Node) foundEtcdLog(ctx context.Context, member *etcd.Member) bool {
+// foundEtcdLog creates coordd's log unless etcd has it. A member that has the log does not need the others to know that.
+func (n *Node) foundEtcdLog(ctx context.Context, member *etcd.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
 	defer cancel()
-	if known, err := etcdlog.Known(ctx, member.Client(), n.cfg.Etcd.Prefix); err == nil && known {
-		return true
+	prefix := n.cfg.Etcd.Prefix
+	if known, err := etcdlog.Known(ctx, member.Client(), prefix); err == nil && known {
+		return nil
 	}
-	_, err := etcdlog.Found(ctx, member.Client(), n.cfg.Etcd.Prefix, n.identity.ClusterID())
-	if err != nil {
-		n.health.setEngine(fmt.Errorf("waiting for most members of etcd: %w", err))
+	inUse, err := etcdlog.FoundOnly(ctx, member.Client(), prefix, n.identity.ClusterID())
+	if err == nil && inUse != prefix {
+		return fmt.Errorf("%w: --etcd-prefix is %s, but the log of this cluster is below %[3]s. A second log would give locks two holders, "+
+			"so start this node with --etcd-prefix %[3]s", errInvalidSetting, prefix, shell.Quote(inUse))
 	}
-	return err == nil
+	return err
 }
 
 // readEtcdHistory returns the history of a cluster whose only member is this node. etcd has to run

@@ -57,6 +57,8 @@ type Node struct {
 	processID                  string // random: a node on a copy of the data directory has another one
 	clientAddress, peerAddress string // at which others reach this node
 
+	tokenFloor tokenFloor
+
 	health   *health
 	ready    chan struct{} // closed when the node is ready for the first time
 	stopping chan struct{} // closed when the node begins to stop
@@ -86,6 +88,7 @@ func New(cfg Config, ports *Ports, logger *slog.Logger) (*Node, error) {
 		cfg: cfg, ports: ports, logger: logger, processID: rand.Text(), blocked: newBlockReason(),
 		health: newHealth(), ready: make(chan struct{}), stopping: make(chan struct{}),
 	}
+	n.tokenFloor.node = n
 	n.logger = n.recentLog.tee(logger) // for CollectDebug
 	ports.logFailures(n.logger)
 	if ports.OpenDisk == nil {
@@ -136,7 +139,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if err == nil {
 		n.logger.Info("stopped")
 	}
-	return err
+	return explainEtcdPanic(err)
 }
 
 var errStopTimeout = errors.New("a part of the node did not stop in time")
@@ -210,7 +213,7 @@ func (n *Node) runParts(ctx context.Context) (err error) {
 	defer closing("disk", storage.Close)
 	defer failpoint.Here(failpoint.StopEngineClosed)
 	defer closing("engine", engine.Close)
-	log := raftstore.NewLog(engine, raftstore.Config{TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters})
+	log := raftstore.NewLog(engine, raftstore.Config{Barrier: &n.tokenFloor, TracerProvider: telemetry.tracers, MeterProvider: telemetry.meters})
 	defer failpoint.Here(failpoint.StopLogClosed)
 	defer closing("log", log.Close)
 
@@ -260,12 +263,14 @@ func (n *Node) serverConfig(log *raftstore.Log, access *access, telemetry *expor
 func (n *Node) serve(ctx context.Context, srv *server.Server, redis *redisPort, log *raftstore.Log, listeners []net.Listener) error {
 	var running sync.WaitGroup
 	defer running.Wait()
+	defer n.storeLogIndex()
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	watched := make(chan error, 2)
 	running.Go(func() { watched <- n.watchReadiness(watching, log) })
 	running.Go(func() { watched <- n.mux.TrackLastSeen(watching) })
 	running.Go(func() { n.watchConflicts(watching, log.Engine()) })
+	running.Go(func() { n.trackLogIndex(watching) })
 	running.Go(func() { n.backups.Run(watching) })
 	served := make(chan error, len(listeners))
 	for _, l := range listeners {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/audit"
@@ -34,6 +35,7 @@ func (n *Node) selfInfo() peer.NodeInfo {
 	info := peer.NodeInfo{
 		Name: n.cfg.Name, ProcessID: n.processID, ClientAddress: n.clientAddress,
 		Applied: progress.Applied, MachineVersion: progress.Version, ManualUpgrade: n.cfg.ManualUpgrade,
+		Clock: time.Now().UnixMilli(),
 	}
 	for _, note := range progress.StateHashes {
 		info.StateHashes = append(info.StateHashes, peer.StateHash(note))

@@ -78,8 +78,7 @@ func (n *Node) joinCluster(ctx context.Context) ([]raftstore.Member, error) {
 // node could vote twice in one term.
 func (n *Node) openDisk(ctx context.Context) (*hraft.Disk, error) {
 	dir := n.identity.RaftDir()
-	missing := fmt.Errorf("directory %s belongs to a member of cluster %s, but raft's data in it are gone: "+
-		"restore them, or empty the whole directory and add the node as a new one", n.cfg.DataDir, n.identity.ClusterID())
+	missing := n.missingData("raft")
 	member := n.identity.Phase() == peer.PhaseMember
 	if member && !dirExists(dir) {
 		// OpenDisk would create the directory, and then mv would put the old one into it.

@@ -124,6 +124,7 @@ const stateReady = "ready"
 // causes are not announced.
 func (n *Node) watchReadiness(ctx context.Context, log *raftstore.Log) error {
 	first := sync.OnceFunc(func() { close(n.ready) })
+	firstIndex := sync.OnceValue(func() uint64 { return n.replica.State().Index })
 	status := statusLog{when: time.Now()}
 	for {
 		_, leaderChanged := log.Leadership()
@@ -135,6 +136,7 @@ func (n *Node) watchReadiness(ctx context.Context, log *raftstore.Log) error {
 			state, interval = err.Error(), unreadyInterval
 		} else {
 			first()
+			n.tokenFloor.warm.Store(firstIndex() < n.replica.State().Index)
 		}
 		if n.identity.Phase() == peer.PhaseAdopted {
 			interval = unreadyInterval // it waits for its vote
@@ -228,7 +230,7 @@ func (n *Node) logReadiness(ctx context.Context, level slog.Level, state string,
 func (n *Node) membershipHint(joinCommand func() string) string {
 	switch {
 	case n.identity.Phase() == peer.PhaseMember:
-		return "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node, and add it as a new one"
+		return "this node was removed from its cluster: stop it. To use this machine again, empty the data directory, start the node with --join, and add it as a new one"
 	case n.identity.Replaces() != "":
 		return "this node has set its damaged data aside and replaces node " + n.identity.Replaces() + ": it waits until the leader adds it. If that takes long, run: " +
 			"coordctl member add " + shell.Operand(n.peerAddress)

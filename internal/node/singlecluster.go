@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/node/peer"
 	"coordd.dev/internal/server/replica"
 	"coordd.dev/internal/shell"
@@ -209,7 +210,7 @@ func (n *Node) conflictError() error {
 			addCommands = append(addCommands, fmt.Sprintf("coordctl --endpoints %s member add %s", shell.Quote(n.clientAddress), shell.Operand(c.Address)))
 		}
 	}
-	keepOne := fmt.Sprintf("keep the data of one node. On each of the others stop coordd, remove its data directory (here: rm -r %s) and start it again", shell.Operand(n.cfg.DataDir))
+	const keepOne = "keep the data of one node. On each of the others stop coordd, remove its data directory and start it again"
 	var reasons []string
 	switch {
 	case formed:
@@ -220,6 +221,9 @@ func (n *Node) conflictError() error {
 	}
 	if len(copies) > 0 {
 		reasons = append(reasons, "other nodes run on copies of this data directory, "+strings.Join(copies, ", ")+": "+keepOne)
+	}
+	if len(reasons) > 0 {
+		reasons[len(reasons)-1] += ". " + endpoint.DiscardWarning
 	}
 	if len(waiting) > 0 {
 		reasons = append(reasons, "nodes in --join wait to be added to this cluster, "+strings.Join(waiting, ", ")+": "+strings.Join(addCommands, "; "))

@@ -122,7 +122,7 @@ func testUsedClusters(t *testing.T, engine string) {
 	nodes := startNodes(t, cfgs...)
 	for i, n := range nodes {
 		other := cfgs[(i+1)%3].ListenPeer
-		n.wantBlocked(t, "--join names nodes of other clusters", other, "rm -r "+cfgs[i].DataDir)
+		n.wantBlocked(t, "--join names nodes of other clusters", other, "remove its data directory")
 	}
 	kept := nodes[0].status(t).GetClusterId()
 	// The nodes restart one by one, because the conflict would end if nothing ran at both addresses.
@@ -169,7 +169,7 @@ func TestCopiesAreClosed(t *testing.T) {
 	copyDataDir(t, cfgs[0], cfgs[2])
 	nodes := startNodes(t, cfgs...)
 	for i, n := range nodes {
-		n.wantBlocked(t, "copies of this data directory", cfgs[(i+1)%3].ListenPeer, "rm -r "+cfgs[i].DataDir)
+		n.wantBlocked(t, "copies of this data directory", cfgs[(i+1)%3].ListenPeer, "remove its data directory")
 	}
 	nodes[1].stop(t)
 	nodes[2].stop(t)

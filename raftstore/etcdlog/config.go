@@ -45,6 +45,9 @@ type Config struct {
 	// the log. Otherwise etcd or its operator must do so, because deleted entries need space until
 	// then.
 	Compact bool
+
+	// MinIndex is an index that the log is known to have reached. The engine fails if the log is shorter.
+	MinIndex uint64
 }
 
 // withDefaults returns c with zero values replaced.

@@ -50,5 +50,5 @@
 // # What this package does not notice
 //
 // An etcd that was restored from a backup may have lost entries. A node that has applied more entries than
-// the log has fails with an explanation. A node that starts after the restore cannot notice it.
+// the log has fails with an explanation. A node that starts after the restore notices it only by Config.MinIndex.
 package etcdlog

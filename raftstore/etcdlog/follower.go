@@ -137,9 +137,11 @@ func logStateReads() []clientv3.Op {
 // catchUp applies everything up to the revision of s. It restores the snapshot if this node has no
 // state yet, or if the entries that it needs are truncated.
 func (e *Engine) catchUp(ctx context.Context, s logState) error {
-	if s.tail < e.applied {
+	if seen := max(e.applied, e.cfg.MinIndex); s.tail < seen {
 		err := fmt.Errorf("the log ends at entry %d and this node has applied entry %d: etcd was restored from a backup, "+
-			"or its data were replaced; start every coordd anew, and see the docs on moving between engines", s.tail, e.applied)
+			"or its data were replaced, so held locks may appear free. Stop all nodes, start them with empty data directories, a new "+
+			"--etcd-prefix and --await-restore, wait until all clients have stopped or their leases have expired, and run "+
+			"coordctl snapshot restore. If you have no backup of coordd, see \"If your etcd was rolled back\" in docs/recovery.md", s.tail, seen)
 		e.fail(err)
 		return err
 	}

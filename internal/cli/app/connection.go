@@ -190,3 +190,13 @@ func (a *App) NamedCluster() endpoint.Cluster {
 	own, _ := endpoint.ParseCluster(a.tls.cluster) // LoadTLS has checked it
 	return own
 }
+
+// CommandPrefix returns the start of a command line with the connection flags of this one, so that a suggested
+// command acts on the same cluster.
+func (a *App) CommandPrefix() string {
+	s := "coordctl "
+	if a.Endpoints != "" {
+		s += "--endpoints " + shell.Quote(a.Endpoints) + " "
+	}
+	return s + a.ConnectionFlags()
+}

@@ -51,8 +51,11 @@ With --prefix, delete all such objects of a kind, or of all kinds, whose names b
 				ctx, cancel := a.WithAnswerTimeout(ctx)
 				defer cancel()
 				err := app.SessionError(action, c.Delete(ctx, client.Kind(t.Kind), args[1]))
-				if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitHeld && t.Name == "channel" {
-					f.Hint = "to delete its elements while it is in use: coordctl purge " + shell.Operand(args[1])
+				if f, ok := errors.AsType[*app.Failure](err); ok && f.Code == app.ExitHeld {
+					f.Hint = "see who uses it with coordctl explain " + t.Name + " " + shell.Operand(args[1])
+					if t.Name == "channel" {
+						f.Hint = "to delete its elements while it is in use: " + a.CommandPrefix() + "purge " + shell.Operand(args[1])
+					}
 				}
 				return err
 			})

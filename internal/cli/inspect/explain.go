@@ -275,16 +275,7 @@ func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 
 // revokeCommand returns the command line that revokes a session, with the connection flags of this one.
 func (e *explainer) revokeCommand(session uint64) string {
-	return e.commandPrefix() + "session revoke " + humanize.SessionID(session)
-}
-
-// commandPrefix returns the start of a command line with the connection flags of this one.
-func (e *explainer) commandPrefix() string {
-	s := "coordctl "
-	if e.Endpoints != "" {
-		s += "--endpoints " + shell.Quote(e.Endpoints) + " "
-	}
-	return s + e.ConnectionFlags()
+	return e.CommandPrefix() + "session revoke " + humanize.SessionID(session)
 }
 
 // withNow adds --now to the result of revokeCommand.

@@ -10,7 +10,7 @@ import (
 func (e *explainer) explainContents(x *explanation, r *coordv1.ExplainObjectResponse) {
 	d := r.GetDescription()
 	x.addf("%s %s: %s.", capitalize(humanize.Kind(d.GetKind())), humanize.QuoteFull(d.GetName()), humanize.Condition(d))
-	x.addRetries(d)
+	e.addRetries(x, d)
 	for i, p := range d.GetHolders() {
 		if i == maxHoldersExplained {
 			x.addMoreHolders(len(d.GetHolders()) - i)
@@ -82,8 +82,8 @@ func (e *explainer) addContentsAdvice(x *explanation, d *coordv1.Description) {
 	case d.GetKind() == coordv1.Kind_KIND_COND && d.GetWaiting() > 0:
 		x.addf("Waiters go on after a program has signalled the condition, when they have the lock again.")
 	case d.GetKind() == coordv1.Kind_KIND_ONCE && d.GetDueIn() != nil:
-		x.addf("It can run again when it has expired, or after you delete it: coordctl delete once %s", name)
+		x.addf("It can run again when it has expired, or after you delete it: %sdelete once %s", e.CommandPrefix(), name)
 	case d.GetWaiting() == 0 && d.GetStored():
-		x.addf("It stays until you delete it: coordctl delete %s %s", kind, name)
+		x.addf("It stays until you delete it: %sdelete %s %s", e.CommandPrefix(), kind, name)
 	}
 }

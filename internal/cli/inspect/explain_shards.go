@@ -102,7 +102,7 @@ func membersTable(s *humanize.ShardSet) string {
 // addSet points from the semaphore of a set, or from one of its elections, to the set. It reports whether the
 // object is such a part.
 func (e *explainer) addSet(x *explanation, d *coordv1.Description, past []*coordv1.PastHold) bool {
-	command := e.commandPrefix() + "explain shards "
+	command := e.CommandPrefix() + "explain shards "
 	if set, shard, n := humanize.ShardOfObject(d, past); n > 0 {
 		x.PartOf = set
 		x.addf("It is shard %d of the set %s, which has %s. See all of it: %s", shard, humanize.QuoteFull(set), humanize.Plural(n, "shard"), command+shell.Operand(set))

@@ -47,7 +47,7 @@ func (d *describer) writeRetries(b *bytes.Buffer, desc *coordv1.Description) {
 }
 
 // addRetries explains the retry policy of a channel, and its delayed and dead elements.
-func (x *explanation) addRetries(d *coordv1.Description) {
+func (e *explainer) addRetries(x *explanation, d *coordv1.Description) {
 	name := shell.Operand(d.GetName())
 	if p := d.GetRetryPolicy(); p != nil {
 		x.addf("Its retry policy allows %s.", humanize.RetryPolicy(p))
@@ -56,13 +56,13 @@ func (x *explanation) addRetries(d *coordv1.Description) {
 		x.addf("The next delayed element can be received in %s.", humanize.Duration(d.GetDueIn().AsDuration()))
 	}
 	if n := int(d.GetSetAside()); n > 0 {
-		x.addf("%s %s set aside, because the dead-letter channel is full or cannot be used. Make room there, or try again: coordctl redrive %s",
-			humanize.Plural(n, "dead letter"), app.IsAre(n), name)
+		x.addf("%s %s set aside, because the dead-letter channel is full or cannot be used. Make room there, or try again: %sredrive %s",
+			humanize.Plural(n, "dead letter"), app.IsAre(n), e.CommandPrefix(), name)
 	}
 	if len(d.GetDeadLetters()) == 0 {
 		return
 	}
 	first := d.GetDeadLetters()[0]
 	x.addf("Its first dead letter comes from channel %s, after %s: %s.", humanize.QuoteFull(first.GetChannel()), humanize.Plural(int(first.GetAttempts()), "attempt"), app.ReasonText(first.GetReason()))
-	x.addf("When the cause is fixed, send the dead letters back: coordctl redrive %s", shell.Operand(first.GetChannel()))
+	x.addf("When the cause is fixed, send the dead letters back: %sredrive %s", e.CommandPrefix(), shell.Operand(first.GetChannel()))
 }

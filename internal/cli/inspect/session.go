@@ -218,7 +218,7 @@ func revokeSession(ctx context.Context, a *app.App, id uint64, now bool) error {
 	}
 	if redis {
 		fmt.Fprintf(a.Stderr, "coordctl: session %[1]s revoked; its Redis client is not told, but cannot extend the key, which ends with its TTL; "+
-			"to end it at once, or if it has no TTL: coordctl session revoke --now %[1]s\n", humanize.SessionID(id))
+			"to end it at once, or if it has no TTL: %[2]ssession revoke --now %[1]s\n", humanize.SessionID(id), a.CommandPrefix())
 		return nil
 	}
 	if now {

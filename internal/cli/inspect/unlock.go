@@ -315,7 +315,7 @@ func (e *explainer) unlockLine(d *coordv1.Description, p *coordv1.Party) string 
 
 // unlockCommandLine returns the command line that takes an object away from a session.
 func (e *explainer) unlockCommandLine(kind coordv1.Kind, name string, session uint64) string {
-	s := e.commandPrefix() + "unlock --force "
+	s := e.CommandPrefix() + "unlock --force "
 	if kind != coordv1.Kind_KIND_LOCK {
 		s += humanize.Kind(kind) + " "
 	}

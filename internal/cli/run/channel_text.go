@@ -43,7 +43,7 @@ func PolicyError(action, channel string, p client.RetryPolicy, err error) error 
 	if _, own := errors.AsType[*client.MismatchError](err); !own && errors.Is(err, client.ErrMismatch) {
 		return &app.Failure{
 			Action: action, Reason: "the dead-letter channel " + humanize.Quote(p.DeadLetter) + " is closed, has capacity 0 or has another codec",
-			Hint: "delete it, or name another one with --dead", Code: app.ExitRefused,
+			Hint: "name another one with --dead, or receive its elements and then delete it", Code: app.ExitRefused,
 		}
 	}
 	return app.WithMismatchHint(app.SessionError(action, err), "channel", channel)

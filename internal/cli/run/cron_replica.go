@@ -120,8 +120,8 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		}
 		r.checked = now
 		if ahead := last.Tick.Sub(now); ahead > maxClockDifference {
-			r.reportf("the last tick, %s, is %s ahead of this clock, and no tick before it will run; correct this clock, or if another one was wrong: coordctl delete map %s",
-				s.Format(last.Tick), humanize.Duration(ahead), shell.Operand(r.claim.Name))
+			r.reportf("the last tick, %s, is %s ahead of this clock, and no tick before it will run; correct this clock, or if another one was wrong: %sdelete map %s",
+				s.Format(last.Tick), humanize.Duration(ahead), r.CommandPrefix(), shell.Operand(r.claim.Name))
 		}
 		// Timers notice neither that the clock is set nor that the machine is suspended.
 		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
@@ -292,7 +292,7 @@ func (r *cronReplica) permanent(err error) *app.Failure {
 	}
 	switch {
 	case errors.Is(err, errNotARecord), errors.Is(err, client.ErrMismatch):
-		return r.failure(errNotARecord.Error(), "choose another NAME, or run coordctl delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
+		return r.failure(errNotARecord.Error(), "choose another NAME, or run "+r.CommandPrefix()+"delete map "+shell.Operand(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrForbidden):
 		return r.failure(err.Error(), "it needs the rights read and acquire for the lock and the map "+humanize.Quote(r.claim.Name), app.ExitCoordctl)
 	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrWrongCluster), errors.Is(err, client.ErrDeadlock):

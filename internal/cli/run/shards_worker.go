@@ -88,7 +88,7 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 func (w *shardWorker) joinError(err error) error {
 	if m, ok := errors.AsType[*client.MismatchError](err); ok {
 		return w.failure(fmt.Sprintf("the set has %s, not %d", humanize.Plural(int(m.Limit), "shard"), w.count),
-			fmt.Sprintf("give --count %d, or stop all workers and run coordctl delete semaphore %s", m.Limit, shell.Operand(w.claim.Name)), app.ExitCoordctl)
+			fmt.Sprintf("give --count %d, or stop all workers and run %sdelete semaphore %s", m.Limit, w.CommandPrefix(), shell.Operand(w.claim.Name)), app.ExitCoordctl)
 	}
 	f := w.refusal(err, "")
 	f.Reason = strings.TrimPrefix(f.Reason, "shards "+w.claim.Name+": ")

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
+	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
@@ -176,7 +177,8 @@ func (f *formation) step(replies []reply) (again bool, err error) {
 		candidates := slices.DeleteFunc(slices.Clone(replies), f.singleCluster)
 		if several := formedClusters(candidates); len(several) > 1 {
 			f.report(fmt.Sprintf("waiting: --join lists nodes of %d clusters (%s). Keep the data of one cluster. On each node of the others "+
-				"stop coordd, empty its data directory and start it again", len(several), strings.Join(several, ", ")))
+				"stop coordd, empty its data directory and start it with --join and the peer addresses of that cluster. %s",
+				len(several), strings.Join(several, ", "), endpoint.DiscardWarning))
 			return false, nil
 		}
 		if found, err := f.adopt(candidates); found || err != nil {
@@ -315,7 +317,7 @@ func describeError(err error) string {
 		text = "not reachable: " + op.Err.Error()
 	}
 	if errors.Is(err, ErrWrongCluster) {
-		text += "; empty the data directory of the node that is in the wrong cluster"
+		text += "; check --join, and if it is correct, empty the data directory of the node that is in the wrong cluster. " + endpoint.DiscardWarning
 	}
 	return text
 }

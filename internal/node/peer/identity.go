@@ -17,8 +17,11 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// raftDir is the name of raft's directory in the data directory.
-const raftDir = "raft"
+// The directories of the engines in the data directory.
+const (
+	raftDir = "raft"
+	etcdDir = "etcd"
+)
 
 // An Identity is who this node is, as stored in its data directory. It keeps the directory locked
 // until Close. Its methods may be called by several goroutines.
@@ -85,10 +88,13 @@ func createRecord(dir string) (record, error) {
 	if err != nil {
 		return record{}, fmt.Errorf("read data directory: %w", err)
 	}
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == raftDir || e.Name() == etcdDir }) {
+		return record{}, fmt.Errorf("read identity: directory %s has no %s but is not empty: it has a log. %s", dir, recordFile, adviceIdentity)
+	}
 	for _, e := range entries {
 		if e.Name() != lockFile && e.Name() != recordFile+".new" && e.Name() != "lost+found" {
 			return record{}, fmt.Errorf("read identity: directory %s has no %s but is not empty (it contains %s): "+
-				"choose another --data-dir, or empty this one", dir, recordFile, e.Name())
+				"choose another --data-dir", dir, recordFile, e.Name())
 		}
 	}
 	r := record{Version: recordVersion, NodeID: randomID(8), Phase: PhaseFresh}
@@ -140,7 +146,7 @@ func (id *Identity) Dir() string { return id.dir }
 func (id *Identity) RaftDir() string { return filepath.Join(id.dir, raftDir) }
 
 // EtcdDir returns the directory of the data of the node's own etcd member.
-func (id *Identity) EtcdDir() string { return filepath.Join(id.dir, "etcd") }
+func (id *Identity) EtcdDir() string { return filepath.Join(id.dir, etcdDir) }
 
 // NodeID returns the id of the node, which never changes.
 func (id *Identity) NodeID() string { return id.nodeID }

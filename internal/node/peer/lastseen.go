@@ -65,6 +65,29 @@ func (id *Identity) UpdateLastSeen(applied map[string]uint64, members []raftstor
 	return nil
 }
 
+// LogIndex returns the highest index that was passed to SetLogIndex.
+func (id *Identity) LogIndex() uint64 {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	return id.record.LogIndex
+}
+
+// SetLogIndex stores an index that a log outside the data directory has reached. It never lowers the stored one.
+func (id *Identity) SetLogIndex(index uint64) error {
+	id.mu.Lock()
+	defer id.mu.Unlock()
+	if id.reset || index <= id.record.LogIndex {
+		return nil
+	}
+	next := id.record
+	next.LogIndex = index
+	if err := writeRecord(id.dir, next); err != nil {
+		return err
+	}
+	id.record = next
+	return nil
+}
+
 // TrackLastSeen asks the other members regularly for their applied index and stores it, until ctx
 // ends. It returns ErrOldCopy if this node turns out to be an old copy. If an index cannot be
 // stored, TrackLastSeen only logs that: the older index on disk is still true, and a full disk
@@ -136,7 +159,7 @@ func (m *Mux) checkLastSeen(lastSeen uint64, nodeID, address string) (responseCo
 		return accepted, ""
 	}
 	m.fail(fmt.Errorf("data directory %s is %w, or its disk lost confirmed writes: its log ends at entry %d, but node %s "+
-		"(%s) has seen this node with entry %d. This node must not vote. Empty the directory and start the node again, which makes "+
+		"(%s) has seen this node with entry %d. This node must not vote. Empty the directory and start the node again with --join, which makes "+
 		"it a new node. Then replace the old one by it: coordctl member replace %s %s",
 		m.cfg.Identity.Dir(), ErrOldCopy, lastIndex, nodeID, address, lastSeen, m.cfg.Identity.NodeID(), shell.Operand(m.cfg.Address)))
 	return refusedOldCopy, fmt.Sprintf("this node's data are an old copy: its log ends at entry %d, but it was seen with entry %d", lastIndex, lastSeen)

@@ -37,6 +37,8 @@ type NodeInfo struct {
 	Replaces string `json:"replaces,omitempty"`
 	// Applied is the last log index that the node has applied.
 	Applied uint64 `json:"applied,omitempty"`
+	// Clock is the node's wall clock in Unix milliseconds. Releases up to 0.3.0 omit it.
+	Clock int64 `json:"clock,omitempty"`
 	// MachineVersion is the highest version of the state machine that the node supports.
 	MachineVersion uint64 `json:"machine_version,omitempty"`
 	// ManualUpgrade asks the leader to leave the switch to a newer version to an operator.

@@ -21,6 +21,17 @@ const (
 	recordVersion = 1
 )
 
+// These tell an operator how to recover from the loss of a node's data. An older copy of the data is never a remedy.
+const (
+	AdviceReplace = "empty the data directory, start the node with --join and the peer addresses of the cluster, " +
+		"and run the coordctl member replace that its log shows"
+	AdviceRestore = "start each node with a new, empty data directory and --await-restore, wait until all clients have stopped or their " +
+		"leases have expired, and run coordctl snapshot restore with your latest backup"
+
+	adviceIdentity = "With --etcd-endpoints, empty the data directory and restart the node. Otherwise, if the cluster has other nodes, " +
+		AdviceReplace + ". If it has none, " + AdviceRestore
+)
+
 // A Phase is how far a node has come in joining a cluster. Phases only move forward: fresh,
 // forming, decided, member for the node that forms the cluster; fresh, adopted, member for all
 // others.
@@ -69,6 +80,8 @@ type record struct {
 	// LastSeen has, for each other member's id, the highest log index that the member ever reported
 	// as applied (invariant 8).
 	LastSeen map[string]uint64 `json:"floors,omitempty"`
+	// LogIndex is an index that the log in an external etcd has reached. Releases up to 0.3.0 ignore it.
+	LogIndex uint64 `json:"log_index,omitempty"`
 	// Contacts has the names of the other members, by id. Releases before it ignore it.
 	Contacts map[string]Contact `json:"contacts,omitempty"`
 	// Replaces is the node that this one replaces after a reset, until PhaseMember.
@@ -119,8 +132,7 @@ func readRecord(dir string) (record, error) {
 		err = r.validate()
 	}
 	if err != nil {
-		return record{}, fmt.Errorf("read identity: %s is damaged (%w): restore the file, or empty the whole "+
-			"directory %s and add the node as a new one", path, err, dir)
+		return record{}, fmt.Errorf("read identity: %s is damaged (%w). %s", path, err, adviceIdentity)
 	}
 	return r, nil
 }

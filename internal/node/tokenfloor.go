@@ -1,0 +1,85 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/server/replica"
+	"coordd.dev/raftstore"
+)
+
+const (
+	// maxClockSpread is how far apart clocks may be and still agree.
+	maxClockSpread = time.Minute
+
+	// clockTimeout limits how long a cold start waits for the clocks of the other members.
+	clockTimeout = 2 * time.Second
+)
+
+// A tokenFloor raises the fencing tokens to the wall clock after a cold start of the cluster (rule C1). No node can tell
+// whether all storage was rolled back while the cluster was down, in which case tokens would otherwise repeat.
+type tokenFloor struct {
+	node *Node
+	warm atomic.Bool // this process has seen the log grow while the cluster served clients
+}
+
+// Command implements raftstore.Barrier.
+func (f *tokenFloor) Command(ctx context.Context) []byte {
+	if f.warm.Load() {
+		return nil
+	}
+	offset, agreed := f.askClocks(ctx)
+	now := time.Now().Add(offset).UnixMilli()
+	if !agreed || now <= 0 || now > int64(machine.MaxTokenFloor>>replica.TokensPerMilli) {
+		f.node.logger.Warn("no majority of the members reports the same time, so fencing tokens are not protected against a rollback " +
+			"of storage; synchronize the clocks, and upgrade all members")
+		return nil
+	}
+	return machine.AppendCommand(nil, &machine.Bootstrap{Cluster: f.node.identity.ClusterID(), Floor: core.Token(now) << replica.TokensPerMilli})
+}
+
+// askClocks returns how far the clocks of a majority are ahead of this node's. One wrong clock must not count, because
+// tokens never decrease again.
+func (f *tokenFloor) askClocks(ctx context.Context) (offset time.Duration, agreed bool) {
+	n := f.node
+	others := slices.DeleteFunc(slices.Clone(n.members()), func(m raftstore.Member) bool { return !m.Voter || m.ID == n.identity.NodeID() })
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(ctx, clockTimeout)
+	defer cancel()
+	clocks := make(chan int64, len(others))
+	for _, m := range others {
+		asking.Go(func() {
+			info, _ := n.mux.NodeInfo(ctx, m.Address, m.ID) // after an error, its clock is 0
+			clocks <- info.Clock
+		})
+	}
+	offsets, voters := []time.Duration{0}, len(others)+1
+	for range others {
+		if clock := <-clocks; clock != 0 {
+			offsets = append(offsets, time.Until(time.UnixMilli(clock)))
+		} else if n.cfg.onExternalEtcd() {
+			voters-- // only running nodes are members, but a restored etcd lists others for a while
+		}
+		if _, agreed := agreedOffset(offsets, voters); agreed {
+			break
+		}
+	}
+	return agreedOffset(offsets, voters)
+}
+
+// agreedOffset sorts the offsets, and returns the highest one of a majority that is within maxClockSpread.
+func agreedOffset(offsets []time.Duration, voters int) (offset time.Duration, agreed bool) {
+	slices.Sort(offsets)
+	for high := len(offsets) - 1; high >= voters/2; high-- {
+		if offsets[high]-maxClockSpread <= offsets[high-voters/2] {
+			return offsets[high], true
+		}
+	}
+	return 0, false
+}
