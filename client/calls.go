@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,27 +45,25 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 	return e, c.lease, nil
 }
 
-// invokeInSession makes a change that has a meaning in one session only, and waits for its result.
-// If that session has ended before the change took effect, there is nothing to do, and the error is
-// nil. Shutdown waits for such a change, because it releases something.
-func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op) error {
+// invokeInSession makes a change that has a meaning in one session only, and waits for its result until closed is
+// closed. The error is errSessionOver if that session has ended before the change took effect.
+func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op, closed <-chan struct{}) (*coordv1.Outcome, error) {
 	c := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
 	if s.lease != l || l.ended() || s.isClosing {
 		s.mu.Unlock()
-		return nil
+		return nil, errSessionOver
 	}
 	c.id = s.protocol.StartInSession(body)
 	s.calls[c.id] = c
 	s.applyEvents()
 	s.mu.Unlock()
 	s.wakeSender()
-	e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, c, s.closed)
+	e, err := s.awaitEvent(ctx, op, clientsession.ClassChange, c, closed)
 	if err != nil || e.Status == clientsession.Lost {
-		return err
+		return nil, cmp.Or(err, errSessionOver)
 	}
-	_, err = resultOf(op, e)
-	return err
+	return resultOf(op, e)
 }
 
 // change makes a change about h and waits for its result. It withdraws the change if ctx ends before that is
@@ -149,11 +148,11 @@ func (s *session) giveBackLost(h *hold) {
 	s.sendEnd(h, true)
 }
 
-// startUnawaited sends a change about a hold and ignores its result.
-func (s *session) startUnawaited(hold *call, body *coordv1.Op) {
+// startUnawaited sends a change about a hold without waiting for its result.
+func (s *session) startUnawaited(h *hold, body *coordv1.Op) {
 	s.mu.Lock()
 	if !s.isClosing {
-		s.protocol.StartOnHold(hold.id, body)
+		s.calls[s.protocol.StartOnHold(h.call.id, body)] = &call{unawaited: &h.request.ref}
 		s.applyEvents()
 	}
 	s.mu.Unlock()
@@ -216,6 +215,13 @@ func (s *session) pollEvent(c *call) (e clientsession.Event, ok bool) {
 	default:
 		return e, false
 	}
+}
+
+// isOpen reports whether c has yet to get its final event.
+func (s *session) isOpen(c *call) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.calls[c.id] != nil
 }
 
 // abandonCall cancels a call. It returns ErrUnknown if the call may have changed something, and

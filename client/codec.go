@@ -25,6 +25,9 @@ type Codec interface {
 }
 
 // JSON returns a codec that uses encoding/json. It is the default.
+//
+// JSON omits unexported fields. A call returns [ErrInvalid] for a value that would therefore arrive empty, and for one that
+// could not be decoded, such as a non-nil error. If only part of a value is lost, the client logs that once per type.
 func JSON() Codec { return jsonCodec{} }
 
 // Raw returns a codec that stores values of type []byte and string as they are.
@@ -72,7 +75,7 @@ func (h handleConfig) codecOrJSON() Codec {
 }
 
 // encode returns a value as the cluster stores it.
-func encode(c Codec, v any) ([]byte, error) {
+func encode[T any](s *session, c Codec, v T) ([]byte, error) {
 	b, err := c.Marshal(v)
 	if err != nil {
 		return nil, fmt.Errorf("%w: encode as %s: %w", ErrInvalid, c.Name(), err)
@@ -80,7 +83,10 @@ func encode(c Codec, v any) ([]byte, error) {
 	if len(b) > core.MaxElement {
 		return nil, fmt.Errorf("%w: the value has %d bytes, more than %d", ErrInvalid, len(b), core.MaxElement)
 	}
-	return b, nil
+	if _, isJSON := c.(jsonCodec); isJSON {
+		err = checkJSON(s, v, b)
+	}
+	return b, err
 }
 
 // decode is the inverse of encode. It can fail, because another program may have stored the value.

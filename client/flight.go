@@ -73,7 +73,7 @@ func (g *Flight[T]) Do(ctx context.Context, key string, f func(ctx context.Conte
 		if err != nil {
 			return nil, err
 		}
-		return encodeFlightValue(op, v)
+		return encodeFlightValue(g.group.session, op, v)
 	})
 	if err != nil {
 		return zero, err
@@ -98,6 +98,7 @@ type flightGroup struct {
 type flightCaller struct {
 	ctx    context.Context //nolint:containedctx // f gets its values
 	f      onceFunc
+	number uint64            // in the order of joining, from 1
 	place  *list.Element     // among the callers of its call; nil once it has left. Guarded by flightGroup.mu
 	result chan flightResult // has room for the result
 }
@@ -130,8 +131,8 @@ func (g *flightGroup) do(ctx context.Context, op, key string, f onceFunc) (json.
 
 // The result of a key's once is {"value": ...} or {"error": "..."}, in the clients of all languages.
 
-func encodeFlightValue[T any](op string, v T) ([]byte, error) {
-	value, err := marshal(v)
+func encodeFlightValue[T any](s *session, op string, v T) ([]byte, error) {
+	value, err := marshal(s, v)
 	if err != nil {
 		return nil, fmt.Errorf("%s: encode the value: %w", op, err)
 	}

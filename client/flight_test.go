@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -126,6 +127,33 @@ func TestAWaiterThatIsCutOffGetsTheResult(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		cluster.Resume(b)
 		wantEqual(t, "result", <-waiter, flightOutcome{value: "a"})
+	})
+}
+
+func TestOnlyCallersThatJoinedDuringARunGetItsResult(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		g, runner := newFlight(c), startDo(t.Context(), newFlight(cluster.Dial()), returning("old", time.Second))
+		first, inTime := startDo(t.Context(), g, nil), startDo(t.Context(), g, nil)
+		cluster.Pause(c)
+		<-runner
+		late := startDo(t.Context(), g, returning("new", 0))
+		cluster.Resume(c)
+		wantEqual(t, "results", []any{(<-first).value, (<-inTime).value, (<-late).value}, []any{"old", "old", "new"})
+	})
+}
+
+func TestFlightReturnsNoValueAfterItsDeletion(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+		c := cluster.Dial()
+		g := newFlight(c, client.WithKeep(time.Hour))
+		for range 2 { // the deletion follows the run, and then a read of the kept value
+			go g.Do(t.Context(), "k", returning("old", 0)) //nolint:errcheck // another request of the program
+			synctest.Wait()
+			noErr(t, c.Delete(t.Context(), client.KindOnce, "f/k"))
+			fresh := time.Now().String()
+			wantEqual[any](t, "value", must(g.Do(t.Context(), "k", returning(fresh, 0)))(t), fresh)
+		}
 	})
 }
 

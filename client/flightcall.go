@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/core/clientsession"
 )
 
 // The callers of a key come and go, so their shared wait has no lineage. A caller that has holds declares them in a wait
@@ -19,17 +21,22 @@ const (
 	maxDeclaring = 8 // callers of one key
 )
 
-// A flightCall gets one result for the callers of a key. Its goroutine ends with that result, with the client, or when
-// nobody waits and no function runs.
+// A flightCall gets results for the callers of a key. Its goroutine exits with the client, or when nobody waits and no
+// function runs.
+//
+// A result is already old when it arrives. It is valid only for callers that are known to have joined before the cluster
+// decided it; the call asks again for the others.
 type flightCall struct {
 	group     *flightGroup
 	key       string
 	once      *Once
 	cancel    context.CancelFunc
 	declaring chan struct{} // a semaphore of maxDeclaring
+	joins     chan struct{} // see notify
 
 	// Guarded by group.mu.
 	callers list.List // of *flightCaller, the oldest first
+	joined  uint64    // the number of the latest caller
 	running bool      // a function has begun, and the cluster has not answered its result
 }
 
@@ -40,12 +47,20 @@ func (g *flightGroup) join(key string, once *Once, caller *flightCaller) *flight
 	c := g.calls[key]
 	if c == nil {
 		ctx, cancel := context.WithCancel(servedUntilClose(detached(caller.ctx)))
-		c = &flightCall{group: g, key: key, once: once, cancel: cancel, declaring: make(chan struct{}, maxDeclaring)}
+		c = &flightCall{group: g, key: key, once: once, cancel: cancel, declaring: make(chan struct{}, maxDeclaring), joins: make(chan struct{}, 1)}
 		g.calls[key] = c
 		go c.serve(ctx)
 	}
-	caller.place = c.callers.PushBack(caller)
+	c.joined++
+	caller.number, caller.place = c.joined, c.callers.PushBack(caller)
+	notify(c.joins)
 	return c
+}
+
+func (c *flightCall) latestCaller() uint64 {
+	c.group.mu.Lock()
+	defer c.group.mu.Unlock()
+	return c.joined
 }
 
 // detached returns a context with the values of ctx for work that may outlast its caller.
@@ -133,11 +148,11 @@ func (c *flightCall) oldest() (caller *flightCaller) {
 func (c *flightCall) serve(ctx context.Context) {
 	for b := new(backOff); ctx.Err() == nil; {
 		ask := &onceCase{once: c.once}
-		switch _, err := selectCase(ctx, selectOptions{}, ask); {
+		switch upTo, err := c.ask(ctx, ask); {
 		case err != nil:
-			c.finish(flightRun{result: flightResult{err: err}})
+			c.finish(flightRun{result: flightResult{err: err}, upTo: c.latestCaller()})
 		case ask.hold == nil:
-			c.finish(flightRun{result: decodeFlightResult(c.once.ref, ask.result.data)})
+			c.finish(flightRun{result: decodeFlightResult(c.once.ref, ask.result.data), upTo: upTo})
 		default:
 			run := c.run(ctx, ask.hold)
 			if c.finish(run); run.lost != nil {
@@ -147,15 +162,50 @@ func (c *flightCall) serve(ctx context.Context) {
 	}
 }
 
+// ask waits for a result or for the run. It returns the number of the latest caller for which a result is valid.
+func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err error) {
+	var wait atomic.Pointer[call]
+	var wg sync.WaitGroup
+	waiting, stop := context.WithCancel(ctx)
+	upTo = c.latestCaller()
+	_, err = selectCase(ctx, selectOptions{sent: func(sent *call) {
+		if wait.Swap(sent) == nil {
+			wg.Go(func() { upTo = c.admitCallers(waiting, &wait, upTo) })
+		}
+	}}, ask)
+	stop()
+	wg.Wait()
+	return upTo, err
+}
+
+// admitCallers raises upTo for callers that join during a wait, until ctx is cancelled. Answers arrive in log order, so
+// if a later call is answered first, the wait was still undecided when that call began.
+func (c *flightCall) admitCallers(ctx context.Context, wait *atomic.Pointer[call], upTo uint64) uint64 {
+	s := c.group.session
+	for ctx.Err() == nil {
+		if latest := c.latestCaller(); latest > upTo {
+			if _, err := s.invoke(ctx, c.once.ref.String(), clientsession.ClassRead, noopOp()); err == nil && s.isOpen(wait.Load()) {
+				upTo = latest
+			}
+		}
+		select {
+		case <-c.joins:
+		case <-ctx.Done():
+		}
+	}
+	return upTo
+}
+
 // A flightRun says how a run of a function has ended.
 type flightRun struct {
 	result   flightResult
+	upTo     uint64        // the number of the latest caller that gets the result
 	lost     error         // if it is set, the result does not count
 	runner   *flightCaller // whose function it was; nil if it ran elsewhere
 	panicked any
 }
 
-// finish answers the callers. After a lost run they go on waiting.
+// finish answers the callers. After a lost run they keep waiting.
 func (c *flightCall) finish(run flightRun) {
 	time.Sleep(shortestKeep) // in virtual time, the next call would still find the result
 	c.group.mu.Lock()
@@ -163,7 +213,7 @@ func (c *flightCall) finish(run flightRun) {
 	if run.panicked != nil && !c.answerLocked(run.runner, flightResult{panicked: run.panicked}) {
 		panic(run.panicked)
 	}
-	for run.lost == nil && c.callers.Len() > 0 {
+	for run.lost == nil && c.callers.Len() > 0 && c.oldest().number <= run.upTo {
 		c.answerLocked(c.oldest(), run.result)
 	}
 	c.running = false
@@ -181,7 +231,7 @@ func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
 		return run
 	}
 	data, panicked, failure := run.runner.call(h)
-	run.panicked = panicked
+	run.panicked, run.upTo = panicked, c.latestCaller()
 	var err error
 	if failure == nil {
 		run.result = decodeFlightResult(c.once.ref, data)

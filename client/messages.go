@@ -141,7 +141,7 @@ func opsRequest(ops []*coordv1.Op, acks []*coordv1.SeqRange) *coordv1.AttachRequ
 func opMessage(op *clientsession.Op) *coordv1.Op {
 	switch op.Type {
 	case clientsession.OpNoop:
-		return &coordv1.Op{Op: &coordv1.Op_Noop{Noop: &coordv1.Noop{}}}
+		return noopOp()
 	case clientsession.OpLeave:
 		return &coordv1.Op{Op: &coordv1.Op_Leave{Leave: &coordv1.Leave{}}}
 	case clientsession.OpCall, clientsession.OpEnd:
@@ -181,3 +181,5 @@ func numOpsThatFit(ops []*coordv1.Op) int {
 	}
 	return len(ops)
 }
+
+func noopOp() *coordv1.Op { return &coordv1.Op{Op: &coordv1.Op_Noop{Noop: &coordv1.Noop{}}} }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"runtime"
 
+	"coordd.dev/internal/core/clientsession"
 	"coordd.dev/internal/logqueue"
 )
 
@@ -15,6 +16,16 @@ func (s *session) warnOnce(message string, args ...any) {
 	if s.conn.misuses.isNew(message, args) {
 		s.cfg.network.logger.Warn(message, args...)
 	}
+}
+
+// warnIfFailed logs the final event of a call that nobody waits for, if the call was refused or its outcome is unknown.
+// mu is held, and the logger may call the client, so another goroutine logs it.
+func (s *session) warnIfFailed(ref Ref, e clientsession.Event) {
+	if s.isClosing || e.Status != clientsession.Refused && e.Status != clientsession.Unknown {
+		return
+	}
+	_, err := resultOf(ref.String(), e)
+	s.conn.wg.Go(func() { s.warnOnce("a Signal, Broadcast or Release failed in the background", "err", err) })
 }
 
 // watchOwner logs where h was acquired if owner is garbage collected before h ends. owner is the only value

@@ -43,7 +43,7 @@ func OnceValue[T any](c *Client, name string, f func() T) func() T {
 			return *v
 		}
 		defer o.dropWhenDone(&dropped, func() { f = nil })
-		r := o.mustRun(func(context.Context, Token) ([]byte, error) { return marshal(f()) })
+		r := o.mustRun(func(context.Context, Token) ([]byte, error) { return marshal(o.session, f()) })
 		r.repanic()
 		var v T
 		panicOnError(o.ref, unmarshal(r.data, &v))
@@ -66,8 +66,8 @@ func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T
 		defer o.dropWhenDone(&dropped, func() { f = nil })
 		r := o.mustRun(func(context.Context, Token) ([]byte, error) {
 			v1, v2 := f()
-			b1, err1 := marshal(v1)
-			b2, err2 := marshal(v2)
+			b1, err1 := marshal(o.session, v1)
+			b2, err2 := marshal(o.session, v2)
 			if err := errors.Join(err1, err2); err != nil {
 				return nil, err
 			}
@@ -103,7 +103,7 @@ func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)
 			if err != nil {
 				return nil, err
 			}
-			return marshal(v)
+			return marshal(o.session, v)
 		}, onceOptions{})
 		switch {
 		case err != nil:
@@ -176,18 +176,17 @@ func immutable(t reflect.Type) bool {
 }
 
 // marshal encodes a result as JSON, and an error as its text.
-func marshal[T any](v T) ([]byte, error) {
+func marshal[T any](s *session, v T) ([]byte, error) {
 	var b []byte
 	var err error
 	if isError[T]() {
 		var text *string
 		if e, ok := any(v).(error); ok && e != nil {
-			s := e.Error()
-			text = &s
+			text = new(e.Error())
 		}
 		b, err = json.Marshal(text)
-	} else {
-		b, err = json.Marshal(v)
+	} else if b, err = json.Marshal(v); err == nil {
+		return b, checkJSON(s, v, b)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)

@@ -390,8 +390,7 @@ func TestShardsRefuseAnotherCount(t *testing.T) {
 			}
 		}()
 		time.Sleep(time.Second)
-		noErr(t, c.Semaphore("mail", 0).Resize(t.Context(), 6))
-		wantErr(t, <-a.done, client.ErrMismatch)
+		a.stop()
 		time.Sleep(time.Second)
 		noErr(t, c.Delete(t.Context(), client.KindSemaphore, "mail"))
 		f.n = 8
@@ -399,6 +398,27 @@ func TestShardsRefuseAnotherCount(t *testing.T) {
 		f.wantShares("b:8")
 		wantErr(t, <-observed, client.ErrMismatch)
 	})
+}
+
+// The permit of a worker ends before its shards: at the start of a grace period, and before a lock-delay.
+func TestShardCountStaysWhileAShardIsHeld(t *testing.T) {
+	for _, dies := range []bool{false, true} {
+		withShards(t, 1, 4, func(t *testing.T, f *shardFixture) {
+			f.opts = []client.HandleOption{client.WithGrace(20 * time.Second), client.WithLockDelay(20 * time.Second)}
+			c, w := f.cluster.Dial(), f.join("a")
+			if dies {
+				f.cluster.Pause(w.Client)
+			}
+			w.stop()
+			time.Sleep(15 * time.Second)
+			wantHeld(t, c, client.KindSemaphore, "mail", 0, 0)
+			wantErr(t, c.Delete(t.Context(), client.KindSemaphore, "mail"), client.ErrBusy)
+			wantErr(t, c.Semaphore("mail", 0).Resize(t.Context(), 8), client.ErrBusy)
+			time.Sleep(20 * time.Second)
+			must(c.Election("mail/0").Campaign(t.Context(), "not a shard"))(t)
+			noErr(t, c.Delete(t.Context(), client.KindSemaphore, "mail"))
+		})
+	}
 }
 
 func TestShardsRefuseInvalidArguments(t *testing.T) {

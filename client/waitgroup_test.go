@@ -83,6 +83,62 @@ func TestWaitGroupCutShort(t *testing.T) {
 	})
 }
 
+// A dispatcher loses its session between two calls of Add.
+func TestWaitGroupReportsLostTasks(t *testing.T) {
+	for name, test := range map[string]func(t *testing.T, own, other *client.WaitGroup, lose func()){
+		"the round stays cut short until Wait": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
+			lose()
+			wantErr(t, own.AddContext(t.Context(), 1), client.ErrCutShort)
+			wantErr(t, own.GoContext(t.Context(), func(context.Context) {}), client.ErrCutShort)
+			other.Done()
+			wantErr(t, other.WaitContext(t.Context()), client.ErrCutShort)
+			wantErr(t, own.WaitContext(t.Context()), client.ErrCutShort)
+			own.Go(func() {})
+			own.Wait()
+		},
+		"an Add is in flight": func(t *testing.T, own, _ *client.WaitGroup, lose func()) {
+			go lose()
+			time.Sleep(time.Second)
+			wantErr(t, own.AddContext(t.Context(), 1), client.ErrCutShort)
+		},
+		"others still have tasks": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
+			other.Add(1)
+			lose()
+			for range 2 {
+				wantErr(t, own.AddContext(t.Context(), 1), client.ErrCutShort)
+			}
+		},
+		"another process begins a clean round": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
+			lose()
+			other.Go(func() {})
+			other.Wait()
+			wantErr(t, own.WaitContext(t.Context()), client.ErrCutShort)
+		},
+		"Add after the tasks were done": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
+			other.Add(-2)
+			lose()
+			noErr(t, own.AddContext(t.Context(), 1))
+		},
+		"Wait after the tasks were done": func(t *testing.T, own, other *client.WaitGroup, lose func()) {
+			other.Add(-2)
+			lose()
+			noErr(t, own.WaitContext(t.Context()))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, 1, func(t *testing.T, cluster *coordtest.Cluster) {
+				c := cluster.Dial()
+				c.WaitGroup("g").Add(2)
+				test(t, c.WaitGroup("g"), cluster.Dial().WaitGroup("g"), func() {
+					cluster.Pause(c)
+					time.Sleep(15 * time.Second)
+					cluster.Resume(c)
+				})
+			})
+		})
+	}
+}
+
 // mustPanic fails the test unless f panics with the given error.
 func mustPanic(t *testing.T, want error, f func()) {
 	t.Helper()

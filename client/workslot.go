@@ -81,7 +81,7 @@ func (s *slot[T]) take() (job *Delivery[T], err error) {
 			s.receive = &DeliveryCase[T]{channel: &handle.untypedChan, request: handle.deliveryRequest(cfg)}
 			s.receive.request.worker = true
 		}
-		_, err := selectCase(s.taking, selectOptions{sent: s.acknowledge}, s.receive)
+		_, err := selectCase(s.taking, selectOptions{sent: func(*call) { s.acknowledge() }}, s.receive)
 		return err
 	})
 	switch job = s.receive.Delivery; {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"os/exec"
@@ -187,8 +188,19 @@ func (c *clusterWithRights) testGoClient(ctx context.Context) {
 	if _, err := client.Dial(ctx, c.Target()); !errors.Is(err, client.ErrForbidden) {
 		t.Errorf("Dial without a token returns %v", err)
 	}
-	cl := dial(ctx, t, c.Cluster, client.WithCredentialsFile(c.tokenFile("deployer")))
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	must(t, err)
+	defer log.Close()
+	cl := dial(ctx, t, c.Cluster, client.WithCredentialsFile(c.tokenFile("deployer")), client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
 	hold := lock(ctx, t, cl, "deploy/b")
+	cl.Cond("other", cl.Mutex("deploy/b")).Signal()
+	testenv.Eventually(t, func() error {
+		text, err := os.ReadFile(log.Name())
+		if err == nil && !bytes.Contains(text, []byte(client.ErrForbidden.Error())) {
+			err = fmt.Errorf("a Signal without the right logs %q", text)
+		}
+		return err
+	})
 	if _, err := cl.Mutex("other").LockContext(ctx); !errors.Is(err, client.ErrForbidden) {
 		t.Errorf("LockContext without the right returns %v", err)
 	}

@@ -66,7 +66,10 @@ func (w *Worker) callFlight(ctx context.Context) {
 		return
 	}
 	var calls sync.WaitGroup
-	for range 1 + w.Rand.IntN(2) {
+	for i := range 1 + w.Rand.IntN(2) {
+		if i > 0 && w.Rand.IntN(2) == 0 { // it joins a call that the cluster may have answered
+			sleep(ctx, w.randomTime(24*w.Pace))
+		}
 		patience := time.Hour
 		if w.Rand.IntN(8) == 0 {
 			patience = w.randomTime(8 * w.Pace)

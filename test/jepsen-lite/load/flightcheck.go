@@ -1,6 +1,8 @@
 package load
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,9 +23,10 @@ const lateResult = 200 * time.Millisecond
 
 // A flightHistory has the operations of flightWorkload.
 type flightHistory struct {
-	runs      map[string]*history.Op   // by ID
-	calls     map[string][]*history.Op // by handle
-	delivered map[string]int64         // when the first caller got the result, by the ID of the run
+	runs      map[string]*history.Op      // by ID
+	calls     map[string][]*history.Op    // by handle
+	delivered map[string]int64            // when the first caller got the result, by the ID of the run
+	next      map[*history.Op]*history.Op // the run with the next token
 }
 
 func checkFlight(ops []*history.Op) []Verdict {
@@ -42,6 +45,11 @@ func checkFlight(ops []*history.Op) []Verdict {
 	lost := Verdict{Checker: "lost runs", Object: "flight"}
 	shared := Verdict{Checker: "shared results", Object: "flight"}
 	runs, _ := runsAndResults(ops)
+	h.next = map[*history.Op]*history.Op{}
+	byToken := slices.SortedFunc(maps.Values(h.runs), func(a, b *history.Op) int { return cmp.Compare(a.Token, b.Token) })
+	for i := 1; i < len(byToken); i++ {
+		h.next[byToken[i-1]] = byToken[i]
+	}
 	one.checkSuccession(flightObject, runs)
 	for _, o := range ops {
 		switch {
@@ -61,7 +69,7 @@ func checkFlight(ops []*history.Op) []Verdict {
 	return withCoverage("flight", ops, []Verdict{one, lost, shared}, countSharedValues, CountSharedErrors)
 }
 
-// checkResult checks that a call has got what a function had returned.
+// checkResult checks that a call has got what a function had returned, and that no later run had begun before the call.
 func (h flightHistory) checkResult(v *Verdict, call *history.Op) {
 	v.Checked++
 	switch run := h.runs[call.Value]; {
@@ -69,6 +77,8 @@ func (h flightHistory) checkResult(v *Verdict, call *history.Op) {
 		v.violationf("%s got %q, which no function had returned.", call, call.Value)
 	case run.Found != call.Found:
 		v.violationf("Of %s and its %s, one returned a value and the other an error.", call, run)
+	case h.next[run] != nil && h.next[run].Call < call.Call:
+		v.violationf("%s got the result of %s, although %s had begun before it.", call, run, h.next[run])
 	}
 }
 
