@@ -10,7 +10,8 @@ def never(_):
 
 
 def await_callers(client, name, count):
-    until(lambda: (call := client._runner.link().flights.get(f"{name}/k")) and len(call.callers) == count)
+    until(lambda: (call := client._runner.link().flights.get(f"{name}/k")) and len(call.callers) == count
+          and (call.grant or all(caller.admitted for caller in call.callers.copy())))
 
 
 class Run:

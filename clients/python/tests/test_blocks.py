@@ -217,4 +217,5 @@ def test_an_exception_of_a_signal_handler_at_the_end_of_a_block_leaks_nothing(cl
 
 
 def test_an_exit_stack_that_is_dropped_keeps_its_hold(client, name):
-    assert held(contextlib.ExitStack().enter_context(client.lock(name))) == [True]
+    assert held(hold := contextlib.ExitStack().enter_context(client.lock(name))) == [True]
+    hold.release()

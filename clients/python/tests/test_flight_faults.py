@@ -65,6 +65,19 @@ def test_a_waiter_that_is_cut_off_gets_a_result_that_has_expired(client, remote,
     assert waiter.result() == "first"
 
 
+def test_only_callers_that_joined_during_a_run_get_its_result(client, remote, proxy, operator, name):
+    run, first = Run(client, name, lambda _: "old"), Job(remote.flight(name).do, "k", never)
+    operator.await_waiters("once", f"{name}/k")
+    in_time = Job(remote.flight(name).do, "k", never)
+    await_callers(remote, name, 2)
+    proxy.cut = True
+    run.finish()
+    late = Job(remote.flight(name).do, "k", lambda _: "new")
+    until(lambda: len(remote._runner.link().flights[f"{name}/k"].callers) == 3)
+    proxy.cut = False
+    assert [first.result(), in_time.result(), late.result()] == ["old", "old", "new"]
+
+
 def test_a_runner_that_is_cut_off_stores_its_result_later(remote, proxy, name):
     run = Run(remote, name, lambda hold: hold.token)
     token, proxy.cut = run.hold.token, True

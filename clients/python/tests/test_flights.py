@@ -147,7 +147,7 @@ async def test_the_call_stays_until_its_last_caller_leaves(client, aclient, oper
 
 
 @in_event_loop
-async def test_a_grant_that_crosses_a_cancellation_goes_to_a_caller_that_waits(aclient, name):
+async def test_a_grant_that_crosses_a_cancellation_goes_to_a_caller_that_waits(aclient, name, monkeypatch):
     user = contextvars.ContextVar("user")
 
     async def call(who, function):
@@ -155,8 +155,11 @@ async def test_a_grant_that_crosses_a_cancellation_goes_to_a_caller_that_waits(a
         return await aclient.flight(name).do("k", function)
 
     first = asyncio.ensure_future(call("first", never))
-    await asyncio.sleep(0)
-    until(lambda: aclient._runner.link().flights[f"{name}/k"]._decisions)  # the loop is blocked meanwhile
+    with monkeypatch.context() as patch:  # the grant must not arrive before the task waits
+        patch.setattr("coordd._core.flights.SharedCall.start", lambda _: None)
+        await asyncio.sleep(0)
+    (shared := aclient._runner.link().flights[f"{name}/k"]).start()
+    until(lambda: shared._decisions)  # the loop is blocked meanwhile
     first.cancel()
     assert await call("second", lambda _: user.get()) == "second"
 

@@ -9,8 +9,10 @@ import queue
 import random
 import sched
 import socketserver
+import sys
 import threading
 import time
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -186,6 +188,14 @@ def test_a_thread_of_a_pool_is_not_forced_in_other_work(client, name):
         assert type(pool.submit(block.__exit__, None, None, None).exception()) is coordd.HoldLost
 
 
+def test_a_block_that_is_never_exited_does_not_slow_its_thread_forever(client, name):
+    with ThreadPoolExecutor(1) as pool:
+        expire(hold := pool.submit(client.lock(name).__enter__).result())
+        assert not pool.submit(_interrupt.Tracer.current).result().checks
+    with pytest.raises(coordd.HoldLost):
+        hold.release()
+
+
 def test_a_call_of_the_client_in_an_except_clause_is_stopped(client, name):
     with pytest.raises(coordd.HoldLost), client.lock(name) as hold:
         except_clause(lambda: lose(hold) or client.event(name).wait())
@@ -225,6 +235,15 @@ def test_the_interrupt_is_forced_only_once(client, name):
             except BaseException as error:
                 caught.append(error)
     assert len(caught) == 1
+
+
+def test_an_interrupt_that_python_discards_does_not_count(client, name, monkeypatch):
+    discarded = []
+    monkeypatch.setattr(sys, "unraisablehook", discarded.append)
+    with pytest.raises(coordd.HoldLost) as caught, client.lock(name) as hold:
+        weakref.finalize(set(), lambda: expire(hold) or work())
+        work()
+    assert len(discarded) == 1 and isinstance(caught.value.__cause__, _interrupt.Interrupted)
 
 
 def test_without_interrupt_nothing_is_forced(client, name):

@@ -79,3 +79,9 @@ async def test_only_a_client_that_asks_for_it_takes_a_task_for_part_of_a_block(c
     async with coordd.AsyncClient(coordd_endpoints, cluster="", detect_deadlocks=True) as strict, strict.lock(name):
         with pytest.raises(coordd.Deadlock):
             await asyncio.create_task(strict.lock(name).acquire())
+
+
+def test_tls_true_trusts_the_system():
+    assert coordd.Client("coordd.example:7600", tls=True)._runner._settings.tls().check_hostname
+    with pytest.raises(TypeError, match="ca_file"):
+        coordd.Client("coordd.example:7600", tls="ca.pem")

@@ -33,8 +33,8 @@ export interface Call {
   signal?: Signal | undefined;
   /** Keeps a call that only tries in order with the other calls of its queue, instead of letting it go ahead. */
   ordered?: boolean;
-  /** Called with the id of each session in which the call is sent. */
-  onSession?: (id: string) => void;
+  /** Called before the call is sent in a session. */
+  onSession?: (session: Session, requestId: string) => void;
   /** Set if the call has spans (rule K12). */
   subject?: Subject;
   /** The place in the program. Set if the call takes part in the search for deadlocks (rule K16). */
@@ -245,7 +245,7 @@ export class Calls {
       if (call.giveBack) markUnused();
       const forget = hold ? onAbort(this.draining, markUnused) : ignore;
       try {
-        call.onSession?.(session.id);
+        call.onSession?.(session, requestId);
         const answer = await this.#send(run, session, requestId);
         if (!hold) {
           this.#pool.put(session);

@@ -29,6 +29,7 @@ export function stringify(what: string, value: unknown, maxBytes: number): strin
   }
   const json = JSON.stringify(value, checkPart) as string | undefined;
   if (json === undefined) throw new TypeError(`${what} must be a JSON value, not ${check.show(value)}`);
+  if (json === "{}" && (value instanceof Error || value instanceof Promise)) refuse(value instanceof Error ? "an Error" : "a Promise");
   return check.text(what, json, maxBytes);
 }
 

@@ -135,7 +135,7 @@ export class LockManager {
       timeout: request.timeout,
       signal: request.signal,
       ordered: ifAvailable && earlier.every((other) => other.ifAvailable && other.mode === "exclusive"),
-      onSession: (id) => (local.sessionId = id),
+      onSession: ({ id }) => (local.sessionId = id),
       subject: { kind: "lock", name, mode },
       site,
       giveBack: minHold !== undefined,

@@ -7,7 +7,7 @@ import { isRefusal, QueueClosedError } from "./errors.js";
 import { decode, encode } from "./json.js";
 import { type AcquireOptions, durationOf, graceOf, splitArguments, type Waiting, waitOf, type WaitOptions } from "./options.js";
 import { duration } from "./protocol.js";
-import { ignore } from "./waiting.js";
+import { ignore, sleep } from "./waiting.js";
 import { Worker } from "./worker.js";
 
 const MAX_CAPACITY = 65_536;
@@ -114,12 +114,16 @@ export class Queue<T = unknown> {
     return delivery.run(() => delivery.handle(callback), signal);
   }
 
-  /** Yields deliveries until the queue is closed and empty. One that the loop's body does not settle is given back. */
+  /**
+   * Yields deliveries until the queue is closed and empty. One that the loop's body does not settle is given back. If that
+   * happens twice in a row, the loop emits a warning and backs off.
+   */
   async *deliveries(options?: Pick<WaitOptions, "signal">): AsyncGenerator<Delivery<T>, void, undefined> {
     const { signal } = check.options(options);
-    for (;;) {
+    for (let unsettled = 0; ; ) {
       let delivery: Delivery<T>;
       try {
+        if (unsettled > 1) await this.#backOff(unsettled, signal);
         delivery = await this.get({ signal });
       } catch (error) {
         if (error instanceof QueueClosedError) return;
@@ -128,11 +132,19 @@ export class Queue<T = unknown> {
       try {
         delivery.beginWork();
         yield delivery;
+        unsettled = delivery.released || delivery.lost ? 0 : unsettled + 1;
       } finally {
         // A lost element is delivered again, so its loss need not end the loop.
         await delivery.release().catch(ignore);
       }
     }
+  }
+
+  async #backOff(unsettled: number, signal: AbortSignal | undefined): Promise<void> {
+    const seconds = Math.min(2 ** (unsettled - 2), 60);
+    const mistake = `queue ${JSON.stringify(this.name)}: ${unsettled} jobs in a row were not acknowledged, and will run again`;
+    process.emitWarning(`${mistake}; pausing for ${seconds} s. Call job.ack() or job.nack(), or use Queue.work`, "CoorddWarning");
+    await this.#calls.pending(signal, (signal) => sleep(1000 * seconds, signal));
   }
 
   /** The same as `deliveries()`. */

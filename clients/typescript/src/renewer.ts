@@ -22,7 +22,10 @@ export class Renewer {
         if ("lost" in report) events.lost(report.lost);
         else publish(report.event, report.message);
       });
-      this.#worker.on("error", (error) => (cause = error));
+      this.#worker.on("error", (error) => {
+        cause = error;
+        process.emitWarning(`the thread that renews leases has failed, so all holds are lost: ${messageOf(error)}`, "CoorddWarning");
+      });
       this.#worker.on("exit", () => {
         reject(new CoorddError(`start the thread that renews leases: ${messageOf(cause)}`, { cause }));
         events.ended();

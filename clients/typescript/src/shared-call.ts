@@ -2,12 +2,13 @@
 
 import type { AsyncResource } from "node:async_hooks";
 import { parseObject } from "./answers.js";
-import type { Call, Calls } from "./calls.js";
+import { type Call, type Calls, Timeout } from "./calls.js";
 import { Cancellation, onAbort } from "./cancellation.js";
-import { DeadlockError, FlightError, messageOf, RefusedError, UnavailableError } from "./errors.js";
+import { DeadlockError, FlightError, isRefusal, messageOf, RefusedError, UnavailableError } from "./errors.js";
 import { base64Of, MAX_VALUE_BYTES, stringify, textOf } from "./json.js";
 import { reportFailure } from "./loops.js";
 import { type Begun, type OnceRun, Run, runOrResult } from "./once.js";
+import type { Session } from "./session.js";
 import { backoff, sleep, Waiters } from "./waiting.js";
 
 const MAX_JSON_BYTES = MAX_VALUE_BYTES - '{"value":}'.length;
@@ -15,6 +16,9 @@ const MAX_ERROR_BYTES = 1024;
 
 /** With this `keep`, only the calls that wait get the result. 0 would mean for ever. */
 const SHORTEST_KEEP = "0.000000001s";
+
+/** A node up to release 0.3.0 ignores `try` in a repeated call, and waits. */
+const OLD_NODE_DELAY = 50_000;
 
 export interface Caller {
   callback: (run: OnceRun) => unknown;
@@ -35,10 +39,14 @@ type Outcome = Begun | { error: unknown };
 export class SharedCall {
   readonly what: string;
   readonly #callers = new Set<Caller>();
+  /** The callers that may have joined after the cluster had decided the result. They call again instead of taking it. */
+  readonly #late = new Set<Caller>();
   readonly #waiters = new Waiters<Outcome>();
   readonly #ended = new Cancellation();
   /** Set while this client runs a callback, or stores its result. */
   #run: Run | undefined;
+  /** Set while the call waits in the cluster. */
+  #request: { session: Session; id: string; probing: boolean } | undefined;
 
   constructor(
     private readonly calls: Calls,
@@ -53,13 +61,21 @@ export class SharedCall {
     if (this.#run?.inScope) throw new DeadlockError(`${this.what}: the function waits for its own result; use another key inside it`, []);
     const result = this.#waiters.wait(caller.left);
     this.#callers.add(caller);
+    this.#late.add(caller);
     caller.left.listen(() => {
+      this.#late.delete(caller);
       this.#callers.delete(caller);
       this.#endIfUnwanted();
     });
     if (!this.table.has(this.name)) void this.#serve(caller.site);
     this.#declareWait(caller);
+    void this.#admitCallers();
     const outcome = await result;
+    caller.left.throwIfAborted();
+    if (this.#late.has(caller)) {
+      if (caller.isRefused()) throw this.calls.draining.reason;
+      return (this.table.get(this.name) ?? new SharedCall(this.calls, this.table, this.name)).join(caller);
+    }
     caller.left.abort();
     if ("error" in outcome) throw outcome.error;
     return decodeResult(this.what, outcome);
@@ -68,7 +84,10 @@ export class SharedCall {
   async #serve(site: string | undefined): Promise<void> {
     this.table.set(this.name, this);
     const forget = onAbort(this.calls.draining, () => this.#refuseNewWork());
-    const outcome = await this.#obtain(site).catch((error: unknown) => ({ error }));
+    const outcome = await this.#obtain(site).catch((error: unknown) => {
+      this.#late.clear();
+      return { error };
+    });
     forget();
     this.#end();
     while (this.#waiters.size > 0) this.#waiters.serve(outcome);
@@ -84,7 +103,7 @@ export class SharedCall {
       this.#run = begun;
       try {
         // The callback can outlast its caller, so it does not run under the caller's holds.
-        const run = (): Promise<Outcome> => begun.run(() => execute(begun, caller), undefined, true);
+        const run = (): Promise<Outcome> => begun.run(() => execute(begun, caller, () => this.#late.clear()), undefined, true);
         return await caller.context.runInAsyncScope(() => this.calls.scopes.exit(run));
       } catch (error) {
         if (!begun.lost) throw error;
@@ -101,15 +120,37 @@ export class SharedCall {
     const { what, name, calls } = this;
     const subject = { kind: "once", name, mode: "exclusive" } as const;
     const call: Call = { what, path: "onces:begin", body: { name }, queue: "exempt", subject, site, signal: this.#ended, shared: true };
+    call.onSession = (session, id) => {
+      this.#late.clear();
+      this.#request = { session, id, probing: false };
+    };
     for (let failures = 0; ; failures++) {
       try {
         return await calls.acquire(call, runOrResult);
       } catch (error) {
+        if (error instanceof Timeout) continue; // the request of #admitCallers has arrived first
         if (!(error instanceof UnavailableError)) throw error;
         reportFailure(what, error);
+      } finally {
+        this.#request = undefined;
       }
       await calls.pending(this.#ended, (signal) => sleep(backoff(failures), signal));
     }
+  }
+
+  /** Repeats the waiting call with `try` for new callers. BUSY proves that it was undecided when they joined. */
+  async #admitCallers(): Promise<void> {
+    const request = this.#request;
+    if (!request || request.probing) return;
+    request.probing = request.session.doubtful = true;
+    const body = { request_id: request.id, name: this.name, try: true };
+    while (request === this.#request && this.#late.size > 0) {
+      const callers = [...this.#late];
+      const answer = await request.session.send({ path: "onces:begin", body, wait: OLD_NODE_DELAY, signal: this.#ended }).catch((error: unknown) => error);
+      if (!isRefusal(answer, "BUSY")) break;
+      for (const caller of callers) this.#late.delete(caller);
+    }
+    request.probing = false;
   }
 
   /**
@@ -142,16 +183,18 @@ export class SharedCall {
 }
 
 /** Runs the callback, and stores its value or its error. It rejects only if the result may not have been stored. */
-async function execute(run: Run, { callback, keep = SHORTEST_KEEP }: Caller): Promise<Outcome> {
+async function execute(run: Run, { callback, keep = SHORTEST_KEEP }: Caller, beforeStoring: () => void): Promise<Outcome> {
   let json: string;
   try {
     json = stringify("the value", (await callback(run)) ?? null, MAX_JSON_BYTES);
   } catch (error) {
     const bytes = Buffer.alloc(MAX_ERROR_BYTES);
     const text = bytes.toString("utf8", 0, bytes.write(messageOf(error))); // it writes only whole characters
+    beforeStoring();
     await run.complete(base64Of(JSON.stringify({ error: text })), SHORTEST_KEEP);
     return { error };
   }
+  beforeStoring();
   return run.complete(base64Of(`{"value":${json}}`), keep);
 }
 

@@ -20,9 +20,9 @@ export function steal<H>(calls: Calls, name: string, call: Call, acquire: (call:
       queue: [name, HIGHEST_PRIORITY],
       steals: true,
       signal,
-      onSession: (id) => {
-        own = id;
-        call.onSession?.(id);
+      onSession: (session, requestId) => {
+        own = session.id;
+        call.onSession?.(session, requestId);
       },
     });
     const revoking = revokeHolders(calls, name, () => own, signal).catch((error: unknown) => signal.abort(error));

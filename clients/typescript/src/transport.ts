@@ -126,7 +126,9 @@ export class Transport {
       this.#usedAt = attempt.began.monotonic;
       if (!this.#following && this.#everAnswered && this.#nodes.length > 1) {
         this.#following = true;
-        followLeaders(this, this.#nodes, this.#connections, this.#closed).then(() => (this.#following = false), ignore);
+        followLeaders(this, this.#nodes, this.#connections, this.#closed).then(() => (this.#following = false), (error: unknown) => {
+          if (!this.#closed.aborted) process.emitWarning(`the search for new leaders has failed: ${String(error)}`, "CoorddWarning");
+        });
       }
       if (attempt.kind === "answer") return attempt as Answer<T>;
       if (attempt.kind === "refusal") throw attempt.error;

@@ -46,6 +46,28 @@ describe("flights", { concurrency: 4, timeout: 240_000 }, () => {
     await gone("copies/");
   });
 
+  test("only callers that joined during a run get its result", async (t) => {
+    const [probed, deliver] = [deferred(), deferred()];
+    const endpoints = await startProxy(t, {
+      "/v1/onces:begin": (outgoing, forward) => forward(undefined, async (answer) => {
+        const body = Buffer.concat(await answer.toArray());
+        if (answer.statusCode === 200) await deliver.promise;
+        outgoing.writeHead(answer.statusCode, answer.headers).end(body, () => body.includes('"BUSY"') && probed.resolve());
+      }),
+    });
+    const { finish, result } = await begin(connect(t).flight("late"));
+    const flight = connect(t, { endpoints }).flight("late");
+    const first = flight.do("k", unreachable);
+    await waiting("once", "late/k");
+    const inTime = flight.do("k", unreachable);
+    await probed.promise;
+    finish(() => "old");
+    await result;
+    const late = flight.do("k", () => "new");
+    deliver.resolve();
+    assert.deepEqual(await Promise.all([first, inTime, late]), ["old", "old", "new"]);
+  });
+
   test("errors and values that cannot be stored are shared, and only a value is kept", async (t) => {
     const [own, other] = [connect(t), connect(t)].map((client) => client.flight("errors", { keep: 3_600_000 }));
     const long = cuts.map(({ character, count, kept }) => [new Error(character.repeat(count)), character.repeat(kept)]);
@@ -58,7 +80,7 @@ describe("flights", { concurrency: 4, timeout: 240_000 }, () => {
     }
     const [largest, circle] = ["x".repeat(65_524), []];
     circle.push(circle);
-    for (const value of [1n, NaN, circle, () => {}, { toJSON() {} }, `${largest}x`]) {
+    for (const value of [1n, NaN, new Error("x"), circle, () => {}, { toJSON() {} }, `${largest}x`]) {
       const [here, there] = await share(own, other, () => value);
       assert(here instanceof (typeof value === "string" ? RangeError : TypeError));
       assert.equal(there.text, here.message);

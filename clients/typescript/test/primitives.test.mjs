@@ -105,6 +105,16 @@ test("iteration yields the elements in order, and ends when the queue is closed"
   await assert.rejects(queue.get(), QueueClosedError);
 });
 
+test("a loop that acknowledges nothing warns and backs off", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const queue = connect(t).queue("forgetful");
+  await queue.put("mail");
+  const began = performance.now();
+  for await (const job of queue) if (job.attempt === 3) break;
+  assert(performance.now() - began > 900);
+  assert.match(warn.mock.calls[0].arguments[0], /2 jobs in a row were not acknowledged.*job\.ack/);
+});
+
 test("process settles by the callback's outcome, and a retry policy gives up", async (t) => {
   const client = connect(t);
   const queue = client.queue("mail");

@@ -9,7 +9,7 @@
     sessions                  opens, renews and loses sessions (K4 to K7)
     leaders                   learns of a new leader (K19)
     nodes, pool, http         repeats a request until a node answers it (K2, K3, K18)
-    keeper, events            the client's own thread; its log (K11)
+    keeper, watchdog, events  the client's own thread; the timers of lost blocks; its log (K11)
     waiting, native           how all of these wait, also under gevent
     settings, arguments       K1; the checks of arguments
     messages                  the JSON of the API

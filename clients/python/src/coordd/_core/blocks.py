@@ -30,7 +30,7 @@ _Traceback = Optional[TracebackType]
 
 _ENTERS = {dis.opmap.get(name) for name in ("SETUP_WITH", "BEFORE_WITH")}
 _LOAD_SPECIAL = dis.opmap.get("LOAD_SPECIAL")  # from Python 3.14 on, an ordinary call of `__enter__` follows this
-_RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
+RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 _WRAPPERS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"}
 
 
@@ -76,7 +76,7 @@ def begin() -> Block:
         return Block(frame)
     block.pair()
     # The collector drops the method of an abandoned generator before that has run its clean-up.
-    if frame.f_code.co_flags & _RESUMABLE or not enters_block(frame):
+    if frame.f_code.co_flags & RESUMABLE or not enters_block(frame):
         block.exit = None
     return block
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Coroutine, Hashable, Sequence
+from collections.abc import Callable, Coroutine, Hashable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -28,7 +28,8 @@ LONGEST_WAIT = 366 * 86_400.0
 RELEASE_WAIT = 2.0  # after which a release goes on in the background
 _GRACE = 5.0  # after a timeout, for its answer
 
-_MAX_WAITING = 1_000 if native.has_poll() else 400  # each has a connection, and a node allows 2,000 for each host
+_MAX_WAITING = 1_000  # each has a connection, and a node allows 2,000 for each host
+_MAX_WAITING_WITHOUT_POLL = 400  # select takes at most 512 sockets on Windows
 _MAX_LINEAGE = 64
 _NO_LIMIT = format_duration(LONGEST_WAIT)
 _NOT_GRANTED = ("BUSY", "TIMED_OUT")
@@ -49,6 +50,7 @@ class Call:
     is_new_work: bool = True  # a client that shuts down refuses it outside of blocks
     requeue: bool = False  # if the call is given up, an element that it has received loses no attempt
     outlasts_outage: bool = False  # its request is repeated for as long as its session lives
+    on_send: Callable[[Session, Request], None] | None = None  # before the first attempt of each request
 
 
 class SessionLost(Exception):
@@ -195,6 +197,8 @@ class Calls:
             raise SessionLost
         request_id = session.next_request_id()
         request = self._request(session, request_id, call)
+        if call.on_send:
+            call.on_send(session, request)
         failure: Exception
         try:
             if request.wait:
@@ -287,8 +291,9 @@ class Calls:
     def _waiting_fields(self, call: Call, seconds: float) -> Json:
         if seconds < 0.001 and call.can_try:
             return {"try": True}
-        if len(self.nodes.waiting) >= _MAX_WAITING:
-            raise Refused(f"{call.what}: {_MAX_WAITING:,} calls of this client wait in the cluster, the most allowed; "
+        limit = _MAX_WAITING if native.has_poll() else _MAX_WAITING_WITHOUT_POLL
+        if len(self.nodes.waiting) >= limit:
+            raise Refused(f"{call.what}: {limit:,} calls of this client wait in the cluster, the most allowed; "
                           "wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "waits"})
         fields: Json = {"wait_limit": format_duration(max(seconds, 0.001)) if seconds < LONGEST_WAIT else _NO_LIMIT}
         if lineage := self._lineage(call):

@@ -2,6 +2,7 @@
 
 The client's thread makes the shared call, so it depends on none of the callers. If the call gets the right to run,
 one caller starts its function in a new thread or task. If it ends without a result, those who still wait call again.
+So do callers that may have joined after the cluster had decided the result.
 """
 
 from __future__ import annotations
@@ -19,10 +20,13 @@ from .arguments import element, failure_reason
 from .calls import Call, Calls
 from .grant import Grant
 from .messages import encode, format_duration
+from .nodes import Request
 from .runner import open_blocks
+from .sessions import Session
 from .waiting import Deadline, Flag, Job, Stopped, within
 
 _ONLY_FOR_WAITERS = "0.000000001s"  # a keep of 0 means for ever
+_OLD_NODE_DELAY = 50.0  # seconds; a node up to release 0.3.0 ignores `try` in a repeated call, and waits
 
 # The calls in whose functions the present code runs or was started.
 _running: contextvars.ContextVar[tuple[SharedCall, ...]] = contextvars.ContextVar("coordd.flights", default=())
@@ -69,6 +73,8 @@ class SharedCall:
         self.traceback: TracebackType | None = None  # of the function's error, without the frames of any caller
         self.answered = Flag()  # it has a grant, or is done
         self.done = Flag()
+        self.joined = Flag()  # set by each new caller, and replaced by `_admit_callers`
+        self._asks_again = Flag()
         self._calls = calls.branch()
         self._job: Job[None] | None = None
         self._decisions: dict[str, object] = {}  # the first setdefault decides, without a mutex
@@ -106,6 +112,7 @@ class SharedCall:
 
     async def complete(self, calls: Calls, grant: Grant, result: bytes | BaseException, keep: float) -> None:
         """Store the result of the function, and pass it to the callers unless the hold is lost first."""
+        _admit(self.callers.copy())
         try:
             await _store(calls, grant, result, keep)
         except Error as error:
@@ -126,7 +133,7 @@ class SharedCall:
 
     async def _ask(self) -> None:
         call = Call(self.what, "onces:begin", {"name": self.name}, Deadline(None), can_deadlock=True,
-                    is_new_work=False, outlasts_outage=True)
+                    is_new_work=False, outlasts_outage=True, on_send=self._on_send)
         try:
             grant = None
             while not grant:
@@ -140,8 +147,28 @@ class SharedCall:
             self.result = b"" if panicked else base64.b64decode(grant.answer.get("result", ""))
             self._calls.finish(grant)
         except Exception as error:
+            _admit(self.callers.copy())
             self.result = error
         self._finish()
+
+    def _on_send(self, session: Session, request: Request) -> None:
+        self._asks_again.set()
+        self._asks_again, self.joined = Flag(), Flag()
+        _admit(self.callers.copy())
+        self.link.keeper.spawn(self._admit_callers(session, request), self.answered, self._asks_again)
+
+    async def _admit_callers(self, session: Session, request: Request) -> None:
+        """Repeat the request with `try` for new callers. BUSY proves that it was undecided when they joined."""
+        body, replaced = {**(request.body or {}), "try": True, "wait_limit": None}, self._asks_again
+        while await self.joined.wait() and not (self.answered.is_set or replaced.is_set):
+            self.joined = Flag()
+            callers, session.in_doubt = self.callers.copy(), True
+            try:
+                await self.link.nodes.send(
+                    Request(request.path, body, request.cluster, wait=_OLD_NODE_DELAY, outlasts_outage=True))
+            except Refused as refusal:
+                if refusal.reason == "BUSY":
+                    _admit(callers)
 
     def _finish(self) -> None:
         # If two threads get here at once, one may remove a later call. That call only gains no more callers.
@@ -150,6 +177,11 @@ class SharedCall:
         self.link.sessions.closed.forget(self._finish)
         self.done.set()
         self.answered.set()
+
+
+def _admit(callers: set[Caller]) -> None:
+    for caller in callers:
+        caller.admitted = True
 
 
 async def _store(calls: Calls, grant: Grant, result: bytes | BaseException, keep: float) -> None:
@@ -168,6 +200,7 @@ class Caller:
     def __init__(self, name: str, deadline: Deadline) -> None:
         """Name the once."""
         self.must_start = False  # the call or the function; if it leaves instead, the others must call again
+        self.admitted = False  # it is known to have joined before the cluster decided the result
         self._name = name
         self._deadline = deadline
         self._chosen = False
@@ -194,9 +227,9 @@ class Caller:
         """Return the result after the wait, or raise its error. None means that the caller must call again."""
         call = self.call
         done = call.done.is_set  # it is set after the result
-        if isinstance(call.result, BaseException):
+        if self.admitted and isinstance(call.result, BaseException):
             raise call.result.with_traceback(call.traceback)
-        if call.result is not None:
+        if self.admitted and isinstance(call.result, bytes):
             return call.result
         if not done or self._deadline.left() <= 0:
             state = "; its function goes on in this process" if call.has_begun() and not done else ""
@@ -222,6 +255,7 @@ class Caller:
         if not calls.has_lineage():  # a call that names holds must end with the wait of their holder
             self.call = calls.link.flights.setdefault(self._name, new)
         self.call.callers.add(self)
+        self.call.joined.set()
         if self.call is new:
             new.start()
         self.must_start = False

@@ -59,7 +59,7 @@ class Watchdog:
             while self._timers:
                 _sleep(_TICK)
                 for function, deadline in self._timers.copy().items():
-                    if deadline.left() <= 0 and self._timers.pop(function, None):
+                    if deadline.left() <= 0 and self._timers.pop(function, None) is not None:
                         function()
         finally:  # Python prints an exception, and a new thread runs the other timers
             self._running.release()

@@ -44,7 +44,8 @@ class Guard:
         """Prepare to guard the block that begins."""
         self._scope, self._tracer, self._stack = scope, Tracer.current(), native.Stack()
         self._grant: Grant | None = None  # while it is armed
-        self._raised: BaseException | None = None  # by the first stage
+        self._raised: BaseException | None = None
+        self._forced = False  # `_raised` is that of the second stage
         self._patience: Deadline | None = None  # set when the second stage begins
         self._traced = False
 
@@ -54,7 +55,7 @@ class Guard:
 
     def arm(self, grant: Grant) -> None:
         """Allow the interrupt."""
-        self._grant, self._patience = grant, None
+        self._grant, self._patience, self._forced = grant, None, False
         grant.lost.listen(self._trace)
         grant.overdue.listen(self._begin_second_stage)
 
@@ -101,10 +102,19 @@ class Guard:
         grant, scope = self._grant, self._scope
         if not grant or not grant.lost.is_set or self._raised and self._raised in scope.errors():
             self._pause()
+        elif self._raised and self._was_discarded(self._raised):
+            self._raised, self._forced = None, False
+        elif self._forced:
+            self.disarm()
         elif self._patience and (forced := self._force_at(frame, grant, self._patience.left() > 0)):
             raise forced
         elif not self._raised and (anchor := scope.interrupt_at_line(frame)):
             raise self._interrupt(grant, public=not anchor.is_block)
+
+    def _was_discarded(self, error: BaseException) -> bool:
+        """Report whether no handler has caught the error, because Python ignores those of finalizers."""
+        last = error.__traceback__
+        return bool(last and last.tb_frame.f_lasti == last.tb_lasti and last.tb_frame not in self._stack.frames())
 
     def _pause(self) -> None:
         """Let a cleanup run at full speed. The second stage keeps checking whether it has ended."""
@@ -124,8 +134,11 @@ class Guard:
         # The block is in a suspended generator, or a hook has entered it. A pool's thread may have other work by now.
         main = threading.main_thread()
         owns = self._scope.is_running() or main.ident == threading.get_ident() and main.is_alive()
-        works = owns and not self._raised and self._scope.is_own(frame) and (self, grant) in _armed_guards()
-        return self._interrupt(grant, public=True) if works else None
+        if owns and not self._raised and (self, grant) in _armed_guards():
+            return self._interrupt(grant, public=True) if self._scope.is_own(frame) else None
+        if not self._scope.can_resume(self._stack.frames()):
+            self.disarm()  # tracing would only slow down unrelated work
+        return None
 
     def _is_unwinding(self, frame: FrameType | None) -> bool:
         errors = self._scope.errors()
@@ -137,7 +150,8 @@ class Guard:
         scope, caller = self._scope, self._scope.caller()
         if not (self._raised or scope.errors()) and (anchor := scope.safe_exit(caller, grant.lost.is_set)):
             return grant.lost, not anchor.is_block
-        return (grant.overdue, False) if scope.path(caller)[0] and not self._is_unwinding(caller) else None
+        can_force = not self._forced and scope.path(caller)[0] and not self._is_unwinding(caller)
+        return (grant.overdue, False) if can_force else None
 
     def _interrupt(self, grant: Grant, *, forced: bool = False, public: bool = False) -> BaseException:
         """Return the exception to raise. It must be `public` unless a `with` statement will turn it into HoldLost."""
@@ -146,8 +160,7 @@ class Guard:
         interrupt = (_LoopInterrupted if forced and asyncio._get_running_loop() else Interrupted)(grant.error())
         interrupt.guard = self
         self._raised = error = grant.error() if public else interrupt
-        if forced:
-            self.disarm()
+        self._forced = forced
         self._pause()
         return error
 

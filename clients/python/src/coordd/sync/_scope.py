@@ -7,7 +7,7 @@ import os
 import sys
 from types import FrameType
 
-from .._core.blocks import enters_block
+from .._core.blocks import RESUMABLE, enters_block
 from .._core.native import stack
 from ._bytecode import analyse
 
@@ -17,7 +17,8 @@ _DECORATORS = ("contextlib", "functools")
 _ORDINARY_METHODS = ("__init__", "__call__", "__iter__", "__next__")  # other special methods may be part of a cleanup
 
 # Even a forced interrupt waits until these return or call other code. They manage locks, and do no other work.
-_FRAGILE_PACKAGES = ("threading", "queue", "logging", "asyncio", "gevent", "contextlib", "importlib", "weakref")
+_FRAGILE_PACKAGES = (
+    "threading", "queue", "logging", "asyncio", "gevent", "contextlib", "importlib", "weakref", "_weakrefset")
 _FRAGILE_FUNCTIONS = ("acquire", "release", "__enter__", "__exit__")
 
 
@@ -35,6 +36,7 @@ class Anchor:
         """Note the frame. If `is_block`, it runs a `with` statement whose end is that of the hold."""
         self.is_block = is_block
         self.line = frame.f_lineno
+        self.resumable = bool(frame.f_code.co_flags & RESUMABLE)
         self._id, self._code = id(frame), frame.f_code
         if not is_block:
             frame.f_trace = self._mark = frame.f_trace or _Mark()
@@ -84,6 +86,10 @@ class Scope:
         anchors = self._anchors + self._consumers
         return any(anchor.is_frame(frame) for frame in stack(sys._getframe()) for anchor in anchors)
 
+    def can_resume(self, frames: list[FrameType]) -> bool:
+        """Report whether the work is in a generator, or among these frames of its thread or greenlet."""
+        return any(anchor.resumable for anchor in self._anchors) or any(map(self._anchor_of, frames))
+
     def is_own(self, frame: FrameType) -> bool:
         """Report whether the frame runs the program's own code, rather than a library or generated code."""
         package, path = _package(frame), frame.f_code.co_filename
@@ -92,7 +98,8 @@ class Scope:
 
     def errors(self) -> list[BaseException]:
         """Return the exceptions that the thread has begun to handle inside the block, the latest first."""
-        errors, error = [], sys.exc_info()[1]
+        errors: list[BaseException] = []
+        error = sys.exc_info()[1]
         while error is not None and error is not self._error and len(errors) < 100:
             errors.append(error)
             error = error.__context__

@@ -21,11 +21,17 @@ _monitoring: Any = getattr(sys, "monitoring", None)
 _local = native.original("_thread", "_local")()
 _monitored: weakref.WeakSet[Tracer] = weakref.WeakSet()
 
+
+def _settrace(*_: object) -> int:
+    sys.settrace(_trace)
+    return 0
+
+
 try:
     import ctypes
     _thread_state = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi))
     _TraceFunc = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_int, ctypes.c_void_p)
-    _call_settrace = None if _monitoring else _TraceFunc(lambda *_: sys.settrace(_trace) or 0)
+    _call_settrace = None if _monitoring else _TraceFunc(_settrace)
 except (ImportError, AttributeError, MemoryError):  # no CPython, or SELinux forbids callbacks
     _call_settrace = None
 
