@@ -105,7 +105,7 @@ STRESSFLAGS ?=
 # etcd, which are slow to link.
 HEAVY  := $(addprefix coordd.dev/,cmd/% coordtest/onetcd internal/node internal/node/etcd raftstore/etcdlog)
 TESTED  = $(shell $(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...)
-QUICK   = ./test/cluster-sim/world ./test/sim $(filter-out $(HEAVY),$(TESTED))
+QUICK   = ./test/cluster-sim/world ./test/sim ./test/differential $(filter-out $(HEAVY),$(TESTED))
 
 test stress: export RAPID_SEED = 1
 
@@ -133,7 +133,7 @@ CONCURRENT := ./client ./internal/multistream ./internal/node/redis ./internal/s
 # The race detector has nothing to find in packages without goroutines, or in tests that mainly read source or run
 # other programs. cluster-sim would trigger the harmless race that raftstore/hraft/doc.go describes.
 PURE      := ./channel ./election ./latch ./limiter ./lock ./table ./internal/core/... ./test/sim ./test/jepsen-lite/report
-HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash docs e2e overlay planted quickstart stress)
+HARNESSES := ./internal/arch ./internal/buildinfo $(addprefix ./test/,cluster-sim/... compat crash differential docs e2e overlay planted quickstart stress)
 OTHER      = $$($(GO) list $(ALL) | grep -vxF "$$($(GO) list $(CONCURRENT) $(PURE) $(HARNESSES))")
 
 # Race builds share no packages with other builds, so they can use flags that compile faster.
@@ -264,9 +264,9 @@ lint: tool-golangci-lint tool-buf ## run gofmt, golangci-lint and buf
 
 lint-clients: typescript ## run the linters and type checkers for Python and TypeScript
 	cd clients/python && $(PYTHON) -m flake8 . ../../test/bench ../../test/clients ../../test/compat/samples ../../examples/recipes/python ../../deploy/install/testdata
-	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/hosts/testdata/python
+	cd clients/python && $(PYTHON) -m flake8 --extend-ignore D1 ../../test/hosts/testdata/python ../../test/compat/behavior
 	cd clients/python && $(PYTHON) -m mypy
-	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples
+	cd clients/typescript && npm run lint -- test/hosts test/bench test/compat/samples test/compat/behavior
 
 cross: ## type-check the client and coordtest for Windows and macOS, and the programs for macOS
 	$(GOTEST) -v ./internal/arch -run TestPlatforms -args -full

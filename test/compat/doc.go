@@ -15,6 +15,10 @@
 // including stand-ins for PostgreSQL and Vitest. The samples for Django, FastAPI and Celery need those frameworks,
 // but run without a server or broker.
 //
+// The programs in behavior lose a hold, shut down, or make a common mistake, in Go, Python, TypeScript and coordctl.
+// TestBehavior runs them with the clients of each release and with the current ones, which must protect at least as
+// well. $PYTHON selects the interpreter.
+//
 // # Recordings
 //
 // Each folder below testdata is a recording: data that the programs of one commit have stored, with at

@@ -40,6 +40,9 @@ func flightBugs() []bug {
 		{"flight-lost-result", "the callers in its process get the result of a run that was lost", catcher, []edit{{
 			call, "		run.lost = err\n", "",
 		}}},
+		{"flight-stale", "a caller gets a result that the cluster had decided before it joined", catcher, []edit{{
+			call, " && c.oldest().number <= run.upTo {", " {",
+		}}},
 		{"flight-lost-error", "the callers of a lost run get the loss as an error, and do not ask again", catcher, []edit{{
 			call, "		run.lost = err\n", "		run.result = flightResult{err: err}\n",
 		}}},

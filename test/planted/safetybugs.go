@@ -1,0 +1,23 @@
+package main
+
+// safetyBugs give a key a second owner, or destroy data or report success without an error.
+func safetyBugs() []bug {
+	return []bug{
+		{"safety-shard-count", "the number of shards can change while one is held", "client TestShardCountStaysWhileAShardIsHeld", []edit{{
+			"internal/core/machine/semaphores.go", "m.version < versionOfShardGuard", "true",
+		}}},
+		{"safety-delete", "a bulk deletion exceeds its preview", "internal/server TestDeletionStaysWithinItsPreview", []edit{{
+			"internal/server/cleanup.go", "if s.cfg.Replica.State().Version >= machine.VersionOfExactCleanup {", "if false {",
+		}}},
+		{"safety-purge", "a purge exceeds its preview", "internal/core/machine TestPurgeLeavesWhatWasHeldAtItsPreview", []edit{{
+			"internal/core/machine/cleanup.go", "c.Last, c.Keep,", "c.Last, nil,",
+		}}},
+		{"safety-lost-tasks", "an Add after a lost session begins a clean round", "client TestWaitGroupReportsLostTasks", []edit{{
+			"client/waitgrouploss.go", "if last != nil && last.lease != in {", "if false {",
+		}}},
+		{"safety-truncation", "a read during a truncation reports damage", "raftstore/hraft TestReadDuringTruncationIsNoDamage", []edit{
+			{"raftstore/hraft/disklog.go", "if errors.Is(err, fs.ErrClosed) {", "if false {"},
+			{"raftstore/hraft/damage.go", "errors.Is(err, fs.ErrClosed), ", ""},
+		}},
+	}
+}
