@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"maps"
 	"net"
 	"os"
@@ -127,7 +128,7 @@ func (b *behavior) run(t *testing.T, version, group, mode string, command []stri
 			return
 		}
 	}
-	successor, err := client.Dial(ctx, b.endpoint, client.WithTTL(time.Hour))
+	successor, err := client.Dial(ctx, b.endpoint, client.WithTTL(time.Hour), client.WithLogger(slog.New(slog.DiscardHandler)))
 	check(t, err)
 	defer successor.Close()
 	var successions sync.WaitGroup
