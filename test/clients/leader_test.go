@@ -91,8 +91,12 @@ func TestLeaderFails(t *testing.T) {
 	rival := dial(ctx, t, cluster)
 	var loops []*loop
 	var afterwards []func()
-	for _, l := range installed {
-		d := l.connect(ctx, t, cluster.Target(), object{"ttl": failoverTTL})
+	drivers := make([]*driver, len(installed))
+	for i, l := range installed { // before any loop, which would fill its queue while the others wait to start
+		drivers[i] = l.connect(ctx, t, cluster.Target(), object{"ttl": failoverTTL})
+	}
+	for i, l := range installed {
+		d := drivers[i]
 		holding := scene{ctx: ctx, t: t, name: l.name + " holds", rival: rival}
 		held, awaited := d.must(lock(holding.name), "held"), l.name+" waits"
 		blocker, err := rival.Mutex(awaited).LockContext(ctx)
