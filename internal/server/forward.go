@@ -75,6 +75,8 @@ type forwardedCall struct {
 	// handsOver is set if the call makes the node give up leadership. It must not be cut off because of
 	// that: the client would repeat it, and the next leader would hand over too.
 	handsOver bool
+
+	awaitsGrants bool // it is a unary call that may wait, or the stream of a session
 }
 
 func newForwarder(cfg Config) *forwarder {
@@ -178,7 +180,8 @@ func (f *forwarder) begin(ctx context.Context, to route, method string) (context
 	ctx, cancel := context.WithCancelCause(f.outgoing(ctx))
 	c := &forwardedCall{
 		f: f, to: to, conn: conn, cancel: cancel,
-		handsOver: method == coordv1.ClusterService_TransferLeader_FullMethodName,
+		handsOver:    method == coordv1.ClusterService_TransferLeader_FullMethodName,
+		awaitsGrants: to.use == useWait || method == coordv1.SessionService_Attach_FullMethodName,
 	}
 	f.calls[c] = struct{}{}
 	return ctx, c, nil
@@ -290,12 +293,12 @@ func (f *forwarder) cutOthers(leader string) {
 	}
 }
 
-// cutWaits ends the unary calls that may wait with the error why. They go on waiting in the cluster.
+// cutWaits ends the calls that await grants with the error why. They keep waiting in the cluster.
 func (f *forwarder) cutWaits(why error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for c := range f.calls {
-		if c.to.use == useWait {
+		if c.awaitsGrants {
 			c.cancel(why)
 		}
 	}

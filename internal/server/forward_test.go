@@ -138,6 +138,19 @@ func TestIsolatedLeaderEndsForwardedStreams(t *testing.T) {
 	})
 }
 
+// A partitioned follower never hears of a new leader, so its clients must not wait for that.
+func TestIsolatedFollowerEndsForwardedSessions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		follower := (c.leader() + 1) % 3
+		a := newStreamClient(t, c.sessions(follower), 1)
+		c.network.Isolate(c.nodes[follower].id)
+		time.Sleep(3 * time.Second)
+		c.network.Heal()
+		a.wantStreamEnd(coordv1.Reason_REASON_NO_LEADER)
+	})
+}
+
 // A call that waits through a follower ends soon after the follower has lost its leader, and keeps its
 // place in the cluster.
 func TestLostLeaderEndsForwardedWaits(t *testing.T) {
