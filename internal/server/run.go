@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -199,7 +200,9 @@ func (s *Server) checkState() error {
 		return nil
 	}
 	for _, n := range v.Hashes {
-		if n.Node == s.cfg.NodeID && n.Hash != majority {
+		// A node that has restarted to rebuild its state also replays the verdict on its earlier state.
+		current := slices.Contains(s.cfg.Replica.Progress().StateHashes, replica.StateHash{Index: v.Index, Hash: n.Hash})
+		if n.Node == s.cfg.NodeID && n.Hash != majority && current {
 			return fmt.Errorf("compare state at entry %d: %w: its hash is %016x, that of the majority %016x", v.Index, ErrDiverged, n.Hash, majority)
 		}
 	}

@@ -365,3 +365,19 @@ func TestDivergedNodeStops(t *testing.T) {
 		c.wantServing(leader)
 	})
 }
+
+// With etcd, a diverged node keeps its id and replays the log, which contains the verdict that stopped it.
+func TestVerdictOnAnEarlierStateIsIgnored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t)
+		n := c.nodes[c.leader()]
+		report := &machine.HashReport{Index: 1, Hashes: []machine.NodeHash{{Node: n.id, Hash: 1}, {Node: "x", Hash: 2}, {Node: "y", Hash: 2}}}
+		if _, _, err := n.log.Propose(t.Context(), machine.AppendCommand(nil, report)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if err := n.server.Ready(); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -66,7 +66,7 @@ func serverBugs() []bug {
 			dir + "forward.go", "		reason := coordv1.Reason_REASON_UNKNOWN_OUTCOME\n", "		reason := coordv1.Reason_REASON_NO_LEADER\n",
 		}}},
 		{"diverged", "a node keeps running although its state differs from that of the majority", tests + "TestDivergedNodeStops", []edit{{
-			dir + "run.go", "n.Node == s.cfg.NodeID && n.Hash != majority {", "n.Node == s.cfg.NodeID && n.Hash != majority && v.Index == 0 {",
+			dir + "run.go", "n.Hash != majority && current {", "n.Hash != majority && current && v.Index == 0 {",
 		}}},
 		{"restored-silently", "streams go on although a snapshot has replaced events that they never got", tests + "TestRestoreCutsStreams", []edit{{
 			dir + "stream/hub.go", "	h.cutAll(func() error { return apierror.NoLeader(\"stream\", \"\") })\n", "",
