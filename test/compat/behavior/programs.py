@@ -53,8 +53,14 @@ def scheduler(work):
 
 
 def executor_map(work):
+    def jobs():
+        yield from range(2_000)
+        submitted.set()
+
+    # An interrupt while `map` still submits jobs cancels none of them, with any client. So the work begins later.
+    submitted = threading.Event()
     with ThreadPoolExecutor(1) as pool:
-        list(pool.map(lambda _: work(), range(2_000)))
+        list(pool.map(lambda _: submitted.wait() and work(), jobs()))
 
 
 def installed_package(work):
