@@ -222,5 +222,5 @@ def test_nothing_is_left_after_many_keys(request, operator, name, kind):
     assert not link.flights
     until(lambda: not operator.request(f"/v1/objects?kind=once&prefix={name}/")["objects"])
     until(lambda: all(thread.name != "coordd flight" for thread in threading.enumerate()))
-    until(lambda: set(link.sessions._live.copy()) == set(link.sessions._idle.copy()))
+    until(lambda: set(link.sessions._live) == set(link.sessions._idle))
     until(lambda: not gc.collect() and len(holds) <= 8)  # the client's thread refers to its last few jobs

@@ -30,7 +30,7 @@ def unregister(function: Callable[[bool], None]) -> None:
 
 @atexit.register  # at the import, so that the program's own functions run before it and can use the client
 def _end() -> None:
-    for function in _functions.copy():
+    for function in list(_functions):
         function(bool(_other_threads()))
 
 

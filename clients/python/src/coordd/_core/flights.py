@@ -112,7 +112,7 @@ class SharedCall:
 
     async def complete(self, calls: Calls, grant: Grant, result: bytes | BaseException, keep: float) -> None:
         """Store the result of the function, and pass it to the callers unless the hold is lost first."""
-        _admit(self.callers.copy())
+        _admit(set(self.callers))
         try:
             await _store(calls, grant, result, keep)
         except Error as error:
@@ -147,14 +147,14 @@ class SharedCall:
             self.result = b"" if panicked else base64.b64decode(grant.answer.get("result", ""))
             self._calls.finish(grant)
         except Exception as error:
-            _admit(self.callers.copy())
+            _admit(set(self.callers))
             self.result = error
         self._finish()
 
     def _on_send(self, session: Session, request: Request) -> None:
         self._asks_again.set()
         self._asks_again, self.joined = Flag(), Flag()
-        _admit(self.callers.copy())
+        _admit(set(self.callers))
         self.link.keeper.spawn(self._admit_callers(session, request), self.answered, self._asks_again)
 
     async def _admit_callers(self, session: Session, request: Request) -> None:
@@ -162,7 +162,7 @@ class SharedCall:
         body, replaced = {**(request.body or {}), "try": True, "wait_limit": None}, self._asks_again
         while await self.joined.wait() and not (self.answered.is_set or replaced.is_set):
             self.joined = Flag()
-            callers, session.in_doubt = self.callers.copy(), True
+            callers, session.in_doubt = set(self.callers), True
             try:
                 await self.link.nodes.send(
                     Request(request.path, body, request.cluster, wait=_OLD_NODE_DELAY, outlasts_outage=True))

@@ -104,7 +104,7 @@ class Holdings(Generic[H]):
         """Raise ReentrantUse if the owner holds one of the locks, and has not gone on to other work, as in a pool."""
         for name in target.names if target.kind == "lock" else ():
             holds = self._by_object.get(("lock", name))
-            for hold, origin in holds.copy().items() if holds else ():
+            for hold, origin in dict(holds).items() if holds else ():
                 if origin.owner is owner and not (hold._grant.ended or hold._grant.loss()) and origin.is_running():
                     raise ReentrantUse(f"lock {name}: this {owner_kind} holds it already, and locks are not "
                                        "re-entrant; pass the hold to the inner code instead of acquiring the lock "
@@ -116,5 +116,5 @@ class Holdings(Generic[H]):
         return self._mutexes.get(pid) or self._mutexes.setdefault(pid, _thread.RLock())  # type: ignore[attr-defined]
 
     def _latest_first(self, target: Holdable) -> dict[H, Origin]:
-        holds = self._by_object.get((target.kind, target.names[0]), {}).copy()
+        holds = dict(self._by_object.get((target.kind, target.names[0]), {}))
         return {hold: origin for hold, origin in reversed(holds.items()) if origin.target.names == target.names}

@@ -106,7 +106,7 @@ class Pool:
                 self._look_up(done)
         if not self._addresses:
             await self._looked_up.wait()
-        if addresses := self._addresses.copy():
+        if addresses := dict(self._addresses):
             return sorted(addresses, key=addresses.__getitem__)
         raise OSError(self._lookup_error)
 

@@ -148,36 +148,36 @@ class Sessions:
         self._lose_all()  # first, so that calls and blocks see their own loss rather than a closed client
         self.closed.set()
         self._lose_all()  # those that were opened meanwhile
-        for session in self._in_use.copy():
+        for session in list(self._in_use):
             if session.worker is None or not blocks_can_run:
                 self.drop(session)
 
     def holders(self) -> list[object]:
         """Return for each hold of the program the thread or task that runs its block, or None."""
-        return [session.worker for session in self._live.copy() if session.holds]
+        return [session.worker for session in list(self._live) if session.holds]
 
     def has_blocks(self) -> bool:
         """Report whether a session that `close` has left to its block is still open."""
-        return not all(session.dropped.is_set for session in self._in_use.copy())
+        return not all(session.dropped.is_set for session in list(self._in_use))
 
     async def await_blocks(self, seconds: float, caller: object = None) -> None:
         """Wait at most that long for the blocks that were running at `close`, except for those of the caller."""
         deadline = Deadline(seconds)
-        for session in self._in_use.copy():
+        for session in list(self._in_use):
             if not caller or session.worker is not caller:
                 await session.dropped.wait(deadline.left())
 
     async def await_endings(self, seconds: float) -> None:
         """Wait for the answers to closes, until none has come for that many seconds."""
         await Wait(until=0)  # lets the jobs of earlier drops begin
-        while ending := self._ending.copy():
+        while ending := list(self._ending):
             deadline = Deadline(seconds)
             if not any([await session.closed.wait(deadline.left()) for session in ending]):
                 break
 
     async def renew(self, node: Node) -> None:
         """Ask a node once to renew the sessions."""
-        sessions = [session for session in self._live.copy() if session.renewing and not session.lost.is_set]
+        sessions = [session for session in list(self._live) if session.renewing and not session.lost.is_set]
         if not sessions:
             return
         request = Request("sessions:renew", {"leases": [session.lease for session in sessions]}, sessions[0].cluster)
@@ -206,7 +206,7 @@ class Sessions:
             self.close(True)
 
     def _lose_all(self, why: str = LOST_BY_CLOSE) -> None:
-        for session in self._live.copy():
+        for session in list(self._live):
             self._in_use.add(session)
             session.lose(why)
 
@@ -268,7 +268,7 @@ class Sessions:
         """End the sessions that are lost or idle for too long. Return the seconds since the oldest renewal."""
         ages: dict[Instant, float] = {}  # most sessions share theirs
         oldest, cluster = 0.0, self._nodes.cluster
-        for session in self._live.copy():
+        for session in list(self._live):
             age = ages.get(session.renewed) or ages.setdefault(session.renewed, session.renewed.age())
             if session.cluster and session.cluster != cluster:
                 session.lose(RESTORED, over=True)
@@ -276,7 +276,7 @@ class Sessions:
                 self._live.pop(session, None)
             elif age > oldest and session.renewing:
                 oldest = age
-        for session, since in self._idle.copy().items():
+        for session, since in dict(self._idle).items():
             if (session.lost.is_set or native.monotonic() - since >= self._ttl) and self._idle.pop(session, 0):
                 self.drop(session)
         return oldest

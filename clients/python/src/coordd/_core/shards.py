@@ -76,7 +76,7 @@ class OwnersWatch(Watch[list[Optional[Holder]]]):
             self._begin_again()
             raise
         before, self._reported = self._reported, [(each.token, each.value) if each else None for each in self._owners]
-        return [] if before == self._reported else [self._owners.copy()]
+        return [] if before == self._reported else [list(self._owners)]
 
     async def _read(self, calls: Calls) -> Json:
         try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
+from itertools import islice
 from typing import Any, Generic, TypeVar
 
 from . import native
@@ -52,7 +53,7 @@ class Flag:
         """Set the flag, and call its listeners."""
         self.is_set = True
         if self._listeners:
-            for listener in self._listeners.copy():
+            for listener in list(self._listeners):
                 listener()
 
     def listen(self, listener: Callable[[], object]) -> None:
@@ -224,7 +225,7 @@ class Turns:
             self._tickets.append(ticket)
             if len(self._tickets) > self._places:
                 self._waiting.add(ticket)  # before the look at the line, so that whoever leaves it later sees that
-                if ticket not in self._tickets[:self._places]:
+                if ticket not in islice(self._tickets, self._places):
                     await ticket.wait(deadline.left() if deadline else math.inf)
                 self._waiting.discard(ticket)
             return await work()
@@ -240,5 +241,5 @@ class Turns:
             self._tickets.remove(ticket)
         if self._waiting:
             self._waiting.discard(ticket)
-            for first in self._waiting.intersection(self._tickets[:self._places]):
+            for first in self._waiting.intersection(islice(self._tickets, self._places)):
                 first.set()

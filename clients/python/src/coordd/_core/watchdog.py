@@ -58,7 +58,7 @@ class Watchdog:
         try:
             while self._timers:
                 _sleep(_TICK)
-                for function, deadline in self._timers.copy().items():
+                for function, deadline in dict(self._timers).items():
                     if deadline.left() <= 0 and self._timers.pop(function, None) is not None:
                         function()
         finally:  # Python prints an exception, and a new thread runs the other timers

@@ -93,7 +93,7 @@ def _run_checks(frame: FrameType) -> None:
     tracer = _local.tracer
     if not tracer.checks:
         tracer.update()
-    for check in tracer.checks.copy():
+    for check in list(tracer.checks):
         check(frame)
 
 
