@@ -46,7 +46,7 @@ func (s *Server) run(ctx context.Context) error {
 			s.follow(ctx, &c, leadership)
 		}
 		if leadership.Leading {
-			s.foundCluster()
+			s.bootstrapCluster()
 		}
 		s.health.publish(s.Ready() == nil)
 		if wait := s.cfg.Replica.State().OpensIn(); wait > 0 {
@@ -155,9 +155,9 @@ func (s *Server) callMoved() error {
 	}
 }
 
-// foundCluster proposes the Bootstrap of a new cluster, unless that was done. If it fails, this
+// bootstrapCluster proposes the Bootstrap of a new cluster, unless that was done. If it fails, this
 // leadership has ended and the next leader tries again.
-func (s *Server) foundCluster() {
+func (s *Server) bootstrapCluster() {
 	if s.cfg.Replica.ClusterID() != "" || !s.founding.CompareAndSwap(false, true) {
 		return
 	}
