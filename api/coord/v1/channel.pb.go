@@ -27,24 +27,25 @@ type SendRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// At most 64 KiB.
+	// The element to send, up to 64 KiB.
 	Element []byte `protobuf:"bytes,4,opt,name=element,proto3" json:"element,omitempty"`
-	// The capacity of the channel. If it is not set, Send accepts any capacity, and waits until the
-	// channel exists.
+	// The channel's capacity. If unset, the call accepts any capacity and waits for the channel to be
+	// created.
 	Capacity *int64 `protobuf:"varint,5,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
-	// The name of the encoding, with at most 64 bytes. The Go client's default is json. Empty accepts
-	// any.
+	// The name of the codec, up to 64 bytes. The Go client uses "json" by default. If empty, any codec
+	// is accepted.
 	Codec string `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,7,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,8,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Higher values are served first, also from the buffer.
+	// Higher priorities are served first. This applies to both waiting sends and buffered elements.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
-	// How long the element is in the channel before it can be received, up to 366 days. It counts
-	// towards the capacity, which must be 1 or more.
+	// How long the element stays in the channel before it can be received, up to 366 days. A delayed
+	// element counts against the capacity, so the channel must be buffered.
 	Delay         *durationpb.Duration `protobuf:"bytes,11,opt,name=delay,proto3" json:"delay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -196,22 +197,23 @@ func (*SendResponse) Descriptor() ([]byte, []int) {
 type ReceiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The name of this call, and of the element that it then holds.
+	// Identifies this call and the resulting delivery.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// As in SendRequest.
+	// See SendRequest.capacity.
 	Capacity *int64 `protobuf:"varint,4,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
-	// As in SendRequest.
+	// See SendRequest.codec.
 	Codec string `protobuf:"bytes,5,opt,name=codec,proto3" json:"codec,omitempty"`
-	// Keep the element for this session until it is acknowledged. The capacity must be 1 or more.
+	// If true, the session holds the element until it is acknowledged. The channel must be buffered.
 	Acknowledge bool `protobuf:"varint,6,opt,name=acknowledge,proto3" json:"acknowledge,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,7,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,8,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note          string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -320,13 +322,13 @@ func (x *ReceiveRequest) GetNote() string {
 type ReceiveResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Element []byte                 `protobuf:"bytes,1,opt,name=element,proto3" json:"element,omitempty"`
-	// The fencing token of this delivery, if the element must be acknowledged; otherwise 0.
+	// The delivery's fencing token if the element requires acknowledgement; otherwise 0.
 	Token uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	// How often the element was received, from 1, if it must be acknowledged.
+	// The delivery attempt, starting at 1. Set only if the element requires acknowledgement.
 	Attempt int64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// Set if another channel gave the element up, and the element must be acknowledged.
+	// Set if the element is a dead letter from another channel and requires acknowledgement.
 	DeadLetter *DeadLetter `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
-	// As in LockResponse.
+	// See LockResponse.waited_for.
 	WaitedFor     string `protobuf:"bytes,5,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -400,9 +402,9 @@ func (x *ReceiveResponse) GetWaitedFor() string {
 type AcknowledgeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Receive.
+	// The request ID of the Receive call.
 	Delivery string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
-	// The name of this call.
+	// Identifies this call, so that it can be retried safely.
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -498,10 +500,11 @@ func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
 type GiveBackRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Receive.
+	// The request ID of the Receive call.
 	Delivery string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
-	// The attempt does not count, and the element gets its old place. Set it if the receiver stops, or has
-	// not seen the element. See End.unused for older clusters.
+	// If true, the attempt is not counted and the element returns to its original position. Set this if
+	// the receiver is shutting down or never saw the element. See End.unused for how older clusters
+	// behave.
 	Unused        bool `protobuf:"varint,3,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -599,9 +602,10 @@ type CloseChannelRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// As in SendRequest. If it is not set and there is no such channel, the error is NOT_FOUND.
+	// The channel's capacity. If it is unset and the channel does not exist, the call fails with
+	// NOT_FOUND.
 	Capacity *int64 `protobuf:"varint,4,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
-	// As in SendRequest.
+	// See SendRequest.codec.
 	Codec         string `protobuf:"bytes,5,opt,name=codec,proto3" json:"codec,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -713,7 +717,7 @@ type ResizeChannelRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// 1 to 65,536.
+	// The new capacity, from 1 to 65,536.
 	Capacity      int64 `protobuf:"varint,4,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -816,14 +820,14 @@ func (*ResizeChannelResponse) Descriptor() ([]byte, []int) {
 type NackRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Receive.
+	// The request ID of the Receive call.
 	Delivery string `protobuf:"bytes,2,opt,name=delivery,proto3" json:"delivery,omitempty"`
-	// The name of this call.
+	// Identifies this call, so that it can be retried safely.
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Why the attempt failed, with at most 1,024 bytes.
+	// Why the attempt failed, up to 1,024 bytes.
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Give up the element although it has attempts left. If the channel has no dead-letter channel, the
-	// error is INVALID, and the caller keeps the element.
+	// If true, dead-letters the element even if it has attempts left. If no dead-letter channel is
+	// configured, the call fails with INVALID and the caller keeps the element.
 	Permanent     bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -943,9 +947,10 @@ type SetRetryPolicyRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// 1 to 65,536. If it is not set and there is no such channel, the error is NOT_FOUND.
+	// The channel's capacity, from 1 to 65,536. If it is unset and the channel does not exist, the call
+	// fails with NOT_FOUND.
 	Capacity *int64 `protobuf:"varint,4,opt,name=capacity,proto3,oneof" json:"capacity,omitempty"`
-	// As in SendRequest.
+	// See SendRequest.codec.
 	Codec         string       `protobuf:"bytes,5,opt,name=codec,proto3" json:"codec,omitempty"`
 	Policy        *RetryPolicy `protobuf:"bytes,6,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1064,11 +1069,11 @@ type RedriveRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The channel that gets its elements back.
+	// The source channel to move the elements back to.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The channel in which they are now. Its other elements stay there.
+	// The dead-letter channel. Elements that came from elsewhere are left in place.
 	DeadLetter string `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
-	// The most elements to move, up to 4,096. If it is not set, 4,096.
+	// The maximum number of elements to move, up to 4,096. Defaults to 4,096.
 	Count         int64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -34,49 +34,54 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ChannelService sends to and receives from channels, for sessions without a stream. LockService
-// describes request ids: a repeated call sends nothing twice, and receives the same element again.
+// ChannelService provides channels for sessions without a stream. A retried Send never duplicates an
+// element, and a retried Receive returns the same element. See LockService for how request IDs work.
 //
-// The first call that names a capacity creates the channel, with 0 to 65,536 elements and the name
-// of the codec that encodes them. A channel is full when its elements have 64 MiB together. An open
-// channel without elements and waiting calls is forgotten. With capacity 0, a send waits for a
-// receiver.
+// The first call that specifies a capacity (0 to 65,536 elements) creates the channel and sets its
+// codec. A channel with capacity 0 is unbuffered: each send waits for a receiver. Regardless of
+// capacity, a channel is full once its elements total 64 MiB. An open channel with no elements and no
+// waiters is removed automatically.
 type ChannelServiceClient interface {
-	// Send puts an element into the buffer, or hands it to a receiver, exactly once. After the errors
-	// CLOSED, BUSY and TIMED_OUT nothing was sent.
+	// Send adds an element to the buffer, or hands it to a receiver, exactly once. If it fails with
+	// CLOSED, BUSY or TIMED_OUT, nothing was sent.
 	Send(ctx context.Context, in *SendRequest, opts ...grpc.CallOption) (*SendResponse, error)
-	// Receive takes the element with the highest priority, and among these the oldest. The error
-	// CLOSED means that the channel is closed, and that no element is left that could come. After
-	// BUSY and TIMED_OUT (ABORTED) nothing was taken.
+	// Receive takes the highest-priority element, choosing the oldest if there is a tie. It fails with
+	// CLOSED once the channel is closed and no more elements can be delivered. If it fails with BUSY or
+	// TIMED_OUT (ABORTED), nothing was received.
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
-	// Acknowledge removes a received element for good. NOT_FOUND means that the call no longer has
-	// the element, and that another receiver gets it.
+	// Acknowledge permanently removes a received element. NOT_FOUND means that the caller no longer
+	// holds the element, which will be delivered to another receiver.
 	Acknowledge(ctx context.Context, in *AcknowledgeRequest, opts ...grpc.CallOption) (*AcknowledgeResponse, error)
-	// GiveBack returns an element that was not acknowledged. The first time, the element keeps its
-	// place. Later it goes behind everything in the buffer, whatever its priority. GiveBack is a
-	// CancelCall, so it also cancels a Receive that still waits, and can be repeated. The end of a
-	// session gives back all its elements. Both count as a failed attempt, unless GiveBack
-	// has unused set.
+	// GiveBack returns an unacknowledged element to the channel. The first time an element is returned,
+	// it keeps its position. After that, it moves to the back of the buffer regardless of its priority.
+	// Like CancelCall, GiveBack is idempotent and also cancels a Receive that is still waiting.
+	//
+	// When a session ends, all its unacknowledged elements are returned as well. Either way, the
+	// delivery counts as a failed attempt unless GiveBackRequest.unused is set.
 	GiveBack(ctx context.Context, in *GiveBackRequest, opts ...grpc.CallOption) (*GiveBackResponse, error)
-	// CloseChannel closes a channel. Waiting sends are refused, and receives get what is left. It
-	// creates the channel if there is none and a capacity is given. The error is CLOSED if the
-	// channel is closed already.
+	// CloseChannel closes a channel. Waiting sends fail, and receivers can drain the remaining elements.
+	// If the channel does not exist and a capacity is given, the channel is created first. The call
+	// fails with CLOSED if the channel is already closed.
 	CloseChannel(ctx context.Context, in *CloseChannelRequest, opts ...grpc.CallOption) (*CloseChannelResponse, error)
-	// ResizeChannel changes the capacity of a channel. From then on calls may name any capacity
-	// except 0, so that old and new versions of a program can run side by side, and the channel stays
-	// until it is deleted. Elements above the new capacity stay, and sends wait until there is room.
-	// The error is NOT_FOUND if there is no such channel, MISMATCH if its capacity is 0, and UNFIT
-	// while a node of the cluster runs a version without this call.
+	// ResizeChannel changes a channel's capacity. Afterwards, calls may specify any nonzero capacity, so
+	// old and new versions of a program can run side by side. A resized channel persists until it is
+	// deleted. Shrinking a channel does not drop elements; sends block until there is room again.
+	//
+	// The call fails with NOT_FOUND if the channel does not exist, MISMATCH if it is unbuffered, or
+	// UNFIT if any node is too old to support resizing.
 	ResizeChannel(ctx context.Context, in *ResizeChannelRequest, opts ...grpc.CallOption) (*ResizeChannelResponse, error)
-	// Nack ends the attempt at a received element, as GiveBack does, and says why it failed. NOT_FOUND
-	// means that the call no longer has the element.
+	// Nack ends a delivery attempt, like GiveBack, and also records why the attempt failed. It fails
+	// with NOT_FOUND if the caller no longer holds the element.
 	Nack(ctx context.Context, in *NackRequest, opts ...grpc.CallOption) (*NackResponse, error)
-	// SetRetryPolicy replaces the retry policy of a channel; an empty policy removes it. It creates the
-	// channel if there is none and a capacity is given. A channel with a policy stays until it is deleted.
-	// The error is MISMATCH if the dead-letter channel is closed, has capacity 0 or has another codec.
+	// SetRetryPolicy replaces a channel's retry policy, or removes it if the new policy is empty. If the
+	// channel does not exist and a capacity is given, the channel is created first. A channel with a
+	// policy persists until it is deleted.
+	//
+	// The call fails with MISMATCH if the dead-letter channel is closed, is unbuffered or uses a
+	// different codec.
 	SetRetryPolicy(ctx context.Context, in *SetRetryPolicyRequest, opts ...grpc.CallOption) (*SetRetryPolicyResponse, error)
-	// Redrive returns dead letters to the channel that gave them up, where they start again with their
-	// first attempt. The error is BUSY if the channel has room for none of them, and CLOSED if it is closed.
+	// Redrive moves dead letters back to their source channel and resets their attempt counts. It fails
+	// with BUSY if none of them fit, or CLOSED if the source channel is closed.
 	Redrive(ctx context.Context, in *RedriveRequest, opts ...grpc.CallOption) (*RedriveResponse, error)
 }
 
@@ -182,49 +187,54 @@ func (c *channelServiceClient) Redrive(ctx context.Context, in *RedriveRequest, 
 // All implementations must embed UnimplementedChannelServiceServer
 // for forward compatibility.
 //
-// ChannelService sends to and receives from channels, for sessions without a stream. LockService
-// describes request ids: a repeated call sends nothing twice, and receives the same element again.
+// ChannelService provides channels for sessions without a stream. A retried Send never duplicates an
+// element, and a retried Receive returns the same element. See LockService for how request IDs work.
 //
-// The first call that names a capacity creates the channel, with 0 to 65,536 elements and the name
-// of the codec that encodes them. A channel is full when its elements have 64 MiB together. An open
-// channel without elements and waiting calls is forgotten. With capacity 0, a send waits for a
-// receiver.
+// The first call that specifies a capacity (0 to 65,536 elements) creates the channel and sets its
+// codec. A channel with capacity 0 is unbuffered: each send waits for a receiver. Regardless of
+// capacity, a channel is full once its elements total 64 MiB. An open channel with no elements and no
+// waiters is removed automatically.
 type ChannelServiceServer interface {
-	// Send puts an element into the buffer, or hands it to a receiver, exactly once. After the errors
-	// CLOSED, BUSY and TIMED_OUT nothing was sent.
+	// Send adds an element to the buffer, or hands it to a receiver, exactly once. If it fails with
+	// CLOSED, BUSY or TIMED_OUT, nothing was sent.
 	Send(context.Context, *SendRequest) (*SendResponse, error)
-	// Receive takes the element with the highest priority, and among these the oldest. The error
-	// CLOSED means that the channel is closed, and that no element is left that could come. After
-	// BUSY and TIMED_OUT (ABORTED) nothing was taken.
+	// Receive takes the highest-priority element, choosing the oldest if there is a tie. It fails with
+	// CLOSED once the channel is closed and no more elements can be delivered. If it fails with BUSY or
+	// TIMED_OUT (ABORTED), nothing was received.
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
-	// Acknowledge removes a received element for good. NOT_FOUND means that the call no longer has
-	// the element, and that another receiver gets it.
+	// Acknowledge permanently removes a received element. NOT_FOUND means that the caller no longer
+	// holds the element, which will be delivered to another receiver.
 	Acknowledge(context.Context, *AcknowledgeRequest) (*AcknowledgeResponse, error)
-	// GiveBack returns an element that was not acknowledged. The first time, the element keeps its
-	// place. Later it goes behind everything in the buffer, whatever its priority. GiveBack is a
-	// CancelCall, so it also cancels a Receive that still waits, and can be repeated. The end of a
-	// session gives back all its elements. Both count as a failed attempt, unless GiveBack
-	// has unused set.
+	// GiveBack returns an unacknowledged element to the channel. The first time an element is returned,
+	// it keeps its position. After that, it moves to the back of the buffer regardless of its priority.
+	// Like CancelCall, GiveBack is idempotent and also cancels a Receive that is still waiting.
+	//
+	// When a session ends, all its unacknowledged elements are returned as well. Either way, the
+	// delivery counts as a failed attempt unless GiveBackRequest.unused is set.
 	GiveBack(context.Context, *GiveBackRequest) (*GiveBackResponse, error)
-	// CloseChannel closes a channel. Waiting sends are refused, and receives get what is left. It
-	// creates the channel if there is none and a capacity is given. The error is CLOSED if the
-	// channel is closed already.
+	// CloseChannel closes a channel. Waiting sends fail, and receivers can drain the remaining elements.
+	// If the channel does not exist and a capacity is given, the channel is created first. The call
+	// fails with CLOSED if the channel is already closed.
 	CloseChannel(context.Context, *CloseChannelRequest) (*CloseChannelResponse, error)
-	// ResizeChannel changes the capacity of a channel. From then on calls may name any capacity
-	// except 0, so that old and new versions of a program can run side by side, and the channel stays
-	// until it is deleted. Elements above the new capacity stay, and sends wait until there is room.
-	// The error is NOT_FOUND if there is no such channel, MISMATCH if its capacity is 0, and UNFIT
-	// while a node of the cluster runs a version without this call.
+	// ResizeChannel changes a channel's capacity. Afterwards, calls may specify any nonzero capacity, so
+	// old and new versions of a program can run side by side. A resized channel persists until it is
+	// deleted. Shrinking a channel does not drop elements; sends block until there is room again.
+	//
+	// The call fails with NOT_FOUND if the channel does not exist, MISMATCH if it is unbuffered, or
+	// UNFIT if any node is too old to support resizing.
 	ResizeChannel(context.Context, *ResizeChannelRequest) (*ResizeChannelResponse, error)
-	// Nack ends the attempt at a received element, as GiveBack does, and says why it failed. NOT_FOUND
-	// means that the call no longer has the element.
+	// Nack ends a delivery attempt, like GiveBack, and also records why the attempt failed. It fails
+	// with NOT_FOUND if the caller no longer holds the element.
 	Nack(context.Context, *NackRequest) (*NackResponse, error)
-	// SetRetryPolicy replaces the retry policy of a channel; an empty policy removes it. It creates the
-	// channel if there is none and a capacity is given. A channel with a policy stays until it is deleted.
-	// The error is MISMATCH if the dead-letter channel is closed, has capacity 0 or has another codec.
+	// SetRetryPolicy replaces a channel's retry policy, or removes it if the new policy is empty. If the
+	// channel does not exist and a capacity is given, the channel is created first. A channel with a
+	// policy persists until it is deleted.
+	//
+	// The call fails with MISMATCH if the dead-letter channel is closed, is unbuffered or uses a
+	// different codec.
 	SetRetryPolicy(context.Context, *SetRetryPolicyRequest) (*SetRetryPolicyResponse, error)
-	// Redrive returns dead letters to the channel that gave them up, where they start again with their
-	// first attempt. The error is BUSY if the channel has room for none of them, and CLOSED if it is closed.
+	// Redrive moves dead letters back to their source channel and resets their attempt counts. It fails
+	// with BUSY if none of them fit, or CLOSED if the source channel is closed.
 	Redrive(context.Context, *RedriveRequest) (*RedriveResponse, error)
 	mustEmbedUnimplementedChannelServiceServer()
 }

@@ -69,38 +69,38 @@ type StatusResponse struct {
 	Term      uint64                 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	// Empty if no leader is known.
 	LeaderId string `protobuf:"bytes,7,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
-	// The address of the leader for clients, or empty if it is not known.
+	// The leader's client address, or empty if unknown.
 	LeaderAddress string `protobuf:"bytes,8,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
 	Leading       bool   `protobuf:"varint,9,opt,name=leading,proto3" json:"leading,omitempty"`
 	Ready         bool   `protobuf:"varint,10,opt,name=ready,proto3" json:"ready,omitempty"`
-	// The reason if the node is not ready.
+	// Why the node is not ready, if `ready` is false.
 	NotReadyReason string `protobuf:"bytes,11,opt,name=not_ready_reason,json=notReadyReason,proto3" json:"not_ready_reason,omitempty"`
 	AppliedIndex   uint64 `protobuf:"varint,12,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	// The cluster's clock, and the hash of the state, at applied_index.
+	// The cluster clock. Both `clock` and state_hash are as of applied_index.
 	Clock     *durationpb.Duration `protobuf:"bytes,13,opt,name=clock,proto3" json:"clock,omitempty"`
 	StateHash uint64               `protobuf:"varint,14,opt,name=state_hash,json=stateHash,proto3" json:"state_hash,omitempty"`
 	Members   []*Member            `protobuf:"bytes,15,rep,name=members,proto3" json:"members,omitempty"`
 	Counts    *Counts              `protobuf:"bytes,16,opt,name=counts,proto3" json:"counts,omitempty"`
 	Log       *Log                 `protobuf:"bytes,17,opt,name=log,proto3" json:"log,omitempty"`
-	// The ids of the clusters from whose backups this one was restored, the latest first. Clients of
-	// these clusters can continue here.
+	// The IDs of the clusters that this cluster was restored from, most recent first. Their clients can
+	// continue with this cluster.
 	RestoredFrom []string `protobuf:"bytes,18,rep,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"`
-	// A random number of the node's process. If two nodes have the same node_id and different
-	// process_ids at the same time, one runs on a copy of the other's data directory.
+	// A random ID for the node's process. If two running nodes report the same node_id but different
+	// process IDs, one of them is using a copy of the other's data directory.
 	ProcessId string `protobuf:"bytes,19,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
-	// The id of the etcd cluster that has the log; empty with the raft engine. If one etcd was
-	// restored into two clusters, their cluster_id is equal, and this id differs.
+	// The ID of the etcd cluster that stores the log. Empty for the raft engine. Two clusters restored
+	// from the same etcd backup share a cluster_id, but differ in this field.
 	EngineClusterId string `protobuf:"bytes,20,opt,name=engine_cluster_id,json=engineClusterId,proto3" json:"engine_cluster_id,omitempty"`
-	// The time until sessions open, after the cluster was restored from a backup.
+	// After a restore, the time until the cluster accepts new sessions.
 	SessionsOpenIn *durationpb.Duration `protobuf:"bytes,21,opt,name=sessions_open_in,json=sessionsOpenIn,proto3" json:"sessions_open_in,omitempty"`
-	// The version of the state machine that the cluster uses, or 0 if the node is too old to tell. It
-	// rises when the last node is upgraded, or with FinishUpgrade.
+	// The cluster's state machine version, or 0 if the node is too old to report it. The version
+	// increases when the last node is upgraded or when FinishUpgrade is called.
 	MachineVersion uint64 `protobuf:"varint,22,opt,name=machine_version,json=machineVersion,proto3" json:"machine_version,omitempty"`
-	// The latest version of the state machine that the node knows, or 0 if it is too old to tell.
+	// The latest state machine version that the node supports, or 0 if the node is too old to report it.
 	LatestMachineVersion uint64 `protobuf:"varint,23,opt,name=latest_machine_version,json=latestMachineVersion,proto3" json:"latest_machine_version,omitempty"`
-	// Whether the node keeps the cluster at its version of the state machine until FinishUpgrade.
+	// True if the node keeps the cluster at its current version until FinishUpgrade is called.
 	ManualUpgrade bool `protobuf:"varint,24,opt,name=manual_upgrade,json=manualUpgrade,proto3" json:"manual_upgrade,omitempty"`
-	// Missing if the node writes no backups on a schedule.
+	// Unset if scheduled backups are disabled on this node.
 	ScheduledBackups *ScheduledBackups `protobuf:"bytes,25,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -315,9 +315,9 @@ func (x *StatusResponse) GetScheduledBackups() *ScheduledBackups {
 type ScheduledBackups struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Interval *durationpb.Duration   `protobuf:"bytes,1,opt,name=interval,proto3" json:"interval,omitempty"`
-	// The age of the last good backup. It is missing if there is none.
+	// The age of the last successful backup. Unset if there is none.
 	Age *durationpb.Duration `protobuf:"bytes,2,opt,name=age,proto3" json:"age,omitempty"`
-	// Why the last attempt failed, or empty.
+	// The error from the last attempt, if it failed.
 	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -374,19 +374,19 @@ func (x *ScheduledBackups) GetError() string {
 	return ""
 }
 
-// Log describes the replicated log as the node knows it, which may be some seconds old. Unknown
+// Log describes the node's view of the replicated log, which may be a few seconds out of date. Unknown
 // values are 0.
 type Log struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The first and the last entry in the log.
+	// The indexes of the first and last log entries.
 	FirstIndex uint64 `protobuf:"varint,1,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
 	LastIndex  uint64 `protobuf:"varint,2,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
-	// The last entry that the newest snapshot includes.
+	// The index of the last entry included in the latest snapshot.
 	SnapshotIndex uint64 `protobuf:"varint,3,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
-	// The size of the log and its snapshots on the node's disk, or of everything in etcd if that has
-	// the log.
+	// The size of the log and snapshots on the node's disk. With the etcd engine, the size of all data
+	// in etcd.
 	Bytes int64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// The name of the etcd member that leads, if etcd has the log.
+	// With the etcd engine, the name of the etcd leader.
 	EtcdLeader    string `protobuf:"bytes,5,opt,name=etcd_leader,json=etcdLeader,proto3" json:"etcd_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -457,21 +457,21 @@ func (x *Log) GetEtcdLeader() string {
 	return ""
 }
 
-// Member is a node in the configuration of the cluster.
+// Member is a node in the cluster configuration.
 type Member struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	PeerAddress string                 `protobuf:"bytes,2,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
 	Voter       bool                   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
 	Leader      bool                   `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`
-	// The node's address for clients, or empty if it is not known. The leader knows it for every
-	// member that answers.
+	// The node's client address, or empty if unknown. The leader has the address of every reachable
+	// member.
 	ClientAddress string `protobuf:"bytes,5,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
-	// The node's name, or empty if it is not known. Nodes remember the names of members that are down.
+	// The node's name, or empty if unknown. Nodes remember the names of members that are down.
 	Name string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
-	// The time since the member last answered the node that sends this. It is missing if the member
-	// did not answer when it was asked last, or has not been asked yet. Members are asked every 10
-	// seconds, and by the leader every 5.
+	// The time since the member last responded to a probe from the reporting node. Unset if the last
+	// probe failed or none has been sent yet. The leader probes members every 5 seconds, and other nodes
+	// do so every 10 seconds.
 	HeardAgo      *durationpb.Duration `protobuf:"bytes,7,opt,name=heard_ago,json=heardAgo,proto3" json:"heard_ago,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -556,7 +556,7 @@ func (x *Member) GetHeardAgo() *durationpb.Duration {
 	return nil
 }
 
-// Counts are the numbers of sessions, holds and waiting calls in the cluster.
+// Counts contains cluster-wide totals of sessions, holds and waiters.
 type Counts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sessions      int64                  `protobuf:"varint,1,opt,name=sessions,proto3" json:"sessions,omitempty"`
@@ -619,7 +619,7 @@ func (x *Counts) GetWaiters() int64 {
 
 type AwaitLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The latest term whose leader the client knows, or 0.
+	// The latest term for which the client knows the leader, or 0.
 	AfterTerm     uint64 `protobuf:"varint,1,opt,name=after_term,json=afterTerm,proto3" json:"after_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -662,13 +662,13 @@ func (x *AwaitLeaderRequest) GetAfterTerm() uint64 {
 	return 0
 }
 
-// AwaitLeaderResponse is empty if the node knows no leader.
+// AwaitLeaderResponse is empty if the node does not know of a leader.
 type AwaitLeaderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// The address of the leader for clients, or empty if it is not known.
+	// The leader's client address, or empty if unknown.
 	LeaderAddress string `protobuf:"bytes,2,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
-	// Whether the node that answers is that leader.
+	// True if the responding node is the leader.
 	Leading       bool `protobuf:"varint,3,opt,name=leading,proto3" json:"leading,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -727,9 +727,9 @@ func (x *AwaitLeaderResponse) GetLeading() bool {
 
 type AddMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The address as host:port at which the other nodes reach the node.
+	// The host:port that other nodes use to reach the new node.
 	PeerAddress string `protobuf:"bytes,1,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	// The id of the node that must answer there. Empty accepts any node.
+	// The expected ID of the node at peer_address. If empty, any node is accepted.
 	NodeId        string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -905,7 +905,7 @@ func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
 
 type TransferLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The next leader. If it is empty, the present leader chooses.
+	// The ID of the next leader. If empty, the current leader chooses one.
 	NodeId        string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -950,7 +950,7 @@ func (x *TransferLeaderRequest) GetNodeId() string {
 
 type TransferLeaderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the new leader.
+	// The ID of the new leader.
 	LeaderId      string `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1031,7 +1031,7 @@ func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
 
 type FinishUpgradeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The versions of the state machine before and after the call. They are equal if no switch was pending.
+	// The state machine versions before and after the call. They are equal if no upgrade was pending.
 	PreviousMachineVersion uint64 `protobuf:"varint,1,opt,name=previous_machine_version,json=previousMachineVersion,proto3" json:"previous_machine_version,omitempty"`
 	MachineVersion         uint64 `protobuf:"varint,2,opt,name=machine_version,json=machineVersion,proto3" json:"machine_version,omitempty"`
 	unknownFields          protoimpl.UnknownFields
@@ -1164,10 +1164,10 @@ func (x *SaveSnapshotResponse) GetData() []byte {
 
 type RestoreSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// At most 256 KiB.
+	// The next chunk of the backup file, up to 256 KiB.
 	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	// The size of the whole file, in the first message, or 0 if it is not known. A cluster that has no room for
-	// the backup then refuses it at once.
+	// The total file size, or 0 if unknown. Set it in the first message, so that the cluster can
+	// immediately reject a backup that will not fit.
 	FileSize      int64 `protobuf:"varint,2,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1219,13 +1219,13 @@ func (x *RestoreSnapshotRequest) GetFileSize() int64 {
 
 type RestoreSnapshotResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the cluster that made the backup.
+	// The ID of the cluster that made the backup.
 	FromClusterId string `protobuf:"bytes,1,opt,name=from_cluster_id,json=fromClusterId,proto3" json:"from_cluster_id,omitempty"`
 	// The number of sessions that the restore ended.
 	SessionsEnded int64 `protobuf:"varint,2,opt,name=sessions_ended,json=sessionsEnded,proto3" json:"sessions_ended,omitempty"`
-	// The time until sessions open.
+	// The time until the cluster accepts new sessions.
 	OpensIn *durationpb.Duration `protobuf:"bytes,3,opt,name=opens_in,json=opensIn,proto3" json:"opens_in,omitempty"`
-	// All new tokens are greater than this one.
+	// All new fencing tokens are greater than this value.
 	TokenFloor    uint64 `protobuf:"varint,4,opt,name=token_floor,json=tokenFloor,proto3" json:"token_floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1327,7 +1327,7 @@ func (*SkipRestoreWaitRequest) Descriptor() ([]byte, []int) {
 
 type SkipRestoreWaitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The wait that was skipped.
+	// How much waiting time was skipped.
 	Skipped       *durationpb.Duration `protobuf:"bytes,1,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1372,10 +1372,10 @@ func (x *SkipRestoreWaitResponse) GetSkipped() *durationpb.Duration {
 
 type CollectDebugRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Include the names of objects and clients. Otherwise hashes replace them.
+	// If true, includes object and client names. Otherwise, names are replaced with hashes.
 	IncludeNames bool `protobuf:"varint,1,opt,name=include_names,json=includeNames,proto3" json:"include_names,omitempty"`
-	// The key of these hashes, at most 64 bytes. Nodes that get the same key send the same hashes. If it
-	// is empty, the node draws one.
+	// The key used to hash names, up to 64 bytes. Nodes given the same key produce the same hashes. If
+	// empty, the node generates a random key.
 	HashKey       []byte `protobuf:"bytes,2,opt,name=hash_key,json=hashKey,proto3" json:"hash_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1425,12 +1425,12 @@ func (x *CollectDebugRequest) GetHashKey() []byte {
 	return nil
 }
 
-// CollectDebugResponse is a part of a file.
+// CollectDebugResponse contains one chunk of a file.
 type CollectDebugResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the file, such as log.txt. The parts of a file follow one another.
+	// The file name, such as log.txt. A file's chunks are sent consecutively.
 	File string `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
-	// At most 64 KiB.
+	// The chunk's contents, up to 64 KiB.
 	Data          []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -35,43 +35,48 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ClusterService manages the nodes and the whole state of the cluster. The leader answers all calls
+// ClusterService manages cluster membership and cluster-wide state. The leader serves all methods
 // except Status, AwaitLeader and CollectDebug.
 type ClusterServiceClient interface {
-	// Status describes the node that is asked. It never waits, and works without a leader.
+	// Status describes the node that receives the request. It never blocks, and works without a leader.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
-	// AwaitLeader returns when the node that is asked knows a leader of a later term, and after 30
-	// seconds at the latest. A client keeps one such call at a follower, to learn at once that a silent
-	// leader was replaced. The leader answers without waiting, because it cannot report its own loss.
+	// AwaitLeader blocks for up to 30 seconds, until the node knows of a leader with a term greater than
+	// after_term. A client keeps one such call open to a follower, so that it finds out immediately when
+	// an unresponsive leader is replaced. The leader itself responds without waiting, because it could
+	// not report its own failure.
 	AwaitLeader(ctx context.Context, in *AwaitLeaderRequest, opts ...grpc.CallOption) (*AwaitLeaderResponse, error)
-	// AddMember adds the node at a peer address. The leader gives it a vote once it has caught up,
-	// which Status shows. The node must run with --join, and belong to this cluster or to none. If
-	// the node is a member already, only a new address has an effect.
+	// AddMember adds the node at the given peer address to the cluster. The node becomes a voter once it
+	// catches up; use Status to check. It must be running with --join and must not belong to another
+	// cluster. If the node is already a member, the call only updates its address.
 	AddMember(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberResponse, error)
-	// RemoveMember removes a node for good. To return, the node needs an empty data directory, and is
-	// then a new node. A leader hands over before it removes itself. The call is refused if the
-	// remaining nodes could not form a majority.
+	// RemoveMember permanently removes a node. The node can rejoin only as a new member, with an empty
+	// data directory. A leader transfers leadership before removing itself. The call is rejected if the
+	// remaining nodes could not form a quorum.
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
-	// TransferLeader hands the leadership to a member, and returns once that member leads.
+	// TransferLeader transfers cluster leadership to a member and returns once that member is the
+	// leader.
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
-	// FinishUpgrade switches the cluster to the latest version of the state machine that all members know,
-	// for which nodes with --manual-upgrade wait. Afterwards an older coordd cannot run in the cluster.
-	// The call is refused if a member does not answer, or keeps the others from a newer version.
+	// FinishUpgrade switches the cluster to the latest state machine version that all members support.
+	// Nodes running with --manual-upgrade do not switch until it is called. Afterwards, older coordd
+	// releases can no longer run in the cluster. The call is rejected if a member is unreachable, or is
+	// too old for the others to switch.
 	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
-	// SaveSnapshot sends a backup with everything that was acknowledged before the call. The bytes of
-	// all messages form one file. It is complete if the checksum at its end is right.
+	// SaveSnapshot streams a backup that includes everything acknowledged before the call. Concatenate
+	// the data from all responses to get the backup file. The file is complete if its trailing checksum
+	// is valid.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error)
-	// RestoreSnapshot restores a backup into a new, empty cluster, which keeps its own id. All
-	// sessions of the backup have ended, new tokens are greater than all earlier ones, and sessions
-	// open once the longest lease of the backup must have run out.
+	// RestoreSnapshot restores a backup into a new, empty cluster, which keeps its own ID. The restore
+	// ends all sessions in the backup, and new fencing tokens are greater than all earlier ones. The
+	// cluster accepts new sessions once the longest lease in the backup is guaranteed to have expired.
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
-	// SkipRestoreWait opens sessions at once after a restore. Use it only if no node and no client of
-	// the old cluster runs any more. A client that still holds a lock of the old cluster could
-	// otherwise write beside the next holder, and only fencing tokens would protect the data.
+	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
+	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the
+	// old cluster could write concurrently with the new holder, and only fencing tokens would protect
+	// the data.
 	SkipRestoreWait(ctx context.Context, in *SkipRestoreWaitRequest, opts ...grpc.CallOption) (*SkipRestoreWaitResponse, error)
-	// CollectDebug sends files that describe the node that is asked, for the maintainers of coordd: its
-	// settings, log, metrics, profiles and machine. They contain no passwords, tokens, keys or stored
-	// values. It works without a leader. A node serves one such call at a time.
+	// CollectDebug streams diagnostic files for the coordd maintainers: the node's settings, log,
+	// metrics, profiles and host information. The files contain no passwords, tokens, keys or stored
+	// values. The call works without a leader. Each node serves one CollectDebug call at a time.
 	CollectDebug(ctx context.Context, in *CollectDebugRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CollectDebugResponse], error)
 }
 
@@ -208,43 +213,48 @@ type ClusterService_CollectDebugClient = grpc.ServerStreamingClient[CollectDebug
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
 //
-// ClusterService manages the nodes and the whole state of the cluster. The leader answers all calls
+// ClusterService manages cluster membership and cluster-wide state. The leader serves all methods
 // except Status, AwaitLeader and CollectDebug.
 type ClusterServiceServer interface {
-	// Status describes the node that is asked. It never waits, and works without a leader.
+	// Status describes the node that receives the request. It never blocks, and works without a leader.
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
-	// AwaitLeader returns when the node that is asked knows a leader of a later term, and after 30
-	// seconds at the latest. A client keeps one such call at a follower, to learn at once that a silent
-	// leader was replaced. The leader answers without waiting, because it cannot report its own loss.
+	// AwaitLeader blocks for up to 30 seconds, until the node knows of a leader with a term greater than
+	// after_term. A client keeps one such call open to a follower, so that it finds out immediately when
+	// an unresponsive leader is replaced. The leader itself responds without waiting, because it could
+	// not report its own failure.
 	AwaitLeader(context.Context, *AwaitLeaderRequest) (*AwaitLeaderResponse, error)
-	// AddMember adds the node at a peer address. The leader gives it a vote once it has caught up,
-	// which Status shows. The node must run with --join, and belong to this cluster or to none. If
-	// the node is a member already, only a new address has an effect.
+	// AddMember adds the node at the given peer address to the cluster. The node becomes a voter once it
+	// catches up; use Status to check. It must be running with --join and must not belong to another
+	// cluster. If the node is already a member, the call only updates its address.
 	AddMember(context.Context, *AddMemberRequest) (*AddMemberResponse, error)
-	// RemoveMember removes a node for good. To return, the node needs an empty data directory, and is
-	// then a new node. A leader hands over before it removes itself. The call is refused if the
-	// remaining nodes could not form a majority.
+	// RemoveMember permanently removes a node. The node can rejoin only as a new member, with an empty
+	// data directory. A leader transfers leadership before removing itself. The call is rejected if the
+	// remaining nodes could not form a quorum.
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
-	// TransferLeader hands the leadership to a member, and returns once that member leads.
+	// TransferLeader transfers cluster leadership to a member and returns once that member is the
+	// leader.
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
-	// FinishUpgrade switches the cluster to the latest version of the state machine that all members know,
-	// for which nodes with --manual-upgrade wait. Afterwards an older coordd cannot run in the cluster.
-	// The call is refused if a member does not answer, or keeps the others from a newer version.
+	// FinishUpgrade switches the cluster to the latest state machine version that all members support.
+	// Nodes running with --manual-upgrade do not switch until it is called. Afterwards, older coordd
+	// releases can no longer run in the cluster. The call is rejected if a member is unreachable, or is
+	// too old for the others to switch.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
-	// SaveSnapshot sends a backup with everything that was acknowledged before the call. The bytes of
-	// all messages form one file. It is complete if the checksum at its end is right.
+	// SaveSnapshot streams a backup that includes everything acknowledged before the call. Concatenate
+	// the data from all responses to get the backup file. The file is complete if its trailing checksum
+	// is valid.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error
-	// RestoreSnapshot restores a backup into a new, empty cluster, which keeps its own id. All
-	// sessions of the backup have ended, new tokens are greater than all earlier ones, and sessions
-	// open once the longest lease of the backup must have run out.
+	// RestoreSnapshot restores a backup into a new, empty cluster, which keeps its own ID. The restore
+	// ends all sessions in the backup, and new fencing tokens are greater than all earlier ones. The
+	// cluster accepts new sessions once the longest lease in the backup is guaranteed to have expired.
 	RestoreSnapshot(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
-	// SkipRestoreWait opens sessions at once after a restore. Use it only if no node and no client of
-	// the old cluster runs any more. A client that still holds a lock of the old cluster could
-	// otherwise write beside the next holder, and only fencing tokens would protect the data.
+	// SkipRestoreWait makes a restored cluster accept sessions immediately. Use it only after all nodes
+	// and clients of the old cluster have stopped. Otherwise, a client that still holds a lock in the
+	// old cluster could write concurrently with the new holder, and only fencing tokens would protect
+	// the data.
 	SkipRestoreWait(context.Context, *SkipRestoreWaitRequest) (*SkipRestoreWaitResponse, error)
-	// CollectDebug sends files that describe the node that is asked, for the maintainers of coordd: its
-	// settings, log, metrics, profiles and machine. They contain no passwords, tokens, keys or stored
-	// values. It works without a leader. A node serves one such call at a time.
+	// CollectDebug streams diagnostic files for the coordd maintainers: the node's settings, log,
+	// metrics, profiles and host information. The files contain no passwords, tokens, keys or stored
+	// values. The call works without a leader. Each node serves one CollectDebug call at a time.
 	CollectDebug(*CollectDebugRequest, grpc.ServerStreamingServer[CollectDebugResponse]) error
 	mustEmbedUnimplementedClusterServiceServer()
 }

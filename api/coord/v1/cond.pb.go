@@ -25,20 +25,20 @@ const (
 type AwaitSignalRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The name of this call, and of its hold of the lock.
+	// Identifies this call and its hold on the reacquired lock.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The name of the condition.
+	// The name of the condition variable.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The request id of the call that holds the lock. The lock must not be shared.
+	// The request ID of the call that holds the lock. The lock must be held exclusively.
 	Hold string `protobuf:"bytes,4,opt,name=hold,proto3" json:"hold,omitempty"`
-	// The name of that lock.
+	// The name of the lock.
 	Lock string `protobuf:"bytes,5,opt,name=lock,proto3" json:"lock,omitempty"`
-	// The longest wait for the signal and the lock together, on the cluster's clock: up to 366 days.
-	// 0 or unset is 30 s.
+	// The maximum total time to wait for the signal and the lock, up to 366 days, measured on the
+	// cluster clock. Defaults to 30 s if 0 or unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
-	// As in LockRequest.
+	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,8,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	Site          string       `protobuf:"bytes,9,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -142,7 +142,7 @@ type AwaitSignalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token of the lock.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	// As in LockResponse.
+	// See LockResponse for `seq` and `waited_for`.
 	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -204,7 +204,7 @@ type SignalRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The name of the condition.
+	// The name of the condition variable.
 	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -310,7 +310,7 @@ type BroadcastRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The name of the condition.
+	// The name of the condition variable.
 	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

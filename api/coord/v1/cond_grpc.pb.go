@@ -28,16 +28,16 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// CondService waits for signals, for sessions without a stream. LockService describes request ids.
-// Use a condition as you would use sync.Cond: lock, check what you wait for, and wait for a signal
-// in a loop until it is true.
+// CondService provides condition variables for sessions without a stream. Use them like Go's
+// sync.Cond: acquire the lock, then wait for signals in a loop until your condition is true. See
+// LockService for how request IDs work.
 type CondServiceClient interface {
-	// AwaitSignal releases a lock and begins to wait for a signal in one step, so that no signal is
-	// missed. It then waits for the lock, and holds it under its own request id when it returns.
-	// After TIMED_OUT (ABORTED) the lock is not held. It returns without a signal only if its session
-	// ended.
+	// AwaitSignal atomically releases a lock and starts waiting for a signal, so no signal can be
+	// missed. Once signalled, it reacquires the lock under its own request ID and returns. If it fails
+	// with TIMED_OUT (ABORTED), the lock is not held. Otherwise, it returns without a signal only if the
+	// session has ended.
 	AwaitSignal(ctx context.Context, in *AwaitSignalRequest, opts ...grpc.CallOption) (*AwaitSignalResponse, error)
-	// Signal wakes the call that has waited longest.
+	// Signal wakes the longest-waiting call.
 	Signal(ctx context.Context, in *SignalRequest, opts ...grpc.CallOption) (*SignalResponse, error)
 	// Broadcast wakes all waiting calls.
 	Broadcast(ctx context.Context, in *BroadcastRequest, opts ...grpc.CallOption) (*BroadcastResponse, error)
@@ -85,16 +85,16 @@ func (c *condServiceClient) Broadcast(ctx context.Context, in *BroadcastRequest,
 // All implementations must embed UnimplementedCondServiceServer
 // for forward compatibility.
 //
-// CondService waits for signals, for sessions without a stream. LockService describes request ids.
-// Use a condition as you would use sync.Cond: lock, check what you wait for, and wait for a signal
-// in a loop until it is true.
+// CondService provides condition variables for sessions without a stream. Use them like Go's
+// sync.Cond: acquire the lock, then wait for signals in a loop until your condition is true. See
+// LockService for how request IDs work.
 type CondServiceServer interface {
-	// AwaitSignal releases a lock and begins to wait for a signal in one step, so that no signal is
-	// missed. It then waits for the lock, and holds it under its own request id when it returns.
-	// After TIMED_OUT (ABORTED) the lock is not held. It returns without a signal only if its session
-	// ended.
+	// AwaitSignal atomically releases a lock and starts waiting for a signal, so no signal can be
+	// missed. Once signalled, it reacquires the lock under its own request ID and returns. If it fails
+	// with TIMED_OUT (ABORTED), the lock is not held. Otherwise, it returns without a signal only if the
+	// session has ended.
 	AwaitSignal(context.Context, *AwaitSignalRequest) (*AwaitSignalResponse, error)
-	// Signal wakes the call that has waited longest.
+	// Signal wakes the longest-waiting call.
 	Signal(context.Context, *SignalRequest) (*SignalResponse, error)
 	// Broadcast wakes all waiting calls.
 	Broadcast(context.Context, *BroadcastRequest) (*BroadcastResponse, error)

@@ -25,22 +25,23 @@ const (
 type CampaignRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The name of this call, and of its leadership.
+	// Identifies this call and the resulting leadership.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The value that observers see, such as an address, with at most 4 KiB.
+	// The value to publish to observers, such as an address. Limited to 4 KiB.
 	Value string `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,5,opt,name=priority,proto3" json:"priority,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// How long nobody else can lead after this leader has failed.
+	// How long other candidates must wait to take over if this leader fails.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
-	// As in LockRequest.
+	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,10,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	Site          string       `protobuf:"bytes,11,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -156,9 +157,9 @@ func (x *CampaignRequest) GetSite() string {
 
 type CampaignResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The fencing token of the leadership.
+	// The leader's fencing token.
 	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// As in LockResponse.
+	// See LockResponse for `seq` and `waited_for`.
 	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -219,9 +220,9 @@ func (x *CampaignResponse) GetWaitedFor() string {
 type ProclaimRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Campaign.
+	// The request ID of the Campaign call.
 	Leadership string `protobuf:"bytes,2,opt,name=leadership,proto3" json:"leadership,omitempty"`
-	// The name of this call.
+	// Identifies this call, so that it can be retried safely.
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Value         string `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -325,7 +326,7 @@ func (*ProclaimResponse) Descriptor() ([]byte, []int) {
 type ResignRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Campaign.
+	// The request ID of the Campaign call.
 	Leadership    string `protobuf:"bytes,2,opt,name=leadership,proto3" json:"leadership,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -414,9 +415,9 @@ func (*ResignResponse) Descriptor() ([]byte, []int) {
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Campaign.
+	// The request ID of the Campaign call.
 	Leadership string `protobuf:"bytes,2,opt,name=leadership,proto3" json:"leadership,omitempty"`
-	// The name of this call.
+	// Identifies this call, so that it can be retried safely.
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	ToSessionId   uint64 `protobuf:"varint,4,opt,name=to_session_id,json=toSessionId,proto3" json:"to_session_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -520,7 +521,7 @@ func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
 type GetLeaderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Answer from the state of the node that is asked, which may be old.
+	// If true, the node responds from its local state, which may be stale.
 	Stale         bool `protobuf:"varint,2,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -575,7 +576,7 @@ type GetLeaderResponse struct {
 	Value  string                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
 	Term   uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	Leader *Party                 `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
-	// The log entry up to which the answer is current.
+	// The log index at which the result was read.
 	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

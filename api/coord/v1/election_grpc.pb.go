@@ -30,22 +30,22 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ElectionService elects leaders, for sessions without a stream. LockService describes request ids.
-// A leadership is an exclusive hold with a value, and its fencing token is the term.
-// InspectService.Watch reports each change of the leader.
+// ElectionService provides leader election for sessions without a stream. Leadership is an exclusive
+// hold that carries a value, and its fencing token is called the term. Use InspectService.Watch to
+// follow leader changes. See LockService for how request IDs work.
 type ElectionServiceClient interface {
-	// Campaign waits until this session leads. It never succeeds for a session that has ended. BUSY
-	// and TIMED_OUT are errors (ABORTED).
+	// Campaign blocks until this session becomes the leader. It never succeeds for a session that has
+	// ended. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	Campaign(ctx context.Context, in *CampaignRequest, opts ...grpc.CallOption) (*CampaignResponse, error)
-	// Proclaim changes the value of the leader within its term.
+	// Proclaim updates the leader's value without starting a new term.
 	Proclaim(ctx context.Context, in *ProclaimRequest, opts ...grpc.CallOption) (*ProclaimResponse, error)
-	// Resign ends a leadership, or the wait for one. It can be repeated.
+	// Resign gives up leadership or cancels a pending campaign. It is idempotent.
 	Resign(ctx context.Context, in *ResignRequest, opts ...grpc.CallOption) (*ResignResponse, error)
-	// TransferLeadership hands over to a waiting candidate, ahead of all others. If the candidate
-	// does not wait, the error is NOT_FOUND, and the caller still leads.
+	// TransferLeadership hands leadership to a specific waiting candidate, bypassing the queue. If that
+	// candidate is not waiting, the call fails with NOT_FOUND and the caller remains the leader.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
-	// GetLeader returns the leader. The error is NOT_FOUND if nobody leads, also while the lock delay
-	// of a failed leader keeps others out.
+	// GetLeader returns the current leader. It fails with NOT_FOUND if there is no leader, including
+	// during a failed leader's lock delay.
 	GetLeader(ctx context.Context, in *GetLeaderRequest, opts ...grpc.CallOption) (*GetLeaderResponse, error)
 }
 
@@ -111,22 +111,22 @@ func (c *electionServiceClient) GetLeader(ctx context.Context, in *GetLeaderRequ
 // All implementations must embed UnimplementedElectionServiceServer
 // for forward compatibility.
 //
-// ElectionService elects leaders, for sessions without a stream. LockService describes request ids.
-// A leadership is an exclusive hold with a value, and its fencing token is the term.
-// InspectService.Watch reports each change of the leader.
+// ElectionService provides leader election for sessions without a stream. Leadership is an exclusive
+// hold that carries a value, and its fencing token is called the term. Use InspectService.Watch to
+// follow leader changes. See LockService for how request IDs work.
 type ElectionServiceServer interface {
-	// Campaign waits until this session leads. It never succeeds for a session that has ended. BUSY
-	// and TIMED_OUT are errors (ABORTED).
+	// Campaign blocks until this session becomes the leader. It never succeeds for a session that has
+	// ended. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	Campaign(context.Context, *CampaignRequest) (*CampaignResponse, error)
-	// Proclaim changes the value of the leader within its term.
+	// Proclaim updates the leader's value without starting a new term.
 	Proclaim(context.Context, *ProclaimRequest) (*ProclaimResponse, error)
-	// Resign ends a leadership, or the wait for one. It can be repeated.
+	// Resign gives up leadership or cancels a pending campaign. It is idempotent.
 	Resign(context.Context, *ResignRequest) (*ResignResponse, error)
-	// TransferLeadership hands over to a waiting candidate, ahead of all others. If the candidate
-	// does not wait, the error is NOT_FOUND, and the caller still leads.
+	// TransferLeadership hands leadership to a specific waiting candidate, bypassing the queue. If that
+	// candidate is not waiting, the call fails with NOT_FOUND and the caller remains the leader.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
-	// GetLeader returns the leader. The error is NOT_FOUND if nobody leads, also while the lock delay
-	// of a failed leader keeps others out.
+	// GetLeader returns the current leader. It fails with NOT_FOUND if there is no leader, including
+	// during a failed leader's lock delay.
 	GetLeader(context.Context, *GetLeaderRequest) (*GetLeaderResponse, error)
 	mustEmbedUnimplementedElectionServiceServer()
 }

@@ -1,4 +1,4 @@
-# The paths of HTTP/JSON, in the form that generators of clients read. The .proto files stay free of them.
+# HTTP/JSON routes, in the format that client generators read. They are kept out of the .proto files.
 # internal/node/gateway/routes.go implements them, and docs/api.md describes them.
 type: google.api.Service
 config_version: 3

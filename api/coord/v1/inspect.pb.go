@@ -23,28 +23,28 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// EndReason says how a hold ended.
+// EndReason describes why a hold ended.
 type EndReason int32
 
 const (
 	EndReason_END_REASON_UNSPECIFIED EndReason = 0
-	// The holder released it.
+	// The holder released the hold.
 	EndReason_END_REASON_RELEASED EndReason = 1
-	// The lease of its session ran out.
+	// The session's lease expired.
 	EndReason_END_REASON_EXPIRED EndReason = 2
-	// Its client lost the session and opened another one.
+	// The client lost its session and opened a replacement.
 	EndReason_END_REASON_REPLACED EndReason = 3
 	// An operator revoked the hold or its session.
 	EndReason_END_REASON_REVOKED EndReason = 4
-	// Its client closed the session.
+	// The client closed its session.
 	EndReason_END_REASON_LEFT EndReason = 5
-	// The leader handed over to another candidate.
+	// The leader transferred leadership to another candidate.
 	EndReason_END_REASON_TRANSFERRED EndReason = 6
-	// It had outlasted its holder, and lock_delay or min_hold has passed.
+	// The lock_delay or min_hold period elapsed after the holder was gone.
 	EndReason_END_REASON_DELAY_OVER EndReason = 7
 	// The element was acknowledged.
 	EndReason_END_REASON_ACKNOWLEDGED EndReason = 8
-	// The once is finished.
+	// The once's function completed.
 	EndReason_END_REASON_COMPLETED EndReason = 9
 )
 
@@ -103,16 +103,16 @@ func (EndReason) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_inspect_proto_rawDescGZIP(), []int{0}
 }
 
-// WaitGraphEdgeType says why one call waits for another.
+// WaitGraphEdgeType describes why an edge's source call depends on its target call.
 type WaitGraphEdgeType int32
 
 const (
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_UNSPECIFIED WaitGraphEdgeType = 0
-	// The other call holds the object.
+	// The target call holds the object.
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_HELD WaitGraphEdgeType = 1
-	// The other call is next ahead in the queue.
+	// The target call is immediately ahead in the queue.
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_AHEAD WaitGraphEdgeType = 2
-	// The caller keeps this hold until the other wait ends.
+	// The source is a hold that will not be released until the target call stops waiting.
 	WaitGraphEdgeType_WAIT_GRAPH_EDGE_TYPE_KEPT WaitGraphEdgeType = 3
 )
 
@@ -159,30 +159,30 @@ func (WaitGraphEdgeType) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_inspect_proto_rawDescGZIP(), []int{1}
 }
 
-// ChangeType says what changed.
+// ChangeType describes what changed.
 type ChangeType int32
 
 const (
 	ChangeType_CHANGE_TYPE_UNSPECIFIED ChangeType = 0
-	// A hold began.
+	// A hold was granted.
 	ChangeType_CHANGE_TYPE_GRANTED ChangeType = 1
 	// A hold, or some of its permits, was released.
 	ChangeType_CHANGE_TYPE_ENDED ChangeType = 2
-	// A hold stays without its holder, because of lock_delay or min_hold.
+	// The holder is gone, but lock_delay or min_hold keeps the hold in place.
 	ChangeType_CHANGE_TYPE_DELAYED ChangeType = 3
-	// A leader has a new value.
+	// A leader updated its value.
 	ChangeType_CHANGE_TYPE_PROCLAIMED ChangeType = 4
-	// A semaphore has a new limit, or a limiter has new settings; count is the limit or the burst.
+	// A semaphore's limit or a limiter's settings changed. `count` is the new limit or burst.
 	ChangeType_CHANGE_TYPE_RESIZED ChangeType = 5
-	// An entry of a map was stored.
+	// A map entry was stored.
 	ChangeType_CHANGE_TYPE_STORED ChangeType = 6
-	// An entry of a map was deleted; data is its last value.
+	// A map entry was deleted. `data` contains its last value.
 	ChangeType_CHANGE_TYPE_DELETED ChangeType = 7
 	// A channel was closed.
 	ChangeType_CHANGE_TYPE_CLOSED ChangeType = 8
-	// A wait group was cut short, because a session ended before its Done.
+	// A wait group was cut short because a session ended without calling Done.
 	ChangeType_CHANGE_TYPE_CUT ChangeType = 9
-	// The stored data of an object were deleted, or the result of a once expired.
+	// An object's stored state was deleted, or a once's result expired.
 	ChangeType_CHANGE_TYPE_REMOVED ChangeType = 10
 )
 
@@ -245,13 +245,13 @@ func (ChangeType) EnumDescriptor() ([]byte, []int) {
 
 type ListObjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If it is not set, all kinds.
+	// The kind of object to include. If unset, all kinds are included.
 	Kind Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
-	// The beginning of the names.
+	// If set, lists only objects whose names start with this prefix.
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// At most 1,000. If it is not set, 100.
+	// The maximum number of objects per page, up to 1,000. Defaults to 100.
 	PageSize int32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// The next_page_token of the previous page.
+	// The next_page_token from the previous response.
 	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -317,10 +317,11 @@ func (x *ListObjectsRequest) GetPageToken() string {
 
 type ListObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log entry up to which the list is current.
+	// The log index at which the list was read.
 	Index   uint64           `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Objects []*ObjectSummary `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
-	// Empty after the last page. Each page is current up to another log entry.
+	// The token for the next page, or empty on the last page. Each page may be read at a different log
+	// index.
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -377,23 +378,24 @@ func (x *ListObjectsResponse) GetNextPageToken() string {
 	return ""
 }
 
-// ObjectSummary is an object in a list.
+// ObjectSummary describes one object in a listing.
 type ObjectSummary struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The first of the holders.
+	// The first holder.
 	Holder *Party `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
-	// The number of holders, up to 100.
+	// The number of holders, capped at 100.
 	Holders int64 `protobuf:"varint,4,opt,name=holders,proto3" json:"holders,omitempty"`
 	Waiting int64 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// As in Description.
+	// See Description for `limit`, `held` and `state`.
 	Limit int64       `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	Held  int64       `protobuf:"varint,7,opt,name=held,proto3" json:"held,omitempty"`
 	State ObjectState `protobuf:"varint,8,opt,name=state,proto3,enum=coord.v1.ObjectState" json:"state,omitempty"`
-	// As in Description. For a channel it means that the channel exists, with the capacity in limit.
+	// See Description.stored. For a channel, true means that the channel exists and `limit` is its
+	// capacity.
 	Stored bool `protobuf:"varint,9,opt,name=stored,proto3" json:"stored,omitempty"`
-	// As in Description.
+	// See Description for `bucket`, `tokens`, `delayed` and `set_aside`.
 	Bucket        *TokenBucket `protobuf:"bytes,10,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	Tokens        float64      `protobuf:"fixed64,11,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	Delayed       int64        `protobuf:"varint,12,opt,name=delayed,proto3" json:"delayed,omitempty"`
@@ -527,7 +529,7 @@ type DescribeObjectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Answer from the state of the node that is asked, which may be old.
+	// If true, the node responds from its local state, which may be stale.
 	Stale         bool `protobuf:"varint,3,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -683,11 +685,13 @@ func (x *ExplainObjectRequest) GetName() string {
 type ExplainObjectResponse struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Description *Description           `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
-	// How long recent holds lasted. It is not set if none are remembered.
+	// How long recent holds lasted. Unset if no history is available.
 	HoldTimes *HoldTimes `protobuf:"bytes,2,opt,name=hold_times,json=holdTimes,proto3" json:"hold_times,omitempty"`
-	// The estimated remaining wait of each of description.waiters, and the wait of a new call. Both
-	// are set for locks, semaphores and elections that have hold_times, and for limiters with a rate
-	// above 0, where the new call takes one token.
+	// The estimated remaining wait for each entry in description.waiters. expected_wait_of_next is the
+	// estimate for a new call.
+	//
+	// For locks, semaphores and elections, both fields are set if hold_times is available. For limiters,
+	// they are set if the rate is positive, and the new call is assumed to take one token.
 	ExpectedWaits      []*durationpb.Duration `protobuf:"bytes,3,rep,name=expected_waits,json=expectedWaits,proto3" json:"expected_waits,omitempty"`
 	ExpectedWaitOfNext *durationpb.Duration   `protobuf:"bytes,4,opt,name=expected_wait_of_next,json=expectedWaitOfNext,proto3" json:"expected_wait_of_next,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -752,7 +756,7 @@ func (x *ExplainObjectResponse) GetExpectedWaitOfNext() *durationpb.Duration {
 	return nil
 }
 
-// HoldTimes summarizes recent holds.
+// HoldTimes summarizes the durations of recent holds.
 type HoldTimes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -825,7 +829,8 @@ type GetHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// At most 1,000. If it is not set, 20. The answer has fewer if their texts have more than 1 MiB.
+	// The maximum number of holds to return, up to 1,000. Defaults to 20. Fewer are returned if their
+	// text fields total more than 1 MiB.
 	Limit         int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -926,7 +931,8 @@ func (x *GetHistoryResponse) GetHolds() []*PastHold {
 	return nil
 }
 
-// PastHold is a hold that has ended or, for a wait group, a session that ended with open tasks.
+// PastHold describes a hold that has ended. For a wait group, it describes a session that ended with
+// unfinished tasks.
 type PastHold struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
@@ -936,10 +942,10 @@ type PastHold struct {
 	Token     uint64                 `protobuf:"varint,5,opt,name=token,proto3" json:"token,omitempty"`
 	Shared    bool                   `protobuf:"varint,6,opt,name=shared,proto3" json:"shared,omitempty"`
 	Count     int64                  `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`
-	// How long it lasted, on the cluster's clock.
+	// How long the hold lasted, measured on the cluster clock.
 	Held      *durationpb.Duration `protobuf:"bytes,8,opt,name=held,proto3" json:"held,omitempty"`
 	EndReason EndReason            `protobuf:"varint,9,opt,name=end_reason,json=endReason,proto3,enum=coord.v1.EndReason" json:"end_reason,omitempty"`
-	// When it ended, on this node's clock.
+	// When the hold ended, according to this node's clock.
 	Ended         *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=ended,proto3" json:"ended,omitempty"`
 	Revision      uint64                 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1055,11 +1061,11 @@ func (x *PastHold) GetRevision() uint64 {
 
 type GetWaitGraphRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The object whose waiting calls are returned, with everything on which they depend. If neither
-	// is set, all waiting calls.
+	// Restricts the graph to this object's waiters and everything they depend on. If neither `kind` nor
+	// `name` is set, the graph includes all waiters.
 	Kind Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The highest number of edges: 1 to 4,096. If it is not set, 1,000.
+	// The maximum number of edges, from 1 to 4,096. Defaults to 1,000.
 	Limit         int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1116,19 +1122,21 @@ func (x *GetWaitGraphRequest) GetLimit() int32 {
 	return 0
 }
 
-// GetWaitGraphResponse shows at one log entry what each waiting call waits for, and which calls
-// keep those holds. A circle in it is not always a deadlock, because a waiting call may have
-// another way to proceed. The cluster refuses real deadlocks, except those that unsearched counts.
+// GetWaitGraphResponse is the wait-for graph at a given log index. It shows what each blocked call is
+// waiting for, and which calls are keeping those holds.
+//
+// A cycle is not necessarily a deadlock, because a waiting call may have another way to proceed. The
+// cluster rejects calls that would actually deadlock, except for those counted in `unsearched`.
 type GetWaitGraphResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// The waiting calls, and the calls that hold what these wait for.
+	// The waiting calls and the holders that they are waiting for.
 	Calls []*WaitGraphCall `protobuf:"bytes,2,rep,name=calls,proto3" json:"calls,omitempty"`
 	Edges []*WaitGraphEdge `protobuf:"bytes,3,rep,name=edges,proto3" json:"edges,omitempty"`
-	// Some edges are missing, because there are more than limit or more than fit into an answer.
+	// True if edges were omitted because of the requested limit or the response size limit.
 	Cut bool `protobuf:"varint,4,opt,name=cut,proto3" json:"cut,omitempty"`
-	// The number of waiting calls for which this node, since its start, could not check for a
-	// deadlock, because the search was too large.
+	// The number of waiting calls that could not be checked for deadlock because the search was too
+	// large, counted since this node started.
 	Unsearched    uint64 `protobuf:"varint,5,opt,name=unsearched,proto3" json:"unsearched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1199,13 +1207,14 @@ func (x *GetWaitGraphResponse) GetUnsearched() uint64 {
 	return 0
 }
 
-// WaitGraphCall is a call that waits or holds. Its session and its seq identify it.
+// WaitGraphCall is a holder or waiter, identified by its session ID and sequence number.
 type WaitGraphCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The caller, and how long it has waited or held. Value, token and count are not set.
+	// The caller and how long it has been waiting or holding. The value, token and count fields are
+	// unset.
 	Party *Party `protobuf:"bytes,1,opt,name=party,proto3" json:"party,omitempty"`
 	Seq   uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	// Up to 8 objects that it holds or waits for, with the place in the program if it is known.
+	// Up to 8 objects that the call holds or is waiting for, with call sites if known.
 	Objects       []*Ref `protobuf:"bytes,3,rep,name=objects,proto3" json:"objects,omitempty"`
 	Waits         bool   `protobuf:"varint,4,opt,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1270,7 +1279,7 @@ func (x *WaitGraphCall) GetWaits() bool {
 	return false
 }
 
-// WaitGraphEdge leads from a call that cannot proceed to the call that must finish first.
+// WaitGraphEdge points from a blocked call to the call that must finish first.
 type WaitGraphEdge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Type          WaitGraphEdgeType      `protobuf:"varint,1,opt,name=type,proto3,enum=coord.v1.WaitGraphEdgeType" json:"type,omitempty"`
@@ -1358,17 +1367,18 @@ func (x *WaitGraphEdge) GetOn() *Ref {
 
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If it is not set, all kinds.
+	// The kind of object to include. If unset, all kinds are included.
 	Kind Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
-	// The name of the object. If it is not set, all objects of the kind.
+	// The object to watch. If unset, watches all objects of the given kind.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The last revision that the client has seen, or 0 to start before the first change. If it is not
-	// set, the watch starts with the present state of the object. The first response is sent at once
-	// in either case.
+	// The last revision that the client has seen, or 0 to start from the beginning. If unset, the watch
+	// starts with the object's current state. In either case, the first response is sent immediately.
 	After *uint64 `protobuf:"varint,3,opt,name=after,proto3,oneof" json:"after,omitempty"`
-	// In place of name: only the objects whose names begin with this text. The watch then needs only the
-	// rights for these. With a kind and a final slash, it does not count as a watch of several objects.
-	// Nodes of release 0.2.0 and earlier ignore the field in gRPC, and refuse it in a URL.
+	// An alternative to `name` that watches all objects whose names start with this prefix. The caller
+	// needs permission only for those objects. If `kind` is set and the prefix ends in a slash, the
+	// watch does not count against the limit on multi-object watches.
+	//
+	// Nodes running release 0.2.0 or earlier ignore this field in gRPC and reject it in a URL.
 	Prefix        string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1432,14 +1442,15 @@ func (x *WatchRequest) GetPrefix() string {
 	return ""
 }
 
-// WatchResponse contains changes, or the state with which a watch starts.
+// WatchResponse contains either changes or the initial state of a watch.
 type WatchResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*ObjectChange        `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The present state of the object. It is set in the first response of a watch of one object
-	// without after, and after skipped changes. Without holders and waiters the object is free.
+	// The object's current state. When watching a single object, this is sent in the first response if
+	// `after` was unset, and whenever changes were skipped. An object with no holders or waiters is
+	// free.
 	Present *Description `protobuf:"bytes,2,opt,name=present,proto3" json:"present,omitempty"`
-	// The highest number of changes that the client may have missed, because this node no longer has
+	// An upper bound on the number of changes that the client missed because this node no longer retains
 	// them.
 	Skipped uint64 `protobuf:"varint,3,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// All changes up to this revision have been sent.
@@ -1506,10 +1517,10 @@ func (x *WatchResponse) GetRevision() uint64 {
 	return 0
 }
 
-// ObjectChange is a change of an object.
+// ObjectChange describes one change to an object.
 type ObjectChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of the change in the whole cluster.
+	// The change's cluster-wide revision number.
 	Revision  uint64     `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Type      ChangeType `protobuf:"varint,2,opt,name=type,proto3,enum=coord.v1.ChangeType" json:"type,omitempty"`
 	Kind      Kind       `protobuf:"varint,3,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
@@ -1520,14 +1531,14 @@ type ObjectChange struct {
 	Value     string     `protobuf:"bytes,8,opt,name=value,proto3" json:"value,omitempty"`
 	Token     uint64     `protobuf:"varint,9,opt,name=token,proto3" json:"token,omitempty"`
 	Shared    bool       `protobuf:"varint,10,opt,name=shared,proto3" json:"shared,omitempty"`
-	// The permits of the change, or the new limit.
+	// The number of permits affected, or the new limit.
 	Count int64 `protobuf:"varint,11,opt,name=count,proto3" json:"count,omitempty"`
 	// For GRANTED: how long the call waited.
 	Waited *durationpb.Duration `protobuf:"bytes,12,opt,name=waited,proto3" json:"waited,omitempty"`
 	// For ENDED and DELAYED: how long the hold lasted.
 	Held      *durationpb.Duration `protobuf:"bytes,13,opt,name=held,proto3" json:"held,omitempty"`
 	EndReason EndReason            `protobuf:"varint,14,opt,name=end_reason,json=endReason,proto3,enum=coord.v1.EndReason" json:"end_reason,omitempty"`
-	// The key of a map's entry, and its value.
+	// The key of the changed map entry. `data` contains its value.
 	Key           []byte `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
 	Data          []byte `protobuf:"bytes,16,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1678,12 +1689,13 @@ func (x *ObjectChange) GetData() []byte {
 
 type CheckRightRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If it is not set, the caller. To ask about another one, the caller needs admin for the cluster.
+	// The principal to check. Defaults to the caller. Checking another principal requires admin
+	// permission on the cluster.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
-	// "read", "acquire" or "admin".
+	// The permission to check: "read", "acquire" or "admin".
 	Verb string `protobuf:"bytes,2,opt,name=verb,proto3" json:"verb,omitempty"`
-	// As errors and the audit log write it: a kind, a slash, and a name or a prefix that ends with a
-	// star, such as "lock/deploy/prod". A kind alone stands for all its names.
+	// The resource in the KIND/NAME format used by errors and the audit log, such as "lock/deploy/prod".
+	// NAME may be a prefix followed by "*". A kind on its own means all objects of that kind.
 	Resource      string `protobuf:"bytes,3,opt,name=resource,proto3" json:"resource,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1744,9 +1756,10 @@ type CheckRightResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Allowed   bool                   `protobuf:"varint,1,opt,name=allowed,proto3" json:"allowed,omitempty"`
 	Principal string                 `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
-	// Why, in words for people.
+	// A human-readable explanation of the decision.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The rule that decides, as JSON, and its line in the file. They are not set if no rule matches.
+	// The deciding rule as JSON, and its line number in the credentials file. Both are unset if no rule
+	// matches.
 	Rule          string `protobuf:"bytes,4,opt,name=rule,proto3" json:"rule,omitempty"`
 	Line          int32  `protobuf:"varint,5,opt,name=line,proto3" json:"line,omitempty"`
 	unknownFields protoimpl.UnknownFields

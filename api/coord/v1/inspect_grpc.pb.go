@@ -32,28 +32,28 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// InspectService shows objects, their holders and waiting calls, and their history. It needs no
-// session.
+// InspectService reports on objects, including their holders, waiters and history. It does not require
+// a session.
 type InspectServiceClient interface {
-	// ListObjects lists all objects that somebody holds or waits for, or that have stored something,
-	// in the order of kind and name.
+	// ListObjects lists all objects that have holders, waiters or stored state, ordered by kind and
+	// name.
 	ListObjects(ctx context.Context, in *ListObjectsRequest, opts ...grpc.CallOption) (*ListObjectsResponse, error)
-	// DescribeObject returns the holders and the waiting calls of an object. If there is no such
-	// object, the error is NOT_FOUND, and its metadata "index" is the log entry up to which this is
-	// true.
+	// DescribeObject returns an object's holders and waiters. If the object does not exist, the call
+	// fails with NOT_FOUND and reports the log index of the lookup under the metadata key "index".
 	DescribeObject(ctx context.Context, in *DescribeObjectRequest, opts ...grpc.CallOption) (*DescribeObjectResponse, error)
-	// ExplainObject returns the description of an object, and estimates the waits from its recent
-	// holds.
+	// ExplainObject describes an object and estimates wait times based on its recent holds.
 	ExplainObject(ctx context.Context, in *ExplainObjectRequest, opts ...grpc.CallOption) (*ExplainObjectResponse, error)
-	// GetHistory lists the last holds of an object, the latest first, as far as this node remembers
-	// them.
+	// GetHistory lists an object's past holds, most recent first. It returns only the history that this
+	// node has retained.
 	GetHistory(ctx context.Context, in *GetHistoryRequest, opts ...grpc.CallOption) (*GetHistoryResponse, error)
-	// GetWaitGraph returns which calls wait for which others: for one object, or for all.
+	// GetWaitGraph returns the wait-for graph of calls, either for one object or for the whole cluster.
 	GetWaitGraph(ctx context.Context, in *GetWaitGraphRequest, opts ...grpc.CallOption) (*GetWaitGraphResponse, error)
-	// Watch sends the changes of one object, or of all objects of a kind or with a prefix, in order. It ends
-	// only with an error; call it again with the last revision.
+	// Watch streams changes in revision order. It can watch a single object, all objects of a kind, or
+	// all objects with a name prefix. The stream ends only with an error. To resume, call Watch again
+	// with the last revision received.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
-	// CheckRight says whether the leader's credentials file gives a principal a right, and by which rule.
+	// CheckRight reports whether the leader's credentials file grants a permission to a principal, and
+	// which rule applies.
 	CheckRight(ctx context.Context, in *CheckRightRequest, opts ...grpc.CallOption) (*CheckRightResponse, error)
 }
 
@@ -148,28 +148,28 @@ func (c *inspectServiceClient) CheckRight(ctx context.Context, in *CheckRightReq
 // All implementations must embed UnimplementedInspectServiceServer
 // for forward compatibility.
 //
-// InspectService shows objects, their holders and waiting calls, and their history. It needs no
-// session.
+// InspectService reports on objects, including their holders, waiters and history. It does not require
+// a session.
 type InspectServiceServer interface {
-	// ListObjects lists all objects that somebody holds or waits for, or that have stored something,
-	// in the order of kind and name.
+	// ListObjects lists all objects that have holders, waiters or stored state, ordered by kind and
+	// name.
 	ListObjects(context.Context, *ListObjectsRequest) (*ListObjectsResponse, error)
-	// DescribeObject returns the holders and the waiting calls of an object. If there is no such
-	// object, the error is NOT_FOUND, and its metadata "index" is the log entry up to which this is
-	// true.
+	// DescribeObject returns an object's holders and waiters. If the object does not exist, the call
+	// fails with NOT_FOUND and reports the log index of the lookup under the metadata key "index".
 	DescribeObject(context.Context, *DescribeObjectRequest) (*DescribeObjectResponse, error)
-	// ExplainObject returns the description of an object, and estimates the waits from its recent
-	// holds.
+	// ExplainObject describes an object and estimates wait times based on its recent holds.
 	ExplainObject(context.Context, *ExplainObjectRequest) (*ExplainObjectResponse, error)
-	// GetHistory lists the last holds of an object, the latest first, as far as this node remembers
-	// them.
+	// GetHistory lists an object's past holds, most recent first. It returns only the history that this
+	// node has retained.
 	GetHistory(context.Context, *GetHistoryRequest) (*GetHistoryResponse, error)
-	// GetWaitGraph returns which calls wait for which others: for one object, or for all.
+	// GetWaitGraph returns the wait-for graph of calls, either for one object or for the whole cluster.
 	GetWaitGraph(context.Context, *GetWaitGraphRequest) (*GetWaitGraphResponse, error)
-	// Watch sends the changes of one object, or of all objects of a kind or with a prefix, in order. It ends
-	// only with an error; call it again with the last revision.
+	// Watch streams changes in revision order. It can watch a single object, all objects of a kind, or
+	// all objects with a name prefix. The stream ends only with an error. To resume, call Watch again
+	// with the last revision received.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
-	// CheckRight says whether the leader's credentials file gives a principal a right, and by which rule.
+	// CheckRight reports whether the leader's credentials file grants a permission to a principal, and
+	// which rule applies.
 	CheckRight(context.Context, *CheckRightRequest) (*CheckRightResponse, error)
 	mustEmbedUnimplementedInspectServiceServer()
 }

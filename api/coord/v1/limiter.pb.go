@@ -27,19 +27,21 @@ type TakeTokensRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The number of tokens, at most the burst. If it is not set, 1.
+	// The number of tokens, which must not exceed the burst. Defaults to 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	// If it is not set and there is no such limiter, the error is NOT_FOUND.
+	// The limiter's settings. If they are unset and the limiter does not exist, the call fails with
+	// NOT_FOUND.
 	Bucket *TokenBucket `protobuf:"bytes,5,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Fail with TIMED_OUT at once if the expected wait exceeds the wait limit.
+	// If true, fails immediately with TIMED_OUT when the expected wait exceeds wait_limit.
 	FailFast bool `protobuf:"varint,8,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,9,opt,name=priority,proto3" json:"priority,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note          string `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -147,7 +149,8 @@ func (x *TakeTokensRequest) GetNote() string {
 
 type TakeTokensResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster's clock at the moment of the grant. Only differences between its values have a meaning.
+	// The cluster clock when the tokens were granted. Only differences between clock values are
+	// meaningful.
 	Clock         *durationpb.Duration `protobuf:"bytes,1,opt,name=clock,proto3" json:"clock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -195,9 +198,9 @@ type ReserveTokensRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// As in TakeTokensRequest.
+	// See TakeTokensRequest.count.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	// As in TakeTokensRequest.
+	// See TakeTokensRequest.bucket.
 	Bucket        *TokenBucket `protobuf:"bytes,5,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -270,9 +273,9 @@ func (x *ReserveTokensRequest) GetBucket() *TokenBucket {
 
 type ReserveTokensResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long the caller must wait, from the moment at which the cluster made the reservation.
+	// How long the caller must wait, measured from when the cluster made the reservation.
 	Delay *durationpb.Duration `protobuf:"bytes,1,opt,name=delay,proto3" json:"delay,omitempty"`
-	// Names the reservation for CancelReservation. Empty if the delay is 0.
+	// The reservation ID to pass to CancelReservation. Empty if the delay is 0.
 	Reservation   []byte `protobuf:"bytes,2,opt,name=reservation,proto3" json:"reservation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -327,7 +330,7 @@ type CancelReservationRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// From ReserveTokensResponse.
+	// The reservation ID returned by ReserveTokens.
 	Reservation   []byte `protobuf:"bytes,4,opt,name=reservation,proto3" json:"reservation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -393,8 +396,8 @@ func (x *CancelReservationRequest) GetReservation() []byte {
 
 type CancelReservationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The tokens that are free again. It is 0 if the time of the reservation has come, if it was
-	// cancelled before, or if the rate has changed.
+	// The number of tokens freed. It is 0 if the reservation was already due or cancelled, or if the
+	// rate has changed.
 	Freed         int64 `protobuf:"varint,1,opt,name=freed,proto3" json:"freed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -442,9 +445,10 @@ type AdjustTokensRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// How many more tokens were used. A negative number returns tokens, as far as the bucket has room.
+	// The number of additional tokens used. A negative value returns tokens, up to the bucket's
+	// capacity.
 	Delta int64 `protobuf:"zigzag64,4,opt,name=delta,proto3" json:"delta,omitempty"`
-	// As in TakeTokensRequest.
+	// See TakeTokensRequest.bucket.
 	Bucket        *TokenBucket `protobuf:"bytes,5,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -556,8 +560,8 @@ type SetLimiterRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// As in TokenBucket. One that is not set keeps its value. If there is no such limiter, a call with
-	// both creates it, and any other fails with NOT_FOUND.
+	// The new rate and burst; see TokenBucket. An unset field keeps its current value. If the limiter
+	// does not exist, the call creates it when both fields are set, and fails with NOT_FOUND otherwise.
 	Rate          *float64 `protobuf:"fixed64,4,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
 	Burst         *int64   `protobuf:"varint,5,opt,name=burst,proto3,oneof" json:"burst,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -30,29 +30,32 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// LimiterService limits the rate of events, for sessions without a stream. LockService describes
-// request ids: a repeated call takes no further tokens.
+// LimiterService provides rate limiters for sessions without a stream. A retried call never takes
+// tokens twice. See LockService for how request IDs work.
 //
-// A limiter is a token bucket that refills on the cluster's clock. The first call that names a bucket
-// creates it, full. Later calls must name the same bucket or none, or the error is MISMATCH. A limiter
-// that has been full for a minute is forgotten, unless SetLimiter has changed it.
+// A limiter is a token bucket that refills according to the cluster clock. The first call that
+// specifies bucket settings creates the limiter with a full bucket. Later calls must specify the same
+// settings or omit them; otherwise they fail with MISMATCH. A limiter that has been full for a minute
+// is removed automatically, unless it was changed with SetLimiter.
 //
-// All calls fail with UNFIT while a node of the cluster runs a version without limiters.
+// All calls fail with UNFIT until every node supports limiters.
 type LimiterServiceClient interface {
-	// TakeTokens waits until the limiter has the tokens, and takes them. Waiting calls are served in
-	// order. There is nothing to release afterwards. After BUSY and TIMED_OUT (ABORTED) nothing was taken.
+	// TakeTokens blocks until enough tokens are available and then takes them. Waiting calls are served
+	// in order. Tokens do not need to be released. If the call fails with BUSY or TIMED_OUT (ABORTED),
+	// no tokens were taken.
 	TakeTokens(ctx context.Context, in *TakeTokensRequest, opts ...grpc.CallOption) (*TakeTokensResponse, error)
-	// ReserveTokens reserves tokens behind all waiting calls, and answers at once how long the caller
-	// must wait before it acts. The reservation outlasts its session. The error is TIMED_OUT if the delay
-	// would exceed 366 days.
+	// ReserveTokens reserves tokens, queuing behind all waiting calls. It returns immediately with the
+	// time that the caller must wait before acting. The reservation remains even if the session ends.
+	// The call fails with TIMED_OUT if the delay would exceed 366 days.
 	ReserveTokens(ctx context.Context, in *ReserveTokensRequest, opts ...grpc.CallOption) (*ReserveTokensResponse, error)
-	// CancelReservation frees the tokens of a reservation whose time has not come.
+	// CancelReservation frees the tokens of a reservation that is not yet due.
 	CancelReservation(ctx context.Context, in *CancelReservationRequest, opts ...grpc.CallOption) (*CancelReservationResponse, error)
-	// AdjustTokens corrects an estimate afterwards. It takes more tokens at once, even if that leaves a
-	// debt, or returns tokens.
+	// AdjustTokens corrects an estimate once the actual cost is known. It either returns tokens or takes
+	// additional tokens immediately, even if the balance becomes negative.
 	AdjustTokens(ctx context.Context, in *AdjustTokensRequest, opts ...grpc.CallOption) (*AdjustTokensResponse, error)
-	// SetLimiter changes the rate, the burst or both. From then on calls may name any bucket, and the
-	// limiter stays until it is deleted. Waiting calls that need more than the new burst are refused.
+	// SetLimiter changes the rate, the burst or both. Afterwards, calls may specify any bucket settings,
+	// and the limiter persists until it is deleted. Waiting calls that need more tokens than the new
+	// burst are rejected.
 	SetLimiter(ctx context.Context, in *SetLimiterRequest, opts ...grpc.CallOption) (*SetLimiterResponse, error)
 }
 
@@ -118,29 +121,32 @@ func (c *limiterServiceClient) SetLimiter(ctx context.Context, in *SetLimiterReq
 // All implementations must embed UnimplementedLimiterServiceServer
 // for forward compatibility.
 //
-// LimiterService limits the rate of events, for sessions without a stream. LockService describes
-// request ids: a repeated call takes no further tokens.
+// LimiterService provides rate limiters for sessions without a stream. A retried call never takes
+// tokens twice. See LockService for how request IDs work.
 //
-// A limiter is a token bucket that refills on the cluster's clock. The first call that names a bucket
-// creates it, full. Later calls must name the same bucket or none, or the error is MISMATCH. A limiter
-// that has been full for a minute is forgotten, unless SetLimiter has changed it.
+// A limiter is a token bucket that refills according to the cluster clock. The first call that
+// specifies bucket settings creates the limiter with a full bucket. Later calls must specify the same
+// settings or omit them; otherwise they fail with MISMATCH. A limiter that has been full for a minute
+// is removed automatically, unless it was changed with SetLimiter.
 //
-// All calls fail with UNFIT while a node of the cluster runs a version without limiters.
+// All calls fail with UNFIT until every node supports limiters.
 type LimiterServiceServer interface {
-	// TakeTokens waits until the limiter has the tokens, and takes them. Waiting calls are served in
-	// order. There is nothing to release afterwards. After BUSY and TIMED_OUT (ABORTED) nothing was taken.
+	// TakeTokens blocks until enough tokens are available and then takes them. Waiting calls are served
+	// in order. Tokens do not need to be released. If the call fails with BUSY or TIMED_OUT (ABORTED),
+	// no tokens were taken.
 	TakeTokens(context.Context, *TakeTokensRequest) (*TakeTokensResponse, error)
-	// ReserveTokens reserves tokens behind all waiting calls, and answers at once how long the caller
-	// must wait before it acts. The reservation outlasts its session. The error is TIMED_OUT if the delay
-	// would exceed 366 days.
+	// ReserveTokens reserves tokens, queuing behind all waiting calls. It returns immediately with the
+	// time that the caller must wait before acting. The reservation remains even if the session ends.
+	// The call fails with TIMED_OUT if the delay would exceed 366 days.
 	ReserveTokens(context.Context, *ReserveTokensRequest) (*ReserveTokensResponse, error)
-	// CancelReservation frees the tokens of a reservation whose time has not come.
+	// CancelReservation frees the tokens of a reservation that is not yet due.
 	CancelReservation(context.Context, *CancelReservationRequest) (*CancelReservationResponse, error)
-	// AdjustTokens corrects an estimate afterwards. It takes more tokens at once, even if that leaves a
-	// debt, or returns tokens.
+	// AdjustTokens corrects an estimate once the actual cost is known. It either returns tokens or takes
+	// additional tokens immediately, even if the balance becomes negative.
 	AdjustTokens(context.Context, *AdjustTokensRequest) (*AdjustTokensResponse, error)
-	// SetLimiter changes the rate, the burst or both. From then on calls may name any bucket, and the
-	// limiter stays until it is deleted. Waiting calls that need more than the new burst are refused.
+	// SetLimiter changes the rate, the burst or both. Afterwards, calls may specify any bucket settings,
+	// and the limiter persists until it is deleted. Waiting calls that need more tokens than the new
+	// burst are rejected.
 	SetLimiter(context.Context, *SetLimiterRequest) (*SetLimiterResponse, error)
 	mustEmbedUnimplementedLimiterServiceServer()
 }

@@ -25,29 +25,31 @@ const (
 type LockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The name of this call, and of its hold.
+	// Identifies this call and the resulting hold.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// One name, or up to 1,024 names that are locked together.
+	// The names of the locks to acquire together: 1 to 1,024 names.
 	Names []string `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`
-	// Share the lock with other readers.
+	// If true, acquires a read lock, which is shared with other readers.
 	Shared bool `protobuf:"varint,4,opt,name=shared,proto3" json:"shared,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,5,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How long the lock stays locked after its holder has failed. A release frees it at once.
+	// How long the lock stays unavailable after its holder fails. The delay does not apply to a normal
+	// release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
-	// The lock stays locked at least this long, up to 24 h, even after a release or the end of the
-	// session.
+	// The minimum time that the lock stays locked, up to 24 h. It applies even if the lock is released
+	// or the session ends.
 	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// Up to 64 different holds, of any session, that the caller keeps until this wait ends. If the call
-	// could then never proceed, it fails with DEADLOCK.
+	// Up to 64 distinct holds, from any session, that the caller promises to keep until this wait ends.
+	// If keeping them would block the call forever, the call fails with DEADLOCK.
 	Lineage []*NamedHold `protobuf:"bytes,11,rep,name=lineage,proto3" json:"lineage,omitempty"`
-	// The place in the program as file:line. The description of a deadlock shows its last 256 bytes.
+	// The call site as file:line. Deadlock reports show its last 256 bytes.
 	Site          string `protobuf:"bytes,12,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -171,10 +173,11 @@ type LockResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fencing token, or 0 if the lock is shared.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	// The number of the hold in its session, by which lineage and RevokeHold name it.
+	// The hold's sequence number within its session. Use it to identify the hold in `lineage` and
+	// RevokeHold.
 	Seq uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	// The W3C traceparent of the hold for which the call has waited. It is empty if that hold had no
-	// sampled trace, or if the call was granted before this request arrived.
+	// The W3C traceparent of the hold that this call waited for. Empty if that hold had no sampled
+	// trace, or if this request is a retry of a call that was already granted.
 	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -234,7 +237,7 @@ func (x *LockResponse) GetWaitedFor() string {
 type UnlockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Lock.
+	// The request ID of the Lock call.
 	RequestId     string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

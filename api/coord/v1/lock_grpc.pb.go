@@ -27,27 +27,31 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// LockService takes locks for sessions without a stream. A mutex and a read-write mutex with the
-// same name are one lock.
+// LockService provides locks for sessions without a stream. A mutex and a read-write mutex with the
+// same name are the same lock.
 //
-// Each call that takes or changes something has a request id: 1 to 128 bytes, unique in its
-// session. If you repeat a call with the same id, it joins the first one while that waits, and gets
-// the same result later, whatever its other fields contain. The cluster remembers the last 128
-// finished calls of a session, or fewer if they received more than 4 MiB.
+// Every call that acquires or modifies something carries a request ID of 1 to 128 bytes, which must be
+// unique within the session. A retry with the same ID gets the same result as the original call,
+// regardless of its other fields. If the original call is still waiting, the retry waits with it. The
+// cluster remembers each session's last 128 completed calls, or fewer if their results exceed 4 MiB.
 //
-// A refusal is a result as well, so a new attempt needs a new id. Keep the id after NO_LEADER,
-// STOPPING and OVERLOADED, and if the node itself refuses a request with INVALID or LIMIT. A call
-// continues to wait when its RPC ends, until its wait limit has passed or its session ends. Repeat
-// it with the same id, or cancel it.
+// A rejection also counts as a result, so a new attempt needs a new ID. However, reuse the ID after
+// NO_LEADER, STOPPING or OVERLOADED, and when the node rejects a request with INVALID or LIMIT before
+// it reaches the log.
 //
-// During an upgrade, a call that needs something new fails with UNFIT until every node has it. Older
-// nodes ignore fields that they do not know, so check machine_version of Status before you use
-// new fields. group, slots, min_hold, keep and delay need version 6.
+// Ending an RPC does not cancel the call. The call keeps waiting until it reaches its wait limit or
+// its session ends, so either retry it with the same ID or cancel it explicitly.
+//
+// During an upgrade, a call that uses a new feature fails with UNFIT until every node supports that
+// feature. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version before
+// using new ones. The fields `group`, `slots`, `min_hold`, `keep` and `delay` require cluster version
+// 6.
 type LockServiceClient interface {
-	// Lock takes one lock, or several in one step. BUSY and TIMED_OUT are errors (ABORTED).
+	// Lock acquires one or more locks atomically. BUSY and TIMED_OUT are returned as errors with the
+	// gRPC code ABORTED.
 	Lock(ctx context.Context, in *LockRequest, opts ...grpc.CallOption) (*LockResponse, error)
-	// Unlock releases what a call holds. It is a CancelCall, so it also cancels a call that still
-	// waits, and can be repeated.
+	// Unlock releases everything that a call holds. Like CancelCall, it is idempotent and also cancels a
+	// call that is still waiting.
 	Unlock(ctx context.Context, in *UnlockRequest, opts ...grpc.CallOption) (*UnlockResponse, error)
 }
 
@@ -83,27 +87,31 @@ func (c *lockServiceClient) Unlock(ctx context.Context, in *UnlockRequest, opts 
 // All implementations must embed UnimplementedLockServiceServer
 // for forward compatibility.
 //
-// LockService takes locks for sessions without a stream. A mutex and a read-write mutex with the
-// same name are one lock.
+// LockService provides locks for sessions without a stream. A mutex and a read-write mutex with the
+// same name are the same lock.
 //
-// Each call that takes or changes something has a request id: 1 to 128 bytes, unique in its
-// session. If you repeat a call with the same id, it joins the first one while that waits, and gets
-// the same result later, whatever its other fields contain. The cluster remembers the last 128
-// finished calls of a session, or fewer if they received more than 4 MiB.
+// Every call that acquires or modifies something carries a request ID of 1 to 128 bytes, which must be
+// unique within the session. A retry with the same ID gets the same result as the original call,
+// regardless of its other fields. If the original call is still waiting, the retry waits with it. The
+// cluster remembers each session's last 128 completed calls, or fewer if their results exceed 4 MiB.
 //
-// A refusal is a result as well, so a new attempt needs a new id. Keep the id after NO_LEADER,
-// STOPPING and OVERLOADED, and if the node itself refuses a request with INVALID or LIMIT. A call
-// continues to wait when its RPC ends, until its wait limit has passed or its session ends. Repeat
-// it with the same id, or cancel it.
+// A rejection also counts as a result, so a new attempt needs a new ID. However, reuse the ID after
+// NO_LEADER, STOPPING or OVERLOADED, and when the node rejects a request with INVALID or LIMIT before
+// it reaches the log.
 //
-// During an upgrade, a call that needs something new fails with UNFIT until every node has it. Older
-// nodes ignore fields that they do not know, so check machine_version of Status before you use
-// new fields. group, slots, min_hold, keep and delay need version 6.
+// Ending an RPC does not cancel the call. The call keeps waiting until it reaches its wait limit or
+// its session ends, so either retry it with the same ID or cancel it explicitly.
+//
+// During an upgrade, a call that uses a new feature fails with UNFIT until every node supports that
+// feature. Older nodes silently ignore unknown fields, so check StatusResponse.machine_version before
+// using new ones. The fields `group`, `slots`, `min_hold`, `keep` and `delay` require cluster version
+// 6.
 type LockServiceServer interface {
-	// Lock takes one lock, or several in one step. BUSY and TIMED_OUT are errors (ABORTED).
+	// Lock acquires one or more locks atomically. BUSY and TIMED_OUT are returned as errors with the
+	// gRPC code ABORTED.
 	Lock(context.Context, *LockRequest) (*LockResponse, error)
-	// Unlock releases what a call holds. It is a CancelCall, so it also cancels a call that still
-	// waits, and can be repeated.
+	// Unlock releases everything that a call holds. Like CancelCall, it is idempotent and also cancels a
+	// call that is still waiting.
 	Unlock(context.Context, *UnlockRequest) (*UnlockResponse, error)
 	mustEmbedUnimplementedLockServiceServer()
 }

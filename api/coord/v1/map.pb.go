@@ -24,12 +24,12 @@ const (
 type LoadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The key, with at most 1,024 bytes. It may be empty.
+	// The key, up to 1,024 bytes. It may be empty.
 	Key []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	// The name of the encoding of keys and values, with at most 64 bytes. The error is MISMATCH if
-	// the map has another one. Empty accepts any.
+	// The name of the codec for keys and values, up to 64 bytes. The call fails with MISMATCH if the map
+	// uses a different codec. If empty, any codec is accepted.
 	Codec string `protobuf:"bytes,3,opt,name=codec,proto3" json:"codec,omitempty"`
-	// Answer from the state of the node that is asked, which may be old.
+	// If true, the node responds from its local state, which may be stale.
 	Stale         bool `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -95,12 +95,12 @@ func (x *LoadRequest) GetStale() bool {
 
 type LoadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The map has the key.
+	// True if the key is present.
 	Found bool   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Value []byte `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// The number of the last change in the cluster at that index. Watch continues from there.
+	// The cluster's revision at `index`. Pass it to Watch to receive subsequent changes.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The log entry up to which the answer is current.
+	// The log index at which the result was read.
 	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -167,9 +167,9 @@ func (x *LoadResponse) GetIndex() uint64 {
 type RangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// As in LoadRequest.
+	// See LoadRequest.codec.
 	Codec string `protobuf:"bytes,2,opt,name=codec,proto3" json:"codec,omitempty"`
-	// Answer from the state of the node that is asked, which may be old.
+	// If true, the node responds from its local state, which may be stale.
 	Stale         bool `protobuf:"varint,3,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -229,7 +229,7 @@ func (x *RangeRequest) GetStale() bool {
 type RangeResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Entries []*MapEntry            `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// As in LoadResponse.
+	// See LoadResponse for `revision` and `index`.
 	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	Index         uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -350,7 +350,8 @@ func (x *UpdateRequest) GetOp() *MapOp {
 
 type UpdateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The map had the key, and for comparing operations also the old value.
+	// True if the key was present. For the compare operations, true only if the expected value also
+	// matched.
 	Found bool `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	// The previous value, for LOAD_OR_STORE, LOAD_AND_DELETE and SWAP.
 	Previous []byte `protobuf:"bytes,2,opt,name=previous,proto3" json:"previous,omitempty"`

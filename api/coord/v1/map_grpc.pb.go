@@ -28,16 +28,16 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// MapService reads and changes maps of at most 4,096 entries and 512 KiB. Reads need no session. A
-// map stays until it is deleted; a map that does not exist has no entries. InspectService.Watch
-// reports the changes.
+// MapService reads and updates maps. Each map can hold up to 4,096 entries and 512 KiB, and persists
+// until it is deleted. A map that does not exist reads as empty. Reads do not require a session. Use
+// InspectService.Watch to follow changes.
 type MapServiceClient interface {
-	// Load returns the value of a key.
+	// Load returns the value stored for a key.
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*LoadResponse, error)
-	// Range returns all entries at one moment, in the order of their keys.
+	// Range returns a consistent snapshot of all entries, in key order.
 	Range(ctx context.Context, in *RangeRequest, opts ...grpc.CallOption) (*RangeResponse, error)
-	// Update changes a map, for sessions without a stream. LockService describes request ids: a
-	// repeated call changes nothing again, and gets the first result.
+	// Update modifies a map on behalf of a session without a stream. A retry returns the original result
+	// without applying the change again. See LockService for how request IDs work.
 	Update(ctx context.Context, in *UpdateRequest, opts ...grpc.CallOption) (*UpdateResponse, error)
 }
 
@@ -83,16 +83,16 @@ func (c *mapServiceClient) Update(ctx context.Context, in *UpdateRequest, opts .
 // All implementations must embed UnimplementedMapServiceServer
 // for forward compatibility.
 //
-// MapService reads and changes maps of at most 4,096 entries and 512 KiB. Reads need no session. A
-// map stays until it is deleted; a map that does not exist has no entries. InspectService.Watch
-// reports the changes.
+// MapService reads and updates maps. Each map can hold up to 4,096 entries and 512 KiB, and persists
+// until it is deleted. A map that does not exist reads as empty. Reads do not require a session. Use
+// InspectService.Watch to follow changes.
 type MapServiceServer interface {
-	// Load returns the value of a key.
+	// Load returns the value stored for a key.
 	Load(context.Context, *LoadRequest) (*LoadResponse, error)
-	// Range returns all entries at one moment, in the order of their keys.
+	// Range returns a consistent snapshot of all entries, in key order.
 	Range(context.Context, *RangeRequest) (*RangeResponse, error)
-	// Update changes a map, for sessions without a stream. LockService describes request ids: a
-	// repeated call changes nothing again, and gets the first result.
+	// Update modifies a map on behalf of a session without a stream. A retry returns the original result
+	// without applying the change again. See LockService for how request IDs work.
 	Update(context.Context, *UpdateRequest) (*UpdateResponse, error)
 	mustEmbedUnimplementedMapServiceServer()
 }

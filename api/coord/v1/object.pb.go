@@ -130,7 +130,8 @@ type RevokeHoldRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The hold, as its Party names it. A later hold of the object is never meant.
+	// The session_id and seq from the holder's Party. They identify exactly one hold, so the call never
+	// affects a later hold on the same object.
 	SessionId     uint64 `protobuf:"varint,3,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Seq           uint64 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
 	Now           bool   `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
@@ -205,13 +206,14 @@ func (x *RevokeHoldRequest) GetNow() bool {
 
 type RevokeHoldResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The hold ends within this time on the cluster's clock, which stops while there is no leader. It is 0
-	// if the hold has ended.
+	// The maximum time until the hold ends, or 0 if it has already ended. This is measured on the
+	// cluster clock, which pauses while there is no leader.
 	EndsWithin *durationpb.Duration `protobuf:"bytes,1,opt,name=ends_within,json=endsWithin,proto3" json:"ends_within,omitempty"`
-	// The whole session is revoked. That is always so if it has no stream, because its client cannot be
-	// told about a single hold.
+	// True if the entire session was revoked. This always happens for a session without a stream,
+	// because its client cannot be notified about an individual hold.
 	SessionRevoked bool `protobuf:"varint,2,opt,name=session_revoked,json=sessionRevoked,proto3" json:"session_revoked,omitempty"`
-	// The number of other objects that were acquired in the same call, as by LockAll. They are freed too.
+	// The number of other objects acquired by the same call, for example by LockAll. They are released
+	// too.
 	OtherObjects  int64 `protobuf:"varint,3,opt,name=other_objects,json=otherObjects,proto3" json:"other_objects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,19 +27,22 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// ObjectService has calls for objects of all kinds, for sessions without a stream. LockService
-// describes request ids, and InspectService lists objects.
+// ObjectService provides operations on objects of any kind, for sessions without a stream. To list
+// objects, use InspectService. See LockService for how request IDs work.
 type ObjectServiceClient interface {
-	// DeleteObject deletes what an object has stored: the result of a once, a channel with its
-	// elements, a map with its entries, the limit of a semaphore, a limiter, or a wait group that was
-	// cut short. The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
+	// DeleteObject removes an object's stored state: a once's result, a channel and its elements, a map
+	// and its entries, a semaphore's limit, a limiter, or a wait group that was cut short. It fails with
+	// BUSY if the object is in use, or NOT_FOUND if nothing is stored.
 	DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (*DeleteObjectResponse, error)
-	// RevokeHold takes one hold away from its client. It needs no session. The client is asked to give the
-	// hold back; if it still has it after one TTL, its session is revoked. With now, the hold ends
-	// immediately, also in its lock_delay or min_hold, while its client may still be working; only fencing
-	// tokens protect the data then. The error is NOT_FOUND if the hold has ended already, also through an
-	// earlier try of this call. It is UNFIT for a Redis key without a TTL unless now is set, and until the
-	// cluster uses version 8.
+	// RevokeHold revokes a single hold. The caller does not need a session. The cluster asks the holder
+	// to release the hold, and revokes the holder's session if it has not done so after one TTL.
+	//
+	// If `now` is set, the hold ends immediately, overriding lock_delay and min_hold. The holder may
+	// still be working, so only fencing tokens protect the data.
+	//
+	// The call fails with NOT_FOUND if the hold has already ended, possibly because an earlier attempt
+	// succeeded. It fails with UNFIT if the cluster version is below 8, or if the hold is a Redis key
+	// without a TTL and `now` is not set.
 	RevokeHold(ctx context.Context, in *RevokeHoldRequest, opts ...grpc.CallOption) (*RevokeHoldResponse, error)
 }
 
@@ -75,19 +78,22 @@ func (c *objectServiceClient) RevokeHold(ctx context.Context, in *RevokeHoldRequ
 // All implementations must embed UnimplementedObjectServiceServer
 // for forward compatibility.
 //
-// ObjectService has calls for objects of all kinds, for sessions without a stream. LockService
-// describes request ids, and InspectService lists objects.
+// ObjectService provides operations on objects of any kind, for sessions without a stream. To list
+// objects, use InspectService. See LockService for how request IDs work.
 type ObjectServiceServer interface {
-	// DeleteObject deletes what an object has stored: the result of a once, a channel with its
-	// elements, a map with its entries, the limit of a semaphore, a limiter, or a wait group that was
-	// cut short. The error is BUSY while the object is in use, and NOT_FOUND if nothing is stored.
+	// DeleteObject removes an object's stored state: a once's result, a channel and its elements, a map
+	// and its entries, a semaphore's limit, a limiter, or a wait group that was cut short. It fails with
+	// BUSY if the object is in use, or NOT_FOUND if nothing is stored.
 	DeleteObject(context.Context, *DeleteObjectRequest) (*DeleteObjectResponse, error)
-	// RevokeHold takes one hold away from its client. It needs no session. The client is asked to give the
-	// hold back; if it still has it after one TTL, its session is revoked. With now, the hold ends
-	// immediately, also in its lock_delay or min_hold, while its client may still be working; only fencing
-	// tokens protect the data then. The error is NOT_FOUND if the hold has ended already, also through an
-	// earlier try of this call. It is UNFIT for a Redis key without a TTL unless now is set, and until the
-	// cluster uses version 8.
+	// RevokeHold revokes a single hold. The caller does not need a session. The cluster asks the holder
+	// to release the hold, and revokes the holder's session if it has not done so after one TTL.
+	//
+	// If `now` is set, the hold ends immediately, overriding lock_delay and min_hold. The holder may
+	// still be working, so only fencing tokens protect the data.
+	//
+	// The call fails with NOT_FOUND if the hold has already ended, possibly because an earlier attempt
+	// succeeded. It fails with UNFIT if the cluster version is below 8, or if the hold is a Redis key
+	// without a TTL and `now` is not set.
 	RevokeHold(context.Context, *RevokeHoldRequest) (*RevokeHoldResponse, error)
 	mustEmbedUnimplementedObjectServiceServer()
 }

@@ -25,20 +25,21 @@ const (
 type BeginRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The name of this call, and of its run.
+	// Identifies this call and the resulting run.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// Wait for the result, and never run the function.
+	// If true, the caller only waits for the result and is never chosen to run the function.
 	ResultOnly bool `protobuf:"varint,4,opt,name=result_only,json=resultOnly,proto3" json:"result_only,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,5,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,8,opt,name=note,proto3" json:"note,omitempty"`
-	// As in LockRequest.
+	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,9,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	Site          string       `protobuf:"bytes,10,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -147,14 +148,14 @@ func (x *BeginRequest) GetSite() string {
 
 type BeginResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The fencing token of the run, if the caller must run the function; otherwise 0.
+	// The run's fencing token if the caller must run the function; otherwise 0.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	// How the function ended, and its result, if it has ended.
+	// How the function ended. This field and `result` are set only if the function has completed.
 	End    OnceEnd `protobuf:"varint,2,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
 	Result []byte  `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
-	// How much longer the cluster keeps the result. Not set if it stays.
+	// The time until the result expires. Unset if it never expires.
 	ExpiresIn *durationpb.Duration `protobuf:"bytes,4,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
-	// As in LockResponse. seq is 0 if the call holds nothing.
+	// See LockResponse for `seq` and `waited_for`. If the call holds nothing, `seq` is 0.
 	Seq           uint64 `protobuf:"varint,5,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,6,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -236,16 +237,16 @@ func (x *BeginResponse) GetWaitedFor() string {
 type CompleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Begin.
+	// The request ID of the Begin call.
 	Run string `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
-	// The name of this call.
+	// Identifies this call, so that it can be retried safely.
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// At most 64 KiB.
+	// The function's result, up to 64 KiB.
 	Result []byte `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
-	// If it is not set, RETURNED.
+	// How the function ended. Defaults to ONCE_END_RETURNED.
 	End OnceEnd `protobuf:"varint,5,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
-	// How long the cluster keeps the result, up to 3,660 days. After that the next caller runs the
-	// function again. If it is not set, the result stays until the once is deleted.
+	// How long the cluster keeps the result, up to 3,660 days. After the result expires, the next caller
+	// runs the function again. If unset, the result is kept until the once is deleted.
 	Keep          *durationpb.Duration `protobuf:"bytes,6,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -362,7 +363,7 @@ func (*CompleteResponse) Descriptor() ([]byte, []int) {
 type AbandonRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Begin.
+	// The request ID of the Begin call.
 	Run           string `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -28,20 +28,20 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// OnceService runs a function once and gives its result to everyone, for sessions without a stream.
-// LockService describes request ids.
+// OnceService lets sessions without a stream run a function once and share its result with all
+// callers. See LockService for how request IDs work.
 //
-// The first caller of Begin runs the function and calls Complete. All others wait for the result.
-// If the session of the first caller ends before that, the next caller runs the function. So the
-// function may begin several times, but only one result is stored.
+// The first caller of Begin runs the function and then calls Complete, while the others wait for the
+// result. If the first caller's session ends before Complete, the next caller runs the function. The
+// function may therefore start more than once, but only one result is stored.
 type OnceServiceClient interface {
-	// Begin waits for the result, or until this caller must run the function. BUSY and TIMED_OUT are
-	// errors (ABORTED).
+	// Begin blocks until the result is available or this caller is chosen to run the function. BUSY and
+	// TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	Begin(ctx context.Context, in *BeginRequest, opts ...grpc.CallOption) (*BeginResponse, error)
-	// Complete stores the result. The error is NOT_FOUND if this caller no longer runs the function.
+	// Complete stores the result. It fails with NOT_FOUND if the caller no longer owns the run.
 	Complete(ctx context.Context, in *CompleteRequest, opts ...grpc.CallOption) (*CompleteResponse, error)
-	// Abandon ends a run without a result, and the next caller runs the function. It is a CancelCall,
-	// so it also cancels a Begin that still waits, and can be repeated.
+	// Abandon ends a run without storing a result, so that the next caller runs the function. Like
+	// CancelCall, it is idempotent and also cancels a Begin that is still waiting.
 	Abandon(ctx context.Context, in *AbandonRequest, opts ...grpc.CallOption) (*AbandonResponse, error)
 }
 
@@ -87,20 +87,20 @@ func (c *onceServiceClient) Abandon(ctx context.Context, in *AbandonRequest, opt
 // All implementations must embed UnimplementedOnceServiceServer
 // for forward compatibility.
 //
-// OnceService runs a function once and gives its result to everyone, for sessions without a stream.
-// LockService describes request ids.
+// OnceService lets sessions without a stream run a function once and share its result with all
+// callers. See LockService for how request IDs work.
 //
-// The first caller of Begin runs the function and calls Complete. All others wait for the result.
-// If the session of the first caller ends before that, the next caller runs the function. So the
-// function may begin several times, but only one result is stored.
+// The first caller of Begin runs the function and then calls Complete, while the others wait for the
+// result. If the first caller's session ends before Complete, the next caller runs the function. The
+// function may therefore start more than once, but only one result is stored.
 type OnceServiceServer interface {
-	// Begin waits for the result, or until this caller must run the function. BUSY and TIMED_OUT are
-	// errors (ABORTED).
+	// Begin blocks until the result is available or this caller is chosen to run the function. BUSY and
+	// TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	Begin(context.Context, *BeginRequest) (*BeginResponse, error)
-	// Complete stores the result. The error is NOT_FOUND if this caller no longer runs the function.
+	// Complete stores the result. It fails with NOT_FOUND if the caller no longer owns the run.
 	Complete(context.Context, *CompleteRequest) (*CompleteResponse, error)
-	// Abandon ends a run without a result, and the next caller runs the function. It is a CancelCall,
-	// so it also cancels a Begin that still waits, and can be repeated.
+	// Abandon ends a run without storing a result, so that the next caller runs the function. Like
+	// CancelCall, it is idempotent and also cancels a Begin that is still waiting.
 	Abandon(context.Context, *AbandonRequest) (*AbandonResponse, error)
 	mustEmbedUnimplementedOnceServiceServer()
 }

@@ -25,20 +25,22 @@ const (
 
 type SearchObjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If it is not set, all kinds.
+	// The kind of object to include. If unset, all kinds are included.
 	Kind Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
-	// The beginning of the names. The caller needs the right to read all objects that begin so.
+	// Matches names that start with this prefix. The caller needs read permission on all objects with
+	// the prefix.
 	Prefix string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// A part of the names. Capitals of ASCII do not matter.
+	// Matches names that contain this substring, ignoring ASCII case.
 	Contains string `protobuf:"bytes,3,opt,name=contains,proto3" json:"contains,omitempty"`
-	// If it is set, only objects that this session holds or waits for.
+	// If set, matches only objects that this session holds or is waiting for.
 	SessionId uint64 `protobuf:"varint,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The number of matching objects to skip.
 	Offset int32 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
-	// At most 200. If it is not set, 50.
+	// The maximum number of objects to return, up to 200. Defaults to 50.
 	Limit int32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
-	// If kind is not set: a matching semaphore that belongs to a set of shards stands for the whole set,
-	// whose elections are left out. Sets in which a shard has no owner come before all other objects.
+	// If true, each matching shard set is returned as one object: its semaphore is listed and its
+	// elections are omitted. Sets with an unowned shard are listed first. Applies only if `kind` is
+	// unset.
 	GroupShards   bool `protobuf:"varint,7,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -127,7 +129,7 @@ type SearchObjectsResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Objects []*FoundObject         `protobuf:"bytes,2,rep,name=objects,proto3" json:"objects,omitempty"`
-	// The number of all matching objects, and of those among them for which a call waits.
+	// The total number of matching objects. `contended` counts those that have waiters.
 	Total         int64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	Contended     int64 `protobuf:"varint,4,opt,name=contended,proto3" json:"contended,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -192,22 +194,24 @@ func (x *SearchObjectsResponse) GetContended() int64 {
 	return 0
 }
 
-// FoundObject is an object in the answer to a search.
+// FoundObject is a single search result.
 type FoundObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its holder is the oldest of those that a description lists, and has no slots.
+	// The object's summary. Its `holder` is the oldest holder listed in the object's Description, with
+	// slots omitted.
 	Summary *ObjectSummary `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
-	// The age of its oldest waiting call. It is not set if none waits.
+	// How long the oldest waiter has been waiting. Unset if there are no waiters.
 	LongestWait *durationpb.Duration `protobuf:"bytes,2,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
-	// For a channel with a dead-letter channel that the caller may read: the name of that channel, and
-	// the number of this channel's dead letters that are there or wait aside.
+	// The name of this channel's dead-letter channel. dead_letters counts the elements that this channel
+	// has moved there or set aside. Both fields are set only if the caller may read the dead-letter
+	// channel.
 	DeadLetter  string `protobuf:"bytes,3,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	DeadLetters int64  `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	// If the search names a session: whether it holds the object, and whether it waits for it. Both may
-	// be true.
+	// Whether the session specified in the request holds the object, and whether it is waiting for the
+	// object. Both can be true.
 	SessionHolds bool `protobuf:"varint,5,opt,name=session_holds,json=sessionHolds,proto3" json:"session_holds,omitempty"`
 	SessionWaits bool `protobuf:"varint,6,opt,name=session_waits,json=sessionWaits,proto3" json:"session_waits,omitempty"`
-	// It is set if the object stands for a set of shards. Their number is the limit in summary.
+	// Set if the object represents a shard set. The number of shards is summary.limit.
 	Shards        *ShardCounts `protobuf:"bytes,7,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -292,13 +296,15 @@ func (x *FoundObject) GetShards() *ShardCounts {
 	return nil
 }
 
-// ShardCounts summarizes a set of shards. A node knows a set from when it sees an owner of a shard until
-// the semaphore is deleted. At a restart it may forget the sets that have no owner.
+// ShardCounts summarizes a shard set. A node recognizes a set once it has seen one of the shards being
+// owned, and tracks the set until its semaphore is deleted. After a restart, a node may not recognize
+// sets that have no owners.
 type ShardCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The shards without an owner, also those in their lock-delay.
+	// The number of shards without an owner, including those in a lock delay.
 	Unowned int64 `protobuf:"varint,1,opt,name=unowned,proto3" json:"unowned,omitempty"`
-	// The workers that have a share, and the others.
+	// The number of workers that are assigned a share of the shards. `standbys` counts the remaining
+	// workers.
 	Workers       int64 `protobuf:"varint,2,opt,name=workers,proto3" json:"workers,omitempty"`
 	Standbys      int64 `protobuf:"varint,3,opt,name=standbys,proto3" json:"standbys,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -362,12 +368,12 @@ type GetObjectRequest struct {
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The number of waiting calls to skip.
 	WaiterOffset int32 `protobuf:"varint,3,opt,name=waiter_offset,json=waiterOffset,proto3" json:"waiter_offset,omitempty"`
-	// At most 100. If it is not set, 50.
+	// The maximum number of waiters to return, up to 100. Defaults to 50.
 	WaiterLimit int32 `protobuf:"varint,4,opt,name=waiter_limit,json=waiterLimit,proto3" json:"waiter_limit,omitempty"`
-	// At most 200 past holds. If it is not set, 30.
+	// The maximum number of past holds to return, up to 200. Defaults to 30.
 	HistoryLimit int32 `protobuf:"varint,5,opt,name=history_limit,json=historyLimit,proto3" json:"history_limit,omitempty"`
-	// For the semaphore of a set of shards, return shards instead of history and expected waits. The
-	// waiters are then the first 100.
+	// If true and the object is a shard set's semaphore, the response contains `shards` instead of the
+	// history and expected waits. It then always lists the first 100 waiters.
 	GroupShards   bool `protobuf:"varint,6,opt,name=group_shards,json=groupShards,proto3" json:"group_shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -447,17 +453,17 @@ func (x *GetObjectRequest) GetGroupShards() bool {
 
 type GetObjectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As from ExplainObject, except that the waiters and their expected waits are those of the page.
+	// The same result as ExplainObject, with waiters and expected waits limited to the requested page.
 	Explanation *ExplainObjectResponse `protobuf:"bytes,1,opt,name=explanation,proto3" json:"explanation,omitempty"`
-	// The latest first.
+	// Past holds, most recent first.
 	History []*PastHold `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`
-	// The time of the answer, on the clock that dates the history.
+	// The time of the response, from the same clock as the history timestamps.
 	Now *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=now,proto3" json:"now,omitempty"`
-	// For a channel with a dead-letter channel that the caller may read: the first 20 of its dead letters,
-	// and the number of all, as in FoundObject.
+	// The channel's first 20 dead letters. dead_letters is the total, as in FoundObject. Both fields are
+	// set only if the caller may read the dead-letter channel.
 	FirstDeadLetters []*DeadLetter `protobuf:"bytes,4,rep,name=first_dead_letters,json=firstDeadLetters,proto3" json:"first_dead_letters,omitempty"`
 	DeadLetters      int64         `protobuf:"varint,5,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	// See group_shards.
+	// See GetObjectRequest.group_shards.
 	Shards        *ShardOwners `protobuf:"bytes,6,opt,name=shards,proto3" json:"shards,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -535,13 +541,13 @@ func (x *GetObjectResponse) GetShards() *ShardOwners {
 	return nil
 }
 
-// ShardOwners has the holders of all shards of a set at one log entry.
+// ShardOwners lists the owners of a set's shards at a given log index.
 type ShardOwners struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Those that are held. Notes and values are cut after 256 bytes. If the metadata of the holders have
-	// more than 768 KiB in all, the last ones have none.
+	// One election per owned shard. Notes and values are truncated to 256 bytes. Once the holders'
+	// metadata totals more than 768 KiB, it is omitted for the remaining holders.
 	Elections []*ObjectSummary `protobuf:"bytes,1,rep,name=elections,proto3" json:"elections,omitempty"`
-	// The caller may not read all of the elections, and gets none.
+	// True if `elections` is empty because the caller lacks permission to read all of them.
 	Hidden        bool `protobuf:"varint,2,opt,name=hidden,proto3" json:"hidden,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -593,16 +599,16 @@ func (x *ShardOwners) GetHidden() bool {
 
 type SearchSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A part of the client's name or principal, of a value of its metadata, or of the id in 16
-	// hexadecimal digits. Capitals of ASCII do not matter.
+	// A substring to search for, ignoring ASCII case. It is matched against the client's name, principal
+	// and metadata values, and against the session ID written as 16 hexadecimal digits.
 	Contains string `protobuf:"bytes,1,opt,name=contains,proto3" json:"contains,omitempty"`
-	// If it is set, only this session. It may be that of a Redis client.
+	// If set, returns only this session, even if it belongs to a Redis client.
 	SessionId uint64 `protobuf:"varint,2,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// The number of matching sessions to skip.
 	Offset int32 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	// At most 200. If it is not set, 50.
+	// The maximum number of sessions to return, up to 200. Defaults to 50.
 	Limit int32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
-	// As in ListSessionsRequest.
+	// See ListSessionsRequest for `principal` and `own`.
 	Principal     string `protobuf:"bytes,5,opt,name=principal,proto3" json:"principal,omitempty"`
 	Own           bool   `protobuf:"varint,6,opt,name=own,proto3" json:"own,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -685,7 +691,7 @@ type SearchSessionsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Index    uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Sessions []*Session             `protobuf:"bytes,2,rep,name=sessions,proto3" json:"sessions,omitempty"`
-	// The number of all matching sessions.
+	// The total number of matching sessions.
 	Total         int64 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -744,7 +750,7 @@ func (x *SearchSessionsResponse) GetTotal() int64 {
 
 type GetContentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only objects of this kind, whose names begin with prefix. If neither is set, all objects.
+	// Filters objects by kind and name prefix. If neither is set, all objects are included.
 	Kind          Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Prefix        string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -795,26 +801,28 @@ func (x *GetContentionRequest) GetPrefix() string {
 	return ""
 }
 
-// GetContentionResponse is a graph of clients and objects: a client waits for an object, which
-// another client holds. It has up to 30 objects: those in cycles, and then those with the longest waits.
-// It has up to 6 holders and 6 waiters of each: those in cycles, those that continue a chain, and the
-// first 3 others. Of a cycle that leaves the kind or the prefix of the request, it has the part within.
+// GetContentionResponse is a graph that links clients to the objects they hold or are waiting for.
+//
+// The graph contains up to 30 objects: first those in cycles, then those with the longest waits. Each
+// object has up to 6 holders and 6 waiters: those in cycles, those that extend a wait chain, and the
+// first 3 of the rest. If a cycle extends beyond the requested kind or prefix, only the matching part
+// is included.
 type GetContentionResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Index   uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Clients []*ContendingClient    `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
 	Objects []*ContendedObject     `protobuf:"bytes,3,rep,name=objects,proto3" json:"objects,omitempty"`
 	Edges   []*ContentionEdge      `protobuf:"bytes,4,rep,name=edges,proto3" json:"edges,omitempty"`
-	// The number of all objects for which a call waits, and of all cycles, also those that are left out.
+	// The total numbers of contended objects and cycles, including those omitted from the graph.
 	Contended int64 `protobuf:"varint,5,opt,name=contended,proto3" json:"contended,omitempty"`
 	Cycles    int64 `protobuf:"varint,6,opt,name=cycles,proto3" json:"cycles,omitempty"`
-	// The last deadlocks that the cluster refused within an hour, as far as this node remembers them,
-	// the latest first.
+	// Deadlocks that the cluster prevented in the last hour, most recent first. Only those that this
+	// node has retained are listed.
 	Refused []*RefusedDeadlock `protobuf:"bytes,7,rep,name=refused,proto3" json:"refused,omitempty"`
-	// The search for cycles would have taken too long, so none are marked.
+	// True if cycle detection would have taken too long. In that case, no cycles are marked.
 	Cut bool `protobuf:"varint,8,opt,name=cut,proto3" json:"cut,omitempty"`
-	// The number of calls with which workers of sets of shards wait for a shard or stand by. They hold up
-	// no program, so all other fields leave them out.
+	// The number of calls from shard workers that are waiting for a shard or on standby. These calls do
+	// not block the application, so they are excluded from all other fields.
 	WorkerWaits   int64 `protobuf:"varint,9,opt,name=worker_waits,json=workerWaits,proto3" json:"worker_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -913,12 +921,12 @@ func (x *GetContentionResponse) GetWorkerWaits() int64 {
 	return 0
 }
 
-// ContendingClient is a client that holds or waits. A session with a stream is a client of its own.
-// Other sessions are one client if their metadata have the same "host" and "pid", and also the same
-// "client" or none.
+// ContendingClient is a client that holds or is waiting for an object. Each session with a stream
+// counts as a separate client. Other sessions are grouped into one client if their "host", "pid" and
+// optional "client" metadata values match.
 type ContendingClient struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of its sessions.
+	// One of the client's sessions.
 	SessionId     uint64 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Who           *Who   `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
 	Redis         bool   `protobuf:"varint,3,opt,name=redis,proto3" json:"redis,omitempty"`
@@ -977,12 +985,12 @@ func (x *ContendingClient) GetRedis() bool {
 	return false
 }
 
-// ContendedObject is an object for which a call waits.
+// ContendedObject is an object that has waiters.
 type ContendedObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The numbers of its holds and waiting calls, also those that have no edge.
+	// The total numbers of holders and waiters, including those omitted from the graph.
 	Holders       int64                `protobuf:"varint,3,opt,name=holders,proto3" json:"holders,omitempty"`
 	Waiting       int64                `protobuf:"varint,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	LongestWait   *durationpb.Duration `protobuf:"bytes,5,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
@@ -1055,21 +1063,23 @@ func (x *ContendedObject) GetLongestWait() *durationpb.Duration {
 	return nil
 }
 
-// ContentionEdge says that a client holds an object, or waits for it.
+// ContentionEdge links a client to an object that it holds or is waiting for.
 type ContentionEdge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Indexes into clients and objects.
+	// Indexes into the `clients` and `objects` lists of GetContentionResponse.
 	Client int32 `protobuf:"varint,1,opt,name=client,proto3" json:"client,omitempty"`
 	Object int32 `protobuf:"varint,2,opt,name=object,proto3" json:"object,omitempty"`
 	Holds  bool  `protobuf:"varint,3,opt,name=holds,proto3" json:"holds,omitempty"`
-	// The session, the note and the age of the client's oldest such call.
+	// The session, note and age of the oldest call that this edge represents.
 	SessionId uint64               `protobuf:"varint,4,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Note      string               `protobuf:"bytes,5,opt,name=note,proto3" json:"note,omitempty"`
 	For       *durationpb.Duration `protobuf:"bytes,6,opt,name=for,proto3" json:"for,omitempty"`
-	// The number of the cycle that has this edge, from 1 on, or 0. Cycles that share a client or an
-	// object have one number. In a cycle, two or more clients each wait for what another one holds, and no
-	// client outside it can let them proceed, and this has lasted for 2 s. That is a deadlock, unless a time
-	// limit ends a wait, or a client releases its hold in another thread.
+	// The number of the cycle that contains this edge, starting at 1, or 0 if there is none. Cycles that
+	// share a client or object have the same number.
+	//
+	// A cycle is reported when two or more clients have been waiting for each other's holds for 2 s, and
+	// no outside client can unblock them. This is a deadlock unless a wait times out or a client
+	// releases its hold from another thread.
 	Cycle         int32 `protobuf:"varint,7,opt,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1154,11 +1164,12 @@ func (x *ContentionEdge) GetCycle() int32 {
 	return 0
 }
 
-// RefusedDeadlock is a wait that was refused because it could never have ended.
+// RefusedDeadlock describes a call that was rejected because it would have deadlocked.
 type RefusedDeadlock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ago   *durationpb.Duration   `protobuf:"bytes,1,opt,name=ago,proto3" json:"ago,omitempty"`
-	// The refused wait comes first. Each waits for the next, and the last for the first.
+	// The calls in the cycle, starting with the rejected one. Each call waits for the next, and the last
+	// waits for the first.
 	Waits         []*CycleWait `protobuf:"bytes,2,rep,name=waits,proto3" json:"waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1248,8 +1259,8 @@ type GetActivityResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The length of an interval: 30 s.
 	Interval *durationpb.Duration `protobuf:"bytes,1,opt,name=interval,proto3" json:"interval,omitempty"`
-	// Without a gap, the oldest first, for up to an hour. They begin when the node had caught up after its
-	// start. The last one is not over yet.
+	// Consecutive intervals covering up to an hour, oldest first. Recording begins once the node has
+	// caught up after starting. The last interval is still in progress.
 	Intervals     []*Activity `protobuf:"bytes,2,rep,name=intervals,proto3" json:"intervals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1299,18 +1310,19 @@ func (x *GetActivityResponse) GetIntervals() []*Activity {
 	return nil
 }
 
-// Activity is what the cluster did in one interval.
+// Activity summarizes cluster activity during one interval.
 type Activity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Start *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
-	// The time that the numbers cover. It is less than the interval in the first and the last one.
+	// The duration that these statistics cover. It is shorter than a full interval for the first and
+	// last entries.
 	Covered *durationpb.Duration `protobuf:"bytes,2,opt,name=covered,proto3" json:"covered,omitempty"`
-	// The numbers of log entries and of holds that began.
+	// The numbers of log entries committed and holds granted.
 	Commits int64 `protobuf:"varint,3,opt,name=commits,proto3" json:"commits,omitempty"`
 	Grants  int64 `protobuf:"varint,4,opt,name=grants,proto3" json:"grants,omitempty"`
-	// The highest number of calls that waited at once.
+	// The peak number of concurrent waiters.
 	Waiting int64 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// How long the calls had waited that were granted a hold.
+	// The mean and maximum wait times of calls that were granted a hold.
 	MeanWait      *durationpb.Duration `protobuf:"bytes,6,opt,name=mean_wait,json=meanWait,proto3" json:"mean_wait,omitempty"`
 	LongestWait   *durationpb.Duration `protobuf:"bytes,7,opt,name=longest_wait,json=longestWait,proto3" json:"longest_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1476,16 +1488,16 @@ func (x *SurveyMembersResponse) GetMembers() []*MemberHealth {
 	return nil
 }
 
-// MemberHealth is a member, and what it answered.
+// MemberHealth is the result of querying one member.
 type MemberHealth struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Member  *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Answers bool                   `protobuf:"varint,2,opt,name=answers,proto3" json:"answers,omitempty"`
-	// Why it does not answer or is not ready. It is empty for a healthy member, and for one of an earlier
-	// release that answers.
+	// Why the member is unreachable or not ready. Empty if the member is healthy, or if it responded but
+	// runs an older release.
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
-	// If it answers: its last applied entry, and by how many entries it is behind the member that is
-	// furthest ahead.
+	// The member's applied log index. `lag` is how many entries it trails the most up-to-date member.
+	// Both fields are set only if the member responded.
 	AppliedIndex  uint64 `protobuf:"varint,4,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	Lag           uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -31,26 +31,28 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// OverviewService has the data of the console and of coordctl top. The node that is asked answers
-// from its own state, without a log entry and also without a leader. So the answers may be old: show
-// them to people, and let programs decide by InspectService. Durations include the time since the
-// node applied its last entry, as long as it knows a leader.
+// OverviewService provides the data for the console and `coordctl top`. Each node responds from its
+// local state without writing to the log, even when there is no leader. Responses may therefore be
+// stale and are meant for display. Programs that make decisions should use InspectService.
+//
+// As long as the node knows of a leader, durations include the time elapsed since the node last
+// applied a log entry.
 type OverviewServiceClient interface {
-	// SearchObjects lists objects, the longest wait first. Objects for which nobody waits follow in
-	// the order of kind and name.
+	// SearchObjects lists objects, starting with those that have the longest wait. Objects without
+	// waiters come last, ordered by kind and name.
 	SearchObjects(ctx context.Context, in *SearchObjectsRequest, opts ...grpc.CallOption) (*SearchObjectsResponse, error)
-	// GetObject returns the holders of an object, a page of its queue, and its last holds. An object
-	// that does not exist has an empty description, and may have a history.
+	// GetObject returns an object's holders, one page of its waiters, and its recent history. An object
+	// that does not exist has an empty description but may still have a history.
 	GetObject(ctx context.Context, in *GetObjectRequest, opts ...grpc.CallOption) (*GetObjectResponse, error)
-	// SearchSessions lists sessions in the order of their ids, without those of Redis clients.
+	// SearchSessions lists sessions ordered by ID, excluding the sessions of Redis clients.
 	SearchSessions(ctx context.Context, in *SearchSessionsRequest, opts ...grpc.CallOption) (*SearchSessionsResponse, error)
-	// GetContention returns which clients wait for which objects, who holds these, and where that
-	// forms a cycle.
+	// GetContention reports which clients are waiting for which objects, who holds those objects, and
+	// whether the waits form cycles.
 	GetContention(ctx context.Context, in *GetContentionRequest, opts ...grpc.CallOption) (*GetContentionResponse, error)
-	// GetActivity returns the waits, grants and commits of the last hour.
+	// GetActivity returns wait, grant and commit statistics for the last hour.
 	GetActivity(ctx context.Context, in *GetActivityRequest, opts ...grpc.CallOption) (*GetActivityResponse, error)
-	// SurveyMembers asks all members how far they have applied the log. It takes up to half a second
-	// if one of them does not answer. Callers within a second get the same answer.
+	// SurveyMembers queries every member's applied log index. It takes up to half a second if a member
+	// does not respond. The result is cached for one second.
 	SurveyMembers(ctx context.Context, in *SurveyMembersRequest, opts ...grpc.CallOption) (*SurveyMembersResponse, error)
 }
 
@@ -126,26 +128,28 @@ func (c *overviewServiceClient) SurveyMembers(ctx context.Context, in *SurveyMem
 // All implementations must embed UnimplementedOverviewServiceServer
 // for forward compatibility.
 //
-// OverviewService has the data of the console and of coordctl top. The node that is asked answers
-// from its own state, without a log entry and also without a leader. So the answers may be old: show
-// them to people, and let programs decide by InspectService. Durations include the time since the
-// node applied its last entry, as long as it knows a leader.
+// OverviewService provides the data for the console and `coordctl top`. Each node responds from its
+// local state without writing to the log, even when there is no leader. Responses may therefore be
+// stale and are meant for display. Programs that make decisions should use InspectService.
+//
+// As long as the node knows of a leader, durations include the time elapsed since the node last
+// applied a log entry.
 type OverviewServiceServer interface {
-	// SearchObjects lists objects, the longest wait first. Objects for which nobody waits follow in
-	// the order of kind and name.
+	// SearchObjects lists objects, starting with those that have the longest wait. Objects without
+	// waiters come last, ordered by kind and name.
 	SearchObjects(context.Context, *SearchObjectsRequest) (*SearchObjectsResponse, error)
-	// GetObject returns the holders of an object, a page of its queue, and its last holds. An object
-	// that does not exist has an empty description, and may have a history.
+	// GetObject returns an object's holders, one page of its waiters, and its recent history. An object
+	// that does not exist has an empty description but may still have a history.
 	GetObject(context.Context, *GetObjectRequest) (*GetObjectResponse, error)
-	// SearchSessions lists sessions in the order of their ids, without those of Redis clients.
+	// SearchSessions lists sessions ordered by ID, excluding the sessions of Redis clients.
 	SearchSessions(context.Context, *SearchSessionsRequest) (*SearchSessionsResponse, error)
-	// GetContention returns which clients wait for which objects, who holds these, and where that
-	// forms a cycle.
+	// GetContention reports which clients are waiting for which objects, who holds those objects, and
+	// whether the waits form cycles.
 	GetContention(context.Context, *GetContentionRequest) (*GetContentionResponse, error)
-	// GetActivity returns the waits, grants and commits of the last hour.
+	// GetActivity returns wait, grant and commit statistics for the last hour.
 	GetActivity(context.Context, *GetActivityRequest) (*GetActivityResponse, error)
-	// SurveyMembers asks all members how far they have applied the log. It takes up to half a second
-	// if one of them does not answer. Callers within a second get the same answer.
+	// SurveyMembers queries every member's applied log index. It takes up to half a second if a member
+	// does not respond. The result is cached for one second.
 	SurveyMembers(context.Context, *SurveyMembersRequest) (*SurveyMembersResponse, error)
 	mustEmbedUnimplementedOverviewServiceServer()
 }

@@ -25,29 +25,30 @@ const (
 type SelectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The name of this call, and of its hold.
+	// Identifies this call and the resulting hold.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// 1 to 1,024 arms of any kind except conditions and maps.
+	// The objects to wait for: 1 to 1,024 arms of any kind except condition variables and maps.
 	Arms []*Arm `protobuf:"bytes,3,rep,name=arms,proto3" json:"arms,omitempty"`
-	// Take the first arm that can proceed. If it is not set, the choice is fair.
+	// If true, chooses the first arm in the list that is ready. Otherwise, chooses fairly among the
+	// ready arms.
 	InOrder bool `protobuf:"varint,4,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,5,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,7,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How long a lock or a leadership stays taken after its holder has failed. A release frees it at
-	// once.
+	// How long a lock or leadership stays unavailable after its holder fails. The delay does not apply
+	// to a normal release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,8,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
-	// The lock stays locked at least this long, up to 24 h, even after a release or the end of the
-	// session. Only if all arms are locks.
+	// See LockRequest.min_hold. Valid only if all arms are locks.
 	MinHold *durationpb.Duration `protobuf:"bytes,10,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// As in AcquireRequest. Only for a single arm of a semaphore.
+	// See AcquireRequest.group. Valid only if the call's only arm is a semaphore.
 	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
-	// As in LockRequest.
+	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,12,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	Site          string       `protobuf:"bytes,13,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -177,25 +178,25 @@ func (x *SelectRequest) GetSite() string {
 
 type SelectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of the chosen arm, from 0.
+	// The zero-based index of the chosen arm.
 	Arm uint32 `protobuf:"varint,1,opt,name=arm,proto3" json:"arm,omitempty"`
-	// The fencing token, if the call now has an exclusive hold; otherwise 0.
+	// The fencing token if the call acquired an exclusive hold; otherwise 0.
 	Token uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	// The received element, or the result of a once.
 	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	// How often the element was received, from 1, if it must be acknowledged.
+	// The delivery attempt, starting at 1. Set only if the element requires acknowledgement.
 	Attempt int64 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// How the function of a finished once ended.
+	// For a completed once, how its function ended.
 	End OnceEnd `protobuf:"varint,5,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
-	// For a semaphore, as in AcquireResponse.
+	// Set for a semaphore. See AcquireResponse.slots.
 	Slots []int64 `protobuf:"varint,6,rep,packed,name=slots,proto3" json:"slots,omitempty"`
-	// For a received element, as in ReceiveResponse.
+	// Applies to a received element. See ReceiveResponse.dead_letter.
 	DeadLetter *DeadLetter `protobuf:"bytes,7,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
-	// For a limiter, as in TakeTokensResponse.
+	// Set for a limiter. See TakeTokensResponse.clock.
 	Clock *durationpb.Duration `protobuf:"bytes,8,opt,name=clock,proto3" json:"clock,omitempty"`
-	// How much longer the cluster keeps the result of a once. Not set if it stays.
+	// The time until a once's result expires. Unset if it never expires.
 	ExpiresIn *durationpb.Duration `protobuf:"bytes,9,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
-	// As in LockResponse. seq is 0 if the call holds nothing.
+	// See LockResponse for `seq` and `waited_for`. If the call holds nothing, `seq` is 0.
 	Seq           uint64 `protobuf:"varint,10,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,11,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -312,26 +313,27 @@ func (x *SelectResponse) GetWaitedFor() string {
 type LockAllRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The name of this call, and of its hold.
+	// Identifies this call and the resulting hold.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// 1 to 1,024 different locks, semaphores and elections, in any order.
+	// The objects to acquire: 1 to 1,024 distinct locks, semaphores or elections, in any order.
 	Arms []*Arm `protobuf:"bytes,3,rep,name=arms,proto3" json:"arms,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,4,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,5,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,6,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How long everything stays taken after the holder has failed. A release frees it at once.
+	// How long the objects stay unavailable after the holder fails. The delay does not apply to a normal
+	// release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,7,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,8,opt,name=note,proto3" json:"note,omitempty"`
-	// The locks stay locked at least this long, up to 24 h, even after a release or the end of the
-	// session. Only if all arms are locks.
+	// See LockRequest.min_hold. Valid only if all arms are locks.
 	MinHold *durationpb.Duration `protobuf:"bytes,9,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// As in AcquireRequest. Only for a single arm of a semaphore.
+	// See AcquireRequest.group. Valid only if the call's only arm is a semaphore.
 	Group string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
-	// As in LockRequest.
+	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,11,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	Site          string       `protobuf:"bytes,12,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -454,12 +456,12 @@ func (x *LockAllRequest) GetSite() string {
 
 type LockAllResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The fencing token of everything that is held exclusively, or 0.
+	// The fencing token for all exclusively held objects, or 0 if there are none.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	// The semaphores among the arms, in the order of their names. A hold has at most 4,096 slots; a
-	// semaphore that would exceed this is left out.
+	// The slots acquired in each semaphore, ordered by semaphore name. A hold can have up to 4,096
+	// slots; a semaphore that would exceed this limit is omitted.
 	Semaphores []*SemaphoreSlots `protobuf:"bytes,2,rep,name=semaphores,proto3" json:"semaphores,omitempty"`
-	// As in LockResponse.
+	// See LockResponse for `seq` and `waited_for`.
 	Seq           uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,4,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -524,11 +526,11 @@ func (x *LockAllResponse) GetWaitedFor() string {
 	return ""
 }
 
-// SemaphoreSlots lists the slots that a hold has in one semaphore.
+// SemaphoreSlots lists a hold's slots in one semaphore.
 type SemaphoreSlots struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// As in AcquireResponse.
+	// See AcquireResponse.slots.
 	Slots         []int64 `protobuf:"varint,2,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,16 +27,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SelectService waits for several objects at once, for sessions without a stream. LockService
-// describes request ids.
+// SelectService lets sessions without a stream wait for several objects at once. See LockService for
+// how request IDs work.
 type SelectServiceClient interface {
-	// Select waits until one of its arms can proceed, and takes only that one. Unlock, Release,
-	// Acknowledge, Complete and others name its hold by its request id. BUSY and TIMED_OUT are errors
-	// (ABORTED). CLOSED and CUT_SHORT are errors with the number of the arm in metadata "arm".
+	// Select blocks until one of its arms is ready, and acquires only that arm. Pass the request ID to
+	// Unlock, Release, Acknowledge, Complete and similar methods to refer to the resulting hold.
+	//
+	// BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED. CLOSED and CUT_SHORT are
+	// also errors, and report the arm's index under the metadata key "arm".
 	Select(ctx context.Context, in *SelectRequest, opts ...grpc.CallOption) (*SelectResponse, error)
-	// LockAll takes all its arms in one step, and holds nothing before that. So callers that take
-	// everything with one LockAll cannot deadlock. Unlock releases all of them. BUSY and TIMED_OUT
-	// are errors (ABORTED).
+	// LockAll acquires all its arms atomically and holds none of them while it waits. Callers that
+	// acquire everything they need in a single LockAll therefore cannot deadlock. Unlock releases all
+	// the arms. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	LockAll(ctx context.Context, in *LockAllRequest, opts ...grpc.CallOption) (*LockAllResponse, error)
 }
 
@@ -72,16 +74,18 @@ func (c *selectServiceClient) LockAll(ctx context.Context, in *LockAllRequest, o
 // All implementations must embed UnimplementedSelectServiceServer
 // for forward compatibility.
 //
-// SelectService waits for several objects at once, for sessions without a stream. LockService
-// describes request ids.
+// SelectService lets sessions without a stream wait for several objects at once. See LockService for
+// how request IDs work.
 type SelectServiceServer interface {
-	// Select waits until one of its arms can proceed, and takes only that one. Unlock, Release,
-	// Acknowledge, Complete and others name its hold by its request id. BUSY and TIMED_OUT are errors
-	// (ABORTED). CLOSED and CUT_SHORT are errors with the number of the arm in metadata "arm".
+	// Select blocks until one of its arms is ready, and acquires only that arm. Pass the request ID to
+	// Unlock, Release, Acknowledge, Complete and similar methods to refer to the resulting hold.
+	//
+	// BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED. CLOSED and CUT_SHORT are
+	// also errors, and report the arm's index under the metadata key "arm".
 	Select(context.Context, *SelectRequest) (*SelectResponse, error)
-	// LockAll takes all its arms in one step, and holds nothing before that. So callers that take
-	// everything with one LockAll cannot deadlock. Unlock releases all of them. BUSY and TIMED_OUT
-	// are errors (ABORTED).
+	// LockAll acquires all its arms atomically and holds none of them while it waits. Callers that
+	// acquire everything they need in a single LockAll therefore cannot deadlock. Unlock releases all
+	// the arms. BUSY and TIMED_OUT are returned as errors with the gRPC code ABORTED.
 	LockAll(context.Context, *LockAllRequest) (*LockAllResponse, error)
 	mustEmbedUnimplementedSelectServiceServer()
 }

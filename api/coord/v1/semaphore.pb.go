@@ -25,28 +25,29 @@ const (
 type AcquireRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The name of this call, and of its hold.
+	// Identifies this call and the resulting hold.
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The number of permits. If it is not set, 1.
+	// The number of permits. Defaults to 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	// The limit of the semaphore. The first call stores it, and later calls must name the same limit
-	// or 0.
+	// The semaphore's limit. The first call stores it, and later calls must specify either the same
+	// limit or 0.
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,6,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,7,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,8,opt,name=priority,proto3" json:"priority,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,9,opt,name=note,proto3" json:"note,omitempty"`
-	// The group of the caller, such as a tenant, with at most 256 bytes. Groups are served in turn, and
-	// the calls of a group in order. Calls without a group form one group.
+	// The caller's group, such as a tenant name, up to 256 bytes. Groups are served round-robin, and
+	// calls within a group are served in order. Calls that specify no group share a default group.
 	Group string `protobuf:"bytes,10,opt,name=group,proto3" json:"group,omitempty"`
-	// As in Wait.
+	// See Wait.idle_timeout.
 	IdleTimeout *durationpb.Duration `protobuf:"bytes,11,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
-	// As in LockRequest.
+	// See LockRequest for `lineage` and `site`.
 	Lineage       []*NamedHold `protobuf:"bytes,12,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	Site          string       `protobuf:"bytes,13,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -176,10 +177,11 @@ func (x *AcquireRequest) GetSite() string {
 
 type AcquireResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The numbers of the permits, ascending, which no other hold has. They are below the limit. A hold
-	// of more than 4,096 permits has none, nor has any hold while a node runs a version without slots.
+	// The permits' slot numbers, in ascending order. Each slot is less than the limit and belongs to
+	// only one hold at a time. Empty if the hold has more than 4,096 permits, or if any node is too old
+	// to support slots.
 	Slots []int64 `protobuf:"varint,1,rep,packed,name=slots,proto3" json:"slots,omitempty"`
-	// As in LockResponse.
+	// See LockResponse for `seq` and `waited_for`.
 	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
 	WaitedFor     string `protobuf:"bytes,3,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -240,13 +242,14 @@ func (x *AcquireResponse) GetWaitedFor() string {
 type ReleaseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the Acquire.
+	// The request ID of the Acquire call.
 	Hold string `protobuf:"bytes,2,opt,name=hold,proto3" json:"hold,omitempty"`
-	// The number of permits to return: those with the highest slots. Without count and slots, all.
+	// The number of permits to release, starting with the highest slot numbers. If neither `count` nor
+	// `slots` is set, all permits are released.
 	Count int64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	// The name of this call. It is required if count or slots is set.
+	// Identifies this call. Required if `count` or `slots` is set.
 	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The slots to return, instead of count.
+	// The specific slots to release, as an alternative to `count`.
 	Slots         []int64 `protobuf:"varint,5,rep,packed,name=slots,proto3" json:"slots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -28,15 +28,17 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SemaphoreService takes permits for sessions without a stream. LockService describes request ids.
+// SemaphoreService provides semaphores for sessions without a stream. See LockService for how request
+// IDs work.
 type SemaphoreServiceClient interface {
-	// Acquire waits for permits. BUSY and TIMED_OUT are errors (ABORTED).
+	// Acquire blocks until it can acquire the requested permits. BUSY and TIMED_OUT are returned as
+	// errors with the gRPC code ABORTED.
 	Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (*AcquireResponse, error)
-	// Release returns permits. It returns all permits of a call, and can then be repeated, or some of
-	// them, with a request id of its own.
+	// Release releases some or all of a hold's permits. Releasing all permits is idempotent. A partial
+	// release requires its own request ID.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
-	// Resize changes the limit, and creates the semaphore if there is none. Waiting calls that need
-	// more permits than the new limit are refused.
+	// Resize changes a semaphore's limit, creating the semaphore if it does not exist. Waiting calls
+	// that need more permits than the new limit are rejected.
 	Resize(ctx context.Context, in *ResizeRequest, opts ...grpc.CallOption) (*ResizeResponse, error)
 }
 
@@ -82,15 +84,17 @@ func (c *semaphoreServiceClient) Resize(ctx context.Context, in *ResizeRequest, 
 // All implementations must embed UnimplementedSemaphoreServiceServer
 // for forward compatibility.
 //
-// SemaphoreService takes permits for sessions without a stream. LockService describes request ids.
+// SemaphoreService provides semaphores for sessions without a stream. See LockService for how request
+// IDs work.
 type SemaphoreServiceServer interface {
-	// Acquire waits for permits. BUSY and TIMED_OUT are errors (ABORTED).
+	// Acquire blocks until it can acquire the requested permits. BUSY and TIMED_OUT are returned as
+	// errors with the gRPC code ABORTED.
 	Acquire(context.Context, *AcquireRequest) (*AcquireResponse, error)
-	// Release returns permits. It returns all permits of a call, and can then be repeated, or some of
-	// them, with a request id of its own.
+	// Release releases some or all of a hold's permits. Releasing all permits is idempotent. A partial
+	// release requires its own request ID.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
-	// Resize changes the limit, and creates the semaphore if there is none. Waiting calls that need
-	// more permits than the new limit are refused.
+	// Resize changes a semaphore's limit, creating the semaphore if it does not exist. Waiting calls
+	// that need more permits than the new limit are rejected.
 	Resize(context.Context, *ResizeRequest) (*ResizeResponse, error)
 	mustEmbedUnimplementedSemaphoreServiceServer()
 }

@@ -22,67 +22,81 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Reason says why a call was refused.
+// Reason identifies why a call was rejected.
+//
+// Every rejection includes a google.rpc.ErrorInfo with the domain "coordd.dev". Its reason is the name
+// of a Reason value without the REASON_ prefix. Metadata keys mentioned below refer to
+// ErrorInfo.metadata.
+//
+// Error messages have the form "op: cause; hint". The metadata carries these parts under the keys
+// "op", "cause" and "hint". The keys "op" and "hint" are omitted if empty, and nodes running release
+// 0.3.0 or earlier send none of the three. The parts are for display only: programs should branch on
+// the reason, never on text.
 type Reason int32
 
 const (
 	Reason_REASON_UNSPECIFIED Reason = 0
-	// A field is wrong; the message says which one. If a value exceeds a limit of the object,
-	// metadata "value" is the limit.
+	// A field is invalid; the error message identifies it. If a value exceeds one of the object's
+	// limits, the metadata key "value" contains that limit.
 	Reason_REASON_INVALID Reason = 1
-	// No leader is known, or it changed during the call. The call may have taken effect. Repeat it,
-	// with the same request id if it has one.
+	// No leader is known, or the leader changed during the call. The call may have taken effect. Retry
+	// it, using the same request ID if it has one.
 	Reason_REASON_NO_LEADER Reason = 2
-	// The call may or may not have taken effect. Only calls that are not marked as idempotent return
-	// this.
+	// The call may or may not have taken effect. Only methods that are not marked as idempotent return
+	// this reason.
 	Reason_REASON_UNKNOWN_OUTCOME Reason = 3
 	// The session has ended or never existed.
 	Reason_REASON_SESSION_OVER Reason = 4
-	// The secret or the client instance belongs to another session.
+	// The secret or client instance does not match the session.
 	Reason_REASON_NOT_YOURS Reason = 5
-	// A later stream of the session has replaced this one.
+	// This stream has been replaced by a newer stream for the same session.
 	Reason_REASON_OLD_EPOCH Reason = 6
-	// A seq is missing. Attach again and repeat the calls.
+	// A sequence number was skipped. Attach again and resend the calls.
 	Reason_REASON_GAP Reason = 7
-	// A limit is reached, which metadata "limit" names. It is "connection" if a connection has more
-	// than 200 waiting calls.
+	// A limit was reached. The metadata key "limit" identifies it. For example, "connection" means that
+	// the connection has more than 200 waiting calls.
 	Reason_REASON_LIMIT Reason = 8
-	// The node is overloaded, or the client reads too slowly. Try again later.
+	// The node is overloaded, or the client is reading too slowly. Retry later.
 	Reason_REASON_OVERLOADED Reason = 9
-	// The node is shutting down. Use another one.
+	// The node is shutting down. Use another node.
 	Reason_REASON_STOPPING Reason = 10
-	// There is no such session or object.
+	// The session or object does not exist.
 	Reason_REASON_NOT_FOUND Reason = 11
-	// The call must not wait, and would have to. The details contain a Description of the object,
-	// except for a repeated call.
+	// A non-blocking call would have had to wait. The error details contain a Description of the object,
+	// unless the call was a retry.
 	Reason_REASON_BUSY Reason = 12
-	// The wait limit has passed.
+	// The wait limit was exceeded.
 	Reason_REASON_TIMED_OUT Reason = 13
-	// The object has another limit, capacity or codec, which metadata "value" or "codec" contains.
+	// The object has a different limit, capacity or codec. The metadata key "value" or "codec" contains
+	// the actual setting.
 	Reason_REASON_MISMATCH Reason = 14
-	// The call with this request id has ended: it was cancelled, or its hold was released or revoked.
+	// The call with this request ID has ended: it was cancelled, or its hold was released or revoked.
 	Reason_REASON_CALL_OVER Reason = 15
-	// The channel is closed. With several arms, metadata "arm" is the number of the arm.
+	// The channel is closed. If the call has several arms, the metadata key "arm" contains the index of
+	// the affected arm.
 	Reason_REASON_CLOSED Reason = 16
-	// The wait group is at zero because a session ended before its Done. With several arms, metadata
-	// "arm" is the number of the arm.
+	// The wait group reached zero because a session ended without calling Done. If the call has several
+	// arms, the metadata key "arm" contains the index of the affected arm.
 	Reason_REASON_CUT_SHORT Reason = 17
-	// The call would wait for itself through other calls. The details contain a CycleWait for each of
-	// them, except for a repeated call.
+	// Waiting would cause a deadlock. The error details contain a CycleWait for each call in the cycle,
+	// unless the call was a retry.
 	Reason_REASON_DEADLOCK Reason = 18
-	// The caller has no credentials, or they are wrong or have expired.
+	// The caller's credentials are missing, invalid or expired.
 	Reason_REASON_UNAUTHENTICATED Reason = 19
-	// The caller lacks a right; the message names it.
+	// The caller lacks the permission named in the error message.
 	Reason_REASON_FORBIDDEN Reason = 20
-	// No sessions open yet. The cluster was restored from a backup, and waits until all leases of the
-	// backup have run out; the details contain a RetryInfo. Or it waits for a backup to be restored,
-	// or the nodes in --join belong to several clusters; the message says what to do.
+	// The cluster is not accepting new sessions yet, for one of these reasons:
+	//
+	//   - It was restored from a backup and is waiting for all leases in the backup to expire. The error
+	//     details contain a RetryInfo.
+	//   - It is waiting for a backup to be restored, or the nodes listed in --join belong to different
+	//     clusters. The error message explains what to do.
 	Reason_REASON_RESTORED Reason = 21
-	// The state of the cluster does not allow the call. For example, the cluster has data that a
-	// restore would replace, only one member is left, or another change of members is in progress.
+	// The cluster's current state does not allow the call. For example, a restore would overwrite
+	// existing data, only one member is left, or another membership change is in progress.
 	Reason_REASON_UNFIT Reason = 22
-	// The request metadata "coord-cluster" names another cluster. Metadata "cluster" is the id of
-	// this node's cluster.
+	// The request header "coord-cluster" specifies a different cluster. The metadata key "cluster"
+	// contains the ID of this node's cluster.
 	Reason_REASON_WRONG_CLUSTER Reason = 23
 )
 
@@ -169,7 +183,7 @@ func (Reason) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{0}
 }
 
-// Kind is a kind of object. A mutex and a read-write mutex with the same name are one lock.
+// Kind is the type of an object. A mutex and a read-write mutex with the same name are the same lock.
 type Kind int32
 
 const (
@@ -182,7 +196,7 @@ const (
 	Kind_KIND_COND        Kind = 6
 	Kind_KIND_MAP         Kind = 7
 	Kind_KIND_CHAN        Kind = 8
-	// Needs version 6, see RequireVersion.
+	// Requires cluster version 6; see RequireVersion.
 	Kind_KIND_LIMITER Kind = 9
 )
 
@@ -241,15 +255,16 @@ func (Kind) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{1}
 }
 
-// Side says in which queue of an object an arm waits.
+// Side selects which of an object's queues an arm waits in.
 type Side int32
 
 const (
-	// The only queue of most kinds. For a once: run the function unless it is done.
+	// The default, since most kinds have only one queue. For a once, offers to run the function if it
+	// has not completed yet.
 	Side_SIDE_UNSPECIFIED Side = 0
-	// For a channel: send.
+	// Sends to a channel.
 	Side_SIDE_SEND Side = 1
-	// For a channel: receive. For a once: only wait for the result.
+	// Receives from a channel. For a once, waits for the result without offering to run the function.
 	Side_SIDE_RECEIVE Side = 2
 )
 
@@ -294,17 +309,17 @@ func (Side) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{2}
 }
 
-// Commit says how many of its arms a Wait takes.
+// Commit specifies which of its arms a Wait acquires.
 type Commit int32
 
 const (
 	Commit_COMMIT_UNSPECIFIED Commit = 0
-	// One arm. If several can proceed, the choice is fair.
+	// Acquires one arm, chosen fairly among those that are ready.
 	Commit_COMMIT_ANY Commit = 1
-	// One arm. If several can proceed, the first one.
+	// Acquires the first arm in the list that is ready.
 	Commit_COMMIT_FIRST Commit = 2
-	// All arms in one step. They must be different locks, semaphores and elections, sorted by kind
-	// and name.
+	// Acquires all arms atomically. The arms must be distinct locks, semaphores or elections, sorted by
+	// kind and name.
 	Commit_COMMIT_ALL Commit = 3
 )
 
@@ -351,21 +366,25 @@ func (Commit) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{3}
 }
 
-// LimiterVerb is the operation of a LimiterOp.
+// LimiterVerb selects the operation that a LimiterOp performs.
 type LimiterVerb int32
 
 const (
 	LimiterVerb_LIMITER_VERB_UNSPECIFIED LimiterVerb = 0
-	// Reserve tokens behind all waiting calls. The answer is DONE. Its value is the delay in nanoseconds,
-	// and its data name the reservation unless the delay is 0. The answer is INVALID with the burst if the
-	// tokens exceed it, and TIMED_OUT if the delay would exceed 366 days.
+	// Reserves tokens, queuing behind all waiting calls. Returns DONE with the delay in nanoseconds in
+	// Outcome.value. If the delay is nonzero, Outcome.data identifies the reservation.
+	//
+	// If the request exceeds the burst, returns INVALID with the burst as the value. If the delay would
+	// exceed 366 days, returns TIMED_OUT.
 	LimiterVerb_LIMITER_VERB_RESERVE LimiterVerb = 1
-	// Cancel a reservation. The answer is DONE with the tokens that this frees: 0 if its time has come.
+	// Cancels a reservation. Returns DONE with the number of tokens freed, which is 0 if the reservation
+	// is already due.
 	LimiterVerb_LIMITER_VERB_CANCEL LimiterVerb = 2
-	// Take more tokens at once, even if that leaves a debt. A negative number returns tokens.
+	// Takes additional tokens immediately, even if the balance becomes negative. A negative count
+	// returns tokens to the bucket.
 	LimiterVerb_LIMITER_VERB_ADJUST LimiterVerb = 3
-	// Change the rate or the burst. From then on calls may name any bucket, and the limiter stays until
-	// it is deleted.
+	// Changes the rate or burst. Afterwards, calls may specify any bucket settings, and the limiter
+	// persists until it is deleted.
 	LimiterVerb_LIMITER_VERB_SET LimiterVerb = 4
 )
 
@@ -414,13 +433,13 @@ func (LimiterVerb) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{4}
 }
 
-// OnceEnd says how the function of a once ended. An Outcome contains it as value.
+// OnceEnd describes how a once's function ended. On a stream, it is reported in Outcome.value.
 type OnceEnd int32
 
 const (
 	OnceEnd_ONCE_END_UNSPECIFIED OnceEnd = 0
 	OnceEnd_ONCE_END_RETURNED    OnceEnd = 1
-	// The result is the text of the panic.
+	// The function panicked. The result contains the panic message.
 	OnceEnd_ONCE_END_PANICKED OnceEnd = 2
 )
 
@@ -465,13 +484,14 @@ func (OnceEnd) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{5}
 }
 
-// NackResult says what becomes of an element after a Nack.
+// NackResult describes what happens to an element after a Nack.
 type NackResult int32
 
 const (
 	NackResult_NACK_RESULT_UNSPECIFIED NackResult = 0
 	NackResult_NACK_RESULT_RETRY       NackResult = 1
-	// It moves to the dead-letter channel, or waits aside until that has room.
+	// The element moves to the dead-letter channel. If that channel is full, the element is set aside
+	// until there is room.
 	NackResult_NACK_RESULT_DEAD NackResult = 2
 )
 
@@ -516,10 +536,12 @@ func (NackResult) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{6}
 }
 
-// MapVerb is the operation of a MapOp. The answer is DONE. Its value is 1 if the map had the key,
-// and for comparing operations also the old value; otherwise 0. For CLEAR and RANGE it is the
-// number of entries. Its data are the previous value, for LOAD, LOAD_OR_STORE, LOAD_AND_DELETE and
-// SWAP.
+// MapVerb selects the operation that a MapOp performs. A successful op returns DONE.
+//
+// Outcome.value is 1 if the key was present and 0 otherwise. The compare operations return 1 only if
+// the expected value also matched. CLEAR and RANGE return the number of entries instead.
+//
+// For LOAD, LOAD_OR_STORE, LOAD_AND_DELETE and SWAP, Outcome.data contains the previous value.
 type MapVerb int32
 
 const (
@@ -593,46 +615,46 @@ func (MapVerb) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{7}
 }
 
-// Code says how a call ended.
+// Code describes how a call ended.
 type Code int32
 
 const (
 	Code_CODE_UNSPECIFIED Code = 0
-	// The call holds what it asked for.
+	// The call acquired what it requested.
 	Code_CODE_GRANTED Code = 1
-	// The call took effect and has no hold.
+	// The call took effect and holds nothing.
 	Code_CODE_DONE Code = 2
-	// The call must not wait, and would have to.
+	// A non-blocking call would have had to wait.
 	Code_CODE_BUSY Code = 3
-	// The call was applied earlier, and its result is no longer stored. If it was a refusal or a
-	// read, it had no effect and can be sent again.
+	// The call was already applied, and its result is no longer stored. If the call was a read or was
+	// rejected, it had no effect and can be sent again.
 	Code_CODE_OVER Code = 4
 	// An argument exceeds a limit.
 	Code_CODE_INVALID Code = 5
-	// The object has another limit, capacity or codec.
+	// The object has a different limit, capacity or codec.
 	Code_CODE_MISMATCH Code = 6
 	// The cluster has reached a limit.
 	Code_CODE_LIMIT Code = 7
-	// The session has reached its limit of calls.
+	// The session has reached its call limit.
 	Code_CODE_FULL Code = 8
-	// There is no such object, session or hold.
+	// The object, session or hold does not exist.
 	Code_CODE_NOT_FOUND Code = 9
-	// The wait limit has passed.
+	// The wait limit was exceeded.
 	Code_CODE_TIMED_OUT Code = 10
-	// An operator wants the hold back. This is not final.
+	// An operator has asked the client to release the hold. This is not the call's final outcome.
 	Code_CODE_RECALLED Code = 11
-	// An operator has taken the hold away, and the session continues. Acknowledge it like a stored result.
-	// Later ops that need the hold are answered with OVER.
+	// An operator has revoked the hold, but the session remains open. The client must acknowledge this
+	// outcome like any stored result. Later ops that depend on the hold return OVER.
 	Code_CODE_REVOKED Code = 12
-	// The wait ended with its session. Servers do not send this code.
+	// The session ended while the call was waiting. Servers never send this code.
 	Code_CODE_ENDED Code = 13
 	// The channel is closed.
 	Code_CODE_CLOSED Code = 14
-	// The wait group is at zero because a session ended before its Done.
+	// The wait group reached zero because a session ended without calling Done.
 	Code_CODE_CUT_SHORT Code = 15
-	// The call would wait for itself through other calls, which cycle lists.
+	// Waiting would cause a deadlock. Outcome.cycle lists the calls involved.
 	Code_CODE_DEADLOCK Code = 16
-	// The caller lacks the right to the object, or to one of its arms.
+	// The caller lacks permission for the object, or for one of the call's arms.
 	Code_CODE_FORBIDDEN Code = 17
 )
 
@@ -707,7 +729,7 @@ func (Code) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{8}
 }
 
-// ObjectState is a lasting state of an object.
+// ObjectState is a persistent state of an object.
 type ObjectState int32
 
 const (
@@ -763,16 +785,16 @@ func (ObjectState) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
-// Renewal is the result for one lease.
+// Renewal is the result of renewing one lease.
 type Renewal int32
 
 const (
 	Renewal_RENEWAL_UNSPECIFIED Renewal = 0
-	// The lease was renewed, counted from the start of the call or later.
+	// The lease was renewed. The new TTL starts no earlier than the start of the Renew call.
 	Renewal_RENEWAL_RENEWED Renewal = 1
 	// The session has ended.
 	Renewal_RENEWAL_OVER Renewal = 2
-	// The session was revoked. It cannot be renewed, and ends with its lease.
+	// The session was revoked. It cannot be renewed and ends when its lease expires.
 	Renewal_RENEWAL_REVOKED Renewal = 3
 )
 
@@ -819,7 +841,7 @@ func (Renewal) EnumDescriptor() ([]byte, []int) {
 	return file_coord_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
-// CheckKeysRequest has commands of Redis clients, encoded as in the log.
+// CheckKeysRequest contains Redis commands in their log encoding.
 type CheckKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ops           [][]byte               `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
@@ -864,7 +886,7 @@ func (x *CheckKeysRequest) GetOps() [][]byte {
 	return nil
 }
 
-// CheckKeysResponse has an answer for each op, in the same order.
+// CheckKeysResponse contains one result per op, in request order.
 type CheckKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Checks        []*KeyCheck            `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`
@@ -909,12 +931,12 @@ func (x *CheckKeysResponse) GetChecks() []*KeyCheck {
 	return nil
 }
 
-// KeyCheck is the leader's answer for one command of a Redis client.
+// KeyCheck is the leader's decision on one Redis command.
 type KeyCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The encoded result if the op is refused. Empty if the op must go through the log.
+	// The encoded result if the op is rejected. Empty if the op must go through the log.
 	Refusal []byte `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	// The client polls, so the op may ask for a place in the queue.
+	// True if the client is polling for the lock, in which case the op may request a place in the queue.
 	Queue         bool `protobuf:"varint,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1052,20 +1074,20 @@ func (x *AttachManyResponse) GetParts() []*StreamPart {
 	return nil
 }
 
-// StreamPart is a message of one of the streams in AttachMany.
+// StreamPart is a frame on one of the streams multiplexed by AttachMany.
 type StreamPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the client: each new stream has a greater number than all before.
+	// The stream ID, chosen by the client. Each new stream must have a higher ID than all previous ones.
 	Stream uint32 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	// An encoded AttachRequest from the client, or an encoded AttachResponse from the server. Empty if
-	// the part has none.
+	// An encoded AttachRequest (from the client) or AttachResponse (from the server). Empty if this part
+	// carries no message.
 	Message []byte `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The sender of this part has read this many further bytes of messages on the stream. At most 1 MiB
-	// may be sent and not read, except for a single message.
+	// For flow control: the number of message bytes that the sender has read from this stream since its
+	// last report. At most 1 MiB may be sent but unread, although a single message may be larger.
 	ReadBytes int64 `protobuf:"varint,3,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
-	// The sender of this part sends nothing more on the stream.
+	// True if the sender will send nothing more on this stream.
 	End bool `protobuf:"varint,4,opt,name=end,proto3" json:"end,omitempty"`
-	// With end: why the stream has failed, as an encoded google.rpc.Status. Empty if it has not.
+	// If `end` is set and the stream failed, the error as an encoded google.rpc.Status. Otherwise empty.
 	Error         []byte `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1219,25 +1241,26 @@ func (*AttachRequest_Attach) isAttachRequest_Frame() {}
 
 func (*AttachRequest_Ops) isAttachRequest_Frame() {}
 
-// Attach opens a session, continues one on a new stream, or opens one that replaces a lost session.
+// Attach opens a new session, resumes an existing session on a new stream, or replaces a lost session.
 type Attach struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The session to continue, or 0 to open one.
+	// The session to resume, or 0 to open a new one.
 	SessionId uint64 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	// 16 random bytes that identify the owner of the session.
+	// 16 random bytes that identify the session's owner.
 	Secret []byte `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	// A random number of the client process. Only the same instance can continue a session.
+	// A random number that identifies the client process. Only the instance that opened a session can
+	// resume it.
 	Instance uint64 `protobuf:"varint,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	// A number that is greater with each Attach of the instance.
+	// A counter that must increase with each Attach from this instance.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The seqs of all calls whose result or hold the client still wants, in the continued or replaced
-	// session. Everything else in that session is released.
+	// The sequence numbers of all calls in the resumed or replaced session whose results or holds the
+	// client still needs. Everything else in that session is released.
 	Wanted []*SeqRange `protobuf:"bytes,5,rep,name=wanted,proto3" json:"wanted,omitempty"`
-	// The lease of a new session: 500 ms to 24 h.
+	// The lease TTL for a new session, from 500 ms to 24 h.
 	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// The description of the client, for a new session.
+	// The client's description. Used only for a new session.
 	Who *Who `protobuf:"bytes,7,opt,name=who,proto3" json:"who,omitempty"`
-	// The lost session that the new one replaces and thereby ends, or 0.
+	// The ID of a lost session to replace, or 0. Replacing a session ends it.
 	ReplacesId uint64 `protobuf:"varint,8,opt,name=replaces_id,json=replacesId,proto3" json:"replaces_id,omitempty"`
 	// The secret of the replaced session.
 	ReplacesSecret []byte `protobuf:"bytes,9,opt,name=replaces_secret,json=replacesSecret,proto3" json:"replaces_secret,omitempty"`
@@ -1338,13 +1361,14 @@ func (x *Attach) GetReplacesSecret() []byte {
 	return nil
 }
 
-// Who describes the client of a session to people, with at most 4 KiB.
+// Who is a human-readable description of a session's client. It is limited to 4 KiB.
 type Who struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Metadata map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The principal that opened the session, if it has one. The cluster sets it, and ignores what a
-	// client sends. If it needs room, the longest other texts give way.
+	// The authenticated principal that opened the session, if any. The cluster sets this field and
+	// ignores any value sent by the client. If necessary, the cluster makes room for it by shortening
+	// the name or dropping metadata entries, longest first.
 	Principal     string `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1401,7 +1425,7 @@ func (x *Who) GetPrincipal() string {
 	return ""
 }
 
-// SeqRange contains all seqs from first to last.
+// SeqRange is an inclusive range of sequence numbers.
 type SeqRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	First         uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
@@ -1454,11 +1478,11 @@ func (x *SeqRange) GetLast() uint64 {
 	return 0
 }
 
-// Ops contains calls in the order of their seqs.
+// Ops is a batch of calls, ordered by sequence number.
 type Ops struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ops   []*Op                  `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
-	// The outcomes that the client has received, so that the cluster can forget them.
+	// The outcomes that the client has received. The cluster can discard them.
 	Acknowledged  []*SeqRange `protobuf:"bytes,2,rep,name=acknowledged,proto3" json:"acknowledged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1508,7 +1532,9 @@ func (x *Ops) GetAcknowledged() []*SeqRange {
 	return nil
 }
 
-// Op is a call. A new call has the next seq of the session, and a repeated call its old one.
+// Op is a call on a session's stream. A new call takes the session's next sequence number (seq), and a
+// retry reuses the original number. Ops that act on an earlier call or its hold specify that call's
+// seq as their target.
 type Op struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Seq   uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -1914,7 +1940,7 @@ type Op_Redrive struct {
 }
 
 type Op_Key struct {
-	// A command of a Redis client, encoded as in the log. Only the nodes of the cluster may send it.
+	// A Redis command in its log encoding. Only cluster nodes may send it.
 	Key []byte `protobuf:"bytes,26,opt,name=key,proto3,oneof"`
 }
 
@@ -1968,38 +1994,40 @@ func (*Op_Redrive) isOp_Op() {}
 
 func (*Op_Key) isOp_Op() {}
 
-// Arm is one object that a call waits for.
+// Arm specifies one object that a call waits for, like a case in a select statement.
 type Arm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
-	// 1 to 256 bytes of UTF-8 without control characters.
+	// The object's name: 1 to 256 bytes of UTF-8, without control characters.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// A read lock. Only for locks.
+	// If true, requests a read lock. Valid only for locks.
 	Shared bool `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`
-	// The permits of a semaphore or the tokens of a limiter, at least 1.
+	// The number of semaphore permits or limiter tokens to acquire. Must be at least 1.
 	Count int64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
-	// The limit of a semaphore, or 0 for the stored one. The capacity of a channel, 0 to 65,536, or
-	// -1 for any.
+	// For a semaphore, its limit, or 0 to use the stored limit. For a channel, its capacity (0 to
+	// 65,536), or -1 to accept any capacity.
 	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
-	// The candidate's value, with at most 4 KiB. Only for elections.
+	// The candidate's value, up to 4 KiB. Valid only for elections.
 	Value string `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`
-	// Required for channels, and used for onces.
+	// The queue to wait in. Required for a channel and optional for a once.
 	Side Side `protobuf:"varint,7,opt,name=side,proto3,enum=coord.v1.Side" json:"side,omitempty"`
-	// For a receive: keep the element until it is acknowledged.
+	// If true, the cluster keeps a received element until it is acknowledged.
 	Acknowledge bool `protobuf:"varint,8,opt,name=acknowledge,proto3" json:"acknowledge,omitempty"`
-	// The element to send, with at most 64 KiB.
+	// The element to send, up to 64 KiB.
 	Element []byte `protobuf:"bytes,9,opt,name=element,proto3" json:"element,omitempty"`
-	// The name of the encoding of a channel's elements, with at most 64 bytes. Empty accepts any.
+	// The name of the codec for the channel's elements, up to 64 bytes. If empty, any codec is accepted.
 	Codec string `protobuf:"bytes,10,opt,name=codec,proto3" json:"codec,omitempty"`
-	// The client may keep the lock after its program has unlocked it, until another client wants it.
-	// Then the cluster sends the GRANTED outcome again, without delegated, and the client ends the hold
-	// as soon as its program does not use it. Only for an exclusive lock that is the only arm of an op
-	// without lock_delay. A node that does not know the field grants the lock without it.
+	// If true, requests a delegated lock, which the client may keep after the application unlocks it.
+	// When another client requests the lock, the cluster resends the GRANTED outcome with `delegated`
+	// unset. The client must then end the hold as soon as the application is not using it.
+	//
+	// Valid only for an exclusive lock that is the op's only arm, and only without lock_delay. A node
+	// that does not support this field grants an ordinary lock.
 	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
-	// The rate and the burst of a limiter. If it is not set, the limiter must exist.
+	// The limiter's rate and burst. If unset, the limiter must already exist.
 	Bucket *TokenBucket `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// For a send: how long the element is in the channel before it can be received, up to 366 days.
-	// The capacity must be 1 or more. Needs version 6.
+	// How long a sent element stays in the channel before it can be received, up to 366 days. The
+	// channel must be buffered. Requires cluster version 6.
 	Delay         *durationpb.Duration `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2126,13 +2154,14 @@ func (x *Arm) GetDelay() *durationpb.Duration {
 	return nil
 }
 
-// TokenBucket has the settings of a limiter. The first call stores them. Later calls must name the
-// same ones or none, until they are changed with LIMITER_VERB_SET.
+// TokenBucket contains a limiter's settings. The first call stores them. Later calls must specify the
+// same settings or omit them, unless the settings have been changed with LIMITER_VERB_SET.
 type TokenBucket struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Tokens a second, 0 or more. The largest finite double and infinity allow everything.
+	// The refill rate in tokens per second. Must not be negative. Infinity or the largest finite double
+	// disables rate limiting.
 	Rate float64 `protobuf:"fixed64,1,opt,name=rate,proto3" json:"rate,omitempty"`
-	// The most tokens that the bucket holds, 0 or more.
+	// The maximum number of tokens in the bucket. Must not be negative.
 	Burst         int64 `protobuf:"varint,2,opt,name=burst,proto3" json:"burst,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2182,42 +2211,43 @@ func (x *TokenBucket) GetBurst() int64 {
 	return 0
 }
 
-// Wait waits for its arms and takes them. Its seq names the hold.
+// Wait blocks until it can acquire one or all of its arms. The op's seq identifies the resulting hold.
 type Wait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1,024 arms.
+	// The objects to wait for: 1 to 1,024 arms.
 	Arms []*Arm `protobuf:"bytes,1,rep,name=arms,proto3" json:"arms,omitempty"`
-	// If it is not set, COMMIT_ANY.
+	// Defaults to COMMIT_ANY.
 	Commit Commit `protobuf:"varint,2,opt,name=commit,proto3,enum=coord.v1.Commit" json:"commit,omitempty"`
-	// Answer BUSY if the call would have to wait.
+	// If true, returns BUSY instead of waiting.
 	Try bool `protobuf:"varint,3,opt,name=try,proto3" json:"try,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,4,opt,name=priority,proto3" json:"priority,omitempty"`
-	// How long the lock stays locked after its holder has failed. A release frees it at once.
+	// How long the lock stays unavailable after its holder fails. The delay does not apply to a normal
+	// release.
 	LockDelay *durationpb.Duration `protobuf:"bytes,5,opt,name=lock_delay,json=lockDelay,proto3" json:"lock_delay,omitempty"`
-	// The longest wait, on the cluster's clock. 0 is forever.
+	// The maximum time to wait, measured on the cluster clock. 0 means no limit.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,6,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
-	// The trace context of the hold's span: trace id (16 bytes), span id (8) and flags (1), as in W3C
-	// Trace Context. It may be empty.
+	// The optional W3C trace context of the hold's span: the trace ID (16 bytes), span ID (8 bytes) and
+	// flags (1 byte).
 	Trace []byte `protobuf:"bytes,8,opt,name=trace,proto3" json:"trace,omitempty"`
-	// Up to 64 holds that the caller keeps until this wait ends. The search for deadlocks uses them.
+	// Up to 64 holds that the caller promises to keep until this wait ends. Used for deadlock detection.
 	Lineage []*NamedHold `protobuf:"bytes,9,rep,name=lineage,proto3" json:"lineage,omitempty"`
-	// The place in the program as file:line, with at most 256 bytes. The description of a deadlock
-	// shows it.
+	// The call site as file:line, up to 256 bytes. It appears in deadlock reports.
 	Site string `protobuf:"bytes,10,opt,name=site,proto3" json:"site,omitempty"`
-	// The group of the caller, such as a tenant, with at most 256 bytes. A semaphore serves groups in
-	// turn. Only for a single arm of a semaphore. Needs version 6.
+	// The caller's group, such as a tenant name, up to 256 bytes. A semaphore serves groups round-robin.
+	// Valid only if the call's only arm is a semaphore. Requires cluster version 6.
 	Group string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
-	// The hold lasts at least this long, up to 24 h, even if it is released or its session ends. Only
-	// if all arms are locks and none is delegated. Needs version 6.
+	// The minimum duration of the hold, up to 24 h. It applies even if the hold is released or its
+	// session ends. Valid only if all arms are locks and none is delegated. Requires cluster version 6.
 	MinHold *durationpb.Duration `protobuf:"bytes,12,opt,name=min_hold,json=minHold,proto3" json:"min_hold,omitempty"`
-	// Answer TIMED_OUT at once if the expected wait exceeds wait_limit. Only for a single arm of a
-	// limiter.
+	// If true, returns TIMED_OUT immediately when the expected wait exceeds wait_limit. Valid only if
+	// the call's only arm is a limiter.
 	FailFast bool `protobuf:"varint,13,opt,name=fail_fast,json=failFast,proto3" json:"fail_fast,omitempty"`
-	// A semaphore that this call creates is deleted when nobody has held it or asked for it for this
-	// long, 1 s to 3,660 days, unless it was resized. Needs version 9.
+	// The idle timeout for a semaphore created by this call, from 1 s to 3,660 days. The semaphore is
+	// deleted once nobody has held or requested it for this long. Resizing the semaphore removes the
+	// timeout. Requires cluster version 9.
 	IdleTimeout   *durationpb.Duration `protobuf:"bytes,14,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2351,13 +2381,13 @@ func (x *Wait) GetIdleTimeout() *durationpb.Duration {
 	return nil
 }
 
-// NamedHold is a hold that the caller of a Wait keeps.
+// NamedHold identifies a hold that the caller keeps while it waits.
 type NamedHold struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	// The seq of the call that has the hold.
+	// The sequence number of the call that acquired the hold.
 	Seq uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	// The place in the program at which the hold was acquired.
+	// The call site where the hold was acquired.
 	Site          string `protobuf:"bytes,3,opt,name=site,proto3" json:"site,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2414,14 +2444,16 @@ func (x *NamedHold) GetSite() string {
 	return ""
 }
 
-// End cancels a waiting call, or releases its hold. The answer is DONE. If the call had an outcome,
-// it was sent before this answer.
+// End cancels a waiting call or releases its hold, and returns DONE. If the target call has an
+// outcome, the server sends that outcome first.
 type End struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	// The program has not seen a grant of the target, or gives an element back because it stops. The grant
-	// does not count as an attempt, and min_hold does not apply. Clusters before version 6 ignore the field.
-	// Before version 9, an attempt counts all the same in a channel without a retry policy.
+	// Set this if the application never saw the grant, or is returning a channel element because it is
+	// shutting down. The grant then does not count as a delivery attempt, and min_hold does not apply.
+	//
+	// Clusters below version 6 ignore this field. Below version 9, the attempt still counts if the
+	// channel has no retry policy.
 	Unused        bool `protobuf:"varint,2,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2471,7 +2503,7 @@ func (x *End) GetUnused() bool {
 	return false
 }
 
-// Release returns some permits of a hold: those with the highest slots.
+// Release releases some of a hold's permits, starting with the highest slot numbers.
 type Release struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -2524,8 +2556,8 @@ func (x *Release) GetCount() int64 {
 	return 0
 }
 
-// ReleaseSlots returns the permits of a hold that have these slots. The answer is INVALID if the hold
-// lacks one of them, or if one is named twice. Needs version 6.
+// ReleaseSlots releases the permits with the given slot numbers. It returns INVALID if a slot does not
+// belong to the hold or is listed twice. Requires cluster version 6.
 type ReleaseSlots struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -2578,13 +2610,14 @@ func (x *ReleaseSlots) GetSlots() []int64 {
 	return nil
 }
 
-// SlotRange contains count consecutive slots of a semaphore. A slot is the number of a permit, which no
-// other hold has. A hold has at most 4,096 slots; an arm that would exceed this has none.
+// SlotRange is a range of consecutive semaphore slots. A slot is a permit's number, and belongs to
+// only one hold at a time. A hold can have up to 4,096 slots; an arm that would exceed this limit is
+// assigned no slots.
 type SlotRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	First int64                  `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
 	Count int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	// For COMMIT_ALL the number of the semaphore's arm; otherwise 0.
+	// For COMMIT_ALL, the index of the semaphore's arm. Otherwise 0.
 	Arm           uint32 `protobuf:"varint,3,opt,name=arm,proto3" json:"arm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2641,10 +2674,13 @@ func (x *SlotRange) GetArm() uint32 {
 	return 0
 }
 
-// RequireVersion asks whether the cluster uses a version of the state machine or a later one, which
-// it does once all its nodes know that version. The answer is DONE or INVALID. Ask before you use a
-// field that needs a version, because older nodes ignore fields that they do not know. They
-// answer this op with INVALID, or with FORBIDDEN if they check rights.
+// RequireVersion checks that the cluster version (the state machine version in use) is at least the
+// given version. It returns DONE if so, and INVALID otherwise. A cluster adopts a version only when
+// all its nodes support it.
+//
+// Send this op before using a field that requires a minimum version, because older nodes silently
+// ignore unknown fields. Nodes that predate this op return INVALID, or FORBIDDEN if access control is
+// enabled.
 type RequireVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -2689,18 +2725,18 @@ func (x *RequireVersion) GetVersion() uint64 {
 	return 0
 }
 
-// LimiterOp is an operation on a limiter that never waits. Needs version 6.
+// LimiterOp is a non-blocking operation on a limiter. Requires cluster version 6.
 type LimiterOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Verb  LimiterVerb            `protobuf:"varint,2,opt,name=verb,proto3,enum=coord.v1.LimiterVerb" json:"verb,omitempty"`
-	// As in Arm. SET uses it only to create the limiter, and CANCEL ignores it.
+	// See Arm.bucket. SET uses this field only to create the limiter, and CANCEL ignores it.
 	Bucket *TokenBucket `protobuf:"bytes,3,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// For RESERVE and ADJUST.
+	// The number of tokens for RESERVE or ADJUST.
 	Tokens int64 `protobuf:"zigzag64,4,opt,name=tokens,proto3" json:"tokens,omitempty"`
-	// For CANCEL: the data of the answer to RESERVE.
+	// For CANCEL, the Outcome.data that RESERVE returned.
 	Reservation []byte `protobuf:"bytes,5,opt,name=reservation,proto3" json:"reservation,omitempty"`
-	// For SET: one of them or both.
+	// The new settings for SET. At least one of new_rate and new_burst is required.
 	NewRate       *float64 `protobuf:"fixed64,6,opt,name=new_rate,json=newRate,proto3,oneof" json:"new_rate,omitempty"`
 	NewBurst      *int64   `protobuf:"varint,7,opt,name=new_burst,json=newBurst,proto3,oneof" json:"new_burst,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2786,7 +2822,7 @@ func (x *LimiterOp) GetNewBurst() int64 {
 	return 0
 }
 
-// Resize changes the limit of a semaphore.
+// Resize changes a semaphore's limit.
 type Resize struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -2839,12 +2875,11 @@ func (x *Resize) GetLimit() int64 {
 	return 0
 }
 
-// ResizeChannel changes the capacity of a channel. From then on calls may name any capacity except
-// 0.
+// ResizeChannel changes a channel's capacity. Afterwards, calls may specify any nonzero capacity.
 type ResizeChannel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// 1 to 65,536. The present capacity must not be 0.
+	// The new capacity, from 1 to 65,536. An unbuffered channel cannot be resized.
 	Capacity      int64 `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2894,7 +2929,7 @@ func (x *ResizeChannel) GetCapacity() int64 {
 	return 0
 }
 
-// Proclaim changes the value of a leader within its term.
+// Proclaim updates the leader's value without starting a new term.
 type Proclaim struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -2947,8 +2982,8 @@ func (x *Proclaim) GetValue() string {
 	return ""
 }
 
-// Transfer hands a leadership to a waiting candidate, ahead of all others. After DONE the target no
-// longer leads. After NOT_FOUND it still does.
+// Transfer hands leadership to a specific waiting candidate, bypassing the queue. If it returns DONE,
+// the target call is no longer the leader. If it returns NOT_FOUND, leadership is unchanged.
 type Transfer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -3001,9 +3036,9 @@ func (x *Transfer) GetToSessionId() uint64 {
 	return 0
 }
 
-// Add changes the counter of a wait group. A negative delta settles what this session has added,
-// and then the oldest additions of others. The answer is DONE with the new counter, or INVALID with
-// the present one if it would become negative.
+// Add adds delta to a wait group's counter. A negative delta completes this session's tasks first,
+// then the oldest tasks of other sessions. Add returns DONE with the new counter. If the counter would
+// become negative, it returns INVALID with the current counter.
 type Add struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3056,16 +3091,16 @@ func (x *Add) GetDelta() int64 {
 	return 0
 }
 
-// Complete stores the result of the function that the target runs, and ends the run. The answer is
-// NOT_FOUND if the target no longer runs the function.
+// Complete stores the result of a once's function and ends the run. It returns NOT_FOUND if the target
+// call no longer owns the run.
 type Complete struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	// At most 64 KiB.
+	// The function's result, up to 64 KiB.
 	Result []byte  `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
 	End    OnceEnd `protobuf:"varint,3,opt,name=end,proto3,enum=coord.v1.OnceEnd" json:"end,omitempty"`
-	// How long the cluster keeps the result, up to 3,660 days. 0 is until the once is deleted. Needs
-	// version 6.
+	// How long the cluster keeps the result, up to 3,660 days. If 0, the result is kept until the once
+	// is deleted. Requires cluster version 6.
 	Keep          *durationpb.Duration `protobuf:"bytes,4,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3129,7 +3164,7 @@ func (x *Complete) GetKeep() *durationpb.Duration {
 	return nil
 }
 
-// Acknowledge removes the element that the target holds, for good.
+// Acknowledge permanently removes the channel element held by the target call.
 type Acknowledge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
@@ -3174,15 +3209,15 @@ func (x *Acknowledge) GetTarget() uint64 {
 	return 0
 }
 
-// Nack ends the attempt at the element that the target holds, as End does, and says why it failed.
-// The answer is DONE with a NackResult as value, or NOT_FOUND. Needs version 6.
+// Nack ends a delivery attempt, like End, and also records why the attempt failed. It returns either
+// DONE, with a NackResult in Outcome.value, or NOT_FOUND. Requires cluster version 6.
 type Nack struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	// At most 1,024 bytes.
+	// Why the attempt failed, up to 1,024 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Give up the element although it has attempts left. The answer is INVALID, and the target keeps the
-	// element, if the channel has no dead-letter channel.
+	// If true, dead-letters the element even if it has attempts left. If no dead-letter channel is
+	// configured, the op returns INVALID and the target call keeps the element.
 	Permanent     bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3239,17 +3274,19 @@ func (x *Nack) GetPermanent() bool {
 	return false
 }
 
-// RetryPolicy says what becomes of an element whose hold ends without an acknowledgement.
+// RetryPolicy specifies what happens to an element when a delivery ends without an acknowledgement.
 type RetryPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of attempts after which it moves to dead_letter. 0 is no limit.
+	// The number of attempts after which the element moves to the dead-letter channel. 0 means no limit.
 	MaxAttempts int64 `protobuf:"varint,1,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
-	// The pause after the first attempt, up to 366 days. It doubles with each further one.
+	// The backoff after the first attempt, up to 366 days. It doubles after each subsequent attempt.
 	Backoff *durationpb.Duration `protobuf:"bytes,2,opt,name=backoff,proto3" json:"backoff,omitempty"`
-	// The longest pause, at least backoff. 0 is 366 days.
+	// The maximum backoff. Must not be less than `backoff`. 0 means 366 days.
 	MaxBackoff *durationpb.Duration `protobuf:"bytes,3,opt,name=max_backoff,json=maxBackoff,proto3" json:"max_backoff,omitempty"`
-	// The name of another channel, required with max_attempts. If it does not exist, it is created with the
-	// same codec and room for 65,536 elements, and accepts calls that name any capacity except 0.
+	// The name of the dead-letter channel, which must differ from the source channel. Required if
+	// max_attempts is set. If the channel does not exist, it is created with the source channel's codec
+	// and a capacity of 65,536. A channel created this way accepts calls that specify any nonzero
+	// capacity.
 	DeadLetter    string `protobuf:"bytes,4,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3313,13 +3350,15 @@ func (x *RetryPolicy) GetDeadLetter() string {
 	return ""
 }
 
-// SetRetryPolicy replaces the policy of a channel; an empty one removes it. It creates the channel
-// first if there is none and a capacity is given. The answer is MISMATCH with value -3 if the
-// dead-letter channel is closed, has capacity 0 or has another codec. Needs version 6.
+// SetRetryPolicy replaces a channel's retry policy, or removes it if the new policy is empty. If the
+// channel does not exist and a capacity is given, the channel is created first.
+//
+// The op returns MISMATCH with the value -3 if the dead-letter channel is closed, is unbuffered or
+// uses a different codec. Requires cluster version 6.
 type SetRetryPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// 1 to 65,536, or -1 for any.
+	// The channel's capacity (1 to 65,536), or -1 to accept any capacity.
 	Capacity      int64        `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	Codec         string       `protobuf:"bytes,3,opt,name=codec,proto3" json:"codec,omitempty"`
 	Policy        *RetryPolicy `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
@@ -3385,14 +3424,14 @@ func (x *SetRetryPolicy) GetPolicy() *RetryPolicy {
 	return nil
 }
 
-// Redrive returns the dead letters of a channel to it, with all their attempts before them: those in
-// dead_letter as far as there is room, then those that wait aside. The answer is DONE with their number,
-// or BUSY if the channel has room for none of them. Needs version 6.
+// Redrive moves dead letters back to their source channel and resets their attempt counts. It first
+// moves as many as fit from the dead-letter channel, then those that were set aside. It returns DONE
+// with the number moved, or BUSY if none fit. Requires cluster version 6.
 type Redrive struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	DeadLetter string                 `protobuf:"bytes,2,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
-	// The most elements to move, 1 to 4,096.
+	// The maximum number of elements to move, from 1 to 4,096.
 	Count         int64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3449,10 +3488,10 @@ func (x *Redrive) GetCount() int64 {
 	return 0
 }
 
-// DeadLetter says why an element is in a dead-letter channel.
+// DeadLetter describes why an element is in a dead-letter channel.
 type DeadLetter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The channel that gave it up.
+	// The channel that the element came from.
 	Channel  string `protobuf:"bytes,1,opt,name=channel,proto3" json:"channel,omitempty"`
 	Attempts int64  `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// Why the last attempt failed.
@@ -3512,12 +3551,12 @@ func (x *DeadLetter) GetReason() string {
 	return ""
 }
 
-// CloseChannel closes a channel. It creates the channel first if there is none and a capacity is
-// given.
+// CloseChannel closes a channel. If the channel does not exist and a capacity is given, the channel is
+// created first.
 type CloseChannel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// 0 to 65,536, or -1 for any.
+	// The channel's capacity (0 to 65,536), or -1 to accept any capacity.
 	Capacity      int64  `protobuf:"varint,2,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	Codec         string `protobuf:"bytes,3,opt,name=codec,proto3" json:"codec,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3575,15 +3614,15 @@ func (x *CloseChannel) GetCodec() string {
 	return ""
 }
 
-// CondWait releases the lock that the target holds, and begins to wait for a signal, in one step.
-// After GRANTED the call holds the lock again.
+// CondWait atomically releases the lock held by the target call and starts waiting for a signal. When
+// it returns GRANTED, it has reacquired the lock.
 type CondWait struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target uint64                 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
-	// The names of the condition and of its lock.
+	// The name of the condition variable, followed by the name of its lock.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Lock string `protobuf:"bytes,3,opt,name=lock,proto3" json:"lock,omitempty"`
-	// As in Wait.
+	// See Wait for the remaining fields.
 	WaitLimit     *durationpb.Duration `protobuf:"bytes,4,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
 	Note          string               `protobuf:"bytes,5,opt,name=note,proto3" json:"note,omitempty"`
 	Trace         []byte               `protobuf:"bytes,6,opt,name=trace,proto3" json:"trace,omitempty"`
@@ -3679,8 +3718,8 @@ func (x *CondWait) GetSite() string {
 	return ""
 }
 
-// Signal wakes the call that has waited longest, or all calls. The answer is DONE with the number
-// of calls that were woken.
+// Signal wakes the longest-waiting call, or every waiting call if `all` is set. It returns DONE with
+// the number of calls woken.
 type Signal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3733,22 +3772,23 @@ func (x *Signal) GetAll() bool {
 	return false
 }
 
-// MapOp is an operation on a map, as in sync.Map.
+// MapOp is an operation on a map. The operations mirror those of Go's sync.Map.
 type MapOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Verb  MapVerb                `protobuf:"varint,2,opt,name=verb,proto3,enum=coord.v1.MapVerb" json:"verb,omitempty"`
-	// The key, with at most 1,024 bytes. CLEAR and RANGE have none. The empty key is INVALID while a
-	// node of the cluster runs a version that does not support it.
+	// The key, up to 1,024 bytes. Not used by CLEAR and RANGE. An empty key is rejected with INVALID
+	// until every node supports empty keys.
 	Key []byte `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// At most 64 KiB.
+	// The value to store, up to 64 KiB.
 	Value []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	// The expected value, for comparing operations.
+	// The expected value for COMPARE_AND_SWAP and COMPARE_AND_DELETE.
 	Old []byte `protobuf:"bytes,5,opt,name=old,proto3" json:"old,omitempty"`
-	// The name of the encoding of keys and values. Empty accepts any.
+	// The name of the codec for keys and values. If empty, any codec is accepted.
 	Codec string `protobuf:"bytes,6,opt,name=codec,proto3" json:"codec,omitempty"`
-	// If this op creates the map, the map is deleted with its entries when nobody has read or changed it for
-	// this long, 1 s to 3,660 days. Watches and stale reads do not count. Needs version 9.
+	// The idle timeout for a map created by this op, from 1 s to 3,660 days. The map and its entries are
+	// deleted once nobody has read or modified the map for this long. Watches and stale reads do not
+	// reset the timeout. Requires cluster version 9.
 	IdleTimeout   *durationpb.Duration `protobuf:"bytes,7,opt,name=idle_timeout,json=idleTimeout,proto3" json:"idle_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3833,8 +3873,8 @@ func (x *MapOp) GetIdleTimeout() *durationpb.Duration {
 	return nil
 }
 
-// Delete deletes what an object has stored: a once, a channel, a map, a wait group that was cut
-// short, or the limit of a semaphore. The answer is BUSY while the object is in use.
+// Delete removes an object's stored state: a once, a channel, a map, a wait group that was cut short,
+// or a semaphore's limit. It returns BUSY if the object is in use.
 type Delete struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
@@ -3887,7 +3927,7 @@ func (x *Delete) GetName() string {
 	return ""
 }
 
-// Describe returns the holders and the waiting calls of an object.
+// Describe returns an object's holders and waiters.
 type Describe struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
@@ -3940,7 +3980,7 @@ func (x *Describe) GetName() string {
 	return ""
 }
 
-// Noop replaces a call that the client no longer wants.
+// Noop fills the sequence number of a call that the client has abandoned.
 type Noop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4097,23 +4137,25 @@ func (*AttachResponse_Attached) isAttachResponse_Frame() {}
 
 func (*AttachResponse_Outcomes) isAttachResponse_Frame() {}
 
-// Attached is the answer to an Attach.
+// Attached is the response to an Attach message.
 type Attached struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	// The last seq that the cluster has received in this session. Send later calls again.
+	// The last sequence number that the cluster received in this session. The client must resend all
+	// later calls.
 	LastSeq uint64 `protobuf:"varint,2,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
-	// The last seq that the cluster has received in the replaced session, or 0 if replaced lists
-	// every call that had an effect.
+	// The last sequence number that the cluster received in the replaced session, or 0 if `replaced`
+	// lists every call that took effect.
 	ReplacedLastSeq uint64 `protobuf:"varint,3,opt,name=replaced_last_seq,json=replacedLastSeq,proto3" json:"replaced_last_seq,omitempty"`
-	// The outcomes of wanted calls of the replaced session. Wanted calls after replaced_last_seq that
-	// are not listed had no effect. An outcome without a code is unknown. If replaced_gone is set,
-	// all are unknown.
+	// The outcomes of the replaced session's calls that were requested in Attach.wanted. If a requested
+	// call is not listed and its seq is greater than replaced_last_seq, the call had no effect. An entry
+	// without a code means that the outcome is unknown. If replaced_gone is set, all outcomes are
+	// unknown.
 	Replaced     []*Outcome `protobuf:"bytes,4,rep,name=replaced,proto3" json:"replaced,omitempty"`
 	ReplacedGone bool       `protobuf:"varint,5,opt,name=replaced_gone,json=replacedGone,proto3" json:"replaced_gone,omitempty"`
-	// The node that answers, for people.
+	// The responding node, for display.
 	Node string `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
-	// The version of the state machine that the cluster uses, or 0 if the node does not tell.
+	// The cluster's state machine version, or 0 if the node does not report it.
 	Version       uint64 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4198,7 +4240,7 @@ func (x *Attached) GetVersion() uint64 {
 	return 0
 }
 
-// Outcomes contains outcomes in the order of the log.
+// Outcomes is a batch of outcomes in log order.
 type Outcomes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Outcomes      []*Outcome             `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
@@ -4250,32 +4292,41 @@ type Outcome struct {
 	Code  Code                   `protobuf:"varint,2,opt,name=code,proto3,enum=coord.v1.Code" json:"code,omitempty"`
 	// The fencing token of an exclusive hold; otherwise 0.
 	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
-	// The number of the chosen arm, from 0.
+	// The zero-based index of the chosen arm.
 	Arm uint32 `protobuf:"varint,4,opt,name=arm,proto3" json:"arm,omitempty"`
-	// For MISMATCH the limit of the object, or -2 if the codec differs. For INVALID and LIMIT the
-	// limit that was exceeded. For a received element how often it was received, from 1. For a once
-	// its OnceEnd. For tokens of a limiter the cluster's clock in nanoseconds. Other ops describe it.
+	// A number whose meaning depends on the outcome:
+	//
+	//   - MISMATCH: the object's limit, or -2 if the codec differs.
+	//   - INVALID or LIMIT: the limit that was exceeded.
+	//   - A received element: the delivery attempt, starting at 1.
+	//   - A once: its OnceEnd.
+	//   - Limiter tokens: the cluster clock in nanoseconds.
+	//
+	// Other ops document their own use of this field.
 	Value int64 `protobuf:"varint,5,opt,name=value,proto3" json:"value,omitempty"`
-	// For BUSY the first object that was not free. For Describe the answer.
+	// For BUSY, the first object that was unavailable. For Describe, the requested object.
 	Description *Description `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
-	// For GRANTED after a wait: the trace context of the previous hold, if it had one.
+	// If the call was granted after waiting, the trace context of the previous hold, if any.
 	WaitedFor []byte `protobuf:"bytes,7,opt,name=waited_for,json=waitedFor,proto3" json:"waited_for,omitempty"`
-	// The received element, the result of a once, or the value of a map. For FORBIDDEN a text that
-	// names the principal and the missing right; it may be empty after the client has attached again.
-	// For LIMIT a text that names the limit, who uses it, and what helps.
+	// The received element, once result or map value.
+	//
+	// For FORBIDDEN, a message naming the principal and the missing permission; it may be empty after
+	// the client reattaches. For LIMIT, a message describing the limit, who is using it up, and how to
+	// resolve the problem.
 	Data []byte `protobuf:"bytes,8,opt,name=data,proto3" json:"data,omitempty"`
-	// For LOAD and RANGE.
+	// Set for the map operations LOAD and RANGE.
 	Entries *MapEntries `protobuf:"bytes,9,opt,name=entries,proto3" json:"entries,omitempty"`
-	// For DEADLOCK: each call waits for the next one, and the last for the first, which is this call.
+	// For DEADLOCK, the calls in the cycle, starting with this one. Each call waits for the next, and
+	// the last waits for the first.
 	Cycle []*CycleWait `protobuf:"bytes,10,rep,name=cycle,proto3" json:"cycle,omitempty"`
-	// For GRANTED: the lock is delegated, see Arm.
+	// For GRANTED, whether the lock is delegated. See Arm.delegated.
 	Delegated bool `protobuf:"varint,11,opt,name=delegated,proto3" json:"delegated,omitempty"`
-	// For GRANTED: the slots of the permits, ascending for each arm. A hold from before version 6 gets
-	// them with another GRANTED when the cluster begins to use that version.
+	// For GRANTED, the permits' slots, in ascending order within each arm. When the cluster upgrades to
+	// version 6, existing holds receive their slots in a second GRANTED outcome.
 	Slots []*SlotRange `protobuf:"bytes,12,rep,name=slots,proto3" json:"slots,omitempty"`
-	// For GRANTED: the element comes from another channel, which gave it up.
+	// Set for GRANTED if the element is a dead letter from another channel.
 	DeadLetter *DeadLetter `protobuf:"bytes,13,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
-	// For the result of a once: how much longer the cluster keeps it. Not set if it stays.
+	// The time until a once's result expires. Unset if it never expires.
 	ExpiresIn     *durationpb.Duration `protobuf:"bytes,14,opt,name=expires_in,json=expiresIn,proto3" json:"expires_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4409,12 +4460,12 @@ func (x *Outcome) GetExpiresIn() *durationpb.Duration {
 	return nil
 }
 
-// MapEntries contains entries of a map at one revision.
+// MapEntries contains a map's entries at a single revision.
 type MapEntries struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of the last change in the cluster. Watch continues from there.
+	// The cluster's latest revision. Pass it to Watch to receive subsequent changes.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// For RANGE: all entries in the order of their keys.
+	// For RANGE, all entries in key order.
 	Entries       []*MapEntry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4468,7 +4519,7 @@ type MapEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// The number of the change that stored the entry.
+	// The revision at which the entry was stored.
 	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4531,10 +4582,10 @@ type CycleWait struct {
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Who       *Who                   `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
 	Note      string                 `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`
-	// The holds that it keeps until its wait ends.
+	// The holds that the caller keeps until its wait ends.
 	Holds []*Ref `protobuf:"bytes,4,rep,name=holds,proto3" json:"holds,omitempty"`
 	Wants *Ref   `protobuf:"bytes,5,opt,name=wants,proto3" json:"wants,omitempty"`
-	// The number of calls between this one and the next that are left out.
+	// The number of calls omitted between this entry and the next.
 	Skipped       int64 `protobuf:"varint,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4612,8 +4663,8 @@ func (x *CycleWait) GetSkipped() int64 {
 	return 0
 }
 
-// Ref names an object, and the place in a program that asked for it. It is empty if the caller may
-// neither read nor acquire the object.
+// Ref identifies an object and the call site that requested it. It is empty if the caller has neither
+// read nor acquire permission on the object.
 type Ref struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
@@ -4674,46 +4725,52 @@ func (x *Ref) GetSite() string {
 	return ""
 }
 
-// Description describes an object at one log entry.
+// Description is the state of an object at a given log index.
 type Description struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Index uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	// At most 100.
+	// Up to 100 holders.
 	Holders []*Party `protobuf:"bytes,4,rep,name=holders,proto3" json:"holders,omitempty"`
-	// At most 100, in the order of the queue.
+	// Up to 100 waiters, in queue order.
 	Waiters []*Party `protobuf:"bytes,5,rep,name=waiters,proto3" json:"waiters,omitempty"`
-	// The number of all waiting calls.
+	// The total number of waiters.
 	Waiting int64 `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// For a semaphore its limit and the permits in use. For a channel its capacity and its elements,
-	// including unacknowledged ones. For a wait group the counter. For a map the number of entries.
+	// The meaning of `limit` and `held` depends on the kind:
+	//
+	//   - Semaphore: the limit and the number of permits in use.
+	//   - Channel: the capacity and the number of elements, including unacknowledged ones.
+	//   - Wait group: `held` is the counter.
+	//   - Map: `held` is the number of entries.
 	Limit int64 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	Held  int64 `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
-	// The number of the last change in the cluster at that index. Watch continues from there.
+	// The cluster's revision at `index`. Pass it to Watch to receive subsequent changes.
 	Revision uint64 `protobuf:"varint,9,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The number of elements that were received but not acknowledged.
 	Unacknowledged int64 `protobuf:"varint,10,opt,name=unacknowledged,proto3" json:"unacknowledged,omitempty"`
-	// The size of the elements, the entries, or the result of a once.
+	// The total size of the channel's elements, the map's entries or the once's result.
 	Bytes int64       `protobuf:"varint,11,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Codec string      `protobuf:"bytes,12,opt,name=codec,proto3" json:"codec,omitempty"`
 	State ObjectState `protobuf:"varint,13,opt,name=state,proto3,enum=coord.v1.ObjectState" json:"state,omitempty"`
-	// The object has stored something, apart from holders and waiting calls.
+	// True if the object has stored state other than its holders and waiters.
 	Stored bool `protobuf:"varint,14,opt,name=stored,proto3" json:"stored,omitempty"`
-	// For a limiter its settings, and its tokens less those that calls wait for or have reserved.
+	// A limiter's settings. `tokens` is its balance after subtracting tokens that are reserved or
+	// requested by waiting calls.
 	Bucket *TokenBucket `protobuf:"bytes,15,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	Tokens float64      `protobuf:"fixed64,16,opt,name=tokens,proto3" json:"tokens,omitempty"`
-	// For a limiter the reserved tokens whose time has not come.
+	// The number of limiter tokens in reservations that are not yet due.
 	Reserved int64 `protobuf:"varint,17,opt,name=reserved,proto3" json:"reserved,omitempty"`
-	// For a channel. Delayed elements, and dead letters that wait aside, are included in held.
+	// A channel's retry policy. `delayed` counts its delayed elements, and set_aside counts dead letters
+	// waiting for room in the dead-letter channel. Both counts are included in `held`.
 	RetryPolicy *RetryPolicy `protobuf:"bytes,18,opt,name=retry_policy,json=retryPolicy,proto3" json:"retry_policy,omitempty"`
 	Delayed     int64        `protobuf:"varint,19,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	SetAside    int64        `protobuf:"varint,20,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
-	// For a channel the dead letters among its first 10 buffered elements.
+	// The dead letters among a channel's first 10 buffered elements.
 	DeadLetters []*DeadLetter `protobuf:"bytes,21,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	// The time until the result of a once expires, or the next delayed element can be received.
+	// The time until a once's result expires, or until a channel's next delayed element can be received.
 	DueIn *durationpb.Duration `protobuf:"bytes,22,opt,name=due_in,json=dueIn,proto3" json:"due_in,omitempty"`
-	// The object has more holders than are listed.
+	// True if the list of holders is truncated.
 	MoreHolders   bool `protobuf:"varint,23,opt,name=more_holders,json=moreHolders,proto3" json:"more_holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4919,34 +4976,37 @@ type Party struct {
 	Token     uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`
 	Shared    bool                   `protobuf:"varint,5,opt,name=shared,proto3" json:"shared,omitempty"`
 	Count     int64                  `protobuf:"varint,6,opt,name=count,proto3" json:"count,omitempty"`
-	// How long it has held or waited, on the cluster's clock.
+	// How long the call has been holding or waiting, measured on the cluster clock.
 	For *durationpb.Duration `protobuf:"bytes,7,opt,name=for,proto3" json:"for,omitempty"`
-	// How much longer the hold stays without its holder, because of lock_delay or min_hold.
+	// If the holder is gone, how much longer lock_delay or min_hold keeps the hold in place.
 	Delayed *durationpb.Duration `protobuf:"bytes,8,opt,name=delayed,proto3" json:"delayed,omitempty"`
 	// The value of a leader or a candidate.
 	Value string `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
 	// The priority of a waiting call.
 	Priority int32 `protobuf:"zigzag32,10,opt,name=priority,proto3" json:"priority,omitempty"`
-	// The time since the last renewal of its session, and the TTL.
+	// The time since the session was last renewed. `ttl` is the session's TTL.
 	Renewed *durationpb.Duration `protobuf:"bytes,11,opt,name=renewed,proto3" json:"renewed,omitempty"`
 	Ttl     *durationpb.Duration `protobuf:"bytes,12,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// The trace id of its hold in hexadecimal, if it has one.
+	// The hold's trace ID in hexadecimal, if any.
 	TraceId string `protobuf:"bytes,13,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
-	// For a channel or a once: whether the call waits to send or to receive. A call that does both is
-	// listed twice.
+	// For a channel or once, the queue that the call is waiting in. A call that is waiting both to send
+	// and to receive is listed twice.
 	Side Side `protobuf:"varint,14,opt,name=side,proto3,enum=coord.v1.Side" json:"side,omitempty"`
-	// The holder may have kept the lock after its program has unlocked it.
+	// True if the lock is delegated, meaning that the application may already have unlocked it. See
+	// Arm.delegated.
 	Delegated bool `protobuf:"varint,15,opt,name=delegated,proto3" json:"delegated,omitempty"`
-	// For a semaphore: the group of the call, and the slots of a holder.
+	// For a semaphore, the caller's group. If the caller is a holder, `slots` lists its slots.
 	Group string       `protobuf:"bytes,16,opt,name=group,proto3" json:"group,omitempty"`
 	Slots []*SlotRange `protobuf:"bytes,17,rep,name=slots,proto3" json:"slots,omitempty"`
-	// The party is a Redis client. Its session stands for this one lock, and does not end by itself if ttl is 0.
+	// True for a Redis client. Its session represents only this lock, and never expires if `ttl` is 0.
 	Redis bool `protobuf:"varint,18,opt,name=redis,proto3" json:"redis,omitempty"`
-	// The Redis client polls for the lock. As a holder, it gets the lock with its next try.
+	// True if the Redis client is polling for the lock. If the client is listed as a holder, the lock is
+	// reserved for its next attempt.
 	Polling bool `protobuf:"varint,19,opt,name=polling,proto3" json:"polling,omitempty"`
-	// The number of the call in its session. With session_id it identifies a hold.
+	// The call's sequence number. Together with session_id, it identifies a hold.
 	Seq uint64 `protobuf:"varint,20,opt,name=seq,proto3" json:"seq,omitempty"`
-	// An operator has revoked the hold or its session, and the client has not given the hold back yet.
+	// True if an operator has revoked the hold or its session, but the client has not released the hold
+	// yet.
 	Revoked       bool `protobuf:"varint,21,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5227,7 +5287,7 @@ func (x *Lease) GetSecret() []byte {
 	return nil
 }
 
-// RenewResponse has an answer for each lease, in the same order.
+// RenewResponse contains one result per lease, in request order.
 type RenewResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Renewals      []Renewal              `protobuf:"varint,1,rep,packed,name=renewals,proto3,enum=coord.v1.Renewal" json:"renewals,omitempty"`
@@ -5274,7 +5334,7 @@ func (x *RenewResponse) GetRenewals() []Renewal {
 
 type OpenSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 500 ms to 24 h. If it is not set, 10 s.
+	// The lease TTL, from 500 ms to 24 h. Defaults to 10 s.
 	Ttl           *durationpb.Duration `protobuf:"bytes,1,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Who           *Who                 `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5327,7 +5387,7 @@ func (x *OpenSessionRequest) GetWho() *Who {
 
 type OpenSessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Send it with every call, and keep the secret to yourself.
+	// The lease to send with every call. Do not share its secret.
 	Lease         *Lease               `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	Ttl           *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5461,7 +5521,7 @@ func (*CloseSessionResponse) Descriptor() ([]byte, []int) {
 type CancelCallRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	// The request id of the call to cancel.
+	// The request ID of the call to cancel.
 	RequestId     string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5549,14 +5609,15 @@ func (*CancelCallResponse) Descriptor() ([]byte, []int) {
 
 type ListSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 10,000. A page may have fewer sessions. If it is not set, the answer has all sessions,
-	// some of them without who if the answer would become too large.
+	// The maximum number of sessions per page, from 1 to 10,000. If unset, all sessions are returned,
+	// and `who` is omitted from some of them if the response would otherwise be too large.
 	PageSize int32 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// The next_page_token of the previous page.
+	// The next_page_token from the previous response.
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// If it is set, only the sessions of this principal.
+	// If set, lists only this principal's sessions.
 	Principal string `protobuf:"bytes,3,opt,name=principal,proto3" json:"principal,omitempty"`
-	// Only the sessions of the caller's principal, for which it needs no rule. It overrides principal.
+	// If true, lists only the sessions of the caller's own principal, which requires no permission.
+	// Overrides `principal`.
 	Own           bool `protobuf:"varint,4,opt,name=own,proto3" json:"own,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5620,12 +5681,13 @@ func (x *ListSessionsRequest) GetOwn() bool {
 	return false
 }
 
-// ListSessionsResponse lists the sessions at one log entry, in the order of their ids.
+// ListSessionsResponse lists the sessions at a given log index, ordered by ID.
 type ListSessionsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Index    uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Sessions []*Session             `protobuf:"bytes,2,rep,name=sessions,proto3" json:"sessions,omitempty"`
-	// Empty after the last page. Each page is current up to another log entry.
+	// The token for the next page, or empty on the last page. Each page may be read at a different log
+	// index.
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5682,13 +5744,13 @@ func (x *ListSessionsResponse) GetNextPageToken() string {
 	return ""
 }
 
-// Session is one live session.
+// Session describes an open session.
 type Session struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	Who       *Who                   `protobuf:"bytes,2,opt,name=who,proto3" json:"who,omitempty"`
 	Ttl       *durationpb.Duration   `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// The time until the session ends if it is not renewed, on the cluster's clock.
+	// The time until the session expires unless it is renewed, measured on the cluster clock.
 	Remaining     *durationpb.Duration `protobuf:"bytes,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	Holds         int64                `protobuf:"varint,5,opt,name=holds,proto3" json:"holds,omitempty"`
 	Waits         int64                `protobuf:"varint,6,opt,name=waits,proto3" json:"waits,omitempty"`

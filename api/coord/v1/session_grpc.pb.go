@@ -34,43 +34,44 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SessionService manages sessions. A session is a lease, and everything that a client holds depends
-// on it. Clients with many calls use a stream for each session. Other clients use sessions without
-// a stream, and send each call as an RPC with a request id, so that it can be repeated; see
-// LockService.
+// SessionService manages sessions. A session owns everything that a client has acquired (its holds),
+// and lasts as long as the client renews its lease.
 //
-// Every node accepts every call, and forwards it to the leader if necessary. Each refusal contains
-// a google.rpc.ErrorInfo with the domain "coordd.dev", whose reason is the name of a Reason without
-// its prefix.
+// A client that makes many calls opens one stream per session with Attach. Other clients use
+// OpenSession to open a session without a stream, and send each call as a unary RPC. Each such call
+// carries a request ID that makes it safe to retry; see LockService.
+//
+// Any node accepts calls and forwards them to the leader if necessary. See Reason for the error
+// format.
 type SessionServiceClient interface {
-	// Attach is the stream of a session. The client first sends an Attach, and the server answers
-	// with an Attached. Then the client sends ops and the server sends outcomes, many in one message.
-	// A later Attach of the same session ends the earlier stream.
+	// Attach opens a session's stream. The client first sends an Attach message, and the server responds
+	// with Attached. After that, the client sends batches of ops and the server sends batches of
+	// outcomes. Attaching to the same session again ends the previous stream.
 	Attach(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AttachRequest, AttachResponse], error)
-	// AttachMany carries the streams of many sessions in one, which saves most of the work for their
-	// messages. Each part belongs to a stream that works like Attach. Only the leader serves AttachMany;
-	// other nodes answer with REASON_NO_LEADER.
+	// AttachMany multiplexes many session streams over one gRPC stream, which avoids most of the
+	// per-message overhead. Each multiplexed stream behaves like Attach. Only the leader serves
+	// AttachMany; other nodes return REASON_NO_LEADER.
 	AttachMany(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AttachManyRequest, AttachManyResponse], error)
-	// Renew renews the leases of up to 10,000 sessions. Call it every TTL/3. It is never refused
+	// Renew renews the leases of up to 10,000 sessions. Call it every TTL/3. Renewals are never rejected
 	// because of load.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
-	// OpenSession opens a session without a stream. Renew it every TTL/3. If the answer is lost, open
-	// another session; the first one ends with its lease.
+	// OpenSession opens a session without a stream. The client must renew it every TTL/3. If the
+	// response is lost, open another session and let the first one expire.
 	OpenSession(ctx context.Context, in *OpenSessionRequest, opts ...grpc.CallOption) (*OpenSessionResponse, error)
-	// CloseSession ends a session without a stream, and releases everything that it holds. It can be
-	// repeated.
+	// CloseSession ends a session that was opened with OpenSession and releases everything it holds. It
+	// is idempotent.
 	CloseSession(ctx context.Context, in *CloseSessionRequest, opts ...grpc.CallOption) (*CloseSessionResponse, error)
-	// CancelCall cancels a waiting call, or releases what the call holds. If it arrives before the
-	// call, the call has no effect. It can be repeated.
+	// CancelCall cancels a waiting call, or releases the call's hold if it has already been granted. If
+	// the cancellation arrives first, the cancelled call has no effect. CancelCall is idempotent.
 	CancelCall(ctx context.Context, in *CancelCallRequest, opts ...grpc.CallOption) (*CancelCallResponse, error)
-	// ListSessions lists all open sessions, except those that stand for a lock of a Redis client.
+	// ListSessions lists all open sessions, except the internal sessions that represent Redis locks.
 	ListSessions(ctx context.Context, in *ListSessionsRequest, opts ...grpc.CallOption) (*ListSessionsResponse, error)
-	// RevokeSession ends a session for its client. The client learns of it at once, and can no longer
-	// renew the session. With now, the session ends immediately, while its client may still be
-	// working; only fencing tokens protect the data then.
+	// RevokeSession revokes a client's session. The client is notified immediately and can no longer
+	// renew the lease. If `now` is set, the session ends immediately, even though the client may still
+	// be working. In that case, only fencing tokens protect the data.
 	RevokeSession(ctx context.Context, in *RevokeSessionRequest, opts ...grpc.CallOption) (*RevokeSessionResponse, error)
-	// CheckKeys asks the leader which commands of Redis clients it refuses without a log entry. Only
-	// the nodes of the cluster may call it.
+	// CheckKeys asks the leader which Redis commands can be rejected without writing a log entry. Only
+	// cluster nodes may call it.
 	CheckKeys(ctx context.Context, in *CheckKeysRequest, opts ...grpc.CallOption) (*CheckKeysResponse, error)
 }
 
@@ -182,43 +183,44 @@ func (c *sessionServiceClient) CheckKeys(ctx context.Context, in *CheckKeysReque
 // All implementations must embed UnimplementedSessionServiceServer
 // for forward compatibility.
 //
-// SessionService manages sessions. A session is a lease, and everything that a client holds depends
-// on it. Clients with many calls use a stream for each session. Other clients use sessions without
-// a stream, and send each call as an RPC with a request id, so that it can be repeated; see
-// LockService.
+// SessionService manages sessions. A session owns everything that a client has acquired (its holds),
+// and lasts as long as the client renews its lease.
 //
-// Every node accepts every call, and forwards it to the leader if necessary. Each refusal contains
-// a google.rpc.ErrorInfo with the domain "coordd.dev", whose reason is the name of a Reason without
-// its prefix.
+// A client that makes many calls opens one stream per session with Attach. Other clients use
+// OpenSession to open a session without a stream, and send each call as a unary RPC. Each such call
+// carries a request ID that makes it safe to retry; see LockService.
+//
+// Any node accepts calls and forwards them to the leader if necessary. See Reason for the error
+// format.
 type SessionServiceServer interface {
-	// Attach is the stream of a session. The client first sends an Attach, and the server answers
-	// with an Attached. Then the client sends ops and the server sends outcomes, many in one message.
-	// A later Attach of the same session ends the earlier stream.
+	// Attach opens a session's stream. The client first sends an Attach message, and the server responds
+	// with Attached. After that, the client sends batches of ops and the server sends batches of
+	// outcomes. Attaching to the same session again ends the previous stream.
 	Attach(grpc.BidiStreamingServer[AttachRequest, AttachResponse]) error
-	// AttachMany carries the streams of many sessions in one, which saves most of the work for their
-	// messages. Each part belongs to a stream that works like Attach. Only the leader serves AttachMany;
-	// other nodes answer with REASON_NO_LEADER.
+	// AttachMany multiplexes many session streams over one gRPC stream, which avoids most of the
+	// per-message overhead. Each multiplexed stream behaves like Attach. Only the leader serves
+	// AttachMany; other nodes return REASON_NO_LEADER.
 	AttachMany(grpc.BidiStreamingServer[AttachManyRequest, AttachManyResponse]) error
-	// Renew renews the leases of up to 10,000 sessions. Call it every TTL/3. It is never refused
+	// Renew renews the leases of up to 10,000 sessions. Call it every TTL/3. Renewals are never rejected
 	// because of load.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
-	// OpenSession opens a session without a stream. Renew it every TTL/3. If the answer is lost, open
-	// another session; the first one ends with its lease.
+	// OpenSession opens a session without a stream. The client must renew it every TTL/3. If the
+	// response is lost, open another session and let the first one expire.
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
-	// CloseSession ends a session without a stream, and releases everything that it holds. It can be
-	// repeated.
+	// CloseSession ends a session that was opened with OpenSession and releases everything it holds. It
+	// is idempotent.
 	CloseSession(context.Context, *CloseSessionRequest) (*CloseSessionResponse, error)
-	// CancelCall cancels a waiting call, or releases what the call holds. If it arrives before the
-	// call, the call has no effect. It can be repeated.
+	// CancelCall cancels a waiting call, or releases the call's hold if it has already been granted. If
+	// the cancellation arrives first, the cancelled call has no effect. CancelCall is idempotent.
 	CancelCall(context.Context, *CancelCallRequest) (*CancelCallResponse, error)
-	// ListSessions lists all open sessions, except those that stand for a lock of a Redis client.
+	// ListSessions lists all open sessions, except the internal sessions that represent Redis locks.
 	ListSessions(context.Context, *ListSessionsRequest) (*ListSessionsResponse, error)
-	// RevokeSession ends a session for its client. The client learns of it at once, and can no longer
-	// renew the session. With now, the session ends immediately, while its client may still be
-	// working; only fencing tokens protect the data then.
+	// RevokeSession revokes a client's session. The client is notified immediately and can no longer
+	// renew the lease. If `now` is set, the session ends immediately, even though the client may still
+	// be working. In that case, only fencing tokens protect the data.
 	RevokeSession(context.Context, *RevokeSessionRequest) (*RevokeSessionResponse, error)
-	// CheckKeys asks the leader which commands of Redis clients it refuses without a log entry. Only
-	// the nodes of the cluster may call it.
+	// CheckKeys asks the leader which Redis commands can be rejected without writing a log entry. Only
+	// cluster nodes may call it.
 	CheckKeys(context.Context, *CheckKeysRequest) (*CheckKeysResponse, error)
 	mustEmbedUnimplementedSessionServiceServer()
 }

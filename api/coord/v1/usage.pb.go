@@ -24,15 +24,15 @@ const (
 
 type GetUsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only what this client uses. At most one of the two is set.
+	// Restricts the report to one client. Set at most one of `principal` and `host`.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	Host      string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// Also return prefixes, for which the node reads its whole state.
+	// If true, also reports usage by name prefix. This requires the node to scan its entire state.
 	ByPrefix bool `protobuf:"varint,3,opt,name=by_prefix,json=byPrefix,proto3" json:"by_prefix,omitempty"`
-	// The prefixes that are returned begin with this one. If the caller may not read all objects there, only what
-	// it uses itself is counted.
+	// Reports only prefixes that start with this string. If the caller cannot read all objects under it,
+	// only the caller's own usage is counted.
 	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Answer from the state of this node, and not from that of the leader.
+	// If true, the node responds from its local state instead of asking the leader.
 	Stale         bool `protobuf:"varint,5,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -105,17 +105,18 @@ func (x *GetUsageRequest) GetStale() bool {
 
 type GetUsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What all clients use together, of each resource.
+	// The total usage of each resource across all clients.
 	Cluster []*ResourceUsage `protobuf:"bytes,1,rep,name=cluster,proto3" json:"cluster,omitempty"`
-	// At most 200 clients, first the one that is nearest to a limit, and the number of those that are left out.
+	// Up to 200 clients, starting with the one closest to a limit. more_clients is the number omitted.
 	Clients     []*ClientUsage `protobuf:"bytes,2,rep,name=clients,proto3" json:"clients,omitempty"`
 	MoreClients int64          `protobuf:"varint,3,opt,name=more_clients,json=moreClients,proto3" json:"more_clients,omitempty"`
-	// The same for prefixes.
+	// Up to 200 prefixes, starting with the one closest to a limit. more_prefixes is the number omitted.
 	Prefixes     []*PrefixUsage `protobuf:"bytes,4,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
 	MorePrefixes int64          `protobuf:"varint,5,opt,name=more_prefixes,json=morePrefixes,proto3" json:"more_prefixes,omitempty"`
-	// A sentence for each of the first 20 limits of which 80% are used, with the command that helps.
+	// Up to 20 warnings, one for each limit that is at least 80% used. Each warning suggests a command
+	// to address the problem.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The cluster uses version 9, so that it tells clients apart and applies quotas.
+	// True if the cluster tracks usage per client and enforces quotas, which requires cluster version 9.
 	QuotasApply   bool `protobuf:"varint,7,opt,name=quotas_apply,json=quotasApply,proto3" json:"quotas_apply,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -202,7 +203,8 @@ func (x *GetUsageResponse) GetQuotasApply() bool {
 
 type ResourceUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name in the credentials file, such as "maps". If it ends with "_bytes", the numbers are bytes.
+	// The resource's name as used in the credentials file, such as "maps". Resources ending in "_bytes"
+	// are measured in bytes.
 	Resource      string `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
 	Used          int64  `protobuf:"varint,2,opt,name=used,proto3" json:"used,omitempty"`
 	Limit         int64  `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -263,11 +265,12 @@ func (x *ResourceUsage) GetLimit() int64 {
 
 type ClientUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// For people: "principal NAME", "host ADDRESS", "no principal" or "nodes".
+	// A display name: "principal NAME", "host ADDRESS", "no principal" or "nodes".
 	Name      string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Principal string `protobuf:"bytes,2,opt,name=principal,proto3" json:"principal,omitempty"`
 	Host      string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// The resources that it uses, with its quotas, first the one that is nearest to its limit.
+	// The client's usage and quota for each resource it uses, starting with the resource closest to its
+	// limit.
 	Resources     []*ResourceUsage `protobuf:"bytes,4,rep,name=resources,proto3" json:"resources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -333,10 +336,11 @@ func (x *ClientUsage) GetResources() []*ResourceUsage {
 
 type PrefixUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// It ends with the first slash or colon after the prefix of the request. Names without one count to the
-	// prefix of the request itself, and so do all beyond the first 10,000 prefixes.
+	// The name prefix, up to and including the first slash or colon after the requested prefix. Names
+	// without such a separator are counted under the requested prefix itself. The same applies to names
+	// beyond the first 10,000 prefixes.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// As in ClientUsage, but with the limits of the cluster.
+	// Like ClientUsage.resources, but measured against the cluster-wide limits.
 	Resources     []*ResourceUsage `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -386,17 +390,19 @@ func (x *PrefixUsage) GetResources() []*ResourceUsage {
 	return nil
 }
 
-// CleanupProgress says what one call of a cleanup has done, or what all of them would do.
+// CleanupProgress reports what one cleanup call did. For a dry run, it reports what the entire cleanup
+// would do.
 type CleanupProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Objects, sessions or elements that are gone.
+	// The number of objects, sessions or elements removed.
 	Removed int64 `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
-	// Objects that are in use, new or changed, or sessions whose clients are asked for their holds. For a channel, only the first
-	// call counts the elements that stay.
+	// The number of items not removed. Objects are skipped if they are in use, new or changed. Sessions
+	// remain while their clients are asked to release their holds. Skipped channel elements are counted
+	// only in the dry run.
 	Left int64 `protobuf:"varint,2,opt,name=left,proto3" json:"left,omitempty"`
-	// For the first call of DeleteObjects: some of the names.
+	// A sample of the object names. Set only in a DeleteObjects dry run.
 	Examples []string `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
-	// Not set if the cleanup is complete.
+	// The token for the next call. Empty when the cleanup is complete.
 	NextPageToken string `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -462,12 +468,13 @@ func (x *CleanupProgress) GetNextPageToken() string {
 
 type DeleteObjectsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One that DeleteObject accepts.
+	// The kind of object to delete. It must be a kind that DeleteObject accepts.
 	Kind      Kind   `protobuf:"varint,1,opt,name=kind,proto3,enum=coord.v1.Kind" json:"kind,omitempty"`
 	Prefix    string `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// A cleanup deletes at most 100,000 objects. If this is not set, any others count as left. To delete more, set it
-	// to "" in the first call, and begin a further cleanup with each next_name.
+	// The name to start from. One cleanup deletes at most 100,000 objects. To delete more, set this
+	// field to "" in the first dry run, then start another cleanup from each next_name that is returned.
+	// If this field is unset, the excess objects are counted in CleanupProgress.left.
 	FromName      *string `protobuf:"bytes,4,opt,name=from_name,json=fromName,proto3,oneof" json:"from_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -534,7 +541,8 @@ func (x *DeleteObjectsRequest) GetFromName() string {
 type DeleteObjectsResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Progress *CleanupProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
-	// For a first call with from_name: the first name that this cleanup does not cover, if there is one.
+	// The first name that this cleanup does not cover, if any. Set only in a dry run that specified
+	// from_name.
 	NextName      string `protobuf:"bytes,2,opt,name=next_name,json=nextName,proto3" json:"next_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -586,10 +594,12 @@ func (x *DeleteObjectsResponse) GetNextName() string {
 
 type RevokeSessionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Exactly one of the two is set. Only a cluster without a credentials file has hosts as clients.
+	// The client whose sessions to revoke. Set exactly one of `principal` and `host`. Clients are
+	// identified by host only if the cluster has no credentials file.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	Host      string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// End all sessions immediately, as in RevokeSession. Redis keys without a TTL end only in this way.
+	// If true, ends all the sessions immediately; see RevokeSession. This is the only way to revoke
+	// Redis keys that have no TTL.
 	Now           bool   `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"`
 	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -701,7 +711,7 @@ func (x *RevokeSessionsResponse) GetProgress() *CleanupProgress {
 type PurgeChannelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Delete only the elements whose time has not come.
+	// If true, deletes only delayed elements that are not yet due.
 	OnlyDelayed   bool   `protobuf:"varint,2,opt,name=only_delayed,json=onlyDelayed,proto3" json:"only_delayed,omitempty"`
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -805,12 +815,12 @@ func (x *PurgeChannelResponse) GetProgress() *CleanupProgress {
 
 type ListDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The channel that has given them up.
+	// The source channel whose dead letters to list.
 	Name   string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Offset int32  `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
-	// 1 to 50, which is the default.
+	// The maximum number of dead letters to return, from 1 to 50. Defaults to 50.
 	Limit int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// As in GetUsageRequest.
+	// See GetUsageRequest.stale.
 	Stale         bool `protobuf:"varint,4,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -876,7 +886,7 @@ func (x *ListDeadLettersRequest) GetStale() bool {
 
 type ListDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order in which Redrive takes them.
+	// The dead letters, in the order that Redrive would move them.
 	Letters       []*DeadLetterContent `protobuf:"bytes,1,rep,name=letters,proto3" json:"letters,omitempty"`
 	Total         int64                `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -929,11 +939,12 @@ func (x *ListDeadLettersResponse) GetTotal() int64 {
 
 type DeadLetterContent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names it for RedriveDeadLetter.
+	// The ID to pass to RedriveDeadLetter.
 	Id         string      `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	DeadLetter *DeadLetter `protobuf:"bytes,2,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	Element    []byte      `protobuf:"bytes,3,opt,name=element,proto3" json:"element,omitempty"`
-	// When it was given up, by the leader's clock. Not set if that was before version 9.
+	// When the element was dead-lettered, according to the leader's clock. Unset if that happened before
+	// cluster version 9.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -31,32 +31,37 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// UsageService shows who uses the limits of the cluster, and cleans up. Its calls need no session, and no
-// quota refuses a cleanup.
+// UsageService reports resource usage and performs bulk cleanups. Its methods do not require a
+// session, and quotas never block a cleanup.
 //
-// A cleanup takes several calls. The first has no page_token: it changes nothing, and says what the cleanup
-// would do. Each further call has the same fields and the next_page_token of the answer before, works for
-// about half a second, and says what it has done. After an error, the call may have done a part of its work,
-// and can be repeated. All calls that change something are UNFIT until the cluster uses version 9.
+// A cleanup takes several calls. The first call, which has no page_token, is a dry run that reports
+// what the cleanup would do. For each subsequent call, send the same fields along with the
+// next_page_token from the previous response. Each of these calls runs for about half a second and
+// reports what it did. A failed call may have done part of its work, and is safe to retry.
+//
+// Calls that modify state fail with UNFIT if the cluster version is below 9.
 type UsageServiceClient interface {
-	// GetUsage says how much of each limit is used. A caller who may read the cluster sees all clients, and
-	// any other caller only itself.
+	// GetUsage reports current usage against each limit. Callers with read permission on the cluster see
+	// all clients; other callers see only themselves.
 	GetUsage(ctx context.Context, in *GetUsageRequest, opts ...grpc.CallOption) (*GetUsageResponse, error)
-	// DeleteObjects deletes the objects of a kind whose names begin with a prefix, except those that are in
-	// use. From version 10 on, it deletes only objects that the first call has counted and that have not changed
-	// since. It needs the right admin for all such names.
+	// DeleteObjects deletes all objects with the given kind and name prefix, except those in use. In
+	// cluster version 10 and later, it deletes only objects that the dry run counted and that have not
+	// changed since. It requires admin permission on all names with the prefix.
 	DeleteObjects(ctx context.Context, in *DeleteObjectsRequest, opts ...grpc.CallOption) (*DeleteObjectsResponse, error)
-	// RevokeSessions revokes the sessions and Redis keys that a client has at the first call, as RevokeSession
-	// does. Sessions without holds and open tasks end at once. It needs the right admin for all sessions.
+	// RevokeSessions revokes all sessions and Redis keys that a client had at the time of the dry run;
+	// see RevokeSession. Sessions with no holds and no unfinished tasks end immediately. The call
+	// requires admin permission on all sessions.
 	RevokeSessions(ctx context.Context, in *RevokeSessionsRequest, opts ...grpc.CallOption) (*RevokeSessionsResponse, error)
-	// PurgeChannel deletes the elements that a channel has at the first call. It leaves those that a receiver
-	// holds then or later, or that fall due meanwhile. The channel may be in use. It needs the right admin.
+	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. It skips
+	// elements that a receiver held at that time or has taken since, and delayed elements that become
+	// due during the purge. A channel can be purged while in use. The call requires admin permission.
 	PurgeChannel(ctx context.Context, in *PurgeChannelRequest, opts ...grpc.CallOption) (*PurgeChannelResponse, error)
-	// ListDeadLetters returns the elements that a channel has given up, without receiving them. It needs the
-	// right read for the channel and for its dead-letter channel.
+	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
+	// permission on both the channel and its dead-letter channel.
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
-	// RedriveDeadLetter sends one dead letter back, with the rights of Redrive. The error is NOT_FOUND if it is
-	// gone, also through an earlier try of this call, and BUSY if the channel is full.
+	// RedriveDeadLetter moves one dead letter back to its source channel, and requires the same
+	// permissions as Redrive. It fails with BUSY if the channel is full. It fails with NOT_FOUND if the
+	// dead letter is gone, possibly because an earlier attempt succeeded.
 	RedriveDeadLetter(ctx context.Context, in *RedriveDeadLetterRequest, opts ...grpc.CallOption) (*RedriveDeadLetterResponse, error)
 }
 
@@ -132,32 +137,37 @@ func (c *usageServiceClient) RedriveDeadLetter(ctx context.Context, in *RedriveD
 // All implementations must embed UnimplementedUsageServiceServer
 // for forward compatibility.
 //
-// UsageService shows who uses the limits of the cluster, and cleans up. Its calls need no session, and no
-// quota refuses a cleanup.
+// UsageService reports resource usage and performs bulk cleanups. Its methods do not require a
+// session, and quotas never block a cleanup.
 //
-// A cleanup takes several calls. The first has no page_token: it changes nothing, and says what the cleanup
-// would do. Each further call has the same fields and the next_page_token of the answer before, works for
-// about half a second, and says what it has done. After an error, the call may have done a part of its work,
-// and can be repeated. All calls that change something are UNFIT until the cluster uses version 9.
+// A cleanup takes several calls. The first call, which has no page_token, is a dry run that reports
+// what the cleanup would do. For each subsequent call, send the same fields along with the
+// next_page_token from the previous response. Each of these calls runs for about half a second and
+// reports what it did. A failed call may have done part of its work, and is safe to retry.
+//
+// Calls that modify state fail with UNFIT if the cluster version is below 9.
 type UsageServiceServer interface {
-	// GetUsage says how much of each limit is used. A caller who may read the cluster sees all clients, and
-	// any other caller only itself.
+	// GetUsage reports current usage against each limit. Callers with read permission on the cluster see
+	// all clients; other callers see only themselves.
 	GetUsage(context.Context, *GetUsageRequest) (*GetUsageResponse, error)
-	// DeleteObjects deletes the objects of a kind whose names begin with a prefix, except those that are in
-	// use. From version 10 on, it deletes only objects that the first call has counted and that have not changed
-	// since. It needs the right admin for all such names.
+	// DeleteObjects deletes all objects with the given kind and name prefix, except those in use. In
+	// cluster version 10 and later, it deletes only objects that the dry run counted and that have not
+	// changed since. It requires admin permission on all names with the prefix.
 	DeleteObjects(context.Context, *DeleteObjectsRequest) (*DeleteObjectsResponse, error)
-	// RevokeSessions revokes the sessions and Redis keys that a client has at the first call, as RevokeSession
-	// does. Sessions without holds and open tasks end at once. It needs the right admin for all sessions.
+	// RevokeSessions revokes all sessions and Redis keys that a client had at the time of the dry run;
+	// see RevokeSession. Sessions with no holds and no unfinished tasks end immediately. The call
+	// requires admin permission on all sessions.
 	RevokeSessions(context.Context, *RevokeSessionsRequest) (*RevokeSessionsResponse, error)
-	// PurgeChannel deletes the elements that a channel has at the first call. It leaves those that a receiver
-	// holds then or later, or that fall due meanwhile. The channel may be in use. It needs the right admin.
+	// PurgeChannel deletes the elements that were in a channel at the time of the dry run. It skips
+	// elements that a receiver held at that time or has taken since, and delayed elements that become
+	// due during the purge. A channel can be purged while in use. The call requires admin permission.
 	PurgeChannel(context.Context, *PurgeChannelRequest) (*PurgeChannelResponse, error)
-	// ListDeadLetters returns the elements that a channel has given up, without receiving them. It needs the
-	// right read for the channel and for its dead-letter channel.
+	// ListDeadLetters returns a channel's dead letters without consuming them. It requires read
+	// permission on both the channel and its dead-letter channel.
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
-	// RedriveDeadLetter sends one dead letter back, with the rights of Redrive. The error is NOT_FOUND if it is
-	// gone, also through an earlier try of this call, and BUSY if the channel is full.
+	// RedriveDeadLetter moves one dead letter back to its source channel, and requires the same
+	// permissions as Redrive. It fails with BUSY if the channel is full. It fails with NOT_FOUND if the
+	// dead letter is gone, possibly because an earlier attempt succeeded.
 	RedriveDeadLetter(context.Context, *RedriveDeadLetterRequest) (*RedriveDeadLetterResponse, error)
 	mustEmbedUnimplementedUsageServiceServer()
 }

@@ -92,7 +92,7 @@ func (x *AddRequest) GetDelta() int32 {
 
 type AddResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The counter, at most 2,147,483,647.
+	// The new counter value, which never exceeds 2,147,483,647.
 	Count         int64 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -140,13 +140,14 @@ type WaitRequest struct {
 	Lease     *Lease                 `protobuf:"bytes,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	RequestId string                 `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Name      string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// Fail with BUSY if the call would have to wait.
+	// If true, fails with BUSY instead of waiting.
 	Try bool `protobuf:"varint,4,opt,name=try,proto3" json:"try,omitempty"`
-	// The longest wait, on the cluster's clock: up to 366 days. 0 or unset is 30 s.
+	// The maximum time to wait, up to 366 days, measured on the cluster clock. Defaults to 30 s if 0 or
+	// unset.
 	WaitLimit *durationpb.Duration `protobuf:"bytes,5,opt,name=wait_limit,json=waitLimit,proto3" json:"wait_limit,omitempty"`
-	// Higher values are served first.
+	// Calls with a higher priority are served first.
 	Priority int32 `protobuf:"zigzag32,6,opt,name=priority,proto3" json:"priority,omitempty"`
-	// The reason for the call, shown to others, with at most 4 KiB.
+	// A note that explains the call's purpose to other users, up to 4 KiB.
 	Note          string `protobuf:"bytes,7,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,18 +27,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// WaitGroupService counts tasks, for sessions without a stream. LockService describes request ids:
-// a repeated call counts nothing twice.
+// WaitGroupService provides wait groups, which count outstanding tasks, for sessions without a stream.
+// A retried call is never counted twice. See LockService for how request IDs work.
 //
-// If a session ends before its tasks are done, the cluster subtracts them and cuts the group short.
-// At zero, every Wait then returns CUT_SHORT, until an Add begins a new round or the group is
-// deleted. So give each round its own name.
+// If a session ends before its tasks are done, the cluster subtracts those tasks and marks the group
+// as cut short. Once the counter reaches zero, every Wait fails with CUT_SHORT until Add starts a new
+// round or the group is deleted. For this reason, use a different name for each round.
 type WaitGroupServiceClient interface {
-	// Add changes the counter. A negative delta settles what this session has added, and then the
-	// oldest additions of others; Done is an Add of -1. If the counter would become negative, the
-	// error is INVALID, with the counter in metadata "value".
+	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta completes
+	// this session's tasks first, then the oldest tasks of other sessions. If the counter would become
+	// negative, the call fails with INVALID and reports the counter under the metadata key "value".
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
-	// Wait waits until the counter is zero. CUT_SHORT, BUSY and TIMED_OUT are errors.
+	// Wait blocks until the counter is zero. CUT_SHORT, BUSY and TIMED_OUT are returned as errors.
 	Wait(ctx context.Context, in *WaitRequest, opts ...grpc.CallOption) (*WaitResponse, error)
 }
 
@@ -74,18 +74,18 @@ func (c *waitGroupServiceClient) Wait(ctx context.Context, in *WaitRequest, opts
 // All implementations must embed UnimplementedWaitGroupServiceServer
 // for forward compatibility.
 //
-// WaitGroupService counts tasks, for sessions without a stream. LockService describes request ids:
-// a repeated call counts nothing twice.
+// WaitGroupService provides wait groups, which count outstanding tasks, for sessions without a stream.
+// A retried call is never counted twice. See LockService for how request IDs work.
 //
-// If a session ends before its tasks are done, the cluster subtracts them and cuts the group short.
-// At zero, every Wait then returns CUT_SHORT, until an Add begins a new round or the group is
-// deleted. So give each round its own name.
+// If a session ends before its tasks are done, the cluster subtracts those tasks and marks the group
+// as cut short. Once the counter reaches zero, every Wait fails with CUT_SHORT until Add starts a new
+// round or the group is deleted. For this reason, use a different name for each round.
 type WaitGroupServiceServer interface {
-	// Add changes the counter. A negative delta settles what this session has added, and then the
-	// oldest additions of others; Done is an Add of -1. If the counter would become negative, the
-	// error is INVALID, with the counter in metadata "value".
+	// Add adds delta to the counter. A delta of -1 is equivalent to Done. A negative delta completes
+	// this session's tasks first, then the oldest tasks of other sessions. If the counter would become
+	// negative, the call fails with INVALID and reports the counter under the metadata key "value".
 	Add(context.Context, *AddRequest) (*AddResponse, error)
-	// Wait waits until the counter is zero. CUT_SHORT, BUSY and TIMED_OUT are errors.
+	// Wait blocks until the counter is zero. CUT_SHORT, BUSY and TIMED_OUT are returned as errors.
 	Wait(context.Context, *WaitRequest) (*WaitResponse, error)
 	mustEmbedUnimplementedWaitGroupServiceServer()
 }
