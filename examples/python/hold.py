@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Acquires a lock, permits of a semaphore and a leadership in each round, and prints each step.
+"""Acquires a lock and semaphore permits and wins an election in each round, printing each step.
 
-With --unreliable it simulates a bad network. It ignores the first answer to each call, cancels some
-calls while they run, and repeats each call at another node after its answer. The answers must be the
-same each time.
+With --unreliable, the program simulates an unreliable network. It discards the first response to each
+call, cancels some requests in flight, and resends each completed call to another node. Every retry
+must return the same response.
 """
 
 import argparse
@@ -21,14 +21,14 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 def parse():
     p = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    p.add_argument("--endpoints", default="127.0.0.1:7600", help="addresses of all nodes as host:port, separated by commas")
-    p.add_argument("--stubs", help="directory with the output of stubs.sh; default: run it again")
+    p.add_argument("--endpoints", default="127.0.0.1:7600", help="comma-separated host:port addresses of all nodes")
+    p.add_argument("--stubs", help="directory containing the output of stubs.sh (default: generate new stubs)")
     p.add_argument("--name", default="python", help="name of the lock, the semaphore and the election")
-    p.add_argument("--who", default="hold.py", help="name of this program")
-    p.add_argument("--ttl", type=float, default=10, help="TTL of the session in seconds")
+    p.add_argument("--who", default="hold.py", help="client name to report to the cluster")
+    p.add_argument("--ttl", type=float, default=10, help="session TTL in seconds")
     p.add_argument("--wait", type=float, default=30, help="maximum time to wait for each object, in seconds")
-    p.add_argument("--rounds", type=int, default=1, help="number of rounds; 0 continues until SIGTERM")
-    p.add_argument("--unreliable", type=int, metavar="SEED", help="simulate a bad network, with this random seed")
+    p.add_argument("--rounds", type=int, default=1, help="number of rounds; 0 runs until SIGTERM")
+    p.add_argument("--unreliable", type=int, metavar="SEED", help="simulate an unreliable network using this random seed")
     return p.parse_args()
 
 
@@ -46,14 +46,14 @@ class Program:
         self.enough = False
 
     def ask(self, service, method, request):
-        """Makes a call. With --unreliable it sends several requests, which must have the same result."""
+        """Makes a call. With --unreliable, sends it several times and checks that the responses match."""
         self.calls += 1
         if self.chance is None:
             return self.session.ask(service, method, request)
         request.lease.CopyFrom(self.session.lease)
         node = self.chance.randrange(len(self.session.channels))
         try:
-            # The short timeout cancels some of these requests. Their answers are ignored.
+            # The short timeout cancels some of these requests. Any response is discarded.
             self.session.once(service, method, request, node, self.chance.uniform(0.0005, 0.05))
         except grpc.RpcError:
             pass
@@ -62,7 +62,7 @@ class Program:
         self.session.at += 1
         again = self.session.ask(service, method, request)
         if again != answer:
-            raise AssertionError(f"{method} answered {answer}, and then {again}")
+            raise AssertionError(f"{method} returned {answer}, but the retry returned {again}")
         return answer
 
     def lock(self, n):

@@ -1,6 +1,6 @@
-"""A session of coordd: a thread renews it, and calls are repeated until a node answers.
+"""A coordd session that renews its lease in the background and retries calls until a node responds.
 
-This is everything that a client without a library needs. docs/api.md explains the reasons.
+This is all you need to use coordd without a client library. See docs/api.md for details.
 """
 
 import threading
@@ -11,22 +11,22 @@ import grpc
 import errors_pb2
 from coord.v1 import session_pb2, session_pb2_grpc
 
-# After these errors the same request is sent again, with the same request_id.
+# These errors are retried with the same request_id.
 UNANSWERED = {"NO_LEADER", "STOPPING", "OVERLOADED"}
 DISCONNECTED = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 
-# TRY limits how long a call waits for one node, in seconds, because that node may have failed. A call
-# that waits for a lock keeps its place in the queue when it is sent again.
+# TRY is the timeout per attempt, in seconds, in case the node has failed. A call that is waiting
+# for a lock keeps its place in the queue when it is retried.
 TRY = 5.0
 PAUSE = 0.1
 
 
 class Lost(Exception):
-    """The session has ended, and all its holds with it."""
+    """The session has ended, and everything it held is lost."""
 
 
 class Refused(Exception):
-    """The cluster has refused a call. docs/api.md lists the reasons."""
+    """The cluster rejected a call. docs/api.md lists the reasons."""
 
     def __init__(self, reason, message):
         super().__init__(message)
@@ -34,7 +34,7 @@ class Refused(Exception):
 
 
 def reason_of(error):
-    """Returns the reason of an error, or "" if it has none. The outcome of the call is unknown then."""
+    """Returns the error's reason, or "" if there is none, in which case the call's outcome is unknown."""
     for key, value in error.trailing_metadata() or ():
         if key != "grpc-status-details-bin":
             continue
@@ -46,7 +46,7 @@ def reason_of(error):
 
 
 class Clock:
-    """Measures elapsed time by the wall clock and by the monotonic clock, and returns the longer one."""
+    """Measures elapsed time with both the wall clock and the monotonic clock, and reports the larger value."""
 
     def __init__(self):
         self.wall, self.monotonic = time.time(), time.clock_gettime(time.CLOCK_BOOTTIME)
@@ -56,20 +56,20 @@ class Clock:
 
 
 class Session:
-    """A session with its connections. close() ends both."""
+    """A session and its connections. Call close() when you are done with it."""
 
     def __init__(self, endpoints, ttl, name, say=print):
         options = [("grpc.max_reconnect_backoff_ms", 1000), ("grpc.initial_reconnect_backoff_ms", 100)]
         self.channels = [grpc.insecure_channel(e, options=options) for e in endpoints]
-        self.at = 0  # index of the channel that answered last
+        self.at = 0  # index of the channel that last responded
         self.ttl, self.say = ttl, say
         self.margin = max(ttl / 10, 0.05)
         self.sent = 0
-        self.lost = None  # the reason, once the session is lost
+        self.lost = None  # why the session was lost, if it was
         self.closing = threading.Event()
         request = session_pb2.OpenSessionRequest(who=session_pb2.Who(name=name))
         request.ttl.FromNanoseconds(int(ttl * 1e9))
-        # OpenSession has no request_id. If its answer is lost, that session expires unused.
+        # OpenSession has no request_id. If the response is lost, the session expires unused.
         self.renewed = Clock()
         opened = self._until_answered(session_pb2_grpc.SessionServiceStub, "OpenSession", request, again=self._restart)
         self.lease = opened.lease
@@ -77,17 +77,17 @@ class Session:
         self.renewer.start()
 
     def _restart(self):
-        self.renewed = Clock()  # the lease of the next attempt begins here
+        self.renewed = Clock()  # measure the lease from the start of the next attempt
 
     def check(self):
-        """Raises Lost if the lease may have ended. Call it right before work that needs a lock."""
+        """Raises Lost if the lease may have expired. Call it right before work that needs a lock."""
         if self.lost is None and self.renewed.elapsed() >= self.ttl - self.margin:
-            self.lost = "its deadline has passed without a renewal"
+            self.lost = "the lease was not renewed in time"
         if self.lost:
             raise Lost(self.lost)
 
     def ask(self, service, method, request):
-        """Sends the same request to one node after the other until one answers."""
+        """Sends the same request to each node in turn until one responds."""
         request.lease.CopyFrom(self.lease)
         return self._until_answered(service, method, request)
 
@@ -103,7 +103,7 @@ class Session:
                     self.lost = error.details()
                     raise Lost(self.lost) from error
                 unanswered = reason in UNANSWERED or not reason and error.code() in DISCONNECTED
-                # OpenSession is sent again even if it may have succeeded.
+                # OpenSession is retried even if it may have succeeded.
                 if not unanswered and not (again and reason == "UNKNOWN_OUTCOME"):
                     raise Refused(reason, error.details()) from error
             self.at = (self.at + 1) % len(self.channels)
@@ -112,16 +112,16 @@ class Session:
             time.sleep(PAUSE)
 
     def once(self, service, method, request, at, timeout):
-        """Sends a request to one node, once."""
+        """Sends a request to one node without retrying."""
         self.sent += 1
         return getattr(service(self.channels[at % len(self.channels)]), method)(request, timeout=timeout)
 
     def _renew(self):
-        """Renews the lease. This runs in a thread of its own."""
+        """Renews the lease periodically. Runs in its own thread."""
         wait = 0
         while not self.closing.wait(wait):
             wait = PAUSE
-            began = Clock()  # the lease counts from the request, not from the answer
+            began = Clock()  # measure the lease from the request, not the response
             request = session_pb2.RenewRequest(leases=[self.lease])
             for at in range(len(self.channels)):
                 try:
@@ -131,10 +131,10 @@ class Session:
                 if answer.renewals[0] == session_pb2.RENEWAL_RENEWED:
                     self.renewed, wait = began, self.ttl / 3
                 elif answer.renewals[0] == session_pb2.RENEWAL_OVER:
-                    self.lost = "the cluster says that it is over"
+                    self.lost = "the cluster reports that the session has ended"
                     return
                 else:
-                    self.say("an operator wants the session back: it will not be renewed")
+                    self.say("an operator revoked the session; it will not be renewed")
                     return
                 break
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Generates the Python stubs of the API in the given directory.
+# Generates the Python gRPC stubs in the given directory.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 api=$here/../../api

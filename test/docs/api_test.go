@@ -16,24 +16,24 @@ import (
 	"coordd.dev/test/daemons"
 )
 
-// testLimit ends a test that hangs. It is long because the first run has to build grpcurl.
+// testLimit is the test timeout. It is generous because the first run has to build grpcurl.
 const testLimit = 8 * time.Minute
 
-// An example is a block of shell code in a document, with the block behind it, which shows the output.
+// An example is a shell code block in a document, together with the expected output that follows it.
 type example struct {
 	line   int
 	script string
 	output string // "..." stands for any text; empty if the document does not show the output
 }
 
-// fence matches the first line of a block, with its language, and the last one.
+// fence matches an opening or closing code fence and captures the language.
 var fence = regexp.MustCompile("^```([a-z]*)$")
 
-// parseExamples returns the examples of a document.
+// parseExamples returns the examples in a document.
 func parseExamples(text string) (examples []example, err error) {
-	language, first := "", 0 // of the present block
+	language, first := "", 0 // the current block's language and first line
 	var block []string
-	afterShell := false // the block before was shell code, and only empty lines have followed
+	afterShell := false // the previous block was shell code, followed only by blank lines
 	for i, line := range strings.Split(text, "\n") {
 		mark := fence.FindStringSubmatch(line)
 		switch {
@@ -60,8 +60,8 @@ func parseExamples(text string) (examples []example, err error) {
 	return examples, nil
 }
 
-// matches reports whether the example has printed the output that the document shows. It ignores white
-// space, which protojson varies on purpose.
+// matches reports whether output matches the output shown in the document. It ignores
+// whitespace, which protojson deliberately randomizes.
 func (e *example) matches(output string) bool {
 	squeeze := func(s string) string { return strings.Join(strings.Fields(s), "") }
 	pattern := strings.ReplaceAll(regexp.QuoteMeta(squeeze(e.output)), `\.\.\.`, `.*`)
@@ -108,7 +108,7 @@ func TestCommands(t *testing.T) {
 	t.Run("recipes", func(t *testing.T) { testRecipes(ctx, t, dir, node.Client) })
 }
 
-// startNode starts a real coordd until the test ends. It also returns a directory that has coordctl.
+// startNode starts a real coordd that runs until the test ends. It also returns a directory containing coordctl.
 func startNode(t *testing.T) (node *daemons.Node, dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -118,7 +118,7 @@ func startNode(t *testing.T) (node *daemons.Node, dir string) {
 	return daemons.StartForTest(t, 1).Nodes()[0], dir
 }
 
-// testAPI checks that a page has at least the given number of examples, and that they print the output that it shows.
+// testAPI checks that a page has at least the given number of examples, and that each prints the documented output.
 func testAPI(ctx context.Context, t *testing.T, n *daemons.Node, page string, atLeast int, path string) {
 	t.Helper()
 	examples, err := parseExamples(read(t, page))
@@ -136,7 +136,7 @@ func testAPI(ctx context.Context, t *testing.T, n *daemons.Node, page string, at
 	}
 }
 
-// testAPI must notice an example that fails, and one that prints something else.
+// testAPI must detect examples that fail or print unexpected output.
 func TestExamplesAreChecked(t *testing.T) {
 	const text = "text\n```sh\necho '{\"a\":  \"b\"}'\n```\n\n```json\n{\"a\": \"...\"}\n```\n\n" +
 		"```sh\necho c\n```\nno output is shown\n\n```json\nnot the output of an example\n```\n```sh\nfalse\n```\n"
@@ -152,7 +152,7 @@ func TestExamplesAreChecked(t *testing.T) {
 		t.Errorf("the examples %+v have printed %q", examples, outputs)
 	}
 	if examples[0].matches(`{"a": 1}`) || examples[0].matches(outputs[0]+"more") {
-		t.Error("matches accepts another output")
+		t.Error("matches accepts the wrong output")
 	}
 	if _, err := parseExamples("```\nx\n```\n"); err == nil {
 		t.Error("parseExamples accepts a block without a language")
