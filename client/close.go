@@ -17,16 +17,18 @@ import (
 
 const closeTimeout = time.Second // for sending the last releases
 
-// Shutdown stops c in order: it takes no new work, lets running work finish until ctx ends, gives the
-// remaining elements of channels back without counting an attempt, and calls [Client.Close]. The error is
-// that of ctx if something was still held.
+// Shutdown gracefully shuts down the client. It stops accepting new work and waits until all holds are
+// released or ctx is done. It then requeues any unacknowledged channel elements without counting an
+// attempt, and calls [Client.Close]. If ctx is done while something is still held, Shutdown returns
+// the context's error.
 //
-// Until then, c serves the calls that release something, and those whose context carries a hold of c
-// that has not ended, such as the context of the function of [Mutex.Do]. All other calls, also those that
-// wait already, end as after Close. That includes the methods without a context, such as [Chan.Send].
+// While Shutdown waits, running work can still release its holds. It can also make calls with the
+// context of an active hold, such as the context that [Mutex.Do] passes to its function. All other
+// calls behave as if the client were closed, including calls that are already blocked and methods that
+// take no context, such as [Chan.Send].
 //
-// Shutdown does not tell the work to finish. If it is called by work that has a hold, it waits for that
-// hold too, so call it in another goroutine there.
+// Shutdown does not signal running work to stop. Code that holds a lock should call Shutdown in a
+// separate goroutine, or Shutdown will wait for its own caller.
 func (c *Client) Shutdown(ctx context.Context) error {
 	s := c.session
 	s.mu.Lock()
@@ -43,18 +45,21 @@ func (c *Client) Shutdown(ctx context.Context) error {
 	return errors.Join(err, c.Close())
 }
 
-// Close ends the contexts of all holds with [ReasonClosed], releases the holds, and ends the session
-// of c. Calls with a context return [ErrClientClosed].
+// Close cancels the context of every hold with [ReasonClosed], releases the holds and closes the
+// session. Afterwards, methods that take a context return [ErrClientClosed]. Close is idempotent and
+// always returns nil.
 //
-// Before it releases, Close waits until the functions that c is calling have returned: those of the
-// methods Do, of a [Once], of [Election.Run], [Shards.Run], [Chan.Work] and [WaitGroup.Go], and the body of a loop over
-// [Chan.Deliveries]. They have as long as after a loss: a tenth of the TTL, but at most a second, plus the
-// time of [WithEndEarly]. If such a function calls Close itself, Close waits for all of that time. Close
-// cannot wait for work that follows a Lock or a LockContext.
+// Before releasing the holds, Close waits for running callbacks to return. Callbacks are the functions
+// passed to any Do method, a [Once], [Election.Run], [Shards.Run], [Chan.Work] or [WaitGroup.Go], and
+// the body of a loop over [Chan.Deliveries]. Close cannot wait for code that acquired a lock with Lock
+// or LockContext.
 //
-// Methods without an error result behave as goroutines do when a program exits: a Lock that waits,
-// or is called later, blocks forever, and Unlock does not panic. Close always returns nil, and may be
-// called several times.
+// Callbacks get the same time to stop as when a lease is lost: one tenth of the TTL, capped at one
+// second, plus any [WithEndEarly] duration. If a callback calls Close itself, Close blocks for that
+// entire period.
+//
+// After Close, methods that cannot return an error behave as if the program were exiting: pending and
+// future Lock calls block forever, and Unlock does not panic.
 func (c *Client) Close() error {
 	c.session.close()
 	return nil

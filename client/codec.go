@@ -10,27 +10,30 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A Codec encodes the values of a Map or the elements of a Chan. See [JSON], [Raw], and package
-// client/protocodec for protobuf messages. Pass another one to [WithCodec].
+// A Codec encodes and decodes the values in a [Map] or [Chan]. Select one with [WithCodec]. This
+// package provides [JSON] and [Raw], and package client/protocodec supports protobuf messages.
 //
-// A Map compares values by their bytes. For [Map.CompareAndSwap] and [Map.CompareAndDelete] a codec
-// must therefore always encode equal values as the same bytes.
+// [Map.CompareAndSwap] and [Map.CompareAndDelete] compare encoded bytes, so they require a
+// deterministic codec.
 type Codec interface {
-	// Name returns a name of 1 to 64 bytes. The cluster stores it, and refuses other codecs.
+	// Name returns the codec's name, which must be 1 to 64 bytes long. The cluster stores the name
+	// with the object and rejects clients that use a different codec.
 	Name() string
-	// Marshal returns v as bytes.
+	// Marshal returns the encoding of v.
 	Marshal(v any) ([]byte, error)
 	// Unmarshal decodes data into the value that v points to.
 	Unmarshal(data []byte, v any) error
 }
 
-// JSON returns a codec that uses encoding/json. It is the default.
+// JSON returns the default codec, which uses encoding/json.
 //
-// JSON omits unexported fields. A call returns [ErrInvalid] for a value that would therefore arrive empty, and for one that
-// could not be decoded, such as a non-nil error. If only part of a value is lost, the client logs that once per type.
+// The client guards against silent data loss, such as from unexported fields. It returns [ErrInvalid]
+// if encoding would drop a value's entire contents, or if the receiver could not decode the value (a
+// non-nil error, for example). If only part of a value would be dropped, the client logs a warning
+// once per type.
 func JSON() Codec { return jsonCodec{} }
 
-// Raw returns a codec that stores values of type []byte and string as they are.
+// Raw returns a codec that stores []byte and string values unchanged.
 func Raw() Codec { return rawCodec{} }
 
 type jsonCodec struct{}

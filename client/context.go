@@ -18,19 +18,19 @@ import (
 // the holds that stay held until work with this context has finished. The cluster finds deadlocks
 // by the lineage.
 
-// A Token is a fencing token. Of two exclusive holds of one name, the later one has the greater token,
-// so a database or another service that has seen it can refuse writes of the earlier holder. Send it
-// with each write, and before each read on which a write depends. See package coordd.dev/client/fence
-// for such checks.
+// A Token is a fencing token: a number that increases each time a lock is acquired exclusively. A
+// database or service that remembers the highest token it has seen can reject late writes from earlier
+// holders. Send the token with every write, and before any read that a write depends on. Package
+// coordd.dev/client/fence implements these checks.
 //
-// Tokens are less than 2^63, so that they fit a BIGINT column. 0 is no token.
+// Tokens are less than 2^63, so they fit in a BIGINT column. The zero value means "no token".
 type Token uint64
 
 // String returns t as a decimal number.
 func (t Token) String() string { return strconv.FormatUint(uint64(t), 10) }
 
-// Value implements [driver.Valuer], so that a Token can be an argument of a SQL statement. It
-// returns an error for token 0, because a hold without a token cannot be fenced.
+// Value implements [driver.Valuer], so a Token can be passed as an argument to a SQL statement. It
+// returns an error for the zero Token, which provides no fencing.
 func (t Token) Value() (driver.Value, error) {
 	if t == 0 || t > math.MaxInt64 {
 		return nil, fmt.Errorf("fencing token %d: %w: only an exclusive hold has one", uint64(t), ErrInvalid)
@@ -40,22 +40,22 @@ func (t Token) Value() (driver.Value, error) {
 
 type tokenKey struct{}
 
-// TokenFrom returns the token that ctx carries. If ctx comes from several holds, it is the token of
-// the one that was acquired last.
+// TokenFrom returns the fencing token stored in ctx, if any. With nested holds, it returns the token
+// of the most recently acquired one.
 func TokenFrom(ctx context.Context) (Token, bool) {
 	t, ok := ctx.Value(tokenKey{}).(Token)
 	return t, ok
 }
 
-// ContextWithToken returns a copy of ctx that carries t. Use it in a server that gets the token
-// with a request.
+// ContextWithToken returns a copy of ctx that carries t. Use it in servers that receive a fencing
+// token with each request.
 func ContextWithToken(ctx context.Context, t Token) context.Context {
 	return context.WithValue(ctx, tokenKey{}, t)
 }
 
-// ContextWithHold returns a copy of ctx for work that h protects. It ends with ctx, and also when h
-// is lost or released. Use it instead of [Hold.Context] if the work already has a context, such as
-// that of a request.
+// ContextWithHold returns a copy of ctx that carries h and is also cancelled when h is lost or
+// released. Use it instead of [Hold.Context] when the protected work already has a context, such as a
+// request context.
 func ContextWithHold(ctx context.Context, h *Hold) context.Context {
 	ctx, _ = h.hold.within(ctx)
 	return ctx
@@ -84,20 +84,19 @@ func lineageOf(ctx context.Context) *lineage {
 	return l
 }
 
-// ContextWithoutLineage returns a copy of ctx for background work: work that the holds in ctx do
-// not wait for.
+// ContextWithoutLineage returns a copy of ctx for background work that the lock holder does not wait
+// for.
 //
-// The context of a hold tells the cluster that the hold is released only after work with this
-// context has finished. The cluster uses this to find deadlocks. If a goroutine outlives the hold,
-// give it a context without lineage, so that its waits are not taken for part of a deadlock.
+// A context's lineage is the list of holds it was derived from. The deadlock detector assumes that
+// those holds cannot be released while a call made with the context is blocked. That assumption is
+// wrong for a goroutine that outlives the hold, so remove the lineage to avoid false deadlock reports.
 func ContextWithoutLineage(ctx context.Context) context.Context {
 	return context.WithValue(ctx, lineageKey{}, (*lineage)(nil))
 }
 
-// LineageFrom returns the ids of the holds that ctx carries, the latest first and at most 64. Use
-// it if another process does part of the work: send the ids to that process, for example with a
-// request, and pass them to [ContextWithLineage] there. The cluster can then find deadlocks across
-// both processes.
+// LineageFrom returns the IDs of up to 64 holds that ctx carries, most recent first. Use it to extend
+// deadlock detection across processes: send the IDs along with a request, and have the receiving
+// process pass them to [ContextWithLineage].
 func LineageFrom(ctx context.Context) []HoldID {
 	var ids []HoldID
 	for l := lineageOf(ctx); l != nil && len(ids) < core.MaxLineage; l = l.next {
@@ -115,9 +114,9 @@ func LineageFrom(ctx context.Context) []HoldID {
 	return ids
 }
 
-// ContextWithLineage returns a copy of ctx that also carries holds of another process, as
-// [LineageFrom] returned them there. Use it for work that the other process waits for while it
-// keeps these holds. Holds that have ended, and holds of other clusters, have no effect.
+// ContextWithLineage returns a copy of ctx that also carries another process's holds, as returned by
+// [LineageFrom]. Use it when that process keeps its locks while it waits for this one to finish some
+// work. Holds that have ended or belong to a different cluster are ignored.
 func ContextWithLineage(ctx context.Context, holds ...HoldID) (context.Context, error) {
 	l := lineageOf(ctx)
 	for _, id := range slices.Backward(holds) {
@@ -130,7 +129,7 @@ func ContextWithLineage(ctx context.Context, holds ...HoldID) (context.Context, 
 	return context.WithValue(ctx, lineageKey{}, l), nil
 }
 
-// A HoldID names a hold to other processes. It consists of letters, digits, dashes and dots.
+// A HoldID identifies a hold across processes. It consists of letters, digits, dashes and dots.
 type HoldID string
 
 // A holdRef is a parsed HoldID.

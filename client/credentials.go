@@ -25,23 +25,22 @@ const (
 
 var errPlainText = errors.New("a token is only sent over TLS or to a loopback address")
 
-// TLSFiles names the PEM files for [WithTLSFiles].
+// TLSFiles specifies the PEM files used by [WithTLSFiles].
 type TLSFiles struct {
-	// CA has the certificates of the authorities that sign the certificates of the nodes. The
-	// default are the authorities that the system trusts.
+	// CA is the path of the CA certificates used to verify the nodes. If it is empty, the system's
+	// root CAs are used.
 	CA string
-	// Cert has the certificate of this client, and Key its private key. Set both of them or
-	// neither.
+	// Cert and Key are the paths of the client's certificate and private key. Set both or neither.
 	Cert, Key string
-	// ServerName is the name in the certificates of the nodes, if it is not the host of the
-	// endpoint.
+	// ServerName is the name to verify in the nodes' certificates. It defaults to the endpoint's host.
 	ServerName string
 }
 
-// WithTLSFiles makes the client use TLS with certificates from files, and read the files again when
-// they change. Use it instead of [WithTLS] in programs that run for longer than a certificate is
-// valid. If a file cannot be used, [Dial] returns an error; after that the client logs it and keeps
-// the last good certificates.
+// WithTLSFiles enables TLS using certificate files, which the client reloads when they change. Prefer
+// it to [WithTLS] in long-running programs that need certificate rotation.
+//
+// [Dial] returns an error if a file cannot be loaded. If a later reload fails, the client logs the
+// error and keeps using the previous certificates.
 func WithTLSFiles(files TLSFiles) Option {
 	return networkOption(func(n *network) { n.files, n.tls = &files, nil })
 }
@@ -85,16 +84,17 @@ func (s *session) certificateFault() string {
 	return ""
 }
 
-// WithCredentialsFile makes the client send the bearer token in a file with each call, and read the
-// file again when it changes. coordctl token new creates such tokens. Without TLS, the client sends
-// the token only to loopback addresses, even with [WithInsecure].
+// WithCredentialsFile authenticates every call with the bearer token stored at path. The client
+// reloads the file when it changes. To create a token, run "coordctl token new".
+//
+// Without TLS, the token is sent only to loopback addresses, even if [WithInsecure] is set.
 func WithCredentialsFile(path string) Option {
 	return networkOption(func(n *network) { n.credentials = path })
 }
 
-// TokenFile returns the credentials that [WithCredentialsFile] uses. Use it in programs that call
-// the gRPC API directly, with grpc.WithPerRPCCredentials. It returns an error if the file has no
-// token.
+// TokenFile returns the credentials used by [WithCredentialsFile]. Programs that call the gRPC API
+// directly can pass them to grpc.WithPerRPCCredentials. TokenFile returns an error if the file does
+// not contain a token.
 func TokenFile(path string) (credentials.PerRPCCredentials, error) {
 	f := &tokenFile{path: path}
 	if err := f.read(time.Now()); err != nil {

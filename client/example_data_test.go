@@ -31,7 +31,8 @@ func ExampleChan() {
 	// resize b.jpg
 }
 
-// A worker for a service. In a real one, ctx comes from signal.NotifyContext, and the channel stays open.
+// This example runs a queue worker. A real service would get ctx from signal.NotifyContext and leave
+// the channel open.
 func ExampleChan_Work() {
 	c, stop := dial()
 	defer stop()
@@ -47,7 +48,7 @@ func ExampleChan_Work() {
 	err := jobs.Work(ctx, 4, func(_ context.Context, job *client.Delivery[string]) error {
 		fmt.Println(job.Value, "attempt", job.Attempt)
 		if job.Attempt == 1 {
-			return errors.New("the disk is full") // the element comes back
+			return errors.New("the disk is full") // the job will be retried
 		}
 		return nil
 	})
@@ -58,7 +59,7 @@ func ExampleChan_Work() {
 	// <nil>
 }
 
-// An element that was received with RecvAck comes back until a receiver acknowledges it.
+// An element received with RecvAck is redelivered until a receiver acknowledges it.
 func ExampleDelivery() {
 	c, stop := dial()
 	defer stop()
@@ -74,7 +75,7 @@ func ExampleDelivery() {
 		}
 		fmt.Println(job.Value, "attempt", job.Attempt)
 		if job.Attempt == 1 {
-			continue // the work has failed: the element comes back
+			continue // not acknowledged, so the job will be redelivered
 		}
 		if err := job.Ack(ctx); err != nil {
 			fmt.Println(err)
@@ -85,7 +86,7 @@ func ExampleDelivery() {
 	// resize a.jpg attempt 2
 }
 
-// Select waits for several things and gets one of them.
+// Select waits for several operations and executes exactly one.
 func ExampleSelect() {
 	c, stop := dial()
 	defer stop()
@@ -112,21 +113,21 @@ func ExampleSelect() {
 	// told to stop
 }
 
-// A Map has the methods of sync.Map.
+// A Map provides the same methods as sync.Map.
 func ExampleMap() {
 	c, stop := dial()
 	defer stop()
 
 	replicas := client.NewMap[string, int](c, "replicas")
 	replicas.Store("web", 3)
-	if replicas.CompareAndSwap("web", 3, 4) { // false if another process was faster
+	if replicas.CompareAndSwap("web", 3, 4) { // false if another process changed it first
 		n, _ := client.NewMap[string, int](c, "replicas").Load("web")
 		fmt.Println("web has", n)
 	}
 	// Output: web has 4
 }
 
-// Watch yields the entries of a map and then its changes.
+// Watch yields the existing entries, followed by any changes.
 func ExampleMap_Watch() {
 	c, stop := dial()
 	defer stop()
@@ -143,7 +144,7 @@ func ExampleMap_Watch() {
 		case ev.Type == client.EventDeleted:
 			fmt.Println(ev.Key, "is gone")
 			return
-		case ev.Type == client.EventSynced: // from now on the events are changes
+		case ev.Type == client.EventSynced: // all later events are changes
 			replicas.Store("web", 4)
 			replicas.Delete("web")
 		}
@@ -154,7 +155,7 @@ func ExampleMap_Watch() {
 	// web is gone
 }
 
-// A Codec decides how values are stored. Raw stores bytes and strings as they are.
+// A Codec determines how values are encoded. Raw stores bytes and strings unchanged.
 func ExampleCodec() {
 	c, stop := dial()
 	defer stop()

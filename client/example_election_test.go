@@ -10,7 +10,8 @@ import (
 	"coordd.dev/client"
 )
 
-// Campaign waits until this process leads, for programs that do not fit into Run.
+// Campaign blocks until this process is elected. Use it when Run's callback style does not suit your
+// program.
 func ExampleElection() {
 	c, stop := dial()
 	defer stop()
@@ -36,13 +37,13 @@ func ExampleElection() {
 	// <nil>
 }
 
-// Run calls a function in the replica that leads, and in another one if that fails.
+// Run calls a function on the leader. If the leader fails, another replica takes over.
 func ExampleElection_Run() {
 	cron := func(ctx context.Context, c *client.Client, host string, nightly func(context.Context, client.Token) error) error {
 		return c.Election("cron").Run(ctx, host, func(ctx context.Context, term client.Token) error {
-			tick := time.NewTicker(time.Millisecond) // a real program takes longer
+			tick := time.NewTicker(time.Millisecond) // a real program would use a longer interval
 			defer tick.Stop()
-			for ctx.Err() == nil { // ends when the leadership is lost or the program stops
+			for ctx.Err() == nil { // until leadership is lost or the program shuts down
 				select {
 				case <-tick.C:
 					if err := nightly(ctx, term); err != nil {
@@ -74,7 +75,7 @@ func ExampleElection_Run() {
 	// told to stop
 }
 
-// Observe yields the present leader and then each change.
+// Observe yields the current leader, followed by each change.
 func ExampleElection_Observe() {
 	c, stop := dial()
 	defer stop()

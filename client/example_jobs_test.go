@@ -9,7 +9,7 @@ import (
 	"coordd.dev/client"
 )
 
-// All processes together call an API at most 100 times a second.
+// This example limits API calls to 100 per second across all processes.
 func ExampleLimiter() {
 	c, stop := dial()
 	defer stop()
@@ -28,7 +28,7 @@ func ExampleLimiter() {
 	// fetch page 1
 }
 
-// A user can ask for two mails at once, and then for one an hour.
+// A user can request two emails immediately, and one per hour after that.
 func ExampleLimit() {
 	c, stop := dial()
 	defer stop()
@@ -43,7 +43,7 @@ func ExampleLimit() {
 	// 1h0m0s
 }
 
-// The cost of a call is known only when its answer is there.
+// Adjust corrects an estimate once the response reveals the actual cost.
 func ExampleLimiter_Adjust() {
 	c, stop := dial()
 	defer stop()
@@ -55,7 +55,7 @@ func ExampleLimiter_Adjust() {
 		fmt.Println(err)
 		return
 	}
-	used := 350 // from the answer
+	used := 350 // reported in the response
 	if err := budget.Adjust(ctx, used-estimate); err != nil {
 		fmt.Println(err)
 		return
@@ -64,7 +64,7 @@ func ExampleLimiter_Adjust() {
 	// Output: 650 tokens are left
 }
 
-// A Reservation tells how long the wait would be.
+// A Reservation reports how long the caller would have to wait.
 func ExampleReservation() {
 	c, stop := dial()
 	defer stop()
@@ -85,7 +85,7 @@ func ExampleReservation() {
 	// try again in 1h0m0s
 }
 
-// The slots of a hold say which GPUs it may use.
+// Slot numbers determine which GPUs the holder may use.
 func ExampleHold_Slots() {
 	c, stop := dial()
 	defer stop()
@@ -108,7 +108,7 @@ func ExampleHold_Slots() {
 	// evaluate on [1]
 }
 
-// Each tenant uses the same semaphore with its own group. If their jobs have to wait, they take turns.
+// Tenants share one semaphore, each in its own group. Under contention, the tenants take turns.
 func ExampleWithGroup() {
 	c, stop := dial()
 	defer stop()
@@ -129,7 +129,7 @@ func ExampleWithGroup() {
 	// build for globex
 }
 
-// A host whose clock is late does not repeat a short job.
+// A minimum hold time prevents a host with a slow clock from repeating a short job.
 func ExampleWithMinHold() {
 	c, stop := dial()
 	defer stop()
@@ -151,7 +151,7 @@ func ExampleWithMinHold() {
 	// the late host skips it
 }
 
-// One host makes the backup of a day. The cluster forgets the name two days later.
+// Only one host runs each daily backup. The record of the run expires after two days.
 func ExampleWithKeep() {
 	c, stop := dial()
 	defer stop()
@@ -162,7 +162,7 @@ func ExampleWithKeep() {
 	// Output: backup on host a
 }
 
-// A job that always fails is given up after three attempts.
+// A job that keeps failing moves to the dead-letter channel after three attempts.
 func ExampleRetryPolicy() {
 	c, stop := dial()
 	defer stop()
@@ -190,7 +190,7 @@ func ExampleRetryPolicy() {
 	// 3 true <nil>
 }
 
-// A dead letter says why it was given up. Redrive sends it back.
+// A dead letter records why the job failed. Redrive returns the job to its original channel.
 func ExampleDeadLetter() {
 	c, stop := dial()
 	defer stop()

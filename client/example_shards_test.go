@@ -21,7 +21,7 @@ func ExampleShards() {
 	shards := c.Shards("mail", 16)
 	worker.Go(func() {
 		fmt.Println(shards.Run(ctx, "10.0.0.7:80", func(ctx context.Context, _ int, _ client.Token) error {
-			<-ctx.Done() // a real function works on its shard until then
+			<-ctx.Done() // a real worker would process its shard here
 			return nil
 		}))
 	})
@@ -40,7 +40,7 @@ func ExampleShards() {
 	// shards mail: context canceled
 }
 
-// All callers get the value of one run, in whichever process they are.
+// The function runs once, and callers in every process share its result.
 func ExampleFlight() {
 	c, stop := dial()
 	defer stop()

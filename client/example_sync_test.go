@@ -7,7 +7,7 @@ import (
 	"coordd.dev/client"
 )
 
-// A Semaphore limits the downloads of all processes together to three at a time.
+// A Semaphore allows up to three concurrent downloads across all processes.
 func ExampleSemaphore() {
 	c, stop := dial()
 	defer stop()
@@ -27,13 +27,13 @@ func ExampleSemaphore() {
 	// semaphore downloads: invalid argument: 4 permits are more than the limit of 3
 }
 
-// Wait returns when all work is done, in whichever processes.
+// Wait returns once the workers in all processes have finished.
 func ExampleWaitGroup() {
 	c, stop := dial()
 	defer stop()
 
 	backup := c.WaitGroup("backup/2026-12-24")
-	backup.Add(2) // before the workers hear of their work
+	backup.Add(2) // before handing out the work
 	for _, worker := range []*client.WaitGroup{c.WaitGroup("backup/2026-12-24"), c.WaitGroup("backup/2026-12-24")} {
 		go worker.Done() // in another process
 	}
@@ -67,7 +67,7 @@ func ExampleOnceValue() {
 	// replica a
 }
 
-// A Cond wakes goroutines of other processes when the data that the lock protects has changed.
+// A Cond wakes goroutines in other processes when shared data changes.
 func ExampleCond() {
 	c, stop := dial()
 	defer stop()

@@ -98,37 +98,38 @@ func pay(ctx context.Context, db *sql.DB) error {
 	defer c.Close()
 
 	return c.Mutex("orders/42").Do(ctx, func(ctx context.Context, token client.Token) error {
-		// ctx ends if the lock is lost. If the process was stopped and writes too late, its
-		// token is lower than the one in the row, and the update changes nothing. That is enough
-		// because the new value depends on no earlier read; otherwise use a fence.Table.
+		// ctx is cancelled if the lock is lost. If this process is paused and a newer holder updates
+		// the row, the token comparison turns our late update into a no-op. This check is enough
+		// because the new value does not depend on an earlier read. If it did, we would need a
+		// fence.Table.
 		return fence.Changed(db.ExecContext(ctx,
 			`UPDATE orders SET state='paid', fence=$1 WHERE id=42 AND fence<=$1`, token))
 	})
 }
 
-// Do cancels the ctx of its function if the lock is lost. The fencing token protects the data from
-// a write that comes too late.
+// Do cancels the function's context if the lock is lost. The fencing token protects the data from late
+// writes.
 func ExampleMutex_Do() {
 	_ = pay
 }
 
-// The ctx of LockContext limits how long the call waits, not how long the lock is held.
+// The context passed to LockContext limits how long the call waits, not how long the lock is held.
 func ExampleMutex_LockContext() {
 	f := func(ctx context.Context, mu *client.Mutex) error {
 		wait, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		h, err := mu.LockContext(wait)
 		if dead, ok := errors.AsType[*client.DeadlockError](err); ok {
-			return dead // its text shows who waits for whom
+			return dead // the message describes the cycle
 		}
 		if err != nil {
-			return err // context.DeadlineExceeded after a second, with the name of the holder
+			return err // on timeout, the message identifies the holder
 		}
-		defer h.Unlock(ctx) // releases the lock even if ctx has ended
+		defer h.Unlock(ctx) // releases the lock even if ctx is done
 
-		ctx = client.ContextWithHold(ctx, h) // ends also if the lock is lost
+		ctx = client.ContextWithHold(ctx, h) // also cancelled if the lock is lost
 		for range 3 {
-			if err := h.Err(); err != nil { // correct even if the process was stopped for a while
+			if err := h.Err(); err != nil { // accurate even right after a process pause
 				return err // a *client.LostError
 			}
 			step(ctx, h.Token())
@@ -148,7 +149,7 @@ func ExampleMutex_LockContext() {
 
 func step(context.Context, client.Token) { fmt.Println("step") }
 
-// The error of a Try method says who has the lock.
+// When a Try method fails, the error identifies the current holder.
 func ExampleBusyError() {
 	c, stop := dial(client.WithName("billing"), client.WithMetadata("host", "host-a"), client.WithMetadata("pid", "812"))
 	defer stop()
@@ -163,7 +164,7 @@ func ExampleBusyError() {
 	// Output: lock deploy is held by host-a pid 812 (billing)
 }
 
-// Several readers can hold the lock at the same time, a writer only alone.
+// Readers can share the lock, but a writer needs exclusive access.
 func ExampleRWMutex() {
 	c, stop := dial()
 	defer stop()
@@ -183,8 +184,8 @@ func ExampleRWMutex() {
 	// a reader while it writes: false
 }
 
-// LockAll locks several names together. Two transfers between the same accounts cannot deadlock,
-// whatever their order.
+// LockAll acquires several locks atomically, so opposite transfers between the same accounts cannot
+// deadlock.
 func ExampleClient_LockAll() {
 	transfer := func(ctx context.Context, c *client.Client, from, to string, move func(context.Context, client.Token) error) error {
 		h, err := c.LockAll(ctx, "account/"+from, "account/"+to)
@@ -206,7 +207,7 @@ func ExampleClient_LockAll() {
 	// <nil>
 }
 
-// A Hold says what is held, with which token, and whether it still is.
+// A Hold reports the lock's name, its fencing token, and whether it is still held.
 func ExampleHold() {
 	c, stop := dial()
 	defer stop()
@@ -226,8 +227,7 @@ func ExampleHold() {
 	// hold already released context canceled
 }
 
-// A session has a TTL, a name and a reaction to a loss of its own. The other work of the program keeps
-// the session of the client.
+// A new session can have its own TTL, name and loss handler. The original client is unaffected.
 func ExampleClient_NewSession() {
 	c, stop := dial()
 	defer stop()
@@ -251,8 +251,8 @@ func ExampleClient_NewSession() {
 	// Output: failover 10.0.0.7 30s
 }
 
-// A program that starts together with its cluster calls Dial again while the nodes elect a leader or
-// wait for a backup. It gives up if nobody answers.
+// A program that starts at the same time as its cluster should retry Dial while the nodes are electing
+// a leader or waiting for a restore. It can give up if no node responds.
 func ExampleDialError() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -266,8 +266,8 @@ func ExampleDialError() {
 	// Output: no coordd at 127.0.0.1:7600: connection refused; start one: coordd dev
 }
 
-// A semaphore has the limit of its first use. The error tells a program that expects another limit
-// which one it is.
+// A semaphore's limit is set on first use. A handle with a different limit gets an error that reports
+// the stored one.
 func ExampleMismatchError() {
 	c, stop := dial()
 	defer stop()
@@ -282,7 +282,8 @@ func ExampleMismatchError() {
 	// Output: semaphore 3
 }
 
-// After a loss, Hold.Err and the cause of Hold.Context are a *LostError with the reason.
+// When a hold is lost, Hold.Err returns a *LostError with the reason. The same error is the
+// cancellation cause of Hold.Context.
 func ExampleLostError() {
 	c, stop := dial()
 	defer stop()
@@ -292,15 +293,15 @@ func ExampleLostError() {
 		fmt.Println(err)
 		return
 	}
-	_ = c.Close() // a lease that runs out has the same effect, with ReasonExpired
+	_ = c.Close() // an expired lease has the same effect, with ReasonExpired
 	if lost, ok := errors.AsType[*client.LostError](h.Err()); ok {
 		fmt.Println(lost.Kind, lost.Name, "was lost:", lost.Reason)
 	}
 	// Output: lock disk was lost: client closed
 }
 
-// A wait with the ctx of a hold says that the hold is not released before the wait ends. If that
-// can never happen, the call fails at once.
+// Passing a hold's context to a nested call enables deadlock detection. Here the function waits for a
+// lock that it already holds, so the call fails immediately.
 func ExampleDeadlockError() {
 	c, stop := dial()
 	defer stop()
@@ -315,7 +316,7 @@ func ExampleDeadlockError() {
 	// Output: holds lock disk and waits for lock disk
 }
 
-// Describe shows who holds an object and who waits for it.
+// Describe lists an object's holders and waiters.
 func ExampleClient_Describe() {
 	c, stop := dial(client.WithName("billing"))
 	defer stop()

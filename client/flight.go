@@ -23,45 +23,61 @@ const (
 	shortestKeep = time.Nanosecond
 )
 
-// A Flight runs a function in one process for all callers that ask for the same key at the same time, like a
-// singleflight.Group of golang.org/x/sync. With [WithKeep], later callers get the value too. Use it to refresh a token or to
-// fill a cache once. A run costs two commits and a kept value one, so it is no cache for every request.
+// A Flight deduplicates concurrent function calls across processes, like
+// golang.org/x/sync/singleflight. When several callers request the same key, one runs the function and
+// all share its result. With [WithKeep], the value is also cached for later callers.
 //
-// In the cluster, a key is the once NAME/KEY; [Client.Delete] removes its kept value. Operators see the keys, and values and the
-// texts of errors are written to the log and to backups, so keep secrets out of them.
+// Use a Flight for expensive operations such as refreshing an access token or filling a cache. It is
+// too slow to call on every request: running the function costs two Raft commits, and reading a cached
+// value costs one.
+//
+// Each key is stored as a [Once] named NAME/KEY. To evict a cached value, remove that Once with
+// [Client.Delete].
+//
+// Do not put secrets in keys, values or error messages. Keys are visible to operators, and results are
+// written to the cluster's log and backups.
 type Flight[T any] struct{ group flightGroup }
 
-// A FlightError is the failure of a function that another process, or another [Flight] of this one, has run.
-// [errors.Is] does not find the original in it, so put outcomes that callers must tell apart into the value.
+// A FlightError reports the failure of a function that ran in another process or through another
+// [Flight] handle. Only the message is preserved, so [errors.Is] cannot match the original error. If
+// callers need to distinguish between outcomes, encode them in the value instead.
 type FlightError struct {
-	Text string // of the original error, cut at 1,024 bytes
+	Text string // the original error message, truncated to 1,024 bytes
 }
 
 func (e *FlightError) Error() string { return e.Text }
 
-// NewFlight returns a Flight with the given name. Its goroutines share one call for each key, so keep it for all of them.
-// The options are [WithKeep], [WithNote], [WithPriority] and [WithLockDelay].
+// NewFlight returns a handle to the named Flight. Share the handle among goroutines so that it can
+// combine their requests for the same key. It accepts [WithKeep], [WithNote], [WithPriority] and
+// [WithLockDelay].
 func NewFlight[T any](c *Client, name string, opts ...HandleOption) *Flight[T] {
 	cfg := c.onlyOptions("flight", opts, "WithKeep", "WithNote", "WithPriority", "WithLockDelay")
 	cfg.keep = cmp.Or(cfg.keep, shortestKeep)
 	return &Flight[T]{flightGroup{session: c.session, name: name, cfg: cfg, calls: make(map[string]*flightCall)}}
 }
 
-// Do returns the result of a run of f for key: of the one that is under way in any process, or else of a new one. That run
-// may have begun before the call, so a caller that must see its own earlier write puts a version into the key. The name of g
-// and key have at most 255 bytes together.
+// Do calls f and returns its result, unless a call for the same key is already running in any process.
+// In that case, Do waits for that call and returns its result instead. The Flight's name and the key
+// can total up to 255 bytes.
 //
-// Each caller gets its own copy of the value, through at most 64 KiB of JSON. An error goes to all callers that wait, and
-// is never kept: those of g get the error itself if g has run f, and all others a [*FlightError]. A value that cannot be
-// sent is such an error, and so is a panic. The panic also continues in the Do that has passed f; if that has
-// returned, it ends the program.
+// A shared call may have started before Do was called. If the result must reflect your own earlier
+// write, include a version in the key.
 //
-// Do returns when ctx ends, and waits until then if the cluster is out of reach. A function that has begun continues, so
-// it must set its own time limit. Its context has the values of ctx, and ends only if the run is lost or the client is closed.
-// [Client.Shutdown] waits for it.
+// The value is encoded as up to 64 KiB of JSON, and each caller receives its own copy. Errors are
+// returned to all waiting callers but never cached. Callers using the handle that ran f receive the
+// original error; all others receive a [*FlightError].
 //
-// If the process that runs f dies or loses its session, the result is dropped, and a caller that waits runs its own
-// function. So f can run twice: fence its reads and writes with t.
+// If f panics or its value cannot be encoded, waiting callers receive an error. A panic is also
+// re-raised in the Do call that supplied f. If that call has already returned, the panic crashes the
+// program.
+//
+// Do blocks while the cluster is unreachable, and returns early if ctx is done. Cancelling ctx does
+// not stop f, so f should set its own timeout. Its context inherits the values of ctx, but is
+// cancelled only if the process loses ownership of the key or the client is closed. [Client.Shutdown]
+// waits for f to return.
+//
+// If the process running f crashes or loses its session, its result is discarded and a waiting caller
+// takes over. Because f can therefore run twice, fence its reads and writes with the token t.
 func (g *Flight[T]) Do(ctx context.Context, key string, f func(ctx context.Context, t Token) (T, error)) (T, error) {
 	var zero, v T
 	if g.group.session == nil {

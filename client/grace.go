@@ -7,13 +7,16 @@ import (
 
 // This file has the contexts that last longer than the one of their caller.
 
-// WithGrace sets the grace period: the time for which running work goes on after the context of its call
-// has ended, as it does when the program is told to stop. Only then does the context of the function end.
-// A call that still waits gives up at once, and a loss still ends the context at once.
+// WithGrace sets how long a running function may continue during a graceful shutdown. When the
+// caller's context is done, the client waits for d before cancelling the function's context. Choose a
+// period a few seconds shorter than your service manager's kill timeout.
 //
-// It is for the methods that run a function: Do of a [Mutex], [RWMutex], [Semaphore] or [Once], [Election.Run],
-// [Shards.Run], [WaitGroup.GoContext] and [Chan.Work]. The default is 20 s for Work, and 0 for the others. Choose a few seconds
-// less than the service manager waits before it kills the process.
+// The grace period covers only work that has already started. A call that is still waiting for a lock
+// returns immediately, and losing a hold always cancels the function's context immediately.
+//
+// The option applies to the Do methods of [Mutex], [RWMutex], [Semaphore] and [Once], and to
+// [Election.Run], [Shards.Run], [WaitGroup.GoContext] and [Chan.Work]. The default is 20 s for Work
+// and 0 for the others.
 func WithGrace(d time.Duration) HandleOption {
 	return handleOption{"WithGrace", holdKinds | kinds(KindWaitGroup), func(c *handleConfig) { c.grace, c.hasGrace = d, true }}
 }

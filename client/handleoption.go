@@ -10,8 +10,9 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A HandleOption configures one object, such as a [Mutex]. Pass it to the method of [Client] that
-// returns the object. Each option says which handles it is for. The client logs once if another handle gets it.
+// A HandleOption configures a handle, such as a [Mutex]. Pass it to the function or [Client] method
+// that creates the handle. Each option documents the types it applies to. Passing it to any other type
+// logs a one-time warning.
 type HandleOption interface{ handle() handleOption }
 
 type handleOption struct {
@@ -77,70 +78,83 @@ func (c *Client) warnOfOption(o handleOption, kind string) {
 	c.session.warnOnce("an option has no meaning for this kind of object", "option", o.name, "kind", kind)
 }
 
-// WithNote sets a text that other clients and operators see with the holder, such as the reason for
-// a lock. It may have up to 4 KiB. It is for all handles but a [Map] and [Shards].
+// WithNote attaches a note of up to 4 KiB, such as the reason for taking a lock. Operators and other
+// clients see the note next to the holder. The option applies to every handle except [Map] and
+// [Shards].
 func WithNote(text string) HandleOption {
 	return handleOption{"WithNote", ^kinds(KindMap), func(c *handleConfig) { c.note = text }}
 }
 
-// WithLockDelay keeps a lock unavailable for d after its holder was lost, but not after Unlock. Use
-// it if writes of a lost holder may arrive late, and nothing checks the [Token]. The default is 0,
-// the maximum 24 h. It is for a [Mutex], [RWMutex], [Semaphore], [Election], [Once] or [Flight], for [Shards], and
-// for the deliveries of a [Chan].
+// WithLockDelay keeps a lock unavailable for d after its holder loses it, so that the holder's
+// in-flight writes have time to finish. Use it when the data store cannot check a fencing [Token].
+// There is no delay after a normal Unlock. The default is 0 and the maximum is 24 h.
+//
+// The option applies to [Mutex], [RWMutex], [Semaphore], [Election], [Once], [Flight] and [Shards],
+// and to deliveries from a [Chan].
 func WithLockDelay(d time.Duration) HandleOption {
 	return handleOption{"WithLockDelay", holdKinds, func(c *handleConfig) { c.delay = d }}
 }
 
-// WithPriority lets the calls of a handle overtake all that wait with a lower priority. Those with the
-// same one are served in the order in which they came. The default is 0. It is for a [Mutex], [RWMutex],
-// [Semaphore], [Election], [Once], [Flight] or [Limiter]. For a [Chan] it is the priority of its receivers, and of the
-// elements that [Chan.OnSend] sends.
+// WithPriority places the handle's calls ahead of waiters with a lower priority. Waiters with equal
+// priority are served in FIFO order. The default is 0.
+//
+// The option applies to [Mutex], [RWMutex], [Semaphore], [Election], [Once], [Flight] and [Limiter].
+// On a [Chan], it sets the priority of receive operations and of elements sent with [Chan.OnSend].
 func WithPriority(p int) HandleOption {
 	return handleOption{"WithPriority", holdKinds | kinds(KindLimiter), func(c *handleConfig) { c.priority = p }}
 }
 
-// WithCodec sets how the values of a [Map] or [Chan] are encoded. The default is [JSON]. All
-// clients must use the same codec for one object, or they get [ErrMismatch].
+// WithCodec sets the encoding of values in a [Map] or [Chan]. The default is [JSON]. All clients of an
+// object must use the same codec; using a different one fails with [ErrMismatch].
 func WithCodec(c Codec) HandleOption {
 	return handleOption{"WithCodec", kinds(KindMap, KindChan), func(h *handleConfig) { h.codec = c }}
 }
 
-// WithGroup names the group, such as a tenant, for which a [Semaphore] acquires. The semaphore serves
-// groups in turn, and the calls of each group in the order in which they came, so a group with many
-// calls does not hold up the others. All calls without a group count as one group.
+// WithGroup shares a [Semaphore] fairly among groups, such as tenants, by assigning the handle's calls
+// to the named group. The semaphore serves groups round-robin, so a busy group cannot starve the
+// others. Within a group, calls are served in FIFO order. Calls without a group are treated as a
+// single group.
 //
-// The name may have up to 256 bytes. A [Select] can combine such a semaphore with [After] and [Default]
-// only.
+// The name can be up to 256 bytes long. In a [Select], a semaphore with this option can be combined
+// only with [After] and [Default].
 func WithGroup(name string) HandleOption {
 	return handleOption{"WithGroup", kinds(KindSemaphore), func(c *handleConfig) { c.group = name }}
 }
 
-// WithMinHold keeps a [Mutex] or an [RWMutex] locked until d after the grant, even if the holder unlocks
-// it or dies earlier. Use it with TryLock if hosts with different clocks start the same short job. Unlock
-// does not wait for d, but the next Lock does, also that of the same Mutex. The maximum is 24 h.
+// WithMinHold keeps a [Mutex] or [RWMutex] locked for at least d, even if the holder unlocks it or
+// crashes sooner. Combine it with TryLock to prevent hosts with skewed clocks from repeating a short
+// scheduled job. The maximum is 24 h.
 //
-// Such a lock is never delegated ([WithDelegation]) and cannot be the lock of a [Cond]. A [Select] can
-// combine it with [After], [Default] and locks with the same d only.
+// Unlock still returns immediately, but the next Lock blocks until d has elapsed, even on the same
+// Mutex.
+//
+// A lock with this option is never delegated ([WithDelegation]) and cannot be used with a [Cond]. In a
+// [Select], it can be combined only with [After], [Default] and locks that have the same minimum hold
+// time.
 func WithMinHold(d time.Duration) HandleOption {
 	return handleOption{"WithMinHold", kinds(KindLock), func(c *handleConfig) { c.minHold = d }}
 }
 
-// WithKeep makes the cluster forget that a [Once] is done when d has passed since its function returned.
-// The next caller then runs its function. What counts is the option of the handle that ran the function.
-// The maximum is 3,660 days, and the default of 0 keeps the once until [Client.Delete].
+// WithKeep sets how long the cluster remembers that a [Once] is done, measured from when its function
+// returns. After that, the next caller runs the function again. The cluster uses the setting of the
+// handle that ran the function. The maximum is 3,660 days. The default, 0, keeps the result until
+// [Client.Delete] is called.
 //
-// For a [Flight], d is how long later callers get the value of a run. There the default of 0 keeps nothing.
+// For a [Flight], WithKeep sets how long a value is cached for later callers. By default, a Flight
+// caches nothing.
 func WithKeep(d time.Duration) HandleOption {
 	return handleOption{"WithKeep", kinds(KindOnce), func(c *handleConfig) { c.keep = d }}
 }
 
-// WithIdleTimeout makes the cluster delete a [Semaphore], or a [Map] with its entries, when nobody has used it
-// for d. Use it if you make one for each customer or request. Holding, waiting, reading and writing count as
-// use; [Map.Watch] and [Map.LoadStale] do not. d is from 1 s to 3,660 days, and the default of 0 keeps the
-// object until [Client.Delete].
+// WithIdleTimeout makes the cluster delete a [Semaphore] or [Map], including its entries, after it has
+// been unused for d. Use it when you create one object per customer or request. Holding, waiting,
+// reading and writing all count as use, but [Map.Watch] and [Map.LoadStale] do not.
 //
-// What counts is the option of the handle that creates the object. [Semaphore.Resize] removes the timeout.
-// All semaphores of a [Select] must have the same d.
+// The timeout must be between 1 s and 3,660 days. The default, 0, keeps the object until
+// [Client.Delete] is called.
+//
+// The handle that creates the object determines its timeout, and [Semaphore.Resize] clears it. All
+// semaphores in a [Select] must have the same timeout.
 func WithIdleTimeout(d time.Duration) HandleOption {
 	return handleOption{"WithIdleTimeout", kinds(KindSemaphore, KindMap), func(c *handleConfig) { c.idleTimeout = d }}
 }

@@ -14,13 +14,14 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// A Limit is a rate in tokens a second. At a rate of 0 the bucket of a [Limiter] never refills.
+// A Limit is a rate in tokens per second. A [Limiter] with a rate of 0 never refills its bucket.
 type Limit = rate.Limit
 
-// Inf is the rate at which a [Limiter] lets everything pass, whatever its burst.
+// Inf is an unlimited rate. A [Limiter] with this rate allows every request, regardless of its burst
+// size.
 const Inf = rate.Inf
 
-// Every returns the rate of one token in each interval, or [Inf] if the interval is not positive.
+// Every returns a rate of one token per interval, or [Inf] if the interval is not positive.
 func Every(interval time.Duration) Limit { return rate.Every(interval) }
 
 const (
@@ -37,17 +38,20 @@ var (
 	errZeroLimiter = fmt.Errorf("%w: the zero Limiter has no tokens and no cluster; get one from Client.Limiter", ErrInvalid)
 )
 
-// A Limiter limits how often all processes together do something, such as calling an API. It has the
-// methods of a Limiter of golang.org/x/time/rate, without the arguments of type time.Time, because the
-// clock of the cluster counts. Use Wait to slow work down, and Allow to drop it.
+// A Limiter enforces a rate limit shared by many processes, for example on calls to an API. Use Wait
+// to throttle work and Allow to drop it. The methods mirror those of golang.org/x/time/rate.Limiter,
+// but take no time.Time arguments because the limiter uses the cluster's clock.
 //
-// The cluster keeps a bucket of tokens. It begins full, gains tokens at the rate, and holds at most the
-// burst. Calls get their tokens in the order in which they came. Each call takes a commit, and the
-// leader's timer can be late, so choose a burst of at least 10 ms worth of tokens to reach a high rate.
-// While the cluster has no leader, the bucket does not refill and nobody gets tokens.
+// The cluster maintains a token bucket that starts full and refills at the given rate, up to the burst
+// size. Callers receive tokens in FIFO order. While the cluster has no leader, the bucket does not
+// refill and no tokens are granted.
 //
-// A call for 0 tokens succeeds without asking the cluster, and a number below 0 or above 2^40 is
-// [ErrInvalid]. The zero Limiter gives no tokens, and cannot be changed.
+// Each call requires a Raft commit, and the leader's timer can fire late. To sustain a high rate, set
+// the burst to at least 10 ms worth of tokens.
+//
+// A request for 0 tokens succeeds without contacting the cluster. A negative request, or one for more
+// than 2^40 tokens, fails with [ErrInvalid]. The zero Limiter grants no tokens and cannot be
+// reconfigured.
 type Limiter struct {
 	_       noCopy
 	session *session // nil in the zero Limiter
@@ -56,12 +60,17 @@ type Limiter struct {
 	cfg     handleConfig
 }
 
-// Limiter returns a Limiter with the given name, rate r and burst b. The first call that takes tokens
-// stores r and b in the cluster. Handles with other settings are then refused ([ErrMismatch]) until
-// [Limiter.SetLimit] or [Limiter.SetBurst] was called; only the methods without an error result follow the stored
-// settings, and log the difference. Without these two, the cluster forgets a limiter that has been full for a minute.
+// Limiter returns a handle to the named limiter, with rate r and burst size b.
 //
-// A handle with b == -1 ignores r and uses the stored settings. It gets [ErrNotFound] if there are none.
+// The first request for tokens stores r and b in the cluster. After that, handles with different
+// settings fail with [ErrMismatch] unless [Limiter.SetLimit] or [Limiter.SetBurst] has been called.
+// Methods that cannot return an error log a warning and use the stored settings instead.
+//
+// The cluster removes a limiter once its bucket has been full for a minute, unless it was configured
+// with SetLimit or SetBurst.
+//
+// If b is -1, the handle ignores r and uses the stored settings. If none are stored, calls fail with
+// [ErrNotFound].
 func (c *Client) Limiter(name string, r Limit, b int, opts ...HandleOption) *Limiter {
 	l := &Limiter{session: c.session, name: name, cfg: c.handleOptions(KindLimiter, opts)}
 	if b != storedBucket {
@@ -70,21 +79,25 @@ func (c *Client) Limiter(name string, r Limit, b int, opts ...HandleOption) *Lim
 	return l
 }
 
-// Allow is AllowN(1).
+// Allow is equivalent to AllowN(1).
 func (l *Limiter) Allow() bool { return l.AllowN(1) }
 
-// AllowN takes n tokens if that is possible without waiting, and reports whether it did. It returns false
-// if the cluster does not answer within a second, for example because it has no leader; the tokens may be
-// spent all the same. It panics if the request is invalid or forbidden. Use [Limiter.AllowContext] to tell
-// these cases apart.
+// AllowN takes n tokens if they are available immediately, and reports whether it did. It panics if
+// the request is invalid or forbidden.
+//
+// AllowN also returns false if the cluster does not respond within one second, for example during a
+// leader election. The tokens may still have been consumed. Use [Limiter.AllowContext] to distinguish
+// a timeout from an empty bucket.
 func (l *Limiter) AllowN(n int) bool {
 	err := l.followBucket(func(l *Limiter) error { return l.AllowContext(context.Background(), n) })
 	return !errors.Is(err, ErrUnknown) && !isOutOfReach(err) && l.session.trySucceeded(err)
 }
 
-// AllowContext is like AllowN, but returns an error: a [*BusyError] if it would have to wait, and
-// [ErrInvalid] if n is more than the burst. It waits for the answer of the cluster until ctx ends, or for a
-// second if ctx has no deadline ([ErrUnavailable]). If the tokens may be spent, the error is also
+// AllowContext is like AllowN, but reports failure as an error. It returns a [*BusyError] if the
+// tokens are not available yet, and [ErrInvalid] if n exceeds the burst size.
+//
+// AllowContext waits for the cluster's response until ctx is done. If ctx has no deadline, it fails
+// with [ErrUnavailable] after one second. If the tokens may have been consumed, the error also matches
 // [ErrUnknown].
 func (l *Limiter) AllowContext(ctx context.Context, n int) error {
 	switch {
@@ -97,16 +110,18 @@ func (l *Limiter) AllowContext(ctx context.Context, n int) error {
 	return err
 }
 
-// Wait is WaitN(ctx, 1).
+// Wait is equivalent to WaitN(ctx, 1).
 func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 
-// WaitN takes n tokens, and waits for them as long as ctx allows. If the cluster expects them only after
-// the deadline of ctx, WaitN fails at once with an error that is [context.DeadlineExceeded]. The error is
-// [ErrInvalid] if n is more than the burst and the rate is not [Inf].
+// WaitN takes n tokens, blocking until they are available or ctx is done. If the expected wait would
+// pass the context's deadline, WaitN fails immediately with an error matching
+// [context.DeadlineExceeded]. It returns [ErrInvalid] if n exceeds the burst size, unless the rate is
+// [Inf].
 //
-// If ctx ends, WaitN takes nothing and returns ctx.Err() itself, or returns nil if the cluster has just
-// granted the tokens. If the cluster does not say within 100 ms which of the two happened, the error is
-// also [ErrUnknown]: do not act, although the tokens may be spent.
+// When ctx is done, WaitN cancels the request and returns ctx.Err() unwrapped. If the tokens were
+// granted just before the cancellation, it returns nil instead. If the cluster confirms neither
+// outcome within 100 ms, the error also matches [ErrUnknown]. Treat that as a denial, even though the
+// tokens may have been consumed.
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n == 0 {
 		return ctx.Err()
@@ -126,8 +141,8 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	return err
 }
 
-// OnWait returns a case that takes n tokens, which must be 1 or more. Unlike [Limiter.WaitN], it also
-// waits if they are expected after the deadline.
+// OnWait returns a case that takes n tokens, where n must be at least 1. Unlike [Limiter.WaitN], it
+// does not fail early when the expected wait would pass the context's deadline.
 func (l *Limiter) OnWait(n int) *DoneCase {
 	r := newAcquireRequest(l.ref(), []*coordv1.Arm{
 		{Kind: coordv1.Kind_KIND_LIMITER, Name: l.name, Count: int64(n), Bucket: l.bucket},
@@ -139,9 +154,9 @@ func (l *Limiter) OnWait(n int) *DoneCase {
 	return &DoneCase{event: &arm{session: l.session, request: r, changes: true}}
 }
 
-// Adjust corrects the cost of work afterwards, for example when the answer of a language model says how
-// many tokens it took. A positive n takes n more tokens without waiting, even if that leaves a debt for
-// which later calls have to wait. A negative n returns tokens, as far as the burst has room for them.
+// Adjust corrects an estimated cost after the fact, for example once a language model has reported its
+// actual token usage. A positive n takes additional tokens without blocking. This can make the balance
+// negative, which delays later callers. A negative n refunds tokens, up to the burst size.
 func (l *Limiter) Adjust(ctx context.Context, n int) error {
 	op := "adjust " + l.ref().String()
 	switch tokens := int64(n); {
@@ -154,24 +169,28 @@ func (l *Limiter) Adjust(ctx context.Context, n int) error {
 	return err
 }
 
-// SetLimit changes the rate for all processes, also for calls that wait. Reservations keep their time.
-// From then on the cluster accepts handles with any settings and uses the new ones, so that old and new
-// versions of a program can run side by side, and keeps the limiter until [Client.Delete].
+// SetLimit changes the rate for all processes, including callers that are already waiting. Existing
+// reservations are not rescheduled.
+//
+// After SetLimit, the cluster ignores the settings that each handle was created with, so old and new
+// versions of a program can run side by side. The limiter then persists until it is removed with
+// [Client.Delete].
 func (l *Limiter) SetLimit(r Limit) {
 	l.session.mustCall(l.ref(), func(ctx context.Context) error { return l.SetLimitContext(ctx, r) })
 }
 
-// SetBurst is like SetLimit for the burst. Calls that wait for more than b tokens get [ErrInvalid].
+// SetBurst is like SetLimit, but changes the burst size. Callers waiting for more than b tokens fail
+// with [ErrInvalid].
 func (l *Limiter) SetBurst(b int) {
 	l.session.mustCall(l.ref(), func(ctx context.Context) error { return l.SetBurstContext(ctx, b) })
 }
 
-// SetLimitContext is like SetLimit, but returns an error.
+// SetLimitContext is like SetLimit, but takes a context and returns an error.
 func (l *Limiter) SetLimitContext(ctx context.Context, r Limit) error {
 	return l.set(ctx, "set the rate of ", &coordv1.LimiterOp{NewRate: new(float64(min(r, Inf)))})
 }
 
-// SetBurstContext is like SetBurst, but returns an error.
+// SetBurstContext is like SetBurst, but takes a context and returns an error.
 func (l *Limiter) SetBurstContext(ctx context.Context, b int) error {
 	return l.set(ctx, "set the burst of ", &coordv1.LimiterOp{NewBurst: new(int64(b))})
 }
@@ -186,16 +205,19 @@ func (l *Limiter) set(ctx context.Context, action string, body *coordv1.LimiterO
 	return err
 }
 
-// Limit asks the cluster for the rate. If the limiter is not stored, Limit, Burst and Tokens answer for a
-// full bucket with the settings of l, or return 0 if l has none. [Client.Describe] reads all three with a
-// context.
+// Limit reads the current rate from the cluster.
+//
+// If the limiter does not exist in the cluster, Limit, Burst and Tokens describe a full bucket with
+// the handle's settings. They return 0 if the handle has no settings. To read all three values with a
+// context, use [Client.Describe].
 func (l *Limiter) Limit() Limit { return l.describe().Rate }
 
-// Burst asks the cluster for the size of the bucket, which is also the most that one call can take.
+// Burst reads the bucket size from the cluster. This is also the maximum number of tokens that a
+// single call can take.
 func (l *Limiter) Burst() int { return l.describe().Burst }
 
-// Tokens asks the cluster for the tokens in the bucket, less those that calls wait for or have reserved.
-// The result can be negative.
+// Tokens reads the number of available tokens from the cluster. Tokens that are reserved or requested
+// by waiting callers are subtracted, so the result can be negative.
 func (l *Limiter) Tokens() float64 { return l.describe().Tokens }
 
 func (l *Limiter) describe() *Description {

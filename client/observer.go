@@ -8,18 +8,18 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// Observe yields the present state of the election and then each change, in order, until ctx ends,
-// the client is closed, or the loop stops. It continues over reconnects. It ends after the first
-// error.
+// Observe returns an iterator that yields the election's current state, followed by each change in
+// order. It resumes automatically after a reconnect. Iteration stops when ctx is done, the client is
+// closed, or an error occurs.
 //
-// Each new leader has a greater term. If a state has the same term as the one before, the leader
-// has changed its value, or the election has become vacant; there is no vacancy between two leaders
-// if the first one called [Leadership.TransferTo]. In a change, Leader.Who has only the session,
-// name, metadata, note and token.
+// Each new leader has a higher term. A repeated term means that the leader published a new value or
+// that the election became vacant. [Leadership.TransferTo] changes the leader without a vacancy in
+// between.
 //
-// A slow loop does not delay the election. If the cluster no longer keeps the changes that the loop
-// has not seen, Observe continues with the present state, and Leader.Missed says how many it left
-// out.
+// When Observe reports a change, Leader.Who contains only the session, name, metadata, note and token.
+//
+// A slow observer never delays the election. If it falls so far behind that the cluster has discarded
+// changes, Observe skips to the current state and reports the gap in Leader.Missed.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		op := "observe " + e.ref().String()

@@ -10,16 +10,16 @@ import (
 	"sync/atomic"
 )
 
-// OnceFunc returns a function that calls f once in all processes that use the name. Like
-// [sync.OnceFunc], it panics in each call if f panicked. [OnceValue] and [OnceValues] also return
-// the results of f.
+// OnceFunc returns a function that calls f only once across all processes that use the same name. As
+// with [sync.OnceFunc], if f panics, every call panics. [OnceValue] and [OnceValues] also return f's
+// results.
 //
-// The cluster stores the results as JSON, of at most 64 KiB, and a panic as text. A result of type
-// error keeps its text, but not its identity. After the first call the result is known to this
-// process, and further calls need no network. They return copies of pointers, slices and maps.
+// The cluster stores the results as up to 64 KiB of JSON. Errors and panic values are stored as text,
+// so they lose their type and identity. Each process caches the results after its first call. Callers
+// receive their own copies of pointers, slices and maps.
 //
-// These functions promise the same result in each call. They therefore panic with [ErrMismatch] if a
-// [Once] with [WithKeep] has stored a result that expires under the name.
+// OnceFunc, OnceValue and OnceValues guarantee the same result on every call. They therefore panic
+// with [ErrMismatch] if the name refers to a [Once] whose result expires ([WithKeep]).
 func OnceFunc(c *Client, name string, f func()) func() {
 	o := c.lastingOnce(name)
 	var dropped sync.Once
@@ -33,7 +33,7 @@ func OnceFunc(c *Client, name string, f func()) func() {
 	}
 }
 
-// OnceValue is like [OnceFunc] for a function with a result.
+// OnceValue is like [OnceFunc] for a function that returns a value.
 func OnceValue[T any](c *Client, name string, f func() T) func() T {
 	o := c.lastingOnce(name)
 	var cache resultCache[T]
@@ -52,8 +52,8 @@ func OnceValue[T any](c *Client, name string, f func() T) func() T {
 	}
 }
 
-// OnceValues is like [OnceFunc] for a function with two results. If the second one is an error it
-// is stored too, and f does not run again.
+// OnceValues is like [OnceFunc] for a function that returns two values. A returned error is stored
+// like any other value, so f is not retried.
 func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T1, T2) {
 	o := c.lastingOnce(name)
 	var cache1 resultCache[T1]
@@ -87,15 +87,16 @@ func OnceValues[T1, T2 any](c *Client, name string, f func() (T1, T2)) func() (T
 	}
 }
 
-// OnceValueContext is like [OnceValue], but stores the result only if f succeeds. If f returns an
-// error, that call returns it and the next one runs f again. Use [OnceValueOf] for a value that expires, and a
-// [Flight] if all callers that wait shall share an error.
+// OnceValueContext is like [OnceValue], but stores the result only if f succeeds. If f fails, its
+// caller receives the error and the next call runs f again. Use [OnceValueOf] for values that expire,
+// or a [Flight] to share errors among concurrent callers.
 func OnceValueContext[T any](c *Client, name string, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
 	return OnceValueOf(c.Once(name), f)
 }
 
-// OnceValueOf is [OnceValueContext] for a [Once] with options. With [WithKeep], calls need no network until shortly
-// before the value expires, and the first call after its expiry runs f again.
+// OnceValueOf is like [OnceValueContext], but takes a [Once] so that you can set options. With
+// [WithKeep], the value is cached locally until shortly before it expires, and the first call after it
+// expires runs f again.
 func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)) func(ctx context.Context) (T, error) {
 	return func(ctx context.Context) (v T, err error) {
 		r, err := o.run(ctx, func(ctx context.Context, t Token) ([]byte, error) {

@@ -69,44 +69,49 @@ type networkOption func(*network)
 
 func (o networkOption) client(c *config) { o(&c.network) }
 
-// WithTTL sets the duration of the lease, from 500 ms to 24 h. The default is 10 s. If a process
-// dies, its locks are free after this time. If the cluster is out of reach for longer than about
-// half of it, all holds are lost.
+// WithTTL sets the duration of the session's lease, from 500 ms to 24 h. The default is 10 s.
+//
+// A short TTL speeds up recovery from a crash, because a dead process keeps its locks until its lease
+// expires. A long TTL tolerates longer outages: a client loses its locks if the cluster is unreachable
+// for more than about half the TTL.
 func WithTTL(d time.Duration) Option { return option(func(c *config) { c.ttl = d }) }
 
-// WithEndEarly makes the client give up lost holds earlier by d, which may be up to a third of the
-// TTL. Use it if the work under a lock needs this much time to stop. [Client.Close] also waits
-// this much longer for the function of [Mutex.Do] and the like.
+// WithEndEarly gives your code extra time to stop when the lease cannot be renewed. The client reports
+// its holds as lost earlier than usual, by the duration d. The maximum is one third of the TTL.
+//
+// The option also adds d to the time that [Client.Close] waits for callbacks, such as the function
+// passed to [Mutex.Do].
 func WithEndEarly(d time.Duration) Option { return option(func(c *config) { c.endEarly = d }) }
 
-// WithName sets the name under which other clients and operators see this one. The default is the
-// name of the program.
+// WithName sets the name that identifies this client to operators and other clients. The default is
+// the program name.
 func WithName(name string) Option { return option(func(c *config) { c.name = name }) }
 
-// WithMetadata adds a key and a value that other clients and operators see with the name. "host"
-// and "pid" are set by default.
+// WithMetadata adds a key-value pair that operators and other clients see alongside the client's name.
+// The keys "host" and "pid" are set by default.
 func WithMetadata(key, value string) Option {
 	return option(func(c *config) { c.metadata[key] = value })
 }
 
-// WithTLS makes the client use TLS. Use [WithTLSFiles] instead if the certificates are files that
-// change.
+// WithTLS enables TLS with the given configuration. To reload rotated certificates from disk, use
+// [WithTLSFiles] instead.
 func WithTLS(conf *tls.Config) Option { return networkOption(func(n *network) { n.tls = conf }) }
 
-// WithInsecure allows connections without TLS to other machines. Connections to loopback addresses
-// are always allowed.
+// WithInsecure allows plaintext connections to other machines. Plaintext connections to loopback
+// addresses are always allowed.
 func WithInsecure() Option { return networkOption(func(n *network) { n.insecure = true }) }
 
-// WithCluster names the cluster by its id, which coordctl status -o json shows. The client then
-// ignores endpoints of other clusters, and returns [ErrWrongCluster] if there are no others. A
-// cluster that was restored from a backup has a new id. With an empty id, the client accepts any
-// cluster, even if COORD_CLUSTER is set.
+// WithCluster pins the client to the cluster with the given ID, as shown by "coordctl status -o json".
+// The client ignores endpoints that belong to other clusters, and returns [ErrWrongCluster] if all of
+// them do. Note that restoring a backup creates a cluster with a new ID.
+//
+// If id is empty, the client accepts any cluster, even if COORD_CLUSTER is set.
 func WithCluster(id string) Option {
 	return networkOption(func(n *network) { n.named = &id })
 }
 
-// WithLogger sets the logger of the client. The default is [slog.Default]. If the logger blocks, the client
-// goes on, and drops lines once 4,096 are waiting.
+// WithLogger sets the client's logger. The default is [slog.Default]. A slow logger never blocks the
+// client, which buffers up to 4,096 records and drops the rest.
 func WithLogger(l *slog.Logger) Option {
 	return option(func(c *config) { c.network.logger = nonblocking(l) })
 }
@@ -119,31 +124,32 @@ func nonblocking(l *slog.Logger) *slog.Logger {
 	return slog.New(logqueue.NewHandler(l.Handler()))
 }
 
-// WithDialer sets the function that opens connections, for tests and tunnels.
+// WithDialer sets the function used to open network connections. It is useful for tests and tunnels.
 func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) Option {
 	return networkOption(func(n *network) { n.dial, n.lookup = dial, nil })
 }
 
-// WithOnLost makes the client call f when a hold is lost, in a new goroutine. Use it to stop the
-// program if the work under a lock cannot stop by itself: f then logs the error and exits. The
-// client does not call f for holds that Close releases.
+// WithOnLost registers f to be called in a new goroutine whenever a hold is lost. Use it when the work
+// protected by a lock cannot be cancelled, so that f can log the error and exit the program. f is not
+// called for holds released by Close.
 //
-// With this option, Unlock methods without a context do nothing if the lock was lost. Without it
-// they panic.
+// By default, Unlock methods that take no context panic if the lock was lost. With this option, they
+// do nothing instead.
 func WithOnLost(f func(*LostError)) Option { return option(func(c *config) { c.onLost = f }) }
 
-// WithDelegation lets a [Mutex] keep its lock for up to 20 ms after Unlock, as long as no other client
-// wants it. If Lock or TryLock of the same Mutex comes again within this time, it needs no call and
-// takes less than a microsecond. As soon as another client waits for the lock, it is released after
-// the next Unlock, or at once if it is unlocked.
+// WithDelegation speeds up locks that one process acquires repeatedly and other processes rarely need.
+// It lets a [Mutex] retain its lock for up to 20 ms after Unlock. During that time, Lock and TryLock
+// on the same Mutex succeed locally, in less than a microsecond.
 //
-// Use it for locks that a process takes again and again while others rarely want them. It has a
-// price: if the process is killed or cut off within these 20 ms, others wait for its lease to end,
-// as if it had died with the lock. TryLock of another client may find the lock in use although it is
-// unlocked; the Go client then asks once more after 5 ms.
+// When another client starts waiting, the lock is released at the next Unlock, or immediately if the
+// Mutex is already unlocked.
 //
-// LockContext, Do and RWMutex are not affected, because each of their holds has a [Token] of its own
-// or is shared.
+// Delegation has two costs. If the process is killed or partitioned during those 20 ms, other clients
+// must wait for its lease to expire. In addition, another client's TryLock may find the lock busy even
+// though the program has unlocked it. The Go client handles this case by retrying once after 5 ms.
+//
+// Delegation does not apply to LockContext, Do or RWMutex, whose holds either need their own [Token]
+// or are shared.
 func WithDelegation() Option { return option(func(c *config) { c.delegation = true }) }
 
 // checkDuration returns an error if d is negative or more than most.

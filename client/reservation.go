@@ -13,11 +13,12 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// InfDuration is the delay of a [Reservation] that is not OK.
+// InfDuration is returned by [Reservation.Delay] for a failed reservation.
 const InfDuration = rate.InfDuration
 
-// A Reservation is the right to use tokens of a [Limiter] from a fixed time on. It does not depend on the
-// session of the client: if the process dies, the tokens are spent. The zero value is not OK.
+// A Reservation holds [Limiter] tokens that may be used after a delay. It is independent of the
+// client's session, so the tokens are not refunded if the process crashes. The zero value is a failed
+// reservation.
 type Reservation struct {
 	limiter  *Limiter  // nil if it is not OK
 	id       []byte    // names it in the cluster; nil if it had no delay
@@ -25,13 +26,15 @@ type Reservation struct {
 	canceled atomic.Bool
 }
 
-// Reserve is ReserveN(1).
+// Reserve is equivalent to ReserveN(1).
 func (l *Limiter) Reserve() *Reservation { return l.ReserveN(1) }
 
-// ReserveN reserves n tokens behind all calls that wait and all earlier reservations. It waits for the
-// answer of the cluster, but not for the tokens: sleep for [Reservation.Delay] before you act, or call
-// [Reservation.Cancel]. The reservation is not OK if n is more than the burst, or if the delay would be
-// more than 366 days.
+// ReserveN reserves n tokens, queueing behind existing waiters and reservations. It returns as soon as
+// the cluster responds, without waiting for the tokens. The caller must then either sleep for
+// [Reservation.Delay] before proceeding, or call [Reservation.Cancel].
+//
+// The reservation fails if n exceeds the burst size or the delay would exceed 366 days; check
+// [Reservation.OK].
 func (l *Limiter) ReserveN(n int) (r *Reservation) {
 	l.session.mustCall(l.ref(), func(ctx context.Context) (err error) {
 		reserve := func(l *Limiter) (err error) {
@@ -51,9 +54,10 @@ func (l *Limiter) ReserveN(n int) (r *Reservation) {
 	return r
 }
 
-// ReserveContext is like ReserveN, but also returns an error if the reservation is not OK: [ErrInvalid] if
-// n is more than the burst, and [ErrLimit] if the delay would be too long. ctx limits the wait for the
-// answer, and not the delay. After [ErrUnknown] the tokens may be spent.
+// ReserveContext is like ReserveN, but also returns an error if the reservation fails: [ErrInvalid] if
+// n exceeds the burst size, or [ErrLimit] if the delay would be too long. If the error matches
+// [ErrUnknown], the tokens may have been consumed. The context limits only the wait for a response,
+// not the reservation's delay.
 func (l *Limiter) ReserveContext(ctx context.Context, n int) (*Reservation, error) {
 	if n == 0 {
 		return &Reservation{limiter: l}, nil
@@ -75,8 +79,8 @@ func (l *Limiter) ReserveContext(ctx context.Context, n int) (*Reservation, erro
 // OK reports whether the tokens were reserved.
 func (r *Reservation) OK() bool { return r.limiter != nil }
 
-// Delay returns how much longer the caller has to wait until it may act: 0 if the time has come, and
-// [InfDuration] if r is not OK. It does not call the cluster.
+// Delay returns how much longer the caller must wait before using the tokens. It returns 0 if they can
+// be used now, and [InfDuration] if the reservation failed. It does not contact the cluster.
 func (r *Reservation) Delay() time.Duration {
 	if !r.OK() {
 		return InfDuration
@@ -84,9 +88,12 @@ func (r *Reservation) Delay() time.Duration {
 	return max(0, time.Until(r.at))
 }
 
-// Cancel gives the tokens back, so that others can have them. Later reservations keep their time. Cancel
-// does nothing if r is not OK or was canceled, if its time has come, or if the rate has changed since. It
-// does not wait for the network, but takes effect before all later calls of the client.
+// Cancel refunds the reserved tokens so that others can use them. Later reservations are not
+// rescheduled. Cancel does not wait for the cluster to respond, but takes effect before any subsequent
+// call from this client.
+//
+// Cancel does nothing if the reservation failed, was already cancelled or is already due, or if the
+// rate has changed since it was made.
 func (r *Reservation) Cancel() {
 	// The clock of the cluster stops without a leader, so it might still take back tokens that were used.
 	if !r.OK() || r.Delay() == 0 || r.canceled.Swap(true) {

@@ -11,36 +11,41 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// A RetryPolicy says what becomes of an element after a failed attempt. Each [Delivery] that ends without
-// Ack or Requeue is such an attempt, also if its process dies. With the zero value, the element is received again at
-// once, any number of times.
+// A RetryPolicy controls what happens to a channel element after a failed attempt. An attempt fails
+// when its [Delivery] ends without Ack or Requeue, including when the receiver crashes. The zero
+// policy retries immediately and indefinitely.
 type RetryPolicy struct {
-	// MaxAttempts is the number of attempts after which the element moves to DeadLetter. 0 is no limit.
+	// MaxAttempts is the number of failed attempts after which the element moves to the dead-letter
+	// channel. Zero means no limit.
 	MaxAttempts int
 
-	// Backoff is the pause after the first attempt. It doubles with each further one, up to MaxBackoff.
-	// Both are at most 366 days, which is also what a MaxBackoff of 0 means.
+	// Backoff is the delay before the first retry. It doubles with each retry, up to MaxBackoff.
+	// Neither can exceed 366 days, which is the default for MaxBackoff.
 	Backoff, MaxBackoff time.Duration
 
-	// DeadLetter names the channel for the elements that are given up. MaxAttempts and [Delivery.Reject]
-	// need it. If it does not exist, it is created with the same codec and room for 65,536 elements. While
-	// it is full, dead letters wait aside in their own channel, and take up room there. Receivers need the
-	// right to acquire both channels.
+	// DeadLetter is the name of the channel that receives permanently failed elements. It is required
+	// for MaxAttempts and [Delivery.Reject]. Receivers need the acquire permission on both channels.
+	//
+	// If the dead-letter channel does not exist, it is created with the same codec and a capacity of
+	// 65,536. While it is full, dead letters are set aside in the source channel, where they count
+	// against its capacity.
 	DeadLetter string
 }
 
-// A DeadLetter says why an element is in a dead-letter channel.
+// A DeadLetter describes why an element was moved to a dead-letter channel.
 type DeadLetter struct {
-	Channel  string // that gave the element up
-	Attempts int    // that were made there
-	Reason   string // why the last one failed
+	Channel  string // name of the source channel
+	Attempts int    // number of attempts made in the source channel
+	Reason   string // why the last attempt failed
 }
 
-// SetRetryPolicy stores p with the channel, where it replaces the policy for all receivers. The capacity
-// must be 1 or more. A channel with a policy stays until [Client.Delete]; the zero policy removes it.
+// SetRetryPolicy sets the channel's retry policy for all receivers. The channel must be buffered. A
+// channel with a policy persists until it is removed with [Client.Delete]. To clear the policy, pass
+// the zero RetryPolicy.
 //
-// The error is [ErrMismatch] if the dead-letter channel is closed, has capacity 0 or has another codec, and
-// [ErrNotFound] if the channel does not exist and ch has [AnyCapacity].
+// SetRetryPolicy returns [ErrMismatch] if the dead-letter channel is closed, is unbuffered or uses a
+// different codec. It returns [ErrNotFound] if ch was created with [AnyCapacity] and the channel does
+// not exist.
 func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 	op := "set the retry policy of " + ch.ref.String()
 	if err := errors.Join(ch.validate(), p.validate(&ch.untypedChan)); err != nil {
@@ -97,13 +102,14 @@ func (p RetryPolicy) validate(ch *untypedChan) error {
 	return errors.Join(errs...)
 }
 
-// Redrive moves up to limit dead letters of ch back into it, where they begin again at attempt 1. Call it
-// on the channel that has the [RetryPolicy], after you have removed the cause of the failures. With limit
-// 0 it moves all that are dead now, so it ends even if they fail again.
+// Redrive moves up to limit dead letters back into ch, where they start again at attempt 1. Use it
+// after fixing the cause of the failures. Call it on the source channel, not on the dead-letter
+// channel. A limit of 0 means the current number of dead letters, so Redrive terminates even if the
+// elements fail again.
 //
-// It returns how many it has moved, also with an error. The error is [ErrBusy] if ch fills up first,
-// [ErrClosed] if ch is closed, and [ErrNotFound] if ch has no dead-letter channel. After [ErrUnknown], more
-// may have moved.
+// Redrive returns the number of elements moved, even on error. It returns [ErrBusy] if ch fills up,
+// [ErrClosed] if ch is closed, and [ErrNotFound] if ch has no dead-letter channel. If the error
+// matches [ErrUnknown], the count may be too low.
 func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error) {
 	op := "redrive " + ch.ref.String()
 	if limit < 0 {

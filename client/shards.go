@@ -13,18 +13,22 @@ import (
 // maxRejoinDelay is how long a revoked worker stays away at most.
 const maxRejoinDelay = 5 * time.Second
 
-// ErrShardMoved is the cause with which the context of a shard ends when another worker is to get the shard.
-// The worker owns it until its function returns.
+// ErrShardMoved is the cancellation cause of a shard's context when the shard is being reassigned. The
+// current worker still owns the shard until its function returns.
 var ErrShardMoved = errors.New("shard moves to another worker")
 
-// Shards divides the numbers 0 to n-1 among the processes that call [Shards.Run], the workers. Use it if one
-// leader cannot do all the work.
+// Shards distributes n shards, numbered 0 to n-1, among the worker processes that call [Shards.Run].
+// Use it when there is too much work for a single leader.
 //
-// Each shard has at most one owner, with a term and all guarantees of an [Election]. Once the workers stay the
-// same, every shard has an owner, and their shares differ by one at most. If a worker joins or leaves, only the
-// shards that it gets or had move. At most 100 workers own shards, and at most n; further ones stand by.
+// Each shard has at most one owner, with a fencing token and the same guarantees as an [Election].
+// Once the set of workers is stable, every shard has an owner and the workers' shard counts differ by
+// at most one. When a worker joins or leaves, shards move only to or from that worker.
 //
-// In the cluster, a worker holds a permit of the semaphore NAME, and shard i is the election NAME/i.
+// The number of active workers is limited to n or 100, whichever is smaller. Additional workers act as
+// standbys.
+//
+// In the cluster, each worker holds one permit of a semaphore named NAME, and shard i is an election
+// named NAME/i.
 type Shards struct {
 	session *session
 	name    string
@@ -33,9 +37,12 @@ type Shards struct {
 	invalid error // why the handle cannot be used; nil if it can
 }
 
-// Shards returns a set of n shards, 1 to 1,024. The first worker stores n in the cluster, and handles with another n
-// get [ErrMismatch], because their keys would have other owners. To change n, stop all workers and [Client.Delete]
-// the semaphore with this name. The options are [WithLockDelay] and [WithGrace].
+// Shards returns a handle to the named set of n shards, where n is between 1 and 1,024. It accepts
+// [WithLockDelay] and [WithGrace].
+//
+// The first worker stores n in the cluster. Handles with a different n fail with [ErrMismatch],
+// because they would map keys to different owners. To change n, stop all workers and remove the
+// semaphore of the same name with [Client.Delete].
 func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 	s := &Shards{session: c.session, name: name, n: n, cfg: c.onlyOptions("shards", opts, "WithLockDelay", "WithGrace")}
 	switch s.invalid = checkName(name); {
@@ -47,18 +54,23 @@ func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 	return s
 }
 
-// Run makes this process a worker, and calls f in a goroutine for each shard that it owns. Observers see value, such as
-// the address of the worker; it has at most 256 bytes. The term is a fencing token.
+// Run joins the set as a worker and calls f in a separate goroutine for each shard the worker owns.
+// The term passed to f is a fencing token. Run publishes value, typically the worker's address, to
+// observers. The value can be up to 256 bytes.
 //
-// f must work until its ctx ends. That happens when the shard must move, with the cause [ErrShardMoved], or when it is
-// lost, with a [*LostError]. Run then waits until f returns, ignores its result, and gives up the shard. A worker that
-// has lost its session waits for all its functions and joins again.
+// f must keep running until its context is cancelled. The cause is [ErrShardMoved] if the shard is
+// being reassigned, or a [*LostError] if it was lost. Run waits for f to return, discards the result
+// and releases the shard. If the session is lost, Run waits for all calls to f to return and then
+// rejoins.
 //
-// When ctx ends, Run first stops being a worker. It ends the contexts of the functions after the grace period
-// ([WithGrace], none by default), gives up each shard as its function returns, and then returns the error of ctx.
+// When ctx is done, Run leaves the set of workers. It cancels the shard contexts after the grace
+// period ([WithGrace], 0 by default) and releases each shard as its function returns. It then returns
+// the context's error.
 //
-// If f returns while its ctx is alive, Run stops in the same way and returns that result. So retry inside f, and wait for ctx
-// if there is nothing to do: otherwise one shard ends one worker after the other. A panic of f ends the program, as in any goroutine.
+// If f returns before its context is cancelled, Run shuts down the whole worker and returns f's
+// result. One failing shard could therefore take down every worker in turn. To avoid this, retry
+// errors inside f, and block on the context when there is no work. A panic in f crashes the program,
+// as in any goroutine.
 func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Context, shard int, term Token) error) error {
 	if s.invalid != nil {
 		return s.wrap(s.invalid)
@@ -110,8 +122,9 @@ func (s *Shards) awaitRenewal(ctx context.Context) {
 	}
 }
 
-// Of returns the shard of a key: its CRC-32 (IEEE) modulo n. The result is the same in all releases and all
-// languages. Of needs no network. It panics if the name or the n of s is invalid.
+// Of returns the shard that key belongs to, computed locally as the key's CRC-32 (IEEE) modulo n. The
+// mapping is the same in every release and client language. Of panics if s was created with an invalid
+// name or shard count.
 func (s *Shards) Of(key string) int {
 	if s.invalid != nil {
 		panic(fmt.Errorf("client: %w", s.wrap(s.invalid)))
@@ -119,8 +132,8 @@ func (s *Shards) Of(key string) int {
 	return core.ShardOf(key, s.n)
 }
 
-// Owner returns the present owner of a shard, like [Election.Leader]. Each call asks the cluster, so use
-// [Shards.Observe] to route many requests.
+// Owner returns a shard's current owner, like [Election.Leader]. Every call contacts the cluster, so
+// prefer [Shards.Observe] for routing requests.
 func (s *Shards) Owner(ctx context.Context, shard int) (Leader, error) {
 	if s.invalid != nil {
 		return Leader{}, s.wrap(s.invalid)
@@ -138,8 +151,8 @@ func (s *Shards) Owner(ctx context.Context, shard int) (Leader, error) {
 	return owner, nil
 }
 
-// Workers returns the workers that have a share, the oldest first. The Note of each is its value. A worker that
-// has died is listed until its lease ends. The read is linearizable.
+// Workers returns the active workers, oldest first. Each worker's Note field contains the value it
+// passed to Run. A crashed worker remains listed until its lease expires. The read is linearizable.
 func (s *Shards) Workers(ctx context.Context) ([]Holder, error) {
 	workers, err := s.workers(ctx)
 	if err != nil {

@@ -12,11 +12,13 @@ import (
 // listPageSize is the largest page of ListObjects.
 const listPageSize = 1_000
 
-// Observe yields the owners of all shards, by their numbers, at first and after changes. Each slice is a new one. The loop
-// goes on until ctx ends, the client is closed, or it stops, also over reconnects. It ends after the first error.
+// Observe returns an iterator that yields the owners of all shards, initially and whenever they
+// change. Each result is a new slice indexed by shard number. Observe resumes automatically after a
+// reconnect. Iteration stops when ctx is done, the client is closed, or an error occurs.
 //
-// Changes that come together are yielded together, and the term of a shard never falls. What Observe yields can be out of
-// date, so a request may reach a former owner. The owner must check the context of its shard, and a store the term.
+// One result may cover several changes, but a shard's term never decreases. Results can be stale, so a
+// request may be routed to a former owner. Owners must therefore check their shard's context, and data
+// stores must check the term.
 func (s *Shards) Observe(ctx context.Context) iter.Seq2[[]Leader, error] {
 	return func(yield func([]Leader, error) bool) {
 		err := s.session.runWatch(ctx, "observe shards "+s.name, func(ctx context.Context) error {

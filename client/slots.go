@@ -12,13 +12,15 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// Slots returns a number for each permit of h, in ascending order. No other hold of the semaphore has one
-// of them while h is held, so use them to choose a GPU, a port or a worker id. They are the lowest numbers
-// from 0 to limit-1 that were free, and they stay if [Semaphore.Resize] lowers the limit. Like the token of
-// a lock, they can still be read after h has ended.
+// Slots returns the slot number of each permit in h, in ascending order. No two holders of a semaphore
+// have the same slot at the same time, so you can use slots to assign GPUs, ports or worker IDs.
 //
-// Slots returns nil if h is not a hold of a semaphore, or has more than 4,096 permits. It also does so
-// while the cluster has a node that is too old for slots; h gets them when the upgrade is complete.
+// Each acquisition receives the lowest free numbers between 0 and limit-1. The numbers do not change
+// if [Semaphore.Resize] lowers the limit, and they can still be read after h is lost or released.
+//
+// Slots returns nil if h is not a semaphore hold or has more than 4,096 permits. It also returns nil
+// while any node is too old to support slots; in that case, slots are assigned once the upgrade is
+// complete.
 func (h *Hold) Slots() []int { return h.hold.currentSlots() }
 
 func (h *hold) currentSlots() []int {
@@ -29,12 +31,12 @@ func (h *hold) currentSlots() []int {
 	return slotsFrom(ranges)
 }
 
-// ReleaseSlots releases the permits with the given slots and keeps the others. If no others are left, it
-// is the same as Unlock. If h lacks one of the slots or one is named twice, the error is [ErrInvalid], and
-// nothing is released.
+// ReleaseSlots releases the permits with the given slot numbers and keeps the rest. Releasing all
+// remaining slots is equivalent to Unlock. If a slot is listed twice or does not belong to h,
+// ReleaseSlots returns [ErrInvalid] and releases nothing.
 //
-// Like Unlock, it sends the release even if ctx has ended, and ctx only limits the wait for the answer.
-// Stop using the slots before the call.
+// Stop using the slots before calling ReleaseSlots. As with Unlock, the release is sent even if ctx is
+// done; ctx only limits the wait for a response.
 func (h *Hold) ReleaseSlots(ctx context.Context, slots ...int) error {
 	defer runtime.KeepAlive(h) // see watchOwner
 	return h.hold.releaseSlots(ctx, slots)

@@ -12,28 +12,28 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// An Event is a change of a Map.
+// An Event describes a change to a [Map].
 type Event[K comparable, V any] struct {
 	Type EventType
 	Entry[K, V]
 }
 
-// An EventType says what happened to an entry.
+// An EventType indicates what happened to a map entry.
 type EventType uint8
 
-// The types of events. They have the same values in each version.
+// Event types. The values are stable across releases.
 const (
-	EventStored  EventType = iota + 1 // Entry was stored, or existed when Watch began
-	EventDeleted                      // Entry was deleted; it has the last value
-	EventSynced                       // all entries that existed were reported; Entry has only the Revision
+	EventStored  EventType = iota + 1 // the entry was stored, or already existed when Watch started
+	EventDeleted                      // the entry was deleted; Value is its last value
+	EventSynced                       // all initial entries have been reported; only Revision is set
 )
 
-// Watch yields the changes of the map, in order, until ctx ends, the client is closed, or the loop
-// stops. It continues over reconnects. It ends after the first error.
+// Watch returns an iterator over changes to the map, in order. It resumes automatically after a
+// reconnect. Iteration stops when ctx is done, the client is closed, or an error occurs.
 //
-// If from is 0 it first yields all entries and an event of type [EventSynced]. Otherwise it yields
-// the changes after that revision. If the cluster no longer keeps all of them the error is
-// [ErrSkipped]; call Watch with 0 to start again.
+// If from is 0, Watch first yields every existing entry, followed by an [EventSynced] event. Otherwise
+// it starts with the first change after that revision. If the cluster has already discarded some of
+// those changes, Watch yields [ErrSkipped]; start over from revision 0 to recover.
 func (m *Map[K, V]) Watch(ctx context.Context, from Revision) iter.Seq2[Event[K, V], error] {
 	return func(yield func(Event[K, V], error) bool) {
 		w := &mapWatcher[K, V]{watched: m, watcher: newWatcher(m.session, m.ref), yield: yield}

@@ -16,24 +16,31 @@ const (
 	maxConcurrency = 16_384
 )
 
-// Work calls f for each element of ch, in up to concurrency goroutines (1 to 16,384). Use it for a service that
-// works through a queue. Each element is processed at least once, so make f harmless to repeat.
+// Work processes ch as a job queue, calling f for each element. The concurrency argument, from 1 to
+// 16,384, limits how many calls run at once. Elements are processed at least once, so f should be
+// idempotent.
 //
-// If f returns nil, Work acknowledges the element. If f returns an error or panics, Work logs that and calls
-// [Delivery.Fail]; the [RetryPolicy] of the channel decides about the next attempt. f may also end the delivery
-// itself, for example with [Delivery.Reject]. The context of f ends if the element is lost. Work goes on after
-// that, and through any outage of the cluster.
+// If f returns nil, Work acknowledges the job. If f returns an error or panics, Work logs the failure
+// and calls [Delivery.Fail], and the channel's [RetryPolicy] determines what happens next. f may also
+// end the delivery itself, for example with [Delivery.Reject].
 //
-// A worker that only fails would use up the attempts of sound jobs. So after a failure, and until one of its jobs
-// succeeds, Work begins only one job after each pause, and only if no other receiver waits. The pause doubles from
-// 100 ms to 10 s. It stays shorter if the worker has succeeded before, and the jobs that fail now are retries.
+// The context passed to f is cancelled if the delivery is lost. Work itself keeps running through lost
+// deliveries and cluster outages.
 //
-// When ctx ends, Work stops in order: it takes no new element, and lets running jobs finish for the grace period
-// ([WithGrace], 20 s by default). Then it ends their contexts, and waits until f has returned. It acknowledges the
-// jobs that have succeeded, and gives the others back without counting an attempt.
+// After a failure, Work backs off so that a broken worker does not exhaust the attempts of valid jobs.
+// It starts only one job per backoff interval and lets other waiting receivers go first. The first
+// success restores full speed.
 //
-// Work returns nil after such a stop, and when ch is closed and no element is left. It stops in the same way and
-// returns an error if the cluster refuses it for good, as with [ErrForbidden], or if the client is closed.
+// The backoff interval doubles from 100 ms up to 10 s. It is kept shorter when a previously successful
+// worker fails only on jobs that have failed before.
+//
+// When ctx is done, Work shuts down gracefully. It stops receiving and gives running jobs a grace
+// period to finish ([WithGrace], 20 s by default). It then cancels their contexts and waits for them
+// to return. Successful jobs are acknowledged, and the rest are requeued without counting an attempt.
+//
+// Work returns nil after a graceful shutdown, or once ch is closed and drained. If the client is
+// closed or the cluster reports a permanent error such as [ErrForbidden], Work shuts down in the same
+// way and returns that error.
 func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context.Context, job *Delivery[T]) error) error {
 	if concurrency < 1 || concurrency > maxConcurrency {
 		return fmt.Errorf("work on %s: %w: concurrency %d is not within 1 to %d", ch.ref, ErrInvalid, concurrency, maxConcurrency)

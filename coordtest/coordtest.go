@@ -33,7 +33,7 @@ const (
 	maxNodes   = 7
 )
 
-// A Cluster is a cluster of coordd nodes inside a test. Create it with [New] or [NewCluster].
+// A Cluster is an in-process coordd cluster for tests. Create one with [New] or [NewCluster].
 type Cluster struct {
 	t      testing.TB
 	logger *slog.Logger
@@ -51,13 +51,14 @@ type Cluster struct {
 	faults faults
 }
 
-// New starts a cluster of one node.
+// New starts a single-node cluster.
 func New(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
 	return NewCluster(t, 1, opts...)
 }
 
-// NewCluster starts a cluster of n nodes and waits until it has a leader. n is 1 to 7.
+// NewCluster starts a cluster of n nodes, where n is between 1 and 7, and waits for it to elect a
+// leader.
 func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
 	if n < 1 || n > maxNodes {
@@ -145,9 +146,9 @@ func (o *testOutput) close() {
 // An Option configures a cluster. See [WithEngine].
 type Option interface{ cluster(*Cluster) }
 
-// Dial returns a new client of the cluster, with a session of its own. It is closed when the test
-// ends. Several clients behave like programs on different machines: [Cluster.Pause] interrupts the
-// connection of one only.
+// Dial returns a new client with its own session. The client is closed when the test ends. Each client
+// behaves as if it were on a separate machine, so [Cluster.Pause] can disconnect one without affecting
+// the others.
 func (c *Cluster) Dial(opts ...client.Option) *client.Client {
 	c.t.Helper()
 	c.mu.Lock()
@@ -195,8 +196,8 @@ func (c *Cluster) host(cl *client.Client) string {
 	return host
 }
 
-// AwaitWaiters waits until at least n calls wait for an object, for example for a lock that another
-// client holds. A test can use it to be sure that a goroutine has begun to wait.
+// AwaitWaiters blocks until the named object has at least n waiters. Use it to make sure that a
+// goroutine is blocked, for example on a lock, before the test continues.
 func (c *Cluster) AwaitWaiters(kind client.Kind, name string, n int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
@@ -207,10 +208,10 @@ func (c *Cluster) AwaitWaiters(kind client.Kind, name string, n int) {
 	}
 }
 
-// Node returns a node by its index, from 0.
+// Node returns the node with the zero-based index i.
 func (c *Cluster) Node(i int) *Node { return c.nodes[i] }
 
-// Leader returns the leader. If there is none at present, it waits for one.
+// Leader returns the current leader, waiting for an election if necessary.
 func (c *Cluster) Leader() *Node {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)

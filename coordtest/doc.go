@@ -1,27 +1,28 @@
-// Package coordtest runs a cluster of coordd nodes inside a test. Use it to test a program that
-// uses package client, also while nodes fail, the network is partitioned or a lease is lost.
+// Package coordtest runs a coordd cluster inside a test. Use it to test code built on package client,
+// including how that code handles node failures, network partitions and expired leases.
 //
 //	cluster := coordtest.NewCluster(t, 3)
 //	c := cluster.Dial()
 //	mu := c.Mutex("disk")
 //
-// The nodes run the code of coordd, with gRPC and a replicated log. Only their network and disks
-// are in memory. A test therefore needs no ports and no files, and it can run inside a
-// testing/synctest bubble, where time is virtual: a test can wait for the end of a lease without
-// waiting in real time. The cluster and its clients stop when the test ends.
+// The nodes run the real coordd code, including gRPC and log replication, on an in-memory network and
+// in-memory disks. Tests therefore need no ports or files. They can also run in a testing/synctest
+// bubble, where waiting for a lease to expire takes no real time. The cluster and its clients shut
+// down when the test ends.
 //
-// [Cluster.KillLeader] and [Node.Kill] end nodes as kill -9 does. [Cluster.Partition],
-// [Cluster.Pause], [Node.Pause] and [Node.Isolate] interrupt connections, and [Cluster.Expire] ends
-// the session of a client. Such a fault is in force when the method returns. Data that is sent over
-// an interrupted connection is delayed, not lost, as with TCP.
+// The following methods inject faults, which take effect before the method returns:
 //
-// [Node.DialRedis] connects a Redis client to a node.
+//   - [Cluster.KillLeader] and [Node.Kill] crash a node, like kill -9.
+//   - [Cluster.Partition], [Cluster.Pause], [Node.Pause] and [Node.Isolate] interrupt connections. As
+//     with TCP, data sent in the meantime is delayed rather than lost.
+//   - [Cluster.Expire] expires a client's session.
 //
-// If a method cannot do what it is asked for, it fails the test. So does a node that finds that its state differs
-// from that of the cluster; it then stops.
+// Methods report errors by failing the test. If a node's state diverges from the rest of the cluster,
+// the node stops and the test fails as well.
 //
-// With package coordtest/onetcd, the nodes keep their log in etcd. Such a cluster cannot run inside
-// a bubble.
+// To connect a Redis client, use [Node.DialRedis]. To store the log in etcd, use package
+// coordtest/onetcd, which does not work in a synctest bubble.
 //
-// This package does not compile with github.com/hashicorp/go-metrics v0.7.0; docs/go.md has a workaround.
+// This package does not compile with github.com/hashicorp/go-metrics v0.7.0. See docs/go.md for a
+// workaround.
 package coordtest

@@ -9,24 +9,24 @@ import (
 	"coordd.dev/raftstore/hraft/hrafttest"
 )
 
-// An Engine replicates the log of one cluster. By default a cluster uses hashicorp/raft in memory.
-// Package coordtest/onetcd has an Engine that uses etcd.
+// An Engine replicates a cluster's log. The default engine runs hashicorp/raft in memory. Package
+// coordtest/onetcd provides an engine backed by etcd.
 type Engine interface {
-	// Open opens the log of one node, which applies its entries to machine. members has all nodes
-	// of the new cluster, including this one.
+	// Open opens a node's log, whose entries are applied to machine. The members slice lists every
+	// node in the new cluster, including this one.
 	Open(node raftstore.Member, members []raftstore.Member, machine raftstore.Machine, logger *slog.Logger) (raftstore.Engine, error)
 
-	// Kill makes sure that a node cannot change the log any more, as if its process had ended. The
-	// node then closes its raftstore.Engine.
+	// Kill prevents the node from making further changes to the log, as if its process had crashed.
+	// The node closes its raftstore.Engine afterwards.
 	Kill(node string)
 
-	// CutOff sets the nodes that cannot reach a majority of the cluster. All others can. What a
-	// node sends while it is cut off is delayed until a later call.
+	// CutOff replaces the set of nodes that are partitioned from the quorum. Messages from those nodes
+	// are delayed until a later call reconnects them.
 	CutOff(nodes map[string]bool)
 }
 
-// WithEngine returns an option that replicates the log of the cluster with e. Each cluster needs an
-// Engine of its own. A nil Engine stands for the default.
+// WithEngine makes the cluster replicate its log with e. Each cluster needs its own Engine. A nil
+// Engine selects the default.
 func WithEngine(e Engine) Option { return engineOption{e} }
 
 type engineOption struct{ engine Engine }

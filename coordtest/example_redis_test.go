@@ -8,8 +8,8 @@ import (
 	"coordd.dev/coordtest"
 )
 
-// A Redis library takes DialRedis as its function for dialing; in go-redis that is Options.Dialer. This test
-// speaks the protocol itself.
+// Use DialRedis in your Redis library's custom dialer, such as Options.Dialer in go-redis. This
+// example speaks the Redis protocol directly.
 func ExampleNode_DialRedis() {
 	_ = func(t *testing.T) { // your test
 		conn, err := coordtest.New(t).Node(0).DialRedis(t.Context())

@@ -12,8 +12,8 @@ import (
 	"coordd.dev/coordtest"
 )
 
-// Client a loses its lock while its network is down. Client b gets the lock, and the late write of
-// a is refused. The test waits for the end of a's lease in virtual time.
+// Client a loses its lock during a network outage. Client b then acquires the lock, and a's late write
+// is rejected. The lease expires in virtual time.
 func TestLateWriterIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := coordtest.NewCluster(t, 3)

@@ -93,9 +93,9 @@ func (c *Cluster) isUnreachable(host string) bool {
 	return c.faults.isUnreachable(host)
 }
 
-// Expire ends the session of cl in the cluster, as if its lease had run out, but without waiting
-// for it or for the lock-delay of its locks. Other clients can get the locks at once. cl does not
-// know this yet, because its connections are interrupted until [Cluster.Resume].
+// Expire simulates the expiry of cl's session. Other clients can acquire its locks immediately,
+// without waiting for the lease or any lock delay. Expire also pauses cl's connections until
+// [Cluster.Resume], so cl is not notified of the loss.
 func (c *Cluster) Expire(cl *client.Client) {
 	c.t.Helper()
 	id, err := strconv.ParseUint(string(cl.Session().ID), 16, 64)
@@ -120,24 +120,24 @@ func (c *Cluster) Expire(cl *client.Client) {
 	}
 }
 
-// Pause interrupts all connections of cl, as if its network cable were unplugged. What either side
-// sends arrives after [Cluster.Resume].
+// Pause interrupts all of cl's connections, as if its network cable were unplugged. Data sent in
+// either direction is delivered after [Cluster.Resume].
 func (c *Cluster) Pause(cl *client.Client) {
 	c.t.Helper()
 	host := c.host(cl)
 	c.updateFaults(func(f *faults) { f.paused[host] = true })
 }
 
-// Resume ends a [Cluster.Pause] or [Cluster.Expire] of cl.
+// Resume restores cl's connections after [Cluster.Pause] or [Cluster.Expire].
 func (c *Cluster) Resume(cl *client.Client) {
 	c.t.Helper()
 	host := c.host(cl)
 	c.updateFaults(func(f *faults) { delete(f.paused, host) })
 }
 
-// Partition divides the nodes into sides that cannot reach each other. A node on none of the sides
-// reaches no other node. Clients still reach every node. [Cluster.Heal] ends the partition, and
-// another call replaces it.
+// Partition splits the nodes into groups that cannot reach each other. Unlisted nodes cannot reach any
+// other node. Clients can still reach every node. The partition lasts until [Cluster.Heal] or the next
+// call to Partition.
 func (c *Cluster) Partition(sides ...[]*Node) {
 	c.updateFaults(func(f *faults) {
 		f.sides = make(map[string]int)
@@ -152,16 +152,15 @@ func (c *Cluster) Partition(sides ...[]*Node) {
 // Heal restores all connections that Partition, Isolate, Pause and Expire interrupted.
 func (c *Cluster) Heal() { c.updateFaults(func(f *faults) { *f = newFaults() }) }
 
-// Pause interrupts all connections of the node, to other nodes and to clients, until [Node.Resume].
-// What is sent in the meantime arrives then. New connections to the node hang.
+// Pause interrupts the node's peer and client connections until [Node.Resume]. Data sent in the
+// meantime is delayed, and new connections to the node hang.
 //
-// The node itself continues to run, unlike a process that was stopped by a signal. A paused leader
-// therefore soon notices that it is no longer the leader.
+// Unlike a process stopped with SIGSTOP, the node keeps running. A paused leader therefore soon
+// notices that it has lost leadership.
 func (n *Node) Pause() { n.cluster.updateFaults(func(f *faults) { f.paused[n.name] = true }) }
 
-// Resume ends a [Node.Pause].
+// Resume restores the node's connections after [Node.Pause].
 func (n *Node) Resume() { n.cluster.updateFaults(func(f *faults) { delete(f.paused, n.name) }) }
 
-// Isolate interrupts all connections of the node, to other nodes and to clients, until
-// [Cluster.Heal].
+// Isolate interrupts the node's peer and client connections until [Cluster.Heal].
 func (n *Node) Isolate() { n.cluster.updateFaults(func(f *faults) { f.isolated[n.name] = true }) }

@@ -7,9 +7,8 @@ import (
 	"sync"
 )
 
-// Target returns the address of a TCP port on loopback that leads to the leader. Use it for
-// programs that run outside of the test, such as coordctl. It does not work inside a
-// testing/synctest bubble.
+// Target returns a loopback TCP address that forwards connections to the leader. Use it to connect
+// external programs such as coordctl. It does not work in a testing/synctest bubble.
 func (c *Cluster) Target() string {
 	c.t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")

@@ -12,12 +12,12 @@ import (
 	"coordd.dev/client/fence"
 )
 
-// A client sends its token with each request to the service that owns the data. The service checks
-// reads too, so it refuses the late write with token 41 as soon as the holder of 42 has read.
+// The client sends its token with every request to the service that owns the data. The service checks
+// reads too, so after serving a read with token 42, it rejects the late write with token 41.
 func ExampleHandler() {
 	var guard fence.Guard
 	serve := fence.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		token, _ := client.TokenFrom(r.Context()) // 0 if the request has none, which Check refuses
+		token, _ := client.TokenFrom(r.Context()) // 0 if missing, which Check rejects
 		if err := guard.Check(r.URL.Path, token); err != nil {
 			http.Error(w, err.Error(), http.StatusPreconditionFailed)
 			return
@@ -54,8 +54,7 @@ func ExampleHandler() {
 	// PUT 200 OK
 }
 
-// The check is the first statement of the transaction that it protects, before any read. After any
-// error the transaction is rolled back.
+// Call Check at the start of the transaction, before any read. Roll back on any error.
 func ExampleTable() {
 	tokens := fence.Table{Dialect: fence.Postgres} // call tokens.Create(ctx, db) once
 

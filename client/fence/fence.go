@@ -10,22 +10,22 @@ import (
 )
 
 var (
-	// ErrStale is returned for a token that is smaller than one seen before. The caller has lost
-	// its lock to another one and must not write.
+	// ErrStale is returned when a token is lower than one seen earlier. Another process has since
+	// acquired the lock, so the caller must not write.
 	ErrStale = errors.New("stale fencing token")
 
-	// ErrNoToken is returned for the token 0, which stands for no token. Shared holds have none.
+	// ErrNoToken is returned when the token is 0, as it is for read locks and semaphore permits.
 	ErrNoToken = errors.New("no fencing token")
 )
 
-// A StaleError is an [ErrStale] with details.
+// A StaleError describes a rejected token. It matches [ErrStale].
 type StaleError struct {
 	Resource string
-	Token    client.Token // the token that was refused
-	Seen     client.Token // the greatest token seen before, or 0 if it is not known
+	Token    client.Token // the rejected token
+	Seen     client.Token // the highest token seen, or 0 if unknown
 }
 
-// Error returns a text such as "disk: stale fencing token 7: 9 was seen".
+// Error returns a message such as "disk: stale fencing token 7: 9 was seen".
 func (e *StaleError) Error() string {
 	s := fmt.Sprintf("%s: %v %s", e.Resource, ErrStale, e.Token)
 	if e.Seen != 0 {
@@ -37,21 +37,21 @@ func (e *StaleError) Error() string {
 // Is reports whether target is [ErrStale].
 func (e *StaleError) Is(target error) bool { return target == ErrStale }
 
-// A Guard checks tokens for data in the memory of this process. It remembers the greatest token of
-// each resource.
+// A Guard checks fencing tokens for in-memory data. It remembers the highest token seen for each
+// resource.
 //
-// The zero value is ready to use. A Guard must not be copied after first use. Several goroutines
-// may use it at once.
+// The zero value is ready to use. A Guard is safe for concurrent use and must not be copied after
+// first use.
 type Guard struct {
 	mu   sync.Mutex
 	seen map[string]client.Token // the greatest token by resource
 }
 
-// Check returns nil if no greater token was checked for the resource before, and otherwise a
-// [*StaleError]. It returns [ErrNoToken] if t is 0.
+// Check records t as the resource's current token. It returns a [*StaleError] if it has already seen a
+// higher token, and [ErrNoToken] if t is 0.
 //
-// The caller must not let another writer in between Check and its write, for example by holding a
-// mutex around both. Call Check for reads too if their caller may write what it has computed from them.
+// The caller must make the check and the write atomic, for example by holding a mutex around both.
+// Also call Check for any read that a later write may depend on.
 func (g *Guard) Check(resource string, t client.Token) error {
 	if t == 0 {
 		return fmt.Errorf("%s: %w", resource, ErrNoToken)
@@ -68,23 +68,22 @@ func (g *Guard) Check(resource string, t client.Token) error {
 	return nil
 }
 
-// Changed checks the result of an UPDATE that compares the token with a column of the same row. It
-// returns [ErrStale] if the UPDATE changed no row:
+// Changed checks the result of an UPDATE that is conditional on a token column. It returns [ErrStale]
+// if no row was changed:
 //
 //	const update = `UPDATE orders SET state = $1, fence = $2 WHERE id = $3 AND fence <= $2`
 //	return fence.Changed(db.ExecContext(ctx, update, state, token, id))
 //
-// That is enough if the new values depend on no earlier read. Otherwise store the token before you
-// read, or a late write of the previous holder can land between your read and your UPDATE:
+// If the new values depend on an earlier read, also store the token before that read. Otherwise a late
+// write from the previous holder can arrive between your read and your UPDATE:
 //
 //	const claim = `UPDATE orders SET fence = $1 WHERE id = $2 AND fence <= $1`
 //	err := fence.Changed(db.ExecContext(ctx, claim, token, id))
 //
-// Declare the column as BIGINT NOT NULL DEFAULT 0. If it were NULL, the condition would never be
-// true.
+// Declare the column as BIGINT NOT NULL DEFAULT 0, because a comparison with NULL is never true.
 //
-// Changed also returns ErrStale if the row does not exist. The MySQL driver needs the option
-// clientFoundRows, because it does not count rows that already have the new values otherwise.
+// Changed also returns ErrStale if the row does not exist. With MySQL, enable the driver's
+// clientFoundRows option so that rows that already contain the new values are counted.
 func Changed(res sql.Result, err error) error {
 	if err != nil {
 		return err

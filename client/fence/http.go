@@ -8,24 +8,22 @@ import (
 	"coordd.dev/client/fence/internal/tokenheader"
 )
 
-// Header is the HTTP header in which [Transport] sends a fencing token, as a decimal number.
-// Package fence/grpcfence uses metadata with the same name in lower case.
+// Header is the HTTP header in which [Transport] sends the fencing token as a decimal number. Package
+// fence/grpcfence uses the same name, in lowercase, as its metadata key.
 //
-// Accept the header only from callers that you trust. A forged token with a great number would lock
-// everybody else out of the resource.
+// Accept this header only from trusted callers. A very high forged token would lock everyone else out
+// of the resource.
 const Header = "Fencing-Token"
 
-// Transport is an http.RoundTripper that sends the fencing token of the request's context in
-// [Header]. It uses the token that [client.TokenFrom] returns. Requests without a token are sent
-// unchanged.
+// Transport is an [http.RoundTripper] that copies the fencing token from the request's context (see
+// [client.TokenFrom]) to [Header]. Requests without a token are sent unchanged.
 //
 // If the server redirects the request, the new target receives the token too.
 type Transport struct {
-	Base http.RoundTripper // sends the requests; nil stands for http.DefaultTransport
+	Base http.RoundTripper // the underlying transport; nil means http.DefaultTransport
 }
 
-// RoundTrip implements http.RoundTripper. If r already has a [Header], the token of its context
-// replaces it.
+// RoundTrip implements [http.RoundTripper]. The context's token replaces any existing [Header] value.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	base := t.Base
 	if base == nil {
@@ -41,12 +39,13 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return base.RoundTrip(r)
 }
 
-// Handler returns a handler that reads the fencing token of each request from [Header] and calls
-// next. There, [client.TokenFrom] returns the token from the request's context.
+// Handler returns middleware that copies the fencing token from [Header] to the request's context,
+// where next can retrieve it with [client.TokenFrom]. It responds with status 400 if the header is
+// malformed or repeated.
 //
-// Handler does not check whether the token is stale; next must do that where it writes, and where a
-// holder reads. A request without the header has no token, which every check refuses. If the header is
-// malformed or occurs twice, Handler answers with status 400.
+// Handler does not check whether the token is stale. The next handler must do so whenever it reads or
+// writes on behalf of a lock holder. A request without the header is passed through, but fails any
+// fencing check.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		token, ok, err := tokenheader.Parse(r.Header.Values(Header))

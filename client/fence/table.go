@@ -28,36 +28,35 @@ const (
 	maxResource   = 256 // bytes, as in the name of a lock
 )
 
-// A Table checks tokens in a database transaction. Use it if a transaction reads before it writes,
-// or changes several rows.
+// A Table checks fencing tokens inside a database transaction. Use it for transactions that read
+// before they write, or that change several rows.
 //
-// It keeps the greatest token of each resource in a table of its own, which [Table.Create] creates.
-// The resource can have any name, for example that of the lock.
+// The highest token for each resource is stored in a dedicated table, created by [Table.Create].
+// Resource names are arbitrary; the lock name is a natural choice.
 //
-// Check locks the row of its resource until the transaction ends. Checks of the same resource in
-// other transactions wait for that. If a process is paused at this point, the others have to wait
-// for it even if it has lost its lock. Let the database end such transactions: PostgreSQL with
-// idle_in_transaction_session_timeout, MySQL with wait_timeout. SQLite has no such setting.
+// Check locks the resource's row until the transaction ends. A process that stalls mid-transaction
+// therefore blocks other checks of that resource, even after it has lost its coordd lock. Configure
+// the database to abort idle transactions, using idle_in_transaction_session_timeout in PostgreSQL or
+// wait_timeout in MySQL. SQLite has no equivalent setting.
 //
-// The databases differ in some details:
+// Each database has its own requirements:
 //
-//   - PostgreSQL: use the isolation level READ COMMITTED, which is the default. With REPEATABLE
-//     READ and SERIALIZABLE, Check fails with SQLSTATE 40001 if another transaction has checked the
-//     same resource since this one began, whatever their tokens are.
-//   - SQLite: Check locks the whole database for writing. If another transaction has done so, Check
-//     waits for the busy_timeout and then fails with SQLITE_BUSY. It fails at once if its
-//     transaction has read something and another one has written since. Call Check first, or begin
-//     the transaction with BEGIN IMMEDIATE.
-//   - MySQL: the storage engine must be InnoDB. Check needs two statements, because the result of
-//     the first does not say whether it changed the row. The tests run on PostgreSQL and
-//     SQLite only, so test this dialect with your database.
+//   - PostgreSQL: use the default READ COMMITTED isolation level. Under REPEATABLE READ or
+//     SERIALIZABLE, Check fails with SQLSTATE 40001 if a concurrent transaction has checked the same
+//     resource, regardless of the tokens.
+//   - SQLite: Check takes the database's write lock. If that lock is in use, Check waits up to
+//     busy_timeout and then fails with SQLITE_BUSY. It fails immediately if the database has changed
+//     since the transaction's first read. To avoid that, call Check first or use BEGIN IMMEDIATE.
+//   - MySQL: use the InnoDB storage engine. Check runs a second statement to read the token back,
+//     because the first does not report whether it changed the row. This package is tested only
+//     against PostgreSQL and SQLite, so test this dialect against your own database.
 type Table struct {
 	Dialect Dialect
-	Name    string // name of the table, which may begin with a schema and a dot; default coord_fence
+	Name    string // table name, optionally schema-qualified; defaults to coord_fence
 }
 
-// Create creates the table if it does not exist. It has the columns resource, which is the primary
-// key, and token, a 64-bit integer.
+// Create creates the table if it does not exist. The table has two columns: resource (the primary key)
+// and token (a 64-bit integer).
 func (f Table) Create(ctx context.Context, db *sql.DB) error {
 	s, err := f.statements()
 	if err != nil {
@@ -74,17 +73,15 @@ func (f Table) Create(ctx context.Context, db *sql.DB) error {
 	return nil
 }
 
-// Check returns nil if no greater token was checked for the resource in a committed transaction,
-// and otherwise a [*StaleError]. Call it before anything else in tx, and commit only if it returns
-// nil. After an error, roll tx back.
+// Check records t as the resource's current token. It returns a [*StaleError] if a higher token has
+// already been committed. Call Check before anything else in tx, and roll back if it returns an error.
 //
-// The name of the resource has 1 to 256 bytes. For an invalid name or token the error is
-// [client.ErrInvalid], and for the token 0 it is [ErrNoToken]. After any other error the database
-// has not decided; run the whole transaction again if the database says that it may succeed then.
+// The resource name must be 1 to 256 bytes long. Check returns [client.ErrInvalid] for an invalid name
+// or token, and [ErrNoToken] if t is 0. Any other error comes from the database and means that the
+// token was not checked. If that error is transient, retry the whole transaction.
 //
-// Check takes a transaction and not a *sql.DB, because it protects only reads and writes in the
-// same transaction. If you read in one transaction and write in another, call Check in both, and commit
-// the first one too.
+// Check protects only the reads and writes in tx, which is why it does not accept a *sql.DB. If you
+// read in one transaction and write in another, call Check in both and commit both.
 func (f Table) Check(ctx context.Context, tx *sql.Tx, resource string, t client.Token) error {
 	s, err := f.statements()
 	if err != nil {
@@ -117,15 +114,13 @@ func (f Table) Check(ctx context.Context, tx *sql.Tx, resource string, t client.
 	return nil
 }
 
-// Statement returns the SQL statement that Check executes, for programs that do not use
-// database/sql. Its parameters are the resource and the token. If it changes no row, the token is
-// stale.
+// Statement returns the SQL statement that Check executes, for programs that do not use database/sql.
+// Its parameters are the resource and the token. If it affects no rows, the token is stale.
 //
-// That is different with MySQL, where the number of changed rows does not tell. There, read the
-// token of the resource with SELECT ... FOR UPDATE afterwards. If it is greater than yours, yours
-// is stale.
+// With MySQL, the number of affected rows is not conclusive. Instead, read the stored token afterwards
+// with SELECT ... FOR UPDATE. Your token is stale if the stored one is higher.
 //
-// Statement panics if the Dialect or the Name is invalid.
+// Statement panics if Dialect or Name is invalid.
 func (f Table) Statement() string {
 	s, err := f.statements()
 	if err != nil {

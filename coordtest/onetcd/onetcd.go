@@ -1,17 +1,16 @@
-// Package onetcd lets a coordtest.Cluster keep its log in etcd. It starts an etcd server of one
-// member inside the test, with its files in a temporary directory.
+// Package onetcd runs a coordtest.Cluster on the etcd engine. Use it if your production cluster stores
+// its log in etcd. It starts a single-member etcd server inside the test, with its data in a temporary
+// directory.
 //
 //	cluster := coordtest.NewCluster(t, 3, onetcd.New(t))
 //
-// Use it to test a program with the engine that it has in production. Such a test runs in real
-// time, so it cannot be inside a testing/synctest bubble. After the leader was killed or cut off,
-// it takes one to two seconds until another node leads, because the lease of the old leader in etcd
-// has to expire.
+// These tests run in real time and cannot use a testing/synctest bubble. When the leader is killed or
+// partitioned, failover takes one to two seconds, because the leader's etcd lease must expire first.
 //
-// [coordtest.Cluster.Partition] also cuts nodes without a majority off from etcd, as if each node
-// ran next to a member of etcd.
+// [coordtest.Cluster.Partition] also disconnects minority nodes from etcd, as if each node were
+// colocated with an etcd member.
 //
-// This is a package of its own so that other tests do not have to compile etcd.
+// This package is separate from coordtest so that other tests do not have to compile etcd.
 package onetcd
 
 import (
@@ -36,8 +35,8 @@ const (
 	startTimeout = 30 * time.Second
 )
 
-// New starts an etcd server and returns the option to use it. Each cluster needs its own. The
-// server stops when the test ends, after the cluster.
+// New starts an etcd server and returns an option that makes a cluster use it. Each cluster needs its
+// own server. When the test ends, the server stops after the cluster does.
 func New(t testing.TB) coordtest.Option {
 	t.Helper()
 	return coordtest.WithEngine(&engine{server: etcdtest.Start(t), conns: make(map[string]conn)})

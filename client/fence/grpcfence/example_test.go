@@ -16,22 +16,22 @@ import (
 	"coordd.dev/client/fence/grpcfence"
 )
 
-// billing stands for a service that owns data. Its method Check stands for each one with which a
-// holder reads or writes.
+// billing is a stand-in for a service that owns data. Check represents any method that reads or writes
+// that data.
 type billing struct {
 	healthv1.UnimplementedHealthServer
 	guard fence.Guard
 }
 
 func (b *billing) Check(ctx context.Context, _ *healthv1.HealthCheckRequest) (*healthv1.HealthCheckResponse, error) {
-	token, _ := client.TokenFrom(ctx) // 0 if the call has none, which Check refuses
+	token, _ := client.TokenFrom(ctx) // 0 if missing, which Check rejects
 	if err := b.guard.Check("orders/42", token); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return &healthv1.HealthCheckResponse{}, nil
 }
 
-// A client sends its token with each call to the service that owns the data. The service refuses
+// The client sends its token with every call to the service that owns the data. The service rejects
 // the late call with token 41, because it has already seen 42.
 func Example() {
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -1,22 +1,23 @@
-// Package grpcfence sends fencing tokens with gRPC calls, as package fence does with HTTP requests.
-// Use it if a process that holds a lock calls the service that owns the data.
+// Package grpcfence propagates fencing tokens over gRPC, as package fence does over HTTP. Use it when
+// a lock holder calls another service that owns the protected data.
 //
-// The client sends the token of the call's context in the metadata fencing-token:
+// The client interceptors copy the token from the call's context to the "fencing-token" metadata key:
 //
 //	grpc.NewClient(target,
 //		grpc.WithChainUnaryInterceptor(grpcfence.UnaryClient),
 //		grpc.WithChainStreamInterceptor(grpcfence.StreamClient))
 //
-// The server puts the token into the context of the method that handles the call. There,
-// [client.TokenFrom] returns it:
+// The server interceptors add the token to the handler's context, where [client.TokenFrom] can
+// retrieve it:
 //
 //	grpc.NewServer(
 //		grpc.ChainUnaryInterceptor(grpcfence.UnaryServer),
 //		grpc.ChainStreamInterceptor(grpcfence.StreamServer))
 //
-// The interceptors do not check whether a token is stale. The service must do that where it writes,
-// and where a holder reads, for example with a [coordd.dev/client/fence.Table]. Accept tokens only from
-// callers that you trust: a forged token with a great number would lock everybody else out of the resource.
+// The interceptors do not check whether a token is stale. The service must do so whenever it reads or
+// writes on behalf of a lock holder, for example with a [coordd.dev/client/fence.Table]. Accept tokens
+// only from trusted callers, because a very high forged token would lock everyone else out of the
+// resource.
 package grpcfence
 
 import (
@@ -41,22 +42,22 @@ var (
 	_ grpc.StreamServerInterceptor = StreamServer
 )
 
-// UnaryClient is a grpc.UnaryClientInterceptor that sends the fencing token of ctx with the call.
-// It replaces a token that the metadata of the call already has. A call without a token is sent
+// UnaryClient is a grpc.UnaryClientInterceptor that adds the context's fencing token to the outgoing
+// metadata, replacing any token already there. If the context has no token, the call is sent
 // unchanged.
 func UnaryClient(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	return invoke(withMetadata(ctx), method, req, reply, cc, opts...)
 }
 
-// StreamClient is a grpc.StreamClientInterceptor that does the same as [UnaryClient]. The token is
-// sent once, when the stream begins.
+// StreamClient is the streaming equivalent of [UnaryClient]. It sends the token once, when the stream
+// opens.
 func StreamClient(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, stream grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	return stream(withMetadata(ctx), desc, cc, method, opts...)
 }
 
-// UnaryServer is a grpc.UnaryServerInterceptor that puts the fencing token of a call into its
-// context. A call without a token is handled without one, and every check refuses it then. If the
-// token is malformed, the call fails with InvalidArgument.
+// UnaryServer is a grpc.UnaryServerInterceptor that adds the incoming fencing token to the handler's
+// context. A call without a token still reaches the handler, but fails any fencing check. A call with
+// a malformed token fails with InvalidArgument.
 func UnaryServer(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	ctx, err := withToken(ctx)
 	if err != nil {
@@ -65,7 +66,7 @@ func UnaryServer(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle g
 	return handle(ctx, req)
 }
 
-// StreamServer is a grpc.StreamServerInterceptor that does the same as [UnaryServer].
+// StreamServer is the streaming equivalent of [UnaryServer].
 func StreamServer(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	ctx, err := withToken(s.Context())
 	if err != nil {

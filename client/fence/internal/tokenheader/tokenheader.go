@@ -1,5 +1,5 @@
-// Package tokenheader parses the fencing token of a request. HTTP headers and gRPC metadata have
-// the same form: one value with a decimal number.
+// Package tokenheader parses the fencing token sent with a request. HTTP headers and gRPC metadata use
+// the same format: a single decimal number.
 package tokenheader
 
 import (
@@ -14,7 +14,7 @@ import (
 // maxQuoted is how many characters of an invalid value an error repeats.
 const maxQuoted = 40
 
-// Parse returns the token in the values of a header. ok is false if there is no value.
+// Parse extracts the token from a header's values. The ok result is false if there are no values.
 func Parse(values []string) (t client.Token, ok bool, err error) {
 	switch len(values) {
 	case 0:
