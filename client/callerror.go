@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/clientsession"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/operror"
 )
 
 // The server has one table that turns its reasons into gRPC errors. This file is the inverse of
@@ -49,7 +50,7 @@ func newCallError(err error) *callError {
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
-			if d.GetDomain() == endpoint.ErrorDomain {
+			if d.GetDomain() == operror.Domain {
 				r.reason = coordv1.Reason(coordv1.Reason_value["REASON_"+d.GetReason()])
 				r.metadata = d.GetMetadata()
 			}
@@ -61,6 +62,8 @@ func newCallError(err error) *callError {
 }
 
 func (r *callError) Error() string { return r.message }
+
+func (r *callError) Parts() *operror.Error { return operror.FromStatus(r.cause) }
 
 // Unwrap returns the exported error that stands for the reason. Reasons that no user of this
 // package gets have none.
@@ -213,7 +216,7 @@ func outcomeError(o *coordv1.Outcome) error {
 		return deadlockError(o)
 	case coordv1.Code_CODE_FORBIDDEN:
 		if why := o.GetData(); len(why) > 0 {
-			return fmt.Errorf("%w: %s", ErrForbidden, why)
+			return fmt.Errorf("%w: %w", ErrForbidden, operror.New("", string(why), ""))
 		}
 		return ErrForbidden
 	default:
@@ -243,32 +246,30 @@ func refFrom(r *coordv1.Ref) Ref {
 	return Ref{Kind: Kind(r.GetKind()), Name: r.GetName(), At: r.GetSite()}
 }
 
-// faultText says in a few words why an endpoint cannot be used. err is the error of gRPC, and
-// dialled the one of the dialer, if there was one, which gRPC only quotes in its text.
-func faultText(err, dialled error) string {
+// connectionFault briefly describes why an endpoint is unusable. err is gRPC's error. dialled is the
+// dialer's error, if any, which gRPC quotes but does not wrap.
+func connectionFault(err, dialled error) error {
 	var errno syscall.Errno
 	var dns *net.DNSError
+	st, isStatus := status.FromError(err)
 	switch {
 	case errors.As(dialled, &errno):
-		return errno.Error()
+		return errno
 	case errors.As(dialled, &dns):
-		return dns.Err
-	case errors.Is(err, context.DeadlineExceeded), status.Code(err) == codes.DeadlineExceeded:
-		return "no answer"
-	case dialled != nil:
-		return dialled.Error()
-	}
-	st, ok := status.FromError(err)
-	switch {
-	case !ok:
-		return err.Error()
+		return errors.New(dns.Err)
+	case errors.Is(err, context.DeadlineExceeded), st.Code() == codes.DeadlineExceeded:
+		return errSilentEndpoint
+	case dialled != nil, !isStatus:
+		return cmp.Or(dialled, err)
 	case certs.ParseFault(st.Message()) != "":
-		return string(certs.ParseFault(st.Message()))
+		return certs.ParseFault(st.Message())
 	case st.Code() == codes.Unimplemented, strings.Contains(st.Message(), "preface"): // not HTTP/2
-		return "it answers, but is no coordd"
+		return errors.New("it answers, but is no coordd")
 	}
-	return strings.TrimPrefix(st.Message(), "connection error: desc = ")
+	return errors.New(strings.TrimPrefix(st.Message(), "connection error: desc = "))
 }
+
+var errSilentEndpoint = errors.New("no answer")
 
 // An unreachableError says that a search did not find the leader, and what was wrong with each
 // endpoint.
@@ -278,9 +279,22 @@ type unreachableError struct {
 	otherCluster bool // a node of another cluster has answered
 }
 
-type endpointFault struct{ addr, fault string }
+type endpointFault struct {
+	addr  string
+	fault error
+}
 
-func (e *unreachableError) Error() string {
+// isTLS reports whether the endpoint accepted the connection but the handshake failed.
+func (f endpointFault) isTLS() bool { return errors.As(f.fault, new(certs.Fault)) }
+
+// isMisconfigured reports whether the handshake will keep failing until someone fixes the TLS setup.
+func (f endpointFault) isMisconfigured() bool {
+	return f.isTLS() && !errors.Is(f.fault, certs.FaultConnectionClosed)
+}
+
+func (e *unreachableError) Error() string { return e.Parts().Error() }
+
+func (e *unreachableError) Parts() *operror.Error {
 	var b strings.Builder
 	switch {
 	case e.answered:
@@ -296,21 +310,27 @@ func (e *unreachableError) Error() string {
 		}
 		fmt.Fprintf(&b, " at %s: %s", f.addr, f.fault)
 	}
-	there := func(f endpointFault) bool { return certs.ParseFault(f.fault) != "" }
-	if !e.answered && !e.otherCluster && !slices.ContainsFunc(e.faults, there) {
-		b.WriteString("; start one: coordd dev")
+	if !e.answered && !e.otherCluster && !slices.ContainsFunc(e.faults, endpointFault.isTLS) {
+		return operror.New("", b.String(), "start one: coordd dev")
 	}
-	return b.String()
+	return operror.New("", b.String(), "")
 }
 
 // tlsRefused reports whether all endpoints have failed in the TLS handshake, at least one of them
 // for a reason that a person has to mend, such as an unknown authority. Dial then fails at once. A
 // client that had a session before keeps trying, because somebody may be mending it.
 func (e *unreachableError) tlsRefused() bool {
-	tls := func(f endpointFault) bool { return certs.ParseFault(f.fault) != "" }
-	other := func(f endpointFault) bool { return !tls(f) }
-	certain := func(f endpointFault) bool { return tls(f) && certs.ParseFault(f.fault) != certs.FaultConnectionClosed }
-	return !e.answered && !e.otherCluster && slices.ContainsFunc(e.faults, certain) && !slices.ContainsFunc(e.faults, other)
+	other := func(f endpointFault) bool { return !f.isTLS() }
+	return !e.answered && !e.otherCluster && slices.ContainsFunc(e.faults, endpointFault.isMisconfigured) && !slices.ContainsFunc(e.faults, other)
+}
+
+// As makes [errors.As] find the most specific [certs.Fault] among the endpoints.
+func (e *unreachableError) As(target any) bool {
+	i := slices.IndexFunc(e.faults, endpointFault.isMisconfigured)
+	if i < 0 {
+		i = slices.IndexFunc(e.faults, endpointFault.isTLS)
+	}
+	return i >= 0 && errors.As(e.faults[i].fault, target)
 }
 
 func (e *unreachableError) Unwrap() error {

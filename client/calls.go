@@ -37,7 +37,7 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 	}
 	c := &call{done: make(chan clientsession.Event, 1)}
 	if err := s.startCall(ctx, class, body, c); err != nil {
-		return e, nil, fmt.Errorf("%s: %w", op, err)
+		return e, nil, opError(op, err)
 	}
 	if e, err = s.awaitEvent(ctx, op, class, c, s.refusal(ctx)); err != nil || e.InLostSession {
 		return e, nil, err
@@ -75,7 +75,7 @@ func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 	s := h.session
 	c, err := s.startOnHold(ctx, h, body, endsHold)
 	if err != nil {
-		return fmt.Errorf("%s: %w", op, err)
+		return opError(op, err)
 	}
 	closed := s.refusal(ctx)
 	if endsHold {
@@ -96,7 +96,7 @@ func (h *hold) endWith(ctx context.Context, op string, body *coordv1.Op) (*coord
 	defer stop()
 	c, err := h.session.startOnHold(ctx, h, body, true)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", op, err)
+		return nil, opError(op, err)
 	}
 	return h.awaitHandBack(ctx, op, c)
 }
@@ -106,7 +106,7 @@ func (h *hold) resultOf(op string, e clientsession.Event) (*coordv1.Outcome, err
 	out, err := resultOf(op, e)
 	if ended := h.endError(); err != nil && ended != nil {
 		if !errors.Is(err, ErrUnknown) || e.Status == clientsession.Lost {
-			return nil, fmt.Errorf("%s: %w", op, ended) // the change failed because h has ended
+			return nil, opError(op, ended) // the change failed because h has ended
 		}
 		return nil, errors.Join(err, ended)
 	}
@@ -173,7 +173,7 @@ func (s *session) awaitEvent(ctx context.Context, op string, class clientsession
 		return e, nil
 	}
 	if ctx.Err() == nil {
-		return clientsession.Event{}, fmt.Errorf("%s: %w", op, errors.Join(ErrClientClosed, s.abandonCall(class, c)))
+		return clientsession.Event{}, opError(op, errors.Join(ErrClientClosed, s.abandonCall(class, c)))
 	}
 	details := s.outage()
 	if err := s.abandonCall(class, c); err != nil && details != nil {
@@ -199,7 +199,7 @@ func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.
 		e, answered = h.session.pollEvent(c)
 	}
 	if !answered {
-		return nil, fmt.Errorf("%s: %w: %w", op, ErrClientClosed, ErrUnknown)
+		return nil, opError(op, fmt.Errorf("%w: %w", ErrClientClosed, ErrUnknown))
 	}
 	return h.resultOf(op, e)
 }
@@ -248,10 +248,10 @@ func resultOf(op string, e clientsession.Event) (*coordv1.Outcome, error) {
 	case clientsession.Done:
 		return out, nil
 	case clientsession.Refused:
-		return nil, fmt.Errorf("%s: %w", op, outcomeError(out))
+		return nil, opError(op, outcomeError(out))
 	case clientsession.Ended: // only Close ends a call that waits for its result
-		return nil, fmt.Errorf("%s: %w", op, ErrClientClosed)
+		return nil, opError(op, ErrClientClosed)
 	default:
-		return nil, fmt.Errorf("%s: %w", op, ErrUnknown)
+		return nil, opError(op, ErrUnknown)
 	}
 }

@@ -77,8 +77,8 @@ func (s *session) certificateFault() string {
 		return ""
 	}
 	for _, f := range u.faults {
-		if fault := certs.ParseFault(f.fault); fault != "" && fault != certs.FaultConnectionClosed {
-			return "no TLS connection to " + f.addr + ": " + f.fault
+		if f.isMisconfigured() {
+			return "no TLS connection to " + f.addr + ": " + f.fault.Error()
 		}
 	}
 	return ""

@@ -95,7 +95,7 @@ func (g *Flight[T]) Do(ctx context.Context, key string, f func(ctx context.Conte
 		return zero, err
 	}
 	if err := unmarshal(value, &v); err != nil {
-		return zero, fmt.Errorf("%s: %w", op, err)
+		return zero, opError(op, err)
 	}
 	return v, nil
 }
@@ -131,11 +131,11 @@ func (g *flightGroup) do(ctx context.Context, op, key string, f onceFunc) (json.
 	request := once.arm(coordv1.Side_SIDE_UNSPECIFIED).request
 	switch err := cmp.Or(checkName(g.name), request.invalid, checkSelfDeadlock(ctx, g.session, request)); {
 	case err != nil:
-		return nil, fmt.Errorf("%s: %w", op, err)
+		return nil, opError(op, err)
 	case ctx.Err() != nil:
 		return nil, contextEnded(ctx, op, nil)
 	case g.session.refuses(ctx):
-		return nil, fmt.Errorf("%s: %w", op, ErrClientClosed)
+		return nil, opError(op, ErrClientClosed)
 	}
 	caller := &flightCaller{ctx: ctx, f: f, result: make(chan flightResult, 1)}
 	r := g.join(key, once, caller).await(ctx, op, caller)
@@ -150,7 +150,7 @@ func (g *flightGroup) do(ctx context.Context, op, key string, f onceFunc) (json.
 func encodeFlightValue[T any](s *session, op string, v T) ([]byte, error) {
 	value, err := marshal(s, v)
 	if err != nil {
-		return nil, fmt.Errorf("%s: encode the value: %w", op, err)
+		return nil, opError(op, fmt.Errorf("encode the value: %w", err))
 	}
 	data := fmt.Appendf(nil, `{"value":%s}`, value)
 	if excess := len(data) - core.MaxResult; excess > 0 {
@@ -176,5 +176,5 @@ func decodeFlightResult(ref Ref, data []byte) flightResult {
 	case errors.Join(err, json.Unmarshal(fields["error"], &text)) == nil && text != nil:
 		return flightResult{err: &FlightError{Text: *text}}
 	}
-	return flightResult{err: fmt.Errorf("%s: %w: its result is not that of a Flight; use another name, or delete the once", ref, ErrMismatch)}
+	return flightResult{err: opError(ref, fmt.Errorf("%w: its result is not that of a Flight; use another name, or delete the once", ErrMismatch))}
 }

@@ -88,7 +88,7 @@ func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller)
 		case <-refusal:
 			c.group.mu.Lock()
 			if !c.running { // Shutdown waits for a function, so its callers can have the result
-				c.answerLocked(caller, flightResult{err: fmt.Errorf("%s: %w", op, ErrClientClosed)})
+				c.answerLocked(caller, flightResult{err: opError(op, ErrClientClosed)})
 			}
 			c.group.mu.Unlock()
 		}

@@ -163,7 +163,7 @@ func (l *Limiter) Adjust(ctx context.Context, n int) error {
 	case tokens == 0:
 		return nil
 	case tokens < -core.MaxTokens || tokens > core.MaxTokens:
-		return fmt.Errorf("%s: %w: %d tokens are not within -%[4]d to %[4]d", op, ErrInvalid, n, int64(core.MaxTokens))
+		return opError(op, fmt.Errorf("%w: %d tokens are not within -%[3]d to %[3]d", ErrInvalid, n, int64(core.MaxTokens)))
 	}
 	_, err := l.change(ctx, op, &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_ADJUST, Tokens: int64(n)})
 	return err
@@ -198,7 +198,7 @@ func (l *Limiter) SetBurstContext(ctx context.Context, b int) error {
 func (l *Limiter) set(ctx context.Context, action string, body *coordv1.LimiterOp) error {
 	op := action + l.ref().String()
 	if err := checkBucket(body.GetNewRate(), body.GetNewBurst()); err != nil {
-		return fmt.Errorf("%s: %w", op, err)
+		return opError(op, err)
 	}
 	body.Verb = coordv1.LimiterVerb_LIMITER_VERB_SET
 	_, err := l.change(ctx, op, body)
@@ -257,7 +257,7 @@ func (l *Limiter) followBucket(f func(*Limiter) error) error {
 // change completes body with the name and the settings of l, sends it, and waits for its result.
 func (l *Limiter) change(ctx context.Context, op string, body *coordv1.LimiterOp) (*coordv1.Outcome, error) {
 	if err := l.validate(); err != nil {
-		return nil, fmt.Errorf("%s: %w", op, err)
+		return nil, opError(op, err)
 	}
 	if err := l.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
 		return nil, err
@@ -314,13 +314,13 @@ func limiterError(op string, n int64, e clientsession.Event) error {
 	case code == coordv1.Code_CODE_BUSY:
 		return outcomeError(out) // its text names the limiter already
 	case code == coordv1.Code_CODE_INVALID && n > out.GetValue():
-		return fmt.Errorf("%s: %w: %w: %d is more than the burst of %d", op, ErrInvalid, errTooMany, n, out.GetValue())
+		return opError(op, fmt.Errorf("%w: %w: %d is more than the burst of %d", ErrInvalid, errTooMany, n, out.GetValue()))
 	case code == coordv1.Code_CODE_TIMED_OUT:
-		return fmt.Errorf("%s: %w", op, errTooLate)
+		return opError(op, errTooLate)
 	case code == coordv1.Code_CODE_MISMATCH:
-		return fmt.Errorf("%s: %w", op, &MismatchError{Kind: KindLimiter, Limit: out.GetValue()})
+		return opError(op, &MismatchError{Kind: KindLimiter, Limit: out.GetValue()})
 	case code == coordv1.Code_CODE_NOT_FOUND:
-		return fmt.Errorf("%s: %w: it has no rate and burst yet; pass them to Client.Limiter", op, ErrNotFound)
+		return opError(op, fmt.Errorf("%w: it has no rate and burst yet; pass them to Client.Limiter", ErrNotFound))
 	}
 	_, err := resultOf(op, e)
 	return err

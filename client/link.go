@@ -155,12 +155,12 @@ func (l *link) askUntilAnswered(ctx context.Context) (*coordv1.StatusResponse, e
 }
 
 // fault describes why a call on l has failed with err.
-func (l *link) fault(err error) string {
+func (l *link) fault(err error) error {
 	var dialled error
 	if p := l.lastDialError.Load(); p != nil {
 		dialled = *p
 	}
-	return faultText(err, dialled)
+	return connectionFault(err, dialled)
 }
 
 // close may be called several times. An error only says that l was closed before.

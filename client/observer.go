@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"iter"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -24,7 +23,7 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
 		op := "observe " + e.ref().String()
 		if err := checkName(e.name); err != nil {
-			yield(Leader{}, fmt.Errorf("%s: %w", op, err))
+			yield(Leader{}, opError(op, err))
 			return
 		}
 		o := newObserver(e, yield)

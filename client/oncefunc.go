@@ -110,10 +110,10 @@ func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)
 		case err != nil:
 			return v, err
 		case r.panicked:
-			return v, fmt.Errorf("%s: its function panicked: %s", o.ref, r.data)
+			return v, opError(o.ref, fmt.Errorf("its function panicked: %s", r.data))
 		}
 		if err := unmarshal(r.data, &v); err != nil {
-			return v, fmt.Errorf("%s: %w", o.ref, err)
+			return v, opError(o.ref, err)
 		}
 		return v, nil
 	}

@@ -43,7 +43,7 @@ func (f *finder) classify(p probe) bool {
 		}
 		return true
 	}
-	f.faults[p.addr] = fmt.Sprintf("it belongs to cluster %s, not %s", cluster, p.want)
+	f.faults[p.addr] = fmt.Errorf("it belongs to cluster %s, not %s", cluster, p.want)
 	if isEndpoint || f.mayReplaceOwn(node) {
 		f.foreign = withAnswer(f.foreign, node)
 	}

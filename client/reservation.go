@@ -64,7 +64,7 @@ func (l *Limiter) ReserveContext(ctx context.Context, n int) (*Reservation, erro
 	}
 	op := "reserve tokens of " + l.ref().String()
 	if err := l.validateTake(n); err != nil {
-		return &Reservation{}, fmt.Errorf("%s: %w", op, err)
+		return &Reservation{}, opError(op, err)
 	}
 	out, err := l.change(ctx, op, &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_RESERVE, Tokens: int64(n)})
 	if errors.Is(err, errTooLate) {

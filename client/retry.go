@@ -49,7 +49,7 @@ type DeadLetter struct {
 func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 	op := "set the retry policy of " + ch.ref.String()
 	if err := errors.Join(ch.validate(), p.validate(&ch.untypedChan)); err != nil {
-		return fmt.Errorf("%s: %w", op, err)
+		return opError(op, err)
 	}
 	if err := ch.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 			op, ErrMismatch, p.DeadLetter)
 	case differs:
 		m.Kind, m.Resizable = KindChan, !m.Codec && m.Limit != 0
-		return fmt.Errorf("%s: %w", op, m)
+		return opError(op, m)
 	case errors.Is(err, ErrNotFound):
 		return fmt.Errorf("%w: name a capacity to create the channel", err)
 	}
@@ -113,7 +113,7 @@ func (p RetryPolicy) validate(ch *untypedChan) error {
 func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error) {
 	op := "redrive " + ch.ref.String()
 	if limit < 0 {
-		return 0, fmt.Errorf("%s: %w: limit %d is negative", op, ErrInvalid, limit)
+		return 0, opError(op, fmt.Errorf("%w: limit %d is negative", ErrInvalid, limit))
 	}
 	from, most, err := ch.findDeadLetters(ctx, op)
 	if err != nil {
@@ -127,7 +127,7 @@ func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error
 			Redrive: &coordv1.Redrive{Name: ch.ref.Name, DeadLetter: from, Count: int64(min(most-moved, core.MaxRedrive))},
 		}})
 		if errors.Is(err, ErrBusy) {
-			return moved, fmt.Errorf("%s: %w: the channel is full; try again when elements have been received", op, ErrBusy)
+			return moved, opError(op, fmt.Errorf("%w: the channel is full; try again when elements have been received", ErrBusy))
 		}
 		if err != nil || out.GetValue() <= 0 {
 			return moved, err
@@ -148,9 +148,9 @@ func (ch *untypedChan) findDeadLetters(ctx context.Context, op string) (name str
 	case err != nil:
 		return "", 0, err
 	case name == "":
-		return "", 0, fmt.Errorf("%s: %w: it has no dead-letter channel; name the channel that gave the elements up", op, ErrNotFound)
+		return "", 0, opError(op, fmt.Errorf("%w: it has no dead-letter channel; name the channel that gave the elements up", ErrNotFound))
 	case State(d.GetState()) == StateClosed:
-		return "", 0, fmt.Errorf("%s: %w", op, ErrClosed)
+		return "", 0, opError(op, ErrClosed)
 	}
 	dead, err := ch.session.describe(ctx, op, KindChan, name)
 	if err != nil && !errors.Is(err, ErrNotFound) {

@@ -57,11 +57,11 @@ type finder struct {
 	pendingEndpoints int // those among them that ask an endpoint
 	pendingRepeats   int // further probes that have no result yet
 
-	relay    *probe            // the best node that would pass calls on to the leader, or nil
-	founding string            // address of a leader that has not founded its cluster yet, or ""
-	answered bool              // a node of the client's cluster has answered
-	refused  error             // a node does not accept the client's credentials
-	faults   map[string]string // by address
+	relay    *probe           // the best node that would pass calls on to the leader, or nil
+	founding string           // address of a leader that has not founded its cluster yet, or ""
+	answered bool             // a node of the client's cluster has answered
+	refused  error            // a node does not accept the client's credentials
+	faults   map[string]error // by address
 
 	answers []endpoint.NodeStatus // of endpoints that belong to the client's cluster
 	foreign []endpoint.NodeStatus // of nodes that belong to another one
@@ -97,7 +97,7 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 		members: members,
 		results: make(chan probe),
 		asked:   make(map[string]bool),
-		faults:  make(map[string]string),
+		faults:  make(map[string]error),
 		names:   make(map[string]string),
 	}
 	for _, addr := range slices.Concat([]string{hint.leader}, c.endpoints, members) {
@@ -229,7 +229,7 @@ func (f *finder) awaitEndpoints(timeout time.Duration) {
 // failed stores why a node has not answered.
 func (f *finder) failed(p probe) {
 	if p.link == nil {
-		f.faults[p.addr] = p.err.Error()
+		f.faults[p.addr] = p.err
 		return
 	}
 	f.faults[p.addr] = p.link.fault(p.err)
@@ -265,9 +265,9 @@ func (f *finder) countResult(p probe) {
 func (f *finder) followHint(ctx context.Context, p probe) {
 	f.answered = true
 	leader := p.status.GetLeaderAddress()
-	f.faults[p.addr] = "no leader known"
+	f.faults[p.addr] = errors.New("no leader known")
 	if reason := p.status.GetNotReadyReason(); reason != "" {
-		f.faults[p.addr] = reason
+		f.faults[p.addr] = errors.New(reason)
 	}
 	if p.status.GetLeading() {
 		leader, f.founding = "", p.addr
@@ -312,7 +312,7 @@ func (f *finder) err() error {
 func (f *finder) unreachable() *unreachableError {
 	e := &unreachableError{answered: f.answered, otherCluster: len(f.foreign) > 0}
 	for _, addr := range f.conn.endpoints {
-		e.faults = append(e.faults, endpointFault{addr, cmp.Or(f.faults[addr], "no answer")})
+		e.faults = append(e.faults, endpointFault{addr, cmp.Or(f.faults[addr], errSilentEndpoint)})
 	}
 	return e
 }
@@ -346,7 +346,7 @@ func (c *conn) anyNode(ctx context.Context, f func(context.Context, *link) error
 		}
 		l, err := c.network.link(addr)
 		if err != nil {
-			e.faults = append(e.faults, endpointFault{addr, err.Error()})
+			e.faults = append(e.faults, endpointFault{addr, err})
 			continue
 		}
 		l.cluster = own.Cluster

@@ -188,7 +188,7 @@ func (s *Shards) election(shard int) *Election {
 	}
 }
 
-func (s *Shards) wrap(err error) error { return fmt.Errorf("shards %s: %w", s.name, err) }
+func (s *Shards) wrap(err error) error { return opError("shards "+s.name, err) }
 
 func (s *Shards) checkCount(stored int64) error {
 	if stored != int64(s.n) {

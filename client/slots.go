@@ -46,9 +46,9 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 	op := "release slots of " + h.request.ref.String()
 	switch err := h.Err(); {
 	case h.request.ref.Kind != KindSemaphore:
-		return fmt.Errorf("%s: %w: only the permits of a semaphore have slots", op, ErrInvalid)
+		return opError(op, fmt.Errorf("%w: only the permits of a semaphore have slots", ErrInvalid))
 	case err != nil:
-		return fmt.Errorf("%s: %w", op, err)
+		return opError(op, err)
 	case len(slots) == 0:
 		return nil
 	case h.currentSlots() == nil: // a cluster that has sent slots can release them
@@ -59,7 +59,7 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 	c, all, err := h.startReleaseSlots(slots)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%s: %w", op, err)
+		return opError(op, err)
 	case all:
 		return h.Unlock(ctx)
 	}

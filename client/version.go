@@ -19,7 +19,7 @@ func (s *session) requireVersion(ctx context.Context, op string, version uint64,
 	c := &call{done: make(chan clientsession.Event, 1)}
 	body := &coordv1.Op{Op: &coordv1.Op_RequireVersion{RequireVersion: &coordv1.RequireVersion{Version: version}}}
 	if err := s.startCall(ctx, clientsession.ClassRead, body, c); err != nil {
-		return fmt.Errorf("%s: %w", op, err)
+		return opError(op, err)
 	}
 	e, err := s.awaitUntil(ctx, op, c, timers)
 	if err != nil {
@@ -28,7 +28,7 @@ func (s *session) requireVersion(ctx context.Context, op string, version uint64,
 	}
 	switch _, err = resultOf(op, e); {
 	case errors.Is(err, ErrInvalid), errors.Is(err, ErrForbidden): // an old node that checks rights forbids unknown ops
-		return fmt.Errorf("%s: %w: the cluster has a node that is too old for this; upgrade all nodes", op, errors.ErrUnsupported)
+		return opError(op, fmt.Errorf("%w: the cluster has a node that is too old for this; upgrade all nodes", errors.ErrUnsupported))
 	case err == nil:
 		s.version.Store(version)
 	}

@@ -144,9 +144,9 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	defer cancel()
 	switch cut, err := wg.tookBackTasks(ctx, r); {
 	case cut || r.reported:
-		return fmt.Errorf("%s: %w: this client lost its session, and the tasks that it had added", wg.ref, ErrCutShort)
+		return opError(wg.ref, fmt.Errorf("%w: this client lost its session, and the tasks that it had added", ErrCutShort))
 	case err != nil:
-		return fmt.Errorf("%s: %w: this client lost its session, and cannot tell whether its tasks were done: %w", wg.ref, ErrCutShort, err)
+		return opError(wg.ref, fmt.Errorf("%w: this client lost its session, and cannot tell whether its tasks were done: %w", ErrCutShort, err))
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"log/slog"
 	"sync"
@@ -73,9 +72,9 @@ func (s *session) runWatch(ctx context.Context, op string, run func(context.Cont
 	case ctx.Err() != nil:
 		return contextEnded(ctx, op, nil)
 	case inner.Err() != nil:
-		return fmt.Errorf("%s: %w", op, context.Cause(inner))
+		return opError(op, context.Cause(inner))
 	}
-	return fmt.Errorf("%s: %w", op, err)
+	return opError(op, err)
 }
 
 // A watcher follows the changes of one object over reconnects and changes of the leader.
@@ -210,7 +209,7 @@ func (o *outageLog) begin() {
 		select {
 		case <-t.C:
 			o.logged = true
-			o.logger.Warn("observer out of reach of the cluster")
+			o.logger.Warn("observer out of reach of the cluster", "connected", false)
 		case <-ctx.Done():
 		}
 	})
@@ -223,7 +222,7 @@ func (o *outageLog) end() {
 	o.stop()
 	if o.logged {
 		o.logged = false
-		o.logger.Info("observer in reach of the cluster again")
+		o.logger.Info("observer in reach of the cluster again", "connected", true)
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/clitest"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/operror"
 	"coordd.dev/internal/testenv"
 )
 
@@ -74,7 +74,7 @@ func TestSnapshotOfSeveralClusters(t *testing.T) {
 func TestSaveWithoutLeader(t *testing.T) {
 	refuse := func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
 		st, err := status.New(codes.Unavailable, "SaveSnapshot: no leader is known at this node; try again, or another node").
-			WithDetails(&errdetails.ErrorInfo{Domain: endpoint.ErrorDomain, Reason: "NO_LEADER"})
+			WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "NO_LEADER"})
 		if err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func TestSaveWithoutLeader(t *testing.T) {
 		coordv1.RegisterClusterServiceServer(s, coordv1.UnimplementedClusterServiceServer{})
 	}, grpc.StreamInterceptor(refuse))
 	out, err := coordctl(addr+",127.0.0.1:1", "snapshot", "save", filepath.Join(t.TempDir(), "backup")).CombinedOutput()
-	if err == nil || !regexp.MustCompile(`backup: no leader is known at this node; .* with coordd snapshot\n$`).Match(out) {
+	if err == nil || !regexp.MustCompile(`backup: no leader at \S+: no leader is known at this node, .* with coordd snapshot\n$`).Match(out) {
 		t.Errorf("%v, %s", err, out)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"coordd.dev/internal/failpoint"
 	"coordd.dev/internal/logqueue"
 	"coordd.dev/internal/node"
+	"coordd.dev/internal/operror"
 )
 
 const (
@@ -66,7 +67,7 @@ func execute(signals <-chan os.Signal, args, environ []string, stdout, stderr io
 	ended := make(chan int, 1)
 	go func() {
 		cmd, err := root.ExecuteContextC(ctx)
-		if _, ok := errors.AsType[*usageError](err); ok && !strings.HasSuffix(err.Error(), "?") { // a question says what to write
+		if usage, ok := errors.AsType[*usageError](err); ok && operror.Strip(usage.err).Hint == "" {
 			err = fmt.Errorf("%w; try %s --help", err, cmd.CommandPath())
 		}
 		ended <- exitCode(err, stderr)
@@ -141,7 +142,7 @@ node that keeps its data in ./coordd-data. To try a cluster of three nodes: coor
 	root.SuggestionsMinimumDistance = suggestionDistance
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if name, unknown := strings.CutPrefix(err.Error(), "unknown flag: --"); unknown {
-			err = fmt.Errorf("%w%s", err, didYouMean("--", similarFlags(cmd.Flags(), name)))
+			err = &operror.Error{Cause: err, Hint: didYouMean("--", similarFlags(cmd.Flags(), name))}
 		}
 		return &usageError{err}
 	})
@@ -156,7 +157,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	if cmd.HasSubCommands() {
-		return &usageError{fmt.Errorf("unknown command %q%s", args[0], didYouMean(cmd.CommandPath()+" ", cmd.SuggestionsFor(args[0])))}
+		return &usageError{operror.New("", fmt.Sprintf("unknown command %q", args[0]), didYouMean(cmd.CommandPath()+" ", cmd.SuggestionsFor(args[0])))}
 	}
 	return &usageError{fmt.Errorf("%s takes no arguments, not %q", cmd.Name(), args[0])}
 }
@@ -174,10 +175,10 @@ func similarFlags(flags *pflag.FlagSet, name string) []string {
 	return all.SuggestionsFor(name)
 }
 
-// didYouMean returns the end of an error that suggests words, each after the prefix.
+// didYouMean returns a hint that suggests words, each after the prefix.
 func didYouMean(prefix string, words []string) string {
 	if len(words) == 0 {
 		return ""
 	}
-	return "; did you mean " + prefix + strings.Join(words, " or "+prefix) + "?"
+	return "did you mean " + prefix + strings.Join(words, " or "+prefix) + "?"
 }

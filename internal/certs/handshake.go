@@ -32,6 +32,8 @@ func Linger(conn net.Conn) {
 // address of the port.
 type Fault string
 
+func (f Fault) Error() string { return string(f) }
+
 // Faults, as the client sees them.
 const (
 	FaultUntrustedCA        Fault = "its certificate is of a CA that is not trusted here"
@@ -47,14 +49,8 @@ const (
 )
 
 // ParseFault finds the fault in the text of a gRPC error, which does not wrap the error of
-// crypto/tls. It returns "" if the error has another cause. It also recognizes the text of a Fault.
+// crypto/tls. It returns "" if the error has another cause.
 func ParseFault(message string) Fault {
-	for _, f := range []Fault{FaultUntrustedCA, FaultExpired, FaultWrongHost, FaultPlaintext, FaultClientCertRequired,
-		FaultClientCAUntrusted, FaultClientCertExpired, FaultClientCertRefused, FaultTLSVersion, FaultConnectionClosed} {
-		if strings.Contains(message, string(f)) {
-			return f
-		}
-	}
 	for _, f := range []struct {
 		text  string
 		fault Fault

@@ -18,7 +18,6 @@ func TestParseFault(t *testing.T) {
 		preface + `remote error: tls: bad certificate"`:                                  FaultClientCertRefused,
 		preface + `EOF"`: FaultConnectionClosed,
 		handshake + `remote error: tls: protocol version not supported"`:                                               FaultTLSVersion,
-		"no coordd at a:1: " + string(FaultClientCertRequired) + ", nor at b:1: " + string(FaultConnectionClosed):      FaultClientCertRequired,
 		`connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`: "",
 		"read tcp 127.0.0.1:1->127.0.0.1:2: read: connection reset by peer":                                            "",
 		"": "",

@@ -8,11 +8,8 @@ import (
 	"strings"
 
 	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/operror"
 )
-
-// ErrorDomain is the domain of the ErrorInfo in each error of a node. It tells these errors from those of
-// gRPC and of proxies.
-const ErrorDomain = "coordd.dev"
 
 // MetadataKey is the key of the request metadata in which a client names the cluster that a call is
 // for. The value is the text of a [Cluster].
@@ -87,8 +84,8 @@ type NodeStatus struct {
 // asks such endpoints again, with getStatus.
 func CheckSameCluster(nodes []NodeStatus, getStatus func(endpoint string) (*coordv1.StatusResponse, error)) error {
 	if groups := groupByCluster(nodes); len(groups) > 1 {
-		return fmt.Errorf("the endpoints belong to %d clusters: %s; name the endpoints of one cluster only, or its id in COORD_CLUSTER; "+
-			"nodes form one cluster if they are started with --join", len(groups), listClusters(groups))
+		return operror.New("", fmt.Sprintf("the endpoints belong to %d clusters: %s", len(groups), listClusters(groups)),
+			"name the endpoints of one cluster only, or its id in COORD_CLUSTER; nodes form one cluster if they are started with --join")
 	}
 	for _, suspects := range findCopies(nodes) {
 		var again []NodeStatus
@@ -112,10 +109,10 @@ func MismatchError(want Cluster, nodes []NodeStatus) error {
 	text := fmt.Sprintf("no endpoint belongs to cluster %s: %s", want, listClusters(groupByCluster(nodes)))
 	for _, n := range nodes {
 		if RestoredFrom(n.Status, want) {
-			return fmt.Errorf("%s; cluster %s was restored from it: if the old cluster is gone for good, set COORD_CLUSTER=%[2]s", text, ClusterOf(n.Status))
+			return operror.New("", text, fmt.Sprintf("cluster %s was restored from it: if the old cluster is gone for good, set COORD_CLUSTER=%[1]s", ClusterOf(n.Status)))
 		}
 	}
-	return fmt.Errorf("%s; correct the endpoints, or the id in COORD_CLUSTER", text)
+	return operror.New("", text, "correct the endpoints, or the id in COORD_CLUSTER")
 }
 
 // Successor returns the cluster that was restored from a backup of old, or the zero Cluster if

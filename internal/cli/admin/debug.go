@@ -58,7 +58,7 @@ Exit codes:
 		RunE: func(cmd *cobra.Command, args []string) error {
 			targets, err := a.Targets()
 			if err != nil {
-				return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitUsage}
+				return err
 			}
 			if !a.TimeoutSet {
 				a.Timeout = app.Duration(debugTimeout)

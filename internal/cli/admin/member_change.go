@@ -12,6 +12,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/operror"
 )
 
 // memberPollInterval is how often coordctl asks whether a new node has caught up.
@@ -63,40 +64,13 @@ func awaitVote(ctx context.Context, a *app.App, action, id string, wait time.Dur
 	}
 }
 
-// callUntilAnswered repeats a call until a node answers it or --timeout is over. A leader that hands
-// over cuts off calls that came through other nodes. The call may be carried out twice.
-func callUntilAnswered(ctx context.Context, a *app.App, action string, f func(context.Context, grpc.ClientConnInterface) error) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(a.Timeout))
-	defer cancel()
-	maybeDone := false
-	for {
-		err := a.CallAnyNode(ctx, action, f)
-		fail, ok := errors.AsType[*app.Failure](err)
-		if !ok {
-			return err
-		}
-		maybeDone = maybeDone || fail.MaybeDone
-		fail.MaybeDone = maybeDone
-		if fail.Code == app.ExitNotFound && maybeDone {
-			return nil // an earlier attempt has done it
-		}
-		if fail.Code != app.ExitUnavailable {
-			return fail
-		}
-		select {
-		case <-time.After(memberPollInterval):
-		case <-ctx.Done():
-			return fail
-		}
-	}
-}
-
 func removeMember(ctx context.Context, a *app.App, action, id string) error {
-	err := callUntilAnswered(ctx, a, action+" "+id, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := a.RetryAnyNode(ctx, action+" "+id, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := coordv1.NewClusterServiceClient(conn).RemoveMember(ctx, &coordv1.RemoveMemberRequest{NodeId: id})
 		return err
 	})
-	if err != nil {
+	// If the member is gone, an attempt with an unknown outcome has removed it.
+	if f, ok := errors.AsType[*app.Failure](err); ok && (f.Code != app.ExitNotFound || !f.MaybeDone) {
 		return app.WithOutcomeHint(err)
 	}
 	return a.PrintText("removed " + id + "\n")
@@ -136,9 +110,9 @@ const memberKey = "member"
 func checkReplacementWaits(ctx context.Context, a *app.App, action, id, address string) error {
 	action += " " + humanize.Quote(address)
 	waits := false
-	err := callUntilAnswered(ctx, a, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		_, err := coordv1.NewClusterServiceClient(conn).AddMember(ctx, &coordv1.AddMemberRequest{PeerAddress: address})
-		if waits = app.ErrorInfo(err).GetMetadata()[memberKey] == id; waits {
+		if waits = operror.Info(err).GetMetadata()[memberKey] == id; waits {
 			return nil
 		}
 		return err
@@ -164,7 +138,7 @@ func transferLeader(ctx context.Context, a *app.App, to []string) error {
 		action += " " + humanize.Quote(to[0])
 	}
 	var leader string
-	err := callUntilAnswered(ctx, a, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewClusterServiceClient(conn).TransferLeader(ctx, req)
 		leader = r.GetLeaderId()
 		return err

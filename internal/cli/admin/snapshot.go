@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -191,17 +190,13 @@ Exit codes:
 
 // saveToStdout verifies the backup while it writes it. If it is damaged, only the exit code can say so.
 func saveToStdout(ctx context.Context, a *app.App) error {
-	r, done, err := openSave(ctx, a, "snapshot save -")
-	if err != nil {
+	return receiveBackup(ctx, a, stdio, func(r io.Reader) error {
+		h, size, err := verifyBackup(a, "saving", io.TeeReader(r, a.ResultWriter()))
+		if err == nil {
+			fmt.Fprintf(a.Stderr, "coordctl: saved %s\n", newBackupJSON(stdio, h, size))
+		}
 		return err
-	}
-	defer done()
-	h, size, err := verifyBackup(a, "saving", io.TeeReader(r, a.ResultWriter()))
-	if err != nil {
-		return r.failure(stdio, err)
-	}
-	fmt.Fprintf(a.Stderr, "coordctl: saved %s\n", newBackupJSON(stdio, h, size))
-	return nil
+	})
 }
 
 func saveToFile(ctx context.Context, a *app.App, path string, force bool) error {
@@ -210,11 +205,10 @@ func saveToFile(ctx context.Context, a *app.App, path string, force bool) error 
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return writeFailure(path, err)
 	}
-	r, done, err := openSave(ctx, a, "snapshot save "+humanize.Quote(path))
-	if err != nil {
-		return err
-	}
-	defer done()
+	return receiveBackup(ctx, a, path, func(r io.Reader) error { return writeBackup(a, path, r) })
+}
+
+func writeBackup(a *app.App, path string, r io.Reader) error {
 	verifying := a.NewProgress("verifying", 0, humanize.Size)
 	h, size, err := backup.WriteFile(path, func(w io.Writer) (err error) {
 		verifying.Total, err = io.Copy(w, io.TeeReader(r, a.NewProgress("saving", 0, humanize.Size)))
@@ -222,7 +216,7 @@ func saveToFile(ctx context.Context, a *app.App, path string, force bool) error 
 	}, verifying)
 	verifying.End()
 	if err != nil {
-		return r.failure(path, err)
+		return err
 	}
 	v := newBackupJSON(path, h, size)
 	fmt.Fprintf(a.Stderr, "coordctl: saved %s: %s\n", humanize.Quote(path), v)
@@ -232,113 +226,50 @@ func saveToFile(ctx context.Context, a *app.App, path string, force bool) error 
 	return nil
 }
 
-// A saveReader reads a backup from a node.
-type saveReader struct {
-	action, target string
-	stream         grpc.ServerStreamingClient[coordv1.SaveSnapshotResponse]
-	stall          *stallTimer
-	ctx            context.Context //nolint:containedctx // context of the stream, whose cause tells why it ended
-	buffered       []byte
-	err            error // of the stream
-}
-
-// openSave asks one node after the other for a backup, until one begins to send. The caller must call
-// done.
-func openSave(ctx context.Context, a *app.App, action string) (r *saveReader, done func(), err error) {
-	n, err := a.OpenNodes()
-	if err != nil {
-		return nil, nil, err
+// receiveBackup requests a backup and passes it to save, which writes it to path. It fails over to
+// another node only before the first bytes arrive, so save is called at most once.
+func receiveBackup(ctx context.Context, a *app.App, path string, save func(io.Reader) error) error {
+	receive := func(ctx context.Context, try *app.Attempt) error {
+		stream, err := coordv1.NewClusterServiceClient(try.Conn).SaveSnapshot(ctx, &coordv1.SaveSnapshotRequest{})
+		r := &saveReader{stream: stream, idle: try.Idle, timeout: time.Duration(a.Timeout), err: err}
+		if _, err := r.Read(nil); err != nil {
+			return err
+		}
+		try.Final = true
+		switch err := save(r); {
+		case err == nil, errors.As(err, new(*app.Failure)), errors.As(err, new(app.ExitCode)):
+			return err
+		case r.err != nil && !errors.Is(r.err, io.EOF):
+			return r.err
+		default:
+			return writeFailure(path, err)
+		}
 	}
-	if err := n.CheckCluster(ctx, action); err != nil {
-		n.Close()
-		return nil, nil, err
-	}
-	var failed error // the most informative error; of several, the last
-	for left := n.Len(); left > 0; left-- {
-		conn, err := n.Conn()
-		if err != nil {
-			n.Close()
-			return nil, nil, err
-		}
-		r, cancel := startSave(ctx, a, conn, action, n.Target())
-		if r.err == nil {
-			return r, func() { cancel(nil); n.Close() }, nil
-		}
-		cancel(nil)
-		if failed == nil || !app.AnotherNodeMayHelp(r.err) || app.ErrorRank(r.err) >= app.ErrorRank(failed) {
-			failed = r.err
-		}
-		if left == 1 || !app.AnotherNodeMayHelp(r.err) {
-			n.Close()
-			return nil, nil, saveFailure(action, n.String(), failed)
-		}
-		n.Advance()
-	}
-	panic("coordctl: no endpoints") // OpenNodes returns at least one
-}
-
-// saveFailure returns the failure if no node begins to send.
-func saveFailure(action, targets string, err error) *app.Failure {
-	f := backupError(action, targets, err)
-	if app.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER {
-		f.Reason, _, _ = strings.Cut(f.Reason, "; ")
+	err := a.WithNodes(func(n *app.Nodes) error { return n.Stream(ctx, "snapshot save "+humanize.Quote(path), receive) })
+	if f, ok := errors.AsType[*app.Failure](err); ok && app.ReasonOf(f.Err) == coordv1.Reason_REASON_NO_LEADER {
 		f.Hint = "try again; if most nodes are gone for good, make a backup from the data directory of another one with coordd snapshot"
 	}
-	return f
+	return err
 }
 
-// startSave asks a node for a backup, and waits for the first message.
-func startSave(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, action, target string) (*saveReader, context.CancelCauseFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	r := &saveReader{action: action, target: target, ctx: ctx, stall: newStallTimer(time.Duration(a.Timeout), cancel)}
-	r.stream, r.err = coordv1.NewClusterServiceClient(conn).SaveSnapshot(ctx, &coordv1.SaveSnapshotRequest{})
-	if r.err == nil {
-		r.receive()
-	}
-	return r, cancel
+// A saveReader reads a backup from a node.
+type saveReader struct {
+	stream   grpc.ServerStreamingClient[coordv1.SaveSnapshotResponse]
+	idle     *time.Timer // runs only during Recv, so that a slow local disk causes no timeout
+	timeout  time.Duration
+	buffered []byte
+	err      error // from the stream
 }
 
-// receive waits for the next message. The timer only runs meanwhile, because a slow disk is not the
-// fault of the cluster.
-func (r *saveReader) receive() {
-	r.stall.start()
-	m, err := r.stream.Recv()
-	r.stall.stop()
-	r.buffered = m.GetData()
-	r.err = stallError(r.ctx, err)
-}
-
-// Read implements io.Reader.
+// Read implements io.Reader. It blocks until data is available, even if b is empty.
 func (r *saveReader) Read(b []byte) (int, error) {
 	for len(r.buffered) == 0 && r.err == nil {
-		r.receive()
-	}
-	if len(r.buffered) == 0 {
-		return 0, r.err
+		r.idle.Reset(r.timeout)
+		m, err := r.stream.Recv()
+		r.idle.Stop()
+		r.buffered, r.err = m.GetData(), err
 	}
 	n := copy(b, r.buffered)
 	r.buffered = r.buffered[n:]
-	return n, nil
-}
-
-// failure returns why there is no backup. If neither the cluster nor the disk failed, the backup is
-// damaged.
-func (r *saveReader) failure(path string, err error) error {
-	if f, ok := errors.AsType[*app.Failure](err); ok {
-		return f
-	}
-	if exit, ok := errors.AsType[app.ExitCode](err); ok {
-		return exit
-	}
-	if r.err != nil && !errors.Is(r.err, io.EOF) {
-		return backupError(r.action, r.target, r.err)
-	}
-	return writeFailure(path, err)
-}
-
-// backupError is app.CallError without the name of the call, because action already names the backup file.
-func backupError(action, targets string, err error) *app.Failure {
-	f := app.CallError(action, targets, err)
-	f.Reason = strings.TrimPrefix(strings.TrimPrefix(f.Reason, "save snapshot: "), "restore snapshot: ")
-	return f
+	return n, r.err
 }

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
@@ -105,7 +102,7 @@ Exit codes:
 
 // skipRestoreWait ends the wait after a restore, and returns how long it would have lasted.
 func skipRestoreWait(ctx context.Context, a *app.App, action string) (skipped time.Duration, err error) {
-	err = callUntilAnswered(ctx, a, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err = a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewClusterServiceClient(conn).SkipRestoreWait(ctx, &coordv1.SkipRestoreWaitRequest{})
 		skipped = max(skipped, r.GetSkipped().AsDuration()) // an attempt without an answer may have skipped it
 		return err
@@ -159,97 +156,48 @@ type restoreJSON struct {
 	Token    string     `json:"token_floor"`
 }
 
-// sendBackup sends a backup to one node after the other, until one knows the leader. A node that does
-// not know it has restored nothing.
-func sendBackup(ctx context.Context, a *app.App, action string, f io.ReadSeeker, size int64) (*coordv1.RestoreSnapshotResponse, error) {
-	n, err := a.OpenNodes()
+// sendBackup uploads a backup. A restore is not idempotent, so once a node has received the whole file,
+// sendBackup tries another node only after an explicit rejection.
+func sendBackup(ctx context.Context, a *app.App, action string, f io.ReaderAt, size int64) (out *coordv1.RestoreSnapshotResponse, err error) {
+	unanswered := false
+	err = a.WithNodes(func(n *app.Nodes) error {
+		return n.Stream(ctx, action, func(ctx context.Context, try *app.Attempt) (err error) {
+			out, err = tryRestore(ctx, a, try, io.NewSectionReader(f, 0, size))
+			unanswered = try.Final
+			return err
+		})
+	})
+	if unanswered {
+		err = app.WithOutcomeHint(err)
+	}
+	return out, err
+}
+
+// tryRestore uploads a backup to one node.
+func tryRestore(ctx context.Context, a *app.App, try *app.Attempt, f *io.SectionReader) (*coordv1.RestoreSnapshotResponse, error) {
+	stream, err := coordv1.NewClusterServiceClient(try.Conn).RestoreSnapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer n.Close()
-	if err := n.CheckCluster(ctx, action); err != nil {
-		return nil, err
-	}
-	for left := n.Len(); ; left-- {
-		conn, err := n.Conn()
+	progress := a.NewProgress("restoring", f.Size(), humanize.Size)
+	defer progress.End()
+	var sent int64
+	for buf := make([]byte, restoreMessage); sent < f.Size(); {
+		try.Idle.Stop()
+		n, err := f.Read(buf)
 		if err != nil {
 			return nil, err
 		}
-		if _, err := f.Seek(0, io.SeekStart); err != nil {
-			return nil, &app.Failure{Action: action, Reason: err.Error(), Code: app.ExitFailed}
-		}
-		out, sent, err := tryRestore(ctx, a, conn, f, size)
-		if err == nil {
-			return out, nil
-		}
-		maybeDone := sent && app.MayHaveHappened(err)
-		if left == 1 || maybeDone || !app.AnotherNodeMayHelp(err) {
-			fail := backupError(action, n.String(), err)
-			fail.MaybeDone = maybeDone
-			return nil, app.WithOutcomeHint(fail)
-		}
-		n.Advance()
-	}
-}
-
-// tryRestore sends a backup to one node. sent reports whether the node may have all of it.
-func tryRestore(ctx context.Context, a *app.App, conn grpc.ClientConnInterface, f io.Reader, size int64) (out *coordv1.RestoreSnapshotResponse, sent bool, err error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	stall := newStallTimer(time.Duration(a.Timeout), cancel)
-	stream, err := coordv1.NewClusterServiceClient(conn).RestoreSnapshot(ctx)
-	stall.stop()
-	if err != nil {
-		return nil, false, stallError(ctx, err)
-	}
-	progress := a.NewProgress("restoring", size, humanize.Size)
-	defer progress.End()
-	for buf := make([]byte, restoreMessage); ; {
-		n, err := f.Read(buf)
-		if errors.Is(err, io.EOF) {
-			sent = true
-			break
-		}
-		if err != nil {
-			return nil, false, err
-		}
-		_, _ = progress.Write(buf[:n]) // never fails
-		stall.start()
-		err = stream.Send(&coordv1.RestoreSnapshotRequest{Data: buf[:n], FileSize: size})
-		stall.stop()
-		if err != nil {
+		try.Idle.Reset(time.Duration(a.Timeout))
+		if stream.Send(&coordv1.RestoreSnapshotRequest{Data: buf[:n], FileSize: f.Size()}) != nil {
 			break // CloseAndRecv returns the reason
 		}
+		sent += int64(n)
+		progress.Add(int64(n))
 	}
 	progress.Show("the nodes load the backup")
-	stall = newStallTimer(max(time.Duration(a.Timeout), minRestoreTimeout+time.Duration(size/slowestLoad)*time.Second), cancel)
-	defer stall.stop()
-	out, err = stream.CloseAndRecv()
-	return out, sent, stallError(ctx, err)
-}
-
-// A stallTimer cancels a stream if the other side is silent for too long. Stop it while coordctl is
-// busy itself.
-type stallTimer struct {
-	timer *time.Timer
-	limit time.Duration
-}
-
-var errStalled = errors.New("no answer in time")
-
-// newStallTimer returns a timer that runs already.
-func newStallTimer(limit time.Duration, cancel context.CancelCauseFunc) *stallTimer {
-	return &stallTimer{time.AfterFunc(limit, func() { cancel(errStalled) }), limit}
-}
-
-func (t *stallTimer) start() { t.timer.Reset(t.limit) }
-
-func (t *stallTimer) stop() { t.timer.Stop() }
-
-// stallError returns err, or an error that says so if a stallTimer canceled ctx.
-func stallError(ctx context.Context, err error) error {
-	if err != nil && !errors.Is(err, io.EOF) && errors.Is(context.Cause(ctx), errStalled) {
-		return status.Error(codes.DeadlineExceeded, errStalled.Error())
-	}
-	return err
+	try.Idle.Reset(max(time.Duration(a.Timeout), minRestoreTimeout+time.Duration(f.Size()/slowestLoad)*time.Second))
+	out, err := stream.CloseAndRecv()
+	try.Final = sent == f.Size() && app.ReasonOf(err) == coordv1.Reason_REASON_UNSPECIFIED
+	return out, err
 }

@@ -55,7 +55,7 @@ Exit codes:
 			targets, err := a.Targets()
 			switch {
 			case err != nil:
-				return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitUsage}
+				return err
 			case watch:
 				w := &statusWatcher{App: a, targets: targets, interval: time.Duration(interval)}
 				return a.Interruptible(cmd.Context(), w.run)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -239,7 +240,9 @@ func combineMember(m *coordv1.Member, cluster string, answers []nodeJSON) knownM
 
 // isRefused reports whether the host has answered that nobody listens at the address. Then the node has most
 // likely ended a moment ago, although others have heard from it.
-func (v *nodeJSON) isRefused() bool { return strings.Contains(v.Error, "connection refused") }
+func (v *nodeJSON) isRefused() bool {
+	return strings.Contains(status.Convert(v.err).Message(), syscall.ECONNREFUSED.Error()) // gRPC does not wrap it
+}
 
 // fillSilent describes a member that has not answered as the other nodes know it.
 func (v *nodeJSON) fillSilent(m knownMember) {

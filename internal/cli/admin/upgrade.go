@@ -53,7 +53,7 @@ func finishUpgrade(ctx context.Context, a *app.App) error {
 	const action = "upgrade finish"
 	var v upgradeJSON
 	tooOld := false
-	err := callUntilAnswered(ctx, a, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+	err := a.RetryAnyNode(ctx, action, func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		r, err := coordv1.NewClusterServiceClient(conn).FinishUpgrade(ctx, &coordv1.FinishUpgradeRequest{})
 		if tooOld = status.Code(err) == codes.Unimplemented; tooOld {
 			return nil // no other node can do it either

@@ -40,7 +40,7 @@ func (a *App) Targets() ([]string, error) {
 	}
 	for _, target := range targets {
 		if err := a.CheckEndpoint(target); err != nil {
-			return nil, fmt.Errorf("%s: %s %w", from, humanize.Quote(target), err)
+			return nil, &Failure{Action: fmt.Sprintf("%s: %s %v", from, humanize.Quote(target), err), Hint: "write host:port[,host:port...]", Code: ExitUsage}
 		}
 	}
 	return targets, nil

@@ -8,6 +8,7 @@ import (
 	"coordd.dev/client"
 	"coordd.dev/internal/certs"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/operror"
 )
 
 // DialError returns the failure to open a session. If client.Dial had the time to find out, its error
@@ -16,37 +17,39 @@ func DialError(action string, targets []string, err error, limit time.Duration, 
 	if (errors.Is(err, client.ErrForbidden) || errors.Is(err, client.ErrWrongCluster) || errors.Is(err, client.ErrLimit)) && code == ExitUnavailable {
 		code = ExitRefused
 	}
-	message := err.Error()
+	f := &Failure{Action: action, Reason: err.Error(), Code: code, Err: err}
 	dial, _ := errors.AsType[*client.DialError](err)
 	switch {
 	case !errors.Is(err, client.ErrUnavailable):
-		return &Failure{Action: action, Reason: message, Code: code}
 	case dial != nil && dial.Err == nil:
-		return &Failure{
-			Action: "no coordd at " + strings.Join(targets, ","), Reason: "no answer in " + humanize.Duration(limit),
-			Hint: "start one: coordd dev", Code: code,
-		}
+		f.Action, f.Reason = "no coordd at "+strings.Join(targets, ","), "no answer in "+humanize.Duration(limit)
+		f.Hint, f.Unreachable = StartClusterHint, true
 	case dial != nil && dial.Refused:
-		f := &Failure{Action: action, Reason: DialReason(err), Code: code}
-		if errors.Is(err, client.ErrNoLeader) {
+		if f.Reason = DialReason(err); errors.Is(err, client.ErrNoLeader) {
 			f.Hint = "try again"
 		}
-		return f
-	case dial != nil:
-		message = dial.Err.Error()
+	default:
+		if dial != nil {
+			err = dial.Err
+		}
+		f.Action, f.Hint = Explain(err)
+		if fault, ok := errors.AsType[certs.Fault](err); ok {
+			f.Hint = connectionHint(fault)
+		}
+		f.Reason, f.Unreachable = "", f.Hint != "" && !errors.Is(err, client.ErrNoLeader)
 	}
-	what, hint, _ := strings.Cut(message, "; ")
-	if certs.ParseFault(what) != "" {
-		hint = ConnectionHint(what)
-	}
-	return &Failure{Action: what, Hint: hint, Code: code}
+	return f
 }
 
 // DialReason returns why no session could be opened. If a node refused it because the leader is out of
 // reach, the leader may have just died, and the details would not help.
 func DialReason(err error) string {
-	if dial, ok := errors.AsType[*client.DialError](err); ok && dial.Refused && errors.Is(err, client.ErrNoLeader) {
+	dial, ok := errors.AsType[*client.DialError](err)
+	switch {
+	case !ok || !dial.Refused:
+		return err.Error()
+	case errors.Is(err, client.ErrNoLeader):
 		return "no leader answers"
 	}
-	return trimMethodName(err.Error())
+	return operror.Strip(dial.Err).Error()
 }

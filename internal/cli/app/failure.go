@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 
+	"coordd.dev/client"
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/operror"
 )
 
 // Exit codes. The first block is for commands that only talk to the cluster. The second is for commands
@@ -40,8 +42,38 @@ func (c ExitCode) Error() string { return "exit " + strconv.Itoa(int(c)) }
 type Failure struct {
 	Action, Reason, Hint string
 	Code                 int
-	MaybeDone            bool  // a node may have carried out the call, although it did not answer
-	mismatch             error // the client's error if the object has another limit, capacity or codec, or nil
+	Err                  error // the underlying error of the node or the client, or nil
+	MaybeDone            bool  // the call may have taken effect; see MayHaveHappened
+	Unreachable          bool  // no node could be reached; Action says so instead of naming the command
+}
+
+// WithCode sets the exit code and returns f.
+func (f *Failure) WithCode(code int) *Failure {
+	f.Code = code
+	return f
+}
+
+// IsOutage reports whether the cluster was unavailable or did not respond in time.
+func (f *Failure) IsOutage() bool { return f.Code == ExitUnavailable || f.Code == ExitTimeout }
+
+// Explain returns the Reason and Hint of a [Failure] for an error of the client or a node. It omits the
+// operation, which the Failure's Action replaces, and sanitizes text that other clients may have chosen.
+func Explain(err error) (reason, hint string) {
+	if errors.Is(err, errors.ErrUnsupported) {
+		return NotUpgraded, UpgradeHint
+	}
+	e := operror.Strip(err)
+	switch e.Cause.(type) { //nolint:errorlint // looking through a wrapper would drop its text
+	case *client.BusyError, *client.MismatchError:
+		e = operror.Strip(errors.Unwrap(e.Cause))
+	}
+	if errors.Is(err, client.ErrForbidden) && e.Hint == "" {
+		e.Hint = AskAdminHint
+		if why, ok := errors.AsType[*operror.Error](e.Cause); ok { // last, because scripts compare the text before it
+			e.Cause, e.Hint = client.ErrForbidden, AskAdminHint+": "+why.Error()
+		}
+	}
+	return humanize.Sanitize(e.Cause.Error()), humanize.Sanitize(e.Hint)
 }
 
 func (f *Failure) Error() string {
@@ -86,6 +118,7 @@ func AsFailure(err error) *Failure {
 // Hints that several failures share.
 const (
 	AskAdminHint       = "ask the administrator of the credentials file for this right"
+	StartClusterHint   = "start one: coordd dev"
 	UpgradeHint        = "upgrade all nodes; coordctl status shows their versions"
 	OutcomeUnknownHint = "it may have happened or not: check before you repeat it"
 )
@@ -96,7 +129,7 @@ const NotUpgraded = "the cluster has a node that is too old for this"
 // WithEndpointsHint extends the failure that no coordd answers, if the user named no endpoints:
 // services and cron jobs often lack an environment variable that a shell has.
 func (a *App) WithEndpointsHint(f *Failure) *Failure {
-	if !strings.HasPrefix(f.Action, "no coordd at ") || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
+	if !f.Unreachable || a.Endpoints != "" || a.Getenv(endpoint.EnvEndpoints) != "" {
 		return f
 	}
 	f.Action = endpoint.EnvEndpoints + " is not set, and " + f.Action

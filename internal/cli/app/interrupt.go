@@ -16,12 +16,13 @@ type SignalError struct{ Sig syscall.Signal }
 
 func (e *SignalError) Error() string { return "interrupted by " + e.Sig.String() }
 
-// Interruptible runs f with a context that ends at a signal. The exit code is then 128 plus its number.
-func (a *App) Interruptible(ctx context.Context, f func(context.Context) error) error {
+// Interruptible runs f with a context that is cancelled by SIGINT, SIGTERM, SIGHUP or a signal in more.
+// The exit code is then 128 plus the signal number.
+func (a *App) Interruptible(ctx context.Context, f func(context.Context) error, more ...os.Signal) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	signals := make(chan os.Signal, 1)
-	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
+	for _, sig := range append(more, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP) {
 		if !signal.Ignored(sig) {
 			signal.Notify(signals, sig)
 		}
@@ -51,7 +52,7 @@ func (a *App) Interruptible(ctx context.Context, f func(context.Context) error) 
 func (a *App) UntilReaderGone(ctx context.Context, f func(ctx context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stopReaderWatch := OnReaderGone(a.Stdout, func() { cancel(WriteError(syscall.EPIPE)) })
+	stopReaderWatch := onReaderGone(a.Stdout, func() { cancel(WriteError(syscall.EPIPE)) })
 	defer stopReaderWatch()
 	err := f(ctx)
 	if gone, ok := errors.AsType[ExitCode](context.Cause(ctx)); ok {
@@ -60,10 +61,10 @@ func (a *App) UntilReaderGone(ctx context.Context, f func(ctx context.Context) e
 	return err
 }
 
-// OnReaderGone calls f when nobody reads w any more. It is for commands that may have nothing to write
+// onReaderGone calls f when nobody reads w any more. It is for commands that may have nothing to write
 // for a long time, and would not notice otherwise. stop ends it, and waits for a call of f that has
 // begun.
-func OnReaderGone(w io.Writer, f func()) (stop func()) {
+func onReaderGone(w io.Writer, f func()) (stop func()) {
 	file, ok := w.(*os.File)
 	if !ok {
 		return func() {}

@@ -9,6 +9,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
 	"coordd.dev/internal/input"
+	"coordd.dev/internal/operror"
 )
 
 // A Resource is a kind of thing that get lists. Most are kinds of objects; describe and explain show
@@ -55,7 +56,7 @@ func ParseResource(word string) (Resource, error) {
 		known = append(known, t.Name, t.Plural)
 	}
 	if similar := Nearest(strings.ToLower(word), known); word != "" && len(similar) > 0 {
-		return Resource{}, fmt.Errorf("unknown kind %s; %s", humanize.Quote(word), didYouMean("", similar[:1]))
+		return Resource{}, operror.New("", "unknown kind "+humanize.Quote(word), didYouMean("", similar[:1]))
 	}
 	return Resource{}, fmt.Errorf("unknown kind %s: use %s", humanize.Quote(word), joinPlurals(Resources()))
 }

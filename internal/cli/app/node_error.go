@@ -1,20 +1,18 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
-	"unicode"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/certs"
-	"coordd.dev/internal/endpoint"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/operror"
 )
 
 // CallError returns the failure of a call to a node, with its exit code.
@@ -25,44 +23,38 @@ func CallError(action, targets string, err error) *Failure {
 	if errors.Is(err, ErrNotMember) {
 		return &Failure{Action: action, Reason: "the node at " + targets + " " + err.Error(), Hint: "name a member in --endpoints", Code: ExitUnavailable}
 	}
-	s := status.Convert(err)
-	message := humanize.Sanitize(s.Message()) // it may contain names that other clients chose
-	f := &Failure{Action: action, Reason: message, Code: ExitFailed}
-	if head, reason, ok := strings.Cut(message, ": "); ok && (strings.HasSuffix(action, head) || isMethodName(head)) {
-		f.Reason = reason // a node's error begins with the call, and so does the failure
-	}
+	f := &Failure{Action: action, Code: ExitFailed, Err: err}
+	f.Reason, f.Hint = Explain(operror.FromStatus(err))
 	switch ReasonOf(err) {
 	case coordv1.Reason_REASON_INVALID, coordv1.Reason_REASON_NOT_YOURS, coordv1.Reason_REASON_LIMIT,
 		coordv1.Reason_REASON_OLD_EPOCH, coordv1.Reason_REASON_GAP, coordv1.Reason_REASON_MISMATCH, coordv1.Reason_REASON_CALL_OVER,
 		coordv1.Reason_REASON_CLOSED, coordv1.Reason_REASON_DEADLOCK, coordv1.Reason_REASON_UNAUTHENTICATED,
 		coordv1.Reason_REASON_FORBIDDEN, coordv1.Reason_REASON_UNFIT, coordv1.Reason_REASON_WRONG_CLUSTER:
 		f.Code = ExitRefused
-		return withUnknownKind(f)
 	case coordv1.Reason_REASON_BUSY:
 		f.Code = ExitHeld
-		return f
 	case coordv1.Reason_REASON_TIMED_OUT:
 		f.Code = ExitTimeout
-		return f
 	case coordv1.Reason_REASON_NOT_FOUND, coordv1.Reason_REASON_SESSION_OVER:
 		f.Code = ExitNotFound
-		return f
 	case coordv1.Reason_REASON_NO_LEADER, coordv1.Reason_REASON_STOPPING, coordv1.Reason_REASON_OVERLOADED,
 		coordv1.Reason_REASON_RESTORED:
-		if f.Code = ExitUnavailable; !strings.Contains(f.Reason, "; ") { // otherwise the node gave a hint
-			f.Hint = "try again"
-		}
-		return f
+		f.Code, f.Hint = ExitUnavailable, cmp.Or(f.Hint, "try again")
 	case coordv1.Reason_REASON_UNKNOWN_OUTCOME:
 		f.Hint = OutcomeUnknownHint
-		return f
 	case coordv1.Reason_REASON_CUT_SHORT:
-		return f
 	case coordv1.Reason_REASON_UNSPECIFIED:
+		f.explainTransport(targets)
 	}
-	switch s.Code() {
+	return f
+}
+
+// explainTransport completes f for an error that came from gRPC or a proxy rather than from a node.
+func (f *Failure) explainTransport(targets string) {
+	switch s := status.Convert(f.Err); s.Code() {
 	case codes.Unavailable:
-		f.Action, f.Reason, f.Hint, f.Code = "no coordd at "+targets, transportReason(message), ConnectionHint(message), ExitUnavailable
+		f.Action, f.Code, f.Unreachable = "no coordd at "+targets, ExitUnavailable, true
+		f.Reason, f.Hint = humanize.Sanitize(transportReason(s.Message())), connectionHint(certs.ParseFault(s.Message()))
 	case codes.DeadlineExceeded:
 		f.Reason, f.Code = "no answer from "+targets+" in time", ExitTimeout
 	case codes.NotFound:
@@ -70,20 +62,10 @@ func CallError(action, targets string, err error) *Failure {
 	case codes.InvalidArgument, codes.PermissionDenied, codes.Unauthenticated, codes.FailedPrecondition, codes.ResourceExhausted:
 		f.Code = ExitRefused
 	default:
-		if errors.Is(err, context.Canceled) || s.Code() == codes.Canceled {
+		if errors.Is(f.Err, context.Canceled) || s.Code() == codes.Canceled {
 			f.Reason = "cancelled"
 		}
 	}
-	return f
-}
-
-// withUnknownKind recognizes the refusal of a node that has no limiters. Such nodes tell it from other
-// invalid calls only by their text.
-func withUnknownKind(f *Failure) *Failure {
-	if strings.Contains(f.Reason, fmt.Sprintf("kind %d is not known", coordv1.Kind_KIND_LIMITER)) {
-		f.Reason, f.Hint = NotUpgraded, UpgradeHint
-	}
-	return f
 }
 
 // WithOutcomeHint adds a hint to the error of a call that changes something, if a node may have carried
@@ -102,19 +84,6 @@ func WithOutcomeHint(err error) error {
 	return f
 }
 
-// isMethodName reports whether word is a method of the API, such as SaveSnapshot.
-func isMethodName(word string) bool {
-	return word != "" && unicode.IsUpper(rune(word[0])) && !strings.ContainsFunc(word, func(r rune) bool { return !unicode.IsLetter(r) })
-}
-
-// trimMethodName removes the name of a method from the start of a node's error.
-func trimMethodName(message string) string {
-	if head, reason, ok := strings.Cut(message, ": "); ok && isMethodName(head) {
-		return reason
-	}
-	return message
-}
-
 // transportReason returns the plainest part of an error of gRPC's transport, which is the last one:
 // "connection refused" of "connection error: desc = ... dial tcp 127.0.0.1:1: connect: connection
 // refused".
@@ -129,11 +98,11 @@ func transportReason(message string) string {
 	return strings.Trim(message, `"`)
 }
 
-// ConnectionHint returns what to do if no node can be used.
-func ConnectionHint(message string) string {
-	switch f := certs.ParseFault(message); f {
+// connectionHint returns what to do if no node can be used.
+func connectionHint(fault certs.Fault) string {
+	switch fault {
 	case "":
-		return "start one: coordd dev"
+		return StartClusterHint
 	case certs.FaultUntrustedCA:
 		return "give the CA of the nodes with --cacert FILE"
 	case certs.FaultExpired:
@@ -155,30 +124,54 @@ func ConnectionHint(message string) string {
 	}
 }
 
-// MayHaveHappened reports whether a node may have carried out a call that failed. It has not if it
-// refused the call or could not be reached.
+// MayHaveHappened reports whether a failed call may have taken effect. It returns false only if the
+// call never reached a node or was definitely rejected. NO_LEADER is not definite: an idempotent call
+// also gets it when the leader is lost after the call was proposed.
 func MayHaveHappened(err error) bool {
-	if ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED {
+	if reason := ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
+		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER
+	}
+	switch s, fromGRPC := status.FromError(err); s.Code() {
+	case codes.Unavailable:
+		return certs.ParseFault(s.Message()) == "" && !strings.Contains(s.Message(), "while dialing")
+	case codes.DeadlineExceeded, codes.Canceled, codes.Internal, codes.Unknown:
+		return fromGRPC
+	default:
 		return false
 	}
-	s := status.Convert(err)
-	if certs.ParseFault(s.Message()) != "" { // no connection was made
-		return false
+}
+
+// ErrorRank tells which of several nodes' errors says most: an answer of coordd, then an error of TLS,
+// then no answer in time, then a refused connection.
+func ErrorRank(err error) int {
+	switch {
+	case ReasonOf(err) != coordv1.Reason_REASON_UNSPECIFIED:
+		return 3
+	case certs.ParseFault(status.Convert(err).Message()) != "":
+		return 2
+	case MayHaveHappened(err):
+		return 1
+	default:
+		return 0
 	}
-	return s.Code() == codes.DeadlineExceeded || s.Code() == codes.Unavailable && !strings.Contains(s.Message(), "while dialing")
+}
+
+// AnotherNodeMayHelp reports whether the same call may succeed at another node.
+func AnotherNodeMayHelp(err error) bool {
+	if errors.Is(err, ErrNotMember) {
+		return true
+	}
+	switch ReasonOf(err) {
+	case coordv1.Reason_REASON_NO_LEADER, coordv1.Reason_REASON_STOPPING, coordv1.Reason_REASON_OVERLOADED,
+		coordv1.Reason_REASON_RESTORED, coordv1.Reason_REASON_WRONG_CLUSTER:
+		return true
+	default:
+		code := status.Code(err)
+		return code == codes.Unavailable || code == codes.DeadlineExceeded
+	}
 }
 
 // ReasonOf returns the reason with which coordd refused a call. It is unspecified for other errors.
 func ReasonOf(err error) coordv1.Reason {
-	return coordv1.Reason(coordv1.Reason_value["REASON_"+ErrorInfo(err).GetReason()])
-}
-
-// ErrorInfo returns the details of a refusal by coordd, or nil for other errors.
-func ErrorInfo(err error) *errdetails.ErrorInfo {
-	for _, detail := range status.Convert(err).Details() {
-		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.GetDomain() == endpoint.ErrorDomain {
-			return info
-		}
-	}
-	return nil
+	return coordv1.Reason(coordv1.Reason_value["REASON_"+operror.Info(err).GetReason()])
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,16 +12,6 @@ import (
 	"coordd.dev/internal/endpoint"
 )
 
-// CheckCluster returns a failure if the endpoints do not belong to one cluster.
-func (n *Nodes) CheckCluster(ctx context.Context, action string) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout))
-	defer cancel()
-	if err := n.selectCluster(ctx); err != nil {
-		return WrongClusterFailure(action, err)
-	}
-	return nil
-}
-
 // selectCluster runs before the first call. It checks that the endpoints belong to one cluster. If the
 // user named a cluster, it leaves out the endpoints of others.
 func (n *Nodes) selectCluster(ctx context.Context) error {
@@ -30,9 +19,7 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 	if n.clusterSelected || len(n.targets) == 1 && own.ID == "" {
 		return nil
 	}
-	n.clusterSelected = true
-	deadline, _ := ctx.Deadline() // CheckCluster sets one
-	asking, cancel := context.WithTimeout(ctx, time.Until(deadline)/time.Duration(len(n.targets)+1))
+	asking, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout)/time.Duration(len(n.targets)+1))
 	defer cancel()
 	all := n.app.askStatusOfAll(asking, n.targets)
 	answers, err := n.app.AnswersOfCluster(asking, own, all, len(n.targets))
@@ -43,7 +30,8 @@ func (n *Nodes) selectCluster(ctx context.Context) error {
 		at := func(x endpoint.NodeStatus) bool { return x.Endpoint == target }
 		return slices.ContainsFunc(all, at) && !slices.ContainsFunc(answers, at)
 	})
-	n.conns = make([]*grpc.ClientConn, len(n.targets))
+	n.Close()
+	n.clusterSelected, n.current = true, 0
 	n.cluster, n.excludedSome = own, len(answers) < len(all)
 	for _, x := range answers {
 		if cluster := endpoint.ClusterOf(x.Status); cluster.ID != "" {
@@ -113,6 +101,6 @@ func (a *App) StatusOf(ctx context.Context, target string) (s *coordv1.StatusRes
 
 // WrongClusterFailure returns the failure of a command whose endpoints do not belong to one cluster.
 func WrongClusterFailure(action string, err error) *Failure {
-	reason, hint, _ := strings.Cut(err.Error(), "; ")
+	reason, hint := Explain(err)
 	return &Failure{Action: action, Reason: "wrong cluster: " + reason, Hint: hint, Code: ExitRefused}
 }

@@ -25,7 +25,7 @@ func TestMayHaveHappened(t *testing.T) {
 		{status.Error(codes.DeadlineExceeded, "context deadline exceeded"), true},
 		{status.Error(codes.Unavailable, "error reading from server: EOF"), true},
 		{status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`), false},
-		{apierror.New(coordv1.Reason_REASON_NO_LEADER, "no leader", nil), false},
+		{apierror.New(coordv1.Reason_REASON_NO_LEADER, "no leader", nil), true},
 		{status.Error(codes.InvalidArgument, "x"), false},
 		{errors.New("x"), false},
 	} {
@@ -88,7 +88,7 @@ func TestRefusedConnectionHasNotHappened(t *testing.T) {
 // Services and cron jobs often lack an environment variable that a shell has.
 func TestEndpointsHint(t *testing.T) {
 	a := &App{}
-	f := a.WithEndpointsHint(&Failure{Action: "no coordd at " + defaultEndpoint, Reason: "connection refused", Hint: "start one: coordd dev"})
+	f := a.WithEndpointsHint(&Failure{Action: "no coordd at " + defaultEndpoint, Reason: "connection refused", Hint: StartClusterHint, Unreachable: true})
 	if want := "COORD_ENDPOINTS is not set, and no coordd at 127.0.0.1:7600: connection refused; set it, give --endpoints, or start one: coordd dev"; f.Error() != want {
 		t.Errorf("%s, want %s", f, want)
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"google.golang.org/grpc"
-
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/endpoint"
@@ -32,7 +30,7 @@ func (n *Nodes) Discover(s *coordv1.StatusResponse) *Route {
 		address := m.GetClientAddress()
 		allowed := n.app.CheckEndpoint(address) == nil
 		if allowed && m.GetId() != s.GetNodeId() && !slices.Contains(n.targets, address) && len(n.targets) < maxRouteTargets {
-			n.targets, n.conns = append(n.targets, address), append(n.conns, nil)
+			n.targets = append(n.targets, address)
 		}
 	}
 	return &Route{n.app, n.cluster, slices.Concat(n.targets[n.current:], n.targets[:n.current])}
@@ -40,10 +38,7 @@ func (n *Nodes) Discover(s *coordv1.StatusResponse) *Route {
 
 // OpenNodes returns the nodes of the route. The caller must close them.
 func (r *Route) OpenNodes() *Nodes {
-	return &Nodes{
-		app: r.app, targets: r.targets, conns: make([]*grpc.ClientConn, len(r.targets)),
-		cluster: r.cluster, clusterSelected: true,
-	}
+	return &Nodes{app: r.app, targets: r.targets, cluster: r.cluster, clusterSelected: true}
 }
 
 // Dial opens a session in the cluster of the route.

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"coordd.dev/client"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/operror"
 	"coordd.dev/internal/shell"
 )
 
@@ -20,7 +22,7 @@ import (
 func (a *App) WithSession(ctx context.Context, action string, f func(ctx context.Context, c *client.Client) error) error {
 	targets, err := a.Targets()
 	if err != nil {
-		return &Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: ExitUsage}
+		return err
 	}
 	return a.Interruptible(ctx, func(ctx context.Context) error {
 		c, err := a.dialSession(ctx, action, targets)
@@ -64,7 +66,7 @@ func (limitLog) Enabled(_ context.Context, level slog.Level) bool { return level
 func (l limitLog) Handle(_ context.Context, r slog.Record) error {
 	for attr := range r.Attrs {
 		if err, ok := attr.Value.Any().(error); ok && errors.Is(err, client.ErrLimit) {
-			fmt.Fprintln(l.stderr, "coordctl: waiting, because a limit is reached: "+humanize.Sanitize(trimMethodName(err.Error())))
+			fmt.Fprintln(l.stderr, "coordctl: waiting, because a limit is reached: "+humanize.Sanitize(operror.Strip(err).Error()))
 		}
 	}
 	return nil
@@ -84,15 +86,14 @@ func SessionError(action string, err error) error {
 	if err == nil {
 		return nil
 	}
-	if errors.Is(err, errors.ErrUnsupported) {
-		return &Failure{Action: action, Reason: NotUpgraded, Hint: UpgradeHint, Code: ExitRefused}
-	}
-	f := &Failure{Action: action, Code: ExitFailed}
+	f := &Failure{Action: action, Code: ExitFailed, Err: err}
+	f.Reason, f.Hint = Explain(err)
 	for _, known := range []struct {
 		is   error
 		code int
 		hint string
 	}{
+		{errors.ErrUnsupported, ExitRefused, ""},
 		{client.ErrUnknown, ExitFailed, OutcomeUnknownHint},
 		{client.ErrBusy, ExitHeld, ""},
 		{client.ErrNotFound, ExitNotFound, ""},
@@ -105,40 +106,21 @@ func SessionError(action string, err error) error {
 		{client.ErrCutShort, ExitFailed, "a process ended before its work was done"},
 		{ErrNoAnswer, ExitTimeout, ""},
 	} {
-		if !errors.Is(err, known.is) {
-			continue
+		if errors.Is(err, known.is) {
+			f.Code, f.Hint = known.code, cmp.Or(known.hint, f.Hint)
+			break
 		}
-		f.Code, f.Hint, f.Reason = known.code, known.hint, known.is.Error()
-		if errors.Is(err, client.ErrMismatch) {
-			f.mismatch = err
-		}
-		if i := strings.Index(err.Error(), f.Reason); i >= 0 { // the text before it names the object, as action does
-			f.Reason = humanize.Sanitize(err.Error()[i:])
-		}
-		if errors.Is(err, client.ErrForbidden) {
-			f.Reason, f.Hint = ForbiddenText(f.Reason)
-		}
-		return f
 	}
-	f.Reason = humanize.Sanitize(err.Error())
+	if f.Code == ExitUnavailable { // the client's text would advise starting a new cluster
+		f.Reason = client.ErrUnavailable.Error()
+	}
 	return f
-}
-
-// ForbiddenText divides the text of a client.ErrForbidden into the reason and the hint of a failure. The missing right
-// goes to the end of the hint, because scripts compare the text before it.
-func ForbiddenText(text string) (reason, hint string) {
-	forbidden := client.ErrForbidden.Error()
-	if before, why, ok := strings.Cut(text, forbidden+": "); ok {
-		return before + forbidden, AskAdminHint + ": " + humanize.Sanitize(why)
-	}
-	return text, AskAdminHint
 }
 
 // WithMismatchHint adds a hint to a failure if the object has another capacity, limit or codec.
 func WithMismatchHint(err error, kind, name string) error {
-	if f, ok := errors.AsType[*Failure](err); ok && f.Code == ExitRefused && f.Hint == "" && f.mismatch != nil {
-		f.Reason, _, _ = strings.Cut(f.Reason, "; ") // the advice is for programs
-		f.Hint = MismatchHint(f.mismatch, kind, name)
+	if f, ok := errors.AsType[*Failure](err); ok && errors.Is(f.Err, client.ErrMismatch) {
+		f.Hint = MismatchHint(f.Err, kind, name)
 	}
 	return err
 }

@@ -10,15 +10,14 @@ import (
 	"github.com/spf13/pflag"
 
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/operror"
 	"coordd.dev/internal/shell"
 )
 
 // UsageError returns the failure for a wrong command line of cmd.
 func UsageError(cmd *cobra.Command, reason string) *Failure {
 	f := &Failure{Action: strings.TrimPrefix(cmd.CommandPath(), "coordctl "), Reason: reason, Code: ExitUsage}
-	if !strings.HasSuffix(reason, "?") { // a question already says what to write
-		f.Hint = "see " + cmd.CommandPath() + " --help"
-	}
+	f.Hint = "see " + cmd.CommandPath() + " --help"
 	if !cmd.HasParent() {
 		f.Action, f.Reason = reason, ""
 	}
@@ -48,6 +47,16 @@ func UnknownCommand(cmd *cobra.Command, args []string) error {
 	similar := slices.Concat(Nearest(args[0], names), cmd.SuggestionsFor(args[0]))
 	if len(similar) > 0 {
 		f.Hint = didYouMean(cmd.CommandPath()+" ", similar)
+	}
+	return f
+}
+
+// ArgError is [UsageError] for an argument that could not be parsed. If err has its own hint, it omits the
+// pointer to --help.
+func ArgError(cmd *cobra.Command, err error) *Failure {
+	f := UsageError(cmd, err.Error())
+	if e, ok := errors.AsType[*operror.Error](err); ok && e.Hint != "" {
+		f.Hint = ""
 	}
 	return f
 }

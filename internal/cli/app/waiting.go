@@ -60,3 +60,13 @@ func runAfterSteps(n int, step time.Duration, f func()) (stop func()) {
 	}()
 	return func() { cancel(); <-done }
 }
+
+// Sleep waits for d, or returns the error of ctx.
+func Sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -82,7 +82,7 @@ Exit codes:
 		Args: app.ArgRange(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.validate(); err != nil {
-				return app.UsageError(cmd, err.Error())
+				return app.ArgError(cmd, err)
 			}
 			return runBench(cmd.Context(), a, o)
 		},

@@ -18,8 +18,7 @@ import (
 )
 
 const (
-	retryPause = 200 * time.Millisecond // between two searches for the leader
-	stopWait   = 2 * time.Second        // after a signal, for the answer that says what the last call has done
+	stopWait = 2 * time.Second // after a signal, for the answer that says what the last call has done
 )
 
 // A task is a cleanup that a command line asks for.
@@ -203,24 +202,22 @@ func (d *driver) call(ctx context.Context, p *part, token string, progress *app.
 	calling, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopWait, cancel) })()
-	for began := time.Now(); ctx.Err() == nil; time.Sleep(retryPause) {
-		var out answer
-		var mayPass bool
-		err := d.nodes.Call(calling, d.action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-			out, err = p.call(ctx, coordv1.NewUsageServiceClient(conn), token)
-			reason := app.ReasonOf(err)
-			mayPass = app.AnotherNodeMayHelp(err) || reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME
-			d.answered = d.answered || err == nil || reason == coordv1.Reason_REASON_NO_LEADER
-			d.done.AtLeast = d.done.AtLeast || err != nil && token != ""
-			return withUpgradeHint(d.action, err)
-		})
-		if err == nil {
-			return out.GetProgress(), nil
+	var step *coordv1.CleanupProgress
+	err := d.nodes.Retry(calling, d.action, func(calling context.Context, conn grpc.ClientConnInterface) error {
+		if ctx.Err() != nil {
+			return ctx.Err()
 		}
-		if !mayPass || !d.answered || time.Since(began) >= time.Duration(d.Timeout) {
-			return nil, err
+		out, err := p.call(calling, coordv1.NewUsageServiceClient(conn), token)
+		step = out.GetProgress()
+		d.answered = d.answered || err == nil || app.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER
+		d.done.AtLeast = d.done.AtLeast || token != "" && app.MayHaveHappened(err)
+		return withUpgradeHint(d.action, err)
+	}, func(f *app.Failure) bool {
+		retry := d.answered && (f.IsOutage() || app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNKNOWN_OUTCOME)
+		if retry {
+			progress.Show("waiting for a leader")
 		}
-		progress.Show("waiting for a leader")
-	}
-	return nil, ctx.Err()
+		return retry
+	})
+	return step, err
 }

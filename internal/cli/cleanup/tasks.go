@@ -58,7 +58,7 @@ func WithDeleteByPrefix(a *app.App, cmd *cobra.Command) *cobra.Command {
 		}
 		kind, err := app.ParseObjectKind(args[0])
 		if err != nil {
-			return app.UsageError(cmd, err.Error())
+			return app.ArgError(cmd, err)
 		}
 		if !core.Kind(kind.Kind).Stored() {
 			f := app.UsageError(cmd, "the cluster keeps no "+kind.Name+" that nobody uses, so there is nothing to delete")
@@ -110,7 +110,7 @@ func WithRevokeByClient(a *app.App, cmd *cobra.Command, now *bool) *cobra.Comman
 	d := newDriver(a, cmd)
 	d.addForm(cmd, []string{"principal", "host"}, func(args []string) error {
 		if err := client.check(cmd); err != nil {
-			return app.UsageError(cmd, err.Error())
+			return app.ArgError(cmd, err)
 		}
 		if len(args) > 0 {
 			return app.UsageError(cmd, "give only one of ID, --principal and --host")

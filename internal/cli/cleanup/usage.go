@@ -35,7 +35,7 @@ state for this command, so --timeout is 30s unless you give it.`,
 	client.register(cmd, "count only")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := client.check(cmd); err != nil {
-			return app.UsageError(cmd, err.Error())
+			return app.ArgError(cmd, err)
 		}
 		return showUsage(cmd.Context(), a, &coordv1.GetUsageRequest{
 			Principal: client.principal, Host: client.host, ByPrefix: true, Prefix: app.ParsePattern(args).Text,

@@ -38,7 +38,7 @@ With --prefix, delete all such objects of a kind, or of all kinds, whose names b
 			t, err := app.ParseObjectKind(args[0])
 			switch {
 			case err != nil:
-				return app.UsageError(cmd, err.Error())
+				return app.ArgError(cmd, err)
 			case args[1] == "":
 				return app.UsageError(cmd, "NAME is empty")
 			case t.Name == "lock", t.Name == "election", t.Name == "cond":

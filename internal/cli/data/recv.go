@@ -100,7 +100,7 @@ func recvCommand(a *app.App) *cobra.Command {
 	onFlagError := cmd.FlagErrorFunc()
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if !slices.Contains(a.Args, "--ack") {
-			return app.UsageError(cmd, err.Error())
+			return app.ArgError(cmd, err)
 		}
 		cmd.Annotations[app.RunsCommand] = ""
 		return onFlagError(cmd, err)

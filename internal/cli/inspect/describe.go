@@ -50,7 +50,7 @@ Exit codes: 0 ok, 3 there is no such object.`,
 			r, err := app.ParseObjectKind(args[0])
 			switch {
 			case err != nil:
-				return app.UsageError(cmd, err.Error())
+				return app.ArgError(cmd, err)
 			case args[1] == "":
 				return app.UsageError(cmd, "NAME is empty")
 			case watch && stale:

@@ -31,7 +31,7 @@ type display struct {
 
 func (w *displayWatcher) run(ctx context.Context, n *app.Nodes, r app.Resource, name, action string) error {
 	req := &coordv1.WatchRequest{Kind: r.Kind, Name: name}
-	return (&watcher{app: w.App, nodes: n, action: action, req: req, handle: w.handle}).run(ctx)
+	return n.Watch(ctx, action, req, w.handle)
 }
 
 // handle shows the present state. It ignores changes that the last state contains already, so that

@@ -55,7 +55,7 @@ there was none lately.`,
 				t, err := app.ParseResource(args[0])
 				switch {
 				case err != nil:
-					return app.UsageError(cmd, err.Error())
+					return app.ArgError(cmd, err)
 				case t.IsObject():
 					e.resources = []app.Resource{t}
 				case t.Name == "session":

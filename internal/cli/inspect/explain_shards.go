@@ -124,7 +124,7 @@ func (e *explainer) watchShards(ctx context.Context) error {
 		req = &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: e.name}
 	}
 	w := &displayWatcher{App: e.App, fetch: e.displayShards}
-	return (&watcher{app: e.App, nodes: e.nodes, action: e.action, req: req, handle: w.handle}).run(ctx)
+	return e.nodes.Watch(ctx, e.action, req, w.handle)
 }
 
 // displayShards returns the present explanation of a set, which may not exist yet.

@@ -70,7 +70,7 @@ Exit codes: 0 ok, also if the list is empty; 3 there is no object with that NAME
 			}
 			resources, err := app.ParseResources(args[0])
 			if err != nil {
-				return app.UsageError(cmd, err.Error())
+				return app.ArgError(cmd, err)
 			}
 			if len(args) == 2 && args[1] == "" {
 				return app.UsageError(cmd, "NAME is empty")

@@ -30,7 +30,7 @@ func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) err
 	case len(args) == 2:
 		r, err := app.ParseObjectKind(args[0])
 		if err != nil {
-			return app.UsageError(cmd, err.Error())
+			return app.ArgError(cmd, err)
 		}
 		if args[1] == "" {
 			return app.UsageError(cmd, "NAME is empty")

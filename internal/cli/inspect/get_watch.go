@@ -20,7 +20,7 @@ func (g *getter) watch(ctx context.Context) error {
 			req.Name = g.names.Text
 		}
 	}
-	return (&watcher{app: g.App, nodes: g.nodes, action: g.action, req: req, handle: g.handle}).run(ctx)
+	return g.nodes.Watch(ctx, g.action, req, g.handle)
 }
 
 // handle prints what a message of the watch contains. If restarted is true, the present objects are

@@ -62,7 +62,7 @@ func topCommand(a *app.App) *cobra.Command {
 		case cmd.Flags().Changed("kind"):
 			r, err := app.ParseObjectKind(kind)
 			if err != nil {
-				return app.UsageError(cmd, "--kind: "+err.Error())
+				return app.ArgError(cmd, fmt.Errorf("--kind: %w", err))
 			}
 			config.Kind = r.Kind
 		}

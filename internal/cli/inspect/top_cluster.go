@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -29,10 +28,10 @@ func (c *topCluster) Read(ctx context.Context, call top.Call) error {
 	if !ok || c.route.Load() == nil {
 		return err
 	}
-	if f.Action == "top" && f.Reason != "" { // the screen needs no name of the command
+	if !f.Unreachable { // the screen needs no name of the command
 		f.Action, f.Reason = f.Reason, ""
 	}
-	if f.Hint == app.ConnectionHint("") { // the cluster exists, so nobody should start another one
+	if f.Hint == app.StartClusterHint { // the cluster exists, so nobody should start another one
 		f.Hint = "check the nodes and the network"
 	}
 	return f
@@ -43,25 +42,14 @@ func (c *topCluster) Discover(s *coordv1.StatusResponse) { c.route.Store(c.reade
 func (c *topCluster) Change(ctx context.Context, call top.Call) error {
 	n := c.route.Load().OpenNodes()
 	defer n.Close()
-	unknown, tooOld := false, false
-	err := n.Call(ctx, "", func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		err := call(ctx, conn)
-		unknown, tooOld = unknown || leavesOutcomeOpen(err), status.Code(err) == codes.Unimplemented
-		return err
-	})
-	if tooOld {
-		err = &app.Failure{Reason: app.NotUpgraded, Hint: app.UpgradeHint}
+	f, failed := errors.AsType[*app.Failure](n.Call(ctx, "", call))
+	if !failed {
+		return nil
 	}
-	return actionError(err, unknown)
-}
-
-// leavesOutcomeOpen reports whether a call may have had its effect, although it failed or was cancelled.
-func leavesOutcomeOpen(err error) bool {
-	if reason := app.ReasonOf(err); reason != coordv1.Reason_REASON_UNSPECIFIED {
-		return reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME || reason == coordv1.Reason_REASON_NO_LEADER // an idempotent call gets NO_LEADER also if it was carried out
+	if status.Code(f.Err) == codes.Unimplemented {
+		f.Reason, f.Hint = app.NotUpgraded, app.UpgradeHint
 	}
-	code := status.Code(err)
-	return app.MayHaveHappened(err) || code == codes.Canceled || code == codes.Internal || code == codes.Unknown
+	return actionError(f, f.MaybeDone)
 }
 
 func (c *topCluster) Redrive(ctx context.Context, channel, deadLetter string, count int64) (int64, error) {
@@ -96,13 +84,13 @@ func actionError(err error, unknown bool) error {
 		return err
 	}
 	text := f.Reason
-	if f.Action != "" && f.Action != "top" { // such as "no coordd at ADDRESS"
+	if f.Unreachable || f.Reason == "" { // Action has the explanation
 		text = (&app.Failure{Action: f.Action, Reason: f.Reason}).Error()
 	}
 	switch {
 	case unknown:
 		return &unknownOutcomeError{text}
-	case f.Hint != "" && f.Hint != app.ConnectionHint(""):
+	case f.Hint != "" && f.Hint != app.StartClusterHint:
 		text += "; " + f.Hint
 	}
 	return errors.New(text)

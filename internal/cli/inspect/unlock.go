@@ -91,7 +91,7 @@ func (u *unlocker) parse(cmd *cobra.Command, args []string) (err error) {
 	if len(args) == 2 {
 		t, err := app.ParseObjectKind(args[0])
 		if err != nil {
-			return app.UsageError(cmd, err.Error())
+			return app.ArgError(cmd, err)
 		}
 		if u.kind = t.Kind; !app.HasHolds(u.kind) {
 			return app.UsageError(cmd, "a "+t.Name+" has no holders")
@@ -223,26 +223,13 @@ func (u *unlocker) printChoices(holders []*coordv1.Party) error {
 	})
 }
 
-// errNoRevokeHold means that the leader is of a release without RevokeHold.
-var errNoRevokeHold = errors.New("the leader cannot revoke a hold")
-
 // revoke revokes a hold. If a node may have done so without saying it, the failure has MaybeDone.
 func (u *unlocker) revoke(ctx context.Context, p *coordv1.Party) (r *coordv1.RevokeHoldResponse, err error) {
-	var unknown, unimplemented bool
 	err = u.nodes.Call(ctx, u.action, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		r, err = coordv1.NewObjectServiceClient(conn).RevokeHold(ctx,
 			&coordv1.RevokeHoldRequest{Kind: u.kind, Name: u.name, SessionId: p.GetSessionId(), Seq: p.GetSeq(), Now: u.now})
-		unknown = unknown || app.ReasonOf(err) == coordv1.Reason_REASON_NO_LEADER
-		unimplemented = status.Code(err) == codes.Unimplemented
 		return err
 	})
-	if unimplemented {
-		return nil, errNoRevokeHold
-	}
-	if f, ok := errors.AsType[*app.Failure](err); ok {
-		f.MaybeDone = f.MaybeDone || unknown
-		f.Reason = strings.TrimPrefix(f.Reason, "revoke a hold of "+u.name+": ") // as action says
-	}
 	return r, err
 }
 
@@ -250,12 +237,12 @@ func (u *unlocker) revoke(ctx context.Context, p *coordv1.Party) (r *coordv1.Rev
 func (u *unlocker) revokeError(p *coordv1.Party, err error) error {
 	f, ok := errors.AsType[*app.Failure](err)
 	switch {
-	case errors.Is(err, errNoRevokeHold):
-		return u.notUpgradedError(p)
 	case !ok:
 		return err
-	case f.Code == app.ExitRefused && strings.HasSuffix(f.Reason, " with now"): // the field of the API
-		f.Reason = strings.TrimSuffix(f.Reason, "now") + "--now"
+	case status.Code(f.Err) == codes.Unimplemented:
+		return u.notUpgradedError(p)
+	case app.ReasonOf(f.Err) == coordv1.Reason_REASON_UNFIT && !humanize.HasLease(p) && !u.now:
+		f.Hint = "end it at once with --now"
 	case f.Code == app.ExitNotFound && !f.MaybeDone:
 		f.Reason, f.Hint = "the hold of "+humanize.Party(p)+" has just ended, and nothing was revoked", ""
 	case f.Code == app.ExitNotFound:

@@ -37,6 +37,7 @@ func (u *unlocker) awaitEnd(ctx context.Context, p *coordv1.Party, within time.D
 			return nil
 		case err != nil && (expired || time.Since(answered) >= time.Duration(u.Timeout)):
 			f := app.AsFailure(err)
+			f.Unreachable = false
 			f.Action, f.Reason = u.action, "the hold is revoked, but it is unknown whether it has ended: "+f.Reason
 			return f
 		case expired:

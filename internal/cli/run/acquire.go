@@ -3,6 +3,7 @@ package run
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -86,9 +87,7 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 		limit = min(limit, max(r.wait, app.QuietPeriod))
 	}
 	begin := time.Now()
-	stopNotice := app.RunAfter(app.QuietPeriod, func() {
-		r.warnf("no answer from %s yet; trying for %s", strings.Join(r.targets, ","), humanize.Duration(limit))
-	})
+	stopNotice := reportSlowDial(r.App, r.targets, limit)
 	c, err := r.dial(ctx, limit)
 	stopNotice()
 	for reported := false; worthRetrying(err) && ctx.Err() == nil; reported = true {
@@ -110,6 +109,13 @@ func (r *runner) connect(ctx context.Context) (*client.Client, error) {
 		return nil, app.DialError(r.title(), r.targets, err, limit, app.ExitCoordctl)
 	}
 	return c, nil
+}
+
+// reportSlowDial tells the user that coordctl is still connecting, unless stop is called soon.
+func reportSlowDial(a *app.App, targets []string, limit time.Duration) (stop func()) {
+	return app.RunAfter(app.QuietPeriod, func() {
+		fmt.Fprintf(a.Log(), "coordctl: no answer from %s yet; trying for %s\n", strings.Join(targets, ","), humanize.Duration(limit))
+	})
 }
 
 func (r *runner) dial(ctx context.Context, limit time.Duration) (*client.Client, error) {

@@ -56,7 +56,7 @@ func (r *cronReplica) run(ctx context.Context) error {
 				return fail
 			}
 			r.reportTrouble(err)
-			_ = r.untilSignal(ctx, 0, func(ctx context.Context) error { return pauseFor(ctx, cronRetryPause) })
+			_ = r.untilSignal(ctx, 0, func(ctx context.Context) error { return app.Sleep(ctx, cronRetryPause) })
 		}
 	}
 	return nil
@@ -125,7 +125,7 @@ func (r *cronReplica) awaitTick(ctx context.Context) error {
 		}
 		// Timers notice neither that the clock is set nor that the machine is suspended.
 		for tick := s.Next(now); s.Next(now).Equal(tick); now = wallClock() {
-			if err := pauseFor(ctx, min(tick.Sub(now), process.SuspendCheckInterval)); err != nil {
+			if err := app.Sleep(ctx, min(tick.Sub(now), process.SuspendCheckInterval)); err != nil {
 				return err
 			}
 		}
@@ -253,7 +253,7 @@ func (r *cronReplica) finish(ctx context.Context, running, ended cronRecord) {
 		defer app.RunAfter(r.answerLimit(dialTimeout), func() { r.reportf("waiting for the cluster to record its end") })()
 		for {
 			_, err := r.store.replace(ctx, running, ended)
-			if err == nil || errors.Is(err, errRecordChanged) || r.permanent(err) != nil || pauseFor(ctx, cronRetryPause) != nil {
+			if err == nil || errors.Is(err, errRecordChanged) || r.permanent(err) != nil || app.Sleep(ctx, cronRetryPause) != nil {
 				return err
 			}
 		}
@@ -307,7 +307,10 @@ func (r *cronReplica) reportTrouble(err error) {
 	switch {
 	case r.client == nil:
 		fail := r.WithEndpointsHint(app.DialError("open a session", r.targets, err, r.answerLimit(dialTimeout), app.ExitCoordctl))
-		text = strings.TrimSuffix(fail.Error(), "; try again")
+		if errors.Is(err, client.ErrNoLeader) {
+			fail.Hint = "" // coordctl retries by itself
+		}
+		text = fail.Error()
 	case errors.Is(err, app.ErrNoAnswer):
 		text = "no answer from " + strings.Join(r.targets, ",")
 	}
@@ -319,14 +322,4 @@ func (r *cronReplica) reportTrouble(err error) {
 
 func (r *cronReplica) reportf(format string, args ...any) {
 	r.warnf("%s: %s", r.title(), fmt.Sprintf(format, args...))
-}
-
-// pauseFor waits for d, or returns the error of ctx.
-func pauseFor(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

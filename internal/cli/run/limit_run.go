@@ -20,7 +20,7 @@ import (
 func runWithTokens(ctx context.Context, a *app.App, o *Options, t tokenRequest) error {
 	targets, err := a.Targets()
 	if err != nil {
-		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitCoordctl}
+		return app.AsFailure(err).WithCode(app.ExitCoordctl)
 	}
 	var cmd *process.Command
 	if len(o.argv) > 0 {

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
 	"syscall"
@@ -80,58 +78,27 @@ type followFunc func(o *observer, ctx context.Context) error
 func (o *observer) run(ctx context.Context, follow followFunc) error {
 	targets, err := o.Targets()
 	if err != nil {
-		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitUsage}
+		return err
 	}
 	o.targets = targets
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	stop := cancelOnInterrupt(cancel)
-	defer stop()
-	stopReaderWatch := app.OnReaderGone(o.Stdout, func() { cancel(app.WriteError(syscall.EPIPE)) })
-	defer stopReaderWatch()
-	err = follow(o, ctx)
-	if e, ok := errors.AsType[*app.SignalError](context.Cause(ctx)); ok {
-		return app.ExitCode(app.ExitSignal + int(e.Sig))
-	}
-	if gone, ok := errors.AsType[app.ExitCode](context.Cause(ctx)); ok {
-		return gone
-	}
-	return err
-}
-
-// cancelOnInterrupt cancels a context at the first signal. It catches SIGPIPE, so that a write to a
-// pipe without a reader returns an error.
-func cancelOnInterrupt(cancel context.CancelCauseFunc) (stop func()) {
-	signals, pipes := make(chan os.Signal, 1), make(chan os.Signal, 1)
-	signal.Notify(pipes, syscall.SIGPIPE)
-	for _, sig := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
-		if !signal.Ignored(sig) {
-			signal.Notify(signals, sig)
-		}
-	}
-	done, stopped := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(stopped)
-		select {
-		case sig := <-signals:
-			if s, ok := sig.(syscall.Signal); ok {
-				cancel(&app.SignalError{Sig: s})
-			}
-		case <-done:
-		}
-	}()
-	return func() {
-		signal.Stop(signals)
-		signal.Stop(pipes)
-		close(done)
-		<-stopped
-	}
+	o.Log() // catches SIGPIPE, so that the session is closed if stdout is
+	return o.Interruptible(ctx, func(ctx context.Context) error {
+		return o.UntilReaderGone(ctx, func(ctx context.Context) error { return follow(o, ctx) })
+	}, syscall.SIGQUIT)
 }
 
 func (o *observer) title() string { return o.verb + " " + humanize.Quote(o.name) }
 
 func (o *observer) warnf(format string, args ...any) {
 	fmt.Fprintf(o.Log(), "coordctl: "+o.title()+": "+format+"\n", args...)
+}
+
+func (o *observer) reportConnection(connected bool) {
+	if connected {
+		o.warnf("in reach of the cluster again")
+	} else {
+		o.warnf("out of reach of the cluster")
+	}
 }
 
 // connect opens a session.
@@ -142,10 +109,7 @@ func (o *observer) connect(ctx context.Context) (*client.Client, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	stopNotice := app.RunAfter(app.QuietPeriod, func() {
-		fmt.Fprintf(o.Log(), "coordctl: no answer from %s yet; trying for %s\n", strings.Join(o.targets, ","), humanize.Duration(limit))
-	})
-	defer stopNotice()
+	defer reportSlowDial(o.App, o.targets, limit)()
 	c, err := client.Dial(ctx, strings.Join(o.targets, ","),
 		o.DialOptions("coordctl "+o.verb+" --observe", client.WithLogger(slog.New(reachabilityLog{o})))...)
 	if err != nil {
@@ -163,8 +127,8 @@ func (o *observer) printLeaders(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, c.Close()) }()
 	for l, err := range c.Election(o.name).Observe(ctx) {
 		if err != nil {
-			reason := strings.TrimPrefix(err.Error(), "observe election "+o.name+": ")
-			return &app.Failure{Action: o.title(), Reason: reason, Code: app.ExitRefused}
+			reason, hint := app.Explain(err)
+			return &app.Failure{Action: o.title(), Reason: reason, Hint: hint, Code: app.ExitRefused}
 		}
 		if l.Missed > 0 {
 			o.warnf("%s may have been missed before this", humanize.Plural(int(l.Missed), "change"))
@@ -219,8 +183,10 @@ func (reachabilityLog) Enabled(_ context.Context, level slog.Level) bool {
 }
 
 func (r reachabilityLog) Handle(_ context.Context, rec slog.Record) error {
-	if state, ok := strings.CutPrefix(rec.Message, "observer "); ok {
-		r.observer.warnf("%s", state)
+	for attr := range rec.Attrs {
+		if connected, ok := attr.Value.Any().(bool); ok && attr.Key == "connected" {
+			r.observer.reportConnection(connected)
+		}
 	}
 	return nil
 }

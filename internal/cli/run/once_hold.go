@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coordd.dev/client"
+	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/core"
 )
 
@@ -81,7 +82,7 @@ func (h *onceHold) Err() error {
 		if s := h.client.Session(); s.ID == h.session && time.Now().Before(s.Deadline) {
 			return nil
 		}
-		_ = pauseFor(h.ctx, lossCheckInterval) // until the client has noticed it too
+		_ = app.Sleep(h.ctx, lossCheckInterval) // until the client has noticed it too
 	}
 	return context.Cause(h.ctx)
 }

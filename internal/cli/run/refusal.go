@@ -9,7 +9,6 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/client"
 	"coordd.dev/internal/cli/app"
-	"coordd.dev/internal/core"
 	"coordd.dev/internal/humanize"
 )
 
@@ -38,20 +37,9 @@ func (r *runner) refusal(err error, status string) *app.Failure {
 		status = cmp.Or(status, "the cluster did not say "+cmp.Or(r.claim.words.question, "who holds it"))
 		return r.failure(cmp.Or(r.claim.words.missed, "not acquired")+" within "+humanize.Duration(r.wait)+": "+status, "", r.conflictCode)
 	}
-	hint := ""
-	// An error of the client begins with the object, and so does the failure.
-	reason := strings.TrimPrefix(err.Error(), core.Kind(r.claim.Kind).String()+" "+r.claim.Name+": ")
-	if errors.Is(err, client.ErrMismatch) {
-		reason, _, _ = strings.Cut(reason, "; ") // the advice is for programs
-		if mismatchHint := r.claim.words.mismatchHint; mismatchHint != nil {
-			hint = mismatchHint(err)
-		}
-	}
-	if errors.Is(err, errors.ErrUnsupported) {
-		reason, hint = app.NotUpgraded, app.UpgradeHint
-	}
-	if errors.Is(err, client.ErrForbidden) {
-		reason, hint = app.ForbiddenText(reason)
+	reason, hint := app.Explain(err)
+	if mismatchHint := r.claim.words.mismatchHint; mismatchHint != nil && errors.Is(err, client.ErrMismatch) {
+		hint = mismatchHint(err)
 	}
 	return r.failure(reason, hint, app.ExitCoordctl)
 }

@@ -45,7 +45,7 @@ func Under(ctx context.Context, a *app.App, o *Options, claim Claim) error {
 func withRunner(ctx context.Context, a *app.App, o *Options, claim Claim, run func(*runner, context.Context, *process.Command) error) error {
 	targets, err := a.Targets()
 	if err != nil {
-		return &app.Failure{Action: err.Error(), Hint: "write host:port[,host:port...]", Code: app.ExitCoordctl}
+		return app.AsFailure(err).WithCode(app.ExitCoordctl)
 	}
 	ancestors, err := parseLineage(a.Getenv(envLineage))
 	if err != nil {

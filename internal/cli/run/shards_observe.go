@@ -41,38 +41,28 @@ func (o *observer) printShards(ctx context.Context) error {
 	}
 	defer nodes.Close()
 	s := &shardObserver{observer: o, nodes: nodes}
-	for failures := 0; ctx.Err() == nil; pause(ctx, app.QuietPeriod) {
+	for failures := 0; ctx.Err() == nil; _ = app.Sleep(ctx, app.QuietPeriod) {
 		err := s.show(ctx)
 		if err == nil {
-			failures, err = 0, s.follow(ctx)
+			failures, err = 0, nodes.Stream(ctx, s.title(), s.follow)
 		}
 		if err == nil {
 			continue
 		}
-		if code := app.AsFailure(err).Code; s.shown == "" || code != app.ExitUnavailable && code != app.ExitTimeout {
+		if s.shown == "" || !app.AsFailure(err).IsOutage() {
 			return err
 		}
 		if failures++; failures == 2 {
 			s.unreachable = true
-			s.warnf("out of reach of the cluster")
+			s.reportConnection(false)
 		}
 	}
 	return nil
 }
 
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
 // follow shows the set after each message of its watches, also the first. It returns nil when a watch ends.
-func (s *shardObserver) follow(ctx context.Context) error {
-	conn, err := s.nodes.Conn()
-	if err != nil {
-		return err
-	}
+func (s *shardObserver) follow(ctx context.Context, try *app.Attempt) error {
+	try.Idle.Stop() // the periodic read detects a silent node
 	var watches sync.WaitGroup
 	defer watches.Wait()
 	watching, stop := context.WithCancel(ctx)
@@ -83,7 +73,7 @@ func (s *shardObserver) follow(ctx context.Context) error {
 	} {
 		watches.Go(func() {
 			defer stop()
-			notifyChanges(watching, conn, req, changed)
+			notifyChanges(watching, try.Conn, req, changed)
 		})
 	}
 	for {
@@ -91,7 +81,7 @@ func (s *shardObserver) follow(ctx context.Context) error {
 		case <-watching.Done():
 			return nil
 		case <-changed:
-			pause(ctx, minReadPause)
+			_ = app.Sleep(ctx, minReadPause) // show fails if ctx is cancelled
 		case <-time.After(maxReadPause):
 		}
 		if err := s.show(ctx); err != nil {
@@ -120,7 +110,7 @@ func (s *shardObserver) show(ctx context.Context) error {
 	}
 	if s.unreachable {
 		s.unreachable = false
-		s.warnf("in reach of the cluster again")
+		s.reportConnection(true)
 	}
 	format := shardsText
 	if s.Output == app.FormatJSON {

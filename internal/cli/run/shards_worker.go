@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -74,7 +73,7 @@ func (w *shardWorker) work(ctx context.Context, value string, cmd *process.Comma
 		// A keeper that got its new deadline too late kills the job of a shard that is not lost.
 		for ctx.Err() == nil {
 			w.runShard(ctx, shard, term, *cmd)
-			pause(ctx, restartPause)
+			_ = app.Sleep(ctx, restartPause)
 		}
 		return nil
 	})
@@ -90,9 +89,7 @@ func (w *shardWorker) joinError(err error) error {
 		return w.failure(fmt.Sprintf("the set has %s, not %d", humanize.Plural(int(m.Limit), "shard"), w.count),
 			fmt.Sprintf("give --count %d, or stop all workers and run %sdelete semaphore %s", m.Limit, w.CommandPrefix(), shell.Operand(w.claim.Name)), app.ExitCoordctl)
 	}
-	f := w.refusal(err, "")
-	f.Reason = strings.TrimPrefix(f.Reason, "shards "+w.claim.Name+": ")
-	return f
+	return w.refusal(err, "")
 }
 
 // reportIdle tells the user why no command has started.

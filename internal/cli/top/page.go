@@ -9,6 +9,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/operror"
 )
 
 // A subject is what a row stands for. The keys act on the subject of the selected row.
@@ -145,10 +146,7 @@ func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
 // refusal says why a view is missing, and what the user can do.
 func (p *page) refusal(s *snapshot) {
-	reason := status.Convert(s.refusal).Message()
-	if method, rest, ok := strings.Cut(reason, ": "); ok && !strings.Contains(method, " ") {
-		reason = rest
-	}
+	reason := operror.Strip(operror.FromStatus(s.refusal)).Error()
 	switch {
 	case s.tooOld():
 		p.print(styleWarning, "This node is too old for coordctl top. Upgrade the nodes; coordctl status shows their versions.")

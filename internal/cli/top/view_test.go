@@ -10,11 +10,10 @@ import (
 
 	"github.com/clipperhouse/displaywidth"
 	"github.com/google/go-cmp/cmp"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/humanize"
+	"coordd.dev/internal/server/apierror"
 )
 
 var update = flag.Bool("update", false, "write the screens in testdata again")
@@ -102,7 +101,7 @@ func TestWideCharactersKeepColumns(t *testing.T) {
 func TestForbiddenViewsSaySo(t *testing.T) {
 	node := newNode("")
 	for _, method := range []string{"SearchSessions", "GetActivity"} {
-		node.failures[method] = status.Error(codes.PermissionDenied, method+": ann may not read this")
+		node.failures[method] = apierror.New(coordv1.Reason_REASON_FORBIDDEN, method+": ann may not read this", nil)
 	}
 	config := Config{Kind: coordv1.Kind_KIND_LOCK, Prefix: "deploy/"}
 	u := newUser(t, config, node)

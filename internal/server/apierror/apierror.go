@@ -19,7 +19,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
-	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/operror"
 	"coordd.dev/raftstore"
 )
 
@@ -112,7 +112,7 @@ func codeOf(reason coordv1.Reason) codes.Code {
 func New(reason coordv1.Reason, message string, metadata map[string]string, more ...proto.Message) error {
 	st := status.New(codeOf(reason), shortMessage(message))
 	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{
-		Domain:   endpoint.ErrorDomain,
+		Domain:   operror.Domain,
 		Reason:   strings.TrimPrefix(reason.String(), "REASON_"),
 		Metadata: maps.Clone(metadata),
 	}}
@@ -130,12 +130,7 @@ func HasReason(err error) bool { return ReasonOf(err) != coordv1.Reason_REASON_U
 
 // ReasonOf returns the reason of an error that New made, or REASON_UNSPECIFIED.
 func ReasonOf(err error) coordv1.Reason {
-	for _, d := range status.Convert(err).Details() {
-		if info, ok := d.(*errdetails.ErrorInfo); ok && info.Domain == endpoint.ErrorDomain {
-			return coordv1.Reason(coordv1.Reason_value["REASON_"+info.Reason])
-		}
-	}
-	return coordv1.Reason_REASON_UNSPECIFIED
+	return coordv1.Reason(coordv1.Reason_value["REASON_"+operror.Info(err).GetReason()])
 }
 
 // Invalid refuses a call because of an argument.

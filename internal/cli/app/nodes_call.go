@@ -1,0 +1,141 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	coordv1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/endpoint"
+)
+
+// retryInterval is the delay between the rounds of [Nodes.Retry].
+const retryInterval = 200 * time.Millisecond
+
+// An RPC makes a call to one node. It must use the given context, which carries the cluster id.
+type RPC = func(context.Context, grpc.ClientConnInterface) error
+
+// An Attempt is one node's turn to serve a [Nodes.Stream].
+type Attempt struct {
+	Conn grpc.ClientConnInterface
+
+	// Idle fails the attempt with a timeout when it fires. It starts at --timeout. Reset it before
+	// waiting for the node, and stop it during local work.
+	Idle *time.Timer
+
+	// Final prevents failover to the next node. Set it once the operation cannot be restarted.
+	Final bool
+
+	left int // nodes not tried yet, including this one
+}
+
+// Stream runs f against each node in turn until it succeeds or fails in a way that no other node can
+// fix. It has no overall deadline. If f returns a [Failure] or an [ExitCode], Stream returns it
+// unchanged; any other error is treated as a gRPC error and converted to a Failure.
+//
+// Call, Retry and Watch are built on Stream, which makes it the one place that checks the cluster,
+// fails over, and tracks whether a failed call may have taken effect.
+func (n *Nodes) Stream(ctx context.Context, action string, f func(context.Context, *Attempt) error) error {
+	if err := n.selectCluster(ctx); err != nil {
+		return WrongClusterFailure(action, err)
+	}
+	var failed error // the most informative error
+	var reasons []string
+	maybeDone := false
+	for try := (&Attempt{left: len(n.targets)}); try.left > 0 && !try.Final; try.left-- {
+		target := n.Target()
+		err := n.attempt(ctx, try, f)
+		if _, exit := errors.AsType[ExitCode](err); err == nil || exit {
+			return err
+		}
+		maybeDone = maybeDone || MayHaveHappened(err)
+		reasons = append(reasons, target+": "+CallError("", target, err).Reason)
+		if AnotherNodeMayHelp(err) {
+			n.advance()
+		} else {
+			try.Final = true
+		}
+		if try.Final || ErrorRank(err) >= ErrorRank(failed) {
+			failed = err
+		}
+	}
+	fail := CallError(action, n.String(), failed)
+	fail.MaybeDone = maybeDone
+	if ReasonOf(failed) == coordv1.Reason_REASON_NO_LEADER && len(reasons) > 1 {
+		fail.Reason, fail.Hint = "no leader at "+strings.Join(reasons, ", nor at "), "try again"
+	}
+	return fail
+}
+
+// attempt runs f against the current node.
+func (n *Nodes) attempt(ctx context.Context, try *Attempt, f func(context.Context, *Attempt) error) (err error) {
+	if n.conn == nil {
+		if n.conn, err = n.app.dialNode(n.Target()); err != nil {
+			return err
+		}
+	}
+	if n.cluster.ID != "" {
+		ctx = metadata.NewOutgoingContext(ctx, metadata.Pairs(endpoint.MetadataKey, n.cluster.String()))
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	try.Conn, try.Idle = n.conn, time.AfterFunc(time.Duration(n.app.Timeout), func() { cancel(ErrNoAnswer) })
+	defer try.Idle.Stop()
+	if err = f(ctx, try); status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), ErrNoAnswer) {
+		return status.Error(codes.DeadlineExceeded, ErrNoAnswer.Error())
+	}
+	return err
+}
+
+// Call is [Nodes.Stream] for unary calls. It returns within --timeout, and gives each node an equal
+// share of the remaining time.
+func (n *Nodes) Call(ctx context.Context, action string, f RPC) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout))
+	defer cancel()
+	deadline, _ := ctx.Deadline()
+	return n.Stream(ctx, action, func(ctx context.Context, try *Attempt) error {
+		ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/time.Duration(try.left))
+		defer cancel()
+		return f(ctx, try.Conn)
+	})
+}
+
+// Retry repeats [Nodes.Call] until it succeeds, retryable returns false, or --timeout expires. The
+// call must be idempotent.
+func (n *Nodes) Retry(ctx context.Context, action string, f RPC, retryable func(*Failure) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(n.app.Timeout))
+	defer cancel()
+	var last *Failure
+	for maybeDone := false; ; {
+		err := n.Call(ctx, action, f)
+		fail, ok := errors.AsType[*Failure](err)
+		if !ok {
+			return err
+		}
+		if last == nil || fail.Code != ExitTimeout { // the previous failure explains a timeout
+			last = fail
+		}
+		maybeDone = maybeDone || fail.MaybeDone
+		last.MaybeDone = maybeDone
+		if !retryable(fail) || Sleep(ctx, retryInterval) != nil {
+			return last
+		}
+	}
+}
+
+// CallAnyNode is [Nodes.Call] for commands that make a single call.
+func (a *App) CallAnyNode(ctx context.Context, action string, f RPC) error {
+	return a.WithNodes(func(n *Nodes) error { return n.Call(ctx, action, f) })
+}
+
+// RetryAnyNode is like [App.CallAnyNode], but retries while the cluster is unavailable, for example
+// during a leader change.
+func (a *App) RetryAnyNode(ctx context.Context, action string, f RPC) error {
+	return a.WithNodes(func(n *Nodes) error { return n.Retry(ctx, action, f, (*Failure).IsOutage) })
+}

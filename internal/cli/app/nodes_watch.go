@@ -1,0 +1,112 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	coordv1 "coordd.dev/api/coord/v1"
+)
+
+const (
+	// watchIdleTimeout is how long a watch may be silent before its stream is considered dead. Nodes
+	// send a heartbeat every five seconds.
+	watchIdleTimeout = 15 * time.Second
+
+	minWatchBackoff = 50 * time.Millisecond
+	maxWatchBackoff = time.Second
+)
+
+// A WatchHandler processes one message of a watch. If restarted is true, it should show the current
+// state, because the watch has just started or has missed changes. It may make calls through the
+// same [Nodes]; if they fail because of an outage, the message is delivered again.
+type WatchHandler func(ctx context.Context, r *coordv1.WatchResponse, restarted bool) error
+
+// Watch calls handle for each message until ctx is cancelled, handle fails, or standard output is
+// closed. It fails if no node responds at the start. After that, it reconnects with backoff for as
+// long as an outage lasts, and resumes after the last revision that was handled.
+func (n *Nodes) Watch(ctx context.Context, action string, req *coordv1.WatchRequest, handle WatchHandler) error {
+	return n.app.UntilReaderGone(ctx, (&watcher{Nodes: n, action: action, req: req, handle: handle}).run)
+}
+
+type watcher struct {
+	*Nodes
+	action string
+	req    *coordv1.WatchRequest // After is the last revision that was handled
+	handle WatchHandler
+
+	started  bool // a message has been handled
+	failures int  // streams that have failed since the last message
+}
+
+func (w *watcher) run(ctx context.Context) error {
+	var backoff time.Duration
+	var outageBegan time.Time // zero once the outage has been reported
+	for ctx.Err() == nil {
+		err := w.Stream(ctx, w.action, w.follow)
+		fail, ok := errors.AsType[*Failure](err)
+		switch {
+		case err == nil, ctx.Err() != nil:
+			continue
+		case !ok, !w.started:
+			return err
+		case w.clusterReplaced(fail.Err):
+			fmt.Fprintf(w.app.Stderr, "coordctl: %s: the cluster is a new one, whose revisions begin at 1; watching it from the start\n", w.action)
+			w.req.After, w.clusterSelected = nil, false
+			continue
+		case !fail.IsOutage() && !AnotherNodeMayHelp(fail.Err):
+			return err
+		}
+		if w.failures++; w.failures == 1 {
+			backoff, outageBegan = minWatchBackoff, time.Now()
+		}
+		if !outageBegan.IsZero() && time.Since(outageBegan) > QuietPeriod {
+			fmt.Fprintf(w.app.Stderr, "coordctl: %s: lost the connection to %s: %s; trying again\n", w.action, w.Nodes, fail.Reason)
+			outageBegan = time.Time{}
+		}
+		_ = Sleep(ctx, backoff) // the loop checks ctx
+		backoff = min(2*backoff, maxWatchBackoff)
+	}
+	return context.Cause(ctx)
+}
+
+// clusterReplaced reports whether the watch should start over because the endpoints now lead to a new
+// cluster, which rejects either the revision or the cluster id. A watch never leaves a cluster that
+// the user has named.
+func (w *watcher) clusterReplaced(err error) bool {
+	reason := ReasonOf(err)
+	return w.req.After != nil && (reason == coordv1.Reason_REASON_INVALID ||
+		reason == coordv1.Reason_REASON_WRONG_CLUSTER && w.app.NamedCluster().ID == "")
+}
+
+// follow handles the messages of one stream. It returns nil if the handler failed over to another
+// node, which closes the stream's connection.
+func (w *watcher) follow(ctx context.Context, try *Attempt) error {
+	try.Idle.Reset(time.Duration(w.app.Timeout) / time.Duration(len(w.targets)))
+	if try.Final = w.started; w.started { // run backs off before it tries the next node
+		try.Idle.Reset(watchIdleTimeout)
+	}
+	stream, err := coordv1.NewInspectServiceClient(try.Conn).Watch(ctx, w.req)
+	if err != nil {
+		return err
+	}
+	for try.Conn == w.conn {
+		r, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		try.Idle.Stop()
+		restarted := w.req.After == nil
+		if w.started && restarted && r.GetPresent() == nil {
+			r.Skipped = r.GetRevision() // all changes of the new cluster were missed
+		}
+		if err := w.handle(ctx, r, restarted || r.GetSkipped() > 0); err != nil {
+			return err
+		}
+		w.started, try.Final, w.failures = true, true, 0
+		w.req.After = new(max(w.req.GetAfter(), r.GetRevision()))
+		try.Idle.Reset(watchIdleTimeout)
+	}
+	return nil
+}
