@@ -26,18 +26,19 @@ const (
 	drillJobs     = 2_000
 	drillReplicas = 3
 
-	// The releases of these rounds change a setting.
+	// The rounds in which the new release changes a setting.
 	newRate, newLimit, newSchedule = 5, 10, 15
 )
 
-// resizeScript is the job of the workers in the shell. It uses the same limiter and semaphore as those in Go.
+// resizeScript is the job handler for the shell workers. It uses the same limiter and semaphore as the
+// Go workers.
 const resizeScript = `#!/bin/sh -e
 file=$(tr -d '"')
 [ -z "$BROKEN" ] || { echo "$file" >>failed; exit 1; }
 exec coordctl limit --rate "$RATE/s" --burst 10 api -- coordctl sem --limit "$SLOTS" gpus -- sh -c 'sleep 0.1; echo "$1" >>done' job "$file"
 `
 
-// A drill deploys the services of the manual again and again.
+// A drill repeatedly redeploys the services from the manual.
 type drill struct {
 	*testing.T
 	ctx         context.Context
@@ -52,8 +53,9 @@ type service struct {
 	replicas [drillReplicas]*exec.Cmd
 }
 
-// Three services are replaced 20 times while they work, with new settings on the way. In each round one worker fails
-// every job, and some replicas log into a pipe that nobody reads. Each job and each tick is completed exactly once.
+// Three services are redeployed 20 times under load, sometimes with new settings. In each round, one
+// worker fails every job and some replicas log to a stalled pipe. Every job and cron tick must
+// complete exactly once.
 func TestDeploymentDrill(t *testing.T) {
 	testenv.System(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testLimit)
@@ -63,7 +65,7 @@ func TestDeploymentDrill(t *testing.T) {
 	d.check(err)
 	defer c.Close()
 	jobs := client.NewChan[string](c, "images", 100)
-	var changing, changed time.Time // when the replicas with the new schedule began to come, and had all come
+	var changing, changed time.Time // when the rollout of the new schedule started and finished
 	for round := range drillRounds + 1 {
 		d.storeSettings(round)
 		if round == newSchedule {
@@ -76,7 +78,7 @@ func TestDeploymentDrill(t *testing.T) {
 		const each = drillJobs / drillRounds
 		for n := round * each; n < min((round+1)*each, drillJobs); n++ {
 			d.check(jobs.SendContext(ctx, fmt.Sprint(n)))
-			time.Sleep(20 * time.Millisecond) // so that jobs come throughout the round
+			time.Sleep(20 * time.Millisecond) // spread the jobs over the round
 		}
 		if steps.Wait(); round == newSchedule {
 			changed = time.Now()
@@ -151,7 +153,7 @@ func (d *drill) environ(round int) []string {
 		"RATE="+since(round, newRate, "200", "300"), "SLOTS="+since(round, newLimit, "8", "12"))
 }
 
-// storeSettings does what the manual asks of a release that changes a setting.
+// storeSettings follows the manual's procedure for changing a setting in a rolling release.
 func (d *drill) storeSettings(round int) {
 	cmd := exec.CommandContext(d.ctx, "sh", "-ec", `coordctl --timeout 1m limit --set --rate "$RATE/s" --burst 10 api; coordctl --timeout 1m sem --resize "$SLOTS" gpus`)
 	cmd.Env = d.environ(round)
@@ -184,11 +186,11 @@ func (d *drill) deploy(s *service, round int) {
 			return
 		}
 		s.replicas[i] = cmd
-		time.Sleep(400 * time.Millisecond) // as a rollout waits for each replica
+		time.Sleep(400 * time.Millisecond) // a real rollout waits for each replica
 	}
 }
 
-// stop sends TERM to a replica, if it runs, and waits for its end.
+// stop sends SIGTERM to a replica, if it is running, and waits for it to exit.
 func (d *drill) stop(s *service, i int) {
 	cmd := s.replicas[i]
 	if cmd == nil {
@@ -197,12 +199,12 @@ func (d *drill) stop(s *service, i int) {
 	s.replicas[i] = nil
 	err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait())
 	status, _ := cmd.ProcessState.Sys().(syscall.WaitStatus)
-	if err != nil && status.ExitStatus() != 143 && status.Signal() != syscall.SIGTERM { // on a slow machine it may only be starting
+	if err != nil && status.ExitStatus() != 143 && status.Signal() != syscall.SIGTERM { // on a slow machine it may still be starting
 		d.Errorf("replica %d of %s ended with %v", i, s.name, err)
 	}
 }
 
-// lines returns how often each line stands in a file, and their number.
+// lines returns how often each line occurs in a file, and the line count.
 func (d *drill) lines(file string) (counts map[string]int, all int) {
 	text, err := os.ReadFile(filepath.Join(d.dir, file))
 	d.check(err)
@@ -231,7 +233,8 @@ func (d *drill) checkJobs(dead int) {
 	}
 }
 
-// checkTicks checks that every other second has run before the change of the schedule, and each second after it.
+// checkTicks checks that the job ran every two seconds before the schedule changed, and every second
+// afterwards.
 func (d *drill) checkTicks(changing, changed time.Time) {
 	ticks, all := d.lines("ticks")
 	names := slices.Sorted(maps.Keys(ticks))

@@ -24,7 +24,7 @@ var (
 	goFile = regexp.MustCompile(`^// (\w+\.go)\npackage `)
 )
 
-// The worker of docs/go.md passes its test, and does a job from coordctl on a real node.
+// The worker from docs/go.md passes its test, and processes a job that coordctl sends to a real node.
 func TestWorkerInGo(t *testing.T) {
 	testenv.System(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
@@ -57,8 +57,9 @@ func TestWorkerInGo(t *testing.T) {
 	}
 }
 
-// buildProgram builds files in a new module outside the checkout, and returns the program. coordctl stands beside
-// it. A workspace stands for the replace directive of the page, because go mod tidy needs the network.
+// buildProgram builds files in a new module outside the checkout, and returns the executable's path.
+// It links coordctl into the same directory. It uses a workspace instead of the documented replace
+// directive, because go mod tidy needs network access.
 func buildProgram(ctx context.Context, t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -75,7 +76,7 @@ func buildProgram(ctx context.Context, t *testing.T, files map[string]string) st
 		t.Fatal(err)
 	}
 	runGo(ctx, t, dir, "mod", "init", "example.com/worker")
-	runGo(ctx, t, dir, "work", "init", ".", checkout, filepath.Join(checkout, "test")) // that has a driver for PostgreSQL
+	runGo(ctx, t, dir, "work", "init", ".", checkout, filepath.Join(checkout, "test")) // for the PostgreSQL driver
 	runGo(ctx, t, dir, "build", "-trimpath", "-ldflags=-s", "-o", "worker", ".")
 	return filepath.Join(dir, "worker")
 }
@@ -106,7 +107,7 @@ func stopAt(program *exec.Cmd, text string) (string, error) {
 	for lines := bufio.NewScanner(stderr); lines.Scan(); {
 		fmt.Fprintln(&log, lines.Text())
 		if strings.Contains(lines.Text(), text) {
-			_ = program.Process.Signal(syscall.SIGTERM) // fails only if the program has ended, which Wait reports
+			_ = program.Process.Signal(syscall.SIGTERM) // fails only if the program has exited, which Wait reports
 		}
 	}
 	return log.String(), program.Wait()

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Each function, method and error that the text of docs/go.md and docs/semantics.md names exists.
+// Every function, method and error mentioned in docs/go.md and docs/semantics.md exists.
 func TestNamesInGoExist(t *testing.T) {
 	exists := map[string]bool{}
 	for _, pkg := range []string{"coordd.dev/client", "coordd.dev/client/fence", "coordd.dev/coordtest"} {
@@ -21,7 +21,7 @@ func TestNamesInGoExist(t *testing.T) {
 			}
 		}
 	}
-	// A name stands alone, or behind its package or a variable of the samples.
+	// A name may be qualified by its package or by a variable from the samples.
 	goName := regexp.MustCompile("`(?:(?:client|fence|c|cluster|hold|job|jobs)\\.)?([A-Z][a-z]\\w*(?:\\.[A-Z]\\w*)?)[`(\\[]")
 	for _, page := range []string{"docs/go.md", "docs/semantics.md"} {
 		names := goName.FindAllStringSubmatch(code.ReplaceAllString(read(t, page), ""), -1)
@@ -93,7 +93,7 @@ func addSpec(s ast.Spec, add func(parts ...string)) {
 	}
 }
 
-// receiver returns the name of the type of a receiver.
+// receiver returns a receiver's type name.
 func receiver(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.StarExpr:

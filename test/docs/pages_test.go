@@ -37,7 +37,7 @@ func read(t *testing.T, file string) string {
 	return string(text)
 }
 
-// anchors returns the names under which the headings of a document can be linked.
+// anchors returns the link anchors of a document's headings.
 func anchors(text string) map[string]bool {
 	names := map[string]bool{}
 	for _, m := range heading.FindAllStringSubmatch(code.ReplaceAllString(text, ""), -1) {
@@ -74,11 +74,11 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// Every document that the code names exists.
+// Every document mentioned in the code exists.
 func TestCitedDocuments(t *testing.T) {
 	var documents int
-	const exceptMadeUp = ":!deploy/packages/documents_test.go" // it writes documents of its own
-	const exceptReleased = ":!test/compat/samples_test.go"     // it names the documents of releases
+	const exceptMadeUp = ":!deploy/packages/documents_test.go" // creates its own documents
+	const exceptReleased = ":!test/compat/samples_test.go"     // refers to documents in past releases
 	for _, file := range tracked(t, "*.go", "*.proto", "Makefile", ".ci/*", "*.yml", "*.txtar", exceptMadeUp, exceptReleased) {
 		for _, name := range cited.FindAllString(read(t, file), -1) {
 			documents++

@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-// The programs that the shell commands of docs/recipes.md run. Each test program prints its name, its
-// arguments and the lock that it has.
+// The programs that the shell commands in docs/recipes.md run. Each is replaced by a stub that prints
+// its name, its arguments and the lock that it holds.
 var recipePrograms = []string{"migrate", "terraform", "report-server", "sync-payments.sh", "geocode.sh", "train.sh", "resize.sh", "deploy.sh"}
 
-// testRecipes checks that the shell commands in docs/recipes.md run their programs under the lock. dir has
-// coordctl.
+// testRecipes checks that the shell commands in docs/recipes.md run their programs under the lock. dir
+// must contain coordctl.
 func testRecipes(ctx context.Context, t *testing.T, dir, endpoint string) {
 	t.Helper()
 	examples, err := parseExamples(read(t, "docs/recipes.md"))

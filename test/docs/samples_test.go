@@ -19,9 +19,10 @@ import (
 	"coordd.dev/test/postgres"
 )
 
-// goSamples returns the Go code of the manual and of the client's package documentation. Samples that are no
-// whole files are bodies of functions, or declarations for them, with names such as "docs/go.md 2". The tests of
-// examples/recipes/go run the last two parts of docs/recipes.md.
+// goSamples returns the Go samples from the manual and the client's package documentation. Complete
+// files are keyed by file name. Function bodies and declarations are keyed by page and position, such
+// as "docs/go.md 2". The last two parts of docs/recipes.md are omitted because examples/recipes/go
+// tests them.
 func goSamples(t *testing.T) (files, functions map[string]string) {
 	t.Helper()
 	files, functions = map[string]string{}, map[string]string{}
@@ -47,8 +48,9 @@ func goSamples(t *testing.T) (files, functions map[string]string) {
 	return files, functions
 }
 
-// Each sample gets TERM in the middle of its work. It waits for the end of that work, and leaves no session behind.
-func TestSamplesStopInOrder(t *testing.T) {
+// Each sample receives SIGTERM while it is working. It must wait for the work to stop and leave no
+// session behind.
+func TestSamplesShutDownGracefully(t *testing.T) {
 	testenv.System(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testLimit)
 	defer cancel()
@@ -67,9 +69,12 @@ func TestSamplesStopInOrder(t *testing.T) {
 		if strings.HasPrefix(text, "func ") || strings.HasPrefix(text, "type ") {
 			source += text
 			delete(functions, name)
-		} else {
-			source += fmt.Sprintf("func init() { samples[%q] = func() error {\n%s} }\n", name, text)
+			continue
 		}
+		if strings.Contains(text, "file, ok := jobs.Recv()") { // README's first sample leaves the rest to the reader
+			text += "return received(file, ok)\n"
+		}
+		source += fmt.Sprintf("func init() { samples[%q] = func() error {\n%s} }\n", name, text)
 	}
 	program := buildProgram(ctx, t, map[string]string{"main.go": source})
 	node, _ := startNode(t)
@@ -80,6 +85,7 @@ func TestSamplesStopInOrder(t *testing.T) {
 	defer c.Close()
 	jobs := client.NewChan[string](c, "images", 100)
 	jobs.Send("cat.png")
+	client.NewChan[string](c, "scans", 100).Send("page.png") // for the Select sample
 	for name, text := range functions {
 		sample := exec.CommandContext(ctx, program, name, db.URL())
 		sample.Env = append(os.Environ(), "COORD_ENDPOINTS="+node.Client)
@@ -95,7 +101,7 @@ func TestSamplesStopInOrder(t *testing.T) {
 			t.Errorf("after %s, only this test may have a session; error %v:\n%s", name, err, sessions)
 		}
 	}
-	if jobs.Len() != 0 || len(functions) < 14 {
+	if jobs.Len() != 0 || len(functions) < 16 {
 		t.Errorf("after %d samples, %d jobs are left", len(functions), jobs.Len())
 	}
 }
