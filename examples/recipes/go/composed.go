@@ -15,9 +15,9 @@ import (
 	"coordd.dev/client"
 )
 
-// lockTree runs f while nobody else has name, a name above it, or a name below it.
+// lockTree runs f while no other caller holds name or any of its ancestors or descendants.
 func lockTree(ctx context.Context, c *client.Client, name string, f func(context.Context, client.Token) error) error {
-	if !fs.ValidPath(name) || name == "." { // a//b would be another lock than a/b
+	if !fs.ValidPath(name) || name == "." { // a//b and a/b would be different locks
 		return fmt.Errorf("lock %q: use a clean relative path, such as site/docs", name)
 	}
 	run := func(ctx context.Context) error { return c.RWMutex(name).Do(ctx, f) }
@@ -30,7 +30,7 @@ func lockTree(ctx context.Context, c *client.Client, name string, f func(context
 
 // useDevice waits until one of the devices is free, and runs f with its name.
 func useDevice(ctx context.Context, c *client.Client, devices []string, f func(context.Context, string, client.Token) error) error {
-	if len(devices) == 0 { // Select would wait until ctx ends
+	if len(devices) == 0 { // Select would block until ctx is done
 		return errors.New("name at least one device")
 	}
 	var cases []client.Case
@@ -46,12 +46,12 @@ func useDevice(ctx context.Context, c *client.Client, devices []string, f func(c
 	})
 }
 
-// runInGroup runs f as the task mine. It returns nil when all tasks have succeeded, or else the first error.
+// runInGroup runs f as the task named by mine. It returns the group's first error, or nil once all tasks succeed.
 func runInGroup(ctx context.Context, c *client.Client, group string, tasks []string, mine string, f func(context.Context, client.Token) error) error {
 	if !slices.Contains(tasks, mine) {
 		return fmt.Errorf("%q is not one of the tasks %q", mine, tasks)
 	}
-	const keep = 7 * 24 * time.Hour // must be longer than the group runs
+	const keep = 7 * 24 * time.Hour // must exceed the group's total run time
 	failures := client.NewMap[string, string](c, group, client.WithIdleTimeout(keep))
 	fail := func(ctx context.Context, text string) error {
 		first, _, err := failures.LoadOrStoreContext(ctx, "first", text)

@@ -19,11 +19,11 @@ import (
 
 type workFunc = func(context.Context, client.Token) error
 
-// A caller runs a recipe with a client of its own, in virtual time.
+// A caller runs a recipe with its own client, in virtual time.
 type caller struct {
 	t      *testing.T
 	client *client.Client
-	stop   context.CancelFunc // as TERM does
+	stop   context.CancelFunc // simulates SIGTERM
 	result chan error         // ends the work
 
 	mu    sync.Mutex
@@ -196,7 +196,7 @@ func TestGroupSucceeds(t *testing.T) {
 			task.want("works").result <- nil
 			task.want("waits")
 		}
-		cluster.Expire(tasks[0].client) // its task is done, so the group goes on
+		cluster.Expire(tasks[0].client) // its task is done, so the group continues
 		tasks[0] = startTask(t, cluster, "a").want("waits")
 		last := startTask(t, cluster, "d").want("works")
 		last.result <- nil

@@ -1,9 +1,9 @@
-// Command go runs one of the Go recipes of docs/recipes.md:
+// Command go runs one of the Go recipes from docs/recipes.md:
 //
 //	go run ./examples/recipes/go run-under-lock
 //
-// The directories beside this one have the same program in Python and TypeScript, without the recipes of composed.go.
+// The sibling directories contain the same program in Python and TypeScript, except for the recipes in composed.go.
 //
-// Where a real program would do its work, these print a line and read one: an empty line lets the work succeed, and any
-// other is its error. So you, or the tests of this package, can look at the cluster while the work runs.
+// To simulate work, a recipe prints a line and waits for a line of input. An empty line means success, and any other
+// line becomes the error. This lets you, or a test, inspect the cluster while the work is in progress.
 package main

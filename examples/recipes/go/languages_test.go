@@ -19,7 +19,7 @@ import (
 var full = flag.Bool("full", false, "also check and run the recipes in Python and TypeScript")
 
 const (
-	runMain          = "RUN_RECIPE" // is set if the test binary shall run a recipe instead of the tests
+	runMain          = "RUN_RECIPE" // if set, the test binary runs a recipe instead of the tests
 	python           = "/usr/bin/python3"
 	pythonClient     = "../../../clients/python"
 	typeScriptClient = "../../../clients/typescript"
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 }
 
 var languages = []struct {
-	name    string // as the page marks its code blocks
+	name    string // the language tag of its code blocks
 	file    string
 	first   string                              // the text with which the first recipe begins
 	prepare func(*testing.T) (command []string) // checks and compiles the recipes
@@ -44,8 +44,9 @@ var languages = []struct {
 	{"ts", "../typescript/recipes.ts", "\nexport ", prepareTypeScript},
 }
 
-// The part for three languages has a section for each check. Each section has one code block in each language, and together these are the
-// file of the language without its imports. The blocks of the last part are composed.go.
+// The side-by-side part of the page has one section per check, with one code block per language. Each
+// language's blocks must match its source file, apart from the imports. The blocks in the last part
+// must match composed.go.
 func TestPage(t *testing.T) {
 	shown := map[string][]string{}
 	var titles []string
@@ -110,7 +111,7 @@ func prepareTypeScript(t *testing.T) []string {
 	if err := os.CopyFS(dir, os.DirFS("../typescript")); err != nil {
 		t.Fatal(err)
 	}
-	// The tests of the client check its types.
+	// The client's own tests type-check it.
 	mustRun(t, "node", tsc, "--project", typeScriptClient, "--noCheck", "--outDir", filepath.Join(installed, "dist"))
 	mustRun(t, "node", typeScriptClient+"/bundle.mjs", filepath.Join(installed, "dist"))
 	mustRun(t, "cp", typeScriptClient+"/package.json", installed)

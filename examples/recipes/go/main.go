@@ -84,11 +84,11 @@ func run(args []string) error {
 
 var answers = bufio.NewScanner(os.Stdin) //nolint:gochecknoglobals // a process has one input
 
-// work stands for the work of a real program: see the package documentation.
+// work simulates a real program's work. See the package documentation.
 func work(ctx context.Context, task string) error {
 	fmt.Println(task)
 	answer := make(chan string, 1)
-	go func() { // ends with a line, or with the process
+	go func() { // runs until a line is read or the process exits
 		answers.Scan()
 		answer <- answers.Text()
 	}()

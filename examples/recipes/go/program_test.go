@@ -17,13 +17,14 @@ import (
 	"coordd.dev/internal/testenv"
 )
 
-// A fixture has what the check of one recipe in one language needs. The checks of a language share a node.
+// A fixture holds the state for checking one recipe in one language. All checks for a language share a
+// node.
 type fixture struct {
 	*testing.T
 	ctx      context.Context
 	endpoint string
 	other    *client.Client // competes with the recipe, under the name "other"
-	command  []string       // runs a recipe, whose name follows
+	command  []string       // runs the recipe whose name is appended
 }
 
 func (f *fixture) check(err error) {
@@ -71,7 +72,7 @@ func (f *fixture) wantHolders(kind client.Kind, name string, want ...string) {
 	}
 }
 
-// A program is the process of a recipe.
+// A program is a process that runs a recipe.
 type program struct {
 	t      *testing.T
 	cmd    *exec.Cmd
@@ -110,7 +111,7 @@ func (p *program) prints(want string) *program {
 	return p
 }
 
-// terminate sends TERM, as a deployment does.
+// terminate sends SIGTERM, as a deployment would.
 func (p *program) terminate() *program {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -119,10 +120,10 @@ func (p *program) terminate() *program {
 	return p
 }
 
-// finishWork lets the present work succeed.
+// finishWork makes the current work succeed.
 func (p *program) finishWork() *program { return p.failWork("") }
 
-// failWork ends the present work with an error.
+// failWork makes the current work fail.
 func (p *program) failWork(message string) *program {
 	p.t.Helper()
 	if _, err := fmt.Fprintln(p.stdin, message); err != nil {
@@ -131,7 +132,7 @@ func (p *program) failWork(message string) *program {
 	return p
 }
 
-// succeeds checks that the program ends without further output. It may have written a log.
+// succeeds checks that the program exits with no further output other than logs.
 func (p *program) succeeds() {
 	p.t.Helper()
 	rest, _ := io.ReadAll(p.stdout)
@@ -140,7 +141,7 @@ func (p *program) succeeds() {
 	}
 }
 
-// fails checks that the program ends with an error that contains the message.
+// fails checks that the program exits with an error that contains the message.
 func (p *program) fails(message string) {
 	p.t.Helper()
 	rest, _ := io.ReadAll(p.stdout)

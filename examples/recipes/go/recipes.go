@@ -47,7 +47,7 @@ func waitWithTimeout(ctx context.Context, c *client.Client, timeout time.Duratio
 }
 
 func fencedWrite(ctx context.Context, c *client.Client, url string) error {
-	store := &http.Client{Transport: &fence.Transport{}} // sends the token of ctx
+	store := &http.Client{Transport: &fence.Transport{}} // sends the fencing token from the request's context
 	return c.Mutex("orders/42").Do(ctx, func(ctx context.Context, _ client.Token) error {
 		request, err := http.NewRequestWithContext(ctx, http.MethodPut, url, strings.NewReader("paid"))
 		if err != nil {

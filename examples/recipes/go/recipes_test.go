@@ -49,7 +49,7 @@ func TestRecipes(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer other.Close()
-			var running sync.WaitGroup // the checks mostly wait, and t.Parallel would run only one for each processor
+			var running sync.WaitGroup // the checks mostly wait, and t.Parallel would run only one per CPU
 			for title, check := range checks {
 				running.Go(func() {
 					t.Run(title, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestRecipes(t *testing.T) {
 	}
 }
 
-// Each recipe in Go that gets TERM in the middle of its work ends, and leaves nothing held.
+// Each Go recipe releases everything and exits if it receives SIGTERM while working.
 func TestTermInMidWork(t *testing.T) {
 	testenv.System(t)
 	endpoint := startNode(t)
@@ -94,7 +94,7 @@ func TestTermInMidWork(t *testing.T) {
 		}
 	}
 
-	store, err := new(net.ListenConfig).Listen(f.ctx, "tcp", "127.0.0.1:0") // it never answers
+	store, err := new(net.ListenConfig).Listen(f.ctx, "tcp", "127.0.0.1:0") // never responds
 	f.check(err)
 	defer store.Close()
 	writer := f.start("fenced-write", "http://"+store.Addr().String())

@@ -1,4 +1,4 @@
-"""Runs one of the Python recipes of docs/recipes.md.
+"""Runs one of the Python recipes from docs/recipes.md.
 
 In the root of the repository:
 

@@ -1,4 +1,4 @@
-"""The Python recipes of docs/recipes.md, which explains them."""
+"""The Python recipes from docs/recipes.md. See that page for explanations."""
 
 import signal
 import threading

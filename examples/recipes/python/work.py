@@ -1,4 +1,4 @@
-"""Stands for the work of a real program."""
+"""A placeholder for a real program's work."""
 
 import sys
 

@@ -1,4 +1,4 @@
-// Runs one of the TypeScript recipes of docs/recipes.md. In a copy of this directory:
+// Runs one of the TypeScript recipes from docs/recipes.md. In a copy of this directory:
 //
 //   npm install /path/to/coordd-VERSION.tgz typescript @types/node
 //   npx tsc && node dist/main.js run-under-lock

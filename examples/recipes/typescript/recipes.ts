@@ -1,4 +1,4 @@
-// The TypeScript recipes of docs/recipes.md, which explains them.
+// The TypeScript recipes from docs/recipes.md. See that page for explanations.
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, HoldLostError } from "coordd";
 import { work } from "./work.js";

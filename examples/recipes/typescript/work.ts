@@ -3,7 +3,7 @@ import { createInterface } from "node:readline";
 const input = createInterface({ input: process.stdin });
 const answers = input[Symbol.asyncIterator]();
 
-/** Stands for the work of a real program: prints the task, reads a line, and throws that line unless it is empty. */
+/** Simulates real work: prints the task and reads a line. A non-empty line is thrown as an error. */
 export async function work(task: string, signal?: AbortSignal): Promise<void> {
   console.log(task);
   const answer = await new Promise<IteratorResult<string>>((resolve, reject) => {
@@ -14,7 +14,7 @@ export async function work(task: string, signal?: AbortSignal): Promise<void> {
   signal?.throwIfAborted();
 }
 
-/** Stops reading, so that the process can end. */
+/** Stops reading input so that the process can exit. */
 export function closeInput(): void {
   input.close();
 }
