@@ -73,28 +73,12 @@ func (s *ShardSet) Table() [][]string {
 	return rows
 }
 
-// A Severity says how much attention a finding needs.
-type Severity int
-
-// The severities, from the lowest.
-const (
-	Info Severity = iota + 1
-	Warning
-	Danger
-)
-
-// A ShardFinding is one or two sentences about a set of shards.
-type ShardFinding struct {
-	Severity Severity
-	Text     string
-}
-
 // Findings says whether all shards have an owner, and if not, why and what happens next. The most severe
 // comes first. There is at least one, and their number does not grow with the set.
-func (s *ShardSet) Findings() (all []ShardFinding) {
+func (s *ShardSet) Findings() (all []Finding) {
 	addf := func(when bool, severity Severity, format string, args ...any) {
 		if when {
-			all = append(all, ShardFinding{severity, fmt.Sprintf(format, args...)})
+			all = append(all, Finding{Severity: severity, Text: fmt.Sprintf(format, args...)})
 		}
 	}
 	addf(len(s.Unowned) > 0, Danger, "Nobody owns %s.", shardsText(s.Unowned))

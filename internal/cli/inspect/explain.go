@@ -20,24 +20,24 @@ func explainCommand(a *app.App) *cobra.Command {
 	var watch bool
 	cmd := &cobra.Command{
 		Use:   "explain [KIND] NAME [-w] [-o table|wide|json]",
-		Short: "Explain why an object is held, how long it may take, and what you can do",
-		Long: `Explain a lock, semaphore or election in sentences: who holds it, since when and why;
-whether the holder is alive; who waits; how long the wait may take, judged by the last
-holds; whether it is in a deadlock; and what you can do. Objects of other kinds are
-described in sentences too.
+		Short: "Explain why an object is held, how long the wait may be, and what to do",
+		Long: `Explain the state of an object in plain language. For a lock, semaphore or election, the
+output shows who holds it and why, whether the holder is alive, and who is waiting. It
+also reports deadlocks and blocked holders, estimates the wait from recent holds, and
+suggests what to do next.
 
-For a set of shards, whose KIND is shards, it shows the workers, the shards of each, and
-the shards without an owner.
+Use the KIND "shards" for a shard set. The output lists each worker's shards and any
+shards that have no owner.
 
-Without KIND, the name is looked up in all kinds. The id of a session explains the
-session. With -o wide, the tables of coordctl describe follow.
+If you omit KIND, all kinds are searched for NAME. To explain a session, pass its id as
+NAME. With -o wide, the tables from coordctl describe are printed as well.
 
-With -w, which needs KIND, explain the object again after each change of its holders,
-until you interrupt it. On a terminal, the screen is also updated every five seconds.
-With -o json, each explanation is one line.
+With -w, the explanation is printed again whenever the holders change, until you
+interrupt the command. -w requires KIND. On a terminal, the screen also refreshes every
+five seconds. With -w -o json, each explanation is printed on a single line.
 
-Exit codes: 0 ok, 2 several kinds have an object with that name, 3 there is none, and
-there was none lately.`,
+Exit codes: 0 success, 2 NAME matches objects of several kinds, 3 the object does not
+exist and has no recent history.`,
 		Example: `  coordctl explain deploy
   coordctl explain election cron -w
   coordctl explain shards mail -w
@@ -65,12 +65,12 @@ there was none lately.`,
 				}
 			}
 			if watch && (len(args) < 2 || len(e.resources) == 0) {
-				return app.UsageError(cmd, "-w needs KIND and NAME of an object")
+				return app.UsageError(cmd, "-w requires an object's KIND and NAME")
 			}
 			return e.run(cmd.Context(), session, watch)
 		},
 	}
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "go on, and explain it again after each change")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep running and print a new explanation after each change")
 	return cmd
 }
 
@@ -156,13 +156,8 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 				return x, err
 			}
 		}
-		var dead *deadlock
-		if d.GetWaiting() > 0 || len(d.GetHolders()) > 0 {
-			dead = fetchContention(ctx, e.nodes, e.action, d.GetKind(), d.GetName()).deadlockOf(d.GetKind(), d.GetName(), d.GetHolders())
-		}
-		x := e.explain(found[0], e.waitChain(ctx, d), dead)
-		x.desc = d
-		return x, nil
+		waits, graph := e.fetchGraphs(ctx, d)
+		return e.explain(found[0], waits, graph), nil
 	}
 	var kinds []string
 	for _, r := range found {
@@ -170,7 +165,7 @@ func (e *explainer) find(ctx context.Context, session bool) (*explanation, error
 	}
 	return nil, &app.Failure{
 		Action: e.action, Reason: "several objects have that name: a " + strings.Join(kinds, " and a "),
-		Hint: "write coordctl explain " + kinds[0] + " " + shell.Operand(e.name), Code: app.ExitUsage,
+		Hint: "run coordctl explain " + kinds[0] + " " + shell.Operand(e.name), Code: app.ExitUsage,
 	}
 }
 
@@ -181,6 +176,18 @@ func (e *explainer) fetch(ctx context.Context, t app.Resource) (r *coordv1.Expla
 		return err
 	})
 	return r, err
+}
+
+// fetchGraphs returns the graphs around an object. A graph is nil if it is not needed, or if the node
+// cannot provide it to this user. A shard needs no wait graph, because its waiters accept any shard.
+func (e *explainer) fetchGraphs(ctx context.Context, d *coordv1.Description) (waits *coordv1.GetWaitGraphResponse, graph *coordv1.GetContentionResponse) {
+	if _, _, shards := humanize.ShardOfObject(d, nil); shards == 0 && d.GetWaiting() > 0 && grantedInTurn(d.GetKind()) {
+		waits, _ = fetchWaitGraph(ctx, e.nodes, e.action, &coordv1.GetWaitGraphRequest{Kind: d.GetKind(), Name: d.GetName(), Limit: maxGraphEdges})
+	}
+	if d.GetWaiting() > 0 || len(d.GetHolders()) > 0 {
+		graph = fetchContention(ctx, e.nodes, e.action, d.GetKind(), d.GetName()).GetContentionResponse
+	}
+	return waits, graph
 }
 
 // explainAbsent explains an object that nobody holds or waits for, by its last hold, or a session.
@@ -215,9 +222,9 @@ func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *expla
 	d := &coordv1.Description{Kind: r.Kind, Name: e.name}
 	x := &explanation{Object: new(newDescriptionJSON(d, past))}
 	if grantedInTurn(r.Kind) {
-		x.addf("Nobody holds %s %s, and nobody waits for it.", r.Name, humanize.QuoteFull(e.name))
+		x.addf("Nobody holds %s %s, and nobody is waiting for it.", r.Name, humanize.QuoteFull(e.name))
 	} else {
-		x.addf("There is no %s %s, and nobody waits for it.", r.Name, humanize.QuoteFull(e.name))
+		x.addf("There is no %s %s, and nobody is waiting for it.", r.Name, humanize.QuoteFull(e.name))
 	}
 	for _, p := range past {
 		end, reason := humanize.Ending(r.Kind, p.GetEndReason())
@@ -228,7 +235,7 @@ func (e *explainer) explainFree(r app.Resource, past []*coordv1.PastHold) *expla
 			humanize.Duration(p.GetHeld().AsDuration()), end, clockTime(p.GetEnded().AsTime()), reason)
 	}
 	if !e.addSet(x, d, past) {
-		x.addf("You can have it at once.")
+		x.addf("It is available now.")
 	}
 	return x
 }
@@ -244,11 +251,11 @@ func (e *explainer) explainSessionID(ctx context.Context, id uint64) (*explanati
 		}
 	}
 	if own {
-		return nil, &app.Failure{Action: e.action, Reason: "your principal has no such session, and others need the right read of session/*", Hint: app.AskAdminHint, Code: app.ExitRefused}
+		return nil, &app.Failure{Action: e.action, Reason: "your principal has no such session, and viewing other sessions requires read permission on session/*", Hint: app.AskAdminHint, Code: app.ExitRefused}
 	}
 	return nil, &app.Failure{
-		Action: e.action, Reason: "there is no such session: it has ended, and everything that it held is free, unless it stands for the key of a Redis client",
-		Hint: "see coordctl session ls, and for keys coordctl get locks -o wide", Code: app.ExitNotFound,
+		Action: e.action, Reason: "there is no such session: either it has ended and its holds were released, or the id belongs to a Redis key",
+		Hint: "see coordctl session ls, or coordctl get locks -o wide for Redis keys", Code: app.ExitNotFound,
 	}
 }
 
@@ -260,16 +267,16 @@ func (e *explainer) explainSession(s *coordv1.Session) *explanation {
 	x.addf("It has %s and %s.", humanize.Plural(int(s.GetHolds()), "hold"), humanize.Plural(int(s.GetWaits()), "wait"))
 	switch {
 	case s.GetRevoked():
-		x.addf("It was revoked and cannot renew its lease: it ends in %s, with all its holds.", humanize.Duration(left))
+		x.addf("It was revoked and cannot renew its lease. The session and all its holds expire in %s.", humanize.Duration(left))
 		x.Command = withNow(x.Command)
-		x.addf("Wait %s, or end it at once: %s", humanize.Duration(left), x.Command)
+		x.addf("Wait %s, or end it immediately: %s", humanize.Duration(left), x.Command)
 		return x
 	case humanize.SessionMayBeDead(s):
-		x.addf("It may be dead: it should have renewed its lease of %s, which ends in %s.", humanize.Duration(ttl), humanize.Duration(left))
+		x.addf("It may be dead: it missed a renewal, and its %s lease expires in %s.", humanize.Duration(ttl), humanize.Duration(left))
 	default:
-		x.addf("It is alive: its lease of %s ends in %s unless it renews it.", humanize.Duration(ttl), humanize.Duration(left))
+		x.addf("It is alive: its %s lease expires in %s unless renewed.", humanize.Duration(ttl), humanize.Duration(left))
 	}
-	x.addf("You can revoke it, with all its holds: %s", x.Command)
+	x.addf("To revoke the session and all its holds: %s", x.Command)
 	return x
 }
 

@@ -30,7 +30,7 @@ func (e *explainer) findShards(ctx context.Context) (*explanation, error) {
 	case parts.SemaphoreHidden:
 		return nil, err
 	}
-	return nil, &app.Failure{Action: e.action, Reason: "there is no such set of shards", Hint: "each set is a semaphore; see coordctl get semaphores", Code: app.ExitNotFound}
+	return nil, &app.Failure{Action: e.action, Reason: "there is no such shard set", Hint: "each set is a semaphore; see coordctl get semaphores", Code: app.ExitNotFound}
 }
 
 // asShards explains an object as a set of shards. It returns nil if the object is none.
@@ -105,10 +105,10 @@ func (e *explainer) addSet(x *explanation, d *coordv1.Description, past []*coord
 	command := e.CommandPrefix() + "explain shards "
 	if set, shard, n := humanize.ShardOfObject(d, past); n > 0 {
 		x.PartOf = set
-		x.addf("It is shard %d of the set %s, which has %s. See all of it: %s", shard, humanize.QuoteFull(set), humanize.Plural(n, "shard"), command+shell.Operand(set))
+		x.addf("It is shard %d of the set %s, which has %s. To see the whole set: %s", shard, humanize.QuoteFull(set), humanize.Plural(n, "shard"), command+shell.Operand(set))
 	} else if (humanize.ShardParts{Semaphore: d}).InUse() {
 		x.PartOf = d.GetName()
-		x.addf("Its holders are the workers of a set of shards. See all of it: %s", command+shell.Operand(d.GetName()))
+		x.addf("Its holders are the workers of a shard set. To see the whole set: %s", command+shell.Operand(d.GetName()))
 	}
 	return x.PartOf != ""
 }
@@ -134,7 +134,7 @@ func (e *explainer) displayShards(ctx context.Context, revision uint64) (display
 	switch {
 	case isNotFound(err):
 		x = new(explanation)
-		x.addf("There is no set of shards %s.", humanize.QuoteFull(e.name))
+		x.addf("There is no shard set %s.", humanize.QuoteFull(e.name))
 	case err != nil:
 		return display{}, err
 	default:

@@ -35,14 +35,14 @@ func TestExplainSentences(t *testing.T) {
 			},
 			want: []string{
 				"Lock deploy is held by host-0 pid 812 (nightly billing.), since TIME (2m).",
-				"The holder's note says: nightly billing.",
-				"The holder is alive: it renewed its lease 3s ago, and has 7s for the next renewal (session 0000000000000001).",
-				"The holder has kept it for longer than 90% of the last 12 holds.",
+				"The holder's note: nightly billing.",
+				"The holder is alive: it renewed its lease 3s ago, and the lease has 7s left (session 0000000000000001).",
+				"This hold has lasted longer than 90% of recent holds.",
 				"2 clients are waiting. The first is host-1 pid 812 (billing), which has waited 1m59s.",
-				"The last 12 holds took 30s (median), 90% of them at most 1m, and the longest 5m.",
-				"The present hold should have ended by now. Once it ends, the first waiter gets it in less than a second, waiter 2 in about 30s, a new waiter gets it in about 1m.",
-				"Wait, or revoke the session of the holder, with all its holds: coordctl --endpoints 10.0.0.1:7600 --insecure-allow-remote session revoke 0000000000000001",
-				"The holder is then told to stop, and the lock is free at the end of its lease at the latest. --now frees it at once, even if the holder is still writing.",
+				"Duration of the last 12 holds: median 30s, 90th percentile 1m, maximum 5m.",
+				"The current hold is overdue. Once it ends, the first waiter acquires it in less than a second; waiter 2 in about 30s; a new waiter acquires it in about 1m.",
+				"Wait, or revoke the holder's session and all its holds: coordctl --endpoints 10.0.0.1:7600 --insecure-allow-remote session revoke 0000000000000001",
+				"The holder is then told to stop, and can keep the hold only until its lease expires. --now ends the hold immediately, even if the holder is still writing.",
 			},
 			command: true,
 		},
@@ -51,10 +51,10 @@ func TestExplainSentences(t *testing.T) {
 			edit: func(_ *coordv1.ExplainObjectResponse, d *coordv1.Description) { d.Holders[0].Renewed = seconds(8) },
 			want: []string{
 				"Lock deploy is held by host-0 pid 812 (billing), since TIME (2m).",
-				"The holder has left no note that says why.",
-				"The holder may be dead: its last renewal was 8s ago. Without another one its lease of 10s ends in 2s, and with it the hold (session 0000000000000001).",
-				"Nobody waits.",
-				"No past holds are known, so there is no estimate of how long it will take.",
+				"The holder did not leave a note.",
+				"The holder may be dead: it last renewed its 10s lease 8s ago. The hold expires in 2s unless the lease is renewed (session 0000000000000001).",
+				"Nobody is waiting.",
+				"There is no hold history, so the wait cannot be estimated.",
 			},
 			command: true,
 		},
@@ -63,11 +63,11 @@ func TestExplainSentences(t *testing.T) {
 			edit: func(_ *coordv1.ExplainObjectResponse, d *coordv1.Description) { d.Holders[0].Delegated = true },
 			want: []string{
 				"Lock deploy is held by host-0 pid 812 (billing), since TIME (2m).",
-				"The holder has left no note that says why.",
-				"The holder may have unlocked it already: its client keeps the lock for up to 20ms after that, unless others wait (client.WithDelegation).",
-				"The holder is alive: it renewed its lease 3s ago, and has 7s for the next renewal (session 0000000000000001).",
-				"Nobody waits.",
-				"No past holds are known, so there is no estimate of how long it will take.",
+				"The holder did not leave a note.",
+				"The program may already have unlocked it: the client keeps an uncontended lock for up to 20ms after Unlock (client.WithDelegation).",
+				"The holder is alive: it renewed its lease 3s ago, and the lease has 7s left (session 0000000000000001).",
+				"Nobody is waiting.",
+				"There is no hold history, so the wait cannot be estimated.",
 			},
 			command: true,
 		},
@@ -78,11 +78,12 @@ func TestExplainSentences(t *testing.T) {
 				r.HoldTimes, r.ExpectedWaits, r.ExpectedWaitOfNext = past, []*durationpb.Duration{seconds(4)}, seconds(34)
 			},
 			want: []string{
-				"Lock deploy is not held, but nobody can have it during its lock-delay or minimum hold.",
-				"The last holder was host-0 pid 812 (billing) (session 0000000000000001). It stays locked for another 4s.",
+				"Lock deploy is not held, but cannot be acquired during its lock-delay or minimum hold.",
+				"The last holder was host-0 pid 812 (billing).",
+				"The lock-delay or minimum hold blocks other clients for another 4s (session 0000000000000001).",
 				"1 client is waiting: host-1 pid 812 (billing), which has waited 1m59s.",
-				"The last 12 holds took 30s (median), 90% of them at most 1m, and the longest 5m.",
-				"At this rate, the first waiter gets it in about 4s, a new waiter gets it in about 34s.",
+				"Duration of the last 12 holds: median 30s, 90th percentile 1m, maximum 5m.",
+				"At this rate, the first waiter acquires it in about 4s; a new waiter acquires it in about 34s.",
 				"Wait 4s.",
 			},
 		},
@@ -100,21 +101,21 @@ func TestExplainSentences(t *testing.T) {
 			},
 			want: []string{
 				"1 of 4 permits of semaphore gpu are held.",
-				"host-0 pid 812 (billing) holds it, since TIME (2m).",
-				"The holder has left no note that says why.",
-				"The holder is alive: it renewed its lease 3s ago, and has 7s for the next renewal (session 0000000000000001).",
-				"Nobody waits.",
-				"No past holds are known, so there is no estimate of how long it will take.",
-				"You can have 3 permits at once.",
+				"host-0 pid 812 (billing) has held it since TIME (2m).",
+				"The holder did not leave a note.",
+				"The holder is alive: it renewed its lease 3s ago, and the lease has 7s left (session 0000000000000001).",
+				"Nobody is waiting.",
+				"There is no hold history, so the wait cannot be estimated.",
+				"You can acquire 3 permits immediately.",
 			},
 		},
 		{
 			name: "a semaphore that nobody uses", r: &coordv1.ExplainObjectResponse{Description: &coordv1.Description{Kind: coordv1.Kind_KIND_SEMAPHORE, Name: "gpu", Limit: 4}},
 			want: []string{
-				"No permit of semaphore gpu is held; its limit is 4.",
-				"Nobody waits.",
-				"No past holds are known, so there is no estimate of how long it will take.",
-				"You can have it at once.",
+				"No permits of semaphore gpu are held; its limit is 4.",
+				"Nobody is waiting.",
+				"There is no hold history, so the wait cannot be estimated.",
+				"It is available now.",
 			},
 		},
 		{
@@ -123,8 +124,8 @@ func TestExplainSentences(t *testing.T) {
 			want: []string{
 				"Nobody holds lock deploy.",
 				"1 client is waiting: host-1 pid 812 (billing), which has waited 1m59s.",
-				"The first one also waits for another object, as LockAll does.",
-				"No past holds are known, so there is no estimate of how long it will take.",
+				"The first waiter also needs another object, as in a LockAll call, and later waiters cannot overtake it.",
+				"There is no hold history, so the wait cannot be estimated.",
 			},
 		},
 		{
@@ -135,11 +136,11 @@ func TestExplainSentences(t *testing.T) {
 			},
 			want: []string{
 				"Election deploy is led by host-0 pid 812 (n), since TIME (2m).",
-				"The holder's note says: n.",
-				"The holder is alive: it renewed its lease 3s ago, and has 7s for the next renewal (session 0000000000000001).",
-				"The holder has kept it for longer than the last hold.",
-				"Nobody waits.",
-				"The last hold took 5s.",
+				"The holder's note: n.",
+				"The holder is alive: it renewed its lease 3s ago, and the lease has 7s left (session 0000000000000001).",
+				"This hold has lasted longer than any recent hold.",
+				"Nobody is waiting.",
+				"The last hold lasted 5s.",
 			},
 			command: true,
 		},
@@ -164,6 +165,25 @@ func TestExplainSentences(t *testing.T) {
 	}
 }
 
+// Revoking a live holder that is itself waiting would not remove the cause.
+func TestExplainBlockedHolder(t *testing.T) {
+	graph := &coordv1.GetContentionResponse{
+		Clients: []*coordv1.ContendingClient{{SessionId: 1}},
+		Objects: []*coordv1.ContendedObject{{Kind: coordv1.Kind_KIND_LOCK, Name: "stock"}},
+		Edges:   []*coordv1.ContentionEdge{{SessionId: 1, For: seconds(5)}},
+	}
+	e, r := &explainer{App: &app.App{}}, busyLock(1)
+	x := e.explain(r, nil, graph)
+	text := strings.Join(x.Sentences, "\n")
+	if x.Command != "" || !strings.Contains(text, "has itself waited 5s for lock stock.") || !strings.HasSuffix(text, ": coordctl explain lock stock") {
+		t.Errorf("command %q after:\n%s", x.Command, text)
+	}
+	r.Description.Holders[0].Renewed = seconds(8)
+	if x := e.explain(r, nil, graph); x.Command == "" {
+		t.Errorf("no command for a holder that may be dead: %q", x.Sentences)
+	}
+}
+
 // explain takes the id of a session too.
 func TestExplainSession(t *testing.T) {
 	e := &explainer{App: &app.App{}}
@@ -174,18 +194,18 @@ func TestExplainSession(t *testing.T) {
 	want := []string{
 		"Session 000000000000002a belongs to host-a pid 812 (billing).",
 		"It has 1 hold and no wait.",
-		"It is alive: its lease of 10s ends in 9s unless it renews it.",
-		"You can revoke it, with all its holds: coordctl session revoke 000000000000002a",
+		"It is alive: its 10s lease expires in 9s unless renewed.",
+		"To revoke the session and all its holds: coordctl session revoke 000000000000002a",
 	}
 	if d := cmp.Diff(want, e.explainSession(s).Sentences); d != "" {
 		t.Error(d)
 	}
 	s.Remaining = seconds(2)
-	if got := e.explainSession(s).Sentences[2]; got != "It may be dead: it should have renewed its lease of 10s, which ends in 2s." {
+	if got := e.explainSession(s).Sentences[2]; got != "It may be dead: it missed a renewal, and its 10s lease expires in 2s." {
 		t.Error(got)
 	}
 	s.Revoked = true
-	if x := e.explainSession(s); x.Command != "coordctl session revoke --now 000000000000002a" || x.Sentences[3] != "Wait 2s, or end it at once: "+x.Command {
+	if x := e.explainSession(s); x.Command != "coordctl session revoke --now 000000000000002a" || x.Sentences[3] != "Wait 2s, or end it immediately: "+x.Command {
 		t.Errorf("%q %q", x.Command, x.Sentences)
 	}
 }
@@ -196,9 +216,9 @@ func TestExplainLastHolder(t *testing.T) {
 		SessionId: 42, Held: seconds(90), EndReason: coordv1.EndReason_END_REASON_EXPIRED, Revision: 3,
 	}}}
 	code, out, errs := node.run(t, "explain", "lock", "deploy")
-	if code != 0 || !regexp.MustCompile(`^Nobody holds lock deploy, and nobody waits for it.
+	if code != 0 || !regexp.MustCompile(`^Nobody holds lock deploy, and nobody is waiting for it.
 The last holder was session 000000000000002a, for 1m30s: lost at [-0-9: ]+ \(its lease ran out\).
-You can have it at once`).MatchString(out) {
+It is available now`).MatchString(out) {
 		t.Errorf("exit code %d: %s%s", code, out, errs)
 	}
 	node.past = nil
@@ -236,7 +256,7 @@ func TestExplainShards(t *testing.T) {
 		{"semaphore mail", nil, 0, "explain shards mail"},
 		{"shards mail", forbidden, 0, "1024 shards, 1 worker. To see which shards have an owner, you need the right read of election/mail/*."},
 		{"shards mail -o json", forbidden, 0, `"unowned": null`},
-		{"shards other", nil, 3, "there is no such set of shards"},
+		{"shards other", nil, 3, "there is no such shard set"},
 	} {
 		n := largeSet()
 		n.errors = c.listErrors

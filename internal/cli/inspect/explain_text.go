@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,11 +14,10 @@ import (
 // maxHoldersExplained is how many holders get sentences of their own.
 const maxHoldersExplained = 3
 
-// explain explains an object that is held or waited for. chain says why its holder does not release it
-// yet. dead is the deadlock that holds it up, or nil.
-func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string, dead *deadlock) *explanation {
+// explain explains an existing object. Either graph may be nil.
+func (e *explainer) explain(r *coordv1.ExplainObjectResponse, waits *coordv1.GetWaitGraphResponse, graph *coordv1.GetContentionResponse) *explanation {
 	d := r.GetDescription()
-	x := &explanation{Object: new(newDescriptionJSON(d, nil)), HoldTimes: newHoldTimesJSON(r.GetHoldTimes())}
+	x := &explanation{Object: new(newDescriptionJSON(d, nil)), HoldTimes: newHoldTimesJSON(r.GetHoldTimes()), desc: d}
 	for _, w := range r.GetExpectedWaits() {
 		x.Waits = append(x.Waits, formatMillis(w.AsDuration()))
 	}
@@ -28,45 +28,42 @@ func (e *explainer) explain(r *coordv1.ExplainObjectResponse, chain []string, de
 		x.explainLimiter(r)
 		return x
 	}
-	if !grantedInTurn(d.GetKind()) {
-		e.explainContents(x, r)
-		if dead != nil {
-			e.addDeadlock(x, d, dead)
-		}
-		return x
-	}
+	findings := humanize.Diagnose(r, humanize.Graphs{Waits: waits, Contention: graph, Names: objectsText})
 	x.addf("%s", holderSentence(d))
-	times := r.GetHoldTimes()
-	if e.addSet(x, d, nil) {
-		times = nil // workers keep their holds for as long as they can, so past ones predict nothing
-	}
-	for i, p := range d.GetHolders() {
-		if i == maxHoldersExplained {
-			x.addMoreHolders(len(d.GetHolders()) - i)
-			break
-		}
-		x.addHolder(p, times, len(d.GetHolders()) > 1 || d.GetKind() == coordv1.Kind_KIND_SEMAPHORE)
-	}
+	e.addSet(x, d, nil)
+	e.addRetries(x, d)
+	x.addHolders(d, findings)
 	x.addQueue(d)
-	x.Sentences = append(x.Sentences, chain...)
-	if dead != nil {
-		e.addDeadlock(x, d, dead)
+	for _, f := range findings {
+		if f.Cycle == 0 && (f.Holder == nil || f.WaitsFor != nil) {
+			x.addf("%s", f.Text)
+		}
+	}
+	for _, note := range graphNotes(waits) {
+		x.addf("%s.", capitalize(note))
+	}
+	if len(findings) > 0 && findings[0].Cycle != 0 {
+		e.addDeadlock(x, d, &deadlock{contention{graph}, findings[0].Cycle})
 		return x
 	}
-	if x.PartOf == "" {
-		x.addForecast(r)
+	x.addForecast(r)
+	if len(d.GetHolders()) > 0 {
+		e.addAdvice(x, d, findings)
+	} else {
+		e.addUnheldAdvice(x, d)
 	}
-	e.addAdvice(x, d)
 	return x
 }
 
-// holderSentence says who holds the object.
+// holderSentence returns the opening sentence: who holds the object, or what it contains.
 func holderSentence(d *coordv1.Description) string {
 	object := humanize.Kind(d.GetKind()) + " " + humanize.QuoteFull(d.GetName())
 	n := len(d.GetHolders())
 	switch {
+	case !grantedInTurn(d.GetKind()):
+		return capitalize(object) + ": " + humanize.Condition(d) + "."
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && n == 0:
-		return fmt.Sprintf("No permit of %s is held; its limit is %d.", object, d.GetLimit())
+		return fmt.Sprintf("No permits of %s are held; its limit is %d.", object, d.GetLimit())
 	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE:
 		return fmt.Sprintf("%d of %s of %s are held.", d.GetHeld(), humanize.Plural(int(d.GetLimit()), "permit"), object)
 	case n == 0:
@@ -80,20 +77,20 @@ func holderSentence(d *coordv1.Description) string {
 		verb = "led"
 	}
 	if p.GetDelayed() != nil {
-		return capitalize(object) + " is not held, but nobody can have it during its lock-delay or minimum hold."
+		return capitalize(object) + " is not held, but cannot be acquired during its lock-delay or minimum hold."
 	}
 	if p.GetPolling() {
-		return capitalize(object) + " is reserved for " + humanize.Party(p) + sinceText(p) + "."
+		return capitalize(object) + " is reserved for " + humanize.Party(p) + "," + sinceText(p) + "."
 	}
 	s := capitalize(object) + " is " + verb
 	if p.GetShared() {
-		s += ", shared,"
+		s += " in shared mode"
 	}
 	s += " by " + humanize.Party(p)
 	if v := p.GetValue(); v != "" {
 		s += " with the value " + humanize.Quote(v)
 	}
-	return s + sinceText(p) + "."
+	return s + "," + sinceText(p) + "."
 }
 
 // permitsText returns the slots and the group of a holder, if it has any.
@@ -115,68 +112,45 @@ func permitsText(p *coordv1.Party) string {
 // sinceText returns when a hold began, and how long ago that was.
 func sinceText(p *coordv1.Party) string {
 	held := p.GetFor().AsDuration()
-	return ", since " + clockTime(time.Now().Add(-held)) + " (" + humanize.Duration(held) + ")"
+	return " since " + clockTime(time.Now().Add(-held)) + " (" + humanize.Duration(held) + ")"
 }
 
-// addHolder says why a client holds the object, and whether it is alive.
-func (x *explanation) addHolder(p *coordv1.Party, past *coordv1.HoldTimes, several bool) {
-	session := "session " + humanize.SessionID(p.GetSessionId())
-	if p.GetDelayed() != nil {
-		x.addf("The last holder was %s (%s). It stays locked for another %s.", humanize.Party(p), session, humanize.Duration(p.GetDelayed().AsDuration()))
-		return
-	}
-	if several {
-		x.addf("%s holds it%s%s.", humanize.Party(p), permitsText(p), sinceText(p))
-	}
-	if p.GetRedis() {
-		x.addKey(p)
-	} else {
-		x.addNote(p)
-		x.addLiveness(p)
-	}
-	if past == nil || p.GetPolling() {
-		return
-	}
-	held, last := p.GetFor().AsDuration(), "the last hold"
-	if n := past.GetCount(); n > 1 {
-		last = fmt.Sprintf("the last %d holds", n)
-	}
-	switch {
-	case held > past.GetLongest().AsDuration():
-		x.addf("The holder has kept it for longer than %s.", last)
-	case held > past.GetP90().AsDuration():
-		x.addf("The holder has kept it for longer than 90%% of %s.", last)
+// addHolders describes the first holders, each followed by the findings about its state.
+func (x *explanation) addHolders(d *coordv1.Description, findings []humanize.Finding) {
+	for i, p := range d.GetHolders() {
+		switch kind := d.GetKind(); {
+		case i == maxHoldersExplained:
+			x.addf("coordctl describe shows %s.", humanize.Plural(len(d.GetHolders())-i, "more holder"))
+			return
+		case p.GetDelayed() != nil:
+			x.addf("The last holder was %s.", humanize.Party(p))
+		case kind == coordv1.Kind_KIND_CHAN:
+			x.addf("%s has held an unacknowledged element%s.", humanize.Party(p), sinceText(p))
+		case !grantedInTurn(kind):
+			x.addf("%s has been running the function%s.", humanize.Party(p), sinceText(p))
+		case kind == coordv1.Kind_KIND_SEMAPHORE || len(d.GetHolders()) > 1:
+			x.addf("%s has held it%s%s.", humanize.Party(p), permitsText(p), sinceText(p))
+		}
+		if grantedInTurn(d.GetKind()) && !p.GetRedis() && p.GetDelayed() == nil {
+			x.addNote(p)
+		}
+		for _, f := range findings {
+			if f.Holder == p && f.WaitsFor == nil {
+				x.addf("%s", f.Text)
+			}
+		}
 	}
 }
 
 // addNote says why a native client holds the object.
 func (x *explanation) addNote(p *coordv1.Party) {
 	if note := p.GetNote(); note != "" {
-		x.addf("The holder's note says: %s.", strings.TrimSuffix(humanize.Sanitize(note), "."))
+		x.addf("The holder's note: %s.", strings.TrimSuffix(humanize.Sanitize(note), "."))
 	} else {
-		x.addf("The holder has left no note that says why.")
+		x.addf("The holder did not leave a note.")
 	}
 	if p.GetDelegated() {
-		x.addf("The holder may have unlocked it already: its client keeps the lock for up to 20ms after that, unless others wait (client.WithDelegation).")
-	}
-}
-
-func (x *explanation) addMoreHolders(n int) {
-	x.addf("coordctl describe shows %s.", humanize.Plural(n, "more holder"))
-}
-
-// addLiveness says whether a client is alive, judged by its last renewal.
-func (x *explanation) addLiveness(p *coordv1.Party) {
-	session := "session " + humanize.SessionID(p.GetSessionId())
-	renewed, ttl, left := p.GetRenewed().AsDuration(), p.GetTtl().AsDuration(), humanize.LeaseLeft(p)
-	switch {
-	case left == 0:
-		x.addf("The holder is probably dead: its lease of %s ends now, without a renewal (%s).", humanize.Duration(ttl), session)
-	case humanize.MayBeDead(p):
-		x.addf("The holder may be dead: its last renewal was %s ago. Without another one its lease of %s ends in %s, and with it the hold (%s).",
-			humanize.Duration(renewed), humanize.Duration(ttl), humanize.Duration(left), session)
-	default:
-		x.addf("The holder is alive: it renewed its lease %s ago, and has %s for the next renewal (%s).", humanize.Duration(renewed), humanize.Duration(left), session)
+		x.addf("The program may already have unlocked it: the client keeps an uncontended lock for up to 20ms after Unlock (client.WithDelegation).")
 	}
 }
 
@@ -185,13 +159,20 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	n := d.GetWaiting()
 	switch {
 	case n == 0 && len(d.GetHolders()) > 0 && d.GetHolders()[0].GetRedis():
-		x.addf("Nobody waits in its queue. Redis clients that poll have a place there only with coordd --redis-queue.")
+		x.addf("The queue is empty. Polling Redis clients are queued only if coordd runs with --redis-queue.")
 		return
 	case n == 0:
-		x.addf("Nobody waits.")
+		x.addf("Nobody is waiting.")
 		return
 	case len(d.GetWaiters()) == 0: // their notes and values are too long for one answer
 		x.addf("%s waiting.", clientsAre(int(n)))
+		return
+	case d.GetKind() == coordv1.Kind_KIND_CHAN:
+		for _, side := range []coordv1.Side{coordv1.Side_SIDE_SEND, coordv1.Side_SIDE_RECEIVE} {
+			if w := slices.DeleteFunc(slices.Clone(d.GetWaiters()), func(p *coordv1.Party) bool { return p.GetSide() != side }); len(w) > 0 {
+				x.addFirstWaiter(len(w), " to "+humanize.Side(side), w[0], "")
+			}
+		}
 		return
 	}
 	first := d.GetWaiters()[0]
@@ -205,12 +186,9 @@ func (x *explanation) addQueue(d *coordv1.Description) {
 	}
 	x.addFirstWaiter(int(n), "", first, what)
 	if first.GetPolling() {
-		x.addf("That client polls: it keeps its place while it tries at least once a second, and gets the lock with a try in its turn.")
+		x.addf("That client is polling. It keeps its place in the queue as long as it retries at least once per second, and a retry succeeds once its turn comes.")
 	}
 	x.addGroups(d)
-	if len(d.GetHolders()) == 0 && app.HasHolds(d.GetKind()) {
-		x.addf("The first one also waits for another object, as LockAll does.")
-	}
 }
 
 // maxGroupsExplained is how many groups explain names.
@@ -231,11 +209,11 @@ func (x *explanation) addGroups(d *coordv1.Description) {
 	for _, g := range groups[:min(len(groups), maxGroupsExplained)] {
 		name := "without a group"
 		if g != "" {
-			name = "of " + humanize.Quote(g)
+			name = "from " + humanize.Quote(g)
 		}
 		counts = append(counts, fmt.Sprintf("%d %s", waiters[g], name))
 	}
-	x.addf("%d groups take turns. Among the next %d waiters are %s.", len(groups), len(d.GetWaiters()), strings.Join(counts, ", "))
+	x.addf("%d groups take turns. The next %d waiters include %s.", len(groups), len(d.GetWaiters()), strings.Join(counts, ", "))
 }
 
 // addFirstWaiter says how many clients wait to do something, and names the first.
@@ -251,17 +229,18 @@ func clientsAre(n int) string { return humanize.Plural(n, "client") + " " + app.
 
 // addForecast says how long waits may take, judged by the last holds.
 func (x *explanation) addForecast(r *coordv1.ExplainObjectResponse) {
-	if r.GetHoldTimes() == nil {
-		x.addf("No past holds are known, so there is no estimate of how long it will take.")
-		return
+	if r.GetHoldTimes() != nil && x.PartOf == "" {
+		x.addHoldTimes(r.GetHoldTimes())
 	}
-	x.addHoldTimes(r.GetHoldTimes())
-	waits := expectedWaitsText(r, "gets it")
-	if overdue(r) {
-		x.addf("The present hold should have ended by now. Once it ends, %s.", waits)
-		return
+	switch waits := expectedWaitsText(r, "acquires it"); {
+	case x.PartOf != "" || !grantedInTurn(r.GetDescription().GetKind()): // past holds predict nothing
+	case r.GetHoldTimes() == nil:
+		x.addf("There is no hold history, so the wait cannot be estimated.")
+	case overdue(r):
+		x.addf("The current hold is overdue. Once it ends, %s.", waits)
+	default:
+		x.addf("At this rate, %s.", waits)
 	}
-	x.addf("At this rate, %s.", waits)
 }
 
 // expectedWaitsText says when the first waiter, the last one and a new one will do what verb says.
@@ -275,15 +254,15 @@ func expectedWaitsText(r *coordv1.ExplainObjectResponse, verb string) string {
 		all = append(all, fmt.Sprintf("waiter %d in %s", n, humanize.Approximately(waits[n-1].AsDuration())))
 	}
 	all = append(all, "a new waiter "+verb+" in "+humanize.Approximately(r.GetExpectedWaitOfNext().AsDuration()))
-	return strings.Join(all, ", ")
+	return strings.Join(all, "; ")
 }
 
 func (x *explanation) addHoldTimes(t *coordv1.HoldTimes) {
 	if t.GetCount() == 1 {
-		x.addf("The last hold took %s.", humanize.Duration(t.GetLongest().AsDuration()))
+		x.addf("The last hold lasted %s.", humanize.Duration(t.GetLongest().AsDuration()))
 		return
 	}
-	x.addf("The last %d holds took %s (median), 90%% of them at most %s, and the longest %s.", t.GetCount(),
+	x.addf("Duration of the last %d holds: median %s, 90th percentile %s, maximum %s.", t.GetCount(),
 		humanize.Duration(t.GetMedian().AsDuration()), humanize.Duration(t.GetP90().AsDuration()), humanize.Duration(t.GetLongest().AsDuration()))
 }
 
@@ -295,43 +274,4 @@ func overdue(r *coordv1.ExplainObjectResponse) bool {
 		}
 	}
 	return len(r.GetDescription().GetHolders()) > 0
-}
-
-// addAdvice says what the user can do.
-func (e *explainer) addAdvice(x *explanation, d *coordv1.Description) {
-	if len(d.GetHolders()) == 0 {
-		if d.GetWaiting() == 0 {
-			x.addf("You can have it at once.")
-		}
-		return
-	}
-	p := d.GetHolders()[0]
-	unlock := e.unlockLine(d, p)
-	switch {
-	case p.GetDelayed() != nil && unlock != "":
-		x.Command = unlock + " --now"
-		x.addf("Wait %s, or end this time at once if you are sure that it protects nothing any more: %s", humanize.Duration(p.GetDelayed().AsDuration()), x.Command)
-		return
-	case p.GetDelayed() != nil:
-		x.addf("Wait %s.", humanize.Duration(p.GetDelayed().AsDuration()))
-		return
-	case p.GetRedis():
-		e.addKeyAdvice(x, p)
-		return
-	case d.GetKind() == coordv1.Kind_KIND_SEMAPHORE && d.GetHeld() < d.GetLimit() && d.GetWaiting() == 0 && x.PartOf == "":
-		x.addf("You can have %s at once.", humanize.Plural(int(d.GetLimit()-d.GetHeld()), "permit"))
-		return
-	case unlock != "" && p.GetRevoked():
-		x.Command = unlock + " --now"
-		x.addf("An operator has revoked the hold. Wait until its client gives it back, or end it at once, even if the holder is still writing: %s", x.Command)
-		return
-	case unlock != "":
-		x.Command = unlock
-		x.addf("Wait, or take the hold away: %s", x.Command)
-		x.addf("The holder is then told to stop, and loses its session if it does not. --now frees the %s at once, even if the holder is still writing.", humanize.Kind(d.GetKind()))
-		return
-	}
-	x.Command = e.revokeCommand(p.GetSessionId())
-	x.addf("Wait, or revoke the session of the holder, with all its holds: %s", x.Command)
-	x.addf("The holder is then told to stop, and the %s is free at the end of its lease at the latest. --now frees it at once, even if the holder is still writing.", humanize.Kind(d.GetKind()))
 }

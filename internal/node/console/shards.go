@@ -34,11 +34,7 @@ type shardCell struct {
 
 func (v *view) newShardsPage(s *humanize.ShardSet) *objectPage {
 	set := &shardsPage{SemaphoreURL: pageURL("object", "kind", "semaphore", "name", s.Name, "plain", "1")}
-	page := &objectPage{Set: set}
-	levels := map[humanize.Severity]string{humanize.Info: "info", humanize.Warning: "warning", humanize.Danger: "danger"}
-	for _, f := range s.Findings() {
-		page.Findings = append(page.Findings, finding{Level: levels[f.Severity], Text: f.Text})
-	}
+	page := &objectPage{Set: set, Findings: v.notices(s.Findings())}
 	add := func(name string, n int) {
 		page.Facts = append(page.Facts, fact{name, link{Text: humanize.Count(int64(n))}})
 	}
@@ -81,7 +77,5 @@ func (v *view) findSet(r *coordv1.GetObjectResponse) []finding {
 	if n == 0 {
 		return nil
 	}
-	f := findingf("info", "This is shard %d of the set", shard)
-	f.More = v.objectLink(coordv1.Kind_KIND_SEMAPHORE, set)
-	return []finding{f}
+	return []finding{{"info", fmt.Sprintf("This is shard %d of the set", shard), v.objectLink(coordv1.Kind_KIND_SEMAPHORE, set)}}
 }
