@@ -1,4 +1,5 @@
-// Package humanize turns the values of the API into text for people, so that coordctl and the console
-// say the same thing in the same words. Texts that a client chose come back without control characters.
-// The package does not escape anything for HTML.
+// Package humanize formats API values as readable text, so that coordctl and the console use the same
+// wording. [Diagnose] works out why an object is unavailable; front ends only present its findings.
+//
+// Control characters in client-supplied text are replaced or quoted. The package does not escape HTML.
 package humanize

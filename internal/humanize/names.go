@@ -37,7 +37,7 @@ func ParseSessionID(s string) (uint64, error) {
 	}
 	id, err := strconv.ParseUint(s, base, 64)
 	if err != nil || id == 0 {
-		return 0, errors.New("not a session id: write all 16 hexadecimal digits, or the decimal number of the HTTP API")
+		return 0, errors.New("not a session id: use all 16 hexadecimal digits, or the decimal id from the HTTP API")
 	}
 	return id, nil
 }
@@ -95,7 +95,7 @@ func Role(o *coordv1.FoundObject) string {
 // Ending returns how a hold ended, and the reason if its holder did not end it.
 func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	if kind == coordv1.Kind_KIND_WAIT_GROUP {
-		return "cut short", "its session ended with open tasks"
+		return "cut short", "its session ended with unfinished tasks"
 	}
 	switch r {
 	case coordv1.EndReason_END_REASON_RELEASED:
@@ -108,7 +108,7 @@ func Ending(kind coordv1.Kind, r coordv1.EndReason) (verb, reason string) {
 	case coordv1.EndReason_END_REASON_COMPLETED:
 		return "done", ""
 	case coordv1.EndReason_END_REASON_EXPIRED:
-		return "lost", "its lease ran out"
+		return "lost", "its lease expired"
 	case coordv1.EndReason_END_REASON_REPLACED:
 		return "lost", "its client opened a new session"
 	case coordv1.EndReason_END_REASON_REVOKED:

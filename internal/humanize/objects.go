@@ -32,7 +32,7 @@ func State(d *coordv1.Description) string {
 	s := Condition(d)
 	n := d.GetWaiting()
 	if n == 0 {
-		return s + ", nobody waits"
+		return s + ", no waiters"
 	}
 	if d.GetKind() == coordv1.Kind_KIND_CHAN && int(n) == len(d.GetWaiters()) {
 		return s + ", " + channelWaiters(d)
@@ -90,7 +90,7 @@ func Condition(d *coordv1.Description) string {
 	case n == 1 && d.GetHolders()[0].GetDelayed() != nil:
 		return "not held, but still in its lock-delay or minimum hold"
 	case n == 1 && d.GetHolders()[0].GetPolling():
-		return "reserved for the next try of a Redis client"
+		return "reserved for a polling Redis client"
 	case n == 1:
 		return "held"
 	case n > 1:
@@ -153,7 +153,7 @@ func onceText(d *coordv1.Description) string {
 	case d.GetState() == coordv1.ObjectState_OBJECT_STATE_ONCE_PANICKED:
 		return "its function panicked" + result
 	case len(d.GetHolders()) > 0:
-		return "its function runs"
+		return "its function is running"
 	}
 	return "not started"
 }
@@ -243,18 +243,18 @@ func Unready(delayed, setAside int64) string {
 
 // RetryPolicy says what becomes of an element after a failed attempt.
 func RetryPolicy(p *coordv1.RetryPolicy) string {
-	s := "any number of attempts"
+	s := "unlimited attempts"
 	if n := p.GetMaxAttempts(); n > 0 {
 		s = "at most " + Plural(int(n), "attempt")
 	}
 	switch first, most := p.GetBackoff().AsDuration(), p.GetMaxBackoff().AsDuration(); {
 	case p.GetMaxAttempts() == 1:
 	case first == 0:
-		s += ", without a pause"
+		s += ", without backoff"
 	case most == first:
-		s += ", with pauses of " + Duration(first)
+		s += ", with a backoff of " + Duration(first)
 	default:
-		s += ", with pauses that double from " + Duration(first)
+		s += ", with exponential backoff from " + Duration(first)
 		if most > 0 {
 			s += " up to " + Duration(most)
 		}

@@ -38,7 +38,7 @@ func TestShardSet(t *testing.T) {
 	}{
 		"standbys, of which one is not listed": {func(p *ShardParts) {
 			p.Semaphore.Held, p.Semaphore.Waiting, p.Semaphore.Waiters = 3, 1, []*coordv1.Party{shardWorker(3)}
-		}, []string{"4 shards, 2 workers, 2 standbys", "w1 worker 0-1", "w2 worker 2-3", "w3 standby none", "Every shard has an owner, and the shares are even"}},
+		}, []string{"4 shards, 2 workers, 2 standbys", "w1 worker 0-1", "w2 worker 2-3", "w3 standby none", "Every shard has an owner, and the set is balanced"}},
 		"all gone": {func(p *ShardParts) {
 			p.Semaphore, p.Elections = &coordv1.Description{Limit: 4}, nil
 		}, []string{"4 shards, 4 without an owner, no worker", "Nobody owns shards 0-3", "No worker is running"}},
@@ -46,30 +46,30 @@ func TestShardSet(t *testing.T) {
 			p.Elections[0].Name, p.Elections[2].Name, p.Elections[3].Name = "mail/00", "mail/1/2", "mail/4"
 		}, []string{
 			"4 shards, 3 without an owner, 2 workers", "w1 worker 1", "w2 worker none", "Nobody owns shards 0, 2-3",
-			"Workers below their share take free shards at once; if this lasts, look at the worker with the fewest",
+			"Workers below their share normally acquire free shards immediately",
 		}},
 		"leaving, and a lock-delay": {func(p *ShardParts) {
 			p.Semaphore.Held, p.Semaphore.Holders, p.Elections[3].Holder.Delayed = 1, p.Semaphore.Holders[:1], durationpb.New(time.Minute)
 		}, []string{
 			"4 shards, 1 without an owner, 1 worker", "w1 worker 0-1", "w2 leaving 2", "Nobody owns shard 3",
-			"A lock-delay keeps all workers from shard 3 for up to 1m, because the last owner may still be working",
-			"The set is waiting for h2 (w2) to stop the work on shard 2 and leave",
+			"A lock-delay prevents workers from acquiring shard 3 for up to 1m, because the previous owner may still be working",
+			"The set is waiting for h2 (w2) to stop working on shard 2 and leave",
 		}},
 		"silent and uneven": {func(p *ShardParts) {
 			p.Semaphore.Holders[0].Renewed, p.Elections[2].Holder = durationpb.New(7*time.Second), p.Elections[0].Holder
-		}, []string{"4 shards, 2 workers", "w1 worker, may be dead 0-2", "w2 worker 3", "A renewal is overdue from h1 (w1), which may be dead", "The workers own between 1 and 3 shards"}},
+		}, []string{"4 shards, 2 workers", "w1 worker, may be dead 0-2", "w2 worker 3", "h1 (w1) missed a lease renewal and may be dead", "The workers own between 1 and 3 shards"}},
 		"a plain leader with a hostile value": {func(p *ShardParts) {
 			p.Elections[0].Holder.Note, p.Elections[0].Holder.Value = "", "\x1b[2J\n"
 		}, []string{
 			"4 shards, 2 workers", "w1 worker 1", "w2 worker 2-3", `"\x1b[2J\n" foreign 0`,
-			`Objects of the set are used in another way, or with another number of shards, by h1 ("\x1b[2J\n"), so no worker gets shard 0`,
+			`The set's objects are being used by h1 ("\x1b[2J\n") for another purpose or with a different shard count, so no worker can acquire shard 0`,
 		}},
 		"hidden semaphore": {func(p *ShardParts) {
 			p.Semaphore, p.SemaphoreHidden = nil, true
-		}, []string{"4 shards", "w1 owner 0-1", "w2 owner 2-3", "Every shard has an owner", "To see the workers and standbys, you need the right read of semaphore/mail"}},
+		}, []string{"4 shards", "w1 owner 0-1", "w2 owner 2-3", "Every shard has an owner", "To see the workers and standbys, you need read permission on semaphore/mail"}},
 		"hidden elections": {func(p *ShardParts) {
 			p.Elections, p.ElectionsHidden = nil, true
-		}, []string{"4 shards, 2 workers", "w1 worker -", "w2 worker -", "To see which shards have an owner, you need the right read of election/mail/*"}},
+		}, []string{"4 shards, 2 workers", "w1 worker -", "w2 worker -", "To see which shards have an owner, you need read permission on election/mail/*"}},
 	} {
 		parts := evenSet()
 		c.change(&parts)

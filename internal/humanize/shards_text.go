@@ -54,7 +54,7 @@ func WorkerWaits(r *coordv1.GetContentionResponse) string {
 	if r.GetWorkerWaits() == 0 {
 		return ""
 	}
-	return "This leaves out " + Plural(int(r.GetWorkerWaits()), "worker") + " waiting for a shard or standing by, which holds up no program."
+	return "Not shown: " + Plural(int(r.GetWorkerWaits()), "worker") + " waiting for a shard or on standby. Such waits do not block any program."
 }
 
 // Table returns a row of titles and a row for each member, or nil if there is no member.
@@ -83,24 +83,24 @@ func (s *ShardSet) Findings() (all []Finding) {
 	}
 	addf(len(s.Unowned) > 0, Danger, "Nobody owns %s.", shardsText(s.Unowned))
 	addf(s.Workers == 0 && !s.WorkersHidden, Danger, "No worker is running. Start one, or delete the semaphore %s if the set is no longer needed.", QuoteFull(s.Name))
-	addf(len(s.Delayed) > 0, Warning, "A lock-delay keeps all workers from %s for up to %s, because the last owner may still be working.", shardsText(s.Delayed), Duration(s.Delay))
+	addf(len(s.Delayed) > 0, Warning, "A lock-delay prevents workers from acquiring %s for up to %s, because the previous owner may still be working.", shardsText(s.Delayed), Duration(s.Delay))
 	if g := s.group(func(m ShardMember) bool { return MayBeDead(m.Party) && m.Role != ShardStandby }); g.size > 0 {
-		addf(true, Warning, "A renewal is overdue from %s, which may be dead. Without one, the lease ends within %s%s.", g, Duration(g.leaseLeft), g.about(", and with it the hold of "))
+		addf(true, Warning, "%s missed a lease renewal and may be dead. Unless renewed, the lease expires within %s%s.", g, Duration(g.leaseLeft), g.about(", which releases "))
 	}
 	if g := s.group(func(m ShardMember) bool { return m.Role == ShardForeign }); g.size > 0 {
-		addf(true, Warning, "Objects of the set are used in another way, or with another number of shards, by %s%s. Stop that, or use another name for it.", g, g.about(", so no worker gets "))
+		addf(true, Warning, "The set's objects are being used by %s for another purpose or with a different shard count%s. Stop the conflicting program, or have it use a different name.", g, g.about(", so no worker can acquire "))
 	}
 	if g := s.group(func(m ShardMember) bool { return m.Role == ShardLeaving }); g.size > 0 {
-		addf(true, Info, "The set is waiting for %s to stop the work on %s and leave.", g, shardsText(g.shards))
+		addf(true, Info, "The set is waiting for %s to stop working on %s and leave.", g, shardsText(g.shards))
 	}
 	if least, most := s.shares(); !s.OwnersHidden {
-		addf(len(s.Unowned) > len(s.Delayed) && s.Workers > 0, Info, "Workers below their share take free shards at once; if this lasts, look at the worker with the fewest.")
-		addf(most-least > 1 && len(s.Unowned) == 0, Info, "The workers own between %d and %d shards. A shard moves when its owner has stopped the work on it; if this lasts, look at the worker with the most.", least, most)
+		addf(len(s.Unowned) > len(s.Delayed) && s.Workers > 0, Info, "Workers below their share normally acquire free shards immediately. If this persists, check the worker with the fewest shards.")
+		addf(most-least > 1 && len(s.Unowned) == 0, Info, "The workers own between %d and %d shards. A shard moves only after its owner stops working on it. If the imbalance persists, check the worker with the most shards.", least, most)
 		addf(len(all) == 0 && s.WorkersHidden, Info, "Every shard has an owner.")
-		addf(len(all) == 0, Info, "Every shard has an owner, and the shares are even.")
+		addf(len(all) == 0, Info, "Every shard has an owner, and the set is balanced.")
 	}
-	addf(s.WorkersHidden, Info, "To see the workers and standbys, you need the right read of %s.", QuoteFull("semaphore/"+s.Name))
-	addf(s.OwnersHidden, Info, "To see which shards have an owner, you need the right read of %s.", QuoteFull("election/"+s.Name+"/*"))
+	addf(s.WorkersHidden, Info, "To see the workers and standbys, you need read permission on %s.", QuoteFull("semaphore/"+s.Name))
+	addf(s.OwnersHidden, Info, "To see which shards have an owner, you need read permission on %s.", QuoteFull("election/"+s.Name+"/*"))
 	return all
 }
 

@@ -145,7 +145,7 @@ func TestRevokeByKeyboard(t *testing.T) {
 	b.visit("/")
 	b.tabTo("Sessions")
 	b.navigate(enter)
-	b.tabTo("Skip to the content")
+	b.tabTo("Skip to content")
 	run(b, enter)
 	b.await("main:focus")
 	b.tabTo("Revoke the session of web-1")
@@ -213,7 +213,7 @@ func TestSignIn(t *testing.T) {
 	b.load(objectPath("lock", orderLock))
 	b.want("h1", "Sign in")
 	b.submit("input[name=token]", "a wrong token")
-	b.want("#problem", "not known")
+	b.want("#problem", "not recognized")
 	b.submit("input[name=token]", token)
 	b.want("#holders", "web-1") // the page that was asked for
 	b.want("header", operator)

@@ -1,14 +1,14 @@
-// Package console tests the console in headless Chromium, against clusters of three coordd processes.
-// It also makes the screenshots of the documents, and measures what the console costs a node.
+// Package console tests the web console in headless Chromium against three-node coordd clusters. It also
+// takes the screenshots for the manual and measures the console's overhead on a node.
 //
 //	make test-console
 //	make screenshots CONSOLEFLAGS='-every-page /tmp/pages'
 //	make bench-console CONSOLEFLAGS='-rounds 1 -window 4s'
 //
-// The files have the build tag chromium, so that other test runs do not compile the library that
-// drives the browser. The browser is $CHROMIUM, or chromium on the PATH. Without it the tests are
-// skipped, or fail if CI is set.
+// The tests require the build tag chromium, so that other test runs do not compile the browser driver.
+// They use the browser in $CHROMIUM, or else chromium from the PATH. If there is no browser, the tests are
+// skipped, unless CI is set, in which case they fail.
 //
-// Every test also fails if a page asks another host for anything, opens a dialog, or causes an error
-// or a warning in the browser's console. The tests of internal/node/console cover what needs no browser.
+// A test also fails if a page sends a request to another host, opens a dialog, or logs an error or warning
+// to the browser console. Tests that need no browser are in internal/node/console.
 package console

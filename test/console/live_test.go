@@ -69,7 +69,7 @@ func TestLeaderIsKilled(t *testing.T) {
 
 	must(t, old.Kill())
 	onLeader.await(`body[data-live="lost"] #connection`, "connection", "lost")
-	onFollower.await(row(old.Name), "does not answer")
+	onFollower.await(row(old.Name), "not responding")
 	onFollower.await("#majority", "2 of 3")
 	eventually(t, func() error { // on a busy machine the first successor may not last
 		successor := c.leader().Name

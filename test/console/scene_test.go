@@ -170,8 +170,8 @@ func (s *shop) views(b *tab) []view {
 	letter := eval[string](b, `() => document.querySelector("#dead-letters a").getAttribute("href")`)
 	return []view{
 		{"objects", "/console/", "A deadlock"},
-		{"objects-none", "/console/?q=nothing", "Nothing that matches"},
-		{"lock", objectPath("lock", stagingLock), "Last holds"},
+		{"objects-none", "/console/?q=nothing", "No matching objects"},
+		{"lock", objectPath("lock", stagingLock), "Recent holds"},
 		{"lock-deadlocked", objectPath("lock", orderLock), "change address"},
 		{"semaphore", objectPath("semaphore", "exports"), "yearly report"},
 		{"election", objectPath("election", "scheduler"), "cron-1"},

@@ -51,7 +51,7 @@ func TestShards(t *testing.T) {
 	b.await("#objects", name, "64 shards, 2 workers")
 	b.wantCount("#objects tbody tr", 1)
 	b.follow("#objects a", name)
-	b.await("#live", "the shares are even", value)
+	b.await("#live", "the set is balanced", value)
 	check("shards")
 	b.follow("#shards a", "63")
 	b.want("#findings", "This is shard 63 of the set")

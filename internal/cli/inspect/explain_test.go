@@ -217,7 +217,7 @@ func TestExplainLastHolder(t *testing.T) {
 	}}}
 	code, out, errs := node.run(t, "explain", "lock", "deploy")
 	if code != 0 || !regexp.MustCompile(`^Nobody holds lock deploy, and nobody is waiting for it.
-The last holder was session 000000000000002a, for 1m30s: lost at [-0-9: ]+ \(its lease ran out\).
+The last holder was session 000000000000002a, for 1m30s: lost at [-0-9: ]+ \(its lease expired\).
 It is available now`).MatchString(out) {
 		t.Errorf("exit code %d: %s%s", code, out, errs)
 	}
@@ -254,7 +254,7 @@ func TestExplainShards(t *testing.T) {
 		{"mail", nil, 0, `VALUE STATE CLIENT SESSION OWNS SHARDS "a\x1b[2J" worker host-0 pid 812 (billing) 0000000000000001 1023 0-1022`},
 		{"shards mail -o json", nil, 0, `"workers": 1, "standbys": 0, "unowned": [ 1023 ], "in_lock_delay": [],`},
 		{"semaphore mail", nil, 0, "explain shards mail"},
-		{"shards mail", forbidden, 0, "1024 shards, 1 worker. To see which shards have an owner, you need the right read of election/mail/*."},
+		{"shards mail", forbidden, 0, "1024 shards, 1 worker. To see which shards have an owner, you need read permission on election/mail/*."},
 		{"shards mail -o json", forbidden, 0, `"unowned": null`},
 		{"shards other", nil, 3, "there is no such shard set"},
 	} {

@@ -1,20 +1,20 @@
-// Package top is the screen of coordctl top: the views of the console as text, the keys, and the
-// questions before an action. [Run] shows them in a terminal, and [Report] prints them once.
+// Package top implements coordctl top, a terminal version of the console. [Run] starts the interactive
+// interface, and [Report] prints the views once.
 //
-//	read.go       query -> snapshot     calls the cluster, on a goroutine of its own
-//	view_*.go     snapshot -> page      rows of text, and what each row stands for
-//	model.go      keys -> state         the open views, the selected row, the search
-//	question.go                         what an action ends, and the call that does it
-//	frame.go      state -> lines        header, page and keys, for one size of the terminal
-//	terminal.go                         the loop that owns the model, the terminal and the signals
+//	read.go       query -> snapshot     queries the cluster in a separate goroutine
+//	view_*.go     snapshot -> page      builds rows of text and records what each row refers to
+//	model.go      keys -> state         tracks the open views, the selected row and the search
+//	question.go                         asks for confirmation and performs the action
+//	frame.go      state -> lines        fits the header, page and key hints to the terminal size
+//	terminal.go                         runs the event loop, which owns the model, terminal and signals
 //
-// These rules always hold:
+// Invariants:
 //
-//  1. The loop never waits for the cluster. At most one read and one action are under way.
-//  2. Every line passes through layout.clean, so no text of a client acts on the terminal.
-//  3. A question copies the session, the hold or the number of dead letters when it opens. The
-//     answer applies to that copy, whatever the views show by then.
-//  4. Colour only repeats what the text says, so a terminal without colours shows the same facts.
+//  1. The event loop never blocks on the cluster. At most one read and one action are in progress.
+//  2. Every line passes through layout.clean, so client-supplied text cannot inject escape sequences.
+//  3. A confirmation prompt copies its target (a session, a hold or a number of dead letters) when it opens.
+//     The action applies to that copy, even if the views have changed in the meantime.
+//  4. Colour only reinforces the text, so no information is lost on a monochrome terminal.
 //
-// The package does not choose nodes and knows no credentials; a [Cluster] does that.
+// Node selection and credentials are left to the [Cluster] implementation.
 package top

@@ -125,7 +125,7 @@ func (m *model) notice() string {
 	case m.readErr != nil:
 		return old + m.readErr.Error()
 	case m.asked != nil && m.now.Sub(m.askedAt) >= slowRead:
-		return old + "waiting for a node to answer"
+		return old + "waiting for a node to respond"
 	}
 	return nodeNotice(m.latest)
 }
@@ -136,7 +136,7 @@ func nodeNotice(s *snapshot) string {
 	case s.current():
 		return ""
 	case s.status.GetLeaderId() == "":
-		return "NO LEADER: this is the last state that the node knows, and it may be old"
+		return "NO LEADER: showing the node's last known state, which may be stale"
 	}
 	return "OLD DATA: the node is not ready: " + s.status.GetNotReadyReason()
 }
@@ -180,14 +180,14 @@ func (m *model) keys(p *page) []string {
 	case m.searching:
 		return []string{"Enter done", "Esc cancel", "Ctrl-U clear"}
 	case q != nil:
-		return []string{when(q.complete(), "y yes"), "n no", when(q.verb != verbRedrive && !q.now, "! at once"), when(q.now, "! not at once")}
+		return []string{when(q.complete(), "y yes"), "n no", when(q.verb != verbRedrive && !q.now, "! force"), when(q.now, "! don't force")}
 	case m.help:
 		return []string{"Esc back"}
 	}
 	s, q := m.subject(p), m.place().query
 	pause := "p pause"
 	if m.paused {
-		pause = "p continue"
+		pause = "p resume"
 	}
 	return []string{
 		"q quit", "? help",

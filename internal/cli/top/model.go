@@ -98,10 +98,10 @@ func (m *model) finishRead(q query, s *snapshot, err error) {
 func (m *model) completeQuestion(s *snapshot, err error) {
 	switch {
 	case err != nil:
-		m.question.ends = []string{"What it holds and waits for could not be read."}
+		m.question.ends = []string{"Could not load the session's holds and waits."}
 	case s.sessions != nil && s.foundSession() == nil:
 		m.question = nil
-		m.say(stylePlain, "That session has ended already.")
+		m.say(stylePlain, "That session has already ended.")
 	default:
 		m.question.ends = sessionSummary(s)
 	}
@@ -243,11 +243,11 @@ func (m *model) ask(v verb) {
 	s := m.subject(m.viewPage())
 	switch {
 	case m.acting != nil:
-		m.say(styleWarning, "Wait for the outcome of the last action.")
+		m.say(styleWarning, "Wait for the previous action to finish.")
 	case v == verbRevoke && s.session == 0:
-		m.say(styleWarning, "Select a session, a holder or a waiter first. Enter shows those of an object.")
+		m.say(styleWarning, "Select a session, a holder or a waiter first. Press Enter on an object to list them.")
 	case v == verbRelease && s.hold == nil:
-		m.say(styleWarning, "Select a holder first. Enter shows those of an object.")
+		m.say(styleWarning, "Select a holder first. Press Enter on an object to list them.")
 	case v == verbRedrive && s.deadLetters == 0:
 		m.say(styleWarning, "Select a channel that has dead letters first.")
 	default:

@@ -79,7 +79,7 @@ func TestKeysAnswerDuringSlowRead(t *testing.T) {
 	slow, _ := u.startRead()
 	u.types("j")
 	u.waits(3 * time.Second)
-	u.sees("OLD DATA, read 5s ago: waiting for a node to answer", "> limiter api")
+	u.sees("OLD DATA, read 5s ago: waiting for a node to respond", "> limiter api")
 	u.types("5")
 	s, err := read(t.Context(), u.cluster, slow)
 	u.finishRead(slow, s, err)
@@ -161,8 +161,8 @@ func TestActionsApplyToTheQuestion(t *testing.T) {
 
 func TestReleaseSaysWhatHappensToEachKindOfHolder(t *testing.T) {
 	for holder, want := range map[string]string{
-		"":                      "has not done that within 15s",
-		"redis: true":           "The Redis client is not told",
+		"":                      "does not do so within 15s",
+		"redis: true":           "The Redis client is not notified",
 		"delayed {seconds: 60}": "Nothing changes unless you end it at once",
 	} {
 		u := newUser(t, Config{}, newNode(""))
@@ -179,7 +179,7 @@ func TestRevocationWaitsUntilItCanSayWhatItEnds(t *testing.T) {
 	}
 	u.node.answers["SearchSessions"] = ""
 	u.waits(0)
-	u.sees("That session has ended already.", "!y yes")
+	u.sees("That session has already ended.", "!y yes")
 }
 
 func TestActionsNeedOneSubject(t *testing.T) {
@@ -204,7 +204,7 @@ func TestFailedAndUnknownOutcomesStayUntilDismissed(t *testing.T) {
 	u := newUser(t, Config{}, newNode(""))
 	u.node.failures["RevokeHold"] = fmt.Errorf("no answer: %w", ErrUnknown)
 	u.types("x y j 2 1")
-	u.sees("UNKNOWN OUTCOME", "it may have happened or not", "!FAILED")
+	u.sees("UNKNOWN OUTCOME", "it may or may not have taken effect", "!FAILED")
 	u.node.failures["RevokeHold"] = errors.New("the hold has ended")
 	u.types("x y j")
 	u.sees("FAILED to release lock deploy/production/eu-west/database: the hold has ended", "!UNKNOWN")

@@ -151,11 +151,11 @@ func (p *page) refusal(s *snapshot) {
 	case s.tooOld():
 		p.print(styleWarning, "This node is too old for coordctl top. Upgrade the nodes; coordctl status shows their versions.")
 	case status.Code(s.refusal) != codes.PermissionDenied:
-		p.print(styleWarning, "The node refused this view: "+reason)
+		p.print(styleWarning, "The node rejected the request: "+reason)
 	default:
 		p.print(styleWarning, "Forbidden: "+reason)
 		if v := s.query.view; v == viewObjects || v == viewWaits {
-			p.print(stylePlain, "If you may read only some objects, name them: coordctl top --kind lock 'deploy/*'")
+			p.print(stylePlain, "If you can read only some objects, specify them: coordctl top --kind lock 'deploy/*'")
 		}
 	}
 }

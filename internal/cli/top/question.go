@@ -44,7 +44,7 @@ func (q *question) name() string {
 	}
 }
 
-const fencingWarning = "Its client may still be working; only fencing tokens protect the data then."
+const fencingWarning = "If the client is still working, only fencing tokens protect your data."
 
 // page returns the question with its consequences.
 func (q *question) page(l layout) *page {
@@ -55,17 +55,17 @@ func (q *question) page(l layout) *page {
 	case verbRevoke:
 		text = append([]string{when(s.client != "", "Client: "+s.client), "All its holds and waits end with it."}, q.ends...)
 		if !q.complete() {
-			text = append(text, "Reading what it holds and waits for...")
+			text = append(text, "Loading its holds and waits...")
 		}
 	case verbRelease:
 		text = []string{
 			"Holder: " + partyText(s.hold),
 			fmt.Sprintf("Held for %s in session %s%s.", duration(s.hold.GetFor()), humanize.SessionID(s.session),
 				when(s.hold.GetToken() != 0, fmt.Sprint(", with token ", s.hold.GetToken()))),
-			"This hold ends, and never a later one. If the client locked several names in one call, it loses all of them.",
+			"Only this hold is affected, never a later one. If the client locked several names in one call, it loses all of them.",
 		}
 	case verbRedrive:
-		text = []string{"They leave " + objectName(s.kind, s.deadLetter) + " and begin again with their first attempt. No more than this number are sent."}
+		text = []string{"They leave " + objectName(s.kind, s.deadLetter) + " and their attempt counts are reset. At most this many are sent."}
 	}
 	for _, t := range text {
 		if t != "" {
@@ -81,23 +81,23 @@ func (q *question) page(l layout) *page {
 
 // effect says when a revocation or a release takes effect, and what it risks.
 func (q *question) effect() string {
-	const withoutStream = "it has no stream and so cannot be told about a single hold."
+	const withoutStream = "it has no stream and so cannot be notified about an individual hold."
 	hold := q.subject.hold
 	switch {
 	case q.verb == verbRedrive:
 		return ""
 	case q.verb == verbRevoke && q.now:
-		return "The session ends at once. " + fencingWarning
+		return "The session ends immediately. " + fencingWarning
 	case q.verb == verbRevoke:
-		return "The client cannot renew its lease, so the session ends with the lease at the latest. A Redis key without a TTL stays unless you end it at once."
+		return "The client cannot renew its lease, so the session lasts only until the lease expires. A Redis key without a TTL remains unless you force this action."
 	case q.now:
-		return "The hold ends at once. " + fencingWarning + when(!hold.GetRedis(), " The client's whole session is revoked if "+withoutStream)
+		return "The hold ends immediately. " + fencingWarning + when(!hold.GetRedis(), " The client's whole session is revoked if "+withoutStream)
 	case hold.GetDelayed() != nil:
-		return "The hold only stays for its lock-delay or minimum hold. Nothing changes unless you end it at once."
+		return "Only the lock-delay or minimum hold remains. Nothing changes unless you force this action."
 	case hold.GetRedis():
-		return "The Redis client is not told, but cannot extend its key. A key without a TTL stays unless you end it at once."
+		return "The Redis client is not notified, but cannot extend its key. A key without a TTL remains unless you force this action."
 	}
-	return "The client is asked to give the hold back. Its whole session is revoked if it has not done that within " +
+	return "The client is asked to release the hold. Its whole session is revoked if it does not do so within " +
 		duration(hold.GetTtl()) + ", or if " + withoutStream
 }
 
@@ -125,7 +125,7 @@ func (q *question) carryOut(ctx context.Context, cluster Cluster) outcome {
 	case err == nil:
 		return outcome{text: done}
 	case errors.Is(err, ErrUnknown):
-		return outcome{fmt.Sprintf("UNKNOWN OUTCOME of %q: it may have happened or not. Check before you repeat it. (%v) %s", q.name(), err, done), err}
+		return outcome{fmt.Sprintf("UNKNOWN OUTCOME of %q: it may or may not have taken effect. Check before you retry. (%v) %s", q.name(), err, done), err}
 	}
 	return outcome{fmt.Sprintf("FAILED to %s: %v. %s", q.name(), err, done), err}
 }
@@ -142,7 +142,7 @@ func (q *question) revoke(ctx context.Context, cluster Cluster) (string, error) 
 	case q.now:
 		return session + " has ended.", nil
 	}
-	return session + " is revoked, and ends with its lease at the latest.", nil
+	return session + " is revoked and lasts only until its lease expires.", nil
 }
 
 func (q *question) release(ctx context.Context, cluster Cluster) (string, error) {
@@ -161,7 +161,7 @@ func (q *question) release(ctx context.Context, cluster Cluster) (string, error)
 	if r.GetEndsWithin().AsDuration() > 0 {
 		ends = " ends within " + duration(r.GetEndsWithin()) + "."
 	}
-	return "The hold of " + objectName(s.kind, s.name) + ends +
-		when(r.GetOtherObjects() > 0, " That includes "+plural(r.GetOtherObjects(), "other object")+" of the same call.") +
+	return "The hold on " + objectName(s.kind, s.name) + ends +
+		when(r.GetOtherObjects() > 0, " That includes "+plural(r.GetOtherObjects(), "other object")+" acquired in the same call.") +
 		when(r.GetSessionRevoked(), " Its whole session is revoked."), nil
 }

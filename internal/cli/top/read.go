@@ -95,7 +95,7 @@ func read(ctx context.Context, cluster Cluster, q query) (*snapshot, error) {
 		case best == nil, best.tooOld(), !s.tooOld() && s.status.GetAppliedIndex() > best.status.GetAppliedIndex():
 			best = s
 		}
-		return status.Error(codes.Unavailable, "another node may know more")
+		return status.Error(codes.Unavailable, "another node may have newer state")
 	})
 	if best == nil {
 		return nil, err

@@ -18,7 +18,7 @@ import (
 // A SignalError is returned by Run after Ctrl-C or a signal that ends a program.
 type SignalError struct{ Signal syscall.Signal }
 
-func (e *SignalError) Error() string { return "ended by signal: " + e.Signal.String() }
+func (e *SignalError) Error() string { return "terminated by signal: " + e.Signal.String() }
 
 // Run shows the views in the terminal of the process until the user quits or ctx ends, and then restores
 // the terminal. If the first read fails, it returns ErrTooOld or the error of Cluster.Read without touching
@@ -136,7 +136,7 @@ func (t *terminal) update(ctx context.Context) error {
 			return nil
 		}
 		if err := t.screen.Resume(); err != nil {
-			return fmt.Errorf("take the terminal back: %w", err)
+			return fmt.Errorf("reacquire the terminal: %w", err)
 		}
 		t.suspended, t.shown = false, nil
 	}
@@ -256,7 +256,7 @@ func (t *terminal) handleSignal(sig os.Signal) error {
 	switch sig {
 	case syscall.SIGTSTP:
 		if !hasJobControl() {
-			t.model.say(styleWarning, "There is no shell that could continue coordctl top. q quits.")
+			t.model.say(styleWarning, "Cannot suspend: there is no shell to resume coordctl top. Press q to quit.")
 			return nil
 		}
 		t.suspend()

@@ -39,14 +39,14 @@ func (p *page) activity(s *snapshot) {
 	bars := groupIntervals(intervals, perBar)
 	bars = bars[max(0, len(bars)-width):]
 
-	p.print(stylePlain, "The whole cluster in the last hour; a bar is "+humanize.Duration(step*time.Duration(perBar)))
+	p.print(stylePlain, "Cluster activity in the last hour; each bar is "+humanize.Duration(step*time.Duration(perBar)))
 	rate := func(v float64) string { return strings.TrimSuffix(fmt.Sprintf("%.1f", v), ".0") }
 	p.chart("Longest wait for a grant", bars, width, func(b bar) float64 { return float64(b.longestWait) },
 		func(v float64) string { return humanize.Duration(time.Duration(v)) })
 	p.chart("Waiting calls", bars, width, func(b bar) float64 { return float64(b.waiting) },
 		func(v float64) string { return humanize.Count(int64(v)) })
-	p.chart("Grants a second", bars, width, func(b bar) float64 { return b.perSecond(b.grants) }, rate)
-	p.chart("Commits a second", bars, width, func(b bar) float64 { return b.perSecond(b.commits) }, rate)
+	p.chart("Grants per second", bars, width, func(b bar) float64 { return b.perSecond(b.grants) }, rate)
+	p.chart("Commits per second", bars, width, func(b bar) float64 { return b.perSecond(b.commits) }, rate)
 	p.print(stylePlain, fmt.Sprintf("%-*snow", max(width-3, 7), "1h ago"))
 }
 
@@ -75,7 +75,7 @@ func (p *page) chart(title string, bars []bar, width int, value func(bar) float6
 		values[i] = value(b)
 	}
 	peak, full := slices.Max(values), len(levels)-1
-	p.print(styleHeading, fmt.Sprintf("%s: %s lately, %s at most", title, format(values[len(values)-1]), format(peak)))
+	p.print(styleHeading, fmt.Sprintf("%s: latest %s, peak %s", title, format(values[len(values)-1]), format(peak)))
 	for y := chartHeight - 1; y >= 0; y-- {
 		cells := []rune(strings.Repeat(" ", width-len(values)))
 		for _, v := range values {

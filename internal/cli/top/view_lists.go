@@ -82,7 +82,7 @@ func (p *page) objectList(s *snapshot, noun string, columns []column, cells func
 	p.total = s.objects.GetTotal()
 	title := listTitle(s.query, noun, len(found), p.total)
 	if n := s.objects.GetContended(); n > 0 {
-		title += ", " + humanize.Count(n) + " waited for"
+		title += ", " + humanize.Count(n) + " with waiters"
 	}
 	p.print(stylePlain, title)
 	if n := s.contention.GetCycles(); n > 0 {
@@ -186,7 +186,7 @@ func (p *page) members(s *snapshot) {
 		}
 		rows = append(rows, tableRow{cells: []string{memberName(m), role, health, lag, applied, cmp.Or(m.GetClientAddress(), "-"), m.GetPeerAddress()}, style: st})
 	}
-	p.print(stylePlain, capitalize(plural(int64(len(rows)), "member"))+"; the lag is in log entries")
+	p.print(stylePlain, capitalize(plural(int64(len(rows)), "member"))+"; lag is measured in log entries")
 	p.addTable([]column{
 		{title: "NAME", name: true},
 		{title: "ROLE"},

@@ -18,7 +18,7 @@ func (p *page) object(s *snapshot) {
 		return
 	}
 	p.total = d.GetWaiting()
-	state := "nobody holds it or waits for it"
+	state := "no holders or waiters"
 	if humanize.Exists(d) {
 		state = humanize.State(d)
 	}

@@ -72,11 +72,11 @@ func (p *page) session(s *snapshot) {
 func (p *page) sessionDetails(x *coordv1.Session) {
 	lease := "no TTL"
 	if x.GetTtl().AsDuration() > 0 {
-		lease = duration(x.GetRemaining()) + " left of a lease of " + duration(x.GetTtl())
+		lease = duration(x.GetRemaining()) + " left on a lease of " + duration(x.GetTtl())
 	}
 	p.print(stylePlain, capitalize(joinWords(plural(x.GetHolds(), "hold"), plural(x.GetWaits(), "waiting call"), lease)))
 	if x.GetRevoked() {
-		p.print(styleWarning, "It is revoked, and ends with its lease at the latest.")
+		p.print(styleWarning, "It is revoked and lasts only until its lease expires.")
 	}
 	metadata := x.GetWho().GetMetadata()
 	var pairs []string

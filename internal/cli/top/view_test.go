@@ -136,7 +136,7 @@ func TestObjectShowsDeadLetters(t *testing.T) {
 	u.node.answers["GetObject"] = `dead_letters: 30 first_dead_letters {attempts: 5 reason: "exit 1"}
 		explanation {description {kind: KIND_CHAN stored: true limit: 100 held: 7 retry_policy {dead_letter: "failed"}}}`
 	u.types("4 End Enter")
-	u.sees("Channel jobs: open, 7 of 100 elements, nobody waits", "30 dead letters in failed (1 to 1 shown)", "5 exit 1")
+	u.sees("Channel jobs: open, 7 of 100 elements, no waiters", "30 dead letters in failed (1 to 1 shown)", "5 exit 1")
 	u.types("d")
 	u.sees("Send 30 dead letters back to channel jobs?")
 }
@@ -162,5 +162,5 @@ func TestShards(t *testing.T) {
 	u.sent("GetObject", `kind: KIND_SEMAPHORE name: "mail" waiter_limit: 100 group_shards: true`)
 	u.sees("Nobody owns shards 0, 2.", "ann:80 worker")
 	u.types("2")
-	u.sees("This leaves out 2 workers")
+	u.sees("Not shown: 2 workers")
 }

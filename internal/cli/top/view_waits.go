@@ -35,7 +35,7 @@ func (p *page) waits(s *snapshot) {
 	p.print(st, joinWords(listTitle(s.query, "contended object", len(g.contended), c.GetContended()),
 		plural(c.GetCycles(), "cycle"), plural(int64(len(c.GetRefused())), "refused deadlock")))
 	if c.GetCut() {
-		p.print(styleWarning, "There are too many waits to search them all, so cycles may be missing.")
+		p.print(styleWarning, "There are too many waiting calls to check, so some cycles may not be shown.")
 	}
 	if text := humanize.WorkerWaits(c); text != "" {
 		p.print(stylePlain, text)
@@ -87,7 +87,7 @@ func (g *graph) cycles() {
 	for i, e := range waits {
 		if i == 0 || waits[i-1].GetCycle() != e.GetCycle() {
 			g.print(stylePlain, "")
-			g.print(styleDanger, fmt.Sprintf("CYCLE %d: a deadlock, unless a wait has a time limit or a holder releases", e.GetCycle()))
+			g.print(styleDanger, fmt.Sprintf("CYCLE %d: a deadlock, unless a wait times out or a holder releases", e.GetCycle()))
 		}
 		var holders []string
 		for _, h := range g.edgesOf(e.GetObject(), true) {
@@ -133,7 +133,7 @@ func (g *graph) follow(section string, object int32, depth int) {
 
 func (p *page) refusedDeadlock(n int, r *coordv1.RefusedDeadlock) {
 	p.print(stylePlain, "")
-	p.print(styleWarning, "REFUSED DEADLOCK, "+duration(r.GetAgo())+" ago: the first of these calls got an error")
+	p.print(styleWarning, "REFUSED DEADLOCK, "+duration(r.GetAgo())+" ago: the first of these calls was rejected")
 	for i, w := range r.GetWaits() {
 		var holds []string
 		for _, h := range w.GetHolds() {

@@ -25,7 +25,7 @@ func (c *Console) askToSignIn(w http.ResponseWriter, r *http.Request, v *view) {
 		http.Redirect(w, r, v.Next(), http.StatusSeeOther)
 		return
 	case err != nil && !errors.Is(err, signin.ErrSignedOut):
-		v.Problem = &problem{http.StatusOK, "You are not signed in", fmt.Sprintf("The node says: %v.", err)}
+		v.Problem = &problem{http.StatusOK, "You are not signed in", fmt.Sprintf("Reason: %v.", err)}
 	}
 	v.Title = "Sign in"
 	c.write(w, r, v, "signin")
@@ -45,9 +45,9 @@ func (c *Console) signIn(w http.ResponseWriter, r *http.Request, v *view) {
 	}
 	c.auditRefusal(r, token)
 	v.Title = "Sign in"
-	v.Problem = &problem{http.StatusForbidden, "This token is not known here", "Paste the content of the token's file, and not its hash."}
+	v.Problem = &problem{http.StatusForbidden, "This token is not recognized", "Paste the contents of the token file, not the token's hash."}
 	if errors.Is(err, rights.ErrExpired) {
-		v.Problem.Title, v.Problem.Text = "This token has expired", "Ask whoever keeps the credentials file for a new one."
+		v.Problem.Title, v.Problem.Text = "This token has expired", "Ask your administrator for a new one."
 	}
 	c.write(w, r, v, "signin")
 }

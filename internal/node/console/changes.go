@@ -20,7 +20,7 @@ import (
 const changeTimeout = 15 * time.Second
 
 // fencingWarning follows a change that did not wait for the client.
-const fencingWarning = "Its client may still be working. Until it stops, only fencing tokens protect the data."
+const fencingWarning = "The client may still be working. Until it stops, only fencing tokens protect the data."
 
 // A result says what a change has done, and leads to a page that shows it.
 type result struct {
@@ -60,9 +60,9 @@ func (c *Console) revoke(ctx context.Context, v *view) error {
 		return err
 	}
 	v.Title = "The session is revoked"
-	v.Content = result{"Session " + name + " can no longer be renewed. It ends when its client closes it, or with its lease.", link{"Watch the session", v.sessionURL(id)}}
+	v.Content = result{"Session " + name + " can no longer be renewed. It ends when the client closes it or its lease expires.", link{"Watch the session", v.sessionURL(id)}}
 	if now {
-		v.Content = result{"Session " + name + " has ended. " + fencingWarning, link{"Back to the objects", Path}}
+		v.Content = result{"Session " + name + " has ended. " + fencingWarning, link{"Back to objects", Path}}
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func holdOf(v *view) (*coordv1.RevokeHoldRequest, error) {
 	}
 	seq, err := strconv.ParseUint(v.input.Get("seq"), 10, 64)
 	if err != nil {
-		return nil, badInput("The address does not name a hold. Use the link beside the holder, on the page of the object.")
+		return nil, badInput("The URL does not specify a hold. Use the link next to the holder on the object's page.")
 	}
 	return &coordv1.RevokeHoldRequest{Kind: kind, Name: v.input.Get("name"), SessionId: session, Seq: seq, Now: v.form.Has("now")}, nil
 }
@@ -140,14 +140,14 @@ func (c *Console) release(ctx context.Context, v *view) error {
 	done := result{Next: link{"Watch " + object, v.objectURL(hold.GetKind(), hold.GetName())}}
 	switch within := r.GetEndsWithin().AsDuration(); {
 	case within > 0:
-		v.Title, done.Text = "The hold is revoked", "It ends when its client gives it back, and within "+humanize.Duration(within)+" at the latest."
+		v.Title, done.Text = "The hold is revoked", "It ends when the client releases it, or in "+humanize.Duration(within)+" at the latest."
 	case hold.GetNow():
 		v.Title, done.Text = "The hold has ended", fencingWarning
 	default:
 		v.Title, done.Text = "The hold has ended", "No client was using it."
 	}
 	if n := r.GetOtherObjects(); n > 0 {
-		done.Text += " That also frees " + humanize.Plural(int(n), "other object") + " of the same call."
+		done.Text += " This also releases " + humanize.Plural(int(n), "other object") + " acquired in the same call."
 	}
 	if r.GetSessionRevoked() {
 		done.Text += " The client's whole session is revoked."
@@ -172,7 +172,7 @@ func (c *Console) askToRedrive(ctx context.Context, v *view) error {
 		return err
 	}
 	if r.GetDeadLetters() == 0 {
-		return &problem{http.StatusNotFound, "There are no dead letters", "This channel has none, or you may not read its dead-letter channel."}
+		return &problem{http.StatusNotFound, "There are no dead letters", "This channel has none, or you do not have permission to read its dead-letter channel."}
 	}
 	from := r.GetExplanation().GetDescription().GetRetryPolicy().GetDeadLetter()
 	letters, err := c.listLetters(ctx, v, r)
@@ -193,12 +193,12 @@ func (c *Console) redrive(ctx context.Context, v *view) error {
 	text := fmt.Sprintf("Sent back to %s: %s of %s.", shorten(name), humanize.Count(moved), humanize.Count(count))
 	if p := problemOfChange(err); p != nil {
 		if moved > 0 {
-			p.Title, p.Text = "Only a part is known to be done", text+" After that: "+p.Text
+			p.Title, p.Text = "Only part of the request is confirmed", text+" Then an error occurred: "+p.Text
 		}
 		return p
 	}
 	if moved < count {
-		text += " The channel has no more room, or there are no more dead letters."
+		text += " Either the channel is full, or there are no more dead letters."
 	}
 	v.Title, v.Content = humanize.Plural(int(moved), "dead letter")+" sent back", result{text, link{"Watch the channel", v.objectURL(coordv1.Kind_KIND_CHAN, name)}}
 	return nil

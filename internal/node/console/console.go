@@ -77,7 +77,7 @@ func New(cfg Config) *Console {
 	c.mux.Handle("POST "+Path+"signout", c.handle(c.signOut))
 	c.mux.HandleFunc("GET "+Path+"static/{name}", c.serveStatic)
 	c.mux.Handle("GET "+Path, c.handle(func(w http.ResponseWriter, r *http.Request, v *view) {
-		c.writeProblem(w, r, v, &problem{http.StatusNotFound, "There is no such page", "Choose a page from the menu."})
+		c.writeProblem(w, r, v, &problem{http.StatusNotFound, "Page not found", "Choose a page from the menu."})
 	}))
 	return c
 }
@@ -95,7 +95,7 @@ type page struct {
 func (c *Console) pages() map[string]page {
 	const get, post = "GET " + Path, "POST " + Path
 	return map[string]page{
-		get + "{$}":      {"objects", "Held and waited for", "", true, c.loadObjects},
+		get + "{$}":      {"objects", "Objects in use", "", true, c.loadObjects},
 		get + "object":   {"object", "Object", "", true, c.loadObject},
 		get + "graph":    {"graph", "Who waits for whom", "graph", true, c.loadGraph},
 		get + "limiters": {"limiters", "Limiters", "limiters", true, c.loadLimiters},
@@ -134,10 +134,10 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case !c.guard.AllowsHost(r.Host): // the answer goes to a stranger's page, so it says nothing about the node
-		http.Error(w, "The console does not answer to this host name. Use the IP address of the node, or add the name to coordd --console-hosts.",
+		http.Error(w, "The console does not accept this host name. Use the node's IP address, or add the name to coordd --console-hosts.",
 			http.StatusForbidden)
 	case c.origins.Check(r) != nil:
-		http.Error(w, "This form comes from a page of another origin, so nothing was done. Open the console itself.", http.StatusForbidden)
+		http.Error(w, "This form was submitted from another origin, so nothing was done. Open the console directly.", http.StatusForbidden)
 	default:
 		c.mux.ServeHTTP(w, r)
 	}
@@ -151,13 +151,13 @@ func (c *Console) handle(next handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v := &view{NodeName: c.cfg.NodeName, User: c.guard.Identify(w, r), rights: c.cfg.Rights, path: r.URL.Path, input: r.URL.Query(), from: r.RemoteAddr}
 		if !utf8.ValidString(fmt.Sprint(v.input)) { // messages cannot carry it
-			c.writeProblem(w, r, v, badInput("The address has text that is not UTF-8. Copy it again."))
+			c.writeProblem(w, r, v, badInput("The URL contains invalid UTF-8. Copy it again."))
 			return
 		}
 		if r.Method == http.MethodPost {
 			r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 			if err := r.ParseForm(); err != nil {
-				c.writeProblem(w, r, v, badInput("The form is too large or damaged, so nothing was done. Go back and send it again."))
+				c.writeProblem(w, r, v, badInput("The form is too large or malformed, so nothing was done. Go back and submit it again."))
 				return
 			}
 			_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // otherwise it would cancel a slow change
@@ -193,7 +193,7 @@ func (c *Console) signedIn(p page) handler {
 // load fills a view with the content of a page, or with a problem.
 func (c *Console) load(r *http.Request, v *view, p page) {
 	if err := c.cfg.Serving(); err != nil {
-		v.Problem = &problem{http.StatusServiceUnavailable, "This node does not serve", fmt.Sprintf("It says: %v. Wait, or open the console of another node.", err)}
+		v.Problem = &problem{http.StatusServiceUnavailable, "This node is unavailable", fmt.Sprintf("Reason: %v. Wait, or open the console on another node.", err)}
 		return
 	}
 	ctx := gateway.OnBehalfOf(r, v.User.Token)

@@ -1,21 +1,24 @@
-// Package console serves the pages on which people see who holds what and who waits, and on which they revoke
-// sessions and holds. It calls the node's own server through the gateway:
+// Package console serves the web console, where operators inspect holders and waiters and revoke sessions
+// and holds. It calls the local node's server through the gateway:
 //
-//	request -> host, origin, sign-in, CSRF token -> page -> calls in the user's name -> html/template
+//	request -> check host, origin, sign-in, CSRF token -> page -> API calls as the user -> html/template
 //
-// A page is a function that fills a view, and a template. The same function feeds the page's event stream,
-// which sends the changing part again; static/console.js patches it into the document.
+// Each page consists of a template and a function that loads its data. The same function feeds the page's
+// event stream, which resends the dynamic part of the page. static/console.js patches that part into the
+// document.
 //
 // Invariants:
 //
-//  1. Every call carries the user's credentials, so the server authorizes, limits and audits it like any
-//     other. The console looks at the rights only to leave out links that would be refused.
-//  2. A GET changes nothing. A change is a POST from a page that has said what it ends, and names exactly
-//     that: a session by its id, a hold by its call, dead letters by their number, a single one by its id.
-//  3. Pages show the state of this node, and cost no log entry. They say so if the node has no leader.
-//  4. Nothing runs while no page is open: the only goroutines and timers are those of requests.
-//  5. Texts of clients reach the browser only through html/template. The content security policy allows no
-//     inline script or style, and nothing from another host.
+//  1. Every API call carries the user's credentials, so the server authorizes, limits and audits it like
+//     any other call. The console checks permissions only to hide links that the user cannot use.
+//  2. GET requests have no side effects. Every change is a POST from a confirmation page that describes
+//     its effect. The request identifies exactly what was confirmed: a session id, the call that acquired
+//     a hold, a number of dead letters, or a single dead letter's id.
+//  3. Pages show this node's local state and do not write to the Raft log. They display a warning if the
+//     node has no leader.
+//  4. The console does no background work. Every goroutine and timer belongs to a request.
+//  5. Client-supplied text reaches the browser only through html/template. The content security policy
+//     forbids inline scripts, inline styles and resources from other hosts.
 //
-// Package signin identifies users, and package figure draws.
+// Package signin authenticates users, and package figure draws the graphs and charts.
 package console

@@ -58,7 +58,7 @@ func (c *Console) serveEvents(w http.ResponseWriter, r *http.Request, first *vie
 			_ = writeEvent(w, "end", nil)
 			return
 		case err != nil:
-			c.cfg.Logger.ErrorContext(r.Context(), "the console cannot make a page", "err", err)
+			c.cfg.Logger.ErrorContext(r.Context(), "failed to render console page", "err", err)
 		case bytes.Equal(content, last):
 			err = writeEvent(w, "same", nil)
 		default:

@@ -134,7 +134,7 @@ func (c *Console) findLetter(ctx context.Context, v *view) (*coordv1.DeadLetterC
 			}
 		}
 	}
-	return nil, &problem{http.StatusNotFound, "The dead letter is not found", "It is gone, or has moved in the list. Open the page of its channel again."}
+	return nil, &problem{http.StatusNotFound, "Dead letter not found", "It was removed, or its position in the list has changed. Reload the channel's page."}
 }
 
 func (c *Console) redriveLetter(ctx context.Context, v *view) error {
@@ -146,7 +146,7 @@ func (c *Console) redriveLetter(ctx context.Context, v *view) error {
 	if err != nil {
 		return err
 	}
-	v.Title = "The dead letter is sent back"
+	v.Title = "The dead letter was sent back"
 	v.Content = result{"It is in " + shorten(name) + " again.", link{"Watch the channel", v.objectURL(coordv1.Kind_KIND_CHAN, name)}}
 	return nil
 }

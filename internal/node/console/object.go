@@ -147,16 +147,16 @@ func (v *view) factsOf(x *coordv1.ExplainObjectResponse) []fact {
 	add(humanize.Exists(d), "State", state)
 	add(len(d.GetHolders()) >= humanize.MaxHolders, "Held by", humanize.Holders(int64(len(d.GetHolders()))))
 	add(true, "Waiting", humanize.Count(d.GetWaiting()))
-	add(x.GetExpectedWaitOfNext() != nil, "Expected wait of a new call", humanize.Approximately(x.GetExpectedWaitOfNext().AsDuration()))
+	add(x.GetExpectedWaitOfNext() != nil, "Expected wait for a new call", humanize.Approximately(x.GetExpectedWaitOfNext().AsDuration()))
 	add(times != nil, "Median hold", humanize.Duration(times.GetMedian().AsDuration()))
 	add(times != nil, fmt.Sprintf("Longest of %s", humanize.Plural(int(times.GetCount()), "hold")), humanize.Duration(times.GetLongest().AsDuration()))
 	add(d.GetUnacknowledged() > 0, "Unacknowledged", humanize.Count(d.GetUnacknowledged()))
 	add(d.GetDelayed() > 0, "Delayed", humanize.Count(d.GetDelayed()))
-	add(d.GetSetAside() > 0, "Dead letters that wait aside", humanize.Count(d.GetSetAside()))
+	add(d.GetSetAside() > 0, "Dead letters set aside", humanize.Count(d.GetSetAside()))
 	add(d.GetReserved() > 0, "Reserved tokens", humanize.Count(d.GetReserved()))
 	add(d.GetBytes() > 0, "Size", byteSize(d.GetBytes()))
 	policy := d.GetRetryPolicy()
-	add(policy.GetMaxAttempts() > 0, "Attempts at most", humanize.Count(policy.GetMaxAttempts()))
+	add(policy.GetMaxAttempts() > 0, "Maximum attempts", humanize.Count(policy.GetMaxAttempts()))
 	if name := policy.GetDeadLetter(); name != "" {
 		facts = append(facts, fact{"Dead-letter channel", v.objectLink(coordv1.Kind_KIND_CHAN, name)})
 	}
@@ -178,8 +178,8 @@ func (v *view) newPartyRow(kind coordv1.Kind, p *coordv1.Party) partyRow {
 	add(p.GetValue() != "", "value "+p.GetValue())
 	add(p.GetGroup() != "", "group "+p.GetGroup())
 	add(p.GetPriority() != 0, fmt.Sprint("priority ", p.GetPriority()))
-	add(p.GetPolling(), "polls")
-	add(p.GetDelegated(), "may be unlocked in its process")
+	add(p.GetPolling(), "polling")
+	add(p.GetDelegated(), "may already be unlocked locally")
 	add(p.GetToken() != 0, fmt.Sprint("token ", p.GetToken()))
 	return partyRow{
 		ID:     rowID(fmt.Sprint(p.GetSessionId(), p.GetSeq(), p.GetSide())),
@@ -193,9 +193,9 @@ func (v *view) newHolderRow(d *coordv1.Description, p *coordv1.Party) partyRow {
 	row.Note = humanize.Sanitize(p.GetNote()) // in full, because it says why the others wait
 	switch {
 	case p.GetDelayed() != nil:
-		row.Lease = "the hold stays for " + humanize.Duration(p.GetDelayed().AsDuration())
+		row.Lease = "stays locked for " + humanize.Duration(p.GetDelayed().AsDuration())
 	case !humanize.HasLease(p):
-		row.Lease = "never ends"
+		row.Lease = "never expires"
 	default:
 		row.Lease = humanize.Duration(humanize.LeaseLeft(p)) + " left of " + humanize.Duration(p.GetTtl().AsDuration())
 	}

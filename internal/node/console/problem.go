@@ -31,14 +31,14 @@ func problemOf(err error) *problem {
 		return p
 	}
 	st := status.Convert(err)
-	p := &problem{http.StatusServiceUnavailable, "The node cannot answer", humanize.Sanitize(st.Message())}
+	p := &problem{http.StatusServiceUnavailable, "The node cannot serve this request", humanize.Sanitize(st.Message())}
 	switch st.Code() {
 	case codes.InvalidArgument:
 		p.status, p.Title = http.StatusBadRequest, "The request is not valid"
 	case codes.PermissionDenied, codes.Unauthenticated:
-		p.status, p.Title = http.StatusForbidden, "You do not have the right for this"
+		p.status, p.Title = http.StatusForbidden, "Permission denied"
 	case codes.NotFound:
-		p.status, p.Title = http.StatusNotFound, "It is not there any more"
+		p.status, p.Title = http.StatusNotFound, "Not found"
 	default:
 	}
 	return p
@@ -53,11 +53,11 @@ func problemOfChange(err error) *problem {
 	st := status.Convert(err)
 	switch code := st.Code(); {
 	case code == codes.Unimplemented:
-		p.status, p.Title, p.Text = http.StatusConflict, "Nothing was done", "The leader runs an older release, which cannot do this. Upgrade all nodes."
+		p.status, p.Title, p.Text = http.StatusConflict, "Nothing was done", "The leader runs an older release that does not support this operation. Upgrade all nodes."
 	case code == codes.Unavailable, // also NO_LEADER, which a change may get after it took effect
 		code == codes.Unknown, code == codes.Internal, len(st.Details()) == 0: // the server's refusals have details
 		p.status, p.Title = http.StatusGatewayTimeout, "The outcome is unknown"
-		p.Text = "The change may have been made, or may still be made. Look at the present state before you try again. The node says: " + p.Text
+		p.Text = "The change may already have been applied, or may be applied later. Check the current state before you retry. The node reported: " + p.Text
 	case code == codes.Aborted || code == codes.FailedPrecondition:
 		p.status, p.Title = http.StatusConflict, "Nothing was done"
 	case p.status == http.StatusServiceUnavailable:

@@ -84,8 +84,8 @@ func (c *Console) render(v *view, page, part string) ([]byte, error) {
 func (c *Console) write(w http.ResponseWriter, r *http.Request, v *view, page string) {
 	document, err := c.render(v, page, "page")
 	if err != nil {
-		c.cfg.Logger.ErrorContext(r.Context(), "the console cannot make a page", "err", err)
-		http.Error(w, "The console cannot make this page. The log of the node has the reason; please report it.", http.StatusInternalServerError)
+		c.cfg.Logger.ErrorContext(r.Context(), "failed to render console page", "err", err)
+		http.Error(w, "The console failed to render this page. Please report this bug, and include the error from the node's log.", http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

@@ -83,7 +83,7 @@ func (v *view) chooseScope(kind coordv1.Kind) (s scope, err error) {
 	case 1:
 		s = parts[0]
 	default:
-		return s, &problem{http.StatusOK, "Choose what to see", "Your rights do not cover all of these objects."}
+		return s, &problem{http.StatusOK, "Choose what to see", "You do not have permission to read all of these objects."}
 	}
 	v.scope = &s
 	return s, nil

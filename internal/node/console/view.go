@@ -177,7 +177,7 @@ func (v *view) kind() (coordv1.Kind, error) {
 		}
 	}
 	if name != "" {
-		return 0, badInput("There is no kind %q. Choose one in the list of objects.", shorten(name))
+		return 0, badInput("There is no kind %q. Choose one from the filter in the object list.", shorten(name))
 	}
 	return coordv1.Kind_KIND_UNSPECIFIED, nil
 }
@@ -198,7 +198,7 @@ func (v *view) offset() (int32, error) { return v.offsetOf("page") }
 func (v *view) offsetOf(key string) (int32, error) {
 	n, err := strconv.ParseInt(cmp.Or(v.input.Get(key), "1"), 10, 32)
 	if err != nil || n < 1 || n > math.MaxInt32/pageSize {
-		return 0, badInput("There is no page %q. Pages count from 1.", shorten(v.input.Get(key)))
+		return 0, badInput("There is no page %q. Page numbers start at 1.", shorten(v.input.Get(key)))
 	}
 	return int32(n-1) * pageSize, nil
 }

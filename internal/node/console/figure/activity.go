@@ -28,12 +28,12 @@ func Activity(r *coordv1.GetActivityResponse) (template.HTML, error) {
 		Rows   []activityRow
 	}{
 		[]chart{
-			newChart("Waiting calls", "The highest number of calls that waited at once.", callsUnit(), periods,
+			newChart("Waiting calls", "The peak number of calls waiting at the same time.", callsUnit(), periods,
 				measure{"", func(p period) float64 { return p.waiting }}),
-			newChart("Length of waits", "How long calls had waited when they were granted a hold.", durationUnit(), periods,
+			newChart("Wait time", "How long calls waited before they were granted a hold.", durationUnit(), periods,
 				measure{"Longest", func(p period) float64 { return float64(p.longestWait) }}, measure{"Mean", period.meanWait}),
-			newChart("Grants a second", "The holds that began.", rateUnit(), periods, measure{"", period.grantRate}),
-			newChart("Commits a second", "The entries that were added to the log.", rateUnit(), periods, measure{"", period.commitRate}),
+			newChart("Grants per second", "The rate at which holds were granted.", rateUnit(), periods, measure{"", period.grantRate}),
+			newChart("Commits per second", "The rate at which entries were committed to the log.", rateUnit(), periods, measure{"", period.commitRate}),
 		},
 		activityRows(periods),
 	})

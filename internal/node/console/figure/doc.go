@@ -1,13 +1,13 @@
-// Package figure draws the graphs, timelines and charts of the console as HTML with inline SVG.
+// Package figure renders the console's graphs, timelines and charts as HTML with inline SVG.
 //
-// Each function turns one answer of OverviewService into a fragment of a page, and is safe for concurrent use.
-// The same answer always gives the same fragment. Missing fields and indexes out of range are tolerated, so an
-// error always means a fault in a template.
+// Each function converts one OverviewService response into a page fragment. The functions are deterministic
+// and safe for concurrent use. They tolerate missing fields and out-of-range indexes, so an error always
+// indicates a bug in a template.
 //
-// All texts of clients pass through humanize.Sanitize and html/template. The fragments contain no script, no
-// style attribute and no reference to another file, so they work under the console's content security policy.
-// Their look comes from [Stylesheet].
+// All client-supplied text passes through humanize.Sanitize and html/template. To comply with the console's
+// content security policy, fragments contain no scripts, style attributes or references to other files.
+// [Stylesheet] provides their styles.
 //
-// A graph has a size in pixels and scrolls if the page is too narrow. Timelines and charts use percentages, so
-// they take the width of the page while their text keeps its size.
+// Graphs are sized in pixels and scroll if the page is too narrow. Timelines and charts are sized in
+// percentages, so they fill the page width without scaling their text.
 package figure

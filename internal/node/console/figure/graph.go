@@ -82,7 +82,7 @@ func clientNode(session uint64, who *coordv1.Who, redis bool, links Links) *node
 
 func objectNode(kind coordv1.Kind, name string, links Links) *node {
 	if name == "" {
-		return newNode(objectShape, "hidden object", "", "an object that you may not read", "")
+		return newNode(objectShape, "hidden object", "", "an object that you do not have permission to read", "")
 	}
 	text := humanize.Sanitize(name)
 	return newNode(objectShape, text, humanize.Kind(kind), humanize.Kind(kind)+" "+text, links.object(kind, name))

@@ -120,7 +120,7 @@ func TestRefused(t *testing.T) {
 	r.Waits[2].Skipped = 5
 	r.Waits[0].Holds = nil
 	contains(t, drawn(t)(Refused(r, Links{})), ">Refused<", ">transfer.go:41</tspan>", ">transfer.go:47</tspan>",
-		"an object that you may not read", "continues through 5 more calls")
+		"an object that you do not have permission to read", "continues through 5 more calls")
 
 	g, _ := refusedCycle(r.Waits, Links{})
 	checkLayout(t, g)
@@ -128,7 +128,7 @@ func TestRefused(t *testing.T) {
 	for _, e := range g.edges {
 		verbs = append(verbs, e.Verb)
 	}
-	want := "was refused, held by, waited for, blocked by, waited for, blocked by, waited for, blocked by, waited for, due first to"
+	want := "was refused, held by, waited for, blocked by, waited for, blocked by, waited for, blocked by, waited for, goes first to"
 	if got := strings.Join(verbs, ", "); got != want {
 		t.Errorf("the arrows say %s, want %s", got, want)
 	}

@@ -18,7 +18,7 @@ func Refused(r *coordv1.RefusedDeadlock, links Links) (template.HTML, error) {
 	return render("refused", struct {
 		Waits   []cycleWait
 		Drawing drawing
-	}{waits, g.draw("The cycle of the refused deadlock")})
+	}{waits, g.draw("The cycle that would have deadlocked")})
 }
 
 // A cycleWait is the sentence about one wait of a refused deadlock.
@@ -83,7 +83,7 @@ func blockingEdge(wanted *coordv1.Ref, next *coordv1.CycleWait) *edge {
 		return h.GetKind() == wanted.GetKind() && h.GetName() == wanted.GetName()
 	})
 	if i < 0 {
-		return &edge{Verb: "due first to"}
+		return &edge{Verb: "goes first to"}
 	}
 	return &edge{Verb: "held by", Site: humanize.Sanitize(next.GetHolds()[i].GetSite())}
 }

@@ -103,7 +103,7 @@ func refusedDeadlock(waits int) *coordv1.RefusedDeadlock {
 	return r
 }
 
-// object has past holds of about the given length, one after the other, and then a present hold.
+// object has past holds of about the given length, one after the other, and then a current hold.
 func object(past int, each, present time.Duration, clients, waiters int) *coordv1.GetObjectResponse {
 	rng := rand.New(rand.NewPCG(1, 2))
 	party := func(i int, age time.Duration) *coordv1.Party {

@@ -49,7 +49,7 @@ type lane struct {
 	Bars         []*bar
 }
 
-// Timeline draws the past and present holds and the present waits of an object, with a lane for each client. The
+// Timeline draws the past and current holds and the present waits of an object, with a lane for each client. The
 // result is empty if there are none.
 func Timeline(r *coordv1.GetObjectResponse, links Links) (template.HTML, error) {
 	lanes := timelineLanes(r, links)
@@ -181,7 +181,7 @@ func summarize(bars []*bar) string {
 	for _, k := range []struct {
 		kind barKind
 		noun string
-	}{{presentHold, "present hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {lostHold, "lost hold"}} {
+	}{{presentHold, "current hold"}, {presentWait, "waiting call"}, {pastHold, "past hold"}, {lostHold, "lost hold"}} {
 		if n := count[k.kind]; n == 1 {
 			facts = append(facts, counted(n, k.noun)+" of "+duration(longest[k.kind]))
 		} else if n > 1 {

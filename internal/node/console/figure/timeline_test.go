@@ -10,8 +10,8 @@ import (
 
 func TestTimeline(t *testing.T) {
 	fragment := drawn(t)(Timeline(object(5, 4*time.Second, 20*time.Second, 2, 1), sampleLinks))
-	contains(t, fragment, "Has held for 20s", "Has waited for 10s", ", released 20s ago", "(its lease ran out)", ">now<", ">15s ago<",
-		`aria-label="1 present hold of 20s, 2 past holds of up to `, `href="/session?id=1"`)
+	contains(t, fragment, "Has held for 20s", "Has waited for 10s", ", released 20s ago", "(its lease expired)", ">now<", ">15s ago<",
+		`aria-label="1 current hold of 20s, 2 past holds of up to `, `href="/session?id=1"`)
 	if crosses := strings.Count(fragment, "figure-cross"); crosses != 2 {
 		t.Errorf("%d crosses, want one for the lost hold and one in the legend", crosses)
 	}

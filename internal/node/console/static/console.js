@@ -87,7 +87,7 @@ function retry(reason) {
 }
 
 function lost() {
-  retry("The connection to the node is lost.");
+  retry("The connection to the node was lost.");
 }
 
 function heard() {
