@@ -56,7 +56,7 @@ func TestReachabilityLog(t *testing.T) {
 	log := slog.New(reachabilityLog{&observer{App: &app.App{Stderr: &stderr}, verb: "elect", name: "cron"}}).With("election", "cron").WithGroup("g")
 	log.Warn("session lost", "reason", "lease expired")
 	log.Debug("observer at ease")
-	log.Warn("observer out of reach of the cluster")
+	log.Warn("any text", "connected", false)
 	if got := stderr.String(); got != "coordctl: elect cron: out of reach of the cluster\n" {
 		t.Errorf("stderr is %q", got)
 	}

@@ -1,0 +1,49 @@
+package compat
+
+import (
+	"encoding/json"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"coordd.dev/internal/core/machine"
+)
+
+// TestErrorsAcrossReleases provokes errors with each combination of the latest release's and the current coordctl and
+// nodes. The exit code must be the same, and the node's cause and hint must reach the user.
+func TestErrorsAcrossReleases(t *testing.T) {
+	latest := needReleases(t, releases[len(releases)-1])[0]
+	coordd, coordctl := present(t)
+	oldCoordd, oldCoordctl := programs(t, latest.commit)
+	for _, node := range []string{oldCoordd, coordd} {
+		u := startUpgrade(t, node, oldCoordctl, nil)
+		u.awaitVersion(map[string]uint64{oldCoordd: latest.machine, coordd: machine.Version}[node])
+		_, err := u.client.Mutex("held").LockContext(u.ctx)
+		u.check(err)
+		u.check(u.client.Semaphore("sem", 2).Acquire(u.ctx, 1))
+		for _, c := range []struct {
+			args string
+			code int
+			text string
+		}{
+			{"session revoke 00000000000000ff", 3, `^[^:]+: [^:]*no such session; .*session`},
+			{"member add 127.0.0.1:1", 5, `^member add 127.0.0.1:1: no node .*; start .*--join`},
+			{"get lock missing", 3, `no such lock`},
+			{"lock -n held -- true", 75, `^lock held: not acquired: held`},
+			{"sem --limit 3 sem -- true", 125, `^sem sem: existing object differs: its limit is 2; .*--resize 3 sem$`},
+			{"delete semaphore sem", 4, `^delete semaphore sem: would wait`},
+			{"--cluster other get locks", 5, `wrong cluster: .*; .*COORD_CLUSTER`},
+		} {
+			for _, program := range []string{oldCoordctl, coordctl} {
+				args := append([]string{"--endpoints", u.cluster.Nodes()[0].Client, "--timeout", "1m", "-o", "json"}, strings.Fields(c.args)...)
+				out, err := exec.CommandContext(u.ctx, program, args...).CombinedOutput()
+				lines := strings.Split(strings.TrimSpace(string(out)), "\n") // progress may precede the error
+				var got struct{ Error string }
+				if json.Unmarshal([]byte(lines[len(lines)-1]), &got) != nil || exitCodeOf(err) != c.code || !regexp.MustCompile(c.text).MatchString(got.Error) {
+					t.Errorf("%s %s against %s: %v: %s\nwant exit code %d and %s", program, c.args, node, err, out, c.code, c.text)
+				}
+			}
+		}
+	}
+}
