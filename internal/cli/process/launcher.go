@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -179,6 +181,9 @@ func startFailure(name string, err error) *app.Failure {
 	switch {
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
 		f.Reason, f.Code = "command not found", app.ExitNoCommand
+		if needsShell(name) {
+			f.Hint = "coordctl runs the command without a shell: use -- sh -c 'COMMAND'"
+		}
 	case errors.As(err, &path):
 		f.Reason = path.Err.Error()
 	case errors.As(err, &lookup):
@@ -191,4 +196,10 @@ func startFailure(name string, err error) *app.Failure {
 		f.Hint = "if it is a script, begin it with a line like #!/bin/sh"
 	}
 	return f
+}
+
+// needsShell reports whether a command name looks like a shell builtin, an assignment or a whole command line.
+func needsShell(name string) bool {
+	builtins := []string{".", "!", "{", "[[", "cd", "command", "eval", "exec", "export", "for", "if", "set", "source", "ulimit", "umask", "while"}
+	return slices.Contains(builtins, name) || strings.ContainsAny(name, "= \t;&|<>$(")
 }

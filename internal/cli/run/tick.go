@@ -57,7 +57,7 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	switch {
 	case err != nil:
 		if s, err = schedule.Parse(spec, zone); err == nil && !cmd.Flags().Changed("tz") {
-			warnOfZoneVariables(a)
+			warnOfLocalZone(a, time.Now())
 		}
 	case zone != time.UTC:
 		err = errors.New("an interval has no time zone: leave out --tz, or write a unit such as day, or five fields")
@@ -70,9 +70,10 @@ func parseSchedule(a *app.App, cmd *cobra.Command, spec, zoneName string) (*sche
 	return s, nil
 }
 
-// warnOfZoneVariables is for users who come from a scheduler that follows CRON_TZ or TZ. coordctl does not, because
-// all hosts must agree on the zone.
-func warnOfZoneVariables(a *app.App) {
+// warnOfLocalZone warns if cron would interpret the schedule in a zone other than UTC: that of CRON_TZ,
+// TZ or the host, which is the location of now. coordctl ignores them because all hosts must use the same zone.
+func warnOfLocalZone(a *app.App, now time.Time) {
+	const warning = "coordctl: the schedule is in UTC, although %s; pass --tz %s, or --tz UTC to silence this warning\n"
 	for _, variable := range []string{"CRON_TZ", "TZ"} {
 		zone := strings.TrimPrefix(a.Getenv(variable), ":")
 		if slices.Contains([]string{"", "UTC", "UTC0", "GMT", "GMT0"}, strings.TrimPrefix(zone, "Etc/")) {
@@ -81,8 +82,14 @@ func warnOfZoneVariables(a *app.App) {
 		if _, err := schedule.Zone(zone); err != nil {
 			zone = "ZONE"
 		}
-		fmt.Fprintf(a.Log(), "coordctl: the schedule is in UTC, although %s is set; give --tz %s, or --tz UTC to end this warning\n", variable, shell.Quote(zone))
+		fmt.Fprintf(a.Log(), warning, variable+" is set", shell.Quote(zone))
 		return
+	}
+	for months := range 12 { // some zones equal UTC for part of the year
+		if _, offset := now.AddDate(0, months, 0).Zone(); offset != 0 && a.Getenv("CRON_TZ") == "" {
+			fmt.Fprintf(a.Log(), warning, "this host uses another time zone", "ZONE")
+			return
+		}
 	}
 }
 
