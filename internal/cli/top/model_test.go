@@ -147,7 +147,7 @@ func TestActionsApplyToTheQuestion(t *testing.T) {
 	u = newUser(t, Config{}, newNode(""))
 	u.types("r !")
 	moveOn(u)
-	u.sees("Revoke session 000000000000000a AT ONCE?", "2 holds and 1 waiting call", "holds lock deploy/", "fencing tokens")
+	u.sees("Revoke session 000000000000000a BY FORCE?", "2 holds and 1 waiting call", "holds lock deploy/", "fencing tokens")
 	u.types("y")
 	u.sent("RevokeSession", `session_id: 10 now: true`)
 
@@ -163,7 +163,7 @@ func TestReleaseSaysWhatHappensToEachKindOfHolder(t *testing.T) {
 	for holder, want := range map[string]string{
 		"":                      "does not do so within 15s",
 		"redis: true":           "The Redis client is not notified",
-		"delayed {seconds: 60}": "Nothing changes unless you end it at once",
+		"delayed {seconds: 60}": "Nothing changes unless you force",
 	} {
 		u := newUser(t, Config{}, newNode(""))
 		u.changes("GetObject", "seq: 3", "seq: 3 "+holder)

@@ -49,7 +49,7 @@ const fencingWarning = "If the client is still working, only fencing tokens prot
 // page returns the question with its consequences.
 func (q *question) page(l layout) *page {
 	p, s := &page{layout: l}, &q.subject
-	p.print(styleDanger, capitalize(q.name())+when(q.now, " AT ONCE")+"?")
+	p.print(styleDanger, capitalize(q.name())+when(q.now, " BY FORCE")+"?")
 	var text []string
 	switch q.verb {
 	case verbRevoke:
