@@ -11,14 +11,14 @@ process.env.COORD_ENDPOINTS = endpoint;
 /** The functions of the reader that each sample must call. The last one stops the sample's loop. */
 const expected = {
   "A lock in five lines": ["transfer"],
-  "Loss": ["computeForAMinute", "publish"],
+  "When a hold is lost": ["computeForAMinute", "publish"],
   "Semaphores, limiters and onces": ["train", "train", "loadRates"],
   "Elections": ["schedule", "show"],
   "Flights": ["loadRates"],
   "Shards": ["show", "show"],
   "Queues": ["send"],
   "Maps": ["show"],
-  "Stopping": [],
+  "Shutting down": [],
   "Deadlocks": ["show"],
   "Logs and traces": [],
 };
