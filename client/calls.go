@@ -10,8 +10,7 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// This file has the calls that do not acquire anything: reads and changes. acquire.go has the
-// others.
+// This file implements reads and writes. Calls that acquire a hold are in acquire.go.
 
 // invoke makes a call and waits for its result. op describes the call in errors.
 func (s *session) invoke(ctx context.Context, op string, class clientsession.Class, body *coordv1.Op) (*coordv1.Outcome, error) {
@@ -19,8 +18,8 @@ func (s *session) invoke(ctx context.Context, op string, class clientsession.Cla
 	return out, err
 }
 
-// invokeWithLease is like invoke, and also returns the lease of the session in which the call was
-// applied, or nil if that session is lost.
+// invokeWithLease is like invoke, but also returns the lease of the session that executed the call.
+// The lease is nil if that session has been lost.
 func (s *session) invokeWithLease(ctx context.Context, op string, class clientsession.Class, body *coordv1.Op) (*coordv1.Outcome, *lease, error) {
 	e, in, err := s.invokeForEvent(ctx, op, class, body)
 	if err != nil {
@@ -30,7 +29,8 @@ func (s *session) invokeWithLease(ctx context.Context, op string, class clientse
 	return out, in, err
 }
 
-// invokeForEvent is like invokeWithLease, but returns the final event, also if that is a refusal.
+// invokeForEvent is like invokeWithLease, but returns the final event without converting a rejection
+// into an error.
 func (s *session) invokeForEvent(ctx context.Context, op string, class clientsession.Class, body *coordv1.Op) (e clientsession.Event, in *lease, err error) {
 	if ctx.Err() != nil {
 		return e, nil, contextEnded(ctx, op, nil)
@@ -45,8 +45,9 @@ func (s *session) invokeForEvent(ctx context.Context, op string, class clientses
 	return e, c.lease, nil
 }
 
-// invokeInSession makes a change that has a meaning in one session only, and waits for its result until closed is
-// closed. The error is errSessionOver if that session has ended before the change took effect.
+// invokeInSession executes a write that must not be retried in a later session. It returns
+// errSessionOver if l's session ends before the write takes effect. Closing the closed channel aborts
+// the wait.
 func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body *coordv1.Op, closed <-chan struct{}) (*coordv1.Outcome, error) {
 	c := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
@@ -66,8 +67,9 @@ func (s *session) invokeInSession(ctx context.Context, op string, l *lease, body
 	return resultOf(op, e)
 }
 
-// change makes a change about h and waits for its result. It withdraws the change if ctx ends before that is
-// sent. With endsHold, h ends if the change succeeds, for example because the change hands h over to another client.
+// change executes an operation on h and waits for the result. The operation is withdrawn if ctx is
+// done before it is sent. Set endsHold for operations that release h on success, such as a leadership
+// transfer.
 func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold bool) error {
 	if ctx.Err() != nil {
 		return contextEnded(ctx, op, nil)
@@ -89,8 +91,8 @@ func (h *hold) change(ctx context.Context, op string, body *coordv1.Op, endsHold
 	return err
 }
 
-// endWith reports the outcome of the work under h, which ends h, and waits for the result. The change is sent whatever
-// becomes of ctx.
+// endWith ends h by sending the outcome of its work, such as an acknowledgement, and waits for the
+// response. The operation is sent even if ctx is done.
 func (h *hold) endWith(ctx context.Context, op string, body *coordv1.Op) (*coordv1.Outcome, error) {
 	ctx, stop := h.answerContext(ctx)
 	defer stop()
@@ -101,7 +103,7 @@ func (h *hold) endWith(ctx context.Context, op string, body *coordv1.Op) (*coord
 	return h.awaitHandBack(ctx, op, c)
 }
 
-// resultOf returns what the user gets for the final event of a change about h.
+// resultOf converts the final event of an operation on h into a result or an error.
 func (h *hold) resultOf(op string, e clientsession.Event) (*coordv1.Outcome, error) {
 	out, err := resultOf(op, e)
 	if ended := h.endError(); err != nil && ended != nil {
@@ -113,7 +115,8 @@ func (h *hold) resultOf(op string, e clientsession.Event) (*coordv1.Outcome, err
 	return out, err
 }
 
-// startOnHold sends a change about h. With endsHold, h ends if the change succeeds. The result comes on c.done.
+// startOnHold sends an operation on h. The result arrives on c.done. Set endsHold for operations that
+// release h on success.
 func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, endsHold bool) (c *call, err error) {
 	h.checkLease()
 	c = &call{done: make(chan clientsession.Event, 1)}
@@ -142,13 +145,14 @@ func (s *session) startOnHold(ctx context.Context, h *hold, body *coordv1.Op, en
 	return c, nil
 }
 
-// giveBackLost releases a hold that has ended, in place of a call that would have ended it. The cluster
-// may still have the hold if an operator has revoked it, and would revoke the whole session next. mu is held.
+// giveBackLost sends a plain release for a hold that has already ended locally. The cluster may still
+// be waiting for the release of a revoked hold, and would otherwise revoke the entire session. The
+// caller must hold s.mu.
 func (s *session) giveBackLost(h *hold) {
 	s.sendEnd(h, true)
 }
 
-// startUnawaited sends a change about a hold without waiting for its result.
+// startUnawaited sends an operation on h without waiting for the result.
 func (s *session) startUnawaited(h *hold, body *coordv1.Op) {
 	s.mu.Lock()
 	if !s.isClosing {
@@ -159,9 +163,9 @@ func (s *session) startUnawaited(h *hold, body *coordv1.Op) {
 	s.wakeSender()
 }
 
-// awaitEvent waits for the result of a call until ctx ends or closed is closed, and then abandons
-// the call. If the result is there by then, it counts: a call that ends the last hold makes
-// Shutdown close the client, and must still succeed.
+// awaitEvent waits for a call's result. It abandons the call when ctx is done or the closed channel is
+// closed, unless the result has also arrived. That exception matters during Shutdown: releasing the
+// last hold closes the client, but the release must still report success.
 func (s *session) awaitEvent(ctx context.Context, op string, class clientsession.Class, c *call, closed <-chan struct{}) (clientsession.Event, error) {
 	select {
 	case e := <-c.done:
@@ -184,8 +188,8 @@ func (s *session) awaitEvent(ctx context.Context, op string, class clientsession
 	return clientsession.Event{}, contextEnded(ctx, op, details)
 }
 
-// awaitHandBack waits for the result of a call that gives back h or a part of it. As with Unlock, the
-// call goes on if ctx ends first; the error is then also ErrUnknown.
+// awaitHandBack waits for the result of a call that releases all or part of h. As with Unlock,
+// cancelling ctx does not cancel the call, so the resulting error also matches ErrUnknown.
 func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.Outcome, error) {
 	var e clientsession.Event
 	answered := true
@@ -204,8 +208,8 @@ func (h *hold) awaitHandBack(ctx context.Context, op string, c *call) (*coordv1.
 	return h.resultOf(op, e)
 }
 
-// pollEvent returns the event of c if it has come. It takes mu because one answer can first end the
-// context of a hold, which wakes the caller, and then complete c.
+// pollEvent returns c's event if it has arrived. It takes s.mu to let any response in progress finish,
+// because a response can wake the caller by cancelling a hold's context before it completes c.
 func (s *session) pollEvent(c *call) (e clientsession.Event, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -217,7 +221,7 @@ func (s *session) pollEvent(c *call) (e clientsession.Event, ok bool) {
 	}
 }
 
-// isOpen reports whether c has yet to get its final event.
+// isOpen reports whether c is still waiting for its final event.
 func (s *session) isOpen(c *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -241,7 +245,7 @@ func (s *session) abandonCall(class clientsession.Class, c *call) error {
 	return ErrUnknown
 }
 
-// resultOf returns what the user gets for the final event of a call.
+// resultOf converts a call's final event into a result or an error.
 func resultOf(op string, e clientsession.Event) (*coordv1.Outcome, error) {
 	out, _ := e.Body.(*coordv1.Outcome)
 	switch e.Status {

@@ -7,27 +7,27 @@ import (
 	"time"
 )
 
-// skewSlack is how far the wall clock may fall behind the monotonic clock before the clock takes
-// this as the new normal. It is far less than every margin, and far more than the time between two
-// readings.
+// skewSlack is how far the wall clock can fall behind the monotonic clock before the baseline is
+// reset. It is much smaller than any lease safety margin, but much larger than the delay between
+// reading the two clocks.
 const skewSlack = time.Millisecond
 
-// A clock measures the time since it was created. It counts as much as the wall clock or the
-// monotonic clock says, whichever is more, because the monotonic clock of Linux stands still while
-// the machine is suspended (rule A4).
+// A clock measures the time elapsed since its creation, including time spent suspended. Linux's
+// monotonic clock stops during suspend, so a clock adds every forward jump of the wall clock to the
+// monotonic time (rule A4).
 //
-// The clock never runs backwards. If the wall clock jumps ahead and is set back later, the clock
-// stays ahead, and the next jump counts again. With the simple maximum of both clocks, a lease that
-// was renewed while the wall clock was ahead would last too long after the correction.
+// A clock never runs backwards. Setting the wall clock back does not undo an earlier jump, and later
+// jumps are counted in full. Simply taking the maximum of the two clocks would be unsafe: a lease
+// renewed while the wall clock was ahead would last too long after the correction.
 type clock struct {
 	start time.Time
 	skew  atomic.Pointer[skew]
 
-	mu sync.Mutex // guards changes of skew
+	mu sync.Mutex // serializes updates to skew
 }
 
-// A skew says how far the wall clock is ahead of the monotonic clock, and the sum of all its jumps
-// ahead.
+// A skew records the wall clock's current lead over the monotonic clock, and the sum of its forward
+// jumps.
 type skew struct{ lead, counted time.Duration }
 
 func newClock() *clock {
@@ -46,8 +46,7 @@ func (c *clock) now() time.Duration {
 	return mono + s.counted
 }
 
-// suspended returns the part of now that timers have not counted: the time for which the machine
-// was suspended.
+// suspended returns the total time that the machine has spent suspended, which Go timers do not count.
 func (c *clock) suspended() time.Duration {
 	c.now()
 	return c.skew.Load().counted
@@ -60,8 +59,8 @@ func (c *clock) read() (mono, lead time.Duration) {
 	return mono, time.Duration(t.UnixNano()-c.start.UnixNano()) - mono
 }
 
-// adjust reads the clocks three times and takes the middle value, because a thread may be preempted
-// between the readings of the two clocks.
+// adjust updates the skew. It uses the median of three samples, because the thread may be preempted
+// between reading the two clocks.
 func (c *clock) adjust() *skew {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,12 +74,12 @@ func (c *clock) adjust() *skew {
 	return &s
 }
 
-// differs reports whether adjust has to look at a new lead.
+// differs reports whether the lead has changed enough to require an adjustment.
 func (s *skew) differs(lead time.Duration) bool {
 	return lead > s.lead || lead < s.lead-skewSlack
 }
 
-// after returns the skew for a new lead of the wall clock.
+// after returns the skew that results from observing the given lead.
 func (s *skew) after(lead time.Duration) skew {
 	switch {
 	case lead > s.lead:
@@ -91,5 +90,5 @@ func (s *skew) after(lead time.Duration) skew {
 	return *s
 }
 
-// localTime converts a value of now to a time of day.
+// localTime converts a clock reading to wall-clock time.
 func (c *clock) localTime(d time.Duration) time.Time { return time.Now().Add(d - c.now()) }

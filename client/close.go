@@ -8,12 +8,12 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// A client stops in four steps. Shutdown waits between the first and the second.
+// A client shuts down in four steps. After step 1, Shutdown also waits for holds to be released.
 //
-//  1. drain refuses calls, except those that carry the context of a hold.
-//  2. endWork refuses all calls, and ends the contexts of all holds. The cluster still has the holds.
-//  3. awaitCallbacks waits until the functions that run under them have returned.
-//  4. endSession has the cluster release everything.
+//  1. drain rejects all calls except those made with a hold's context.
+//  2. endWork rejects all calls and cancels every hold's context, without releasing anything.
+//  3. awaitCallbacks waits for user functions to return.
+//  4. endSession asks the cluster to release everything.
 
 const closeTimeout = time.Second // for sending the last releases
 
@@ -78,20 +78,21 @@ func (s *session) close() {
 	close(s.closed)
 }
 
-// drain refuses calls without a hold from now on, and ends those that wait. mu is held.
+// drain starts rejecting calls that are not made under a hold, including pending ones. The caller must
+// hold s.mu.
 func (s *session) drain() {
 	if !s.isDraining {
 		s.isDraining = true
 		close(s.draining)
 		for h := range s.delegated {
-			s.withdraw(h) // or a goroutine could go on to lock in a closed client (rule F11)
+			s.withdraw(h) // prevent local relocking in a closed client (rule F11)
 		}
 		s.wakeSender()
 	}
 }
 
-// endWork refuses all calls from now on, and ends the contexts of the holds and of the session. It
-// returns false if it was called before.
+// endWork starts rejecting all calls and cancels the hold and session contexts. It returns false if it
+// has already been called.
 func (s *session) endWork() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,10 +100,10 @@ func (s *session) endWork() bool {
 		return false
 	}
 	s.drain()
-	s.protocol.Advance(s.clock.now()) // holds that were lost before must not count as closed
+	s.protocol.Advance(s.clock.now()) // report already expired holds as expired, not closed
 	for _, c := range s.calls {
 		if c.hold != nil && c.hold.lease == nil && c.endsHold == nil {
-			s.protocol.End(c.id) // a grant that is on its way would count as used if it ended with the session
+			s.protocol.End(c.id) // cancel explicitly, or an in-flight grant would count as used
 		}
 	}
 	s.applyEvents()
@@ -118,8 +119,8 @@ func (s *session) endWork() bool {
 	return true
 }
 
-// awaitCallbacks waits until no function of the program runs, but not longer than it has after a loss.
-// The lease is renewed meanwhile.
+// awaitCallbacks waits for user functions to return, allowing the same time as after a lost lease.
+// Lease renewal continues in the meantime.
 func (s *session) awaitCallbacks() {
 	s.mu.Lock()
 	returned, limit := s.callbacks.zero(), time.NewTimer(s.protocol.StopTime())
@@ -131,7 +132,7 @@ func (s *session) awaitCallbacks() {
 	}
 }
 
-// endSession sends the last releases and the end of the session, and waits for the answer.
+// endSession sends the final releases, closes the session and waits for the response.
 func (s *session) endSession() {
 	last := &call{done: make(chan clientsession.Event, 1)}
 	s.mu.Lock()
@@ -154,14 +155,15 @@ func (s *session) endSession() {
 	}
 }
 
-// interrupts reports whether h is an element whose work an orderly stop has ended, so that the attempt does not
-// count. Close alone is no orderly stop, because a program also calls it while it panics. mu is held.
+// interrupts reports whether h is a job interrupted by a graceful shutdown, in which case the attempt
+// is not counted. Close by itself is not a graceful shutdown, because a deferred Close also runs
+// during a panic. The caller must hold s.mu.
 func (s *session) interrupts(h *hold) bool {
 	return s.isClosing && h.request.ref.Kind == KindChan && (s.isShutDown || h.request.worker)
 }
 
-// refusal returns a channel that is closed when the session no longer serves a call that begins now
-// with ctx.
+// refusal returns a channel that is closed once shutdown has progressed far enough to reject a call
+// made with ctx.
 func (s *session) refusal(ctx context.Context) <-chan struct{} {
 	for l := lineageOf(ctx); l != nil; l = l.next {
 		if h := l.hold; h != nil && h.session == s && h.endError() == nil {
@@ -176,13 +178,14 @@ func (s *session) refusal(ctx context.Context) <-chan struct{} {
 
 type untilCloseKey struct{}
 
-// servedUntilClose returns the context for a call that several callers share. Shutdown refuses each of them instead.
+// servedUntilClose exempts a call from draining. It is used for calls shared by several callers, which
+// Shutdown rejects individually.
 func servedUntilClose(ctx context.Context) context.Context {
 	return context.WithValue(ctx, untilCloseKey{}, true)
 }
 
-// refuses reports whether a call with ctx comes too late, because of Shutdown or Close. If mu is held
-// and it returns false, the call may start.
+// refuses reports whether a call made with ctx must be rejected because of Shutdown or Close. A false
+// result remains valid for as long as the caller holds s.mu.
 func (s *session) refuses(ctx context.Context) bool {
 	select {
 	case <-s.refusal(ctx):
@@ -192,8 +195,9 @@ func (s *session) refuses(ctx context.Context) bool {
 	}
 }
 
-// beginCallback makes Close wait until endCallback is called. It returns false if that is too late: the
-// function of the program must not be called then, because others may have its hold already.
+// beginCallback makes Close wait for the matching endCallback. It returns false if the client is
+// already closing. The user's function must not run in that case, because another client may already
+// hold the lock.
 func (s *session) beginCallback() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,8 +213,8 @@ func (s *session) endCallback() {
 	s.callbacks.done()
 }
 
-// callBack calls f, which works under a hold, so that Close waits for it. It returns the error of f, or
-// ErrClientClosed instead of calling f.
+// callBack calls f, makes Close wait for it, and returns its error. If the client is already closing,
+// callBack returns ErrClientClosed without calling f.
 func (s *session) callBack(f func() error) error {
 	if !s.beginCallback() {
 		return ErrClientClosed
@@ -219,10 +223,10 @@ func (s *session) callBack(f func() error) error {
 	return f()
 }
 
-// A counter is like a sync.WaitGroup, but a select can wait for it. session.mu guards it.
+// A counter is like a sync.WaitGroup, but can be used in a select. It is guarded by session.mu.
 type counter struct {
 	n       int
-	reached chan struct{} // closed when n falls to 0; nil if nobody waits for that
+	reached chan struct{} // closed when n reaches 0; nil if there are no waiters
 }
 
 func (c *counter) add() { c.n++ }

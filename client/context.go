@@ -14,9 +14,9 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// This file has what the context of a hold carries: the fencing token, and the lineage, which are
-// the holds that stay held until work with this context has finished. The cluster finds deadlocks
-// by the lineage.
+// This file defines the values stored in a hold's context: the fencing token and the lineage. The
+// lineage lists the holds that cannot be released until the work using the context finishes. The
+// cluster uses it to detect deadlocks.
 
 // A Token is a fencing token: a number that increases each time a lock is acquired exclusively. A
 // database or service that remembers the highest token it has seen can reject late writes from earlier
@@ -61,7 +61,7 @@ func ContextWithHold(ctx context.Context, h *Hold) context.Context {
 	return ctx
 }
 
-// contextWithHold returns a copy of ctx that carries h, but does not end with it.
+// contextWithHold returns a copy of ctx that carries h but is not cancelled when h ends.
 func contextWithHold(ctx context.Context, h *hold) context.Context {
 	ctx = context.WithValue(ctx, lineageKey{}, &lineage{hold: h, next: lineageOf(ctx)})
 	if h.token != 0 {
@@ -72,10 +72,10 @@ func contextWithHold(ctx context.Context, h *hold) context.Context {
 
 type lineageKey struct{}
 
-// A lineage is a list of the holds that a context carries, the latest first.
+// A lineage is a linked list of the holds that a context carries, most recent first.
 type lineage struct {
 	hold   *hold   // nil if the hold belongs to another process
-	remote holdRef // used then
+	remote holdRef // set if hold is nil
 	next   *lineage
 }
 
@@ -156,14 +156,14 @@ func (h HoldID) parse() (holdRef, error) {
 	return holdRef{parts[0], holdID{session, seq}}, nil
 }
 
-// An origin says where a request comes from. For methods without a context, it only has the call stack.
+// An origin records where a request was made. Methods that take no context set only callers.
 type origin struct {
-	ctx     context.Context //nolint:containedctx // Hold.Context has its values
+	ctx     context.Context //nolint:containedctx // Hold.Context inherits its values
 	callers [4]uintptr      // the call stack, for a DeadlockError and for watchOwner
 	trace   []byte          // context of the hold's span, or nil
 
 	lineage []*coordv1.NamedHold // the holds that ctx carries
-	site    string               // file:line of the call; empty if lineage is
+	site    string               // file:line of the call; set only if there is a lineage
 }
 
 // callOrigin returns the origin for mustAcquire and tryAcquire.
@@ -172,7 +172,8 @@ func callOrigin() (o origin) {
 	return o
 }
 
-// addLineage adds the holds that ctx carries: the latest ones that are held in the cluster of s.
+// addLineage records the most recent holds in ctx, skipping any that have ended or belong to a
+// different cluster.
 func (o *origin) addLineage(ctx context.Context, s *session) {
 	for l := lineageOf(ctx); l != nil && len(o.lineage) < core.MaxLineage; l = l.next {
 		id, site := l.remote.id, ""
@@ -196,7 +197,7 @@ func (o *origin) addLineage(ctx context.Context, s *session) {
 	}
 }
 
-// callSite returns the file:line outside of this package from which the request was made, or "".
+// callSite returns the file:line of the first caller outside this package, or "" if it is unknown.
 func (o *origin) callSite() string {
 	frames := runtime.CallersFrames(o.callers[:])
 	for more := o.callers[0] != 0; more; {
@@ -209,8 +210,8 @@ func (o *origin) callSite() string {
 	return ""
 }
 
-// checkSelfDeadlock returns a *DeadlockError if the request can never be granted, because ctx
-// carries a hold that would have to be released first. The client knows this without the cluster.
+// checkSelfDeadlock returns a *DeadlockError if r conflicts with a hold that ctx already carries. The
+// check is purely local.
 func checkSelfDeadlock(ctx context.Context, s *session, r *acquireRequest) error {
 	var holds []Ref
 	conflict := false

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	maxToken          = 4096        // bytes in a token file
-	tokenFileInterval = time.Second // the file is read at most once in this time
+	maxToken          = 4096        // maximum token length in bytes
+	tokenFileInterval = time.Second // minimum time between reloads
 )
 
 var errPlainText = errors.New("a token is only sent over TLS or to a loopback address")
@@ -45,7 +45,7 @@ func WithTLSFiles(files TLSFiles) Option {
 	return networkOption(func(n *network) { n.files, n.tls = &files, nil })
 }
 
-// openTLSFiles reads the files of WithTLSFiles, if that option was given.
+// openTLSFiles loads the files passed to WithTLSFiles, if any.
 func (n *network) openTLSFiles() (err error) {
 	if n.files == nil || n.tls != nil {
 		return nil
@@ -57,7 +57,7 @@ func (n *network) openTLSFiles() (err error) {
 	return err
 }
 
-// tlsConfig returns the configuration for a new connection, with the present certificates.
+// tlsConfig returns the TLS configuration for a new connection, using the current certificates.
 func (n *network) tlsConfig() *tls.Config {
 	switch {
 	case n.certs == nil:
@@ -69,8 +69,8 @@ func (n *network) tlsConfig() *tls.Config {
 	}
 }
 
-// certificateFault returns which endpoint cannot be used because of a certificate, and why. It
-// returns "" if the session has no stream for another reason.
+// certificateFault describes the certificate error that prevents the session from connecting. It
+// returns "" if there is no such error.
 func (s *session) certificateFault() string {
 	u, ok := errors.AsType[*unreachableError](s.outage())
 	if !ok {
@@ -103,8 +103,7 @@ func TokenFile(path string) (credentials.PerRPCCredentials, error) {
 	return f, nil
 }
 
-// A tokenFile keeps the last valid token, because a file may be missing for a moment while another
-// replaces it.
+// A tokenFile caches the last valid token, because the file may briefly disappear during rotation.
 type tokenFile struct {
 	path string
 
@@ -122,13 +121,13 @@ func (f *tokenFile) GetRequestMetadata(ctx context.Context, audience ...string) 
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if now := time.Now(); now.Sub(f.readAt) >= tokenFileInterval {
-		_ = f.read(now) // after an error, the last token is still the best one
+		_ = f.read(now) // on error, keep the previous token
 	}
 	return map[string]string{"authorization": "Bearer " + f.token}, nil
 }
 
 // RequireTransportSecurity implements [credentials.PerRPCCredentials]. It returns false because
-// GetRequestMetadata checks this, and allows loopback addresses.
+// GetRequestMetadata performs its own check, which exempts loopback addresses.
 func (f *tokenFile) RequireTransportSecurity() bool { return false }
 
 func (f *tokenFile) read(now time.Time) error {
@@ -156,8 +155,8 @@ func toLoopback(audience []string) bool {
 	return err == nil && endpoint.IsLoopback(u.Hostname())
 }
 
-// checkTransport returns an error if the client may not connect to addr in plain text. This also
-// protects against addresses of leaders, which the user has not chosen.
+// checkTransport returns an error if connecting to addr would use plaintext where that is not allowed.
+// It applies to discovered leader addresses as well as configured endpoints.
 func (n network) checkTransport(addr string) error {
 	if n.tls != nil || n.insecure && n.credentials == "" {
 		return nil

@@ -8,36 +8,36 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// With WithDelegation, a Mutex keeps the hold of Lock after Unlock as long as no other client wants
-// the lock, so that the next Lock needs no call. The rules F in package clientsession say when. The
-// machine tells the client when another one begins to wait.
+// With WithDelegation, a Mutex retains an uncontended lock after Unlock, so the next Lock needs no
+// round trip. The cluster notifies the client when another client starts waiting. Package
+// clientsession documents the rules (F4 to F12).
 
 const (
-	// idleInterval is the time between two looks at the idle holds of a session. A hold that was
-	// idle at both is released, so it can be idle for up to twice as long (rule F7).
+	// idleInterval is how often a session scans for idle holds. A hold is released if it goes unused
+	// between two scans, so it can be idle for up to twice this interval (rule F7).
 	idleInterval = 10 * time.Millisecond
 
-	// reuseInterval is the longest time between Unlock and the next Lock of a handle at which it
-	// asks for a delegated hold (rule F7).
+	// reuseInterval is how soon a Lock must follow the previous Unlock for the handle to request
+	// delegation (rule F7).
 	reuseInterval = 10 * time.Millisecond
 
-	// maxPlainLocks limits how often a handle does not ask for a delegated hold after others have
-	// wanted an idle one (rule F7).
+	// maxPlainLocks caps the number of Lock calls that skip delegation after an idle hold has blocked
+	// another client (rule F7).
 	maxPlainLocks = 64
 
-	// passInterval is how long a hold that others want may pass between the goroutines of a handle
-	// (rule F8).
+	// passInterval is how long local goroutines may keep handing a lock to each other once another
+	// client is waiting (rule F8).
 	passInterval = time.Millisecond
 
-	// releaseTime is how long the release of an idle hold takes, with some reserve (rule F10).
+	// releaseTime is a conservative estimate of the time needed to release an idle hold (rule F10).
 	releaseTime = 5 * time.Millisecond
 )
 
-// A keptHold is the part of a [Hold] that a Mutex may keep between two calls of Lock.
+// A keptHold is the additional state of a hold that a Mutex may retain between Lock calls.
 type keptHold struct {
 	usage    atomic.Uint64 // a clientsession.Usage
-	wantedAt atomic.Int64  // on the client's clock, as a time.Duration: when others began to wait; 0 if they did not
-	wasIdle  atomic.Bool   // at that time
+	wantedAt atomic.Int64  // clock reading when another client started waiting, or 0
+	wasIdle  atomic.Bool   // whether the hold was idle at wantedAt
 }
 
 func (k *keptHold) load() clientsession.Usage { return clientsession.Usage(k.usage.Load()) }
@@ -46,7 +46,7 @@ func (k *keptHold) swap(from, to clientsession.Usage) bool {
 	return k.usage.CompareAndSwap(uint64(from), uint64(to))
 }
 
-// update changes the usage by step, and returns what it was.
+// update atomically applies step to the usage and returns the previous value.
 func (k *keptHold) update(step func(clientsession.Usage) clientsession.Usage) (before clientsession.Usage) {
 	for {
 		before = k.load()
@@ -56,7 +56,7 @@ func (k *keptHold) update(step func(clientsession.Usage) clientsession.Usage) (b
 	}
 }
 
-// end says that the program gives up the hold. It returns false if the program has not locked it.
+// end marks the hold as released by the program. It returns false if the program had not locked it.
 func (k *keptHold) end() bool {
 	for {
 		u := k.load()
@@ -69,8 +69,7 @@ func (k *keptHold) end() bool {
 	}
 }
 
-// want notes that others want the hold, and reports whether it was idle. Then the caller has to
-// release it.
+// want marks the hold as contended and reports whether it was idle. If so, the caller must release it.
 func (k *keptHold) want(now time.Duration) (wasIdle bool) {
 	k.wantedAt.CompareAndSwap(0, int64(max(now, 1)))
 	wasIdle = k.update(clientsession.Usage.Want).State() == clientsession.Idle
@@ -80,25 +79,26 @@ func (k *keptHold) want(now time.Duration) (wasIdle bool) {
 	return wasIdle
 }
 
-// takeUp makes h the hold of a goroutine that has called Lock and owns the semaphore of the handle.
-// It returns false if the goroutine has to ask the cluster.
+// takeUp claims the retained hold h for a Lock call. It returns false if the lock must be requested
+// from the cluster instead. The caller must hold writeSem.
 //
-// The order matters (rule F5): if the process stands still after the checks, the goroutine owns the
-// hold already, and its loss is reported. In the other order, it would enter beside the next holder.
+// The hold must be claimed before the lease is checked (rule F5). If the process pauses after the
+// check, the hold is already in use, so its loss is reported. With the opposite order, the goroutine
+// could enter the critical section alongside the next holder.
 func (h *hold) takeUp() bool {
 	u := h.kept.load()
 	next, ok := u.TakeUp()
 	switch {
 	case ok && !h.kept.swap(u, next):
-		return false // others want it
-	case !ok && u.State() != clientsession.Wanted: // a wanted hold was passed on by the last goroutine
+		return false // another client started waiting
+	case !ok && u.State() != clientsession.Wanted: // Wanted means that the previous goroutine handed it over
 		return false
 	}
 	if h.end.Load() == nil && h.lease.validAt(h.session.clock.now()) {
 		return true
 	}
 	if ok {
-		h.kept.usage.Store(uint64(u)) // idle again, even if others want it by now: its loss is not reported
+		h.kept.usage.Store(uint64(u)) // revert to idle, even if contended, so that no loss is reported
 	}
 	h.checkLease()
 	h.kept.update(clientsession.Usage.End)
@@ -106,14 +106,15 @@ func (h *hold) takeUp() bool {
 	return false
 }
 
-// takeUpKept locks the handle without a call, if the handle has kept a hold. The caller owns writeSem.
+// takeUpKept locks the handle locally if it has a retained hold. The caller must hold writeSem.
 func (l *localLock) takeUpKept() bool {
 	h := l.writer.Load()
 	if h == nil || h.kept == nil {
 		return false
 	}
 	if !h.takeUp() {
-		// If the hold was lost while it was passed on, nobody will unlock it, and Cond.Wait may wait for that.
+		// A hold lost during a handover will never be unlocked, so wake any Cond.Wait that is waiting
+		// for it.
 		l.mu.Lock()
 		l.unlocked.Broadcast()
 		l.mu.Unlock()
@@ -125,8 +126,8 @@ func (l *localLock) takeUpKept() bool {
 
 func (h *hold) isIdle() bool { return h.kept != nil && h.kept.load().State() == clientsession.Idle }
 
-// putDown reports whether the handle keeps h after Unlock: idle, or for a goroutine that waits for
-// it. The caller still owns the semaphore of the handle.
+// putDown tries to retain h after Unlock, either as an idle hold or for a waiting local goroutine. It
+// reports whether it succeeded. The caller must still hold writeSem.
 func (l *localLock) putDown(h *hold) bool {
 	u, now := h.kept.load(), h.session.clock.now()
 	if !u.InProgram() || h.end.Load() != nil || !h.lease.validAt(now) {
@@ -140,32 +141,31 @@ func (l *localLock) putDown(h *hold) bool {
 		now < time.Duration(h.kept.wantedAt.Load())+passInterval
 }
 
-// A delegation decides for a handle which holds it asks to be delegated. Only the owner of the
-// handle's semaphore uses it.
+// A delegation decides when a handle should request a delegated hold. It is guarded by writeSem.
 type delegation struct {
 	plain, delegated *acquireRequest
 
-	unlockedAt time.Duration // of the last Unlock, on the client's clock
-	backOff    int           // plain locks after the last useless delegation
-	plainLeft  int           // of these
+	unlockedAt time.Duration // clock reading at the last Unlock
+	backOff    int           // number of plain locks to use after a wasted delegation
+	plainLeft  int           // plain locks remaining in the current backoff
 }
 
-// newDelegation returns nil if the holds of a handle are never delegated.
+// newDelegation returns nil if the handle's options rule out delegation.
 func newDelegation(name string, cfg handleConfig) *delegation {
 	if cfg.delay > 0 || cfg.minHold > 0 {
 		return nil
 	}
 	d := &delegation{
 		plain: lockRequest(name, false, cfg), delegated: lockRequest(name, false, cfg),
-		unlockedAt: -time.Hour, // never so far
+		unlockedAt: -time.Hour, // never unlocked
 	}
 	d.delegated.wait.Arms[0].Delegated = true
 	d.plain.keep, d.delegated.keep = true, true
 	return d
 }
 
-// nextRequest returns the request for the next hold. last is the hold that the handle kept idle
-// before, or nil.
+// nextRequest returns the request for the next Lock call. The last argument is the previously retained
+// hold, or nil.
 func (d *delegation) nextRequest(last *hold, now time.Duration) *acquireRequest {
 	if last != nil && last.kept != nil && last.kept.wantedAt.Swap(0) != 0 &&
 		(last.kept.wasIdle.Load() || !last.kept.load().Reused()) {
@@ -182,8 +182,8 @@ func (d *delegation) nextRequest(last *hold, now time.Duration) *acquireRequest 
 	return d.delegated
 }
 
-// grantKept begins the usage of a hold that a handle may keep. If it is not delegated, others may
-// want it already. mu is held.
+// grantKept starts tracking a newly granted hold that its handle may retain. If the cluster did not
+// delegate the hold, it is treated as contended from the start. The caller must hold s.mu.
 func (s *session) grantKept(h *hold, delegated bool) {
 	if !delegated || s.isDraining {
 		h.kept.want(h.since)
@@ -196,8 +196,8 @@ func (s *session) grantKept(h *hold, delegated bool) {
 	}
 }
 
-// withdraw ends the delegation of a hold: it is released after the next Unlock, or at once if it is
-// idle. mu is held.
+// withdraw ends h's delegation. The hold is released immediately if it is idle, and otherwise at the
+// next Unlock. The caller must hold s.mu.
 func (s *session) withdraw(h *hold) {
 	delete(s.delegated, h)
 	if h.kept.want(s.clock.now()) {
@@ -205,7 +205,8 @@ func (s *session) withdraw(h *hold) {
 	}
 }
 
-// endIdle releases a hold that was idle. mu is held.
+// endIdle releases a hold that was idle.
+// The caller must hold mu.
 func (s *session) endIdle(h *hold) {
 	delete(s.delegated, h)
 	if h.setReleased() {
@@ -214,8 +215,8 @@ func (s *session) endIdle(h *hold) {
 	s.protocol.End(h.call.id)
 }
 
-// releaseIdleHolds releases each delegated hold that stays idle (rule F7). It returns when the
-// session has none.
+// releaseIdleHolds periodically releases idle delegated holds (rule F7). It returns when no delegated
+// holds remain.
 func (s *session) releaseIdleHolds() {
 	t := time.NewTicker(idleInterval)
 	defer t.Stop()
@@ -233,7 +234,7 @@ func (s *session) releaseIdleSince() bool {
 	defer s.mu.Unlock()
 	for h, before := range s.delegated {
 		switch u := h.kept.load(); {
-		case u.State() == clientsession.Gone: // the program has released it otherwise
+		case u.State() == clientsession.Gone: // already released by the program
 			delete(s.delegated, h)
 		case u == before && u.State() == clientsession.Idle && h.kept.swap(u, u.End()):
 			s.endIdle(h)
@@ -246,8 +247,8 @@ func (s *session) releaseIdleSince() bool {
 	return s.releasesIdle
 }
 
-// releaseIdle releases the hold of the handle if it is idle, and reports whether it was. The release
-// is sent with the next call, or after wakeSender.
+// releaseIdle releases the handle's hold if it is idle, and reports whether it did. The release is not
+// sent until the next call or wakeSender.
 func (l *localLock) releaseIdle() bool {
 	h := l.writer.Load()
 	if h == nil || h.kept == nil || h.kept.load().State() != clientsession.Idle {
@@ -265,8 +266,8 @@ func (l *localLock) releaseIdle() bool {
 	return true
 }
 
-// wantedByOthers has the hold of the handle released after the next Unlock, because a waiter of a
-// cond needs it (rule F9).
+// wantedByOthers makes the next Unlock release the lock, because a Cond waiter needs to reacquire it
+// (rule F9).
 func (l *localLock) wantedByOthers() {
 	h := l.writer.Load()
 	if h == nil || h.kept == nil {
@@ -280,8 +281,8 @@ func (l *localLock) wantedByOthers() {
 	s.wakeSender()
 }
 
-// awaitRelease waits for the release of a delegated lock that a Try has found in use (rule F10). It
-// returns false if ctx ends first.
+// awaitRelease gives another client time to release a delegated lock after a failed try (rule F10). It
+// returns false if ctx is done first.
 func awaitRelease(ctx context.Context) bool {
 	t := time.NewTimer(releaseTime)
 	defer t.Stop()

@@ -16,10 +16,11 @@ import (
 )
 
 const (
-	// maxFlightError is the length at which the text of an error is cut, in bytes.
+	// maxFlightError is the length in bytes at which error messages are truncated.
 	maxFlightError = 1_024
 
-	// shortestKeep gives a result only to the calls that wait for it. A keep of 0 would mean for ever.
+	// shortestKeep makes a result available only to calls that are already waiting. Zero would keep it
+	// forever.
 	shortestKeep = time.Nanosecond
 )
 
@@ -100,23 +101,23 @@ func (g *Flight[T]) Do(ctx context.Context, key string, f func(ctx context.Conte
 	return v, nil
 }
 
-// A flightGroup is a Flight without the type of its values.
+// A flightGroup is the non-generic part of a Flight.
 type flightGroup struct {
 	session *session
 	name    string
 	cfg     handleConfig
 
 	mu    sync.Mutex
-	calls map[string]*flightCall // by key; each has a caller, or runs a function
+	calls map[string]*flightCall // by key; each has a waiting caller or a running function
 }
 
-// A flightCaller is a call of Do.
+// A flightCaller represents one call to Do.
 type flightCaller struct {
 	ctx    context.Context //nolint:containedctx // f gets its values
 	f      onceFunc
-	number uint64            // in the order of joining, from 1
-	place  *list.Element     // among the callers of its call; nil once it has left. Guarded by flightGroup.mu
-	result chan flightResult // has room for the result
+	number uint64            // join order, starting at 1
+	place  *list.Element     // entry in flightCall.callers, or nil once removed; guarded by flightGroup.mu
+	result chan flightResult // buffered
 }
 
 // A flightResult has one of its fields set.
@@ -145,7 +146,7 @@ func (g *flightGroup) do(ctx context.Context, op, key string, f onceFunc) (json.
 	return r.value, r.err
 }
 
-// The result of a key's once is {"value": ...} or {"error": "..."}, in the clients of all languages.
+// The clients for all languages encode a flight's result as {"value": ...} or {"error": "..."}.
 
 func encodeFlightValue[T any](s *session, op string, v T) ([]byte, error) {
 	value, err := marshal(s, v)

@@ -14,18 +14,19 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// The callers of a key come and go, so their shared wait has no lineage. A caller that has holds declares them in a wait
-// of its own, which lets the cluster find deadlocks. These constants keep such waits rare, since each gets the result too.
+// The wait shared by a key's callers has no lineage, because the callers change over time. To enable
+// deadlock detection, a caller that holds locks declares them in a separate wait. Each such wait
+// receives another copy of the result, so these constants limit their number.
 const (
 	declareAfter = 100 * time.Millisecond
-	maxDeclaring = 8 // callers of one key
+	maxDeclaring = 8 // per key
 )
 
-// A flightCall gets results for the callers of a key. Its goroutine exits with the client, or when nobody waits and no
-// function runs.
+// A flightCall fetches results on behalf of all local callers of one key. Its goroutine exits when the
+// client closes, or when there are no callers and no running function.
 //
-// A result is already old when it arrives. It is valid only for callers that are known to have joined before the cluster
-// decided it; the call asks again for the others.
+// A result may be stale by the time it arrives. It is delivered only to callers known to have joined
+// before the cluster produced it. The flightCall makes a new request for the remaining callers.
 type flightCall struct {
 	group     *flightGroup
 	key       string
@@ -37,10 +38,10 @@ type flightCall struct {
 	// Guarded by group.mu.
 	callers list.List // of *flightCaller, the oldest first
 	joined  uint64    // the number of the latest caller
-	running bool      // a function has begun, and the cluster has not answered its result
+	running bool      // a function has started and its result is not confirmed yet
 }
 
-// join adds a caller to the call for a key, which it starts if there is none.
+// join adds a caller to the key's flightCall, starting one if necessary.
 func (g *flightGroup) join(key string, once *Once, caller *flightCaller) *flightCall {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -68,7 +69,7 @@ func detached(ctx context.Context) context.Context {
 	return ContextWithoutLineage(context.WithoutCancel(ctx))
 }
 
-// await returns the result for a caller, which is an error if the caller gives up.
+// await waits for the caller's result. If the caller gives up first, the result is an error.
 func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller) flightResult {
 	s := c.group.session
 	if lineageOf(ctx) != nil {
@@ -87,7 +88,7 @@ func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller)
 			return <-caller.result
 		case <-refusal:
 			c.group.mu.Lock()
-			if !c.running { // Shutdown waits for a function, so its callers can have the result
+			if !c.running { // Shutdown lets a running function finish, so keep waiting for it
 				c.answerLocked(caller, flightResult{err: opError(op, ErrClientClosed)})
 			}
 			c.group.mu.Unlock()
@@ -95,7 +96,8 @@ func (c *flightCall) await(ctx context.Context, op string, caller *flightCaller)
 	}
 }
 
-// declareHolds tells the cluster that the holds in ctx wait for the run, and answers the caller if that is a deadlock.
+// declareHolds tells the cluster that the holds in ctx are waiting for this flight. If the cluster
+// detects a deadlock, the caller receives that error.
 func (c *flightCall) declareHolds(ctx context.Context, caller *flightCaller) {
 	sleep(ctx, declareAfter)
 	select {
@@ -109,14 +111,14 @@ func (c *flightCall) declareHolds(ctx context.Context, caller *flightCaller) {
 	}
 }
 
-// answer gives a caller its result, unless it has one.
+// answer delivers r to the caller, unless the caller already has a result.
 func (c *flightCall) answer(caller *flightCaller, r flightResult) {
 	c.group.mu.Lock()
 	defer c.group.mu.Unlock()
 	c.answerLocked(caller, r)
 }
 
-// answerLocked also reports whether the caller was still waiting.
+// answerLocked is like answer, but requires group.mu to be held. It reports whether r was delivered.
 func (c *flightCall) answerLocked(caller *flightCaller, r flightResult) bool {
 	if caller.place == nil {
 		return false
@@ -128,7 +130,8 @@ func (c *flightCall) answerLocked(caller *flightCaller, r flightResult) bool {
 	return true
 }
 
-// endIfUnused removes a call that has neither callers nor a running function. group.mu is held.
+// endIfUnused removes a call that has neither callers nor a running function.
+// The caller must hold group.mu.
 func (c *flightCall) endIfUnused() {
 	if c.callers.Len() == 0 && !c.running && c.group.calls[c.key] == c {
 		delete(c.group.calls, c.key)
@@ -136,7 +139,8 @@ func (c *flightCall) endIfUnused() {
 	}
 }
 
-// oldest returns the caller that has waited longest, or nil. group.mu is held.
+// oldest returns the caller that has waited longest, or nil.
+// The caller must hold group.mu.
 func (c *flightCall) oldest() (caller *flightCaller) {
 	if e := c.callers.Front(); e != nil {
 		caller, _ = e.Value.(*flightCaller)
@@ -144,7 +148,7 @@ func (c *flightCall) oldest() (caller *flightCaller) {
 	return caller
 }
 
-// serve asks the cluster until there is a result. ctx ends when the call is removed.
+// serve requests results until ctx is cancelled, which happens when the flightCall is removed.
 func (c *flightCall) serve(ctx context.Context) {
 	for b := new(backOff); ctx.Err() == nil; {
 		ask := &onceCase{once: c.once}
@@ -162,7 +166,8 @@ func (c *flightCall) serve(ctx context.Context) {
 	}
 }
 
-// ask waits for a result or for the run. It returns the number of the latest caller for which a result is valid.
+// ask waits until a result is available or this client is chosen to run the function. The result is
+// valid for callers whose number is at most upTo.
 func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err error) {
 	var wait atomic.Pointer[call]
 	var wg sync.WaitGroup
@@ -178,8 +183,9 @@ func (c *flightCall) ask(ctx context.Context, ask *onceCase) (upTo uint64, err e
 	return upTo, err
 }
 
-// admitCallers raises upTo for callers that join during a wait, until ctx is cancelled. Answers arrive in log order, so
-// if a later call is answered first, the wait was still undecided when that call began.
+// admitCallers advances upTo to include callers that join during the wait, until ctx is cancelled. It
+// sends a no-op as a barrier. Responses arrive in log order, so if the no-op completes before the
+// wait, the result was produced after those callers joined.
 func (c *flightCall) admitCallers(ctx context.Context, wait *atomic.Pointer[call], upTo uint64) uint64 {
 	s := c.group.session
 	for ctx.Err() == nil {
@@ -196,18 +202,18 @@ func (c *flightCall) admitCallers(ctx context.Context, wait *atomic.Pointer[call
 	return upTo
 }
 
-// A flightRun says how a run of a function has ended.
+// A flightRun is the outcome of running a flight's function.
 type flightRun struct {
 	result   flightResult
 	upTo     uint64        // the number of the latest caller that gets the result
-	lost     error         // if it is set, the result does not count
-	runner   *flightCaller // whose function it was; nil if it ran elsewhere
+	lost     error         // if non-nil, the result must be discarded
+	runner   *flightCaller // the caller that supplied the function; nil if it ran elsewhere
 	panicked any
 }
 
-// finish answers the callers. After a lost run they keep waiting.
+// finish delivers the result to the eligible callers. If the run was lost, they keep waiting.
 func (c *flightCall) finish(run flightRun) {
-	time.Sleep(shortestKeep) // in virtual time, the next call would still find the result
+	time.Sleep(shortestKeep) // let the result expire even under synctest's fake clock
 	c.group.mu.Lock()
 	defer c.group.mu.Unlock()
 	if run.panicked != nil && !c.answerLocked(run.runner, flightResult{panicked: run.panicked}) {
@@ -220,9 +226,9 @@ func (c *flightCall) finish(run flightRun) {
 	c.endIfUnused()
 }
 
-// run calls the function of the oldest caller under h, and sends its result to the cluster.
+// run calls the oldest caller's function under h and sends the result to the cluster.
 func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
-	defer h.session.release(h) // unless the result has ended it
+	defer h.session.release(h) // a no-op if the result was stored
 	c.group.mu.Lock()
 	run.runner = c.oldest()
 	c.running = run.runner != nil
@@ -236,7 +242,7 @@ func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
 	if failure == nil {
 		run.result = decodeFlightResult(c.once.ref, data)
 		if err = h.completeOnce(ctx, data, coordv1.OnceEnd_ONCE_END_RETURNED, c.group.cfg.keep); errors.Is(err, ErrLimit) {
-			failure = err // or each process that waits would run its function in vain
+			failure = err // share the error, or every waiter would rerun the function and hit the same limit
 		}
 	}
 	if failure != nil {
@@ -253,7 +259,8 @@ func (c *flightCall) run(ctx context.Context, h *hold) (run flightRun) {
 	return run
 }
 
-// call calls the function of the caller under h. It does so in a goroutine, which runtime.Goexit may end.
+// call runs the caller's function under h. It uses a separate goroutine in case the function calls
+// runtime.Goexit.
 func (caller *flightCaller) call(h *hold) (data []byte, panicked any, err error) {
 	ctx, stop := h.within(detached(caller.ctx))
 	defer stop()
@@ -261,7 +268,7 @@ func (caller *flightCaller) call(h *hold) (data []byte, panicked any, err error)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		defer func() {
-			if panicked = recover(); panicked != nil { // it continues in another goroutine, without this stack
+			if panicked = recover(); panicked != nil { // log the stack, which is lost when another goroutine re-panics
 				err = fmt.Errorf("panic: %v", panicked)
 				h.session.cfg.network.logger.Error("the function of a flight panicked", "once", h.request.ref.Name, "err", err, "stack", string(debug.Stack()))
 			}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file has the contexts that last longer than the one of their caller.
+// This file provides contexts that outlive their parent for a limited time.
 
 // WithGrace sets how long a running function may continue during a graceful shutdown. When the
 // caller's context is done, the client waits for d before cancelling the function's context. Choose a
@@ -21,7 +21,8 @@ func WithGrace(d time.Duration) HandleOption {
 	return handleOption{"WithGrace", holdKinds | kinds(KindWaitGroup), func(c *handleConfig) { c.grace, c.hasGrace = d, true }}
 }
 
-// withGrace is endingAfter for work. The result still ends at once with each hold that ctx carries.
+// withGrace is like endingAfter, but the returned context is cancelled immediately if any hold that
+// ctx carries ends.
 func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
 	if d <= 0 {
 		return ctx, func() {}
@@ -29,7 +30,7 @@ func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop co
 	later, stopTimer := endingAfter(ctx, d)
 	later, cancel := context.WithCancelCause(later)
 	for l := lineageOf(ctx); l != nil; l = l.next {
-		if l.hold != nil && (ctx.Err() != nil || l.hold.end.Load() == nil) { // else ctx does not depend on it
+		if l.hold != nil && (ctx.Err() != nil || l.hold.end.Load() == nil) { // skip holds that ended without cancelling ctx
 			held := l.hold.Context()
 			detach := context.AfterFunc(held, func() { cancel(context.Cause(held)) })
 			context.AfterFunc(later, func() { detach() })
@@ -41,7 +42,8 @@ func withGrace(ctx context.Context, d time.Duration) (_ context.Context, stop co
 	}
 }
 
-// endingAfter returns a context with the values of ctx that ends d after it, or with stop.
+// endingAfter returns a context that inherits ctx's values but delays its cancellation by d. Calling
+// stop cancels it immediately.
 func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop context.CancelFunc) {
 	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	detach := context.AfterFunc(ctx, func() {
@@ -59,8 +61,8 @@ func endingAfter(ctx context.Context, d time.Duration) (_ context.Context, stop 
 	}
 }
 
-// outlasting returns the context in which a call waits for its answer although ctx is cancelled. The call
-// gets settleTimeout from then on. A deadline stays, unless it has passed before the call.
+// outlasting returns a context that lets a call wait for its response for settleTimeout after ctx is
+// cancelled. It preserves ctx's deadline unless the deadline has already passed.
 func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	later, stopTimer := endingAfter(ctx, settleTimeout)
 	deadline, ok := ctx.Deadline()
@@ -74,7 +76,7 @@ func outlasting(ctx context.Context) (_ context.Context, stop context.CancelFunc
 	}
 }
 
-// isIn reports whether ctx carries h, and so may end because h does.
+// isIn reports whether ctx carries h, in which case releasing h may cancel ctx.
 func (h *hold) isIn(ctx context.Context) bool {
 	for l := lineageOf(ctx); l != nil; l = l.next {
 		if l.hold == h {
@@ -84,8 +86,8 @@ func (h *hold) isIn(ctx context.Context) bool {
 	return false
 }
 
-// answerContext returns the context in which a change that ends h waits for its answer. Work that has finished
-// after its context has ended still needs to know whether the cluster has its result.
+// answerContext returns the context to use while waiting for the response to an operation that ends h.
+// Work that finishes after cancellation still needs to know whether the cluster recorded its result.
 func (h *hold) answerContext(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	if ctx.Err() == nil && !h.isIn(ctx) {
 		return ctx, func() {}

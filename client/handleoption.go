@@ -17,13 +17,13 @@ type HandleOption interface{ handle() handleOption }
 
 type handleOption struct {
 	name  string
-	kinds kindSet // for which it has a meaning
+	kinds kindSet // the kinds that the option applies to
 	set   func(*handleConfig)
 }
 
 func (o handleOption) handle() handleOption { return o }
 
-// A kindSet has a bit for each [Kind].
+// A kindSet is a bit set of [Kind] values.
 type kindSet uint32
 
 // holdKinds are the objects that a session can hold.
@@ -40,7 +40,7 @@ type handleConfig struct {
 	note        string
 	delay       time.Duration
 	priority    int
-	codec       Codec // nil is JSON
+	codec       Codec // nil means JSON
 	group       string
 	minHold     time.Duration
 	keep        time.Duration
@@ -61,7 +61,8 @@ func (c *Client) handleOptions(kind Kind, opts []HandleOption) handleConfig {
 	return h
 }
 
-// onlyOptions is handleOptions for a handle that is composed of other objects. It ignores all but the named options.
+// onlyOptions is like handleOptions, but for composite handles such as Flight. It applies the named
+// options and warns about any others.
 func (c *Client) onlyOptions(kind string, opts []HandleOption, names ...string) handleConfig {
 	var h handleConfig
 	for _, o := range opts {

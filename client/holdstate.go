@@ -13,44 +13,46 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// A hold is the state of a [Hold], a [Leadership] or a [Delivery], or of what a Mutex has locked. The session
-// knows it from the request until its end. Its exported methods are those of Hold.
+// A hold is the internal state behind a [Hold], [Leadership], [Delivery] or locked Mutex. The session
+// tracks it from the initial request until it is released or lost. Its exported methods are documented
+// on Hold.
 type hold struct {
 	session *session
 	request *acquireRequest
 	call    call
 	from    origin
 
-	// grant sets these before anybody uses the Hold. Until then, lease is nil.
+	// These fields are set by grant, before the hold is returned to the user. A nil lease means that
+	// the hold has not been granted yet.
 	lease     *lease
 	token     Token
-	waitedFor []byte        // trace context of the previous hold, if the cluster made the caller wait for it
-	since     time.Duration // on the client's clock
-	id        holdID        // names the hold in the cluster
-	detached  bool          // a Cond.Wait gives it up; guarded by session.mu
-	kept      *keptHold     // nil unless a Mutex may keep it between two calls of Lock
+	waitedFor []byte        // previous holder's trace context, if the caller had to wait
+	since     time.Duration // clock reading at the grant
+	id        holdID        // identifies the hold in the cluster
+	detached  bool          // being released by Cond.Wait; guarded by session.mu
+	kept      *keptHold     // nil unless a Mutex may retain the hold between Lock calls
 
 	spanEnded chan struct{} // nil unless the hold is traced
 
-	slots []*coordv1.SlotRange // of a semaphore, without those that are being released; guarded by session.mu
+	slots []*coordv1.SlotRange // semaphore slots, excluding those being released; guarded by session.mu
 
 	end         atomic.Pointer[holdEnd] // nil while held; set once, with session.mu held
-	pendingEnds atomic.Int32            // calls without a result that end the hold if they succeed; changed with session.mu held
+	pendingEnds atomic.Int32            // in-flight calls that end the hold on success; written under session.mu
 
 	mu               sync.Mutex
 	ctx              context.Context //nolint:containedctx // Context returns it
 	cancel           context.CancelCauseFunc
 	lostCh           chan struct{}   // nil until Lost is called
 	unlock           *unlockCall     // nil until Unlock is called
-	releaseSent      chan struct{}   // nil until Unlock is called; closed when the cluster has the release
+	releaseSent      chan struct{}   // created by Unlock; closed when the cluster confirms the release
 	ownerWatch       runtime.Cleanup // see watchOwner
-	revokedMeanwhile *LostError      // an operator revoked the hold before the cluster had the release
+	revokedMeanwhile *LostError      // set if the hold was revoked while its release was in flight
 }
 
-// A holdEnd says how a hold ended: lost is nil if it was released.
+// A holdEnd records how a hold ended. The lost field is nil after a normal release.
 type holdEnd struct{ lost *LostError }
 
-// An unlockCall is the first call of Unlock, whose result all calls return.
+// An unlockCall stores the result of the first Unlock so that later calls can return it.
 type unlockCall struct {
 	done chan struct{}
 	err  error
@@ -62,10 +64,10 @@ var (
 	errBeingHandedOver = fmt.Errorf("it is being handed over: %w", ErrReleased)
 )
 
-// A holdID names a hold in the cluster, by its session and the seq of the call that acquired it.
+// A holdID identifies a hold by its session and the sequence number of the acquiring call.
 type holdID struct{ session, seq uint64 }
 
-// newHold returns the hold that a request will become when the cluster grants it.
+// newHold returns a pending hold for the request r.
 func newHold(s *session, r *acquireRequest, from origin) *hold {
 	h := &hold{session: s, request: r, from: from}
 	if r.keep {
@@ -77,7 +79,7 @@ func newHold(s *session, r *acquireRequest, from origin) *hold {
 }
 
 func (h *hold) Token() Token {
-	h.checkLease() // so that Context has ended before a late holder gets the token
+	h.checkLease() // cancel Context first if the lease has expired
 	return h.token
 }
 
@@ -116,8 +118,9 @@ func (h *hold) Lost() <-chan struct{} {
 
 func (h *hold) Unlock(ctx context.Context) error { return h.unlockAs(ctx, unlockMode{}) }
 
-// unlockWithinLease is Unlock for the methods that run a function. It also returns nil when the lease is over,
-// although a new leader may keep the hold for another TTL. Unlock must not, because its nil promises the release.
+// unlockWithinLease is the variant of Unlock used by methods such as Do. It stops waiting and returns
+// nil once the lease expires locally, even though a new leader may keep the lock for another TTL.
+// Unlock cannot do the same, because its nil result guarantees that the lock was released.
 func (h *hold) unlockWithinLease(ctx context.Context) error {
 	if err := h.unlockAs(ctx, unlockMode{leaseOver: h.lease.ctx.Done()}); !errors.Is(err, errLeaseEndedFirst) {
 		return err
@@ -127,7 +130,7 @@ func (h *hold) unlockWithinLease(ctx context.Context) error {
 
 type unlockMode struct {
 	unused    bool            // see releaseUnused
-	leaseOver <-chan struct{} // ends the wait for the answer; may be nil
+	leaseOver <-chan struct{} // aborts the wait for a response; may be nil
 }
 
 func (h *hold) unlockAs(ctx context.Context, mode unlockMode) error {
@@ -169,7 +172,7 @@ func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 	}
 	if gaveUp := h.awaitRelease(ctx, mode.leaseOver); gaveUp != nil {
 		select {
-		case <-h.releaseSent: // it counts, even if select chose another case
+		case <-h.releaseSent: // prefer success if both were ready
 		default:
 			return gaveUp
 		}
@@ -182,7 +185,7 @@ func (h *hold) releaseAndWait(ctx context.Context, mode unlockMode) error {
 	return nil
 }
 
-// awaitRelease returns nil when the cluster has the release of h.
+// awaitRelease waits for the cluster to confirm that h was released.
 func (h *hold) awaitRelease(ctx context.Context, leaseOver <-chan struct{}) error {
 	for ; ; leaseOver = nil {
 		select {
@@ -200,7 +203,7 @@ func (h *hold) awaitRelease(ctx context.Context, leaseOver <-chan struct{}) erro
 	}
 }
 
-// endedByClose reports whether err says that a hold or a lease has ended because its client was closed.
+// endedByClose reports whether err is a loss caused by closing the client.
 func endedByClose(err error) bool {
 	lost, ok := errors.AsType[*LostError](err)
 	return ok && lost.Reason == ReasonClosed
@@ -214,8 +217,8 @@ func (h *hold) Do(ctx context.Context, f func(ctx context.Context, t Token) erro
 	return err
 }
 
-// runUnder calls f and unlocks h. It returns the error of f, and lost if h was lost before f
-// returned.
+// runUnder calls f, unlocks h and returns f's error. The lost result is non-nil if h was lost while f
+// was running.
 func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token) error) (lost *LostError, err error) {
 	ctx, endGrace := withGrace(ctx, h.request.grace)
 	defer endGrace()
@@ -236,13 +239,13 @@ func (h *hold) runUnder(ctx context.Context, f func(ctx context.Context, t Token
 	return lost, err
 }
 
-// within returns a context for work under h: it carries h, and ends with ctx, with h, or with stop.
+// within returns a child of ctx that carries h. It is cancelled when h ends or stop is called.
 func (h *hold) within(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(contextWithHold(ctx, h))
 	held := h.Context()
 	detach := context.AfterFunc(held, func() { cancel(context.Cause(held)) })
 	if held.Err() != nil {
-		cancel(context.Cause(held)) // at once, since AfterFunc starts a goroutine
+		cancel(context.Cause(held)) // cancel now, since AfterFunc runs asynchronously
 	}
 	return ctx, func() {
 		detach()
@@ -250,16 +253,18 @@ func (h *hold) within(ctx context.Context) (_ context.Context, stop context.Canc
 	}
 }
 
-// checkLease loses h if its lease has run out, in case the timer of the session is late.
+// checkLease marks h as lost if its lease has expired, without relying on the session's timer to fire
+// on time.
 func (h *hold) checkLease() {
 	if h.end.Load() == nil && !h.lease.validAt(h.session.clock.now()) {
 		h.session.advance()
 	}
 }
 
-// endError returns nil if h is held, and otherwise how it has ended, or may have.
+// endError returns nil if h is definitely held. Otherwise the error describes whether h was lost, was
+// released or is being handed over.
 func (h *hold) endError() error {
-	pending := h.pendingEnds.Load() > 0 // before end, because it falls only after end is set
+	pending := h.pendingEnds.Load() > 0 // read first, because it is decremented only after end is set
 	switch e := h.end.Load(); {
 	case e == nil && pending:
 		return errBeingHandedOver
@@ -279,7 +284,7 @@ func (e *holdEnd) cause() error {
 	return context.Canceled
 }
 
-// grant makes the request a hold of the current lease. session.mu is held.
+// grant records the cluster's grant and binds h to the current lease. The caller must hold session.mu.
 func (h *hold) grant(out *coordv1.Outcome) {
 	s := h.session
 	h.lease, h.id = s.lease, holdID{s.lease.id, out.GetSeq()}
@@ -287,7 +292,7 @@ func (h *hold) grant(out *coordv1.Outcome) {
 	h.waitedFor, h.slots = out.GetWaitedFor(), out.GetSlots()
 }
 
-// setLost ends h as lost, and reports whether it was held. session.mu is held.
+// setLost marks h as lost and reports whether it was still held. The caller must hold session.mu.
 func (h *hold) setLost(reason Reason, detail string) bool {
 	end := h.lease.endedAt(h.session.clock.now())
 	lost := &LostError{
@@ -305,12 +310,13 @@ func (h *hold) setLost(reason Reason, detail string) bool {
 	}
 	h.setEnd(&holdEnd{lost})
 	if f := h.session.cfg.onLost; f != nil && reason != ReasonClosed {
-		go f(lost) // nothing waits for this goroutine: f belongs to the user, and may end the process
+		go f(lost) // not awaited, because user code may exit the process
 	}
 	return true
 }
 
-// setReleased ends h as released, and reports whether it was held. session.mu is held.
+// setReleased marks h as released and reports whether it was still held. The caller must hold
+// session.mu.
 func (h *hold) setReleased() bool {
 	if h.lease == nil || h.end.Load() != nil {
 		return false
@@ -332,7 +338,7 @@ func (h *hold) setEnd(e *holdEnd) {
 	}
 }
 
-// releaseDone tells Unlock that the cluster has the release, or that the session has ended.
+// releaseDone wakes Unlock once the release is confirmed or the session has ended.
 func (h *hold) releaseDone() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -10,11 +10,12 @@ import (
 	"unicode/utf8"
 )
 
-// maxCheckedDepth ends the search in cycles that encoding/json does not follow.
+// maxCheckedDepth bounds recursion through cycles that encoding/json itself does not follow.
 const maxCheckedDepth = 100
 
-// checkJSON compares v with data, its JSON. It returns an error if none of the contents of v would arrive, or if a
-// receiver of the same type could not decode it. It logs a partial loss, once per type.
+// checkJSON checks whether data, the JSON encoding of v, loses information. It returns an error if all
+// of v's contents are lost or data cannot be decoded into the same type. Partial losses are logged
+// once per type.
 func checkJSON[T any](s *session, v T, data []byte) error {
 	var loss jsonLoss
 	static, value := reflect.TypeFor[T](), reflect.ValueOf(v)
@@ -37,14 +38,16 @@ func checkJSON[T any](s *session, v T, data []byte) error {
 	return nil
 }
 
-// A jsonLoss describes what encoding/json does to a value. It trusts marshalers and the tag "-".
+// A jsonLoss records what encoding/json drops from a value. Omissions by custom marshalers or "-" tags
+// are assumed to be intentional.
 type jsonLoss struct {
-	survives bool   // the JSON has some of the contents
+	survives bool   // at least some content is encoded
 	suspect  bool   // the JSON may not be decodable
 	what     string // the first loss, and its remedy
 }
 
-// walk visits what encoding/json encodes of v. untyped means that the receiver decodes v into an interface.
+// walk visits the parts of v that encoding/json encodes. If untyped is true, the receiver will decode
+// v into an interface.
 func (l *jsonLoss) walk(v reflect.Value, untyped bool, depth int) {
 	if !v.IsValid() || depth > maxCheckedDepth {
 		l.survives = true
@@ -88,7 +91,8 @@ func scalarLoss(v reflect.Value, untyped bool) string {
 	return ""
 }
 
-// walkFields visits a struct. names has the members of its JSON object so far, which embedded structs share.
+// walkFields visits a struct's fields. The names map tracks the JSON keys used so far, including those
+// of embedded structs.
 func (l *jsonLoss) walkFields(v reflect.Value, untyped bool, depth int, names map[string]bool) {
 	guarded := false // other goroutines may be writing the unexported fields
 	for field, value := range v.Fields() {
@@ -119,7 +123,8 @@ func (l *jsonLoss) walkFields(v reflect.Value, untyped bool, depth int, names ma
 	}
 }
 
-// checkPromotedMarshaler finds a struct that encodes as nothing but an embedded field, such as a time.Time.
+// checkPromotedMarshaler detects a struct that loses fields because it inherits MarshalJSON from an
+// embedded type such as time.Time.
 func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
 	if v.Kind() != reflect.Struct || !v.CanInterface() || l.what != "" {
 		return
@@ -138,7 +143,8 @@ func (l *jsonLoss) checkPromotedMarshaler(v reflect.Value) {
 	if !embedded.IsValid() || !others {
 		return
 	}
-	// Only a round trip tells a promoted method from one that has the same result on purpose, as for a nullable time.
+	// Use a round trip to distinguish a promoted method from a custom one that deliberately produces
+	// the same output, such as for a nullable time.
 	back := reflect.New(v.Type())
 	whole, _ := json.Marshal(v.Interface()) // the caller has encoded it without an error
 	if part, _ := json.Marshal(embedded.Interface()); string(whole) != string(part) || json.Unmarshal(whole, back.Interface()) != nil {

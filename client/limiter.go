@@ -25,10 +25,10 @@ const Inf = rate.Inf
 func Every(interval time.Duration) Limit { return rate.Every(interval) }
 
 const (
-	storedBucket = -1 // the burst of a handle that uses the settings in the cluster
+	storedBucket = -1 // burst value that selects the settings stored in the cluster
 
-	// tokenSettleTimeout is the settleTimeout of WaitN. It is short because tokens that nobody uses do less
-	// harm than a call that outlasts its context.
+	// tokenSettleTimeout replaces settleTimeout in WaitN. It is short because wasting tokens is less
+	// harmful than blocking long after the context is done.
 	tokenSettleTimeout = 100 * time.Millisecond
 )
 
@@ -56,7 +56,7 @@ type Limiter struct {
 	_       noCopy
 	session *session // nil in the zero Limiter
 	name    string
-	bucket  *coordv1.TokenBucket // nil for the stored one
+	bucket  *coordv1.TokenBucket // nil to use the stored settings
 	cfg     handleConfig
 }
 
@@ -239,7 +239,8 @@ func (l *Limiter) describe() *Description {
 
 func (l *Limiter) ref() Ref { return Ref{Kind: KindLimiter, Name: l.name} }
 
-// followBucket calls f with l. If the limiter has other settings, it calls f again with a handle that uses those.
+// followBucket calls f with l. On a settings mismatch, it retries with a handle that uses the stored
+// settings.
 func (l *Limiter) followBucket(f func(*Limiter) error) error {
 	for {
 		err := f(l)
@@ -248,13 +249,13 @@ func (l *Limiter) followBucket(f func(*Limiter) error) error {
 			return err
 		}
 		l.session.warnOfOtherSettings(l.ref(), fmt.Sprintf("rate %v, burst %d", l.bucket.GetRate(), l.bucket.GetBurst()), m)
-		if err = f(&Limiter{session: l.session, name: l.name, cfg: l.cfg}); !errors.Is(err, ErrNotFound) { // else it has just vanished
+		if err = f(&Limiter{session: l.session, name: l.name, cfg: l.cfg}); !errors.Is(err, ErrNotFound) { // start over if the limiter was just removed
 			return err
 		}
 	}
 }
 
-// change completes body with the name and the settings of l, sends it, and waits for its result.
+// change adds l's name and settings to body, sends it, and waits for the result.
 func (l *Limiter) change(ctx context.Context, op string, body *coordv1.LimiterOp) (*coordv1.Outcome, error) {
 	if err := l.validate(); err != nil {
 		return nil, opError(op, err)
@@ -280,7 +281,7 @@ func (l *Limiter) validate() error {
 	return errors.Join(checkName(l.name), checkBucket(l.bucket.GetRate(), l.bucket.GetBurst()), l.cfg.checkWaitOptions(KindLimiter))
 }
 
-// validateTake returns an error if no call of l can ask for n tokens.
+// validateTake checks that l is valid and that n is within the allowed range.
 func (l *Limiter) validateTake(n int) error {
 	switch {
 	case n < 1:
@@ -301,18 +302,18 @@ func checkBucket(r float64, burst int64) error {
 	return nil
 }
 
-// isOutOfReach reports whether err says that the limiter cannot give that many tokens in time. As in
-// x/time/rate, this is an answer and no reason for a panic.
+// isOutOfReach reports whether err means that the limiter cannot supply the tokens in time. As in
+// x/time/rate, that is an ordinary denial and must not cause a panic.
 func isOutOfReach(err error) bool {
 	return errors.Is(err, errTooMany) || errors.Is(err, errTooLate) || errors.Is(err, errZeroLimiter)
 }
 
-// limiterError returns the error for a call about n tokens whose final event is not Done.
+// limiterError converts the final event of a failed request for n tokens into an error.
 func limiterError(op string, n int64, e clientsession.Event) error {
 	out, _ := e.Body.(*coordv1.Outcome)
 	switch code := out.GetCode(); {
 	case code == coordv1.Code_CODE_BUSY:
-		return outcomeError(out) // its text names the limiter already
+		return outcomeError(out) // the message already names the limiter
 	case code == coordv1.Code_CODE_INVALID && n > out.GetValue():
 		return opError(op, fmt.Errorf("%w: %w: %d is more than the burst of %d", ErrInvalid, errTooMany, n, out.GetValue()))
 	case code == coordv1.Code_CODE_TIMED_OUT:

@@ -26,34 +26,34 @@ const (
 	// windowBytes is large enough that gRPC's flow control does not slow down a busy stream.
 	windowBytes = 1 << 20
 
-	// probeTimeout is for calls that a node answers at once, such as Status.
+	// probeTimeout applies to calls that should return immediately, such as Status.
 	probeTimeout = time.Second
 
-	// If a machine has vanished, TCP notices this lostAfter something was sent to it. An idle
-	// connection sends a ping every pingAfter, which is the shortest interval that gRPC allows.
-	pingAfter = 10 * time.Second
-	lostAfter = 3 * time.Second
+	// Keepalives detect a dead peer: an unacknowledged write fails after keepaliveTimeout. An idle
+	// connection sends a ping every keepaliveInterval, which is the minimum that gRPC allows.
+	keepaliveInterval = 10 * time.Second
+	keepaliveTimeout  = 3 * time.Second
 )
 
-// A link is a gRPC connection to one node. The client does not repair a link that fails, but
-// searches for the leader again, which may be another node by then.
+// A link is a gRPC connection to one node. When a link fails, the client searches for the leader again
+// instead of reconnecting, because leadership may have moved.
 type link struct {
 	addr              string
 	cc                *grpc.ClientConn
 	activity          activityCounter
 	lastDialError     atomic.Pointer[error]
 	leads             bool              // the node was the leader when the link was chosen
-	term              uint64            // in which it led, if other nodes can succeed it; else 0
-	stopAwaiting      func()            // ends dropWhenReplaced, or is nil
-	unreachableLeader string            // if it did not lead, the address of the leader, which could not be reached
-	shared            *multistream.Link // carries the streams of many sessions, or nil; guarded by conn.mu
-	notShared         bool              // the node does not know AttachMany; guarded by conn.mu
-	cluster           endpoint.Cluster  // named in each call but Status; set before the first of them
+	term              uint64            // the leader's Raft term; 0 for a follower or a single-node cluster
+	stopAwaiting      func()            // stops dropWhenReplaced; may be nil
+	unreachableLeader string            // for a link to a follower, the leader address that was unreachable
+	shared            *multistream.Link // multiplexes session streams; may be nil; guarded by conn.mu
+	notShared         bool              // the node does not support AttachMany; guarded by conn.mu
+	cluster           endpoint.Cluster  // sent with every call except Status; set before first use
 }
 
-// stale reports whether another link may be better, going by the present status of the node.
+// stale reports whether the node's status has changed in a way that warrants searching for a new link.
 func (l *link) stale(st *coordv1.StatusResponse) bool {
-	if !l.cluster.Matches(endpoint.ClusterOf(st)) { // gRPC has connected again, to another node at the same address
+	if !l.cluster.Matches(endpoint.ClusterOf(st)) { // gRPC reconnected to a different node at the same address
 		return true
 	}
 	if l.leads {
@@ -62,8 +62,8 @@ func (l *link) stale(st *coordv1.StatusResponse) bool {
 	return st.GetLeaderAddress() != l.unreachableLeader
 }
 
-// isElected reports whether a node is the leader. It may still have to commit its first entry, and lets calls wait
-// until then.
+// isElected reports whether the node is the leader. This includes a new leader that is delaying calls
+// until it commits its first entry.
 func isElected(st *coordv1.StatusResponse) bool {
 	return st.GetLeading() || st.GetLeaderId() != "" && st.GetLeaderId() == st.GetNodeId()
 }
@@ -88,7 +88,7 @@ func (n network) link(addr string) (*link, error) {
 		}),
 		grpc.WithInitialWindowSize(windowBytes),
 		grpc.WithInitialConnWindowSize(windowBytes),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingAfter, Timeout: lostAfter}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),
 		grpc.WithIdleTimeout(0),
@@ -112,13 +112,13 @@ func (n network) link(addr string) (*link, error) {
 	return l, nil
 }
 
-// unaryInterceptor adds the cluster to a call, so that a node of another cluster behind the same
-// address refuses it.
+// unaryInterceptor attaches the cluster ID to each call, so that the call is rejected if the address
+// now belongs to a different cluster.
 func (l *link) unaryInterceptor(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	return call(l.withCluster(ctx, method), method, req, reply, cc, opts...)
 }
 
-// streamInterceptor does the same for a stream.
+// streamInterceptor is the streaming equivalent of unaryInterceptor.
 func (l *link) streamInterceptor(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	return open(l.withCluster(ctx, method), desc, cc, method, opts...)
 }
@@ -137,14 +137,14 @@ func (l *link) status(ctx context.Context) (*coordv1.StatusResponse, error) {
 	return coordv1.NewClusterServiceClient(l.cc).Status(ctx, &coordv1.StatusRequest{})
 }
 
-// awaitLeader waits until the node leads, or knows the leader of a later term.
+// awaitLeader blocks until the node is the leader or learns of a leader in a later term.
 func (l *link) awaitLeader(ctx context.Context, after uint64, timeout time.Duration) (*coordv1.AwaitLeaderResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return coordv1.NewClusterServiceClient(l.cc).AwaitLeader(ctx, &coordv1.AwaitLeaderRequest{AfterTerm: after})
 }
 
-// askUntilAnswered asks for the status again after each timeout, until ctx ends.
+// askUntilAnswered requests the node's status, retrying on timeout until ctx is done.
 func (l *link) askUntilAnswered(ctx context.Context) (*coordv1.StatusResponse, error) {
 	for {
 		st, err := l.status(ctx)
@@ -154,7 +154,7 @@ func (l *link) askUntilAnswered(ctx context.Context) (*coordv1.StatusResponse, e
 	}
 }
 
-// fault describes why a call on l has failed with err.
+// fault returns a short description of an error from a call on l.
 func (l *link) fault(err error) error {
 	var dialled error
 	if p := l.lastDialError.Load(); p != nil {
@@ -163,7 +163,7 @@ func (l *link) fault(err error) error {
 	return connectionFault(err, dialled)
 }
 
-// close may be called several times. An error only says that l was closed before.
+// close closes the link. It is idempotent, and ignores gRPC's error for an already closed connection.
 func (l *link) close() {
 	if l.stopAwaiting != nil {
 		l.stopAwaiting()

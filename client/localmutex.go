@@ -2,12 +2,12 @@ package client
 
 import "sync/atomic"
 
-// A localMutex excludes the goroutines of this process from each other. Unlike a [sync.Mutex] it
-// serves them in order, and it says whether any of them wait. In a testing/synctest bubble, a
-// goroutine that waits for it counts as blocked.
+// A localMutex is a process-local mutex. Unlike [sync.Mutex], it serves waiters in FIFO order and can
+// report whether there are any. Its waiters also count as durably blocked in a testing/synctest
+// bubble.
 type localMutex struct {
-	n       atomic.Int32  // the owner and all that wait
-	handOff chan struct{} // has room for one
+	n       atomic.Int32  // counts the owner and all waiters
+	handOff chan struct{} // capacity 1
 }
 
 func (m *localMutex) lock() {
@@ -18,12 +18,12 @@ func (m *localMutex) lock() {
 
 func (m *localMutex) tryLock() bool { return m.n.CompareAndSwap(0, 1) }
 
-// unlock hands the mutex to the next goroutine, if one waits.
+// unlock releases the mutex, handing it directly to the next waiter, if any.
 func (m *localMutex) unlock() {
 	if m.n.Add(-1) > 0 {
 		m.handOff <- struct{}{}
 	}
 }
 
-// hasWaiters reports whether a goroutine waits. Only the owner may call it.
+// hasWaiters reports whether any goroutine is waiting. The caller must hold m.
 func (m *localMutex) hasWaiters() bool { return m.n.Load() > 1 }

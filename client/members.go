@@ -8,12 +8,12 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// membersInterval is how often a connection asks the leader for the addresses of the members. Nodes
-// are replaced one at a time, and each replacement takes longer than that.
+// membersInterval is how often a connection refreshes the member list. It is shorter than the time
+// needed to replace a node, and nodes are replaced one at a time.
 const membersInterval = 30 * time.Second
 
-// pollMembers learns the addresses of new members while there is no other reason to ask. Without
-// it, all endpoints that Dial was given could have been replaced by the time the leader fails.
+// pollMembers periodically refreshes the member list, so that the client can fail over even after
+// every endpoint passed to Dial has been replaced.
 func (c *conn) pollMembers(ctx context.Context) {
 	t := time.NewTicker(membersInterval)
 	defer t.Stop()
@@ -35,8 +35,8 @@ func (c *conn) pollMembers(ctx context.Context) {
 	}
 }
 
-// learnMembers stores the addresses of the members if the status is from the leader, because no
-// other node knows all of them.
+// learnMembers stores the member addresses from a leader's status. It ignores followers, whose lists
+// may be incomplete.
 func (c *conn) learnMembers(st *coordv1.StatusResponse) {
 	if !isElected(st) {
 		return
@@ -56,8 +56,8 @@ func (c *conn) setMembers(addrs []string) {
 	c.members = addrs[:min(len(addrs), maxEndpoints)]
 }
 
-// linkRefused gives up a link whose node has refused a call. The refusal may name the leader and
-// other members.
+// linkRefused drops a link after its node rejects a call, keeping any leader and member addresses
+// included in the error.
 func (c *conn) linkRefused(l *link, e *callError) {
 	if addrs := e.members(); len(addrs) > 0 {
 		_, known := c.knownCluster()

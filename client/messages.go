@@ -8,12 +8,12 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// This file translates between the types of clientsession and the messages of the API.
+// This file converts between clientsession types and protobuf messages.
 
 // Nodes accept messages of up to 1 MiB.
 const (
-	maxFrameBytes = 512 << 10 // of the ops in a message
-	maxFrameAcks  = 16 << 10  // ranges in a message, with at most 16 bytes each
+	maxFrameBytes = 512 << 10 // total size of the ops in one message
+	maxFrameAcks  = 16 << 10  // ack ranges per message, up to 16 bytes each
 )
 
 func (s *session) attachMessage(a clientsession.Attach) *coordv1.Attach {
@@ -53,7 +53,7 @@ func seqRanges(rs []clientsession.Range) []*coordv1.SeqRange {
 	return out
 }
 
-// answersFrom appends the answers in outcomes to the given ones.
+// answersFrom converts outcomes and appends them to answers.
 func answersFrom(answers []clientsession.Answer, outcomes []*coordv1.Outcome) []clientsession.Answer {
 	for _, o := range outcomes {
 		answers = append(answers, clientsession.Answer{
@@ -82,16 +82,16 @@ func statusOf(c coordv1.Code) clientsession.Status {
 	}
 }
 
-// An endMessage has all parts of an End message, so that a frame needs one allocation for all of
-// its Ends.
+// An endMessage bundles the parts of an End message, so that all Ends in a frame can share one
+// allocation.
 type endMessage struct {
 	op   coordv1.Op
 	body coordv1.Op_End
 	end  coordv1.End
 }
 
-// frameMessages returns the messages for a frame: one, unless that would be larger than a node
-// accepts.
+// frameMessages converts a frame to a request, splitting it into several if it exceeds the message
+// size limit.
 func frameMessages(f clientsession.Frame) []*coordv1.AttachRequest {
 	numEnds := 0
 	for i := range f.Ops {
@@ -135,9 +135,9 @@ func opsRequest(ops []*coordv1.Op, acks []*coordv1.SeqRange) *coordv1.AttachRequ
 	return &coordv1.AttachRequest{Frame: &coordv1.AttachRequest_Ops{Ops: &coordv1.Ops{Ops: ops, Acknowledged: acks}}}
 }
 
-// opMessage returns the message for an op other than an End, without its seq. For a call this is
-// the message with which the call was started. It may be changed, because only one stream at a time
-// sends it.
+// opMessage returns the message for any op except End, without setting its sequence number. For a
+// call, it modifies the original message in place, which is safe because only one stream sends it at a
+// time.
 func opMessage(op *clientsession.Op) *coordv1.Op {
 	switch op.Type {
 	case clientsession.OpNoop:
@@ -147,7 +147,7 @@ func opMessage(op *clientsession.Op) *coordv1.Op {
 	case clientsession.OpCall, clientsession.OpEnd:
 	}
 	out := op.Body.(*coordv1.Op)
-	switch call := out.GetOp().(type) { // calls about a hold name it
+	switch call := out.GetOp().(type) { // operations on a hold must identify it
 	case *coordv1.Op_Release:
 		call.Release.Target = op.Target
 	case *coordv1.Op_ReleaseSlots:
@@ -168,10 +168,10 @@ func opMessage(op *clientsession.Op) *coordv1.Op {
 	return out
 }
 
-// numOpsThatFit returns how many of the ops fit into one message: at least one.
+// numOpsThatFit returns how many ops fit in one message. The first op is always included.
 func numOpsThatFit(ops []*coordv1.Op) int {
 	if len(ops) == 1 {
-		return 1 // most frames have one op, and measuring it would take some 4% of the client's time
+		return 1 // the common case; skipping proto.Size saves about 4% of client CPU time
 	}
 	size := 0
 	for i, op := range ops {

@@ -9,17 +9,17 @@ import (
 	"coordd.dev/internal/logqueue"
 )
 
-// This file tells programmers of mistakes that no error result can report.
+// This file reports API misuse that cannot be returned as an error.
 
-// warnOnce logs a line about the program, unless the connection has logged it before.
+// warnOnce logs a warning about API misuse, once per connection.
 func (s *session) warnOnce(message string, args ...any) {
 	if s.conn.misuses.isNew(message, args) {
 		s.cfg.network.logger.Warn(message, args...)
 	}
 }
 
-// warnIfFailed logs the final event of a call that nobody waits for, if the call was refused or its outcome is unknown.
-// mu is held, and the logger may call the client, so another goroutine logs it.
+// warnIfFailed logs a fire-and-forget call that was rejected or has an unknown outcome. It logs from a
+// new goroutine, because s.mu is held and the logger may call back into the client.
 func (s *session) warnIfFailed(ref Ref, e clientsession.Event) {
 	if s.isClosing || e.Status != clientsession.Refused && e.Status != clientsession.Unknown {
 		return
@@ -28,9 +28,11 @@ func (s *session) warnIfFailed(ref Ref, e clientsession.Event) {
 	s.conn.wg.Go(func() { s.warnOnce("a Signal, Broadcast or Release failed in the background", "err", err) })
 }
 
-// watchOwner logs where h was acquired if owner is garbage collected before h ends. owner is the only value
-// through which the program can release h, and h must not refer to it. A method of owner that ends h keeps
-// owner alive until it returns.
+// watchOwner detects leaked holds. If owner is garbage collected while h is still held, the client
+// logs where h was acquired.
+//
+// The owner must be the only value through which the program can release h, and h must not reference
+// it. Methods that release h must keep the owner alive until they return.
 func watchOwner[T any](owner *T, h *hold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -39,8 +41,8 @@ func watchOwner[T any](owner *T, h *hold) {
 	}
 }
 
-// reportForgotten runs outside of any testing/synctest bubble, so it must not share the channels of the log's
-// queue with the client. It uses a queue of its own.
+// reportForgotten logs a leaked hold. Cleanups run outside any testing/synctest bubble and cannot use
+// the client's channels, so it creates its own log queue.
 func (h *hold) reportForgotten() {
 	if h.endError() != nil || h.kept != nil && !h.kept.load().InProgram() {
 		return
@@ -52,13 +54,14 @@ func (h *hold) reportForgotten() {
 	}
 }
 
-// warnOfOtherSettings says that a method without an error result follows the stored settings of an object.
+// warnOfOtherSettings warns that an object's stored settings are being used instead of the handle's.
 func (s *session) warnOfOtherSettings(ref Ref, own string, difference *MismatchError) {
 	s.warnOnce("the cluster has other settings for an object than this program, and those of the cluster count",
 		"object", ref.String(), "program", own, "difference", difference.Error())
 }
 
-// panicZero is for a method of a handle that the program has declared, as it would a value of package sync.
+// panicZero reports the use of a zero-value handle, an easy mistake when porting code from package
+// sync.
 func panicZero(name, maker string) {
 	panic(fmt.Sprintf("client: a zero %s has no name and no cluster; get one from %s", name, maker))
 }

@@ -9,21 +9,23 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// A client cannot tell a leader that has vanished from a slow one, or from one that has nothing to say to a waiting
-// call. The followers decide that by an election, so the client keeps a call of AwaitLeader at one of them. If it
-// reaches none that knows this call, it has only the timeouts of stall.go.
+// A client cannot distinguish a dead leader from one that is slow or simply has nothing to send.
+// Followers settle the question by holding an election, so the client long-polls one of them with
+// AwaitLeader. If no reachable follower supports that call, the client falls back on the timeouts in
+// stall.go.
 
 const (
-	// The client waits minFollowerPause before it connects to a follower, so that short programs never do, and
-	// a fail-over is not slowed down by it. The pause doubles while no follower serves the client.
+	// The client waits minFollowerPause before connecting to a follower. This avoids the extra
+	// connection in short-lived programs and during a failover. The delay doubles for as long as no
+	// follower is usable.
 	minFollowerPause = time.Second
 	maxFollowerPause = 30 * time.Second
 
-	// awaitLeaderTimeout is a little more than a node lets AwaitLeader wait.
+	// awaitLeaderTimeout is slightly longer than the server's AwaitLeader timeout.
 	awaitLeaderTimeout = 33 * time.Second
 )
 
-// dropWhenReplaced drops l, the link to a leader, as soon as another node knows a later leader.
+// dropWhenReplaced drops the leader link l as soon as another node reports a newer leader.
 func (c *conn) dropWhenReplaced(ctx context.Context, l *link) {
 	for pause := minFollowerPause; ; {
 		select {
@@ -47,8 +49,9 @@ func (c *conn) dropWhenReplaced(ctx context.Context, l *link) {
 	}
 }
 
-// otherNodes returns all known addresses but one. The endpoints come first, because the client may be unable to
-// reach the others. Their order is random, so that clients spread over the followers.
+// otherNodes returns every known address other than except. Configured endpoints come first, because
+// discovered addresses may be unreachable. The endpoints are shuffled to spread clients across
+// followers.
 func (c *conn) otherNodes(except string) []string {
 	addrs := slices.Clone(c.endpoints)
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
@@ -61,8 +64,9 @@ func (c *conn) otherNodes(except string) []string {
 	return slices.DeleteFunc(addrs, func(a string) bool { return a == except })
 }
 
-// awaitNextLeader waits until the node at addr knows a later leader than that of l. next is nil if the node fails, or
-// does not follow the leader of l. served reports whether it has followed that leader for a while.
+// awaitNextLeader blocks until the node at addr reports a leader newer than l's. It returns nil if the
+// node fails or is not following l's leader. The served result reports whether at least one long poll
+// completed normally.
 func (c *conn) awaitNextLeader(ctx context.Context, addr string, l *link) (next *coordv1.AwaitLeaderResponse, served bool) {
 	follower, err := c.network.link(addr)
 	if err != nil {

@@ -69,9 +69,9 @@ func (o *observer) handleResponse(resp *coordv1.WatchResponse) error {
 	return nil
 }
 
-// currentState returns the state that a description shows. If nobody leads, it has the values of
-// the last leader: that of the description if its lock-delay still runs, else the one that was
-// yielded.
+// currentState converts a description into a Leader. For a vacant election, it fills in the previous
+// leader. That information comes from the description during a lock delay, and from the last yielded
+// state otherwise.
 func (o *observer) currentState(d *coordv1.Description) Leader {
 	now := leaderFrom(d)
 	if !now.Vacant {
@@ -93,7 +93,7 @@ func (o *observer) afterChange(c *coordv1.ObjectChange) (now Leader, ok bool) {
 	case coordv1.ChangeType_CHANGE_TYPE_ENDED, coordv1.ChangeType_CHANGE_TYPE_DELAYED:
 		now = o.last
 		now.Vacant = true
-		// After a transfer the next change, of the same log entry, has the next leader.
+		// A transfer is not a vacancy, because the same log entry also elects the successor.
 		transferred := c.GetEndReason() == coordv1.EndReason_END_REASON_TRANSFERRED
 		return now, term == o.last.Term && !o.last.Vacant && !transferred
 	default: // elections have no other changes
@@ -101,7 +101,7 @@ func (o *observer) afterChange(c *coordv1.ObjectChange) (now Leader, ok bool) {
 	return Leader{}, false
 }
 
-// leaderInChange returns the leader whose hold a change is about.
+// leaderInChange extracts the leader from a change.
 func leaderInChange(c *coordv1.ObjectChange) Leader {
 	term := Token(c.GetToken())
 	return Leader{Value: c.GetValue(), Term: term, Who: Holder{

@@ -119,16 +119,15 @@ func OnceValueOf[T any](o *Once, f func(ctx context.Context, t Token) (T, error)
 	}
 }
 
-// lastingOnce returns a Once that refuses a result that expires.
+// lastingOnce returns a Once that rejects expiring results.
 func (c *Client) lastingOnce(name string) *Once {
 	o := c.Once(name)
 	o.lasting = true
 	return o
 }
 
-// dropWhenDone calls drop when the once is done, so that the memory that its function refers to can
-// be freed, as in sync. This does not race with run, which reads the result before it calls the
-// function.
+// dropWhenDone calls drop if the Once is done, so that the function can be garbage collected, as in
+// package sync. This does not race with run, which checks for a result before calling the function.
 func (o *Once) dropWhenDone(dropped *sync.Once, drop func()) {
 	if o.result.Load() != nil {
 		dropped.Do(drop)

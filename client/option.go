@@ -24,10 +24,10 @@ import (
 )
 
 const (
-	maxSelect = 512 << 10 // bytes in the elements that one Select offers
+	maxSelect = 512 << 10 // maximum bytes that one Select can send
 
-	codecDiffers    = -2 // the value in a CODE_MISMATCH answer if the codecs differ
-	deadLetterUnfit = -3 // the same if a channel cannot take the dead letters of another one
+	codecDiffers    = -2 // CODE_MISMATCH value: the codecs differ
+	deadLetterUnfit = -3 // CODE_MISMATCH value: the dead-letter channel is incompatible
 )
 
 // An Option configures a [Client]. Pass it to [Dial] or [Client.NewSession].
@@ -45,18 +45,18 @@ type config struct {
 	network network
 }
 
-// network is the configuration of a connection. All sessions on it share this part.
+// network is the part of the configuration shared by all sessions on a connection.
 type network struct {
 	tls         *tls.Config   // nil for plain text
 	files       *TLSFiles     // from WithTLSFiles, or nil
-	certs       *certs.Source // reads the certificates in tls from files again when they change, or nil
+	certs       *certs.Source // reloads certificate files when they change; may be nil
 	insecure    bool
 	named       *string          // from WithCluster, or nil
 	cluster     endpoint.Cluster // from WithCluster or COORD_CLUSTER; zero for any cluster
 	credentials string           // path of the token file, or ""
 	token       credentials.PerRPCCredentials
 	dial        func(ctx context.Context, addr string) (net.Conn, error)
-	lookup      func(ctx context.Context, host string) (ips []string, err error) // nil with WithDialer, whose names may not be in DNS
+	lookup      func(ctx context.Context, host string) (ips []string, err error) // nil with WithDialer, since its host names may not be in DNS
 	logger      *slog.Logger
 }
 
@@ -64,7 +64,7 @@ type option func(*config)
 
 func (o option) client(c *config) { o(c) }
 
-// A networkOption configures the connection, and so is not allowed for NewSession.
+// A networkOption configures the connection, so NewSession rejects it.
 type networkOption func(*network)
 
 func (o networkOption) client(c *config) { o(&c.network) }
@@ -116,7 +116,7 @@ func WithLogger(l *slog.Logger) Option {
 	return option(func(c *config) { c.network.logger = nonblocking(l) })
 }
 
-// nonblocking returns nil for nil, which validate refuses.
+// nonblocking wraps l so that logging never blocks. It passes nil through for validate to reject.
 func nonblocking(l *slog.Logger) *slog.Logger {
 	if l == nil {
 		return nil

@@ -16,16 +16,16 @@ import (
 
 // This file makes sure that a client talks to one cluster only (rule B9, see package endpoint).
 
-// An ownCluster is the cluster that a conn belongs to. If the user has not named it, the conn takes
-// the cluster of the first leader that it finds.
+// An ownCluster identifies the cluster that a conn belongs to. Unless the user specifies a cluster,
+// the conn adopts that of the first leader it finds.
 type ownCluster struct {
 	endpoint.Cluster
-	pinned bool // the user has named the cluster, so the client never follows it into a restored one
+	pinned bool // specified by the user, so never switch to a restored cluster
 	found  bool // a leader was found
 }
 
-// A clusterError says that the endpoints belong to the wrong clusters. Trying again does not help:
-// somebody has to correct the configuration.
+// A clusterError reports that the endpoints belong to the wrong cluster. It is a configuration error,
+// so retrying does not help.
 type clusterError struct{ err error }
 
 func (e *clusterError) Error() string   { return ErrWrongCluster.Error() + ": " + e.err.Error() }
@@ -54,24 +54,26 @@ func (f *finder) classify(p probe) bool {
 	return false
 }
 
-// mayReplaceOwn reports whether the cluster of a node may have been restored from a backup of the
-// client's cluster. Nodes of old releases, which have no process id, do not say this. Such a node
-// counts only at the address of a node of the client's cluster, because an endpoint may have
-// belonged to an unrelated cluster all the time.
+// mayReplaceOwn reports whether the node's cluster may have been restored from a backup of the
+// client's cluster.
+//
+// Nodes running old releases, recognizable by a missing process ID, do not report their origin. They
+// qualify only at the address of a known member, because a configured endpoint may always have pointed
+// to an unrelated cluster.
 func (f *finder) mayReplaceOwn(node endpoint.NodeStatus) bool {
 	return endpoint.RestoredFrom(node.Status, f.own.Cluster) ||
 		node.Status.GetProcessId() == "" && slices.Contains(f.members, node.Endpoint)
 }
 
-// withAnswer returns answers with node, instead of an earlier answer from the same endpoint.
+// withAnswer adds node to answers, replacing any earlier response from the same endpoint.
 func withAnswer(answers []endpoint.NodeStatus, node endpoint.NodeStatus) []endpoint.NodeStatus {
 	same := func(other endpoint.NodeStatus) bool { return other.Endpoint == node.Endpoint }
 	return append(slices.DeleteFunc(answers, same), node)
 }
 
-// askAllAddresses asks the nodes at all addresses of endpoints that are names with several
-// addresses. Each client connects to any one of them, so a new client checks that all belong to one
-// cluster. Answers after the timeout do not count.
+// askAllAddresses probes every IP address of each endpoint that resolves to more than one. Clients may
+// connect to any of those addresses, so a new client verifies that they all belong to the same
+// cluster. Responses that arrive after the timeout are ignored.
 func (f *finder) askAllAddresses(ctx context.Context, timeout time.Duration) {
 	lookup := f.conn.network.lookup
 	if lookup == nil {
@@ -89,7 +91,7 @@ func (f *finder) askAllAddresses(ctx context.Context, timeout time.Duration) {
 		asking.Go(func() {
 			ips, err := lookup(ctx, host)
 			if err != nil || len(ips) < 2 {
-				return // the node has answered under its name already
+				return // already probed by host name
 			}
 			for _, ip := range ips[:min(len(ips), maxEndpoints)] {
 				addr := net.JoinHostPort(ip, port)
@@ -108,8 +110,7 @@ func (f *finder) askAllAddresses(ctx context.Context, timeout time.Duration) {
 	asking.Wait()
 }
 
-// statusAt asks the node at one address of a name for its status. TLS checks the certificate for
-// the name.
+// statusAt requests the status of the node at addr, verifying its TLS certificate against name.
 func (n network) statusAt(ctx context.Context, name, addr string) (*coordv1.StatusResponse, error) {
 	dial := n.dial
 	n.dial = func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx, addr) }
@@ -121,8 +122,7 @@ func (n network) statusAt(ctx context.Context, name, addr string) (*coordv1.Stat
 	return l.status(ctx)
 }
 
-// checkSameCluster returns an error if the endpoints that have answered cannot be nodes of one
-// cluster.
+// checkSameCluster returns an error if the responding endpoints belong to different clusters.
 func (f *finder) checkSameCluster(ctx context.Context) error {
 	err := endpoint.CheckSameCluster(f.inOrder(f.answers), func(addr string) (*coordv1.StatusResponse, error) {
 		return f.conn.network.statusAt(ctx, cmp.Or(f.names[addr], addr), addr)
@@ -133,8 +133,8 @@ func (f *finder) checkSameCluster(ctx context.Context) error {
 	return nil
 }
 
-// inOrder sorts answers for an error message: first those from addresses of names, then in the
-// order in which the user has listed the endpoints.
+// inOrder sorts responses for an error message. Resolved IP addresses come first, followed by the
+// endpoints in their configured order.
 func (f *finder) inOrder(answers []endpoint.NodeStatus) []endpoint.NodeStatus {
 	place := func(a endpoint.NodeStatus) int { return slices.Index(f.conn.endpoints, a.Endpoint) }
 	slices.SortFunc(answers, func(a, b endpoint.NodeStatus) int {
@@ -143,9 +143,8 @@ func (f *finder) inOrder(answers []endpoint.NodeStatus) []endpoint.NodeStatus {
 	return answers
 }
 
-// successor returns the cluster that was restored from a backup of the client's cluster, if that
-// does not answer any more. It returns the zero Cluster if there is none, and an error if the user
-// has to decide.
+// successor returns the restored cluster to switch to when the client's own cluster no longer
+// responds. It returns the zero Cluster if there is none, and an error if the user must decide.
 func (f *finder) successor() (endpoint.Cluster, error) {
 	switch {
 	case f.answered || len(f.foreign) == 0:
@@ -160,19 +159,19 @@ func (f *finder) successor() (endpoint.Cluster, error) {
 	case len(f.foreign) == len(f.conn.endpoints):
 		return endpoint.Cluster{}, &clusterError{endpoint.MismatchError(f.own.Cluster, f.inOrder(f.foreign))}
 	}
-	return endpoint.Cluster{}, nil // endpoints that do not answer may belong to the client's cluster
+	return endpoint.Cluster{}, nil // an unresponsive endpoint may still belong to the client's cluster
 }
 
-// loggedLines are the lines that are logged only once.
+// loggedLines deduplicates log messages.
 type loggedLines struct {
 	mu    sync.Mutex
 	lines map[string]struct{}
 }
 
-// maxLoggedLines limits the memory of a loggedLines. Further lines are not logged.
+// maxLoggedLines bounds the size of a loggedLines. Once it is reached, new messages are dropped.
 const maxLoggedLines = 4 * maxEndpoints
 
-// isNew notes a line, and reports whether it is to be logged.
+// isNew records a message and reports whether it should be logged.
 func (n *loggedLines) isNew(message string, args []any) bool {
 	line := message + fmt.Sprint(args...)
 	n.mu.Lock()
@@ -187,7 +186,8 @@ func (n *loggedLines) isNew(message string, args []any) bool {
 	return true
 }
 
-// warnOnce logs a line about the cluster. It does so in a new goroutine, because the logger may call the client.
+// warnOnce logs a warning about the cluster, once per connection. It uses a new goroutine because the
+// logger may call back into the client.
 func (c *conn) warnOnce(message string, args ...any) {
 	if c.findings.isNew(message, args) {
 		c.wg.Go(func() { c.network.logger.Warn(message, args...) })

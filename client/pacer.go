@@ -8,14 +8,15 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A pacer slows a worker down from a failure until the next success: it admits one job after each pause.
+// A pacer throttles a worker after a failure. It admits one job per backoff interval until a job
+// succeeds.
 type pacer struct {
-	turn chan struct{} // a semaphore of one: only one slot of a failing worker asks for an element
+	turn chan struct{} // lets only one consumer of a failing worker receive at a time
 
 	mu        sync.Mutex
 	recovered chan struct{} // closed by the next success; nil unless the worker is failing
 	backoff   core.WorkerBackoff
-	next      time.Time // when it admits a job again
+	next      time.Time // earliest start time for the next job
 }
 
 func newPacer() *pacer { return &pacer{turn: make(chan struct{}, 1)} }
@@ -40,7 +41,8 @@ func (p *pacer) succeeded() {
 	}
 }
 
-// admit reports whether a job may begin now. One may not if its slot had asked for it before the failure.
+// admit reports whether a job may start now. It rejects jobs that arrive during the backoff because
+// they were requested before the failure.
 func (p *pacer) admit() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,8 +68,9 @@ func (p *pacer) state() (recovered <-chan struct{}, left time.Duration) {
 	return p.recovered, time.Until(p.next)
 }
 
-// awaitTurn waits until the caller is the one that may ask for an element, and returns true; it must call
-// endTurn then. It returns false as soon as the worker has recovered, ctx has ended or closing is closed.
+// awaitTurn blocks until the backoff has elapsed and it is the caller's turn to receive. If it returns
+// true, the caller must call endTurn. It returns false if the worker recovers, ctx is done or closing
+// is closed.
 func (p *pacer) awaitTurn(ctx context.Context, closing <-chan struct{}) bool {
 	recovered, _ := p.state()
 	wait := func(turn chan<- struct{}, pause <-chan time.Time) bool {
@@ -85,7 +88,7 @@ func (p *pacer) awaitTurn(ctx context.Context, closing <-chan struct{}) bool {
 	if recovered == nil || !wait(p.turn, nil) {
 		return false
 	}
-	for _, left := p.state(); left > 0; _, left = p.state() { // jobs that fail meanwhile prolong the pause
+	for _, left := p.state(); left > 0; _, left = p.state() { // further failures extend the backoff
 		if !wait(nil, time.After(left)) {
 			p.endTurn()
 			return false

@@ -20,9 +20,9 @@ const InfDuration = rate.InfDuration
 // client's session, so the tokens are not refunded if the process crashes. The zero value is a failed
 // reservation.
 type Reservation struct {
-	limiter  *Limiter  // nil if it is not OK
-	id       []byte    // names it in the cluster; nil if it had no delay
-	at       time.Time // counted from the arrival of the answer, so that it is never early
+	limiter  *Limiter  // nil if the reservation failed
+	id       []byte    // ID in the cluster; nil if there was no delay
+	at       time.Time // due time, measured from the response so that it is never early
 	canceled atomic.Bool
 }
 
@@ -95,7 +95,8 @@ func (r *Reservation) Delay() time.Duration {
 // Cancel does nothing if the reservation failed, was already cancelled or is already due, or if the
 // rate has changed since it was made.
 func (r *Reservation) Cancel() {
-	// The clock of the cluster stops without a leader, so it might still take back tokens that were used.
+	// Check the due time locally. The cluster's clock stops while there is no leader, so the cluster
+	// might otherwise refund tokens that have already been used.
 	if !r.OK() || r.Delay() == 0 || r.canceled.Swap(true) {
 		return
 	}

@@ -13,65 +13,66 @@ import (
 )
 
 const (
-	// searchTimeout allows for two probes, one after the other: of an endpoint, and of the leader
-	// that it names.
+	// searchTimeout allows for two consecutive probes: one to an endpoint and one to the leader it
+	// reports.
 	searchTimeout = 2*probeTimeout + probeTimeout/2
 
-	// minCompareTime is for how long a new client at least waits for all endpoints after it has
-	// found a leader, so that it can check that they belong to one cluster.
+	// minCompareTime is the minimum time that a new client gives the remaining endpoints to respond
+	// after finding the leader. Their responses are used to verify that all endpoints belong to the
+	// same cluster.
 	minCompareTime = 100 * time.Millisecond
 
-	// electionWait is how long a search lets the nodes wait for the successor of a leader that the client has lost.
-	// Until the election they name the lost leader or none, and the client would connect to all of them again and again.
+	// electionWait is how long a search long-polls the nodes for a new leader after losing the old
+	// one. Without it, the client would repeatedly reconnect to every node until the election
+	// finished.
 	electionWait = 300 * time.Millisecond
 )
 
-// A searchHint is what the end of a link says about the next leader. Each field may be zero.
+// A searchHint passes information from a failed link to the next search. Either field may be zero.
 type searchHint struct {
-	leader   string // its address, as a node has said
-	lostTerm uint64 // the term of the link
+	leader   string // leader address reported by a node
+	lostTerm uint64 // Raft term of the failed link
 }
 
 // A probe asks one node for its status.
 type probe struct {
 	addr   string
-	want   endpoint.Cluster // that the node must belong to; zero for any cluster
+	want   endpoint.Cluster // expected cluster; zero matches any
 	link   *link            // nil if there is no connection
-	again  int              // how often the node was asked before
+	again  int              // number of earlier probes of this node
 	took   time.Duration
 	status *coordv1.StatusResponse
 	err    error
 }
 
-// A finder looks for the leader. It asks all nodes at the same time. Nodes that know no leader,
-// because of an election, are asked again until the search ends.
+// A finder locates the leader by probing all nodes concurrently. Nodes that report no leader, as
+// during an election, are polled until the search ends.
 type finder struct {
 	conn    *conn
 	own     ownCluster
 	hint    searchHint
-	members []string // addresses of the nodes of own
+	members []string // known member addresses
 	results chan probe
 	asked   map[string]bool
 
-	pending          int // first probes of a node that have no result yet
-	pendingEndpoints int // those among them that ask an endpoint
-	pendingRepeats   int // further probes that have no result yet
+	pending          int // initial probes in flight
+	pendingEndpoints int // initial probes in flight to configured endpoints
+	pendingRepeats   int // repeat probes in flight
 
-	relay    *probe           // the best node that would pass calls on to the leader, or nil
-	founding string           // address of a leader that has not founded its cluster yet, or ""
-	answered bool             // a node of the client's cluster has answered
-	refused  error            // a node does not accept the client's credentials
+	relay    *probe           // best node for forwarding calls to the leader, or nil
+	founding string           // address of a leader that is still bootstrapping its cluster, or ""
+	answered bool             // a node in the client's cluster has responded
+	refused  error            // set if a node rejected the client's credentials
 	faults   map[string]error // by address
 
-	answers []endpoint.NodeStatus // of endpoints that belong to the client's cluster
-	foreign []endpoint.NodeStatus // of nodes that belong to another one
-	names   map[string]string     // for an address in answers, the endpoint that has this address
+	answers []endpoint.NodeStatus // responses from endpoints in the client's cluster
+	foreign []endpoint.NodeStatus // responses from nodes in other clusters
+	names   map[string]string     // maps resolved addresses back to their endpoints
 }
 
-// find returns a link to the leader. If the client cannot reach the leader, because nodes use other
-// addresses among each other, the link is to a node that passes calls on. If a backup of the
-// client's cluster was restored into another one, and the old one does not answer any more, the
-// link is to the new cluster.
+// find returns a link to the leader. If the leader's advertised address is unreachable from the
+// client, it returns a link to a node that forwards calls. If the client's cluster no longer responds
+// and has been restored from a backup, find connects to the restored cluster.
 func (c *conn) find(ctx context.Context, hint searchHint) (*link, error) {
 	own, members := c.knownCluster()
 	l, next, err := c.findIn(ctx, own, hint, members)
@@ -86,8 +87,8 @@ func (c *conn) find(ctx context.Context, hint searchHint) (*link, error) {
 	return l, err
 }
 
-// findIn looks for the leader of one cluster. If next is not zero, the client has to look in that
-// cluster instead.
+// findIn searches for the leader of the given cluster. If next is nonzero, the caller should search
+// that cluster instead.
 func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, members []string) (_ *link, next endpoint.Cluster, _ error) {
 	probing, cancel := context.WithCancel(ctx)
 	f := &finder{
@@ -140,8 +141,9 @@ func (c *conn) findIn(ctx context.Context, own ownCluster, hint searchHint, memb
 	return chosen.link, next, nil
 }
 
-// ask starts a probe, unless addr is empty or was asked before. want is the cluster that the node
-// must belong to: an address that a node has named may lead to an unrelated machine from here.
+// ask starts a probe unless addr is empty or has already been probed. The node must belong to the
+// cluster want, because an advertised address may lead to an unrelated machine on the client's
+// network.
 func (f *finder) ask(ctx context.Context, addr string, want endpoint.Cluster) {
 	if addr == "" || f.asked[addr] || len(f.asked) > 2*maxEndpoints {
 		return
@@ -151,12 +153,12 @@ func (f *finder) ask(ctx context.Context, addr string, want endpoint.Cluster) {
 	if f.isEndpoint(addr) {
 		f.pendingEndpoints++
 	}
-	go func() { // ends when awaitLeader, awaitEndpoints or drain receives
+	go func() { // exits once awaitLeader, awaitEndpoints or drain receives the result
 		p := probe{addr: addr, want: want}
 		start := f.conn.clock.now()
 		if p.link, p.err = f.conn.network.link(addr); p.err == nil {
 			if f.hint.lostTerm != 0 {
-				_, _ = p.link.awaitLeader(ctx, f.hint.lostTerm, electionWait) // the status has the result, or the fault
+				_, _ = p.link.awaitLeader(ctx, f.hint.lostTerm, electionWait) // the status call reveals the result or error
 			}
 			p.status, p.err = p.link.status(ctx)
 		}
@@ -165,10 +167,10 @@ func (f *finder) ask(ctx context.Context, addr string, want endpoint.Cluster) {
 	}()
 }
 
-// askAgain asks a node for its status again after a short time, which doubles each time.
+// askAgain repeats a probe with exponential backoff.
 func (f *finder) askAgain(ctx context.Context, p probe) {
 	f.pendingRepeats++
-	go func() { // ends like that of ask
+	go func() { // exits once the result is received, as in ask
 		t := time.NewTimer(min(minRetryDelay<<p.again, maxElectionDelay))
 		defer t.Stop()
 		select {
@@ -181,7 +183,7 @@ func (f *finder) askAgain(ctx context.Context, p probe) {
 	}()
 }
 
-// awaitLeader returns the answer of the leader, or nil if no node leads.
+// awaitLeader returns the probe that reached the leader, or nil if none did.
 func (f *finder) awaitLeader(ctx context.Context) *probe {
 	for f.pending > 0 || f.founding != "" {
 		p := f.nextResult()
@@ -204,9 +206,8 @@ func (f *finder) awaitLeader(ctx context.Context) *probe {
 	return nil
 }
 
-// awaitEndpoints waits for the answers of the other endpoints, so that a new client can compare
-// them with that of the leader. Nodes that are down must not delay the client, so it waits no
-// longer than the timeout.
+// awaitEndpoints collects the remaining endpoints' responses so that a new client can compare them
+// with the leader's. The timeout keeps dead nodes from delaying the client.
 func (f *finder) awaitEndpoints(timeout time.Duration) {
 	t := time.NewTimer(timeout)
 	defer t.Stop()
@@ -226,7 +227,7 @@ func (f *finder) awaitEndpoints(timeout time.Duration) {
 	}
 }
 
-// failed stores why a node has not answered.
+// failed records why a probe failed.
 func (f *finder) failed(p probe) {
 	if p.link == nil {
 		f.faults[p.addr] = p.err
@@ -259,9 +260,9 @@ func (f *finder) countResult(p probe) {
 	}
 }
 
-// followHint handles the answer of a node that cannot serve the client itself: it does not lead, or
-// it leads a new cluster that has no id yet. The finder waits for such a leader, because all other
-// nodes would only pass calls on to it.
+// followHint handles a response from a follower, or from a leader whose new cluster has no ID yet. In
+// the second case the finder keeps polling that leader, because other nodes would only forward calls
+// to it.
 func (f *finder) followHint(ctx context.Context, p probe) {
 	f.answered = true
 	leader := p.status.GetLeaderAddress()
@@ -287,7 +288,7 @@ func (f *finder) followHint(ctx context.Context, p probe) {
 	f.relay = &p
 }
 
-// isEndpoint reports whether the user has listed the address.
+// isEndpoint reports whether addr is one of the configured endpoints.
 func (f *finder) isEndpoint(addr string) bool { return slices.Contains(f.conn.endpoints, addr) }
 
 // drain waits for the probes that are still running, and closes their links.
@@ -299,8 +300,8 @@ func (f *finder) drain() {
 	}
 }
 
-// err returns why there is no link. Refused credentials come first: all nodes will refuse them,
-// until somebody corrects them.
+// err returns the reason the search failed. Authentication errors take precedence, because every node
+// will reject the same credentials.
 func (f *finder) err() error {
 	if f.refused != nil {
 		return f.refused
@@ -317,8 +318,8 @@ func (f *finder) unreachable() *unreachableError {
 	return e
 }
 
-// anyNode calls f with one node after another, beginning with the current one, until a node
-// answers. A refusal counts as an answer if all nodes would give it.
+// anyNode calls f on each node in turn, starting with the current link, until a call succeeds or fails
+// with a permanent error.
 func (c *conn) anyNode(ctx context.Context, f func(context.Context, *link) error) error {
 	c.mu.Lock()
 	current, own := c.current, c.own

@@ -10,7 +10,7 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// maxRejoinDelay is how long a revoked worker stays away at most.
+// maxRejoinDelay is the longest that a revoked worker waits before rejoining.
 const maxRejoinDelay = 5 * time.Second
 
 // ErrShardMoved is the cancellation cause of a shard's context when the shard is being reassigned. The
@@ -34,7 +34,7 @@ type Shards struct {
 	name    string
 	n       int
 	cfg     handleConfig
-	invalid error // why the handle cannot be used; nil if it can
+	invalid error // validation error, or nil
 }
 
 // Shards returns a handle to the named set of n shards, where n is between 1 and 1,024. It accepts
@@ -85,7 +85,7 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 	if err := campaigns[0].invalid; err != nil {
 		return s.wrap(err)
 	}
-	if _, err := s.workers(ctx); err != nil { // a worker that may not read them must not make the others give up shards
+	if _, err := s.workers(ctx); err != nil { // check read permission before joining triggers a rebalance
 		return s.wrap(err)
 	}
 	workers := Semaphore{name: s.name, limit: int64(s.n), cfg: handleConfig{note: value, group: core.ShardsGroup}}
@@ -112,8 +112,9 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 	}
 }
 
-// awaitRenewal gives the client time to learn whether its whole session is revoked. Until then the worker would get and lose
-// one permit after the other, and shards would move each time.
+// awaitRenewal waits long enough for a lease renewal to reveal whether the whole session was revoked.
+// Without the wait, the worker would repeatedly acquire and lose a permit, causing a rebalance each
+// time.
 func (s *Shards) awaitRenewal(ctx context.Context) {
 	select {
 	case <-time.After(min(s.session.cfg.ttl/2, maxRejoinDelay)):
@@ -161,8 +162,9 @@ func (s *Shards) Workers(ctx context.Context) ([]Holder, error) {
 	return holdersFrom(workers), nil
 }
 
-// workers also checks n, because a semaphore accepts any limit after a Resize. It returns only the holders that
-// the description lists: the others cannot know their rank.
+// workers returns the active workers. Holders missing from a truncated description are not active,
+// because they cannot determine their rank. It also verifies n, since a resized semaphore no longer
+// rejects mismatched limits.
 func (s *Shards) workers(ctx context.Context) (workers []*coordv1.Party, err error) {
 	if s.invalid != nil {
 		return nil, s.invalid

@@ -12,33 +12,35 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// The cluster does work for each arm of a select. If 100 workers all asked for 1,024 shards, other clients would wait for
-// seconds. So a worker asks for one window of the shards at a time, in an order of its own. In a small set, that is all of them.
+// The cost of a select grows with its number of arms. If 100 workers each requested 1,024 shards,
+// other clients would stall for seconds. Each worker therefore shuffles the shards and requests one
+// window of them at a time. A small set fits in a single window.
 const (
-	maxCampaignArms = 4 * core.MaxShards // in the windows of all workers together
+	maxCampaignArms = 4 * core.MaxShards // total across all workers' windows
 
-	// A worker that has found no free shard waits for one window, and looks at the others again after a time
-	// between these. If many workers wait, their windows cover all shards.
+	// A worker that finds no free shard blocks on one window before rescanning the rest. These
+	// constants bound that wait. When many workers are waiting, their windows together cover all
+	// shards.
 	minWindowWait = 20 * time.Millisecond
 	maxWindowWait = 5 * time.Second
 )
 
-// A campaign says what a worker tries to win.
+// A campaign describes the shards that a worker is trying to acquire.
 type campaign struct {
-	shards []int // that it does not own, in the order in which it looks at them
+	shards []int // candidate shards, in scan order
 	most   int
 	window int
 }
 
-// A campaignResult has the shards that a worker has won, or an error that ends the worker, or both.
+// A campaignResult contains the shards that were acquired, a fatal error, or both.
 type campaignResult struct {
 	shards []*ownedShard
-	passed int // how many shards the next campaign moves to the end of the order
+	passed int // how far to rotate the scan order for the next campaign
 	err    error
 }
 
-// campaign returns when it has won a shard or more, or when the context waiting ends. Only ctx ends a try that is under
-// way, because its grant would be wasted.
+// campaign runs until it acquires at least one shard or the waiting context is cancelled. In-flight
+// tries use ctx instead of waiting, so that their grants are not wasted.
 func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r campaignResult) {
 	for began := time.Now(); r.isEmpty() && waiting.Err() == nil; {
 		sweep := time.Now()
@@ -54,7 +56,7 @@ func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r camp
 			r = w.winOne(waiting, c.shards, selectOptions{})
 			continue
 		}
-		// The sweeps take a fifth of the time at most, and become rarer while shards stay busy.
+		// Spend at most 20% of the time scanning, and scan less often the longer the shards stay busy.
 		limited, cancel := context.WithTimeout(waiting, min(max(minWindowWait, 4*time.Since(sweep), time.Since(began)/8), maxWindowWait))
 		r = w.winOne(limited, c.shards[:c.window], selectOptions{})
 		cancel()
@@ -64,10 +66,10 @@ func (w *shardWorker) campaign(ctx, waiting context.Context, c campaign) (r camp
 
 func (r campaignResult) isEmpty() bool { return len(r.shards) == 0 && r.err == nil }
 
-// tryStripes splits the shards into stripes, and tries for one of each at the same time. One select after the other
-// over all shards would take time in the square of their number.
+// tryStripes splits the shards into stripes and concurrently tries to acquire one shard from each.
+// Repeatedly selecting over all shards would take quadratic time.
 func (w *shardWorker) tryStripes(ctx context.Context, shards []int, stripes int) (all campaignResult) {
-	ctx, cancel := context.WithTimeout(ctx, w.set.session.cfg.ttl) // in place of tryTimeout, which a busy cluster exceeds
+	ctx, cancel := context.WithTimeout(ctx, w.set.session.cfg.ttl) // tryTimeout is too short for a busy cluster
 	defer cancel()
 	results := make([]campaignResult, stripes)
 	var tries sync.WaitGroup
@@ -85,7 +87,7 @@ func (w *shardWorker) tryStripes(ctx context.Context, shards []int, stripes int)
 	return all
 }
 
-// winOne campaigns for the shards in one select. The result is empty if all are busy, if a limit is reached, or if ctx ends.
+// winOne campaigns for the shards in one select. The result is empty if all are busy, if a limit is reached, or if ctx is done.
 func (w *shardWorker) winOne(ctx context.Context, shards []int, opts selectOptions) campaignResult {
 	var won *hold
 	setResult := func(_ *coordv1.Outcome, h *hold) error {

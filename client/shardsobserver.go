@@ -9,7 +9,7 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// listPageSize is the largest page of ListObjects.
+// listPageSize is the maximum ListObjects page size.
 const listPageSize = 1_000
 
 // Observe returns an iterator that yields the owners of all shards, initially and whenever they
@@ -45,8 +45,8 @@ func (s *Shards) Observe(ctx context.Context) iter.Seq2[[]Leader, error] {
 	}
 }
 
-// A shardObserver lists the owners after its watch has begun, and then applies the changes. The list may
-// contain some of those already.
+// A shardObserver starts a watch, lists the current owners, and then applies changes from the watch.
+// The list may already reflect some of those changes.
 type shardObserver struct {
 	watcher
 	set     *Shards
@@ -78,7 +78,7 @@ func (o *shardObserver) update(ctx context.Context, r *coordv1.WatchResponse) er
 	return err
 }
 
-// setOwner ignores what is older than the known state.
+// setOwner updates a shard's owner, ignoring stale updates.
 func (o *shardObserver) setOwner(shard int, now Leader) {
 	if shard >= len(o.owners) {
 		return
@@ -88,7 +88,7 @@ func (o *shardObserver) setOwner(shard int, now Leader) {
 	}
 }
 
-// list reads all owners. After an error that may pass, the watcher calls it again.
+// list reads all owners. The watcher retries it after transient errors.
 func (o *shardObserver) list(ctx context.Context) error {
 	listed := slices.Clone(o.owners)
 	for shard := range listed {

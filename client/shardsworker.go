@@ -11,18 +11,22 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 )
 
-// After a change, each worker reads the list of all workers. It then pauses for listPause times the square of their number,
-// so that many changes do not keep the cluster busy: for 3 ms with 8 workers, and for 500 ms with 100.
+// Every worker rereads the worker list after a membership change. To limit the load during churn, it
+// then sleeps for listPause times the square of the worker count: 3 ms for 8 workers, or 500 ms for
+// 100.
 const listPause = 50 * time.Microsecond
 
-// A shardWorker is a call of [Shards.Run] while it has one permit.
+// A shardWorker is the state of a [Shards.Run] call for the lifetime of one membership permit.
 //
-// Nobody assigns shards. Each worker computes the size of its share from its rank among the workers. Above that size
-// it gives up shards, and below it campaigns for all others. The ranks go by age, so no share grows when a worker
-// joins, and none shrinks when one leaves: that is why no shard moves between two workers that stay. An old view of the
-// workers only delays this, because the elections alone decide who owns a shard.
+// There is no central assignment. Each worker derives its share, the number of shards it should own,
+// from its rank among the workers. It releases shards when above its share and campaigns for more when
+// below it.
 //
-// The goroutine of run owns the fields. Other goroutines follow the share, campaign and call f.
+// Workers are ranked by age, so no share grows when a worker joins or shrinks when one leaves. As a
+// result, shards never move between two remaining workers. A stale worker list can only delay
+// rebalancing, because ownership is decided by the elections.
+//
+// The run goroutine owns all fields. Helper goroutines track the share, campaign and call f.
 type shardWorker struct {
 	set       *Shards
 	f         func(ctx context.Context, shard int, term Token) error
@@ -30,10 +34,10 @@ type shardWorker struct {
 	permit    *hold
 
 	share       int
-	workers     int                 // their number
-	order       []int               // of all shards, for the next campaign
-	owned       map[int]*ownedShard // those whose f has not returned
-	kept        []*ownedShard       // of these, those that are not moving; the latest last
+	workers     int                 // number of workers
+	order       []int               // scan order for the next campaign
+	owned       map[int]*ownedShard // shards whose f is still running
+	kept        []*ownedShard       // owned shards that are not being moved, oldest first
 	endCampaign context.CancelFunc  // nil unless a campaign is under way
 
 	shares     chan shardShare
@@ -49,12 +53,12 @@ type ownedShard struct {
 	hold  *hold
 	stop  context.CancelCauseFunc
 
-	result error // of f
-	early  bool  // f has returned while its context was alive
+	result error // returned by f
+	early  bool  // f returned before its context was cancelled
 }
 
-// run works until the worker leaves, and returns when it has given up everything. lost is set if the reason
-// is the loss of the permit.
+// run serves shards until the worker must leave, and then releases everything. The lost result is
+// non-nil if the worker left because it lost its permit.
 func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	w.order = rand.New(rand.NewPCG(w.permit.id.session, w.permit.id.seq)).Perm(w.set.n) // it only has to differ between workers
 	w.owned = make(map[int]*ownedShard)
@@ -68,7 +72,8 @@ func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	defer abort(nil)
 
 	finished, err := w.serve(ctx, working)
-	// The permit goes first, so that the other workers campaign for each shard when it becomes free.
+	// Release the permit first, so that other workers are already campaigning when the shards become
+	// free.
 	lost, _ = errors.AsType[*LostError](w.set.session.releaseChecked(w.permit))
 	switch {
 	case lost != nil:
@@ -86,8 +91,8 @@ func (w *shardWorker) run(ctx context.Context) (lost *LostError, err error) {
 	return lost, w.set.wrap(err)
 }
 
-// serve keeps the worker at its share until it must leave: because of an error, or because the function of a shard has
-// finished. The functions get the context working.
+// serve maintains the worker's share until an error occurs or a shard's function returns early. Shard
+// contexts are derived from working.
 func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard, err error) {
 	member, leave := context.WithCancelCause(ContextWithoutLineage(ctx)) // no hold waits for a campaign
 	defer leave(nil)
@@ -103,7 +108,7 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 		case r := <-w.won:
 			w.endCampaign, w.order = nil, slices.Concat(w.order[r.passed:], w.order[:r.passed])
 			for _, o := range r.shards {
-				// A campaign goes on in the next session, and the share may have shrunk since it began.
+				// A campaign can outlive its session, and the share may have shrunk since it started.
 				if len(w.kept) < w.share && w.permit.Err() == nil && member.Err() == nil {
 					w.start(working, o)
 				} else {
@@ -128,7 +133,7 @@ func (w *shardWorker) serve(ctx, working context.Context) (finished *ownedShard,
 	}
 }
 
-// balance stops the shards above the share, or campaigns for those that are missing.
+// balance stops excess shards, or starts a campaign if the worker owns too few.
 func (w *shardWorker) balance(member context.Context) {
 	for len(w.kept) > w.share {
 		w.kept[len(w.kept)-1].stop(ErrShardMoved)
@@ -165,18 +170,20 @@ func (w *shardWorker) start(ctx context.Context, o *ownedShard) {
 	})
 }
 
-// resign gives up a shard whose f has returned. It does not wait for the cluster, which may be out of reach.
+// resign releases a shard whose function has returned. It does not wait for the cluster, which may be
+// unreachable.
 func (w *shardWorker) resign(o *ownedShard) {
 	o.stop(nil)
 	w.set.session.release(o.hold)
 	delete(w.owned, o.shard)
 	w.kept = slices.DeleteFunc(w.kept, func(k *ownedShard) bool { return k == o })
 	if w.endCampaign != nil {
-		w.endCampaign() // the next one includes this shard
+		w.endCampaign() // restart the campaign to include this shard
 	}
 }
 
-// resignAll gives up what the last campaign has won, and each shard when its f returns.
+// resignAll releases any shards won by the last campaign, and then each running shard as its function
+// returns.
 func (w *shardWorker) resignAll() {
 	if w.endCampaign != nil {
 		for _, o := range (<-w.won).shards {
@@ -188,7 +195,8 @@ func (w *shardWorker) resignAll() {
 	}
 }
 
-// followShare sends the share of the worker after each change of the workers, until an error occurs.
+// followShare recomputes the worker's share after every membership change and sends it on w.shares. It
+// runs until an error occurs.
 func (w *shardWorker) followShare(ctx context.Context) error {
 	s := w.set
 	changed, failed := make(chan struct{}, 1), make(chan error, 1)
@@ -200,7 +208,7 @@ func (w *shardWorker) followShare(ctx context.Context) error {
 		return nil
 	}
 	watch.onHistoryLost = watch.startOver
-	watch.onRetry = func() { notify(changed) } // the others count on this worker, even if a limit refuses its watch
+	watch.onRetry = func() { notify(changed) } // fall back to polling, since other workers rely on this one to rebalance
 	w.goroutines.Go(func() { failed <- s.session.runWatch(ctx, "watch the workers", watch.run) })
 	for b := new(backOff); ; {
 		select {
@@ -226,7 +234,8 @@ func (w *shardWorker) followShare(ctx context.Context) error {
 	}
 }
 
-// shareOf returns how many of n shards the worker with a rank owns. A standby has the rank -1.
+// shareOf returns how many of the n shards the worker with the given rank should own. Standbys have
+// rank -1.
 func shareOf(n, workers, rank int) int {
 	if rank < 0 {
 		return 0

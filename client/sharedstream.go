@@ -14,10 +14,11 @@ import (
 	"coordd.dev/internal/multistream"
 )
 
-// The sessions of a connection share one stream of gRPC: most of the work for a message is the same whatever its
-// size. Only older nodes, and nodes that forward to the leader, give each session a stream of its own.
+// Sessions on a connection are multiplexed over one gRPC stream, because most of a message's cost is
+// independent of its size. Each session gets its own stream only if the node is too old to multiplex
+// or is forwarding to the leader.
 
-// errNotShared says that the server is too old to share streams.
+// errNotShared means that the server is too old to multiplex streams.
 var errNotShared = errors.New("the node does not know AttachMany")
 
 // An opStream carries the ops and outcomes of a session.
@@ -25,15 +26,16 @@ type opStream interface {
 	Send(request *coordv1.AttachRequest) error
 	Recv() (*coordv1.AttachResponse, error)
 
-	// receiveWith calls receive, which must not block, with each response until the stream ends. It returns
-	// why.
+	// receiveWith calls receive for each response and returns the error that ended the stream. The
+	// callback must not block.
 	receiveWith(receive func(*coordv1.AttachResponse)) error
 
-	// sendWith calls send when s may have a frame, and again if send returns true, until ctx or the stream ends.
+	// sendWith calls send whenever s may have a frame ready, repeating for as long as send returns
+	// true. It returns when ctx is done or the stream ends.
 	sendWith(ctx context.Context, s *session, send func() (more bool, err error))
 }
 
-// openStream opens a stream for a session, which ends with ctx.
+// openStream opens a stream for one session. Cancelling ctx closes it.
 func (c *conn) openStream(ctx context.Context, l *link) (opStream, error) {
 	c.mu.Lock()
 	shares := l.leads && !l.notShared
@@ -56,15 +58,16 @@ func (c *conn) openStream(ctx context.Context, l *link) (opStream, error) {
 	return s, nil
 }
 
-// runShared connects shared with the node until one of them fails or the conn closes.
+// runShared relays messages between the multiplexer and the node until either fails or the conn
+// closes.
 func (c *conn) runShared(l *link, shared *multistream.Link) {
 	ctx, cancel := context.WithCancel(c.running)
 	defer cancel()
 	stream, err := coordv1.NewSessionServiceClient(l.cc).AttachMany(ctx)
 	if err == nil {
 		c.wg.Go(func() {
-			defer cancel()                                             // ends Recv
-			_ = shared.Write(func(parts []*coordv1.StreamPart) error { // Recv returns the reason of an error
+			defer cancel()                                             // unblocks Recv
+			_ = shared.Write(func(parts []*coordv1.StreamPart) error { // Recv reports the underlying error
 				return stream.Send(&coordv1.AttachManyRequest{Parts: parts})
 			})
 		})
@@ -87,7 +90,7 @@ func (c *conn) runShared(l *link, shared *multistream.Link) {
 	shared.Close(err)
 }
 
-// An ownStream is a stream of gRPC for one session.
+// An ownStream is a gRPC stream dedicated to one session.
 type ownStream struct {
 	grpc.BidiStreamingClient[coordv1.AttachRequest, coordv1.AttachResponse]
 }
@@ -109,8 +112,8 @@ func (o ownStream) sendWith(ctx context.Context, s *session, send func() (bool, 
 			return
 		case <-s.mayHaveFrame:
 		}
-		// An answer with many results wakes as many goroutines. Let them run first, so that their next calls
-		// share one frame: a frame costs far more than an op.
+		// One response can wake many goroutines. Yield to them so that their next calls are batched
+		// into one frame, since a frame costs far more than an op.
 		runtime.Gosched()
 		for more := true; more; {
 			var err error
@@ -121,14 +124,14 @@ func (o ownStream) sendWith(ctx context.Context, s *session, send func() (bool, 
 	}
 }
 
-// A sharedStream is the part of a session in a shared stream. The goroutines of the shared stream work for all its
-// sessions, so that a frame wakes none of its own.
+// A sharedStream is one session's view of a multiplexed stream. Sending and receiving happen on the
+// multiplexer's goroutines, which avoids waking a per-session goroutine for every frame.
 type sharedStream struct {
 	ctx    context.Context //nolint:containedctx // as in gRPC's streams
 	stream *multistream.Stream
 }
 
-// leave ends the stream, as gRPC does when the context of a stream ends.
+// leave closes the stream with the same error that gRPC uses for a cancelled context.
 func (s sharedStream) leave() { s.stream.Close(status.FromContextError(context.Canceled).Err()) }
 
 func (s sharedStream) Send(request *coordv1.AttachRequest) error {
@@ -170,7 +173,7 @@ func (s sharedStream) sendWith(ctx context.Context, of *session, send func() (bo
 	defer context.AfterFunc(ctx, s.leave)()
 	of.shared.Store(s.stream)
 	defer of.shared.Store(nil)
-	_ = s.stream.SendWith(func() bool { // receiveWith returns the reason of an error
+	_ = s.stream.SendWith(func() bool { // receiveWith reports the underlying error
 		more, err := send()
 		if more {
 			s.stream.Wake()

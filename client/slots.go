@@ -24,7 +24,7 @@ import (
 func (h *Hold) Slots() []int { return h.hold.currentSlots() }
 
 func (h *hold) currentSlots() []int {
-	h.checkLease() // so that Context has ended before a late holder gets the slots
+	h.checkLease() // cancel Context first if the lease has expired
 	h.session.mu.Lock()
 	ranges := h.slots
 	h.session.mu.Unlock()
@@ -51,7 +51,7 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 		return opError(op, err)
 	case len(slots) == 0:
 		return nil
-	case h.currentSlots() == nil: // a cluster that has sent slots can release them
+	case h.currentSlots() == nil: // if h has slots, the cluster is known to support them
 		if err := h.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
 			return err
 		}
@@ -71,14 +71,14 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 	return err
 }
 
-// startReleaseSlots removes slots from h before the cluster can grant them to others, and sends their
-// release. If they are all that h has, it sends nothing.
+// startReleaseSlots sends a release for the given slots. It removes them from h first, because the
+// cluster may reassign them immediately. If no slots remain, it sends nothing and returns all as true.
 func (h *hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 	s := h.session
 	defer s.wakeSender()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := h.endError(); err != nil { // also if the client is closed
+	if err := h.endError(); err != nil { // includes a closed client
 		return nil, false, err
 	}
 	left, release := slotsFrom(h.slots), &coordv1.ReleaseSlots{}

@@ -14,23 +14,21 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// This file finds out whether the node of a link is still alive. Sessions and renewals that wait
-// for an answer for too long call suspect. The client then asks the node for its status, and looks
-// for another link if it does not answer.
+// This file detects unresponsive nodes. Sessions and renewals call suspect when a response is overdue.
+// The client then requests the node's status, and searches for a new link if the node does not
+// respond.
 
 const (
-	// stallTimeout is how long a session waits for an answer before it suspects the node. Calls
-	// that wait for a lock have no answer either, so the session reports this only once after each
-	// frame.
+	// stallTimeout is how long a session waits for a response before triggering a health check.
+	// Silence is normal while waiting for a lock, so each frame triggers at most one check.
 	stallTimeout = 500 * time.Millisecond
 
-	// suspectTimeout is how long a suspected node has to answer, or to send anything to another
-	// caller.
+	// suspectTimeout is how long a suspected node has to show any activity on the link.
 	suspectTimeout = 750 * time.Millisecond
 )
 
-// A stallDetector notices that the server does not answer on a stream. An answer proves only that
-// the ops up to its own have arrived: the detector keeps waiting if later ones were sent.
+// A stallDetector detects when the server stops responding on a stream. A response confirms delivery
+// only up to its own sequence number, so the detector stays armed if later ops have been sent.
 type stallDetector struct {
 	clock   *clock
 	suspect func() // called when the server stalls
@@ -38,10 +36,10 @@ type stallDetector struct {
 	mu           sync.Mutex
 	timer        *time.Timer // calls check
 	timerRuns    bool
-	waitingSince time.Duration // 0 if the server owes no answer
+	waitingSince time.Duration // 0 if no response is outstanding
 	lastSent     uint64        // seq
 	lastAnswered uint64        // seq
-	reported     bool          // check has returned true since the last frame
+	reported     bool          // a stall has been reported since the last frame
 }
 
 // newStallDetector returns a stallDetector that works until stop is called.
@@ -56,10 +54,10 @@ func (d *stallDetector) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.timer.Stop()
-	d.waitingSince = 0 // for a check that has begun
+	d.waitingSince = 0 // disarm a check that is already running
 }
 
-// frameSent has to be called before f is sent.
+// frameSent arms the detector. It must be called before f is sent.
 func (d *stallDetector) frameSent(f clientsession.Frame) {
 	now := d.now()
 	d.mu.Lock()
@@ -90,7 +88,8 @@ func (d *stallDetector) answersReceived(answers []clientsession.Answer) {
 	}
 }
 
-// check calls suspect if the server stalls. If it does not, but owes an answer, check runs again later.
+// check calls suspect if a response is overdue. If a response is outstanding but not yet overdue,
+// check reschedules itself.
 func (d *stallDetector) check() {
 	now := d.now()
 	d.mu.Lock()
@@ -107,11 +106,11 @@ func (d *stallDetector) check() {
 	}
 }
 
-// now never returns 0, which waitingSince has another meaning for.
+// now reads the clock. It never returns 0, which means "not waiting" in waitingSince.
 func (d *stallDetector) now() time.Duration { return max(1, d.clock.now()) }
 
-// An activityCounter counts what a node sends on a link, for any call. A node that owes one answer
-// and sends others is slow, but alive. It implements [stats.Handler].
+// An activityCounter is a [stats.Handler] that counts the messages received on a link, across all
+// calls. It distinguishes a slow node from a dead one.
 type activityCounter struct{ count atomic.Uint64 }
 
 func (c *activityCounter) HandleRPC(_ context.Context, s stats.RPCStats) {
@@ -131,8 +130,8 @@ func (c *activityCounter) TagConn(ctx context.Context, _ *stats.ConnTagInfo) con
 
 func (c *activityCounter) HandleConn(context.Context, stats.ConnStats) {}
 
-// suspect has the node of l checked in the background, because it owes an answer. If another link
-// is waiting for its check, l replaces it: that one may be out of use by now.
+// suspect schedules a background health check of l. It replaces any check still in the queue, whose
+// link may no longer be in use.
 func (c *conn) suspect(l *link) {
 	for {
 		select {
@@ -158,9 +157,9 @@ func (c *conn) checkSuspects(ctx context.Context) {
 	}
 }
 
-// checkSuspect asks the node of l for its status. If the node fails to answer, the client keeps l
-// until it has found another link, or until the search for one has timed out: an overloaded node
-// would only get more work if all clients connected again.
+// checkSuspect requests the status of l's node. If the request times out, the client searches for a
+// new link but keeps l open until the search ends. Reconnecting immediately would only add load to an
+// overloaded node.
 func (c *conn) checkSuspect(ctx context.Context, l *link) {
 	if !c.isCurrent(l) {
 		return
@@ -182,7 +181,7 @@ func (c *conn) checkSuspect(ctx context.Context, l *link) {
 	better, _ := c.find(ctx, searchHint{})
 	if better == nil || better.addr != l.addr {
 		cancel()
-	} // else the node is alive, and l has the rest of the time to answer
+	} // otherwise the node is alive, so give l the remaining time to respond
 	asking.Wait()
 	switch answered := err == nil && !l.stale(st); {
 	case answered && better != nil:
@@ -195,7 +194,8 @@ func (c *conn) checkSuspect(ctx context.Context, l *link) {
 	}
 }
 
-// suspectStatus asks for the status until the node answers, or is silent for suspectTimeout.
+// suspectStatus requests the node's status, retrying until it responds or the link is silent for
+// suspectTimeout.
 func suspectStatus(ctx context.Context, l *link) (*coordv1.StatusResponse, error) {
 	for {
 		activity := l.activity.count.Load()
@@ -214,7 +214,7 @@ func (c *conn) isCurrent(l *link) bool {
 	return c.current == l
 }
 
-// replaceLink uses better instead of l, unless l has been replaced already.
+// replaceLink switches from l to the link better, unless l has already been replaced.
 func (c *conn) replaceLink(l, better *link) {
 	c.mu.Lock()
 	if c.current == l {

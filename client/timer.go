@@ -6,13 +6,13 @@ import (
 )
 
 const (
-	maxClockInterval = time.Second           // how late a jump of the clock may be noticed
-	minClockJump     = 10 * time.Millisecond // less than every margin
+	maxClockInterval = time.Second           // maximum delay in detecting a clock jump
+	minClockJump     = 10 * time.Millisecond // smaller than any lease safety margin
 )
 
-// watchClock makes all sessions check their leases after the machine was suspended, since timers
-// stand still meanwhile. It reads the clock often enough to end the contexts within the margin:
-// before the cluster can give the holds to others.
+// watchClock makes every session recheck its lease after the machine resumes from suspend, during
+// which timers stop. It polls at least once per safety margin, so that hold contexts are cancelled
+// before the cluster can reassign the locks.
 func (c *conn) watchClock(ctx context.Context) {
 	t := time.NewTicker(maxClockInterval)
 	defer t.Stop()
@@ -39,7 +39,7 @@ func (c *conn) watchClock(ctx context.Context) {
 	}
 }
 
-// runTimer calls advance whenever the protocol has something to do.
+// runTimer calls advance at each of the protocol's deadlines.
 func (s *session) runTimer(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
@@ -59,12 +59,12 @@ func (s *session) runTimer(ctx context.Context) {
 			t.Reset(max(0, at-s.clock.now()))
 		} else {
 			t.Stop()
-			notify(s.mayConnect) // the time for which the timer was set may have passed just now
+			notify(s.mayConnect) // the previous deadline may have just passed
 		}
 	}
 }
 
-// advance tells the protocol the time. It also has the lease renewed if that is due.
+// advance passes the current time to the protocol and queues a lease renewal if one is due.
 func (s *session) advance() {
 	s.mu.Lock()
 	now := s.clock.now()
@@ -77,7 +77,7 @@ func (s *session) advance() {
 	}
 }
 
-// sleep returns after d, or when ctx ends.
+// sleep returns after d, or when ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

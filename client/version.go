@@ -9,9 +9,9 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// requireVersion returns nil if the cluster uses at least this version of the state machine. Call it before
-// you send anything of that version, because an older node ignores the fields that it does not know. The
-// session does not remember a refusal: the upgrade may be complete at the next call.
+// requireVersion returns an error unless the cluster's state machine version is at least version. Call
+// it before using a newer feature, because older nodes silently ignore unknown fields. Failures are
+// not cached, since an upgrade may complete at any time.
 func (s *session) requireVersion(ctx context.Context, op string, version uint64, timers waitTimers) error {
 	if s.version.Load() >= version {
 		return nil
@@ -27,7 +27,7 @@ func (s *session) requireVersion(ctx context.Context, op string, version uint64,
 		return err
 	}
 	switch _, err = resultOf(op, e); {
-	case errors.Is(err, ErrInvalid), errors.Is(err, ErrForbidden): // an old node that checks rights forbids unknown ops
+	case errors.Is(err, ErrInvalid), errors.Is(err, ErrForbidden): // old nodes with access control reject unknown ops as forbidden
 		return opError(op, fmt.Errorf("%w: the cluster has a node that is too old for this; upgrade all nodes", errors.ErrUnsupported))
 	case err == nil:
 		s.version.Store(version)

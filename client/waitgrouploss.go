@@ -11,20 +11,23 @@ import (
 	"coordd.dev/internal/core/clientsession"
 )
 
-// To the cluster, an Add at zero begins a clean round, so that a restarted process can reuse a name. A client that has
-// only lost its session must not do so by accident. It therefore remembers the rounds to which it has added, and
-// after a loss asks the cluster whether its tasks were still open.
+// The cluster starts a new round whenever Add is called on a zero counter, so that a restarted process
+// can reuse a name. A client that merely lost its session must not start a new round by accident. It
+// therefore tracks the rounds it has added to and, after losing a session, asks the cluster whether
+// any of its tasks were unfinished.
 
-// maxRounds is the number of recent rounds that a client remembers at least. It equals the limit of one session.
+// maxRounds is the number of recent rounds that a client is guaranteed to remember. It matches the
+// per-session limit.
 const maxRounds = 10_000
 
-// A round is immutable, so that its address tells whether the client has added to it since.
+// A round records this client's latest Add to a wait group. It is immutable, so comparing pointers
+// detects an intervening Add.
 type round struct {
 	lease    *lease // of the last Add
 	reported bool   // an Add has returned ErrCutShort
 }
 
-// openRounds has the wait groups to which a client has added, and that it has not seen at zero since.
+// openRounds tracks the wait groups that this client has added to and has not yet seen reach zero.
 type openRounds struct {
 	mu            sync.Mutex
 	recent, older map[string]*round
@@ -43,7 +46,7 @@ func (o *openRounds) getLocked(name string) *round {
 	return o.older[name]
 }
 
-// swap replaces a round, and reports whether it was still current. nil stands for no round.
+// swap performs a compare-and-swap on the named wait group's round. A nil value means no round.
 func (o *openRounds) swap(name string, old, next *round) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -62,8 +65,8 @@ func (o *openRounds) swap(name string, old, next *round) bool {
 	return true
 }
 
-// addTasks adds a positive delta, and returns the session that the cluster counts it against. Unlike other calls, the
-// Add does not move to the next session unchecked.
+// addTasks adds a positive delta and returns the lease of the session that owns the new tasks. Unlike
+// other calls, it checks for lost tasks before retrying in a new session.
 func (wg *WaitGroup) addTasks(ctx context.Context, op string, delta int) (*lease, error) {
 	s, name := wg.session, wg.ref.Name
 	for {
@@ -105,9 +108,9 @@ func (s *session) awaitLease(ctx context.Context, op string) (in *lease, err err
 	return in, err
 }
 
-// checkLostRound returns ErrCutShort if an Add must not continue a round of a lost session.
+// checkLostRound returns ErrCutShort if round r, whose session has ended, lost any tasks.
 func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) error {
-	try := &coordv1.Op{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{ // unlike Describe, it needs no further right
+	try := &coordv1.Op{Op: &coordv1.Op_Wait{Wait: &coordv1.Wait{ // unlike Describe, this needs no extra permission
 		Commit: coordv1.Commit_COMMIT_ANY, Try: true, Arms: wg.arm().request.wait.GetArms(),
 	}}}
 	e, _, err := wg.session.invokeForEvent(ctx, op, clientsession.ClassRead, try)
@@ -121,7 +124,7 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 		return err
 	}
 	if !cut && !r.reported {
-		cut, _ = wg.tookBackTasks(ctx, r) // if that is unknown, the group itself counts
+		cut, _ = wg.tookBackTasks(ctx, r) // on error, rely on the group's own state
 	}
 	if !cut {
 		return nil
@@ -131,7 +134,8 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 		"call WaitContext to end the round, or use another name", op, ErrCutShort)
 }
 
-// endRound is called with the result of a wait that began during round r. It returns the result for the program.
+// endRound finishes round r after a wait returns. It replaces a successful result with ErrCutShort if
+// this client's tasks may have been lost.
 func (wg *WaitGroup) endRound(r *round, result error) error {
 	if last := wg.session.rounds.get(wg.ref.Name); last != nil && last.lease.ended() {
 		r = last
@@ -151,8 +155,8 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	return nil
 }
 
-// tookBackTasks asks the history whether the session of r ended with open tasks. The group itself forgets that when
-// another process begins a new round.
+// tookBackTasks reports whether r's session ended with unfinished tasks. It consults the history,
+// because the wait group's state is reset when another process starts a new round.
 func (wg *WaitGroup) tookBackTasks(ctx context.Context, r *round) (bool, error) {
 	l, err := wg.session.conn.leader(ctx)
 	if err != nil {

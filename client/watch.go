@@ -50,8 +50,8 @@ func (m *Map[K, V]) Watch(ctx context.Context, from Revision) iter.Seq2[Event[K,
 	}
 }
 
-// runWatch calls run with a context that also ends when the client no longer serves ctx. It returns the
-// error for the user, or nil if the user has stopped the loop.
+// runWatch calls run with a context that is also cancelled when the client shuts down. It returns the
+// error to yield, or nil if the user broke out of the loop.
 func (s *session) runWatch(ctx context.Context, op string, run func(context.Context) error) error {
 	inner, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
@@ -77,21 +77,21 @@ func (s *session) runWatch(ctx context.Context, op string, run func(context.Cont
 	return opError(op, err)
 }
 
-// A watcher follows the changes of one object over reconnects and changes of the leader.
+// A watcher streams changes to an object, resuming after reconnects and leader changes.
 type watcher struct {
 	ref      Ref
-	isPrefix bool // it follows all objects whose names begin with ref.Name
+	isPrefix bool // watch all objects whose names start with ref.Name
 	conn     *conn
-	link     *link // of the latest stream
+	link     *link // used by the most recent stream
 	outage   outageLog
 
-	revision    uint64 // the changes up to this one were handled
-	hasRevision bool   // revision is valid, also if it is 0 because nothing has ever happened
+	revision    uint64 // last revision handled
+	hasRevision bool   // whether revision is set; 0 is a valid revision
 	stopped     bool   // the user has stopped the loop
 
-	// onResponse handles a response; revision rises after that. onHistoryLost is called if the
-	// cluster does not have the changes up to revision, for example after a restore. If one of them
-	// returns an error, run ends with it.
+	// onResponse is called for each response, before revision advances. onHistoryLost is called if the
+	// cluster's history does not reach revision, for example after a restore. An error from either
+	// callback stops run.
 	onResponse    func(*coordv1.WatchResponse) error
 	onHistoryLost func() error
 	onRetry       func() // may be nil
@@ -103,14 +103,13 @@ func newWatcher(s *session, ref Ref) watcher {
 	}
 }
 
-// startOver makes the next stream begin with the present state.
+// startOver makes the next stream start from the current state.
 func (w *watcher) startOver() error {
 	w.revision, w.hasRevision = 0, false
 	return nil
 }
 
-// run watches until the loop is stopped, which returns nil, or until an error that a retry cannot
-// mend.
+// run watches until a permanent error occurs. It returns nil if the user breaks out of the loop.
 func (w *watcher) run(ctx context.Context) error {
 	defer w.outage.stop()
 	for b := new(backOff); ; {
@@ -184,10 +183,10 @@ func (w *watcher) watchOnce(ctx context.Context) (received bool, err error) {
 	return received, r
 }
 
-// outageLogDelay is how long a watcher is without the cluster before it logs that.
+// outageLogDelay is how long a watcher must be disconnected before it logs a warning.
 const outageLogDelay = time.Second
 
-// An outageLog logs when a watcher has been without the cluster for some time, and when it is back.
+// An outageLog logs when a watcher loses contact with the cluster and when it reconnects.
 type outageLog struct {
 	logger *slog.Logger
 	cancel context.CancelFunc // nil if there is no outage
@@ -195,8 +194,7 @@ type outageLog struct {
 	wg     sync.WaitGroup
 }
 
-// begin logs the outage after outageLogDelay, unless end is called before. Further calls do
-// nothing.
+// begin schedules a warning after outageLogDelay, which end cancels. It is idempotent.
 func (o *outageLog) begin() {
 	if o.cancel != nil {
 		return

@@ -9,10 +9,12 @@ import (
 )
 
 const (
-	// defaultWorkGrace leaves time to give jobs back within the 30 s after which Kubernetes kills a process.
+	// defaultWorkGrace leaves time to requeue jobs within Kubernetes' default 30 s termination grace
+	// period.
 	defaultWorkGrace = 20 * time.Second
 
-	// maxConcurrency keeps the receives, holds and acknowledgements of a worker within the calls of a session.
+	// maxConcurrency keeps a worker's receives, holds and acknowledgements within the per-session call
+	// limit.
 	maxConcurrency = 16_384
 )
 
@@ -60,9 +62,9 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 	defer endAnswers()
 
 	for range concurrency {
-		w.startSlot()
+		w.startConsumer()
 	}
-	w.slots.Wait()
+	w.consumers.Wait()
 	defer time.AfterFunc(settleTimeout, endAnswers).Stop()
 	w.acknowledgements.Wait()
 	if err := w.failure.Load(); err != nil {
@@ -71,20 +73,20 @@ func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context
 	return nil
 }
 
-// A worker is one call of [Chan.Work]. Its slots do the work.
+// A worker is the state of one [Chan.Work] call, shared by its consumer goroutines.
 type worker[T any] struct {
 	f       func(context.Context, *Delivery[T]) error
-	channel atomic.Pointer[Chan[T]] // a handle with the capacity that the cluster has accepted last
+	channel atomic.Pointer[Chan[T]] // a handle with the capacity that the cluster last accepted
 	pace    *pacer
 
-	// The steps of a stop end these contexts one after the other.
-	taking, working, answering context.Context    //nolint:containedctx // they belong to the call of Work
-	stop                       context.CancelFunc // ends taking
+	// A graceful shutdown cancels these contexts in order.
+	taking, working, answering context.Context    //nolint:containedctx // scoped to one Work call
+	stop                       context.CancelFunc // cancels taking
 
-	slots, acknowledgements sync.WaitGroup
-	failure                 atomic.Pointer[error] // the first one that ends the call
+	consumers, acknowledgements sync.WaitGroup
+	failure                     atomic.Pointer[error] // the first fatal error
 }
 
-func (w *worker[T]) startSlot() {
-	w.slots.Go((&slot[T]{worker: w, session: w.channel.Load().session}).serve)
+func (w *worker[T]) startConsumer() {
+	w.consumers.Go((&consumer[T]{worker: w, session: w.channel.Load().session}).serve)
 }

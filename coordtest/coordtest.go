@@ -21,8 +21,7 @@ const (
 	// waitTimeout is how long a method waits for the cluster before it fails the test.
 	waitTimeout = time.Minute
 
-	// searchInterval is how often a search for the leader begins again. Only a new search sees
-	// nodes that have started in the meantime.
+	// searchInterval is how often the leader search restarts to include newly started nodes.
 	searchInterval = time.Second
 )
 
@@ -40,14 +39,14 @@ type Cluster struct {
 	engine Engine
 	nodes  []*Node
 
-	// The nodes talk to each other in one network and to clients in another, so that a partition of
-	// the nodes leaves their connections to clients alone.
+	// Peer and client traffic use separate networks, so partitioning the nodes does not affect client
+	// connections.
 	peers   *hrafttest.Network
 	clients *hrafttest.Network
 
 	mu     sync.Mutex
-	hosts  map[*client.Client]string // names of the clients in the network clients
-	dialed int                       // number of calls of Dial
+	hosts  map[*client.Client]string // each client's host name
+	dialed int                       // number of Dial calls
 	faults faults
 }
 
@@ -92,8 +91,8 @@ func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	return c
 }
 
-// awaitLatestVersion waits until the cluster uses all features. That needs an answer from every node, so it
-// has to happen before the test can kill one.
+// awaitLatestVersion waits until all cluster features are enabled. That requires a response from every
+// node, so it must finish before the test can kill one.
 func (c *Cluster) awaitLatestVersion() {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
@@ -113,7 +112,7 @@ func (c *Cluster) members() (all []raftstore.Member) {
 	return all
 }
 
-// stop ends all nodes at the cleanup of the test.
+// stop kills all nodes during test cleanup.
 func (c *Cluster) stop() {
 	c.Heal()
 	for _, n := range c.nodes {
@@ -123,9 +122,8 @@ func (c *Cluster) stop() {
 	}
 }
 
-// A testOutput writes to the output of the test until the cluster has stopped. A goroutine of raft,
-// which raft does not wait for, may log a message after that, and a write to the output of a
-// finished test panics.
+// A testOutput forwards logs to the test until the cluster stops, and discards them afterwards. Raft
+// goroutines can log after shutdown, and writing to a finished test's output panics.
 type testOutput struct {
 	mu sync.Mutex
 	w  io.Writer
@@ -183,8 +181,7 @@ func (c *Cluster) Dial(opts ...client.Option) *client.Client {
 	return cl
 }
 
-// host returns the name of a client in the network. It fails the test if Dial did not create the
-// client.
+// host returns a client's host name. It fails the test if the client was not created by Dial.
 func (c *Cluster) host(cl *client.Client) string {
 	c.t.Helper()
 	c.mu.Lock()
@@ -231,7 +228,7 @@ func (c *Cluster) KillLeader() *Node {
 	return n
 }
 
-// findLeader returns the leader, or nil if there is none before ctx ends.
+// findLeader returns the leader, or nil if there is none before ctx is done.
 func (c *Cluster) findLeader(ctx context.Context) *Node {
 	for ctx.Err() == nil {
 		found := make(chan *Node, len(c.nodes))
@@ -253,8 +250,8 @@ func (c *Cluster) findLeader(ctx context.Context) *Node {
 	return nil
 }
 
-// anyNode calls f at the same time for each node that runs and can be reached. It returns true as
-// soon as one of the calls does, and false when ctx ends. The other calls have then ended as well.
+// anyNode calls f concurrently on every running, reachable node. It returns true once any call
+// succeeds, or false when ctx is done. It cancels and waits for the remaining calls before returning.
 func (c *Cluster) anyNode(ctx context.Context, f func(context.Context, *process) bool) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var calls sync.WaitGroup

@@ -33,11 +33,11 @@ type engineOption struct{ engine Engine }
 
 func (o engineOption) cluster(c *Cluster) { c.engine = o.engine }
 
-// commitTimeout is how often an idle leader tells its followers the commit index. The default of
-// raft is shorter, and an hour of virtual time would then take three times as long.
+// commitTimeout is how often an idle leader sends the commit index to its followers. With raft's
+// shorter default, simulating an hour would take three times as long.
 const commitTimeout = 100 * time.Millisecond
 
-// raftEngine runs hashicorp/raft with disks in memory.
+// raftEngine runs hashicorp/raft on in-memory disks.
 type raftEngine struct {
 	network *hrafttest.Network
 	disks   map[string]*hrafttest.Disk // by node
@@ -72,5 +72,5 @@ func (e *raftEngine) Open(node raftstore.Member, members []raftstore.Member, mac
 
 func (e *raftEngine) Kill(node string) { e.disks[node].Crash() }
 
-// CutOff does nothing, because the nodes use the network that the cluster has partitioned.
+// CutOff is a no-op, because Raft traffic uses the peer network, which is already partitioned.
 func (*raftEngine) CutOff(map[string]bool) {}

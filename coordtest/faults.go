@@ -13,7 +13,7 @@ import (
 	"coordd.dev/client"
 )
 
-// faults says which connections are interrupted at present.
+// faults records the active network faults.
 type faults struct {
 	sides    map[string]int  // the side of each node that Partition named; nil without a partition
 	isolated map[string]bool // nodes
@@ -24,10 +24,10 @@ func newFaults() faults {
 	return faults{isolated: make(map[string]bool), paused: make(map[string]bool)}
 }
 
-// isUnreachable reports whether neither nodes nor clients reach a host.
+// isUnreachable reports whether host is disconnected from both nodes and clients.
 func (f *faults) isUnreachable(host string) bool { return f.isolated[host] || f.paused[host] }
 
-// partition returns the sides into which the faults divide the network of the nodes.
+// partition returns the groups into which the active faults split the peer network.
 func (f *faults) partition(nodes []string) (sides [][]string) {
 	named := make(map[int][]string)
 	for _, n := range nodes {
@@ -71,8 +71,8 @@ func (c *Cluster) updateFaults(update func(*faults)) {
 	c.clients.Partition(unreachable...)
 }
 
-// minorities returns the nodes on sides that have no majority. Nodes on none of the sides form
-// another side.
+// minorities returns the nodes whose side of the partition lacks a quorum. Unlisted nodes together
+// form one additional side.
 func minorities(nodes []string, sides [][]string) map[string]bool {
 	minority := make(map[string]bool)
 	rest := slices.Clone(nodes)

@@ -22,7 +22,7 @@ func (c *Cluster) Target() string {
 	return lis.Addr().String()
 }
 
-// A proxy connects a TCP port with the network in memory.
+// A proxy bridges a real TCP port to the in-memory network.
 type proxy struct {
 	cluster *Cluster
 	lis     net.Listener
@@ -70,8 +70,7 @@ func (p *proxy) forward(ctx context.Context, conn net.Conn) {
 	upstream.Wait()
 }
 
-// add registers conn, so that close closes it. If close was already called, add closes conn and
-// returns false.
+// add registers conn for cleanup. If the proxy is already closed, add closes conn and returns false.
 func (p *proxy) add(conn net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -92,8 +92,8 @@ func (f Table) Check(ctx context.Context, tx *sql.Tx, resource string, t client.
 	}
 	res, err := tx.ExecContext(ctx, s.update, resource, t)
 	if f.Dialect == MySQL {
-		// The statement has stored the greater token and locked the row. Reading it shows which
-		// token that is.
+		// The statement locked the row and kept the higher of the two tokens. Read it back to see
+		// which one won.
 		var seen client.Token
 		if err == nil {
 			seen, err = s.readToken(ctx, tx, resource)
@@ -129,7 +129,7 @@ func (f Table) Statement() string {
 	return s.update
 }
 
-// statements has the SQL for one Table.
+// statements contains the SQL for one Table.
 type statements struct{ create, update, read string }
 
 func (f Table) statements() (statements, error) {
@@ -140,7 +140,7 @@ func (f Table) statements() (statements, error) {
 	if !isTableName(name) {
 		return statements{}, fmt.Errorf("%w: the name %q of the fence table must have letters, digits and underscores, optionally after a schema and a dot", client.ErrInvalid, name)
 	}
-	// The alias f names the existing row, also if the name of the table has a schema.
+	// The alias f refers to the existing row, even if the table name is schema-qualified.
 	const insert, upsert = "INSERT INTO %s AS f (resource, token) VALUES (%s) ",
 		"ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE f.token <= excluded.token"
 	switch f.Dialect {
@@ -176,8 +176,8 @@ func (s statements) readToken(ctx context.Context, tx *sql.Tx, resource string) 
 	return client.Token(seen), err
 }
 
-// checkArguments refuses values that the database would refuse or change. An error of the database
-// could end the transaction, and a truncated name would stand for another resource.
+// checkArguments rejects values that the database would reject or alter. A database error could abort
+// the transaction, and a truncated name could collide with another resource.
 func checkArguments(resource string, t client.Token) error {
 	switch {
 	case resource == "" || len(resource) > maxResource:
@@ -192,8 +192,8 @@ func checkArguments(resource string, t client.Token) error {
 	return nil
 }
 
-// isTableName reports whether name is an identifier, optionally after a schema and a dot. The
-// statements contain it without quotes.
+// isTableName reports whether name is a plain or schema-qualified identifier, and therefore safe to
+// use unquoted in SQL.
 func isTableName(name string) bool {
 	schema, table, hasSchema := strings.Cut(name, ".")
 	return isIdentifier(schema) && (!hasSchema || isIdentifier(table))

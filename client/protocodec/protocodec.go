@@ -25,8 +25,7 @@ import (
 const (
 	prefix = "protobuf/"
 
-	// maxMessageName is the part of a codec's name that is left for the message, in bytes. The
-	// cluster accepts names of 64 bytes.
+	// maxMessageName is the space left for the message name within the 64-byte limit on codec names.
 	maxMessageName = 64 - len(prefix)
 )
 
@@ -47,7 +46,7 @@ func New[M proto.Message]() client.Codec {
 
 func (c codec[M]) Name() string { return c.name }
 
-// Marshal refuses a nil message, because Unmarshal would turn it into an empty one.
+// Marshal rejects a nil message, because it would be decoded as an empty one.
 func (c codec[M]) Marshal(v any) ([]byte, error) {
 	m, ok := v.(M)
 	if !ok {

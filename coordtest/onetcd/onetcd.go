@@ -47,7 +47,7 @@ type engine struct {
 	server *etcdtest.Server
 
 	mu     sync.Mutex
-	conns  map[string]conn // by node; only those that run
+	conns  map[string]conn // by node name; running nodes only
 	cutOff map[string]bool // nodes that cannot reach etcd
 }
 

@@ -32,7 +32,7 @@ import (
 	"coordd.dev/client/fence/internal/tokenheader"
 )
 
-// key is the name of the metadata: that of fence.Header in lower case.
+// key is the metadata key, which is fence.Header in lowercase.
 const key = "fencing-token"
 
 var (
@@ -75,7 +75,7 @@ func StreamServer(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle
 	return handle(srv, &stream{ServerStream: s, ctx: ctx})
 }
 
-// A stream is a grpc.ServerStream with another context.
+// A stream overrides the context of a grpc.ServerStream.
 type stream struct {
 	grpc.ServerStream
 	ctx context.Context //nolint:containedctx // Context has to return it

@@ -11,7 +11,7 @@ import (
 	"coordd.dev/client"
 )
 
-// maxQuoted is how many characters of an invalid value an error repeats.
+// maxQuoted limits how many characters of an invalid value appear in an error message.
 const maxQuoted = 40
 
 // Parse extracts the token from a header's values. The ok result is false if there are no values.

@@ -13,22 +13,22 @@ import (
 
 var errGoexit = errors.New("the function called runtime.Goexit")
 
-// A slot is a goroutine of a worker. It receives an element, works on it, and receives the next one.
-type slot[T any] struct {
+// A consumer is one of a worker's goroutines. It receives and processes one job at a time.
+type consumer[T any] struct {
 	*worker[T]
 	session *session
-	receive *DeliveryCase[T]     // for the handle and the priority of the last receive
-	current atomic.Pointer[hold] // of the last job, whose context the end of the grace period ends
+	receive *DeliveryCase[T]     // reused while the handle and priority are unchanged
+	current atomic.Pointer[hold] // the latest job, cancelled when the grace period expires
 
-	finished *Delivery[T] // its acknowledgement has yet to be sent
-	sent     *Delivery[T] // its acknowledgement is answer
-	answer   *call
+	finished *Delivery[T] // the job whose ack has not been sent yet
+	sent     *Delivery[T] // the job whose ack is in flight
+	ack      *call
 }
 
-// serve returns when the worker takes no more elements.
-func (s *slot[T]) serve() {
+// serve processes jobs until the worker stops receiving.
+func (s *consumer[T]) serve() {
 	defer context.AfterFunc(s.working, s.interrupt)()
-	defer s.checkAnswer()
+	defer s.checkAck()
 	for b := new(backOff); ; {
 		job, err := s.take()
 		s.acknowledge()
@@ -40,7 +40,7 @@ func (s *slot[T]) serve() {
 		case errors.Is(err, errUndecodableIsDead), errors.Is(err, errUndecodableIsBack):
 			s.session.cfg.network.logger.Warn("job cannot be decoded", "err", err)
 			if errors.Is(err, errUndecodableIsBack) {
-				s.pace.failed(1) // the error does not tell the attempt
+				s.pace.failed(1) // the attempt number is unknown
 			}
 		case errors.Is(err, ErrLimit):
 			s.session.conn.pause(s.taking, b, err)
@@ -57,11 +57,12 @@ func (s *slot[T]) serve() {
 	}
 }
 
-// take waits for the next job. It returns no job if it has given one back, because the worker has to pause or stop.
+// take waits for the next job. It returns nil, nil if it had to requeue the job because the worker is
+// backing off or shutting down.
 //
-// The last job is acknowledged right behind the receive. Both then share a commit, and the cluster does not
-// forget an empty channel between them.
-func (s *slot[T]) take() (job *Delivery[T], err error) {
+// The previous job's ack is sent immediately after the receive request. This lets both share a commit,
+// and keeps the cluster from removing an empty channel between them.
+func (s *consumer[T]) take() (job *Delivery[T], err error) {
 	ch := s.channel.Load()
 	priority := ch.cfg.priority
 	if s.pace.isFailing() {
@@ -96,10 +97,10 @@ func (s *slot[T]) take() (job *Delivery[T], err error) {
 	return job, nil
 }
 
-// run calls the function. If that succeeds, it leaves the job to acknowledge.
-func (s *slot[T]) run(job *Delivery[T]) {
+// run calls the user's function. On success, it stores the job in s.finished to be acknowledged.
+func (s *consumer[T]) run(job *Delivery[T]) {
 	if !s.session.beginCallback() {
-		return // Close gives the element back
+		return // Close requeues the job
 	}
 	defer s.session.endCallback()
 	ctx := job.Context()
@@ -111,7 +112,7 @@ func (s *slot[T]) run(job *Delivery[T]) {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n\n%s", p, debug.Stack())
 		} else if !returned {
-			s.startSlot() // this goroutine ends
+			s.startConsumer() // replace this goroutine, which called runtime.Goexit
 		}
 		if job.failed.Load() {
 			s.pace.failed(job.Attempt)
@@ -132,24 +133,24 @@ func (s *slot[T]) run(job *Delivery[T]) {
 	}
 }
 
-// interrupt ends the context of the job that runs.
-func (s *slot[T]) interrupt() {
+// interrupt cancels the running job's context.
+func (s *consumer[T]) interrupt() {
 	if h := s.current.Load(); h != nil {
 		h.cancel(context.Cause(s.working))
 	}
 }
 
-// fail ends a job whose function has failed, unless the function has done so.
-func (s *slot[T]) fail(job *Delivery[T], reason error) {
+// fail reports a failed job to the cluster, unless the user's function has already ended the delivery.
+func (s *consumer[T]) fail(job *Delivery[T], reason error) {
 	switch ended := job.Err(); {
 	case errors.Is(ended, ErrReleased):
 	case ended != nil && !endedByClose(ended):
 		s.session.release(job.hold)
 		s.logger(job).Warn("job lost", "err", ended)
-	case s.taking.Err() != nil || s.session.refuses(s.taking): // the stop may be the cause, also through a signal to a child process
+	case s.taking.Err() != nil || s.session.refuses(s.taking): // shutdown may have caused the failure, for example by signalling a child process
 		ctx, cancel := context.WithTimeout(s.answering, settleTimeout)
 		defer cancel()
-		_ = job.Requeue(ctx) // without an answer, the lease gives the element back
+		_ = job.Requeue(ctx) // on failure, the job is redelivered when the lease expires
 		s.logger(job).Info("job given back, because the worker stops", "err", reason)
 	default:
 		s.pace.failed(job.Attempt)
@@ -160,22 +161,23 @@ func (s *slot[T]) fail(job *Delivery[T], reason error) {
 	}
 }
 
-// acknowledge sends the acknowledgement of the finished job, if there is one. It does not wait for the answer.
-func (s *slot[T]) acknowledge() {
+// acknowledge sends the finished job's ack, if any, without waiting for the response.
+func (s *consumer[T]) acknowledge() {
 	job := s.finished
 	if job == nil {
 		return
 	}
-	s.checkAnswer()
+	s.checkAck()
 	c, err := s.session.startOnHold(s.answering, job.hold, acknowledgeOp(), true)
-	s.finished, s.sent, s.answer = nil, job, c
+	s.finished, s.sent, s.ack = nil, job, c
 	s.warnIfUnacknowledged(job, err)
 }
 
-// checkAnswer logs if the last acknowledgement has failed. If its answer is still to come, a goroutine does that.
-func (s *slot[T]) checkAnswer() {
-	job, c := s.sent, s.answer
-	if s.sent, s.answer = nil, nil; c == nil {
+// checkAck logs a warning if the previous ack failed. If the ack is still in flight, it waits in a
+// separate goroutine.
+func (s *consumer[T]) checkAck() {
+	job, c := s.sent, s.ack
+	if s.sent, s.ack = nil, nil; c == nil {
 		return
 	}
 	check := func() {
@@ -189,12 +191,12 @@ func (s *slot[T]) checkAnswer() {
 	}
 }
 
-func (s *slot[T]) warnIfUnacknowledged(job *Delivery[T], err error) {
+func (s *consumer[T]) warnIfUnacknowledged(job *Delivery[T], err error) {
 	if err != nil {
 		s.logger(job).Warn("job finished, but it may run again", "err", err)
 	}
 }
 
-func (s *slot[T]) logger(job *Delivery[T]) *slog.Logger {
+func (s *consumer[T]) logger(job *Delivery[T]) *slog.Logger {
 	return s.session.cfg.network.logger.With("channel", job.hold.request.ref.Name, "attempt", job.Attempt)
 }
