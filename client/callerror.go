@@ -23,9 +23,8 @@ import (
 	"coordd.dev/internal/operror"
 )
 
-// The server has one table that turns its reasons into gRPC errors. This file is the inverse of
-// that table: it says what a refused call, the end of a stream, or the code of an outcome means to
-// the client.
+// This file converts rejected calls, stream errors and outcome codes into client errors. It is the
+// inverse of the server's table that maps error reasons to gRPC errors.
 
 const (
 	metaLeader   = "leader"
@@ -35,12 +34,12 @@ const (
 	metaIndex    = "index"
 )
 
-// A callError is an error of a gRPC call or stream.
+// A callError is a decoded error from a gRPC call or stream.
 type callError struct {
-	reason     coordv1.Reason // 0 if the error is from the network or gRPC, not from a coordd
+	reason     coordv1.Reason // 0 for network and gRPC transport errors
 	message    string
 	metadata   map[string]string
-	retryAfter time.Duration // an overloaded node wants no retry before this; 0 for all others
+	retryAfter time.Duration // minimum retry delay requested by an overloaded node, or 0
 	cause      error
 }
 
@@ -65,8 +64,8 @@ func (r *callError) Error() string { return r.message }
 
 func (r *callError) Parts() *operror.Error { return operror.FromStatus(r.cause) }
 
-// Unwrap returns the exported error that stands for the reason. Reasons that no user of this
-// package gets have none.
+// Unwrap returns the exported sentinel error for r's reason, or the underlying gRPC error if there is
+// none.
 func (r *callError) Unwrap() error {
 	switch r.reason {
 	case coordv1.Reason_REASON_INVALID:
@@ -106,10 +105,10 @@ func (r *callError) Unwrap() error {
 	return r.cause
 }
 
-// leader returns the address of the leader if the node has named it, else "".
+// leader returns the leader address included in the error, if any.
 func (r *callError) leader() string { return r.metadata[metaLeader] }
 
-// members returns the addresses of the members if the node has named them.
+// members returns the member addresses included in the error, if any.
 func (r *callError) members() []string {
 	if s := r.metadata[metaNodes]; s != "" {
 		return strings.Split(s, ",")
@@ -117,13 +116,13 @@ func (r *callError) members() []string {
 	return nil
 }
 
-// index returns the log index at which the node did not find the object, or 0 if it does not say.
+// index returns the log index at which the object was not found, or 0 if it is unknown.
 func (r *callError) index() uint64 {
 	index, _ := strconv.ParseUint(r.metadata[metaIndex], 10, 64) // or 0
 	return index
 }
 
-// permanent reports whether a retry would fail as well, at any node.
+// permanent reports whether a retry would fail on every node.
 func (r *callError) permanent() bool {
 	switch r.reason {
 	case coordv1.Reason_REASON_INVALID, coordv1.Reason_REASON_NOT_FOUND, coordv1.Reason_REASON_MISMATCH,
@@ -149,8 +148,8 @@ func (r *callError) sessionOver() (clientsession.Reason, bool) {
 	}
 }
 
-// isLinkFault reports whether a new connection or another node may do better. It is false if the
-// error is about one session or one stream.
+// isLinkFault reports whether reconnecting or switching nodes might help. It returns false for errors
+// specific to one session or stream.
 func (r *callError) isLinkFault() bool {
 	switch r.reason {
 	case coordv1.Reason_REASON_UNSPECIFIED:
@@ -162,9 +161,8 @@ func (r *callError) isLinkFault() bool {
 	}
 }
 
-// isStreamFault reports whether gRPC has ended just this stream or call, for example because it
-// cannot encode a message or the message is too large. The connection stays open then, because
-// other sessions use it.
+// isStreamFault reports whether gRPC aborted only this stream or call, for example because a message
+// was too large or could not be encoded. The connection stays open for other sessions.
 func (r *callError) isStreamFault() bool {
 	if r.reason != coordv1.Reason_REASON_UNSPECIFIED {
 		return false
@@ -177,7 +175,7 @@ func (r *callError) isStreamFault() bool {
 	}
 }
 
-// outcomeError returns the error for an outcome that is a refusal.
+// outcomeError returns the error for a rejected operation.
 func outcomeError(o *coordv1.Outcome) error {
 	switch o.GetCode() {
 	case coordv1.Code_CODE_BUSY:
@@ -187,7 +185,7 @@ func outcomeError(o *coordv1.Outcome) error {
 		d := descriptionFrom(o.GetDescription())
 		return &BusyError{Kind: d.Kind, Name: d.Name, Holders: d.Holders, Waiting: d.Waiting}
 	case coordv1.Code_CODE_INVALID:
-		if o.GetValue() == core.MaxPermits { // only an older node refuses an op of this client with that limit
+		if o.GetValue() == core.MaxPermits { // older nodes report unsupported ops with this value
 			return fmt.Errorf("%w: an older node of the cluster cannot do it; upgrade all nodes", ErrInvalid)
 		}
 		if o.GetValue() > 0 {
@@ -271,12 +269,11 @@ func connectionFault(err, dialled error) error {
 
 var errSilentEndpoint = errors.New("no answer")
 
-// An unreachableError says that a search did not find the leader, and what was wrong with each
-// endpoint.
+// An unreachableError reports a failed leader search, with the error from each endpoint.
 type unreachableError struct {
 	faults       []endpointFault
-	answered     bool // a node of the client's cluster has answered
-	otherCluster bool // a node of another cluster has answered
+	answered     bool // a node in the client's cluster responded
+	otherCluster bool // a node in a different cluster responded
 }
 
 type endpointFault struct {
@@ -316,9 +313,9 @@ func (e *unreachableError) Parts() *operror.Error {
 	return operror.New("", b.String(), "")
 }
 
-// tlsRefused reports whether all endpoints have failed in the TLS handshake, at least one of them
-// for a reason that a person has to mend, such as an unknown authority. Dial then fails at once. A
-// client that had a session before keeps trying, because somebody may be mending it.
+// tlsRefused reports whether every endpoint failed the TLS handshake, and at least one failure was a
+// configuration error such as an unknown CA. Dial fails immediately in that case. An established
+// client keeps retrying, since an operator may be fixing the problem.
 func (e *unreachableError) tlsRefused() bool {
 	other := func(f endpointFault) bool { return !f.isTLS() }
 	return !e.answered && !e.otherCluster && slices.ContainsFunc(e.faults, endpointFault.isMisconfigured) && !slices.ContainsFunc(e.faults, other)
