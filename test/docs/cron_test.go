@@ -10,16 +10,18 @@ import (
 	"time"
 )
 
-// testCron runs the commands of docs/cron.md in dir, which has coordctl, and compares their output.
+// testCron runs the commands and crontab lines in docs/cron.md and checks their output. dir must contain coordctl.
 func testCron(ctx context.Context, t *testing.T, dir, endpoint string) {
 	t.Helper()
 	page := read(t, "docs/cron.md")
 	examples, err := parseExamples(page)
-	crontab := regexp.MustCompile(`(?m)^(?:[\d*]+ +){5}(coordctl .*)$`).FindStringSubmatch(page)
+	crontab := regexp.MustCompile(`(?m)^(?:[\d*]+ +){5}(coordctl .*)$`).FindAllStringSubmatch(page, -1)
 	if err != nil || len(examples) < 8 || crontab == nil {
 		t.Fatalf("docs/cron.md has %d examples and the crontab %q, error %v", len(examples), crontab, err)
 	}
-	examples = append(examples, example{script: crontab[1]})
+	for _, line := range crontab {
+		examples = append(examples, example{script: line[1]})
+	}
 	for i := range examples {
 		e := &examples[i]
 		for _, program := range regexp.MustCompile(`\./\w+\.sh`).FindAllString(e.script, -1) {
@@ -34,13 +36,13 @@ func testCron(ctx context.Context, t *testing.T, dir, endpoint string) {
 	}
 	t.Chdir(dir)
 	began := time.Now().UTC()
-	outputs, err := runExamples(ctx, examples, "PATH="+dir+":"+os.Getenv("PATH"), "COORD_ENDPOINTS="+endpoint)
+	outputs, err := runExamples(ctx, examples, "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir, "COORD_ENDPOINTS="+endpoint)
 	if err != nil {
 		t.Fatal(err)
 	}
 	newDay := time.Now().UTC().Add(5*time.Second).Day() != began.Day()
 	for i, e := range examples {
-		if newDay && strings.Contains(e.output, "done already") {
+		if newDay && strings.Contains(e.script, "backup/{tick}") {
 			continue // the two commands may have had different ticks
 		}
 		if !e.matches(outputs[i]) {
