@@ -28,116 +28,116 @@ func backlogsOf(obj core.Object, c channel) [2]backlog {
 }
 
 // setBacklog records whether elements of a channel wait aside for its present dead-letter channel.
-func (r *Room) setBacklog(obj core.Object, c channel, waits bool) {
+func (t *Table) setBacklog(obj core.Object, c channel, waits bool) {
 	for _, key := range backlogsOf(obj, c) {
 		if waits {
-			r.backlogs.Put(key, struct{}{})
+			t.backlogs.Put(key, struct{}{})
 		} else {
-			r.backlogs.Delete(key)
+			t.backlogs.Delete(key)
 		}
 	}
 }
 
 // putWithBacklog stores a channel whose elements that wait aside may have changed.
-func (r *Room) putWithBacklog(obj core.Object, c channel) {
-	r.channels.Put(obj, c)
-	r.setBacklog(obj, c, c.aside > 0)
+func (t *Table) putWithBacklog(obj core.Object, c channel) {
+	t.channels.Put(obj, c)
+	t.setBacklog(obj, c, c.aside > 0)
 }
 
 // setAside makes a delivered element a dead letter.
-func (r *Room) setAside(obj core.Object, c channel, d delivery, reason string) {
-	e := element{value: d.value, owner: d.owner, since: r.wallTime, dead: &core.DeadLetter{Channel: obj.Name, Attempts: d.attempts, Reason: reason}}
-	r.count(&c, d.element, -1)
-	r.count(&c, e, 1)
+func (t *Table) setAside(obj core.Object, c channel, d delivery, reason string) {
+	e := element{value: d.value, owner: d.owner, since: t.wallTime, dead: &core.DeadLetter{Channel: obj.Name, Attempts: d.attempts, Reason: reason}}
+	t.count(&c, d.element, -1)
+	t.count(&c, e, 1)
 	c.lastSend++
 	c.aside++
-	r.withheld.Put(withheldKey{c.number, core.Never, c.lastSend}, withheldElement{d.priority, e})
-	r.putWithBacklog(obj, c)
+	t.withheld.Put(withheldKey{c.number, core.Never, c.lastSend}, withheldElement{d.priority, e})
+	t.putWithBacklog(obj, c)
 }
 
 // takeAside removes the first element that waits aside. The caller stores the channel.
-func (r *Room) takeAside(c *channel) withheldElement {
-	w := r.takeWithheld(*c, core.Never)
+func (t *Table) takeAside(c *channel) withheldElement {
+	w := t.takeWithheld(*c, core.Never)
 	c.aside--
-	r.count(c, w.element, -1)
+	t.count(c, w.element, -1)
 	return w
 }
 
 // reviveAside puts the first element that waits aside into the buffer, like a new one.
-func (r *Room) reviveAside(c *channel) {
-	w := r.takeAside(c)
-	r.add(c, w.priority, w.revived())
+func (t *Table) reviveAside(c *channel) {
+	w := t.takeAside(c)
+	t.add(c, w.priority, w.revived())
 }
 
 // openDeadLetter returns a dead-letter channel, and whether it can take elements of a codec. If there
 // is none, it creates one for owner, even beyond its quota. The channel stays, like one that was resized.
-func (r *Room) openDeadLetter(obj core.Object, codec string, owner quota.Client) (c channel, fits bool) {
-	c, exists := r.channels.Get(obj)
+func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client) (c channel, fits bool) {
+	c, exists := t.channels.Get(obj)
 	if !exists {
-		r.lastNumber++
-		c = channel{number: r.lastNumber, capacity: MaxCapacity, codec: codec, owner: owner}
-		r.ledger.Add(owner, quota.Channels, 1)
+		t.lastNumber++
+		c = channel{number: t.lastNumber, capacity: MaxCapacity, codec: codec, owner: owner}
+		t.ledger.Add(owner, quota.Channels, 1)
 	}
 	if !c.mayStore() || c.codec != codec {
 		return c, false
 	}
 	c.resized = true
-	r.channels.Put(obj, c)
+	t.channels.Put(obj, c)
 	return c, true
 }
 
 // MoveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
 // It creates the channel if it was deleted, and returns the channels from which it has taken elements.
 // If the channel is short of bytes, it reads all of those for one whose first element is small enough.
-func (r *Room) MoveDeadLetters(to core.Object) (sources []core.Object) {
-	return r.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
+func (t *Table) MoveDeadLetters(to core.Object) (sources []core.Object) {
+	return t.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
 }
 
 // MoveDeadLettersQuickly is MoveDeadLetters, but turns to the next source only while an element of any size
 // would fit. So it reads no source from which it takes nothing. The machine uses it from its version 9 on.
-func (r *Room) MoveDeadLettersQuickly(to core.Object) (sources []core.Object) {
-	return r.moveDeadLetters(to, channel.hasRoomForAny)
+func (t *Table) MoveDeadLettersQuickly(to core.Object) (sources []core.Object) {
+	return t.moveDeadLetters(to, channel.hasRoomForAny)
 }
 
-func (r *Room) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sources []core.Object) {
-	first, _, ok := r.backlogs.First(backlog{deadLetter: to.Name, codec: anyCodec})
+func (t *Table) moveDeadLetters(to core.Object, hasRoom func(channel) bool) (sources []core.Object) {
+	first, _, ok := t.backlogs.First(backlog{deadLetter: to.Name, codec: anyCodec})
 	if !ok || first.deadLetter != to.Name {
 		return nil
 	}
-	c, _ := r.channels.Get(Named(first.source))
-	dead, _ := r.openDeadLetter(to, c.codec, c.owner)
-	for key := range r.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) { // From allows changes of the index
+	c, _ := t.channels.Get(Named(first.source))
+	dead, _ := t.openDeadLetter(to, c.codec, c.owner)
+	for key := range t.backlogs.From(backlog{deadLetter: to.Name, codec: dead.codec}) { // From allows changes of the index
 		if key.deadLetter != to.Name || key.codec != dead.codec || !dead.mayStore() || !hasRoom(dead) {
 			break
 		}
-		c, _ = r.channels.Get(Named(key.source))
-		dead, _ = r.openDeadLetter(to, c.codec, c.owner)
+		c, _ = t.channels.Get(Named(key.source))
+		dead, _ = t.openDeadLetter(to, c.codec, c.owner)
 		aside := c.aside
-		for c.aside > 0 && dead.hasRoom(r.firstAside(c).value) {
-			w := r.takeAside(&c)
-			r.add(&dead, w.priority, w.element)
+		for c.aside > 0 && dead.hasRoom(t.firstAside(c).value) {
+			w := t.takeAside(&c)
+			t.add(&dead, w.priority, w.element)
 		}
 		if c.aside < aside {
-			r.channels.Put(to, dead)
-			r.putWithBacklog(Named(key.source), c)
+			t.channels.Put(to, dead)
+			t.putWithBacklog(Named(key.source), c)
 			sources = append(sources, Named(key.source))
 		}
 	}
 	return sources
 }
 
-func (r *Room) firstAside(c channel) withheldElement {
-	key, _ := r.withheld.First(withheldKey{channel: c.number, until: core.Never})
-	w, _ := r.withheld.Get(key)
+func (t *Table) firstAside(c channel) withheldElement {
+	key, _ := t.withheld.First(withheldKey{channel: c.number, until: core.Never})
+	w, _ := t.withheld.Get(key)
 	return w
 }
 
 // Redrive returns up to n dead letters of a channel to it, like new elements: those that are buffered
 // in the channel from, as far as there is room, and then those that wait aside. It returns Done and
 // their number, Busy if there is room for none of them, or Invalid, NotFound, Closed or Mismatch.
-func (r *Room) Redrive(obj, from core.Object, n int64) (core.Code, int64) {
-	c, exists := r.channels.Get(obj)
-	dead, hasDead := r.channels.Get(from)
+func (t *Table) Redrive(obj, from core.Object, n int64) (core.Code, int64) {
+	c, exists := t.channels.Get(obj)
+	dead, hasDead := t.channels.Get(from)
 	switch {
 	case !core.ValidName(obj.Name) || !core.ValidName(from.Name):
 		return core.Invalid, core.MaxName
@@ -150,25 +150,25 @@ func (r *Room) Redrive(obj, from core.Object, n int64) (core.Code, int64) {
 	case dead.buffered > 0 && dead.codec != c.codec:
 		return core.Mismatch, core.CodecDiffers
 	}
-	moved, full := r.takeBack(obj, &c, &dead, n)
+	moved, full := t.takeBack(obj, &c, &dead, n)
 	for ; moved < n && c.aside > 0; moved++ {
-		r.reviveAside(&c)
+		t.reviveAside(&c)
 	}
 	if moved == 0 && full {
 		return core.Busy, 0
 	}
 	if hasDead {
-		r.channels.Put(from, dead)
+		t.channels.Put(from, dead)
 	}
-	r.putWithBacklog(obj, c)
+	t.putWithBacklog(obj, c)
 	return core.Done, moved
 }
 
 // takeBack moves up to n dead letters of c from the buffer of dead to that of c. full says that one
 // did not fit. The caller stores both channels.
-func (r *Room) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64, full bool) {
+func (t *Table) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64, full bool) {
 	var letters []position
-	for at, e := range r.buffered.Scan(firstPosition(dead.number)) {
+	for at, e := range t.buffered.Scan(firstPosition(dead.number)) {
 		if at.channel != dead.number || int64(len(letters)) == n {
 			break
 		}
@@ -178,7 +178,7 @@ func (r *Room) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64
 		letters = append(letters, at)
 	}
 	for _, at := range letters {
-		if !r.moveBack(at, c, dead) {
+		if !t.moveBack(at, c, dead) {
 			return moved, true
 		}
 		moved++
@@ -187,15 +187,15 @@ func (r *Room) takeBack(obj core.Object, c, dead *channel, n int64) (moved int64
 }
 
 // moveBack moves one dead letter from the buffer of dead to that of c, unless it does not fit.
-func (r *Room) moveBack(at position, c, dead *channel) bool {
-	e, _ := r.buffered.Get(at)
+func (t *Table) moveBack(at position, c, dead *channel) bool {
+	e, _ := t.buffered.Get(at)
 	if !c.hasRoom(e.value) {
 		return false
 	}
-	r.buffered.Delete(at)
+	t.buffered.Delete(at)
 	dead.buffered--
-	r.count(dead, e, -1)
-	r.add(c, at.priority, e.revived())
+	t.count(dead, e, -1)
+	t.add(c, at.priority, e.revived())
 	return true
 }
 
@@ -203,9 +203,9 @@ func (r *Room) moveBack(at position, c, dead *channel) bool {
 func (e element) revived() element { return element{value: e.value, owner: e.owner} }
 
 // DeadLetters returns the dead letters among the first n buffered elements of a channel.
-func (r *Room) DeadLetters(obj core.Object, n int) (letters []core.DeadLetter) {
-	c, _ := r.channels.Get(obj)
-	for at, e := range r.buffered.From(firstPosition(c.number)) {
+func (t *Table) DeadLetters(obj core.Object, n int) (letters []core.DeadLetter) {
+	c, _ := t.channels.Get(obj)
+	for at, e := range t.buffered.From(firstPosition(c.number)) {
 		if n--; n < 0 || at.channel != c.number {
 			break
 		}
@@ -217,11 +217,11 @@ func (r *Room) DeadLetters(obj core.Object, n int) (letters []core.DeadLetter) {
 }
 
 // BufferedDeadLetters yields the dead letters in the buffer of a channel, in the order in which they
-// are received. The Room must not change meanwhile.
-func (r *Room) BufferedDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
+// are received. The Table must not change meanwhile.
+func (t *Table) BufferedDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
 	return func(yield func(*core.DeadLetter) bool) {
-		c, _ := r.channels.Get(obj)
-		for at, e := range r.buffered.Scan(firstPosition(c.number)) {
+		c, _ := t.channels.Get(obj)
+		for at, e := range t.buffered.Scan(firstPosition(c.number)) {
 			if at.channel != c.number || e.dead != nil && !yield(e.dead) {
 				return
 			}
@@ -229,12 +229,12 @@ func (r *Room) BufferedDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
 	}
 }
 
-// AsideDeadLetters yields the dead letters that wait aside in a channel, the oldest first. The Room
+// AsideDeadLetters yields the dead letters that wait aside in a channel, the oldest first. The Table
 // must not change meanwhile.
-func (r *Room) AsideDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
+func (t *Table) AsideDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
 	return func(yield func(*core.DeadLetter) bool) {
-		c, _ := r.channels.Get(obj)
-		for at, w := range r.withheld.Scan(withheldKey{channel: c.number, until: core.Never}) {
+		c, _ := t.channels.Get(obj)
+		for at, w := range t.withheld.Scan(withheldKey{channel: c.number, until: core.Never}) {
 			if at.channel != c.number || !yield(w.dead) {
 				return
 			}

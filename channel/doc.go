@@ -5,8 +5,8 @@
 // acknowledge its element. Then it holds the element until it acknowledges it, or gives it back for
 // somebody else to receive.
 //
-// The package stores the elements and decides whether an arm can proceed now. A [Room] is the state
-// of all channels. Package machine calls it as it calls the Room of package lock: Admit checks a
+// The package stores the elements and decides whether an arm can proceed now. A [Table] is the state
+// of all channels. Package machine calls it as it calls the Table of package lock: Admit checks a
 // request, Ready tells whether it can proceed if no waiter is ahead of it on its side, and Commit
 // sends or receives. Whatever happens to a channel may let the first sender or the first receiver
 // proceed; the machine tries both. It also refuses the waiters that do not fit a channel that was

@@ -16,23 +16,23 @@ type ElementID struct {
 }
 
 // LastElement returns the highest id that an element of a channel has had.
-func (r *Room) LastElement(obj core.Object) ElementID {
-	c, _ := r.channels.Get(obj)
+func (t *Table) LastElement(obj core.Object) ElementID {
+	c, _ := t.channels.Get(obj)
 	return ElementID{c.number, c.lastSend}
 }
 
 // Purge deletes the elements of a channel whose ids are at most last, except those that receivers hold. With
 // onlyDelayed it deletes only those whose time has not come. It stops when it has deleted maxBytes, counted as
 // for MaxStored, and returns the number and size of the deleted elements.
-func (r *Room) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
-	return r.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
+func (t *Table) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
+	return t.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
 }
 
 // HeldElements returns the sorted send numbers of the elements that receivers hold. An element may keep its number when
 // it is given back.
-func (r *Room) HeldElements(obj core.Object) (numbers []uint64) {
-	c, _ := r.channels.Get(obj)
-	for key, d := range r.deliveries.From(deliveryKey{channel: c.number}) {
+func (t *Table) HeldElements(obj core.Object) (numbers []uint64) {
+	c, _ := t.channels.Get(obj)
+	for key, d := range t.deliveries.From(deliveryKey{channel: c.number}) {
 		if key.channel != c.number {
 			break
 		}
@@ -43,22 +43,22 @@ func (r *Room) HeldElements(obj core.Object) (numbers []uint64) {
 }
 
 // PurgeExcept is like Purge, but also leaves the elements in keep, an earlier result of HeldElements.
-func (r *Room) PurgeExcept(obj core.Object, last ElementID, keep []uint64, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
+func (t *Table) PurgeExcept(obj core.Object, last ElementID, keep []uint64, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
 	stays := func(number uint64) bool {
 		_, kept := slices.BinarySearch(keep, number)
 		return kept || number > last.Send
 	}
-	c, ok := r.channels.Get(obj)
+	c, ok := t.channels.Get(obj)
 	if !ok || c.number != last.Channel {
 		return 0, 0
 	}
 	drop := func(counter *int64, e element) {
 		*counter--
-		r.count(&c, e, -1)
+		t.count(&c, e, -1)
 		n, bytes = n+1, bytes+e.storedSize()
 	}
 	// These go first, because an element whose time comes gets a new id.
-	for key, w := range r.withheld.From(withheldKey{channel: c.number}) {
+	for key, w := range t.withheld.From(withheldKey{channel: c.number}) {
 		aside := key.until == core.Never
 		if key.channel != c.number || bytes >= maxBytes || aside && onlyDelayed {
 			break
@@ -66,22 +66,22 @@ func (r *Room) PurgeExcept(obj core.Object, last ElementID, keep []uint64, onlyD
 		if stays(key.sendNumber) {
 			continue
 		}
-		if r.withheld.Delete(key); aside {
+		if t.withheld.Delete(key); aside {
 			drop(&c.aside, w.element)
 		} else {
 			drop(&c.delayed, w.element)
 		}
 	}
-	for at, e := range r.buffered.From(firstPosition(c.number)) {
+	for at, e := range t.buffered.From(firstPosition(c.number)) {
 		if at.channel != c.number || bytes >= maxBytes || onlyDelayed {
 			break
 		}
 		if !stays(at.sendNumber) {
-			r.buffered.Delete(at)
+			t.buffered.Delete(at)
 			drop(&c.buffered, e)
 		}
 	}
-	r.putWithBacklog(obj, c)
+	t.putWithBacklog(obj, c)
 	return n, bytes
 }
 
@@ -96,12 +96,12 @@ type Letter struct {
 }
 
 // Letters yields the dead letters of a channel in the order in which Redrive takes them: those in its
-// dead-letter channel, and then those that wait aside. The Room must not change meanwhile.
-func (r *Room) Letters(obj core.Object) iter.Seq[Letter] {
+// dead-letter channel, and then those that wait aside. The Table must not change meanwhile.
+func (t *Table) Letters(obj core.Object) iter.Seq[Letter] {
 	return func(yield func(Letter) bool) {
-		c, _ := r.channels.Get(obj)
-		dead, _ := r.channels.Get(Named(c.policy.DeadLetter))
-		for at, e := range r.buffered.Scan(firstPosition(dead.number)) {
+		c, _ := t.channels.Get(obj)
+		dead, _ := t.channels.Get(Named(c.policy.DeadLetter))
+		for at, e := range t.buffered.Scan(firstPosition(dead.number)) {
 			if at.channel != dead.number {
 				break
 			}
@@ -109,7 +109,7 @@ func (r *Room) Letters(obj core.Object) iter.Seq[Letter] {
 				return
 			}
 		}
-		for key, w := range r.withheld.Scan(withheldKey{channel: c.number, until: core.Never}) {
+		for key, w := range t.withheld.Scan(withheldKey{channel: c.number, until: core.Never}) {
 			if key.channel != c.number || !yield(w.letter(position{key.channel, w.priority, key.sendNumber})) {
 				return
 			}
@@ -123,34 +123,34 @@ func (e element) letter(at position) Letter {
 
 // RedriveLetter returns one of the Letters of a channel to it, like a new element. It returns Done, Busy if
 // the channel is full, or NotFound, Closed or Mismatch.
-func (r *Room) RedriveLetter(obj core.Object, id ElementID) core.Code {
+func (t *Table) RedriveLetter(obj core.Object, id ElementID) core.Code {
 	var at position
-	for l := range r.Letters(obj) {
+	for l := range t.Letters(obj) {
 		if l.ID == id {
 			at = position{id.Channel, l.priority, id.Send}
 			break
 		}
 	}
-	c, _ := r.channels.Get(obj)
+	c, _ := t.channels.Get(obj)
 	from := Named(c.policy.DeadLetter)
-	switch dead, _ := r.channels.Get(from); {
+	switch dead, _ := t.channels.Get(from); {
 	case at == position{}:
 		return core.NotFound
 	case c.closed:
 		return core.Closed
 	case at.channel == c.number:
-		w, _ := r.withheld.Delete(withheldKey{c.number, core.Never, id.Send})
+		w, _ := t.withheld.Delete(withheldKey{c.number, core.Never, id.Send})
 		c.aside--
-		r.count(&c, w.element, -1)
-		r.add(&c, w.priority, w.revived())
+		t.count(&c, w.element, -1)
+		t.add(&c, w.priority, w.revived())
 	case dead.codec != c.codec:
 		return core.Mismatch
-	case !r.moveBack(at, &c, &dead):
+	case !t.moveBack(at, &c, &dead):
 		return core.Busy
 	default:
-		r.channels.Put(from, dead)
+		t.channels.Put(from, dead)
 	}
-	r.putWithBacklog(obj, c)
+	t.putWithBacklog(obj, c)
 	return core.Done
 }
 
@@ -164,20 +164,20 @@ type Queue struct {
 	Oldest      int64 // since when the oldest element can be received, in unix milliseconds; 0 if there is none or that is unknown
 }
 
-// Queues yields the channels that have elements. It reads all buffers. The Room must not change meanwhile.
-func (r *Room) Queues() iter.Seq[Queue] {
+// Queues yields the channels that have elements. It reads all buffers. The Table must not change meanwhile.
+func (t *Table) Queues() iter.Seq[Queue] {
 	return func(yield func(Queue) bool) {
-		for obj, c := range r.channels.All() {
-			if c.numElements() > 0 && !yield(r.queue(obj, c)) {
+		for obj, c := range t.channels.All() {
+			if c.numElements() > 0 && !yield(t.queue(obj, c)) {
 				return
 			}
 		}
 	}
 }
 
-func (r *Room) queue(obj core.Object, c channel) Queue {
+func (t *Table) queue(obj core.Object, c channel) Queue {
 	q := Queue{Name: obj.Name, Capacity: c.capacity, Bytes: c.bytes, DeadLetters: c.aside}
-	for at, e := range r.buffered.Scan(firstPosition(c.number)) {
+	for at, e := range t.buffered.Scan(firstPosition(c.number)) {
 		if at.channel != c.number {
 			break
 		}

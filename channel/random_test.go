@@ -11,18 +11,18 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A comparison has a Room and a model with which the Room must agree.
+// A comparison has a Table and a model with which the Table must agree.
 type comparison struct {
-	room  channel.Room
+	table channel.Table
 	model model
 }
 
-func (c *comparison) copy() comparison { return comparison{c.room.Copy(), c.model.clone()} }
+func (c *comparison) copy() comparison { return comparison{c.table.Copy(), c.model.clone()} }
 
 // situations counts how often the random operations have led to each situation.
 type situations map[string]int
 
-// requiredSituations are those that TestRoomMatchesModel must reach to be worth anything.
+// requiredSituations are those that TestTableMatchesModel must reach to be worth anything.
 func requiredSituations() []string {
 	return []string{
 		"request creates channel", "waits for channel", "waits for element", "waits for space",
@@ -36,18 +36,18 @@ func requiredSituations() []string {
 	}
 }
 
-// TestRoomMatchesModel does random operations on a Room and on the model. Their answers must be
+// TestTableMatchesModel does random operations on a Table and on the model. Their answers must be
 // equal, and copies must be independent. It does more operations as long as a required situation is
 // missing.
-func TestRoomMatchesModel(t *testing.T) {
+func TestTableMatchesModel(t *testing.T) {
 	seen := situations{}
 	if testing.Short() { // one round does not reach all situations, and with a fixed seed all rounds are the same
-		rapid.Check(t, func(t *rapid.T) { checkRoom(t, seen) })
+		rapid.Check(t, func(t *rapid.T) { checkTable(t, seen) })
 		return
 	}
 	missing := requiredSituations()
 	for round := 0; round < 5 || len(missing) > 0 && round < 1_000; round++ {
-		rapid.Check(t, func(t *rapid.T) { checkRoom(t, seen) })
+		rapid.Check(t, func(t *rapid.T) { checkTable(t, seen) })
 		missing = slices.DeleteFunc(missing, func(situation string) bool { return seen[situation] > 0 })
 	}
 	if len(missing) > 0 {
@@ -55,13 +55,13 @@ func TestRoomMatchesModel(t *testing.T) {
 	}
 }
 
-// FuzzRoom is TestRoomMatchesModel with operations that the fuzzer chooses.
-func FuzzRoom(f *testing.F) {
-	f.Fuzz(rapid.MakeFuzz(func(t *rapid.T) { checkRoom(t, situations{}) }))
+// FuzzTable is TestTableMatchesModel with operations that the fuzzer chooses.
+func FuzzTable(f *testing.F) {
+	f.Fuzz(rapid.MakeFuzz(func(t *rapid.T) { checkTable(t, situations{}) }))
 }
 
-func checkRoom(t *rapid.T, seen situations) {
-	c := comparison{room: channel.NewRoom()}
+func checkTable(t *rapid.T, seen situations) {
+	c := comparison{table: channel.NewTable()}
 	copied := c.copy()
 	lastID := 0
 	request := func(t *rapid.T) {
@@ -86,7 +86,7 @@ func checkRoom(t *rapid.T, seen situations) {
 		"misfit": func(t *rapid.T) {
 			a := drawArm(t, 0)
 			a.Limit = core.AnyCapacity
-			code, value := c.room.Misfit(a)
+			code, value := c.table.Misfit(a)
 			if wantCode, wantValue := c.model.misfit(a); code != wantCode || value != wantValue {
 				t.Fatalf("Misfit(%+v) returned code %d, value %d; want %d, %d", a, code, value, wantCode, wantValue)
 			}
@@ -97,14 +97,14 @@ func checkRoom(t *rapid.T, seen situations) {
 		"copy":               func(*rapid.T) { copied = c.copy() },
 		"exchange with copy": func(*rapid.T) { c, copied = copied, c },
 		"restore": func(t *rapid.T) {
-			restored, err := restore(saved(t, &c.room))
+			restored, err := restore(saved(t, &c.table))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if restored.Sum() != c.room.Sum() {
-				t.Fatal("the restored Room has another hash")
+			if restored.Sum() != c.table.Sum() {
+				t.Fatal("the restored Table has another hash")
 			}
-			c.room = restored
+			c.table = restored
 			if len(c.model.holds()) > 0 {
 				seen["restored with deliveries"]++
 			}
@@ -136,15 +136,15 @@ func drawArm(t *rapid.T, n int) core.Arm {
 // request does what the machine does with a new call: it admits the call, and commits it if it is
 // ready.
 func (c *comparison) request(t *rapid.T, seen situations, a core.Arm, n int) {
-	channels := c.room.Len()
-	code, value := c.room.Admit(a)
+	channels := c.table.Len()
+	code, value := c.table.Admit(a)
 	if wantCode, wantValue := c.model.admit(a); code != wantCode || value != wantValue {
 		t.Fatalf("Admit(%+v) returned code %d, value %d; want %d, %d", a, code, value, wantCode, wantValue)
 	}
-	if c.room.Len() > channels {
+	if c.table.Len() > channels {
 		seen["request creates channel"]++
 	}
-	readiness := c.room.Ready(a)
+	readiness := c.table.Ready(a)
 	if want := c.model.ready(a); code == 0 && readiness != want {
 		t.Fatalf("Ready(%+v) is %d, want %d", a, readiness, want)
 	}
@@ -181,7 +181,7 @@ func (c *comparison) rendezvous(t *rapid.T, seen situations, a core.Arm, n int) 
 	if a.Side == core.SideRecv {
 		b = send(a.On.Name, fmt.Sprint("peer of ", n), core.AnyCapacity)
 	}
-	if readiness := c.room.Ready(b); readiness != core.Rendezvous {
+	if readiness := c.table.Ready(b); readiness != core.Rendezvous {
 		t.Fatalf("Ready(%+v) is %d, but for its peer %+v it is Rendezvous", b, readiness, a)
 	}
 	idA, idB := id(n), id(n+1)
@@ -203,7 +203,7 @@ func (c *comparison) commit(t *rapid.T, seen situations, id core.ID, a core.Arm,
 			seen["returned element received before later one"]++
 		}
 	}
-	got, want := c.room.Commit(id, a, priority, peer), c.model.commit(id, a, priority, peer)
+	got, want := c.table.Commit(id, a, priority, peer), c.model.commit(id, a, priority, peer)
 	if got != want {
 		t.Fatalf("Commit(%+v) with priority %d returned %+v, want %+v", a, priority, got, want)
 	}
@@ -226,7 +226,7 @@ func (c *comparison) endHold(t *rapid.T, seen situations) {
 	h := rapid.SampledFrom(holds).Draw(t, "hold")
 	switch rapid.IntRange(0, 3).Draw(t, "how") {
 	case 0:
-		c.room.Ack(h.id, h.obj)
+		c.table.Ack(h.id, h.obj)
 		c.model.ack(h.id, h.obj)
 		seen["acknowledged"]++
 	case 1, 2:
@@ -237,16 +237,16 @@ func (c *comparison) endHold(t *rapid.T, seen situations) {
 				seen["returned behind a lower priority"]++
 			}
 		}
-		c.room.GiveBack(h.id, h.obj)
+		c.table.GiveBack(h.id, h.obj)
 		c.model.giveBack(h.id, h.obj)
 	default:
-		c.room.Release(h.id, recvAck(h.obj.Name, core.AnyCapacity), 1)
+		c.table.Release(h.id, recvAck(h.obj.Name, core.AnyCapacity), 1)
 		c.model.release(h.id, h.obj)
 	}
 }
 
 func (c *comparison) resize(t *rapid.T, seen situations, obj core.Object, capacity int64) {
-	code, value := c.room.Resize(obj, capacity)
+	code, value := c.table.Resize(obj, capacity)
 	if wantCode, wantValue := c.model.resize(obj, capacity); code != wantCode || value != wantValue {
 		t.Fatalf("Resize(%v, %d) returned code %d, value %d; want %d, %d", obj, capacity, code, value, wantCode, wantValue)
 	}
@@ -259,19 +259,19 @@ func (c *comparison) resize(t *rapid.T, seen situations, obj core.Object, capaci
 }
 
 func (c *comparison) close(t *rapid.T, seen situations, a core.Arm) {
-	channels := c.room.Len()
-	code, value := c.room.Close(a.On, a.Limit, a.Codec)
+	channels := c.table.Len()
+	code, value := c.table.Close(a.On, a.Limit, a.Codec)
 	if wantCode, wantValue := c.model.close(a.On, a.Limit, a.Codec); code != wantCode || value != wantValue {
 		t.Fatalf("Close(%v, %d, %q) returned code %d, value %d; want %d, %d", a.On, a.Limit, a.Codec, code, value, wantCode, wantValue)
 	}
-	if c.room.Len() > channels {
+	if c.table.Len() > channels {
 		seen["close creates channel"]++
 	}
 }
 
 func (c *comparison) tidy(seen situations, obj core.Object) {
 	existed := c.model.find(obj) != nil
-	c.room.Tidy(obj)
+	c.table.Tidy(obj)
 	c.model.tidy(obj)
 	switch ch := c.model.find(obj); {
 	case ch != nil:
@@ -286,7 +286,7 @@ func (c *comparison) tidy(seen situations, obj core.Object) {
 
 func (c *comparison) delete(t *rapid.T, seen situations, obj core.Object) {
 	ch := c.model.find(obj)
-	code, value := c.room.Delete(obj)
+	code, value := c.table.Delete(obj)
 	if wantCode, wantValue := c.model.remove(obj); code != wantCode || value != wantValue {
 		t.Fatalf("Delete(%v) returned code %d, value %d; want %d, %d", obj, code, value, wantCode, wantValue)
 	}
@@ -299,26 +299,26 @@ func (c *comparison) delete(t *rapid.T, seen situations, obj core.Object) {
 }
 
 func (c *comparison) compare(t *rapid.T) {
-	r, holds := &c.room, c.model.holds()
+	tab, holds := &c.table, c.model.holds()
 	isHeld := func(id core.ID, obj core.Object) bool { return slices.Contains(holds, modelHold{id, obj}) }
-	if faults := r.Check(isHeld, len(holds)); len(faults) > 0 {
+	if faults := tab.Check(isHeld, len(holds)); len(faults) > 0 {
 		t.Fatal(faults)
 	}
-	if err := r.CheckSum(); err != nil {
+	if err := tab.CheckSum(); err != nil {
 		t.Fatal(err)
 	}
-	if r.Len() != len(c.model) {
-		t.Fatalf("there are %d channels, want %d", r.Len(), len(c.model))
+	if tab.Len() != len(c.model) {
+		t.Fatalf("there are %d channels, want %d", tab.Len(), len(c.model))
 	}
 	for _, name := range []string{"a", "aa", "b", "c"} {
-		got, ok := r.Traits(object(name))
+		got, ok := tab.Traits(object(name))
 		if want, exists := c.model.traits(object(name)); got != want || ok != exists {
 			t.Fatalf("the traits of %s are %+v (%v), want %+v (%v)", name, got, ok, want, exists)
 		}
 		c.compareHolders(t, object(name))
 	}
 	for _, from := range []core.Object{{}, object("a"), object("a\x00"), object("b"), object("d"), {Kind: core.Channel + 1}} {
-		got, ok := r.First(from)
+		got, ok := tab.First(from)
 		if want, exists := c.model.first(from); got != want || ok != exists {
 			t.Fatalf("First(%v) is %v (%v), want %v (%v)", from, got, ok, want, exists)
 		}
@@ -336,16 +336,16 @@ func (c *comparison) compareHolders(t *rapid.T, obj core.Object) {
 			}
 			want = append(want, e.holder)
 			result := core.Result{Code: core.Granted, Value: e.attempts, Data: e.value}
-			if got := c.room.Held(e.holder, recvAck(obj.Name, core.AnyCapacity)); got != result {
+			if got := c.table.Held(e.holder, recvAck(obj.Name, core.AnyCapacity)); got != result {
 				t.Fatalf("Held(%v) returned %+v, want %+v", e.holder, got, result)
 			}
 		}
 	}
 	slices.SortFunc(want, core.ID.Compare)
-	if got := slices.Collect(c.room.Holders(obj)); !slices.Equal(got, want) {
+	if got := slices.Collect(c.table.Holders(obj)); !slices.Equal(got, want) {
 		t.Fatalf("the holders of %v are %v, want %v", obj, got, want)
 	}
-	for first := range c.room.Holders(obj) {
+	for first := range c.table.Holders(obj) {
 		if first != want[0] {
 			t.Fatalf("the first holder of %v is %v, want %v", obj, first, want[0])
 		}
@@ -357,15 +357,15 @@ func (c *comparison) compareHolders(t *rapid.T, obj core.Object) {
 // that of the model.
 func (c *comparison) receiveAll(t *rapid.T) {
 	for _, h := range c.model.holds() {
-		c.room.Release(h.id, recvAck(h.obj.Name, core.AnyCapacity), 1)
+		c.table.Release(h.id, recvAck(h.obj.Name, core.AnyCapacity), 1)
 		c.model.release(h.id, h.obj)
 	}
 	for _, ch := range c.model {
 		for a := recvAck(ch.obj.Name, core.AnyCapacity); ch.next() >= 0; {
-			if got, want := c.room.Commit(id(1), a, 0, nil), c.model.commit(id(1), a, 0, nil); got != want {
+			if got, want := c.table.Commit(id(1), a, 0, nil), c.model.commit(id(1), a, 0, nil); got != want {
 				t.Fatalf("the next element of %v is %+v, want %+v", ch.obj, got, want)
 			}
-			c.room.Ack(id(1), ch.obj)
+			c.table.Ack(id(1), ch.obj)
 			c.model.ack(id(1), ch.obj)
 		}
 	}

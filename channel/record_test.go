@@ -12,7 +12,7 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// A snapshot has the records of a Room with one channel, "c", to which two elements were sent. The
+// A snapshot has the records of a Table with one channel, "c", to which two elements were sent. The
 // element that was sent first is held by call 1, the second is buffered. Tests change fields to
 // damage it.
 type snapshot struct {
@@ -38,7 +38,7 @@ func validSnapshot() snapshot {
 	}
 }
 
-func (s snapshot) restore(t *testing.T) channel.Room {
+func (s snapshot) restore(t *testing.T) channel.Table {
 	t.Helper()
 	channelRecord := func(name string) []byte {
 		b := wire.AppendInt(wire.AppendUint(object(name).Append(nil), s.number), s.capacity)
@@ -61,14 +61,14 @@ func (s snapshot) restore(t *testing.T) channel.Room {
 		elements = append([][]byte{bufferedRecord(s.heldSend, 1)}, elements...)
 	}
 	count := func(records [][]byte) []byte { return wire.AppendUint(nil, uint64(len(records))) }
-	r, err := restore(slices.Concat(
+	tab, err := restore(slices.Concat(
 		[][]byte{wire.AppendUint(nil, s.lastNumber), count(channels)}, channels, [][]byte{count(elements)}, elements,
 		[][]byte{{1}, held},
 	))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r
+	return tab
 }
 
 func TestCheckFindsDamage(t *testing.T) {
@@ -103,14 +103,14 @@ func TestCheckFindsDamage(t *testing.T) {
 	} {
 		s := validSnapshot()
 		c.damage(&s)
-		r := s.restore(t)
-		err := errors.Join(r.Check(heldBy1, 1)...)
+		tab := s.restore(t)
+		err := errors.Join(tab.Check(heldBy1, 1)...)
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("damaged: %s; Check found %v, want %q", name, err, c.want)
 		}
 	}
-	r := validSnapshot().restore(t)
-	if faults := r.Check(heldBy1, 2); len(faults) != 1 {
+	tab := validSnapshot().restore(t)
+	if faults := tab.Check(heldBy1, 2); len(faults) != 1 {
 		t.Errorf("there is a hold more, but Check found %v", faults)
 	}
 }
@@ -119,21 +119,21 @@ func TestCheckFindsDamage(t *testing.T) {
 func TestReceiveOfMissingElementPanics(t *testing.T) {
 	s := validSnapshot()
 	s.elementsOf, s.lastNumber = 8, 8
-	r := s.restore(t)
+	tab := s.restore(t)
 	defer func() {
 		if recover() == nil {
 			t.Error("Commit did not panic")
 		}
 	}()
-	r.Commit(id(2), recv("c", 2), 0, nil)
+	tab.Commit(id(2), recv("c", 2), 0, nil)
 }
 
 func TestSaveReturnsErrorOfEachRecord(t *testing.T) {
-	r := validSnapshot().restore(t)
+	tab := validSnapshot().restore(t)
 	errWrite := errors.New("write failed")
-	for i := range saved(t, &r) {
+	for i := range saved(t, &tab) {
 		n := 0
-		err := r.Save(func([]byte) error {
+		err := tab.Save(func([]byte) error {
 			if n++; n == i+1 {
 				return errWrite
 			}
@@ -146,8 +146,8 @@ func TestSaveReturnsErrorOfEachRecord(t *testing.T) {
 }
 
 func TestRestoreRefusesDamagedRecords(t *testing.T) {
-	r := validSnapshot().restore(t)
-	records := saved(t, &r)
+	tab := validSnapshot().restore(t)
+	records := saved(t, &tab)
 	errRead := errors.New("read failed")
 	for i := range records {
 		for name, c := range map[string]struct {
@@ -158,7 +158,7 @@ func TestRestoreRefusesDamagedRecords(t *testing.T) {
 			"has a byte too many":    {func(record []byte) ([]byte, error) { return append(slices.Clone(record), 0), nil }, wire.ErrCorrupt},
 			"has lost its last byte": {func(record []byte) ([]byte, error) { return record[:len(record)-1], nil }, wire.ErrCorrupt},
 		} {
-			restored, n := channel.NewRoom(), 0
+			restored, n := channel.NewTable(), 0
 			err := restored.Restore(func() (*wire.Decoder, error) {
 				record, err := records[n], error(nil)
 				if n++; n == i+1 {
@@ -178,8 +178,8 @@ func TestRestoreRefusesDamagedRecords(t *testing.T) {
 }
 
 // saved returns the records that Save emits.
-func saved(t interface{ Fatal(...any) }, r *channel.Room) (records [][]byte) {
-	err := r.Save(func(b []byte) error {
+func saved(t interface{ Fatal(...any) }, tab *channel.Table) (records [][]byte) {
+	err := tab.Save(func(b []byte) error {
 		records = append(records, slices.Clone(b))
 		return nil
 	})
@@ -189,12 +189,12 @@ func saved(t interface{ Fatal(...any) }, r *channel.Room) (records [][]byte) {
 	return records
 }
 
-func restore(records [][]byte) (channel.Room, error) {
-	r := channel.NewRoom()
-	err := r.Restore(func() (*wire.Decoder, error) {
+func restore(records [][]byte) (channel.Table, error) {
+	tab := channel.NewTable()
+	err := tab.Restore(func() (*wire.Decoder, error) {
 		d := wire.NewDecoder(records[0])
 		records = records[1:]
 		return d, nil
 	})
-	return r, err
+	return tab, err
 }

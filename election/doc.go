@@ -1,7 +1,7 @@
 // Package election is a part of coordd's state machine. Applications import coordd.dev/client.
 //
 // The package knows who leads which election, and decides whether a candidate can lead now. A
-// [Room] is the state of all elections. Package machine calls it as it calls the Room of package
+// [Table] is the state of all elections. Package machine calls it as it calls the Table of package
 // lock:
 //
 //	Admit    Is the candidate valid? If not, the machine refuses the call.
@@ -14,7 +14,7 @@
 // # Invariants
 //
 //   - An election has at most one leader, which is one call of a session.
-//   - A Room knows an election only while somebody leads it.
+//   - A Table knows an election only while somebody leads it.
 //   - The value of a leader is in the arm of its hold, in package session, and nowhere else.
 //
 // # Rules

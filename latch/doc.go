@@ -5,7 +5,7 @@
 //   - A wait group opens when its counter is at zero. [Groups] is the state of all wait groups.
 //   - A once opens when its function has run. [Onces] is the state of all onces.
 //
-// Package machine calls them as it calls the Room of package lock: Admit checks a request, Ready
+// Package machine calls them as it calls the Table of package lock: Admit checks a request, Ready
 // tells whether a waiter can proceed if none is ahead of it, and Commit lets it proceed. The
 // machine also wakes the waiters when a counter is at zero or a result is stored.
 //

@@ -201,7 +201,7 @@ func compareGroups(t *rapid.T, r *latch.Groups, m *groupModel) {
 	}
 	for _, name := range modelNames {
 		count, cutShort := m.count(name), m.isCutShort(name)
-		traits, readiness, result := core.Traits{Held: count}, core.Ready, core.Result{Code: core.Done}
+		traits, readiness, result := core.Properties{Held: count}, core.Ready, core.Result{Code: core.Done}
 		if cutShort {
 			traits.State, result.Code = core.WaitGroupCutShort, core.CutShort
 		}
@@ -363,13 +363,13 @@ func compareOnces(t *rapid.T, r *latch.Onces, m onceModel) {
 func compareOnce(t *rapid.T, r *latch.Onces, m onceModel, name string) {
 	state, exists := m[name]
 	readyToRun, readyForResult := core.Ready, core.Blocked
-	var traits core.Traits
+	var traits core.Properties
 	switch {
 	case exists && state.ending == 0:
 		readyToRun = core.Blocked
 	case exists:
 		readyForResult = core.Ready
-		traits = core.Traits{Bytes: int64(len(state.data)), State: core.OnceDone}
+		traits = core.Properties{Bytes: int64(len(state.data)), State: core.OnceDone}
 		if state.ending == latch.Panicked {
 			traits.State = core.OncePanicked
 		}

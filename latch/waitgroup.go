@@ -298,9 +298,9 @@ func (g *Groups) Delete(group core.Object) (core.Code, int64) {
 }
 
 // Traits returns the counter of a group, and whether the group is cut short.
-func (g *Groups) Traits(group core.Object) (core.Traits, bool) {
+func (g *Groups) Traits(group core.Object) (core.Properties, bool) {
 	count, positive := g.counters.Get(group)
-	traits := core.Traits{Held: count}
+	traits := core.Properties{Held: count}
 	cut := g.isCutShort(group)
 	if cut {
 		traits.State = core.WaitGroupCutShort

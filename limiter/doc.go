@@ -1,8 +1,8 @@
 // Package limiter is a part of coordd's state machine. Applications import coordd.dev/client.
 //
 // A limiter is a token bucket on the cluster clock. It holds up to its burst of tokens, is full at
-// first, and refills at its rate. A [Room] is the state of all limiters. Package machine calls it as
-// it calls the Room of package lock, and also tells it the time with SetClock.
+// first, and refills at its rate. A [Table] is the state of all limiters. Package machine calls it as
+// it calls the Table of package lock, and also tells it the time with SetClock.
 //
 // Unlike other arms, an arm of a limiter becomes ready because time passes. So the machine asks
 // ReadyAt about the first waiter and DueAt about the limiter, and comes back at the earlier time.

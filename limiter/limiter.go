@@ -20,8 +20,8 @@ const (
 	IdleTime = time.Minute
 )
 
-// A Room is the state of all limiters of a cluster. Make it with NewRoom.
-type Room struct {
+// A Table is the state of all limiters of a cluster. Make it with NewTable.
+type Table struct {
 	buckets      cow.Table[core.Object, bucket]
 	reservations cow.Table[reservationKey, reservation]
 	ledger       *quota.Ledger
@@ -29,44 +29,54 @@ type Room struct {
 	now core.Clock // snapshots have it in the machine
 }
 
-// NewRoom returns a Room without limiters.
-func NewRoom() Room {
-	return Room{
+// NewTable returns a Table without limiters.
+func NewTable() Table {
+	return Table{
 		buckets:      cow.NewTable[core.Object, bucket](),
 		reservations: cow.NewTable[reservationKey, reservation](),
 		ledger:       quota.NewLedger(),
 	}
 }
 
-// SetLedger replaces the ledger that counts and limits the limiters. A copy shares it until it gets its own.
-func (r *Room) SetLedger(l *quota.Ledger) { r.ledger = l }
+// Room is an alias for [Table].
+//
+// Deprecated: Use [Table].
+type Room = Table
 
-// SetClock tells the Room the time of the calls that follow.
-func (r *Room) SetClock(now core.Clock) { r.now = now }
+// NewRoom returns an empty table.
+//
+// Deprecated: Use [NewTable].
+func NewRoom() Table { return NewTable() }
+
+// SetLedger replaces the ledger that counts and limits the limiters. A copy shares it until it gets its own.
+func (t *Table) SetLedger(l *quota.Ledger) { t.ledger = l }
+
+// SetClock tells the Table the time of the calls that follow.
+func (t *Table) SetClock(now core.Clock) { t.now = now }
 
 // Admit returns 0 if a call may wait for the arm, else the reason for the refusal and the burst or
 // limit that the arm contradicts. The first valid arm that names settings creates the limiter.
-func (r *Room) Admit(a core.Arm) (core.Code, int64) {
+func (t *Table) Admit(a core.Arm) (core.Code, int64) {
 	if a.N < 1 || a.N > core.MaxTokens {
 		return core.Invalid, core.MaxTokens
 	}
-	b, code, value := r.open(a)
+	b, code, value := t.open(a)
 	if code != 0 {
 		return code, value
 	}
 	if !b.allows(a.N) {
 		return core.Invalid, b.burst
 	}
-	if _, exists := r.buckets.Get(a.On); !exists {
-		r.put(a.On, b)
+	if _, exists := t.buckets.Get(a.On); !exists {
+		t.put(a.On, b)
 	}
 	return 0, 0
 }
 
 // open returns the bucket that an arm names, or a new one, which the caller stores. With the code
 // Mismatch it returns the bucket too.
-func (r *Room) open(a core.Arm) (bucket, core.Code, int64) {
-	b, exists := r.buckets.Get(a.On)
+func (t *Table) open(a core.Arm) (bucket, core.Code, int64) {
+	b, exists := t.buckets.Get(a.On)
 	named := a.Limit != core.AnyCapacity
 	switch {
 	case !core.ValidName(a.On.Name):
@@ -81,74 +91,74 @@ func (r *Room) open(a core.Arm) (bucket, core.Code, int64) {
 	case !named:
 		return b, core.NotFound, 0
 	}
-	if code, limit := r.ledger.Admit(quota.Limiters, 1); code != 0 {
+	if code, limit := t.ledger.Admit(quota.Limiters, 1); code != 0 {
 		return b, code, limit
 	}
-	return bucket{rate: a.Rate, burst: a.Limit, tokens: float64(a.Limit), at: r.now, owner: r.ledger.Caller()}, 0, 0
+	return bucket{rate: a.Rate, burst: a.Limit, tokens: float64(a.Limit), at: t.now, owner: t.ledger.Caller()}, 0, 0
 }
 
 // put stores a bucket that may be new.
-func (r *Room) put(obj core.Object, b bucket) {
-	if _, existed := r.buckets.Put(obj, b); !existed {
-		r.ledger.Add(b.owner, quota.Limiters, 1)
+func (t *Table) put(obj core.Object, b bucket) {
+	if _, existed := t.buckets.Put(obj, b); !existed {
+		t.ledger.Add(b.owner, quota.Limiters, 1)
 	}
 }
 
 // Ready reports whether the bucket has the tokens of an arm now.
-func (r *Room) Ready(a core.Arm) core.Readiness {
-	if r.ReadyAt(a) <= r.now {
+func (t *Table) Ready(a core.Arm) core.Readiness {
+	if t.ReadyAt(a) <= t.now {
 		return core.Ready
 	}
 	return core.Blocked
 }
 
 // ReadyAt returns from when on an admitted arm is ready if nothing else takes tokens, or Never.
-func (r *Room) ReadyAt(a core.Arm) core.Clock {
-	b, _ := r.buckets.Get(a.On)
+func (t *Table) ReadyAt(a core.Arm) core.Clock {
+	b, _ := t.buckets.Get(a.On)
 	return b.timeOf(a.N)
 }
 
 // Commit takes the tokens of an arm that is ready. The value of the result is the cluster clock.
-func (r *Room) Commit(_ core.ID, a core.Arm, _ int32, _ *core.Arm) core.Result {
-	b, _ := r.buckets.Get(a.On)
-	r.take(a.On, b, a.N, r.now)
-	return core.Result{Code: core.Done, Value: int64(r.now)}
+func (t *Table) Commit(_ core.ID, a core.Arm, _ int32, _ *core.Arm) core.Result {
+	b, _ := t.buckets.Get(a.On)
+	t.take(a.On, b, a.N, t.now)
+	return core.Result{Code: core.Done, Value: int64(t.now)}
 }
 
 // take takes n tokens from a bucket at the given time, and stores the bucket.
-func (r *Room) take(obj core.Object, b bucket, n int64, at core.Clock) {
+func (t *Table) take(obj core.Object, b bucket, n int64, at core.Clock) {
 	b.refill(at)
 	b.add(-float64(n))
-	r.put(obj, b)
+	t.put(obj, b)
 }
 
 // Adjust takes a.N tokens at once, or returns tokens if a.N is negative. It returns Done, or a
 // refusal as Admit does.
-func (r *Room) Adjust(a core.Arm) (core.Code, int64) {
+func (t *Table) Adjust(a core.Arm) (core.Code, int64) {
 	if a.N < -core.MaxTokens || a.N > core.MaxTokens {
 		return core.Invalid, core.MaxTokens
 	}
-	b, code, value := r.open(a)
+	b, code, value := t.open(a)
 	if code != 0 {
 		return code, value
 	}
-	r.take(a.On, b, a.N, r.now)
+	t.take(a.On, b, a.N, t.now)
 	return core.Done, 0
 }
 
 // Set changes the rate, the burst or both; nil keeps a value. The settings of the arm only serve to
 // create the limiter if there is none. Set returns Done and the burst, or a refusal as Admit does.
-func (r *Room) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64) {
+func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64) {
 	if rate == nil && burst == nil || rate != nil && !rate.Valid() || burst != nil && *burst < 0 {
 		return core.Invalid, 0
 	}
-	b, code, value := r.open(a)
+	b, code, value := t.open(a)
 	if code != 0 && code != core.Mismatch {
 		return code, value
 	}
-	b.refill(r.now)
+	b.refill(t.now)
 	if rate != nil && *rate != b.rate {
-		r.settleAll(a.On, &b)
+		t.settleAll(a.On, &b)
 		b.rate = *rate
 	}
 	if burst != nil {
@@ -156,26 +166,26 @@ func (r *Room) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64)
 	}
 	b.changed = true
 	b.add(0) // applies the new burst
-	r.put(a.On, b)
+	t.put(a.On, b)
 	return core.Done, b.burst
 }
 
 // DueAt returns when the first reservation of a limiter falls due, for Settle. If there is none and no
 // call waits, it returns when Tidy will remove the limiter. Otherwise it returns Never.
-func (r *Room) DueAt(obj core.Object, hasWaiters bool) core.Clock {
-	if _, first, ok := r.firstReservation(obj); ok {
+func (t *Table) DueAt(obj core.Object, hasWaiters bool) core.Clock {
+	if _, first, ok := t.firstReservation(obj); ok {
 		return first.at
 	}
-	if b, ok := r.buckets.Get(obj); ok && !hasWaiters {
+	if b, ok := t.buckets.Get(obj); ok && !hasWaiters {
 		return b.idleAt()
 	}
 	return core.Never
 }
 
 // Refilling reports whether the bucket of any limiter still gains tokens. It may read all of them.
-func (r *Room) Refilling() bool {
-	for _, b := range r.buckets.All() {
-		if b.refill(r.now); b.tokens < float64(b.burst) && b.rate.PerSecond() > 0 {
+func (t *Table) Refilling() bool {
+	for _, b := range t.buckets.All() {
+		if b.refill(t.now); b.tokens < float64(b.burst) && b.rate.PerSecond() > 0 {
 			return true
 		}
 	}
@@ -183,50 +193,50 @@ func (r *Room) Refilling() bool {
 }
 
 // Tidy removes a limiter for which nobody waits if it has been idle for IdleTime.
-func (r *Room) Tidy(obj core.Object) {
-	if b, ok := r.buckets.Get(obj); ok && b.idleAt() <= r.now {
-		r.Delete(obj)
+func (t *Table) Tidy(obj core.Object) {
+	if b, ok := t.buckets.Get(obj); ok && b.idleAt() <= t.now {
+		t.Delete(obj)
 	}
 }
 
 // Delete deletes a limiter, for which nobody waits, and its reservations.
-func (r *Room) Delete(obj core.Object) (core.Code, int64) {
-	b, ok := r.buckets.Delete(obj)
+func (t *Table) Delete(obj core.Object) (core.Code, int64) {
+	b, ok := t.buckets.Delete(obj)
 	if !ok {
 		return core.NotFound, 0
 	}
-	r.settleAll(obj, &b)
-	r.ledger.Add(b.owner, quota.Limiters, -1)
+	t.settleAll(obj, &b)
+	t.ledger.Add(b.owner, quota.Limiters, -1)
 	return core.Done, 0
 }
 
 // Traits returns the settings of a limiter, and its present tokens less the reserved ones.
-func (r *Room) Traits(obj core.Object) (core.Traits, bool) {
-	b, ok := r.buckets.Get(obj)
-	b.refill(r.now)
-	return core.Traits{
+func (t *Table) Traits(obj core.Object) (core.Properties, bool) {
+	b, ok := t.buckets.Get(obj)
+	b.refill(t.now)
+	return core.Properties{
 		Limit: b.burst, Rate: b.rate, Tokens: b.tokens - float64(b.reserved), Reserved: b.reserved, Resized: b.changed,
 	}, ok
 }
 
 // First returns the first limiter, from the given object on.
-func (r *Room) First(from core.Object) (core.Object, bool) { return r.buckets.First(from) }
+func (t *Table) First(from core.Object) (core.Object, bool) { return t.buckets.First(from) }
 
 // Objects yields the limiters in order, from the given object on.
-func (r *Room) Objects(from core.Object) iter.Seq[core.Object] { return r.buckets.Keys(from) }
+func (t *Table) Objects(from core.Object) iter.Seq[core.Object] { return t.buckets.Keys(from) }
 
 // Exclusive returns false: tokens are used up and not held.
-func (r *Room) Exclusive(core.Arm) bool { return false }
+func (t *Table) Exclusive(core.Arm) bool { return false }
 
 // Holders yields nothing.
-func (r *Room) Holders(core.Object) iter.Seq[core.ID] {
+func (t *Table) Holders(core.Object) iter.Seq[core.ID] {
 	return func(func(core.ID) bool) {}
 }
 
 // Held panics, because nobody holds a limiter.
-func (r *Room) Held(core.ID, core.Arm) core.Result {
+func (t *Table) Held(core.ID, core.Arm) core.Result {
 	panic("limiter: nobody holds a limiter")
 }
 
 // Release panics, because nobody holds a limiter.
-func (r *Room) Release(core.ID, core.Arm, int64) { panic("limiter: nobody holds a limiter") }
+func (t *Table) Release(core.ID, core.Arm, int64) { panic("limiter: nobody holds a limiter") }

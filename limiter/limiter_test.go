@@ -36,21 +36,21 @@ func TestAdmit(t *testing.T) {
 		"negative burst":      {tokens(1, 1, -2), core.Invalid, 0},
 		"no settings":         {tokens(1, 0, core.AnyCapacity), core.NotFound, 0},
 	} {
-		r := limiter.NewRoom()
-		code, value := r.Admit(c.arm)
-		if _, stored := r.Traits(api); code != c.code || value != c.value || stored != (code == 0) {
+		tab := limiter.NewTable()
+		code, value := tab.Admit(c.arm)
+		if _, stored := tab.Traits(api); code != c.code || value != c.value || stored != (code == 0) {
 			t.Errorf("%s: code %d, value %d, stored %v; want %d, %d", name, code, value, stored, c.code, c.value)
 		}
 	}
 }
 
 func TestRatesMatchDespiteRounding(t *testing.T) {
-	r := limiter.NewRoom()
-	r.Admit(tokens(1, 7.0/60, 1))
+	tab := limiter.NewTable()
+	tab.Admit(tokens(1, 7.0/60, 1))
 	for perSecond, want := range map[rate.Limit]core.Code{
 		rate.Every(time.Minute / 7): 0, 7.001 / 60: core.Mismatch, 0: core.Mismatch, rate.Inf: core.Mismatch,
 	} {
-		if code, _ := r.Admit(tokens(1, float64(perSecond), 1)); code != want {
+		if code, _ := tab.Admit(tokens(1, float64(perSecond), 1)); code != want {
 			t.Errorf("rate %v: code %d, want %d", perSecond, code, want)
 		}
 	}
@@ -59,16 +59,16 @@ func TestRatesMatchDespiteRounding(t *testing.T) {
 // Rates at both ends of float64 must neither overflow the clock nor produce tokens that are no number.
 func TestExtremeRates(t *testing.T) {
 	for _, perSecond := range []float64{0, math.SmallestNonzeroFloat64, 1e-12, 1e300, math.MaxFloat64} {
-		r, a := limiter.NewRoom(), tokens(core.MaxTokens, perSecond, core.MaxTokens)
+		tab, a := limiter.NewTable(), tokens(core.MaxTokens, perSecond, core.MaxTokens)
 		for _, now := range []core.Clock{0, 1 << 62} {
-			r.SetClock(now)
-			r.Adjust(a)
+			tab.SetClock(now)
+			tab.Adjust(a)
 			want := now
 			if perSecond < 1 {
 				want = core.Never
 			}
-			if got := r.ReadyAt(a); got != want || r.Check() != nil {
-				t.Errorf("rate %v: ready at %d, want %d; %v", perSecond, got, want, r.Check())
+			if got := tab.ReadyAt(a); got != want || tab.Check() != nil {
+				t.Errorf("rate %v: ready at %d, want %d; %v", perSecond, got, want, tab.Check())
 			}
 		}
 	}
@@ -76,13 +76,13 @@ func TestExtremeRates(t *testing.T) {
 
 // Times are rounded to nanoseconds, but the errors must not add up.
 func TestNoDrift(t *testing.T) {
-	r, a := limiter.NewRoom(), tokens(1, 3, 2)
-	r.Admit(a)
+	tab, a := limiter.NewTable(), tokens(1, 3, 2)
+	tab.Admit(a)
 	var now core.Clock
 	for range 30_000 + 2 {
-		now = r.ReadyAt(a)
-		r.SetClock(now)
-		r.Commit(core.ID{}, a, 0, nil)
+		now = tab.ReadyAt(a)
+		tab.SetClock(now)
+		tab.Commit(core.ID{}, a, 0, nil)
 	}
 	if now != 10_000*second {
 		t.Errorf("30,000 tokens at 3 a second took %v", time.Duration(now))
@@ -91,14 +91,14 @@ func TestNoDrift(t *testing.T) {
 
 // A reservation keeps its time if earlier ones are cancelled, so a new one must not get the same time.
 func TestReserveAfterCancel(t *testing.T) {
-	r, a := limiter.NewRoom(), tokens(1, 1, 1)
+	tab, a := limiter.NewTable(), tokens(1, 1, 1)
 	for ticket := range uint64(3) { // at 0 s, 1 s and 2 s
-		r.Reserve(a, ticket+1, 0)
+		tab.Reserve(a, ticket+1, 0)
 	}
-	if first, again := r.Cancel(api, 2), r.Cancel(api, 2); first != 1 || again != 0 {
+	if first, again := tab.Cancel(api, 2), tab.Cancel(api, 2); first != 1 || again != 0 {
 		t.Errorf("Cancel freed %d tokens, and then %d", first, again)
 	}
-	if _, delay := r.Reserve(a, 4, 0); delay != int64(3*second) {
+	if _, delay := tab.Reserve(a, 4, 0); delay != int64(3*second) {
 		t.Errorf("the delay is %v, want 3s", time.Duration(delay))
 	}
 }
@@ -108,8 +108,8 @@ func TestAgainstRate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rates := rapid.SampledFrom([]float64{0.5, 1, 4, 8})
 		perSecond, burst := rates.Draw(t, "rate"), rapid.Int64Range(1, 6).Draw(t, "burst")
-		r, model := limiter.NewRoom(), rate.NewLimiter(rate.Limit(perSecond), int(burst))
-		r.Admit(tokens(1, perSecond, burst))
+		tab, model := limiter.NewTable(), rate.NewLimiter(rate.Limit(perSecond), int(burst))
+		tab.Admit(tokens(1, perSecond, burst))
 		now, ticket := time.Unix(0, 0), uint64(0)
 		draw := func(t *rapid.T) core.Arm {
 			ticket++
@@ -118,24 +118,24 @@ func TestAgainstRate(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){
 			"time passes": func(t *rapid.T) {
 				now = now.Add(time.Duration(rapid.IntRange(1, 40).Draw(t, "eighths")) * time.Second / 8)
-				r.SetClock(core.Clock(now.UnixNano()))
-				for r.Settle(api) {
+				tab.SetClock(core.Clock(now.UnixNano()))
+				for tab.Settle(api) {
 				}
 			},
 			"allow": func(t *rapid.T) {
 				a := draw(t)
-				code, _ := r.Admit(a)
-				got := code == 0 && r.Ready(a) == core.Ready && !r.ReservedAhead(api, ticket)
+				code, _ := tab.Admit(a)
+				got := code == 0 && tab.Ready(a) == core.Ready && !tab.ReservedAhead(api, ticket)
 				if got != model.AllowN(now, int(a.N)) {
 					t.Fatalf("allowed: %v", got)
 				}
 				if got {
-					r.Commit(core.ID{}, a, 0, nil)
+					tab.Commit(core.ID{}, a, 0, nil)
 				}
 			},
 			"reserve": func(t *rapid.T) {
 				a := draw(t)
-				code, delay := r.Reserve(a, ticket, 0)
+				code, delay := tab.Reserve(a, ticket, 0)
 				want := model.ReserveN(now, int(a.N))
 				if want.OK() != (code == core.Done) || want.OK() && delay != int64(want.DelayFrom(now)) {
 					t.Fatalf("code %d, delay %d; want %v, %d", code, delay, want.OK(), want.DelayFrom(now))
@@ -143,14 +143,14 @@ func TestAgainstRate(t *testing.T) {
 			},
 			"set the rate": func(t *rapid.T) {
 				to := rates.Draw(t, "rate")
-				r.Set(draw(t), new(core.NewRate(to)), nil)
+				tab.Set(draw(t), new(core.NewRate(to)), nil)
 				model.SetLimitAt(now, rate.Limit(to))
 			},
 			"": func(t *rapid.T) {
-				if got, _ := r.Traits(api); got.Tokens != model.TokensAt(now) {
+				if got, _ := tab.Traits(api); got.Tokens != model.TokensAt(now) {
 					t.Fatalf("%v tokens, want %v", got.Tokens, model.TokensAt(now))
 				}
-				if err := errors.Join(append(r.Check(), r.CheckSum())...); err != nil {
+				if err := errors.Join(append(tab.Check(), tab.CheckSum())...); err != nil {
 					t.Fatal(err)
 				}
 			},

@@ -38,60 +38,60 @@ func (a reservation) Append(b []byte) []byte {
 }
 
 // Copy returns an independent copy in O(1): the tables are copied on write.
-func (r *Room) Copy() Room { return Room{r.buckets.Copy(), r.reservations.Copy(), r.ledger, r.now} }
+func (t *Table) Copy() Table { return Table{t.buckets.Copy(), t.reservations.Copy(), t.ledger, t.now} }
 
 // Charges passes to add what each limiter and each reservation counts to its client.
-func (r *Room) Charges(add func(quota.Charge)) {
-	for obj, b := range r.buckets.All() {
+func (t *Table) Charges(add func(quota.Charge)) {
+	for obj, b := range t.buckets.All() {
 		add(quota.Charge{Client: b.owner, On: obj, Resource: quota.Limiters, N: 1})
 	}
-	for key, res := range r.reservations.All() {
+	for key, res := range t.reservations.All() {
 		add(quota.Charge{Client: res.owner, On: key.object, Resource: quota.Reservations, N: 1})
 	}
 }
 
 // Sum returns a hash of all limiters, by which replicas notice that they differ.
-func (r *Room) Sum() uint64 { return r.buckets.Sum() + 3*r.reservations.Sum() }
+func (t *Table) Sum() uint64 { return t.buckets.Sum() + 3*t.reservations.Sum() }
 
 // Save passes the records of all limiters to emit.
-func (r *Room) Save(emit func([]byte) error) error {
-	return errors.Join(r.buckets.Save(emit), r.reservations.Save(emit))
+func (t *Table) Save(emit func([]byte) error) error {
+	return errors.Join(t.buckets.Save(emit), t.reservations.Save(emit))
 }
 
-// Restore reads what Save wrote into a new Room. The caller then calls SetClock.
-func (r *Room) Restore(take func() (*wire.Decoder, error)) error {
-	if err := r.buckets.Restore(take, decodeBucket); err != nil {
+// Restore reads what Save wrote into a new Table. The caller then calls SetClock.
+func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
+	if err := t.buckets.Restore(take, decodeBucket); err != nil {
 		return err
 	}
-	return r.reservations.Restore(take, func(d *wire.Decoder) (reservationKey, reservation) {
+	return t.reservations.Restore(take, func(d *wire.Decoder) (reservationKey, reservation) {
 		return reservationKey{core.DecodeObject(d), d.Uint(math.MaxUint64)}, reservation{d.Int(), core.Clock(d.Int()), quota.DecodeOwner(d)}
 	})
 }
 
 // Rebase moves the limiters of a backup from its clock to that of another cluster. Reservations take
 // their tokens at once, because their tickets mean nothing there.
-func (r *Room) Rebase(from, to core.Clock) {
-	old := r.buckets.Copy()
+func (t *Table) Rebase(from, to core.Clock) {
+	old := t.buckets.Copy()
 	for obj, b := range old.All() {
 		b.refill(from)
-		r.settleAll(obj, &b)
+		t.settleAll(obj, &b)
 		b.at = to
-		r.buckets.Put(obj, b)
+		t.buckets.Put(obj, b)
 	}
 }
 
 // Check returns an error for each invariant that the limiters violate (J10 and J11).
-func (r *Room) Check() (faults []error) {
+func (t *Table) Check() (faults []error) {
 	reserved, last := map[core.Object]int64{}, map[core.Object]core.Clock{}
-	for key, res := range r.reservations.All() {
-		if _, ok := r.buckets.Get(key.object); !ok || res.tokens < 1 || res.at < last[key.object] {
+	for key, res := range t.reservations.All() {
+		if _, ok := t.buckets.Get(key.object); !ok || res.tokens < 1 || res.at < last[key.object] {
 			faults = append(faults, fmt.Errorf("J11: reservation %v is empty, out of order or without a limiter: %+v", key, res))
 		}
 		reserved[key.object] += res.tokens
 		last[key.object] = res.at
 	}
-	for obj, b := range r.buckets.All() {
-		if !(b.tokens <= float64(b.burst)) || b.at > r.now {
+	for obj, b := range t.buckets.All() {
+		if !(b.tokens <= float64(b.burst)) || b.at > t.now {
 			faults = append(faults, fmt.Errorf("J11: %v with burst %d has %v tokens at %d", obj, b.burst, b.tokens, b.at))
 		}
 		if b.reserved != reserved[obj] {
@@ -102,4 +102,4 @@ func (r *Room) Check() (faults []error) {
 }
 
 // CheckSum returns an error if a running hash differs from the hash of all records.
-func (r *Room) CheckSum() error { return errors.Join(r.buckets.Check(), r.reservations.Check()) }
+func (t *Table) CheckSum() error { return errors.Join(t.buckets.Check(), t.reservations.Check()) }

@@ -1,7 +1,7 @@
 // Package lock is a part of coordd's state machine. Applications import coordd.dev/client.
 //
-// The package has the rules of locks, semaphores and conditions, and a [Room] has the state of all
-// of them: who holds what, and the limits of the semaphores. Package machine calls a Room for each
+// The package has the rules of locks, semaphores and conditions, and a [Table] has the state of all
+// of them: who holds what, and the limits of the semaphores. Package machine calls a Table for each
 // request:
 //
 //	Admit    Is the request valid? If not, the machine refuses it.
@@ -20,8 +20,8 @@
 //     session, so two calls of the same session exclude each other too.
 //   - The permits held of a semaphore are within its limit. Only after the limit was lowered may
 //     there be more, and then no permit is granted until enough have returned.
-//   - A Room knows a lock only while somebody holds it, and a semaphore until it is deleted. A
-//     condition has no state except its queue, so a Room never knows one.
+//   - A Table knows a lock only while somebody holds it, and a semaphore until it is deleted. A
+//     condition has no state except its queue, so a Table never knows one.
 //
 // # Rules
 //

@@ -43,11 +43,11 @@ func id(n int) core.ID { return core.ID{Session: 1, Seq: core.Seq(n)} }
 
 // In this test semaphore "s" was created with limit 5 and resized to 3. "new" does not exist.
 func TestAdmit(t *testing.T) {
-	r := lock.NewRoom()
-	if code, _ := r.Admit(permits("s", 1, 5)); code != 0 {
+	tab := lock.NewTable()
+	if code, _ := tab.Admit(permits("s", 1, 5)); code != 0 {
 		t.Fatalf("the first use of the semaphore is refused with code %d", code)
 	}
-	if code, n := r.Resize(semaphore("s"), 3); code != core.Done || n != 3 {
+	if code, n := tab.Resize(semaphore("s"), 3); code != core.Done || n != 3 {
 		t.Fatalf("Resize returned code %d, limit %d", code, n)
 	}
 	long := strings.Repeat("x", core.MaxName)
@@ -99,18 +99,18 @@ func TestAdmit(t *testing.T) {
 		"cond to acknowledge":               {with(cond("c", "x"), func(a *core.Arm) { a.Ack = true }), core.Invalid, 0},
 		"cond with a codec":                 {with(cond("c", "x"), func(a *core.Arm) { a.Codec = "json" }), core.Invalid, 0},
 	} {
-		before := r.Sum()
-		if code, value := r.Admit(c.arm); code != c.code || value != c.value {
+		before := tab.Sum()
+		if code, value := tab.Admit(c.arm); code != c.code || value != c.value {
 			t.Errorf("%s: Admit returned code %d, value %d; want %d, %d", name, code, value, c.code, c.value)
 		}
-		if created := r.Sum() != before; created != (name == "highest limit") {
+		if created := tab.Sum() != before; created != (name == "highest limit") {
 			t.Errorf("%s: Admit has created a semaphore: %v", name, created)
 		}
 	}
 }
 
 func TestResize(t *testing.T) {
-	r := lock.NewRoom()
+	tab := lock.NewTable()
 	for name, c := range map[string]struct {
 		obj   core.Object
 		limit int64
@@ -125,11 +125,11 @@ func TestResize(t *testing.T) {
 		"missing semaphore":           {semaphore("new"), 7, core.Done},
 		"semaphore named like a lock": {semaphore("x"), 7, core.Done},
 	} {
-		if code, _ := r.Resize(c.obj, c.limit); code != c.want {
+		if code, _ := tab.Resize(c.obj, c.limit); code != c.want {
 			t.Errorf("%s: Resize returned code %d, want %d", name, code, c.want)
 		}
 	}
-	if s, _ := r.Semaphore(semaphore("new")); s != (lock.Semaphore{Stored: 7, Limit: 7}) {
+	if s, _ := tab.Semaphore(semaphore("new")); s != (lock.Semaphore{Stored: 7, Limit: 7}) {
 		t.Errorf("the semaphore that Resize created is %+v", s)
 	}
 }
@@ -147,10 +147,10 @@ func TestExclusive(t *testing.T) {
 // A semaphore can be deleted when none of its permits are held. Then its next use may name another
 // limit.
 func TestDelete(t *testing.T) {
-	r := lock.NewRoom()
-	r.Admit(permits("s", 1, 2))
-	r.Commit(id(1), permits("s", 2, 2), 0, nil)
-	r.Commit(id(2), mutex("s"), 0, nil)
+	tab := lock.NewTable()
+	tab.Admit(permits("s", 1, 2))
+	tab.Commit(id(1), permits("s", 2, 2), 0, nil)
+	tab.Commit(id(2), mutex("s"), 0, nil)
 	for _, c := range []struct {
 		name  string
 		obj   core.Object
@@ -163,36 +163,36 @@ func TestDelete(t *testing.T) {
 		{"cond", cond("s", "").On, core.Invalid, 0},
 		{"missing semaphore", semaphore("none"), core.NotFound, 0},
 	} {
-		if code, value := r.Delete(c.obj); code != c.code || value != c.value {
+		if code, value := tab.Delete(c.obj); code != c.code || value != c.value {
 			t.Errorf("%s: Delete returned code %d, value %d; want %d, %d", c.name, code, value, c.code, c.value)
 		}
 	}
-	r.Release(id(1), permits("s", 2, 0), 2)
-	r.Tidy(semaphore("s"))
-	r.Tidy(mutex("s").On)
-	if traits, exists := r.Traits(semaphore("s")); !exists || traits != (core.Traits{Limit: 2}) {
+	tab.Release(id(1), permits("s", 2, 0), 2)
+	tab.Tidy(semaphore("s"))
+	tab.Tidy(mutex("s").On)
+	if traits, exists := tab.Traits(semaphore("s")); !exists || traits != (core.Properties{Limit: 2}) {
 		t.Errorf("Tidy has changed an idle semaphore to %+v", traits)
 	}
-	if code, _ := r.Delete(semaphore("s")); code != core.Done {
+	if code, _ := tab.Delete(semaphore("s")); code != core.Done {
 		t.Errorf("deleting an idle semaphore returned code %d", code)
 	}
-	if code, _ := r.Delete(semaphore("s")); code != core.NotFound {
+	if code, _ := tab.Delete(semaphore("s")); code != core.NotFound {
 		t.Errorf("deleting it again returned code %d", code)
 	}
-	if code, _ := r.Admit(permits("s", 1, 0)); code != core.NotFound {
+	if code, _ := tab.Admit(permits("s", 1, 0)); code != core.NotFound {
 		t.Errorf("after the deletion, a request for any limit got code %d", code)
 	}
-	if code, _ := r.Admit(permits("s", 3, 3)); code != 0 {
+	if code, _ := tab.Admit(permits("s", 3, 3)); code != 0 {
 		t.Errorf("after the deletion, a request with another limit got code %d", code)
 	}
 }
 
 // A client that asks again for a hold that it has gets the result of Commit again.
 func TestHeldRepeatsCommit(t *testing.T) {
-	r := lock.NewRoom()
-	r.Admit(permits("s", 1, 2))
+	tab := lock.NewTable()
+	tab.Admit(permits("s", 1, 2))
 	for n, a := range []core.Arm{mutex("x"), shared("y"), permits("s", 1, 2), lock.Signalled(cond("c", "z"))} {
-		committed, held := r.Commit(id(n), a, 0, nil), r.Held(id(n), a)
+		committed, held := tab.Commit(id(n), a, 0, nil), tab.Held(id(n), a)
 		if committed != held || committed != (core.Result{Code: core.Granted}) {
 			t.Errorf("%+v: Commit returned %+v, and then Held %+v", a, committed, held)
 		}
@@ -200,23 +200,23 @@ func TestHeldRepeatsCommit(t *testing.T) {
 }
 
 func TestCondIsNeverReady(t *testing.T) {
-	r := lock.NewRoom()
-	if r.Ready(cond("c", "x")) != core.Blocked {
+	tab := lock.NewTable()
+	if tab.Ready(cond("c", "x")) != core.Blocked {
 		t.Error("a wait for a condition is ready while its lock is free")
 	}
-	r.Commit(id(1), mutex("x"), 0, nil)
-	if r.Ready(cond("c", "x")) != core.Blocked {
+	tab.Commit(id(1), mutex("x"), 0, nil)
+	if tab.Ready(cond("c", "x")) != core.Blocked {
 		t.Error("a wait for a condition is ready while its lock is held")
 	}
-	r.Release(id(1), mutex("x"), 1)
-	if r.Ready(cond("c", "x")) != core.Blocked {
+	tab.Release(id(1), mutex("x"), 1)
+	if tab.Ready(cond("c", "x")) != core.Blocked {
 		t.Error("a wait for a condition is ready after its lock was released")
 	}
 }
 
 // A waiter that was woken waits for the lock. Only one that took a Signal remembers the condition.
 func TestWokenWaiterWaitsForLock(t *testing.T) {
-	r := lock.NewRoom()
+	tab := lock.NewTable()
 	signalled, woken := lock.Signalled(cond("c", "x")), lock.Woken(cond("c", "x"))
 	if woken != mutex("x") {
 		t.Errorf("after a Broadcast the waiter waits for %+v", woken)
@@ -230,33 +230,33 @@ func TestWokenWaiterWaitsForLock(t *testing.T) {
 			t.Errorf("TookSignal(%+v) returned %v", a, from)
 		}
 	}
-	if r.Ready(signalled) != core.Ready || !lock.Exclusive(signalled) {
+	if tab.Ready(signalled) != core.Ready || !lock.Exclusive(signalled) {
 		t.Error("a signalled waiter does not get the free lock exclusively")
 	}
-	r.Commit(id(1), signalled, 0, nil)
-	if r.Ready(woken) != core.Blocked || r.Ready(signalled) != core.Blocked {
+	tab.Commit(id(1), signalled, 0, nil)
+	if tab.Ready(woken) != core.Blocked || tab.Ready(signalled) != core.Blocked {
 		t.Error("a second waiter that was woken gets the lock while the first one holds it")
 	}
-	r.Release(id(1), signalled, 1)
+	tab.Release(id(1), signalled, 1)
 }
 
-// Check compares the Room with the holds in package session.
+// Check compares the Table with the holds in package session.
 func TestCheckFindsDifferentHolds(t *testing.T) {
-	r := lock.NewRoom()
-	r.Admit(permits("s", 1, 3))
-	r.Commit(id(1), permits("s", 2, 3), 0, nil)
+	tab := lock.NewTable()
+	tab.Admit(permits("s", 1, 3))
+	tab.Commit(id(1), permits("s", 2, 3), 0, nil)
 	holds := func(n int64) func(core.ID, core.Object, int64) bool {
 		return func(by core.ID, obj core.Object, held int64) bool {
 			return by == id(1) && obj == semaphore("s") && held == n
 		}
 	}
-	if faults := r.Check(holds(2), 1); len(faults) != 0 {
+	if faults := tab.Check(holds(2), 1); len(faults) != 0 {
 		t.Errorf("Check found faults in equal holds: %v", faults)
 	}
-	if faults := r.Check(holds(1), 1); len(faults) != 1 {
+	if faults := tab.Check(holds(1), 1); len(faults) != 1 {
 		t.Errorf("the hold has one permit fewer, but Check found %v", faults)
 	}
-	if faults := r.Check(holds(2), 2); len(faults) != 1 {
+	if faults := tab.Check(holds(2), 2); len(faults) != 1 {
 		t.Errorf("there is a hold more, but Check found %v", faults)
 	}
 }
@@ -265,26 +265,26 @@ func TestMaxHeld(t *testing.T) {
 	if testing.Short() {
 		t.Skip("creates a million holds")
 	}
-	r := lock.NewRoom()
-	ok := r.Rehold(lock.MaxHeld, func(yield func(core.ID, core.Arm) bool) {
+	tab := lock.NewTable()
+	ok := tab.Rehold(lock.MaxHeld, func(yield func(core.ID, core.Arm) bool) {
 		for n := 0; n < lock.MaxHeld && yield(id(n), shared("x")); n++ {
 		}
 	})
 	ledger := quota.NewLedger() // as the machine does after a snapshot
-	r.SetLedger(ledger)
-	ledger.Recount(r.Charges)
-	if code, n := r.Admit(mutex("y")); !ok || code != core.Limit || n != lock.MaxHeld {
+	tab.SetLedger(ledger)
+	ledger.Recount(tab.Charges)
+	if code, n := tab.Admit(mutex("y")); !ok || code != core.Limit || n != lock.MaxHeld {
 		t.Errorf("at MaxHeld, Admit of a lock returned code %d, value %d", code, n)
 	}
-	if code, _ := r.Admit(cond("c", "y")); code != 0 {
+	if code, _ := tab.Admit(cond("c", "y")); code != 0 {
 		t.Errorf("at MaxHeld, Admit of a cond returned code %d; its caller releases a lock", code)
 	}
-	r.Release(id(7), shared("x"), 1)
-	if code, _ := r.Admit(mutex("y")); code != 0 {
+	tab.Release(id(7), shared("x"), 1)
+	if code, _ := tab.Admit(mutex("y")); code != 0 {
 		t.Errorf("below MaxHeld, Admit returned code %d", code)
 	}
-	r.Commit(id(7), mutex("y"), 0, nil)
-	if code, _ := r.Admit(mutex("z")); code != core.Limit {
+	tab.Commit(id(7), mutex("y"), 0, nil)
+	if code, _ := tab.Admit(mutex("z")); code != core.Limit {
 		t.Errorf("at MaxHeld again, Admit returned code %d", code)
 	}
 }
@@ -293,40 +293,40 @@ func TestMaxSemaphores(t *testing.T) {
 	if testing.Short() {
 		t.Skip("creates a million semaphores")
 	}
-	r := lock.NewRoom()
+	tab := lock.NewTable()
 	for n := range lock.MaxSemaphores {
-		r.Resize(semaphore(fmt.Sprint(n)), 1)
+		tab.Resize(semaphore(fmt.Sprint(n)), 1)
 	}
-	if code, n := r.Admit(permits("x", 1, 1)); code != core.Limit || n != lock.MaxSemaphores {
+	if code, n := tab.Admit(permits("x", 1, 1)); code != core.Limit || n != lock.MaxSemaphores {
 		t.Errorf("Admit of a new semaphore returned code %d, value %d", code, n)
 	}
-	if code, n := r.Resize(semaphore("x"), 1); code != core.Limit || n != lock.MaxSemaphores {
+	if code, n := tab.Resize(semaphore("x"), 1); code != core.Limit || n != lock.MaxSemaphores {
 		t.Errorf("Resize of a new semaphore returned code %d, value %d", code, n)
 	}
-	if code, _ := r.Admit(permits("7", 1, 1)); code != 0 {
+	if code, _ := tab.Admit(permits("7", 1, 1)); code != 0 {
 		t.Errorf("Admit of an existing semaphore returned code %d", code)
 	}
 }
 
 // Each of these calls would be a bug in the machine, which must not go on with a damaged state.
 func TestBrokenInvariantPanics(t *testing.T) {
-	for name, broken := range map[string]func(r *lock.Room){
-		"commit twice":                 func(r *lock.Room) { r.Commit(id(1), mutex("x"), 0, nil) },
-		"release by another call":      func(r *lock.Room) { r.Release(id(2), mutex("x"), 1) },
-		"release more than is held":    func(r *lock.Room) { r.Release(id(1), mutex("x"), 2) },
-		"permits of no semaphore":      func(r *lock.Room) { r.Commit(id(1), permits("s", 1, 1), 0, nil) },
-		"signal to a waiter of a lock": func(*lock.Room) { lock.Signalled(mutex("x")) },
-		"wake a waiter of a lock":      func(*lock.Room) { lock.Woken(mutex("x")) },
+	for name, broken := range map[string]func(tab *lock.Table){
+		"commit twice":                 func(tab *lock.Table) { tab.Commit(id(1), mutex("x"), 0, nil) },
+		"release by another call":      func(tab *lock.Table) { tab.Release(id(2), mutex("x"), 1) },
+		"release more than is held":    func(tab *lock.Table) { tab.Release(id(1), mutex("x"), 2) },
+		"permits of no semaphore":      func(tab *lock.Table) { tab.Commit(id(1), permits("s", 1, 1), 0, nil) },
+		"signal to a waiter of a lock": func(*lock.Table) { lock.Signalled(mutex("x")) },
+		"wake a waiter of a lock":      func(*lock.Table) { lock.Woken(mutex("x")) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := lock.NewRoom()
-			r.Commit(id(1), mutex("x"), 0, nil)
+			tab := lock.NewTable()
+			tab.Commit(id(1), mutex("x"), 0, nil)
 			defer func() {
 				if recover() == nil {
 					t.Error("the call did not panic")
 				}
 			}()
-			broken(&r)
+			broken(&tab)
 		})
 	}
 }

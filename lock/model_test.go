@@ -12,7 +12,7 @@ import (
 	"coordd.dev/lock"
 )
 
-// A model is a Room without indexes and counts: it looks at all holds for each question.
+// A model is a Table without indexes and counts: it looks at all holds for each question.
 type model struct {
 	holds  map[core.ID]core.Arm
 	limits map[core.Object]*semaphoreLimits
@@ -70,34 +70,34 @@ func (m *model) first(from core.Object) (first core.Object, ok bool) {
 	return first, ok
 }
 
-// TestRoomMatchesModel does random operations on a Room and on the model. Their answers must be
-// equal, and copies of the Room must not change.
-func TestRoomMatchesModel(t *testing.T) { rapid.Check(t, checkRoom) }
+// TestTableMatchesModel does random operations on a Table and on the model. Their answers must be
+// equal, and copies of the Table must not change.
+func TestTableMatchesModel(t *testing.T) { rapid.Check(t, checkTable) }
 
-// FuzzRoom is TestRoomMatchesModel with operations that the fuzzer chooses.
-func FuzzRoom(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkRoom)) }
+// FuzzTable is TestTableMatchesModel with operations that the fuzzer chooses.
+func FuzzTable(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkTable)) }
 
-func checkRoom(t *rapid.T) {
-	r := lock.NewRoom()
+func checkTable(t *rapid.T) {
+	tab := lock.NewTable()
 	m := model{map[core.ID]core.Arm{}, map[core.Object]*semaphoreLimits{}}
-	copied, sum := r.Copy(), r.Sum()
+	copied, sum := tab.Copy(), tab.Sum()
 	lastID := 0
 	t.Repeat(map[string]func(*rapid.T){
 		"acquire": func(t *rapid.T) {
 			a := drawArm(t)
-			if code, _ := r.Admit(a); code != 0 {
+			if code, _ := tab.Admit(a); code != 0 {
 				return
 			}
 			if a.On.Kind == core.Semaphore && m.limits[a.On] == nil {
 				m.limits[a.On] = &semaphoreLimits{a.Limit, a.Limit}
 			}
 			want := m.ready(a)
-			if got := r.Ready(a) == core.Ready; got != want {
+			if got := tab.Ready(a) == core.Ready; got != want {
 				t.Fatalf("Ready(%+v) is %v, want %v", a, got, want)
 			}
 			if want {
 				lastID++
-				r.Commit(id(lastID), a, 0, nil)
+				tab.Commit(id(lastID), a, 0, nil)
 				m.holds[id(lastID)] = a
 			}
 		},
@@ -108,7 +108,7 @@ func checkRoom(t *rapid.T) {
 			id := rapid.SampledFrom(slices.SortedFunc(maps.Keys(m.holds), core.ID.Compare)).Draw(t, "id")
 			a := m.holds[id]
 			n := rapid.Int64Range(1, a.N).Draw(t, "n")
-			r.Release(id, a, n)
+			tab.Release(id, a, n)
 			a.N -= n
 			m.holds[id] = a
 			if a.N == 0 {
@@ -117,7 +117,7 @@ func checkRoom(t *rapid.T) {
 		},
 		"resize": func(t *rapid.T) {
 			obj, limit := semaphore("a"), rapid.Int64Range(1, 6).Draw(t, "limit")
-			r.Resize(obj, limit)
+			tab.Resize(obj, limit)
 			if m.limits[obj] == nil {
 				m.limits[obj] = &semaphoreLimits{stored: limit}
 			}
@@ -125,16 +125,16 @@ func checkRoom(t *rapid.T) {
 		},
 		"delete": func(t *rapid.T) {
 			obj := drawArm(t).On
-			code, value := r.Delete(obj)
+			code, value := tab.Delete(obj)
 			if wantCode, wantValue := m.remove(obj); code != wantCode || value != wantValue {
 				t.Fatalf("Delete(%v) returned code %d, value %d; want %d, %d", obj, code, value, wantCode, wantValue)
 			}
 		},
-		"tidy":    func(t *rapid.T) { r.Tidy(drawArm(t).On) },
-		"copy":    func(*rapid.T) { copied, sum = r.Copy(), r.Sum() },
-		"restore": func(t *rapid.T) { r = saveAndRestore(t, &r, m.holds) },
+		"tidy":    func(t *rapid.T) { tab.Tidy(drawArm(t).On) },
+		"copy":    func(*rapid.T) { copied, sum = tab.Copy(), tab.Sum() },
+		"restore": func(t *rapid.T) { tab = saveAndRestore(t, &tab, m.holds) },
 		"": func(t *rapid.T) {
-			compare(t, &r, &m)
+			compare(t, &tab, &m)
 			if err := copied.CheckSum(); err != nil || copied.Sum() != sum {
 				t.Fatalf("a copy has changed: %v", err)
 			}
@@ -153,39 +153,39 @@ func drawArm(t *rapid.T) core.Arm {
 	return permits(name, rapid.Int64Range(1, 4).Draw(t, "n"), rapid.SampledFrom([]int64{0, 3, 3, 5}).Draw(t, "limit"))
 }
 
-func compare(t *rapid.T, r *lock.Room, m *model) {
+func compare(t *rapid.T, tab *lock.Table, m *model) {
 	for _, from := range []core.Object{
 		{}, mutex("a").On, mutex("a\x00").On, mutex("c").On, semaphore("a"), semaphore("b"), semaphore("c"),
 	} {
-		got, ok := r.First(from)
+		got, ok := tab.First(from)
 		if want, exists := m.first(from); got != want || ok != exists {
 			t.Fatalf("First(%v) is %v (%v), want %v (%v)", from, got, ok, want, exists)
 		}
 	}
-	faults := r.Check(func(id core.ID, obj core.Object, n int64) bool {
+	faults := tab.Check(func(id core.ID, obj core.Object, n int64) bool {
 		return m.holds[id].On == obj && m.holds[id].N == n
 	}, len(m.holds))
 	if len(faults) > 0 {
 		t.Fatal(faults)
 	}
-	if err := r.CheckSum(); err != nil {
+	if err := tab.CheckSum(); err != nil {
 		t.Fatal(err)
 	}
 	for _, obj := range []core.Object{mutex("a").On, mutex("b").On, semaphore("a"), semaphore("b"), cond("a", "").On} {
-		wantSemaphore, wantTraits := lock.Semaphore{}, core.Traits{}
+		wantSemaphore, wantTraits := lock.Semaphore{}, core.Properties{}
 		limits := m.limits[obj]
 		if limits != nil {
 			wantSemaphore = lock.Semaphore{Stored: limits.stored, Limit: limits.inForce, Held: m.held(obj)}
-			wantTraits = core.Traits{Limit: limits.inForce, Held: m.held(obj)}
+			wantTraits = core.Properties{Limit: limits.inForce, Held: m.held(obj)}
 		}
-		if got, ok := r.Semaphore(obj); got != wantSemaphore || ok != (limits != nil) {
+		if got, ok := tab.Semaphore(obj); got != wantSemaphore || ok != (limits != nil) {
 			t.Fatalf("semaphore %v is %+v (%v), want %+v", obj, got, ok, wantSemaphore)
 		}
-		if got, ok := r.Traits(obj); got != wantTraits || ok != (limits != nil) {
+		if got, ok := tab.Traits(obj); got != wantTraits || ok != (limits != nil) {
 			t.Fatalf("the traits of %v are %+v (%v), want %+v", obj, got, ok, wantTraits)
 		}
 		var held int64
-		for id := range r.Holders(obj) {
+		for id := range tab.Holders(obj) {
 			if m.holds[id].On != obj {
 				t.Fatalf("%v holds %+v, but Holders yields it for %v", id, m.holds[id], obj)
 			}
@@ -197,18 +197,18 @@ func compare(t *rapid.T, r *lock.Room, m *model) {
 	}
 }
 
-// saveAndRestore returns a Room made from the snapshot of another one, and from the holds that
+// saveAndRestore returns a Table made from the snapshot of another one, and from the holds that
 // package session would have.
-func saveAndRestore(t *rapid.T, r *lock.Room, holds map[core.ID]core.Arm) lock.Room {
+func saveAndRestore(t *rapid.T, tab *lock.Table, holds map[core.ID]core.Arm) lock.Table {
 	var records [][]byte
-	err := r.Save(func(b []byte) error {
+	err := tab.Save(func(b []byte) error {
 		records = append(records, slices.Clone(b))
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	restored := lock.NewRoom()
+	restored := lock.NewTable()
 	err = restored.Restore(func() (*wire.Decoder, error) {
 		d := wire.NewDecoder(records[0])
 		records = records[1:]
@@ -220,8 +220,8 @@ func saveAndRestore(t *rapid.T, r *lock.Room, holds map[core.ID]core.Arm) lock.R
 	if !restored.Rehold(len(holds), maps.All(holds)) {
 		t.Fatal("Rehold says that a call holds an object twice")
 	}
-	if restored.Sum() != r.Sum() {
-		t.Fatal("the restored Room has another hash")
+	if restored.Sum() != tab.Sum() {
+		t.Fatal("the restored Table has another hash")
 	}
 	return restored
 }

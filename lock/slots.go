@@ -87,10 +87,10 @@ func (t *slotTable) copy() slotTable { return slotTable{t.held.Copy(), t.taken.C
 
 // AssignSlots gives the holder of an arm, which has no slots yet, the lowest free ones. They are
 // below the limit if all permits together are within it.
-func (r *Room) AssignSlots(id core.ID, a core.Arm) {
+func (t *Table) AssignSlots(id core.ID, a core.Arm) {
 	var set slotSet
 	next, missing := int64(0), a.N
-	for run, end := range r.slots.taken.From(slotKey{object: a.On}) {
+	for run, end := range t.slots.taken.From(slotKey{object: a.On}) {
 		if run.object != a.On || run.slot-next >= missing {
 			break
 		}
@@ -100,19 +100,19 @@ func (r *Room) AssignSlots(id core.ID, a core.Arm) {
 		}
 		next = end
 	}
-	r.replaceSlots(holderKey{a.On, id}, append(set, SlotRange{next, missing}))
+	t.replaceSlots(holderKey{a.On, id}, append(set, SlotRange{next, missing}))
 }
 
 // Slots returns the slots that a call holds of a semaphore, ascending. The caller must not change them.
-func (r *Room) Slots(id core.ID, obj core.Object) []SlotRange {
-	set, _ := r.slots.held.Get(holderKey{obj, id})
+func (t *Table) Slots(id core.ID, obj core.Object) []SlotRange {
+	set, _ := t.slots.held.Get(holderKey{obj, id})
 	return set
 }
 
 // DropSlots frees some slots of a hold and returns 0; the caller then calls Release for as many
 // permits. It returns Invalid if the hold lacks a slot or one is named twice, or Limit and MaxSlotRanges.
-func (r *Room) DropSlots(id core.ID, obj core.Object, slots []int64) (core.Code, int64) {
-	set := slotSet(r.Slots(id, obj))
+func (t *Table) DropSlots(id core.ID, obj core.Object, slots []int64) (core.Code, int64) {
+	set := slotSet(t.Slots(id, obj))
 	held, named := set.numbers(), slices.Sorted(slices.Values(slots))
 	kept := slices.DeleteFunc(held, func(n int64) bool {
 		_, found := slices.BinarySearch(named, n)
@@ -122,39 +122,38 @@ func (r *Room) DropSlots(id core.ID, obj core.Object, slots []int64) (core.Code,
 		return core.Invalid, 0
 	}
 	rest := newSlotSet(kept)
-	if len(rest) > len(set) && r.ledger.Usage(r.ledger.Caller(), quota.SlotRanges).Used >= MaxSlotRanges {
+	if len(rest) > len(set) && t.ledger.Usage(t.ledger.Caller(), quota.SlotRanges).Used >= MaxSlotRanges {
 		return core.Limit, MaxSlotRanges
 	}
-	r.replaceSlots(holderKey{obj, id}, rest)
+	t.replaceSlots(holderKey{obj, id}, rest)
 	return 0, 0
 }
 
 // trimSlots frees all slots of a hold except its n lowest.
-func (r *Room) trimSlots(key holderKey, n int64) {
-	set, _ := r.slots.held.Get(key)
+func (t *Table) trimSlots(key holderKey, n int64) {
+	set, _ := t.slots.held.Get(key)
 	var kept slotSet
 	for i := 0; i < len(set) && n > 0; i++ {
 		kept = append(kept, SlotRange{set[i].First, min(set[i].N, n)})
 		n -= set[i].N
 	}
-	r.replaceSlots(key, kept)
+	t.replaceSlots(key, kept)
 }
 
 // replaceSlots replaces the slots of a hold.
-func (r *Room) replaceSlots(key holderKey, set slotSet) {
-	t := &r.slots
-	old, _ := t.held.Delete(key)
-	r.ledger.AddFor(key.id.Session, quota.SlotRanges, int64(len(set)-len(old)))
+func (t *Table) replaceSlots(key holderKey, set slotSet) {
+	old, _ := t.slots.held.Delete(key)
+	t.ledger.AddFor(key.id.Session, quota.SlotRanges, int64(len(set)-len(old)))
 	for s := range old.without(set) {
-		t.markFree(key.object, s)
+		t.slots.markFree(key.object, s)
 	}
 	for s := range set.without(old) {
-		if !t.markTaken(key.object, s) {
+		if !t.slots.markTaken(key.object, s) {
 			panic("lock: a slot is held already")
 		}
 	}
 	if len(set) > 0 {
-		t.held.Put(key, set)
+		t.slots.held.Put(key, set)
 	}
 }
 
@@ -212,11 +211,11 @@ func (set slotSet) Append(b []byte) []byte {
 }
 
 // SaveSlots passes the records of the slots to emit.
-func (r *Room) SaveSlots(emit func([]byte) error) error { return r.slots.held.Save(emit) }
+func (t *Table) SaveSlots(emit func([]byte) error) error { return t.slots.held.Save(emit) }
 
 // RestoreSlots reads what SaveSlots wrote.
-func (r *Room) RestoreSlots(take func() (*wire.Decoder, error)) error {
-	err := r.slots.held.Restore(take, func(d *wire.Decoder) (key holderKey, set slotSet) {
+func (t *Table) RestoreSlots(take func() (*wire.Decoder, error)) error {
+	err := t.slots.held.Restore(take, func(d *wire.Decoder) (key holderKey, set slotSet) {
 		key = holderKey{core.DecodeObject(d), core.DecodeID(d)}
 		for end, left := int64(-1), int64(core.MaxSlots); d.More(); {
 			s := SlotRange{d.Int(), d.Int()}
@@ -230,23 +229,23 @@ func (r *Room) RestoreSlots(take func() (*wire.Decoder, error)) error {
 	if err != nil {
 		return err
 	}
-	return r.slots.derive()
+	return t.slots.derive()
 }
 
 // checkSlots verifies that no slot is held twice, and that a hold with slots has one for each permit.
-func (r *Room) checkSlots() (faults []error) {
-	for key, set := range r.slots.held.All() {
-		if share, _ := r.holders.Get(key); share.N != int64(len(set.numbers())) {
+func (t *Table) checkSlots() (faults []error) {
+	for key, set := range t.slots.held.All() {
+		if share, _ := t.holders.Get(key); share.N != int64(len(set.numbers())) {
 			faults = append(faults, fmt.Errorf("J2: %v holds %d permits of %v, but the slots %v", key.id, share.N, key.object, set))
 		}
 	}
-	want := slotTable{held: r.slots.held}
+	want := slotTable{held: t.slots.held}
 	if err := want.derive(); err != nil {
 		return append(faults, fmt.Errorf("J2: %w", err))
 	}
-	same := want.taken.Len() == r.slots.taken.Len()
+	same := want.taken.Len() == t.slots.taken.Len()
 	for run, end := range want.taken.All() {
-		got, _ := r.slots.taken.Get(run)
+		got, _ := t.slots.taken.Get(run)
 		same = same && got == end
 	}
 	if !same {

@@ -16,8 +16,8 @@ import (
 func TestSlotsAgainstModel(t *testing.T) {
 	const maxLimit, calls = 24, 8
 	rapid.Check(t, func(t *rapid.T) {
-		r, s := lock.NewRoom(), semaphore("s")
-		r.Resize(s, maxLimit)
+		tab, s := lock.NewTable(), semaphore("s")
+		tab.Resize(s, maxLimit)
 		holders := make([]int, maxLimit)
 		slotsOf := func(call int) (slots []int64) {
 			for n, holder := range holders {
@@ -37,36 +37,36 @@ func TestSlotsAgainstModel(t *testing.T) {
 				if named {
 					freed = rapid.Permutation(held).Draw(t, "slots")[:n]
 					for _, wrong := range []int64{freed[0], maxLimit, -1} {
-						if code, _ := r.DropSlots(id(call), s, append([]int64{wrong}, freed...)); code != core.Invalid {
+						if code, _ := tab.DropSlots(id(call), s, append([]int64{wrong}, freed...)); code != core.Invalid {
 							t.Fatalf("dropping %d and %v of %v: code %d", wrong, freed, held, code)
 						}
 					}
-					r.DropSlots(id(call), s, freed)
+					tab.DropSlots(id(call), s, freed)
 				}
-				r.Release(id(call), a, int64(n))
+				tab.Release(id(call), a, int64(n))
 				for _, n := range freed {
 					holders[n] = 0
 				}
-			case r.Ready(a) == core.Ready:
-				r.Commit(id(call), a, 0, nil)
-				r.AssignSlots(id(call), a)
+			case tab.Ready(a) == core.Ready:
+				tab.Commit(id(call), a, 0, nil)
+				tab.AssignSlots(id(call), a)
 				for _, n := range slotsOf(0)[:a.N] {
 					holders[n] = call
-					if state, _ := r.Semaphore(s); n >= state.Limit {
+					if state, _ := tab.Semaphore(s); n >= state.Limit {
 						t.Fatalf("slot %d is not below the limit %d", n, state.Limit)
 					}
 				}
 			default:
-				r.Resize(s, rapid.Int64Range(1, maxLimit).Draw(t, "limit"))
+				tab.Resize(s, rapid.Int64Range(1, maxLimit).Draw(t, "limit"))
 			}
 			var got []int64
-			for _, run := range r.Slots(id(call), s) {
+			for _, run := range tab.Slots(id(call), s) {
 				for i := range run.N {
 					got = append(got, run.First+i)
 				}
 			}
 			holds := func(id core.ID, _ core.Object, n int64) bool { return len(slotsOf(int(id.Seq))) == int(n) }
-			if faults := r.Check(holds, len(slices.Collect(r.Holders(s)))); faults != nil || !slices.Equal(got, slotsOf(call)) {
+			if faults := tab.Check(holds, len(slices.Collect(tab.Holders(s)))); faults != nil || !slices.Equal(got, slotsOf(call)) {
 				t.Fatalf("call %d has the slots %v, want %v; %v", call, got, slotsOf(call), faults)
 			}
 		}
@@ -78,8 +78,8 @@ func TestSlotsAgainstModel(t *testing.T) {
 func BenchmarkSlots(b *testing.B) {
 	for _, c := range []struct{ limit, most int64 }{{1_000, 1}, {1_000, 20}, {65_536, 2_000}} {
 		b.Run(fmt.Sprintf("limit=%d,permits=1-%d", c.limit, c.most), func(b *testing.B) {
-			r, random := lock.NewRoom(), rand.New(rand.NewPCG(1, 2))
-			r.Resize(semaphore("s"), c.limit)
+			tab, random := lock.NewTable(), rand.New(rand.NewPCG(1, 2))
+			tab.Resize(semaphore("s"), c.limit)
 			type hold struct {
 				id  core.ID
 				arm core.Arm
@@ -87,13 +87,13 @@ func BenchmarkSlots(b *testing.B) {
 			var holds []hold
 			for call := 1; b.Loop(); call++ {
 				next := hold{id(call), permits("s", 1+random.Int64N(c.most), 0)}
-				for r.Ready(next.arm) != core.Ready {
+				for tab.Ready(next.arm) != core.Ready {
 					i, last := random.IntN(len(holds)), len(holds)-1
-					r.Release(holds[i].id, holds[i].arm, holds[i].arm.N)
+					tab.Release(holds[i].id, holds[i].arm, holds[i].arm.N)
 					holds[i], holds = holds[last], holds[:last]
 				}
-				r.Commit(next.id, next.arm, 0, nil)
-				r.AssignSlots(next.id, next.arm)
+				tab.Commit(next.id, next.arm, 0, nil)
+				tab.AssignSlots(next.id, next.arm)
 				holds = append(holds, next)
 			}
 		})

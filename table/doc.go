@@ -1,7 +1,7 @@
 // Package table is a part of coordd's state machine. Applications import coordd.dev/client.
 //
 // The package stores maps: small versions of sync.Map, in which keys and values are short byte
-// strings. A [Room] is the state of all maps. Nobody waits for a map and nobody holds one, so each
+// strings. A [Table] is the state of all maps. Nobody waits for a map and nobody holds one, so each
 // operation is done at once, by Do. The methods that package machine needs for waiters, such as
 // Admit, refuse or panic.
 //
@@ -13,7 +13,7 @@
 //   - Each entry that is stored or deleted is a change with its own revision, even if the new value
 //     is the same as the old one. Nothing else changes an entry. The machine gives the revisions
 //     and tells the watchers.
-//   - An operation without changes in its result has left the Room as it was. This includes all
+//   - An operation without changes in its result has left the Table as it was. This includes all
 //     reads and all refusals.
 //   - The first entry that is stored creates its map, with the codec of that operation.
 //

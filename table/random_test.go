@@ -16,12 +16,12 @@ import (
 	"coordd.dev/table"
 )
 
-// TestRoomMatchesModel does random operations on a Room and on the model. Their results must be
-// equal, and copies of the Room must not change. The operations must have led to each of the
+// TestTableMatchesModel does random operations on a Table and on the model. Their results must be
+// equal, and copies of the Table must not change. The operations must have led to each of the
 // required situations.
-func TestRoomMatchesModel(t *testing.T) {
+func TestTableMatchesModel(t *testing.T) {
 	seen := map[string]int{}
-	rapid.Check(t, func(t *rapid.T) { checkRoom(t, seen) })
+	rapid.Check(t, func(t *rapid.T) { checkTable(t, seen) })
 	if testing.Short() {
 		return // there are too few operations for all situations
 	}
@@ -35,16 +35,16 @@ func TestRoomMatchesModel(t *testing.T) {
 	}
 }
 
-// FuzzRoom is TestRoomMatchesModel with operations that the fuzzer chooses.
-func FuzzRoom(f *testing.F) {
-	f.Fuzz(rapid.MakeFuzz(func(t *rapid.T) { checkRoom(t, map[string]int{}) }))
+// FuzzTable is TestTableMatchesModel with operations that the fuzzer chooses.
+func FuzzTable(f *testing.F) {
+	f.Fuzz(rapid.MakeFuzz(func(t *rapid.T) { checkTable(t, map[string]int{}) }))
 }
 
-func checkRoom(t *rapid.T, seen map[string]int) {
-	r, m := table.NewRoom(), model{}
-	copied, copiedModel, sum := r.Copy(), m.clone(), r.Sum()
+func checkTable(t *rapid.T, seen map[string]int) {
+	tab, m := table.NewTable(), model{}
+	copied, copiedModel, sum := tab.Copy(), m.clone(), tab.Sum()
 	do := func(t *rapid.T, name string, op table.Op) {
-		got := r.Do(object(name), op, revisionsAfter(m.lastRevision))
+		got := tab.Do(object(name), op, revisionsAfter(m.lastRevision))
 		want := m.do(name, op)
 		if diff := gocmp.Diff(want, got, cmpopts.EquateEmpty()); diff != "" {
 			t.Fatalf("%+v in map %s: -want +got\n%s", op, name, diff)
@@ -68,7 +68,7 @@ func checkRoom(t *rapid.T, seen map[string]int) {
 		"do": doSome, "do again": doSome,
 		"delete": func(t *rapid.T) {
 			name := names.Draw(t, "name")
-			code, value := r.Delete(object(name))
+			code, value := tab.Delete(object(name))
 			if wantCode, wantValue := m.deleteMap(name); code != wantCode || value != wantValue {
 				t.Fatalf("Delete(%s) returned code %d, value %d; want %d, %d", name, code, value, wantCode, wantValue)
 			}
@@ -76,23 +76,23 @@ func checkRoom(t *rapid.T, seen map[string]int) {
 				core.Done: "map deleted", core.Busy: "map not empty", core.NotFound: "map missing",
 			}[code]]++
 		},
-		"tidy": func(t *rapid.T) { r.Tidy(object(names.Draw(t, "name"))) },
-		"copy": func(*rapid.T) { copied, copiedModel, sum = r.Copy(), m.clone(), r.Sum() },
+		"tidy": func(t *rapid.T) { tab.Tidy(object(names.Draw(t, "name"))) },
+		"copy": func(*rapid.T) { copied, copiedModel, sum = tab.Copy(), m.clone(), tab.Sum() },
 		"restore": func(t *rapid.T) {
-			restored, err := restore(saved(t, &r))
+			restored, err := restore(saved(t, &tab))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if restored.Sum() != r.Sum() {
-				t.Fatal("the restored Room has another hash")
+			if restored.Sum() != tab.Sum() {
+				t.Fatal("the restored Table has another hash")
 			}
-			r = restored
+			tab = restored
 			if slices.ContainsFunc(m.maps, func(mm modelMap) bool { return len(mm.pairs) > 0 }) {
 				seen["restored with entries"]++
 			}
 		},
 		"": func(t *rapid.T) {
-			compare(t, &r, &m)
+			compare(t, &tab, &m)
 			compare(t, &copied, &copiedModel)
 			if copied.Sum() != sum {
 				t.Fatal("a copy has changed")
@@ -164,32 +164,32 @@ func situation(op table.Op, got table.Result) string {
 	return "other"
 }
 
-func compare(t *rapid.T, r *table.Room, m *model) {
-	if faults := r.Check(m.lastRevision); len(faults) > 0 {
+func compare(t *rapid.T, tab *table.Table, m *model) {
+	if faults := tab.Check(m.lastRevision); len(faults) > 0 {
 		t.Fatal(faults)
 	}
-	if err := r.CheckSum(); err != nil {
+	if err := tab.CheckSum(); err != nil {
 		t.Fatal(err)
 	}
 	for _, from := range []core.Object{
 		{}, {Kind: core.Map - 1, Name: "z"}, object("a"), object("a\x00"), object("b"), object("c"), {Kind: core.Map + 1},
 	} {
-		got, ok := r.First(from)
+		got, ok := tab.First(from)
 		if want, exists := m.first(from); got != want || ok != exists {
 			t.Fatalf("First(%v) is %v (%v), want %v (%v)", from, got, ok, want, exists)
 		}
 	}
 	for _, name := range []string{"a", "aa", "b", "c"} {
 		mm := m.find(name)
-		var want core.Traits
+		var want core.Properties
 		if mm != nil {
-			want = core.Traits{Held: int64(len(mm.pairs)), Bytes: int64(mm.bytes()), Codec: mm.codec}
+			want = core.Properties{Held: int64(len(mm.pairs)), Bytes: int64(mm.bytes()), Codec: mm.codec}
 		}
-		if got, ok := r.Traits(object(name)); got != want || ok != (mm != nil) {
+		if got, ok := tab.Traits(object(name)); got != want || ok != (mm != nil) {
 			t.Fatalf("the traits of %s are %+v (%v), want %+v", name, got, ok, want)
 		}
 		var pairs []table.Pair
-		for key, e := range r.Entries(object(name)) {
+		for key, e := range tab.Entries(object(name)) {
 			pairs = append(pairs, table.Pair{Key: key, Entry: e})
 		}
 		if diff := gocmp.Diff(mm.sorted(), pairs, cmpopts.EquateEmpty()); diff != "" {
@@ -199,8 +199,8 @@ func compare(t *rapid.T, r *table.Room, m *model) {
 }
 
 // saved returns the records that Save emits.
-func saved(t interface{ Fatal(...any) }, r *table.Room) (records [][]byte) {
-	err := r.Save(func(b []byte) error {
+func saved(t interface{ Fatal(...any) }, tab *table.Table) (records [][]byte) {
+	err := tab.Save(func(b []byte) error {
 		records = append(records, slices.Clone(b))
 		return nil
 	})
@@ -212,9 +212,9 @@ func saved(t interface{ Fatal(...any) }, r *table.Room) (records [][]byte) {
 
 var errNoRecord = errors.New("there are no more records")
 
-func restore(records [][]byte) (table.Room, error) {
-	r := table.NewRoom()
-	err := r.Restore(func() (*wire.Decoder, error) {
+func restore(records [][]byte) (table.Table, error) {
+	tab := table.NewTable()
+	err := tab.Restore(func() (*wire.Decoder, error) {
 		if len(records) == 0 {
 			return nil, errNoRecord
 		}
@@ -222,5 +222,5 @@ func restore(records [][]byte) (table.Room, error) {
 		records = records[1:]
 		return d, nil
 	})
-	return r, err
+	return tab, err
 }

@@ -37,12 +37,17 @@ const (
 	MaxRedrive   = 4_096    // dead letters that one call sends back
 )
 
-// VersionOfLimiters is the version of the state machine that has limiters, slots, groups, minimum holds,
-// results of onces that expire, delayed elements and retry policies.
-const VersionOfLimiters = 6
-
-// VersionOfQuotas is the version of the state machine that has quotas, idle timeouts and the commands that clean up.
-const VersionOfQuotas = 9
+// The state machine version that each feature requires. Package machine lists the ones that clients do not need.
+const (
+	VersionOfLimiters   = 6 // rate limiters
+	VersionOfSlots      = 6 // numbered semaphore permits
+	VersionOfGroups     = 6 // groups of waiters that take turns
+	VersionOfMinHold    = 6 // minimum hold times
+	VersionOfOnceExpiry = 6 // once results that expire
+	VersionOfDelays     = 6 // delayed channel elements
+	VersionOfRetries    = 6 // retry policies, dead letters and unused deliveries
+	VersionOfQuotas     = 9 // quotas, idle timeouts and cleanup commands
+)
 
 // ValidName reports whether an object may have that name: 1 to MaxName bytes of UTF-8 without
 // control characters.

@@ -22,8 +22,8 @@ func (a Object) Compare(b Object) int {
 // Next returns the first possible object after a.
 func (a Object) Next() Object { return Object{a.Kind, a.Name + "\x00"} }
 
-// Traits describe an object, apart from its holders and waiters.
-type Traits struct {
+// Properties describe an object, apart from its holders and waiters.
+type Properties struct {
 	Limit   int64  // limit of a semaphore that is in force; capacity of a channel; burst of a limiter
 	Held    int64  // permits; all elements of a channel; count of a wait group; entries of a map
 	Unacked int64  // elements that were received but not acknowledged

@@ -88,9 +88,9 @@ func (s *objectSummary) count(o *machine.Summary, r *redact.Redactor) {
 	if o.Waiting > 0 {
 		kind.Waited++
 	}
-	kind.Delayed += o.Traits.Delayed
-	kind.SetAside += o.Traits.Aside
-	r.AddNames(o.On.Name, o.Traits.Policy.DeadLetter)
+	kind.Delayed += o.Properties.Delayed
+	kind.SetAside += o.Properties.Aside
+	r.AddNames(o.On.Name, o.Properties.Policy.DeadLetter)
 	if o.Holder != nil {
 		kind.Held++
 		addClient(r, o.Holder)

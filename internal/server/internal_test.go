@@ -44,19 +44,19 @@ func TestExpectedWaits(t *testing.T) {
 			[]time.Duration{0, 50 * time.Second},
 		},
 		"a semaphore with permits left": {
-			machine.Description{On: core.Object{Kind: core.Semaphore}, Traits: core.Traits{Limit: 4, Held: 2}, Holders: []machine.Party{{N: 2, Age: s}}},
+			machine.Description{On: core.Object{Kind: core.Semaphore}, Properties: core.Properties{Limit: 4, Held: 2}, Holders: []machine.Party{{N: 2, Age: s}}},
 			[]time.Duration{0},
 		},
 		"a full semaphore": {
 			machine.Description{
-				On: core.Object{Kind: core.Semaphore}, Traits: core.Traits{Limit: 2, Held: 2}, Waiting: 3, Waiters: []machine.Party{waiter, waiter, waiter},
+				On: core.Object{Kind: core.Semaphore}, Properties: core.Properties{Limit: 2, Held: 2}, Waiting: 3, Waiters: []machine.Party{waiter, waiter, waiter},
 				Holders: []machine.Party{{N: 1, Age: 8 * s}, {N: 1, Age: 3 * s}},
 			},
 			[]time.Duration{2 * time.Second, 7 * time.Second, 12 * time.Second, 17 * time.Second},
 		},
 		"a semaphore with too few permits left for the first": {
 			machine.Description{
-				On: core.Object{Kind: core.Semaphore}, Traits: core.Traits{Limit: 4, Held: 2}, Waiting: 2, Waiters: []machine.Party{{N: 4}, waiter},
+				On: core.Object{Kind: core.Semaphore}, Properties: core.Properties{Limit: 4, Held: 2}, Waiting: 2, Waiters: []machine.Party{{N: 4}, waiter},
 				Holders: []machine.Party{{N: 1, Age: 8 * s}, {N: 1, Age: 3 * s}},
 			},
 			[]time.Duration{7 * time.Second, 17 * time.Second, 17 * time.Second},

@@ -63,6 +63,6 @@ func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Le
 		return err
 	}
 	c.Request, c.Op.Type = request, machine.OpEnd
-	c.Op.Unused = unused && s.cfg.Replica.State().Version >= machine.VersionOfLimiters
+	c.Op.Unused = unused && s.cfg.Replica.State().Version >= core.VersionOfRetries
 	return s.change(ctx, action, c)
 }

@@ -12,6 +12,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/query"
 	"coordd.dev/internal/core/quota"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/replica"
@@ -32,7 +33,7 @@ func addLargestOverviews(tb testing.TB, to map[string][]proto.Message) {
 	view := m.machine.View(0)
 
 	objects := new(coordv1.SearchObjectsResponse)
-	for _, o := range view.SearchObjects(&machine.ObjectSearch{Page: machine.Page{Limit: searchMost}}).Objects {
+	for _, o := range query.SearchObjects(view, &query.ObjectSearch{Page: machine.Page{Limit: searchMost}}).Objects {
 		objects.Objects = append(objects.Objects, &coordv1.FoundObject{Summary: summaryOf(&o.Summary), DeadLetter: longName(0)})
 	}
 	past := slices.Repeat([]replica.KeptChange{{Change: machine.Change{
@@ -81,7 +82,7 @@ func largestContention(tb testing.TB) *coordv1.GetContentionResponse {
 	for i, s := range sessions {
 		m.applyOp(s, largestWait(arm(i+1, false)))
 	}
-	out := contentionOf(m.machine.View(0).Contention(&machine.Scope{}, 0, protocol.ProcessOf))
+	out := contentionOf(query.FindContention(m.machine.View(0), &query.Scope{}, 0, protocol.ProcessOf))
 	out.Clients = slices.Repeat(out.GetClients()[:1], len(out.GetEdges()))
 	out.Refused = []*coordv1.RefusedDeadlock{{Waits: []*coordv1.CycleWait{{Note: strings.Repeat("n", replica.MaxRefusedBytes)}}}}
 	return out

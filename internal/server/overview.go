@@ -14,6 +14,7 @@ import (
 	"coordd.dev/channel"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/query"
 	"coordd.dev/internal/server/admission"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
@@ -45,8 +46,8 @@ func (o *overview) view() machine.View {
 }
 
 // parseScope returns the objects of a kind and with a prefix that the caller may see.
-func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.Kind, prefix string) (machine.Scope, error) {
-	s := machine.Scope{Prefix: protocol.Clip(prefix, core.MaxName)}
+func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.Kind, prefix string) (query.Scope, error) {
+	s := query.Scope{Prefix: protocol.Clip(prefix, core.MaxName)}
 	if kind != coordv1.Kind_KIND_UNSPECIFIED {
 		if s.Kind = protocol.ParseKind(kind); s.Kind == protocol.UnknownKind {
 			return s, apierror.Invalid("%s: kind %d is not known to this version; choose another", action, kind)
@@ -78,15 +79,15 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 	if err != nil {
 		return nil, err
 	}
-	search := &machine.ObjectSearch{
+	search := &query.ObjectSearch{
 		Scope: scope, Page: page, Session: core.SessionID(req.GetSessionId()),
-		Contains: machine.NewSubstring(protocol.Clip(req.GetContains(), core.MaxName)),
+		Contains: query.NewSubstring(protocol.Clip(req.GetContains(), core.MaxName)),
 	}
 	if req.GetGroupShards() {
 		search.ShardSets = o.cfg.Replica.ShardSets()
 	}
 	view := o.view()
-	found := view.SearchObjects(search)
+	found := query.SearchObjects(view, search)
 	out := &coordv1.SearchObjectsResponse{Index: view.Index(), Total: found.Total, Contended: found.Contended}
 	counts := make(map[string]map[string]int64) // by dead-letter channel, which many channels may share
 	for i := range found.Objects {
@@ -98,11 +99,11 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 		if s.Waiting > 0 {
 			object.LongestWait = protocol.Duration(s.LongestWait)
 		}
-		if dead := o.deadLetterChannel(ctx, &s.Traits); dead != "" {
+		if dead := o.deadLetterChannel(ctx, &s.Properties); dead != "" {
 			if counts[dead] == nil {
 				counts[dead] = view.CountDeadLetters(channel.Named(dead))
 			}
-			object.DeadLetter, object.DeadLetters = dead, counts[dead][s.On.Name]+s.Traits.Aside
+			object.DeadLetter, object.DeadLetters = dead, counts[dead][s.On.Name]+s.Properties.Aside
 		}
 		out.Objects = append(out.Objects, object)
 	}
@@ -111,7 +112,7 @@ func (o *overview) SearchObjects(ctx context.Context, req *coordv1.SearchObjects
 
 // deadLetterChannel returns the name of an object's dead-letter channel, or "" if it has none that the
 // caller may read.
-func (o *overview) deadLetterChannel(ctx context.Context, of *core.Traits) string {
+func (o *overview) deadLetterChannel(ctx context.Context, of *core.Properties) string {
 	if name := of.Policy.DeadLetter; name != "" && o.admission.MayRead(ctx, channel.Named(name)) {
 		return name
 	}
@@ -196,7 +197,7 @@ func (o *overview) SearchSessions(ctx context.Context, req *coordv1.SearchSessio
 	out := &coordv1.SearchSessionsResponse{Index: view.Index()}
 	var found []machine.SessionInfo
 	if id := core.SessionID(req.GetSessionId()); id == 0 {
-		found, out.Total = view.SearchSessions(page, matches)
+		found, out.Total = query.SearchSessions(view, page, matches)
 	} else if info, live := view.Session(id); live && (matches == nil || matches(id, info.Metadata)) {
 		if out.Total = 1; page.Offset == 0 {
 			found = append(found, info)
@@ -220,7 +221,7 @@ func (o *overview) GetContention(ctx context.Context, req *coordv1.GetContention
 		return nil, err
 	}
 	view := o.view()
-	out := contentionOf(view.Contention(&scope, int64(minCycleAge), protocol.ProcessOf))
+	out := contentionOf(query.FindContention(view, &scope, int64(minCycleAge), protocol.ProcessOf))
 	out.Index = view.Index()
 	for _, d := range o.cfg.Replica.RefusedDeadlocks() {
 		if !touches(d.Cycle, &scope) {
@@ -236,12 +237,12 @@ func (o *overview) GetContention(ctx context.Context, req *coordv1.GetContention
 }
 
 // touches reports whether a wait of a deadlock wants or holds an object of a scope.
-func touches(cycle []machine.CycleWait, scope *machine.Scope) bool {
+func touches(cycle []machine.CycleWait, scope *query.Scope) bool {
 	inScope := func(r machine.ObjectRef) bool { return scope.Has(r.On) }
 	return slices.ContainsFunc(cycle, func(w machine.CycleWait) bool { return inScope(w.Wants) || slices.ContainsFunc(w.Holds, inScope) })
 }
 
-func contentionOf(c machine.Contention) *coordv1.GetContentionResponse {
+func contentionOf(c query.Contention) *coordv1.GetContentionResponse {
 	out := &coordv1.GetContentionResponse{Contended: c.Contended, Cycles: c.Cycles, Cut: c.Cut, WorkerWaits: c.WorkerWaits}
 	for _, client := range c.Clients {
 		out.Clients = append(out.Clients, &coordv1.ContendingClient{

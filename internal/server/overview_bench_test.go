@@ -13,6 +13,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/query"
 	"coordd.dev/internal/server/protocol"
 )
 
@@ -79,27 +80,29 @@ func BenchmarkOverview(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			m, hottest := c.build(b)
 			first, deep := machine.Page{Limit: pageDefault}, machine.Page{Offset: 90_000, Limit: pageDefault}
-			search := func(s machine.ObjectSearch) func(machine.View) { return func(v machine.View) { v.SearchObjects(&s) } }
-			measure := func(name string, query func(machine.View)) {
+			search := func(s query.ObjectSearch) func(machine.View) {
+				return func(v machine.View) { query.SearchObjects(v, &s) }
+			}
+			measure := func(name string, run func(machine.View)) {
 				b.Run(name, func(b *testing.B) {
 					b.ReportAllocs()
 					runtime.GC()
 					before := cpuMillis(b)
 					for b.Loop() {
-						query(m.machine.View(0))
+						run(m.machine.View(0))
 					}
 					b.ReportMetric((cpuMillis(b)-before)/float64(b.N), "cpu-ms/op")
 				})
 			}
 			measure("View", func(machine.View) {})
-			measure("objects", search(machine.ObjectSearch{Page: first}))
-			measure("objects deep", search(machine.ObjectSearch{Page: deep}))
-			measure("objects contains", search(machine.ObjectSearch{Page: first, Contains: machine.NewSubstring("JOB-a1")}))
-			measure("objects of session", search(machine.ObjectSearch{Page: first, Session: 1}))
+			measure("objects", search(query.ObjectSearch{Page: first}))
+			measure("objects deep", search(query.ObjectSearch{Page: deep}))
+			measure("objects contains", search(query.ObjectSearch{Page: first, Contains: query.NewSubstring("JOB-a1")}))
+			measure("objects of session", search(query.ObjectSearch{Page: first, Session: 1}))
 			measure("last waiters", func(v machine.View) { explainPage(v, hottest, machine.Page{Offset: 9_950, Limit: pageDefault}, nil) })
-			measure("sessions deep", func(v machine.View) { v.SearchSessions(deep, nil) })
-			measure("sessions contains", func(v machine.View) { v.SearchSessions(first, protocol.SessionMatcher("Worker-09")) })
-			measure("contention", func(v machine.View) { contentionOf(v.Contention(&machine.Scope{}, 0, protocol.ProcessOf)) })
+			measure("sessions deep", func(v machine.View) { query.SearchSessions(v, deep, nil) })
+			measure("sessions contains", func(v machine.View) { query.SearchSessions(v, first, protocol.SessionMatcher("Worker-09")) })
+			measure("contention", func(v machine.View) { contentionOf(query.FindContention(v, &query.Scope{}, 0, protocol.ProcessOf)) })
 		})
 	}
 }

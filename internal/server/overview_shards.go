@@ -7,6 +7,7 @@ import (
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/query"
 )
 
 // ownersMetadataBytes limits the metadata of the owners of a set's shards in one answer.
@@ -23,7 +24,7 @@ func (o *overview) shardOwners(ctx context.Context, view machine.View, on core.O
 			return &coordv1.ShardOwners{Hidden: true}
 		}
 	}
-	return shardOwnersOf(view.Shards(on.Name))
+	return shardOwnersOf(query.Shards(view, on.Name))
 }
 
 // shardOwnersOf cuts texts and never leaves a shard out, because that would look like one without an owner.

@@ -21,10 +21,10 @@ import (
 // in one build, because a hundred builds would take much longer. Each function that a bug changes has
 // a variant for this bug, and begins with a switch that calls the variant:
 //
-//	func (r *Room) Ready(a core.Arm) core.Readiness {
+//	func (t *Table) Ready(a core.Arm) core.Readiness {
 //		switch plantedBug {
 //		case 31:
-//			return r.ReadyBug31(a)
+//			return t.ReadyBug31(a)
 //		}
 //		... the original code
 const bugVariable = "PLANTED_BUG"

@@ -11,7 +11,7 @@ func teamBugs() []bug {
 			ledger, " || l.load(c).quota.Admin", "",
 		}}},
 		{"team-pays-for-others", "an element counts to the creator of its channel", machine + "TestBytesCountToTheirWriter", []edit{{
-			"channel/channel.go", "owner: r.ledger.ClientOf(id.Session)", "owner: c.owner",
+			"channel/channel.go", "owner: t.ledger.ClientOf(id.Session)", "owner: c.owner",
 		}}},
 		{"team-usage-lost", "a node that restores a snapshot forgets what is used", machine + "TestQuotasInRandomHistories", []edit{{
 			"internal/core/machine/load.go", "m.ledger.Recount(m.charges)", "",

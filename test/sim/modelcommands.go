@@ -181,7 +181,7 @@ func (m *logModel) addWait(x *waiter) {
 }
 
 func (m *logModel) endCall(w *world, target core.ID, unused bool) {
-	m.attempt.unused = unused && m.version >= machine.VersionOfLimiters
+	m.attempt.unused = unused && m.version >= core.VersionOfRetries
 	if x := m.waits[target]; x != nil {
 		x.ending = true
 	}

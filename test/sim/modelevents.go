@@ -304,10 +304,10 @@ func (w *world) checkLeftovers() {
 			continue // the call that named a limit may have been refused
 		}
 		if d.Empty() == x.mustStay() {
-			w.failf("leftover: %s has %+v after the end of all sessions; must it exist: %v", on.Name, d.Traits, x.mustStay())
+			w.failf("leftover: %s has %+v after the end of all sessions; must it exist: %v", on.Name, d.Properties, x.mustStay())
 			return
 		}
-		want := core.Traits{Limit: x.limit, Held: int64(len(x.elements) + len(x.pairs))}
+		want := core.Properties{Limit: x.limit, Held: int64(len(x.elements) + len(x.pairs))}
 		switch {
 		case on.Kind == core.Channel && x.mustStay():
 			want.Limit, want.Resized, want.Policy, want.Aside = x.capacity, x.resized, x.policy, int64(len(x.waitingAside()))
@@ -315,14 +315,14 @@ func (w *world) checkLeftovers() {
 				want.State = core.ChannelClosed
 			}
 		case x.bucket != nil && x.mustStay():
-			x.bucket.compare(w, on, d.Traits)
+			x.bucket.compare(w, on, d.Properties)
 			continue
 		case x.cut:
 			want.State = core.WaitGroupCutShort
 		case x.onceResult != nil:
 			want.State = core.OnceDone + core.State(x.onceResult.ending-1)
 		}
-		got := d.Traits
+		got := d.Properties
 		got.Bytes, got.Codec = 0, ""
 		if got != want {
 			w.failf("leftover: %s has %+v after the end of all sessions, want %+v", on.Name, got, want)

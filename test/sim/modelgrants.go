@@ -31,7 +31,7 @@ func (m *logModel) checkGrant(w *world, x *waiter, e *machine.Event) {
 		on := m.state(a.On)
 		on.holds = append(on.holds, h)
 	}
-	if m.version >= machine.VersionOfLimiters {
+	if m.version >= core.VersionOfSlots {
 		m.assignSlots(h)
 	}
 	h.checkSlots(w, e)

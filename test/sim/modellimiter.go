@@ -106,7 +106,7 @@ func (b *bucket) expectedWait(n, queued int64) float64 {
 	return wait
 }
 
-func (b *bucket) compare(w *world, on core.Object, got core.Traits) {
+func (b *bucket) compare(w *world, on core.Object, got core.Properties) {
 	if got.Rate != b.rate || got.Limit != b.burst || got.Reserved != b.reserved() ||
 		math.Abs(got.Tokens+float64(got.Reserved)-b.tokens) > tokenTolerance {
 		w.failf("limiter: %s has %v free and %d reserved tokens of %d, at rate %v; want %+v",

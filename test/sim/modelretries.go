@@ -195,7 +195,7 @@ func (m *logModel) checkRedrive(w *world, on *objectState, n int64, e *machine.E
 }
 
 // compareElements checks that the channel has neither lost nor gained an element.
-func (o *objectState) compareElements(w *world, got core.Traits) {
+func (o *objectState) compareElements(w *world, got core.Properties) {
 	delayed, aside := len(o.filter(func(el *element) bool { return el.delayedUntil != 0 })), len(o.waitingAside())
 	if got.Held != int64(len(o.elements)) || got.Delayed != int64(delayed) || got.Aside != int64(aside) {
 		w.failf("chan: %s has %d elements, %d delayed and %d aside, want %d, %d and %d",

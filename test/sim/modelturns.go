@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/machine"
 )
 
 // The functions in this file are about the order in which a semaphore serves groups (rule D6).
@@ -47,7 +46,7 @@ func (m *logModel) assignTurn(on *objectState, x *waiter) {
 	if on.turns == nil {
 		on.turns, on.servedRounds = map[*waiter]*turn{}, map[int32]int{}
 	}
-	if on.turns[x] = new(turn); m.version < machine.VersionOfLimiters {
+	if on.turns[x] = new(turn); m.version < core.VersionOfGroups {
 		return
 	}
 	last := on.servedRounds[x.wait.Priority]

@@ -54,7 +54,7 @@ func (h *holdState) checkSlots(w *world, e *machine.Event) {
 // readUpgrade numbers the permits that are held when the cluster begins to use slots, and checks that their
 // holders are told.
 func (m *logModel) readUpgrade(w *world, version uint64, events []machine.Event) {
-	numbers := m.version < machine.VersionOfLimiters && version >= machine.VersionOfLimiters
+	numbers := m.version < core.VersionOfSlots && version >= core.VersionOfSlots
 	if m.version = max(m.version, version); !numbers {
 		return
 	}

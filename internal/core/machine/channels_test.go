@@ -83,7 +83,7 @@ func machineWithChannels() *machine.Machine {
 // An old snapshot with channels can be read, and has the same hash.
 func TestGoldenChannels(t *testing.T) {
 	old, _ := checkGoldenFile(t, "snapshot-3-channels", machineWithChannels())
-	for name, want := range map[string]core.Traits{
+	for name, want := range map[string]core.Properties{
 		"full":         {Limit: 3, Held: 3, Unacked: 2, Bytes: 14, Codec: "json"},
 		"closed":       {Limit: 2, Held: 1, Bytes: 4, State: core.ChannelClosed},
 		"closed empty": {Limit: 7, Codec: "gob", State: core.ChannelClosed},
@@ -91,8 +91,8 @@ func TestGoldenChannels(t *testing.T) {
 		"meet":         {},
 		"empty":        {Limit: 1},
 	} {
-		if d := old.Describe(chanOf(name)); d.Traits != want || !d.Stored {
-			t.Errorf("%s is %+v, should be %+v", name, d.Traits, want)
+		if d := old.Describe(chanOf(name)); d.Properties != want || !d.Stored {
+			t.Errorf("%s is %+v, should be %+v", name, d.Properties, want)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func formatList(l machine.ObjectList) string {
 		if s.Holder != nil {
 			holder = *s.Holder
 		}
-		s.Holder, s.Traits.Tokens = nil, roundTokens(s.Traits.Tokens)
+		s.Holder, s.Properties.Tokens = nil, roundTokens(s.Properties.Tokens)
 		fmt.Fprintf(&b, " %+v %+v", s, holder)
 	}
 	return b.String()

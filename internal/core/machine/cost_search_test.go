@@ -93,7 +93,7 @@ func (s *costSearch) survey() {
 		for list := (&machine.List{Kind: k, Max: 1_000}); list != nil; {
 			page := s.machine.ListObjects(list)
 			for _, o := range page.Objects {
-				s.note(o.On, o.Waiting+o.Holders+o.Traits.Held, len(page.Objects))
+				s.note(o.On, o.Waiting+o.Holders+o.Properties.Held, len(page.Objects))
 				list.After = o.On
 			}
 			if !page.More {

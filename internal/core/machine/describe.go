@@ -32,7 +32,7 @@ type Description struct {
 	Waiting  int64   // number of all waiting arms
 	Revision uint64  // of the last change of any object
 	Stored   bool    // the object exists apart from its holders and waiters; Traits describes it
-	core.Traits
+	core.Properties
 
 	MoreHolders bool              // than are listed
 	DueIn       int64             // nanoseconds until the result of a once expires, or a delayed element is due; else 0
@@ -90,12 +90,12 @@ type ObjectList struct {
 
 // A Summary describes an object in a list.
 type Summary struct {
-	On      core.Object
-	Holder  *Party // the first holder; nil if there is none
-	Holders int64  // number of holders, at most 100
-	Waiting int64  // number of waiting arms
-	Stored  bool   // as in a Description
-	Traits  core.Traits
+	On         core.Object
+	Holder     *Party // the first holder; nil if there is none
+	Holders    int64  // number of holders, at most 100
+	Waiting    int64  // number of waiting arms
+	Stored     bool   // as in a Description
+	Properties core.Properties
 }
 
 // Describe returns the holders, the waiters and the properties of an object.
@@ -122,15 +122,15 @@ func (m *Machine) answerDescribe(id core.ID, on core.Object) {
 
 func (m *Machine) describe(on core.Object, holders, waiters int) *Description {
 	d := &Description{On: on, Index: m.index, Waiting: m.queues.NumArmsOn(on), Revision: m.revision}
-	room := m.objects(on.Kind)
-	d.Traits, d.Stored = room.Traits(on)
+	objects := m.objects(on.Kind)
+	d.Properties, d.Stored = objects.Traits(on)
 	if on.Kind == core.Limiter {
 		d.Tokens -= float64(m.queues.Demand(on))
 	} else {
 		d.DueIn = m.dueIn(on)
 	}
 	textBytes := 0
-	for id := range room.Holders(on) {
+	for id := range objects.Holders(on) {
 		if len(d.Holders) == holders || textBytes > maxTextBytes {
 			d.MoreHolders = true
 			break
@@ -175,7 +175,7 @@ func (m *Machine) describe(on core.Object, holders, waiters int) *Description {
 func (d *Description) Empty() bool { return len(d.Holders) == 0 && d.Waiting == 0 && !d.Stored }
 
 // Traits returns the properties of an object, apart from its holders and waiters.
-func (m *Machine) Traits(on core.Object) core.Traits {
+func (m *Machine) Traits(on core.Object) core.Properties {
 	traits, _ := m.objects(on.Kind).Traits(on)
 	return traits
 }
@@ -287,7 +287,7 @@ func (m *Machine) firstObject(from core.Object) (on core.Object, ok bool) {
 
 func (m *Machine) summarize(on core.Object) Summary {
 	d := m.describe(on, 1, 0)
-	s := Summary{On: on, Waiting: d.Waiting, Stored: d.Stored, Traits: d.Traits}
+	s := Summary{On: on, Waiting: d.Waiting, Stored: d.Stored, Properties: d.Properties}
 	if len(d.Holders) > 0 {
 		s.Holder = &d.Holders[0]
 	}

@@ -238,7 +238,7 @@ func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *sessi
 			m.queues.Serve(w, a.On)
 		}
 	}
-	if m.version >= VersionOfLimiters {
+	if m.version >= core.VersionOfSlots {
 		m.assignSlots(id, h.Arms)
 	}
 	m.sessions.AddHeldBytes(id, m.elementBytes(id, h))

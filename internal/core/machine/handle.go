@@ -17,7 +17,7 @@ import (
 // therefore name Machine or Snapshot, and the constructors must not be inlined. Package arch checks the result.
 type Handle interface {
 	Describe(on core.Object) *Description
-	Traits(on core.Object) core.Traits
+	Traits(on core.Object) core.Properties
 	ListObjects(l *List) ObjectList
 	CheckKeyOp(op *keyop.Op, elapsed int64) KeyCheck
 	Places() []core.SessionID
@@ -59,18 +59,14 @@ type Frozen interface {
 // differ between versions. It is an interface for the same reason as [Handle]; type view documents the methods.
 type View interface {
 	Index() uint64
-	Contention(scope *Scope, minAge int64, processOf func(metadata string) Process) Contention
 	Describe(on core.Object) *Description
-	Traits(on core.Object) core.Traits
+	Traits(on core.Object) core.Properties
 	Waiters(on core.Object, page Page) WaiterPage
 	CountDeadLetters(in core.Object) map[string]int64
 	DeadLetters(of core.Object, n int) (letters []core.DeadLetter)
-	SearchObjects(s *ObjectSearch) FoundObjects
 	Sessions() SessionList
-	SearchSessions(page Page, matches func(id core.SessionID, metadata string) bool) (found []SessionInfo, total int64)
 	Session(id core.SessionID) (info SessionInfo, ok bool)
 	NumShards(set string) int
-	Shards(set string) (held []Summary)
 	Charges(add func(quota.Charge))
 	Ledger() *quota.Ledger
 	Queues() iter.Seq[channel.Queue]

@@ -96,7 +96,7 @@ func machineWithLatches() *machine.Machine {
 // An old snapshot with wait groups and onces can be read, and has the same hash.
 func TestGoldenLatches(t *testing.T) {
 	old, _ := checkGoldenFile(t, "snapshot-3-latches", machineWithLatches())
-	for on, want := range map[core.Object]core.Traits{
+	for on, want := range map[core.Object]core.Properties{
 		groupOf("counts"):  {Held: 4},
 		groupOf("both"):    {Held: 70_001, State: core.WaitGroupCutShort},
 		groupOf("zero"):    {State: core.WaitGroupCutShort},
@@ -104,8 +104,8 @@ func TestGoldenLatches(t *testing.T) {
 		onceOf("done"):     {Bytes: 6, State: core.OnceDone},
 		onceOf("panicked"): {Bytes: 4, State: core.OncePanicked},
 	} {
-		if d := old.Describe(on); !d.Stored || d.Traits != want {
-			t.Errorf("%v is %+v, should be %+v", on, d.Traits, want)
+		if d := old.Describe(on); !d.Stored || d.Properties != want {
+			t.Errorf("%v is %+v, should be %+v", on, d.Properties, want)
 		}
 	}
 }

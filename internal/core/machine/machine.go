@@ -75,13 +75,13 @@ type Machine struct {
 	queues   waitqueue.Queues
 
 	// The objects of each kind, with their holders. All of them implement objectTable.
-	locks      lock.Room
-	elections  election.Room
+	locks      lock.Table
+	elections  election.Table
 	waitGroups latch.Groups
 	onces      latch.Onces
-	maps       table.Room
-	channels   channel.Room
-	limiters   limiter.Room
+	maps       table.Table
+	channels   channel.Table
+	limiters   limiter.Table
 
 	idle   cow.Table[core.Object, idleTimer]
 	timers objectTimers
@@ -111,19 +111,19 @@ func New() *Machine {
 	m := &Machine{
 		sessions: session.NewTable(),
 		queues:   waitqueue.New(),
-		locks:    lock.NewRoom(),
+		locks:    lock.NewTable(),
 		runnable: cow.NewIndex[mark, core.ID](),
 		staged:   newStagedSnapshot(""),
 
 		version:       firstVersion,
 		uncheckedArms: map[core.ID][]int{},
 
-		elections:  election.NewRoom(),
+		elections:  election.NewTable(),
 		waitGroups: latch.NewGroups(),
 		onces:      latch.NewOnces(),
-		maps:       table.NewRoom(),
-		channels:   channel.NewRoom(),
-		limiters:   limiter.NewRoom(),
+		maps:       table.NewTable(),
+		channels:   channel.NewTable(),
+		limiters:   limiter.NewTable(),
 		timers:     newObjectTimers(),
 		idle:       cow.NewTable[core.Object, idleTimer](),
 	}

@@ -265,7 +265,7 @@ type objectTable interface {
 	Holders(on core.Object) iter.Seq[core.ID]
 
 	// Traits returns the properties of an object. ok is false if nothing is stored for it.
-	Traits(on core.Object) (t core.Traits, ok bool)
+	Traits(on core.Object) (t core.Properties, ok bool)
 }
 
 // objects returns the table that has the objects of a kind.
@@ -329,8 +329,8 @@ func (unknownKind) Holders(core.Object) iter.Seq[core.ID] {
 	return func(func(core.ID) bool) {}
 }
 
-func (unknownKind) Traits(core.Object) (core.Traits, bool) {
-	return core.Traits{}, false
+func (unknownKind) Traits(core.Object) (core.Properties, bool) {
+	return core.Properties{}, false
 }
 
 // isExclusive reports whether a hold of the arm excludes all other holds, so that it gets a token.

@@ -30,7 +30,7 @@ func (m *Machine) assignSlots(id core.ID, arms []core.Arm) {
 	}
 }
 
-// assignAllSlots numbers the permits of the holds from before VersionOfLimiters, and tells their clients.
+// assignAllSlots numbers the permits of the holds from before core.VersionOfSlots, and tells their clients.
 func (m *Machine) assignAllSlots() {
 	for id, h := range m.sessions.Holds() {
 		if !slices.ContainsFunc(h.Arms, isSemaphore) {

@@ -129,17 +129,17 @@ func (tr *trace) formatListed(l machine.ObjectList) (out []string) {
 		line += fmt.Sprintf("; %d wait", s.Waiting)
 		switch {
 		case s.On.Kind == core.Channel:
-			line += "; " + chanText(s.Traits)
+			line += "; " + chanText(s.Properties)
 		case s.On.Kind == core.Limiter:
-			line += "; " + limiterText(s.Traits)
-		case s.Traits.Limit != 0:
-			line += fmt.Sprintf("; %d of %d permits", s.Traits.Held, s.Traits.Limit)
+			line += "; " + limiterText(s.Properties)
+		case s.Properties.Limit != 0:
+			line += fmt.Sprintf("; %d of %d permits", s.Properties.Held, s.Properties.Limit)
 		}
 		if isLatch(s.On.Kind) {
-			line += "; " + latchText(s.On, s.Traits)
+			line += "; " + latchText(s.On, s.Properties)
 		}
 		if s.On.Kind == core.Map {
-			line += "; " + mapTraits(s.Traits)
+			line += "; " + mapTraits(s.Properties)
 		}
 		out = append(out, line)
 	}
@@ -255,7 +255,7 @@ func (w *parser) chanArm(verb string) (a core.Arm, ok bool) {
 }
 
 // chanText formats the properties of a channel.
-func chanText(t core.Traits) string {
+func chanText(t core.Properties) string {
 	text := fmt.Sprintf("capacity %d, %d buffered, %d unacknowledged, %d bytes", t.Limit, t.Held-t.Unacked-t.Delayed-t.Aside, t.Unacked, t.Bytes)
 	text += retryText(t)
 	if t.Codec != "" {
@@ -305,7 +305,7 @@ func (w *parser) latchArm(verb string) (a core.Arm, ok bool) {
 }
 
 // latchText formats the properties of a wait group or a once.
-func latchText(on core.Object, t core.Traits) string {
+func latchText(on core.Object, t core.Properties) string {
 	switch {
 	case on.Kind == core.WaitGroup:
 		return fmt.Sprintf("counts %d%s", t.Held, map[core.State]string{core.WaitGroupCutShort: ", cut"}[t.State])
@@ -378,7 +378,7 @@ func readText(r machine.ReadResult) string {
 	return fmt.Sprintf("read %s (%d) at %d:%s%s", codeName(r.Code), r.Value, r.Revision, dataText(r.Data), formatPairs(r.Entries))
 }
 
-func mapTraits(t core.Traits) string {
+func mapTraits(t core.Properties) string {
 	s := fmt.Sprintf("%d entries of %d bytes", t.Held, t.Bytes)
 	if t.Codec != "" {
 		s += ", codec " + t.Codec

@@ -253,17 +253,17 @@ func (tr *trace) formatDescription(d *machine.Description) string {
 	var b strings.Builder
 	switch {
 	case d.On.Kind == core.Channel && d.Stored:
-		b.WriteString("\n" + chanText(d.Traits))
+		b.WriteString("\n" + chanText(d.Properties))
 	case d.On.Kind == core.Limiter:
-		b.WriteString("\n" + limiterText(d.Traits))
+		b.WriteString("\n" + limiterText(d.Properties))
 	case d.Limit != 0:
 		fmt.Fprintf(&b, "\n%d of %d permits held", d.Held, d.Limit)
 	}
 	if isLatch(d.On.Kind) && d.Stored {
-		b.WriteString("\n" + latchText(d.On, d.Traits))
+		b.WriteString("\n" + latchText(d.On, d.Properties))
 	}
 	if d.Stored && d.On.Kind == core.Map {
-		b.WriteString("\n" + mapTraits(d.Traits))
+		b.WriteString("\n" + mapTraits(d.Properties))
 	}
 	if d.DueIn != 0 {
 		fmt.Fprintf(&b, "\ndue in %v", time.Duration(d.DueIn))

@@ -151,7 +151,7 @@ func (m *Machine) answerRequestRetry(id core.ID, was session.RequestRecord, arms
 // the name comes from the arms of the retry. If the once has no result any more, expiryOfRetry returns
 // the shortest possible time, because 0 would mean that the result never expires.
 func (m *Machine) expiryOfRetry(r session.StoredResult, arms []core.Arm) int64 {
-	if m.version < VersionOfLimiters || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
+	if m.version < core.VersionOfOnceExpiry || r.Code != core.Done || int(r.ArmIndex) >= len(arms) {
 		return 0
 	}
 	switch on := arms[r.ArmIndex].On; {

@@ -60,7 +60,7 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 	if c.Version < firstVersion || c.Version > Version {
 		return core.Invalid
 	}
-	if m.version < VersionOfLimiters && c.Version >= VersionOfLimiters {
+	if m.version < core.VersionOfSlots && c.Version >= core.VersionOfSlots {
 		m.assignAllSlots()
 	}
 	m.version = max(m.version, c.Version)

@@ -10,6 +10,7 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/query"
 	"coordd.dev/internal/testenv"
 )
 
@@ -47,7 +48,7 @@ func TestViewAgainstModel(t *testing.T) {
 	}
 }
 
-func drawSearch(h *history, all []machine.Summary) (s machine.ObjectSearch, text string) {
+func drawSearch(h *history, all []machine.Summary) (s query.ObjectSearch, text string) {
 	s.Page = machine.Page{Offset: int64(h.intn(2) * h.intn(5)), Limit: int64(1 + h.intn(2)*h.intn(20))}
 	if len(all) == 0 {
 		return s, ""
@@ -68,12 +69,12 @@ func drawSearch(h *history, all []machine.Summary) (s machine.ObjectSearch, text
 	if h.intn(3) == 0 {
 		s.Hidden = []core.Kind{core.Limiter}
 	}
-	s.Contains = machine.NewSubstring(text)
+	s.Contains = query.NewSubstring(text)
 	return s, text
 }
 
 // modelSearch returns all objects that match a search. The order of equal waits is left open.
-func modelSearch(m *machine.Machine, all []machine.Summary, s *machine.ObjectSearch, text string) (found []machine.FoundObject) {
+func modelSearch(m *machine.Machine, all []machine.Summary, s *query.ObjectSearch, text string) (found []query.FoundObject) {
 	for _, o := range all {
 		d := m.Describe(o.On)
 		own := func(p machine.Party) bool { return s.Session != 0 && p.Session == s.Session }
@@ -82,7 +83,7 @@ func modelSearch(m *machine.Machine, all []machine.Summary, s *machine.ObjectSea
 			!strings.HasPrefix(o.On.Name, s.Prefix) || !strings.Contains(strings.ToUpper(o.On.Name), text) {
 			continue
 		}
-		f := machine.FoundObject{Summary: o, SessionHolds: holds, SessionWaits: waits}
+		f := query.FoundObject{Summary: o, SessionHolds: holds, SessionWaits: waits}
 		if len(d.Holders) > 1 {
 			f.Holder = &d.Holders[0]
 		}
@@ -95,7 +96,7 @@ func modelSearch(m *machine.Machine, all []machine.Summary, s *machine.ObjectSea
 	return found
 }
 
-func compareWaits(a, b machine.FoundObject) int {
+func compareWaits(a, b query.FoundObject) int {
 	return cmp.Or(cmp.Compare(min(b.Waiting, 1), min(a.Waiting, 1)), cmp.Compare(b.LongestWait, a.LongestWait))
 }
 
@@ -104,7 +105,7 @@ func pageOf[T any](all []T, p machine.Page) []T {
 }
 
 // foundText formats objects without the slots of their holders.
-func foundText(found []machine.FoundObject) string {
+func foundText(found []query.FoundObject) string {
 	var b strings.Builder
 	for _, o := range found {
 		var holder machine.Party
@@ -124,9 +125,9 @@ func compareSearch(t *testing.T, h *history, all []machine.Summary, reached map[
 	}
 	s, text := drawSearch(h, all)
 	view := h.machine.View(0)
-	page, everything := view.SearchObjects(&s), s
+	page, everything := query.SearchObjects(view, &s), s
 	everything.Page = machine.Page{Limit: 1_000}
-	got := view.SearchObjects(&everything).Objects
+	got := query.SearchObjects(view, &everything).Objects
 	if want := pageOf(got, s.Page); foundText(page.Objects) != foundText(want) {
 		t.Errorf("%+v: the page is\n%swant this part of the whole list:\n%s", s, foundText(page.Objects), foundText(want))
 	}
@@ -134,11 +135,11 @@ func compareSearch(t *testing.T, h *history, all []machine.Summary, reached map[
 		t.Errorf("%+v: the longest wait does not come first: %+v", s, got)
 	}
 	want := modelSearch(h.machine, all, &s, text)
-	contended := len(slices.DeleteFunc(slices.Clone(want), func(o machine.FoundObject) bool { return o.Waiting == 0 }))
+	contended := len(slices.DeleteFunc(slices.Clone(want), func(o query.FoundObject) bool { return o.Waiting == 0 }))
 	if page.Total != int64(len(want)) || page.Contended != int64(contended) || len(got) != len(want) {
 		t.Fatalf("%+v: %d objects, a total of %d with %d contended; want %d with %d", s, len(got), page.Total, page.Contended, len(want), contended)
 	}
-	slices.SortFunc(got[:contended], func(a, b machine.FoundObject) int { return cmp.Or(compareWaits(a, b), a.On.Compare(b.On)) })
+	slices.SortFunc(got[:contended], func(a, b query.FoundObject) int { return cmp.Or(compareWaits(a, b), a.On.Compare(b.On)) })
 	if foundText(got) != foundText(want) {
 		t.Errorf("%+v: found\n%swant\n%s", s, foundText(got), foundText(want))
 	}
@@ -173,7 +174,7 @@ func compareSessions(t *testing.T, h *history) {
 		matches = func(id core.SessionID, metadata string) bool { return id%2 == 0 || metadata == "host-1" }
 		want = slices.DeleteFunc(want, func(s machine.SessionInfo) bool { return !matches(s.ID, s.Metadata) })
 	}
-	got, total := h.machine.View(0).SearchSessions(page, matches)
+	got, total := query.SearchSessions(h.machine.View(0), page, matches)
 	if !slices.Equal(got, pageOf(want, page)) || total != int64(len(want)) {
 		t.Errorf("page %v of %d sessions is %+v, want that of %+v", page, total, got, want)
 	}
@@ -193,7 +194,7 @@ func TestViewIsAhead(t *testing.T) {
 	r.frame(s, endOp(1))
 
 	text := func(v machine.View) string {
-		found := v.SearchObjects(&machine.ObjectSearch{Page: machine.Page{Limit: 2}}).Objects
+		found := query.SearchObjects(v, &query.ObjectSearch{Page: machine.Page{Limit: 2}}).Objects
 		session, _ := v.Session(s)
 		return fmt.Sprint(found[0].LongestWait/ms, found[0].Holder.Age/ms, session.Remaining/ms,
 			found[1].Holder.LockDelayLeft, v.Describe(found[1].On).Holders[0].LockDelayLeft)
@@ -203,36 +204,5 @@ func TestViewIsAhead(t *testing.T) {
 	}
 	if got, want := text(late), "120500 120500 0 1 1"; got != want {
 		t.Errorf("after 2 min the wait, the hold, the lease and the lock-delay are %s, want %s", got, want)
-	}
-}
-
-// The total of a first page comes from a count of the locks. It includes each lock once, whether it has
-// several readers, or waiters and no holder.
-func TestTotalOfLocks(t *testing.T) {
-	r := newHarness(t)
-	r.play("A a:r, B a:r, A b, B b, A c, B c&free, C free, A d, A s:1")
-	for limit := range int64(6) {
-		if got := r.machine.View(0).SearchObjects(&machine.ObjectSearch{Page: machine.Page{Limit: 1 + limit}}); got.Total != 6 || got.Contended != 3 {
-			t.Errorf("a page of %d has a total of %d with %d contended, want 6 with 3", 1+limit, got.Total, got.Contended)
-		}
-	}
-}
-
-func TestSubstring(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
-	draw := func(most int) string {
-		letters := []string{"a", "A", "z", "Z", "@", "`", "[", "{", "é", "É"}
-		var b strings.Builder
-		for range r.IntN(most + 1) {
-			b.WriteString(letters[r.IntN(len(letters))])
-		}
-		return b.String()
-	}
-	lower := strings.NewReplacer("A", "a", "Z", "z").Replace
-	for range 20_000 {
-		text, part := draw(30), draw(3)
-		if got, want := machine.NewSubstring(part).In(text), strings.Contains(lower(text), lower(part)); got != want {
-			t.Fatalf("%q is in %q: %t, want %t", part, text, got, want)
-		}
 	}
 }

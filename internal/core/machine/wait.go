@@ -28,7 +28,7 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 		return
 	}
 	w := m.newWaiter(op)
-	if !plain && m.version >= VersionOfLimiters {
+	if !plain && m.version >= core.VersionOfGroups {
 		m.queues.AssignRounds(&w)
 	}
 	m.recheckBehind(&w)

@@ -24,9 +24,9 @@ type Config struct {
 	Audit          *audit.Log     // nil records nothing
 	Quota          Quota          // of each client
 	Logger         *slog.Logger
-	MachineVersion func() uint64                 // that the cluster uses now
-	Traits         func(core.Object) core.Traits // of an object in the state of this node
-	Ledger         func() *quota.Ledger          // a copy of that of this node
+	MachineVersion func() uint64                     // that the cluster uses now
+	Traits         func(core.Object) core.Properties // of an object in the state of this node
+	Ledger         func() *quota.Ledger              // a copy of that of this node
 	Refusals       *telemetry.Refusals
 }
 

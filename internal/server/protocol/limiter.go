@@ -80,7 +80,7 @@ func checkBucket(action string, b *coordv1.TokenBucket) error {
 }
 
 // EncodeBucket returns the settings of a limiter, or nil for another kind or if nothing is stored.
-func EncodeBucket(kind core.Kind, stored bool, t *core.Traits) *coordv1.TokenBucket {
+func EncodeBucket(kind core.Kind, stored bool, t *core.Properties) *coordv1.TokenBucket {
 	if kind != core.Limiter || !stored {
 		return nil
 	}
@@ -98,7 +98,7 @@ func limiterState(d *machine.Description) string {
 
 // bucketMismatchText returns what is wrong with the bucket of an arm, or "" if it does not contradict a
 // limiter that has this burst.
-func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.Traits) string {
+func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.Properties) string {
 	if a.On.Kind != core.Limiter || a.Limit == core.AnyCapacity {
 		return ""
 	}

@@ -177,7 +177,7 @@ func EncodeDescription(d *machine.Description) *coordv1.Description {
 		State:          coordv1.ObjectState(d.State),
 		Stored:         d.Stored,
 
-		Bucket:      EncodeBucket(d.On.Kind, d.Stored, &d.Traits),
+		Bucket:      EncodeBucket(d.On.Kind, d.Stored, &d.Properties),
 		Tokens:      d.Tokens,
 		Reserved:    d.Reserved,
 		RetryPolicy: encodeRetryPolicy(d.Policy),

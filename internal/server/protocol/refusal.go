@@ -35,7 +35,7 @@ type explanation struct {
 // RefusalError returns the error of a call to which the machine gave another answer than the one
 // the caller needs. stored returns the present properties of an object, which the outcome does not
 // have.
-func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.Object) core.Traits) error {
+func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.Object) core.Properties) error {
 	u := explain(&c.Op, o, stored)
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {
 		return status.Errorf(codes.Internal, "%s: the machine answered %v", action, o.Code)
@@ -47,7 +47,7 @@ func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.O
 }
 
 // explain has one line for each code.
-func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Traits) explanation {
+func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Properties) explanation {
 	value := map[string]string{apierror.MetaValue: strconv.FormatInt(o.Value, 10)}
 	switch o.Code {
 	case core.Busy:
@@ -221,7 +221,7 @@ func closedText(op *machine.Op, arm uint32) string {
 
 // explainMismatch names the object that has another capacity, limit or codec. The object may have
 // changed or be gone by now; then only the value from the outcome is known.
-func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.Traits) explanation {
+func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.Properties) explanation {
 	u := explanation{reason: coordv1.Reason_REASON_MISMATCH, metadata: map[string]string{}}
 	switch {
 	case value == core.DeadLetterUnfit:
@@ -250,7 +250,7 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 }
 
 // sizeMismatchText says which object has value as its capacity, limit or burst.
-func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core.Traits) string {
+func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core.Properties) string {
 	if op.Type == machine.OpResize {
 		return "the channel was made with capacity 0, which cannot be changed; choose another name"
 	}
@@ -376,7 +376,7 @@ func notFoundText(op *machine.Op) string {
 }
 
 // ReadRefused returns the error of a read that the map refused.
-func ReadRefused(action string, r *machine.Read, result machine.ReadResult, stored func(core.Object) core.Traits) error {
+func ReadRefused(action string, r *machine.Read, result machine.ReadResult, stored func(core.Object) core.Properties) error {
 	op := &machine.Op{Type: machine.OpMap, On: r.On, MapOp: &r.Op}
 	u := explain(op, &Outcome{Code: result.Code, Value: result.Value}, stored)
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {

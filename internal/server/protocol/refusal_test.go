@@ -116,7 +116,7 @@ func TestReasonsOfOutcomes(t *testing.T) {
 		core.Granted:   coordv1.Reason_REASON_INVALID, // the call expected Done
 		core.Done:      coordv1.Reason_REASON_INVALID,
 	}
-	noTraits := func(core.Object) core.Traits { return core.Traits{} }
+	noTraits := func(core.Object) core.Properties { return core.Properties{} }
 	for code := core.Granted; code <= core.Forbidden; code++ {
 		for op := machine.OpWait; op <= machine.OpRedrive; op++ {
 			err := RefusalError("call", &machine.Call{Op: machine.Op{Type: op}}, &Outcome{Code: code, Value: 5}, noTraits)

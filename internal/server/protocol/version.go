@@ -21,7 +21,7 @@ func RestrictFrame(f *machine.Frame, version uint64) {
 				op.Wait.Arms[k].Delegated = false
 			}
 		}
-		if version < machine.VersionOfLimiters {
+		if version < core.VersionOfRetries {
 			op.Unused = false
 		}
 		if neededVersion(op) > version {

@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"coordd.dev/internal/core"
-	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/query"
 )
 
 // The functions of this file read the encoded descriptions of all sessions for one answer. They do not
@@ -54,7 +54,7 @@ func cutText(who string) (key, value, rest string) {
 
 // ProcessOf returns the process that an encoded Who names, or the zero Process if it lacks the host or
 // the pid. The clients for Python and TypeScript add a random "client" to these.
-func ProcessOf(who string) (p machine.Process) {
+func ProcessOf(who string) (p query.Process) {
 	for who != "" {
 		var key, value string
 		switch key, value, who = cutText(who); key {
@@ -67,7 +67,7 @@ func ProcessOf(who string) (p machine.Process) {
 		}
 	}
 	if p.Host == "" || p.PID == "" {
-		return machine.Process{}
+		return query.Process{}
 	}
 	return p
 }
@@ -91,7 +91,7 @@ func SessionMatcher(text string) func(id core.SessionID, who string) bool {
 	if text == "" {
 		return nil
 	}
-	part := machine.NewSubstring(text)
+	part := query.NewSubstring(text)
 	digits, err := strconv.ParseUint(text, 16, 64)
 	bits, isHex := 4*len(text), err == nil
 	return func(id core.SessionID, who string) bool {

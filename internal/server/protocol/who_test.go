@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coordv1 "coordd.dev/api/coord/v1"
-	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/query"
 )
 
 func encodeWho(tb testing.TB, name string, metadata map[string]string) string {
@@ -22,20 +22,20 @@ func TestProcessOf(t *testing.T) {
 	long := strings.Repeat("x", 1_000)
 	for _, c := range []struct {
 		metadata map[string]string
-		want     machine.Process
+		want     query.Process
 	}{
-		{map[string]string{"host": "a", "pid": "1"}, machine.Process{Host: "a", PID: "1"}},
-		{map[string]string{"": "", "a": long, "client": "c", "host": long, "pid": "1"}, machine.Process{Host: long, PID: "1", Client: "c"}},
-		{map[string]string{"host": "a", "client": "c"}, machine.Process{}},
-		{map[string]string{"host": "", "pid": "1"}, machine.Process{}},
-		{nil, machine.Process{}},
+		{map[string]string{"host": "a", "pid": "1"}, query.Process{Host: "a", PID: "1"}},
+		{map[string]string{"": "", "a": long, "client": "c", "host": long, "pid": "1"}, query.Process{Host: long, PID: "1", Client: "c"}},
+		{map[string]string{"host": "a", "client": "c"}, query.Process{}},
+		{map[string]string{"host": "", "pid": "1"}, query.Process{}},
+		{nil, query.Process{}},
 	} {
 		who := encodeWho(t, long, c.metadata)
 		if got := ProcessOf(who); got != c.want {
 			t.Errorf("the process of %v is %+v, want %+v", c.metadata, got, c.want)
 		}
 		for end := range len(who) {
-			if got := ProcessOf(who[:end]); got != c.want && got != (machine.Process{}) {
+			if got := ProcessOf(who[:end]); got != c.want && got != (query.Process{}) {
 				t.Errorf("the first %d bytes of %v have the process %+v", end, c.metadata, got)
 			}
 		}

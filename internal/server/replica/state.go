@@ -108,7 +108,7 @@ func (r *Replica) List(l *machine.List) machine.ObjectList {
 }
 
 // Traits returns the stored properties of an object in the state of this node.
-func (r *Replica) Traits(on core.Object) core.Traits {
+func (r *Replica) Traits(on core.Object) core.Properties {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machine.Traits(on)

@@ -1,4 +1,4 @@
-package machine
+package query
 
 import (
 	"slices"
@@ -75,7 +75,7 @@ type graphObject struct {
 // buildClientGraph returns the graph of all waits, with all of them stuck.
 func (v view) buildClientGraph(l *waitList, minAge int64, processOf func(metadata string) Process) *clientGraph {
 	g := &clientGraph{
-		waitList: l, v: v, latest: v.m.clock - core.Clock(minAge),
+		waitList: l, v: v, latest: v.Clock - core.Clock(minAge),
 		holds: make([]graphHold, 0, len(l.queues)), waitInfo: make([]graphWait, len(l.waits)),
 		armInfo: make([]graphArm, len(l.arms)), queueInfo: make([]graphObject, len(l.queues)), waitArms: make([]int32, len(l.arms)),
 	}
@@ -107,13 +107,13 @@ func (v view) buildClientGraph(l *waitList, minAge int64, processOf func(metadat
 
 // lasts reports whether a hold is old enough for a cycle, and lasts until its program releases it.
 func (g *clientGraph) lasts(id core.ID) bool {
-	h, _ := g.v.m.sessions.Hold(id)
+	h, _ := g.v.SessionTable.Hold(id)
 	return h.Since <= g.latest && h.DelayedUntil == 0 && !h.Arms[0].Delegated
 }
 
 // addHolds adds the holds of all objects that have waiters.
 func (g *clientGraph) addHolds() {
-	locks, next := &g.v.m.locks, int32(0)
+	locks, next := g.v.LockTable, int32(0)
 	if len(g.queues)*holdersPerSearch > locks.NumHolders() {
 		next = g.scanHolders()
 	}
@@ -125,7 +125,7 @@ func (g *clientGraph) addHolds() {
 			}
 			continue
 		}
-		for id := range g.v.m.objects(on.Kind).Holders(on) {
+		for id := range g.v.Holders(on) {
 			g.addHold(queue, id, lock.Share{N: 1})
 		}
 	}
@@ -134,7 +134,7 @@ func (g *clientGraph) addHolds() {
 // scanHolders adds the holds of locks and semaphores, which are the first kinds, in one pass over all
 // their holders. It returns the first queue whose holds it has not added.
 func (g *clientGraph) scanHolders() (queue int32) {
-	for h := range prefetch(g.v.m.locks.AllHolders(), func(h *lock.Holder) string { return h.On.Name }) {
+	for h := range prefetch(g.v.LockTable.AllHolders(), func(h *lock.Holder) string { return h.On.Name }) {
 		for ; int(queue) < len(g.queues); queue++ {
 			c := g.queues[queue].on.Compare(h.On)
 			if c == 0 {

@@ -1,4 +1,4 @@
-package machine
+package query
 
 import (
 	"iter"
@@ -6,12 +6,32 @@ import (
 	"strings"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
 )
+
+// A view is the state that a query reads. Exported functions take a machine.View instead; see [machine.Tables].
+type view struct{ *machine.Tables }
+
+// A Scope selects objects by kind and name.
+type Scope struct {
+	Kind   core.Kind // 0 for all kinds
+	Prefix string
+	Hidden []core.Kind // kinds that are left out
+}
+
+// Has reports whether the scope has an object.
+func (s *Scope) Has(on core.Object) bool {
+	return s.hasKind(on.Kind) && strings.HasPrefix(on.Name, s.Prefix)
+}
+
+func (s *Scope) hasKind(k core.Kind) bool {
+	return k != 0 && (s.Kind == 0 || s.Kind == k) && !slices.Contains(s.Hidden, k)
+}
 
 // An ObjectSearch selects a page of objects.
 type ObjectSearch struct {
 	Scope
-	Page
+	machine.Page
 	Contains Substring      // a part of the name
 	Session  core.SessionID // unless it is 0, only objects that this session holds or waits for
 
@@ -27,7 +47,7 @@ type FoundObjects struct {
 
 // A FoundObject is an object on a page. Its holder has no slots, which could be thousands.
 type FoundObject struct {
-	Summary
+	machine.Summary
 	LongestWait int64 // age of the oldest waiting call in nanoseconds, if one waits
 
 	SessionHolds, SessionWaits bool // what the session of the search does with the object; both may be true
@@ -37,7 +57,8 @@ type FoundObject struct {
 
 // SearchObjects returns objects, the longest wait first. Objects without waiters follow in the order
 // of kind and name. Sets of shards in which one has no owner come before all.
-func (v view) SearchObjects(s *ObjectSearch) FoundObjects {
+func SearchObjects(state machine.View, s *ObjectSearch) FoundObjects {
+	v := view{machine.TablesOf(state)}
 	waits, own := v.listWaits(), v.objectsOfSession(s.Session)
 	matches := func(on core.Object) bool {
 		return s.Has(on) && s.Contains.In(on.Name) && (s.Session == 0 || own.holds(on) || own.waitsFor(on))
@@ -47,7 +68,7 @@ func (v view) SearchObjects(s *ObjectSearch) FoundObjects {
 	contended := waits.matching(func(on core.Object) bool { return matches(on) && !sets.removes(on) })
 	if from, to := max(s.Offset-found.Total, 0), s.Offset+s.Limit-found.Total; from < int64(len(contended)) && to > 0 {
 		for _, i := range waits.longestWaits(contended, int(to))[from:] {
-			found.Objects = append(found.Objects, FoundObject{Summary: v.summarize(waits.queues[i].on), LongestWait: waits.longestWait(i, v.m.clock)})
+			found.Objects = append(found.Objects, FoundObject{Summary: v.Summarize(waits.queues[i].on), LongestWait: waits.longestWait(i, v.Clock)})
 		}
 	}
 	found.Total += int64(len(contended))
@@ -59,7 +80,7 @@ func (v view) SearchObjects(s *ObjectSearch) FoundObjects {
 		}
 	}
 	for _, on := range scan.page {
-		found.Objects = append(found.Objects, FoundObject{Summary: v.summarize(on)})
+		found.Objects = append(found.Objects, FoundObject{Summary: v.Summarize(on)})
 	}
 	for i := range found.Objects {
 		o := &found.Objects[i]
@@ -73,15 +94,15 @@ func (v view) SearchObjects(s *ObjectSearch) FoundObjects {
 }
 
 // pageOf counts objects, and returns those on a page.
-func (v view) pageOf(objects []core.Object, page Page, waits *waitList) (found FoundObjects) {
+func (v view) pageOf(objects []core.Object, page machine.Page, waits *waitList) (found FoundObjects) {
 	for _, on := range objects {
 		var o FoundObject
 		if i, ok := slices.BinarySearchFunc(waits.queues, on, func(q listedQueue, on core.Object) int { return q.on.Compare(on) }); ok {
-			o.LongestWait = waits.longestWait(int32(i), v.m.clock)
+			o.LongestWait = waits.longestWait(int32(i), v.Clock)
 			found.Contended++
 		}
-		if page.has(found.Total) {
-			o.Summary = v.summarize(on)
+		if page.Includes(found.Total) {
+			o.Summary = v.Summarize(on)
 			found.Objects = append(found.Objects, o)
 		}
 		found.Total++
@@ -105,7 +126,7 @@ type idleScan struct {
 func (c *idleScan) addKind(kind core.Kind) {
 	s, before := c.search, c.total
 	from := core.Object{Kind: kind, Name: s.Prefix}
-	objects := c.v.m.objects(kind).Objects(from)
+	objects := c.v.Objects(from)
 	if s.Session != 0 {
 		objects = c.own.heldFrom(from)
 	}
@@ -113,13 +134,13 @@ func (c *idleScan) addKind(kind core.Kind) {
 	for on := range prefetch(objects, func(on *core.Object) string { return on.Name }) {
 		switch {
 		case allLocks && c.total >= s.Offset+s.Limit:
-			c.total = before + c.v.m.locks.NumLocks() - c.heldLocksWithWaiters()
+			c.total = before + c.v.LockTable.NumLocks() - c.heldLocksWithWaiters()
 			return
 		case on.Kind != kind || s.Prefix != "" && !strings.HasPrefix(on.Name, s.Prefix):
 			return
 		case !s.Contains.In(on.Name) || len(c.contended) > 0 && c.skipTo(on) || kind != core.Lock && c.sets.removes(on):
 			continue
-		case s.has(c.total):
+		case s.Includes(c.total):
 			c.page = append(c.page, on)
 		}
 		c.total++
@@ -133,7 +154,7 @@ func (c *idleScan) heldLocksWithWaiters() (n int64) {
 		if q.on.Kind != core.Lock {
 			break
 		}
-		if head := c.waits.arms[q.first].wait; !c.waits.waits[head].needsAll || c.v.m.locks.Ready(core.Arm{On: q.on}) == core.Blocked {
+		if head := c.waits.arms[q.first].wait; !c.waits.waits[head].needsAll || c.v.LockTable.Ready(core.Arm{On: q.on}) == core.Blocked {
 			n++
 		}
 	}
@@ -160,7 +181,7 @@ type sessionObjects struct{ heldLocks, heldOthers, awaited []core.Object }
 
 func (v view) objectsOfSession(s core.SessionID) (own sessionObjects) {
 	locks := 0
-	for id, h := range v.m.sessions.ScanHolds(s) {
+	for id, h := range v.SessionTable.ScanHolds(s) {
 		if id.Session != s {
 			break
 		}
@@ -173,9 +194,9 @@ func (v view) objectsOfSession(s core.SessionID) (own sessionObjects) {
 		}
 	}
 	if locks > 0 {
-		own.heldLocks = slices.AppendSeq(make([]core.Object, 0, locks), v.m.locks.LocksOf(s, core.Object{}))
+		own.heldLocks = slices.AppendSeq(make([]core.Object, 0, locks), v.LockTable.LocksOf(s, core.Object{}))
 	}
-	for id, w := range v.m.queues.Scan(s) {
+	for id, w := range v.WaitQueues.Scan(s) {
 		if id.Session != s {
 			break
 		}
@@ -207,24 +228,10 @@ func (o *sessionObjects) waitsFor(on core.Object) bool {
 	return found
 }
 
-// heldFrom yields the held objects in order, from the given one on. Like an objectTable, it may leave out
+// heldFrom yields the held objects in order, from the given one on. Like Tables.Objects, it may leave out
 // those of later kinds.
 func (o *sessionObjects) heldFrom(first core.Object) iter.Seq[core.Object] {
 	list := o.held(first.Kind)
 	i, _ := slices.BinarySearchFunc(list, first, core.Object.Compare)
 	return slices.Values(list[i:])
-}
-
-// summarize returns the summary of an object with the oldest of its described holders, which explains the
-// waits best.
-func (v view) summarize(on core.Object) Summary {
-	s := v.m.summarize(on)
-	if s.Holders > 1 {
-		s.Holder = &v.m.describe(on, maxParties, 0).Holders[0]
-	}
-	if s.Holder != nil {
-		keepDelayed(s.Holder)
-		s.Holder.Slots = nil
-	}
-	return s
 }

@@ -1,18 +1,17 @@
-package machine
+package query
 
 import (
 	"iter"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/session"
 )
 
-// Sessions returns all live sessions, except key sessions.
-func (v view) Sessions() SessionList { return v.m.listSessions() }
-
 // SearchSessions returns a page of the live sessions that match, ordered by id, and the number of all
 // that do. It leaves out key sessions. If matches is nil, all sessions match.
-func (v view) SearchSessions(page Page, matches func(id core.SessionID, metadata string) bool) (found []SessionInfo, total int64) {
+func SearchSessions(state machine.View, page machine.Page, matches func(id core.SessionID, metadata string) bool) (found []machine.SessionInfo, total int64) {
+	v := view{machine.TablesOf(state)}
 	var ids []core.SessionID
 	sessions := v.liveSessions()
 	if matches != nil {
@@ -20,13 +19,13 @@ func (v view) SearchSessions(page Page, matches func(id core.SessionID, metadata
 	}
 	for s := range sessions {
 		if matches == nil && total >= page.Offset+page.Limit {
-			total, _ = v.m.sessions.Len()
+			total, _ = v.SessionTable.Len()
 			break
 		}
 		if matches != nil && !matches(s.id, s.lease.Metadata) {
 			continue
 		}
-		if page.has(total) {
+		if page.Includes(total) {
 			ids = append(ids, s.id)
 		}
 		total++
@@ -45,9 +44,9 @@ type leasedSession struct {
 
 // liveSessions yields the live sessions except key sessions.
 func (v view) liveSessions() iter.Seq[leasedSession] {
-	keys, _ := v.m.sessions.NumKeys() // without keys, no lease has to be read
+	keys, _ := v.SessionTable.NumKeys() // without keys, no lease has to be read
 	return func(yield func(leasedSession) bool) {
-		for id, st := range v.m.sessions.Sessions() {
+		for id, st := range v.SessionTable.Sessions() {
 			if !st.Ended && (keys == 0 || !st.IsKey()) && !yield(leasedSession{id, st.Lease()}) {
 				return
 			}
@@ -55,35 +54,11 @@ func (v view) liveSessions() iter.Seq[leasedSession] {
 	}
 }
 
-// Session describes a session, which may be a key session. ok is false if it is not live.
-func (v view) Session(id core.SessionID) (info SessionInfo, ok bool) {
-	st, live := v.m.sessions.Live(id)
-	if !live {
-		return SessionInfo{}, false
-	}
-	l, _ := v.m.sessions.Lease(id)
-	return SessionInfo{
-		ID: id, Metadata: l.Metadata, TTL: l.TTL, Remaining: max(leaseRemaining(l, st, v.m.clock), 0),
-		Holds: countCalls(v.m.sessions.ScanHolds(id), id), Waits: countCalls(v.m.queues.Scan(id), id), Revoked: st.Revoked,
-	}, true
-}
-
-// countCalls returns how many of the first calls belong to a session.
-func countCalls[V any](calls iter.Seq2[core.ID, V], of core.SessionID) (n int64) {
-	for id := range calls {
-		if id.Session != of {
-			break
-		}
-		n++
-	}
-	return n
-}
-
 // unarySessions yields those of the given sessions that have no stream. They may have ended.
 func (v view) unarySessions(ids []core.SessionID) iter.Seq[leasedSession] {
 	return func(yield func(leasedSession) bool) {
 		for _, id := range ids {
-			if st, ok := v.m.sessions.State(id); ok && st.Epoch == 0 && !yield(leasedSession{id, st.Lease()}) {
+			if st, ok := v.SessionTable.State(id); ok && st.Epoch == 0 && !yield(leasedSession{id, st.Lease()}) {
 				return
 			}
 		}

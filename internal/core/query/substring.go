@@ -1,4 +1,4 @@
-package machine
+package query
 
 // A Substring finds a text in others. It ignores the case of ASCII letters. Every text contains the
 // zero Substring.

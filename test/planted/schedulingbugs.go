@@ -89,7 +89,7 @@ func retryBugs() []bug {
 			"channel/record.go", "c.numElements() == c.aside", "c.numElements() == c.aside+c.delayed",
 		}}},
 		{"retry-letter-lost", "a dead letter is dropped if it is not the last one that waits aside", catcher, []edit{{
-			"channel/deadletter.go", "r.add(&dead, w.priority, w.element)", "if c.aside == 0 {\nr.add(&dead, w.priority, w.element)\n}",
+			"channel/deadletter.go", "t.add(&dead, w.priority, w.element)", "if c.aside == 0 {\nt.add(&dead, w.priority, w.element)\n}",
 		}}},
 		{"retry-foreign-letter", "Redrive also takes the dead letters of other channels", catcher + " objects=3", []edit{{
 			"channel/deadletter.go", "e.dead == nil || e.dead.Channel != obj.Name", "e.dead == nil",

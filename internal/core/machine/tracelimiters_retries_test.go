@@ -120,7 +120,7 @@ func expiryText(in int64) string {
 	return fmt.Sprintf(", expires in %v", time.Duration(in))
 }
 
-func limiterText(t core.Traits) string {
+func limiterText(t core.Properties) string {
 	text := fmt.Sprintf("rate %.6g, burst %d, %.6g tokens, %d reserved", t.Rate.PerSecond(), t.Limit, t.Tokens, t.Reserved)
 	if t.Resized {
 		text += ", set"
@@ -129,7 +129,7 @@ func limiterText(t core.Traits) string {
 }
 
 // retryText formats the elements of a channel that cannot be received now, and its retry policy.
-func retryText(t core.Traits) (text string) {
+func retryText(t core.Properties) (text string) {
 	if t.Delayed > 0 {
 		text += fmt.Sprintf(", %d delayed", t.Delayed)
 	}

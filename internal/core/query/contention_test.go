@@ -1,4 +1,4 @@
-package machine_test
+package query_test
 
 import (
 	"fmt"
@@ -11,14 +11,15 @@ import (
 
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/core/query"
 )
 
 // processNamed takes the metadata of a session as the name of its process. "?" is an unknown process.
-func processNamed(metadata string) machine.Process {
+func processNamed(metadata string) query.Process {
 	if metadata == "?" {
-		return machine.Process{}
+		return query.Process{}
 	}
-	return machine.Process{Host: metadata}
+	return query.Process{Host: metadata}
 }
 
 // play makes calls such as "A x", each in a session of its own, 1 ms apart. After the client comes a lock
@@ -71,7 +72,7 @@ func parsePlayedArm(text string) core.Arm {
 
 // edgesText returns the edges that want accepts, sorted: A>x waits, and A<x holds. Edges of the second and
 // later cycles end with its number.
-func edgesText(c machine.Contention, want func(machine.ContentionEdge) bool) string {
+func edgesText(c query.Contention, want func(query.ContentionEdge) bool) string {
 	var edges []string
 	for _, e := range c.Edges {
 		text := c.Clients[e.Client].Metadata + map[bool]string{false: ">", true: "<"}[e.Holds] + c.Objects[e.Object].On.Name
@@ -86,18 +87,30 @@ func edgesText(c machine.Contention, want func(machine.ContentionEdge) bool) str
 	return strings.Join(edges, " ")
 }
 
-func inCycle(e machine.ContentionEdge) bool { return e.Cycle != 0 }
+func inCycle(e query.ContentionEdge) bool { return e.Cycle != 0 }
 
-func (r *harness) contention(scope machine.Scope) machine.Contention {
-	return r.machine.View(0).Contention(&scope, 0, processNamed)
+func (r *harness) contention(scope query.Scope) query.Contention {
+	return query.FindContention(r.machine.View(0), &scope, 0, processNamed)
 }
 
 // A cycle is as old as its youngest wait or hold.
 func TestYoungCyclesAreNotMarked(t *testing.T) {
-	for name, last := range map[string][2]string{"wait": {"c 2 end 1", "+5s b 2 lock x"}, "hold": {"b 2 lock x", "+5s c 2 end 1"}} {
-		m := machineOf(t, "open a; open b; open c", "c 1 lock x; b 1 lock y", "a 1 lock x, 2 lock y", last[0], last[1])
+	for name, last := range map[string]int{"hold": 0, "wait": 1} {
+		r := newHarness(t)
+		a := r.open(3, minute)
+		b, c := a+1, a+2
+		r.frame(c, lockOp("x"))
+		r.frame(b, lockOp("y"))
+		r.frame(a, lockOp("x"), lockOp("y"))
+		steps := []func(){
+			func() { r.frame(c, machine.Op{Type: machine.OpEnd, Target: 1}) }, // a acquires x
+			func() { r.frame(b, lockOp("x")) },
+		}
+		steps[1-last]()
+		r.apply(5000 * ms)
+		steps[last]()
 		for elapsed, want := range map[int64]int64{999 * ms: 0, 1000 * ms: 1} {
-			if got := m.View(elapsed).Contention(&machine.Scope{}, 1000*ms, processNamed).Cycles; got != want {
+			if got := query.FindContention(r.machine.View(elapsed), &query.Scope{}, 1000*ms, processNamed).Cycles; got != want {
 				t.Errorf("with a %s that is %d ms old, there are %d cycles, want %d", name, elapsed/ms, got, want)
 			}
 		}
@@ -145,12 +158,12 @@ func TestCycles(t *testing.T) {
 			r := newHarness(t)
 			r.apply(0, &machine.Upgrade{Version: machine.Version})
 			r.play(c.calls)
-			got := r.contention(machine.Scope{})
+			got := r.contention(query.Scope{})
 			if text := edgesText(got, inCycle); text != c.want || got.Cycles != c.cycles || got.Cut {
 				t.Errorf("%d cycles with the edges %q, cut %t; want %d with %q", got.Cycles, text, got.Cut, c.cycles, c.want)
 			}
 			r.hold(200) // the holders are searched for now, and no longer scanned
-			if diff := cmp.Diff(got, r.contention(machine.Scope{})); diff != "" {
+			if diff := cmp.Diff(got, r.contention(query.Scope{})); diff != "" {
 				t.Errorf("other locks change the answer:\n%s", diff)
 			}
 		})
@@ -186,7 +199,7 @@ func TestCyclesAgainstModel(t *testing.T) {
 		}
 		slices.Sort(want)
 		withCycle += min(len(want), 1)
-		if got := strings.ReplaceAll(edgesText(r.contention(machine.Scope{}), inCycle), "#2", ""); got != strings.Join(slices.Compact(want), " ") {
+		if got := strings.ReplaceAll(edgesText(r.contention(query.Scope{}), inCycle), "#2", ""); got != strings.Join(slices.Compact(want), " ") {
 			t.Fatalf("seed %d: the cycles have the edges %q, want %q", seed, got, want)
 		}
 	}
@@ -207,11 +220,11 @@ func TestContentionShowsWhatMatters(t *testing.T) {
 		r.play(fmt.Sprintf("Q%02d x", i))
 	}
 	r.play("H0 x, A y, B x, B x")
-	got := r.contention(machine.Scope{})
+	got := r.contention(query.Scope{})
 	if len(got.Objects) != 30 || got.Contended != 42 || got.Cycles != 1 {
 		t.Fatalf("%d of %d objects with %d cycles, want 30 of 42 with 1", len(got.Objects), got.Contended, got.Cycles)
 	}
-	want := []machine.ContendedObject{
+	want := []query.ContendedObject{
 		{On: parsePlayedArm("x").On, Holders: 1, Waiting: 23, LongestWait: 23 * ms},
 		{On: parsePlayedArm("y").On, Holders: 1, Waiting: 1, LongestWait: 2 * ms},
 		{On: parsePlayedArm("old00").On, Holders: 1, Waiting: 1, LongestWait: 104 * ms},
@@ -219,13 +232,13 @@ func TestContentionShowsWhatMatters(t *testing.T) {
 	if diff := cmp.Diff(want, got.Objects[:3]); diff != "" {
 		t.Error(diff)
 	}
-	if text := edgesText(got, func(e machine.ContentionEdge) bool { return e.Object == 0 }); text != "A<x B>x H0>x Q00>x Q01>x Q02>x" {
+	if text := edgesText(got, func(e query.ContentionEdge) bool { return e.Object == 0 }); text != "A<x B>x H0>x Q00>x Q01>x Q02>x" {
 		t.Errorf("x has the edges %s", text)
 	}
 	if e := got.Edges[1]; e.Age != ms || e.Note != "x" || e.Session != got.Clients[e.Client].Session {
 		t.Errorf("the edge of B is %+v, want its older wait", e)
 	}
-	if diff := cmp.Diff(got, r.contention(machine.Scope{})); diff != "" {
+	if diff := cmp.Diff(got, r.contention(query.Scope{})); diff != "" {
 		t.Errorf("the second answer differs:\n%s", diff)
 	}
 }
@@ -234,11 +247,11 @@ func TestContentionShowsWhatMatters(t *testing.T) {
 func TestContentionOfScope(t *testing.T) {
 	r := newHarness(t)
 	r.play("C p, D q, C q, D p, A team/x, B y, A y, B team/x")
-	got := r.contention(machine.Scope{Prefix: "team/"})
+	got := r.contention(query.Scope{Prefix: "team/"})
 	if text := edgesText(got, inCycle); text != "A<team/x B>team/x" || got.Cycles != 1 || got.Contended != 1 || len(got.Clients) != 2 || len(got.Edges) != 2 {
 		t.Errorf("the cycle has the edges %s in %+v", text, got)
 	}
-	if got := r.contention(machine.Scope{Kind: core.Semaphore}); !cmp.Equal(got, machine.Contention{}) {
+	if got := r.contention(query.Scope{Kind: core.Semaphore}); !cmp.Equal(got, query.Contention{}) {
 		t.Errorf("the semaphores have %+v, want nothing", got)
 	}
 }
@@ -252,13 +265,13 @@ func TestRingOfClients(t *testing.T) {
 	}
 	for i := range n {
 		if i == n-1 {
-			if got := r.contention(machine.Scope{}); got.Cycles != 0 || got.Cut {
+			if got := r.contention(query.Scope{}); got.Cycles != 0 || got.Cut {
 				t.Errorf("the chain has %d cycles, cut %t", got.Cycles, got.Cut)
 			}
 		}
 		r.play(fmt.Sprintf("C%d %04d", i, (i+1)%n))
 	}
-	if got := r.contention(machine.Scope{}); got.Cycles != 1 || got.Cut {
+	if got := r.contention(query.Scope{}); got.Cycles != 1 || got.Cut {
 		t.Errorf("the ring has %d cycles, cut %t", got.Cycles, got.Cut)
 	}
 }
@@ -273,7 +286,7 @@ func TestCycleSearchIsLimited(t *testing.T) {
 	for i := range n - 1 {
 		r.play(fmt.Sprintf("C%d %04d, W%d shared", i, i+1, i))
 	}
-	if got := r.contention(machine.Scope{}); !got.Cut || got.Cycles != 0 || len(got.Objects) != 30 {
+	if got := r.contention(query.Scope{}); !got.Cut || got.Cycles != 0 || len(got.Objects) != 30 {
 		t.Errorf("cut %t, %d cycles, %d objects; want a cut search without cycles, and 30 objects", got.Cut, got.Cycles, len(got.Objects))
 	}
 }
@@ -285,7 +298,7 @@ func TestCycleOfStreams(t *testing.T) {
 	r.frame(s, lockOp("x"))
 	r.frame(s+1, lockOp("y"), lockOp("x"))
 	r.frame(s, lockOp("y"))
-	if got := r.contention(machine.Scope{}); got.Cycles != 1 || len(got.Clients) != 2 {
+	if got := r.contention(query.Scope{}); got.Cycles != 1 || len(got.Clients) != 2 {
 		t.Errorf("got %+v, want a cycle of two clients", got)
 	}
 }

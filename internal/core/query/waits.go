@@ -1,4 +1,4 @@
-package machine
+package query
 
 import (
 	"cmp"
@@ -47,10 +47,10 @@ type listedQueue struct {
 
 // listWaits reads all queues. It reads no name of a lock, because each would be a cache miss.
 func (v view) listWaits() *waitList {
-	q := &v.m.queues
+	q := v.WaitQueues
 	l := &waitList{make([]listedWait, 0, q.Len()), make([]listedArm, 0, q.NumArms()), make([]listedQueue, 0, q.NumObjects())}
 	for id, w := range q.All() {
-		l.waits = append(l.waits, listedWait{id, w.Arms, waitStart{w.Since, w.Ticket}, w.Commit == core.CommitAll, v.m.isWorkerWait(w.Arms, w.Options)})
+		l.waits = append(l.waits, listedWait{id, w.Arms, waitStart{w.Since, w.Ticket}, w.Commit == core.CommitAll, v.isWorkerWait(w.Arms, w.Options)})
 	}
 	for id, arm := range q.Arms(core.Object{}) {
 		l.arms = append(l.arms, listedArm{l.indexOf(id), int32(arm)})

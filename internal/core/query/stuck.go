@@ -1,8 +1,8 @@
-package machine
+package query
 
 import "coordd.dev/internal/core"
 
-// This file and view_cycles.go look for deadlocks among calls that promise nothing, which deadlock.go
+// This file and cycles.go look for deadlocks among calls that promise nothing, which the machine
 // cannot refuse. The result is a suspicion, because it assumes that a client releases nothing while one
 // of its calls is stuck:
 //

@@ -1,9 +1,10 @@
-package machine
+package query
 
 import (
 	"slices"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
 )
 
@@ -53,11 +54,12 @@ type ContentionEdge struct {
 	Age     int64 // nanoseconds
 }
 
-// Contention returns who waits for the objects of a scope, and who holds them. It looks for cycles among
+// FindContention returns who waits for the objects of a scope, and who holds them. It looks for cycles among
 // all waits and holds that are at least minAge nanoseconds old, and reports the part of each that is in the
 // scope. processOf interprets the metadata of a session without a stream; such sessions are one client if
 // their process is known and the same.
-func (v view) Contention(scope *Scope, minAge int64, processOf func(metadata string) Process) Contention {
+func FindContention(state machine.View, scope *Scope, minAge int64, processOf func(metadata string) Process) Contention {
+	v := view{machine.TablesOf(state)}
 	waits, ofWorkers := v.listWaits().withoutWorkers(scope)
 	queues := waits.matching(scope.Has)
 	if len(queues) == 0 {
@@ -128,7 +130,7 @@ func (b *contentionBuilder) addObject(queue int32) {
 		return candidate{b.waits[wait].id, b.waitInfo[wait].client, b.cycles.ofArm[i]}
 	})
 	b.out.Objects = append(b.out.Objects, ContendedObject{
-		On: q.on, Holders: int64(holds.end - holds.first), Waiting: int64(q.end - q.first), LongestWait: b.longestWait(queue, b.v.m.clock),
+		On: q.on, Holders: int64(holds.end - holds.first), Waiting: int64(q.end - q.first), LongestWait: b.longestWait(queue, b.v.Clock),
 	})
 }
 
@@ -145,8 +147,8 @@ func (b *contentionBuilder) addEdges(first, end int32, holds bool, call func(int
 		}
 		e := &edges[k]
 		e.Cycle = max(e.Cycle, c.cycle)
-		if since, options := b.describeCall(c.id, holds); e.Session == 0 || int64(b.v.m.clock-since) > e.Age {
-			e.Session, e.Note, e.Age = c.id.Session, options.Get().Note, int64(b.v.m.clock-since)
+		if since, options := b.describeCall(c.id, holds); e.Session == 0 || int64(b.v.Clock-since) > e.Age {
+			e.Session, e.Note, e.Age = c.id.Session, options.Get().Note, int64(b.v.Clock-since)
 		}
 	}
 	for k, e := range edges {
@@ -172,10 +174,10 @@ func (b *contentionBuilder) chooseClients(first, end int32, holds bool, call fun
 
 func (b *contentionBuilder) describeCall(id core.ID, holds bool) (since core.Clock, options *waitqueue.Options) {
 	if holds {
-		h, _ := b.v.m.sessions.Hold(id)
+		h, _ := b.v.SessionTable.Hold(id)
 		return h.Since, h.Options
 	}
-	w, _ := b.v.m.queues.Get(id)
+	w, _ := b.v.WaitQueues.Get(id)
 	return w.Since, w.Options
 }
 
@@ -183,7 +185,7 @@ func (b *contentionBuilder) describeCall(id core.ID, holds bool) (since core.Clo
 func (b *contentionBuilder) showClient(client int32, s core.SessionID) int32 {
 	i, ok := b.indexes[client]
 	if !ok {
-		l, _ := b.v.m.sessions.Lease(s)
+		l, _ := b.v.SessionTable.Lease(s)
 		i = int32(len(b.out.Clients))
 		b.indexes[client] = i
 		b.out.Clients = append(b.out.Clients, ContendingClient{s, l.Metadata, l.Key != nil})

@@ -1,50 +1,18 @@
-package machine
+package query
 
 import (
-	"iter"
 	"slices"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// This file shows people the sets of shards that clients compose (see core.ShardName). No entry of the log
-// depends on it.
-
-// ShardSetOf returns the name of the set if a call with this note on this object is that of a worker for a
-// shard, and otherwise "".
-func (m *Machine) ShardSetOf(on core.Object, note string) string {
-	if on.Kind != core.Election || note == "" {
-		return ""
-	}
-	if set, shard, ok := core.ParseShardName(on.Name); ok {
-		if n := m.numShards(set); shard < n && note == core.ShardNote(n) {
-			return set
-		}
-	}
-	return ""
-}
-
-// OwnedShardSets yields the name of the set for each shard that a worker holds.
-func (m *Machine) OwnedShardSets() iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for on := range m.elections.Objects(core.Object{}) {
-			id, _ := m.elections.Leader(on)
-			h, _ := m.sessions.Hold(id)
-			if set := m.ShardSetOf(on, h.Options.Get().Note); set != "" && !yield(set) {
-				return
-			}
-		}
-	}
-}
-
-// NumShards returns the number of shards that a set with this name would have, or 0 if there can be none.
-func (v view) NumShards(set string) int { return v.m.numShards(set) }
-
 // Shards returns the elections of a set that are held, by their numbers.
-func (v view) Shards(set string) (held []Summary) {
+func Shards(state machine.View, set string) (held []machine.Summary) {
+	v := view{machine.TablesOf(state)}
 	for shard := range v.NumShards(set) {
-		if s := v.summarize(core.Object{Kind: core.Election, Name: core.ShardName(set, shard)}); s.Holder != nil {
+		if s := v.Summarize(core.Object{Kind: core.Election, Name: core.ShardName(set, shard)}); s.Holder != nil {
 			held = append(held, s)
 		}
 	}
@@ -76,14 +44,15 @@ func (v view) groupShards(s *ObjectSearch, matches func(core.Object) bool) (g sh
 			g.byName[set] = &ShardCounts{Shards: n, Unowned: n}
 		}
 	}
-	for on := range v.m.elections.Objects(core.Object{Kind: core.Election, Name: s.Prefix}) {
+	for on := range v.Objects(core.Object{Kind: core.Election, Name: s.Prefix}) {
 		if len(g.byName) == 0 || !s.Has(on) {
 			break
 		}
 		if c := g.ofShard(on); c != nil {
-			id, _ := v.m.elections.Leader(on)
-			if h, _ := v.m.sessions.Hold(id); h.DelayedUntil == 0 {
-				c.Unowned--
+			for id := range v.Holders(on) {
+				if h, _ := v.SessionTable.Hold(id); h.DelayedUntil == 0 {
+					c.Unowned--
+				}
 			}
 		}
 	}
@@ -123,7 +92,7 @@ func (g *shardGroups) removes(on core.Object) bool {
 
 // countWorkers counts as the workers do: only the holders that a description lists have a share.
 func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
-	d := v.m.describe(semaphore, maxParties, maxParties)
+	d := v.Describe(semaphore)
 	standbys = int(d.Held + d.Waiting)
 	for i := range d.Holders {
 		standbys -= int(d.Holders[i].N)
@@ -141,6 +110,6 @@ func (v view) countWorkers(semaphore core.Object) (workers, standbys int) {
 
 // isWorkerWait reports whether a worker waits for a shard, or stands by. Its program goes on meanwhile, and
 // gives up its own shards when it must, so the wait is in no deadlock.
-func (m *Machine) isWorkerWait(arms []core.Arm, options *waitqueue.Options) bool {
-	return options != nil && len(arms) > 0 && (options.Group == core.ShardsGroup || m.ShardSetOf(arms[0].On, options.Note) != "")
+func (v view) isWorkerWait(arms []core.Arm, options *waitqueue.Options) bool {
+	return options != nil && len(arms) > 0 && (options.Group == core.ShardsGroup || v.ShardSetOf(arms[0].On, options.Note) != "")
 }

@@ -1,0 +1,47 @@
+package query
+
+import "iter"
+
+// prefetch yields the items of seq, and reads a part of their texts some time ahead. The texts of
+// neighbours in a tree are far apart in memory. A loop that does nothing but read them lets the processor
+// wait for many cache misses at once, which makes a scan of 100,000 names several times faster.
+func prefetch[T any](seq iter.Seq[T], text func(*T) string) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		b := new(prefetchBatch[T])
+		for item := range seq {
+			b.items[b.n] = item
+			if b.n++; b.n == len(b.items) && !b.flush(text, yield) {
+				return
+			}
+		}
+		b.flush(text, yield)
+	}
+}
+
+const prefetchItems = 128
+
+type prefetchBatch[T any] struct {
+	items [prefetchItems]T
+	texts [prefetchItems]string
+	n     int
+	sum   byte // keeps the compiler from removing the reads
+}
+
+func (b *prefetchBatch[T]) flush(text func(*T) string, yield func(T) bool) bool {
+	n, sum := b.n, b.sum
+	for i := range n {
+		b.texts[i] = text(&b.items[i])
+	}
+	for _, s := range b.texts[:n] {
+		if s != "" {
+			sum += s[0] + s[len(s)-1]
+		}
+	}
+	b.n, b.sum = 0, sum
+	for i := range n {
+		if !yield(b.items[i]) {
+			return false
+		}
+	}
+	return true
+}
