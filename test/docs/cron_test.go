@@ -36,7 +36,7 @@ func testCron(ctx context.Context, t *testing.T, dir, endpoint string) {
 	}
 	t.Chdir(dir)
 	began := time.Now().UTC()
-	outputs, err := runExamples(ctx, examples, "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir, "COORD_ENDPOINTS="+endpoint)
+	outputs, err := runExamples(ctx, examples, "PATH="+dir+":"+os.Getenv("PATH"), "HOME="+dir, "TZ=UTC", "COORD_ENDPOINTS="+endpoint)
 	if err != nil {
 		t.Fatal(err)
 	}
