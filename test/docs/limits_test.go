@@ -19,59 +19,59 @@ import (
 // numbers. The key is the beginning of the row. A source is the name of a Go package, or python or typescript,
 // and a name in it.
 var limitSources = map[string]string{
-	"name of an object":                   "core.MaxName",
-	"note of a hold":                      "core.MaxNote",
-	"name of a codec":                     "core.MaxCodec",
-	"calls that wait for one object":      "machine.MaxWaiters",
-	"time limit of a wait":                "machine.MaxTimeLimit",
-	"objects in a `LockAll`":              "core.MaxArms",
-	"elements that a `Select` offers":     "client.maxSelect",
-	"holds that the context of a call":    "core.MaxLineage",
-	"edges that a search for a deadlock":  "machine.maxSearchEdges machine.longEntryEdges",
-	"lock delay":                          "core.MaxLockDelay",
-	"minimum hold":                        "core.MaxMinHold",
-	"limit of a semaphore":                "core.MaxPermits",
-	"permits of a hold with slots":        "core.MaxSlots",
-	"tokens that a call takes":            "core.MaxTokens",
-	"delay of an element":                 "core.MaxDelay",
-	"value of a candidate":                "core.MaxCandidate",
-	"[shards]":                            "core.MaxArms",
-	"workers that own shards":             "machine.maxParties",
-	"value of a worker":                   "core.MaxWorkerValue",
-	"text of an error that a flight":      "client.maxFlightError",
-	"counter of a wait group":             "latch.MaxCount",
-	"result of a once":                    "core.MaxResult",
-	"time after which a once expires":     "core.MaxKeep",
-	"idle timeout":                        "core.MinIdleTimeout core.MaxKeep",
-	"entries of a map":                    "table.MaxEntries table.MaxBytes",
-	"key of a map":                        "core.MaxKey",
-	"value of a map":                      "core.MaxValue",
-	"element of a channel":                "core.MaxElement",
-	"jobs that `Chan.Work`":               "client.maxConcurrency",
-	"pause of a worker":                   "core.MinFailurePause core.MaxFailurePause",
-	"buffer of a channel":                 "core.MaxCapacity channel.MaxBytes",
-	"reason of a failed attempt":          "core.MaxReason",
-	"dead letters that one call":          "core.MaxRedrive",
-	"objects that one preview":            "server.maxPreviewed",
-	"holders that `Describe` shows":       "machine.maxParties",
+	"object name":                                    "core.MaxName",
+	"note attached to a hold":                        "core.MaxNote",
+	"codec name":                                     "core.MaxCodec",
+	"waiters per object":                             "machine.MaxWaiters",
+	"wait timeout":                                   "machine.MaxTimeLimit",
+	"objects in a `LockAll`":                         "core.MaxArms",
+	"elements that a `Select` offers":                "client.maxSelect",
+	"holds carried in a call's context":              "core.MaxLineage",
+	"edges searched by deadlock detection":           "machine.maxSearchEdges machine.longEntryEdges",
+	"lock delay":                                     "core.MaxLockDelay",
+	"minimum hold":                                   "core.MaxMinHold",
+	"permits per semaphore":                          "core.MaxPermits",
+	"numbered permits (slots) per hold":              "core.MaxSlots",
+	"tokens that a call takes":                       "core.MaxTokens",
+	"delay of an element":                            "core.MaxDelay",
+	"election candidate value":                       "core.MaxCandidate",
+	"[shards]":                                       "core.MaxArms",
+	"workers that own shards":                        "machine.maxParties",
+	"shard worker value":                             "core.MaxWorkerValue",
+	"error message shared by a flight":               "client.maxFlightError",
+	"wait group counter":                             "latch.MaxCount",
+	"result of a once":                               "core.MaxResult",
+	"time after which a once expires":                "core.MaxKeep",
+	"idle timeout":                                   "core.MinIdleTimeout core.MaxKeep",
+	"entries per map":                                "table.MaxEntries table.MaxBytes",
+	"map key":                                        "core.MaxKey",
+	"map value":                                      "core.MaxValue",
+	"channel element":                                "core.MaxElement",
+	"jobs that `Chan.Work`":                          "client.maxConcurrency",
+	"worker backoff":                                 "core.MinFailurePause core.MaxFailurePause",
+	"channel buffer":                                 "core.MaxCapacity channel.MaxBytes",
+	"reason for a failed attempt":                    "core.MaxReason",
+	"dead letters redriven per call":                 "core.MaxRedrive",
+	"objects per deletion preview":                   "server.maxPreviewed",
+	"entries in each of the holder and waiter lists": "machine.maxParties",
 	"TTL (":                               "core.MinTTL core.MaxTTL",
 	"name and metadata":                   "core.MaxMetadata",
 	"calls that wait, hold":               "session.MaxOpenCalls session.MaxDataBytes",
-	"wait groups in which":                "latch.MaxShares",
+	"wait groups with open tasks":         "latch.MaxShares",
 	"request id":                          "session.MaxRequestID",
 	"finished requests":                   "session.MaxEndedRequests",
-	"connections of a host":               "admission.b.PerHost",
+	"connections per host":                "admission.b.PerHost",
 	"sessions of the Go client":           "admission.StreamsPerClient",
-	"calls that wait for the next leader": "admission.StreamsPerClient",
+	"calls waiting for a new leader":      "admission.StreamsPerClient",
 	"other calls in progress":             "admission.CallsPerClient",
-	"such calls that wait":                "admission.maxWaitingCalls",
-	"changes that wait at the leader":     "admission.maxPendingBytes",
+	"blocked calls per gRPC connection":   "admission.maxWaitingCalls",
+	"writes queued at the leader":         "admission.maxPendingBytes",
 	"watches |":                           "admission.q.Watches admission.q.Wide",
 	"new sessions":                        "admission.q.Opens admission.q.Burst",
-	"refusals that are answered":          "admission.quickRefusals admission.refusalInterval",
+	"rejections returned without delay":   "admission.quickRefusals admission.refusalInterval",
 	"endpoints of a Go client":            "client.maxEndpoints",
-	"holds of a Python client":            "python._MAX_SESSIONS python._MAX_WAITING",
-	"holds of a TypeScript client":        "typescript.MAX_SESSIONS typescript.MAX_WAITING",
+	"holds per Python client":             "python._MAX_SESSIONS python._MAX_WAITING",
+	"holds per TypeScript client":         "typescript.MAX_SESSIONS typescript.MAX_WAITING",
 	"`sessions`":                          "quota.SessionShare",
 	"`holds`":                             "quota.HoldShare",
 	"`redis_keys`":                        "quota.NamedShare",
@@ -87,16 +87,16 @@ var limitSources = map[string]string{
 	"`maps`":                              "quota.MapShare quota.BytesShare table.Overhead",
 	"`channels`":                          "quota.CountShare quota.BytesShare channel.Overhead",
 	"open watches":                        "replica.MaxWatches replica.MaxWideWatches",
-	"changes that wait for their commit":  "raftstore.c.MaxUncommittedBytes",
+	"uncommitted writes":                  "raftstore.c.MaxUncommittedBytes",
 	"members |":                           "server.maxMembers",
-	"backups that are saved at once":      "server.maxSaves",
+	"concurrent backups":                  "server.maxSaves",
 	"backup to restore, before version 9": "machine.MaxSnapshotBytes",
 	"connections to the client":           "admission.b.Total",
 	"TLS handshake":                       "server.handshakeLimit",
 	"gRPC message":                        "server.maxMessage",
 	"JSON body":                           "gateway.maxBodySize",
 	"history for watches":                 "replica.maxChanges",
-	"console pages":                       "console.maxStreams console.streamsPerPrincipal",
+	"live console pages":                  "console.maxStreams console.streamsPerPrincipal",
 	"credentials file":                    "rights.maxFileSize rights.maxPrincipals rights.maxRules",
 	"value |":                             "keyop.MaxValue",
 	"TTL of a key":                        "keyop.MinTTL keyop.MaxTTL",
@@ -108,7 +108,7 @@ var limitSources = map[string]string{
 // statePackages hold the replicated state. Each of their exported limits is on the page, or in internalLimits.
 var statePackages = []string{"core", "machine", "session", "keyop", "lock", "election", "latch", "table", "channel", "limiter"}
 
-// internalLimits bound encodings and the work of one log entry. No user can meet them.
+// internalLimits bound encodings and the work of one log entry. No user can reach them.
 var internalLimits = []string{
 	"machine.MaxEndsPerEntry", "machine.MaxHashes", "machine.MaxPieceBytes", "machine.MaxSources",
 	"machine.MaxTimersPerEntry", "machine.MaxTrace", "machine.MaxValueBytes",
@@ -125,7 +125,7 @@ var (
 	nanoseconds = strings.NewReplacer("time.Millisecond", "1e6", "time.Second", "1e9", "time.Minute", "60e9", "time.Hour", "3600e9")
 )
 
-// A codeBase has the source of the product by the names of its packages. The test reads the source, because
+// A codeBase maps package names to their source code. The test reads the source, because
 // many limits are not exported, and some are not in Go.
 type codeBase map[string]string
 
@@ -183,7 +183,7 @@ func quantities(text string) (values []int64) {
 }
 
 // compare returns the differences between the tables of a page and the code.
-func (b codeBase) compare(page string) (faults []string) {
+func (b codeBase) compare(page string) (problems []string) {
 	rows := map[string]bool{}
 	for line := range strings.Lines(page) {
 		if row, ok := strings.CutPrefix(line, "| "); ok && !strings.HasPrefix(row, "what |") {
@@ -202,39 +202,39 @@ func (b codeBase) compare(page string) (faults []string) {
 		for source := range strings.FieldsSeq(limitSources[beginning]) {
 			value, err := b.value(source)
 			if err != nil {
-				faults = append(faults, err.Error())
+				problems = append(problems, err.Error())
 			}
 			want = append(want, value)
 		}
 		if !slices.Equal(documented, want) {
-			faults = append(faults, fmt.Sprintf("%q is %d on the page, but %d in %s", beginning, documented, want, limitSources[beginning]))
+			problems = append(problems, fmt.Sprintf("%q is %d on the page, but %d in %s", beginning, documented, want, limitSources[beginning]))
 		}
 	}
 	for row := range rows {
-		faults = append(faults, fmt.Sprintf("limitSources does not have the row %q", row))
+		problems = append(problems, fmt.Sprintf("limitSources has no entry for the row %q", row))
 	}
-	return append(faults, b.undocumented()...)
+	return append(problems, b.undocumented()...)
 }
 
-// undocumented returns the exported limits of the replicated state that the page does not have.
-func (b codeBase) undocumented() (faults []string) {
+// undocumented returns the exported limits of the replicated state that the page omits.
+func (b codeBase) undocumented() (problems []string) {
 	known := slices.Concat(internalLimits, strings.Fields(strings.Join(slices.Collect(maps.Values(limitSources)), " ")))
 	for _, pkg := range statePackages {
 		for _, m := range exportedLimit.FindAllStringSubmatch(b[pkg], -1) {
 			source := pkg + "." + m[1]
 			// A limit that is derived from other constants cannot be evaluated, and needs no row of its own.
 			if _, err := b.value(source); err == nil && !slices.Contains(known, source) {
-				faults = append(faults, "the page does not have the limit "+source)
+				problems = append(problems, "the page omits the limit "+source)
 			}
 		}
 	}
-	return faults
+	return problems
 }
 
-// docs/limits.md has the values of the code, and all limits of the replicated state.
+// docs/limits.md matches the code and lists all limits of the replicated state.
 func TestLimits(t *testing.T) {
-	for _, fault := range readCodeBase(t).compare(read(t, "docs/limits.md")) {
-		t.Errorf("docs/limits.md: %s", fault)
+	for _, problem := range readCodeBase(t).compare(read(t, "docs/limits.md")) {
+		t.Errorf("docs/limits.md: %s", problem)
 	}
 }
 
@@ -243,9 +243,9 @@ func TestLimitsNoticeChanges(t *testing.T) {
 	base, page := readCodeBase(t), read(t, "docs/limits.md")
 	before := len(base.compare(page))
 	for _, change := range []struct{ in, from, to string }{
-		{"page", "| value of a map | 64 KiB |", "| value of a map | 64 MiB |"},
-		{"page", "| value of a map | 64 KiB |\n", ""},
-		{"page", "| value of a map |", "| keys of a queue | 7 |\n| value of a map |"},
+		{"page", "| map value | 64 KiB |", "| map value | 64 MiB |"},
+		{"page", "| map value | 64 KiB |\n", ""},
+		{"page", "| map value |", "| keys of a queue | 7 |\n| map value |"},
 		{"quota", "1<<20 + 1<<16", "1 << 20"},
 		{"lock", "const MaxSlotRanges", "const MaxReaders = 7\nconst MaxSlotRanges"},
 		{"admission", "{&q.Wide, 24}", "{&q.Wide, 32}"},
@@ -254,8 +254,8 @@ func TestLimitsNoticeChanges(t *testing.T) {
 		changed := maps.Clone(base)
 		changed["page"] = page
 		changed[change.in] = strings.Replace(changed[change.in], change.from, change.to, 1)
-		if faults := changed.compare(changed["page"]); len(faults) != before+1 {
-			t.Errorf("%q instead of %q in %s gives the faults %q, want one more than before", change.to, change.from, change.in, faults)
+		if problems := changed.compare(changed["page"]); len(problems) != before+1 {
+			t.Errorf("%q instead of %q in %s gives the problems %q, want one more than before", change.to, change.from, change.in, problems)
 		}
 	}
 }
