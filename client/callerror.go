@@ -180,13 +180,13 @@ func outcomeError(o *coordv1.Outcome) error {
 	switch o.GetCode() {
 	case coordv1.Code_CODE_BUSY:
 		if o.GetDescription() == nil {
-			return fmt.Errorf("%w: %d others use it", ErrBusy, o.GetValue())
+			return fmt.Errorf("%w: the object is in use (use count %d)", ErrBusy, o.GetValue())
 		}
 		d := descriptionFrom(o.GetDescription())
 		return &BusyError{Kind: d.Kind, Name: d.Name, Holders: d.Holders, Waiting: d.Waiting}
 	case coordv1.Code_CODE_INVALID:
 		if o.GetValue() == core.MaxPermits { // older nodes report unsupported ops with this value
-			return fmt.Errorf("%w: an older node of the cluster cannot do it; upgrade all nodes", ErrInvalid)
+			return fmt.Errorf("%w: an older node does not support this operation; upgrade all nodes", ErrInvalid)
 		}
 		if o.GetValue() > 0 {
 			return fmt.Errorf("%w: more than the limit of %d", ErrInvalid, o.GetValue())
@@ -201,9 +201,9 @@ func outcomeError(o *coordv1.Outcome) error {
 		if why := o.GetData(); len(why) > 0 { // older nodes send none
 			return fmt.Errorf("%w: %s", ErrLimit, why)
 		}
-		return fmt.Errorf("%w: the limit of %d is reached; delete something, or retry later", ErrLimit, o.GetValue())
+		return fmt.Errorf("%w: the limit of %d has been reached; delete something, or retry later", ErrLimit, o.GetValue())
 	case coordv1.Code_CODE_FULL:
-		return fmt.Errorf("%w: the session has as many calls, or as much unacknowledged data, as it can have; retry later", ErrLimit)
+		return fmt.Errorf("%w: the session has too many open calls or too much unacknowledged data; retry later", ErrLimit)
 	case coordv1.Code_CODE_NOT_FOUND:
 		return ErrNotFound
 	case coordv1.Code_CODE_CLOSED:
@@ -218,7 +218,7 @@ func outcomeError(o *coordv1.Outcome) error {
 		}
 		return ErrForbidden
 	default:
-		return fmt.Errorf("%w: the cluster answered %v", ErrUnknown, o.GetCode())
+		return fmt.Errorf("%w: unexpected response code %v", ErrUnknown, o.GetCode())
 	}
 }
 
@@ -262,7 +262,7 @@ func connectionFault(err, dialled error) error {
 	case certs.ParseFault(st.Message()) != "":
 		return certs.ParseFault(st.Message())
 	case st.Code() == codes.Unimplemented, strings.Contains(st.Message(), "preface"): // not HTTP/2
-		return errors.New("it answers, but is no coordd")
+		return errors.New("it responds, but is not a coordd server")
 	}
 	return errors.New(strings.TrimPrefix(st.Message(), "connection error: desc = "))
 }

@@ -122,7 +122,7 @@ func TestChanMisusePanics(t *testing.T) {
 			"send on closed":                     {func() { closed.Send(1) }, client.ErrClosed},
 			"close of closed":                    {closed.Close, client.ErrClosed},
 			"no buffer":                          {func() { client.NewChan[int](c, "closed", 0).Recv() }, client.ErrMismatch},
-			"another codec":                      {func() { client.NewChan[string](c, "closed", 1, client.WithCodec(client.Raw())).Recv() }, client.ErrMismatch},
+			"different codec":                    {func() { client.NewChan[string](c, "closed", 1, client.WithCodec(client.Raw())).Recv() }, client.ErrMismatch},
 			"no capacity":                        {func() { client.NewChan[int](c, "x", -2).Recv() }, client.ErrInvalid},
 			"no name":                            {func() { client.NewChan[int](c, "", 1).Send(1) }, client.ErrInvalid},
 			"an element that JSON cannot encode": {func() { client.NewChan[func()](c, "x", 1).Send(nil) }, client.ErrInvalid},

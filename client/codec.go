@@ -84,7 +84,7 @@ func encode[T any](s *session, c Codec, v T) ([]byte, error) {
 		return nil, fmt.Errorf("%w: encode as %s: %w", ErrInvalid, c.Name(), err)
 	}
 	if len(b) > core.MaxElement {
-		return nil, fmt.Errorf("%w: the value has %d bytes, more than %d", ErrInvalid, len(b), core.MaxElement)
+		return nil, fmt.Errorf("%w: the value is %d bytes long (maximum %d)", ErrInvalid, len(b), core.MaxElement)
 	}
 	if _, isJSON := c.(jsonCodec); isJSON {
 		err = checkJSON(s, v, b)
@@ -102,7 +102,7 @@ func decode[T any](c Codec, data []byte) (v T, err error) {
 
 func validateCodec(c Codec) error {
 	if n := len(c.Name()); n < 1 || n > core.MaxCodec {
-		return fmt.Errorf("%w: the codec's name has %d bytes, not 1 to %d", ErrInvalid, n, core.MaxCodec)
+		return fmt.Errorf("%w: the codec name is %d bytes long (must be 1 to %d)", ErrInvalid, n, core.MaxCodec)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func encodeKey(key any) (string, error) {
 	case err != nil:
 		return "", err
 	case len(s) > core.MaxKey:
-		return "", fmt.Errorf("%w: the key has %d bytes, not 0 to %d", ErrInvalid, len(s), core.MaxKey)
+		return "", fmt.Errorf("%w: the key is %d bytes long (maximum %d)", ErrInvalid, len(s), core.MaxKey)
 	}
 	return s, nil
 }

@@ -151,7 +151,7 @@ func (s *consumer[T]) fail(job *Delivery[T], reason error) {
 		ctx, cancel := context.WithTimeout(s.answering, settleTimeout)
 		defer cancel()
 		_ = job.Requeue(ctx) // on failure, the job is redelivered when the lease expires
-		s.logger(job).Info("job given back, because the worker stops", "err", reason)
+		s.logger(job).Info("job requeued because the worker is shutting down", "err", reason)
 	default:
 		s.pace.failed(job.Attempt)
 		ctx, stop := endingAfter(s.taking, settleTimeout)

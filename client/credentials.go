@@ -139,7 +139,7 @@ func (f *tokenFile) read(now time.Time) error {
 	token := strings.TrimSpace(string(data))
 	printable := !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' })
 	if token == "" || len(token) > maxToken || !printable {
-		return fmt.Errorf("%w: %s has no token: one line without spaces", ErrInvalid, f.path)
+		return fmt.Errorf("%w: %s does not contain a token (expected one line without spaces)", ErrInvalid, f.path)
 	}
 	f.token = token
 	return nil
@@ -170,5 +170,5 @@ func (n network) checkTransport(addr string) error {
 	case n.insecure:
 		return fmt.Errorf("%w: %s is not a loopback address: %w", ErrInvalid, addr, errPlainText)
 	}
-	return fmt.Errorf("%w: %s is not a loopback address: it needs WithTLS, or WithInsecure for plain text", ErrInvalid, addr)
+	return fmt.Errorf("%w: %s is not a loopback address: use WithTLS, or WithInsecure for plain text", ErrInvalid, addr)
 }

@@ -76,7 +76,7 @@ func TestDialGarbage(t *testing.T) {
 		defer cancel()
 		_, err := client.Dial(ctx, "127.0.0.8:22", client.WithDialer(refuse))
 		wantErr(t, err, client.ErrUnavailable)
-		if got := err.Error(); got != "no coordd at 127.0.0.8:22: it answers, but is no coordd; start one: coordd dev" {
+		if got := err.Error(); got != "no coordd at 127.0.0.8:22: it responds, but is not a coordd server; start one: coordd dev" {
 			t.Error(got)
 		}
 	})
@@ -113,12 +113,12 @@ func TestDialInvalid(t *testing.T) {
 		{"nowhere", nil, []string{`endpoint "nowhere" is not host:port`}},
 		{"127.0.0.1:1,,:7600", nil, []string{`endpoint ":7600" is not host:port`}},
 		{" , ", nil, []string{`endpoint " , " is not host:port`}},
-		{"10.0.0.1:7600", nil, []string{"10.0.0.1:7600 is not a loopback address: it needs WithTLS, or WithInsecure for plain text"}},
+		{"10.0.0.1:7600", nil, []string{"10.0.0.1:7600 is not a loopback address: use WithTLS, or WithInsecure for plain text"}},
 		{strings.Repeat("127.0.0.1:1,", 3) + "db.example:7600", nil, []string{"db.example:7600 is not a loopback address"}},
-		{"", []client.Option{client.WithTTL(0)}, []string{"TTL 0s is not within 500ms to 24h0m0s"}},
-		{"", []client.Option{client.WithTTL(-time.Second), client.WithEndEarly(-1)}, []string{"TTL -1s", "ending holds -1ns early"}},
-		{"", []client.Option{client.WithTTL(3 * time.Second), client.WithEndEarly(2 * time.Second)}, []string{"ending holds 2s early: at most a third of the TTL, 1s"}},
-		{"", []client.Option{client.WithMetadata("k", strings.Repeat("v", 5000))}, []string{"more than 4096"}},
+		{"", []client.Option{client.WithTTL(0)}, []string{"TTL 0s is not between 500ms and 24h0m0s"}},
+		{"", []client.Option{client.WithTTL(-time.Second), client.WithEndEarly(-1)}, []string{"TTL -1s", "WithEndEarly(-1ns)"}},
+		{"", []client.Option{client.WithTTL(3 * time.Second), client.WithEndEarly(2 * time.Second)}, []string{"WithEndEarly(2s) is not between 0s and a third of the TTL (1s)"}},
+		{"", []client.Option{client.WithMetadata("k", strings.Repeat("v", 5000))}, []string{"(maximum 4096)"}},
 		{"", []client.Option{client.WithLogger(nil), client.WithDialer(nil)}, []string{"nil logger", "nil dialer"}},
 	} {
 		_, err := client.Dial(t.Context(), tc.target, append([]client.Option{noNetwork(t)}, tc.opts...)...)

@@ -46,7 +46,7 @@ func TestErrorTexts(t *testing.T) {
 		},
 		{
 			busyWithKey(client.Holder{Polling: true, TTL: time.Second}),
-			client.ErrBusy, "lock deploy: would wait: held 2s by Redis client 10.0.0.5:4711 (redis-py 8.0), which gets it with its next try",
+			client.ErrBusy, "lock deploy: would wait: held 2s by Redis client 10.0.0.5:4711 (redis-py 8.0), which will acquire it on its next attempt",
 		},
 		{
 			&client.BusyError{Kind: client.KindLock, Name: "deploy", Waiting: 1},
@@ -80,7 +80,7 @@ func TestErrorTexts(t *testing.T) {
 		},
 		{
 			&client.MismatchError{Kind: client.KindMap, Codec: true},
-			client.ErrMismatch, "existing object differs: it has another codec; use the same one",
+			client.ErrMismatch, "existing object differs: it uses a different codec; use the same one",
 		},
 		{
 			&client.DeadlockError{Cycle: []client.Wait{

@@ -155,7 +155,7 @@ func encodeFlightValue[T any](s *session, op string, v T) ([]byte, error) {
 	}
 	data := fmt.Appendf(nil, `{"value":%s}`, value)
 	if excess := len(data) - core.MaxResult; excess > 0 {
-		return nil, fmt.Errorf("%s: %w: the value has %d bytes of JSON, more than %d; store it elsewhere and return its name",
+		return nil, fmt.Errorf("%s: %w: the value is %d bytes of JSON (maximum %d); store it elsewhere and return its name",
 			op, ErrInvalid, len(value), len(value)-excess)
 	}
 	return data, nil
@@ -177,5 +177,5 @@ func decodeFlightResult(ref Ref, data []byte) flightResult {
 	case errors.Join(err, json.Unmarshal(fields["error"], &text)) == nil && text != nil:
 		return flightResult{err: &FlightError{Text: *text}}
 	}
-	return flightResult{err: opError(ref, fmt.Errorf("%w: its result is not that of a Flight; use another name, or delete the once", ErrMismatch))}
+	return flightResult{err: opError(ref, fmt.Errorf("%w: the stored result was not produced by a Flight; use another name, or delete the once", ErrMismatch))}
 }

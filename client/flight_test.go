@@ -64,7 +64,7 @@ func TestFlightSharesEachFailure(t *testing.T) {
 		{f: func() (any, error) { return nil, errors.New("a\xffb") }, text: "a\uFFFDb"},
 		{f: func() (any, error) { return nil, client.ErrLost }, is: client.ErrLost, text: "hold lost"},
 		{f: func() (any, error) { return math.NaN(), nil }, is: client.ErrInvalid, text: "unsupported value: NaN"},
-		{f: func() (any, error) { return strings.Repeat("x", 65_525), nil }, is: client.ErrInvalid, text: "more than 65526; store it elsewhere and return its name"},
+		{f: func() (any, error) { return strings.Repeat("x", 65_525), nil }, is: client.ErrInvalid, text: "(maximum 65526); store it elsewhere and return its name"},
 		{f: func() (any, error) { panic(7) }, text: "panic: 7", panicked: 7},
 		{f: func() (any, error) { runtime.Goexit(); return 1, nil }, text: "runtime.Goexit"},
 	} {

@@ -270,7 +270,7 @@ func (caller *flightCaller) call(h *hold) (data []byte, panicked any, err error)
 		defer func() {
 			if panicked = recover(); panicked != nil { // log the stack, which is lost when another goroutine re-panics
 				err = fmt.Errorf("panic: %v", panicked)
-				h.session.cfg.network.logger.Error("the function of a flight panicked", "once", h.request.ref.Name, "err", err, "stack", string(debug.Stack()))
+				h.session.cfg.network.logger.Error("flight function panicked", "once", h.request.ref.Name, "err", err, "stack", string(debug.Stack()))
 			}
 		}()
 		err = h.session.callBack(func() (err error) {

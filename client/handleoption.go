@@ -76,7 +76,7 @@ func (c *Client) onlyOptions(kind string, opts []HandleOption, names ...string) 
 }
 
 func (c *Client) warnOfOption(o handleOption, kind string) {
-	c.session.warnOnce("an option has no meaning for this kind of object", "option", o.name, "kind", kind)
+	c.session.warnOnce("option does not apply to this kind of object", "option", o.name, "kind", kind)
 }
 
 // WithNote attaches a note of up to 4 KiB, such as the reason for taking a lock. Operators and other
@@ -162,7 +162,7 @@ func WithIdleTimeout(d time.Duration) HandleOption {
 
 func checkIdleTimeout(d time.Duration) error {
 	if d != 0 && (d < core.MinIdleTimeout || d > core.MaxKeep) {
-		return fmt.Errorf("%w: idle timeout %v is not within %v to %s", ErrInvalid, d, core.MinIdleTimeout, formatDuration(core.MaxKeep))
+		return fmt.Errorf("%w: idle timeout %v is not between %v and %s", ErrInvalid, d, core.MinIdleTimeout, formatDuration(core.MaxKeep))
 	}
 	return nil
 }
@@ -171,13 +171,13 @@ func checkIdleTimeout(d time.Duration) error {
 func (h handleConfig) checkWaitOptions(kind Kind) error {
 	switch {
 	case h.group != "" && kind != KindSemaphore:
-		return fmt.Errorf("%w: WithGroup is only for a semaphore", ErrInvalid)
+		return fmt.Errorf("%w: WithGroup applies only to a semaphore", ErrInvalid)
 	case h.minHold != 0 && kind != KindLock:
-		return fmt.Errorf("%w: WithMinHold is only for a lock", ErrInvalid)
+		return fmt.Errorf("%w: WithMinHold applies only to a lock", ErrInvalid)
 	case h.keep != 0 && kind != KindOnce:
-		return fmt.Errorf("%w: WithKeep is only for a once", ErrInvalid)
+		return fmt.Errorf("%w: WithKeep applies only to a once", ErrInvalid)
 	case len(h.group) > core.MaxName:
-		return fmt.Errorf("%w: the group has %d bytes, more than %d", ErrInvalid, len(h.group), core.MaxName)
+		return fmt.Errorf("%w: the group is %d bytes long (maximum %d)", ErrInvalid, len(h.group), core.MaxName)
 	case !utf8.ValidString(h.group):
 		return fmt.Errorf("%w: the group is not UTF-8", ErrInvalid)
 	}

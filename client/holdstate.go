@@ -59,8 +59,8 @@ type unlockCall struct {
 }
 
 var (
-	errClosedFirst     = errors.New("client closed before the cluster answered")
-	errLeaseEndedFirst = errors.New("the lease ended before the cluster answered")
+	errClosedFirst     = errors.New("client closed before the cluster responded")
+	errLeaseEndedFirst = errors.New("the lease expired before the cluster responded")
 	errBeingHandedOver = fmt.Errorf("it is being handed over: %w", ErrReleased)
 )
 

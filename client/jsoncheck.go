@@ -33,7 +33,7 @@ func checkJSON[T any](s *session, v T, data []byte) error {
 		return fmt.Errorf("%w: a %T would arrive empty, because JSON %s", ErrInvalid, v, loss.what)
 	}
 	if _, logged := s.conn.lossyTypes.LoadOrStore(value.Type(), true); !logged {
-		s.cfg.network.logger.Warn("a value is not sent in full", "type", value.Type().String(), "reason", "JSON "+loss.what)
+		s.cfg.network.logger.Warn("part of a value is lost in encoding", "type", value.Type().String(), "reason", "JSON "+loss.what)
 	}
 	return nil
 }

@@ -34,8 +34,8 @@ const (
 
 var (
 	errTooMany     = errors.New("too many tokens")
-	errTooLate     = errors.New("the tokens would come too late")
-	errZeroLimiter = fmt.Errorf("%w: the zero Limiter has no tokens and no cluster; get one from Client.Limiter", ErrInvalid)
+	errTooLate     = errors.New("the tokens would not be available in time")
+	errZeroLimiter = fmt.Errorf("%w: the zero Limiter is not usable; get one from Client.Limiter", ErrInvalid)
 )
 
 // A Limiter enforces a rate limit shared by many processes, for example on calls to an API. Use Wait
@@ -163,7 +163,7 @@ func (l *Limiter) Adjust(ctx context.Context, n int) error {
 	case tokens == 0:
 		return nil
 	case tokens < -core.MaxTokens || tokens > core.MaxTokens:
-		return opError(op, fmt.Errorf("%w: %d tokens are not within -%[3]d to %[3]d", ErrInvalid, n, int64(core.MaxTokens)))
+		return opError(op, fmt.Errorf("%w: token count %d is not between -%[3]d and %[3]d", ErrInvalid, n, int64(core.MaxTokens)))
 	}
 	_, err := l.change(ctx, op, &coordv1.LimiterOp{Verb: coordv1.LimiterVerb_LIMITER_VERB_ADJUST, Tokens: int64(n)})
 	return err
@@ -295,7 +295,7 @@ func (l *Limiter) validateTake(n int) error {
 func checkBucket(r float64, burst int64) error {
 	switch {
 	case r < 0 || math.IsNaN(r):
-		return fmt.Errorf("%w: rate %v is not 0 or more", ErrInvalid, r)
+		return fmt.Errorf("%w: rate %v must be 0 or more", ErrInvalid, r)
 	case burst < 0:
 		return fmt.Errorf("%w: burst %d is negative", ErrInvalid, burst)
 	}
@@ -321,7 +321,7 @@ func limiterError(op string, n int64, e clientsession.Event) error {
 	case code == coordv1.Code_CODE_MISMATCH:
 		return opError(op, &MismatchError{Kind: KindLimiter, Limit: out.GetValue()})
 	case code == coordv1.Code_CODE_NOT_FOUND:
-		return opError(op, fmt.Errorf("%w: it has no rate and burst yet; pass them to Client.Limiter", ErrNotFound))
+		return opError(op, fmt.Errorf("%w: no rate and burst have been set; pass them to Client.Limiter", ErrNotFound))
 	}
 	_, err := resultOf(op, e)
 	return err

@@ -26,7 +26,7 @@ func TestLimiterSettings(t *testing.T) {
 		noErr(t, errors.Join(first.Wait(ctx), stored.Wait(ctx)))
 		wantEqual(t, "the stored limiter", read(other), "1 3 1")
 		wantEqual(t, "error", fmt.Sprint(other.Wait(ctx)),
-			"limiter l: existing object differs: it has another rate or burst (its burst is 3); use the same ones, or call SetLimit and SetBurst")
+			"limiter l: existing object differs: it has a different rate or burst (its burst is 3); use the same ones, or call SetLimit and SetBurst")
 
 		other.SetLimit(5)
 		noErr(t, other.AllowContext(ctx, 1))
@@ -51,9 +51,9 @@ func TestLimiterArguments(t *testing.T) {
 			"0 tokens":                      errOf(client.Select(ctx, l.OnWait(0))),
 			"4 is more than the burst of 3": errOf(l.ReserveContext(ctx, 4)),
 			"one call can take at most":     l.WaitN(ctx, math.MaxInt),
-			"not within -1099511627776 to 1099511627776": l.Adjust(ctx, math.MinInt),
-			"only for a semaphore":                       c.Limiter("l", 1, 3, client.WithGroup("g")).Wait(ctx),
-			"zero Limiter":                               errOf(client.Select(ctx, new(client.Limiter).OnWait(1), l.OnWait(1))),
+			"not between -1099511627776 and 1099511627776": l.Adjust(ctx, math.MinInt),
+			"only to a semaphore":                          c.Limiter("l", 1, 3, client.WithGroup("g")).Wait(ctx),
+			"zero Limiter":                                 errOf(client.Select(ctx, new(client.Limiter).OnWait(1), l.OnWait(1))),
 		} {
 			wantInvalid(t, err, text)
 		}

@@ -42,7 +42,7 @@ func TestLoggerCallsTheClient(t *testing.T) {
 		cluster.Pause(c)
 		<-h.Lost()
 		cluster.Resume(c)
-		for _, want := range []string{"session lost", "session opened anew"} {
+		for _, want := range []string{"session lost", "new session opened"} {
 			if got := <-log.said; got != want {
 				t.Errorf("the log says %q, not %q", got, want)
 			}

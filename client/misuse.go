@@ -56,12 +56,12 @@ func (h *hold) reportForgotten() {
 
 // warnOfOtherSettings warns that an object's stored settings are being used instead of the handle's.
 func (s *session) warnOfOtherSettings(ref Ref, own string, difference *MismatchError) {
-	s.warnOnce("the cluster has other settings for an object than this program, and those of the cluster count",
+	s.warnOnce("object settings differ from those stored in the cluster; using the stored settings",
 		"object", ref.String(), "program", own, "difference", difference.Error())
 }
 
 // panicZero reports the use of a zero-value handle, an easy mistake when porting code from package
 // sync.
 func panicZero(name, maker string) {
-	panic(fmt.Sprintf("client: a zero %s has no name and no cluster; get one from %s", name, maker))
+	panic(fmt.Sprintf("client: a zero %s is not usable; get one from %s", name, maker))
 }

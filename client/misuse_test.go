@@ -96,7 +96,7 @@ func TestMisuseOfCondPanics(t *testing.T) {
 		}
 		for name, l := range map[string]sync.Locker{"nil": nil, "foreign": foreign, "sync's": new(sync.Mutex)} {
 			cond.L = l
-			if p := fmt.Sprint(panicOf(cond.Wait)); !strings.Contains(p, "L of a Cond was changed") {
+			if p := fmt.Sprint(panicOf(cond.Wait)); !strings.Contains(p, "Cond.L was reassigned") {
 				t.Errorf("with L %s, Wait panicked with %s", name, p)
 			}
 		}

@@ -155,7 +155,7 @@ func WithDelegation() Option { return option(func(c *config) { c.delegation = tr
 // checkDuration returns an error if d is negative or more than most.
 func checkDuration(what string, d, most time.Duration) error {
 	if d < 0 || d > most {
-		return fmt.Errorf("%w: %s %v is not within 0s to %s", ErrInvalid, what, d, formatDuration(most))
+		return fmt.Errorf("%w: %s %v is not between 0s and %s", ErrInvalid, what, d, formatDuration(most))
 	}
 	return nil
 }
@@ -194,10 +194,10 @@ func (c config) with(opts []Option) (config, error) {
 func (c config) validate() error {
 	var faults []error
 	if c.ttl < core.MinTTL || c.ttl > core.MaxTTL {
-		faults = append(faults, fmt.Errorf("%w: TTL %v is not within %v to %v", ErrInvalid, c.ttl, core.MinTTL, core.MaxTTL))
+		faults = append(faults, fmt.Errorf("%w: TTL %v is not between %v and %v", ErrInvalid, c.ttl, core.MinTTL, core.MaxTTL))
 	}
 	if c.endEarly < 0 || c.endEarly > c.ttl/3 {
-		faults = append(faults, fmt.Errorf("%w: ending holds %v early: at most a third of the TTL, %v", ErrInvalid, c.endEarly, c.ttl/3))
+		faults = append(faults, fmt.Errorf("%w: WithEndEarly(%v) is not between 0s and a third of the TTL (%v)", ErrInvalid, c.endEarly, c.ttl/3))
 	}
 	size, valid := len(c.name), utf8.ValidString(c.name)
 	for k, v := range c.metadata {
@@ -208,7 +208,7 @@ func (c config) validate() error {
 		faults = append(faults, fmt.Errorf("%w: name and metadata are not UTF-8", ErrInvalid))
 	}
 	if size > core.MaxMetadata {
-		faults = append(faults, fmt.Errorf("%w: name and metadata have %d bytes, more than %d", ErrInvalid, size, core.MaxMetadata))
+		faults = append(faults, fmt.Errorf("%w: name and metadata total %d bytes (maximum %d)", ErrInvalid, size, core.MaxMetadata))
 	}
 	if c.network.logger == nil {
 		faults = append(faults, fmt.Errorf("%w: nil logger", ErrInvalid))

@@ -444,7 +444,7 @@ func TestClientFollowsARestore(t *testing.T) {
 					}
 					return
 				}
-				if attached != 0 || log.with("no endpoint belongs to the cluster of this client any more") != 1 {
+				if attached != 0 || log.with("the endpoints no longer belong to this client's cluster") != 1 {
 					t.Errorf("%s: the client chose one of two", name)
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)

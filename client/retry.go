@@ -65,13 +65,13 @@ func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 	}})
 	switch m, differs := errors.AsType[*MismatchError](err); {
 	case differs && m.Limit == deadLetterUnfit:
-		return fmt.Errorf("%s: %w: the dead-letter channel %s is closed, has capacity 0 or has another codec; delete it, or name another one",
+		return fmt.Errorf("%s: %w: the dead-letter channel %s is closed, has capacity 0 or uses a different codec; delete it, or choose another",
 			op, ErrMismatch, p.DeadLetter)
 	case differs:
 		m.Kind, m.Resizable = KindChan, !m.Codec && m.Limit != 0
 		return opError(op, m)
 	case errors.Is(err, ErrNotFound):
-		return fmt.Errorf("%w: name a capacity to create the channel", err)
+		return fmt.Errorf("%w: specify a capacity to create the channel", err)
 	}
 	return err
 }
@@ -82,7 +82,7 @@ func (p RetryPolicy) validate(ch *untypedChan) error {
 		checkDuration("MaxBackoff", p.MaxBackoff, core.MaxDelay),
 	}
 	if ch.capacity == 0 {
-		errs = append(errs, fmt.Errorf("%w: a retry policy takes a capacity of 1 or more", ErrInvalid))
+		errs = append(errs, fmt.Errorf("%w: a retry policy requires a capacity of 1 or more", ErrInvalid))
 	}
 	if p.MaxAttempts < 0 {
 		errs = append(errs, fmt.Errorf("%w: MaxAttempts %d is negative", ErrInvalid, p.MaxAttempts))
@@ -148,7 +148,7 @@ func (ch *untypedChan) findDeadLetters(ctx context.Context, op string) (name str
 	case err != nil:
 		return "", 0, err
 	case name == "":
-		return "", 0, opError(op, fmt.Errorf("%w: it has no dead-letter channel; name the channel that gave the elements up", ErrNotFound))
+		return "", 0, opError(op, fmt.Errorf("%w: it has no dead-letter channel; specify the channel that the dead letters came from", ErrNotFound))
 	case State(d.GetState()) == StateClosed:
 		return "", 0, opError(op, ErrClosed)
 	}

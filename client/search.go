@@ -78,11 +78,11 @@ func (c *conn) find(ctx context.Context, hint searchHint) (*link, error) {
 	l, next, err := c.findIn(ctx, own, hint, members)
 	if next.ID == "" {
 		if errors.Is(err, ErrWrongCluster) && own.found {
-			c.warnOnce("no endpoint belongs to the cluster of this client any more", "err", err)
+			c.warnOnce("the endpoints no longer belong to this client's cluster", "err", err)
 		}
 		return l, err
 	}
-	c.warnOnce("the cluster was restored from a backup: the client continues in the new one", "old", own.String(), "new", next.String())
+	c.warnOnce("the cluster was restored from a backup: switching to the restored cluster", "old", own.String(), "new", next.String())
 	l, _, err = c.findIn(ctx, ownCluster{Cluster: next, found: true}, searchHint{}, nil)
 	return l, err
 }

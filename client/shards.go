@@ -47,9 +47,9 @@ func (c *Client) Shards(name string, n int, opts ...HandleOption) *Shards {
 	s := &Shards{session: c.session, name: name, n: n, cfg: c.onlyOptions("shards", opts, "WithLockDelay", "WithGrace")}
 	switch s.invalid = checkName(name); {
 	case n < 1 || n > core.MaxShards:
-		s.invalid = fmt.Errorf("%w: the number of shards is %d, and not within 1 to %d", ErrInvalid, n, core.MaxShards)
+		s.invalid = fmt.Errorf("%w: shard count %d is not between 1 and %d", ErrInvalid, n, core.MaxShards)
 	case s.invalid == nil && len(core.ShardName(name, n-1)) > core.MaxName:
-		s.invalid = fmt.Errorf("%w: the name has more than %d bytes with /%d at its end", ErrInvalid, core.MaxName, n-1)
+		s.invalid = fmt.Errorf("%w: the name exceeds %d bytes once the suffix /%d is added", ErrInvalid, core.MaxName, n-1)
 	}
 	return s
 }
@@ -76,7 +76,7 @@ func (s *Shards) Run(ctx context.Context, value string, f func(ctx context.Conte
 		return s.wrap(s.invalid)
 	}
 	if len(value) > core.MaxWorkerValue {
-		return s.wrap(fmt.Errorf("%w: the value has %d bytes, more than %d", ErrInvalid, len(value), core.MaxWorkerValue))
+		return s.wrap(fmt.Errorf("%w: the value is %d bytes long (maximum %d)", ErrInvalid, len(value), core.MaxWorkerValue))
 	}
 	campaigns := make([]*acquireRequest, s.n)
 	for shard := range campaigns {
@@ -140,7 +140,7 @@ func (s *Shards) Owner(ctx context.Context, shard int) (Leader, error) {
 		return Leader{}, s.wrap(s.invalid)
 	}
 	if shard < 0 || shard >= s.n {
-		return Leader{}, s.wrap(fmt.Errorf("%w: shard %d is not within 0 to %d", ErrInvalid, shard, s.n-1))
+		return Leader{}, s.wrap(fmt.Errorf("%w: shard %d is not between 0 and %d", ErrInvalid, shard, s.n-1))
 	}
 	owner, err := s.election(shard).Leader(ctx)
 	if err == nil && owner.Who.Note != core.ShardNote(s.n) {
@@ -206,7 +206,7 @@ type shardCountError struct {
 }
 
 func (e *shardCountError) Error() string {
-	return fmt.Sprintf("%v: it has %d shards and not %d; use that number, or stop all workers and delete the semaphore of this name",
+	return fmt.Sprintf("%v: it has %d shards, not %d; use that number, or stop all workers and delete the semaphore with this name",
 		ErrMismatch, e.stored, e.asked)
 }
 

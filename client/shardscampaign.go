@@ -87,7 +87,8 @@ func (w *shardWorker) tryStripes(ctx context.Context, shards []int, stripes int)
 	return all
 }
 
-// winOne campaigns for the shards in one select. The result is empty if all are busy, if a limit is reached, or if ctx is done.
+// winOne campaigns for the shards in a single select. The result is empty if all of them are busy, a
+// limit is reached, or ctx is done.
 func (w *shardWorker) winOne(ctx context.Context, shards []int, opts selectOptions) campaignResult {
 	var won *hold
 	setResult := func(_ *coordv1.Outcome, h *hold) error {

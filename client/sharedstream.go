@@ -19,7 +19,7 @@ import (
 // or is forwarding to the leader.
 
 // errNotShared means that the server is too old to multiplex streams.
-var errNotShared = errors.New("the node does not know AttachMany")
+var errNotShared = errors.New("the node does not support AttachMany")
 
 // An opStream carries the ops and outcomes of a session.
 type opStream interface {
@@ -149,7 +149,7 @@ func (s sharedStream) Recv() (*coordv1.AttachResponse, error) {
 	}
 	response := new(coordv1.AttachResponse)
 	if err := multistream.UnmarshalResponse(message, response); err != nil {
-		return nil, fmt.Errorf("decode an answer: %w", err)
+		return nil, fmt.Errorf("decode a response: %w", err)
 	}
 	return response, nil
 }

@@ -46,7 +46,7 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 	op := "release slots of " + h.request.ref.String()
 	switch err := h.Err(); {
 	case h.request.ref.Kind != KindSemaphore:
-		return opError(op, fmt.Errorf("%w: only the permits of a semaphore have slots", ErrInvalid))
+		return opError(op, fmt.Errorf("%w: only semaphore permits have slots", ErrInvalid))
 	case err != nil:
 		return opError(op, err)
 	case len(slots) == 0:
@@ -85,7 +85,7 @@ func (h *hold) startReleaseSlots(slots []int) (c *call, all bool, err error) {
 	for _, slot := range slots {
 		i, ok := slices.BinarySearch(left, slot)
 		if !ok {
-			return nil, false, fmt.Errorf("%w: slot %d is not one of Hold.Slots, or is named twice", ErrInvalid, slot)
+			return nil, false, fmt.Errorf("%w: slot %d is not one of Hold.Slots, or is listed twice", ErrInvalid, slot)
 		}
 		left = slices.Delete(left, i, i+1)
 		release.Slots = append(release.Slots, int64(slot))

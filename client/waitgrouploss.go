@@ -130,7 +130,7 @@ func (wg *WaitGroup) checkLostRound(ctx context.Context, op string, r *round) er
 		return nil
 	}
 	wg.session.rounds.swap(wg.ref.Name, r, &round{lease: r.lease, reported: true})
-	return fmt.Errorf("%s: %w: this client lost its session, and the tasks that it had added; "+
+	return fmt.Errorf("%s: %w: this client lost its session and the tasks it had added; "+
 		"call WaitContext to end the round, or use another name", op, ErrCutShort)
 }
 
@@ -148,7 +148,7 @@ func (wg *WaitGroup) endRound(r *round, result error) error {
 	defer cancel()
 	switch cut, err := wg.tookBackTasks(ctx, r); {
 	case cut || r.reported:
-		return opError(wg.ref, fmt.Errorf("%w: this client lost its session, and the tasks that it had added", ErrCutShort))
+		return opError(wg.ref, fmt.Errorf("%w: this client lost its session and the tasks it had added", ErrCutShort))
 	case err != nil:
 		return opError(wg.ref, fmt.Errorf("%w: this client lost its session, and cannot tell whether its tasks were done: %w", ErrCutShort, err))
 	}

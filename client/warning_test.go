@@ -61,7 +61,7 @@ func TestMethodsWithoutAnErrorFollowStoredSettings(t *testing.T) {
 		ch.Close()
 		noErr(t, ch.Work(t.Context(), 1, func(context.Context, job) error { return nil }))
 		wantEqual(t, "element", fmt.Sprint(ch.TryRecv()), "0 false")
-		wantEqual(t, "warnings", log.find(`other settings.* object="(.*?)" program="(.*?)"`),
+		wantEqual(t, "warnings", log.find(`settings differ.* object="(.*?)" program="(.*?)"`),
 			[]string{"limiter l rate 200, burst 10", "semaphore s limit 5", "channel c capacity 9"})
 
 		noErr(t, s.Resize(t.Context(), 2))

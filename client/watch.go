@@ -207,7 +207,7 @@ func (o *outageLog) begin() {
 		select {
 		case <-t.C:
 			o.logged = true
-			o.logger.Warn("observer out of reach of the cluster", "connected", false)
+			o.logger.Warn("observer disconnected from the cluster", "connected", false)
 		case <-ctx.Done():
 		}
 	})
@@ -220,7 +220,7 @@ func (o *outageLog) end() {
 	o.stop()
 	if o.logged {
 		o.logged = false
-		o.logger.Info("observer in reach of the cluster again", "connected", true)
+		o.logger.Info("observer reconnected to the cluster", "connected", true)
 	}
 }
 

@@ -315,13 +315,13 @@ func TestObserverLogsOutage(t *testing.T) {
 		}
 		one, two := cluster.KillLeader(), cluster.KillLeader()
 		time.Sleep(5 * time.Second)
-		if got := logged(); got != "out of reach of the cluster" {
+		if got := logged(); got != "disconnected from the cluster" {
 			t.Errorf("the client logged %q", got)
 		}
 		one.Restart()
 		two.Restart()
 		time.Sleep(5 * time.Second)
-		if got := logged(); got != "in reach of the cluster again" {
+		if got := logged(); got != "reconnected to the cluster" {
 			t.Errorf("the client logged %q", got)
 		}
 	})

@@ -45,7 +45,7 @@ const (
 // way and returns that error.
 func (ch *Chan[T]) Work(ctx context.Context, concurrency int, f func(ctx context.Context, job *Delivery[T]) error) error {
 	if concurrency < 1 || concurrency > maxConcurrency {
-		return fmt.Errorf("work on %s: %w: concurrency %d is not within 1 to %d", ch.ref, ErrInvalid, concurrency, maxConcurrency)
+		return fmt.Errorf("work on %s: %w: concurrency %d is not between 1 and %d", ch.ref, ErrInvalid, concurrency, maxConcurrency)
 	}
 	grace := defaultWorkGrace
 	if ch.cfg.hasGrace {

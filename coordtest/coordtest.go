@@ -61,7 +61,7 @@ func New(t testing.TB, opts ...Option) *Cluster {
 func NewCluster(t testing.TB, n int, opts ...Option) *Cluster {
 	t.Helper()
 	if n < 1 || n > maxNodes {
-		t.Fatalf("coordtest: a cluster of %d nodes; it can have 1 to %d", n, maxNodes)
+		t.Fatalf("coordtest: cluster size %d is not between 1 and %d", n, maxNodes)
 	}
 	out := &testOutput{w: t.Output()}
 	t.Cleanup(out.close)
@@ -188,7 +188,7 @@ func (c *Cluster) host(cl *client.Client) string {
 	defer c.mu.Unlock()
 	host := c.hosts[cl]
 	if host == "" {
-		c.t.Fatal("coordtest: the client is not from Dial of this cluster")
+		c.t.Fatal("coordtest: the client was not created by this cluster's Dial")
 	}
 	return host
 }

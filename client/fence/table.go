@@ -138,7 +138,7 @@ func (f Table) statements() (statements, error) {
 		name = defaultTable
 	}
 	if !isTableName(name) {
-		return statements{}, fmt.Errorf("%w: the name %q of the fence table must have letters, digits and underscores, optionally after a schema and a dot", client.ErrInvalid, name)
+		return statements{}, fmt.Errorf("%w: fence table name %q must consist of letters, digits and underscores, with an optional schema prefix", client.ErrInvalid, name)
 	}
 	// The alias f refers to the existing row, even if the table name is schema-qualified.
 	const insert, upsert = "INSERT INTO %s AS f (resource, token) VALUES (%s) ",
@@ -165,7 +165,7 @@ func (f Table) statements() (statements, error) {
 			read:   fmt.Sprintf("SELECT token FROM %s WHERE resource = ? FOR UPDATE", name),
 		}, nil
 	default:
-		return statements{}, fmt.Errorf("%w: the fence table has the unknown dialect %d", client.ErrInvalid, f.Dialect)
+		return statements{}, fmt.Errorf("%w: unknown fence table dialect %d", client.ErrInvalid, f.Dialect)
 	}
 }
 
@@ -181,9 +181,9 @@ func (s statements) readToken(ctx context.Context, tx *sql.Tx, resource string) 
 func checkArguments(resource string, t client.Token) error {
 	switch {
 	case resource == "" || len(resource) > maxResource:
-		return fmt.Errorf("%w: the name of the resource has %d bytes, not 1 to %d", client.ErrInvalid, len(resource), maxResource)
+		return fmt.Errorf("%w: the resource name is %d bytes long (must be 1 to %d)", client.ErrInvalid, len(resource), maxResource)
 	case !utf8.ValidString(resource) || strings.ContainsRune(resource, 0):
-		return fmt.Errorf("%w: the name %q of the resource has a NUL character, or is not UTF-8", client.ErrInvalid, resource)
+		return fmt.Errorf("%w: resource name %q contains a NUL character or is not UTF-8", client.ErrInvalid, resource)
 	case t == 0:
 		return fmt.Errorf("%s: %w", resource, ErrNoToken)
 	case t > math.MaxInt64:

@@ -38,7 +38,7 @@ type codec[M proto.Message] struct{ name string }
 func New[M proto.Message]() client.Codec {
 	var message M
 	if any(message) == nil {
-		panic("protocodec: New needs the type of a message, not an interface")
+		panic("protocodec: New requires a concrete message type, not an interface")
 	}
 	name := string(message.ProtoReflect().Descriptor().FullName())
 	return codec[M]{prefix + name[max(0, len(name)-maxMessageName):]}

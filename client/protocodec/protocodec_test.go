@@ -150,7 +150,7 @@ func TestMismatch(t *testing.T) {
 
 func wantMismatch(t *testing.T, err error) {
 	t.Helper()
-	if !errors.Is(err, client.ErrMismatch) || !strings.Contains(fmt.Sprint(err), "another codec") {
+	if !errors.Is(err, client.ErrMismatch) || !strings.Contains(fmt.Sprint(err), "different codec") {
 		t.Errorf("error is %v, want ErrMismatch about the codec", err)
 	}
 }
