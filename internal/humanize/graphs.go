@@ -131,7 +131,8 @@ func (g Graphs) likelyLinks(d *coordv1.Description, on object) (all []Finding) {
 		case waited > hold.GetFor().AsDuration() && next.kind != coordv1.Kind_KIND_LOCK: // an idle worker or a standby in another thread
 		default:
 			refs := []*coordv1.Ref{{Kind: on.kind, Name: on.name}, {Kind: next.kind, Name: next.name}}
-			text := fmt.Sprintf("%s holds %s and has itself waited %s for %s.", Holder(hold.GetSessionId(), hold.GetWho(), "", hold.GetRedis()), g.Names(refs[:1]), Duration(waited), g.Names(refs[1:]))
+			text := fmt.Sprintf("The holder of %s, %s, has itself waited %s for %s.",
+				g.Names(refs[:1]), Holder(hold.GetSessionId(), hold.GetWho(), "", hold.GetRedis()), Duration(waited), g.Names(refs[1:]))
 			all = append(all, Finding{Warning, text, hold, refs[1], e.GetCycle()})
 		}
 	}

@@ -18,7 +18,7 @@ const (
 // Contention is a graph of clients and of the objects for which they wait.
 type Contention struct {
 	Clients []ContendingClient
-	Objects []ContendedObject // those in cycles first, then the longest wait first
+	Objects []ContendedObject // those in cycles first, then by longest wait, with idle channels last
 	Edges   []ContentionEdge  // by object; first its holders, then its waiters
 
 	Contended int64 // objects with waiters, also those that are left out

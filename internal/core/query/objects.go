@@ -55,8 +55,8 @@ type FoundObject struct {
 	Shards *ShardCounts // if the object stands for a set of shards
 }
 
-// SearchObjects returns objects, the longest wait first. Objects without waiters follow in the order
-// of kind and name. Sets of shards in which one has no owner come before all.
+// SearchObjects returns matching objects in this order: shard sets with an unowned shard, objects with
+// waiters (longest wait first), channels on which only receivers wait, and all others by kind and name.
 func SearchObjects(state machine.View, s *ObjectSearch) FoundObjects {
 	v := view{machine.TablesOf(state)}
 	waits, own := v.listWaits(), v.objectsOfSession(s.Session)

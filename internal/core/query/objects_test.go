@@ -23,6 +23,18 @@ func TestTotalOfLocks(t *testing.T) {
 	}
 }
 
+// Queue workers can wait for days, and must not push a deadlock off the first page.
+func TestIdleReceiversRankBelowOtherWaiters(t *testing.T) {
+	r := newHarness(t)
+	r.play("W jobs:recv, A free, A x, B y, A y, B x")
+	for i, want := range []string{"y", "x", "jobs", "free"} {
+		found := query.SearchObjects(r.machine.View(0), &query.ObjectSearch{Page: machine.Page{Offset: int64(i), Limit: 1}})
+		if got := found.Objects[0].On.Name; got != want {
+			t.Errorf("object %d is %s, want %s", i, got, want)
+		}
+	}
+}
+
 func TestSubstring(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	draw := func(most int) string {

@@ -43,6 +43,7 @@ type listedQueue struct {
 	on         core.Object
 	first, end int32 // its range of waitList.arms
 	oldest     waitStart
+	idle       bool // every waiter is a receiver waiting for work, which is normal however long it lasts
 }
 
 // listWaits reads all queues. It reads no name of a lock, because each would be a cache miss.
@@ -64,8 +65,9 @@ func (v view) listWaits() *waitList {
 }
 
 func (l *waitList) addQueue(on core.Object, first, end int32) {
-	queue := listedQueue{on, first, end, waitStart{since: core.Never}}
+	queue := listedQueue{on, first, end, waitStart{since: core.Never}, on.Kind == core.Channel}
 	for _, a := range l.arms[first:end] {
+		queue.idle = queue.idle && l.waits[a.wait].arms[a.arm].Side == core.SideRecv
 		if began := l.waits[a.wait].began; began.Compare(queue.oldest) < 0 {
 			queue.oldest = began
 		}
@@ -115,14 +117,17 @@ func (l *waitList) indexOf(id core.ID) int32 {
 	return int32(low)
 }
 
-// longestWaits returns the n queues with the longest waits among the given ones, in that order. n is at
-// least 1. It sorts only those that can be among them.
+// longestWaits returns the first n of the given queues, ordered by longest wait but with idle queues last.
+// n must be at least 1. It sorts only the queues that can still be among the first n.
 func (l *waitList) longestWaits(queues []int32, n int) []int32 {
 	compare := func(a, b int32) int {
-		if c := l.queues[a].oldest.Compare(l.queues[b].oldest); c != 0 {
-			return c
+		switch x, y := &l.queues[a], &l.queues[b]; {
+		case x.idle == y.idle:
+			return cmp.Or(x.oldest.Compare(y.oldest), int(a-b))
+		case x.idle:
+			return 1
 		}
-		return int(a - b)
+		return -1
 	}
 	best, worst := make([]int32, 0, min(2*n, len(queues))), int32(none)
 	for _, queue := range queues {
