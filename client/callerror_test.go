@@ -49,7 +49,7 @@ func TestReasonsRoundTrip(t *testing.T) {
 		if !known {
 			t.Errorf("%v has no exported error", reason)
 		}
-		err := apierror.New(reason, "open session: no leader; retry", map[string]string{"leader": "n2:7600"})
+		err := apierror.New(reason, "open session", "no leader", "retry", map[string]string{"leader": "n2:7600"})
 		r := newCallError(fmt.Errorf("wrapped: %w", err))
 		if r.reason != reason || r.leader() != "n2:7600" || want != nil && !errors.Is(r, want) ||
 			errors.Is(want, ErrUnavailable) && !errors.Is(r, ErrUnavailable) {

@@ -464,7 +464,7 @@ func TestWrongClusterEndsTheLink(t *testing.T) {
 		n := f.start(t, one, leads("a"))
 		n.attach = func() error {
 			if refusals.Add(1) == 1 {
-				return apierror.New(coordv1.Reason_REASON_WRONG_CLUSTER, "attach: another cluster", map[string]string{"cluster": "b"})
+				return apierror.New(coordv1.Reason_REASON_WRONG_CLUSTER, "attach", "another cluster", "", map[string]string{"cluster": "b"})
 			}
 			return nil
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"syscall"
+
+	"coordd.dev/internal/operror"
 )
 
 // logRoom is the space that the log takes between two snapshots, in bytes.
@@ -35,13 +37,13 @@ func (n *Node) checkRoom(size int64) error {
 			quota, flag = cmp.Or(n.cfg.Etcd.QuotaBytes, quota), "all nodes with a larger --etcd-quota-bytes"
 		}
 		if need := 3*mib + min(mib, logRoom>>20); quota > 0 && need > quota>>20 {
-			return fmt.Errorf("etcd holds up to three copies of the state, so a backup of %d MiB needs a quota of %d MiB, but it is %d MiB; "+
-				"start %s, or restore into a cluster with --engine raft", mib, need, quota>>20, flag)
+			return operror.New("", fmt.Sprintf("etcd holds up to three copies of the state, so a backup of %d MiB needs a quota of %d MiB, but it is %d MiB", mib, need, quota>>20),
+				fmt.Sprintf("start %s, or restore into a cluster with --engine raft", flag))
 		}
 	}
 	if available, total := diskSpace(n.cfg.DataDir); total > 0 && !n.cfg.usesExternalEtcd() && 2*mib > available>>20 {
-		return fmt.Errorf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free; make room there",
-			mib, 2*mib, n.cfg.Name, available>>20)
+		return operror.New("", fmt.Sprintf("a backup of %d MiB needs %d MiB on each node, for the log and a snapshot, but the disk of %s has %d MiB free", mib, 2*mib, n.cfg.Name, available>>20),
+			"make room there")
 	}
 	return nil
 }

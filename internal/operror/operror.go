@@ -45,6 +45,17 @@ func (e *Error) Unwrap() error { return e.Cause }
 // Parts returns e. Other error types implement Parts to expose their structure to [Strip].
 func (e *Error) Parts() *Error { return e }
 
+// Metadata returns the non-empty parts of e as ErrorInfo metadata, which must be valid UTF-8.
+func (e *Error) Metadata() map[string]string {
+	m := map[string]string{}
+	for key, part := range map[string]string{MetaOp: e.Op, MetaCause: e.Cause.Error(), MetaHint: e.Hint} {
+		if part != "" {
+			m[key] = strings.ToValidUTF8(part, "\uFFFD")
+		}
+	}
+	return m
+}
+
 // Strip removes the operations from err and returns the innermost cause with the outermost hint. It
 // stops at the first error without a Parts method, so text added by other wrappers is preserved.
 func Strip(err error) *Error {

@@ -36,7 +36,7 @@ func (s *usageService) DeleteObjects(ctx context.Context, req *coordv1.DeleteObj
 	const action = "delete objects"
 	kind, prefix := protocol.ParseKind(req.GetKind()), protocol.Clip(req.GetPrefix(), core.MaxName)
 	if !kind.Stored() {
-		return nil, apierror.Invalid("%s: kind is %v; choose semaphores, wait groups, onces, maps, channels or limiters", action, req.GetKind())
+		return nil, apierror.Invalid(action, fmt.Sprintf("kind is %v", req.GetKind()), "choose semaphores, wait groups, onces, maps, channels or limiters")
 	}
 	if s.cfg.Replica.State().Version >= machine.VersionOfExactCleanup {
 		if req.GetPageToken() == "" {
@@ -63,7 +63,7 @@ func (s *usageService) RevokeSessions(ctx context.Context, req *coordv1.RevokeSe
 		return nil, err
 	}
 	if client == quota.Nobody {
-		return nil, apierror.Invalid("%s: neither principal nor host is set; set one of them", action)
+		return nil, apierror.Invalid(action, "neither principal nor host is set", "set one of them")
 	}
 	progress, err := s.cleanUp(ctx, cleanup{
 		action: action, token: req.GetPageToken(), detail: fmt.Sprintf("client=%q now=%t ", client, req.GetNow()),
@@ -116,7 +116,7 @@ func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.Cleanup
 }
 
 func wrongPageToken(action string) error {
-	return apierror.Invalid("%s: page_token does not belong to this request; use the next_page_token of the last answer with the same fields, or start again", action)
+	return apierror.Invalid(action, "page_token does not belong to this request", "use the next_page_token of the last answer with the same fields, or start again")
 }
 
 // takeSteps proposes one step after the other for cleanupCallTime, and adds up their results.
@@ -152,7 +152,7 @@ func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.Redri
 	}
 	c := &machine.RedriveLetter{Name: req.GetName()}
 	if _, err := fmt.Sscanf(req.GetId(), letterIDFormat+"\n", &c.ID.Channel, &c.ID.Send); err != nil {
-		return nil, apierror.Invalid("%s: id is invalid; take it from ListDeadLetters", action)
+		return nil, apierror.Invalid(action, "id is invalid", "take it from ListDeadLetters")
 	}
 	admission.SetDetail(ctx, fmt.Sprintf("id="+letterIDFormat, c.ID.Channel, c.ID.Send))
 	if err := protocol.CheckVersion(action, machine.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
@@ -166,13 +166,13 @@ func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.Redri
 	case core.Done:
 		return &coordv1.RedriveDeadLetterResponse{}, nil
 	case core.NotFound:
-		return nil, apierror.New(coordv1.Reason_REASON_NOT_FOUND, action+": it was sent back, received or moved; list the dead letters again", nil)
+		return nil, apierror.NotFound(action, "it was sent back, received or moved", "list the dead letters again")
 	case core.Busy:
-		return nil, apierror.New(coordv1.Reason_REASON_BUSY, action+": the channel is full; receive some of its elements, then ask again", nil)
+		return nil, apierror.New(coordv1.Reason_REASON_BUSY, action, "the channel is full", "receive some of its elements, then ask again", nil)
 	case core.Closed:
-		return nil, apierror.New(coordv1.Reason_REASON_CLOSED, action+": the channel is closed; receive it from the dead-letter channel", nil)
+		return nil, apierror.New(coordv1.Reason_REASON_CLOSED, action, "the channel is closed", "receive it from the dead-letter channel", nil)
 	case core.Mismatch:
-		return nil, apierror.New(coordv1.Reason_REASON_MISMATCH, action+": the two channels have different codecs; receive it from the dead-letter channel", nil)
+		return nil, apierror.New(coordv1.Reason_REASON_MISMATCH, action, "the two channels have different codecs", "receive it from the dead-letter channel", nil)
 	}
 	return nil, apierror.Unexpected(action, result)
 }

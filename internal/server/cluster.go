@@ -100,10 +100,6 @@ func (c *cluster) describeMember(ctx context.Context, m raftstore.Member, leader
 // maxMembers is far more than a cluster should have: raft gets slower with each voter.
 const maxMembers = 64
 
-func unsuited(format string, args ...any) error {
-	return apierror.New(coordv1.Reason_REASON_UNFIT, fmt.Sprintf(format, args...), nil)
-}
-
 // AddMember implements coordv1.ClusterServiceServer.
 func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) (*coordv1.AddMemberResponse, error) {
 	action := "member add " + req.GetPeerAddress()
@@ -111,14 +107,14 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 		return nil, err
 	}
 	if req.GetPeerAddress() == "" {
-		return nil, apierror.Invalid("member add: peer_address is empty; give the host and port at which the other nodes reach the new one")
+		return nil, apierror.Invalid("member add", "peer_address is empty", "give the host and port at which the other nodes reach the new one")
 	}
 	p, err := c.whoIs(ctx, req.GetPeerAddress())
 	if err != nil {
-		return nil, unsuited("%s: no node answers at this address: %v; start the node with --join and the peer addresses of this cluster, then add it", action, err)
+		return nil, apierror.Unfit(action, fmt.Sprintf("no node answers at this address: %v", err), "start the node with --join and the peer addresses of this cluster, then add it")
 	}
 	if id := req.GetNodeId(); id != "" && id != p.NodeID {
-		return nil, unsuited("%s: node %s answers at this address, not %s; check whether the data directory was replaced", action, p.NodeID, id)
+		return nil, apierror.Unfit(action, fmt.Sprintf("node %s answers at this address, not %s", p.NodeID, id), "check whether the data directory was replaced")
 	}
 	m, err := c.candidate(action, &p)
 	if err != nil {
@@ -153,24 +149,23 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 	version := c.cfg.Replica.State().Version
 	switch {
 	case p.ClusterID == "":
-		return m, unsuited("%s: the node does not belong to a cluster yet; start it with --join and the peer addresses of this cluster", action)
+		return m, apierror.Unfit(action, "the node does not belong to a cluster yet", "start it with --join and the peer addresses of this cluster")
 	case p.ClusterID != c.cfg.ClusterID:
-		return m, unsuited("%s: the node belongs to cluster %s, not to this one, %s; check the address. If nobody needs that cluster, empty its data directory, and start it with --join and the peer addresses of this cluster",
-			action, p.ClusterID, c.cfg.ClusterID)
+		return m, apierror.Unfit(action, fmt.Sprintf("the node belongs to cluster %s, not to this one, %s", p.ClusterID, c.cfg.ClusterID),
+			"check the address. If nobody needs that cluster, empty its data directory, and start it with --join and the peer addresses of this cluster")
 	case other >= 0:
-		return m, apierror.New(coordv1.Reason_REASON_UNFIT, fmt.Sprintf("%s: the address belongs to member %s; if the data of that member are lost, run: coordctl member replace %s %s",
-			action, members[other].ID, shell.Quote(members[other].ID), shell.Operand(p.Address)), map[string]string{apierror.MetaMember: members[other].ID})
+		return m, apierror.New(coordv1.Reason_REASON_UNFIT, action, fmt.Sprintf("the address belongs to member %s", members[other].ID),
+			fmt.Sprintf("if the data of that member are lost, run: coordctl member replace %s %s", shell.Quote(members[other].ID), shell.Operand(p.Address)), map[string]string{apierror.MetaMember: members[other].ID})
 	case at >= 0:
 		m.Voter = members[at].Voter
 	case p.Member:
-		return m, unsuited("%s: node %s was removed from this cluster; empty its data directory, start it again and add the new node",
-			action, p.NodeID)
+		return m, apierror.Unfit(action, fmt.Sprintf("node %s was removed from this cluster", p.NodeID),
+			"empty its data directory, start it again and add the new node")
 	case p.Version < version:
-		return m, unsuited("%s: the node is too old: the cluster uses version %d of the machine, the node knows only %d; start a newer coordd there",
-			action, version, p.Version)
+		return m, apierror.Unfit(action, fmt.Sprintf("the node is too old: the cluster uses version %d of the machine, the node knows only %d", version, p.Version),
+			"start a newer coordd there")
 	case len(members) >= maxMembers:
-		return m, apierror.New(coordv1.Reason_REASON_LIMIT, fmt.Sprintf("%s: the cluster has %d members, the most allowed; remove one first", action, len(members)),
-			map[string]string{apierror.MetaLimit: "members"})
+		return m, apierror.Limit(action, "members", fmt.Sprintf("the cluster has %d members, the most allowed", len(members)), "remove one first")
 	}
 	return m, nil
 }
@@ -185,7 +180,7 @@ func (c *cluster) RemoveMember(ctx context.Context, req *coordv1.RemoveMemberReq
 	members := c.cfg.Log.Engine().Members()
 	at := slices.IndexFunc(members, func(m raftstore.Member) bool { return m.ID == id })
 	if at < 0 {
-		return nil, apierror.New(coordv1.Reason_REASON_NOT_FOUND, action+": there is no such member; see coordctl member ls", nil)
+		return nil, apierror.NotFound(action, "there is no such member", "see coordctl member ls")
 	}
 	if members[at].Voter {
 		if err := c.spare(ctx, action, id, members); err != nil {
@@ -207,10 +202,10 @@ func (c *cluster) spare(ctx context.Context, action, id string, members []raftst
 	answer, voters := c.members.AskVoters(ctx, members, id)
 	switch {
 	case voters == 0:
-		return unsuited("%s: no other member has a vote; add a member and wait until it has a vote", action)
+		return apierror.Unfit(action, "no other member has a vote", "add a member and wait until it has a vote")
 	case 2*answer <= voters:
-		return unsuited("%s: the cluster would stop: %d other members have a vote, and only %d of them answer; start them first, or add members",
-			action, voters, answer)
+		return apierror.Unfit(action, fmt.Sprintf("the cluster would stop: %d other members have a vote, and only %d of them answer", voters, answer),
+			"start them first, or add members")
 	}
 	return nil
 }
@@ -241,7 +236,7 @@ func (c *cluster) TransferLeader(ctx context.Context, req *coordv1.TransferLeade
 	}
 	isIt := func(m raftstore.Member) bool { return m.ID != c.cfg.NodeID && m.Voter && (to == "" || m.ID == to) }
 	if !slices.ContainsFunc(c.cfg.Log.Engine().Members(), isIt) {
-		return nil, apierror.New(coordv1.Reason_REASON_NOT_FOUND, action+": there is no such member with a vote; see coordctl member ls", nil)
+		return nil, apierror.NotFound(action, "there is no such member with a vote", "see coordctl member ls")
 	}
 	next, err := c.handTo(ctx, action, to)
 	if err != nil {
@@ -258,9 +253,9 @@ func (c *cluster) handTo(ctx context.Context, action, to string) (leader string,
 	failpoint.Here(failpoint.TransferUnasked)
 	switch err := c.cfg.Log.Engine().Transfer(limited, to); {
 	case errors.Is(err, raftstore.ErrBehind) && to == "":
-		return "", unsuited("%s: no other member with a vote answers and is up to date, so the leader stays; see coordctl member ls", action)
+		return "", apierror.Unfit(action, "no other member with a vote answers and is up to date, so the leader stays", "see coordctl member ls")
 	case errors.Is(err, raftstore.ErrBehind):
-		return "", unsuited("%s: the member does not answer or is behind, so the leader stays; see coordctl member ls", action)
+		return "", apierror.Unfit(action, "the member does not answer or is behind, so the leader stays", "see coordctl member ls")
 	case err != nil:
 		return "", c.changeFailed(ctx, action, err)
 	}
@@ -283,7 +278,7 @@ func (c *cluster) handTo(ctx context.Context, action, to string) (leader string,
 // managed returns an error if the members of this cluster are fixed.
 func (c *cluster) managed(action string) error {
 	if c.cfg.Ask == nil {
-		return unsuited("%s: the members of this cluster are fixed", action)
+		return apierror.Unfit(action, "the members of this cluster are fixed", "")
 	}
 	return nil
 }

@@ -201,8 +201,8 @@ func (c *forwardedCall) end(err error) {
 func (c *forwardedCall) fault(ctx context.Context, err error, reason coordv1.Reason) error {
 	if cause := context.Cause(ctx); apierror.HasReason(cause) {
 		if reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME {
-			return apierror.New(reason, fmt.Sprintf("forward to leader %s: the call was cut off and may have taken effect; "+
-				"check whether it has, and repeat it if not", c.to.node), nil)
+			return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: the call was cut off and may have taken effect", c.to.node),
+				"check whether it has, and repeat it if not", nil)
 		}
 		return cause
 	}
@@ -211,8 +211,7 @@ func (c *forwardedCall) fault(ctx context.Context, err error, reason coordv1.Rea
 	}
 	c.f.cfg.Logger.DebugContext(ctx, "forward", "leader", c.to.node, "err", err)
 	// coordctl of earlier releases goes on waiting only if the error begins with "forward to leader".
-	return apierror.New(reason, fmt.Sprintf("forward to leader %s: %s; try again",
-		c.to.node, status.Convert(err).Message()), nil)
+	return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: %s", c.to.node, status.Convert(err).Message()), "try again", nil)
 }
 
 // outgoing returns a context with the metadata and the deadline of the client's call. The

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core"
@@ -15,10 +16,10 @@ import (
 func (i *inspect) CheckRight(ctx context.Context, req *coordv1.CheckRightRequest) (*coordv1.CheckRightResponse, error) {
 	verb, on, err := rights.ParseRight(req.GetVerb(), req.GetResource())
 	if err != nil {
-		return nil, apierror.Invalid("CheckRight: %v", err)
+		return nil, apierror.Wrap(coordv1.Reason_REASON_INVALID, "CheckRight", err)
 	}
 	if len(req.GetPrincipal()) > core.MaxName {
-		return nil, apierror.Invalid("CheckRight: principal has more than %d bytes; give a name from the credentials file", core.MaxName)
+		return nil, apierror.Invalid("CheckRight", fmt.Sprintf("principal has more than %d bytes", core.MaxName), "give a name from the credentials file")
 	}
 	principal := cmp.Or(req.GetPrincipal(), admission.PrincipalOf(ctx))
 	d := rights.Decision{Allowed: true, Reason: "the cluster has no credentials file, so everybody may do everything"}

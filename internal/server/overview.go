@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -50,7 +51,7 @@ func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.K
 	s := query.Scope{Prefix: protocol.Clip(prefix, core.MaxName)}
 	if kind != coordv1.Kind_KIND_UNSPECIFIED {
 		if s.Kind = protocol.ParseKind(kind); s.Kind == protocol.UnknownKind {
-			return s, apierror.Invalid("%s: kind %d is not known to this version; choose another", action, kind)
+			return s, apierror.Invalid(action, fmt.Sprintf("kind %d is not known to this version", kind), "choose another")
 		}
 	}
 	s.Hidden = o.admission.HiddenKinds(ctx, s.Prefix)
@@ -61,9 +62,9 @@ func (o *overview) parseScope(ctx context.Context, action string, kind coordv1.K
 func parsePage(action, field string, offset, limit, most int32) (machine.Page, error) {
 	switch {
 	case offset < 0:
-		return machine.Page{}, apierror.Invalid("%s: %soffset is %d; choose 0 or more", action, field, offset)
+		return machine.Page{}, apierror.Invalid(action, fmt.Sprintf("%soffset is %d", field, offset), "choose 0 or more")
 	case limit < 0 || limit > most:
-		return machine.Page{}, apierror.Invalid("%s: %slimit is %d; choose 1 to %d", action, field, limit, most)
+		return machine.Page{}, apierror.Invalid(action, fmt.Sprintf("%slimit is %d", field, limit), fmt.Sprintf("choose 1 to %d", most))
 	}
 	return machine.Page{Offset: int64(offset), Limit: int64(cmp.Or(limit, pageDefault))}, nil
 }
@@ -132,7 +133,7 @@ func (o *overview) GetObject(ctx context.Context, req *coordv1.GetObjectRequest)
 	}
 	holds := int(cmp.Or(req.GetHistoryLimit(), pastHoldsDefault))
 	if holds < 0 || holds > pastHoldsMost {
-		return nil, apierror.Invalid("%s: history_limit is %d; choose 1 to %d", action, holds, pastHoldsMost)
+		return nil, apierror.Invalid(action, fmt.Sprintf("history_limit is %d", holds), fmt.Sprintf("choose 1 to %d", pastHoldsMost))
 	}
 	view := o.view()
 	if req.GetGroupShards() {

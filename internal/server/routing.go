@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"strings"
 	"time"
@@ -255,12 +256,10 @@ func (s *Server) checkOpen(method string) error {
 	if why == nil || s.isAllowedWhileClosed(method) {
 		return nil
 	}
-	text := why.Error()
 	if errors.Is(why, errAwaitsRestore) {
-		text = "the cluster " + text
+		why = fmt.Errorf("the cluster %w", why)
 	}
-	return apierror.New(coordv1.Reason_REASON_RESTORED, path.Base(method)+": "+text, nil,
-		&errdetails.RetryInfo{RetryDelay: durationpb.New(closedDelay)})
+	return apierror.Wrap(coordv1.Reason_REASON_RESTORED, path.Base(method), why, &errdetails.RetryInfo{RetryDelay: durationpb.New(closedDelay)})
 }
 
 // Cluster returns the cluster of this node. Its ID is empty until the node has applied the founding.
@@ -289,13 +288,13 @@ func (s *Server) checkCallCluster(ctx context.Context, method string) error {
 	}
 	want, err := endpoint.ParseCluster(named[0])
 	if err != nil || len(named) > 1 {
-		return apierror.Invalid("%s: the metadata %s is not the id of one cluster; leave it out or correct it", path.Base(method), endpoint.MetadataKey)
+		return apierror.Invalid(path.Base(method), fmt.Sprintf("the metadata %s is not the id of one cluster", endpoint.MetadataKey), "leave it out or correct it")
 	}
 	own := s.Cluster()
 	if want.Matches(own) {
 		return nil
 	}
 	return apierror.New(coordv1.Reason_REASON_WRONG_CLUSTER,
-		path.Base(method)+": the call is for cluster "+want.String()+", and this node belongs to "+own.String()+"; correct the endpoints",
+		path.Base(method), "the call is for cluster "+want.String()+", and this node belongs to "+own.String(), "correct the endpoints",
 		map[string]string{apierror.MetaCluster: own.String()})
 }

@@ -49,7 +49,7 @@ func (s *usageService) scan(ctx context.Context, read func()) error {
 func parseClient(action, principal, host string) (quota.Client, error) {
 	switch {
 	case principal != "" && host != "":
-		return "", apierror.Invalid("%s: principal and host are both set; set only one of them", action)
+		return "", apierror.Invalid(action, "principal and host are both set", "set only one of them")
 	case principal != "":
 		return quota.Principal(protocol.Clip(principal, core.MaxName)), nil
 	case host == "":
@@ -57,7 +57,7 @@ func parseClient(action, principal, host string) (quota.Client, error) {
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		return "", apierror.Invalid("%s: the host is not an IP address; take it from coordctl usage", action)
+		return "", apierror.Invalid(action, "the host is not an IP address", "take it from coordctl usage")
 	}
 	return quota.Host(ip.Unmap().String()), nil
 }

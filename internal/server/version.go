@@ -43,7 +43,7 @@ func (c *cluster) FinishUpgrade(ctx context.Context, _ *coordv1.FinishUpgradeReq
 	from := c.cfg.Replica.State().Version
 	to, err := c.members.NextVersion(ctx, from)
 	if err != nil {
-		return nil, unsuited("%s: %v", action, err)
+		return nil, apierror.Wrap(coordv1.Reason_REASON_UNFIT, action, err)
 	}
 	if to > from {
 		result, err := c.propose(ctx, action, "run the command again, which does no harm", &machine.Upgrade{Version: to})

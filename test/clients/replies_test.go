@@ -55,5 +55,9 @@ func TestRepliesOfRealNode(t *testing.T) {
 func errorShape(body object) object {
 	fields, _ := body["error"].(object)
 	metadata, _ := fields["metadata"].(object)
+	metadata = maps.Clone(metadata)
+	for _, text := range []string{"op", "cause", "hint"} {
+		delete(metadata, text)
+	}
 	return merge(fields, object{"message": nil, "details": nil, "metadata": slices.Sorted(maps.Keys(metadata))})
 }

@@ -25,7 +25,7 @@ func TestMayHaveHappened(t *testing.T) {
 		{status.Error(codes.DeadlineExceeded, "context deadline exceeded"), true},
 		{status.Error(codes.Unavailable, "error reading from server: EOF"), true},
 		{status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`), false},
-		{apierror.New(coordv1.Reason_REASON_NO_LEADER, "no leader", nil), true},
+		{apierror.New(coordv1.Reason_REASON_NO_LEADER, "", "no leader", "", nil), true},
 		{status.Error(codes.InvalidArgument, "x"), false},
 		{errors.New("x"), false},
 	} {
@@ -40,7 +40,7 @@ func TestErrorRank(t *testing.T) {
 	refused := status.Error(codes.Unavailable, `connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:1: connect: connection refused"`)
 	demands := status.Error(codes.Unavailable, `error reading from server: remote error: tls: certificate required`)
 	silent := status.Error(codes.DeadlineExceeded, "context deadline exceeded")
-	nobody := apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, "no credentials", nil)
+	nobody := apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, "", "no credentials", "", nil)
 	if ErrorRank(refused) >= ErrorRank(silent) || ErrorRank(silent) >= ErrorRank(demands) || ErrorRank(demands) >= ErrorRank(nobody) {
 		t.Errorf("refused %d, silent %d, TLS %d, coordd %d", ErrorRank(refused), ErrorRank(silent), ErrorRank(demands), ErrorRank(nobody))
 	}
@@ -52,7 +52,7 @@ type nodeThatLostItsLeader struct {
 }
 
 func (nodeThatLostItsLeader) ListSessions(context.Context, *coordv1.ListSessionsRequest) (*coordv1.ListSessionsResponse, error) {
-	return nil, apierror.New(coordv1.Reason_REASON_NO_LEADER, "list sessions: no leader is known", nil)
+	return nil, apierror.New(coordv1.Reason_REASON_NO_LEADER, "list sessions", "no leader is known", "", nil)
 }
 
 // "no leader" from one node says more than a refused connection to another.

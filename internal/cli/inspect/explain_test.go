@@ -243,7 +243,7 @@ func largeSet() *fakeNode {
 }
 
 func TestExplainShards(t *testing.T) {
-	forbidden := []error{apierror.New(coordv1.Reason_REASON_FORBIDDEN, "no right", nil)}
+	forbidden := []error{apierror.New(coordv1.Reason_REASON_FORBIDDEN, "", "no right", "", nil)}
 	for _, c := range []struct {
 		args       string
 		listErrors []error

@@ -73,7 +73,7 @@ func (n *fakeNode) find(kind coordv1.Kind, name string) error {
 	if d.GetKind() == kind && d.GetName() == name {
 		return nil
 	}
-	return apierror.New(coordv1.Reason_REASON_NOT_FOUND, "describe: there is no such object", nil)
+	return apierror.New(coordv1.Reason_REASON_NOT_FOUND, "describe", "there is no such object", "", nil)
 }
 
 func (n *fakeNode) DescribeObject(_ context.Context, req *coordv1.DescribeObjectRequest) (*coordv1.DescribeObjectResponse, error) {

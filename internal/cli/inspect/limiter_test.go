@@ -5,12 +5,15 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/cli/app"
 	"coordd.dev/internal/cli/clitest"
-	"coordd.dev/internal/server/apierror"
+	"coordd.dev/internal/operror"
 )
 
 func TestChangesOfLimitersAndMinimumHolds(t *testing.T) {
@@ -49,7 +52,10 @@ type oldInspector struct {
 func (oldInspector) ListObjects(_ context.Context, r *coordv1.ListObjectsRequest) (*coordv1.ListObjectsResponse, error) {
 	switch r.GetKind() {
 	case coordv1.Kind_KIND_LIMITER:
-		return nil, apierror.Invalid("list objects: kind 9 is not known to this version; choose another")
+		// Released nodes send only the message, without its parts.
+		st, _ := status.New(codes.InvalidArgument, "list objects: kind 9 is not known to this version; choose another").
+			WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "INVALID"})
+		return nil, st.Err()
 	case coordv1.Kind_KIND_MAP:
 		return &coordv1.ListObjectsResponse{Objects: []*coordv1.ObjectSummary{{Kind: r.GetKind(), Name: "config"}}}, nil
 	default:

@@ -40,7 +40,7 @@ func newTopCluster(t *testing.T, endpoints string, s *coordv1.StatusResponse) *t
 func TestTopTellsUnknownOutcomesFromFailures(t *testing.T) {
 	refused := status.Error(codes.Unavailable, "error while dialing: connection refused")
 	broken := status.Error(codes.Unavailable, "error reading from server: EOF")
-	ended := apierror.New(coordv1.Reason_REASON_NOT_FOUND, "RevokeHold: the hold has ended", nil)
+	ended := apierror.New(coordv1.Reason_REASON_NOT_FOUND, "RevokeHold", "the hold has ended", "", nil)
 	for _, c := range []struct {
 		errors  []error // of the nodes
 		unknown bool
@@ -53,7 +53,7 @@ func TestTopTellsUnknownOutcomesFromFailures(t *testing.T) {
 		{[]error{apierror.SafeToRetry("RevokeHold", "the leader changed"), ended}, true, "the hold has ended"},
 		{[]error{broken, ended}, true, "the hold has ended"},
 		{[]error{status.Error(codes.Canceled, "context canceled")}, true, "cancelled"},
-		{[]error{apierror.New(coordv1.Reason_REASON_UNKNOWN_OUTCOME, "the leader changed", nil)}, true, "the leader changed"},
+		{[]error{apierror.New(coordv1.Reason_REASON_UNKNOWN_OUTCOME, "", "the leader changed", "", nil)}, true, "the leader changed"},
 	} {
 		calls := 0
 		err := newTopCluster(t, "127.0.0.1:1,127.0.0.1:2", nil).Change(t.Context(), func(context.Context, grpc.ClientConnInterface) error {

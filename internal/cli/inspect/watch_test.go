@@ -19,7 +19,7 @@ import (
 // After a lost connection, a watch continues from the last revision. If changes were missed, it says so
 // and lists the present objects again. If the cluster is a new one, it begins at the start.
 func TestWatchResumes(t *testing.T) {
-	noLeader := apierror.New(coordv1.Reason_REASON_NO_LEADER, "watch: no leader", nil)
+	noLeader := apierror.New(coordv1.Reason_REASON_NO_LEADER, "watch", "no leader", "", nil)
 	lost := status.Error(codes.Unavailable, "error reading from server: EOF")
 	type stream = func(*coordv1.WatchRequest, func(*coordv1.WatchResponse)) error
 	answers := func(err error, responses ...*coordv1.WatchResponse) stream {
@@ -38,7 +38,7 @@ func TestWatchResumes(t *testing.T) {
 			answers(noLeader),
 			answers(lost, resizeMessage(3, 4, "b"), &coordv1.WatchResponse{Revision: 9}),
 			answers(lost, &coordv1.WatchResponse{Skipped: 11, Revision: 20}, resizeMessage(20, 21, "c")),
-			answers(apierror.New(coordv1.Reason_REASON_INVALID, "watch: after is 21, and the last revision is 1", nil)),
+			answers(apierror.New(coordv1.Reason_REASON_INVALID, "watch", "after is 21, and the last revision is 1", "", nil)),
 			answers(status.Error(codes.Internal, "the end"), &coordv1.WatchResponse{Revision: 1}, resizeMessage(1, 2, "d")),
 		},
 	}
@@ -149,8 +149,8 @@ func answersAfter(t *testing.T, after uint64, responses ...*coordv1.WatchRespons
 
 // After a change, a watch calls the nodes for the present state. If none answers, it tries again.
 func TestWatchContinuesAfterFailedCall(t *testing.T) {
-	noLeader := apierror.New(coordv1.Reason_REASON_NO_LEADER, "no leader", nil)
-	overloaded := apierror.New(coordv1.Reason_REASON_OVERLOADED, "busy", nil)
+	noLeader := apierror.New(coordv1.Reason_REASON_NO_LEADER, "", "no leader", "", nil)
+	overloaded := apierror.New(coordv1.Reason_REASON_OVERLOADED, "", "busy", "", nil)
 	change := &coordv1.WatchResponse{Revision: 7, Changes: []*coordv1.ObjectChange{
 		{Revision: 7, Kind: coordv1.Kind_KIND_LOCK, Name: "deploy"},
 	}}
@@ -179,7 +179,7 @@ func TestWatchContinuesAfterFailedCall(t *testing.T) {
 // If no node can list the present objects at the start, the command fails after it has asked each node
 // once.
 func TestWatchAsksEachNodeOnceAtStart(t *testing.T) {
-	noLeader := apierror.New(coordv1.Reason_REASON_NO_LEADER, "no leader", nil)
+	noLeader := apierror.New(coordv1.Reason_REASON_NO_LEADER, "", "no leader", "", nil)
 	var asked []string
 	endpoints := make([]string, 2)
 	nodes := make([]*fakeNode, 2)
@@ -203,7 +203,7 @@ func TestWatchFollowsNodeThatAnswers(t *testing.T) {
 	first := &coordv1.WatchResponse{Revision: 6}
 	change := &coordv1.WatchResponse{Revision: 7, Changes: []*coordv1.ObjectChange{{Revision: 7}}}
 	alone, well := &fakeNode{}, &fakeNode{explain: busyLock(1)}
-	alone.errors = []error{apierror.New(coordv1.Reason_REASON_NO_LEADER, "no leader", nil)}
+	alone.errors = []error{apierror.New(coordv1.Reason_REASON_NO_LEADER, "", "no leader", "", nil)}
 	alone.streams = append(alone.streams, answersAfter(t, 0, first))
 	well.streams = append(well.streams, answersAfter(t, 6, change))
 	well.explain.Description.Revision = 6

@@ -101,7 +101,7 @@ func TestWideCharactersKeepColumns(t *testing.T) {
 func TestForbiddenViewsSaySo(t *testing.T) {
 	node := newNode("")
 	for _, method := range []string{"SearchSessions", "GetActivity"} {
-		node.failures[method] = apierror.New(coordv1.Reason_REASON_FORBIDDEN, method+": ann may not read this", nil)
+		node.failures[method] = apierror.New(coordv1.Reason_REASON_FORBIDDEN, method, "ann may not read this", "", nil)
 	}
 	config := Config{Kind: coordv1.Kind_KIND_LOCK, Prefix: "deploy/"}
 	u := newUser(t, config, node)

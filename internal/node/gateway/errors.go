@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -14,6 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+
+	"coordd.dev/internal/operror"
 )
 
 // An errorBody is the value of "error" in the body of each response that reports an error.
@@ -89,10 +90,11 @@ func shouldRepeat(code codes.Code, reason, limit string) bool {
 	}
 }
 
-// newStatus returns an error of the gateway itself that has a reason.
-func newStatus(code codes.Code, reason, message string) *status.Status {
-	st := status.New(code, message)
-	if detailed, err := st.WithDetails(&errdetails.ErrorInfo{Reason: reason}); err == nil {
+// newStatus returns an error that originates in the gateway. If reason is empty, defaultReason applies.
+func newStatus(code codes.Code, reason, op, cause, hint string) *status.Status {
+	e := operror.New(op, cause, hint)
+	st := status.New(code, e.Error())
+	if detailed, err := st.WithDetails(&errdetails.ErrorInfo{Reason: reason, Metadata: e.Metadata()}); err == nil {
 		return detailed
 	}
 	return st
@@ -115,7 +117,7 @@ func askToCorrect(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%w; correct it", err)
+	return operror.New("", err.Error(), "correct it")
 }
 
 // writeRPCError answers with the error of a unary call.
@@ -140,18 +142,18 @@ func writeHeader(w http.ResponseWriter, httpCode int) {
 func WriteUnauthenticated(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
 	writeError(w, http.StatusUnauthorized, codes.Unauthenticated,
-		"request: there is no client certificate; send one that a CA in --trusted-ca-file has signed")
+		"request", "there is no client certificate", "send one that a CA in --trusted-ca-file has signed")
 }
 
 // WriteUnavailable answers a request while the node cannot serve it, at its start and when it stops.
 func WriteUnavailable(w http.ResponseWriter, reason error) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Retry-After", "1")
-	writeError(w, http.StatusServiceUnavailable, codes.Unavailable, "node: not ready: "+reason.Error()+"; try again, or another node")
+	writeError(w, http.StatusServiceUnavailable, codes.Unavailable, "", "node: not ready: "+reason.Error(), "try again, or another node")
 }
 
-func writeError(w http.ResponseWriter, httpCode int, code codes.Code, message string) {
-	writeBody(w, httpCode, newErrorBody(status.New(code, message)))
+func writeError(w http.ResponseWriter, httpCode int, code codes.Code, op, cause, hint string) {
+	writeBody(w, httpCode, newErrorBody(newStatus(code, "", op, cause, hint)))
 }
 
 func writeBody(w http.ResponseWriter, httpCode int, body errorBody) {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"coordd.dev/internal/endpoint"
+	"coordd.dev/internal/operror"
 )
 
 // A Server is what the gateway needs of server.Server, which documents the methods.
@@ -63,7 +64,8 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case err != nil:
-		writeError(w, http.StatusBadRequest, codes.InvalidArgument, "request: "+err.Error())
+		e := operror.Strip(err)
+		writeError(w, http.StatusBadRequest, codes.InvalidArgument, "request", e.Cause.Error(), e.Hint)
 	case to.streams:
 		g.serveStream(ctx, w, to.rpc, req)
 	default:
@@ -78,7 +80,7 @@ func parseRequest(r *http.Request, body []byte, req proto.Message) error {
 	case r.Method == http.MethodGet:
 		return parseQuery(r.URL.RawQuery, req)
 	case r.URL.RawQuery != "":
-		return errors.New("a POST takes no parameters in its URL; put them into the body")
+		return operror.New("", "a POST takes no parameters in its URL", "put them into the body")
 	case protojson.Unmarshal(body, req) == nil:
 		return nil
 	}

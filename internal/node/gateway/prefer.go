@@ -94,9 +94,8 @@ func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string
 		return response, err
 	}
 	if _, known := g.server().Leader(); !known { // WAITING would keep the client at a node that is cut off from the others
-		return nil, newStatus(codes.Unavailable, "NO_LEADER",
-			"call: no leader is known at this node; send the same request to another node").Err()
+		return nil, newStatus(codes.Unavailable, "NO_LEADER", "call", "no leader is known at this node", "send the same request to another node").Err()
 	}
 	return nil, newStatus(codes.Aborted, reasonWaiting,
-		"call: it has no result after the time in the header Prefer, and keeps its place; send the same request again, or cancel the call").Err()
+		"call", "it has no result after the time in the header Prefer, and keeps its place", "send the same request again, or cancel the call").Err()
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	v1 "coordd.dev/api/coord/v1"
+	"coordd.dev/internal/operror"
 )
 
 // parseQuery fills req from the parameters of a URL. It also accepts kind=lock for kind=KIND_LOCK, the
@@ -21,7 +22,7 @@ import (
 func parseQuery(raw string, req proto.Message) error {
 	query, err := url.ParseQuery(raw)
 	if err != nil {
-		return fmt.Errorf("%w; percent-encode the values in the URL", err)
+		return operror.New("", err.Error(), "percent-encode the values in the URL")
 	}
 	for i, kind := range query["kind"] {
 		full := "KIND_" + strings.ToUpper(kind)

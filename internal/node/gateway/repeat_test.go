@@ -128,7 +128,7 @@ func TestNodeWithoutLeaderDoesNotAnswerWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := serveAt(t, fakeServer{handle: answerAfterAMinute})
 		e := wantError(t, request(t, g, http.MethodPost, "/v1/locks:lock", "{}", "Prefer", "wait=1"), http.StatusServiceUnavailable).Error
-		if e.Reason != "NO_LEADER" || !e.Repeat {
+		if e.Reason != "NO_LEADER" || !e.Repeat || e.Message != e.Metadata["op"]+": "+e.Metadata["cause"]+"; "+e.Metadata["hint"] {
 			t.Errorf("error is %+v", e)
 		}
 	})

@@ -26,10 +26,10 @@ func (g *Gateway) findRoute(w http.ResponseWriter, r *http.Request) (route, bool
 	to, ok := g.routes[r.URL.Path]
 	switch {
 	case !ok:
-		writeError(w, http.StatusNotFound, codes.Unimplemented, "request: the path "+strconv.Quote(r.URL.Path)+" does not exist; docs/api.md lists all paths")
+		writeError(w, http.StatusNotFound, codes.Unimplemented, "request", "the path "+strconv.Quote(r.URL.Path)+" does not exist", "docs/api.md lists all paths")
 	case r.Method != to.method:
 		w.Header().Set("Allow", to.method)
-		writeError(w, http.StatusMethodNotAllowed, codes.Unimplemented, "request: the path does not support this method; use "+to.method)
+		writeError(w, http.StatusMethodNotAllowed, codes.Unimplemented, "request", "the path does not support this method", "use "+to.method)
 	default:
 		return to, true
 	}

@@ -236,7 +236,7 @@ func (c *Controller) countCall(method string, client quota.Client) (leave func()
 // errQuota refuses a call because the client has reached a limit.
 func errQuota(method string, client quota.Client, limit int, unit string) error {
 	return apierror.Limit(path.Base(method), apierror.LimitClient,
-		fmt.Sprintf("%s has %d %s at this node, the most that one client may have; end some, or retry later", client, limit, unit))
+		fmt.Sprintf("%s has %d %s at this node, the most that one client may have", client, limit, unit), "end some, or retry later")
 }
 
 // errOpensTooFast refuses to open a session for now.

@@ -162,5 +162,5 @@ func WithNodeCaller(ctx context.Context, principal, address, nodeID string) cont
 
 // errNodesOnly refuses a method that is not for clients.
 func errNodesOnly(method string) error {
-	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, method+": only the nodes of the cluster may call it; use LockService or the Redis port", nil)
+	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, method, "only the nodes of the cluster may call it", "use LockService or the Redis port", nil)
 }

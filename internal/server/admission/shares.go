@@ -8,6 +8,7 @@ import (
 	"coordd.dev/internal/core"
 	"coordd.dev/internal/core/machine"
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/operror"
 	"coordd.dev/internal/server/apierror"
 	"coordd.dev/internal/server/protocol"
 	"coordd.dev/internal/server/rights"
@@ -64,7 +65,7 @@ func (c *Controller) ReadableKinds(ctx context.Context, prefix string) (kinds []
 }
 
 // ExplainQuota says why a quota has refused a call, as far as the caller may know that.
-func (c *Controller) ExplainQuota(caller *Caller, u quota.Usage) string {
+func (c *Controller) ExplainQuota(caller *Caller, u quota.Usage) *operror.Error {
 	if u.Client == quota.Cluster && c.seesAllClients(caller) {
 		return usage.Explain(u, c.cfg.Ledger())
 	}
@@ -74,16 +75,17 @@ func (c *Controller) ExplainQuota(caller *Caller, u quota.Usage) string {
 // ExplainLimit says why the machine has answered with core.Limit.
 func (c *Controller) ExplainLimit(caller *Caller, o *protocol.Outcome) string {
 	if u, ok := quota.DecodeUsage(o.Data); ok {
-		return c.ExplainQuota(caller, u)
+		return c.ExplainQuota(caller, u).Error()
 	}
-	_, why := protocol.LimitText(o.Value)
-	return why
+	_, cause, hint := protocol.LimitText(o.Value)
+	return cause + "; " + hint
 }
 
 // TooManySessions returns the error for machine.RefusedLimit with its data.
 func (c *Controller) TooManySessions(caller *Caller, action, data string) error {
 	u, _ := quota.DecodeUsage(data)
-	return protocol.QuotaError(action+": "+c.ExplainQuota(caller, u), u)
+	why := c.ExplainQuota(caller, u)
+	return protocol.QuotaError(action, why.Cause.Error(), why.Hint, u)
 }
 
 // RefusalDelay notes that a limit has refused n calls of the caller, and returns for how long the answers should wait.

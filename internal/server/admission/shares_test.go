@@ -30,7 +30,7 @@ func TestFullClusterNamesItsLargestClient(t *testing.T) {
 	ledger.Add(quota.Host("10.0.0.1"), quota.Sessions, 1)
 	ledger.Add(quota.Host("10.0.0.2"), quota.Sessions, 99_999)
 	c := New(Config{Ledger: ledger.Copy})
-	got := c.ExplainQuota(&Caller{}, ledger.Usage(quota.Cluster, quota.Sessions))
+	got := c.ExplainQuota(&Caller{}, ledger.Usage(quota.Cluster, quota.Sessions)).Error()
 	if !strings.Contains(got, "host 10.0.0.2 has 99,999") || !strings.Contains(got, "session revoke --host 10.0.0.2") {
 		t.Error(got)
 	}

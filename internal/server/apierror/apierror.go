@@ -68,8 +68,8 @@ const (
 )
 
 // Limit refuses a call because of a limit. Its name is one of the Limit constants if waiting helps.
-func Limit(action, limit, why string) error {
-	return New(coordv1.Reason_REASON_LIMIT, action+": "+why, map[string]string{MetaLimit: limit})
+func Limit(action, limit, cause, hint string) error {
+	return New(coordv1.Reason_REASON_LIMIT, action, cause, hint, map[string]string{MetaLimit: limit})
 }
 
 // codeOf returns the gRPC code of a reason.
@@ -106,15 +106,17 @@ func codeOf(reason coordv1.Reason) codes.Code {
 	return codes.Internal
 }
 
-// New returns the error that refuses a call. Its code follows from the reason. message reads
-// "action: why; what to do next", metadata is for programs and may be nil, and further details may
-// follow.
-func New(reason coordv1.Reason, message string, metadata map[string]string, more ...proto.Message) error {
-	st := status.New(codeOf(reason), shortMessage(message))
+// New returns an error that rejects a call, with the message "action: cause; hint" and the gRPC code
+// for reason. The action and the hint may be empty. coordctl substitutes its own action, so the cause
+// must make sense alone. The optional metadata and further details are for programs.
+func New(reason coordv1.Reason, action, cause, hint string, metadata map[string]string, more ...proto.Message) error {
+	st := status.New(codeOf(reason), shortMessage(operror.New(action, cause, hint).Error()))
+	all := operror.New(Shorten(action, maxPartBytes), shortMessage(cause), Shorten(hint, maxPartBytes)).Metadata()
+	maps.Copy(all, metadata)
 	details := []protoadapt.MessageV1{&errdetails.ErrorInfo{
 		Domain:   operror.Domain,
 		Reason:   strings.TrimPrefix(reason.String(), "REASON_"),
-		Metadata: maps.Clone(metadata),
+		Metadata: all,
 	}}
 	for _, m := range more {
 		details = append(details, protoadapt.MessageV1Of(m))
@@ -133,15 +135,31 @@ func ReasonOf(err error) coordv1.Reason {
 	return coordv1.Reason(coordv1.Reason_value["REASON_"+operror.Info(err).GetReason()])
 }
 
-// Invalid refuses a call because of an argument.
-func Invalid(format string, args ...any) error {
-	return New(coordv1.Reason_REASON_INVALID, fmt.Sprintf(format, args...), nil)
+// Wrap is like New, but takes the cause and the hint from err (see [operror.Strip]).
+func Wrap(reason coordv1.Reason, action string, err error, more ...proto.Message) error {
+	e := operror.Strip(err)
+	return New(reason, action, e.Cause.Error(), e.Hint, nil, more...)
+}
+
+// Invalid rejects a call that has an invalid argument.
+func Invalid(action, cause, hint string) error {
+	return New(coordv1.Reason_REASON_INVALID, action, cause, hint, nil)
+}
+
+// Unfit rejects a call that the cluster's current state does not allow.
+func Unfit(action, cause, hint string) error {
+	return New(coordv1.Reason_REASON_UNFIT, action, cause, hint, nil)
+}
+
+// NotFound rejects a call whose target does not exist.
+func NotFound(action, cause, hint string) error {
+	return New(coordv1.Reason_REASON_NOT_FOUND, action, cause, hint, nil)
 }
 
 // Stopping refuses or ends a call because the node shuts down. nodes are the client addresses of
 // the members, for a client that has to leave.
 func Stopping(nodes ...string) error {
-	return New(coordv1.Reason_REASON_STOPPING, "node: is shutting down; use another node", leaderAndNodes("", nodes))
+	return New(coordv1.Reason_REASON_STOPPING, "", "node: is shutting down", "use another node", leaderAndNodes("", nodes))
 }
 
 // leaderAndNodes returns metadata that tells a client where to connect instead. The client may know
@@ -159,13 +177,13 @@ func leaderAndNodes(leader string, nodes []string) map[string]string {
 
 // Overloaded refuses a call because of load.
 func Overloaded(action, why string) error {
-	return New(coordv1.Reason_REASON_OVERLOADED, action+": "+why+"; try again later", nil)
+	return New(coordv1.Reason_REASON_OVERLOADED, action, why, "try again later", nil)
 }
 
 // Deposed ends a stream or a call because the node does not lead any more. It names all members,
 // because the client closes its connection after the first such error and gets no other.
 func Deposed(action, leader string, nodes []string) error {
-	return New(coordv1.Reason_REASON_NO_LEADER, action+": this node does not lead any more; try "+cmp.Or(leader, "another node"),
+	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead any more", "try "+cmp.Or(leader, "another node"),
 		leaderAndNodes(leader, nodes))
 }
 
@@ -173,11 +191,9 @@ func Deposed(action, leader string, nodes []string) error {
 // leader, or "" if it is unknown.
 func NoLeader(action, leader string) error {
 	if leader == "" {
-		return New(coordv1.Reason_REASON_NO_LEADER,
-			action+": no leader is known at this node; try again, or another node", nil)
+		return New(coordv1.Reason_REASON_NO_LEADER, action, "no leader is known at this node", "try again, or another node", nil)
 	}
-	return New(coordv1.Reason_REASON_NO_LEADER,
-		action+": this node does not lead; try "+leader, map[string]string{metaLeader: leader})
+	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead", "try "+leader, map[string]string{metaLeader: leader})
 }
 
 // SessionRefused is the error that answers an Attach or ends a stream if the machine refuses the
@@ -193,24 +209,19 @@ func SessionRefused(session core.SessionID, r machine.Refusal) error {
 func Refused(action string, r machine.Refusal) error {
 	switch r {
 	case machine.RefusedOver:
-		return New(coordv1.Reason_REASON_SESSION_OVER,
-			action+": it has ended or never existed; open another session", nil)
+		return New(coordv1.Reason_REASON_SESSION_OVER, action, "it has ended or never existed", "open another session", nil)
 	case machine.RefusedRevoked:
-		return New(coordv1.Reason_REASON_SESSION_OVER,
-			action+": an operator revoked it; open another session", map[string]string{metaRevoked: "true"})
+		return New(coordv1.Reason_REASON_SESSION_OVER, action, "an operator revoked it", "open another session", map[string]string{metaRevoked: "true"})
 	case machine.RefusedNotYours:
-		return New(coordv1.Reason_REASON_NOT_YOURS,
-			action+": the secret or the instance is wrong; open another session", nil)
+		return New(coordv1.Reason_REASON_NOT_YOURS, action, "the secret or the instance is wrong", "open another session", nil)
 	case machine.RefusedOldEpoch:
-		return New(coordv1.Reason_REASON_OLD_EPOCH,
-			action+": a later stream has taken over; attach with a higher epoch", nil)
+		return New(coordv1.Reason_REASON_OLD_EPOCH, action, "a later stream has taken over", "attach with a higher epoch", nil)
 	case machine.RefusedGap:
-		return New(coordv1.Reason_REASON_GAP,
-			action+": a seq was skipped; attach again and send what follows last_seq", nil)
+		return New(coordv1.Reason_REASON_GAP, action, "a seq was skipped", "attach again and send what follows last_seq", nil)
 	case machine.RefusedInvalid:
-		return Invalid("%s: ttl, who or the ranges exceed a limit; correct them", action)
+		return Invalid(action, "ttl, who or the ranges exceed a limit", "correct them")
 	case machine.RefusedLimit:
-		return Limit(action, LimitSessions, "the cluster has the most sessions that are allowed; retry later")
+		return Limit(action, LimitSessions, "the cluster has the most sessions that are allowed", "retry later")
 	case machine.RefusedUnready:
 		return NoLeader(action, "")
 	case machine.RefusedRestored:
@@ -234,8 +245,7 @@ func ProposalFailed(ctx context.Context, action, next, leader string, err error)
 		if ctx.Err() != nil {
 			why = "the call ended before its answer"
 		}
-		return New(coordv1.Reason_REASON_UNKNOWN_OUTCOME,
-			action+": "+why+"; "+next, nil)
+		return New(coordv1.Reason_REASON_UNKNOWN_OUTCOME, action, why, next, nil)
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err() // the command was not proposed
 	}
@@ -258,8 +268,8 @@ func StreamFailed(leader string, nodes []string, err error) error {
 // session ended.
 func CallRefused(session core.SessionID, r machine.Refusal) error {
 	if r == machine.RefusedNotYours {
-		return New(coordv1.Reason_REASON_NOT_YOURS, "session "+session.String()+
-			": the secret is wrong, or the session uses a stream; give the lease that OpenSession returned", nil)
+		return New(coordv1.Reason_REASON_NOT_YOURS, "session "+session.String(), "the secret is wrong, or the session uses a stream",
+			"give the lease that OpenSession returned", nil)
 	}
 	return SessionRefused(session, r)
 }
@@ -281,8 +291,7 @@ func CallFailed(action, leader string, err error) error {
 // SafeToRetry is the error of a call that may have taken effect, and that the client can repeat
 // without harm.
 func SafeToRetry(action, why string) error {
-	return New(coordv1.Reason_REASON_NO_LEADER,
-		action+": outcome unknown: "+why+"; ask again, under the same request_id if it has one", nil)
+	return New(coordv1.Reason_REASON_NO_LEADER, action, "outcome unknown: "+why, "ask again, under the same request_id if it has one", nil)
 }
 
 // RPCEnded is the error of a call whose client gave up first. If the call waits, it continues to
@@ -297,8 +306,7 @@ func RPCEnded(ctx context.Context, action string) error {
 // the old cluster may still believe in their leases.
 func Restored(action string, wait int64) error {
 	d := time.Duration(wait)
-	return New(coordv1.Reason_REASON_RESTORED,
-		fmt.Sprintf("%s: the cluster was restored from a backup and opens sessions in %s", action, roundUp(d)), nil,
+	return New(coordv1.Reason_REASON_RESTORED, action, fmt.Sprintf("the cluster was restored from a backup and opens sessions in %s", roundUp(d)), "", nil,
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(d)})
 }
 

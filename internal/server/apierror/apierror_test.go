@@ -2,6 +2,7 @@ package apierror
 
 import (
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	coordv1 "coordd.dev/api/coord/v1"
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/operror"
 	"coordd.dev/raftstore"
 )
 
@@ -51,7 +53,7 @@ func TestCodesOfReasons(t *testing.T) {
 		if !ok {
 			t.Errorf("%s is new: add its code to this test", name)
 		}
-		err := New(reason, "call: why; what to do", map[string]string{"key": "value"})
+		err := New(reason, "call", "why", "what to do", map[string]string{"key": "value"})
 		if got := status.Code(err); got != code {
 			t.Errorf("%s has the code %v, want %v", name, got, code)
 		}
@@ -73,15 +75,49 @@ func TestRetryDelays(t *testing.T) {
 		"waiters": true, "waits": true, "elements": true, "balances": true,
 		"": false, "leases": false, "backup": false, "members": false, "object": false, "session": false, "cluster": false,
 	} {
-		err := New(coordv1.Reason_REASON_LIMIT, "call", map[string]string{"limit": limit})
+		err := New(coordv1.Reason_REASON_LIMIT, "", "call", "", map[string]string{"limit": limit})
 		if (retryDelay(err) > 0) != waitingHelps {
 			t.Errorf("the error for limit %q says to retry after %v, but waiting helps: %t", limit, retryDelay(err), waitingHelps)
 		}
 	}
 	for number := range coordv1.Reason_name {
 		reason := coordv1.Reason(number)
-		if err := New(reason, "call", nil); (retryDelay(err) > 0) != (reason == coordv1.Reason_REASON_OVERLOADED) {
+		if err := New(reason, "", "call", "", nil); (retryDelay(err) > 0) != (reason == coordv1.Reason_REASON_OVERLOADED) {
 			t.Errorf("the error for %v says to retry after %v", reason, retryDelay(err))
+		}
+	}
+}
+
+func TestMetadataCarriesMessageParts(t *testing.T) {
+	for _, test := range []struct {
+		err  error
+		want map[string]string
+	}{
+		{Invalid("lock a: b; c", "a: b; c is repeated", "remove a: b; c"), map[string]string{"op": "lock a: b; c", "cause": "a: b; c is repeated", "hint": "remove a: b; c"}},
+		{Unfit("", "a: b; c", ""), map[string]string{"cause": "a: b; c"}},
+		{Stopping("n2"), map[string]string{"cause": "node: is shutting down", "hint": "use another node", "nodes": "n2"}},
+		{Wrap(coordv1.Reason_REASON_UNFIT, "upgrade", operror.New("", "a; b is down", "start it")), map[string]string{"op": "upgrade", "cause": "a; b is down", "hint": "start it"}},
+	} {
+		if got := errorInfo(test.err).GetMetadata(); !maps.Equal(got, test.want) {
+			t.Errorf("metadata = %q, want %q", got, test.want)
+		}
+		if got, want := operror.FromStatus(test.err).Error(), status.Convert(test.err).Message(); got != want {
+			t.Errorf("joined parts = %q, want %q", got, want)
+		}
+	}
+}
+
+func TestLargePartsFitInTrailers(t *testing.T) {
+	for _, unit := range []string{"x", "é", "x\xff"} {
+		long := strings.Repeat(unit, 8<<10)
+		for _, metadata := range []map[string]string{nil, {metaLeader: strings.Repeat("x", 8<<10)}} {
+			err := New(coordv1.Reason_REASON_OVERLOADED, long, long, long, metadata)
+			if n := trailerSize(status.Convert(err)); n > maxErrorBytes || !HasReason(err) {
+				t.Errorf("%q: got %d bytes of trailers with reason %v", unit, n, ReasonOf(err))
+			}
+			if n := len(errorInfo(err).GetMetadata()); metadata == nil && n != 3 {
+				t.Errorf("%q: got %d parts, want 3", unit, n)
+			}
 		}
 	}
 }

@@ -3,6 +3,7 @@ package apierror
 import (
 	"encoding/base64"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -19,13 +20,14 @@ import (
 const (
 	maxErrorBytes   = 6 << 10 // of the encoded message and details; gRPC and proxies add other trailers
 	maxMessageBytes = 1 << 10 // of the encoded message, which the details repeat
+	maxPartBytes    = 512     // of the op and of the hint in an ErrorInfo
 	maxNodesBytes   = 1 << 10 // of addresses in an ErrorInfo
 	slotRangeBytes  = 8       // of a typical encoded SlotRange
 )
 
-// trailerSize returns how long the message and the details of an error are in trailers.
+// trailerSize returns an upper bound on the size of an error's message and details in trailers.
 func trailerSize(st *status.Status) int {
-	return encodedLen(st.Message()) + base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto()))
+	return len(url.PathEscape(st.Message())) + base64.RawStdEncoding.EncodedLen(proto.Size(st.Proto()))
 }
 
 // encodedLen returns how long a message is in a trailer, where most bytes outside ASCII take three.
@@ -45,8 +47,8 @@ func shortMessage(message string) string {
 	if encodedLen(message) <= maxMessageBytes {
 		return message
 	}
-	half := len(message) / 2
-	for head, tail := message[:half], message[half:]; ; {
+	half := min(len(message), maxMessageBytes) / 2
+	for head, tail := message[:half], message[len(message)-half:]; ; {
 		if encodedLen(head) > maxMessageBytes/2 {
 			head = head[:len(head)-1]
 		} else if encodedLen(tail) > maxMessageBytes/2-len(" ... ") {
@@ -71,10 +73,12 @@ func withDetails(st *status.Status, details []protoadapt.MessageV1) *status.Stat
 			for _, d := range details {
 				shortenTexts(d, texts)
 			}
+		case len(details) == 1:
+			details[0].(*errdetails.ErrorInfo).Metadata = nil // the reason alone always fits
 		default:
 			var dropped bool
 			if details, dropped = dropOne(details); !dropped {
-				details = details[:1] // only the ErrorInfo, which is short
+				details = details[:1] // only the ErrorInfo
 			}
 		}
 	}

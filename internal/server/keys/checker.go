@@ -43,7 +43,7 @@ func (c *Checker) Serve(ctx context.Context, req *coordv1.CheckKeysRequest) (*co
 	for i, data := range req.GetOps() {
 		var err error
 		if ops[i], err = protocol.ParseKeyOp(data); err != nil {
-			return nil, apierror.Invalid("check keys: %v", err)
+			return nil, apierror.Invalid("check keys", err.Error(), "")
 		}
 	}
 	checks, err := c.check(ctx, ops...)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"coordd.dev/internal/core/machine"
+	"coordd.dev/internal/operror"
 	"coordd.dev/internal/shell"
 	"coordd.dev/raftstore"
 )
@@ -66,9 +67,9 @@ func (r *Reconciler) NextVersion(ctx context.Context, now uint64) (uint64, error
 	case v.latest <= now:
 		return now, nil
 	case v.silent != "":
-		return 0, fmt.Errorf("member %s does not answer; start it with the new coordd, or run: coordctl member rm %s", v.silent, shell.Operand(v.silent))
+		return 0, operror.New("", fmt.Sprintf("member %s does not answer", v.silent), fmt.Sprintf("start it with the new coordd, or run: coordctl member rm %s", shell.Operand(v.silent)))
 	case v.common <= now:
-		return 0, fmt.Errorf("member %s knows only version %d of the state machine; start the new coordd there first", v.oldest, v.common)
+		return 0, operror.New("", fmt.Sprintf("member %s knows only version %d of the state machine", v.oldest, v.common), "start the new coordd there first")
 	default:
 		return v.common, nil
 	}

@@ -20,17 +20,17 @@ type lineageRequest interface {
 // checkLineage refuses the same lineages as the machine, whose answer would not say what is wrong.
 func checkLineage(action string, holds []*coordv1.NamedHold) error {
 	if len(holds) > core.MaxLineage {
-		return apierror.Invalid("%s: lineage has %d holds; name only the latest %d", action, len(holds), core.MaxLineage)
+		return apierror.Invalid(action, fmt.Sprintf("lineage has %d holds", len(holds)), fmt.Sprintf("name only the latest %d", core.MaxLineage))
 	}
 	for i, h := range holds {
 		if h.GetSessionId() == 0 || h.GetSeq() == 0 {
-			return apierror.Invalid("%s: lineage[%d] lacks session_id or seq; take them from the lease and the answer of that hold", action, i)
+			return apierror.Invalid(action, fmt.Sprintf("lineage[%d] lacks session_id or seq", i), "take them from the lease and the answer of that hold")
 		}
 		same := func(o *coordv1.NamedHold) bool {
 			return o.GetSessionId() == h.GetSessionId() && o.GetSeq() == h.GetSeq()
 		}
 		if slices.ContainsFunc(holds[:i], same) {
-			return apierror.Invalid("%s: lineage[%d] repeats a hold; name each hold once", action, i)
+			return apierror.Invalid(action, fmt.Sprintf("lineage[%d] repeats a hold", i), "name each hold once")
 		}
 	}
 	return nil
@@ -45,7 +45,7 @@ func explainDeadlock(cycle []machine.CycleWait) explanation {
 		parts = append(parts, cycleWaitText(&cycle[i]))
 		u.details = append(u.details, EncodeCycleWait(&cycle[i]))
 	}
-	u.text = strings.Join(parts, "; ") + "; release what the others wait for, then ask again"
+	u.cause, u.hint = strings.Join(parts, "; "), "release what the others wait for, then ask again"
 	return u
 }
 

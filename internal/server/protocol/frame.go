@@ -3,6 +3,7 @@ package protocol
 import (
 	"cmp"
 	"crypto/sha256"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -45,19 +46,19 @@ func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 		ReplacesSecret: HashSecret(a.GetReplacesSecret()),
 	}
 	if n := len(a.GetSecret()); n != SecretSize {
-		return nil, apierror.Invalid("attach: secret has %d bytes, not %d; use random bytes", n, SecretSize)
+		return nil, apierror.Invalid("attach", fmt.Sprintf("secret has %d bytes, not %d", n, SecretSize), "use random bytes")
 	}
 	if out.Instance == 0 {
-		return nil, apierror.Invalid("attach: instance is 0; use a random number")
+		return nil, apierror.Invalid("attach", "instance is 0", "use a random number")
 	}
 	if out.Epoch == 0 {
-		return nil, apierror.Invalid("attach: epoch is 0; begin with 1 and raise it with each Attach")
+		return nil, apierror.Invalid("attach", "epoch is 0", "begin with 1 and raise it with each Attach")
 	}
 	if out.Session != 0 && out.Replaces != 0 {
-		return nil, apierror.Invalid("attach: session_id and replaces_id are both set; set only one of them")
+		return nil, apierror.Invalid("attach", "session_id and replaces_id are both set", "set only one of them")
 	}
 	if n := len(a.GetReplacesSecret()); out.Replaces != 0 && n != SecretSize {
-		return nil, apierror.Invalid("attach: replaces_secret has %d bytes, not %d; give the secret of the session that is replaced", n, SecretSize)
+		return nil, apierror.Invalid("attach", fmt.Sprintf("replaces_secret has %d bytes, not %d", n, SecretSize), "give the secret of the session that is replaced")
 	}
 	var err error
 	if out.Wanted, err = parseRanges("wanted", a.GetWanted()); err != nil {
@@ -80,15 +81,15 @@ func openingOf(a *coordv1.Attach, out *machine.Attach) error {
 func ParseTerms(action string, lease *durationpb.Duration, who *coordv1.Who) (ttl int64, encoded string, err error) {
 	ttl = Nanos(lease)
 	if ttl < machine.MinTTL || ttl > machine.MaxTTL {
-		return 0, "", apierror.Invalid("%s: ttl is %v; choose %v to %v", action, lease.AsDuration(),
-			time.Duration(machine.MinTTL), time.Duration(machine.MaxTTL))
+		return 0, "", apierror.Invalid(action, fmt.Sprintf("ttl is %v", lease.AsDuration()),
+			fmt.Sprintf("choose %v to %v", time.Duration(machine.MinTTL), time.Duration(machine.MaxTTL)))
 	}
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(who)
 	if err != nil {
-		return 0, "", apierror.Invalid("%s: who: %v; correct it", action, err)
+		return 0, "", apierror.Invalid(action, fmt.Sprintf("who: %v", err), "correct it")
 	}
 	if len(b) > core.MaxMetadata {
-		return 0, "", apierror.Invalid("%s: who has %d bytes, more than the allowed %d; shorten it", action, len(b), core.MaxMetadata)
+		return 0, "", apierror.Invalid(action, fmt.Sprintf("who has %d bytes, more than the allowed %d", len(b), core.MaxMetadata), "shorten it")
 	}
 	return ttl, string(b), nil
 }
@@ -122,7 +123,7 @@ func CheckMaxTTL(action string, ttl int64, most time.Duration) error {
 	if most == 0 || ttl <= int64(most) {
 		return nil
 	}
-	return apierror.Invalid("%s: ttl is %v; choose at most %v, which is --max-ttl of coordd", action, time.Duration(ttl), most)
+	return apierror.Invalid(action, fmt.Sprintf("ttl is %v", time.Duration(ttl)), fmt.Sprintf("choose at most %v, which is --max-ttl of coordd", most))
 }
 
 // HashSecret returns the form in which the log has a secret.
@@ -136,15 +137,15 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 		return nil, nil
 	}
 	if len(in) > maxRanges {
-		return nil, apierror.Invalid("%s: there are %d ranges, more than the allowed %d; join neighboring ranges", field, len(in), maxRanges)
+		return nil, apierror.Invalid(field, fmt.Sprintf("there are %d ranges, more than the allowed %d", len(in), maxRanges), "join neighboring ranges")
 	}
 	out := make([]machine.Range, len(in))
 	last := uint64(0)
 	for i, r := range in {
 		first, end := r.GetFirst(), r.GetLast()
 		if first <= last || end < first {
-			return nil, apierror.Invalid("%s: range %d to %d is empty, or does not begin after %d; sort and join the ranges",
-				field, first, end, last)
+			return nil, apierror.Invalid(field, fmt.Sprintf("range %d to %d is empty, or does not begin after %d", first, end, last),
+				"sort and join the ranges")
 		}
 		out[i], last = machine.Range{First: core.Seq(first), Last: core.Seq(end)}, end
 	}
@@ -162,7 +163,7 @@ type FrameParser struct {
 // The frame is valid until p changes. Call RestrictFrame before it is proposed.
 func (p *FrameParser) Parse(session core.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
 	if n := len(in.GetOps()); n > maxOps {
-		return nil, apierror.Invalid("frame: it has %d ops, more than the allowed %d; send the rest in another frame", n, maxOps)
+		return nil, apierror.Invalid("frame", fmt.Sprintf("it has %d ops, more than the allowed %d", n, maxOps), "send the rest in another frame")
 	}
 	acked, err := parseRanges("acknowledged", in.GetAcknowledged())
 	if err != nil {

@@ -48,17 +48,17 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 		return checkTokens(action, n, in.GetBucket())
 	case coordv1.LimiterVerb_LIMITER_VERB_CANCEL:
 		if len(in.GetReservation()) != machine.ReservationSize {
-			return apierror.Invalid("%s: reservation is malformed; give the one that ReserveTokens returned", action)
+			return apierror.Invalid(action, "reservation is malformed", "give the one that ReserveTokens returned")
 		}
 		return nil
 	case coordv1.LimiterVerb_LIMITER_VERB_ADJUST:
 		if n < -core.MaxTokens || n > core.MaxTokens {
-			return apierror.Invalid("%s: delta is %d; choose -%[3]d to %[3]d", action, n, int64(core.MaxTokens))
+			return apierror.Invalid(action, fmt.Sprintf("delta is %d", n), fmt.Sprintf("choose -%d to %[1]d", int64(core.MaxTokens)))
 		}
 		return checkBucket(action, in.GetBucket())
 	default:
 		if in.NewRate == nil && in.NewBurst == nil {
-			return apierror.Invalid("%s: the call changes nothing; give a rate, a burst or both", action)
+			return apierror.Invalid(action, "the call changes nothing", "give a rate, a burst or both")
 		}
 		return checkBucket(action, &coordv1.TokenBucket{Rate: in.GetNewRate(), Burst: in.GetNewBurst()})
 	}
@@ -67,14 +67,14 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 // checkTokens checks a request for tokens. A count of 0 stands for 1.
 func checkTokens(action string, count int64, b *coordv1.TokenBucket) error {
 	if count < 0 || count > core.MaxTokens {
-		return apierror.Invalid("%s: count is %d; choose 1 to %d", action, count, int64(core.MaxTokens))
+		return apierror.Invalid(action, fmt.Sprintf("count is %d", count), fmt.Sprintf("choose 1 to %d", int64(core.MaxTokens)))
 	}
 	return checkBucket(action, b)
 }
 
 func checkBucket(action string, b *coordv1.TokenBucket) error {
 	if !core.NewRate(b.GetRate()).Valid() {
-		return apierror.Invalid("%s: rate is %v; choose 0 or more tokens a second", action, b.GetRate())
+		return apierror.Invalid(action, fmt.Sprintf("rate is %v", b.GetRate()), "choose 0 or more tokens a second")
 	}
 	return CheckCount(action, "burst", b.GetBurst())
 }
@@ -98,19 +98,20 @@ func limiterState(d *machine.Description) string {
 
 // bucketMismatchText returns what is wrong with the bucket of an arm, or "" if it does not contradict a
 // limiter that has this burst.
-func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.Properties) string {
+func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.Properties) (cause, hint string) {
 	if a.On.Kind != core.Limiter || a.Limit == core.AnyCapacity {
-		return ""
+		return "", ""
 	}
 	t := stored(a.On)
 	if t.Resized || t.Limit != burst || t.Limit == a.Limit && t.Rate == a.Rate {
-		return ""
+		return "", ""
 	}
-	return fmt.Sprintf("limiter %s has rate %g and burst %d; use that bucket, or leave the bucket out, or change it with SetLimiter",
-		a.On.Name, t.Rate.PerSecond(), burst)
+	return fmt.Sprintf("limiter %s has rate %g and burst %d", a.On.Name, t.Rate.PerSecond(), burst), "use that bucket, or leave the bucket out, or change it with SetLimiter"
 }
 
 const (
-	aboveBurst     = "the call asks for more tokens than the burst, %d; raise the burst, or ask for fewer"
-	unknownLimiter = "there is no limiter with this name, and the call has no bucket to create one; give a rate and a burst"
+	aboveBurst         = "the call asks for more tokens than the burst, %d"
+	aboveBurstHint     = "raise the burst, or ask for fewer"
+	unknownLimiter     = "there is no limiter with this name, and the call has no bucket to create one"
+	unknownLimiterHint = "give a rate and a burst"
 )

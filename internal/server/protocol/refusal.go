@@ -26,10 +26,10 @@ const UnderAnotherID = ", under another request_id"
 
 // An explanation says why the machine refused a call, for people and for programs.
 type explanation struct {
-	reason   coordv1.Reason
-	text     string // and what next
-	metadata map[string]string
-	details  []proto.Message
+	reason      coordv1.Reason
+	cause, hint string
+	metadata    map[string]string
+	details     []proto.Message
 }
 
 // RefusalError returns the error of a call to which the machine gave another answer than the one
@@ -41,9 +41,9 @@ func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.O
 		return status.Errorf(codes.Internal, "%s: the machine answered %v", action, o.Code)
 	}
 	if u.reason != coordv1.Reason_REASON_CLOSED && u.reason != coordv1.Reason_REASON_CUT_SHORT {
-		u.text += UnderAnotherID // no other call helps with a closed channel or a round that was cut short
+		u.hint += UnderAnotherID // no other call helps with a closed channel or a round that was cut short
 	}
-	return apierror.New(u.reason, action+": "+u.text, u.metadata, u.details...)
+	return apierror.New(u.reason, action, u.cause, u.hint, u.metadata, u.details...)
 }
 
 // explain has one line for each code.
@@ -53,38 +53,41 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 	case core.Busy:
 		return explainBusy(op, o)
 	case core.TimedOut:
-		return explanation{reason: coordv1.Reason_REASON_TIMED_OUT, text: timedOutText(op)}
+		cause, hint := timedOutText(op)
+		return explanation{reason: coordv1.Reason_REASON_TIMED_OUT, cause: cause, hint: hint}
 	case core.Mismatch:
 		return explainMismatch(op, o.Value, stored)
 	case core.Over:
-		const why = "the call with this request_id has ended: its hold was released or its wait canceled; ask again"
-		return explanation{reason: coordv1.Reason_REASON_CALL_OVER, text: why}
+		return explanation{coordv1.Reason_REASON_CALL_OVER, "the call with this request_id has ended: its hold was released or its wait canceled",
+			"ask again", nil, nil}
 	case core.Revoked:
-		const why = "an operator has taken the hold away, and another client may have had the object since; ask again in a new session"
-		return explanation{reason: coordv1.Reason_REASON_CALL_OVER, text: why}
+		return explanation{coordv1.Reason_REASON_CALL_OVER, "an operator has taken the hold away, and another client may have had the object since",
+			"ask again in a new session", nil, nil}
 	case core.Invalid:
-		return explanation{coordv1.Reason_REASON_INVALID, invalidText(op, o.Value), value, nil}
+		cause, hint := invalidText(op, o.Value)
+		return explanation{coordv1.Reason_REASON_INVALID, cause, hint, value, nil}
 	case core.NotFound:
-		return explanation{reason: coordv1.Reason_REASON_NOT_FOUND, text: notFoundText(op)}
+		cause, hint := notFoundText(op)
+		return explanation{reason: coordv1.Reason_REASON_NOT_FOUND, cause: cause, hint: hint}
 	case core.Limit:
 		return explainLimit(o.Value)
 	case core.Full:
 		value[apierror.MetaLimit] = apierror.LimitCalls
-		why := fmt.Sprintf("the session has %d calls that wait or hold, the most allowed; end some, then ask again", o.Value)
-		return explanation{coordv1.Reason_REASON_LIMIT, why, value, nil}
+		return explanation{coordv1.Reason_REASON_LIMIT, fmt.Sprintf("the session has %d calls that wait or hold, the most allowed", o.Value),
+			"end some, then ask again", value, nil}
 	case core.Closed:
-		return explanation{coordv1.Reason_REASON_CLOSED, closedText(op, o.Arm), armMetadata(op, o), nil}
+		cause, hint := closedText(op, o.Arm)
+		return explanation{coordv1.Reason_REASON_CLOSED, cause, hint, armMetadata(op, o), nil}
 	case core.CutShort:
-		const why = "the counter is zero because a session ended before it called Done for all that it added; " +
-			"check which work is not finished, and use a wait group with another name"
-		return explanation{coordv1.Reason_REASON_CUT_SHORT, why, armMetadata(op, o), nil}
+		return explanation{coordv1.Reason_REASON_CUT_SHORT, "the counter is zero because a session ended before it called Done for all that it added",
+			"check which work is not finished, and use a wait group with another name", armMetadata(op, o), nil}
 	case core.Deadlock:
 		return explainDeadlock(o.Cycle)
 	case core.Forbidden: // only on streams; package admission refuses other calls
-		return explanation{reason: coordv1.Reason_REASON_FORBIDDEN, text: "the caller has no right to do this"}
+		return explanation{reason: coordv1.Reason_REASON_FORBIDDEN, cause: "the caller has no right to do this", hint: "ask for it, then ask again"}
 	case core.Granted, core.Done:
-		const why = "this request_id was used for another kind of call; ask again"
-		return explanation{reason: coordv1.Reason_REASON_INVALID, text: why}
+		return explanation{coordv1.Reason_REASON_INVALID, "this request_id was used for another kind of call",
+			"ask again", nil, nil}
 	default:
 		return explanation{}
 	}
@@ -100,16 +103,16 @@ func armMetadata(op *machine.Op, o *Outcome) map[string]string {
 
 // explainBusy says who holds the object. The machine does not remember that for a retry.
 func explainBusy(op *machine.Op, o *Outcome) explanation {
-	u := explanation{reason: coordv1.Reason_REASON_BUSY, text: "it was not free; ask again, or without try"}
+	u := explanation{reason: coordv1.Reason_REASON_BUSY, cause: "it was not free", hint: "ask again, or without try"}
 	switch d := o.Description; {
 	case op.Type == machine.OpDelete:
-		u.text = fmt.Sprintf("it is in use: %d calls hold it, wait for it or have an element or a shard of it; end them, then ask again", o.Value)
+		u.cause, u.hint = fmt.Sprintf("it is in use: %d calls hold it, wait for it or have an element or a shard of it", o.Value), "end them, then ask again"
 	case op.Type == machine.OpResize:
-		u.text = fmt.Sprintf("it belongs to a set of shards, %d of which are held; stop all workers, then ask again", o.Value)
+		u.cause, u.hint = fmt.Sprintf("it belongs to a set of shards, %d of which are held", o.Value), "stop all workers, then ask again"
 	case op.Type == machine.OpRedrive:
-		u.text = "the channel is full; receive some of its elements, then ask again"
+		u.cause, u.hint = "the channel is full", "receive some of its elements, then ask again"
 	case d != nil:
-		u.text = "would wait" + obstacles(d) + "; ask again, or without try"
+		u.cause, u.hint = "would wait"+obstacles(d), "ask again, or without try"
 		u.details = []proto.Message{EncodeDescription(d)}
 	}
 	return u
@@ -194,28 +197,28 @@ func ShortDuration(nanos int64) string {
 	return d.Round(time.Millisecond).String()
 }
 
-func timedOutText(op *machine.Op) string {
+func timedOutText(op *machine.Op) (cause, hint string) {
 	switch {
 	case op.Type == machine.OpLimiter:
-		return "the limiter would not have the tokens within 366 days; raise its rate, or ask for fewer"
+		return "the limiter would not have the tokens within 366 days", "raise its rate, or ask for fewer"
 	case len(op.Wait.Arms) == 1 && op.Wait.Arms[0].On.Kind == core.Limiter:
-		return "the limiter does not have the tokens within the wait limit, and none were taken; ask again"
+		return "the limiter does not have the tokens within the wait limit, and none were taken", "ask again"
 	case op.Type == machine.OpCondWait:
-		return "no signal came within the wait limit, or the lock was not free after it, so the lock is not held; lock it, and check the condition again"
+		return "no signal came within the wait limit, or the lock was not free after it, so the lock is not held", "lock it, and check the condition again"
 	}
-	return "it was not free within the wait limit; ask again"
+	return "it was not free within the wait limit", "ask again"
 }
 
-func closedText(op *machine.Op, arm uint32) string {
+func closedText(op *machine.Op, arm uint32) (cause, hint string) {
 	switch arms := op.Wait.Arms; {
 	case op.Type == machine.OpClose:
-		return "it is closed already; receive what is left, or choose another name"
+		return "it is closed already", "receive what is left, or choose another name"
 	case int(arm) < len(arms) && arms[arm].Side == core.SideSend:
-		return "the channel " + arms[arm].On.Name + " is closed, and nothing was sent; send to another"
+		return "the channel " + arms[arm].On.Name + " is closed, and nothing was sent", "send to another"
 	case int(arm) < len(arms):
-		return "the channel " + arms[arm].On.Name + " is closed, and nothing more comes; go on without it"
+		return "the channel " + arms[arm].On.Name + " is closed, and nothing more comes", "go on without it"
 	default:
-		return "the channel is closed; use another channel"
+		return "the channel is closed", "use another channel"
 	}
 }
 
@@ -226,11 +229,11 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 	switch {
 	case value == core.DeadLetterUnfit:
 		u.metadata[apierror.MetaValue] = strconv.FormatInt(value, 10)
-		u.text = "the dead-letter channel is closed, has capacity 0 or has another codec; name another one"
+		u.cause, u.hint = "the dead-letter channel is closed, has capacity 0 or has another codec", "name another one"
 		return u
 	case op.Type == machine.OpRedrive:
 		u.metadata[apierror.MetaCodec] = stored(channel.Named(op.Value)).Codec
-		u.text = "the two channels have different codecs; check name and dead_letter, then ask again"
+		u.cause, u.hint = "the two channels have different codecs", "check name and dead_letter, then ask again"
 		return u
 	case value == core.CodecDiffers:
 		which, codec := "it", ""
@@ -241,38 +244,38 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 			}
 		}
 		u.metadata[apierror.MetaCodec] = codec
-		u.text = fmt.Sprintf("%s has the codec %q; use that codec, or leave the codec out", which, codec)
+		u.cause, u.hint = fmt.Sprintf("%s has the codec %q", which, codec), "use that codec, or leave the codec out"
 		return u
 	}
 	u.metadata[apierror.MetaValue] = strconv.FormatInt(value, 10)
-	u.text = sizeMismatchText(op, value, stored)
+	u.cause, u.hint = sizeMismatchText(op, value, stored)
 	return u
 }
 
 // sizeMismatchText says which object has value as its capacity, limit or burst.
-func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core.Properties) string {
+func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core.Properties) (cause, hint string) {
 	if op.Type == machine.OpResize {
-		return "the channel was made with capacity 0, which cannot be changed; choose another name"
+		return "the channel was made with capacity 0, which cannot be changed", "choose another name"
 	}
 	arms := armsOf(op)
 	for _, a := range arms {
-		if text := bucketMismatchText(a, value, stored); text != "" {
-			return text
+		if cause, hint = bucketMismatchText(a, value, stored); cause != "" {
+			return cause, hint
 		}
 	}
 	for _, a := range arms {
 		if a.On.Kind == core.Channel && a.Limit != core.AnyCapacity && a.Limit != value {
-			text := fmt.Sprintf("channel %s has capacity %d; use that capacity, or leave the capacity out", a.On.Name, value)
+			cause, hint = fmt.Sprintf("channel %s has capacity %d", a.On.Name, value), "use that capacity, or leave the capacity out"
 			if a.Limit != 0 && value != 0 {
-				text += ", or change it with ResizeChannel"
+				hint += ", or change it with ResizeChannel"
 			}
-			return text
+			return cause, hint
 		}
 	}
 	if hasKind(arms, core.Limiter) && !hasKind(arms, core.Semaphore) {
-		return fmt.Sprintf("the limiter had another bucket, with burst %d; leave the bucket out", value)
+		return fmt.Sprintf("the limiter had another bucket, with burst %d", value), "leave the bucket out"
 	}
-	return fmt.Sprintf("its limit is %d; use that limit, or 0 for any limit", value)
+	return fmt.Sprintf("its limit is %d", value), "use that limit, or 0 for any limit"
 }
 
 func hasKind(arms []core.Arm, k core.Kind) bool {
@@ -295,83 +298,83 @@ func armsOf(op *machine.Op) []core.Arm {
 
 // invalidText says what is wrong with an op that only the machine can check. value is the limit
 // that the op exceeds.
-func invalidText(op *machine.Op, value int64) string {
+func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	switch op.Type {
 	case machine.OpWait:
 		return invalidWaitText(op.Wait.Arms, value)
 	case machine.OpLimiter:
-		return fmt.Sprintf(aboveBurst, value)
+		return fmt.Sprintf(aboveBurst, value), aboveBurstHint
 	case machine.OpSetPolicy:
-		return policyWithoutBuffer
+		return policyWithoutBuffer, policyWithoutBufferHint
 	case machine.OpReleaseSlots:
-		return "hold does not name a call that holds a single semaphore and has all these slots; correct hold or slots"
+		return "hold does not name a call that holds a single semaphore and has all these slots", "correct hold or slots"
 	case machine.OpRelease:
-		return fmt.Sprintf("count is more than the %d permits that the call holds; correct hold or count", value)
+		return fmt.Sprintf("count is more than the %d permits that the call holds", value), "correct hold or count"
 	case machine.OpProclaim, machine.OpTransfer:
-		return "leadership does not name a call that leads; give the request_id of a Campaign"
+		return "leadership does not name a call that leads", "give the request_id of a Campaign"
 	case machine.OpAdd:
 		if op.N > 0 {
-			return fmt.Sprintf("the counter would be above %d; add less", value)
+			return fmt.Sprintf("the counter would be above %d", value), "add less"
 		}
-		return fmt.Sprintf("the counter is %d and would become negative; subtract at most that much", value)
+		return fmt.Sprintf("the counter is %d and would become negative", value), "subtract at most that much"
 	case machine.OpComplete:
-		return "run does not name a call that runs the function; give the request_id of a Begin"
+		return "run does not name a call that runs the function", "give the request_id of a Begin"
 	case machine.OpAck, machine.OpNack:
 		if op.Permanent {
-			return "permanent needs the delivery of a channel that has a dead-letter channel; call SetRetryPolicy first, or leave permanent out"
+			return "permanent needs the delivery of a channel that has a dead-letter channel", "call SetRetryPolicy first, or leave permanent out"
 		}
-		return "delivery does not name a call that has an element; give the request_id of a Receive with acknowledge"
+		return "delivery does not name a call that has an element", "give the request_id of a Receive with acknowledge"
 	case machine.OpCondWait:
-		return "hold does not name a call that holds this lock exclusively; give the request_id of its Lock"
+		return "hold does not name a call that holds this lock exclusively", "give the request_id of its Lock"
 	case machine.OpDelete:
-		return "objects of this kind store nothing that could be deleted; ask the holders to release it"
+		return "objects of this kind store nothing that could be deleted", "ask the holders to release it"
 	default:
-		return fmt.Sprintf("an argument exceeds the limit %d; correct it", value)
+		return fmt.Sprintf("an argument exceeds the limit %d", value), "correct it"
 	}
 }
 
-func invalidWaitText(arms []core.Arm, value int64) string {
+func invalidWaitText(arms []core.Arm, value int64) (cause, hint string) {
 	for _, a := range arms {
 		switch {
 		case a.On.Kind == core.Limiter && a.N > value:
-			return fmt.Sprintf(aboveBurst, value)
+			return fmt.Sprintf(aboveBurst, value), aboveBurstHint
 		case a.Ack && value == 1:
-			return "a channel with capacity 0 has no elements to acknowledge; receive without acknowledge"
+			return "a channel with capacity 0 has no elements to acknowledge", "receive without acknowledge"
 		case a.After != 0 && value == 1:
-			return delayWithoutBuffer
+			return delayWithoutBuffer, delayWithoutBufferHint
 		}
 	}
-	return fmt.Sprintf("the call asks for more than the limit, %d; raise the limit, or ask for less", value)
+	return fmt.Sprintf("the call asks for more than the limit, %d", value), "raise the limit, or ask for less"
 }
 
-func notFoundText(op *machine.Op) string {
+func notFoundText(op *machine.Op) (cause, hint string) {
 	switch op.Type {
 	case machine.OpWait:
 		switch {
 		case !hasKind(op.Wait.Arms, core.Limiter):
-			return "there is no semaphore with this name, and the call has no limit to create one; give a limit"
+			return "there is no semaphore with this name, and the call has no limit to create one", "give a limit"
 		case hasKind(op.Wait.Arms, core.Semaphore):
-			return "a semaphore or a limiter does not exist; give each its limit or bucket"
+			return "a semaphore or a limiter does not exist", "give each its limit or bucket"
 		}
-		return unknownLimiter
+		return unknownLimiter, unknownLimiterHint
 	case machine.OpLimiter:
-		return unknownLimiter
+		return unknownLimiter, unknownLimiterHint
 	case machine.OpRedrive:
-		return "there is no channel with this name; create it with SetRetryPolicy, then ask again"
+		return "there is no channel with this name", "create it with SetRetryPolicy, then ask again"
 	case machine.OpClose, machine.OpSetPolicy:
-		return "there is no channel with this name, and the call has no capacity to create one; give a capacity"
+		return "there is no channel with this name, and the call has no capacity to create one", "give a capacity"
 	case machine.OpResize:
-		return "there is no channel with this name; create it with a Send that has the capacity"
+		return "there is no channel with this name", "create it with a Send that has the capacity"
 	case machine.OpDelete:
-		return "there is nothing with this name to delete; check the name with ListObjects"
+		return "there is nothing with this name to delete", "check the name with ListObjects"
 	case machine.OpTransfer:
-		return "the call that leadership names does not lead, or the session in to_session_id has no candidate that waits; check both with DescribeObject, then ask again"
+		return "the call that leadership names does not lead, or the session in to_session_id has no candidate that waits", "check both with DescribeObject, then ask again"
 	case machine.OpAck, machine.OpNack:
-		return "the call that delivery names has no unacknowledged element any more; leave the element to its next receiver"
+		return "the call that delivery names has no unacknowledged element any more", "leave the element to its next receiver"
 	case machine.OpComplete:
-		return "the call that run names does not run the function any more; call Begin again to run it or to get its result"
+		return "the call that run names does not run the function any more", "call Begin again to run it or to get its result"
 	default:
-		return "the call that this one refers to holds nothing: it waits, has ended or never existed; repeat that call with its own request_id to learn its result, then ask again"
+		return "the call that this one refers to holds nothing: it waits, has ended or never existed", "repeat that call with its own request_id to learn its result, then ask again"
 	}
 }
 
@@ -382,5 +385,5 @@ func ReadRefused(action string, r *machine.Read, result machine.ReadResult, stor
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {
 		return apierror.Unexpected(action, result)
 	}
-	return apierror.New(u.reason, action+": "+u.text, u.metadata)
+	return apierror.New(u.reason, action, u.cause, u.hint, u.metadata)
 }

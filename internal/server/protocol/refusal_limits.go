@@ -15,34 +15,34 @@ import (
 
 // explainLimit explains a limit that is not a quota.
 func explainLimit(value int64) explanation {
-	name, why := LimitText(value)
-	return explanation{coordv1.Reason_REASON_LIMIT, why, map[string]string{
+	name, cause, hint := LimitText(value)
+	return explanation{coordv1.Reason_REASON_LIMIT, cause, hint, map[string]string{
 		apierror.MetaValue: strconv.FormatInt(value, 10), apierror.MetaLimit: name,
 	}, nil}
 }
 
 // LimitText returns the name of a limit that is not a quota, and says what it limits. Each has another value.
-func LimitText(value int64) (name, why string) {
+func LimitText(value int64) (name, cause, hint string) {
 	switch value {
 	case table.MaxEntries:
-		name, why = "object", "the map has %d entries, the most that one may have; delete some, then ask again"
+		name, cause, hint = "object", "the map has %d entries, the most that one may have", "delete some, then ask again"
 	case table.MaxBytes:
-		name, why = "object", "a map may have at most %d bytes; delete entries, then ask again"
+		name, cause, hint = "object", "a map may have at most %d bytes", "delete entries, then ask again"
 	case machine.MaxWaiters:
-		name, why = apierror.LimitWaiters, "%d calls wait for this object, the most allowed; retry later"
+		name, cause, hint = apierror.LimitWaiters, "%d calls wait for this object, the most allowed", "retry later"
 	case latch.MaxShares:
-		name, why = "session", "the session has unfinished work in %d wait groups, the most allowed; finish some, then ask again"
+		name, cause, hint = "session", "the session has unfinished work in %d wait groups, the most allowed", "finish some, then ask again"
 	case lock.MaxSlotRanges:
-		name, why = apierror.LimitWaits, "the client holds %d ranges of slots, the most allowed; release permits by their count"
+		name, cause, hint = apierror.LimitWaits, "the client holds %d ranges of slots, the most allowed", "release permits by their count"
 	default: // a retry before version 9 of the machine, which does not remember the resource
-		name, why = "cluster", "the cluster has reached a limit of %d; see coordctl usage, then ask again"
+		name, cause, hint = "cluster", "the cluster has reached a limit of %d", "see coordctl usage, then ask again"
 	}
-	return name, fmt.Sprintf(why, value)
+	return name, fmt.Sprintf(cause, value), hint
 }
 
 // QuotaError returns the error for a call that a quota or a limit of the cluster has refused.
-func QuotaError(message string, u quota.Usage) error {
-	return apierror.New(coordv1.Reason_REASON_LIMIT, message, map[string]string{
+func QuotaError(action, cause, hint string, u quota.Usage) error {
+	return apierror.New(coordv1.Reason_REASON_LIMIT, action, cause, hint, map[string]string{
 		apierror.MetaValue: strconv.FormatInt(u.Limit, 10), apierror.MetaLimit: limitName(u), apierror.MetaResource: u.Resource.String(),
 	})
 }

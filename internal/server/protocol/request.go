@@ -26,11 +26,11 @@ const defaultWaitLimit = 30 * time.Second
 // ParseLease returns a call for the session of a lease.
 func ParseLease(action string, l *coordv1.Lease) (*machine.Call, error) {
 	if l.GetSessionId() == 0 {
-		return nil, apierror.Invalid("%s: lease has no session_id; give the lease that OpenSession returned", action)
+		return nil, apierror.Invalid(action, "lease has no session_id", "give the lease that OpenSession returned")
 	}
 	if n := len(l.GetSecret()); n != SecretSize {
-		return nil, apierror.Invalid("%s: the lease's secret has %d bytes, not %d; give the lease that OpenSession returned",
-			action, n, SecretSize)
+		return nil, apierror.Invalid(action, fmt.Sprintf("the lease's secret has %d bytes, not %d", n, SecretSize),
+			"give the lease that OpenSession returned")
 	}
 	return &machine.Call{Session: core.SessionID(l.GetSessionId()), Secret: HashSecret(l.GetSecret())}, nil
 }
@@ -60,12 +60,12 @@ func ParseCallAbout(action string, l *coordv1.Lease, request, field, target stri
 func CheckRequestID(action, field, id string) error {
 	switch {
 	case id == "" && field == "request_id":
-		return apierror.Invalid("%s: request_id is empty; choose an id for each call, and keep it for its retries", action)
+		return apierror.Invalid(action, "request_id is empty", "choose an id for each call, and keep it for its retries")
 	case id == "":
-		return apierror.Invalid("%s: %s is empty; give the request_id of the call that this one refers to", action, field)
+		return apierror.Invalid(action, field+" is empty", "give the request_id of the call that this one refers to")
 	}
 	if len(id) > session.MaxRequestID {
-		return apierror.Invalid("%s: %s has %d bytes, more than the allowed %d; shorten it", action, field, len(id), session.MaxRequestID)
+		return apierror.Invalid(action, fmt.Sprintf("%s has %d bytes, more than the allowed %d", field, len(id), session.MaxRequestID), "shorten it")
 	}
 	return nil
 }
@@ -81,18 +81,18 @@ func checkNameIn(action, field, name string) error {
 	const rule = "a name has 1 to 256 bytes of UTF-8 and no control characters; correct it"
 	switch {
 	case name == "":
-		return apierror.Invalid("%s: %s is empty; %s", action, field, rule)
+		return apierror.Invalid(action, field+" is empty", rule)
 	case len(name) > core.MaxName:
-		return apierror.Invalid("%s: %s has %d bytes; %s", action, field, len(name), rule)
+		return apierror.Invalid(action, fmt.Sprintf("%s has %d bytes", field, len(name)), rule)
 	default:
-		return apierror.Invalid("%s: %s is %q; %s", action, field, name, rule)
+		return apierror.Invalid(action, fmt.Sprintf("%s is %q", field, name), rule)
 	}
 }
 
 // CheckSize checks the number of bytes in a field.
 func CheckSize(action, field string, n, limit int) error {
 	if n > limit {
-		return apierror.Invalid("%s: %s has %d bytes, more than the allowed %d; shorten it", action, field, n, limit)
+		return apierror.Invalid(action, fmt.Sprintf("%s has %d bytes, more than the allowed %d", field, n, limit), "shorten it")
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func CheckSize(action, field string, n, limit int) error {
 // CheckCount refuses a negative count.
 func CheckCount(action, field string, n int64) error {
 	if n < 0 {
-		return apierror.Invalid("%s: %s is %d; it must not be negative", action, field, n)
+		return apierror.Invalid(action, fmt.Sprintf("%s is %d", field, n), "it must not be negative")
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func CheckCount(action, field string, n int64) error {
 func ParseDuration(action, field string, d *durationpb.Duration, limit int64) (int64, error) {
 	n := Nanos(d)
 	if n < 0 || n > limit {
-		return 0, apierror.Invalid("%s: %s is %v; choose 0 to %v", action, field, d.AsDuration(), time.Duration(limit))
+		return 0, apierror.Invalid(action, fmt.Sprintf("%s is %v", field, d.AsDuration()), fmt.Sprintf("choose 0 to %v", time.Duration(limit)))
 	}
 	return n, nil
 }
@@ -177,11 +177,11 @@ func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err erro
 	}
 	switch {
 	case w.MinHold != 0 && slices.ContainsFunc(w.Arms, func(a core.Arm) bool { return a.On.Kind != core.Lock }):
-		return apierror.Invalid("%s: min_hold applies only if all arms are locks; leave it out", action)
+		return apierror.Invalid(action, "min_hold applies only if all arms are locks", "leave it out")
 	case w.Group == "":
 		return nil
 	case len(w.Arms) != 1 || w.Arms[0].On.Kind != core.Semaphore:
-		return apierror.Invalid("%s: group applies only to a single arm of a semaphore; leave it out", action)
+		return apierror.Invalid(action, "group applies only to a single arm of a semaphore", "leave it out")
 	}
 	return checkNameIn(action, "group", w.Group)
 }
@@ -189,7 +189,7 @@ func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err erro
 // ParseLocks returns arms for locks, sorted by name. Each name may appear once.
 func ParseLocks(action string, names []string, shared bool) ([]core.Arm, error) {
 	if n := len(names); n == 0 || n > core.MaxArms {
-		return nil, apierror.Invalid("%s: the call has %d names; give 1 to %d", action, n, core.MaxArms)
+		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d names", n), fmt.Sprintf("give 1 to %d", core.MaxArms))
 	}
 	names = slices.Sorted(slices.Values(names))
 	arms := make([]core.Arm, len(names))
@@ -198,7 +198,7 @@ func ParseLocks(action string, names []string, shared bool) ([]core.Arm, error) 
 			return nil, err
 		}
 		if i > 0 && names[i-1] == name {
-			return nil, apierror.Invalid("%s: %s is named twice; name each lock once", action, name)
+			return nil, apierror.Invalid(action, name+" is named twice", "name each lock once")
 		}
 		arms[i] = core.Arm{On: core.Object{Kind: core.Lock, Name: name}, Shared: shared, N: 1}
 	}
@@ -216,7 +216,7 @@ func CallName(verb, name string) string {
 // ParseSelectArms converts the arms of a Select and keeps their order.
 func ParseSelectArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	if n := len(in); n == 0 || n > core.MaxArms {
-		return nil, apierror.Invalid("%s: the call has %d arms; give 1 to %d", action, n, core.MaxArms)
+		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d arms", n), fmt.Sprintf("give 1 to %d", core.MaxArms))
 	}
 	arms := appendArms(make([]core.Arm, 0, len(in)), in)
 	for i := range arms {
@@ -238,9 +238,9 @@ func ParseLockAllArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	for i, a := range arms {
 		switch {
 		case !machine.AllowedInLockAll(a.On.Kind):
-			return nil, apierror.Invalid("%s: %s is a %v; use only locks, semaphores and elections", action, a.On.Name, a.On.Kind.String())
+			return nil, apierror.Invalid(action, fmt.Sprintf("%s is a %v", a.On.Name, a.On.Kind.String()), "use only locks, semaphores and elections")
 		case i > 0 && arms[i-1].On == a.On:
-			return nil, apierror.Invalid("%s: the %v %s is named twice; name each once", action, a.On.Kind.String(), a.On.Name)
+			return nil, apierror.Invalid(action, fmt.Sprintf("the %v %s is named twice", a.On.Kind.String(), a.On.Name), "name each once")
 		}
 	}
 	return arms, nil
@@ -268,7 +268,7 @@ func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 	case core.WaitGroup:
 	case core.Once:
 		if only.Side = a.Side; a.Side != core.SideNone && a.Side != core.SideRecv {
-			err = apierror.Invalid("%s: arm %d of a once has side %v; leave the side out, or use SIDE_RECEIVE to get only the result", action, i, in.GetSide())
+			err = apierror.Invalid(action, fmt.Sprintf("arm %d of a once has side %v", i, in.GetSide()), "leave the side out, or use SIDE_RECEIVE to get only the result")
 		}
 	case core.Channel:
 		only.Side, only.Ack, only.Value, only.Limit, only.Codec = a.Side, a.Ack, a.Value, a.Limit, a.Codec
@@ -280,10 +280,10 @@ func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 		misplaced = in.GetLimit() != 0
 		err = checkTokens(action, in.GetCount(), in.GetBucket())
 	default:
-		err = apierror.Invalid("%s: arm %d is of kind %v, which cannot be an arm; choose another kind", action, i, in.GetKind())
+		err = apierror.Invalid(action, fmt.Sprintf("arm %d is of kind %v, which cannot be an arm", i, in.GetKind()), "choose another kind")
 	}
 	if err == nil && (*a != only || misplaced) {
-		err = apierror.Invalid("%s: arm %d has a field that does not apply to a %s; leave it out", action, i, a.On.Kind.String())
+		err = apierror.Invalid(action, fmt.Sprintf("arm %d has a field that does not apply to a %s", i, a.On.Kind.String()), "leave it out")
 	}
 	return err
 }
@@ -294,7 +294,7 @@ func CheckPermits(action string, count, limit int64) error {
 		return err
 	}
 	if limit < 0 || limit > lock.MaxPermits {
-		return apierror.Invalid("%s: limit is %d; choose 1 to %d, or 0 for any limit", action, limit, lock.MaxPermits)
+		return apierror.Invalid(action, fmt.Sprintf("limit is %d", limit), fmt.Sprintf("choose 1 to %d, or 0 for any limit", lock.MaxPermits))
 	}
 	return nil
 }
@@ -309,7 +309,7 @@ func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec
 		return a, err
 	}
 	if capacity != nil && a.Limit < 0 {
-		return a, apierror.Invalid("%s: capacity is %d; choose 0 to %d, or leave it out for any capacity", action, a.Limit, channel.MaxCapacity)
+		return a, apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose 0 to %d, or leave it out for any capacity", channel.MaxCapacity))
 	}
 	return a, CheckChannelArm(action, nil, &a)
 }
@@ -318,15 +318,15 @@ func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec
 func CheckChannelArm(action string, element []byte, a *core.Arm) error {
 	switch {
 	case a.Side != core.SideSend && a.Side != core.SideRecv:
-		return apierror.Invalid("%s: an arm of a channel has no side; choose SIDE_SEND or SIDE_RECEIVE", action)
+		return apierror.Invalid(action, "an arm of a channel has no side", "choose SIDE_SEND or SIDE_RECEIVE")
 	case a.Limit < core.AnyCapacity || a.Limit > channel.MaxCapacity:
-		return apierror.Invalid("%s: capacity is %d; choose 0 to %d, or %d for any capacity", action, a.Limit, channel.MaxCapacity, core.AnyCapacity)
+		return apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose 0 to %d, or %d for any capacity", channel.MaxCapacity, core.AnyCapacity))
 	case a.Side == core.SideSend && a.Ack:
-		return apierror.Invalid("%s: a send has acknowledge, which only a receive can have; leave it out", action)
+		return apierror.Invalid(action, "a send has acknowledge, which only a receive can have", "leave it out")
 	case a.Side == core.SideRecv && len(element) > 0:
-		return apierror.Invalid("%s: a receive has an element, which only a send can have; leave it out", action)
+		return apierror.Invalid(action, "a receive has an element, which only a send can have", "leave it out")
 	case a.Ack && a.Limit == 0:
-		return apierror.Invalid("%s: a channel with capacity 0 has no elements to acknowledge; choose a capacity of 1 or more", action)
+		return apierror.Invalid(action, "a channel with capacity 0 has no elements to acknowledge", "choose a capacity of 1 or more")
 	}
 	if err := CheckSize(action, "element", len(element), channel.MaxElement); err != nil {
 		return err
@@ -337,7 +337,7 @@ func CheckChannelArm(action string, element []byte, a *core.Arm) error {
 // CheckCodec checks the name of a codec, which may be empty.
 func CheckCodec(action, codec string, limit int) error {
 	if len(codec) > limit || codec != "" && !core.ValidName(codec) {
-		return apierror.Invalid("%s: codec is not at most %d bytes of UTF-8 without control characters; correct it", action, limit)
+		return apierror.Invalid(action, fmt.Sprintf("codec is not at most %d bytes of UTF-8 without control characters", limit), "correct it")
 	}
 	return nil
 }
@@ -359,7 +359,7 @@ func ParseOnceEnd(action string, end coordv1.OnceEnd) (int64, error) {
 	case coordv1.OnceEnd_ONCE_END_PANICKED:
 		return latch.Panicked, nil
 	default:
-		return 0, apierror.Invalid("%s: end is %v; use ONCE_END_RETURNED or ONCE_END_PANICKED", action, end)
+		return 0, apierror.Invalid(action, fmt.Sprintf("end is %v", end), "use ONCE_END_RETURNED or ONCE_END_PANICKED")
 	}
 }
 
@@ -368,11 +368,11 @@ func ParseObject(action string, kind coordv1.Kind, name string) (core.Object, er
 	on := core.Object{Kind: ParseKind(kind), Name: name}
 	switch {
 	case kind == coordv1.Kind_KIND_UNSPECIFIED:
-		return on, apierror.Invalid("%s: kind is missing; give the kind of the object", action)
+		return on, apierror.Invalid(action, "kind is missing", "give the kind of the object")
 	case on.Kind == UnknownKind:
-		return on, apierror.Invalid("%s: kind %d is not known to this version; choose another", action, kind)
+		return on, apierror.Invalid(action, fmt.Sprintf("kind %d is not known to this version", kind), "choose another")
 	case !core.ValidName(name):
-		return on, apierror.Invalid("%s: name is not 1 to %d bytes of UTF-8 without control characters; correct it", action, core.MaxName)
+		return on, apierror.Invalid(action, fmt.Sprintf("name is not 1 to %d bytes of UTF-8 without control characters", core.MaxName), "correct it")
 	}
 	return on, nil
 }
@@ -398,7 +398,7 @@ func CallNameOfArms(verb string, arms []*coordv1.Arm) string {
 func ParseIdleTimeout(action string, d *durationpb.Duration) (int64, error) {
 	n := Nanos(d)
 	if n != 0 && (n < int64(core.MinIdleTimeout) || n > int64(core.MaxKeep)) {
-		return 0, apierror.Invalid("%s: idle_timeout is %v; choose 1s to 3660 days, or leave it out", action, d.AsDuration())
+		return 0, apierror.Invalid(action, fmt.Sprintf("idle_timeout is %v", d.AsDuration()), "choose 1s to 3660 days, or leave it out")
 	}
 	return n, nil
 }

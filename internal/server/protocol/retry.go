@@ -29,9 +29,9 @@ func CheckRetryPolicy(action string, a *core.Arm, p *coordv1.RetryPolicy) error 
 	case err != nil:
 		return err
 	case a.Limit == 0:
-		return apierror.Invalid("%s: %s", action, policyWithoutBuffer)
+		return apierror.Invalid(action, policyWithoutBuffer, policyWithoutBufferHint)
 	case longest != 0 && longest < first:
-		return apierror.Invalid("%s: max_backoff is shorter than backoff; raise it, or leave it out", action)
+		return apierror.Invalid(action, "max_backoff is shorter than backoff", "raise it, or leave it out")
 	case p.GetMaxAttempts() < 0:
 		return CheckCount(action, "max_attempts", p.GetMaxAttempts())
 	case p.GetMaxAttempts() > 0 || p.GetDeadLetter() != "":
@@ -44,9 +44,9 @@ func CheckRetryPolicy(action string, a *core.Arm, p *coordv1.RetryPolicy) error 
 func CheckDeadLetter(action, name, deadLetter string) error {
 	switch deadLetter {
 	case "":
-		return apierror.Invalid("%s: dead_letter is empty; name the channel for the elements that are given up", action)
+		return apierror.Invalid(action, "dead_letter is empty", "name the channel for the elements that are given up")
 	case name:
-		return apierror.Invalid("%s: dead_letter is the channel itself; name another channel", action)
+		return apierror.Invalid(action, "dead_letter is the channel itself", "name another channel")
 	}
 	return checkNameIn(action, "dead_letter", deadLetter)
 }
@@ -57,17 +57,19 @@ func ParseDelay(action string, delay *durationpb.Duration, a *core.Arm) (err err
 	case a.After == 0:
 		return err
 	case a.Side != core.SideSend:
-		return apierror.Invalid("%s: a receive has a delay, which only a send can have; leave it out", action)
+		return apierror.Invalid(action, "a receive has a delay, which only a send can have", "leave it out")
 	case a.Limit == 0:
-		return apierror.Invalid("%s: %s", action, delayWithoutBuffer)
+		return apierror.Invalid(action, delayWithoutBuffer, delayWithoutBufferHint)
 	}
 	return nil
 }
 
 // Refusals that the server gives if the call names the capacity, and otherwise the machine.
 const (
-	delayWithoutBuffer  = "a channel with capacity 0 cannot keep a delayed element; send without delay"
-	policyWithoutBuffer = "a channel with capacity 0 has no elements to retry; use a channel with a capacity of 1 or more"
+	delayWithoutBuffer      = "a channel with capacity 0 cannot keep a delayed element"
+	delayWithoutBufferHint  = "send without delay"
+	policyWithoutBuffer     = "a channel with capacity 0 has no elements to retry"
+	policyWithoutBufferHint = "use a channel with a capacity of 1 or more"
 )
 
 func encodeRetryPolicy(p core.RetryPolicy) *coordv1.RetryPolicy {

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"fmt"
 	"slices"
 
 	coordv1 "coordd.dev/api/coord/v1"
@@ -12,7 +13,7 @@ import (
 // CheckSlots checks the slots that a call releases.
 func CheckSlots(action string, slots []int64) error {
 	if len(slots) > core.MaxSlots {
-		return apierror.Invalid("%s: the call names %d slots, and a hold has at most %d; name fewer", action, len(slots), core.MaxSlots)
+		return apierror.Invalid(action, fmt.Sprintf("the call names %d slots, and a hold has at most %d", len(slots), core.MaxSlots), "name fewer")
 	}
 	sorted := slices.Sorted(slices.Values(slots))
 	for i, slot := range sorted {
@@ -20,7 +21,7 @@ func CheckSlots(action string, slots []int64) error {
 			return err
 		}
 		if i > 0 && sorted[i-1] == slot {
-			return apierror.Invalid("%s: slot %d is named twice; name each slot once", action, slot)
+			return apierror.Invalid(action, fmt.Sprintf("slot %d is named twice", slot), "name each slot once")
 		}
 	}
 	return nil

@@ -51,7 +51,6 @@ func CheckVersion(action string, needed, version uint64) error {
 	if needed <= version {
 		return nil
 	}
-	return apierror.New(coordv1.Reason_REASON_UNFIT, fmt.Sprintf(
-		"%s: the call needs version %d of the state machine, and the cluster uses %d; upgrade and start all members, see coordctl status, then ask again",
-		action, needed, version), nil)
+	return apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, and the cluster uses %d", needed, version),
+		"upgrade and start all members, see coordctl status, then ask again")
 }

@@ -2,12 +2,12 @@ package rights
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"coordd.dev/internal/core"
+	"coordd.dev/internal/operror"
 )
 
 // Authorize reports whether the principal may apply a verb to a resource. If not, reason says why, in
@@ -42,11 +42,11 @@ func (r *Rights) Explain(principal string, v Verb, on Resource) Decision {
 func ParseRight(verb, resource string) (v Verb, on Resource, err error) {
 	v, ok := parseVerb(verb)
 	if !ok {
-		return v, on, fmt.Errorf("%.40q is not a verb; use read, acquire or admin", verb)
+		return v, on, operror.New("", fmt.Sprintf("%.40q is not a verb", verb), "use read, acquire or admin")
 	}
 	kind, name, named := strings.Cut(resource, "/")
 	if on.Kind, ok = parseKind(kind); !ok {
-		return v, on, fmt.Errorf("%.40q is not a kind; use %s", kind, kindNames)
+		return v, on, operror.New("", fmt.Sprintf("%.40q is not a kind", kind), fmt.Sprintf("use %s", kindNames))
 	}
 	switch {
 	case on.Kind == Cluster:
@@ -56,10 +56,10 @@ func ParseRight(verb, resource string) (v Verb, on Resource, err error) {
 	}
 	on.Name, on.Prefix = strings.CutSuffix(name, "*")
 	if fault := nameFault(on.Name); fault != "" {
-		return v, on, errors.New(fault + "; give a name, or a prefix that ends with *")
+		return v, on, operror.New("", fault, "give a name, or a prefix that ends with *")
 	}
 	if on.Kind == AnyKind && !on.Prefix {
-		return v, on, errors.New("a single name needs a kind; give one, or a prefix that ends with *")
+		return v, on, operror.New("", "a single name needs a kind", "give one, or a prefix that ends with *")
 	}
 	return v, on, nil
 }

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -110,7 +111,7 @@ func (a *attachment) write(ctx context.Context) error {
 		case <-late:
 			late = nil
 			if !a.attachReceived() {
-				return apierror.Invalid("stream: no Attach frame came within %v; send one first", attachTimeout)
+				return apierror.Invalid("stream", fmt.Sprintf("no Attach frame came within %v", attachTimeout), "send one first")
 			}
 			continue
 		}
@@ -253,7 +254,7 @@ func (a *attachment) attach() error {
 		return err
 	}
 	if first.GetAttach() == nil {
-		return apierror.Invalid("stream: the first frame is not an Attach; begin with one")
+		return apierror.Invalid("stream", "the first frame is not an Attach", "begin with one")
 	}
 	attach, err := protocol.ParseAttach(first.GetAttach())
 	if err != nil {
@@ -296,7 +297,7 @@ func (a *attachment) register(key attachKey) error {
 		return apierror.NoLeader("attach", a.server.cfg.Leader.LeaderAddress())
 	}
 	if !a.server.hub.register(a.stream, key, term) {
-		return apierror.Invalid("attach: another Attach has the same instance and epoch; raise the epoch")
+		return apierror.Invalid("attach", "another Attach has the same instance and epoch", "raise the epoch")
 	}
 	if a.server.cfg.Leader.ServingTerm() != term {
 		return apierror.NoLeader("attach", a.server.cfg.Leader.LeaderAddress())
@@ -315,7 +316,7 @@ func (a *attachment) readFrame() error {
 	}
 	ops := request.GetOps()
 	if ops == nil {
-		return apierror.Invalid("stream: a frame has no ops; send ops after the first frame")
+		return apierror.Invalid("stream", "a frame has no ops", "send ops after the first frame")
 	}
 	parser := a.server.parsers.Get().(*protocol.FrameParser)
 	defer a.server.parsers.Put(parser)

@@ -50,7 +50,7 @@ func Report(l *quota.Ledger, clients []quota.Client, seesAll bool) *coordv1.GetU
 		l = nil
 	}
 	for _, u := range high[:min(len(high), MaxWarnings)] {
-		out.Warnings = append(out.Warnings, Explain(u, l))
+		out.Warnings = append(out.Warnings, Explain(u, l).Error())
 	}
 	return out
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"coordd.dev/internal/core/quota"
+	"coordd.dev/internal/operror"
 	"coordd.dev/internal/shell"
 )
 
@@ -15,15 +16,15 @@ func Name(c quota.Client) string { return cmp.Or(string(c), "no principal") }
 
 // Explain says who uses how much of a limit, and which command helps. For a limit of the cluster it also names
 // the client that uses the most, unless all is nil because the reader may not know that.
-func Explain(u quota.Usage, all *quota.Ledger) string {
+func Explain(u quota.Usage, all *quota.Ledger) *operror.Error {
 	r := u.Resource
 	text := fmt.Sprintf("%s %s of %s %s", subject(u.Client), amount(r, u.Used), amount(r, u.Limit), r.Noun())
 	if u.Client != quota.Cluster {
-		return fmt.Sprintf("%s (quota %s); %s", text, r, advice(u))
+		return operror.New("", fmt.Sprintf("%s (quota %s)", text, r), advice(u))
 	}
 	text += fmt.Sprintf(" (limit %s, whose last tenth is for small clients)", r)
 	if all == nil {
-		return text + "; ask an administrator to run: coordctl usage"
+		return operror.New("", text, "ask an administrator to run: coordctl usage")
 	}
 	largest := quota.Usage{Resource: r}
 	for _, c := range all.Clients() {
@@ -31,7 +32,7 @@ func Explain(u quota.Usage, all *quota.Ledger) string {
 			largest = own
 		}
 	}
-	return fmt.Sprintf("%s, and %s %s; %s", text, subject(largest.Client), amount(r, largest.Used), advice(largest))
+	return operror.New("", fmt.Sprintf("%s, and %s %s", text, subject(largest.Client), amount(r, largest.Used)), advice(largest))
 }
 
 func subject(c quota.Client) string {
