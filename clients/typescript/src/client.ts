@@ -15,8 +15,8 @@ import { Shards } from "./shards.js";
 import type { SharedCall } from "./shared-call.js";
 
 /**
- * A client of one cluster. It connects with its first call, and one is enough for a process.
- * Calls and holds keep the process alive, but an idle client does not.
+ * A client for a coordd cluster. It connects on first use, and one client per process is enough. Pending calls and
+ * holds keep the process alive, but an idle client does not.
  */
 export class Client {
   readonly #calls: Calls;
@@ -26,18 +26,18 @@ export class Client {
   #closed: Promise<void> | undefined;
   readonly locks: LockManager;
 
-  /** Throws if an option is wrong, or if a file that it names cannot be used. */
+  /** Creates a client. Throws if an option is invalid or a configured file cannot be loaded. */
   constructor(options?: ClientOptions) {
     this.#calls = new Calls(settingsOf(options));
     this.locks = new LockManager(() => this.#calls);
   }
 
-  /** The random id that `query` and `leader` show as `clientId`. */
+  /** The client's random ID, which `query` and `leader` report as `clientId`. */
   get id(): string {
     return this.#calls.clientId;
   }
 
-  /** Returns the semaphore with this name. All its users must name the same limit. */
+  /** Returns the named semaphore. All clients must use the same limit. */
   semaphore(name: string, limit: number, settings?: SemaphoreSettings): Semaphore {
     return new Semaphore(this.#calls, name, limit, settings);
   }
@@ -46,12 +46,12 @@ export class Client {
     return new Election(this.#calls, name);
   }
 
-  /** Returns the set of shards with this name. `count` is from 1 to 1,024, and must be that of the set's workers. */
+  /** Returns the named shard set. `count` (1 to 1,024) must match the workers' shard count. */
   shards(name: string, count: number): Shards {
     return new Shards(this.#calls, name, count);
   }
 
-  /** Returns the queue with this name. Received elements are not checked against `T`. */
+  /** Returns the named queue. Received elements are not validated against `T`. */
   queue<T = unknown>(name: string, options?: QueueOptions): Queue<T> {
     return new Queue(this.#calls, name, options);
   }
@@ -60,27 +60,31 @@ export class Client {
     return new Limiter(this.#calls, name, options);
   }
 
-  /** Returns the once with this name. A stored value is not checked against `T`. */
+  /** Returns the named Once. The stored value is not validated against `T`. */
   once<T = unknown>(name: string, settings?: OnceSettings): Once<T> {
     return new Once(this.#calls, name, settings);
   }
 
-  /** Returns the flight with this name. The values of other callers are not checked against `T`. */
+  /** Returns the named Flight. Values from other callers are not validated against `T`. */
   flight<T = unknown>(name: string, settings?: FlightSettings): Flight<T> {
     return new Flight(this.#calls, this.#flights, name, settings);
   }
 
-  /** Returns the map with this name. Stored values are not checked against `V`. */
+  /** Returns the named map. Stored values are not validated against `V`. */
   map<V = unknown>(name: string, settings?: MapSettings): SharedMap<V> {
     return new SharedMap(this.#calls, name, settings);
   }
 
   /**
-   * Stops in order: it takes no new work, waits up to `grace` ms (default: 20 s) until all holds have ended, and closes
-   * the client. It reports whether they ended in time. Deliveries that are left cost no attempt.
+   * Shuts down gracefully: stops taking new work, waits up to `grace` ms (default: 20 s) for all holds to be released,
+   * and closes the client. Resolves to true if they were released in time. Unfinished jobs are requeued without
+   * counting the attempt.
    *
-   * Meanwhile calls for holds reject with a ClientClosedError, unless they belong to running work: they come from a
-   * callback of `Queue.work`, `Election.run` or `Flight.do`, or their `signal` is that of a hold. Do not await it under a hold.
+   * During the shutdown, new acquisitions reject with a ClientClosedError unless they are part of work in progress. A
+   * call qualifies if it is made from a `Queue.work`, `Election.run` or `Flight.do` callback, or if it passes the
+   * `signal` of an existing hold.
+   *
+   * Do not await this method while holding a lock, because it would wait for that lock to be released.
    */
   async shutdown(options?: { grace?: number | undefined }): Promise<boolean> {
     const finished = await (this.#drained ??= this.#calls.drain(graceOf(check.options(options).grace)));
@@ -89,9 +93,11 @@ export class Client {
   }
 
   /**
-   * Rejects waiting calls with a ClientClosedError, and ends all holds as lost. Others get a hold at once or, if a
-   * callback, an `await using` block or the body of `for await` runs under it, when that or the lease has ended.
-   * It waits for that at most two seconds, and never rejects.
+   * Closes the client immediately. Pending calls reject with a ClientClosedError, and all holds are marked as lost.
+   *
+   * A hold in use by a callback, an `await using` block or a `for await` body is released when that code finishes or
+   * the lease expires. This method waits up to two seconds for these holds and releases all others immediately. It
+   * never rejects.
    */
   close(): Promise<void> {
     return (this.#closed ??= this.#calls.close());
@@ -105,7 +111,7 @@ export class Client {
 let defaultCalls: Calls | undefined;
 
 /**
- * The locks of a default client, which reads its settings from the environment at its first call. If all its endpoints
- * answer for a new cluster, it continues there with a warning, unless `COORD_CLUSTER` is set.
+ * The default lock manager, which reads its settings from the environment on first use. If all of its endpoints come to
+ * belong to a new cluster, it emits a warning and switches to that cluster, unless `COORD_CLUSTER` is set.
  */
 export const locks = new LockManager(() => (defaultCalls ??= new Calls({ ...settingsOf({}), followsAnyCluster: true })));

@@ -13,11 +13,11 @@ export interface Received {
   attempt: string;
 }
 
-/** An element that nobody else gets while this hold lasts. Releasing it without `ack` gives it back. */
+/** A queue element reserved for this receiver. Releasing it without calling `ack` returns it to the queue. */
 export class Delivery<T> extends Hold {
-  /** 1, and one more for each attempt that has failed. */
+  /** The delivery attempt number, starting at 1. */
   readonly attempt: number;
-  /** The fencing token: greater than that of every earlier delivery of the element. */
+  /** The fencing token, which increases with each delivery of the element. */
   readonly token: bigint;
   /** @internal Whether the program has rejected the attempt, but not the element. */
   failed = false;
@@ -34,12 +34,15 @@ export class Delivery<T> extends Hold {
     this.attempt = Number(received.attempt);
   }
 
-  /** Removes the element for good. After a HoldLostError, or perhaps an OutcomeUnknownError, it is delivered again. */
+  /**
+   * Acknowledges the element, removing it permanently. If this rejects with a HoldLostError, the element will be
+   * redelivered. If it rejects with an OutcomeUnknownError, the element may be redelivered.
+   */
   ack(): Promise<void> {
     return this.settle("channels:acknowledge", "delivery", {});
   }
 
-  /** Ends this attempt as failed. With `permanent` the element moves to the dead-letter queue, which must be set. */
+  /** Marks this attempt as failed. With `permanent`, the element moves to the dead-letter queue, which must be configured. */
   async nack(reason = "", options?: { permanent?: boolean | undefined }): Promise<void> {
     if (typeof reason !== "string") throw new TypeError(`reason must be a string, not ${check.show(reason)}`);
     const permanent = Boolean(check.options(options).permanent);
@@ -49,7 +52,7 @@ export class Delivery<T> extends Hold {
     await this.settle("channels:nack", "delivery", { reason: shortened, permanent });
   }
 
-  /** Gives the element back without counting the attempt, because the program stops. See `release`. */
+  /** Returns the element to the queue without counting the attempt, for example on shutdown. See `release`. */
   requeue(): Promise<void> {
     if (!this.released) this.markUnused();
     return this.release();

@@ -11,46 +11,46 @@ import { watch } from "./watch.js";
 const MAX_VALUE_BYTES = 4096;
 
 export interface CampaignOptions extends AcquireOptions {
-  /** How many ms nobody else can lead after the lease of this leader has run out. Default: 0. */
+  /** How long to delay the next leader if this leader's lease expires, in ms. Default: 0. */
   lockDelay?: number | undefined;
 }
 
 export interface LeadOptions extends Pick<CampaignOptions, "lockDelay"> {
-  /** Ends the campaign, or begins the grace period of the leader. */
+  /** Cancels the campaign. If this process is already the leader, aborting starts the grace period. */
   signal?: AbortSignal | undefined;
-  /** How many ms the leader may go on after the stop, until the signal of its leadership aborts. Default: 0. */
+  /** How long the callback can keep running after `signal` aborts before its own signal aborts, in ms. Default: 0. */
   grace?: number | undefined;
 }
 
 export interface Leader extends Identity {
   value: string;
-  /** The fencing token of the leadership. */
+  /** The leader's fencing token. */
   token: bigint;
 }
 
-/** The hold of an election's leader. Its signal aborts when the leadership ends. */
+/** The hold of an elected leader. Its signal aborts when the leader resigns or loses leadership. */
 export class Leadership extends Hold {
   /** @internal */
   constructor(
     grant: Grant,
-    /** The fencing token: greater than that of every earlier leader. */
+    /** The fencing token, which is higher than any previous leader's. */
     readonly token: bigint,
   ) {
     super(grant, "elections:resign", "leadership");
   }
 
-  /** Changes the value that others see. After an OutcomeUnknownError the leadership is lost. */
+  /** Publishes a new leader value. If this rejects with an OutcomeUnknownError, leadership is lost. */
   async proclaim(value: string): Promise<void> {
     await this.change("elections:proclaim", "leadership", { value: check.text("value", value, MAX_VALUE_BYTES) });
   }
 
-  /** The same as `release`. */
+  /** Gives up leadership. Equivalent to `release`. */
   resign(): Promise<void> {
     return this.release();
   }
 }
 
-/** Chooses one leader among the processes that campaign, in the order of their arrival. */
+/** Elects a single leader among processes. Candidates are elected in FIFO order. */
 export class Election {
   readonly #calls: Calls;
   readonly name: string;
@@ -61,7 +61,7 @@ export class Election {
     this.name = check.name("the name of an election", name);
   }
 
-  /** Waits until this caller leads. Others then see `value`, such as an address, which has at most 4 KiB. */
+  /** Waits to become the leader, and publishes `value` (up to 4 KiB), such as this process's address. */
   campaign(value: string, options?: Waiting<CampaignOptions>): Promise<Leadership>;
   campaign(value: string, options: CampaignOptions): Promise<Leadership | null>;
   async campaign(value: string, given?: CampaignOptions): Promise<Leadership | null> {
@@ -70,9 +70,11 @@ export class Election {
   }
 
   /**
-   * Campaigns through any outage, and runs the callback as the leader. After a loss it waits until the callback has ended,
-   * and campaigns again. If the callback ends while it leads, it resigns, and settles as the callback did. While it does
-   * not lead, it can reject with the reason of `signal`, a RefusedError or a ClientClosedError.
+   * Waits to become the leader, retrying during outages, and then runs the callback.
+   *
+   * If leadership is lost, `run` waits for the callback to finish and campaigns again. If the callback finishes while
+   * this process is still the leader, `run` resigns and settles with the callback's result or error. While campaigning,
+   * it can reject with the signal's reason, a RefusedError or a ClientClosedError.
    */
   run<T>(value: string, callback: (leadership: Leadership) => T): Promise<Awaited<T>>;
   run<T>(value: string, options: LeadOptions, callback: (leadership: Leadership) => T): Promise<Awaited<T>>;
@@ -91,7 +93,7 @@ export class Election {
     }
   }
 
-  /** Yields the present leader, or null if nobody leads, and then each change, through any outage. */
+  /** Yields the current leader and then every change, with null meaning no leader. Reconnects after outages. */
   async *observe(options?: WatchOptions): AsyncGenerator<Leader | null, void, undefined> {
     const signal = check.signal(check.options(options).signal);
     let last: Leader | null | undefined;
@@ -104,7 +106,7 @@ export class Election {
     }
   }
 
-  /** Returns the present leader, or null if nobody leads. */
+  /** Returns the current leader, or null if there is no leader. */
   async leader(): Promise<Leader | null> {
     const path = `elections:leader?name=${encodeURIComponent(this.name)}`;
     const answer = await this.#calls.ask<{ value: string; term: string; leader: Party }>(path);

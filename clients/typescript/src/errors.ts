@@ -1,7 +1,7 @@
 import { inspect, types } from "node:util";
 import type { Identity } from "./identity.js";
 
-/** The base of this package's errors. Wrong arguments are a TypeError, a RangeError or a DOMException instead. */
+/** Base class for coordd errors. Invalid arguments cause a TypeError, RangeError or DOMException instead. */
 export class CoorddError extends Error {
   override name = "CoorddError";
 
@@ -11,23 +11,23 @@ export class CoorddError extends Error {
   }
 }
 
-/** The cluster did not answer in time. The call holds nothing and has changed nothing. */
+/** The cluster did not respond in time. The call had no effect and is safe to retry. */
 export class UnavailableError extends CoorddError {
   override name = "UnavailableError";
 }
 
-/** A change, such as `put` or `ack`, may or may not have taken effect. `cause` says what interrupted it. */
+/** A write such as `put` or `ack` may or may not have taken effect. `cause` is the underlying error. */
 export class OutcomeUnknownError extends CoorddError {
   override name = "OutcomeUnknownError";
 }
 
-/** A hold has ended without a release, so somebody else may have it now. */
+/** A hold was lost before it was released. Another client may hold the object now. */
 export class HoldLostError extends CoorddError {
   override name = "HoldLostError";
 
   constructor(
     message: string,
-    /** Whether an operator, or a request with `steal`, took the hold away. */
+    /** Whether the hold was revoked by an operator or by a `steal` request. */
     readonly revoked = false,
   ) {
     super(message);
@@ -43,24 +43,24 @@ export class RevokedLock extends DOMException {
   }
 }
 
-/** The cluster, or a limit of this client, refused the call. */
+/** The call was rejected by the cluster or exceeded a client-side limit. */
 export class RefusedError extends CoorddError {
   override name = "RefusedError";
 
   constructor(
     message: string,
-    /** A reason of the API, such as `MISMATCH`, `FORBIDDEN` or `LIMIT`. */
+    /** The API error reason, such as `MISMATCH`, `FORBIDDEN` or `LIMIT`. */
     readonly reason: string,
-    /** The details that belong to the reason. */
+    /** Additional details, which depend on the reason. */
     readonly metadata: Readonly<Record<string, string>> = {},
   ) {
     super(message);
   }
 }
 
-/** An object, and the file and line that asked for it. The fields are empty if this client may not see the object. */
+/** An object and the source location that requested it. The fields are empty if you lack permission to read the object. */
 export interface ObjectSite {
-  /** Such as `lock` or `semaphore`. */
+  /** The kind of object, such as `lock` or `semaphore`. */
   kind: string;
   name: string;
   site: string;
@@ -74,48 +74,48 @@ export interface CycleWait extends Identity {
 }
 
 /**
- * The call could never proceed. Release what you hold. Only a client with `detectDeadlocks` gets this error, and the
- * function of a flight that asks for its own key.
+ * Waiting would cause a deadlock. Release your locks before retrying. This error occurs only if `detectDeadlocks` is
+ * enabled or a flight's callback requests its own key.
  */
 export class DeadlockError extends RefusedError {
   override name = "DeadlockError";
 
   constructor(
     message: string,
-    /** The calls that wait for each other. It is empty if the cluster's first answer was lost, or the client has refused the call. */
+    /** The calls in the deadlock. Empty if the cluster's first response was lost or the client detected the deadlock locally. */
     readonly cycle: readonly CycleWait[],
   ) {
     super(message, "DEADLOCK");
   }
 }
 
-/** The database has seen a greater fencing token, so the lock has a new holder. Roll back. */
+/** The database has seen a higher fencing token, so the lock has a new holder. Roll back the transaction. */
 export class StaleTokenError extends CoorddError {
   override name = "StaleTokenError";
 
   constructor(
     message: string,
-    /** The greater token, if it is known. */
+    /** The highest token that the database has seen, if known. */
     readonly seen?: bigint,
   ) {
     super(message);
   }
 }
 
-/** The function of a flight has failed in another client. The next call runs it again. */
+/** A flight's callback failed on another client. The next call runs the callback again. */
 export class FlightError extends CoorddError {
   override name = "FlightError";
 
   constructor(
     message: string,
-    /** The message of the function's error, cut to 1,024 bytes. */
+    /** The original error message, truncated to 1,024 bytes. */
     readonly text: string,
   ) {
     super(message);
   }
 }
 
-/** The queue is closed: it accepts no elements, or has none left. */
+/** The queue is closed. Receivers get this error only once the queue is also empty. */
 export class QueueClosedError extends CoorddError {
   override name = "QueueClosedError";
 }

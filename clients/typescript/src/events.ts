@@ -2,17 +2,17 @@
 
 import { type Channel, channel } from "node:diagnostics_channel";
 
-/** The message of each channel, by its name after `coordd:`. A node is `host:port`. */
+/** The message types of the `coordd:*` diagnostics channels. Nodes are identified by `host:port`. */
 export interface Events {
-  /** A request is repeated. */
+  /** A request is being retried. */
   retry: { node: string; path: string; reason: string };
-  /** A node has begun to fail. */
+  /** A previously healthy node failed a request. */
   failover: { node: string; next: string; reason: string };
-  /** A hold is lost, except by the close of the client. */
+  /** A hold was lost for a reason other than closing the client. */
   lost: { object: string; reason: string };
-  /** The client continues in a restored cluster. */
+  /** The client switched to a cluster that was restored from a backup. */
   restored: { node: string; cluster: string };
-  /** A job has failed, or a loop goes on after an error. */
+  /** A job failed, or a long-running call such as `work` is retrying after an error. */
   failed: { object: string; reason: string; error: unknown };
 }
 

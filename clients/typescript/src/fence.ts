@@ -6,15 +6,17 @@ import { StaleTokenError } from "./errors.js";
 const TABLE_NAME = /^([a-z_]\w{0,62}\.)?[a-z_]\w{0,62}$/i; // PostgreSQL truncates longer identifiers
 const MAX_RESOURCE_BYTES = 256;
 
-/** The part of a client of the package `pg` that a Table uses. */
+/** The subset of the `pg` client interface that Table uses. */
 export interface Connection {
   query(statement: string, parameters?: string[]): PromiseLike<{ rows: unknown[] }>;
 }
 
 /**
- * Checks the result of `UPDATE ... SET fence = $1 WHERE ... AND fence <= $1`, and returns it. It throws a StaleTokenError if
- * no row was changed, also if the row does not exist. Declare the column as BIGINT NOT NULL DEFAULT 0. If the new values
- * come from a read, present the token before that read too, or use a Table.
+ * Checks and returns the result of `UPDATE ... SET fence = $1 WHERE ... AND fence <= $1`. Throws a StaleTokenError if
+ * no row was updated, including when the row does not exist.
+ *
+ * Declare the column as BIGINT NOT NULL DEFAULT 0. If the new values depend on an earlier read, record the token before
+ * that read as well, or use a Table.
  */
 export function changed<R extends { rowCount: number | null }>(result: R): R {
   if (check.integer("the rowCount of the result", result.rowCount, 0) > 0) return result;
@@ -22,13 +24,13 @@ export function changed<R extends { rowCount: number | null }>(result: R): R {
 }
 
 /**
- * Checks tokens in a transaction. Use it to read and then write, or to change several rows. It keeps the greatest token
- * of each resource in the same table as the clients for Go and Python, so all can guard the same data.
+ * Checks fencing tokens in transactions that read before writing or that change several rows. It stores the highest
+ * token for each resource in the same table as the Go and Python clients, so all three can protect the same data.
  */
 export class Table {
   readonly #name: string;
 
-  /** The name may begin with a schema and a dot. It throws a TypeError for a name that would need quotes. */
+  /** `name` is the table name, optionally qualified with a schema. Throws a TypeError if the name would need quoting. */
   constructor(name = "coord_fence") {
     this.#name = check.text("the name of the fence table", name, Infinity);
     if (!TABLE_NAME.test(name)) {
@@ -36,16 +38,18 @@ export class Table {
     }
   }
 
-  /** Creates the table if it does not exist. Several processes may do so at the same time. */
+  /** Creates the table if it does not exist. It is safe to call from several processes concurrently. */
   async create(db: Connection): Promise<void> {
     const create = `CREATE TABLE IF NOT EXISTS ${this.#name} (resource text COLLATE "C" PRIMARY KEY, token bigint NOT NULL)`;
     await db.query(`DO $$ BEGIN ${create}; EXCEPTION WHEN unique_violation OR duplicate_table OR duplicate_object THEN ${create}; END $$`);
   }
 
   /**
-   * Rejects with a StaleTokenError if a committed transaction has checked a greater token for the resource, which is
-   * any name of 1 to 256 bytes. Call it first in a transaction of the level READ COMMITTED, and roll back after any error.
-   * Other checks of the resource wait for the end of the transaction, so set idle_in_transaction_session_timeout.
+   * Records the token, or rejects with a StaleTokenError if a higher token has been committed for the resource.
+   * `resource` is any name of 1 to 256 bytes.
+   *
+   * Call this first in a READ COMMITTED transaction, and roll back on any error. Other checks on the same resource
+   * block until the transaction ends, so set idle_in_transaction_session_timeout.
    */
   async check(transaction: Connection, resource: string, token: bigint): Promise<void> {
     checkArguments(resource, token);

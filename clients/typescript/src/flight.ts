@@ -10,18 +10,21 @@ import { durationOf, splitArguments, waitOf } from "./options.js";
 import { SharedCall } from "./shared-call.js";
 
 export interface FlightSettings {
-  /** For how many ms later callers get a value too. An error is never kept. Default: 0. */
+  /** How long to cache a value for later callers, in ms. Errors are never cached. Default: 0. */
   keep?: number | undefined;
 }
 
 export interface FlightOptions {
-  /** Rejects this call with the signal's reason. A callback that has begun continues. */
+  /** Rejects this call with the signal's reason. A callback that has already started keeps running. */
   signal?: AbortSignal | undefined;
-  /** The same after so many ms, which include the callback's time, with a DOMException named `TimeoutError`. Default: none. */
+  /**
+   * How long to wait for the result, in ms, including the time spent in the callback. On timeout, the call rejects with
+   * a DOMException named `TimeoutError`, but the callback keeps running. Default: no timeout.
+   */
   timeout?: number | undefined;
 }
 
-/** Runs a function in one process for all callers that ask for the same key at the same time. */
+/** Deduplicates concurrent calls with the same key across processes, like a distributed singleflight. */
 export class Flight<T = unknown> {
   readonly #calls: Calls;
   readonly #table: Map<string, SharedCall>;
@@ -37,15 +40,17 @@ export class Flight<T = unknown> {
   }
 
   /**
-   * Returns the result of the run that is under way for the key, or a kept value, or else runs the callback. It waits
-   * through any outage. Name and key together have at most 255 bytes.
+   * Runs the callback and returns its result, sharing one run among all concurrent callers for `key`. If a cached value
+   * exists, it is returned instead. The call keeps waiting during outages. The flight name and key together are limited
+   * to 255 bytes.
    *
-   * Each caller gets its own copy of the value, as JSON of at most 65,526 bytes gives it back; undefined becomes null.
-   * If the callback throws, or its value cannot be encoded, the callers of its client get that error, and all others
-   * a FlightError. If the callback asks for its own key, that call rejects with a DeadlockError.
+   * Each caller gets its own copy of the value, which must encode to at most 65,526 bytes of JSON; undefined becomes
+   * null. If the callback throws or its value cannot be encoded, callers on the same client get the original error and
+   * other callers get a FlightError. If the callback requests its own key, the nested call rejects with a
+   * DeadlockError.
    *
-   * The signal of the callback aborts only when its hold ends, so it needs a time limit of its own. After a loss its
-   * result is dropped, and a caller that still waits runs its callback, which can be the same one again.
+   * The callback's signal aborts only when its hold ends, so the callback needs its own timeout. It can also run twice:
+   * if the hold is lost, the result is discarded and a waiting caller runs the callback again.
    */
   do<R extends T>(key: string, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   do<R extends T>(key: string, options: FlightOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;

@@ -41,20 +41,20 @@ export abstract class Hold {
   }
 
   /**
-   * Aborts when the hold ends, or the grace period of its loop. After a loss its reason is a HoldLostError.
-   * Pass it to the work under the hold.
+   * Aborts when the hold is released or lost, or when a shutdown's grace period expires. If the hold was lost, the
+   * reason is a HoldLostError. Pass this signal to any work that depends on the hold.
    */
   get signal(): AbortSignal {
     this.#look();
     return (this.#scope.signal ??= this.#updateController().signal);
   }
 
-  /** Whether the hold was lost. It reads the clocks, so it is right even just after the event loop was blocked. */
+  /** Whether the hold was lost. This checks the lease deadline, so it is accurate even after the event loop was blocked. */
   get lost(): boolean {
     return this.#look() !== undefined;
   }
 
-  /** Reads the clocks, and throws a HoldLostError if the hold was lost or released. */
+  /** Checks the lease deadline, and throws a HoldLostError if the hold was lost or released. */
   throwIfLost(): void {
     const loss = this.#look();
     if (loss) {
@@ -65,8 +65,9 @@ export abstract class Hold {
   }
 
   /**
-   * Ends the hold. Call it after a loss too, when the work has stopped. It rejects only with a HoldLostError, if the
-   * hold was lost before. If the cluster does not answer in two seconds, the release continues in the background.
+   * Releases the hold. Call this once your work has stopped, even if the hold was lost. It rejects only if the hold was
+   * already lost, with a HoldLostError. If the cluster does not respond within two seconds, the promise resolves and
+   * the release continues in the background.
    */
   async release(): Promise<void> {
     this.#look();
@@ -74,7 +75,10 @@ export abstract class Hold {
     if (this.#loss) this.throwIfLost();
   }
 
-  /** Releases the hold at the end of `await using`. It throws a loss unless another method has thrown it. */
+  /**
+   * Releases the hold when an `await using` block exits. Throws a HoldLostError if the hold was lost and no other
+   * method has reported the loss.
+   */
   get [Symbol.asyncDispose](): () => Promise<void> {
     this.beginWork(); // `await using` reads this property at the start of its block
     if (this.#grant.scopes.detectDeadlocks) this.#grant.scopes.enter(this.#scope);

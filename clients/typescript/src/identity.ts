@@ -1,10 +1,10 @@
 import type { Caller } from "./protocol.js";
 
-/** Who holds an object, or waits for it. */
+/** Identifies a client that holds or waits for an object. */
 export interface Identity {
-  /** The id of the client, or of the session if its client has none. */
+  /** The client ID, or the session ID if the client did not provide one. */
   clientId: string;
-  /** The name of the program, and metadata such as `host` and `pid`. */
+  /** The program name, and metadata such as `host` and `pid`. */
   who: { name: string; metadata: Record<string, string> };
 }
 

@@ -3,20 +3,20 @@ import * as check from "./check.js";
 import { OutcomeUnknownError } from "./errors.js";
 import { waitOf, type WaitOptions } from "./options.js";
 
-/** All users of a limiter must name the same bucket, or they get a RefusedError (`MISMATCH`). */
+/** All clients must use the same rate and burst for a limiter. Otherwise, calls reject with a RefusedError (`MISMATCH`). */
 export interface LimiterOptions {
-  /** Tokens a second. */
+  /** The refill rate, in tokens per second. */
   rate: number;
-  /** The most tokens that the bucket holds. It starts full. */
+  /** The bucket's capacity, in tokens. The bucket starts full. */
   burst: number;
 }
 
 export interface TakeOptions extends WaitOptions {
-  /** How many tokens to take, at most the burst. Default: 1. */
+  /** The number of tokens to take, up to `burst`. Default: 1. */
   tokens?: number | undefined;
 }
 
-/** A token bucket that limits the rate of events in all processes together. */
+/** A token bucket rate limiter shared across processes. */
 export class Limiter {
   readonly #calls: Calls;
   readonly #bucket: LimiterOptions;
@@ -30,7 +30,7 @@ export class Limiter {
     this.#bucket = { rate: check.number("rate", rate, 0, Number.MAX_VALUE), burst: check.integer("burst", burst, 1) };
   }
 
-  /** Waits for tokens, and takes them. There is nothing to release. A call that is aborted may have taken its tokens. */
+  /** Waits for tokens and consumes them. There is nothing to release. An aborted call may still have consumed tokens. */
   async acquire(given?: TakeOptions): Promise<void> {
     const options = check.options(given);
     const { name } = this;
@@ -44,7 +44,7 @@ export class Limiter {
     }
   }
 
-  /** Takes the tokens if they are there now, and reports whether it did. */
+  /** Consumes tokens if they are available immediately. Resolves to true on success. */
   async tryAcquire(options?: Pick<TakeOptions, "tokens">): Promise<boolean> {
     return (await orNull(true, this.acquire({ tokens: check.options(options).tokens, timeout: 0 }))) !== null;
   }

@@ -14,30 +14,30 @@ const MAX_NAMES = 1024;
 export interface LockOptions extends AcquireOptions {
   /** Default: `exclusive`. */
   mode?: LockMode | undefined;
-  /** Go ahead of all waiting requests, and revoke the holders. It needs the right `admin`, and can take one lease. */
+  /** Skips the wait queue and revokes the current holders. Requires the `admin` permission, and can take up to one lease TTL. */
   steal?: boolean | undefined;
-  /** Why the lock is needed. Others see it in `query` and in coordctl. */
+  /** Why the lock is needed. The note appears in `query` results and in coordctl. */
   note?: string | undefined;
-  /** The lock stays locked for at least so many ms after its grant, up to 24 h, even if it is released. Default: 0. */
+  /** The minimum time that the lock stays held, even if it is released sooner, in ms (up to 24 h). Default: 0. */
   minHold?: number | undefined;
-  /** How many ms the lock stays locked after the lease of its holder has run out. A release frees it at once. Default: 0. */
+  /** How long the lock stays unavailable if the holder's lease expires, in ms. Does not apply to a normal release. Default: 0. */
   lockDelay?: number | undefined;
 }
 
 export type LockAllOptions = Omit<LockOptions, "steal">;
 
-/** A lock that `acquire` returned. */
+/** A held lock, as returned by `acquire`. */
 export class LockHold extends Hold {
-  /** The first of `names`. */
+  /** The lock's name, or the first name if the hold covers several locks. */
   readonly name: string;
 
   /** @internal */
   constructor(
     grant: Grant,
-    /** The names of all locks of this hold. Only `requestAll` and `acquireAll` take several. */
+    /** The names of all locks in this hold. Only `requestAll` and `acquireAll` acquire more than one. */
     readonly names: readonly string[],
     readonly mode: LockMode,
-    /** The fencing token: greater than that of every earlier exclusive hold. It is 0n if the lock is shared. */
+    /** The fencing token, which is higher than any previous exclusive holder's. It is 0n for a shared lock. */
     readonly token: bigint,
   ) {
     super(grant, "locks:unlock", "request_id");
@@ -46,13 +46,13 @@ export class LockHold extends Hold {
   }
 }
 
-/** A lock as the callback of `request` gets it. */
+/** The lock passed to a `request` callback. */
 export type Lock = Pick<LockHold, "name" | "mode" | "token" | "signal" | "lost" | "throwIfLost">;
 
-/** Several locks as the callback of `requestAll` gets them. */
+/** The locks passed to a `requestAll` callback. */
 export type Locks = Lock & Pick<LockHold, "names">;
 
-/** The locks of a cluster, with the methods of `navigator.locks`. */
+/** Provides distributed locks through the same methods as `navigator.locks`. */
 export class LockManager {
   readonly #calls: () => Calls;
   /** The requests that have no result yet, by name and in order. */
@@ -64,9 +64,11 @@ export class LockManager {
   }
 
   /**
-   * Waits for the lock, runs the callback, releases the lock, and then settles as the callback did.
-   * If the lock is lost meanwhile, it rejects at once with a HoldLostError. If it was stolen or revoked, that error is
-   * also a DOMException named `AbortError`, as in a browser. The callback should stop when `lock.signal` aborts.
+   * Waits for the lock, runs the callback, releases the lock, and settles with the callback's result or error.
+   *
+   * If the lock is lost, the promise rejects immediately with a HoldLostError. If the lock was stolen or revoked, that
+   * error is also a DOMException named `AbortError`, as in a browser. The callback should stop when `lock.signal`
+   * aborts.
    */
   request<T>(name: string, callback: (lock: Lock) => T): Promise<Awaited<T>>;
   request<T>(name: string, options: Waiting<LockOptions>, callback: (lock: Lock) => T): Promise<Awaited<T>>;
@@ -76,7 +78,7 @@ export class LockManager {
     return this.#request(check.callback(callback), parse([name], options), this.#calls().scopes.site());
   }
 
-  /** Does what `request` does with 1 to 1,024 locks. It takes all in one step or none, so their order cannot cause a deadlock. */
+  /** Like `request`, but acquires 1 to 1,024 locks atomically, so their order cannot cause a deadlock. */
   requestAll<T>(names: readonly string[], callback: (locks: Locks) => T): Promise<Awaited<T>>;
   requestAll<T>(names: readonly string[], options: Waiting<LockAllOptions>, callback: (locks: Locks) => T): Promise<Awaited<T>>;
   requestAll<T>(names: readonly string[], options: LockAllOptions, callback: (locks: Locks | null) => T): Promise<Awaited<T>>;
@@ -85,21 +87,24 @@ export class LockManager {
     return this.#request(check.callback(callback), parseAll(names, options), this.#calls().scopes.site());
   }
 
-  /** Waits for the lock, and returns it. End it with `await using` or `release`. */
+  /** Waits for the lock and returns a hold. Release it with `await using` or `release`. */
   acquire(name: string, options?: Waiting<LockOptions>): Promise<LockHold>;
   acquire(name: string, options: LockOptions): Promise<LockHold | null>;
   async acquire(name: string, options?: LockOptions): Promise<LockHold | null> {
     return this.#acquire(parse([name], options), this.#calls().scopes.site());
   }
 
-  /** Takes several locks as `requestAll` does, and returns one hold for all. */
+  /** Like `acquire`, but acquires several locks atomically and returns a single hold. */
   acquireAll(names: readonly string[], options?: Waiting<LockAllOptions>): Promise<LockHold>;
   acquireAll(names: readonly string[], options: LockAllOptions): Promise<LockHold | null>;
   async acquireAll(names: readonly string[], options?: LockAllOptions): Promise<LockHold | null> {
     return this.#acquire(parseAll(names, options), this.#calls().scopes.site());
   }
 
-  /** Lists who holds locks and who waits for them, in the whole cluster. Each lock is read at a moment of its own. */
+  /**
+   * Lists lock holders and waiters across the cluster. Each lock is read separately, so the result is not a consistent
+   * snapshot.
+   */
   async query(options?: QueryOptions): Promise<LockManagerSnapshot> {
     const local = new Map([...this.#requests].map(([name, requests]) => [name, [...requests]]));
     return snapshot(this.#calls(), check.options(options), local);

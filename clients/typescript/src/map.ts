@@ -11,11 +11,14 @@ import { type Position, watch } from "./watch.js";
 const MAX_KEY_BYTES = 1024;
 
 export interface MapSettings {
-  /** The cluster deletes the map when nobody has read or changed it for so many ms. That of its first change counts. */
+  /** Deletes the map after this many ms without a read or write. The first write to the map sets the timeout. */
   idleTimeout?: number | undefined;
 }
 
-/** `deleted` has the last value. After `synced`, the events so far add up to the whole map. */
+/**
+ * An event from `watch`. `deleted` carries the entry's last value. `synced` means that the events so far describe the
+ * complete map.
+ */
 export type MapEvent<V> = { type: "stored" | "deleted"; key: string; value: V } | { type: "synced" };
 
 /** Keys and values in base64. */
@@ -27,8 +30,8 @@ interface Updated {
 }
 
 /**
- * A map that all processes share, with up to 4,096 entries and 512 KiB. Keys have up to 1 KiB, and values are JSON of
- * up to 64 KiB. Each method is atomic. One that changes the map can reject with an OutcomeUnknownError.
+ * A map shared across processes, limited to 4,096 entries and 512 KiB. Keys can be up to 1 KiB, and values up to 64 KiB
+ * of JSON. Every method is atomic. Methods that modify the map can reject with an OutcomeUnknownError.
  */
 export class SharedMap<V = unknown> {
   readonly #calls: Calls;
@@ -46,7 +49,7 @@ export class SharedMap<V = unknown> {
     this.#idleTimeout = durationOf("idleTimeout", check.options(settings).idleTimeout, 1000, 3660 * check.DAY);
   }
 
-  /** Returns the value, or undefined if the map does not have the key. */
+  /** Returns the key's value, or undefined if the key is absent. */
   async get(key: string): Promise<V | undefined> {
     const value = await this.#load(key);
     return value === undefined ? undefined : this.#decode(key, value);
@@ -60,26 +63,29 @@ export class SharedMap<V = unknown> {
     await this.#update("STORE", { key: encodeKey(key), value: encode("the value", value) });
   }
 
-  /** Stores the value unless the map has the key, and returns the value that the key has then. */
+  /** Returns the key's existing value. If the key is absent, stores and returns `value`. */
   async getOrInsert(key: string, value: V): Promise<V> {
     const encoded = encode("the value", value);
     const { found, previous } = await this.#update("LOAD_OR_STORE", { key: encodeKey(key), value: encoded });
     return this.#decode(key, found ? previous : encoded);
   }
 
-  /** Reports whether the map had the key. */
+  /** Deletes the key. Resolves to true if it existed. */
   async delete(key: string): Promise<boolean> {
     return (await this.#update("DELETE", { key: encodeKey(key) })).found;
   }
 
-  /** Stores the value if the present one equals `expected` as JSON, and reports whether it did. `undefined` expects no entry. */
+  /**
+   * Stores `value` if the current value equals `expected`, compared as JSON. Resolves to true on success. Pass
+   * `undefined` as `expected` to require that the key is absent.
+   */
   async compareAndSet(key: string, expected: V | undefined, value: V): Promise<boolean> {
     const fields = { key: encodeKey(key), value: encode("the value", value) };
     if (expected === undefined) return !(await this.#update("LOAD_OR_STORE", fields)).found;
     return this.#updateIfEqual(key, expected, "COMPARE_AND_SWAP", fields);
   }
 
-  /** Deletes the entry if its value equals `expected` as JSON, and reports whether it did. */
+  /** Deletes the key if its value equals `expected`, compared as JSON. Resolves to true on success. */
   async compareAndDelete(key: string, expected: V): Promise<boolean> {
     return this.#updateIfEqual(key, expected, "COMPARE_AND_DELETE", { key: encodeKey(key) });
   }
@@ -88,15 +94,15 @@ export class SharedMap<V = unknown> {
     await this.#update("CLEAR", {});
   }
 
-  /** Returns a copy of all entries at one moment, in the order of their keys. */
+  /** Returns a consistent snapshot of all entries, sorted by key. */
   async entries(): Promise<Map<string, V>> {
     const { entries } = await this.#range();
     return new Map([...entries].map(([key, value]) => [textOf(key), this.#decode(textOf(key), value)]));
   }
 
   /**
-   * Yields each entry as `stored`, then `synced`, and then each change, through any outage. If the cluster has forgotten
-   * changes that the loop has not seen, it yields the difference to the present entries, and `synced` again.
+   * Yields a `stored` event for each existing entry, then `synced`, then an event for each change. The watch reconnects
+   * after outages. If it misses changes, it yields the net differences followed by another `synced`.
    */
   async *watch(options?: WatchOptions): AsyncGenerator<MapEvent<V>, void, undefined> {
     const signal = check.signal(check.options(options).signal);

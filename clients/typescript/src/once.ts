@@ -11,11 +11,11 @@ import { durationOf, splitArguments, waitOf, type WaitOptions } from "./options.
 export const MAX_KEEP = 3660 * check.DAY;
 
 export interface OnceSettings {
-  /** How many ms the cluster keeps the value. After that the next caller runs the function again. Default: for ever. */
+  /** How long the cluster keeps the value, in ms. Once it expires, the next caller runs the callback again. Default: forever. */
   keep?: number | undefined;
 }
 
-/** The hold of the caller that runs the function. Its fencing token is greater than that of every earlier run. */
+/** The hold passed to a Once or Flight callback. Its fencing token increases with each run. */
 export type OnceRun = Pick<Hold, "signal" | "lost" | "throwIfLost"> & { readonly token: bigint };
 
 /** @internal */
@@ -40,7 +40,7 @@ export class Run extends Hold {
   }
 }
 
-/** Runs a function in one process, and gives its value to all. */
+/** Runs a function in one process and shares the result with all callers. */
 export class Once<T = unknown> {
   readonly #calls: Calls;
   readonly #keep: string | undefined;
@@ -54,9 +54,11 @@ export class Once<T = unknown> {
   }
 
   /**
-   * Returns the stored value. If there is none, one caller runs its callback while the others wait. If the callback
-   * throws or its hold is lost, that caller gets the error and the next one runs, so the callback must be harmless to
-   * repeat. All callers get the value as JSON of at most 64 KiB gives it back; undefined becomes null.
+   * Returns the stored value. If there is none, one caller runs its callback while the others wait.
+   *
+   * If the callback throws or its hold is lost, that caller gets the error and the next caller runs its own callback.
+   * The callback must therefore be idempotent. Its value must encode to at most 64 KiB of JSON, and every caller gets a
+   * decoded copy; undefined becomes null.
    */
   run<R extends T>(callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;
   run<R extends T>(options: WaitOptions, callback: (run: OnceRun) => R | PromiseLike<R>): Promise<R>;

@@ -3,25 +3,25 @@
 import * as check from "./check.js";
 import { duration } from "./protocol.js";
 
-/** Options of a call that may wait. */
+/** Options for calls that may block. */
 export interface WaitOptions {
-  /** Ends the wait, and rejects the call with the signal's reason. It has no effect on a hold. */
+  /** Cancels the wait, rejecting the call with the signal's reason. It has no effect once the hold is acquired. */
   signal?: AbortSignal | undefined;
-  /** The longest wait in ms, after which the call rejects with a DOMException named `TimeoutError`. Default: none. */
+  /** The maximum time to wait, in ms, before rejecting with a DOMException named `TimeoutError`. Default: no timeout. */
   timeout?: number | undefined;
 }
 
-/** Options of a call for a hold. */
+/** Options for calls that acquire a hold. */
 export interface AcquireOptions extends WaitOptions {
-  /** Do not wait: the result is null if the hold cannot be granted at once. */
+  /** Returns null instead of waiting if the hold cannot be granted immediately. */
   ifAvailable?: boolean | undefined;
 }
 
-/** Options with which a call never returns null. */
+/** Options without `ifAvailable`, so that the call never returns null. */
 export type Waiting<O> = O & { ifAvailable?: false | undefined };
 
 export interface WatchOptions {
-  /** Ends the loop, which then throws the signal's reason. */
+  /** Stops the iterator, which then throws the signal's reason. */
   signal?: AbortSignal | undefined;
 }
 

@@ -8,9 +8,9 @@ import type { Description, Party } from "./protocol.js";
 export type LockMode = "exclusive" | "shared";
 
 export interface QueryOptions {
-  /** Only the lock with this name. */
+  /** Restricts the result to the lock with this name. */
   name?: string | undefined;
-  /** Only the locks whose names begin with this. */
+  /** Restricts the result to locks whose names start with this prefix. */
   prefix?: string | undefined;
 }
 
@@ -22,7 +22,7 @@ export interface LockInfo extends Identity {
   note: string;
 }
 
-/** The cluster lists at most 100 holders and 100 waiting requests of each lock. */
+/** The result of `query`. The cluster reports up to 100 holders and 100 waiters per lock. */
 export interface LockManagerSnapshot {
   held: LockInfo[];
   pending: LockInfo[];

@@ -15,37 +15,37 @@ const MAX_CONCURRENCY = 10_000;
 const LONGEST_DELAY = 366 * check.DAY;
 
 export interface QueueOptions {
-  /** How many elements the queue holds, 1 to 65,536. All its users must name the same number. Default: 65,536. */
+  /** The maximum number of elements, from 1 to 65,536. All clients must use the same capacity. Default: 65,536. */
   capacity?: number | undefined;
 }
 
 export interface PutOptions extends WaitOptions {
-  /** How many ms pass before the element can be received. */
+  /** The delay before the element can be received, in ms. */
   delay?: number | undefined;
 }
 
-/** What becomes of an element whose delivery ends without `ack`. Without a policy it is delivered again at once. */
+/** Controls how unacknowledged elements are retried. Without a policy, they are redelivered immediately. */
 export interface RetryPolicy {
   /** After this many attempts the element moves to `deadLetter`. Default: no limit. */
   maxAttempts?: number | undefined;
-  /** The pause after the first attempt, in ms. It doubles with each further one. */
+  /** The delay before the first retry, in ms. It doubles with each attempt. */
   backoff?: number | undefined;
-  /** The longest pause, in ms. */
+  /** The maximum delay between attempts, in ms. */
   maxBackoff?: number | undefined;
-  /** The name of the queue for elements that were given up. `maxAttempts` needs it. */
+  /** The name of the dead-letter queue. Required if `maxAttempts` is set. */
   deadLetter?: string | undefined;
 }
 
 export interface WorkOptions {
-  /** How many jobs run at a time, up to 10,000. Default: 1. */
+  /** The maximum number of concurrent jobs, up to 10,000. Default: 1. */
   concurrency?: number | undefined;
-  /** Stops the worker in order. */
+  /** Shuts down the worker gracefully. */
   signal?: AbortSignal | undefined;
-  /** How many ms running jobs may go on after the stop, until their signals abort. Default: 20 s. */
+  /** How long running jobs can continue after `signal` aborts before their own signals abort, in ms. Default: 20 s. */
   grace?: number | undefined;
 }
 
-/** A work queue that delivers each element at least once. Elements are JSON of at most 64 KiB. */
+/** A work queue with at-least-once delivery. Each element can be up to 64 KiB of JSON. */
 export class Queue<T = unknown> {
   readonly #calls: Calls;
   readonly name: string;
@@ -59,8 +59,9 @@ export class Queue<T = unknown> {
   }
 
   /**
-   * Adds an element, and waits while the queue is full. After a timeout or a QueueClosedError nothing was added.
-   * If the signal aborts when the request is already on its way, the error is an OutcomeUnknownError.
+   * Adds an element, waiting if the queue is full. If the call times out or rejects with a QueueClosedError, the
+   * element was not added. If the signal aborts while the request is in flight, the call rejects with an
+   * OutcomeUnknownError.
    */
   async put(value: T, given?: PutOptions): Promise<void> {
     const options = check.options(given);
@@ -70,7 +71,7 @@ export class Queue<T = unknown> {
     await this.#calls.change({ ...call, queue: [name], subject: { kind: "chan", name, mode: "send" }, ...waitOf(options) }).catch(rethrow);
   }
 
-  /** Waits for an element. It rejects with a QueueClosedError when the queue is closed and no element is left. */
+  /** Waits for an element. Rejects with a QueueClosedError once the queue is closed and empty. */
   get(options?: Waiting<AcquireOptions>): Promise<Delivery<T>>;
   get(options: AcquireOptions): Promise<Delivery<T> | null>;
   async get(given?: AcquireOptions): Promise<Delivery<T> | null> {
@@ -79,11 +80,13 @@ export class Queue<T = unknown> {
   }
 
   /**
-   * Runs the callback for each element, through any outage. It acknowledges a job whose callback succeeds, and calls
-   * `nack` after an error, unless the callback has ended the delivery. It slows down while its jobs only fail.
+   * Runs the callback for each element, retrying during outages. The worker calls `ack` if the callback succeeds and
+   * `nack` if it throws, unless the callback has already settled the job. The worker backs off while its jobs keep
+   * failing.
    *
-   * It resolves when the queue is closed and empty, or after a stop by `signal` or `Client.shutdown`; a job that fails during
-   * the stop is requeued. It rejects with a RefusedError or a ClientClosedError. In each case all callbacks have ended.
+   * The promise resolves when the queue is closed and empty, or when `signal` or `Client.shutdown` stops the worker.
+   * Jobs that fail during the shutdown are requeued. The promise can also reject with a RefusedError or a
+   * ClientClosedError. It never settles until all callbacks have finished.
    */
   work(callback: (job: Delivery<T>) => unknown): Promise<void>;
   work(options: WorkOptions, callback: (job: Delivery<T>) => unknown): Promise<void>;
@@ -101,8 +104,9 @@ export class Queue<T = unknown> {
   }
 
   /**
-   * Waits for one element, and runs the callback with it. It acknowledges the element if the callback succeeds,
-   * and otherwise calls `nack` and rejects with the callback's error. A loss rejects with a HoldLostError.
+   * Waits for one element and passes it to the callback. If the callback succeeds, the element is acknowledged.
+   * Otherwise, this method calls `nack` and rejects with the callback's error. If the delivery is lost, it rejects with
+   * a HoldLostError.
    */
   process<R>(callback: (delivery: Delivery<T>) => R): Promise<Awaited<R>>;
   process<R>(options: WaitOptions, callback: (delivery: Delivery<T>) => R): Promise<Awaited<R>>;
@@ -115,8 +119,8 @@ export class Queue<T = unknown> {
   }
 
   /**
-   * Yields deliveries until the queue is closed and empty. One that the loop's body does not settle is given back. If that
-   * happens twice in a row, the loop emits a warning and backs off.
+   * Yields deliveries until the queue is closed and empty. If the loop body does not call `ack`, `nack` or `requeue`,
+   * the element returns to the queue. If that happens twice in a row, the iterator emits a warning and backs off.
    */
   async *deliveries(options?: Pick<WaitOptions, "signal">): AsyncGenerator<Delivery<T>, void, undefined> {
     const { signal } = check.options(options);
@@ -147,18 +151,18 @@ export class Queue<T = unknown> {
     await this.#calls.pending(signal, (signal) => sleep(1000 * seconds, signal));
   }
 
-  /** The same as `deliveries()`. */
+  /** Equivalent to `deliveries()`. */
   [Symbol.asyncIterator](): AsyncGenerator<Delivery<T>, void, undefined> {
     return this.deliveries();
   }
 
-  /** Returns the number of elements that nobody holds, including delayed ones. */
+  /** Returns the number of elements waiting to be delivered, including delayed elements. */
   async size(): Promise<number> {
     const channel = await this.#calls.describe("chan", this.name);
     return channel ? Number(channel.held) - Number(channel.unacknowledged) : 0;
   }
 
-  /** Closes the queue for all processes. Its elements can still be received. Closing it again has no effect. */
+  /** Closes the queue for all processes. Remaining elements can still be received. This method is idempotent. */
   async close(): Promise<void> {
     try {
       await this.#calls.change(this.#call("close", "close", {}));

@@ -4,26 +4,26 @@ import { Hold } from "./hold.js";
 import { type AcquireOptions, durationOf, splitArguments, type Waiting, waitOf } from "./options.js";
 
 export interface SemaphoreSettings {
-  /** The cluster deletes the semaphore when nobody has used it for so many milliseconds. That of its first use counts. */
+  /** Deletes the semaphore after this many ms without use. The first use of the semaphore sets the timeout. */
   idleTimeout?: number | undefined;
 }
 
 export interface SemaphoreOptions extends AcquireOptions {
-  /** The group of the caller, such as a tenant. Groups are served in turn, and the calls of a group in order. */
+  /** The caller's group, such as a tenant. Groups are served round-robin, and calls within a group in FIFO order. */
   group?: string | undefined;
-  /** How many permits to take in one step, at most the limit. Default: 1. */
+  /** The number of permits to acquire atomically, up to the semaphore's limit. Default: 1. */
   permits?: number | undefined;
 }
 
-/** The permits of a semaphore that one call has taken. */
+/** A hold on one or more semaphore permits. */
 export class Permit extends Hold {
-  /** The first of `slots`, or NaN if there is none. */
+  /** The first number in `slots`, or NaN if `slots` is empty. */
   readonly slot: number;
 
   /** @internal */
   constructor(
     grant: Grant,
-    /** For each permit, a number from 0 to limit - 1 that no other has at the same time. More than 4,096 permits have none. */
+    /** The permit numbers, from 0 to limit - 1, unique among current holders. Empty for a hold of more than 4,096 permits. */
     readonly slots: readonly number[],
   ) {
     super(grant, "semaphores:release", "hold");
@@ -31,7 +31,7 @@ export class Permit extends Hold {
   }
 }
 
-/** Lets at most `limit` holders work at a time, in all processes together. */
+/** Allows up to `limit` concurrent holders across all processes. */
 export class Semaphore {
   readonly #calls: Calls;
   readonly #idleTimeout: string | undefined;
@@ -46,7 +46,7 @@ export class Semaphore {
     this.#idleTimeout = durationOf("idleTimeout", check.options(settings).idleTimeout, 1000, 3660 * check.DAY);
   }
 
-  /** Waits for a permit. It rejects with a RefusedError (`MISMATCH`) if the semaphore has another limit. */
+  /** Waits for a permit. Rejects with a RefusedError (`MISMATCH`) if the semaphore exists with a different limit. */
   acquire(options?: Waiting<SemaphoreOptions>): Promise<Permit>;
   acquire(options: SemaphoreOptions): Promise<Permit | null>;
   async acquire(given?: SemaphoreOptions): Promise<Permit | null> {
@@ -71,7 +71,7 @@ export class Semaphore {
     return orNull(options.ifAvailable, permit);
   }
 
-  /** Runs the callback with a permit, as `locks.request` does with a lock. A loss rejects with a HoldLostError. */
+  /** Runs the callback while holding a permit, like `locks.request`. Rejects with a HoldLostError if the permit is lost. */
   request<T>(callback: (permit: Permit) => T): Promise<Awaited<T>>;
   request<T>(options: Waiting<SemaphoreOptions>, callback: (permit: Permit) => T): Promise<Awaited<T>>;
   request<T>(options: SemaphoreOptions, callback: (permit: Permit | null) => T): Promise<Awaited<T>>;

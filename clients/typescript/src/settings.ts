@@ -4,33 +4,36 @@ import { isIPv4 } from "node:net";
 import { basename, resolve } from "node:path";
 import * as check from "./check.js";
 
-/** Times are milliseconds. If `endpoints` is not set, the environment supplies it and the files. */
+/** Client settings. Durations are in ms. The file options default to environment variables only if `endpoints` is not set. */
 export interface ClientOptions {
-  /** `host:port` of the nodes, as a list or separated by commas. Default: `COORD_ENDPOINTS`, or `127.0.0.1:7600`. */
+  /**
+   * The nodes' `host:port` addresses, as an array or a comma-separated string. Default: `COORD_ENDPOINTS`, or
+   * `127.0.0.1:7600`.
+   */
   endpoints?: string | readonly string[] | undefined;
-  /** How long holds outlast a process that has failed: 500 ms to 24 h. Default: 10 s. */
+  /** The lease duration, from 500 ms to 24 h. If the process dies, its holds are freed after this time. Default: 10 s. */
   ttl?: number | undefined;
-  /** The name that others see as the holder. Default: the file name of the program. */
+  /** The holder name that other clients see. Default: the program's file name. */
   name?: string | undefined;
-  /** How long a call goes on while no node answers. It may be Infinity. Default: 30 s. */
+  /** How long a call keeps retrying while no node responds. Use Infinity to retry forever. Default: 30 s. */
   outageLimit?: number | undefined;
-  /** The PEM file of the authority that signed the nodes' certificates. It turns TLS on. Default: `COORD_CACERT`. */
+  /** A PEM file containing the CA certificate used to verify nodes. Enables TLS. Default: `COORD_CACERT`. */
   caFile?: string | undefined;
-  /** The PEM file of this client's certificate. It turns TLS on. Default: `COORD_CERT`. */
+  /** A PEM file containing the client certificate. Enables TLS. Default: `COORD_CERT`. */
   certFile?: string | undefined;
-  /** The PEM file of that certificate's key. Default: `COORD_KEY`. */
+  /** A PEM file containing the client's private key. Default: `COORD_KEY`. */
   keyFile?: string | undefined;
-  /** A file with a bearer token. Default: `COORD_TOKEN_FILE`. */
+  /** A file containing a bearer token. Default: `COORD_TOKEN_FILE`. */
   tokenFile?: string | undefined;
-  /** Use TLS even without `caFile`, with the authorities that Node trusts. */
+  /** Enables TLS without a `caFile`, using Node's trusted CAs. */
   tls?: boolean | undefined;
-  /** Allow connections to other machines without TLS. */
+  /** Allows plaintext connections to remote hosts. */
   insecure?: boolean | undefined;
-  /** The id of the cluster; nodes of other clusters are not used. Default: `COORD_CLUSTER`. */
+  /** The expected cluster ID. Nodes from other clusters are ignored. Default: `COORD_CLUSTER`. */
   cluster?: string | undefined;
   /**
-   * Reject a call that could never proceed with a DeadlockError. Each call that begins in the callback or the
-   * `await using` block of a hold counts as awaited there, even if it is not. Default: false.
+   * Rejects calls that would deadlock with a DeadlockError. The client assumes that a hold's callback or `await using`
+   * block waits for every call started inside it, even calls that are not awaited. Default: false.
    */
   detectDeadlocks?: boolean | undefined;
 }

@@ -17,7 +17,7 @@ interface Shard {
   term: bigint;
 }
 
-/** Routes keys to the workers of a set of shards, which are Go programs or `coordctl shards`. */
+/** Looks up which worker owns a key. The workers are Go programs or `coordctl shards` processes. */
 export class Shards {
   readonly #calls: Calls;
   readonly #what: string;
@@ -38,14 +38,17 @@ export class Shards {
     this.#note = `one of ${count} shards`;
   }
 
-  /** Returns the shard of a key, the same in all languages: the CRC-32 of its UTF-8, modulo `count`. It sends no request. */
+  /**
+   * Returns the key's shard: the CRC-32 of its UTF-8 bytes, modulo `count`. The result is computed locally and is the
+   * same in every language.
+   */
   of(key: string): number {
     return crc32(Buffer.from(check.text("the key", key, Infinity))) % this.count;
   }
 
   /**
-   * Returns the present owner of a shard from 0 to `count` - 1, or null if it has none. If the workers have another
-   * count, it rejects with a RefusedError whose reason is `MISMATCH`.
+   * Returns the current owner of a shard (0 to `count` - 1), or null if it is unassigned. Rejects with a RefusedError
+   * (`MISMATCH`) if the workers use a different shard count.
    */
   async owner(shard: number): Promise<Leader | null> {
     check.integer("the shard", shard, 0, this.count - 1);
@@ -56,8 +59,9 @@ export class Shards {
   }
 
   /**
-   * Yields the owners in a new array, indexed by shard and with null for none: at first, and then after changes,
-   * through any outage. If the workers have another count, it throws a RefusedError whose reason is `MISMATCH`.
+   * Yields a new array of owners, indexed by shard, initially and whenever they change. Unassigned shards are null. The
+   * iterator reconnects after outages. It throws a RefusedError (`MISMATCH`) if the workers use a different shard
+   * count.
    */
   async *observe(options?: WatchOptions): AsyncGenerator<(Leader | null)[], void, undefined> {
     const signal = check.signal(check.options(options).signal);

@@ -1,11 +1,11 @@
-"""Locks, semaphores, events, conditions, barriers, queues, elections, rate limits, onces and maps across machines.
+"""Distributed locks, semaphores, queues, leader election and other coordination primitives.
 
-`Client` has the names and meanings of `threading`, and `AsyncClient` those of `asyncio`:
+`Client` follows the `threading` API, and `AsyncClient` follows the `asyncio` API:
 
     with coordd.Client() as client, client.lock("orders/42") as hold:
         print("my fencing token is", hold.token)
 
-The classes of `AsyncClient` are in `coordd.aio`. `coordd.fence` lets a database refuse late writes.
+The asyncio classes are in `coordd.aio`. Use `coordd.fence` to make a database reject stale writes.
 """
 
 from importlib import metadata as _metadata

@@ -1,4 +1,4 @@
-"""The errors of coordd. Wrong arguments raise ValueError or TypeError, as in the standard library."""
+"""Exceptions raised by coordd. Invalid arguments raise the standard ValueError or TypeError instead."""
 
 from __future__ import annotations
 
@@ -8,69 +8,76 @@ from .holder import Holder, Waiter
 
 
 class Error(Exception):
-    """The base of all errors of this package."""
+    """Base class for all coordd exceptions."""
 
 
 class Unavailable(Error):
-    """No node has served the call in time. The call had no effect, so you can make it again."""
+    """The cluster did not respond in time. The call had no effect and is safe to retry."""
 
 
 class OutcomeUnknown(Error):
-    """The call may or may not have taken effect, and the cluster cannot tell any more."""
+    """The call may or may not have taken effect. Retry it only if the operation is idempotent."""
 
 
 class HoldLost(Error):
-    """A lock, a permit, a leadership or a delivery was lost. Somebody else may have it now."""
+    """A lock, permit, leadership or job was lost. Another client may hold it now."""
 
 
 class Refused(Error):
-    """The cluster has refused the call, which had no effect.
+    """The cluster rejected the call. The call had no effect.
 
-    `reason` is a word such as "MISMATCH" or "FORBIDDEN", and `metadata` has details. docs/api.md lists both.
+    `reason` is a code such as "MISMATCH" or "FORBIDDEN", and `metadata` contains details. See docs/api.md.
     """
 
     def __init__(self, message: str, *, reason: str = "", metadata: Mapping[str, str] | None = None) -> None:
-        """Make the error."""
+        """Initialize the exception."""
         super().__init__(message)
         self.reason = reason
         self.metadata = dict(metadata or {})
 
 
 class Deadlock(Refused):
-    """The wait could never end. Each waiter in `cycle` waits for the next, and the last for the first, this call."""
+    """Waiting would cause a deadlock.
+
+    `cycle` lists the waiters involved, starting with this call. Each waits for the next, and the last waits for the
+    first.
+    """
 
     def __init__(
         self, message: str, *, metadata: Mapping[str, str] | None = None, cycle: Sequence[Waiter] = ()
     ) -> None:
-        """Make the error."""
+        """Initialize the exception."""
         super().__init__(message, reason="DEADLOCK", metadata=metadata)
         self.cycle = list(cycle)
 
 
 class NotAcquired(Error, TimeoutError):
-    """The timeout has passed. `holders` lists who had the object shortly afterwards, if the client may read that."""
+    """The call timed out.
+
+    `holders` lists who held the object just after the timeout, if the client has permission to read it.
+    """
 
     def __init__(self, message: str, *, holders: Sequence[Holder] = ()) -> None:
-        """Make the error."""
+        """Initialize the exception."""
         super().__init__(message)
         self.holders = list(holders)
 
 
 class ReentrantUse(Error, RuntimeError):
-    """A thread or a task has asked for a lock or a flight's key that it holds already, and would wait for itself."""
+    """A thread or task requested a lock or flight key that it already holds, which would block forever."""
 
 
 class FlightError(Error):
-    """The function of a flight has failed for another client. `text` has up to 1,024 bytes of its error."""
+    """A flight's function failed on another client. `text` contains up to 1,024 bytes of the error message."""
 
     def __init__(self, message: str, *, text: str = "") -> None:
-        """Make the error."""
+        """Initialize the exception."""
         super().__init__(message)
         self.text = text
 
 
 class QueueClosed(Error):
-    """The queue is closed. For a get it is empty too, and no element can return to it."""
+    """The queue is closed. `get` raises this only once the queue is empty and no item can be redelivered."""
 
 
 class ClientClosed(Error):
@@ -78,13 +85,14 @@ class ClientClosed(Error):
 
 
 class StaleToken(Error):
-    """A store has seen a greater fencing token, so the writer has lost its hold and must roll back.
+    """The database has seen a higher fencing token, so the writer has lost its lock and must roll back.
 
-    `token` was refused for `resource`, and `seen` is the greatest token so far. They are empty or 0 if unknown.
+    `token` is the rejected token, and `seen` is the highest token recorded for `resource`. Attributes that are
+    unknown are empty or 0.
     """
 
     def __init__(self, message: str, *, resource: str = "", token: int = 0, seen: int = 0) -> None:
-        """Make the error."""
+        """Initialize the exception."""
         super().__init__(message)
         self.resource = resource
         self.token = token

@@ -1,11 +1,12 @@
-"""Fencing for databases with a DB-API driver.
+"""Fencing token checks for databases with a DB-API driver.
 
-A process can be paused after it has acquired a lock, lose the lock, and then continue and write. Only the database can
-refuse that write. It remembers the greatest fencing token that it has seen, and compares it with the token of each
-write in one atomic step. Use `changed` for one UPDATE that depends on no earlier read. Use a `Table` if you read and
-then write, or change several rows.
+A process can lose its lock while it is paused, then resume and write. Only the database can reject that write. To
+do so, it records the highest fencing token it has seen and checks each write against it atomically.
 
-Only exclusive holds have a token. Shared locks and permits have the token 0, which means none.
+Use `changed` for a single UPDATE that does not depend on an earlier read. Use `Table` for transactions that read
+before writing or that change several rows.
+
+Only exclusive holds have a fencing token. For shared locks and semaphore permits, the token is 0.
 """
 
 from __future__ import annotations
@@ -43,47 +44,47 @@ class Cursor(Protocol):
 
 
 def changed(cursor: Cursor) -> None:
-    """Check the result of an UPDATE that compares the token with a column of the same row.
+    """Check the result of an UPDATE that is guarded by a fencing token column.
 
         cursor.execute("UPDATE orders SET state = %s, fence = %s WHERE id = %s AND fence <= %s",
                        (state, hold.token, order, hold.token))
         fence.changed(cursor)
 
-    This is not enough if the new values come from an earlier read, because a former holder can still write between
-    that read and the UPDATE. Present the token before you read: with `Table.check`, or with an UPDATE like this one
-    that sets only the column fence.
+    This check is not sufficient if the new values depend on an earlier read, because a previous holder could write
+    between the read and the UPDATE. In that case, record the token before reading, either with `Table.check` or
+    with a similar UPDATE that sets only the `fence` column.
 
-    Declare the column as BIGINT NOT NULL DEFAULT 0. If it were NULL, the condition would never be true. MySQL drivers
-    need the client flag FOUND_ROWS, because they do not count rows that already have the new values otherwise.
+    Declare the column as BIGINT NOT NULL DEFAULT 0, because the condition never matches NULL. With MySQL, set the
+    FOUND_ROWS client flag so that rows are counted even if their values do not change.
 
-    Raises StaleToken if the UPDATE changed no row, which includes that the row does not exist. Raises coordd.Error if
-    the driver does not know how many rows were changed. Roll the transaction back after either.
+    Raises StaleToken if no row was updated, including when the row does not exist. Raises coordd.Error if the
+    driver does not report a row count. In either case, roll back the transaction.
     """
     if _rowcount(cursor) == 0:
         raise StaleToken("no row was changed: the fencing token is stale, or the row does not exist; roll back")
 
 
 class Table:
-    """Checks tokens in a database transaction. Use it to read and then write, or to change several rows.
+    """Checks fencing tokens in transactions that read before writing or that change several rows.
 
-    It keeps the greatest token of each resource in a table of its own. The table and the statements are those of the
-    Go package client/fence, so programs in both languages can guard the same data.
+    The highest token for each resource is stored in a dedicated table. The Go package client/fence uses the same
+    schema and statements, so Go and Python programs can protect the same data.
 
-    `dialect` is "postgres" (psycopg, psycopg2), "sqlite" (sqlite3) or "mysql" (PyMySQL, mysqlclient; also for MariaDB).
-    `name` is the name of the table, which may begin with a schema and a dot. Other values raise ValueError.
+    `dialect` is "postgres" (psycopg, psycopg2), "sqlite" (sqlite3) or "mysql" (PyMySQL, mysqlclient; also for
+    MariaDB). `name` is the table name, optionally qualified with a schema. Invalid values raise ValueError.
 
-    `check` locks the row of its resource until the transaction ends. If a process is paused at this point, others wait
-    for it even if it has lost its lock. Let the database end such transactions: PostgreSQL with
-    idle_in_transaction_session_timeout, MySQL with wait_timeout. The databases also differ as follows:
+    `check` locks the resource's row until the transaction ends. A process that is paused mid-transaction therefore
+    blocks other writers, even after it loses its lock. Configure the database to abort idle transactions, using
+    idle_in_transaction_session_timeout in PostgreSQL or wait_timeout in MySQL.
 
-    - PostgreSQL: use the isolation level READ COMMITTED, which is the default. With a higher one, `check` fails with
-      SQLSTATE 40001 if another transaction has checked the same resource since this one began.
-    - SQLite: `check` locks the whole database for writing. Call it first, or begin with BEGIN IMMEDIATE.
-    - MySQL: the storage engine must be InnoDB. No automatic test covers this dialect.
+    - PostgreSQL: use the default isolation level, READ COMMITTED. At higher levels, `check` fails with SQLSTATE
+      40001 if another transaction has checked the same resource since this one began.
+    - SQLite: `check` takes a write lock on the whole database. Call it first, or use BEGIN IMMEDIATE.
+    - MySQL: the storage engine must be InnoDB. This dialect is not covered by automated tests.
     """
 
     def __init__(self, dialect: Dialect, name: str = "coord_fence") -> None:
-        """Validate the arguments. This does not use the database."""
+        """Validate the arguments without accessing the database."""
         if not _TABLE_NAME.fullmatch(name):  # the statements contain the name without quotes
             raise ValueError(
                 f"the name {name!r} of the fence table must have 1 to 63 letters, digits and underscores, "
@@ -93,22 +94,23 @@ class Table:
         self._sql = _statements(dialect, name)
 
     def create(self, cursor: Cursor) -> None:
-        """Create the table if it does not exist. The caller commits.
+        """Create the table if it does not exist. The caller must commit.
 
-        The table has the columns resource, which is the primary key, and token, a 64-bit integer. Several processes
-        may create it at the same time. MySQL commits the open transaction when it creates a table.
+        The table has two columns: `resource` (the primary key) and `token` (a 64-bit integer). It is safe to call
+        this from several processes concurrently. In MySQL, creating a table implicitly commits the open
+        transaction.
         """
         _execute(cursor, self._sql.create)
 
     def check(self, cursor: Cursor, resource: str, token: int) -> None:
-        """Raise StaleToken if a greater token was checked for the resource in a committed transaction.
+        """Record the token, or raise StaleToken if a higher token has been committed for the resource.
 
-        Call it before anything else in the transaction, commit only if it returns, and roll back after any exception.
-        It protects only writes in the same transaction. With sqlite3 and psycopg it therefore raises coordd.Error in
-        autocommit mode unless you have begun a transaction; with MySQL you have to make sure of that yourself.
+        Call this first in the transaction, and roll back if it raises any exception. The check protects only writes
+        in the same transaction. With sqlite3 and psycopg, it raises coordd.Error if no transaction is open. With
+        MySQL, you must ensure that a transaction is open yourself.
 
-        `resource` is any name of 1 to 256 bytes, for example that of the lock. Raises ValueError for another name and
-        for the token 0. Errors of the driver pass through.
+        `resource` is any name of 1 to 256 bytes, typically the lock name. Raises ValueError if the name is invalid
+        or the token is 0. Driver exceptions propagate unchanged.
         """
         _check_arguments(resource, token)
         _execute(cursor, self._sql.update, (resource, token))

@@ -1,4 +1,4 @@
-"""Who holds an object, and who waits in a deadlock."""
+"""Descriptions of the clients that hold or wait for an object."""
 
 from __future__ import annotations
 
@@ -7,29 +7,29 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Holder:
-    """A program, in any language, that holds a lock, permits or a leadership."""
+    """A client that holds a lock, semaphore permits or the leadership of an election."""
 
     name: str
-    """The name of its client."""
+    """The client's name."""
     host: str
-    """Its machine, or "" if it does not tell."""
+    """The client's host name, or "" if unknown."""
     pid: int
-    """Its process, or 0 if it does not tell."""
+    """The client's process ID, or 0 if unknown."""
     session_id: int
-    """The session that owns the hold. `coordctl session revoke` takes this number."""
+    """The ID of the session that owns the hold, as accepted by `coordctl session revoke`."""
     token: int
-    """The fencing token, or 0 for a shared lock and for permits."""
+    """The fencing token, or 0 for shared locks and semaphore permits."""
     shared: bool
-    """Whether it shares the lock with other readers."""
+    """Whether the lock is held in shared mode."""
     note: str
-    """The reason that it gave."""
+    """The note that the holder supplied when acquiring the object."""
     value: str
-    """The value of a leader."""
+    """The value that the holder published, if it is an election leader."""
     held_for: float
-    """How long it has held the object, in seconds."""
+    """How long the object has been held, in seconds."""
 
     def __str__(self) -> str:
-        """Return a text such as "worker.py on host-a pid 3470 for 2.0 s (release 7)"."""
+        """Return a description such as "worker.py on host-a pid 3470 for 2.0 s (release 7)"."""
         text = self.name or f"session {self.session_id}"
         text += f" on {self.host}" if self.host else ""
         text += f" pid {self.pid}" if self.pid else ""
@@ -39,17 +39,17 @@ class Holder:
 
 @dataclass(frozen=True)
 class Waiter:
-    """A program, in any language, that waits in a deadlock. Names that the client may not read are empty."""
+    """A client involved in a deadlock. Names are empty if you lack permission to read them."""
 
     name: str
-    """The name of its client."""
+    """The client's name."""
     host: str
-    """Its machine, or "" if it does not tell."""
+    """The client's host name, or "" if unknown."""
     pid: int
-    """Its process, or 0 if it does not tell."""
+    """The client's process ID, or 0 if unknown."""
     wants: str
-    """The name of the object for which it waits."""
+    """The name of the object that the client is waiting for."""
     site: str
-    """The file and the line at which it waits, or ""."""
+    """The file and line of the blocked call, or "" if unknown."""
     holds: tuple[str, ...]
-    """The names of up to eight objects that it keeps meanwhile."""
+    """The names of up to eight objects that the client holds while it waits."""

@@ -1,11 +1,13 @@
-"""Fixtures that give tests a real coordd node. pytest loads them by itself when the package is installed.
+"""Fixtures that run a real coordd node. pytest loads them automatically when the package is installed.
 
     def test_order(coordd_client):
         with coordd_client.lock("orders/42") as hold:
             assert hold.token > 0
 
-The node starts when the first test needs it, and serves the whole test run; each worker of pytest-xdist gets its own.
-Holds end with the client of their test. Queues, events and limits stay, so give them another name in each test.
+The node starts on first use and is shared by the whole test session. Each pytest-xdist worker gets its own node.
+
+Locks and permits are released after each test. Queues, events and configured limits persist, so use different
+object names in each test.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ __all__ = ["coordd_async_client", "coordd_client", "coordd_endpoints"]
 
 @pytest.fixture(scope="session")
 def coordd_endpoints() -> Iterator[str]:
-    """Run one node, and return its "host:port". The program is $COORDD_BINARY, or else coordd on PATH."""
+    """Start a node and return its "host:port". Runs $COORDD_BINARY if set, or coordd from PATH."""
     with contextlib.ExitStack() as stack:
         try:
             endpoints = stack.enter_context(node())
@@ -35,7 +37,7 @@ def coordd_endpoints() -> Iterator[str]:
 
 @pytest.fixture
 def coordd_client(coordd_endpoints: str) -> Iterator[Client]:
-    """Return a Client of the node, and close it after the test. It ignores the variables COORD_*."""
+    """Return a Client for the test node, and close it after the test. COORD_* variables are ignored."""
     # With explicit endpoints, a client reads only COORD_CLUSTER.
     with Client(coordd_endpoints, cluster="") as client:
         yield client
@@ -43,7 +45,7 @@ def coordd_client(coordd_endpoints: str) -> Iterator[Client]:
 
 @pytest.fixture
 def coordd_async_client(coordd_endpoints: str) -> Iterator[AsyncClient]:
-    """Return an AsyncClient of the node, and close it after the test. It ignores the variables COORD_*.
+    """Return an AsyncClient for the test node, and close it after the test. COORD_* variables are ignored.
 
     Use it with asyncio.run, or with any plugin that runs asynchronous tests.
     """

@@ -1,4 +1,4 @@
-"""A real coordd node for tests. With pytest, use the fixtures of `coordd.pytest_plugin`, which are built on this."""
+"""Runs a real coordd node for tests. With pytest, use the fixtures in `coordd.pytest_plugin` instead."""
 
 from __future__ import annotations
 
@@ -41,14 +41,16 @@ _HOW_TO_GET = (
 
 @contextlib.contextmanager
 def node(binary: str | os.PathLike[str] | None = None, *, timeout: float = 60) -> Iterator[str]:
-    """Run one node with empty data on free loopback ports, and yield its endpoint as "host:port".
+    """Start an empty node on free loopback ports and yield its endpoint as "host:port".
 
         with coordd.testing.node() as endpoints, coordd.Client(endpoints) as client:
             ...
 
-    The program is `binary`, or else $COORDD_BINARY, or else coordd on PATH. The end of the block stops the node and
-    removes its data. Raises coordd.Error if the program is missing, ends, or is not ready in `timeout` seconds; the
-    message contains the end of its log.
+    `binary` defaults to $COORDD_BINARY, or to coordd on PATH. When the block exits, the node is stopped and its
+    data is removed.
+
+    Raises coordd.Error if the binary is missing, or if the node exits or is not ready within `timeout` seconds. The
+    message includes the tail of the node's log.
     """
     program = _find(binary)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(_IGNORED_VARIABLES)}

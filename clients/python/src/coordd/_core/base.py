@@ -1,4 +1,4 @@
-"""The constructor of both clients."""
+"""The constructor shared by Client and AsyncClient."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .settings import File
 
 
 class BaseClient(Generic[H]):
-    """The settings and the thread of a client."""
+    """Base class that owns a client's settings and background thread."""
 
     def __init__(
         self,
@@ -36,23 +36,26 @@ class BaseClient(Generic[H]):
         detect_deadlocks: bool = False,
         exit_on_overrun: bool = False,
     ) -> None:
-        """Make a client. It connects with its first call. Wrong settings raise ValueError.
+        """Create a client, which connects on first use. Invalid settings raise ValueError.
 
-        endpoints: host:port of the nodes, as a list or with commas. Without them, the client reads COORD_ENDPOINTS
-            (default 127.0.0.1:7600), and COORD_CACERT, COORD_CERT, COORD_KEY and COORD_TOKEN_FILE for the files.
-        ttl: the lease in seconds, 0.5 to 86,400. The holds of a process that dies are freed after this time.
-        name: shown to others as the holder. The default is the name of the program.
-        outage_limit: seconds without service after which a call raises Unavailable; math.inf waits for ever.
-        ca_file, cert_file, key_file: PEM files for TLS. They are read again when they change.
-        token_file: a file with a bearer token.
-        tls: a context to use instead of the PEM files, or True to trust the system's CAs if there is no ca_file.
-        insecure: allow connections to other machines without TLS.
-        cluster: the id of the only cluster to use. The default is COORD_CLUSTER, or the first one that answers.
-        interrupt: end a `with` block when its hold is lost, by interrupting its thread or cancelling its task.
-        detect_deadlocks: raise Deadlock for a wait inside a `with` block that could never end. A task or a thread
-            that inherits the context of a block counts as part of it.
+        endpoints: the nodes' host:port addresses, as a list or a comma-separated string. If omitted, the client
+            reads COORD_ENDPOINTS (default 127.0.0.1:7600), and the file arguments default to COORD_CACERT,
+            COORD_CERT, COORD_KEY and COORD_TOKEN_FILE.
+        ttl: the lease duration, from 0.5 to 86,400 seconds. If the process dies, its holds are freed after this
+            time.
+        name: the holder name that other clients see. Defaults to the program name.
+        outage_limit: how many seconds a call retries during an outage before raising Unavailable. Use math.inf to
+            retry forever.
+        ca_file, cert_file, key_file: PEM files for TLS. They are reloaded when they change.
+        token_file: a file containing a bearer token.
+        tls: an SSLContext to use instead of the PEM files, or True to trust the system CAs if ca_file is not set.
+        insecure: allow plaintext connections to remote hosts.
+        cluster: the expected cluster ID. Defaults to COORD_CLUSTER, or to the first cluster that responds.
+        interrupt: stop a `with` block when its hold is lost, by interrupting its thread or cancelling its task.
+        detect_deadlocks: raise Deadlock if a call inside a `with` block would deadlock. Tasks and threads that
+            inherit a block's context count as part of that block.
         exit_on_overrun: exit the process with status 79, without cleanup, if a `with` block is still running when
-            the lease of its lost hold expires. Nothing else stops a call that blocks in C.
+            its lease expires. This is the only way the client can stop a call that is blocked in C code.
         """
         if endpoints is None:
             endpoints = os.environ.get("COORD_ENDPOINTS") or "127.0.0.1:7600"

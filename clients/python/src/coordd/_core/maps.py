@@ -13,15 +13,15 @@ from .watch import Watch
 
 @dataclass(frozen=True)
 class Change:
-    """What `Map.watch` yields."""
+    """An event yielded by `Map.watch`."""
 
     type: Literal["stored", "deleted", "synced"]
-    """What has happened. After "synced", which has no key, the changes so far add up to the whole map."""
+    """The event type. "synced" has no key, and means that the events so far describe the complete map."""
     key: str = ""
     value: Any = None
-    """The new value, or the last one of a deleted entry."""
+    """The new value or, for a deleted entry, its last value."""
     revision: int = 0
-    """The number of the change in the cluster."""
+    """The cluster revision at which the change happened."""
 
 
 @dataclass(frozen=True)

@@ -1,8 +1,8 @@
-"""The classes for asyncio, with its names and meanings. `AsyncClient` makes them.
+"""Distributed versions of the asyncio synchronization primitives. Create them with `AsyncClient`.
 
-Every method that asks the cluster is a coroutine, also where that of asyncio is not, such as `release` and `locked`.
-Actions, predicates and the functions of workers, leaders, onces and flights may be coroutine functions. To interrupt
-a task means to cancel it.
+Every method that contacts the cluster is a coroutine, including those that are synchronous in asyncio, such as
+`release` and `locked`. Barrier actions, predicates and the functions passed to `work`, `run` and `do` may be
+coroutine functions. In this package, interrupting a task means cancelling it.
 """
 
 from ._style import BrokenBarrierError

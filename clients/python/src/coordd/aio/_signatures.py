@@ -17,16 +17,18 @@ H = TypeVar("H", bound=Hold)
 
 
 class Lock(abc.ABC):
-    """Of a lock, a semaphore and a condition."""
+    """API-specific methods of a lock, a semaphore and a condition."""
 
     @abc.abstractmethod
     async def _acquire(self, timeout: float | None) -> bool: ...
 
     async def acquire(self, *, timeout: float | None = None) -> bool:
-        """Acquire, and report whether that succeeded within `timeout` seconds; 0 only tries, and None waits for ever.
+        """Acquire the lock or permit. Return False if it is not acquired within `timeout` seconds.
 
-        `hold` then has the token. A loss does not cancel the task as it does in an `async with` block.
-        Raises ReentrantUse if this task would wait for its own lock, Unavailable, or Refused.
+        A timeout of 0 does not wait, and None waits forever. On success, the fencing token is in `hold.token`.
+        Unlike `async with`, this method does not arrange for the task to be cancelled if the hold is lost.
+
+        Raises ReentrantUse if this task already holds the lock. May also raise Unavailable or Refused.
         """
         return await self._acquire(timeout)
 
@@ -35,7 +37,7 @@ Semaphore = Lock
 
 
 class Barrier(abc.ABC):
-    """Of a barrier."""
+    """API-specific methods of a barrier."""
 
     _runner: Runner
     _rounds: Rounds
@@ -52,30 +54,30 @@ class Barrier(abc.ABC):
         """Do nothing."""
 
     async def n_waiting(self) -> int:
-        """Ask the cluster how many parties wait now."""
+        """Return the number of parties currently waiting."""
         return await run(self._runner, self._rounds.waiting)
 
     async def broken(self) -> bool:
-        """Ask the cluster whether the barrier is broken."""
+        """Return True if the barrier is broken."""
         return await run(self._runner, self._rounds.is_broken)
 
 
 class Limiter(abc.ABC):
-    """Of a limiter."""
+    """API-specific methods of a limiter."""
 
     @abc.abstractmethod
     async def _take(self, tokens: int, deadline: Deadline) -> bool: ...
 
     async def acquire(self, *, timeout: float | None = None, tokens: int = 1) -> bool:
-        """Take tokens, at most the burst, and report whether that succeeded within `timeout` seconds.
+        """Take `tokens` tokens, up to the burst size. Return False if they are not available in `timeout` seconds.
 
-        Raises Unavailable, OutcomeUnknown, or Refused, for example if the limiter has another rate.
+        May raise Unavailable, OutcomeUnknown or Refused (for example, if the limiter has a different rate).
         """
         return await self._take(tokens, Deadline(timeout))
 
 
 class Queue(abc.ABC):
-    """Of a queue."""
+    """API-specific methods of a queue."""
 
     @abc.abstractmethod
     async def _put(self, item: object, delay: float, deadline: Deadline) -> None: ...
@@ -84,36 +86,40 @@ class Queue(abc.ABC):
     async def _get(self, timeout: float | None) -> Delivery: ...
 
     async def put(self, item: object, *, timeout: float | None = None, delay: float = 0) -> None:
-        """Add an item of at most 64 KiB as JSON, exactly once. It can be received after `delay` seconds.
+        """Add an item to the queue exactly once. It becomes available after `delay` seconds.
 
-        Raises asyncio.QueueFull if there is no room within `timeout` seconds, QueueClosed, Unavailable or
-        OutcomeUnknown. If the task is cancelled, the item may or may not have been added.
+        The item must encode to at most 64 KiB of JSON. If the task is cancelled, the item may or may not have been
+        added.
+
+        Raises asyncio.QueueFull if the queue is still full after `timeout` seconds. May also raise QueueClosed,
+        Unavailable or OutcomeUnknown.
         """
         await self._put(item, delay, Deadline(timeout))
 
     def get(self, *, timeout: float | None = None) -> PendingHold[Delivery]:
-        """Return the next element as a Delivery, which you must acknowledge or reject.
+        """Return the next item as a Delivery, which you must acknowledge or reject.
 
-        Await the result, or use it in `async with`. Raises asyncio.QueueEmpty if there is no element within `timeout`
-        seconds, QueueClosed or Unavailable.
+        Await the result or use it in `async with`. Raises asyncio.QueueEmpty if no item arrives within `timeout`
+        seconds. May also raise QueueClosed or Unavailable.
         """
         return PendingHold(self._get(timeout))
 
     def get_nowait(self) -> PendingHold[Delivery]:
-        """Return the next element, or raise asyncio.QueueEmpty."""
+        """Return the next item without waiting, or raise asyncio.QueueEmpty."""
         return self.get(timeout=0)
 
 
 class Election(abc.ABC):
-    """Of an election."""
+    """API-specific methods of an election."""
 
     @abc.abstractmethod
     async def _campaign(self, value: str, timeout: float | None) -> Leadership: ...
 
     def campaign(self, value: str = "", timeout: float | None = None) -> PendingHold[Leadership]:
-        """Wait until this candidate leads. Others see `value`, such as an address, with at most 4 KiB.
+        """Wait to become the leader, and publish `value` (up to 4 KiB), such as this process's address.
 
-        Await the result, or use it in `async with`. Raises NotAcquired after `timeout` seconds, or Unavailable.
+        Await the result or use it in `async with`. Raises NotAcquired after `timeout` seconds. May also raise
+        Unavailable.
         """
         return PendingHold(self._campaign(value, timeout))
 
@@ -126,14 +132,14 @@ class PendingHold(Coroutine[Any, Any, H]):
         self._acquisition = acquisition
 
     async def __aenter__(self) -> H:
-        """Wait for the hold, and begin the work under it."""
+        """Wait for the hold and enter its context."""
         self._hold = await self._acquisition
         return await self._hold.__aenter__()
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
-        """End the hold."""
+        """Release the hold."""
         await self._hold.__aexit__(kind, error, at)
 
     def __await__(self) -> Generator[Any, None, H]:

@@ -19,10 +19,10 @@ T = TypeVar("T")
 
 
 class Election(_signatures.Election):
-    """Chooses one leader among many processes. `AsyncClient.election` makes one."""
+    """Elects a single leader among processes. Create one with `AsyncClient.election`."""
 
     def __init__(self, runner: Runner, name: str, interrupt: bool, lock_delay: float) -> None:
-        """Name the election. Use `AsyncClient.election` instead."""
+        """Initialize the handle. Use `AsyncClient.election` instead of calling this directly."""
         self.name = arguments.check_name(name)
         self._runner = runner
         self._interrupt = interrupt
@@ -32,11 +32,16 @@ class Election(_signatures.Election):
         self, function: Callable[[Leadership], Awaitable[T]], value: str = "", *, stop: StopEvent | None = None,
         grace: float = 0,
     ) -> T | None:
-        """Campaign, and call the function as the leader. After a loss, campaign again, also through an outage.
+        """Wait to become the leader, then call `function(leadership)`.
 
-        If the function ends while it leads, this resigns and passes its result or its exception on.
-        When the event `stop` is set or the client shuts down, the function has `grace` seconds. Then it ends as
-        after a loss, and this returns None. Raises Refused or ClientClosed.
+        If leadership is lost, this method campaigns again, retrying during outages. If the function finishes while
+        this process is still the leader, the method resigns and returns the function's result or raises its
+        exception.
+
+        When the `stop` event is set or the client shuts down, the function has `grace` seconds to finish. After
+        that, it is interrupted as if leadership had been lost, and this method returns None.
+
+        May raise Refused or ClientClosed.
         """
         _style.check_function(function)
         target = arguments.candidate(self.name, value, self._options)
@@ -54,14 +59,14 @@ class Election(_signatures.Election):
         return None
 
     async def leader(self) -> Holder | None:
-        """Ask the cluster who leads. Returns None if nobody does."""
+        """Return the current leader, or None if there is no leader."""
         return await run(self._runner, lambda calls: operations.leader(calls, self.name))
 
     async def observe(self) -> AsyncIterator[Holder | None]:
-        """Yield the present leader, and then each new leader or value. None means that nobody leads.
+        """Yield the current leader, and again whenever the leader or its value changes. None means no leader.
 
-        It goes on through outages. A loop that falls far behind skips to the present state.
-        Raises Refused or ClientClosed.
+        The iterator reconnects after outages. If the consumer falls far behind, it skips to the current state. May
+        raise Refused or ClientClosed.
         """
         with contextlib.closing(LeaderWatch(self.name)) as watch:
             while True:

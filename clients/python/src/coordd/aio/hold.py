@@ -1,4 +1,4 @@
-"""What a task holds: a lock, a permit, a leadership, an element of a queue or the run of a once or a flight."""
+"""Holds, which represent an acquired lock, permit, leadership or job, or a running Once or Flight call."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ _Self = TypeVar("_Self", bound="Hold")
 
 
 class Hold:
-    """One acquisition. As a context manager it is released at the end of the block.
+    """One acquisition of a lock or another object. As a context manager, it is released when the block exits.
 
-    If the hold is lost inside the block, the task is interrupted, and the block raises HoldLost.
+    If the hold is lost while the block is running, the task is interrupted and the block raises HoldLost.
     """
 
     def __init__(
         self, runner: Runner, grant: Grant, interrupt: bool, holdings: Holdings[Hold] | None = None,
         function: object = None,
     ) -> None:
-        """Wrap a grant, for a function of the program if the client runs the block. Programs make no holds."""
+        """Wrap a grant. For internal use; `function` is the callback that the client runs under the hold, if any."""
         self._runner = runner
         self._grant = grant
         self._interrupt = interrupt
@@ -48,12 +48,12 @@ class Hold:
         self._callbacks: list[Callable[[], object]] = []
 
     def __repr__(self) -> str:
-        """Name the object, the state and the token."""
+        """Return a description of the object, the hold's state and its token."""
         state = "lost" if self.lost else "ended" if self._grant.ended else "held"
         return f"<{type(self).__name__} of {self._grant.what}: {state}, token {self.token}>"
 
     async def __aenter__(self: _Self) -> _Self:
-        """Begin the work under the hold. Raises HoldLost if it is too late."""
+        """Enter the block. Raises HoldLost if the hold is already lost or released."""
         self._task = _style.current()
         self._grant.begin_work(self._task)
         if self._grant.loss() or self._grant.ended:
@@ -68,7 +68,7 @@ class Hold:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
     ) -> None:
-        """End the hold. Raises HoldLost if it was lost, unless the block has raised something else."""
+        """Release the hold. Raises HoldLost if it was lost, unless the block raised another exception."""
         try:
             self._entered = False
             interrupted = self._guard.leave(error) if self._guard else False
@@ -83,37 +83,37 @@ class Hold:
 
     @property
     def token(self) -> int:
-        """The fencing token, which is greater than that of all earlier holders. Shared locks and permits have 0."""
+        """The fencing token, which is higher than any previous holder's. It is 0 for shared locks and permits."""
         return self._grant.token
 
     @property
     def slots(self) -> list[int]:
-        """The numbers of the permits, from 0, which no other holder has. Empty for other holds."""
+        """The zero-based numbers of the semaphore permits held, unique among current holders. Empty for other holds."""
         return [int(slot) for slot in self._grant.answer.get("slots", [])]
 
     @property
     def slot(self) -> int | None:
-        """The first of `slots`, or None."""
+        """The first number in `slots`, or None if `slots` is empty."""
         return next(iter(self.slots), None)
 
     @property
     def lost(self) -> bool:
-        """Whether the hold was lost before its release. This reads the clocks, and does not ask the cluster."""
+        """Whether the hold was lost before being released. Checks the lease locally, without a network call."""
         return bool(self._grant.loss())
 
     def check(self) -> None:
-        """Raise HoldLost if the hold is lost or released. Call it just before an action that must not happen late."""
+        """Raise HoldLost if the hold is lost or released. Call this just before an action that requires the hold."""
         if self.lost and self._guard and self._guard.guards_caller():
             self._guard.disarm()  # the error ends the work, and an interrupt would hit its clean-up
         self._grant.check()
 
     async def sleep(self, seconds: float) -> None:
-        """Sleep that long, but raise HoldLost as soon as the hold is lost."""
+        """Sleep for `seconds`, raising HoldLost as soon as the hold is lost."""
         await _style.wait(self._grant.lost, Deadline(seconds).left())
         self._grant.check()
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Call a function beside the task if the hold is lost, for example to cancel a query or to kill a process."""
+        """Register a callback to run concurrently if the hold is lost, for example to cancel a query."""
         unstarted = {"callback": _style.starter(callback)}
 
         def start_once() -> None:
@@ -124,9 +124,10 @@ class Hold:
         self._grant.lost.listen(start_once)
 
     async def release(self) -> None:
-        """Release the hold, from any task. Raises HoldLost if it was lost before. It can be repeated.
+        """Release the hold. Raises HoldLost if it was already lost.
 
-        If no node answers within 2 s, the release goes on in the background, and the lease ends at the latest.
+        This method is idempotent and can be called from any task. If no node responds within 2 s, it returns and
+        the release continues in the background. At worst, the hold is freed when its lease expires.
         """
         await self._release()
         if self.lost:
@@ -162,53 +163,58 @@ class Hold:
 
 
 class Leadership(Hold):
-    """The leadership of an election. Its token is the term."""
+    """The hold of an elected leader. Its fencing token is the election term."""
 
     async def proclaim(self, value: str) -> None:
-        """Change the value that others see, with at most 4 KiB. Raises HoldLost or OutcomeUnknown."""
+        """Publish a new leader value of up to 4 KiB. May raise HoldLost or OutcomeUnknown."""
         fields = {"leadership": self._grant.request_id, "value": arguments.valid_text(value)}
         await run(self._runner, lambda calls: calls.change_hold(self._grant, "elections:proclaim", fields))
 
     async def resign(self) -> None:
-        """Let the next candidate lead. This is `release`."""
+        """Give up leadership. Equivalent to `release`."""
         await self.release()
 
 
 class Delivery(Hold):
-    """An element of a queue. It goes to another receiver unless this one acknowledges it.
+    """An item received from a queue. The item is redelivered unless it is acknowledged.
 
-    An `async with` block acknowledges it at its end, or rejects it if the block raises an exception.
+    An `async with` block acknowledges the item on normal exit, and rejects it if the block raises an exception.
     """
 
     _worker: Worker | None = None  # learns whether its jobs succeed
 
     @cached_property
     def value(self) -> Any:
-        """The element, decoded from JSON. Raises ValueError if its sender did not send JSON."""
+        """The item, decoded from JSON. Raises ValueError if the item is not valid JSON."""
         return parse_value(self._grant.answer.get("element", ""))
 
     @property
     def attempt(self) -> int:
-        """How often the element was delivered, from 1."""
+        """The delivery attempt number, starting at 1."""
         return int(self._grant.answer.get("attempt", 1))
 
     async def ack(self) -> None:
-        """Remove the element for good. Raises HoldLost if another receiver gets it, or OutcomeUnknown."""
+        """Acknowledge the item, removing it from the queue permanently.
+
+        Raises HoldLost if the delivery was lost, in which case the item is redelivered. May also raise
+        OutcomeUnknown.
+        """
         if self._worker:
             self._worker.succeeded()
         await self._settle("acknowledge")
 
     async def nack(self, reason: str = "", *, permanent: bool = False) -> None:
-        """Reject the element, which is then delivered again as the retry policy says.
+        """Reject the item, so that it is redelivered according to the retry policy.
 
-        With `permanent` it moves to the dead-letter queue at once, or Refused is raised if there is none.
+        With `permanent`, the item moves straight to the dead-letter queue. This raises Refused if no dead-letter
+        queue is configured.
         """
         if self._worker and not permanent:
             self._worker.failed(self.attempt)
         await self._settle("nack", reason=arguments.failure_reason(reason), permanent=permanent)
 
     async def requeue(self) -> None:
-        """Give the element back without counting the attempt, because the program stops. See `release`."""
+        """Return the item to the queue without counting the attempt, for example on shutdown. See `release`."""
         await self._release(requeue=True)
         await self.release()
 

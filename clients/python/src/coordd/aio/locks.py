@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class _Acquirable:
-    """What locks and semaphores have in common."""
+    """Base class for locks and semaphores."""
 
     _NOT_HELD: type[Exception] = RuntimeError
 
@@ -44,7 +44,7 @@ class _Acquirable:
         return f"<{type(self).__name__} {self.name!r}>"
 
     async def __aenter__(self) -> Hold:
-        """Acquire, and return the hold. Raises NotAcquired after the timeout that the object was made with."""
+        """Acquire the object and return the hold. Raises NotAcquired if the object's `timeout` expires."""
         block = blocks.begin()
         self._holdings.refuse_reentry(self._target, _style.current(), "task")
         begun: list[Calls] = []
@@ -64,25 +64,29 @@ class _Acquirable:
     async def __aexit__(
         self, block: Block, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None
     ) -> None:
-        """Release the block's hold. Raises HoldLost if it was lost, unless the block has raised something else."""
+        """Release the block's hold. Raises HoldLost if it was lost, unless the block raised another exception."""
         await self._end(block, kind, error, at)
 
     @property
     def name(self) -> str:
-        """The name in the cluster."""
+        """The object's name in the cluster."""
         return self._target.name
 
     @property
     def hold(self) -> Hold:
-        """A hold of this client, if possible of this object and this task. Without one, it raises like `release`."""
+        """The client's current hold on the object.
+
+        If there are several, a hold that the calling task acquired through this handle is preferred. If there are
+        none, this raises the same exception as `release`.
+        """
         return self._find(1)[0]
 
     async def holders(self) -> list[Holder]:
-        """Ask the cluster who holds the object. It names up to 100 holders."""
+        """Return up to 100 of the object's current holders."""
         return await run(self._runner, self._target.holders)
 
     async def locked(self) -> bool:
-        """Ask the cluster whether anybody holds the lock, or the semaphore has too few free permits."""
+        """Return True if any client holds the lock or, for a semaphore, if too few permits are available."""
         return await run(self._runner, self._target.is_taken)
 
     async def _acquire(self, timeout: float | None) -> bool:
@@ -129,25 +133,31 @@ class _Acquirable:
 
 
 class Lock(_Acquirable, _signatures.Lock):
-    """An `asyncio.Lock` for many processes. `AsyncClient.lock` makes one, and all locks with one name are the same."""
+    """An `asyncio.Lock` shared by all processes that use the same name. Create one with `AsyncClient.lock`."""
 
     async def release(self) -> None:
-        """Release the lock, from any task. Raises RuntimeError if this client does not hold it, or HoldLost."""
+        """Release the lock. This can be called from any task.
+
+        Raises RuntimeError if this client does not hold the lock, or HoldLost if the lock was lost.
+        """
         hold = self.hold
         self._holdings.remove(hold)
         await hold.release()
 
 
 class Semaphore(_Acquirable, _signatures.Semaphore):
-    """An `asyncio.BoundedSemaphore` for many processes. `AsyncClient.semaphore` makes one.
+    """An `asyncio.BoundedSemaphore` shared across processes. Create one with `AsyncClient.semaphore`.
 
-    A permit belongs to the client that acquired it, and returns to the semaphore if its process dies.
+    A permit belongs to the client that acquired it, and is released automatically if that process dies.
     """
 
     _NOT_HELD = ValueError
 
     async def release(self, n: int = 1) -> None:
-        """Undo n acquisitions, from any task. Raises ValueError if this client has fewer, or HoldLost."""
+        """Release `n` acquisitions. This can be called from any task.
+
+        Raises ValueError if this client has fewer than `n` acquisitions, or HoldLost if one of them was lost.
+        """
         async with contextlib.AsyncExitStack() as releases:
             for hold in self._find(arguments.check_count("n", n)):
                 self._holdings.remove(hold)
@@ -155,10 +165,10 @@ class Semaphore(_Acquirable, _signatures.Semaphore):
 
 
 class Condition(_signatures.Lock):
-    """An `asyncio.Condition` for many processes. `AsyncClient.condition` makes one."""
+    """An `asyncio.Condition` shared across processes. Create one with `AsyncClient.condition`."""
 
     def __init__(self, runner: Runner, name: str, lock: Lock) -> None:
-        """Wrap a lock. Use `AsyncClient.condition` instead."""
+        """Initialize the handle. Use `AsyncClient.condition` instead of calling this directly."""
         if not isinstance(lock, Lock) or lock._runner is not runner or lock._target.fields["shared"]:
             raise ValueError(f"condition {name}: its lock must be an exclusive lock of the same client")
         if len(lock._target.names) > 1 or {"min_hold", "lock_delay"} & lock._target.fields.keys():
@@ -183,15 +193,17 @@ class Condition(_signatures.Lock):
         await self._lock.release()
 
     async def locked(self) -> bool:
-        """Ask the cluster whether anybody holds the lock."""
+        """Return True if any client holds the lock."""
         return await self._lock.locked()
 
     async def wait(self, timeout: float | None = None) -> bool:
-        """Release the lock, wait for a notification, and acquire the lock again. The hold then has a new token.
+        """Release the lock, wait for a notification, and reacquire the lock with a new fencing token.
 
-        Returns False if `timeout` seconds pass before the task is notified and has the lock. After a fault it may
-        return True without a notification, so wait in a loop or use `wait_for`. Raises RuntimeError without the
-        lock. After any other error the hold is lost, unless the lock could be acquired again.
+        Returns False if the task has not been notified and reacquired the lock within `timeout` seconds. Failures
+        can cause spurious wakeups, so call this in a loop or use `wait_for`.
+
+        Raises RuntimeError if the lock is not held. After any other exception, the hold is lost unless the client
+        was able to reacquire the lock.
         """
         deadline, hold, target = Deadline(timeout), self._own_hold(), self._lock._target
         held = hold._grant
@@ -212,7 +224,7 @@ class Condition(_signatures.Lock):
         return notified
 
     async def wait_for(self, predicate: Callable[[], T | Awaitable[T]], timeout: float | None = None) -> T:
-        """Wait until the predicate is true or `timeout` seconds have passed, and return its last result."""
+        """Wait until the predicate is true or `timeout` seconds pass. Return the predicate's last result."""
         deadline = Deadline(timeout)
         while True:
             result: T = await _style.call_program(predicate)
@@ -221,11 +233,11 @@ class Condition(_signatures.Lock):
             await self.wait(deadline.left())
 
     async def notify(self, n: int = 1) -> None:
-        """Wake the n waiters that have waited longest, in any process. Raises RuntimeError without the lock."""
+        """Wake the `n` oldest waiters across all processes. Raises RuntimeError if the lock is not held."""
         await self._signal(operator.index(n))
 
     async def notify_all(self) -> None:
-        """Wake all waiters, in all processes. Raises RuntimeError without the lock."""
+        """Wake all waiters in all processes. Raises RuntimeError if the lock is not held."""
         await self._signal(None)
 
     async def _acquire(self, timeout: float | None) -> bool:

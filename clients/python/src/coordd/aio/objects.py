@@ -13,16 +13,16 @@ from ._style import BrokenBarrierError, run
 
 
 class Event:
-    """An `asyncio.Event` for many processes. `AsyncClient.event` makes one. It stays set until it is cleared."""
+    """An `asyncio.Event` shared across processes. It stays set until cleared. Create one with `AsyncClient.event`."""
 
     def __init__(self, runner: Runner, name: str) -> None:
-        """Name the event. Use `AsyncClient.event` instead."""
+        """Initialize the handle. Use `AsyncClient.event` instead of calling this directly."""
         self.name = arguments.check_name(name)
         self._runner = runner
         self._once = operations.Once(f"event {name}", name)
 
     async def is_set(self) -> bool:
-        """Ask the cluster whether the event is set."""
+        """Return True if the event is set."""
         return await run(self._runner, self._once.is_done)
 
     async def set(self) -> None:
@@ -30,7 +30,7 @@ class Event:
         await run(self._runner, lambda calls: self._once.store(calls, b""))
 
     async def clear(self) -> None:
-        """Clear the event. If the cluster checks rights, this needs `admin` on the once with the event's name."""
+        """Clear the event. With access control, this requires `admin` permission on the Once with the same name."""
         await run(self._runner, self._once.delete)
 
     async def wait(self, timeout: float | None = None) -> bool:
@@ -40,15 +40,15 @@ class Event:
 
 
 class Barrier(_signatures.Barrier):
-    """An `asyncio.Barrier` for many processes. `AsyncClient.barrier` makes one.
+    """An `asyncio.Barrier` shared across processes. Create one with `AsyncClient.barrier`.
 
-    A party whose process dies stops counting at the end of its lease, so that another one can take its place.
+    If a waiting party's process dies, the party is removed when its lease expires, and another can take its place.
     """
 
     def __init__(
         self, runner: Runner, name: str, parties: int, action: Callable[[], object] | None, timeout: float | None
     ) -> None:
-        """Name the barrier. Use `AsyncClient.barrier` instead."""
+        """Initialize the handle. Use `AsyncClient.barrier` instead of calling this directly."""
         self.name = arguments.check_name(name, barrier.NAME_RESERVE)
         self._runner = runner
         self._parties = arguments.check_count("parties", parties)
@@ -58,14 +58,14 @@ class Barrier(_signatures.Barrier):
 
     @property
     def parties(self) -> int:
-        """How many parties must arrive."""
+        """The number of parties required to pass the barrier."""
         return self._parties
 
     async def wait(self, timeout: float | None = None) -> int:
-        """Wait for all parties, and return a number below `parties` that no other party of this round gets.
+        """Wait for all parties to arrive. Return an index from 0 to `parties` - 1 that is different for each party.
 
-        Raises BrokenBarrierError if the barrier is broken or reset. It breaks if `timeout` seconds pass,
-        if the action raises an exception, or if this party loses its lease. An interrupted party just leaves.
+        Raises BrokenBarrierError if the barrier is broken or reset. The barrier breaks if the timeout expires, the
+        action raises an exception, or this party loses its lease. An interrupted party leaves without breaking it.
         """
         deadline, task = Deadline(self._timeout if timeout is None else timeout), _style.current()
         arrival = await run(self._runner, lambda calls: self._rounds.arrive(calls, deadline, task))
@@ -82,19 +82,19 @@ class Barrier(_signatures.Barrier):
         return arrival.index
 
     async def reset(self) -> None:
-        """Empty the barrier and repair it. Its waiters get BrokenBarrierError."""
+        """Return the barrier to its empty, unbroken state. Current waiters get BrokenBarrierError."""
         await run(self._runner, self._rounds.reset)
 
     async def abort(self) -> None:
-        """Break the barrier until somebody resets it, also for later runs of the program."""
+        """Break the barrier. It stays broken until it is reset, even if the program restarts."""
         await run(self._runner, self._rounds.abort)
 
 
 class Limiter(_signatures.Limiter):
-    """One rate limit for many processes, as a token bucket. `AsyncClient.limiter` makes one."""
+    """A token bucket rate limiter shared across processes. Create one with `AsyncClient.limiter`."""
 
     def __init__(self, runner: Runner, name: str, rate: float, burst: int) -> None:
-        """Name the limiter. Use `AsyncClient.limiter` instead."""
+        """Initialize the handle. Use `AsyncClient.limiter` instead of calling this directly."""
         self.name = arguments.check_name(name)
         self._runner = runner
         self._bucket = arguments.bucket(rate, burst)
@@ -104,7 +104,7 @@ class Limiter(_signatures.Limiter):
         await self.acquire()
 
     async def __aexit__(self, *_: object) -> None:
-        """Do nothing, because tokens are not given back."""
+        """Do nothing, because tokens are consumed rather than released."""
 
     async def _take(self, tokens: int, deadline: Deadline) -> bool:
         count = arguments.check_count("tokens", tokens)

@@ -1,4 +1,4 @@
-"""Queues, and their workers, for tasks."""
+"""Work queues for tasks."""
 
 from __future__ import annotations
 
@@ -22,10 +22,13 @@ _FIRST_DROP_DELAY = 10.0  # seconds; it doubles with each attempt, up to about t
 
 
 class Queue(_signatures.Queue):
-    """An `asyncio.Queue` for many processes, whose JSON elements are acknowledged. `AsyncClient.queue` makes one."""
+    """An `asyncio.Queue` shared across processes. Create one with `AsyncClient.queue`.
+
+    Items are stored as JSON and must be acknowledged by the receiver.
+    """
 
     def __init__(self, runner: Runner, name: str, maxsize: int, interrupt: bool) -> None:
-        """Name the queue. Use `AsyncClient.queue` instead."""
+        """Initialize the handle. Use `AsyncClient.queue` instead of calling this directly."""
         self._channel = arguments.channel(name, maxsize)
         self._runner = runner
         self._interrupt = interrupt
@@ -33,9 +36,10 @@ class Queue(_signatures.Queue):
         self.maxsize = self._channel.capacity
 
     async def __aiter__(self) -> AsyncIterator[Delivery]:
-        """Yield deliveries until the queue is closed and empty. Put each of them into an `async with` block.
+        """Yield deliveries until the queue is closed and empty. Most programs should use `work` instead.
 
-        One that the program drops without ending it is reported, and given back after a backoff. `work` is simpler.
+        Wrap each delivery in an `async with` block. If you drop a delivery without acknowledging or rejecting it,
+        the client logs an error and returns the item to the queue after a backoff.
         """
         while True:
             try:
@@ -50,14 +54,17 @@ class Queue(_signatures.Queue):
         self, function: Callable[[Delivery], object], concurrency: int = 1, *, stop: StopEvent | None = None,
         grace: float = 20,
     ) -> None:
-        """Call the function for each element, in `concurrency` tasks, until the queue is closed and empty.
+        """Call `function(job)` for each item, using `concurrency` tasks, until the queue is closed and empty.
 
-        An element is acknowledged if the function returns. An exception is logged, and counts as a failed attempt.
-        The worker goes on after losses and outages, and slows down while it only fails.
+        If the function returns, the job is acknowledged. If it raises an exception, the exception is logged and the
+        attempt counts as failed. The worker survives lost jobs and outages, and backs off while its jobs keep
+        failing.
 
-        When the event `stop` is set, the client shuts down or this call is interrupted, the worker takes no new
-        element. Running jobs have `grace` seconds. Then they end as after a loss, and lose no attempt.
-        Raises Refused, for example without the right to receive, or ClientClosed.
+        The worker stops taking jobs when the `stop` event is set, the client shuts down or this call is
+        interrupted. Running jobs have `grace` seconds to finish. After that, they are interrupted and requeued
+        without counting the attempt.
+
+        May raise ClientClosed or Refused (for example, if the client lacks permission to receive).
         """
         arguments.check_count("concurrency", concurrency, _MAX_CONCURRENCY)
         _style.check_function(function)
@@ -66,32 +73,36 @@ class Queue(_signatures.Queue):
             await _style.side_by_side(lambda: self._serve(worker, function), concurrency, worker.stop)
 
     async def put_nowait(self, item: object) -> None:
-        """Add an item if there is room now; see `put`."""
+        """Add an item without waiting for free space. See `put`."""
         await self._put(item, 0, Deadline(0))
 
     async def qsize(self) -> int:
-        """Ask the cluster how many elements can be received now."""
+        """Return the number of items that are ready to be received."""
         return await run(self._runner, self._channel.size)
 
     async def empty(self) -> bool:
-        """Ask the cluster whether no element can be received now."""
+        """Return True if no item is ready to be received."""
         return await self.qsize() == 0
 
     async def full(self) -> bool:
-        """Ask the cluster whether the queue is full. An element takes room until it is acknowledged."""
+        """Return True if the queue is full. Items count against the capacity until they are acknowledged."""
         return await run(self._runner, self._channel.is_full)
 
     async def close(self) -> None:
-        """Refuse further items, for all processes and until the queue is deleted. Receivers get what is left."""
+        """Close the queue for all processes.
+
+        Remaining items can still be received, but new items are rejected until the queue is deleted.
+        """
         await run(self._runner, self._channel.close)
 
     async def set_retry_policy(
         self, *, max_attempts: int = 0, dead_letter: str = "", backoff: float = 0, max_backoff: float = 0
     ) -> None:
-        """Say what becomes of rejected elements, for all processes.
+        """Set how rejected items are retried. The policy applies to all processes.
 
-        An element returns after `backoff` seconds, which double with each attempt up to `max_backoff`. After
-        `max_attempts` it moves to the queue `dead_letter`. 0 is no limit.
+        A rejected item is redelivered after `backoff` seconds. The delay doubles with each attempt, up to
+        `max_backoff`. After `max_attempts` attempts, the item moves to the queue named by `dead_letter`. A limit of
+        0 means unlimited.
         """
         policy = arguments.retry_policy(max_attempts, dead_letter, backoff, max_backoff)
         await run(self._runner, lambda calls: self._channel.set_retry_policy(calls, policy))

@@ -1,4 +1,4 @@
-"""Routing to the owners of shards, for tasks."""
+"""Shard routing for tasks."""
 
 from __future__ import annotations
 
@@ -15,37 +15,40 @@ from ._style import run
 
 
 class Shards:
-    """Tells which worker owns a key. Workers are Go programs or `coordctl shards`. `AsyncClient.shards` makes one.
+    """Looks up which worker owns a key. Create one with `AsyncClient.shards`.
 
-    The `value` of an owner is that of its worker, such as an address, and its `token` is the term. A shard can move at
-    any time, so a worker must refuse requests for shards that it does not own.
+    The workers are Go programs or `coordctl shards` processes. Each owner has a `value` that the worker published,
+    such as its address, and a fencing `token`. Shards can move at any time, so a worker must reject requests for
+    shards that it does not own.
     """
 
     def __init__(self, runner: Runner, name: str, n: int) -> None:
-        """Name the set. Use `AsyncClient.shards` instead."""
+        """Initialize the handle. Use `AsyncClient.shards` instead of calling this directly."""
         self.n = arguments.check_count("n", n, MAX_SHARDS)
         self.name = arguments.check_name(name, reserve=len(f"/{self.n - 1}"))
         self._runner = runner
         self._shards = ShardSet(self.name, self.n)
 
     def of(self, key: str) -> int:
-        """Return the shard of a key, from 0 to n-1. It is the same in all languages, and does not ask the cluster."""
+        """Return the key's shard, from 0 to n-1. The result is computed locally and is the same in every language."""
         return zlib.crc32(arguments.key_bytes(key)) % self.n
 
     async def owner(self, shard: int) -> Holder | None:
-        """Ask the cluster who owns a shard. Returns None if nobody does.
+        """Return the shard's current owner, or None if it is unassigned.
 
-        Raises Unavailable, or Refused with the reason "MISMATCH" if the workers have another n.
+        Raises Refused with reason "MISMATCH" if the workers use a different shard count. May also raise
+        Unavailable.
         """
         if not 0 <= operator.index(shard) < self.n:
             raise ValueError(f"shard is {shard}; choose 0 to {self.n - 1}")
         return await run(self._runner, lambda calls: self._shards.owner(calls, int(shard)))
 
     async def observe(self) -> AsyncIterator[list[Holder | None]]:
-        """Yield a new list of all n owners, at first and after changes. None means that a shard has no owner.
+        """Yield a new list of all shard owners, initially and whenever they change. Unassigned shards are None.
 
-        It goes on through outages. A loop that falls far behind skips to the present state.
-        Raises ClientClosed, or Refused, with the reason "MISMATCH" if the workers have another n.
+        The iterator reconnects after outages. If the consumer falls far behind, it skips to the current state.
+
+        May raise ClientClosed or Refused. The reason is "MISMATCH" if the workers use a different shard count.
         """
         with contextlib.closing(OwnersWatch(self._shards)) as watch:
             while True:

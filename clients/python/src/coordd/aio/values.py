@@ -1,4 +1,4 @@
-"""Onces and maps for tasks. Their values are JSON of at most 64 KiB, so a tuple comes back as a list."""
+"""Once and Map for tasks. Values are stored as up to 64 KiB of JSON, so tuples are returned as lists."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ _MISSING = object()
 
 
 class Once:
-    """Runs a function in one of many processes, and gives its value to all. `AsyncClient.once` makes one."""
+    """Runs a function in one process and shares the result with all callers. Create one with `AsyncClient.once`."""
 
     def __init__(self, runner: Runner, name: str, keep: float, interrupt: bool) -> None:
-        """Name the once. Use `AsyncClient.once` instead."""
+        """Initialize the handle. Use `AsyncClient.once` instead of calling this directly."""
         self.name = arguments.check_name(name)
         self._runner = runner
         self._once = operations.Once(f"once {name}", name)
@@ -32,11 +32,13 @@ class Once:
         self._interrupt = interrupt
 
     async def do(self, function: Callable[[Hold], object], timeout: float | None = None) -> Any:
-        """Return the stored value. If there is none, call the function and store what it returns, while others wait.
+        """Return the stored result, or call `function(hold)` to compute it while other callers wait.
 
-        If the function raises an exception or its process dies, the next caller runs it, with a greater `hold.token`.
-        Raises NotAcquired if another one still runs it after `timeout` seconds, HoldLost, OutcomeUnknown or
-        Unavailable. A function that calls its own once waits for itself.
+        If the function raises an exception or its process dies, the next caller runs it with a higher `hold.token`.
+        Calling `do` on the same Once from inside the function deadlocks.
+
+        Raises NotAcquired if another caller is still running the function after `timeout` seconds. May also raise
+        HoldLost, OutcomeUnknown or Unavailable.
         """
         _style.check_function(function)
         subject = Subject("once", self.name, "exclusive")
@@ -53,30 +55,30 @@ class Once:
         return json.loads(value)
 
     async def done(self) -> bool:
-        """Ask the cluster whether there is a value."""
+        """Return True if a result has been stored."""
         return await run(self._runner, self._once.is_done)
 
 
 class Map:
-    """A small dict with str keys for many processes. `AsyncClient.map` makes one.
+    """A small dictionary with string keys, shared across processes. Create one with `AsyncClient.map`.
 
-    It has at most 4,096 entries and 512 KiB. Each method is one atomic step in the cluster, and raises Unavailable or
-    Refused. Those that change something also raise OutcomeUnknown.
+    A map is limited to 4,096 entries and 512 KiB. Every method is atomic and may raise Unavailable or Refused.
+    Methods that modify the map may also raise OutcomeUnknown.
     """
 
     def __init__(self, runner: Runner, name: str, idle_timeout: float | None) -> None:
-        """Name the map. Use `AsyncClient.map` instead."""
+        """Initialize the handle. Use `AsyncClient.map` instead of calling this directly."""
         self.name = arguments.check_name(name)
         self._runner = runner
         self._entries = Entries(name, arguments.idle_timeout(idle_timeout))
 
     async def get(self, key: str, default: object = None) -> Any:
-        """Return the value of a key, or the default."""
+        """Return the value for `key`, or `default` if the key is absent."""
         value = await run(self._runner, lambda calls: self._entries.load(calls, map_key(key)))
         return default if value is None else parse_value(value)
 
     async def copy(self) -> dict[str, Any]:
-        """Return all entries at one moment, in the order of their keys."""
+        """Return a consistent snapshot of all entries, sorted by key."""
         answer = await run(self._runner, self._entries.range)
         return {parse_key(entry["key"]): parse_value(entry["value"]) for entry in answer["entries"]}
 
@@ -85,23 +87,23 @@ class Map:
         await self._update("STORE", key=map_key(key), value=map_value(value))
 
     async def setdefault(self, key: str, default: object = None) -> Any:
-        """Store the default unless the key has a value. Return the value that it has now."""
+        """Store `default` if the key is absent, and return the key's value."""
         value = map_value(default)
         return parse_value(await self._update("LOAD_OR_STORE", key=map_key(key), value=value) or value)
 
     async def pop(self, key: str, default: object = _MISSING) -> Any:
-        """Remove a key, and return its value or the default. Raises KeyError if there is neither."""
+        """Remove the key and return its value. If it is absent, return `default` if given, or raise KeyError."""
         value = await self._update("LOAD_AND_DELETE", key=map_key(key))
         if value is None and default is _MISSING:
             raise KeyError(key)
         return default if value is None else parse_value(value)
 
     async def compare_and_swap(self, key: str, old: object, new: object) -> bool:
-        """Store the new value if the key has one that equals `old`, and report whether it had."""
+        """Store `new` if the key's current value equals `old`. Return True if the value was swapped."""
         return await self._update_if("COMPARE_AND_SWAP", key, old, value=map_value(new))
 
     async def compare_and_delete(self, key: str, old: object) -> bool:
-        """Remove a key if its value equals `old`, and report whether it did."""
+        """Remove the key if its current value equals `old`. Return True if it was removed."""
         return await self._update_if("COMPARE_AND_DELETE", key, old)
 
     async def clear(self) -> None:
@@ -109,10 +111,10 @@ class Map:
         await self._update("CLEAR")
 
     async def watch(self) -> AsyncIterator[Change]:
-        """Yield each entry as "stored", then "synced", and then each change in order.
+        """Yield a "stored" event for each existing entry, then "synced", then an event for each change.
 
-        It goes on through outages. A loop that falls far behind gets the difference to the present entries, and
-        another "synced". Raises Refused or ClientClosed.
+        The iterator reconnects after outages. If the consumer falls far behind, it receives the net differences
+        followed by another "synced". May raise Refused or ClientClosed.
         """
         with contextlib.closing(MapWatch(self._entries)) as watch:
             while True:

@@ -1,1 +1,1 @@
-"""The classes for threads, with the names and meanings of `threading` and `queue`. Import them from `coordd`."""
+"""Distributed versions of the `threading` and `queue` classes. Import them from `coordd`."""

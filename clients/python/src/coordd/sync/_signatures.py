@@ -13,16 +13,18 @@ from .hold import Delivery, Leadership
 
 
 class Lock(abc.ABC):
-    """Of a lock and a condition."""
+    """API-specific methods of a lock and a condition."""
 
     @abc.abstractmethod
     def _acquire(self, timeout: float | None) -> bool: ...
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
-        """Acquire the lock, and report whether that succeeded within `timeout` seconds; -1 waits for ever.
+        """Acquire the lock. Return False if it is not acquired within `timeout` seconds; -1 waits forever.
 
-        `hold` then has the token. A loss does not interrupt the thread as it does in a `with` block.
-        Raises ReentrantUse if this thread would wait for itself, Unavailable, or Refused.
+        On success, the fencing token is in `hold.token`. Unlike `with`, this method does not arrange for the thread
+        to be interrupted if the lock is lost.
+
+        Raises ReentrantUse if this thread already holds the lock. May also raise Unavailable or Refused.
         """
         if timeout != -1 and (not blocking or timeout < 0):
             raise ValueError("timeout must be -1, or 0 or more seconds in a blocking call")
@@ -32,15 +34,15 @@ class Lock(abc.ABC):
 
 
 class Semaphore(abc.ABC):
-    """Of a semaphore."""
+    """API-specific methods of a semaphore."""
 
     @abc.abstractmethod
     def _acquire(self, timeout: float | None) -> bool: ...
 
     def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
-        """Acquire a permit, and report whether that succeeded within `timeout` seconds; None waits for ever.
+        """Acquire a permit. Return False if it is not acquired within `timeout` seconds; None waits forever.
 
-        Raises Unavailable, or Refused, for example if the semaphore has another value.
+        May raise Unavailable or Refused (for example, if the semaphore has a different value).
         """
         if not blocking and timeout is not None:
             raise ValueError("a call that does not block cannot have a timeout")
@@ -48,38 +50,38 @@ class Semaphore(abc.ABC):
 
 
 class Barrier:
-    """Of a barrier."""
+    """API-specific methods of a barrier."""
 
     _runner: Runner
     _rounds: Rounds
 
     @property
     def n_waiting(self) -> int:
-        """How many parties wait now. This asks the cluster."""
+        """The number of parties currently waiting. Reading this property queries the cluster."""
         return run(self._runner, self._rounds.waiting)
 
     @property
     def broken(self) -> bool:
-        """Whether the barrier is broken. This asks the cluster."""
+        """Whether the barrier is broken. Reading this property queries the cluster."""
         return run(self._runner, self._rounds.is_broken)
 
 
 class Limiter(abc.ABC):
-    """Of a limiter."""
+    """API-specific methods of a limiter."""
 
     @abc.abstractmethod
     def _take(self, tokens: int, deadline: Deadline) -> bool: ...
 
     def acquire(self, blocking: bool = True, timeout: float | None = None, *, tokens: int = 1) -> bool:
-        """Take tokens, at most the burst, and report whether that succeeded within `timeout` seconds.
+        """Take `tokens` tokens, up to the burst size. Return False if they are not available in `timeout` seconds.
 
-        Raises Unavailable, OutcomeUnknown, or Refused, for example if the limiter has another rate.
+        May raise Unavailable, OutcomeUnknown or Refused (for example, if the limiter has a different rate).
         """
         return self._take(tokens, Deadline(_timeout(blocking, timeout)))
 
 
 class Queue(abc.ABC):
-    """Of a queue."""
+    """API-specific methods of a queue."""
 
     @abc.abstractmethod
     def _put(self, item: object, delay: float, deadline: Deadline) -> None: ...
@@ -88,34 +90,35 @@ class Queue(abc.ABC):
     def _get(self, timeout: float | None) -> Delivery: ...
 
     def put(self, item: object, block: bool = True, timeout: float | None = None, *, delay: float = 0) -> None:
-        """Add an item of at most 64 KiB as JSON, exactly once. It can be received after `delay` seconds.
+        """Add an item to the queue exactly once. It becomes available after `delay` seconds.
 
-        Raises queue.Full if there is no room within `timeout` seconds, QueueClosed, Unavailable or OutcomeUnknown.
+        The item must encode to at most 64 KiB of JSON. Raises queue.Full if the queue is still full after `timeout`
+        seconds. May also raise QueueClosed, Unavailable or OutcomeUnknown.
         """
         self._put(item, delay, Deadline(_timeout(block, timeout)))
 
     def get(self, block: bool = True, timeout: float | None = None) -> Delivery:
-        """Return the next element as a Delivery, which you must acknowledge or reject.
+        """Return the next item as a Delivery, which you must acknowledge or reject.
 
-        Raises queue.Empty if there is none within `timeout` seconds, QueueClosed or Unavailable.
+        Raises queue.Empty if no item arrives within `timeout` seconds. May also raise QueueClosed or Unavailable.
         """
         return self._get(_timeout(block, timeout))
 
     def get_nowait(self) -> Delivery:
-        """Return the next element, or raise queue.Empty."""
+        """Return the next item without waiting, or raise queue.Empty."""
         return self._get(0)
 
 
 class Election(abc.ABC):
-    """Of an election."""
+    """API-specific methods of an election."""
 
     @abc.abstractmethod
     def _campaign(self, value: str, timeout: float | None) -> Leadership: ...
 
     def campaign(self, value: str = "", timeout: float | None = None) -> Leadership:
-        """Wait until this candidate leads. Others see `value`, such as an address, with at most 4 KiB.
+        """Wait to become the leader, and publish `value` (up to 4 KiB), such as this process's address.
 
-        Raises NotAcquired after `timeout` seconds, or Unavailable.
+        Raises NotAcquired after `timeout` seconds. May also raise Unavailable.
         """
         return self._campaign(value, timeout)
 

@@ -19,12 +19,14 @@ from .values import Map, Once
 
 
 class Client(BaseClient[Hold]):
-    """A client of one cluster. Make one for the whole program; any thread may use it, and so may a forked child.
+    """A client for a coordd cluster.
 
-    A thread of its own renews the leases, so a program that blocks does not lose them.
+    Create one client for the whole program. It is safe to share between threads and to use after a fork. Leases are
+    renewed in a background thread, so blocking code does not cause them to expire.
 
-    Its methods make objects without asking the cluster. A name has 1 to 256 bytes and means the same object in all
-    processes and languages. The argument `interrupt` overrides that of the client for one object.
+    Methods such as `lock` and `queue` return handles without contacting the cluster. A name is 1 to 256 bytes long
+    and identifies the same object in every process and language. The `interrupt` argument overrides the client's
+    setting for one object.
     """
 
     def __enter__(self) -> Client:
@@ -36,19 +38,23 @@ class Client(BaseClient[Hold]):
         self.close()
 
     def close(self) -> None:
-        """End all holds as lost, and all waiting calls with ClientClosed. This also happens at exit.
+        """Close the client immediately. This is called automatically at exit.
 
-        Others get a hold at once or, if a `with` block runs under it, when the block or the lease has ended.
-        The call waits up to 2 s for the blocks of other threads.
+        Pending calls raise ClientClosed, and all holds are marked as lost. A hold in use by a `with` block
+        is released when the block exits or the lease expires. Other holds are released immediately. This method
+        waits up to 2 s for blocks in other threads to exit.
         """
         _style.wait(self._runner.close(_style.current()))
 
     def shutdown(self, timeout: float = 20) -> None:
-        """Take no new work, wait up to `timeout` seconds until nothing is held, and close the client.
+        """Shut down gracefully: wait up to `timeout` seconds for all holds to be released, then close the client.
 
-        Workers and candidates stop. Calls that acquire or receive raise ClientClosed, except inside the block of
-        a hold. Unfinished elements lose no attempt. If the caller would keep running work from finishing, because it is
-        inside a block or is a signal handler, this returns at once, and the client closes later.
+        Workers stop taking jobs, and candidates stop campaigning. New calls to acquire or receive raise
+        ClientClosed, unless they are made inside an existing hold's `with` block. Unfinished jobs are
+        requeued without counting the attempt.
+
+        If called from inside such a block or from a signal handler, where waiting would keep the work from
+        finishing, this method returns immediately and the client closes later.
         """
         _style.wait(self._runner.close(_style.current(), arguments.check_seconds("timeout", timeout)))
 
@@ -56,11 +62,12 @@ class Client(BaseClient[Hold]):
         self, name: str, *, shared: bool = False, timeout: float | None = None, note: str = "",
         interrupt: bool | None = None, min_hold: float = 0, lock_delay: float = 0,
     ) -> Lock:
-        """Return a lock. Holders of a `shared` lock exclude only those of an exclusive one.
+        """Return the named lock. With `shared`, it is a read lock that excludes only exclusive holders.
 
-        `with` waits for `timeout` seconds, or for ever. Others see the `note` of a holder or a waiter.
-        Nobody else gets the lock within `min_hold` seconds of its grant, even after a release, or within `lock_delay`
-        seconds after the lease of its holder has run out.
+        timeout: how many seconds `with` waits for the lock. None waits forever.
+        note: a description that other clients see next to this holder or waiter.
+        min_hold: keep the lock held for at least this many seconds, even if it is released sooner.
+        lock_delay: keep the lock unavailable for this many seconds if the holder's lease expires.
         """
         target = arguments.locks((arguments.check_name(name),), shared, note, min_hold, lock_delay)
         return Lock(self._runner, self._holdings, target, timeout, self._interrupts(interrupt))
@@ -69,7 +76,7 @@ class Client(BaseClient[Hold]):
         self, names: Iterable[str], *, shared: bool = False, timeout: float | None = None, note: str = "",
         interrupt: bool | None = None, min_hold: float = 0, lock_delay: float = 0,
     ) -> Lock:
-        """Return up to 1,024 locks as one, which takes all of them in one step and has one token. See `lock`."""
+        """Return a Lock that acquires up to 1,024 locks atomically, with a single fencing token. See `lock`."""
         target = arguments.locks(arguments.lock_names(names), shared, note, min_hold, lock_delay)
         return Lock(self._runner, self._holdings, target, timeout, self._interrupts(interrupt))
 
@@ -77,57 +84,66 @@ class Client(BaseClient[Hold]):
         self, name: str, value: int = 1, *, weight: int = 1, group: str = "", timeout: float | None = None,
         note: str = "", interrupt: bool | None = None, idle_timeout: float | None = None,
     ) -> Semaphore:
-        """Return a semaphore with `value` permits. The cluster keeps the first value, and refuses other ones.
+        """Return the named semaphore, which has `value` permits.
 
-        Each acquisition of this object takes `weight` permits in one step. Waiters of different groups, such as
-        tenants, take turns. `timeout` and `note` are as for `lock`.
-        If its first use has an `idle_timeout`, the cluster deletes it when nobody has used it for so many seconds.
+        The first use sets the semaphore's value, and the cluster rejects calls that specify a different one. Each
+        acquisition takes `weight` permits atomically. Waiters in different groups, such as tenants, are served
+        round-robin. See `lock` for `timeout` and `note`.
+
+        If `idle_timeout` is set on first use, the semaphore is deleted after that many seconds without use.
         """
         options = {"group": group, "note": note, **arguments.idle_timeout(idle_timeout)}
         target = arguments.permits(name, value, weight, options)
         return Semaphore(self._runner, self._holdings, target, timeout, self._interrupts(interrupt))
 
     def condition(self, name: str, lock: Lock | None = None) -> Condition:
-        """Return a condition. Its default lock has the same name."""
+        """Return the named condition variable. By default, it uses the lock with the same name."""
         return Condition(self._runner, name, self.lock(name) if lock is None else lock)
 
     def event(self, name: str) -> Event:
-        """Return an event."""
+        """Return the named event."""
         return Event(self._runner, name)
 
     def barrier(
         self, name: str, parties: int, action: Callable[[], object] | None = None, timeout: float | None = None
     ) -> Barrier:
-        """Return a barrier, whose name has at most 231 bytes. The last party to arrive runs its `action`.
+        """Return the named barrier. The name is limited to 231 bytes.
 
-        `timeout` is the default of `Barrier.wait`. The cluster keeps the first number of parties, and refuses others.
+        The last party to arrive calls `action`. `timeout` is the default timeout for `Barrier.wait`. The first use
+        sets the number of parties, and the cluster rejects calls that specify a different number.
         """
         return Barrier(self._runner, name, parties, action, timeout)
 
     def queue(self, name: str, maxsize: int = 0, *, interrupt: bool | None = None) -> Queue:
-        """Return a queue for `maxsize` elements, by default 65,536. All its users must name the same size."""
+        """Return the named queue. All clients must use the same `maxsize`; 0 means 65,536 items."""
         return Queue(self._runner, name, maxsize, self._interrupts(interrupt))
 
     def election(self, name: str, *, interrupt: bool | None = None, lock_delay: float = 0) -> Election:
-        """Return an election. Nobody leads for `lock_delay` seconds after the lease of this leader has run out."""
+        """Return the named election.
+
+        If this client's lease expires while it is the leader, no new leader is elected for `lock_delay` seconds.
+        """
         return Election(self._runner, name, self._interrupts(interrupt), lock_delay)
 
     def shards(self, name: str, n: int) -> Shards:
-        """Return a set of 1 to 1,024 shards, to route requests to their owners. Its workers must have the same n."""
+        """Return a handle for looking up shard owners. `n` (1 to 1,024) must match the workers' shard count."""
         return Shards(self._runner, name, n)
 
     def once(self, name: str, *, keep: float = 0, interrupt: bool | None = None) -> Once:
-        """Return a once. The cluster keeps its value for `keep` seconds or, with 0, until it is deleted."""
+        """Return the named Once. Its result is kept for `keep` seconds, or until it is deleted if `keep` is 0."""
         return Once(self._runner, name, keep, self._interrupts(interrupt))
 
     def flight(self, name: str, keep: float = 0, *, interrupt: bool | None = None) -> Flight:
-        """Return a flight. Later callers get a value for `keep` seconds; with 0, only those who waited for it do."""
+        """Return the named Flight. Successful results are cached for `keep` seconds; 0 disables caching."""
         return Flight(self._runner, name, keep, self._interrupts(interrupt))
 
     def map(self, name: str, *, idle_timeout: float | None = None) -> Map:
-        """Return a map. `idle_timeout` is as for `semaphore`."""
+        """Return the named map. See `semaphore` for `idle_timeout`."""
         return Map(self._runner, name, idle_timeout)
 
     def limiter(self, name: str, rate: float, burst: int = 1) -> Limiter:
-        """Return a limiter that gains `rate` tokens a second, up to `burst`. All its users must name the same ones."""
+        """Return the named rate limiter, which refills at `rate` tokens per second up to `burst` tokens.
+
+        All clients must use the same rate and burst.
+        """
         return Limiter(self._runner, name, rate, burst)

@@ -19,28 +19,30 @@ from .hold import Hold
 
 
 class Flight:
-    """Runs a function in one process for all who ask for a key at the same time. `Client.flight` makes one."""
+    """Deduplicates concurrent calls with the same key across processes. Create one with `Client.flight`."""
 
     def __init__(self, runner: Runner, name: str, keep: float, interrupt: bool) -> None:
-        """Name the flight. Use `Client.flight` instead."""
+        """Initialize the handle. Use `Client.flight` instead of calling this directly."""
         self.name = arguments.check_name(name, reserve=len("/"))
         self._runner = runner
         self._keep = arguments.check_keep(keep, "give the value only to those who wait")
         self._interrupt = interrupt
 
     def do(self, key: str, function: Callable[[Hold], object], timeout: float | None = None) -> Any:
-        """Return the value of the key's present run, or its kept value. If there is neither, run `function(hold)`.
+        """Call `function(hold)` and return its result, sharing one call among all concurrent callers for `key`.
 
-        Name and key together have at most 255 bytes. Each caller gets its own copy of the value, which is JSON of at
-        most 65,526 bytes. If the function raises an exception or returns something else, the callers of this client
-        get that exception, and all others FlightError. An error is never kept.
+        If a cached value exists, it is returned instead. Each caller gets its own copy of the value, which must
+        encode to at most 65,526 bytes of JSON. The flight name and key together are limited to 255 bytes.
 
-        The function runs in a new thread with the caller's context variables, and goes on if its callers leave, so it
-        must limit its own time. If its hold is lost or its process dies, a waiting caller runs its own function with
-        a greater `hold.token`. So a function can run twice.
+        If the function raises an exception or its value cannot be encoded, callers on the same client get the
+        original exception and other callers get FlightError. Errors are never cached.
 
-        This waits through outages. It raises NotAcquired if there is no result after `timeout` seconds, ReentrantUse
-        inside the function of the same key, Refused, OutcomeUnknown or ClientClosed.
+        The function runs in a new thread with the caller's context variables. It keeps running if its callers give
+        up, so it needs its own timeout. It can also run twice: if its hold is lost or its process dies, a waiting
+        caller runs the function again with a higher `hold.token`.
+
+        This method keeps waiting during outages. It raises NotAcquired after `timeout` seconds, and ReentrantUse if
+        the function requests its own key. It may also raise Refused, OutcomeUnknown or ClientClosed.
         """
         name, deadline = arguments.flight_key(self.name, key), Deadline(timeout)
         _style.check_function(function)

@@ -14,16 +14,16 @@ from ._style import BrokenBarrierError, run
 
 
 class Event:
-    """A `threading.Event` for many processes. `Client.event` makes one. It stays set until it is cleared."""
+    """A `threading.Event` shared across processes. It stays set until cleared. Create one with `Client.event`."""
 
     def __init__(self, runner: Runner, name: str) -> None:
-        """Name the event. Use `Client.event` instead."""
+        """Initialize the handle. Use `Client.event` instead of calling this directly."""
         self.name = arguments.check_name(name)
         self._runner = runner
         self._once = operations.Once(f"event {name}", name)
 
     def is_set(self) -> bool:
-        """Ask the cluster whether the event is set."""
+        """Return True if the event is set."""
         return run(self._runner, self._once.is_done)
 
     def set(self) -> None:
@@ -31,7 +31,7 @@ class Event:
         run(self._runner, lambda calls: self._once.store(calls, b""))
 
     def clear(self) -> None:
-        """Clear the event. If the cluster checks rights, this needs `admin` on the once with the event's name."""
+        """Clear the event. With access control, this requires `admin` permission on the Once with the same name."""
         run(self._runner, self._once.delete)
 
     def wait(self, timeout: float | None = None) -> bool:
@@ -41,15 +41,15 @@ class Event:
 
 
 class Barrier(_signatures.Barrier):
-    """A `threading.Barrier` for many processes. `Client.barrier` makes one.
+    """A `threading.Barrier` shared across processes. Create one with `Client.barrier`.
 
-    A party whose process dies stops counting at the end of its lease, so that another one can take its place.
+    If a waiting party's process dies, the party is removed when its lease expires, and another can take its place.
     """
 
     def __init__(
         self, runner: Runner, name: str, parties: int, action: Callable[[], object] | None, timeout: float | None
     ) -> None:
-        """Name the barrier. Use `Client.barrier` instead."""
+        """Initialize the handle. Use `Client.barrier` instead of calling this directly."""
         self.name = arguments.check_name(name, barrier.NAME_RESERVE)
         self._runner = runner
         self._parties = arguments.check_count("parties", parties)
@@ -59,14 +59,14 @@ class Barrier(_signatures.Barrier):
 
     @property
     def parties(self) -> int:
-        """How many parties must arrive."""
+        """The number of parties required to pass the barrier."""
         return self._parties
 
     def wait(self, timeout: float | None = None) -> int:
-        """Wait for all parties, and return a number below `parties` that no other party of this round gets.
+        """Wait for all parties to arrive. Return an index from 0 to `parties` - 1 that is different for each party.
 
-        Raises BrokenBarrierError if the barrier is broken or reset. It breaks if `timeout` seconds pass,
-        if the action raises an exception, or if this party loses its lease. An interrupted party just leaves.
+        Raises BrokenBarrierError if the barrier is broken or reset. The barrier breaks if the timeout expires, the
+        action raises an exception, or this party loses its lease. An interrupted party leaves without breaking it.
         """
         deadline, thread = Deadline(self._timeout if timeout is None else timeout), _style.current()
         arrival = run(self._runner, lambda calls: self._rounds.arrive(calls, deadline, thread))
@@ -83,19 +83,19 @@ class Barrier(_signatures.Barrier):
         return arrival.index
 
     def reset(self) -> None:
-        """Empty the barrier and repair it. Its waiters get BrokenBarrierError."""
+        """Return the barrier to its empty, unbroken state. Current waiters get BrokenBarrierError."""
         run(self._runner, self._rounds.reset)
 
     def abort(self) -> None:
-        """Break the barrier until somebody resets it, also for later runs of the program."""
+        """Break the barrier. It stays broken until it is reset, even if the program restarts."""
         run(self._runner, self._rounds.abort)
 
 
 class Limiter(_signatures.Limiter):
-    """One rate limit for many processes, as a token bucket. `Client.limiter` makes one."""
+    """A token bucket rate limiter shared across processes. Create one with `Client.limiter`."""
 
     def __init__(self, runner: Runner, name: str, rate: float, burst: int) -> None:
-        """Name the limiter. Use `Client.limiter` instead."""
+        """Initialize the handle. Use `Client.limiter` instead of calling this directly."""
         self.name = arguments.check_name(name)
         self._runner = runner
         self._bucket = arguments.bucket(rate, burst)
@@ -105,7 +105,7 @@ class Limiter(_signatures.Limiter):
         self.acquire()
 
     def __exit__(self, *_: object) -> None:
-        """Do nothing, because tokens are not given back."""
+        """Do nothing, because tokens are consumed rather than released."""
 
     def _take(self, tokens: int, deadline: Deadline) -> bool:
         count = arguments.check_count("tokens", tokens)
