@@ -36,4 +36,4 @@ def test_a_stop_event_that_fails_stops_its_loop(client, name, caplog):
 
     with pytest.raises(ValueError):
         client.election(name).run(lead, stop=(event := Event()))
-    until(lambda: "background work" in caplog.text)
+    until(lambda: "background task" in caplog.text)

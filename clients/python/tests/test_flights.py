@@ -108,7 +108,7 @@ def test_a_function_that_releases_its_hold_is_not_repeated(client, name):
 
 def test_a_timeout_ends_only_the_wait(client, connect, name):
     run = Run(client, name, lambda _: "late")
-    with pytest.raises(coordd.NotAcquired, match="goes on in this process"):
+    with pytest.raises(coordd.NotAcquired, match="still running in this process"):
         client.flight(name).do("k", never, timeout=BRIEF)
     with pytest.raises(coordd.NotAcquired, match="timeout$"):
         connect().flight(name).do("k", never, timeout=BRIEF)
@@ -129,7 +129,7 @@ async def test_a_function_outlasts_its_callers_and_its_error_is_logged(aclient, 
     caller.cancel()
     await asyncio.wait([caller])
     proceed.set()
-    await async_until(lambda: "after its callers had left" in caplog.text)
+    await async_until(lambda: "after all callers had stopped waiting" in caplog.text)
     assert "ReentrantUse" in caplog.text
 
 

@@ -375,7 +375,7 @@ def test_a_block_that_cannot_be_stopped_is_reported_by_default(start, name, kind
     if exits:
         assert program.wait(PATIENCE) == 79 and "exiting with status 79" in log
     else:
-        assert f"lock {name} is lost, because the test wants it" in log and "its block is still running" in log
+        assert f"lock {name} was lost because the test wants it" in log and "its block is still running" in log
         assert program.poll() is None
 
 

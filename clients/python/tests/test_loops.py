@@ -165,7 +165,7 @@ def test_shutdown_serves_running_blocks_and_no_new_work(client, connect, operato
     operator.await_waiters("lock", name)
     shutdown = Job(other.shutdown, 3600)
     for call in waiter.result, other.lock(f"{name}/new").acquire:
-        with pytest.raises(coordd.ClientClosed, match="shuts down"):
+        with pytest.raises(coordd.ClientClosed, match="shutting down"):
             call()
     assert_blocked(shutdown)
     proceed.set()

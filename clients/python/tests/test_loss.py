@@ -23,7 +23,7 @@ def test_a_revoked_hold_stays_until_the_work_has_ended(connect, client, operator
     job = Job(run)
     until(lambda: entered)
     operator.revoke(operator.holders("lock", name)[0], now=False)
-    with pytest.raises(coordd.HoldLost, match=f"lock {name}: lost, because its session was revoked"):
+    with pytest.raises(coordd.HoldLost, match=f"lock {name}: lost because its session was revoked"):
         job.result()
     assert len(holders_in_clean_up) == 1
     assert client.lock(name).acquire(timeout=PATIENCE)
@@ -217,7 +217,7 @@ def test_a_release_after_a_failed_wait_reports_the_loss(client, operator, name):
         condition.acquire()
         with pytest.raises(coordd.ClientClosed):
             condition.wait()
-        with pytest.raises(coordd.HoldLost, match="a wait for its condition has failed"):
+        with pytest.raises(coordd.HoldLost, match="waiting on its condition failed"):
             condition.release()
 
     job = Job(run)

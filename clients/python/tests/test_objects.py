@@ -21,7 +21,7 @@ def test_tokens_grow_and_holders_are_named(connect, client, name):
     [holder] = caught.value.holders
     assert (holder.name, holder.pid, holder.token) == ("deploy.py", os.getpid(), second.token)
     assert not second.lost
-    with pytest.raises(coordd.HoldLost, match="not held any more"):
+    with pytest.raises(coordd.HoldLost, match="no longer held"):
         second.check()
 
 

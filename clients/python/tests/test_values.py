@@ -82,7 +82,7 @@ def test_a_watch_misses_nothing_when_it_connects_again(client, name, monkeypatch
     changes = entries.watch()
     next(changes)
     seen = Job(take, changes, 30)
-    until(lambda: "no answer in time" in caplog.text)
+    until(lambda: "no response in time" in caplog.text)
     for number in range(30):
         entries.set("n", number)
     assert seen.result() == [("stored", "n", number) for number in range(30)]

@@ -161,7 +161,7 @@ export class Calls {
 
   /** Refuses new work, and reports whether all holds have ended within so many ms. */
   drain(grace: number): Promise<boolean> {
-    this.#draining.abort(new ClientClosedError("the client shuts down; to acquire for running work, pass the signal of its hold"));
+    this.#draining.abort(new ClientClosedError("the client is shutting down; to finish work in progress, pass the signal of an existing hold"));
     return within(grace, this.scopes.idle().then(() => true)).catch(() => false).finally(keepAlive());
   }
 
@@ -191,7 +191,7 @@ export class Calls {
     const outer = call.site === undefined || call.steals ? [] : scopes.filter(({ named }) => named);
     const trace = call.subject && Trace.begin(call.subject);
     const run: Run<T> = { call, hold, end: monotonic() + timeout, signal, outer, trace };
-    const giveUp = (): void => signal.abort(this.transport.unavailable(`${call.what}: no answer within ${TIMEOUT_GRACE} ms after the timeout`));
+    const giveUp = (): void => signal.abort(this.transport.unavailable(`${call.what}: no response within ${TIMEOUT_GRACE} ms after the timeout`));
     const timer = timeout === Infinity ? undefined : setTimeout(giveUp, timeout + TIMEOUT_GRACE);
     const unfollow = signal.follow(call.signal, this.#closed);
     const letExit = keepAlive();
@@ -291,7 +291,7 @@ export class Calls {
     const left = Math.min(end - monotonic(), LONGEST_WAIT);
     if (left <= 0) return session.send({ path, body: Object.assign(body, { try: true }), signal, traceparent });
     if (this.#waiting >= MAX_WAITING) {
-      const message = `${call.what}: the client already waits for ${MAX_WAITING} objects; wait for fewer at a time`;
+      const message = `${call.what}: the client is already waiting for ${MAX_WAITING} objects; wait for fewer at a time`;
       throw new RefusedError(message, "LIMIT", { limit: "waiting" });
     }
     const lineage = this.scopes.lineage(outer);
@@ -332,7 +332,7 @@ async function enterInTime(gate: Gate, { call, signal }: Run<unknown>): Promise<
 }
 
 export function outcomeUnknown(what: string, cause: unknown): OutcomeUnknownError {
-  const advice = "it may have taken effect, so repeat it only if doing it twice is harmless";
+  const advice = "it may have taken effect, so retry only if the operation is idempotent";
   return new OutcomeUnknownError(`${what}: ${advice} (${messageOf(cause)})`, { cause });
 }
 

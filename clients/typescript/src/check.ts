@@ -13,7 +13,7 @@ export function text(what: string, value: unknown, maxBytes: number): string {
   if (typeof value !== "string") throw new TypeError(`${what} must be a string, not ${show(value)}`);
   if (/\p{Surrogate}/u.test(value)) throw new TypeError(`${what} has a lone surrogate, which UTF-8 cannot encode`);
   const bytes = Buffer.byteLength(value);
-  if (bytes > maxBytes) throw new RangeError(`${what} has ${bytes} bytes of UTF-8, and may have at most ${maxBytes}`);
+  if (bytes > maxBytes) throw new RangeError(`${what} is ${bytes} bytes of UTF-8, but must be at most ${maxBytes}`);
   return value;
 }
 

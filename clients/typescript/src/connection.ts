@@ -112,7 +112,7 @@ export class Connection {
   #onData(data: string): void {
     const exchange = this.#exchange;
     try {
-      if (!exchange) throw new Error("the server answered without a request"); // some proxies send 408 before they close
+      if (!exchange) throw new Error("the server sent an unsolicited response"); // some proxies send 408 before they close
       exchange.parser.push(data);
       if (exchange.parser.complete) this.#onComplete(exchange);
     } catch (error) {
@@ -206,7 +206,7 @@ export class Lines {
 }
 
 function append(bytes: string, more: string): string {
-  if (bytes.length + more.length > MAX_ANSWER_BYTES) throw new Error("the answer is too large");
+  if (bytes.length + more.length > MAX_ANSWER_BYTES) throw new Error("the response is too large");
   return bytes + more;
 }
 

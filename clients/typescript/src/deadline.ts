@@ -8,8 +8,8 @@ export const LOSSES = {
   expired: "its lease was not renewed in time",
   over: "the cluster has ended its session",
   revoked: "its session was revoked",
-  unrenewed: "the thread that renews the leases has ended",
-  unknown: "the outcome of a change to it is unknown",
+  unrenewed: "the lease renewal thread exited",
+  unknown: "an operation on it had an unknown outcome",
   replaced: "the cluster was restored or replaced",
   closed: "the client has closed its session",
 };

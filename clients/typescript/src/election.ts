@@ -58,7 +58,7 @@ export class Election {
   /** @internal */
   constructor(calls: Calls, name: string) {
     this.#calls = calls;
-    this.name = check.name("the name of an election", name);
+    this.name = check.name("the election name", name);
   }
 
   /** Waits to become the leader, and publishes `value` (up to 4 KiB), such as this process's address. */

@@ -34,7 +34,7 @@ export class Table {
   constructor(name = "coord_fence") {
     this.#name = check.text("the name of the fence table", name, Infinity);
     if (!TABLE_NAME.test(name)) {
-      throw new TypeError(`the name ${check.show(name)} of the fence table must have 1 to 63 letters, digits and underscores`);
+      throw new TypeError(`fence table name ${check.show(name)} must be 1 to 63 letters, digits and underscores`);
     }
   }
 
@@ -69,7 +69,7 @@ export class Table {
 
 function checkArguments(resource: string, token: unknown): void {
   if (check.text("the resource", resource, MAX_RESOURCE_BYTES) === "" || resource.includes("\0")) {
-    throw new TypeError("the resource must not be empty, nor contain a NUL character");
+    throw new TypeError("the resource must not be empty or contain a NUL character");
   }
   if (typeof token !== "bigint") throw new TypeError(`the token must be a bigint, such as lock.token, not ${check.show(token)}`);
   if (token < 1n || token >= 2n ** 63n) throw new RangeError(`the token must be from 1 to 2^63-1, not ${token}; only exclusive holds have one`);

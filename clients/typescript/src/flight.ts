@@ -35,7 +35,7 @@ export class Flight<T = unknown> {
   constructor(calls: Calls, table: Map<string, SharedCall>, name: string, settings?: FlightSettings) {
     this.#calls = calls;
     this.#table = table;
-    this.name = check.name("the name of a flight", name);
+    this.name = check.name("the flight name", name);
     this.#keep = durationOf("keep", check.options(settings).keep, 0, MAX_KEEP);
   }
 

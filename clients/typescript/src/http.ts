@@ -52,7 +52,7 @@ export class Connections {
   constructor({ tls: secure, caFile, certFile, keyFile, tokenFile }: Settings) {
     this.#authorization = fromFiles([tokenFile], ([token]) => header("Authorization", token && `Bearer ${parseToken(token)}`));
     this.#secureContext = fromFiles([caFile, certFile, keyFile], ([ca, cert, key]) => {
-      if (ca?.includes("-----BEGIN") === false) throw new Error("the authority's file has no PEM certificate");
+      if (ca?.includes("-----BEGIN") === false) throw new Error("the CA file contains no PEM certificate");
       return secure ? tls.createSecureContext({ ca, cert, key }) : undefined;
     });
   }
@@ -94,7 +94,7 @@ export class Connections {
 
   #exchangeAt(endpoint: Endpoint, address: string, request: HttpRequest, patience = request.connectTimeout): Promise<HttpResult> {
     const { path, headers, body } = request;
-    if (/[^!-~]/.test(path)) throw new TypeError(`the path ${JSON.stringify(path)} has characters that are not escaped`);
+    if (/[^!-~]/.test(path)) throw new TypeError(`the path ${JSON.stringify(path)} contains unescaped characters`);
     const head = `${path} HTTP/1.1\r\nHost: ${endpoint.address}\r\n${headers}${this.#authorization()}`;
     const text =
       body === undefined

@@ -26,7 +26,7 @@ export class Limiter {
   constructor(calls: Calls, name: string, options: LimiterOptions) {
     const { rate, burst } = check.options(options);
     this.#calls = calls;
-    this.name = check.name("the name of a limiter", name);
+    this.name = check.name("the limiter name", name);
     this.#bucket = { rate: check.number("rate", rate, 0, Number.MAX_VALUE), burst: check.integer("burst", burst, 1) };
   }
 
@@ -35,7 +35,7 @@ export class Limiter {
     const options = check.options(given);
     const { name } = this;
     const body = { name, bucket: this.#bucket, count: check.integer("tokens", options.tokens ?? 1, 1) };
-    const what = `take tokens of ${JSON.stringify(name)}`;
+    const what = `take tokens from ${JSON.stringify(name)}`;
     try {
       await this.#calls.change({ what, path: "limiters:take", body, queue: [name], ...waitOf(options) });
     } catch (error) {

@@ -194,14 +194,14 @@ interface LockRequest {
 function parseAll(names: unknown, options: LockOptions | undefined): LockRequest {
   if (!Array.isArray(names)) throw new TypeError(`the names must be an array, not ${check.show(names)}`);
   if (options?.steal) throw new DOMException("steal takes only one lock; use request or acquire", "NotSupportedError");
-  const different = [...new Set(names)].map((name) => check.name("the name of a lock", name));
+  const different = [...new Set(names)].map((name) => check.name("the lock name", name));
   check.integer("the number of names", different.length, 1, MAX_NAMES);
   return parse(different, options);
 }
 
 /** Converts the arguments as Web IDL does, and checks them in the order of section 3.2.1. */
 function parse(givenNames: unknown[], given: LockOptions | undefined): LockRequest {
-  if (givenNames.some((name) => typeof name === "symbol")) throw new TypeError("the name of a lock must be a string, not a symbol");
+  if (givenNames.some((name) => typeof name === "symbol")) throw new TypeError("the lock name must be a string, not a symbol");
   const names = givenNames.map(String);
   const options = check.options(given);
   const { mode: givenMode = "exclusive" } = options as { mode?: unknown };
@@ -215,11 +215,11 @@ function parse(givenNames: unknown[], given: LockOptions | undefined): LockReque
     throw new DOMException(message, "NotSupportedError");
   };
   if (names.some((name) => name.startsWith("-"))) refuse('names that begin with "-" are reserved; choose another name');
-  if (steal && ifAvailable) refuse("steal and ifAvailable exclude each other");
-  if (steal && mode !== "exclusive") refuse('steal needs the mode "exclusive"');
+  if (steal && ifAvailable) refuse("steal and ifAvailable are mutually exclusive");
+  if (steal && mode !== "exclusive") refuse('steal requires mode "exclusive"');
   if (signal && (steal || ifAvailable)) refuse("signal cannot be combined with steal or ifAvailable");
   const note = check.text("note", options.note ?? "", 4096);
-  for (const name of names) check.name("the name of a lock", name);
+  for (const name of names) check.name("the lock name", name);
   const minHold = durationOf("minHold", options.minHold, 0, check.DAY);
   const lockDelay = durationOf("lockDelay", options.lockDelay, 0, check.DAY);
   return { names, mode, note, ifAvailable, steal, minHold, lockDelay, timeout, signal };

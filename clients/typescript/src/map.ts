@@ -43,7 +43,7 @@ export class SharedMap<V = unknown> {
   /** @internal */
   constructor(calls: Calls, name: string, settings?: MapSettings) {
     this.#calls = calls;
-    this.name = check.name("the name of a map", name);
+    this.name = check.name("the map name", name);
     this.#what = `map ${JSON.stringify(name)}`;
     this.#query = `name=${encodeURIComponent(name)}&codec=json`;
     this.#idleTimeout = durationOf("idleTimeout", check.options(settings).idleTimeout, 1000, 3660 * check.DAY);

@@ -49,7 +49,7 @@ export class Once<T = unknown> {
   /** @internal */
   constructor(calls: Calls, name: string, settings?: OnceSettings) {
     this.#calls = calls;
-    this.name = check.name("the name of a once", name);
+    this.name = check.name("the Once name", name);
     this.#keep = durationOf("keep", check.options(settings).keep, 1, MAX_KEEP);
   }
 
@@ -79,8 +79,8 @@ export class Once<T = unknown> {
     const begun = await this.#calls.acquire(call, runOrResult);
     const work = async (run: Run): Promise<Begun> => run.complete(encode("the value", (await callback(run)) ?? null), this.#keep);
     const { end, result = "" } = begun instanceof Run ? await begun.run(() => work(begun), signal) : begun;
-    const advice = "delete the once to run it again";
-    if (end === "ONCE_END_PANICKED") throw new CoorddError(`${call.what}: a Go program has stored a panic (${textOf(result)}); ${advice}`);
+    const advice = "delete the object to run the function again";
+    if (end === "ONCE_END_PANICKED") throw new CoorddError(`${call.what}: the function panicked in a Go program (${textOf(result)}); ${advice}`);
     return result === "" ? null : decode(result, `${call.what}: the stored value is not JSON; ${advice}`);
   }
 }
@@ -89,7 +89,7 @@ export class Once<T = unknown> {
 export function runOrResult(answer: Begun, grant: Grant): Run | Begun {
   const token = BigInt(answer.token ?? 0);
   if (token !== 0n) return new Run(grant, token);
-  if (answer.end === undefined) throw new CoorddError(`${grant.what}: the answer has no result; check that the endpoints are nodes of coordd`);
+  if (answer.end === undefined) throw new CoorddError(`${grant.what}: the response has no result; check that the endpoints are coordd nodes`);
   grant.pool.put(grant.session);
   grant.trace?.end();
   return answer;

@@ -118,7 +118,7 @@ export class Pool {
     const { ttl } = this.settings;
     const request = { path: "sessions:open", body: JSON.stringify({ ttl: duration(ttl), who: this.who() }), signal: this.closed };
     const { body, began } = await this.transport.send<{ lease?: Lease }>(request);
-    if (!body.lease) throw new CoorddError("open a session: the answer has no lease; check that the endpoints are nodes of coordd");
+    if (!body.lease) throw new CoorddError("open a session: the response has no lease; check that the endpoints are coordd nodes");
 
     const session = new Session(body.lease, Deadline.after(began, ttl), this.transport, renewer);
     this.#live.set(session.id, session);

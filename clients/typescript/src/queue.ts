@@ -54,7 +54,7 @@ export class Queue<T = unknown> {
   /** @internal */
   constructor(calls: Calls, name: string, options?: QueueOptions) {
     this.#calls = calls;
-    this.name = check.name("the name of a queue", name);
+    this.name = check.name("the queue name", name);
     this.capacity = check.integer("capacity", check.options(options).capacity ?? MAX_CAPACITY, 1, MAX_CAPACITY);
   }
 
@@ -191,7 +191,7 @@ export class Queue<T = unknown> {
       subject: { kind: "chan", name, mode: "receive" },
       ...wait,
     };
-    const undecodable = `${call.what}: the element is not JSON, and was given back; a retry policy can set it aside`;
+    const undecodable = `${call.what}: the element is not JSON and was returned to the queue; set a retry policy to dead-letter it`;
     return this.#calls
       .acquire(call, (received: Received, grant) => new Delivery(grant, received, decode(received.element, undecodable) as T))
       .catch(rethrow);

@@ -76,7 +76,7 @@ async function renew(): Promise<void> {
     transport.retrying(unanswered, PATH, unanswered.fault.reason);
   }
   const node = transport.current;
-  const sent = (unanswered = { node, address: node.addresses[0], began: monotonic(), fault: { reason: `no answer in ${patience} ms` } });
+  const sent = (unanswered = { node, address: node.addresses[0], began: monotonic(), fault: { reason: `no response in ${patience} ms` } });
   const request = { path: PATH, body: JSON.stringify({ leases: batch.map(({ lease }) => lease) }) };
   const attempt = await transport.attempt(request, Math.min(settings.ttl, LONGEST_REQUEST));
   if (attempt.kind !== "answer") {

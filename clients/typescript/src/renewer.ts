@@ -24,10 +24,10 @@ export class Renewer {
       });
       this.#worker.on("error", (error) => {
         cause = error;
-        process.emitWarning(`the thread that renews leases has failed, so all holds are lost: ${messageOf(error)}`, "CoorddWarning");
+        process.emitWarning(`the lease renewal thread failed, so all holds are lost: ${messageOf(error)}`, "CoorddWarning");
       });
       this.#worker.on("exit", () => {
-        reject(new CoorddError(`start the thread that renews leases: ${messageOf(cause)}`, { cause }));
+        reject(new CoorddError(`start the lease renewal thread: ${messageOf(cause)}`, { cause }));
         events.ended();
       });
     });

@@ -58,7 +58,7 @@ export class ResponseParser {
       const delimiter = this.head ? "\r\n" : "\r\n\r\n";
       const end = data.indexOf(delimiter, at);
       const text = data.slice(at, end < 0 ? data.length : end);
-      if (text.length > MAX_HEAD_BYTES) throw new Error(`the ${this.#expected} of the answer is too large`);
+      if (text.length > MAX_HEAD_BYTES) throw new Error(`the response ${this.#expected} is too large`);
       if (end < 0 && !this.head && !"HTTP/".startsWith(text.slice(0, 5))) throw malformed("status line", text);
       if (end < 0) break;
       if (this.head) this.#onLine(text);
@@ -134,5 +134,5 @@ function lengthOf(headers: Head["headers"]): Head["length"] {
 }
 
 function malformed(part: string, text: string): Error {
-  return new Error(`the answer is not HTTP/1.1: its ${part} is ${JSON.stringify(text.slice(0, 60))}`);
+  return new Error(`the response is not HTTP/1.1: its ${part} is ${JSON.stringify(text.slice(0, 60))}`);
 }

@@ -41,7 +41,7 @@ export class Semaphore {
   /** @internal */
   constructor(calls: Calls, name: string, limit: number, settings?: SemaphoreSettings) {
     this.#calls = calls;
-    this.name = check.name("the name of a semaphore", name);
+    this.name = check.name("the semaphore name", name);
     this.limit = check.integer("limit", limit, 1);
     this.#idleTimeout = durationOf("idleTimeout", check.options(settings).idleTimeout, 1000, 3660 * check.DAY);
   }

@@ -33,7 +33,7 @@ export interface ClientOptions {
   cluster?: string | undefined;
   /**
    * Rejects calls that would deadlock with a DeadlockError. The client assumes that a hold's callback or `await using`
-   * block waits for every call started inside it, even calls that are not awaited. Default: false.
+   * block waits forevery call started inside it, even calls that are not awaited. Default: false.
    */
   detectDeadlocks?: boolean | undefined;
 }
@@ -82,7 +82,7 @@ export function settingsOf(given: ClientOptions | undefined): Settings {
     throw new TypeError("set both certFile (COORD_CERT) and keyFile (COORD_KEY), or neither");
   }
   if (settings.cluster !== undefined && !/^[!-~]+$/.test(check.text("cluster", settings.cluster, 256))) {
-    throw new TypeError(`cluster ${check.show(settings.cluster)} is not an id; coordctl status shows it`);
+    throw new TypeError(`cluster ${check.show(settings.cluster)} is not a valid cluster ID; see coordctl status`);
   }
   if (!settings.tls) checkPlainText(settings, options.insecure === true);
   return settings;
@@ -121,7 +121,7 @@ function checkPlainText(settings: Settings, insecure: boolean): void {
     throw new TypeError(`a token is never sent to ${remote} without TLS; set caFile (COORD_CACERT) or tls`);
   }
   if (!insecure) {
-    throw new TypeError(`${remote} is not on this machine; set caFile (COORD_CACERT) or tls, or insecure to go without TLS`);
+    throw new TypeError(`${remote} is not on this machine; set caFile (COORD_CACERT) or tls, or set insecure to allow plaintext`);
   }
 }
 

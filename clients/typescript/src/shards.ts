@@ -30,7 +30,7 @@ export class Shards {
   /** @internal */
   constructor(calls: Calls, name: string, count: number) {
     this.#calls = calls;
-    this.name = check.name("the name of a set of shards", name);
+    this.name = check.name("the shard set name", name);
     this.count = check.integer("the number of shards", count, 1, MAX_SHARDS);
     check.name("the last shard's NAME/NUMBER", `${name}/${count - 1}`);
     this.#what = `shards ${JSON.stringify(name)}`;

@@ -14,7 +14,7 @@ import { backoff, sleep, Waiters } from "./waiting.js";
 const MAX_JSON_BYTES = MAX_VALUE_BYTES - '{"value":}'.length;
 const MAX_ERROR_BYTES = 1024;
 
-/** With this `keep`, only the calls that wait get the result. 0 would mean for ever. */
+/** With this `keep`, only the calls that wait get the result. 0 would mean forever. */
 const SHORTEST_KEEP = "0.000000001s";
 
 /** A node up to release 0.3.0 ignores `try` in a repeated call, and waits. */
@@ -58,7 +58,7 @@ export class SharedCall {
 
   /** Waits for the result, and returns a copy of its value. The first caller starts the call. */
   async join(caller: Caller): Promise<unknown> {
-    if (this.#run?.inScope) throw new DeadlockError(`${this.what}: the function waits for its own result; use another key inside it`, []);
+    if (this.#run?.inScope) throw new DeadlockError(`${this.what}: the function requested its own key, which would deadlock; use another key`, []);
     const result = this.#waiters.wait(caller.left);
     this.#callers.add(caller);
     this.#late.add(caller);
@@ -200,7 +200,7 @@ async function execute(run: Run, { callback, keep = SHORTEST_KEEP }: Caller, bef
 
 function decodeResult(what: string, { end, result = "" }: Begun): unknown {
   const { value, error } = (end === "ONCE_END_PANICKED" ? undefined : parseObject(textOf(result))) ?? {};
-  if (typeof error === "string") throw new FlightError(`${what} has failed in another client: ${error}`, error);
+  if (typeof error === "string") throw new FlightError(`${what} failed in another client: ${error}`, error);
   if (error === undefined && value !== undefined) return value;
-  throw new RefusedError(`${what}: the once of this name has a result that no flight has stored; use another name, or delete the once`, "MISMATCH");
+  throw new RefusedError(`${what}: the name is already in use by a Once object; use another name or delete the object`, "MISMATCH");
 }

@@ -127,7 +127,7 @@ export class Transport {
       if (!this.#following && this.#everAnswered && this.#nodes.length > 1) {
         this.#following = true;
         followLeaders(this, this.#nodes, this.#connections, this.#closed).then(() => (this.#following = false), (error: unknown) => {
-          if (!this.#closed.aborted) process.emitWarning(`the search for new leaders has failed: ${String(error)}`, "CoorddWarning");
+          if (!this.#closed.aborted) process.emitWarning(`watching for leader changes failed: ${String(error)}`, "CoorddWarning");
         });
       }
       if (attempt.kind === "answer") return attempt as Answer<T>;
@@ -157,7 +157,7 @@ export class Transport {
         continue;
       }
       const limit = request.persistent ? Infinity : Math.min(this.settings.outageLimit, this.#everAnswered ? Infinity : FIRST_CONTACT_LIMIT);
-      if (rounds >= 1 && outage >= limit) throw this.unavailable(`no node has answered for ${limit} ms`);
+      if (rounds >= 1 && outage >= limit) throw this.unavailable(`no node has responded for ${limit} ms`);
       this.retrying(attempt, request.path, attempt.reason);
       if (Number.isInteger(rounds)) {
         const pause = Math.min(backoff(rounds - 1), limit - outage);
@@ -221,10 +221,10 @@ export class Transport {
 
   /** Returns an error that names each node and its last fault. */
   unavailable(why: string): UnavailableError {
-    const nodes = this.#nodes.map(({ endpoint, fault }) => `${endpoint.address}: ${fault?.reason ?? "no fault seen"}`);
+    const nodes = this.#nodes.map(({ endpoint, fault }) => `${endpoint.address}: ${fault?.reason ?? "no error recorded"}`);
     const advice = this.#mayBeRestored()
       ? "if the cluster was replaced, create a new Client or restart the program"
-      : "check the endpoints, and that most nodes are running";
+      : "check the endpoints and that a majority of nodes are running";
     return new UnavailableError(`${why} (${nodes.join("; ")}); ${advice}`);
   }
 

@@ -101,7 +101,7 @@ export class Watchdog {
       this.#setTimer();
     } else {
       this.close();
-      this.fail(new Error(`no answer in ${Math.round(this.#limit)} ms`));
+      this.fail(new Error(`no response in ${Math.round(this.#limit)} ms`));
     }
   }
 }

@@ -31,7 +31,7 @@ test("wrong settings throw, and name the setting", () => {
     [{ tokenFile: join(directory, "missing") }, /missing.*ENOENT/],
     [{ caFile: file("ca", "text") }, /no PEM certificate/],
     [{ certFile: file("cert", "text") }, /set both certFile/],
-    [{ cluster: "a\nb" }, /is not an id/],
+    [{ cluster: "a\nb" }, /is not a valid cluster ID/],
   ];
   for (const [options, message] of wrong) assert.throws(() => new Client({ endpoints: "localhost:7600", ...options }), message);
   assert.throws(() => new Client("localhost:7600"), /the options must be an object/);

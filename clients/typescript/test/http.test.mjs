@@ -88,7 +88,7 @@ test("a connection is dropped after a timeout, so that a late answer reaches nob
   let requests = 0;
   const { get, sockets } = await serve(t, (socket) => ++requests !== 2 && socket.write(ok + sized));
   await get();
-  assert.equal((await get({ timeout: 10 })).fault, "no answer in 10 ms");
+  assert.equal((await get({ timeout: 10 })).fault, "no response in 10 ms");
   await until(() => sockets[0].closed);
 });
 

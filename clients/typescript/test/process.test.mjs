@@ -89,7 +89,7 @@ test("an error in the renewal thread is reported as a warning", async (t) => {
   const [[worker]] = await Promise.all([once(process, "worker"), locks.request("thread error", () => {})]);
   const { mock } = t.mock.method(process, "emitWarning", () => {});
   worker.emit("error", new Error("out of memory"));
-  assert.match(mock.calls[0].arguments[0], /renews leases.*out of memory/);
+  assert.match(mock.calls[0].arguments[0], /lease renewal thread.*out of memory/);
 });
 
 test("a further lock needs no AbortController and no message to the thread, and its signal is right after the release", async (t) => {

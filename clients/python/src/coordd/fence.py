@@ -87,8 +87,8 @@ class Table:
         """Validate the arguments without accessing the database."""
         if not _TABLE_NAME.fullmatch(name):  # the statements contain the name without quotes
             raise ValueError(
-                f"the name {name!r} of the fence table must have 1 to 63 letters, digits and underscores, "
-                "optionally after a schema and a dot"
+                f"fence table name {name!r} must be 1 to 63 letters, digits and underscores, "
+                "optionally qualified with a schema"
             )
         self._dialect = dialect
         self._sql = _statements(dialect, name)
@@ -123,15 +123,15 @@ class Table:
             raise _stale(resource, token, self._read(cursor, resource))
         if _has_no_transaction(cursor):
             raise Error(
-                f"check fencing token of {resource}: the connection is in autocommit mode, so the check protects "
-                "no later write; begin a transaction first"
+                f"check fencing token of {resource}: the connection is in autocommit mode, so the check cannot protect "
+                "later writes; begin a transaction first"
             )
 
     def _read(self, cursor: Cursor, resource: str) -> int:
         _execute(cursor, self._sql.read, (resource,))
         rows = cursor.fetchall()
         if not rows:
-            raise Error(f"check fencing token of {resource}: its row was deleted meanwhile; roll back and try again")
+            raise Error(f"check fencing token of {resource}: its row was deleted concurrently; roll back and retry")
         return int(rows[0]["token"] if isinstance(rows[0], Mapping) else rows[0][0])
 
 
@@ -171,20 +171,20 @@ def _statements(dialect: str, name: str) -> _Statements:
             "ON DUPLICATE KEY UPDATE token = GREATEST(token, VALUES(token))",
             f"{read} %s FOR UPDATE",
         )
-    raise ValueError(f"the fence table has the unknown dialect {dialect!r}: use 'postgres', 'sqlite' or 'mysql'")
+    raise ValueError(f"unknown SQL dialect {dialect!r}: use 'postgres', 'sqlite' or 'mysql'")
 
 
 def _check_arguments(resource: str, token: int) -> None:
     """Refuse values that the database would refuse or change. A truncated name would stand for another resource."""
     if not isinstance(resource, str):
-        raise TypeError(f"the name of the resource must be a str, not {type(resource).__name__}")
+        raise TypeError(f"the resource name must be a str, not {type(resource).__name__}")
     if not isinstance(token, int) or isinstance(token, bool):
         raise TypeError(f"the fencing token must be an int, such as hold.token, not {type(token).__name__}")
     size = len(resource.encode())
     if not 1 <= size <= _MAX_RESOURCE:
-        raise ValueError(f"the name of the resource has {size} bytes, not 1 to {_MAX_RESOURCE}")
+        raise ValueError(f"the resource name is {size} bytes; must be 1 to {_MAX_RESOURCE}")
     if "\0" in resource:
-        raise ValueError(f"the name {resource!r} of the resource has a NUL character")
+        raise ValueError(f"the resource name {resource!r} contains a NUL character")
     if token == 0:
         raise ValueError(f"{resource}: no fencing token: shared locks and permits have none; use an exclusive lock")
     if not 0 < token <= _MAX_TOKEN:
@@ -196,14 +196,14 @@ def _execute(cursor: Cursor, statement: str, parameters: tuple[object, ...] = ()
     if inspect.isawaitable(result):  # the statement has not run, and rowcount is that of an earlier one
         if inspect.iscoroutine(result):
             result.close()
-        raise TypeError("a fence table needs a DB-API cursor, not an asynchronous one; use fence.changed with that")
+        raise TypeError("a fence table needs a DB-API cursor, not an asynchronous one; use fence.changed instead")
 
 
 def _rowcount(cursor: Cursor) -> int:
     count = cursor.rowcount
     if not isinstance(count, int) or count < 0:
         raise Error(
-            f"the driver does not say how many rows were changed (rowcount is {count}), so the fencing token may be "
+            f"the driver did not report how many rows were changed (rowcount is {count}), so the fencing token may be "
             "stale; roll back, and pass the cursor that has just executed the statement"
         )
     return count

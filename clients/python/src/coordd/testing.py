@@ -34,7 +34,7 @@ _FLAGS = (
 _IGNORED_VARIABLES = ("COORDD_", "OTEL_", "NOTIFY_SOCKET", "WATCHDOG_")
 
 _HOW_TO_GET = (
-    "install the package coordd, or run `make build` in its source tree; "
+    "install the coordd server, or run `make build` in its source tree; "
     "then put coordd on PATH, or set COORDD_BINARY to its path"
 )
 
@@ -84,7 +84,7 @@ def _await_ready(program: str, process: subprocess.Popen[bytes], log: Path, time
         status = process.poll()  # before the log is read, so that an error has the last lines
         text = log.read_text(encoding="utf-8", errors="replace")
         if status is not None:
-            raise Error(f"{program} ended with status {status} when it started. Its log:\n{text[-_LOG_TAIL:]}")
+            raise Error(f"{program} exited with status {status} during startup. Its log:\n{text[-_LOG_TAIL:]}")
         endpoint = _ready_endpoint(text)
         if endpoint:
             return endpoint

@@ -18,7 +18,7 @@ Everything below `runner` is written as coroutines that belong to no event loop.
 names a socket, a time and flags. So a thread runs its own calls, and a call can move to the client's thread at any
 wait. That thread renews the leases. No code of the program runs in it, so the program cannot block it.
 
-These modules have no mutex for which a signal handler, a finalizer or a forked child could wait for ever. Threads share
+These modules have no mutex for which a signal handler, a finalizer or a forked child could wait forever. Threads share
 state only through single operations on lists, sets and dicts, which are atomic, and iterate over copies.
 
 Copy a shared container with `list`, `set` or `dict`, never with its `copy` method or a slice. Before Python 3.12, those

@@ -29,28 +29,28 @@ def check_name(name: str, reserve: int = 0) -> str:
     limit = _MAX_NAME - reserve
     has_controls = not name.isprintable() and any(unicodedata.category(c) in ("Cc", "Cs") for c in name[:limit])
     if has_controls or not 0 < len(name.encode()) <= limit:
-        raise ValueError(f"the name {name[:80]!r} is not 1 to {limit} bytes of UTF-8 without control characters")
+        raise ValueError(f"name {name[:80]!r} must be 1 to {limit} bytes of UTF-8 without control characters")
     return name
 
 
 def check_count(argument: str, count: int, most: int = 1 << 40) -> int:
     """Return a whole number from 1 up, or raise TypeError or ValueError."""
     if not 1 <= operator.index(count) <= most:
-        raise ValueError(f"{argument} is {count}; choose 1 to {most:,}")
+        raise ValueError(f"{argument} is {count}; must be 1 to {most:,}")
     return int(count)
 
 
 def check_seconds(argument: str, seconds: float) -> float:
     """Return a finite time from 0 up, or raise ValueError."""
     if not 0 <= seconds < math.inf:
-        raise ValueError(f"{argument} is {seconds}; choose 0 or more seconds")
+        raise ValueError(f"{argument} is {seconds}; must be 0 or more seconds")
     return seconds
 
 
 def check_keep(keep: float, zero: str) -> float:
     """Return the seconds for which a result stays, or raise ValueError. `zero` says what 0 does."""
     if keep and not 0.001 <= keep <= _MAX_KEEP:
-        raise ValueError(f"keep is {keep}; choose 0.001 to {_MAX_KEEP:,} seconds, or 0 to {zero}")
+        raise ValueError(f"keep is {keep}; must be 0.001 to {_MAX_KEEP:,} seconds, or 0 to {zero}")
     return keep
 
 
@@ -73,14 +73,14 @@ def durations(**seconds: float) -> Json:
 def idle_timeout(seconds: float | None) -> Json:
     """Return the field for an idle timeout, or none, because older nodes refuse it."""
     if seconds is not None and not 1 <= seconds <= _MAX_IDLE_TIMEOUT:
-        raise ValueError(f"idle_timeout is {seconds}; choose 1 to {_MAX_IDLE_TIMEOUT:,} seconds")
+        raise ValueError(f"idle_timeout is {seconds}; must be 1 to {_MAX_IDLE_TIMEOUT:,} seconds")
     return durations(idle_timeout=seconds or 0)
 
 
 def lock_names(names: Iterable[str]) -> tuple[str, ...]:
     """Return the names of locks that are taken together, in order and each once."""
     if isinstance(names, str):
-        raise TypeError("names is one str; give a list of names")
+        raise TypeError("names must be a list of names, not a single str")
     unique = tuple(sorted(set(map(check_name, names))))
     check_count("the number of names", len(unique), _MAX_LOCKS)
     return unique
@@ -122,14 +122,14 @@ def key_bytes(key: str) -> bytes:
 def flight_key(name: str, key: str) -> str:
     """Return the name of the once for a key of a flight, or raise TypeError or ValueError."""
     if (size := len(name.encode()) + len(key_bytes(key))) >= _MAX_NAME:
-        raise ValueError(f"the name and the key have {size:,} bytes, more than {_MAX_NAME - 1}; use a hash of the key")
+        raise ValueError(f"name and key total {size:,} bytes (limit {_MAX_NAME - 1}); use a hash of the key")
     return check_name(name + "/" + key)  # a format would give the name of an enum's member
 
 
 def map_key(key: str) -> str:
     """Return a key of a map as the API has it, or raise TypeError or ValueError."""
     if len(data := key_bytes(key)) > _MAX_KEY:
-        raise ValueError(f"the key has {len(data):,} bytes, more than {_MAX_KEY:,}; use a hash of it")
+        raise ValueError(f"key is {len(data):,} bytes (limit {_MAX_KEY:,}); use a hash of the key")
     return encode(data)
 
 
@@ -142,8 +142,8 @@ def element(item: object) -> bytes:
     """Return an item as JSON, or raise TypeError or ValueError."""
     data = json.dumps(item, separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode()
     if len(data) > _MAX_ELEMENT:
-        raise ValueError(f"the item has {len(data):,} bytes as JSON, more than {_MAX_ELEMENT:,}; "
-                         "store it elsewhere, and send its key")
+        raise ValueError(f"item is {len(data):,} bytes as JSON (limit {_MAX_ELEMENT:,}); "
+                         "store it elsewhere and send a reference")
     return data
 
 
@@ -160,5 +160,5 @@ def retry_policy(max_attempts: int, dead_letter: str, backoff: float, max_backof
 def bucket(rate: float, burst: int) -> Json:
     """Describe the bucket of a limiter."""
     if not rate >= 0:
-        raise ValueError(f"rate is {rate}; choose 0 or more tokens a second")
+        raise ValueError(f"rate is {rate}; must be 0 or more tokens per second")
     return {"rate": min(float(rate), sys.float_info.max), "burst": check_count("burst", burst)}

@@ -131,7 +131,7 @@ class Calls:
                 return None if answer is None else self._grants[-1]
             except Stopped:
                 pass
-        raise ClientClosed(f"{call.what}: the client shuts down, and takes no new work")
+        raise ClientClosed(f"{call.what}: the client is shutting down")
 
     async def change(self, call: Call) -> Json | None:
         """Make a call that holds nothing afterwards. Return None if its deadline passes, or the object is in use."""
@@ -149,7 +149,7 @@ class Calls:
             if refusal.reason != "NOT_FOUND":
                 raise
         if not grant.ended:  # the session stays open until the work under the hold has ended (rule K7)
-            grant.session.lose("the cluster does not know it any more", over=True)
+            grant.session.lose("it no longer exists in the cluster", over=True)
         raise grant.error()
 
     def grant(self, what: str, session: Session, request_id: str, answer: Json) -> Grant:
@@ -293,7 +293,7 @@ class Calls:
             return {"try": True}
         limit = _MAX_WAITING if native.has_poll() else _MAX_WAITING_WITHOUT_POLL
         if len(self.nodes.waiting) >= limit:
-            raise Refused(f"{call.what}: {limit:,} calls of this client wait in the cluster, the most allowed; "
+            raise Refused(f"{call.what}: this client has reached its limit of {limit:,} blocked calls; "
                           "wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "waits"})
         fields: Json = {"wait_limit": format_duration(max(seconds, 0.001)) if seconds < LONGEST_WAIT else _NO_LIMIT}
         if lineage := self._lineage(call):
@@ -301,7 +301,7 @@ class Calls:
         return fields
 
     def _no_answer(self, call: Call) -> Unavailable:
-        return Unavailable(f"{call.what}: no answer {_GRACE:g} s after its timeout{self.nodes.faults()}; "
+        return Unavailable(f"{call.what}: no response {_GRACE:g} s after the timeout{self.nodes.faults()}; "
                            "check the cluster with coordctl status")
 
 

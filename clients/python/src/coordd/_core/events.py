@@ -12,10 +12,10 @@ _logger = logging.getLogger("coordd")
 
 _MAX_UNWRITTEN = 4_096  # beyond that, the oldest are dropped
 _EVENTS = {
-    "retry": (logging.DEBUG, "repeating %(path)s, which failed at %(node)s: %(reason)s"),
-    "failover": (logging.WARNING, "node %(node)s has failed: %(reason)s; trying %(next)s"),
-    "lost": (logging.ERROR, "%(object)s is lost, because %(reason)s"),
-    "restored": (logging.WARNING, "continuing at %(node)s in cluster %(cluster)s, which was restored from a backup"),
+    "retry": (logging.DEBUG, "retrying %(path)s, which failed at %(node)s: %(reason)s"),
+    "failover": (logging.WARNING, "node %(node)s failed: %(reason)s; trying %(next)s"),
+    "lost": (logging.ERROR, "%(object)s was lost because %(reason)s"),
+    "restored": (logging.WARNING, "switching to %(node)s in cluster %(cluster)s, which was restored from a backup"),
     "failed": (logging.WARNING, "%(object)s: %(reason)s"),
     "overrun": (logging.ERROR, "%(object)s is lost and may have another holder, but its block is still running; "
                                "%(action)s\n%(stack)s"),

@@ -25,7 +25,7 @@ from .runner import open_blocks
 from .sessions import Session
 from .waiting import Deadline, Flag, Job, Stopped, within
 
-_ONLY_FOR_WAITERS = "0.000000001s"  # a keep of 0 means for ever
+_ONLY_FOR_WAITERS = "0.000000001s"  # a keep of 0 means forever
 _OLD_NODE_DELAY = 50.0  # seconds; a node up to release 0.3.0 ignores `try` in a repeated call, and waits
 
 # The calls in whose functions the present code runs or was started.
@@ -50,11 +50,11 @@ def parse_result(name: str, result: bytes) -> Any:
         members = None
     if isinstance(members, dict):
         if isinstance(text := members.get("error"), str):
-            raise FlightError(f"flight {name}: the function of another caller has failed: {text}", text=text)
+            raise FlightError(f"flight {name}: another caller's function failed: {text}", text=text)
         if "value" in members and "error" not in members:
             return members["value"]
-    raise Refused(f"flight {name}: the once of this name has a result that no flight has stored; "
-                  "choose another name, or delete the once", reason="MISMATCH")
+    raise Refused(f"flight {name}: the name is already in use by a Once object; "
+                  "choose another name or delete the object", reason="MISMATCH")
 
 
 def _refuse_constant(name: str) -> NoReturn:
@@ -126,7 +126,7 @@ class SharedCall:
             self.traceback = result.__traceback__
             if not self.callers:
                 self.link.log.report("failed", result, object=self.what,
-                                     reason="its function has failed after its callers had left")
+                                     reason="the function failed after all callers had stopped waiting")
         self.result = result  # before the hold ends, because a shutdown then closes the client
         calls.finish(grant)
         self._finish()
@@ -214,7 +214,7 @@ class Caller:
             self._enter(calls)
             await within(self.call.answered.wait(self._deadline.left()), math.inf, *stops)
         except Stopped:
-            raise ClientClosed(f"flight {self._name}: the client shuts down, and takes no new work") from None
+            raise ClientClosed(f"flight {self._name}: the client is shutting down") from None
         if not self.call.grant or self.call.done.is_set:
             return None
         self.must_start = True  # first, because a signal handler can raise an exception after any step
@@ -232,10 +232,10 @@ class Caller:
         if self.admitted and isinstance(call.result, bytes):
             return call.result
         if not done or self._deadline.left() <= 0:
-            state = "; its function goes on in this process" if call.has_begun() and not done else ""
+            state = "; the function is still running in this process" if call.has_begun() and not done else ""
             raise NotAcquired(f"{call.what}: no result within the timeout{call.link.nodes.faults()}{state}")
         if self._chosen and call.grant and call.has_begun() and not call.grant.loss():  # it would do the same again
-            raise Error(f"{call.what}: its function was cancelled or has released its hold; let it return or raise")
+            raise Error(f"{call.what}: the function was cancelled or released its hold; it must return or raise")
         return None
 
     def close(self) -> None:
@@ -248,7 +248,7 @@ class Caller:
     def _enter(self, calls: Calls) -> None:
         for outer in _running.get():
             if outer.name == self._name and outer.link is calls.link and not outer.done.is_set:
-                raise ReentrantUse(f"{outer.what}: its function has asked for its own key, and would wait for itself; "
+                raise ReentrantUse(f"{outer.what}: the function requested its own key, which would deadlock; "
                                    "use another key")
         self.call = new = SharedCall(calls, self._name)
         self.must_start = True

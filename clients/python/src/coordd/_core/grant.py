@@ -56,13 +56,13 @@ class Grant:
                 self._stop_work()
                 if why != LOST_BY_CLOSE:
                     self.watchdog.log.report("lost", object=self.what, reason=self._loss)
-        return self._loss or ("the program stops, and its grace period is over" if self.cancelled else "")
+        return self._loss or ("the shutdown grace period expired" if self.cancelled else "")
 
     def error(self) -> HoldLost:
         """Return the error that says why the hold is lost, or that it has ended."""
         if why := self.loss():
-            return HoldLost(f"{self.what}: lost, because {why}; somebody else may have it now")
-        return HoldLost(f"{self.what}: it is not held any more; acquire it again")
+            return HoldLost(f"{self.what}: lost because {why}; another client may hold it now")
+        return HoldLost(f"{self.what}: no longer held; acquire it again")
 
     def check(self) -> None:
         """Raise HoldLost unless the hold is valid."""

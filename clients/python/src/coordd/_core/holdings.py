@@ -106,7 +106,7 @@ class Holdings(Generic[H]):
             holds = self._by_object.get(("lock", name))
             for hold, origin in dict(holds).items() if holds else ():
                 if origin.owner is owner and not (hold._grant.ended or hold._grant.loss()) and origin.is_running():
-                    raise ReentrantUse(f"lock {name}: this {owner_kind} holds it already, and locks are not "
+                    raise ReentrantUse(f"lock {name}: this {owner_kind} already holds it, and locks are not "
                                        "re-entrant; pass the hold to the inner code instead of acquiring the lock "
                                        "again")
 

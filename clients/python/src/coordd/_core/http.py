@@ -21,7 +21,7 @@ _MAX_BODY = 64 << 20  # bytes; a node's answer has at most 4 MiB before it becom
 _READ_SIZE = 64 << 10
 _MAX_IDLE_SECONDS = 30.0  # less than a node and most proxies allow
 
-_NOT_HTTP = "it does not answer in HTTP; check the port and TLS, and upgrade coordd if it is older than this client"
+_NOT_HTTP = "the response is not HTTP; check the port and TLS, and upgrade coordd if it is older than this client"
 
 # What reading or writing can raise. ValueError is a malformed response.
 FAILURES = (OSError, EOFError, ValueError)
@@ -149,7 +149,7 @@ class Connection:
         if not b"HTTP/".startswith(self._received[:5]):
             raise ValueError(_NOT_HTTP)
         if len(self._received) > _MAX_HEAD:
-            raise ValueError("the head of its answer is too long")
+            raise ValueError("the response headers are too large")
         return None
 
     async def _read_part(self) -> None:
@@ -171,7 +171,7 @@ class Connection:
 
     async def _read_exactly(self, size: int) -> bytearray:
         if not 0 <= size <= _MAX_BODY - len(self._body):
-            raise ValueError("its answer is too large")
+            raise ValueError("the response is too large")
         while len(self._received) < size:
             await Wait(self)
             self._receive()
@@ -180,7 +180,7 @@ class Connection:
     async def _read_until(self, separator: bytes) -> bytearray:
         while (end := self._received.find(separator)) < 0:
             if len(self._received) > _MAX_HEAD:
-                raise ValueError("the head of its answer is too long")
+                raise ValueError("the response headers are too large")
             await Wait(self)
             self._receive()
         return _cut(self._received, end + len(separator))

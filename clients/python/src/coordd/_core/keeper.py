@@ -64,7 +64,7 @@ class Keeper:
             except Stopped:
                 pass
             except Exception as error:
-                self._log.report("error", error, reason="background work of the coordd client has failed")
+                self._log.report("error", error, reason="a background task in the coordd client failed")
 
         job.done.listen(report)
         self.advance(job)
@@ -85,7 +85,7 @@ class Keeper:
                     if not job.done.is_set and (wait := job.step()):
                         self._begin_wait(job, wait)
         except BaseException as error:
-            self._log.report("error", error, reason="the thread of the coordd client has failed; closing the client")
+            self._log.report("error", error, reason="the coordd background thread failed; closing the client")
             self.failed.set()
         finally:
             for wait, wake in self._waits.values():

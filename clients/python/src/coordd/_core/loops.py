@@ -165,7 +165,7 @@ class Worker(Loop):
     def report(self, attempt: int, error: Exception) -> None:
         """Log the error of a job."""
         self._link.log.report("failed", error, object=self._channel.what,
-                              reason=f"attempt {attempt} at a job has failed: {error!r}")
+                              reason=f"job failed on attempt {attempt}: {error!r}")
 
     async def _receive(self, calls: Calls) -> Grant:
         while True:

@@ -134,7 +134,7 @@ class Nodes:
             if not self.answered.is_set:
                 limit = min(limit, _FIRST_CONTACT_LIMIT)
             if failures >= len(self.all) and native.monotonic() - min(began, self._outage_began) >= limit:
-                raise Unavailable(f"no node has served this client for {limit:g} s{self.faults()}; {self._advice()}")
+                raise Unavailable(f"no node has been available for {limit:g} s{self.faults()}; {self._advice()}")
 
     async def attempt(self, request: Request, node: Node | None = None) -> Json:
         """Send a request once, and return its answer. Raise Refused or Repeat.
@@ -157,7 +157,7 @@ class Nodes:
             raise self.failed(request, fault_of(error)) from None
         body = parse_answer(head.status, content)
         if body is None:
-            raise self.failed(request, f"its answer with status {head.status} is not one of coordd")
+            raise self.failed(request, f"the response (status {head.status}) is not from a coordd server")
         if "error" not in body:
             self._follow(request, head)
             request.in_doubt = was_in_doubt
@@ -267,7 +267,7 @@ class Nodes:
         except BaseException as error:
             connection.close()
             if isinstance(error, Stopped) and stops and stops[0].is_set:
-                raise _Waiting("the node has failed another request") from None
+                raise _Waiting("another request to this node failed") from None
             raise
         if not request.stream:
             node.pool.put(connection, renewal)
@@ -321,14 +321,14 @@ class Nodes:
 
     def _advice(self) -> str:
         if not self._settings.cluster and all(node.reason == "WRONG_CLUSTER" for node in self.all):
-            return "if the cluster was replaced, make a new client or restart the program"
-        return "check that coordd runs, and the endpoints (COORD_ENDPOINTS)"
+            return "if the cluster was replaced, create a new client or restart the program"
+        return "check that coordd is running and the endpoints (COORD_ENDPOINTS) are correct"
 
 
 def fault_of(error: BaseException) -> str:
     """Say what an error of a connection means, or raise it if it is an alarm of the program."""
     native.raise_if_alarm(error)
-    known = {Stopped: "no answer in time", EOFError: "it closed the connection"}
+    known = {Stopped: "no response in time", EOFError: "it closed the connection"}
     return next((text for kind, text in known.items() if isinstance(error, kind)), str(error) or type(error).__name__)
 
 
@@ -341,5 +341,5 @@ def _check_files(connection: http.Connection) -> None:
     """Refuse a wait on one of the last files. A new file gets the lowest free number, so the number tells."""
     limit = os.sysconf("SC_OPEN_MAX") if hasattr(os, "sysconf") else -1
     if 0 < limit <= connection.fileno + min(_SPARE_FILES, limit // 4):
-        raise Refused(f"each wait needs a file, and this process has used up most of its {limit:,}; raise the limit "
+        raise Refused(f"too many blocked calls for this process's limit of {limit:,} open files; raise the limit "
                       "(ulimit -n), or wait for fewer objects at a time", reason="LIMIT", metadata={"limit": "files"})

@@ -42,8 +42,8 @@ class Holdable(Subject):
 
     async def require(self, calls: Calls, timeout: float | None) -> Grant:
         """Return the grant, or raise NotAcquired with the holders."""
-        if timeout is not None and timeout < 0:  # Lock.acquire takes -1 for ever, so it must not mean 0 here
-            raise ValueError(f"timeout is {timeout}; choose 0 or more seconds, or None to wait for ever")
+        if timeout is not None and timeout < 0:  # Lock.acquire takes -1 forever, so it must not mean 0 here
+            raise ValueError(f"timeout is {timeout}; must be 0 or more seconds, or None to wait forever")
         if grant := await self.acquire(calls, Deadline(timeout)):
             return grant
         holders = []
@@ -139,8 +139,8 @@ class Once:
             return grant
         result = self._result(calls, grant)
         if grant.answer.get("end") == "ONCE_END_PANICKED":
-            raise Error(f"{self.what}: its function has panicked in a Go program: {result.decode(errors='replace')}; "
-                        "delete it to run the function again")
+            raise Error(f"{self.what}: the function panicked in a Go program: {result.decode(errors='replace')}; "
+                        "delete the object to run the function again")
         return result or b"null"
 
     async def complete(self, calls: Calls, run: Grant, result: bytes, keep: float = 0) -> bool:
@@ -181,7 +181,7 @@ class Once:
                     is_new_work=is_new_work)
         if grant := await calls.hold(call):
             return grant
-        raise NotAcquired(f"{self.what}: somebody else still runs its function after {timeout} s")
+        raise NotAcquired(f"{self.what}: another caller is still running the function after {timeout} s")
 
     @staticmethod
     def _result(calls: Calls, grant: Grant) -> bytes:
@@ -250,7 +250,7 @@ class Channel:
         return Call(self.what, f"channels:{verb}", fields, deadline, ("chan", self.name, verb))
 
     def _error(self, refusal: Refused) -> Error:
-        return QueueClosed(f"{self.what}: it is closed") if refusal.reason == "CLOSED" else refusal
+        return QueueClosed(f"{self.what} is closed") if refusal.reason == "CLOSED" else refusal
 
 
 async def settle(calls: Calls, delivery: Grant, verb: str, **fields: Any) -> None:

@@ -19,7 +19,7 @@ _MAX_SESSIONS = 10_000  # as many as one request can renew
 _MAX_IDLE = 16
 _MAX_OPENING = 8
 
-CLOSED = "the client is closed; make a new one"
+CLOSED = "the client is closed; create a new one"
 LOST_BY_CLOSE = "the client was closed"
 _EXPIRED = "its lease was not renewed in time"
 
@@ -66,7 +66,7 @@ class Session:
     def loss(self) -> str:
         """Return why the session is lost, or "". Once it is lost, it stays so."""
         if os.getpid() != self._pid:
-            return "it belongs to the parent of this process"
+            return "it belongs to the parent process"
         if not self._loss and self.renewed.age() >= self._lifetime:
             self.lose(_EXPIRED)
         return self._loss
@@ -138,7 +138,7 @@ class Sessions:
         """Give up a session with everything in it (rule K5). `closed` is set when the cluster knows, or never will."""
         if session.dropped.is_set or not session.is_of_this_process():
             return
-        session.lose("it was given up")
+        session.lose("it was abandoned")
         done = self._keeper.spawn(self._end(session))
         done.listen(session.dropped.set)  # even if the client's thread has exited
         done.listen(session.closed.set)
@@ -212,7 +212,7 @@ class Sessions:
 
     async def _open(self) -> Session:
         if len(self._live) + _MAX_OPENING > _MAX_SESSIONS:
-            raise Refused(f"this client has about {_MAX_SESSIONS:,} holds and calls, the most allowed; release some",
+            raise Refused(f"this client is at its limit of about {_MAX_SESSIONS:,} holds and calls; release some",
                           reason="LIMIT", metadata={"limit": "sessions"})
         request = Request("sessions:open", {"ttl": format_duration(self._ttl), "who": self._who})
         answer = await self._nodes.send(request)

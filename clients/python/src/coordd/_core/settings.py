@@ -60,29 +60,29 @@ def parse_endpoints(endpoints: str | Sequence[str]) -> list[Endpoint]:
     for text in endpoints.replace(",", " ").split() if isinstance(endpoints, str) else endpoints:
         match = _ENDPOINT.fullmatch(text.strip())
         if not match or not 0 < int(match[3]) < 65536:
-            raise ValueError(f"endpoint {text!r} is not host:port; write it like 127.0.0.1:7600")
+            raise ValueError(f"endpoint {text!r} must be host:port, such as 127.0.0.1:7600")
         parsed.append(Endpoint(match[1] or match[2], int(match[3])))
     if not parsed:
-        raise ValueError("there is no endpoint; name at least one node, like 127.0.0.1:7600")
+        raise ValueError("no endpoints; specify at least one node, such as 127.0.0.1:7600")
     return list(dict.fromkeys(parsed))
 
 
 def check(settings: Settings, insecure: bool) -> Settings:
     """Return the settings, or raise ValueError."""
     if not 0.5 <= settings.ttl <= 86_400:
-        raise ValueError(f"ttl is {settings.ttl}; choose 0.5 to 86,400 seconds")
+        raise ValueError(f"ttl is {settings.ttl}; must be 0.5 to 86,400 seconds")
     if not settings.outage_limit > 0:
-        raise ValueError(f"outage_limit is {settings.outage_limit}; choose more than 0 seconds, or math.inf")
+        raise ValueError(f"outage_limit is {settings.outage_limit}; must be more than 0 seconds, or math.inf")
     if settings.cluster and not _HEADER_VALUE.fullmatch(settings.cluster):
-        raise ValueError(f"cluster {settings.cluster!r} is not the id of a cluster; coordctl status shows the id")
+        raise ValueError(f"cluster {settings.cluster!r} is not a valid cluster ID; see coordctl status")
     for endpoint in settings.endpoints:
         if settings.tls or endpoint.is_loopback():
             continue
         if settings.token:
-            raise ValueError(f"endpoint {endpoint} is on another machine, and a token needs TLS there; set ca_file")
+            raise ValueError(f"endpoint {endpoint} is remote, so sending a token requires TLS; set ca_file")
         if not insecure:
-            raise ValueError(f"endpoint {endpoint} is on another machine, and there is no TLS; "
-                             "set ca_file or COORD_CACERT, or insecure=True in a network that you trust")
+            raise ValueError(f"endpoint {endpoint} is remote, but TLS is not configured; "
+                             "set ca_file or COORD_CACERT, or insecure=True on a trusted network")
     return settings
 
 
@@ -92,7 +92,7 @@ def tls_source(
     """Return the source of the TLS context, or None if the program does not ask for TLS."""
     if given and not isinstance(given, bool):
         if not hasattr(given, "wrap_bio"):
-            raise TypeError(f"tls is {given!r}; pass True or an ssl.SSLContext, or name a PEM file with ca_file")
+            raise TypeError(f"tls is {given!r}; pass True or an ssl.SSLContext, or set ca_file to a PEM file")
         fixed = given
         return lambda: fixed
     if bool(cert_file) != bool(key_file):
@@ -120,7 +120,7 @@ def token_from_file(file: File) -> Callable[[], str] | None:
             data = saved.read(8192)
         token = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()
         if not _HEADER_VALUE.fullmatch(token):
-            raise ValueError("it does not contain one token; coordctl token new creates one")
+            raise ValueError("the file must contain exactly one token; create one with coordctl token new")
         return token
 
     return _Reloading([path], load).get

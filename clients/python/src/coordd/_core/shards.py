@@ -49,7 +49,7 @@ class ShardSet:
         limit = int((await describe(calls, "semaphore", self.name)).get("limit", 0))
         if limit and limit != self.n:
             raise Refused(f"shards {self.name}: the set has {limit} shards, not {self.n}; use the same number, or stop "
-                          "all workers and delete the semaphore of this name", reason="MISMATCH")
+                          "all workers and delete the semaphore with the same name", reason="MISMATCH")
 
 
 class OwnersWatch(Watch[list[Optional[Holder]]]):

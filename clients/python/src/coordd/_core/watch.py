@@ -70,7 +70,7 @@ class Watch(abc.ABC, Generic[T]):
                 line = await calls.nodes.send(request)
                 self._cluster = calls.nodes.cluster
             if "result" not in line:  # if the error is final, the next request gets it too
-                raise ValueError(line.get("error", {}).get("message", "its answer is not one of coordd"))
+                raise ValueError(line.get("error", {}).get("message", "the response is not from a coordd server"))
         except (Stopped, *http.FAILURES) as error:
             calls.nodes.failed(request, fault_of(error))
             await request.moved.wait(FIRST_PAUSE)

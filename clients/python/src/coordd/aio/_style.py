@@ -58,7 +58,7 @@ def failure(error: BaseException) -> BaseException:
     if isinstance(error, asyncio.CancelledError):
         if _is_cancelled():
             raise error
-        failed = RuntimeError("the function has awaited something that was cancelled")
+        failed = RuntimeError("the function awaited something that was cancelled")
         failed.__cause__ = error
         return failed
     if isinstance(error, (KeyboardInterrupt, SystemExit, GeneratorExit)):
@@ -73,7 +73,7 @@ def _is_cancelled() -> bool:
 def check_function(function: object) -> None:
     """Raise TypeError unless the client can call this."""
     if not callable(function):
-        raise TypeError(f"{function!r} is no function; pass the function without calling it")
+        raise TypeError(f"{function!r} is not callable; pass the function without calling it")
 
 
 async def call_program(function: Callable[..., object], *arguments: object) -> Any:
@@ -83,13 +83,13 @@ async def call_program(function: Callable[..., object], *arguments: object) -> A
 
 
 async def run_job(function: Callable[..., object], job: object) -> None:
-    """Run the function of a worker. If it has awaited something that was cancelled, only its job fails."""
+    """Run the function of a worker. If it awaited something that was cancelled, only its job fails."""
     try:
         await call_program(function, job)
     except asyncio.CancelledError as error:
         if _is_cancelled():
             raise
-        raise RuntimeError("the job has awaited something that was cancelled") from error
+        raise RuntimeError("the job awaited something that was cancelled") from error
 
 
 async def side_by_side(function: Callable[[], Awaitable[None]], count: int, stop: Flag) -> None:

@@ -24,7 +24,7 @@ class Flight:
         """Initialize the handle. Use `AsyncClient.flight` instead of calling this directly."""
         self.name = arguments.check_name(name, reserve=len("/"))
         self._runner = runner
-        self._keep = arguments.check_keep(keep, "give the value only to those who wait")
+        self._keep = arguments.check_keep(keep, "disable caching")
         self._interrupt = interrupt
 
     async def do(self, key: str, function: Callable[[Hold], object], timeout: float | None = None) -> Any:
@@ -46,10 +46,10 @@ class Flight:
         name, deadline = arguments.flight_key(self.name, key), Deadline(timeout)
         _style.check_function(function)
         if timeout is not None and timeout <= 0:  # elsewhere 0 means to try, which a flight cannot do
-            raise ValueError(f"timeout is {timeout}; choose more than 0 seconds, or None to wait for ever")
+            raise ValueError(f"timeout is {timeout}; must be more than 0 seconds, or None to wait forever")
         while True:
             caller = flights.Caller(name, deadline)
-            # Twice, because Ctrl-C can cut one close short, and the call would then hold the key for ever.
+            # Twice, because Ctrl-C can cut one close short, and the call would then hold the key forever.
             with contextlib.closing(caller), contextlib.closing(caller):
                 if grant := await run(self._runner, caller.join, spans.Subject("once", name, "exclusive")):
                     _style.spawn(partial(self._run, caller.call, grant, function), caller.call.end)

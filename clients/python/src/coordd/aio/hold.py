@@ -242,4 +242,4 @@ class Delivery(Hold):
                 self._guard.arm(grant)  # the element is still held
             raise
         except ClientClosed:
-            raise HoldLost(f"{grant.what}: lost, because the client was closed") from None
+            raise HoldLost(f"{grant.what}: lost because the client was closed") from None

@@ -78,7 +78,7 @@ class Barrier(_signatures.Barrier):
             passed = await run(
                 self._runner, lambda calls: self._rounds.leave(calls, arrival, succeeded), to_the_end=True)
         if not passed:
-            raise BrokenBarrierError(f"barrier {self.name}: it is broken, or was reset; reset() repairs it")
+            raise BrokenBarrierError(f"barrier {self.name} is broken or was reset; call reset() to reuse it")
         return arrival.index
 
     async def reset(self) -> None:

@@ -111,13 +111,13 @@ class Queue(_signatures.Queue):
         element, subject = arguments.element(item), Subject("chan", self.name, "send")
         arguments.check_seconds("delay", delay)
         if not await run(self._runner, lambda calls: self._channel.put(calls, element, delay, deadline), subject):
-            raise _style.Full(f"queue {self.name}: it is full")
+            raise _style.Full(f"queue {self.name} is full")
 
     async def _get(self, timeout: float | None) -> Delivery:
         deadline, subject = Deadline(timeout), Subject("chan", self.name, "receive")
         grant = await run(self._runner, lambda calls: self._channel.get(calls, deadline), subject)
         if grant is None:
-            raise _style.Empty(f"queue {self.name}: it is empty")
+            raise _style.Empty(f"queue {self.name} is empty")
         return Delivery(self._runner, grant, self._interrupt)
 
     def _give_back_dropped(self, grant: Grant) -> None:

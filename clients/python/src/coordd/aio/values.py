@@ -28,7 +28,7 @@ class Once:
         self.name = arguments.check_name(name)
         self._runner = runner
         self._once = operations.Once(f"once {name}", name)
-        self._keep = arguments.check_keep(keep, "keep the value for good")
+        self._keep = arguments.check_keep(keep, "keep the value forever")
         self._interrupt = interrupt
 
     async def do(self, function: Callable[[Hold], object], timeout: float | None = None) -> Any:

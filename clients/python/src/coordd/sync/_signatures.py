@@ -29,7 +29,7 @@ class Lock(abc.ABC):
         if timeout != -1 and (not blocking or timeout < 0):
             raise ValueError("timeout must be -1, or 0 or more seconds in a blocking call")
         if timeout > threading.TIMEOUT_MAX:
-            raise OverflowError("timeout is greater than threading.TIMEOUT_MAX; use -1 to wait for ever")
+            raise OverflowError("timeout is greater than threading.TIMEOUT_MAX; use -1 to wait forever")
         return self._acquire(0 if not blocking else None if timeout == -1 else timeout)
 
 
@@ -45,7 +45,7 @@ class Semaphore(abc.ABC):
         May raise Unavailable or Refused (for example, if the semaphore has a different value).
         """
         if not blocking and timeout is not None:
-            raise ValueError("a call that does not block cannot have a timeout")
+            raise ValueError("a non-blocking call cannot have a timeout")
         return self._acquire(timeout if blocking else 0)
 
 
@@ -125,5 +125,5 @@ class Election(abc.ABC):
 
 def _timeout(block: bool, timeout: float | None) -> float | None:
     if block and timeout is not None and timeout < 0:
-        raise ValueError(f"timeout is {timeout}; choose 0 or more seconds")
+        raise ValueError(f"timeout is {timeout}; must be 0 or more seconds")
     return timeout if block else 0

@@ -73,7 +73,7 @@ def failure(error: BaseException) -> BaseException:
 def check_function(function: object) -> None:
     """Raise TypeError unless the client can call this."""
     if not callable(function):
-        raise TypeError(f"{function!r} is no function; pass the function without calling it")
+        raise TypeError(f"{function!r} is not callable; pass the function without calling it")
     if inspect.iscoroutinefunction(function):
         raise TypeError(f"{function!r} is a coroutine function; use AsyncClient")
 
@@ -81,7 +81,7 @@ def check_function(function: object) -> None:
 def call_program(function: Callable[..., object], *arguments: object) -> Any:
     """Return the result of a function of the program. The forced interrupt recognizes this frame by its name."""
     if inspect.iscoroutine(result := function(*arguments)):  # it has not done its work
-        raise TypeError(f"the function has returned {result!r}; use AsyncClient")
+        raise TypeError(f"the function returned {result!r}; use AsyncClient")
     return result
 
 

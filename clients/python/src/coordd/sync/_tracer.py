@@ -137,4 +137,4 @@ def _tool() -> int:
             for event, callback in ("PY_START", _on_call), ("PY_RESUME", _on_call), ("INSTRUCTION", _on_instruction):
                 _monitoring.register_callback(tool, getattr(_monitoring.events, event), callback)
             return tool
-    raise RuntimeError("other tools use the ids 3 and 4 of sys.monitoring")
+    raise RuntimeError("sys.monitoring tool IDs 3 and 4 are already in use")

@@ -125,7 +125,7 @@ class _Acquirable:
         try:
             if not (hold := self._holdings.claim(self._target, self, _style.current(), block)):
                 raise self._NOT_HELD(f"{self._target.what}: the block has no hold to release; "
-                                     "after a `release` inside the block, acquire again before its end")
+                                     "after a `release` inside the block, acquire again before the block exits")
             hold.__exit__(kind, error, at)
         except BaseException:  # that of a signal handler may have prevented the release
             if hold := hold or self._holdings.claim(self._target, self, _style.current(), block):
@@ -214,7 +214,7 @@ class Condition(_signatures.Lock):
             grant, notified = run(
                 self._runner, lambda calls: operations.await_signal(calls, self.name, target, held, deadline))
         except BaseException as error:
-            held.mark_lost("a wait for its condition has failed")
+            held.mark_lost("waiting on its condition failed")
             if not isinstance(error, (Error, GeneratorExit)):  # the caller expects to hold the lock afterwards
                 with contextlib.suppress(Error):
                     grant = run(self._runner, lambda calls: operations.lock_again(calls, target, held))
