@@ -19,7 +19,7 @@ def test_retries_failovers_and_losses_are_logged(coordd_endpoints, operator, nam
             client.lock(name).acquire()
             client.lock(f"{name}/until the close").acquire()
             operator.take_away(client, "lock", name)
-    until(lambda: f"{name} is lost" in caplog.text)
+    until(lambda: f"{name} was lost" in caplog.text)
     events = [record.coordd for record in caplog.records]
     assert [event["event"] for event in events if event.get("node") == down][:2] == ["failover", "retry"]
     assert [event["object"] for event in events if name in event.get("object", "")] == [f"lock {name}"]

@@ -33,7 +33,7 @@ export interface ClientOptions {
   cluster?: string | undefined;
   /**
    * Rejects calls that would deadlock with a DeadlockError. The client assumes that a hold's callback or `await using`
-   * block waits forevery call started inside it, even calls that are not awaited. Default: false.
+   * block waits for every call started inside it, even calls that are not awaited. Default: false.
    */
   detectDeadlocks?: boolean | undefined;
 }
