@@ -79,7 +79,7 @@ test("wrong arguments throw or reject, and name the argument", async () => {
     [() => queue.put({ token: 1n }), /contains a bigint/],
     [() => queue.put(new Map([[1, 2]])), /contains a Map/],
     [() => queue.put({ text: "\ud800" }), /lone surrogate/],
-    [() => queue.put("x".repeat(65_535)), /has 65537 bytes/],
+    [() => queue.put("x".repeat(65_535)), /is 65537 bytes/],
     [() => queue.put(1, { delay: -1 }), /delay \(ms\)/],
     [() => queue.setRetryPolicy({ backoff: Infinity }), /backoff \(ms\)/],
   ];
