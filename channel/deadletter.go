@@ -9,8 +9,8 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// The way of a dead letter: Fail sets it aside in its own channel, MoveDeadLetters moves it to the
-// dead-letter channel when that has room, which is mostly in the same entry, and Redrive sends it back.
+// Fail sets a dead letter aside in its original channel. MoveDeadLetters moves it to the dead-letter
+// channel as soon as there is space, usually in the same log entry. Redrive sends it back.
 
 // A backlog says that elements of a channel wait aside for a dead-letter channel. Each such channel has two
 // backlogs: one with its codec, and one with anyCodec.
@@ -86,15 +86,17 @@ func (t *Table) openDeadLetter(obj core.Object, codec string, owner quota.Client
 	return c, true
 }
 
-// MoveDeadLetters moves the elements that wait aside for a channel into it, as far as it has room.
-// It creates the channel if it was deleted, and returns the channels from which it has taken elements.
-// If the channel is short of bytes, it reads all of those for one whose first element is small enough.
+// MoveDeadLetters fills a dead-letter channel with as many set-aside elements as fit, and returns the
+// channels that they came from. It recreates the dead-letter channel if it was deleted. When the
+// channel is close to MaxBytes, MoveDeadLetters scans every source channel in search of a first
+// element that is small enough.
 func (t *Table) MoveDeadLetters(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, func(c channel) bool { return c.hasRoom("") })
 }
 
-// MoveDeadLettersQuickly is MoveDeadLetters, but turns to the next source only while an element of any size
-// would fit. So it reads no source from which it takes nothing. The machine uses it from its version 9 on.
+// MoveDeadLettersQuickly is like MoveDeadLetters, but continues to the next source channel only if a
+// maximum-size element would still fit. Every source that it visits therefore contributes an element.
+// State machine versions 9 and later use this method.
 func (t *Table) MoveDeadLettersQuickly(to core.Object) (sources []core.Object) {
 	return t.moveDeadLetters(to, channel.hasRoomForAny)
 }
@@ -132,9 +134,12 @@ func (t *Table) firstAside(c channel) withheldElement {
 	return w
 }
 
-// Redrive returns up to n dead letters of a channel to it, like new elements: those that are buffered
-// in the channel from, as far as there is room, and then those that wait aside. It returns Done and
-// their number, Busy if there is room for none of them, or Invalid, NotFound, Closed or Mismatch.
+// Redrive moves up to n dead letters back to the channel obj, where they count as new elements. It
+// first takes as many as fit from the dead-letter channel given by from, and then takes the ones set
+// aside in obj.
+//
+// Redrive returns Done and the number of elements moved, or Busy if none of them fit. The other
+// possible codes are Invalid, NotFound, Closed and Mismatch.
 func (t *Table) Redrive(obj, from core.Object, n int64) (core.Code, int64) {
 	c, exists := t.channels.Get(obj)
 	dead, hasDead := t.channels.Get(from)
@@ -216,8 +221,8 @@ func (t *Table) DeadLetters(obj core.Object, n int) (letters []core.DeadLetter) 
 	return letters
 }
 
-// BufferedDeadLetters yields the dead letters in the buffer of a channel, in the order in which they
-// are received. The Table must not change meanwhile.
+// BufferedDeadLetters yields the dead letters in a channel's buffer, in delivery order. The table must
+// not be modified during iteration.
 func (t *Table) BufferedDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
 	return func(yield func(*core.DeadLetter) bool) {
 		c, _ := t.channels.Get(obj)
@@ -229,8 +234,8 @@ func (t *Table) BufferedDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] 
 	}
 }
 
-// AsideDeadLetters yields the dead letters that wait aside in a channel, the oldest first. The Table
-// must not change meanwhile.
+// AsideDeadLetters yields the dead letters that are set aside in a channel, oldest first. The table
+// must not be modified during iteration.
 func (t *Table) AsideDeadLetters(obj core.Object) iter.Seq[*core.DeadLetter] {
 	return func(yield func(*core.DeadLetter) bool) {
 		c, _ := t.channels.Get(obj)

@@ -6,9 +6,10 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// This file has the elements that calls hold until they acknowledge them.
+// This file manages elements that have been received but not yet acknowledged.
 
-// Held returns the result that Commit returned for a hold, for a caller that asks again.
+// Held returns the result that Commit originally returned for a hold. It is used to respond to
+// retries.
 func (t *Table) Held(id core.ID, a core.Arm) core.Result {
 	c, _ := t.channels.Get(a.On)
 	d, ok := t.deliveries.Get(deliveryKey{c.number, id})
@@ -18,8 +19,8 @@ func (t *Table) Held(id core.ID, a core.Arm) core.Result {
 	return d.result()
 }
 
-// Holders yields the calls that hold elements of a channel, in the order of their ids. The Table must not
-// change meanwhile.
+// Holders yields the calls that hold elements of a channel, in ID order. The table must not be
+// modified during iteration.
 func (t *Table) Holders(obj core.Object) iter.Seq[core.ID] {
 	return func(yield func(core.ID) bool) {
 		c, _ := t.channels.Get(obj)
@@ -31,8 +32,8 @@ func (t *Table) Holders(obj core.Object) iter.Seq[core.ID] {
 	}
 }
 
-// Delivered yields each call that holds an element, and the length of the element and its DeadLetter
-// in bytes.
+// Delivered yields each call that holds an element, along with the element's size in bytes. The size
+// includes any dead-letter metadata.
 func (t *Table) Delivered() iter.Seq2[core.ID, int] {
 	return func(yield func(core.ID, int) bool) {
 		for key, d := range t.deliveries.All() {
@@ -43,8 +44,8 @@ func (t *Table) Delivered() iter.Seq2[core.ID, int] {
 	}
 }
 
-// Release ends a hold and returns its element to its old place, after any number of deliveries. The
-// machine uses Fail instead from its version 4 on.
+// Release ends a hold and returns the element to its original position, regardless of how often it has
+// been delivered. State machine versions 4 and later use Fail instead.
 func (t *Table) Release(id core.ID, a core.Arm, n int64) {
 	if n != 1 {
 		panic("channel: a hold is of one element")
@@ -53,10 +54,10 @@ func (t *Table) Release(id core.ID, a core.Arm, n int64) {
 	t.putBack(a.On, c, d)
 }
 
-// GiveBack ends a hold and returns its element to the buffer. After its first delivery the element
-// gets its old place. After a later one it goes behind all buffered elements, so that an element
-// that nobody can process does not block the others. For this it gets a new send number and, if
-// that is lower than its own, the priority of the last buffered element.
+// GiveBack ends a hold and returns the element to the buffer. After its first delivery, the element
+// regains its original position. After later deliveries it moves to the back, so that an element that
+// always fails cannot block the others. To move it there, GiveBack assigns a new send number and, if
+// necessary, lowers the priority to match the last buffered element.
 func (t *Table) GiveBack(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	t.requeue(obj, c, d)
@@ -80,7 +81,7 @@ func (t *Table) putBack(obj core.Object, c channel, d delivery) {
 	t.channels.Put(obj, c)
 }
 
-// Ack ends a hold and removes its element for good.
+// Ack ends a hold and permanently removes its element.
 func (t *Table) Ack(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	t.putCounted(obj, c, d.element, -1)

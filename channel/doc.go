@@ -1,75 +1,81 @@
-// Package channel is a part of coordd's state machine. Applications import coordd.dev/client.
+// Package channel implements channels for coordd's state machine. Applications should import
+// coordd.dev/client instead.
 //
-// A channel works as in Go, but between processes: senders wait while it is full, receivers wait
-// while it is empty, and with capacity 0 each waits for the other. A receiver may also ask to
-// acknowledge its element. Then it holds the element until it acknowledges it, or gives it back for
-// somebody else to receive.
+// A channel behaves like a Go channel, but works across processes. Senders block while it is full, and
+// receivers block while it is empty. If its capacity is 0, each side waits for the other. A receiver
+// can also opt in to acknowledgements. It then holds the element until it either acknowledges the
+// element or returns it for redelivery.
 //
-// The package stores the elements and decides whether an arm can proceed now. A [Table] is the state
-// of all channels. Package machine calls it as it calls the Table of package lock: Admit checks a
-// request, Ready tells whether it can proceed if no waiter is ahead of it on its side, and Commit
-// sends or receives. Whatever happens to a channel may let the first sender or the first receiver
-// proceed; the machine tries both. It also refuses the waiters that do not fit a channel that was
-// created after they came (Misfit).
+// A [Table] stores all channels and their elements. A single send or receive request is called an arm,
+// as in a select statement. The state machine calls Admit to validate an arm, Ready to check whether
+// it can proceed, and Commit to perform it.
 //
-// The package does not see the queues or the sessions. The machine tells it the time with SetClock, and
-// calls EndDelay at the time that DueAt returns.
+// Any change to a channel may unblock the first sender or the first receiver, so the state machine
+// tries both. When a channel is created, the state machine also uses Misfit to reject earlier waiters
+// whose settings conflict with it.
+//
+// The package has no access to wait queues or sessions. The state machine supplies the time through
+// SetClock, and calls EndDelay at the time returned by DueAt.
 //
 // # Invariants
 //
-//   - Each element is in one place: buffered, delayed, held by one call, or aside. It counts towards
-//     the capacity and towards MaxBytes until it is received for good.
-//   - Buffered elements are received in the order of their priority, the highest first, and within
-//     a priority in the order of their send numbers.
-//   - A channel of capacity 0 has no elements. A sender and a receiver proceed together, and the
-//     element goes from one to the other.
+//   - Each element is in exactly one state: buffered, delayed, held by one call, or set aside as a
+//     dead letter. It counts against the capacity and MaxBytes until it leaves the channel
+//     permanently.
+//   - Buffered elements are delivered highest priority first. Elements with equal priority are
+//     delivered in send number order.
+//   - A channel with capacity 0 stores no elements. A sender and a receiver proceed together, and the
+//     element passes directly between them.
 //   - A closed channel stays closed.
 //
 // # Rules
 //
 // E7. Channels.
 //
-//   - The first request that names a capacity, 0 to 65,536, creates the channel with this capacity
-//     and its codec. Later requests must name the same values or none. A request that names no
-//     capacity waits until there is a channel. It is refused then if it does not fit.
-//   - The elements of a channel have at most 64 MiB together. A sender
-//     waits while its element would exceed this.
-//   - A send that has returned took effect once: the element is in the buffer or with a receiver.
-//   - A receive without acknowledgement removes the element at once. The session stores the element
-//     as the result of the call, so that a retry gets the same one.
-//   - A receive with acknowledgement is a hold with a fencing token. It needs a capacity of 1 or
-//     more. The element keeps its place in the capacity, and returns if the hold ends without an
-//     acknowledgement.
-//   - The first time that an element returns, it gets its old place in the order. Later it goes
-//     behind all that is buffered, whatever its priority, so that an element that nobody can
-//     process does not block the others. Each delivery tells the number of the attempt.
-//   - Resize changes a capacity of 1 or more to another one. From then on requests may name any
-//     capacity but 0, so that the old and the new version of a program can use the channel side by
-//     side. If there are more elements than the new capacity, they stay, and senders wait until
-//     there is space.
-//   - After a channel was closed, each send is refused. A receive is refused only when no element
-//     is left, neither buffered, delayed nor unacknowledged. These refusals change nothing, so no
-//     result is stored for them.
-//   - An open channel without elements vanishes when nobody waits for it, unless it was resized, has
-//     a retry policy, or was named by one. All others stay until they are deleted.
+//   - The first request that specifies a capacity (0 to 65,536) creates the channel and sets its
+//     capacity and codec. Later requests must specify the same values or omit them. A request without
+//     a capacity waits until the channel exists, and is then rejected if it is incompatible.
+//   - A channel stores up to 64 MiB of elements. A sender blocks until its element fits.
+//   - A completed send has taken effect exactly once: the element is either in the buffer or with a
+//     receiver.
+//   - A receive without acknowledgement removes the element immediately. The session stores the
+//     element as the call's result, so a retry returns the same element.
+//   - A receive with acknowledgement creates a hold with a fencing token, and requires a capacity of
+//     at least 1. The element still counts against the capacity, and returns to the channel if the
+//     hold ends without an acknowledgement.
+//   - The first time an element is returned, it regains its original position. After that it goes to
+//     the back of the buffer regardless of priority, so that an element that always fails cannot block
+//     the others. Each delivery includes the attempt number.
+//   - Resize changes a nonzero capacity to another nonzero capacity. Requests may then specify any
+//     nonzero capacity, so that old and new versions of a program can share the channel. Elements
+//     beyond the new capacity are kept, and senders block until there is space.
+//   - A closed channel rejects all sends. It rejects receives only when no buffered, delayed or
+//     unacknowledged elements remain. These rejections change nothing, so their results are not
+//     stored.
+//   - An open, empty channel with no waiters is removed automatically, unless it was resized, has a
+//     retry policy, or was named in a retry policy. All other channels are kept until they are
+//     deleted.
 //
 // E11. Delays, retries and dead letters.
 //
-//   - A send may have a delay, which begins when the element enters the channel. When the delay is over,
-//     the element goes behind the buffered elements of its priority. It needs a capacity of 1 or more.
-//   - Each hold that ends without an acknowledgement is a failed attempt, also if its session ends.
-//     A hold that the client declares unused does not count, and its element gets its old place. Before
-//     version 9 of the machine, that takes a retry policy.
-//   - If the retry policy of the channel has a backoff, the element is delayed after a failed attempt.
-//     The delay doubles with each attempt, up to the policy's maximum.
-//   - After its last attempt, or a permanent failure, the element moves to the dead-letter channel in the
-//     same entry, with its priority, the name of its channel, its attempts and the reason. There its
-//     attempts begin anew.
-//   - If the dead-letter channel is full or closed, or has another codec, the element waits aside in its
-//     own channel, and moves in the entry that makes this possible. Waiting senders go first. A
-//     dead-letter channel may count as full once fewer than MaxElement of its MaxBytes are free.
-//   - A dead-letter channel that does not exist is created with the highest capacity. Requests may name
-//     any capacity for it, as after Resize.
-//   - Redrive returns the dead letters of a channel to it as new elements. Those that wait aside need no
-//     room, so Redrive also helps if both channels are full.
+//   - A send can specify a delay, which starts when the element enters the channel. When the delay
+//     ends, the element is placed behind the buffered elements of the same priority. Delays require a
+//     capacity of at least 1.
+//   - A hold that ends without an acknowledgement counts as a failed attempt, including when its
+//     session ends. The exception is a hold that the client reports as unused: it does not count, and
+//     the element regains its original position. Before state machine version 9, this exception
+//     requires a retry policy.
+//   - If the channel's retry policy has a backoff, an element is delayed after each failed attempt.
+//     The delay doubles every time, up to the policy's maximum.
+//   - After its last attempt or a permanent failure, an element moves to the dead-letter channel in
+//     the same log entry. It keeps its priority, and records its original channel, its attempt count
+//     and the failure reason. Attempts are counted afresh in the dead-letter channel.
+//   - If the dead-letter channel is full, is closed or uses a different codec, the element is set
+//     aside in its original channel. It moves in the first log entry that makes this possible, but
+//     blocked senders go first. A dead-letter channel may be treated as full once it is less than
+//     MaxElement bytes below MaxBytes.
+//   - A missing dead-letter channel is created with the maximum capacity. It accepts requests with any
+//     capacity, as if it had been resized.
+//   - Redrive moves dead letters back to their original channel as new elements. Set-aside elements
+//     need no additional space, so Redrive can make progress even if both channels are full.
 package channel

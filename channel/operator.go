@@ -7,29 +7,29 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// This file has what operators do with the elements of a channel without receiving them.
+// This file lets operators inspect, purge and redrive elements without receiving them.
 
-// An ElementID names an element until it moves to another place. No other element ever gets the same one.
+// An ElementID identifies an element until the element is moved. IDs are never reused.
 type ElementID struct {
-	Channel uint64 // the number of the channel that has it
-	Send    uint64 // rises with each element of that channel
+	Channel uint64 // number of the channel that contains the element
+	Send    uint64 // increases with each element in that channel
 }
 
-// LastElement returns the highest id that an element of a channel has had.
+// LastElement returns the highest element ID assigned in a channel so far.
 func (t *Table) LastElement(obj core.Object) ElementID {
 	c, _ := t.channels.Get(obj)
 	return ElementID{c.number, c.lastSend}
 }
 
-// Purge deletes the elements of a channel whose ids are at most last, except those that receivers hold. With
-// onlyDelayed it deletes only those whose time has not come. It stops when it has deleted maxBytes, counted as
-// for MaxStored, and returns the number and size of the deleted elements.
+// Purge deletes a channel's elements with IDs up to and including last, skipping any that receivers
+// hold. If onlyDelayed is set, it deletes only delayed elements. It stops after deleting maxBytes,
+// measured the same way as MaxStored. It returns the number and total size of the deleted elements.
 func (t *Table) Purge(obj core.Object, last ElementID, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
 	return t.PurgeExcept(obj, last, nil, onlyDelayed, maxBytes)
 }
 
-// HeldElements returns the sorted send numbers of the elements that receivers hold. An element may keep its number when
-// it is given back.
+// HeldElements returns the send numbers of the elements that receivers hold, in ascending order. An
+// element may keep its send number when it returns to the buffer.
 func (t *Table) HeldElements(obj core.Object) (numbers []uint64) {
 	c, _ := t.channels.Get(obj)
 	for key, d := range t.deliveries.From(deliveryKey{channel: c.number}) {
@@ -42,7 +42,8 @@ func (t *Table) HeldElements(obj core.Object) (numbers []uint64) {
 	return numbers
 }
 
-// PurgeExcept is like Purge, but also leaves the elements in keep, an earlier result of HeldElements.
+// PurgeExcept is like Purge, but also skips the elements in keep, which must come from an earlier call
+// to HeldElements.
 func (t *Table) PurgeExcept(obj core.Object, last ElementID, keep []uint64, onlyDelayed bool, maxBytes int64) (n, bytes int64) {
 	stays := func(number uint64) bool {
 		_, kept := slices.BinarySearch(keep, number)
@@ -90,13 +91,13 @@ type Letter struct {
 	core.DeadLetter
 	ID    ElementID
 	Value string
-	Time  int64 // when it was given up, in unix milliseconds; 0 if that is unknown
+	Time  int64 // when it became a dead letter, in Unix milliseconds; 0 if unknown
 
 	priority int32
 }
 
-// Letters yields the dead letters of a channel in the order in which Redrive takes them: those in its
-// dead-letter channel, and then those that wait aside. The Table must not change meanwhile.
+// Letters yields a channel's dead letters in redrive order: first the ones in its dead-letter channel,
+// then the ones that are set aside. The table must not be modified during iteration.
 func (t *Table) Letters(obj core.Object) iter.Seq[Letter] {
 	return func(yield func(Letter) bool) {
 		c, _ := t.channels.Get(obj)
@@ -121,8 +122,9 @@ func (e element) letter(at position) Letter {
 	return Letter{*e.dead, ElementID{at.channel, at.sendNumber}, e.value, e.since, at.priority}
 }
 
-// RedriveLetter returns one of the Letters of a channel to it, like a new element. It returns Done, Busy if
-// the channel is full, or NotFound, Closed or Mismatch.
+// RedriveLetter moves a single dead letter back to its original channel, where it counts as a new
+// element. The id comes from Letters. RedriveLetter returns Done on success and Busy if the channel is
+// full. The other possible codes are NotFound, Closed and Mismatch.
 func (t *Table) RedriveLetter(obj core.Object, id ElementID) core.Code {
 	var at position
 	for l := range t.Letters(obj) {
@@ -154,17 +156,18 @@ func (t *Table) RedriveLetter(obj core.Object, id ElementID) core.Code {
 	return core.Done
 }
 
-// A Queue says how far the receivers of a channel are behind.
+// A Queue describes a channel's backlog.
 type Queue struct {
 	Name        string
 	Capacity    int64
-	Elements    int64 // including the delayed and unacknowledged ones, but no dead letters
-	Bytes       int64 // of all elements and dead letters, which MaxBytes limits
-	DeadLetters int64 // in the buffer or aside
-	Oldest      int64 // since when the oldest element can be received, in unix milliseconds; 0 if there is none or that is unknown
+	Elements    int64 // includes delayed and unacknowledged elements, but not dead letters
+	Bytes       int64 // total size of elements and dead letters; limited by MaxBytes
+	DeadLetters int64 // buffered or set aside
+	Oldest      int64 // when the oldest element became available, in Unix milliseconds; 0 if none or unknown
 }
 
-// Queues yields the channels that have elements. It reads all buffers. The Table must not change meanwhile.
+// Queues yields the backlog of each nonempty channel, scanning every buffer. The table must not be
+// modified during iteration.
 func (t *Table) Queues() iter.Seq[Queue] {
 	return func(yield func(Queue) bool) {
 		for obj, c := range t.channels.All() {

@@ -5,19 +5,23 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// This file has retry policies, and the elements that wait for their time.
+// This file implements retry policies and delayed elements.
 
 const maxDelay = int64(core.MaxDelay)
 
-// SetClock tells the Table the time of the calls that follow.
+// SetClock sets the cluster time that subsequent calls use.
 func (t *Table) SetClock(now core.Clock) { t.now = now }
 
-// SetWallTime tells the Table the time with which it dates elements, in unix milliseconds. With 0 it dates none.
+// SetWallTime sets the time used to timestamp elements, in Unix milliseconds. Zero disables
+// timestamps.
 func (t *Table) SetWallTime(now int64) { t.wallTime = now }
 
-// SetPolicy replaces the retry policy of a channel. It creates the channel as Admit does, and the
-// dead-letter channel. It returns Done, a refusal as Admit does, or Mismatch and DeadLetterUnfit.
-// Elements that wait aside go to the new dead-letter channel or, without one, back into the buffer.
+// SetPolicy replaces a channel's retry policy. Like Admit, it creates the channel if necessary; it
+// also creates the dead-letter channel. Set-aside elements go to the new dead-letter channel, or back
+// into the buffer if the policy has none.
+//
+// SetPolicy returns Done or one of Admit's error codes. If the dead-letter channel cannot accept this
+// channel's elements, it returns Mismatch and DeadLetterUnfit.
 func (t *Table) SetPolicy(obj core.Object, capacity int64, codec string, p core.RetryPolicy) (core.Code, int64) {
 	if code, value := validatePolicy(obj, p); code != 0 {
 		return code, value
@@ -48,7 +52,7 @@ func (t *Table) SetPolicy(obj core.Object, capacity int64, codec string, p core.
 	return core.Done, 0
 }
 
-// Named returns the channel with a name.
+// Named returns the Object that identifies the channel with the given name.
 func Named(name string) core.Object {
 	return core.Object{Kind: core.Channel, Name: name}
 }
@@ -66,10 +70,10 @@ func validatePolicy(obj core.Object, p core.RetryPolicy) (core.Code, int64) {
 	return 0, 0
 }
 
-// Fail ends a hold whose attempt has failed, and reports whether the element is given up: because
-// that was its last attempt, or because the failure is permanent, which needs a dead-letter channel.
-// Such an element waits aside for MoveDeadLetters. Any other element returns to the buffer after its
-// backoff.
+// Fail ends a hold after a failed attempt, and reports whether the element became a dead letter. That
+// happens if the element has no attempts left or if permanent is set, which requires a dead-letter
+// channel. A dead letter is set aside for MoveDeadLetters. Any other element returns to the buffer
+// after its backoff.
 func (t *Table) Fail(id core.ID, obj core.Object, reason string, permanent bool) (dead bool) {
 	c, d := t.takeDelivery(id, obj)
 	switch p := c.policy; {
@@ -98,8 +102,8 @@ func backoff(p core.RetryPolicy, attempt int64) int64 {
 	return min(pause, longest)
 }
 
-// Undeliver ends a hold that its client declares unused. The element returns to its place, and the attempt
-// does not count.
+// Undeliver ends a hold that the client reports as unused. The element returns to its original
+// position, and the delivery does not count as an attempt.
 func (t *Table) Undeliver(id core.ID, obj core.Object) {
 	c, d := t.takeDelivery(id, obj)
 	d.attempts--
@@ -113,7 +117,8 @@ func (t *Table) delay(c *channel, priority int32, e element, nanos int64) {
 	t.withheld.Put(withheldKey{c.number, t.now + core.Clock(nanos), c.lastSend}, withheldElement{priority, e})
 }
 
-// DueAt returns when the first delayed element of a channel can be received, or Never.
+// DueAt returns the time at which a channel's next delayed element becomes available, or Never if
+// there is none.
 func (t *Table) DueAt(obj core.Object) core.Clock {
 	c, _ := t.channels.Get(obj)
 	if c.delayed == 0 {
@@ -123,7 +128,7 @@ func (t *Table) DueAt(obj core.Object) core.Clock {
 	return key.until
 }
 
-// EndDelay puts the first delayed element of a channel into the buffer, as if it were sent now.
+// EndDelay moves a channel's next delayed element into the buffer, as if it had just been sent.
 func (t *Table) EndDelay(obj core.Object) {
 	c, _ := t.channels.Get(obj)
 	w := t.takeWithheld(c, 0)
@@ -142,7 +147,8 @@ func (t *Table) takeWithheld(c channel, until core.Clock) withheldElement {
 	return w
 }
 
-// Rebase moves the delayed elements of a backup from its clock to that of another cluster.
+// Rebase converts the due times of delayed elements from a backup's clock to the clock of the cluster
+// that restores it.
 func (t *Table) Rebase(from, to core.Clock) {
 	old := t.withheld.Copy()
 	for key, w := range old.All() {

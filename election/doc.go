@@ -1,39 +1,41 @@
-// Package election is a part of coordd's state machine. Applications import coordd.dev/client.
+// Package election implements leader election for coordd's state machine. Applications should import
+// coordd.dev/client instead.
 //
-// The package knows who leads which election, and decides whether a candidate can lead now. A
-// [Table] is the state of all elections. Package machine calls it as it calls the Table of package
-// lock:
+// A [Table] tracks the leader of each election and decides whether a candidate can become the leader.
+// The state machine describes each candidate with a request called an arm, and passes it to these
+// methods:
 //
-//	Admit    Is the candidate valid? If not, the machine refuses the call.
-//	Ready    Is there no leader? If there is one, the candidate waits in a queue.
-//	Commit   Make the candidate the leader.
-//	Release  End the leadership. The first candidate in the queue may lead now.
+//	Admit    Validates the candidate. Invalid calls are rejected.
+//	Ready    Checks that there is no leader. Otherwise the candidate waits in a queue.
+//	Commit   Makes the candidate the leader.
+//	Release  Ends the leadership, so that the next candidate can take over.
 //
-// The package does not see the queues, the sessions or the time.
+// The package has no access to wait queues, sessions or the clock.
 //
 // # Invariants
 //
-//   - An election has at most one leader, which is one call of a session.
-//   - A Table knows an election only while somebody leads it.
-//   - The value of a leader is in the arm of its hold, in package session, and nowhere else.
+//   - An election has at most one leader. The leader is a single call within a session.
+//   - A Table stores an election only while it has a leader.
+//   - The leader's value is stored only in its hold, which package session manages.
 //
 // # Rules
 //
 // E3. Elections.
 //
-//   - A leadership is an exclusive hold with a value. Its fencing token is the term. Candidates are
-//     waiters, so a campaign can be part of a select or a LockAll, and can have a time limit and a
-//     priority. A lock-delay works as for a lock (rule E1).
-//   - Candidates lead in the order of their priority, and within a priority in the order in which
-//     they came. A candidate whose session has ended never becomes the leader.
-//   - Watchers see the end of each term and its reason, even if the next term begins at once.
-//   - Proclaim changes the value of the leader within its term.
-//   - TransferTo ends the leadership and gives a new term to a waiting candidate of the named
-//     session, ahead of all others, in one step. If the session has several candidates, the first
-//     in the queue gets it. If it has none, the call is refused and the leader stays. A LockAll
-//     that also waits for other objects does not count as a candidate here.
-//   - A leadership that was acquired together with other objects can neither proclaim nor transfer.
-//   - While a transfer is not answered, the client does not count itself as the leader. If it has
-//     lost its stream, it learns first that the hold is over, and only then that this was the
-//     transfer.
+//   - Leadership is an exclusive hold with a value, and its fencing token serves as the term number.
+//     Candidates are ordinary waiters, so a campaign can have a timeout and a priority, and can be
+//     part of a select or a LockAll. Lock-delay works the same way as for locks (rule E1).
+//   - Candidates are elected in priority order, and then in arrival order. A candidate whose session
+//     has ended never becomes the leader.
+//   - Watchers see that a term ended and why, even if the next term starts immediately.
+//   - Proclaim changes the leader's value without starting a new term.
+//   - TransferTo atomically ends the current term and elects a waiting candidate from the given
+//     session, ahead of all others. If that session has several candidates, the first in the queue
+//     wins. If it has none, the call is rejected and the leader does not change. A LockAll that also
+//     waits for other objects is not eligible.
+//   - A leader that acquired the election together with other objects cannot call Proclaim or
+//     TransferTo.
+//   - While a transfer is pending, the client does not consider itself the leader. A client that lost
+//     its stream first learns that the hold has ended, and only afterwards that the transfer was the
+//     cause.
 package election

@@ -1,60 +1,66 @@
-// Package latch is a part of coordd's state machine. Applications import coordd.dev/client.
+// Package latch implements wait groups and onces for coordd's state machine. Applications should
+// import coordd.dev/client instead.
 //
-// A latch is closed until something has happened, and then open for everybody. There are two kinds:
+// A latch blocks callers until some event occurs, and then lets all of them through. There are two
+// kinds:
 //
-//   - A wait group opens when its counter is at zero. [Groups] is the state of all wait groups.
-//   - A once opens when its function has run. [Onces] is the state of all onces.
+//   - A wait group opens when its counter reaches zero. [Groups] stores all wait groups.
+//   - A once, the distributed form of sync.Once, opens when its function has run. [Onces] stores all
+//     onces.
 //
-// Package machine calls them as it calls the Table of package lock: Admit checks a request, Ready
-// tells whether a waiter can proceed if none is ahead of it, and Commit lets it proceed. The
-// machine also wakes the waiters when a counter is at zero or a result is stored.
+// A request to wait on a latch is called an arm. The state machine calls Admit to validate an arm,
+// Ready to check whether it can proceed, and Commit to complete it. The state machine is also
+// responsible for waking waiters when a counter reaches zero or a result is stored.
 //
-// The package does not see the queues or the time.
+// The package has no access to wait queues or the clock.
 //
-// # Invariants of wait groups
+// # Wait group invariants
 //
-//   - The balance of a session in a group is what it has added and nobody has settled. A session
-//     has at most one balance in a group. All balances are positive, and the counter is their sum.
-//   - Balances are settled in the order in which they became positive. No two have the same order.
-//   - Groups knows a group only while its counter is positive or it is cut short.
-//   - Nobody holds a wait group: a Wait takes nothing.
+//   - A session's balance in a group is the amount that it has added and that has not yet been settled
+//     by a Done. A session has at most one balance per group. Balances are always positive, and the
+//     counter is their sum.
+//   - Balances are settled in the order in which they became positive. There are no ties.
+//   - A group is stored only while its counter is positive or it is marked as cut short (rule E4).
+//   - A wait group has no holders, because Wait does not acquire anything.
 //
-// # Invariants of onces
+// # Once invariants
 //
-//   - A once has a runner, which is an exclusive hold, or a result, and never both. Onces stores nothing
-//     about a once that has neither.
-//   - A result never changes. It stays until it expires or the once is deleted.
+//   - A once has either a result or a runner, but never both. The runner is the call that holds the
+//     once exclusively in order to run the function. A once with neither is not stored.
+//   - A result is immutable. It is kept until it expires or the once is deleted.
 //
 // # Rules
 //
 // E4. Wait groups.
 //
-//   - Add and Done return when the cluster has counted them. The counter is at most 2,147,483,647,
-//     as in package sync.
-//   - A Done settles an Add of its own session first, else the oldest balance of another session.
-//   - When a session ends, for whatever reason, the cluster subtracts its balances, and their
-//     groups are cut short. The waits of such a group end with an error once its counter is at
-//     zero, also those that begin later, and a Done at zero has no effect.
-//   - An Add at zero begins a new round, which is not cut short. Deleting the group has the same
-//     effect. A late Done counts in the next round, so users give each round its own name.
-//   - In a group that is not cut short, a Done that would make the counter negative is refused and
-//     changes nothing.
-//   - A session has balances in at most 10,000 groups, so that ending it is a bounded amount of
-//     work.
-//   - WaitGroup.Go of the client leaves out its Done if the session of its Add is lost, because the
-//     cluster has subtracted that Add already.
+//   - Add and Done return after the cluster has applied them. As in package sync, the counter cannot
+//     exceed 2,147,483,647.
+//   - Done decrements its own session's balance if there is one, and otherwise the oldest balance of
+//     another session.
+//   - When a session ends for any reason, the cluster subtracts its balances and marks the affected
+//     groups as cut short. Once such a group's counter reaches zero, current and future waits return
+//     an error, and further calls to Done have no effect.
+//   - Calling Add when the counter is zero starts a new round and clears the cut-short mark. Deleting
+//     the group has the same effect. A late Done would count toward the next round, so applications
+//     should use a different name for each round.
+//   - Unless the group was cut short, a Done that would make the counter negative is rejected and has
+//     no effect.
+//   - A session can have balances in up to 10,000 groups, which bounds the work needed to end it.
+//   - The client's WaitGroup.Go skips its Done if the session that made the Add was lost, because the
+//     cluster has already subtracted that Add.
 //
 // E5. Onces.
 //
-//   - The function begins at least once, and exactly one result is stored. Only the call that holds
-//     the once can store it.
-//   - A runner that loses its hold calls again like any other. It gets the result of its successor,
-//     or runs the function again.
-//   - Storing the result and ending the hold are one step, in which all waiters get the result. It
-//     is stored once, in Onces, and not for each caller.
-//   - A panic of the function is its result if the caller used a form without a context. With a
-//     context, a panic or an error leaves the once undone, and the next caller runs the function.
-//   - The runner may say how long to keep the result, counted from its completion. After that the next
-//     caller runs the function again.
-//   - A client that knows the result does not ask the cluster again until the result expires.
+//   - The function is started at least once, and exactly one result is stored. Only the call that
+//     holds the once can store the result.
+//   - A runner that loses its hold retries like any other caller. It either receives its successor's
+//     result or runs the function again.
+//   - Storing the result, ending the hold and delivering the result to all waiters happen atomically.
+//     Onces stores a single copy of the result, rather than one per caller.
+//   - If the caller used a method without a context, a panic in the function is stored as the result.
+//     If it used a method with a context, a panic or an error leaves the once incomplete, and the next
+//     caller runs the function.
+//   - The runner can specify how long to keep the result after completion. When the result expires,
+//     the next caller runs the function again.
+//   - A client caches the result, and does not contact the cluster again until the result expires.
 package latch

@@ -10,22 +10,21 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// Limits of wait groups. They are constants because all nodes must decide alike: a flag could
-// differ between them.
+// These limits are constants rather than flags, because every node must enforce the same values.
 const (
-	// MaxCount is the highest counter of a wait group, as in package sync.
+	// MaxCount is the maximum value of a wait group's counter, the same as in package sync.
 	MaxCount = 1<<31 - 1
 
-	// MaxGroups is the number of balances and of groups that are cut short, together, that one client may have
-	// by default.
+	// MaxGroups is the default wait group quota per client. Each balance counts against it, and so
+	// does each group that was cut short.
 	MaxGroups = quota.CountShare
 
-	// MaxShares is the number of balances of a session. All of them are settled in the log entry
-	// that ends the session, so this bounds the work of the entry.
+	// MaxShares is the maximum number of wait groups in which one session can have a balance. The log
+	// entry that ends a session settles all of its balances, so this limit bounds that entry's work.
 	MaxShares = 10_000
 )
 
-// Groups is the state of all wait groups of a cluster. Make it with NewGroups.
+// Groups stores all the wait groups in a cluster. Use [NewGroups] to create one.
 type Groups struct {
 	balances cow.Table[balanceKey, balance]
 	cut      cow.Table[core.Object, cutShort]
@@ -81,7 +80,7 @@ func (a sessionKey) Compare(b sessionKey) int { return cmp.Compare(a, b) }
 // cutShort is the record of a group that is cut short. It counts to the client of the session that did so first.
 type cutShort struct{ owner quota.Client }
 
-// NewGroups returns Groups in which all counters are at zero.
+// NewGroups returns an empty Groups, in which every counter is zero.
 func NewGroups() Groups {
 	return Groups{
 		balances:    cow.NewTable[balanceKey, balance](),
@@ -93,17 +92,20 @@ func NewGroups() Groups {
 	}
 }
 
-// SetLedger replaces the ledger that counts and limits the wait groups. A copy shares it until it gets its own.
+// SetLedger sets the ledger that tracks and enforces quotas for wait groups. A copy made by Copy
+// shares the ledger until SetLedger is called on the copy.
 func (g *Groups) SetLedger(l *quota.Ledger) { g.ledger = l }
 
-// Add adds delta to the balance of a session. A negative delta settles balances instead: first that
-// of the session, then the oldest ones of others. order must be greater in each call than in all
-// calls before.
+// Add adds delta to a session's balance in a wait group. A negative delta is subtracted from the
+// session's own balance first, and then from other sessions' balances, oldest first. The order
+// argument must increase with every call.
 //
-// Add returns Done and the new counter. A refusal changes nothing, and comes with the limit that
-// delta exceeds. For a delta that would make the counter negative, this is the counter. In a group
-// that is cut short such a delta is valid, and settles all there is, because a part of the counter
-// was subtracted when a session ended.
+// On success, Add returns Done and the new counter. On failure, it changes nothing and returns an
+// error code and the limit that was exceeded. If delta would make the counter negative, the returned
+// limit is the current counter.
+//
+// A group that was cut short accepts such a delta and drops to zero, because part of its counter was
+// already subtracted when a session ended.
 func (g *Groups) Add(s core.SessionID, group core.Object, delta int64, order uint64) (core.Code, int64) {
 	count, _ := g.counters.Get(group)
 	switch {
@@ -209,8 +211,9 @@ func (g *Groups) addToCounter(group core.Object, n int64) {
 	}
 }
 
-// Leave subtracts all balances of a session that ends, and cuts their groups short. It returns
-// these groups in order. Those at zero may have waiters that can proceed now.
+// Leave subtracts the balances of a session that is ending, and marks the affected groups as cut
+// short. It returns those groups in name order. Any that have reached zero may have waiters that can
+// now proceed.
 func (g *Groups) Leave(s core.SessionID) []core.Object {
 	var keys []balanceKey
 	for at, order := range g.orders.From(sessionGroup{session: s}) {
@@ -231,8 +234,8 @@ func (g *Groups) Leave(s core.SessionID) []core.Object {
 	return groups
 }
 
-// Admit returns 0 if the arm is a valid Wait, else the reason for the refusal and the limit that
-// the arm exceeds.
+// Admit returns code 0 if the arm is a valid Wait. Otherwise it returns an error code and the limit
+// that was exceeded.
 func (g *Groups) Admit(a core.Arm) (core.Code, int64) {
 	switch {
 	case !core.ValidName(a.On.Name):
@@ -243,7 +246,7 @@ func (g *Groups) Admit(a core.Arm) (core.Code, int64) {
 	return 0, 0
 }
 
-// Ready reports whether a Wait can return now, because the counter is at zero.
+// Ready reports whether the counter is zero, which lets a Wait return.
 func (g *Groups) Ready(a core.Arm) core.Readiness {
 	if _, positive := g.counters.Get(a.On); positive {
 		return core.Blocked
@@ -251,8 +254,8 @@ func (g *Groups) Ready(a core.Arm) core.Readiness {
 	return core.Ready
 }
 
-// Commit returns the result of a Wait that is ready. It changes nothing, so later ones can return
-// too.
+// Commit returns the result of a Wait that is ready. It does not modify the group, so other waiters
+// can proceed too.
 func (g *Groups) Commit(_ core.ID, a core.Arm, _ int32, _ *core.Arm) core.Result {
 	if g.Ready(a) != core.Ready {
 		panic("latch: the counter is not at zero")
@@ -263,29 +266,30 @@ func (g *Groups) Commit(_ core.ID, a core.Arm, _ int32, _ *core.Arm) core.Result
 	return core.Result{Code: core.Done}
 }
 
-// Exclusive returns false, because nobody holds a wait group.
+// Exclusive returns false, because a wait group cannot be held.
 func (g *Groups) Exclusive(core.Arm) bool { return false }
 
-// Release panics, because nobody holds a wait group.
+// Release panics, because a wait group cannot be held.
 func (g *Groups) Release(core.ID, core.Arm, int64) {
 	panic("latch: a wait group cannot be held")
 }
 
-// Held panics, because nobody holds a wait group.
+// Held panics, because a wait group cannot be held.
 func (g *Groups) Held(core.ID, core.Arm) core.Result {
 	panic("latch: a wait group cannot be held")
 }
 
-// Holders yields nothing, because nobody holds a wait group.
+// Holders yields nothing, because a wait group cannot be held.
 func (g *Groups) Holders(core.Object) iter.Seq[core.ID] {
 	return func(func(core.ID) bool) {}
 }
 
-// Tidy does nothing: Groups keeps no state of a group at zero unless it is cut short.
+// Tidy does nothing. A group whose counter is zero has no state unless it was cut short, and that mark
+// must be kept.
 func (g *Groups) Tidy(core.Object) {}
 
-// Delete makes a group at zero forget that it is cut short. It returns Busy and the counter if that
-// is positive.
+// Delete clears the mark on a group that was cut short. If the counter is still positive, it returns
+// Busy and the counter instead.
 func (g *Groups) Delete(group core.Object) (core.Code, int64) {
 	if count, positive := g.counters.Get(group); positive {
 		return core.Busy, count
@@ -297,7 +301,7 @@ func (g *Groups) Delete(group core.Object) (core.Code, int64) {
 	return core.NotFound, 0
 }
 
-// Traits returns the counter of a group, and whether the group is cut short.
+// Traits returns a group's counter and whether the group was cut short.
 func (g *Groups) Traits(group core.Object) (core.Properties, bool) {
 	count, positive := g.counters.Get(group)
 	traits := core.Properties{Held: count}
@@ -313,13 +317,13 @@ func (g *Groups) isCutShort(group core.Object) bool {
 	return cut
 }
 
-// HasBalances reports whether a session has open tasks in any group.
+// HasBalances reports whether a session has unfinished tasks in any group.
 func (g *Groups) HasBalances(s core.SessionID) bool {
 	_, ok := g.numBalances.Get(sessionKey(s))
 	return ok
 }
 
-// Balances yields the balances of a group, the oldest first. There may be up to MaxGroups of them.
+// Balances yields a group's balances, oldest first. There may be up to MaxGroups of them.
 func (g *Groups) Balances(group core.Object) iter.Seq2[core.SessionID, int64] {
 	return func(yield func(core.SessionID, int64) bool) {
 		for key, b := range g.balances.From(balanceKey{group: group}) {
@@ -330,15 +334,16 @@ func (g *Groups) Balances(group core.Object) iter.Seq2[core.SessionID, int64] {
 	}
 }
 
-// First returns the first group, from the given object on, that has a positive counter or is cut
-// short.
+// First returns the first group that has a positive counter or was cut short, starting the search at
+// from.
 func (g *Groups) First(from core.Object) (core.Object, bool) {
 	counting, _, hasCounting := g.counters.First(from)
 	cut, hasCut := g.cut.First(from)
 	return firstOf(counting, hasCounting, cut, hasCut)
 }
 
-// Objects yields the groups that count or are cut short in order, from the given object on.
+// Objects yields the groups that have a positive counter or were cut short, in name order, starting at
+// from.
 func (g *Groups) Objects(from core.Object) iter.Seq[core.Object] {
 	return union(g.counters.Keys(from), g.cut.Keys(from))
 }

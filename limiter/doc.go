@@ -1,41 +1,47 @@
-// Package limiter is a part of coordd's state machine. Applications import coordd.dev/client.
+// Package limiter implements rate limiters for coordd's state machine. Applications should import
+// coordd.dev/client instead.
 //
-// A limiter is a token bucket on the cluster clock. It holds up to its burst of tokens, is full at
-// first, and refills at its rate. A [Table] is the state of all limiters. Package machine calls it as
-// it calls the Table of package lock, and also tells it the time with SetClock.
+// A limiter is a token bucket driven by the cluster clock. The bucket starts full and refills at the
+// limiter's rate, up to its burst size. A [Table] stores all limiters. The state machine uses it the
+// same way as the Table in package lock, and also supplies the time through SetClock.
 //
-// Unlike other arms, an arm of a limiter becomes ready because time passes. So the machine asks
-// ReadyAt about the first waiter and DueAt about the limiter, and comes back at the earlier time.
+// A request for tokens is called an arm. Unlike requests for other primitives, it becomes ready simply
+// because time passes. The state machine therefore calls ReadyAt for the first waiter and DueAt for
+// the limiter, and sets a timer for the earlier of the two times.
 //
-// The package does not see the queues or the sessions.
+// The package has no access to wait queues or sessions.
 //
 // # Invariants
 //
-//   - A bucket never has more tokens than its burst. It has fewer than 0 if it is in debt.
-//   - The reservations of a limiter fall due in the order of their tickets.
-//   - All nodes compute the same tokens, whatever their processor: each floating-point operation is
-//     rounded by itself.
+//   - A bucket never contains more tokens than its burst. A negative token count means that the bucket
+//     is in debt.
+//   - A limiter's reservations become due in ticket order, which is the order in which they were made.
+//   - All nodes compute the same token counts regardless of CPU architecture, because each
+//     floating-point operation is rounded separately.
 //
 // # Rules
 //
 // E10. Limiters.
 //
-//   - The first request that names a rate and a burst stores them. Later requests must name the same
-//     values, the rate to within a millionth, or none. After Set they may name any, and the stored ones
-//     count.
-//   - A waiter takes its tokens when it is the first in its queue and the bucket has them. So in any
-//     time t on the cluster clock, waiters get at most burst + rate × t tokens. The time at which the
-//     bucket has them is rounded to a nanosecond.
-//   - A request for more tokens than the burst is refused, also if it waits already when the burst is
-//     lowered. The infinite rate allows every request, and keeps the bucket full.
-//   - A reservation has a ticket like a waiter, but a fixed time: when the bucket will have served all
-//     waiters and reservations before it. It takes its tokens then, even if that leaves a debt. Until
-//     then it can be cancelled, and waiters with later tickets wait. It does not end with its session.
-//   - Since its time is fixed, a reservation goes before an earlier waiter that is not served by then. That
-//     happens if an entry comes late, after Adjust, or if a cancelled call has left tokens unused.
-//   - When the rate changes, all reservations take their tokens at once, so that a time that was
-//     computed from the old rate does not hold up the queue.
-//   - Adjust takes or returns tokens at once, even if calls wait.
-//   - A limiter vanishes when it has been full and unused for a minute, unless it was Set. So a
-//     program can have one for each of its users.
+//   - The first request that specifies a rate and a burst stores those settings. Later requests must
+//     omit them or specify the same values, with a tolerance of one part per million for the rate.
+//     After Set, requests may specify any values, and the stored settings apply.
+//   - A waiter takes its tokens when it is first in the queue and the bucket has enough. In any
+//     interval t on the cluster clock, waiters therefore get at most burst + rate × t tokens. The time
+//     at which tokens become available is rounded to the nearest nanosecond.
+//   - A request for more tokens than the burst is rejected. This includes requests that are already
+//     waiting when the burst is lowered. An infinite rate allows every request and keeps the bucket
+//     full.
+//   - A reservation gets a ticket like a waiter does, but it also has a fixed due time, chosen so that
+//     all earlier waiters and reservations can be served first. It takes its tokens at that time, even
+//     if this puts the bucket in debt. Until then it can be cancelled, and it blocks waiters with
+//     later tickets. A reservation outlives its session.
+//   - Because its due time is fixed, a reservation overtakes any earlier waiter that has not been
+//     served by then. This can happen after a late log entry, after Adjust, or when a cancelled call
+//     has left tokens unused.
+//   - When the rate changes, all reservations take their tokens immediately, so that due times based
+//     on the old rate do not hold up the queue.
+//   - Adjust takes or refunds tokens immediately, even if calls are waiting.
+//   - A limiter is removed after it has been full and unused for a minute, unless it was configured
+//     with Set. This makes it practical to have one limiter per user.
 package limiter

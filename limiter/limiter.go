@@ -9,18 +9,19 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// Limits. They are constants because all nodes must decide alike: a flag could differ between them.
+// These limits are constants rather than flags, because every node must enforce the same values.
 const (
-	// MaxLimiters is the number of limiters that one client may create by default, and MaxReservations that of
-	// its reservations.
+	// MaxLimiters and MaxReservations are the default limits on the number of limiters and
+	// reservations per client.
 	MaxLimiters     = quota.CountShare
 	MaxReservations = quota.CountShare
 
-	// IdleTime is how long a limiter that was never Set stays once its bucket is full.
+	// IdleTime is how long an unused limiter is kept after its bucket fills up. Limiters configured
+	// with Set are kept indefinitely.
 	IdleTime = time.Minute
 )
 
-// A Table is the state of all limiters of a cluster. Make it with NewTable.
+// A Table stores all the limiters in a cluster. Use [NewTable] to create one.
 type Table struct {
 	buckets      cow.Table[core.Object, bucket]
 	reservations cow.Table[reservationKey, reservation]
@@ -29,7 +30,7 @@ type Table struct {
 	now core.Clock // snapshots have it in the machine
 }
 
-// NewTable returns a Table without limiters.
+// NewTable returns an empty table.
 func NewTable() Table {
 	return Table{
 		buckets:      cow.NewTable[core.Object, bucket](),
@@ -48,14 +49,16 @@ type Room = Table
 // Deprecated: Use [NewTable].
 func NewRoom() Table { return NewTable() }
 
-// SetLedger replaces the ledger that counts and limits the limiters. A copy shares it until it gets its own.
+// SetLedger sets the ledger that tracks and enforces quotas for limiters. A copy made by Copy shares
+// the ledger until SetLedger is called on the copy.
 func (t *Table) SetLedger(l *quota.Ledger) { t.ledger = l }
 
-// SetClock tells the Table the time of the calls that follow.
+// SetClock sets the cluster time that subsequent calls use.
 func (t *Table) SetClock(now core.Clock) { t.now = now }
 
-// Admit returns 0 if a call may wait for the arm, else the reason for the refusal and the burst or
-// limit that the arm contradicts. The first valid arm that names settings creates the limiter.
+// Admit validates an arm and returns code 0 if it is acceptable. Otherwise it returns an error code
+// and the burst or limit that the arm conflicts with. The first valid arm that specifies a rate and
+// burst creates the limiter.
 func (t *Table) Admit(a core.Arm) (core.Code, int64) {
 	if a.N < 1 || a.N > core.MaxTokens {
 		return core.Invalid, core.MaxTokens
@@ -104,7 +107,7 @@ func (t *Table) put(obj core.Object, b bucket) {
 	}
 }
 
-// Ready reports whether the bucket has the tokens of an arm now.
+// Ready reports whether the bucket currently has enough tokens for the arm.
 func (t *Table) Ready(a core.Arm) core.Readiness {
 	if t.ReadyAt(a) <= t.now {
 		return core.Ready
@@ -112,13 +115,14 @@ func (t *Table) Ready(a core.Arm) core.Readiness {
 	return core.Blocked
 }
 
-// ReadyAt returns from when on an admitted arm is ready if nothing else takes tokens, or Never.
+// ReadyAt returns the time at which the bucket will have enough tokens for an admitted arm, or Never.
+// It assumes that no other call takes tokens in the meantime.
 func (t *Table) ReadyAt(a core.Arm) core.Clock {
 	b, _ := t.buckets.Get(a.On)
 	return b.timeOf(a.N)
 }
 
-// Commit takes the tokens of an arm that is ready. The value of the result is the cluster clock.
+// Commit consumes the tokens for an arm that is ready. The result's Value is the current cluster time.
 func (t *Table) Commit(_ core.ID, a core.Arm, _ int32, _ *core.Arm) core.Result {
 	b, _ := t.buckets.Get(a.On)
 	t.take(a.On, b, a.N, t.now)
@@ -132,8 +136,8 @@ func (t *Table) take(obj core.Object, b bucket, n int64, at core.Clock) {
 	t.put(obj, b)
 }
 
-// Adjust takes a.N tokens at once, or returns tokens if a.N is negative. It returns Done, or a
-// refusal as Admit does.
+// Adjust immediately consumes a.N tokens, or refunds tokens if a.N is negative. It returns Done or one
+// of Admit's error codes.
 func (t *Table) Adjust(a core.Arm) (core.Code, int64) {
 	if a.N < -core.MaxTokens || a.N > core.MaxTokens {
 		return core.Invalid, core.MaxTokens
@@ -146,8 +150,9 @@ func (t *Table) Adjust(a core.Arm) (core.Code, int64) {
 	return core.Done, 0
 }
 
-// Set changes the rate, the burst or both; nil keeps a value. The settings of the arm only serve to
-// create the limiter if there is none. Set returns Done and the burst, or a refusal as Admit does.
+// Set changes a limiter's rate, burst or both. A nil argument leaves that setting unchanged. The arm's
+// own settings are used only to create a limiter that does not exist yet. Set returns Done and the
+// burst, or one of Admit's error codes.
 func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64) {
 	if rate == nil && burst == nil || rate != nil && !rate.Valid() || burst != nil && *burst < 0 {
 		return core.Invalid, 0
@@ -170,8 +175,9 @@ func (t *Table) Set(a core.Arm, rate *core.Rate, burst *int64) (core.Code, int64
 	return core.Done, b.burst
 }
 
-// DueAt returns when the first reservation of a limiter falls due, for Settle. If there is none and no
-// call waits, it returns when Tidy will remove the limiter. Otherwise it returns Never.
+// DueAt returns the time at which a limiter's next reservation is due and Settle should be called. If
+// the limiter has no reservations and no waiters, DueAt returns the time at which Tidy can remove it.
+// Otherwise it returns Never.
 func (t *Table) DueAt(obj core.Object, hasWaiters bool) core.Clock {
 	if _, first, ok := t.firstReservation(obj); ok {
 		return first.at
@@ -182,7 +188,7 @@ func (t *Table) DueAt(obj core.Object, hasWaiters bool) core.Clock {
 	return core.Never
 }
 
-// Refilling reports whether the bucket of any limiter still gains tokens. It may read all of them.
+// Refilling reports whether any bucket is still refilling. It may scan every limiter.
 func (t *Table) Refilling() bool {
 	for _, b := range t.buckets.All() {
 		if b.refill(t.now); b.tokens < float64(b.burst) && b.rate.PerSecond() > 0 {
@@ -192,14 +198,14 @@ func (t *Table) Refilling() bool {
 	return false
 }
 
-// Tidy removes a limiter for which nobody waits if it has been idle for IdleTime.
+// Tidy removes a limiter that has been idle for IdleTime. The limiter must have no waiters.
 func (t *Table) Tidy(obj core.Object) {
 	if b, ok := t.buckets.Get(obj); ok && b.idleAt() <= t.now {
 		t.Delete(obj)
 	}
 }
 
-// Delete deletes a limiter, for which nobody waits, and its reservations.
+// Delete deletes a limiter and its reservations. The limiter must have no waiters.
 func (t *Table) Delete(obj core.Object) (core.Code, int64) {
 	b, ok := t.buckets.Delete(obj)
 	if !ok {
@@ -210,7 +216,7 @@ func (t *Table) Delete(obj core.Object) (core.Code, int64) {
 	return core.Done, 0
 }
 
-// Traits returns the settings of a limiter, and its present tokens less the reserved ones.
+// Traits returns a limiter's settings and its current token count, excluding reserved tokens.
 func (t *Table) Traits(obj core.Object) (core.Properties, bool) {
 	b, ok := t.buckets.Get(obj)
 	b.refill(t.now)
@@ -219,24 +225,24 @@ func (t *Table) Traits(obj core.Object) (core.Properties, bool) {
 	}, ok
 }
 
-// First returns the first limiter, from the given object on.
+// First returns the first limiter, starting the search at from.
 func (t *Table) First(from core.Object) (core.Object, bool) { return t.buckets.First(from) }
 
-// Objects yields the limiters in order, from the given object on.
+// Objects yields the limiters in name order, starting at from.
 func (t *Table) Objects(from core.Object) iter.Seq[core.Object] { return t.buckets.Keys(from) }
 
-// Exclusive returns false: tokens are used up and not held.
+// Exclusive always returns false, because tokens are consumed rather than held.
 func (t *Table) Exclusive(core.Arm) bool { return false }
 
-// Holders yields nothing.
+// Holders yields nothing, because a limiter cannot be held.
 func (t *Table) Holders(core.Object) iter.Seq[core.ID] {
 	return func(func(core.ID) bool) {}
 }
 
-// Held panics, because nobody holds a limiter.
+// Held panics, because a limiter cannot be held.
 func (t *Table) Held(core.ID, core.Arm) core.Result {
 	panic("limiter: nobody holds a limiter")
 }
 
-// Release panics, because nobody holds a limiter.
+// Release panics, because a limiter cannot be held.
 func (t *Table) Release(core.ID, core.Arm, int64) { panic("limiter: nobody holds a limiter") }

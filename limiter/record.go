@@ -37,10 +37,10 @@ func (a reservation) Append(b []byte) []byte {
 	return a.owner.AppendOwner(wire.AppendInt(wire.AppendInt(b, a.tokens), a.at))
 }
 
-// Copy returns an independent copy in O(1): the tables are copied on write.
+// Copy returns an independent copy in constant time, using copy-on-write.
 func (t *Table) Copy() Table { return Table{t.buckets.Copy(), t.reservations.Copy(), t.ledger, t.now} }
 
-// Charges passes to add what each limiter and each reservation counts to its client.
+// Charges calls add with the quota usage of each limiter and each reservation.
 func (t *Table) Charges(add func(quota.Charge)) {
 	for obj, b := range t.buckets.All() {
 		add(quota.Charge{Client: b.owner, On: obj, Resource: quota.Limiters, N: 1})
@@ -50,15 +50,15 @@ func (t *Table) Charges(add func(quota.Charge)) {
 	}
 }
 
-// Sum returns a hash of all limiters, by which replicas notice that they differ.
+// Sum returns a hash of all limiters. Replicas compare hashes to detect divergence.
 func (t *Table) Sum() uint64 { return t.buckets.Sum() + 3*t.reservations.Sum() }
 
-// Save passes the records of all limiters to emit.
+// Save calls emit with the snapshot records of all limiters.
 func (t *Table) Save(emit func([]byte) error) error {
 	return errors.Join(t.buckets.Save(emit), t.reservations.Save(emit))
 }
 
-// Restore reads what Save wrote into a new Table. The caller then calls SetClock.
+// Restore loads the records written by Save into an empty table. Call SetClock afterwards.
 func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	if err := t.buckets.Restore(take, decodeBucket); err != nil {
 		return err
@@ -68,8 +68,9 @@ func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	})
 }
 
-// Rebase moves the limiters of a backup from its clock to that of another cluster. Reservations take
-// their tokens at once, because their tickets mean nothing there.
+// Rebase converts the limiters from a backup's clock to the clock of the cluster that restores it.
+// Reservations consume their tokens immediately, because their tickets are meaningless in the new
+// cluster.
 func (t *Table) Rebase(from, to core.Clock) {
 	old := t.buckets.Copy()
 	for obj, b := range old.All() {
@@ -80,7 +81,7 @@ func (t *Table) Rebase(from, to core.Clock) {
 	}
 }
 
-// Check returns an error for each invariant that the limiters violate (J10 and J11).
+// Check returns an error for each violation of rules J10 and J11.
 func (t *Table) Check() (faults []error) {
 	reserved, last := map[core.Object]int64{}, map[core.Object]core.Clock{}
 	for key, res := range t.reservations.All() {
@@ -101,5 +102,6 @@ func (t *Table) Check() (faults []error) {
 	return faults
 }
 
-// CheckSum returns an error if a running hash differs from the hash of all records.
+// CheckSum rehashes all records and returns an error if the result differs from the incrementally
+// maintained hash.
 func (t *Table) CheckSum() error { return errors.Join(t.buckets.Check(), t.reservations.Check()) }

@@ -25,9 +25,9 @@ type reservation struct {
 	owner  quota.Client
 }
 
-// ExpectedWait returns in how many nanoseconds an admitted arm would get its tokens, behind all
-// reservations and behind waiters that ask for queued tokens. If it never would, the result exceeds
-// core.MaxDelay.
+// ExpectedWait returns how long an admitted arm would wait for its tokens, in nanoseconds. The arm
+// goes behind all reservations and existing waiters; queued is the number of tokens that those waiters
+// need. If the arm would never be served, the result exceeds core.MaxDelay.
 func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	b, _ := t.buckets.Get(a.On)
 	b.refill(t.now)
@@ -39,9 +39,12 @@ func (t *Table) ExpectedWait(a core.Arm, queued int64) int64 {
 	return int64(at - t.now)
 }
 
-// Reserve reserves the tokens of an arm under a new ticket, behind waiters that ask for queued
-// tokens. It returns Done and the delay in nanoseconds; without a delay it has taken the tokens.
-// Otherwise it returns TimedOut if the delay would exceed core.MaxDelay, or a refusal as Admit does.
+// Reserve reserves tokens for an arm under a new ticket. The reservation goes behind the existing
+// waiters; queued is the number of tokens that they need.
+//
+// On success, Reserve returns Done and the delay in nanoseconds. A delay of 0 means that the tokens
+// have already been consumed. Reserve fails with TimedOut if the delay would exceed core.MaxDelay, and
+// can also return any of Admit's error codes.
 func (t *Table) Reserve(a core.Arm, ticket uint64, queued int64) (core.Code, int64) {
 	if code, value := t.Admit(a); code != 0 {
 		return code, value
@@ -65,7 +68,8 @@ func (t *Table) Reserve(a core.Arm, ticket uint64, queued int64) (core.Code, int
 	return core.Done, delay
 }
 
-// Cancel cancels a reservation and returns the number of its tokens, or 0 if it has taken them.
+// Cancel cancels a reservation and returns the number of tokens that were reserved. It returns 0 if
+// the tokens have already been consumed.
 func (t *Table) Cancel(obj core.Object, ticket uint64) int64 {
 	res, ok := t.removeReservation(reservationKey{obj, ticket})
 	if ok {
@@ -82,8 +86,8 @@ func (t *Table) ReservedAhead(obj core.Object, ticket uint64) bool {
 	return ok && key.ticket < ticket
 }
 
-// Settle lets the first reservation of a limiter take its tokens if its time has come, and reports
-// whether it did.
+// Settle consumes the tokens for a limiter's first reservation if that reservation is due, and reports
+// whether it was.
 func (t *Table) Settle(obj core.Object) bool {
 	key, res, ok := t.firstReservation(obj)
 	if !ok || res.at > t.now {

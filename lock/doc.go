@@ -1,72 +1,74 @@
-// Package lock is a part of coordd's state machine. Applications import coordd.dev/client.
+// Package lock implements locks, semaphores and condition variables for coordd's state machine.
+// Applications should import coordd.dev/client instead.
 //
-// The package has the rules of locks, semaphores and conditions, and a [Table] has the state of all
-// of them: who holds what, and the limits of the semaphores. Package machine calls a Table for each
-// request:
+// A [Table] tracks the current holders and each semaphore's limit. A request for one object is called
+// an arm, and a granted request is called a hold. The state machine passes each arm to these methods:
 //
-//	Admit    Is the request valid? If not, the machine refuses it.
-//	Ready    Can it be granted now? If not, it waits in a queue.
-//	Commit   Grant it: the call is now a holder.
-//	Release  End the hold, or return some of its permits. The next waiter may be ready now.
+//	Admit    Validates the request. Invalid requests are rejected.
+//	Ready    Checks whether it can be granted now. Otherwise it waits in a queue.
+//	Commit   Grants it, which makes the call a holder.
+//	Release  Ends the hold or releases some of its permits, which may unblock the next waiter.
 //
-// The machine calls Ready only for a request that has no waiter ahead of it. This is why a waiting
-// writer blocks later readers, and why a small request for permits does not overtake a large one.
+// The state machine grants a request only if no waiter is ahead of it. As a result, a waiting writer
+// blocks later readers, and a small request for permits never overtakes a large one.
 //
-// The package does not see the queues, the sessions or the time.
+// The package has no access to wait queues, sessions or the clock.
 //
 // # Invariants
 //
-//   - A lock has one exclusive holder or any number of shared ones. A holder is one call of a
-//     session, so two calls of the same session exclude each other too.
-//   - The permits held of a semaphore are within its limit. Only after the limit was lowered may
-//     there be more, and then no permit is granted until enough have returned.
-//   - A Table knows a lock only while somebody holds it, and a semaphore until it is deleted. A
-//     condition has no state except its queue, so a Table never knows one.
+//   - A lock has either one exclusive holder or any number of shared holders. A holder is a single
+//     call rather than a session, so two calls in the same session also exclude each other.
+//   - The number of held permits never exceeds a semaphore's limit, unless the limit was lowered. In
+//     that case, no permits are granted until enough have been released.
+//   - A Table stores a lock only while it is held, and stores a semaphore until it is deleted. It
+//     never stores condition variables, whose only state is their wait queue.
 //
 // # Rules
 //
 // E1. Locks.
 //
-//   - Mutexes and read-write mutexes are the same kind of object. A Mutex only takes exclusive
+//   - Mutexes and read-write mutexes are the same kind of object. A Mutex acquires only exclusive
 //     holds.
-//   - A waiting writer blocks the readers behind it. Readers at the head of the queue are granted
+//   - A waiting writer blocks the readers behind it. Readers at the head of the queue acquire the lock
 //     together. A read lock cannot be upgraded.
-//   - A handle of the client releases only what its own Lock or TryLock acquired, and never lets
-//     two goroutines in. After it has lost a hold, its next Lock waits until the goroutine that
-//     lost the hold has called Unlock. So a late Unlock never releases a hold of another goroutine.
-//     Two handles of one name do not know each other.
-//   - A hold may have a lock-delay. If its session expires or its client replaces the session, the
-//     hold stays for that time, and nobody else gets the lock, not even the new session. Unlock, a
-//     cancelled call, closing the client and an immediate revocation release the lock without the
-//     delay.
-//   - A hold may have a minimum time. If it is released or its session ends before it is that old, it
-//     stays until then, as in a lock-delay. An immediate revocation releases it at once, and so does a
-//     client whose program never saw the grant. It cannot be delegated or used with a condition.
+//   - A client handle releases only what its own Lock or TryLock acquired, and never admits two
+//     goroutines at the same time. If a hold is lost, the handle's next Lock blocks until the
+//     goroutine that lost the hold calls Unlock. A late Unlock therefore never releases another
+//     goroutine's hold. Two handles with the same name share no local state.
+//   - A hold can have a lock-delay. If its session expires or is replaced by the client, the lock
+//     remains unavailable for that long, even to the new session. The delay does not apply after
+//     Unlock, a cancelled call, closing the client or an immediate revocation.
+//   - A hold can have a minimum hold time. If it is released or its session ends before that time is
+//     up, the lock remains unavailable for the remainder, as with a lock-delay. The minimum does not
+//     apply after an immediate revocation, or if the client releases a grant that the program never
+//     saw. Such a hold cannot be delegated or used with a condition variable.
 //
 // E2. Semaphores.
 //
-//   - A request may ask for several permits. Requests are granted strictly in the order of the
-//     queue.
-//   - The first valid request stores the limit, even if its call is refused because of another
-//     object. Later requests must name the same limit or none.
-//   - Resize changes the limit. From then on requests may name any limit, and the changed one
-//     counts. Waiting calls that ask for more permits than the new limit are refused.
-//   - A request for more permits than the limit is refused at once.
-//   - Each permit of a hold has a number, its slot, which no other hold has. A grant takes the lowest
-//     free slots. These are below the limit, also after it was lowered; older holds keep theirs.
-//   - A release of some permits names their slots, or frees the highest.
-//   - A hold has at most 4,096 slots. An arm that would exceed this has none: such permits are weights,
-//     such as bytes, and their numbers would break up into ever more ranges.
+//   - A request can ask for several permits. Requests are granted in strict queue order.
+//   - The first valid request sets the limit, even if its call is rejected because of another object.
+//     Later requests must specify the same limit or omit it.
+//   - Resize changes the limit. Requests may then specify any limit, and the one set by Resize
+//     applies. Waiting calls that need more permits than the new limit are rejected.
+//   - A request for more permits than the limit is rejected immediately.
+//   - Each held permit has a unique number, called its slot. A grant takes the lowest free slots. New
+//     slots are always below the limit, even after the limit is lowered, while existing holds keep the
+//     slots that they have.
+//   - A partial release frees the specified slots, or the highest ones if none are specified.
+//   - A hold can have up to 4,096 slots. An arm that would exceed this gets no slots at all. Permits
+//     in such quantities represent weights, such as bytes, and numbering them would cause ever-growing
+//     fragmentation.
 //
-// E6. Conditions.
+// E6. Condition variables.
 //
-//   - A wait releases its lock and enters the queue of the condition in one step, so it misses no
-//     signal. It ends with a new hold of the lock.
-//   - A signal moves the first waiter of the condition to the end of the lock's queue. A broadcast
-//     moves all of them, in their order.
-//   - If a signalled waiter ends before it has the lock, the signal goes to the next waiter. This
-//     happens if its call is cancelled, times out or would deadlock, or if its session ends.
-//   - A call that waits for a condition waits for nothing else. It cannot be part of a select.
-//   - If a session is lost, its waits return without a signal, but not before the client has locked
-//     the lock again in its new session.
+//   - A wait atomically releases the lock and joins the condition variable's queue, so it cannot miss
+//     a signal. It returns with a new hold on the lock.
+//   - A signal moves the first waiter to the back of the lock's queue. A broadcast moves all waiters,
+//     preserving their order.
+//   - If a signalled waiter leaves before it acquires the lock, the signal passes to the next waiter.
+//     This happens if the call is cancelled, times out or would deadlock, or if its session ends.
+//   - A call that waits on a condition variable cannot wait for anything else, so it cannot be part of
+//     a select.
+//   - If a session is lost, its waits return without a signal, but only after the client has
+//     reacquired the lock in its new session.
 package lock

@@ -11,12 +11,12 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// Copy returns an independent copy in O(1): the tables are copied on write.
+// Copy returns an independent copy in constant time, using copy-on-write.
 func (t *Table) Copy() Table {
 	return Table{t.semaphores.Copy(), t.slots.copy(), t.ledger, t.holders.Copy(), t.numLocks}
 }
 
-// Sum returns a hash of the semaphores, by which replicas notice that they differ. Package session
+// Sum returns a hash of the semaphores. Replicas compare hashes to detect divergence. Package session
 // hashes the holds.
 func (t *Table) Sum() uint64 { return t.semaphores.Sum() + 3*t.slots.held.Sum() }
 
@@ -27,7 +27,7 @@ func (s Semaphore) Append(b []byte) []byte {
 
 func (s ownedSemaphore) Append(b []byte) []byte { return s.owner.AppendOwner(s.Semaphore.Append(b)) }
 
-// Charges passes to add what each semaphore and each hold counts to its client.
+// Charges calls add with the quota usage of each semaphore and each hold.
 func (t *Table) Charges(add func(quota.Charge)) {
 	for obj, s := range t.semaphores.All() {
 		add(quota.Charge{Client: s.owner, On: obj, Resource: quota.Semaphores, N: 1})
@@ -40,19 +40,19 @@ func (t *Table) Charges(add func(quota.Charge)) {
 	}
 }
 
-// Save passes the records of the semaphores to emit. The holds are in the snapshot of package
-// session.
+// Save calls emit with the snapshot records of all semaphores. Package session saves the holds.
 func (t *Table) Save(emit func([]byte) error) error { return t.semaphores.Save(emit) }
 
-// Restore reads what Save wrote into a new Table. The caller then calls Rehold with the holds.
+// Restore loads the records written by Save into an empty table. Call Rehold afterwards to restore the
+// holds.
 func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	return t.semaphores.Restore(take, func(d *wire.Decoder) (core.Object, ownedSemaphore) {
 		return core.DecodeObject(d), ownedSemaphore{Semaphore{Stored: d.Int(), Limit: d.Int(), Held: d.Int()}, quota.DecodeOwner(d)}
 	})
 }
 
-// Rehold enters the n holds of a snapshot. Restore has counted their permits already. It returns
-// false if a call holds an object twice.
+// Rehold restores the n holds in a snapshot, and returns false if a call holds the same object twice.
+// It does not update permit counts, which Restore has already loaded.
 func (t *Table) Rehold(n int, holds iter.Seq2[core.ID, core.Arm]) bool {
 	ok := cow.Fill(&t.holders, n, func(yield func(holderKey, Share) bool) {
 		for id, a := range holds {
@@ -65,8 +65,9 @@ func (t *Table) Rehold(n int, holds iter.Seq2[core.ID, core.Arm]) bool {
 	return ok
 }
 
-// Check compares the holders with the holds in package session (invariant J1). holds reports
-// whether a call has a hold of n of an object; arms is the number of arms of all holds.
+// Check verifies that the holders match the holds in package session (rule J1). The holds function
+// reports whether a call holds n permits of an object, and arms is the total number of arms across all
+// holds.
 func (t *Table) Check(holds func(id core.ID, on core.Object, n int64) bool, arms int) (faults []error) {
 	for key, share := range t.holders.All() {
 		if !holds(key.id, key.object, share.N) {
@@ -82,5 +83,6 @@ func (t *Table) Check(holds func(id core.ID, on core.Object, n int64) bool, arms
 	return append(faults, t.checkSlots()...)
 }
 
-// CheckSum returns an error if the running hash differs from the hash of all records.
+// CheckSum rehashes all records and returns an error if the result differs from the incrementally
+// maintained hash.
 func (t *Table) CheckSum() error { return errors.Join(t.semaphores.Check(), t.slots.held.Check()) }

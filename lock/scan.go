@@ -6,11 +6,12 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// These functions are for queries about many objects. Those that yield search the tree only once, so the
-// Table must not change meanwhile.
+// This file supports queries over many objects. Its iterators seek into the tree only once, so the
+// table must not be modified during iteration.
 
-// Objects yields in order the locks that are held, or the semaphores, from the given one on. It
-// yields no condition, because a Table keeps no state of those.
+// Objects yields either the held locks or the semaphores, depending on from.Kind. It yields them in
+// name order, starting at from. Condition variables never appear, because the table does not store
+// them.
 func (t *Table) Objects(from core.Object) iter.Seq[core.Object] {
 	if from.Kind == core.Semaphore {
 		return t.semaphores.Keys(from)
@@ -18,8 +19,8 @@ func (t *Table) Objects(from core.Object) iter.Seq[core.Object] {
 	return t.LocksOf(0, from)
 }
 
-// LocksOf yields in order the locks that a session holds, from the given one on. Session 0 stands for
-// all sessions.
+// LocksOf yields the locks that session s holds, in name order, starting at from. If s is 0, it yields
+// all held locks.
 func (t *Table) LocksOf(s core.SessionID, from core.Object) iter.Seq[core.Object] {
 	return func(yield func(core.Object) bool) {
 		last := ""
@@ -37,8 +38,7 @@ func (t *Table) LocksOf(s core.SessionID, from core.Object) iter.Seq[core.Object
 	}
 }
 
-// Shares yields the calls that hold a lock or a semaphore, in the order of their ids, and what each
-// of them holds.
+// Shares yields each call that holds a lock or semaphore, along with its share, in ID order.
 func (t *Table) Shares(obj core.Object) iter.Seq2[core.ID, Share] {
 	return func(yield func(core.ID, Share) bool) {
 		for key, share := range t.holders.Scan(holderKey{object: obj}) {
@@ -49,7 +49,7 @@ func (t *Table) Shares(obj core.Object) iter.Seq2[core.ID, Share] {
 	}
 }
 
-// A Holder is a call with its share of an object.
+// A Holder identifies a call, the object that it holds, and its share of that object.
 type Holder struct {
 	On core.Object
 	ID core.ID
@@ -70,11 +70,11 @@ func (t *Table) AllHolders() iter.Seq[Holder] {
 // NumHolders returns how many holders AllHolders yields.
 func (t *Table) NumHolders() int { return t.holders.Len() }
 
-// NumLocks returns how many locks are held, without reading them.
+// NumLocks returns the number of held locks, in constant time.
 func (t *Table) NumLocks() int64 { return t.numLocks }
 
-// countLock counts a lock that gets its first holder (n is 1) or has lost its last one (n is -1). The
-// holder of the arm is not among the holders.
+// countLock updates numLocks when a lock gains its first holder (n is 1) or loses its last (n is -1).
+// The call that is acquiring or releasing the lock must not be in t.holders.
 func (t *Table) countLock(a core.Arm, n int64) {
 	if a.On.Kind != core.Lock {
 		return

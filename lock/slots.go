@@ -14,11 +14,13 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// MaxSlotRanges is the number of ranges of slots of one client at which Admit refuses permits by default, and at
-// which DropSlots refuses to split more, whatever the quota is.
+// MaxSlotRanges is the default limit on the number of slot ranges per client. Once a client reaches
+// it, Admit rejects requests for more permits. DropSlots also stops splitting ranges at this number,
+// regardless of the client's quota.
 const MaxSlotRanges = quota.SlotRangeShare
 
-// A SlotRange is N consecutive slots of a semaphore.
+// A SlotRange is a run of N consecutive slots, starting at First. A slot is the number assigned to a
+// semaphore permit.
 type SlotRange struct{ First, N int64 }
 
 func (s SlotRange) end() int64 { return s.First + s.N }
@@ -85,8 +87,8 @@ func newSlotTable() slotTable {
 
 func (t *slotTable) copy() slotTable { return slotTable{t.held.Copy(), t.taken.Copy()} }
 
-// AssignSlots gives the holder of an arm, which has no slots yet, the lowest free ones. They are
-// below the limit if all permits together are within it.
+// AssignSlots assigns the lowest free slots to a hold that has none yet. The slot numbers are below
+// the semaphore's limit, provided that the total number of held permits is within that limit.
 func (t *Table) AssignSlots(id core.ID, a core.Arm) {
 	var set slotSet
 	next, missing := int64(0), a.N
@@ -103,14 +105,18 @@ func (t *Table) AssignSlots(id core.ID, a core.Arm) {
 	t.replaceSlots(holderKey{a.On, id}, append(set, SlotRange{next, missing}))
 }
 
-// Slots returns the slots that a call holds of a semaphore, ascending. The caller must not change them.
+// Slots returns the semaphore slots that a call holds, in ascending order. The caller must not modify
+// the result.
 func (t *Table) Slots(id core.ID, obj core.Object) []SlotRange {
 	set, _ := t.slots.held.Get(holderKey{obj, id})
 	return set
 }
 
-// DropSlots frees some slots of a hold and returns 0; the caller then calls Release for as many
-// permits. It returns Invalid if the hold lacks a slot or one is named twice, or Limit and MaxSlotRanges.
+// DropSlots frees specific slots of a hold and returns code 0. The caller must then call Release for
+// the same number of permits.
+//
+// DropSlots returns Invalid if a slot is listed twice or does not belong to the hold. It returns Limit
+// and MaxSlotRanges if the client would end up with too many slot ranges.
 func (t *Table) DropSlots(id core.ID, obj core.Object, slots []int64) (core.Code, int64) {
 	set := slotSet(t.Slots(id, obj))
 	held, named := set.numbers(), slices.Sorted(slices.Values(slots))
@@ -210,10 +216,10 @@ func (set slotSet) Append(b []byte) []byte {
 	return b
 }
 
-// SaveSlots passes the records of the slots to emit.
+// SaveSlots calls emit with the snapshot records of all slot assignments.
 func (t *Table) SaveSlots(emit func([]byte) error) error { return t.slots.held.Save(emit) }
 
-// RestoreSlots reads what SaveSlots wrote.
+// RestoreSlots loads the records written by SaveSlots.
 func (t *Table) RestoreSlots(take func() (*wire.Decoder, error)) error {
 	err := t.slots.held.Restore(take, func(d *wire.Decoder) (key holderKey, set slotSet) {
 		key = holderKey{core.DecodeObject(d), core.DecodeID(d)}

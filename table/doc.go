@@ -1,33 +1,34 @@
-// Package table is a part of coordd's state machine. Applications import coordd.dev/client.
+// Package table implements maps for coordd's state machine. Applications should import
+// coordd.dev/client instead.
 //
-// The package stores maps: small versions of sync.Map, in which keys and values are short byte
-// strings. A [Table] is the state of all maps. Nobody waits for a map and nobody holds one, so each
-// operation is done at once, by Do. The methods that package machine needs for waiters, such as
-// Admit, refuse or panic.
+// A map is like a small sync.Map whose keys and values are short byte strings. A [Table] stores all
+// maps. Maps have no waiters or holders, so [Table.Do] completes every operation immediately. Methods
+// such as Admit and Commit exist only to satisfy the state machine's interface, and either reject the
+// request or panic.
 //
-// The package compares keys and values byte by byte and does not interpret them. The name of the
-// codec makes sure that all callers encode them in the same way.
+// Keys and values are opaque and are compared byte by byte. Each map records a codec name, which
+// ensures that all callers use the same encoding.
 //
 // # Invariants
 //
-//   - Each entry that is stored or deleted is a change with its own revision, even if the new value
-//     is the same as the old one. Nothing else changes an entry. The machine gives the revisions
-//     and tells the watchers.
-//   - An operation without changes in its result has left the Table as it was. This includes all
-//     reads and all refusals.
-//   - The first entry that is stored creates its map, with the codec of that operation.
+//   - Storing or deleting an entry always produces a change with its own revision, even if the new
+//     value equals the old one. Entries are never modified in any other way. The state machine assigns
+//     the revisions and notifies watchers.
+//   - If an operation's result lists no changes, the Table is unmodified. This is true of all reads
+//     and all rejected operations.
+//   - Storing the first entry creates the map and sets its codec.
 //
 // # Rules
 //
 // E8. Maps.
 //
-//   - A map behaves as a sync.Map whose keys and values are the encoded bytes.
-//   - A map has at most 4,096 entries and 512 KiB, so that it fits into one message. Range and the
-//     start of a watch therefore see one state of the whole map.
-//   - An entry has the revision of the change that stored it.
-//   - The session stores the result of each operation that may change the map, even if it changed
-//     nothing. A retry could otherwise find other entries and change them.
-//   - No limit on maps prevents the deletion of entries.
-//   - A map stays, even without entries, until it is deleted. Its entries are deleted first, one
-//     change each, so that watchers see them go.
+//   - A map behaves like a sync.Map whose keys and values are the encoded bytes.
+//   - A map is limited to 4,096 entries and 512 KiB, so that it fits in a single message. Range and
+//     new watches therefore see a consistent snapshot of the whole map.
+//   - Each entry records the revision at which it was stored.
+//   - The session stores the result of every operation that could modify the map, even if nothing
+//     changed. Otherwise a retry might find different entries and modify them.
+//   - Map limits never prevent entries from being deleted.
+//   - A map is kept until it is deleted, even if it is empty. Deleting a map first deletes its entries
+//     one by one, so that watchers see a change for each.
 package table

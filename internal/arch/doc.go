@@ -1,16 +1,20 @@
-// Package arch contains only tests. They check the structure of the module:
+// Package arch contains only tests. They enforce the module's architecture:
 //
-//  1. Each package belongs to a part, by its path, and imports only the parts that arrows_test.go allows.
-//  2. The pure packages have no clock, randomness, goroutine, channel, lock, I/O, logging or context. They
-//     import only what pure_test.go lists.
-//  3. No map order reaches the output of a pure package. A range over a map needs a comment
-//     "order-free: REASON".
-//  4. Only few packages depend on the kind of an object.
-//  5. Programs that import the client or the API get only the modules that light_test.go lists.
-//  6. Only commands, tests and examples import an SDK of OpenTelemetry.
-//  7. The root module needs neither the module test nor examples, and they do not raise its versions.
-//  8. The client and coordtest type-check for Windows and macOS, and both programs for macOS.
-//  9. The server and the node do not compile the generic tables of the machine again.
+//  1. Each package is assigned to a part based on its path, and imports only the parts that
+//     arrows_test.go allows. For example, the state machine must not import package query.
+//  2. Pure packages use no clock, randomness, goroutines, channels, locks, I/O, logging or contexts.
+//     They import only the packages listed in pure_test.go.
+//  3. Map iteration order never affects a pure package's output. Ranging over a map requires an
+//     "order-free: REASON" comment.
+//  4. Only a few packages depend on an object's kind.
+//  5. Importing the client or the API pulls in only the modules listed in light_test.go.
+//  6. Only commands, tests and examples import the OpenTelemetry SDK.
+//  7. The root module does not depend on the test and examples modules, and they do not raise its
+//     dependency versions.
+//  8. The client and coordtest type-check for Windows and macOS. Both coordd and coordctl type-check
+//     for macOS.
+//  9. The server and node packages do not instantiate the state machine's generic tables again.
 //
-// Packages below testdata break these rules, to show that the tests notice it.
+// The packages under testdata deliberately break these rules, to prove that the tests detect
+// violations.
 package arch

@@ -1,24 +1,26 @@
 package core
 
-// An Arm is one thing that a call waits for. A hold keeps the arm that it was granted for.
+// An Arm is a request for one object, like a single case in a select statement. A hold keeps the arm
+// that it was granted for.
 type Arm struct {
 	On     Object
 	Side   Side
 	Shared bool // a read lock
 	Ack    bool // a receive whose element is held until the receiver acknowledges it
 
-	// Delegated says that the client may keep the hold while its program does not use it (rule F2).
-	// Only an exclusive arm of a lock can be delegated.
+	// Delegated allows the client to keep the hold while the program is not using it (rule F2). Only
+	// an exclusive lock can be delegated.
 	Delegated bool
 
-	N     int64  // permits of a semaphore, tokens of a limiter; 1 for all other kinds
-	Limit int64  // limit of a semaphore, 0 for the stored one; capacity of a channel; burst of a limiter
-	Rate  Rate   // of a limiter
-	After int64  // nanoseconds after which the element of a send can be received
+	N     int64  // semaphore permits or limiter tokens; 1 for all other kinds
+	Limit int64  // semaphore limit (0 uses the stored limit), channel capacity or limiter burst
+	Rate  Rate   // limiter refill rate
+	After int64  // delay before a sent element can be received, in nanoseconds
 	Codec string // codec of a channel's elements
 
-	// Value is the value of a candidate or leader, or the element to send. For a wait on a cond it
-	// names the lock, and once the wait is signalled and stands in the lock's queue, the cond.
+	// Value is a candidate's or leader's value, or the element to send. For a wait on a condition
+	// variable, it is the lock's name. After a signal moves that wait to the lock's queue, it is the
+	// condition variable's name.
 	Value string
 }
 
@@ -26,7 +28,7 @@ type Arm struct {
 // settings.
 const AnyCapacity = -1
 
-// ValueBytes returns the total length of the values of arms.
+// ValueBytes returns the total length of the arms' values.
 func ValueBytes(arms []Arm) (n int64) {
 	for i := range arms {
 		n += int64(len(arms[i].Value))
@@ -34,30 +36,30 @@ func ValueBytes(arms []Arm) (n int64) {
 	return n
 }
 
-// A Commit says how many of its arms a waiter gets. Snapshots and messages contain the values:
-// never reorder them.
+// A Commit specifies which of a waiter's arms are granted. The values appear in snapshots and messages
+// and must never be reordered.
 type Commit uint8
 
 const (
-	CommitAny   Commit = iota + 1 // one arm; if several are ready, a fair choice
-	CommitFirst                   // one arm; if several are ready, the first in Arms
-	CommitAll                     // all arms, in one step
+	CommitAny   Commit = iota + 1 // one arm, chosen fairly among the ready ones
+	CommitFirst                   // the first ready arm
+	CommitAll                     // all arms, atomically
 )
 
-// A Side names one of the queues of an object. Channels and onces have more than one.
+// A Side identifies one of an object's queues. Only channels and onces have more than one.
 type Side uint8
 
 const (
-	SideNone Side = iota // the only queue of other objects; for a once, calls that may run it
+	SideNone Side = iota // the default queue; for a once, calls that may run the function
 	SideSend             // senders
 	SideRecv             // receivers; for a once, calls that only wait for its result
 )
 
-// Readiness says whether an arm can proceed, given that no other waiter is ahead of it.
+// Readiness indicates whether an arm can proceed, assuming that it is first in its queue.
 type Readiness uint8
 
 const (
-	Blocked    Readiness = iota + 1 // it has to wait
-	Ready                           // it can proceed
-	Rendezvous                      // it can proceed together with the first waiter of the opposite side
+	Blocked    Readiness = iota + 1 // the arm must wait
+	Ready                           // the arm can proceed
+	Rendezvous                      // the arm can proceed together with the first waiter on the opposite side
 )

@@ -1,11 +1,11 @@
-// Package core defines the terms that clients, nodes and the state machine share: the kinds of objects
-// ([Kind]) and their limits, the names of calls and objects ([ID], [Object]), what a call waits for ([Arm])
-// and how it ends ([Code], [Result]), fencing tokens, and the cluster clock. Every list of all kinds
-// comes from here, so that a new primitive is added in one place.
+// Package core defines the types that clients, nodes and the state machine share. These include object
+// kinds ([Kind]) and their limits, identifiers for calls and objects ([ID], [Object]), requests
+// ([Arm]), outcomes ([Code], [Result]), fencing tokens and the cluster clock. Every list of kinds is
+// derived from this package, so a new primitive needs to be registered only once.
 //
-// The package and all packages below it are pure: they have no clock, randomness, goroutine, lock or I/O.
-// Logs, snapshots and messages contain the values of its enumerations, so these are never reordered.
+// This package and its subpackages are pure: they use no clock, randomness, goroutines, locks or I/O.
+// Enum values appear in logs, snapshots and messages, and must never be reordered.
 //
-// The package knows nothing about how a primitive works: the packages lock, election, channel, latch,
-// limiter and table do.
+// The primitives themselves are implemented in packages lock, election, channel, latch, limiter and
+// table.
 package core

@@ -5,23 +5,24 @@ import (
 	"fmt"
 )
 
-// A SessionID identifies a session. Session ids come from a counter and are never used twice. 0
-// stands for no session.
+// A SessionID identifies a session. IDs come from a counter and are never reused. Zero means no
+// session.
 type SessionID uint64
 
-// String returns sixteen hexadecimal digits. Tools would round a decimal number of this size.
+// String formats the ID as sixteen hexadecimal digits, because some tools would round a decimal number
+// this large.
 func (s SessionID) String() string { return fmt.Sprintf("%016x", uint64(s)) }
 
-// A Seq numbers the calls of a session: 1, 2, 3 and so on (rule B2).
+// A Seq is a call's sequence number within its session, starting at 1 (rule B2).
 type Seq uint64
 
-// An ID identifies a call, its wait, and the hold that it gets.
+// An ID identifies a call, as well as any wait or hold that results from it.
 type ID struct {
 	Session SessionID
 	Seq     Seq
 }
 
-// Compare sorts calls by session and then by seq, so that the calls of a session are a range.
+// Compare sorts calls by session and then by seq, so that each session's calls are contiguous.
 func (a ID) Compare(b ID) int {
 	if c := cmp.Compare(a.Session, b.Session); c != 0 {
 		return c
@@ -29,5 +30,5 @@ func (a ID) Compare(b ID) int {
 	return cmp.Compare(a.Seq, b.Seq)
 }
 
-// A Token is a fencing token (rule C1). 0 stands for no token.
+// A Token is a fencing token (rule C1). Zero means no token.
 type Token uint64

@@ -5,10 +5,11 @@ import (
 	"iter"
 )
 
-// A Kind is a kind of object. Logs, snapshots and messages contain the values: never reorder them.
+// A Kind is a type of object. The values appear in logs, snapshots and messages and must never be
+// reordered.
 type Kind uint8
 
-// The kinds. Mutexes and read-write mutexes are both locks.
+// The kinds of objects. Mutexes and read-write mutexes are both of kind Lock.
 const (
 	Lock Kind = iota + 1
 	Semaphore
@@ -26,7 +27,7 @@ const (
 // NumKinds is the number of kinds. They have the values 1 to NumKinds.
 const NumKinds = int(end) - 1
 
-// Kinds yields all kinds in the order of their values.
+// Kinds yields all kinds in numeric order.
 func Kinds() iter.Seq[Kind] {
 	return func(yield func(Kind) bool) {
 		for k := Lock; k < end && yield(k); k++ {
@@ -34,29 +35,30 @@ func Kinds() iter.Seq[Kind] {
 	}
 }
 
-// Valid reports whether k is one of the kinds. A message of a later version may have others.
+// Valid reports whether k is a known kind. Messages from newer releases may contain unknown kinds.
 func (k Kind) Valid() bool { return k >= Lock && k < end }
 
-// Optional reports whether calls about all kinds need no right to this one. Credentials files may name
-// each kind of the first release, and cannot know later ones.
+// Optional reports whether a request that covers all kinds is allowed without permission for k. This
+// keeps credentials files working if they list every kind from the first release but none that were
+// added later.
 func (k Kind) Optional() bool { return k > Channel }
 
-// Stored reports whether objects of the kind can stay without a user, so that they can be deleted.
+// Stored reports whether objects of this kind can persist while unused, and can therefore be deleted.
 func (k Kind) Stored() bool { return k.Valid() && k != Lock && k != Election && k != Cond }
 
-// HasRounds reports whether the queue of such an object serves groups in turn.
+// HasRounds reports whether objects of this kind serve groups of waiters round-robin.
 func (k Kind) HasRounds() bool { return k == Semaphore }
 
-// HasTokens reports whether the waiters of such an object use up what they get, at a known rate.
+// HasTokens reports whether waiters on this kind consume tokens that refill at a known rate.
 func (k Kind) HasTokens() bool { return k == Limiter }
 
-// HasLeader reports whether the holder of an object can hand it over to a waiter of its choice.
+// HasLeader reports whether a holder of this kind can transfer its hold to a waiter of its choice.
 func (k Kind) HasLeader() bool { return k == Election }
 
-// CanDeadlock reports whether waits for the kind can be stuck behind the holds of other waits.
+// CanDeadlock reports whether waits on this kind can be part of a deadlock.
 func (k Kind) CanDeadlock() bool { return k == Lock || k == Semaphore || k == Election || k == Once }
 
-// String returns the name of the kind in commands, rights and metrics, such as "waitgroup".
+// String returns the kind's name as used in commands, permissions and metrics, such as "waitgroup".
 func (k Kind) String() string {
 	switch k {
 	case Lock:

@@ -6,35 +6,35 @@ import (
 	"unicode/utf8"
 )
 
-// Limits that the client checks before it sends a request, and the cluster before it accepts one.
-// They are constants because all nodes must decide alike: a flag could differ between them.
+// Both the client and the cluster check these limits. They are constants rather than flags, because
+// every node must enforce the same values.
 const (
-	MinTTL         = 500 * time.Millisecond // of a session
+	MinTTL         = 500 * time.Millisecond // session TTL
 	MaxTTL         = 24 * time.Hour
 	MaxLockDelay   = 24 * time.Hour
-	MaxMinHold     = 24 * time.Hour         // for which a lock is held at least
-	MaxDelay       = 366 * 24 * time.Hour   // of an element or a reservation
-	MaxKeep        = 3_660 * 24 * time.Hour // of the result of a once; also the longest idle timeout
-	MinIdleTimeout = time.Second            // of a semaphore or a map
+	MaxMinHold     = 24 * time.Hour         // minimum hold time of a lock
+	MaxDelay       = 366 * 24 * time.Hour   // delay of an element or a reservation
+	MaxKeep        = 3_660 * 24 * time.Hour // retention of a once's result; also the maximum idle timeout
+	MinIdleTimeout = time.Second            // for semaphores and maps
 
-	MaxName     = 256     // bytes in the name of an object
-	MaxMetadata = 4 << 10 // bytes in the name and the metadata of a session
-	MaxNote     = 4 << 10 // bytes in the note of a hold
+	MaxName     = 256     // bytes in an object name
+	MaxMetadata = 4 << 10 // bytes in a session's name and metadata
+	MaxNote     = 4 << 10 // bytes in a hold's note
 	MaxArms     = 1_024   // objects that one call waits for, such as the names of a LockAll
-	MaxLineage  = 64      // holds that a wait names as those of its caller
+	MaxLineage  = 64      // holds that a wait can promise to keep
 
 	MaxPermits   = 1 << 40  // limit of a semaphore
 	MaxCandidate = 4 << 10  // bytes in the value of a candidate or leader
-	MaxCapacity  = 65_536   // elements in the buffer of a channel
-	MaxElement   = 64 << 10 // bytes in an element of a channel
-	MaxKey       = 1_024    // bytes in a key of a map
-	MaxValue     = 64 << 10 // bytes in a value of a map
-	MaxResult    = 64 << 10 // bytes in the result of a once
-	MaxCodec     = 64       // bytes in the name of a codec
-	MaxSlots     = 4_096    // numbered permits of one hold
-	MaxTokens    = 1 << 40  // that one call takes from a limiter
-	MaxReason    = 1_024    // bytes in the reason for which an attempt at an element failed
-	MaxRedrive   = 4_096    // dead letters that one call sends back
+	MaxCapacity  = 65_536   // elements in a channel's buffer
+	MaxElement   = 64 << 10 // bytes in a channel element
+	MaxKey       = 1_024    // bytes in a map key
+	MaxValue     = 64 << 10 // bytes in a map value
+	MaxResult    = 64 << 10 // bytes in a once's result
+	MaxCodec     = 64       // bytes in a codec name
+	MaxSlots     = 4_096    // numbered permits per hold
+	MaxTokens    = 1 << 40  // limiter tokens per call
+	MaxReason    = 1_024    // bytes in the reason for a failed attempt
+	MaxRedrive   = 4_096    // dead letters per redrive
 )
 
 // The state machine version that each feature requires. Package machine lists the ones that clients do not need.
@@ -49,8 +49,8 @@ const (
 	VersionOfQuotas     = 9 // quotas, idle timeouts and cleanup commands
 )
 
-// ValidName reports whether an object may have that name: 1 to MaxName bytes of UTF-8 without
-// control characters.
+// ValidName reports whether name is a valid object name: 1 to MaxName bytes of UTF-8 without control
+// characters.
 func ValidName(name string) bool {
 	if name == "" || len(name) > MaxName || !utf8.ValidString(name) {
 		return false

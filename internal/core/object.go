@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// An Object is a named object of the cluster, such as a lock.
+// An Object identifies an object in the cluster, such as a lock, by kind and name.
 type Object struct {
 	Kind Kind
 	Name string
@@ -19,34 +19,34 @@ func (a Object) Compare(b Object) int {
 	return strings.Compare(a.Name, b.Name)
 }
 
-// Next returns the first possible object after a.
+// Next returns the smallest Object that sorts after a.
 func (a Object) Next() Object { return Object{a.Kind, a.Name + "\x00"} }
 
 // Properties describe an object, apart from its holders and waiters.
 type Properties struct {
-	Limit   int64  // limit of a semaphore that is in force; capacity of a channel; burst of a limiter
-	Held    int64  // permits; all elements of a channel; count of a wait group; entries of a map
+	Limit   int64  // effective semaphore limit, channel capacity or limiter burst
+	Held    int64  // held permits, total channel elements, wait group counter or map entries
 	Unacked int64  // elements that were received but not acknowledged
 	Bytes   int64  // size of the elements, entries or result
 	Codec   string // codec of the elements or values
-	Resized bool   // arms may name any capacity of the channel, or any settings of the limiter
+	Resized bool   // arms may specify any channel capacity or limiter settings
 	State   State
 
 	Policy  RetryPolicy
-	Delayed int64 // elements whose time has not come
-	Aside   int64 // dead letters for which the dead-letter channel has no room
+	Delayed int64 // elements that are not due yet
+	Aside   int64 // dead letters waiting for space in the dead-letter channel
 
 	Rate     Rate
-	Tokens   float64 // of a limiter, less the reserved ones
+	Tokens   float64 // limiter tokens, excluding reserved ones
 	Reserved int64
 }
 
-// A State is a lasting condition of an object. Messages contain the values: never reorder them.
+// A State is an object's persistent status. The values appear in messages and must never be reordered.
 type State uint8
 
 const (
 	ChannelClosed     State = iota + 1 // nothing more can be sent
 	OnceDone                           // the function returned
 	OncePanicked                       // the function panicked
-	WaitGroupCutShort                  // a session ended before its Done
+	WaitGroupCutShort                  // a session ended without calling Done
 )

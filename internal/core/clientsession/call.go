@@ -5,50 +5,50 @@ import (
 	"slices"
 )
 
-// A call is what a Start method or Close began, until its final event.
+// A call tracks an operation started by a Start method or Close, until its final event.
 type call struct {
 	id    CallID
-	class Class // 0 for the call of Close
+	class Class // 0 for the Close call
 	phase phase
 	body  any
 
-	hold       *call // the hold that the call is about, or nil
-	endsHold   bool  // if the call succeeds, hold has ended too
-	relockBody any   // of StartCondWait: the body once hold is gone
-	oneSession bool  // of StartInSession
+	hold       *call // the hold that the call operates on, or nil
+	endsHold   bool  // a successful call also ends hold
+	relockBody any   // set by StartCondWait: the body to send if hold is gone
+	oneSession bool  // set by StartInSession
 
 	seq    uint64 // in phases sent, held and inDoubt
-	endSeq uint64 // of the End; 0 if it was not sent in the current session
+	endSeq uint64 // seq of the End; 0 if it was not sent in the current session
 
 	ending       bool   // the user called End
-	used         bool   // the user was told Granted, and has not called EndUnused
-	hasSlots     bool   // the user was told the slots of the hold
+	used         bool   // the user received Granted and has not called EndUnused
+	hasSlots     bool   // the user has received the hold's slots
 	delegated    bool   // the user may keep the hold idle
-	recalled     bool   // the user was told Recalled
-	overOnServer bool   // the server said that the hold is over; an outstanding call may have ended it
-	reason       Reason // of the loss
+	recalled     bool   // the user has received Recalled
+	overOnServer bool   // the server reported the hold as over; an outstanding call may have ended it
+	reason       Reason // why the hold was lost
 
-	list       *list // that the call stands in, or nil
+	list       *list // the list that contains the call, or nil
 	prev, next *call
 }
 
 type phase uint8
 
 const (
-	queued   phase = iota // to be sent, or to be sent again
+	queued   phase = iota // waiting to be sent or resent
 	sent                  // has a seq and no result
-	held                  // the user was told Granted
+	held                  // the user has received Granted
 	inDoubt               // sent in the lost session: a change, or a hold that was being released
-	lost                  // the user was told Lost and has to call End
-	finished              // the user was told the final event
+	lost                  // the user has received Lost and must call End
+	finished              // the user has received the final event
 )
 
-// needsCurrent reports whether the call has no meaning in another session.
+// needsCurrent reports whether the call is meaningful only in the current session.
 func (c *call) needsCurrent() bool { return c.oneSession || c.hold != nil && c.relockBody == nil }
 
 func (c *call) isHeld() bool { return c != nil && c.phase == held }
 
-// lostEvent returns the event for a call about c, if c is nil or not held any more.
+// lostEvent returns the event for a call whose target hold, c, is nil or no longer held.
 func (c *call) lostEvent() Event {
 	e := Event{Status: Lost, Reason: ReasonEnded}
 	if c != nil && c.reason != 0 {
@@ -57,7 +57,7 @@ func (c *call) lostEvent() Event {
 	return e
 }
 
-// A list links calls, so that each of them can be removed in constant time.
+// A list is a doubly linked list of calls, with constant-time removal.
 type list struct {
 	first, last *call
 	n           int
@@ -74,7 +74,7 @@ func (q *list) push(c *call) {
 	q.n++
 }
 
-// unlist removes c from its list, if it stands in one.
+// unlist removes c from its list, if any.
 func unlist(c *call) {
 	q := c.list
 	if q == nil {
@@ -98,14 +98,14 @@ func sortCalls(all []*call) {
 	slices.SortFunc(all, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
 }
 
-// Start begins a call. The cluster gets the calls and Ends of a session in the order in which the
-// user made them.
+// Start starts a call. The cluster receives a session's calls and Ends in the order in which the user
+// made them.
 func (s *Session) Start(class Class, body any) CallID {
 	return s.start(&call{class: class, body: body})
 }
 
-// StartInSession begins a change that means something in the current session only. If there is no
-// session, or it is lost before the change took effect, the event is Lost.
+// StartInSession starts a change that is valid only in the current session. The call finishes with
+// Lost if no session is open, or if the session is lost before the change takes effect.
 func (s *Session) StartInSession(body any) CallID {
 	c := &call{class: ClassChange, body: body, oneSession: true}
 	if s.isOpen() {
@@ -116,25 +116,25 @@ func (s *Session) StartInSession(body any) CallID {
 	return c.id
 }
 
-// StartOnHold begins a change about a hold: its Op has the seq of the hold as Target. If the hold
-// is not held any more, or is lost before the change took effect, the event is Lost.
+// StartOnHold starts a change that operates on a hold. The Op's Target is the hold's seq. The call
+// finishes with Lost if the hold has already ended, or is lost before the change takes effect.
 func (s *Session) StartOnHold(hold CallID, body any) CallID {
 	return s.startOnHold(&call{class: ClassChange, body: body, hold: s.calls[hold]})
 }
 
-// StartEndingHold begins a change that also ends the hold if it is Done, for example because it
-// hands the hold over to another client. The hold is then told Ended just before. If the change is
-// Refused, the hold stays.
+// StartEndingHold starts a change that also ends the hold, such as a transfer to another client. On
+// success, the hold receives Ended just before the change receives Done. If the change is rejected,
+// the hold is unaffected.
 func (s *Session) StartEndingHold(hold CallID, body any) CallID {
 	return s.startOnHold(&call{class: ClassChange, body: body, hold: s.calls[hold], endsHold: true})
 }
 
-// StartCondWait begins a wait on a condition, which gives up the hold of a lock when it begins to
-// wait, and gets a new hold of the lock in the end. The old hold is then told Ended just before.
+// StartCondWait starts a wait on a condition variable. The wait releases the given hold on the lock,
+// and eventually acquires a new one. The old hold receives Ended just before the new one is granted.
 //
-// If the old hold may be gone before the cluster knows of the wait, the call becomes a plain wait
-// for the lock, with relockBody. If the wait is Refused, the old hold may still be held, and the
-// user has to call End for it.
+// If the old hold may have ended before the wait reached the cluster, the call falls back to a plain
+// wait for the lock, using relockBody. If the wait is rejected, the old hold may still exist, and the
+// user must call End on it.
 func (s *Session) StartCondWait(hold CallID, body, relockBody any) CallID {
 	return s.startOnHold(&call{class: ClassWait, body: body, hold: s.calls[hold], endsHold: true, relockBody: relockBody})
 }
@@ -161,7 +161,7 @@ func (s *Session) start(c *call) CallID {
 	return c.id
 }
 
-// register gives c its id.
+// register assigns an ID to c and starts tracking it.
 func (s *Session) register(c *call) {
 	if s.closeCall != nil {
 		panic("clientsession: a call started after Close")
@@ -171,9 +171,9 @@ func (s *Session) register(c *call) {
 	s.calls[c.id] = c
 }
 
-// Close ends the session after all calls that were started so far. The returned call is told Ended
-// when this is complete. Before that, each hold and wait is told Lost or Ended, and each change
-// that may have happened Unknown. No call may be started after Close.
+// Close ends the session after all previously started calls. The returned call receives Ended when
+// closing is complete. Before that, every hold and wait receives Lost or Ended, and every change with
+// an uncertain outcome receives Unknown. Starting a call after Close panics.
 func (s *Session) Close() CallID {
 	c := &call{}
 	s.register(c)
@@ -186,13 +186,14 @@ func (s *Session) Close() CallID {
 	return c.id
 }
 
-// End cancels a wait or releases a hold. After it, the call gets exactly one more event: Ended, or
-// its own result if it is a ClassChange that was sent already. This event comes when the cluster
-// has the End. If the session is lost before that, it comes when the session has been replaced,
-// since until then others may see the hold. A second End does nothing.
+// End cancels a wait or releases a hold, and is idempotent. The call then receives exactly one final
+// event: Ended, or its own result if it is a ClassChange that was already sent.
 //
-// If an operator has revoked the hold before the cluster got the End, Lost comes before Ended, so
-// that the user learns of it.
+// The event is delivered once the cluster has applied the End. If the session is lost first, the event
+// is delayed until the session is replaced, because other clients may see the hold until then.
+//
+// If an operator revoked the hold before the End reached the cluster, the call receives Lost before
+// Ended, so that the user learns of the revocation.
 func (s *Session) End(id CallID) {
 	c := s.calls[id]
 	switch {
@@ -207,9 +208,9 @@ func (s *Session) End(id CallID) {
 	}
 }
 
-// EndUnused is End for a call whose grant the program has not seen, even if the user was told Granted.
-// The cluster then does not count the hold, for example as an attempt at an element. End does the same
-// for a call that was not told Granted.
+// EndUnused is like End, but reports that the program never saw the grant, even if the call received
+// Granted. The cluster then disregards the hold; for example, it does not count as a delivery attempt.
+// End does this automatically for a call that never received Granted.
 func (s *Session) EndUnused(id CallID) {
 	if c := s.calls[id]; c != nil && !c.ending {
 		c.used = false
@@ -217,13 +218,13 @@ func (s *Session) EndUnused(id CallID) {
 	s.End(id)
 }
 
-// neverArrived reports whether c was sent on an earlier stream and did not reach the cluster. It
-// cannot arrive later, because the cluster refuses frames of earlier streams.
+// neverArrived reports whether c was sent on an earlier stream but did not reach the cluster. It
+// cannot arrive later, because the cluster rejects frames from old streams.
 func (s *Session) neverArrived(c *call) bool {
 	return s.stream.state == streamUp && c.seq >= s.stream.nextSeq
 }
 
-// finish gives c its final event and forgets it.
+// finish emits c's final event and stops tracking it.
 func (s *Session) finish(c *call, e Event) {
 	if e.Status == Done {
 		s.endHoldOf(c)
@@ -238,14 +239,15 @@ func (s *Session) finish(c *call, e Event) {
 	s.loseIfOverOnServer(c.hold)
 }
 
-// endHoldOf ends the hold that c is about, if the success of c means that.
+// endHoldOf is called when c succeeds. If c ends its target hold as a side effect, endHoldOf finishes
+// that hold.
 func (s *Session) endHoldOf(c *call) {
 	if c.endsHold && c.hold.isHeld() && !c.hold.ending {
 		s.finish(c.hold, Event{Status: Ended})
 	}
 }
 
-// forgetSeqs removes c from the ops of the current session.
+// forgetSeqs removes c's seqs from the current session.
 func (s *Session) forgetSeqs(c *call) {
 	if c.phase == held {
 		s.current.numHeld--
@@ -257,8 +259,8 @@ func (s *Session) forgetSeqs(c *call) {
 	c.seq, c.endSeq = 0, 0
 }
 
-// retry sends a call again that had no effect. If the hold that the call is about is gone, the call
-// ends instead.
+// retry queues a call that had no effect, so that it is resent. If the call's target hold is gone,
+// retry finishes the call instead.
 func (s *Session) retry(c *call) {
 	unlist(c)
 	s.forgetSeqs(c)
@@ -275,8 +277,8 @@ func (s *Session) retry(c *call) {
 	s.retries.push(c)
 }
 
-// becomeLockWait turns a cond wait into a plain wait for the lock. If the old hold still exists, it
-// is released: the End comes after the wait, which is then granted.
+// becomeLockWait converts a wait on a condition variable into a plain wait for the lock. If the old
+// hold still exists, its End is sent after the wait, which allows the wait to be granted.
 func (s *Session) becomeLockWait(c *call) {
 	hold := c.hold
 	c.body, c.relockBody, c.hold, c.endsHold = c.relockBody, nil, nil, false
@@ -285,7 +287,7 @@ func (s *Session) becomeLockWait(c *call) {
 	}
 }
 
-// loseHold tells the user that a hold is lost. After that, the user has to call End.
+// loseHold notifies the user that a hold is lost. The user must still call End.
 func (s *Session) loseHold(c *call, reason Reason) {
 	if c.recalled {
 		reason = ReasonRevoked
@@ -296,8 +298,8 @@ func (s *Session) loseHold(c *call, reason Reason) {
 	s.events = append(s.events, Event{Call: c.id, Status: Lost, Reason: reason})
 }
 
-// loseOneHold reports one hold as lost while its session goes on. If the user has called End, the call
-// also gets Ended.
+// loseOneHold reports the loss of a single hold in a session that is still alive. If the user has
+// already called End, the call also receives Ended.
 func (s *Session) loseOneHold(c *call, reason Reason) {
 	ending := c.ending
 	s.loseHold(c, reason)
@@ -306,13 +308,13 @@ func (s *Session) loseOneHold(c *call, reason Reason) {
 	}
 }
 
-// loseIfOverOnServer loses a hold that has ended on the server, unless an outstanding call may be
-// the reason: the answer to that call comes next and says so.
+// loseIfOverOnServer reports a hold as lost if it has ended on the server. It does nothing while an
+// outstanding call may have ended the hold, because that call's response will settle the matter.
 func (s *Session) loseIfOverOnServer(hold *call) {
 	if !hold.isHeld() || !hold.overOnServer || hold.ending {
 		return
 	}
-	// order-free: one is enough
+	// order-free: any match gives the same result
 	for _, c := range s.current.bySeq {
 		if c.endsHold && c.hold == hold && c.phase == sent {
 			return
@@ -321,7 +323,8 @@ func (s *Session) loseIfOverOnServer(hold *call) {
 	s.loseOneHold(hold, ReasonEnded)
 }
 
-// recall tells the user, once a hold, that an operator wants the hold back.
+// recall notifies the user that an operator has asked for a hold back. It does so at most once per
+// hold.
 func (s *Session) recall(c *call, body any) {
 	if c.phase != held || c.ending || c.recalled {
 		return

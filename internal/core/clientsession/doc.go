@@ -1,119 +1,130 @@
-// Package clientsession decides everything about the client's side of a session: which calls are
-// outstanding, what is sent to the server, when the lease has to be renewed, and when holds are
-// lost. Applications use package client, whose goroutines move messages between a [Session] and the
-// network.
+// Package clientsession implements the client side of the session protocol. It tracks outstanding
+// calls, and decides what to send, when to renew the lease, and when holds are lost. Applications use
+// package client, whose goroutines move messages between a [Session] and the network. In this package,
+// "the user" means the code that calls a Session.
 //
-// The package is pure: it has no clock, goroutine, lock, I/O or randomness. Package client calls it
-// under one mutex, and tests run it through any order of messages and failures.
+// The package is pure: it uses no clock, goroutines, locks, I/O or randomness. Package client calls it
+// under a single mutex, and tests can drive it through any sequence of messages and failures.
 //
-//	user               Start, End, Close        ──►┌─────────┐──►  TakeEvents   what happened to the calls
-//	timer              Advance, Renew           ──►│ Session │──►  NextDue      when to come again
-//	stream of answers  Attached, Receive        ──►└─────────┘──►  Connect, NextFrame   what to send
+//	user        Start, End, Close   ──►┌─────────┐──►  TakeEvents           call outcomes
+//	timer       Advance, Renew      ──►│ Session │──►  NextDue              when to call again
+//	responses   Attached, Receive   ──►└─────────┘──►  Connect, NextFrame   what to send
 //
-// The package does not know what a call means: its body passes through unread.
+// Call bodies are opaque to this package, which passes them through unchanged.
 //
-// # A lock, from call to release
+// # The life of a lock
 //
-//  1. Start puts the call into a queue. NextFrame gives it a seq and returns it as an [Op].
-//  2. Receive gets the answer, and TakeEvents returns Granted. The call is a hold now.
-//  3. End puts the release into the queue. Its answer ends the call with the event Ended.
+//  1. Start queues the call. NextFrame assigns it a sequence number (seq) and returns it as an [Op].
+//  2. Receive processes the response, and TakeEvents returns Granted. The call is now a hold.
+//  3. End queues the release. When the server responds, the call finishes with the Ended event.
 //
-// A call without a hold ends with Done or Refused instead. Each call gets exactly one final event.
+// A call that does not acquire a hold finishes with Done or Refused instead. Every call gets exactly
+// one final event.
 //
 // # Lost streams and lost sessions
 //
-// When a stream is lost, Connect resumes the session on another one. The server says which seq it
-// has applied last, and all later ops are sent again.
+// When a stream breaks, Connect resumes the session on a new one. The server reports the last seq that
+// it applied, and the client resends all later ops.
 //
-// A session is lost at its deadline, when the server says that it has ended, and, after an operator
-// has revoked it, when its last hold is released. The user loses all its holds, and the next Attach
-// opens a new session that replaces the lost one. Its answer says what the lost session did with
-// the calls that are in doubt: changes that were sent and not answered, and holds that were being
-// released.
+// A session is lost when its deadline passes or the server reports that it has ended. A revoked
+// session is also lost as soon as its last hold is released. The user then loses all holds, and the
+// next Attach opens a replacement session. The response to that Attach resolves the in-doubt calls:
+// changes that were sent but got no response, and holds that were being released.
 //
 // # Invariants
 //
-//  1. Seqs rise by one in the order in which ops are sent, and a seq names the same op until the session
-//     ends. When the place of an unwanted call has to be sent again, a no-op takes it.
-//  2. currentSession.bySeq has exactly the seqs that are outstanding or held. An Attach lists them, and
-//     the server ends everything else. A hold stays listed while its End is outstanding, so that the
-//     user still learns of a revocation.
-//  3. A call stands in at most one of the lists queue, retries and deferred. A finished call stands in none.
-//  4. The deadline never falls, and a session whose deadline has passed stays lost, whatever arrives later.
-//  5. Calls are in doubt only while no session is open, and all of them were sent in the session that the
-//     next Attach replaces. If the answer to that Attach is lost, the next one replaces the same session.
-//     The session that the first one may have opened expires in the cluster.
-//  6. Messages of any stream but the latest are ignored.
-//  7. The server keeps the result of a change until the client acknowledges it. Frames with ops carry the
-//     acknowledgements, and 1,024 of them make a frame of their own. An Attach acknowledges all results
-//     that it does not list.
-//  8. When a call that also ends its hold was applied, the server may report the end of the hold first,
-//     after a lost stream. The hold is therefore kept until no such call is outstanding.
-//  9. The output depends on the input only: no map order reaches it.
+//  1. Seqs increase by one in send order, and a seq identifies the same op for the life of the
+//     session. If an abandoned call's seq must be resent, a no-op is sent in its place.
+//  2. currentSession.bySeq contains exactly the seqs that are outstanding or held. An Attach lists
+//     them, and the server ends all other calls. A hold remains listed while its End is outstanding,
+//     so that the user is still notified of a revocation.
+//  3. A call is in at most one of three lists: queue, retries or deferred. A finished call is in none
+//     of them.
+//  4. The deadline never moves backwards. Once it has passed, no late message can revive the session.
+//  5. Calls are in doubt only while no session is open, and they all belong to the session that the
+//     next Attach will replace. If the response to that Attach is lost, the following Attach replaces
+//     the same session. Any session opened by the first attempt simply expires.
+//  6. Messages from older streams are ignored.
+//  7. The server keeps the result of a change until the client acknowledges it. Acknowledgements are
+//     piggybacked on frames that carry ops, or sent in their own frame once 1,024 have accumulated. An
+//     Attach implicitly acknowledges every result that it does not list.
+//  8. Some calls end a hold as a side effect. After a reconnect, the server may report the end of the
+//     hold before the call's result. The hold is therefore kept until no such call is outstanding.
+//  9. Output depends only on input, and never on map iteration order.
 //
-// Start methods and Close panic after Close. Nothing that a server sends makes the package panic.
+// Calling Close or a Start method after Close panics. No message from a server can cause a panic.
 //
 // # Rules
 //
-// A4. The client gives up a session before the cluster can end it. The deadline is the start of the
-// last answered Renew call (or of the Attach that opened the session), plus the TTL, minus a margin
-// of TTL/10, at least 50 ms. This margin covers clocks whose rates differ by up to 5%; beyond that
-// only fencing tokens protect the data. Time that passed is the larger of what the wall clock and
-// the monotonic clock say, so that it includes a suspension of the machine. If somebody sets the
-// wall clock forward, holds may be lost early, which is safe. At the deadline all holds are lost
-// without asking a server. Methods such as Hold.Err read the clock, because after a pause a
-// goroutine may run before the timers of the runtime fire.
+// A4. The client abandons a session before the cluster can expire it. The deadline is one TTL after
+// the start of the last successful Renew call (or of the Attach that opened the session), minus a
+// safety margin. The margin is TTL/10, and at least 50 ms. It tolerates clock rates that differ by up
+// to 5%; beyond that, only fencing tokens protect the data.
 //
-// A5. A lost session never comes back. Otherwise it could live on in the cluster, with holds that
-// nobody releases. After a loss of holds the client waits for the margin, at most 1 s, plus
-// Config.EndEarly, so that the work under them can stop. Then it opens a session that replaces the
-// lost one, which ends there at once. With Config.EndEarly and no calls at all, the client leaves
-// the lost session to the end of its lease, because work that no hold protects, such as the work
-// that a wait group counts, may have to stop too; a new call ends that pause. The TTL of a session
-// never changes.
+// Elapsed time is measured with both the wall clock and the monotonic clock, and the larger value is
+// used, so time spent in system suspend counts. Setting the wall clock forward may cause holds to be
+// lost early, which is safe. At the deadline, the client treats all holds as lost without contacting a
+// server. Methods such as Hold.Err read the clock directly, because after a process pause a goroutine
+// may run before the runtime's timers fire.
 //
-// B7. The Unlock methods without a context do not wait for the cluster, but take effect before all
-// later calls of the session. Another process that waits for the lock gets it in order. One that only
-// tries may see it held for a moment longer, or for some 20 ms if the lock is delegated (F10).
-// Hold.Unlock waits until the cluster has the release. If the session is lost meanwhile, it waits
-// until the session is replaced, because until then others find the hold there. Close sends all
-// releases before it ends the session.
+// A5. A lost session is never resumed. Otherwise it could stay alive in the cluster with holds that
+// would never be released. After losing holds, the client gives the work that they protected time to
+// stop: it waits for the margin (capped at 1 s) plus Config.EndEarly. It then opens a replacement
+// session, which immediately ends the lost session in the cluster.
 //
-// F4. A hold that a program has locked, unlocked and may lock again without a call has a [Usage] in
-// one atomic word. With two words, Unlock could leave a hold idle that another client has begun to
-// want a moment before.
+// If Config.EndEarly is set and there are no calls at all, the client instead waits for the lost
+// session's lease to expire. Work that no hold protects, such as a wait group's tasks, may also need
+// time to stop. Starting a new call ends this wait. A session's TTL never changes.
 //
-// F5. To lock again, the client first changes the Usage, then looks whether the hold has ended, and
-// then reads the clocks. If it is late, it changes the Usage back and asks the cluster. In another
-// order, a process that stands still in between would enter beside the next holder. Unlock reads the
-// clocks too, because it has to report a loss.
+// B7. Unlock methods that take no context return without waiting for the cluster, but the release
+// takes effect before any later call in the same session. A process that is waiting for the lock
+// acquires it in queue order. A process that only tries the lock may briefly still find it held, or
+// for about 20 ms if the lock is delegated (F10).
 //
-// F6. An idle hold does not count as locked: a second Unlock panics. If it is lost, nobody is told,
-// and the client opens the next session without the pause of rule A5, because no work depends on it.
+// Hold.Unlock blocks until the cluster has applied the release. If the session is lost in the
+// meantime, it blocks until the session is replaced, because other clients still see the hold until
+// then. Close sends all pending releases before it ends the session.
 //
-// F7. An idle hold is released after 10 to 20 ms, because others wait for the lease if its process
-// dies. A handle asks for a delegated hold only if it locks within 10 ms after its last Unlock. If
-// others want an idle hold, the handle does not ask for a delegation in its next 2 calls, so that a Try
-// gets the lock when it asks again (F10). If others want the hold before the program has locked it a
-// second time, that number doubles: 4 the next time, and so on up to 64.
+// B8. Calls survive the loss of their session. If the lost session stored the result of a change, the
+// user receives that result. Waits, reads, and changes that definitely did not take effect are resent
+// in the new session, in their original order. A resent wait starts at the back of its queue, because
+// queue positions end with the session. A wait on a condition variable becomes a wait for its lock. If
+// the outcome of a change cannot be determined, the user receives Unknown.
 //
-// F8. A hold that others want may pass between the goroutines of its handle for 1 ms. Handing it to
-// another client takes a commit, so this lets a contended lock be taken far more often in a second.
+// F4. A program can unlock and relock a delegated hold without contacting the cluster. The hold's
+// state is a [Usage], stored in a single atomic word. With two words, Unlock could leave the hold idle
+// just after another client had requested it.
 //
-// F9. LockContext and TryLockContext of a handle release its idle hold in the same frame, and Signal
-// and Broadcast have it released after the next Unlock. Otherwise the cluster would first have to
-// withdraw the delegation.
+// F5. To relock, the client updates the Usage, checks whether the hold has ended, and then reads the
+// clocks. If the deadline has passed, it reverts the Usage and sends a request to the cluster. In any
+// other order, a process that paused between the steps could enter the critical section alongside the
+// next holder. Unlock also reads the clocks, because it must report a lost hold.
 //
-// F10. A Try of another client is refused while a hold is idle. If the answer says that the holder's
-// lock is delegated, the client asks once more after 5 ms.
+// F6. An idle hold does not count as locked, so a second Unlock panics. No work depends on an idle
+// hold. Its loss is therefore not reported, and the client opens the next session without the delay in
+// rule A5.
 //
-// F11. Shutdown, Close and a revocation withdraw all delegations of a session.
+// F7. An idle hold is released after 10 to 20 ms, because if the process died, other clients would
+// have to wait for the lease to expire. A handle requests delegation only if it is locked within 10 ms
+// of its last Unlock.
 //
-// F12. Delegation needs version 5 of the machine. Before, the server grants all locks without it.
+// If another client requests an idle hold, the handle skips delegation for its next 2 calls, so that a
+// Try succeeds on its second attempt (F10). That number doubles, up to 64, whenever another client
+// requests the hold before the program has relocked it.
 //
-// B8. Calls survive the loss of their session. If the lost session has the result of a change, the
-// user gets that result. Waits, reads, and changes that surely did not happen are sent again in the
-// new session, in the order in which the user made them. A wait begins at the end of its queue,
-// because places in queues end with the session. A wait on a condition becomes a wait for its lock.
-// If nobody knows whether a change happened, the user gets Unknown.
+// F8. After another client requests a hold, goroutines that share the handle may keep passing the hold
+// among themselves for 1 ms. A handover to another client costs a commit, so this greatly increases
+// the throughput of a contended lock.
+//
+// F9. LockContext and TryLockContext release the handle's idle hold in the same frame as their
+// request. Signal and Broadcast cause the hold to be released after the next Unlock. Otherwise the
+// cluster would have to withdraw the delegation first.
+//
+// F10. While a hold is idle, a Try from another client fails. If the response indicates that the lock
+// is delegated, that client retries once after 5 ms.
+//
+// F11. Shutdown, Close and revocation withdraw all of a session's delegations.
+//
+// F12. Delegation requires state machine version 5. With earlier versions, the server grants locks
+// without delegating them.
 package clientsession

@@ -4,80 +4,81 @@ import (
 	"time"
 )
 
-// A CallID names a call of the user. Unlike a seq, it stays the same when the call is sent again
-// in another session. 0 names no call.
+// A CallID identifies a user's call. Unlike a seq, it does not change when the call is resent in
+// another session. Zero means no call.
 type CallID uint64
 
-// A Class says what happens to a call whose session is lost before the call has a result.
+// A Class determines what happens to a call if its session is lost before the result arrives.
 type Class uint8
 
 const (
-	ClassWait   Class = iota + 1 // gets a hold or nothing: it is sent again in the next session
-	ClassRead                    // changes nothing: it is sent again in the next session
-	ClassChange                  // changes something: it is sent again only if it surely did not happen
+	ClassWait   Class = iota + 1 // acquires a hold or has no effect; resent in the next session
+	ClassRead                    // read-only; resent in the next session
+	ClassChange                  // modifies state; resent only if it definitely did not take effect
 )
 
-// A Status is what happened to a call, in an Answer of the server or in an Event for the user.
+// A Status describes what happened to a call. It appears both in an Answer from the server and in an
+// Event for the user.
 type Status uint8
 
 const (
 	Granted   Status = iota + 1 // the call has a hold
 	Done                        // the call took effect and left no hold; final
-	Refused                     // the call had no effect, and the body says why; final
-	NoResult                    // only in an Answer: the call was applied before, and the server kept no result
+	Refused                     // the call had no effect, and the body contains the reason; final
+	NoResult                    // only in an Answer: the call was already applied, and the server kept no result
 	Ended                       // the wait or the hold was ended by the user, by Close, or by a call that hands it over; final
 	Recalled                    // an operator wants the hold back: the user has to stop its work and call End
-	Lost                        // the hold is lost; of a change about a hold: it had no effect, because the hold was lost first
-	Unknown                     // the change may have taken effect or not; final
-	Withdrawn                   // only in an Event: another client waits for the hold, which is not delegated any more
+	Lost                        // the hold is lost, or a change had no effect because its target hold was lost first
+	Unknown                     // the change may or may not have taken effect; final
+	Withdrawn                   // only in an Event: the hold is no longer delegated, because another client is waiting
 	Numbered                    // only in an Event: a hold that was granted without slots has them now
 )
 
-// A Reason says why a session or a hold was lost.
+// A Reason explains why a session or hold was lost.
 type Reason uint8
 
 const (
 	ReasonExpired Reason = iota + 1 // no renewal was acknowledged in time
-	ReasonPaused                    // the process or its clock stood still
+	ReasonPaused                    // the process or its clock was paused
 	ReasonRevoked                   // an operator revoked it
 	ReasonClosed                    // the user called Close
-	ReasonEnded                     // the cluster says that it has ended
+	ReasonEnded                     // the cluster reported that it has ended
 )
 
-// An Event tells the user what happened to a call. Body is the Body of the server's answer. It is
+// An Event notifies the user of what happened to a call. Body comes from the server's Answer, and is
 // nil for Ended, Lost and Unknown.
 type Event struct {
 	Call          CallID
 	Status        Status
-	Delegated     bool   // of Granted: the client may keep the hold while its program does not use it
-	Reason        Reason // of Lost
-	InLostSession bool   // of Done and Refused: the call was applied in a session that is lost by now
+	Delegated     bool   // for Granted: the client may keep the hold while the program is not using it
+	Reason        Reason // for Lost
+	InLostSession bool   // for Done and Refused: the call was applied in a session that has since been lost
 	Body          any
 }
 
-// An Answer is what the server says about the op with a seq. A server sends Lost for a hold that
-// an operator has revoked, and Ended only in Attached.Replaced.
+// An Answer is the server's response to the op with the given Seq. The server sends Lost for a hold
+// that an operator has revoked. It sends Ended only in Attached.Replaced.
 type Answer struct {
 	Seq       uint64
 	Status    Status
-	Delegated bool // of Granted
-	HasSlots  bool // of Granted: the body has the slots of the permits
+	Delegated bool // for Granted
+	HasSlots  bool // for Granted: the body contains the permits' slots
 	Body      any
 }
 
 // A Config configures a Session.
 type Config struct {
-	TTL time.Duration // of the leases
+	TTL time.Duration // lease duration
 
-	// EndEarly moves the deadline forward by this much, for work that takes time to stop, such as
-	// the command of coordctl lock, which gets a grace period before it is killed.
+	// EndEarly makes the deadline earlier by this amount, for work that takes time to stop. For
+	// example, coordctl lock gives its command a grace period before killing it.
 	EndEarly time.Duration
 }
 
 // A Secret proves to the cluster that a session belongs to this client.
 type Secret [16]byte
 
-// A Range is the seqs from First to Last, both included.
+// A Range covers the seqs from First to Last, inclusive.
 type Range struct{ First, Last uint64 }
 
 // An Attach is the first frame of a stream.
@@ -90,42 +91,42 @@ type Attach struct {
 	ReplacesSecret Secret
 }
 
-// An Attached is the answer to an Attach.
+// An Attached is the response to an Attach.
 type Attached struct {
 	Session      uint64
 	Last         uint64   // the last seq that the cluster has applied
-	ReplacedLast uint64   // the same of the replaced session
-	ReplacedGone bool     // the cluster no longer knows anything about the replaced session
-	Replaced     []Answer // for the wanted ops of the replaced session
+	ReplacedLast uint64   // the last seq applied in the replaced session
+	ReplacedGone bool     // the cluster has no record of the replaced session
+	Replaced     []Answer // outcomes of the replaced session's wanted ops
 }
 
 // An Op is one numbered message in a frame.
 type Op struct {
 	Seq    uint64
 	Type   OpType
-	Unused bool   // of OpEnd: the program has not seen a grant of Target
-	Target uint64 // seq of the call to end, or of the hold that the call is about
-	Body   any    // of OpCall: what the user passed to a Start method
+	Unused bool   // for OpEnd: the program never saw Target's grant
+	Target uint64 // seq of the call to end, or of the hold that the call operates on
+	Body   any    // for OpCall: the body passed to a Start method
 }
 
-// An OpType says what an Op does.
+// An OpType identifies what an Op does.
 type OpType uint8
 
 const (
-	OpCall  OpType = iota + 1 // a call of the user
+	OpCall  OpType = iota + 1 // a call made by the user
 	OpEnd                     // cancels the wait or releases the hold of Target
-	OpNoop                    // fills the place of a seq whose call nobody wants any more
+	OpNoop                    // placeholder for the seq of an abandoned call
 	OpLeave                   // ends the session
 )
 
-// A Frame is a message for the stream with the same epoch.
+// A Frame is a batch of ops and acknowledgements to send on the stream with the given Epoch.
 type Frame struct {
 	Epoch uint64
-	Acks  []Range // results that the server need not keep any longer
+	Acks  []Range // results that the server can discard
 	Ops   []Op
 }
 
-// A Renewal is the server's answer for one Lease. The numbers are those of the API.
+// A Renewal is the server's response for one Lease. Its values match the API's.
 type Renewal uint8
 
 const (
@@ -134,7 +135,7 @@ const (
 	RenewalRevoked
 )
 
-// A Lease is the part of a Renew call that concerns one session. Start is when the call began.
+// A Lease is one session's entry in a Renew call. Start is the time at which the call started.
 type Lease struct {
 	Session uint64
 	Secret  Secret

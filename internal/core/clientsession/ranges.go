@@ -22,7 +22,7 @@ func (a *acks) add(seq uint64) {
 
 type ranges []Range
 
-// merge sorts r in place and joins ranges that touch.
+// merge sorts r in place and combines adjacent or overlapping ranges.
 func (r ranges) merge() []Range {
 	slices.SortFunc(r, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
 	out := r[:0]

@@ -4,7 +4,7 @@ import "time"
 
 const (
 	minMargin     = 50 * time.Millisecond
-	marginDivisor = 10 // of the TTL: covers clocks whose rates differ by up to 5%
+	marginDivisor = 10 // the margin is TTL/10, which tolerates clock rates that differ by up to 5%
 	maxRest       = time.Second
 
 	renewDivisor      = 3 // a lease is renewed every TTL/3
@@ -12,50 +12,50 @@ const (
 	renewEarlyDivisor = 12
 )
 
-// A Session is the client's side of its session with the cluster. It opens the next session when
-// one is lost, and keeps the user's calls over that change.
+// A Session manages the client side of a session with the cluster. When the session is lost, it opens
+// a replacement and carries the user's calls over.
 //
-// The methods are not safe for concurrent use. Each parameter now is the time since a fixed start,
-// which must also count the time in which the machine was suspended.
+// A Session is not safe for concurrent use. Every now parameter is the time elapsed since a fixed
+// starting point, and must include time spent in system suspend.
 type Session struct {
 	cfg    Config
 	margin time.Duration
-	now    time.Duration // the latest time of an input; it never falls
+	now    time.Duration // time of the latest input; never decreases
 
 	lastCall CallID
-	calls    map[CallID]*call // without a final event
+	calls    map[CallID]*call // unfinished calls
 	events   []Event          // for TakeEvents
 
-	// A call stands in one of these lists, or in none.
-	queue           list // to be sent for the first time, and Ends; in the order of the user's calls
-	retries         list // to be sent again, before all of queue; in the order of their ids
-	retriesUnsorted bool // retries is not in that order
+	// A call is in at most one of these lists.
+	queue           list // new calls and Ends, in the order in which the user made them
+	retries         list // calls to resend ahead of queue, in ID order
+	retriesUnsorted bool // retries needs sorting
 	deferred        list // calls for the next session, because the current one is revoked
 
 	current    currentSession
 	stream     stream
-	lossReason Reason // of the session before; 0 if there was none
+	lossReason Reason // why the previous session was lost; 0 if there was none
 
 	replaced sessionKey // the lost session that the next Attach replaces
-	inDoubt  []*call    // calls of that session without a final event, in the order of their ids
+	inDoubt  []*call    // that session's unresolved calls, in ID order
 
 	notBefore     time.Duration // no session is opened before this time
-	restsForLease bool          // notBefore is the end of the old lease: a new call ends that pause
-	closeCall     *call         // the call of Close, or nil
+	restsForLease bool          // notBefore is the old lease's expiry; a new call cancels that delay
+	closeCall     *call         // the Close call, or nil
 	closed        bool          // Close is complete
 }
 
-// A sessionKey names a session and proves that it is the client's own.
+// A sessionKey identifies a session and proves that the client owns it.
 type sessionKey struct {
 	id     uint64 // 0: none
 	secret Secret
 }
 
-// A currentSession is the session that is open in the cluster, if its id is not 0.
+// A currentSession is the session that is open in the cluster. Its id is 0 if none is open.
 type currentSession struct {
 	sessionKey
 	deadline  time.Duration
-	renewedAt time.Duration // start of the Attach or Renew call that the deadline follows
+	renewedAt time.Duration // start of the Attach or Renew call that the deadline is based on
 	triedAt   time.Duration // start of the latest Renew call
 	revoked   bool
 	numHeld   int // calls in phase held
@@ -63,8 +63,8 @@ type currentSession struct {
 	bySeq     map[uint64]*call // outstanding and held calls; a call with an End has two seqs
 }
 
-// New returns a Session that has not been opened yet. The TTL must be longer than the margin and
-// cfg.EndEarly together, or each session would be lost at once.
+// New returns a Session that has not been opened yet. The TTL must exceed the safety margin plus
+// cfg.EndEarly; otherwise every session would be lost immediately.
 func New(cfg Config) *Session {
 	return &Session{
 		cfg:     cfg,
@@ -74,38 +74,39 @@ func New(cfg Config) *Session {
 	}
 }
 
-// Current returns the id of the open session, 0 if there is none, and its deadline. The cluster keeps
-// all holds of the session at any time before the deadline. At the deadline itself they count as lost.
+// Current returns the open session's ID and deadline. The ID is 0 if no session is open. The cluster
+// keeps the session's holds at least until the deadline, at which point the client treats them as
+// lost.
 func (s *Session) Current() (id uint64, deadline time.Duration) {
 	return s.current.id, s.current.deadline
 }
 
-// LossReason returns why the latest lost session was lost, or 0.
+// LossReason returns the reason for the most recent session loss, or 0 if there has been none.
 func (s *Session) LossReason() Reason { return s.lossReason }
 
-// Margin returns how long before the end of its lease a session is given up here (rule A4).
+// Margin returns how long before the lease expires the client abandons a session (rule A4).
 func (s *Session) Margin() time.Duration { return s.margin }
 
-// StopTime returns how long the work under a hold has to stop after the hold has ended for the user, before
-// the client lets others have it (rule A5).
+// StopTime returns the time allowed for work to stop after its hold is lost. The client waits this
+// long before it lets other clients acquire the object (rule A5).
 func (s *Session) StopTime() time.Duration { return s.cfg.EndEarly + min(s.margin, maxRest) }
 
-// TakeEvents returns what happened since it was last called, in order.
+// TakeEvents returns the events since the previous call to TakeEvents, in order.
 func (s *Session) TakeEvents() []Event {
 	events := s.events
 	s.events = nil
 	return events
 }
 
-// Advance lets the time pass. At its deadline the session is lost. Each method with a time calls
-// Advance first, so that a session whose deadline has passed is lost before the input is handled.
-// It returns now, or the time of the last input if that is later.
+// Advance moves the clock forward, and marks the session as lost if its deadline has been reached.
+// Every method that takes a time calls Advance first, so an expired session is lost before the input
+// is processed. Advance returns the later of now and the time of the previous input.
 func (s *Session) Advance(now time.Duration) time.Duration {
 	now = max(now, s.now)
 	if s.isOpen() && now >= s.current.deadline {
 		reason := ReasonExpired
 		if due, _ := s.NextDue(); now-max(due, s.now) > s.margin {
-			reason = ReasonPaused // this input comes long after NextDue wanted one
+			reason = ReasonPaused // this input arrived long after the time that NextDue requested
 		}
 		s.loseSession(now, reason)
 	}
@@ -113,8 +114,8 @@ func (s *Session) Advance(now time.Duration) time.Duration {
 	return now
 }
 
-// NextDue returns when Renew, Advance or Connect will have something to do. ok is false if none of
-// them will before another input.
+// NextDue returns the next time at which Renew, Advance or Connect needs to be called. It returns
+// false if there is nothing to do until the next input.
 func (s *Session) NextDue() (at time.Duration, ok bool) {
 	switch {
 	case s.isOpen() && s.current.revoked:
@@ -127,8 +128,8 @@ func (s *Session) NextDue() (at time.Duration, ok bool) {
 	return 0, false
 }
 
-// SessionEnded handles the definite answer that a session has ended: an Attach or a renewal was
-// refused, or the server ended the stream for this reason.
+// SessionEnded handles a definitive report that a session has ended. The server reports this by
+// rejecting an Attach or a renewal, or by closing the stream.
 func (s *Session) SessionEnded(now time.Duration, session uint64, reason Reason) {
 	now = s.Advance(now)
 	if s.isOpen() && session == s.current.id {
@@ -138,8 +139,8 @@ func (s *Session) SessionEnded(now time.Duration, session uint64, reason Reason)
 
 func (s *Session) isOpen() bool { return s.current.id != 0 }
 
-// Renew returns the lease if it has to be renewed now: every TTL/3, and TTL/10 after a Renew call
-// without an answer.
+// Renew returns the lease if a renewal is due. Renewals are due every TTL/3, and are retried after
+// TTL/10 if there is no response.
 func (s *Session) Renew(now time.Duration) (Lease, bool) {
 	now = s.Advance(now)
 	if !s.isRenewable() || now < s.renewDue() {
@@ -148,9 +149,9 @@ func (s *Session) Renew(now time.Duration) (Lease, bool) {
 	return s.tryRenewal(now), true
 }
 
-// RenewEarly returns the lease if it has to be renewed within the next TTL/12 and no Renew call is
-// outstanding. Use it when a Renew call is made for other sessions anyway: sessions that are
-// renewed together once are due together the next time.
+// RenewEarly returns the lease if a renewal is due within TTL/12 and none is in flight. Use it to
+// piggyback on a Renew call for other sessions. Sessions that are renewed together will also be due
+// together next time.
 func (s *Session) RenewEarly(now time.Duration) (Lease, bool) {
 	now = s.Advance(now)
 	outstanding := s.current.triedAt > s.current.renewedAt
@@ -169,13 +170,13 @@ func (s *Session) tryRenewal(now time.Duration) Lease {
 
 func (s *Session) renewDue() time.Duration {
 	due := s.current.renewedAt + s.cfg.TTL/renewDivisor
-	if s.current.triedAt > s.current.renewedAt { // without an answer so far
+	if s.current.triedAt > s.current.renewedAt { // no response yet
 		due = max(due, s.current.triedAt+s.cfg.TTL/renewRetryDivisor)
 	}
 	return due
 }
 
-// Renewed handles the answer to the Renew call that carried lease.
+// Renewed handles the response to the Renew call that carried lease.
 func (s *Session) Renewed(now time.Duration, lease Lease, r Renewal) {
 	now = s.Advance(now)
 	if !s.isOpen() || lease.Session != s.current.id || lease.Start > now {
@@ -191,15 +192,16 @@ func (s *Session) Renewed(now time.Duration, lease Lease, r Renewal) {
 	}
 }
 
-// extendDeadline counts an answered Attach or Renew call from its start, because the cluster may
-// have stamped the session at any time since (rule A4).
+// extendDeadline extends the deadline after a successful Attach or Renew. It measures from the start
+// of the call, because the cluster may have renewed the lease at any point after that (rule A4).
 func (s *Session) extendDeadline(start time.Duration) {
 	s.current.renewedAt = max(s.current.renewedAt, start)
 	s.current.deadline = max(s.current.deadline, start+s.cfg.TTL-s.margin-s.cfg.EndEarly)
 }
 
-// revoke handles the answer that the cluster will not renew the session any more. The user has to
-// stop the work under all its holds. Calls that are not about a hold wait for the next session.
+// revoke handles a report that the cluster will no longer renew the session. It recalls every hold, so
+// that the user stops the associated work. Calls that do not operate on a hold are deferred to the
+// next session.
 func (s *Session) revoke(now time.Duration) {
 	if s.current.revoked {
 		return
@@ -226,15 +228,15 @@ func (s *Session) revoke(now time.Duration) {
 	s.leaveRevoked(now)
 }
 
-// leaveRevoked gives up a revoked session without holds, so that waiting calls go on in the next
-// one.
+// leaveRevoked abandons a revoked session once it has no holds, so that waiting calls can continue in
+// the next session.
 func (s *Session) leaveRevoked(now time.Duration) {
 	if s.isOpen() && s.current.revoked && s.current.numHeld == 0 && s.closeCall == nil {
 		s.loseSession(now, ReasonRevoked)
 	}
 }
 
-// loseSession ends the current session for good (rule A5).
+// loseSession permanently abandons the current session (rule A5).
 func (s *Session) loseSession(now time.Duration, reason Reason) {
 	switch {
 	case s.closeCall != nil:
@@ -248,7 +250,7 @@ func (s *Session) loseSession(now time.Duration, reason Reason) {
 	lostHold := s.carryCallsOver(reason)
 	s.restsForLease = s.cfg.EndEarly > 0 && len(s.calls) == 0
 	switch {
-	case lostHold: // the work under it needs time to stop
+	case lostHold: // the work that it protected needs time to stop
 		s.notBefore = now + s.StopTime()
 	case s.restsForLease:
 		s.notBefore = max(now, s.current.deadline) + s.cfg.EndEarly + s.margin // the end of the lease
@@ -259,16 +261,16 @@ func (s *Session) loseSession(now time.Duration, reason Reason) {
 	s.stream.state = streamDown
 }
 
-// SkipRest ends the pause after a loss, in which the user's work stops. Call it if the user did not
-// use any of the lost holds (rule F6).
+// SkipRest skips the delay that gives work time to stop after a session is lost. Call it if none of
+// the lost holds were in use (rule F6).
 func (s *Session) SkipRest() {
 	if !s.restsForLease {
 		s.notBefore = s.now
 	}
 }
 
-// carryCallsOver decides for each call what the loss of the session means for it. It reports
-// whether the user has lost a hold.
+// carryCallsOver updates every call after the session is lost. It reports whether the user lost any
+// holds.
 func (s *Session) carryCallsOver(reason Reason) (lostHold bool) {
 	all := make([]*call, 0, len(s.calls))
 	// order-free: sorted below
@@ -314,7 +316,7 @@ func (s *Session) carryOver(c *call, reason Reason) {
 	}
 }
 
-// endWithClose ends a call with the last session of a client that was closed.
+// endWithClose settles a call when a closed client's final session ends.
 func (s *Session) endWithClose(c *call, reason Reason) {
 	switch {
 	case c.phase == lost: // the user still has to call End
@@ -331,7 +333,8 @@ func (s *Session) endWithClose(c *call, reason Reason) {
 	}
 }
 
-// putInDoubt keeps c until the answer to the next Attach says what the lost session did with it.
+// putInDoubt sets c aside until the response to the next Attach reveals its outcome in the lost
+// session.
 func (s *Session) putInDoubt(c *call) {
 	unlist(c)
 	c.phase, c.endSeq = inDoubt, 0

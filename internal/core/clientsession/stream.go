@@ -2,13 +2,13 @@ package clientsession
 
 import "time"
 
-// A stream carries the ops of the current session. Only the one of the latest Connect counts.
+// A stream carries the current session's ops. Only the stream from the most recent Connect is valid.
 type stream struct {
 	epoch     uint64
 	state     streamState
 	startedAt time.Duration // when Connect was called
-	secret    Secret        // of the session that the stream may open
-	nextSeq   uint64        // to be sent on this stream
+	secret    Secret        // for the session that this stream may open
+	nextSeq   uint64        // next seq to send on this stream
 	acks      acks
 }
 
@@ -16,19 +16,20 @@ type streamState uint8
 
 const (
 	streamDown     streamState = iota
-	streamOpening              // the Attach opens a session and has no answer yet
-	streamResuming             // the Attach resumes a session and has no answer yet
+	streamOpening              // awaiting the response to an Attach that opens a session
+	streamResuming             // awaiting the response to an Attach that resumes a session
 	streamUp
 )
 
-// minOwnAcks is how many results are acknowledged in a frame without ops. Fewer wait for an op.
+// minOwnAcks is the number of pending acknowledgements that triggers a frame even if there are no ops
+// to send. Below that number, they are piggybacked on the next op.
 const minOwnAcks = 1024
 
-// Connect begins a stream, with the returned Attach as its first frame. The caller passes a new
-// random secret for the session that the stream may open.
+// Connect starts a stream and returns the Attach to send as its first frame. The caller must pass a
+// fresh random secret, which is used if the stream opens a new session.
 //
-// ok is false during the pause after a loss, in which the user's work stops (rule A5): the caller
-// tries again at NextDue. After Close is complete, ok is always false.
+// Connect returns false during the delay after a session loss (rule A5), in which case the caller
+// should retry at NextDue. It always returns false once Close has completed.
 func (s *Session) Connect(now time.Duration, secret Secret) (a Attach, ok bool) {
 	now = s.Advance(now)
 	if s.closed || !s.isOpen() && now < s.notBefore {
@@ -58,8 +59,9 @@ func (s *Session) Connect(now time.Duration, secret Secret) (a Attach, ok bool) 
 	return a, true
 }
 
-// Attached handles the answer to the Attach of an epoch. up is false if the stream is of no use,
-// because a later one exists or because the lease of a new session has run out already.
+// Attached handles the response to the Attach with the given epoch, and reports whether the stream is
+// usable. The stream is unusable if a newer one exists, or if the new session's lease has already
+// expired.
 func (s *Session) Attached(now time.Duration, epoch uint64, a Attached) (up bool) {
 	now = s.Advance(now)
 	switch {
@@ -72,8 +74,8 @@ func (s *Session) Attached(now time.Duration, epoch uint64, a Attached) (up bool
 	return epoch == s.stream.epoch && s.stream.state == streamUp
 }
 
-// open begins a new session. The answer also settles the calls of the lost session, even if the new
-// session is too old to be used.
+// open starts a new session. It also uses the response to settle the lost session's calls, even if the
+// new session has already passed its deadline.
 func (s *Session) open(now time.Duration, a Attached) {
 	s.stream.state = streamUp
 	s.stream.nextSeq = 1
@@ -87,8 +89,8 @@ func (s *Session) open(now time.Duration, a Attached) {
 	}
 }
 
-// settleInDoubt gives each call of the replaced session the result that it had there (rule B8). All
-// holds that were being released are free now.
+// settleInDoubt resolves each in-doubt call according to its outcome in the replaced session (rule
+// B8). Holds that were being released are now known to be free.
 func (s *Session) settleInDoubt(a Attached) {
 	if len(s.inDoubt) == 0 {
 		return
@@ -116,7 +118,7 @@ func (s *Session) settleInDoubt(a Attached) {
 	}
 }
 
-// settleWithoutEffect handles a change that did not happen in the lost session.
+// settleWithoutEffect handles a change that did not take effect in the lost session.
 func (s *Session) settleWithoutEffect(c *call) {
 	switch {
 	case c.ending:
@@ -128,13 +130,13 @@ func (s *Session) settleWithoutEffect(c *call) {
 	}
 }
 
-// resume sends all ops after last again. Those that the user has ended meanwhile are over, because
-// they will never reach the cluster.
+// resume arranges to resend every op whose seq is greater than last. Any of those calls that the user
+// has since ended finish immediately, because they will never reach the cluster.
 //
-// If last is before a call that was granted, the cluster has lost what it had acknowledged, for
-// example because a majority of the disks went back to old copies. Then the session is over.
+// If a granted call has a seq greater than last, the cluster has lost acknowledged data, for example
+// because a majority of its disks were rolled back. The session is then treated as lost.
 func (s *Session) resume(now time.Duration, last uint64) {
-	// order-free: it only asks whether there is such a call
+	// order-free: any match gives the same result
 	for seq, c := range s.current.bySeq {
 		if c.phase == held && c.seq == seq && seq > last {
 			s.loseSession(now, ReasonEnded)
@@ -151,15 +153,15 @@ func (s *Session) resume(now time.Duration, last uint64) {
 	s.current.lastSeq = max(s.current.lastSeq, last)
 }
 
-// Disconnect says that the stream of an epoch has ended.
+// Disconnect records that the stream with the given epoch has closed.
 func (s *Session) Disconnect(epoch uint64) {
 	if epoch == s.stream.epoch {
 		s.stream.state = streamDown
 	}
 }
 
-// NextFrame returns the next frame to send, with at most maxOps ops. ok is false if there is
-// nothing to send. The returned ops count as sent.
+// NextFrame returns the next frame, containing up to maxOps ops, and marks those ops as sent. It
+// returns false if there is nothing to send.
 func (s *Session) NextFrame(maxOps int) (f Frame, ok bool) {
 	if s.stream.state != streamUp {
 		return Frame{}, false
@@ -169,7 +171,7 @@ func (s *Session) NextFrame(maxOps int) (f Frame, ok bool) {
 	if n > 0 {
 		f.Ops = make([]Op, 0, n)
 	}
-	for len(f.Ops) < maxOps && s.stream.nextSeq <= s.current.lastSeq { // again, after an Attach
+	for len(f.Ops) < maxOps && s.stream.nextSeq <= s.current.lastSeq { // resend after an Attach
 		if c := s.current.bySeq[s.stream.nextSeq]; c != nil && c.seq == s.stream.nextSeq {
 			s.checkHoldOf(c)
 		}
@@ -191,10 +193,10 @@ func (s *Session) NextFrame(maxOps int) (f Frame, ok bool) {
 	return f, true
 }
 
-// nextCall removes the next call to send from its list, or returns nil.
+// nextCall dequeues the next call to send, or returns nil if there is none.
 func (s *Session) nextCall() *call {
 	if s.closeCall != nil && s.closeCall.phase == sent {
-		return nil // nothing may follow it
+		return nil // nothing may be sent after Close
 	}
 	for {
 		if s.retriesUnsorted {
@@ -214,7 +216,8 @@ func (s *Session) nextCall() *call {
 	}
 }
 
-// sortRetries is called only when a call is taken, because after an Attach many calls join at once.
+// sortRetries sorts the retry list. Sorting is deferred until a call is dequeued, because an Attach
+// can add many calls at once.
 func (s *Session) sortRetries() {
 	s.retriesUnsorted = false
 	all := make([]*call, 0, s.retries.n)
@@ -228,8 +231,9 @@ func (s *Session) sortRetries() {
 	}
 }
 
-// checkHoldOf reports whether c, which has had no effect so far, can be sent. If the hold that c is
-// about has ended meanwhile, a cond wait becomes a wait for the lock, and any other call ends.
+// checkHoldOf reports whether c, which has not taken effect yet, can still be sent. If c's target hold
+// has ended, a wait on a condition variable becomes a wait for the lock, and any other call finishes
+// with Lost.
 func (s *Session) checkHoldOf(c *call) bool {
 	switch {
 	case c.hold == nil, c.hold.isHeld():
@@ -242,7 +246,7 @@ func (s *Session) checkHoldOf(c *call) bool {
 	return false
 }
 
-// assignSeq gives the next seq to c, or to its End.
+// assignSeq assigns the next seq to c, or to its End if c is ending.
 func (s *Session) assignSeq(c *call) {
 	s.current.lastSeq++
 	seq := s.current.lastSeq
@@ -255,7 +259,7 @@ func (s *Session) assignSeq(c *call) {
 	c.phase, c.seq = sent, seq
 }
 
-// op returns the message with the given seq.
+// op builds the Op for the given seq.
 func (s *Session) op(seq uint64) Op {
 	c := s.current.bySeq[seq]
 	switch {
@@ -271,16 +275,16 @@ func (s *Session) op(seq uint64) Op {
 	return Op{Seq: seq, Type: OpCall, Body: c.body}
 }
 
-// Receive handles the answers that came on the stream of an epoch, in their order.
+// Receive processes, in order, the responses received on the stream with the given epoch.
 func (s *Session) Receive(now time.Duration, epoch uint64, answers []Answer) {
 	now = s.Advance(now)
 	for _, a := range answers {
 		if epoch != s.stream.epoch || s.stream.state != streamUp {
-			return // the answer before this one may have ended the session
+			return // the previous response may have ended the session
 		}
 		c := s.current.bySeq[a.Seq]
 		switch {
-		case c == nil: // it was settled before
+		case c == nil: // already settled
 		case c == s.closeCall:
 			if isFinal(a.Status) {
 				s.loseSession(now, ReasonClosed)
@@ -300,9 +304,10 @@ func (s *Session) Receive(now time.Duration, epoch uint64, answers []Answer) {
 
 func isFinal(status Status) bool { return status == Done || status == NoResult || status == Refused }
 
-// receiveForHold handles news of a hold. After an Attach the server repeats Granted, which is only
-// news if the hold was delegated and is not any more (rule F3), or if it has slots for the first time.
-// Later slots are ignored, because they may include some that the user is releasing.
+// receiveForHold handles a response for a call that is already held. The server repeats Granted after
+// an Attach. A repeated grant matters only if it withdraws a delegation (rule F3) or reports the
+// hold's slots for the first time. Later slot lists are ignored, because they may include slots that
+// the user is releasing.
 func (s *Session) receiveForHold(c *call, a Answer) {
 	switch {
 	case a.Status == Granted && c.delegated && !a.Delegated:
@@ -316,15 +321,15 @@ func (s *Session) receiveForHold(c *call, a Answer) {
 	case a.Status == Lost:
 		s.stream.acks.add(a.Seq)
 		s.loseOneHold(c, ReasonRevoked)
-	case isFinal(a.Status) && !c.ending: // after an End, this only repeats what the End did
+	case isFinal(a.Status) && !c.ending: // after an End, this would merely confirm the release
 		c.overOnServer = true
 		s.loseIfOverOnServer(c)
 	}
 }
 
-// receiveForCall handles the answer to a call that has no hold yet.
+// receiveForCall handles the response to a call that has no hold yet.
 func (s *Session) receiveForCall(c *call, a Answer) {
-	ignored := c.ending && c.class != ClassChange // the answer to the End comes next
+	ignored := c.ending && c.class != ClassChange // the response to the End follows
 	switch a.Status {
 	case Granted:
 		if !c.ending {
@@ -350,11 +355,11 @@ func (s *Session) receiveForCall(c *call, a Answer) {
 		if !c.ending {
 			s.retry(c)
 		}
-	default: // no server sends another status for a call without a hold
+	default: // servers send no other status for a call without a hold
 	}
 }
 
-// grant turns a call into a hold. The call will not be sent again, so its bodies are not needed.
+// grant turns a call into a hold. It drops the request bodies, because the call will never be resent.
 func (s *Session) grant(c *call, a Answer) {
 	s.endHoldOf(c)
 	c.phase, c.delegated = held, a.Delegated

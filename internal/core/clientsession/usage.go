@@ -1,32 +1,32 @@
 package clientsession
 
-// A Usage says what a program does with a hold that its client may keep for it (rule F4). Its lower
-// bits are one of the constants below, and the rest counts how often the program has taken the hold
-// up again. A client stores it in one atomic word and changes it by one method at a time. The goroutine
-// that changes it to Gone has to release the hold.
+// A Usage tracks how a program is using a delegated hold (rule F4). The low bits contain one of the
+// constants below, and the remaining bits count how many times the program has relocked the hold. The
+// client stores a Usage in a single atomic word and applies one method per update. The goroutine that
+// sets it to Gone must release the hold.
 type Usage uint64
 
 const (
-	InUse  Usage = iota // the program has locked it
-	Wanted              // the same, and another client waits for it
-	Idle                // the program has unlocked it, and the client keeps it
-	Gone                // it is released or lost
+	InUse  Usage = iota // locked by the program
+	Wanted              // locked by the program, and another client is waiting
+	Idle                // unlocked by the program, but still held by the client
+	Gone                // released or lost
 
 	usageMask = 3
 	usageStep = usageMask + 1
 )
 
-// State returns the constant without the count.
+// State returns the usage without its relock count.
 func (u Usage) State() Usage { return u & usageMask }
 
 // InProgram reports whether the program has locked the hold.
 func (u Usage) InProgram() bool { return u.State() == InUse || u.State() == Wanted }
 
-// Reused reports whether the program has taken the hold up again at least once.
+// Reused reports whether the program has relocked the hold at least once.
 func (u Usage) Reused() bool { return u >= usageStep }
 
-// TakeUp returns the usage after the program has locked an idle hold again. ok is false if the hold
-// is not idle.
+// TakeUp returns the new usage when the program relocks an idle hold. It returns false if the hold is
+// not idle.
 func (u Usage) TakeUp() (next Usage, ok bool) {
 	if u.State() != Idle {
 		return u, false
@@ -34,8 +34,8 @@ func (u Usage) TakeUp() (next Usage, ok bool) {
 	return u - Idle + InUse + usageStep, true
 }
 
-// PutDown returns the usage after the program has unlocked the hold. ok is false if the client must
-// not keep it, because another client wants it.
+// PutDown returns the new usage when the program unlocks the hold. It returns false if the client
+// cannot keep the hold because another client is waiting.
 func (u Usage) PutDown() (next Usage, ok bool) {
 	if u.State() != InUse {
 		return u, false
@@ -43,7 +43,7 @@ func (u Usage) PutDown() (next Usage, ok bool) {
 	return u - InUse + Idle, true
 }
 
-// Want returns the usage after another client has begun to wait for the hold.
+// Want returns the new usage when another client starts waiting for the lock.
 func (u Usage) Want() Usage {
 	switch u.State() {
 	case InUse:
@@ -55,5 +55,5 @@ func (u Usage) Want() Usage {
 	}
 }
 
-// End returns the usage after the hold was released or lost.
+// End returns the new usage when the hold is released or lost.
 func (u Usage) End() Usage { return u - u.State() + Gone }

@@ -1,18 +1,18 @@
-// Package cow has ordered tables that are copied on write. Copying one takes O(1), however many
-// records it has. So a snapshot of the state machine is a copy of its tables, which is written to
-// disk while the machine continues (rule H3).
+// Package cow provides ordered copy-on-write tables. Copying a table takes constant time, regardless
+// of its size. The state machine takes a snapshot by copying its tables, and keeps running while the
+// copies are written to disk (rule H3).
 //
-//   - A [Table] has records and a running hash of them, by which replicas notice that they differ.
-//     Tables with equal records have equal hashes, in whatever order the records were added.
-//   - An [Index] has no hash. It is for data that can be derived from tables.
+//   - A [Table] stores records and maintains a running hash, which replicas compare to detect
+//     divergence. Tables with the same records have the same hash, regardless of insertion order.
+//   - An [Index] has no hash. Use it for data that can be derived from tables.
 //
-// Only one goroutine may use a table, even to read it. Copies are independent, and different
-// goroutines can use them. This has two consequences for records: they refer to each other by id and
-// never by pointer, and nothing that a record refers to, such as a slice, may be changed in place. To
-// change a record, put a new one.
+// A table is not safe for concurrent use, even for reads. Copies are independent, so different
+// goroutines can use different copies. To preserve that independence, records must refer to each other
+// by ID rather than by pointer, and data that a record references, such as a slice, must never be
+// modified in place. To update a record, replace it.
 //
-// Iteration is in the order of the keys. A table must not be changed during an iteration.
+// Iteration is in key order. A table must not be modified during iteration.
 //
-// The trees are those of tidwall/btree. The hash is xxHash64 and not hash/maphash, which gives a
-// different result in each process.
+// The implementation is based on tidwall/btree. It hashes with xxHash64, because hash/maphash gives
+// different results in each process.
 package cow

@@ -1,8 +1,8 @@
-// Package keyop defines what Redis clients can do with locks: the [Op] that a command or a script
-// becomes, and its [Result]. The Redis port makes ops, and the state machine executes them.
+// Package keyop defines the lock operations available to Redis clients. The Redis listener translates
+// each command or script into an [Op], and the state machine executes it and returns a [Result].
 //
-// A key is a lock that a Redis client holds. It has a value, by which its client proves that it is the
-// holder, and mostly a TTL. These commands become these ops:
+// A key is a lock held by a Redis client. It has a value, which the client uses to prove ownership,
+// and usually a TTL. Commands map to ops as follows:
 //
 //	SET k v NX PX 500         Take      MatchNothing               Value v, TTL 500 ms
 //	SET k w IFEQ v KEEPTTL    ExtendBy  MatchValue, Compare v      Value w, SetValue, TTL 0
@@ -11,8 +11,8 @@
 //	WATCH k                   Read      MatchStamp
 //	DELEX k IFEQ v            Free      MatchValue, Compare v
 //
-// Each op and each result has exactly one encoding. The log contains these bytes, and nodes exchange
-// them, so they never change.
+// Every op and result has exactly one encoding. The encoding must never change, because it is stored
+// in the log and exchanged between nodes.
 //
-// The package is pure. It knows neither the Redis protocol nor the state of any lock.
+// The package is pure. It does not parse the Redis protocol or access lock state.
 package keyop

@@ -9,44 +9,43 @@ import (
 	"coordd.dev/table"
 )
 
-// A Command is one of the types below, or a command of a restore. An entry of the log contains any
-// number of commands.
+// A Command is an instruction to the state machine. A log entry contains any number of commands.
 type Command interface{ command() }
 
-// Bootstrap gives a cluster its id. Later ones raise the floor of its tokens (rule C1).
+// Bootstrap sets the cluster ID. Repeating it raises the token floor (rule C1).
 type Bootstrap struct {
-	Cluster string // ignored if the cluster has an id
+	Cluster string // must match the cluster ID if one is already set
 	Floor   core.Token
 }
 
-// Renew renews the leases of sessions. The proposer has checked their secrets.
+// Renew renews session leases. The proposer has already verified the sessions' secrets.
 type Renew struct{ Sessions []core.SessionID }
 
 // A Secret proves that a client owns a session.
 type Secret = session.Secret
 
-// A Range contains the seqs from First to Last, both included.
+// A Range covers the seqs from First to Last, inclusive.
 type Range struct{ First, Last core.Seq }
 
-// Attach opens a session, moves a session to a new stream, or opens a session in place of another
-// one (rule B1).
+// Attach opens a session, moves a session to a new stream, or replaces a session with a new one (rule
+// B1).
 type Attach struct {
 	Session        core.SessionID // the session to move; 0 opens a new one
 	Secret         Secret
 	Instance       uint64         // the client instance
-	Epoch          uint64         // of the stream
+	Epoch          uint64         // the stream's epoch
 	Wanted         []Range        // seqs of Session or Replaces that the client wants; ascending and disjoint
 	TTL            int64          // nanoseconds
-	Metadata       string         // what the client says about itself, at most core.MaxMetadata bytes
+	Metadata       string         // client-supplied description, at most MaxMetadata bytes
 	Replaces       core.SessionID // the session that ends when the new one opens; 0 for none
 	ReplacesSecret Secret
-	Client         quota.Client // to whom a new session counts; empty before VersionOfQuotas
+	Client         quota.Client // the client charged for a new session; empty before VersionOfQuotas
 }
 
-// A Frame contains calls that the stream of a session has sent, in the order of their seqs.
+// A Frame is a batch of calls from a session's stream, in seq order.
 type Frame struct {
 	Session core.SessionID
-	Epoch   uint64  // of the stream
+	Epoch   uint64  // the stream's epoch
 	Acked   []Range // seqs whose results the client has received
 	Ops     []Op
 }
@@ -54,39 +53,39 @@ type Frame struct {
 // Revoke takes a session away from its client (rule A6).
 type Revoke struct {
 	Session core.SessionID
-	Now     bool // end the session at once, instead of asking the client for its holds
+	Now     bool // end the session immediately instead of recalling its holds
 }
 
 // RevokeHold takes one hold away from its client (rule A9).
 type RevokeHold struct {
 	Hold core.ID
-	On   core.Object // one of the objects of the hold; the proposer has checked the right to it
-	Now  bool        // end the hold at once, instead of asking the client for it
+	On   core.Object // one of the hold's objects; the proposer has checked permission for it
+	Now  bool        // end the hold immediately instead of recalling it
 }
 
-// EndPlaces ends the places of Redis clients that have stopped polling (rule R9). It ignores sessions
-// that are not places, or not any more.
+// EndPlaces removes Redis clients that have stopped polling from their queues (rule R9). It ignores
+// sessions that are not currently places.
 type EndPlaces struct{ Sessions []core.SessionID }
 
-// Sessions lists all live sessions, except key sessions. Only the releases up to 0.2.0 propose it, because it
-// reads all holds and waits; View.Sessions does that without holding up the log.
+// Sessions lists all live sessions except key sessions. It scans every hold and wait, so only releases
+// up to 0.2.0 propose it. View.Sessions returns the same list without blocking the log.
 type Sessions struct{}
 
 // Open opens a session without a stream (rule B6).
 type Open struct {
 	Secret   Secret
 	TTL      int64        // nanoseconds
-	Metadata string       // what the client says about itself, at most core.MaxMetadata bytes
-	Client   quota.Client // to whom the session counts; empty before VersionOfQuotas
+	Metadata string       // client-supplied description, at most MaxMetadata bytes
+	Client   quota.Client // the client charged for the session; empty before VersionOfQuotas
 }
 
-// A Call is one call of a session without a stream. A second Call with the same request id is a
+// A Call is a single call in a session without a stream. A second Call with the same request ID is a
 // retry.
 type Call struct {
 	Session core.SessionID
 	Secret  Secret
-	Request string // request id, at most session.MaxRequestID bytes; for OpEnd, that of the call to end
-	Target  string // request id of the call that Op is about, except for OpEnd
+	Request string // request ID, at most session.MaxRequestID bytes; for OpEnd, the ID of the call to end
+	Target  string // request ID of the call that Op targets, except for OpEnd
 	Op      Op     // the machine sets Seq and Target
 }
 
@@ -97,7 +96,7 @@ type Describe struct{ On core.Object }
 type List struct {
 	Kind   core.Kind // 0 lists all kinds
 	Prefix string
-	After  core.Object // the last object of the list before
+	After  core.Object // the last object on the previous page
 	Max    int64       // maximum number of objects
 }
 
@@ -107,17 +106,17 @@ type Read struct {
 	Op table.Op
 }
 
-// Upgrade allows the cluster to use a version of the machine. It is proposed when every member
-// knows the version. A node with an older build cannot decode it, and stops.
+// Upgrade switches the cluster to a newer state machine version. It is proposed once every member
+// supports that version. A node running an older build cannot decode it and stops.
 type Upgrade struct{ Version uint64 }
 
-// Checkpoint makes every node note its state hash after the entry, so that the hashes can be
+// Checkpoint makes every node record its state hash after this entry, so that the hashes can be
 // compared.
 type Checkpoint struct{}
 
-// A HashReport contains the state hashes that the nodes have noted at a Checkpoint (rule H3).
+// A HashReport contains the state hashes that the nodes recorded at a Checkpoint (rule H3).
 type HashReport struct {
-	Index  uint64 // of the entry with the Checkpoint
+	Index  uint64 // log index of the Checkpoint
 	Hashes []NodeHash
 }
 
@@ -127,11 +126,12 @@ type NodeHash struct {
 	Hash uint64
 }
 
-// MaxHashes limits the hashes of a HashReport. No cluster has as many nodes.
+// MaxHashes limits the number of hashes in a HashReport. It exceeds the size of any cluster.
 const MaxHashes = 64
 
-// A WallTime contains the leader's wall clock, for people who read the history of an object. The
-// machine only dates elements with it. It decides by its own clock, which stops while there is no leader.
+// A WallTime records the leader's wall clock, so that object histories can show real timestamps. The
+// state machine uses it only to timestamp elements. All decisions use the cluster clock, which pauses
+// while there is no leader.
 type WallTime struct{ Now int64 } // unix milliseconds
 
 func (*Bootstrap) command() {}
@@ -168,7 +168,7 @@ func (*HashReport) command() {}
 
 func (*WallTime) command() {}
 
-// Majority returns the hash that more than half of the nodes have. ok is false if there is none.
+// Majority returns the hash reported by more than half of the nodes, if there is one.
 func (v *HashReport) Majority() (hash uint64, ok bool) {
 	votes := make(map[uint64]int, len(v.Hashes))
 	for _, n := range v.Hashes {
@@ -180,14 +180,14 @@ func (v *HashReport) Majority() (hash uint64, ok bool) {
 	return 0, false
 }
 
-// An Op is one call of a session.
+// An Op is a single call in a session.
 type Op struct {
 	Seq       core.Seq
 	Type      OpType
 	Wait      Wait           // for OpWait and OpCondWait
-	Target    core.Seq       // the call whose wait or hold the op is about
-	N         int64          // see the constants of OpType
-	On        core.Object    // the object that the op is about, unless it is about a hold
+	Target    core.Seq       // the call whose wait or hold the op applies to
+	N         int64          // meaning depends on Type
+	On        core.Object    // the object that the op applies to, unless it targets a hold
 	Value     string         // for OpProclaim: the new value; for OpComplete: the result; see also OpNack and OpRedrive
 	Codec     string         // for OpClose and OpSetPolicy
 	NewLeader core.SessionID // for OpTransfer: the session of the new leader
@@ -197,19 +197,19 @@ type Op struct {
 	LimiterOp   *LimiterOp        // for OpLimiter
 	Policy      *core.RetryPolicy // for OpSetPolicy
 	Slots       []int64           // for OpReleaseSlots
-	Keep        int64             // for OpComplete: how long the result stays, in nanoseconds; 0 for ever
-	IdleTimeout int64             // for OpWait and OpMap: of the semaphores or the map that the op creates, in nanoseconds; 0 for none
-	Unused      bool              // for OpEnd: the program has not seen a grant of Target
-	Permanent   bool              // for OpNack: give up the element
+	Keep        int64             // for OpComplete: how long to keep the result, in nanoseconds; 0 means forever
+	IdleTimeout int64             // for OpWait and OpMap: applies to newly created semaphores or maps, in nanoseconds; 0 for none
+	Unused      bool              // for OpEnd: the program never saw Target's grant
+	Permanent   bool              // for OpNack: dead-letter the element without further attempts
 }
 
-// An OpType is the type of an op. The log contains the values: never reorder them.
+// An OpType identifies what an op does. The values appear in the log and must never be reordered.
 type OpType uint8
 
 const (
 	OpWait     OpType = iota + 1 // acquire or receive something
 	OpEnd                        // cancel the wait or release the hold of Target
-	OpRelease                    // release N permits of the hold of Target
+	OpRelease                    // release N of the permits that Target holds
 	OpResize                     // set the limit or capacity of On to N
 	OpDescribe                   // describe On
 	OpNoop                       // use up the seq
@@ -217,37 +217,37 @@ const (
 	OpProclaim                   // change the value of the leadership Target
 	OpTransfer                   // hand the leadership Target over to a candidate of NewLeader
 	OpAdd                        // add N to the wait group On
-	OpComplete                   // store the result of the once that Target runs; N says how its function ended
+	OpComplete                   // store the result of the once that Target runs; N indicates how the function finished
 	OpAck                        // acknowledge the element that Target has received
 	OpClose                      // close the channel On of capacity N
 	OpCondWait                   // release the lock Target, and wait for a cond
 	OpSignal                     // wake up to N waiters of the cond On
 	OpMap                        // read or change the map On
 	OpDelete                     // delete On
-	OpRefuse                     // refuse the call: it exceeds the limit N or, if N is 0, the client has no right to it
+	OpRefuse                     // reject the call: it exceeds the limit N or, if N is 0, permission is denied
 
 	OpLimiter      // reserve or adjust tokens of the limiter On, or change its settings
-	OpReleaseSlots // release the permits of the hold of Target that have the numbers Slots
-	OpNack         // end the attempt at the element that Target has received; Value is the reason
+	OpReleaseSlots // release the Slots that Target holds
+	OpNack         // fail the delivery that Target holds; Value is the reason
 	OpSetPolicy    // set the retry policy of the channel On of capacity N
 	OpRedrive      // return up to N dead letters from the channel named Value to the channel On
 
 	OpKey // take, extend, read or free keys of a Redis client
 )
 
-// A Wait acquires one or several things (rule D).
+// A Wait is a request to acquire one or more objects (rules D1 to D6).
 type Wait struct {
 	Arms      []core.Arm
 	Commit    core.Commit
 	Try       bool // do not wait
 	Priority  int32
 	LockDelay int64  // lock-delay, nanoseconds
-	TimeLimit int64  // time limit of the wait, nanoseconds; 0 for none
-	Note      string // what the holder says about its hold
+	TimeLimit int64  // timeout in nanoseconds; 0 for none
+	Note      string // caller-supplied description of the hold
 	Trace     string // trace context of the hold's span, at most MaxTrace bytes
-	Group     string // takes turns with other groups; only for a single arm of a semaphore
-	MinHold   int64  // how long the hold lasts at least, nanoseconds; only for locks
-	FailFast  bool   // time out at once if the expected wait exceeds TimeLimit; only for a single arm of a limiter
+	Group     string // round-robin group; requires a single semaphore arm
+	MinHold   int64  // minimum hold time in nanoseconds; only for locks
+	FailFast  bool   // time out immediately if the expected wait exceeds TimeLimit; requires a single limiter arm
 
 	Lineage *waitqueue.Lineage // the holds that the caller keeps while it waits; nil for none
 }

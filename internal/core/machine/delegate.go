@@ -6,7 +6,7 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// mayDelegate reports whether the arms of a wait are delegated only as rule F2 allows.
+// mayDelegate reports whether a wait's use of delegation, if any, satisfies rule F2.
 func (m *Machine) mayDelegate(id core.ID, op *Wait) bool {
 	if !slices.ContainsFunc(op.Arms, func(a core.Arm) bool { return a.Delegated }) {
 		return true
@@ -15,11 +15,11 @@ func (m *Machine) mayDelegate(id core.ID, op *Wait) bool {
 		op.LockDelay == 0 && op.MinHold == 0 && !m.sessions.Unary(id.Session)
 }
 
-// isDelegable reports whether the hold of an arm can be delegated.
+// isDelegable reports whether an arm is eligible for delegation.
 func isDelegable(a core.Arm) bool { return a.On.Kind == core.Lock && !a.Shared }
 
-// withdraw withdraws the delegations of all locks among the objects of some arms, for which another
-// call waits or was refused (rule F3).
+// withdraw ends the delegation of every lock in arms, because another call has requested those locks
+// (rule F3).
 func (m *Machine) withdraw(arms []core.Arm) {
 	for _, a := range arms {
 		if a.On.Kind != core.Lock {
@@ -27,7 +27,7 @@ func (m *Machine) withdraw(arms []core.Arm) {
 		}
 		for id := range m.locks.Holders(a.On) {
 			m.withdrawFrom(id)
-			break // a delegated hold is the only one of its lock
+			break // a delegated lock has only one holder
 		}
 	}
 }

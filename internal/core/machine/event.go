@@ -5,8 +5,8 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// An Event tells the client of a session something, or ends its stream. Apply returns events in the
-// order in which they must be sent.
+// An Event is a message for a session's client, or an instruction to close the session's stream. Apply
+// returns events in the order in which they must be sent.
 type Event struct {
 	Type    EventType
 	Session core.SessionID
@@ -18,8 +18,8 @@ type Event struct {
 	// For EventAttached.
 	Last         core.Seq  // last seq of the session
 	ReplacedLast core.Seq  // last seq of the replaced session
-	ReplacedGone bool      // the replaced session was forgotten before
-	Replaced     []Outcome // results of the replaced session that the client wants
+	ReplacedGone bool      // the replaced session had already been forgotten
+	Replaced     []Outcome // the requested results from the replaced session
 
 	// For EventRefused, EventCut and EventEnded.
 	Refusal Refusal
@@ -32,21 +32,21 @@ type Event struct {
 	Request     string // request id, if the session has no stream
 	Code        core.Code
 	Token       core.Token
-	Delegated   bool // for Granted: the client may keep the lock while its program does not use it
+	Delegated   bool // for Granted: the client may keep the lock while the program is not using it
 	Arm         int  // index of the granted arm
 	Value       int64
-	Data        string       // a received element, a value of a map, the result of a once, or as answerLimit says
+	Data        string       // a received element, a map value or a once's result; see also answerLimit
 	WaitedFor   string       // trace of the hold that the call waited for
-	Description *Description // for Busy, and for the call that describes an object
+	Description *Description // for Busy and OpDescribe
 	Entries     *Entries     // for a Load and a Range
 	Cycle       []CycleWait  // for Deadlock
 
 	Slots      []SlotRange      // for Granted
-	DeadLetter *core.DeadLetter // for Granted: why another channel has given up the element
-	ExpiresIn  int64            // for the result of a once, in nanoseconds; 0 if it stays
+	DeadLetter *core.DeadLetter // for Granted: why the element was dead-lettered
+	ExpiresIn  int64            // for a once's result, in nanoseconds; 0 if it never expires
 }
 
-// An Outcome is the result of a call of a session that has ended.
+// An Outcome is the result of a call whose session has ended.
 type Outcome struct {
 	Seq core.Seq
 	session.StoredResult
@@ -56,42 +56,42 @@ type Outcome struct {
 type EventType uint8
 
 const (
-	// EventAttached accepts an Attach: all further events of the session go to the stream with this
+	// EventAttached accepts an Attach. The session's subsequent events go to the stream with this
 	// Instance and Epoch.
 	EventAttached EventType = iota + 1
 
-	// EventRefused refuses an Attach.
+	// EventRefused rejects an Attach.
 	EventRefused
 
-	// EventOutcome answers a call, or asks for its hold back.
+	// EventOutcome responds to a call or recalls its hold.
 	EventOutcome
 
-	// EventCut ends the stream of Session with this Epoch.
+	// EventCut closes the stream identified by Session and Epoch.
 	EventCut
 
 	// EventEnded ends a session and its stream.
 	EventEnded
 )
 
-// A Refusal says why an Attach was refused or a stream was cut.
+// A Refusal is the reason why an Attach was rejected or a stream was closed.
 type Refusal uint8
 
 const (
 	RefusedOver     Refusal = iota + 1 // the session has ended or never existed
 	RefusedNotYours                    // the secret or the client instance is wrong
-	RefusedOldEpoch                    // the session has a later stream
+	RefusedOldEpoch                    // the session has a newer stream
 	RefusedGap                         // the stream skipped a seq
 	RefusedInvalid                     // an argument is invalid
 	RefusedLimit                       // there are too many sessions; Data is the encoded quota.Usage
 	RefusedRevoked                     // an operator has revoked the session
-	RefusedUnready                     // there was no Bootstrap yet
-	RefusedRestored                    // the cluster was restored, and old leases may not have run out
+	RefusedUnready                     // the cluster has not been bootstrapped
+	RefusedRestored                    // the cluster was restored, and old leases may not have expired yet
 )
 
-// A Change is something that happened to an object. All nodes record the same changes with the same
-// revisions, so that a watch can resume at any node (rule B5).
+// A Change records something that happened to an object. All nodes record the same changes with the
+// same revisions, so a watch can resume on any node (rule B5).
 type Change struct {
-	Revision uint64 // of the machine; each change raises it by one
+	Revision uint64 // cluster-wide; increases by one with each change
 	Type     ChangeType
 	On       core.Object
 	ID       core.ID // the hold, or the call that made the change
@@ -109,33 +109,33 @@ type Change struct {
 	Ending   Ending     // for ChangeEnded and ChangeDelayed
 }
 
-// A ChangeType is the type of a Change. Messages contain the values: never reorder them.
+// A ChangeType is the type of a Change. The values appear in messages and must never be reordered.
 type ChangeType uint8
 
 const (
 	ChangeGranted    ChangeType = iota + 1 // a hold begins
-	ChangeEnded                            // a hold, or some of its permits, are given back
-	ChangeDelayed                          // a hold stays without its client, for its lock-delay or minimum time
+	ChangeEnded                            // a hold is fully or partly released
+	ChangeDelayed                          // a hold is retained for its lock-delay or minimum hold time
 	ChangeProclaimed                       // a leader has a new value
 	ChangeResized                          // a semaphore has a new limit, a channel a new capacity, or a limiter new settings
-	ChangeStored                           // an entry of a map has a new value
-	ChangeDeleted                          // an entry of a map is deleted; Value is what it was
+	ChangeStored                           // a map entry has a new value
+	ChangeDeleted                          // a map entry is deleted; Value is its last value
 	ChangeClosed                           // a channel is closed
-	ChangeCutShort                         // a session ended before its Done of a wait group
+	ChangeCutShort                         // a session ended without calling Done on a wait group
 	ChangeRemoved                          // a stored object is deleted, or the result of a once expires
 )
 
-// An Ending says why a hold ends. Messages contain the values: never reorder them.
+// An Ending is the reason why a hold ended. The values appear in messages and must never be reordered.
 type Ending uint8
 
 const (
 	EndReleased    Ending = iota + 1 // the holder released it
-	EndExpired                       // the lease of the session ran out
-	EndReplaced                      // the client opened another session in place of this one
+	EndExpired                       // the session's lease expired
+	EndReplaced                      // the client replaced the session
 	EndRevoked                       // an operator revoked the hold or its session
 	EndLeft                          // the client closed the session
 	EndTransferred                   // the leader handed over to another candidate
 	EndDelayOver                     // the lock-delay is over
 	EndAcked                         // the element was acknowledged
-	EndCompleted                     // the once has its result
+	EndCompleted                     // the once's result was stored
 )

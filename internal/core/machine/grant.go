@@ -11,16 +11,16 @@ import (
 	"coordd.dev/lock"
 )
 
-// The way of a grant: something becomes free and calls markRunnable for the object's queue.
-// serveRunnable tries the marked waiters. If one of them can proceed, unpark takes it out of its
-// queues, which marks the next waiters, and commit gives it what it waits for.
+// When an object becomes free, markRunnable marks the first waiter in its queue. Then serveRunnable
+// tries each marked waiter. If the waiter can proceed, unpark removes it from its queues and marks the
+// waiters behind it, and commit grants its request.
 
-// A mark says that a waiter may be able to proceed. Marks sort by the rank of their waiters: the highest
-// priority first, then the lowest ticket.
+// A mark records that a waiter may be able to proceed. Marks are sorted by highest priority, then by
+// lowest ticket.
 type mark struct {
 	priority int32
 	ticket   uint64
-	on       core.Object // the object of a select that has changed; zero if any arm may have become ready
+	on       core.Object // for a select, the object that changed; zero if any arm may have become ready
 }
 
 func (a mark) Compare(b mark) int {
@@ -35,14 +35,14 @@ func (a mark) Compare(b mark) int {
 
 func markOf(w *waitqueue.Waiter) mark { return mark{priority: w.Priority, ticket: w.Ticket} }
 
-// markRunnable marks the head of a queue, which may be able to proceed now.
+// markRunnable marks the first waiter in a queue, so that serveRunnable will try it.
 func (m *Machine) markRunnable(on core.Object, side core.Side) {
 	if head, ok := m.queues.Head(on, side); ok {
 		m.markWaiter(head, on)
 	}
 }
 
-// markAllRunnable marks the heads of all queues of an object.
+// markAllRunnable marks the first waiter in each of an object's queues.
 func (m *Machine) markAllRunnable(on core.Object) {
 	switch on.Kind {
 	case core.Channel:
@@ -56,7 +56,8 @@ func (m *Machine) markAllRunnable(on core.Object) {
 	}
 }
 
-// markWaiter marks a waiter because its arms on an object may have become ready, or any arm if on is zero.
+// markWaiter marks a waiter whose arms on the given object may have become ready. The zero Object
+// means that any arm may be ready.
 func (m *Machine) markWaiter(id core.ID, on core.Object) {
 	w, ok := m.queues.Get(id)
 	if !ok {
@@ -69,9 +70,9 @@ func (m *Machine) markWaiter(id core.ID, on core.Object) {
 	m.runnable.Put(at, id)
 }
 
-// serveRunnable grants everything that can be granted to marked waiters, in the order of their
-// ranks (rule D5). Then it looks at the changed objects: it removes those that are no longer needed,
-// moves dead letters into those that have room, and sets their timers.
+// serveRunnable serves every marked waiter that can proceed, in priority and ticket order (rule D5).
+// It then processes the changed objects: it removes unused ones, moves dead letters into channels that
+// have space, and updates timers.
 func (m *Machine) serveRunnable() {
 	if m.runnable.Len() == 0 && len(m.shortened) == 0 && len(m.changed) == 0 {
 		return
@@ -91,17 +92,17 @@ func (m *Machine) serveRunnable() {
 	m.changed = m.changed[:0]
 }
 
-// grantRunnable tries the marked waiters until none is left.
+// grantRunnable tries the marked waiters until no marks remain.
 func (m *Machine) grantRunnable() {
 	for m.closeGaps(); m.runnable.Len() > 0; m.closeGaps() {
 		first, id, _ := m.runnable.First(mark{priority: math.MaxInt32})
 		m.runnable.Delete(first)
 		w, ok := m.queues.Get(id)
 		if !ok || w.Ticket != first.ticket {
-			continue // it no longer waits, or waits in another queue now
+			continue // the call is no longer waiting, or has moved to another queue
 		}
 		if m.stillBlocked(id, &w, first.on) {
-			m.opCount++ // as for any other try
+			m.opCount++ // count this as a call to try
 			continue
 		}
 		arm, ok := m.try(id, &w)
@@ -117,17 +118,17 @@ func (m *Machine) grantRunnable() {
 	}
 }
 
-// markChanged notes that a channel or a limiter, or one of its queues, has changed. Other objects do
-// not need this: those that may vanish do so with their last hold.
+// markChanged records a change to a channel, a limiter or one of their queues. Other kinds need no
+// follow-up, because they are either persistent or removed together with their last hold.
 func (m *Machine) markChanged(on core.Object) {
 	if on.Kind == core.Channel || on.Kind == core.Limiter {
 		m.changed = append(m.changed, on)
 	}
 }
 
-// refuseOverQuota refuses a call that would receive more data than its session may have: the
-// waiter, which is about to proceed, or the receiver at its rendezvous. If it returns true, the
-// waiter must be tried again, if it still waits. Nothing was taken from the channel.
+// refuseOverQuota rejects a receive if the receiver's session has reached its data limit. The receiver
+// is either w itself or w's partner in a rendezvous. Nothing is taken from the channel. If
+// refuseOverQuota returns true and w is still waiting, the caller must try w again.
 func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool {
 	if arm == allArms || w.Arms[arm].On.Kind != core.Channel {
 		return false
@@ -145,8 +146,8 @@ func (m *Machine) refuseOverQuota(id core.ID, w *waitqueue.Waiter, arm int) bool
 	return true
 }
 
-// commit gives a waiter the arm that try has found. parked says that the call had to wait; it has
-// left its queues already.
+// commit carries out the arm that try selected. If parked is true, the call had to wait and has
+// already been removed from its queues.
 func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) {
 	if arm == allArms {
 		for _, a := range w.Arms {
@@ -163,13 +164,14 @@ func (m *Machine) commit(id core.ID, w *waitqueue.Waiter, arm int, parked bool) 
 	}
 	m.deliver(id, w, arm, m.objects(a.On.Kind).Commit(id, a, w.Priority, nil), parked)
 	if onChannel {
-		m.markAllRunnable(a.On) // there is an element or a free slot for another waiter
+		m.markAllRunnable(a.On) // another waiter may now find an element or free space
 		m.markChanged(a.On)     // this may have been the last element
 	}
 }
 
-// deliver gives a call the result of its arm. The result of a wait group is stored, because its counter may
-// rise again. That of a once is stored only if its waiter could miss it, because a once may have many (rule B3).
+// deliver sends a call the result of its arm. A wait group's result is always stored, because the
+// counter may increase again. A once can have many waiters, so its result is stored only for those
+// that could otherwise miss it (rule B3).
 func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	stored := session.StoredResult{Code: r.Code, Value: r.Value, ArmIndex: uint16(arm), Data: r.Data} // below core.MaxArms
 	switch {
@@ -190,12 +192,14 @@ func (m *Machine) deliver(id core.ID, w *waitqueue.Waiter, arm int, r core.Resul
 	}
 }
 
-// storesOnceResults reports whether a session needs a copy of a result that expires, and has room for it.
+// storesOnceResults reports whether a session needs its own copy of an expiring result and has space
+// for it.
 func (m *Machine) storesOnceResults(s core.SessionID) bool {
 	return m.version >= versionOfOnceResults && !m.sessions.Unary(s) && !m.overQuota(s)
 }
 
-// grant gives a call its hold.
+// grant creates a call's hold, assigns a fencing token if the hold is exclusive, and notifies the
+// client.
 func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result, parked bool) {
 	h := session.Hold{Arms: w.Arms, Since: m.clock, Options: w.Options.Held()}
 	if arm != allArms {
@@ -215,7 +219,7 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 	if !isOneLock(h.Arms) {
 		m.recordPermitsAndData(id, w, &h)
 	}
-	if key := m.sessions.Key(id.Session); key != nil { // no client listens to a key session
+	if key := m.sessions.Key(id.Session); key != nil { // a key session has no client to notify
 		if key.Place {
 			m.startTurn(id.Session)
 		}
@@ -227,11 +231,12 @@ func (m *Machine) grant(id core.ID, w *waitqueue.Waiter, arm int, r core.Result,
 	}
 	m.emitGrant(id, h, r, waitedFor)
 	if st, _ := m.sessions.State(id.Session); st.Revoked {
-		m.answer(id, core.Recalled, 0) // its other holds were recalled when it was revoked (rule A6)
+		m.answer(id, core.Recalled, 0) // the session's other holds were recalled when it was revoked (rule A6)
 	}
 }
 
-// recordPermitsAndData records the rounds and slots of a new hold's permits, and the size of its element.
+// recordPermitsAndData does the bookkeeping for a new hold: rounds and slots for semaphores, and the
+// element size for channels.
 func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *session.Hold) {
 	for _, a := range h.Arms {
 		if isSemaphore(a) {
@@ -244,9 +249,9 @@ func (m *Machine) recordPermitsAndData(id core.ID, w *waitqueue.Waiter, h *sessi
 	m.sessions.AddHeldBytes(id, m.elementBytes(id, h))
 }
 
-// armForHold returns the granted arm for the hold. The hold must not keep the waiter's other arms
-// in memory, and does not need what only waits use. It is not delegated if others wait for the
-// object (rule F2).
+// armForHold returns the granted arm in the form that the hold stores. It drops the waiter's other
+// arms so that they can be freed, and clears fields that only waits use. It also disables delegation
+// if other calls are waiting for the object (rule F2).
 func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 	_, signalled := lock.TookSignal(arms[arm])
 	wanted := arms[arm].Delegated && m.queues.NumArmsOn(arms[arm].On) > 0
@@ -255,7 +260,7 @@ func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 	}
 	granted := slices.Clone(arms[arm : arm+1])
 	if signalled {
-		granted[0].Value = "" // the cond from which the signal came
+		granted[0].Value = "" // was the name of the signalled condition variable
 	}
 	if wanted {
 		granted[0].Delegated = false
@@ -263,8 +268,8 @@ func (m *Machine) armForHold(arms []core.Arm, arm int) []core.Arm {
 	return granted
 }
 
-// emitGrant tells a client that its call holds. waitedFor is the trace of the hold that the call
-// waited for.
+// emitGrant notifies a client that its call was granted. If the call had to wait, waitedFor is the
+// trace context of the hold that blocked it.
 func (m *Machine) emitGrant(id core.ID, h session.Hold, r core.Result, waitedFor string) {
 	var slots []SlotRange
 	if !isOneLock(h.Arms) {
@@ -277,13 +282,13 @@ func (m *Machine) emitGrant(id core.ID, h session.Hold, r core.Result, waitedFor
 	})
 }
 
-// emitHold tells a client once more that its call holds.
+// emitHold resends the grant for an existing hold.
 func (m *Machine) emitHold(id core.ID, h session.Hold) {
 	m.emitGrant(id, h, m.objects(h.Arms[0].On.Kind).Held(id, h.Arms[0]), "")
 }
 
-// elementBytes returns how many bytes of data a call got with its hold. Only elements of channels
-// have data.
+// elementBytes returns the size of the data delivered with a hold. Only holds on channel elements
+// carry data.
 func (m *Machine) elementBytes(id core.ID, h *session.Hold) int {
 	if h.Arms[0].On.Kind != core.Channel { // a LockAll has no channels
 		return 0
@@ -292,7 +297,8 @@ func (m *Machine) elementBytes(id core.ID, h *session.Hold) int {
 	return len(r.Data) + r.DeadLetter.Size()
 }
 
-// addChange records a change that concerns an arm of a call. The caller fills in the rest at once.
+// addChange records a change for one of a call's arms. The caller must fill in the remaining fields
+// before adding another change.
 func (m *Machine) addChange(t ChangeType, id core.ID, a core.Arm) *Change {
 	m.revision++
 	m.changes = append(m.changes, Change{
@@ -302,7 +308,7 @@ func (m *Machine) addChange(t ChangeType, id core.ID, a core.Arm) *Change {
 	return &m.changes[len(m.changes)-1]
 }
 
-// addHoldChange records a change that concerns an arm of a hold.
+// addHoldChange is like addChange, but also records the hold's token, note and trace context.
 func (m *Machine) addHoldChange(t ChangeType, id core.ID, a core.Arm, h *session.Hold) *Change {
 	c := m.addChange(t, id, a)
 	options := h.Options.Get()

@@ -16,65 +16,65 @@ import (
 	"coordd.dev/table"
 )
 
-// Limits of this version of the machine. They are constants and not flags, because all nodes must
-// apply the same ones (rule H1).
+// These limits are constants rather than flags, because every node must enforce the same values (rule
+// H1).
 const (
-	MinTTL          = int64(core.MinTTL)          // of a session, in nanoseconds
-	MaxTTL          = int64(core.MaxTTL)          // of a session, in nanoseconds
+	MinTTL          = int64(core.MinTTL)          // session TTL, in nanoseconds
+	MaxTTL          = int64(core.MaxTTL)          // session TTL, in nanoseconds
 	MaxLockDelay    = int64(core.MaxLockDelay)    // lock-delay of a hold, in nanoseconds
-	MaxTimeLimit    = int64(366 * 24 * time.Hour) // time limit of a wait, in nanoseconds
+	MaxTimeLimit    = int64(366 * 24 * time.Hour) // wait timeout, in nanoseconds
 	MaxTrace        = 64                          // length of a trace context, in bytes
-	MaxSessions     = quota.SessionShare          // live sessions of one client, by default
-	MaxWaiters      = 100_000                     // arms that wait for one object
-	MaxEndsPerEntry = 4_096                       // sessions that end in one entry; the rest end in the next one
+	MaxSessions     = quota.SessionShare          // default limit on live sessions per client
+	MaxWaiters      = 100_000                     // waiting arms per object
+	MaxEndsPerEntry = 4_096                       // session expirations per entry; the rest are deferred
 
-	// MaxTimersPerEntry limits the changes of objects that fall due in one entry. The rest follows in the
-	// next one.
+	// MaxTimersPerEntry limits how many object timers fire in one entry. The rest are deferred to the
+	// next entry.
 	MaxTimersPerEntry = 4_096
 
-	// MaxValueBytes limits the values of all arms of one wait, in bytes, so that the waiter fits into
-	// a chunk of a snapshot.
+	// MaxValueBytes limits the total size of the values in one wait, so that the waiter fits in a
+	// snapshot chunk.
 	MaxValueBytes = 8 << 20
 
-	// MaxWanted is how many seqs an Attach may list: all open calls that a session can have. Each
-	// of them is answered.
+	// MaxWanted is the maximum number of seqs that an Attach can list, each of which gets a response.
+	// It equals the maximum number of open calls in a session.
 	MaxWanted = 2 * session.MaxOpenCalls
 
-	// MaxTokenFloor is the highest floor of the tokens: unix milliseconds << 20 in the year 2109. As
-	// many tokens are left above it, so that no floor can exhaust the counter.
+	// MaxTokenFloor is the highest allowed token floor, and corresponds to the year 2109 (rule C1).
+	// Half of the token range lies above it, so no floor can exhaust the counter.
 	MaxTokenFloor = core.Token(1) << 62
 
-	// maxClock is where the cluster clock stops, after 146 years, so that adding a TTL, a time
-	// limit or a lock-delay never overflows.
+	// maxClock caps the cluster clock at 146 years, so that adding a TTL, timeout or lock-delay never
+	// overflows.
 	maxClock = core.Clock(1) << 62
 
 	maxToken = 1<<63 - 1
 
-	// maxSpare is the capacity up to which slices are reused for the next entry.
+	// maxSpare is the largest slice capacity that is kept for reuse by the next entry.
 	maxSpare = 4_096
 )
 
-// A Machine is the replicated state of a cluster. Only one goroutine may use it. Create it with New
-// or Restore.
+// A Machine is a cluster's replicated state. It is not safe for concurrent use. Use New or Restore to
+// create one.
 type Machine struct {
-	index   uint64     // of the last entry
-	clock   core.Clock // after the last entry
-	cluster string     // id of the cluster; "" before Bootstrap
-	version uint64     // version of the machine that the cluster may use
+	index   uint64     // index of the last applied entry
+	clock   core.Clock // cluster time after that entry
+	cluster string     // cluster ID; empty before Bootstrap
+	version uint64     // active state machine version
 
 	tokenFloor core.Token // from Bootstrap or a restore
 	lastToken  core.Token // last token that was granted, at least tokenFloor
-	revision   uint64     // of the last change
-	opCount    uint64     // ops and attempts to grant so far; makes the choice between arms fair
+	revision   uint64     // revision of the last change
+	opCount    uint64     // counts ops and grant attempts; seeds the fair choice between arms
 
-	opensAt core.Clock     // no session opens before this time after a restore; 0 if there is no wait
-	staged  stagedSnapshot // what a restore has brought so far
-	sources []string       // clusters whose backups were restored into this one, the latest first
+	opensAt core.Clock     // earliest time at which sessions can open after a restore, or 0
+	staged  stagedSnapshot // data received so far by a restore in progress
+	sources []string       // clusters whose backups were restored into this one, newest first
 
 	sessions session.Table
 	queues   waitqueue.Queues
 
-	// The objects of each kind, with their holders. All of them implement objectTable.
+	// These tables store the objects and their holders. Each one implements objectTable.
 	locks      lock.Table
 	elections  election.Table
 	waitGroups latch.Groups
@@ -89,24 +89,24 @@ type Machine struct {
 
 	wallOrigin int64 // the last WallTime minus the clock at that time, in milliseconds; 0 before the first
 
-	// These are only used during Apply.
+	// Scratch state, used only during Apply.
 	runnable  cow.Index[mark, core.ID]    // waiters that may be able to proceed
 	releases  map[core.Object]releaseInfo // last release of each object; never iterated over
 	changed   []core.Object               // objects for serveRunnable to look at; see markChanged
 	shortened []waitqueue.Group           // groups that have lost a waiter
-	searched  int                         // edges that the searches for deadlocks have followed
+	searched  int                         // edges followed by deadlock searches
 
-	// These only save time, so that no result depends on them. They are never iterated over.
-	uncheckedArms map[core.ID][]int             // of large LockAlls that wait; see blocked.go
+	// Caches that never affect results. They are never iterated over.
+	uncheckedArms map[core.ID][]int             // for large waiting LockAlls; see blocked.go
 	resumed       map[core.SessionID]listedSeqs // the last Attach of each session in this entry
 
-	events  []Event  // of the last entry
-	changes []Change // of the last entry
+	events  []Event  // produced by the last entry
+	changes []Change // produced by the last entry
 
-	unsearched uint64 // for Unsearched; counted by each node, and not part of the replicated state
+	unsearched uint64 // inconclusive deadlock searches; local to this node, not replicated
 }
 
-// New returns the machine of a cluster before its Bootstrap.
+// New returns an empty state machine that has not been bootstrapped.
 func New() *Machine {
 	m := &Machine{
 		sessions: session.NewTable(),
@@ -131,8 +131,8 @@ func New() *Machine {
 	return m
 }
 
-// A Renewal is the answer to the renewal of one session. Messages contain the values: never reorder
-// them.
+// A Renewal is the result of renewing one session. The values appear in messages and must never be
+// reordered.
 type Renewal uint8
 
 const (
@@ -141,21 +141,21 @@ const (
 	RenewalRevoked         // an operator has revoked the session
 )
 
-// Apply executes an entry of the log. increment is how much time has passed on the cluster clock
-// since the entry before, in nanoseconds. Every command has a result in every state of the machine:
+// Apply executes a log entry. The increment is the cluster time elapsed since the previous entry, in
+// nanoseconds. Apply always returns one result per command, with the following types:
 //
-//	Renew                         []Renewal
-//	Open, Call                    OpenResult, CallResult
-//	Describe, List, Read          *Description, ObjectList, ReadResult
-//	RevokeHold                    RevokeHoldResult
-//	Sessions                      SessionList
-//	steps of a cleanup            StepResult
-//	commands of a restore         RestoreResult
-//	Attach, Frame                 nil: events answer them
-//	all others                    core.Code
+//	Renew                  []Renewal
+//	Open, Call             OpenResult, CallResult
+//	Describe, List, Read   *Description, ObjectList, ReadResult
+//	RevokeHold             RevokeHoldResult
+//	Sessions               SessionList
+//	cleanup steps          StepResult
+//	restore commands       RestoreResult
+//	Attach, Frame          nil; the responses are events
+//	all others             core.Code
 //
-// The events must be sent in their order. They are valid until the next Apply, so a caller that keeps
-// one must copy it. Changes returns what happened to objects.
+// The caller must send the returned events in order. They are valid only until the next Apply, so copy
+// any that you need to keep. Use Changes to find out how the entry changed objects.
 func (m *Machine) Apply(index uint64, increment int64, commands []Command) ([]any, []Event) {
 	m.index, m.searched = index, 0
 	before := m.clock
@@ -184,7 +184,7 @@ func reuse[T any](s []T) []T {
 	if cap(s) > maxSpare {
 		return nil
 	}
-	clear(s) // what its elements refer to can be freed
+	clear(s) // let the garbage collector free what the elements reference
 	return s[:0]
 }
 
@@ -215,7 +215,7 @@ func (m *Machine) applyCommand(c Command) any {
 		return m.purge(c)
 	case *RedriveLetter:
 		return m.redriveLetter(c)
-	case *Checkpoint, *HashReport: // the node uses them; they do not change the state
+	case *Checkpoint, *HashReport: // handled by the node; they do not change the state
 		return core.Done
 	case *Revoke:
 		return m.revoke(c)
@@ -250,7 +250,7 @@ func (m *Machine) applyCommand(c Command) any {
 	panic("machine: unknown command")
 }
 
-// bootstrap gives the cluster its id, or raises the floor of its tokens (rule C1).
+// bootstrap sets the cluster ID or raises the token floor (rule C1).
 func (m *Machine) bootstrap(b *Bootstrap) core.Code {
 	if b.Cluster == "" || len(b.Cluster) > core.MaxName || b.Floor > MaxTokenFloor {
 		return core.Invalid
@@ -265,9 +265,9 @@ func (m *Machine) bootstrap(b *Bootstrap) core.Code {
 	return core.Done
 }
 
-// renew renews leases at the clock, which includes this entry's increment (rule A2). before is the
-// clock without the increment. A session whose lease had run out by then has only survived because
-// too many sessions ended in one entry, so it is not renewed.
+// renew renews leases at the current clock, which already includes this entry's increment (rule A2).
+// The before argument is the clock without that increment. A session that had already expired by then
+// is not renewed; it still exists only because its expiry was deferred by MaxEndsPerEntry.
 func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	answers := make([]Renewal, len(r.Sessions))
 	for i, s := range r.Sessions {
@@ -288,8 +288,8 @@ func (m *Machine) renew(r *Renew, before core.Clock) []Renewal {
 	return answers
 }
 
-// expire ends everything whose time has come, and only then grants what has become free (rule A2).
-// At most MaxEndsPerEntry sessions are ended or forgotten; the others follow in the next entry.
+// expire processes all due expirations, and only then grants the objects that have become free (rule
+// A2). It ends or forgets up to MaxEndsPerEntry sessions, and defers the rest to the next entry.
 func (m *Machine) expire() {
 	for n := 0; n < MaxEndsPerEntry; {
 		id, ok := m.sessions.Due(m.clock)
@@ -311,7 +311,7 @@ func (m *Machine) expire() {
 	m.serveRunnable()
 }
 
-// expireCall ends a wait whose time limit has passed, or a hold whose lock-delay is over.
+// expireCall ends a wait that has timed out, or a hold whose lock-delay is over.
 func (m *Machine) expireCall(id core.ID) {
 	if m.cancelWait(id) {
 		m.answer(id, core.TimedOut, 0)

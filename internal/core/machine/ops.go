@@ -8,8 +8,8 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// applyFrame executes the calls that a session's stream has sent. After each call it grants what
-// the call has freed. If a call is out of order, it cuts the stream there (rule B2).
+// applyFrame executes a batch of calls from a session's stream. After each call, it grants any objects
+// that the call freed. If a call is out of order, applyFrame stops and closes the stream (rule B2).
 func (m *Machine) applyFrame(f *Frame) {
 	if refusal := m.checkFrame(f); refusal != 0 {
 		m.cutStream(f, refusal)
@@ -22,7 +22,7 @@ func (m *Machine) applyFrame(f *Frame) {
 		op := &f.Ops[i]
 		st, live := m.sessions.Live(f.Session)
 		switch {
-		case !live: // an op before this one closed the session
+		case !live: // an earlier op closed the session
 			m.cutStream(f, RefusedOver)
 			return
 		case op.Seq > st.LastSeq+1:
@@ -43,7 +43,7 @@ func (m *Machine) applyFrame(f *Frame) {
 	}
 }
 
-// checkFrame returns why a frame is refused, or 0 if it is accepted.
+// checkFrame returns the reason for rejecting a frame, or 0 if the frame is acceptable.
 func (m *Machine) checkFrame(f *Frame) Refusal {
 	st, live := m.sessions.Live(f.Session)
 	switch {
@@ -57,12 +57,12 @@ func (m *Machine) checkFrame(f *Frame) Refusal {
 	return 0
 }
 
-// cutStream ends the stream that has sent a frame.
+// cutStream closes the stream that sent a frame.
 func (m *Machine) cutStream(f *Frame, r Refusal) {
 	m.emit(Event{Type: EventCut, Session: f.Session, Epoch: f.Epoch, Refusal: r})
 }
 
-// execute executes one op. The seq of the call is already marked as used.
+// execute runs one op. The caller has already marked its seq as used.
 func (m *Machine) execute(id core.ID, op *Op) {
 	m.opCount++
 	m.ledger.SetCaller(m.sessions.Client(id.Session))
@@ -76,7 +76,7 @@ func (m *Machine) execute(id core.ID, op *Op) {
 	}
 }
 
-// dispatch has one case for each op.
+// dispatch calls the handler for the op's type.
 func (m *Machine) dispatch(id core.ID, op *Op) {
 	switch op.Type {
 	case OpWait:
@@ -137,10 +137,10 @@ func (m *Machine) dispatch(id core.ID, op *Op) {
 	}
 }
 
-// answerRetry answers a call that was executed before, with what it has become (rule B2).
+// answerRetry responds to a retried call with the call's current state (rule B2).
 func (m *Machine) answerRetry(id core.ID) {
 	if _, waits := m.queues.Get(id); waits {
-		return // the answer to the first try comes later
+		return // the response is sent when the wait ends
 	}
 	if h, ok := m.activeHold(id); ok {
 		m.emitHold(id, h)
@@ -148,15 +148,16 @@ func (m *Machine) answerRetry(id core.ID) {
 	}
 	if k, ok := m.sessions.Result(id); ok {
 		if m.answerResult(id, k); k.Expires {
-			m.events[len(m.events)-1].ExpiresIn = 1 // the shortest time, since 0 would mean that the result stays
+			m.events[len(m.events)-1].ExpiresIn = 1 // the shortest possible time, since 0 means "never expires"
 		}
 		return
 	}
 	m.answer(id, core.Over, 0)
 }
 
-// endCall cancels a wait or releases a hold (rule B4). A stored result stays until it is
-// acknowledged. If the call got anything, the client was told so before.
+// endCall cancels a wait or releases a hold (rule B4). A stored result is kept until it is
+// acknowledged. If the target call obtained anything, an earlier event has already notified the
+// client.
 func (m *Machine) endCall(id core.ID, to core.Seq, unused bool) {
 	if to == 0 || to >= id.Seq {
 		m.answer(id, core.Invalid, 0)
@@ -169,8 +170,8 @@ func (m *Machine) endCall(id core.ID, to core.Seq, unused bool) {
 	m.answer(id, core.Done, 0)
 }
 
-// tooManyCalls refuses a call if its session has reached a limit of open calls, and reports whether
-// it did.
+// tooManyCalls rejects a call and returns true if its session has reached the given limit on open
+// calls.
 func (m *Machine) tooManyCalls(id core.ID, limit int32) bool {
 	if st, _ := m.sessions.State(id.Session); st.OpenCalls >= limit {
 		m.answer(id, core.Full, int64(limit))
@@ -179,8 +180,8 @@ func (m *Machine) tooManyCalls(id core.ID, limit int32) bool {
 	return false
 }
 
-// answerAndStore answers a call and stores the answer until the client acknowledges it. For
-// sessions without a stream, recordEnd stores it.
+// answerAndStore responds to a call and stores the result until the client acknowledges it. For
+// sessions without a stream, recordEnd stores the result instead.
 func (m *Machine) answerAndStore(id core.ID, k session.StoredResult) {
 	if !m.sessions.Unary(id.Session) {
 		m.sessions.StoreResult(id, k)
@@ -188,7 +189,7 @@ func (m *Machine) answerAndStore(id core.ID, k session.StoredResult) {
 	m.answerResult(id, k)
 }
 
-// answer answers a call with a code and a value.
+// answer responds to a call with a code and a value.
 func (m *Machine) answer(id core.ID, code core.Code, value int64) {
 	if code == core.Limit {
 		m.answerLimit(id, value)
@@ -197,8 +198,8 @@ func (m *Machine) answer(id core.ID, code core.Code, value int64) {
 	m.answerResult(id, session.StoredResult{Code: code, Value: value})
 }
 
-// answerResult answers a call. Unless the code is Recalled, which is about a hold that stays, the
-// call has ended.
+// answerResult responds to a call. Every code ends the call except Recalled, which leaves the hold in
+// place.
 func (m *Machine) answerResult(id core.ID, k session.StoredResult) {
 	m.emit(Event{
 		Type: EventOutcome, Session: id.Session, Seq: id.Seq, Request: m.sessions.RequestID(id),
@@ -209,7 +210,8 @@ func (m *Machine) answerResult(id core.ID, k session.StoredResult) {
 	}
 }
 
-// recordEnd stores how a call of a session without a stream has ended, for its retries.
+// recordEnd stores a call's outcome so that retries can return it. It applies only to sessions without
+// a stream.
 func (m *Machine) recordEnd(id core.ID, k session.StoredResult) {
 	if !m.sessions.Unary(id.Session) {
 		return
@@ -219,56 +221,57 @@ func (m *Machine) recordEnd(id core.ID, k session.StoredResult) {
 	}
 }
 
-// emit adds an event to the result of Apply.
+// emit appends to the events that Apply will return.
 func (m *Machine) emit(e Event) { m.events = append(m.events, e) }
 
-// An objectTable has the objects of one or several kinds and knows their rules. It does not see
-// queues or sessions. Packages lock, election, latch, table, channel and limiter implement it.
+// An objectTable stores the objects of one or more kinds and implements their semantics. It has no
+// access to queues or sessions. Packages lock, election, latch, table, channel and limiter provide the
+// implementations.
 type objectTable interface {
-	// Admit checks whether a call may ask for an arm. It returns 0, or why not, together with the
-	// limit that the arm breaks or the stored value that it contradicts. The first admitted arm of
-	// an object stores its limit or capacity.
+	// Admit validates an arm and returns code 0 if it is acceptable. Otherwise it returns an error
+	// code, along with the exceeded limit or the conflicting stored value. The first arm admitted for
+	// an object sets the object's limit or capacity.
 	Admit(a core.Arm) (core.Code, int64)
 
-	// Ready says whether an arm can proceed if no other waiter is ahead of it.
+	// Ready reports whether an arm can proceed, assuming that it is first in its queue.
 	Ready(a core.Arm) core.Readiness
 
-	// Commit gives a call what a ready arm asks for. peer is the arm on the opposite side of a
-	// rendezvous, otherwise nil. At a rendezvous both arms are committed, one after the other.
+	// Commit carries out an arm that is ready. In a rendezvous, both arms are committed in turn and
+	// peer is the opposite arm. Otherwise peer is nil.
 	Commit(id core.ID, a core.Arm, prio int32, peer *core.Arm) core.Result
 
-	// Held returns the result that Commit returned for a hold.
+	// Held returns the result that Commit originally returned for a hold. It is used to respond to
+	// retries.
 	Held(id core.ID, a core.Arm) core.Result
 
-	// Release takes n permits of an arm back from its holder. n is 1 for all kinds except
-	// semaphores.
+	// Release releases n of the permits that a call holds. For all kinds except semaphores, n is 1.
 	Release(id core.ID, a core.Arm, n int64)
 
-	// Exclusive reports whether a hold of the arm excludes all other holds, so that it gets a
-	// token.
+	// Exclusive reports whether the arm requests an exclusive hold, which gets a fencing token.
 	Exclusive(a core.Arm) bool
 
-	// Tidy removes an object for which no call waits, unless something of it must stay.
+	// Tidy removes an object unless it has state that must be kept. The object must have no waiters.
 	Tidy(on core.Object)
 
-	// Delete deletes an object for which no call waits. It returns Busy while the object is in use.
+	// Delete deletes an object, or returns Busy if it is in use. The object must have no waiters.
 	Delete(on core.Object) (core.Code, int64)
 
-	// First returns the first object, from the given one on.
+	// First returns the first object, starting the search at from.
 	First(from core.Object) (core.Object, bool)
 
-	// Objects yields the objects of the kind of from in order, from that one on. The table must not
-	// change meanwhile.
+	// Objects yields the objects of kind from.Kind in name order, starting at from. The table must not
+	// be modified during iteration.
 	Objects(from core.Object) iter.Seq[core.Object]
 
-	// Holders yields the calls that hold an object, ordered by ID. The table must not change meanwhile.
+	// Holders yields the calls that hold an object, ordered by ID. The table must not be modified
+	// during iteration.
 	Holders(on core.Object) iter.Seq[core.ID]
 
-	// Traits returns the properties of an object. ok is false if nothing is stored for it.
+	// Traits returns an object's properties, and reports whether the table stores any state for it.
 	Traits(on core.Object) (t core.Properties, ok bool)
 }
 
-// objects returns the table that has the objects of a kind.
+// objects returns the table responsible for a kind.
 func (m *Machine) objects(k core.Kind) objectTable {
 	switch k {
 	case core.Lock, core.Semaphore, core.Cond:
@@ -290,15 +293,15 @@ func (m *Machine) objects(k core.Kind) objectTable {
 	}
 }
 
-// lastKind is the last of the kinds of objects.
+// lastKind is the highest valid Kind.
 const lastKind = core.Kind(core.NumKinds)
 
-// objectTables returns all tables, each one once.
+// objectTables returns every table exactly once.
 func (m *Machine) objectTables() []objectTable {
 	return []objectTable{&m.locks, &m.elections, &m.waitGroups, &m.onces, &m.maps, &m.channels, &m.limiters}
 }
 
-// unknownKind stands for the objects of kinds that this version does not know. It admits no arm.
+// unknownKind is the objectTable for kinds that this version does not support. It rejects every arm.
 type unknownKind struct{}
 
 func (unknownKind) Admit(core.Arm) (core.Code, int64) { return core.Invalid, 0 }
@@ -333,11 +336,11 @@ func (unknownKind) Traits(core.Object) (core.Properties, bool) {
 	return core.Properties{}, false
 }
 
-// isExclusive reports whether a hold of the arm excludes all other holds, so that it gets a token.
+// isExclusive reports whether the arm requests an exclusive hold, which gets a fencing token.
 func (m *Machine) isExclusive(a core.Arm) bool { return m.objects(a.On.Kind).Exclusive(a) }
 
-// AllowedInLockAll reports whether a LockAll may have arms of a kind. Only kinds that are held and have no
-// rendezvous are allowed (rule D4).
+// AllowedInLockAll reports whether a LockAll can include objects of kind k. The kind must support
+// holds and must not involve a rendezvous (rule D4).
 func AllowedInLockAll(k core.Kind) bool {
 	return k == core.Lock || k == core.Semaphore || k == core.Election
 }

@@ -8,13 +8,14 @@ import (
 	"coordd.dev/internal/core/waitqueue"
 )
 
-// activeHold returns the hold of a call, unless it only stays for its lock-delay or minimum time.
+// activeHold returns a call's hold and reports whether it is active. A hold is inactive if it is being
+// retained only for its lock-delay or minimum hold time.
 func (m *Machine) activeHold(id core.ID) (session.Hold, bool) {
 	h, ok := m.sessions.Hold(id)
 	return h, ok && h.DelayedUntil == 0
 }
 
-// activeHolds yields the active holds of a session. The holds must not change meanwhile.
+// activeHolds yields a session's active holds. The holds must not be modified during iteration.
 func (m *Machine) activeHolds(s core.SessionID) iter.Seq2[core.ID, session.Hold] {
 	return func(yield func(core.ID, session.Hold) bool) {
 		for id, h := range m.sessions.HoldsOf(s) {
@@ -25,8 +26,8 @@ func (m *Machine) activeHolds(s core.SessionID) iter.Seq2[core.ID, session.Hold]
 	}
 }
 
-// giveUp ends the hold of a call, if it has one, because its client wants that. unused says that the
-// program has not seen the grant.
+// giveUp releases a call's hold, if any, at the client's request. If unused is true, the program never
+// saw the grant.
 func (m *Machine) giveUp(id core.ID, unused bool) {
 	switch h, ok := m.activeHold(id); {
 	case !ok:
@@ -38,7 +39,8 @@ func (m *Machine) giveUp(id core.ID, unused bool) {
 	}
 }
 
-// keptUntil returns until when a hold stays if its client loses or releases it now (rule E1).
+// keptUntil returns the time at which a hold would actually end if its client lost or released it now
+// (rule E1).
 func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 	o := h.Options.Get()
 	until := h.Since + core.Clock(o.MinHold)
@@ -52,7 +54,8 @@ func (m *Machine) keptUntil(h *session.Hold, why Ending) core.Clock {
 	}
 }
 
-// startLockDelay keeps a hold without its client, for its lock-delay or the rest of its minimum time.
+// startLockDelay retains a hold that its client no longer has, until the lock-delay or minimum hold
+// time is over.
 func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
 	h.DelayedUntil = m.keptUntil(&h, why)
 	m.sessions.UpdateHold(id, h)
@@ -63,11 +66,11 @@ func (m *Machine) startLockDelay(id core.ID, h session.Hold, why Ending) {
 	}
 }
 
-// release gives back everything that a call holds, for the given reason.
+// release releases every object that a call holds, and records the reason.
 func (m *Machine) release(id core.ID, why Ending) { m.endHold(id, why, attempt{}) }
 
-// endHold is release for a caller that knows how the attempt at an element has ended. It reports
-// whether an element has become a dead letter.
+// endHold is like release, but also takes the outcome of the delivery attempt for a channel element.
+// It reports whether the element became a dead letter.
 func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	h, ok := m.sessions.RemoveHold(id)
 	if !ok {
@@ -83,7 +86,7 @@ func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 		switch {
 		case why == EndAcked:
 			m.channels.Ack(id, a.On)
-		case why == EndCompleted: // the once has released it already
+		case why == EndCompleted: // Onces.Complete has already released the hold
 		case a.On.Kind == core.Channel:
 			dead = m.returnElement(id, a, why, how)
 		default:
@@ -94,14 +97,14 @@ func (m *Machine) endHold(id core.ID, why Ending, how attempt) (dead bool) {
 	switch {
 	case how.revoked:
 		m.recordEnd(id, session.StoredResult{Code: core.Revoked})
-	case h.DelayedUntil == 0: // otherwise the call was over when the delay began
+	case h.DelayedUntil == 0: // otherwise the call already ended when the delay started
 		m.recordEnd(id, session.StoredResult{Code: core.Over})
 	}
 	return dead
 }
 
-// afterRelease records that an arm of a hold, or some of its permits, were given back, and marks
-// the waiters of the object.
+// afterRelease records the full or partial release of an arm, and marks the object's next waiters as
+// runnable.
 func (m *Machine) afterRelease(id core.ID, a core.Arm, h *session.Hold, why Ending) {
 	c := m.addHoldChange(ChangeEnded, id, a, h)
 	c.Held, c.Ending = int64(m.clock-h.Since), why
@@ -115,16 +118,16 @@ func (m *Machine) afterRelease(id core.ID, a core.Arm, h *session.Hold, why Endi
 	}
 }
 
-// A releaseInfo describes the last release of an object in this entry. It tells a new holder for
-// which hold it waited.
+// A releaseInfo describes an object's most recent release in the current entry. It is used to report
+// which hold the new holder was waiting for.
 type releaseInfo struct {
-	trace    string // of the hold
-	revision uint64 // of the change
+	trace    string // the released hold's trace context
+	revision uint64 // revision of the release
 	ticket   uint64 // last ticket at that time; waiters with later tickets did not wait for the hold
 }
 
-// recordRelease remembers a release for traceWaitedFor. A hold without a trace only replaces the
-// one before.
+// recordRelease records a release for traceWaitedFor. If the hold has no trace context, it just clears
+// the previous record.
 func (m *Machine) recordRelease(on core.Object, trace string) {
 	if trace == "" {
 		delete(m.releases, on)
@@ -136,8 +139,8 @@ func (m *Machine) recordRelease(on core.Object, trace string) {
 	m.releases[on] = releaseInfo{trace, m.revision, m.queues.LastTicket()}
 }
 
-// traceWaitedFor returns the trace of the hold for which a waiter waited. If several such holds ended in
-// this entry, it takes the last one. It returns "" if there is none.
+// traceWaitedFor returns the trace context of the hold that blocked a waiter, or "" if there is none.
+// If several such holds ended in this entry, it uses the last one.
 func (m *Machine) traceWaitedFor(w *waitqueue.Waiter, arms []core.Arm) string {
 	if len(m.releases) == 0 {
 		return ""

@@ -8,20 +8,19 @@ import (
 	"coordd.dev/internal/core/session"
 )
 
-// Limits of the answer to an Attach that replaces a session. The answer is one message, which
-// contains all results that are stored for the session, and clients refuse messages of more than 4
-// MiB.
+// When an Attach replaces a session, the response contains all of the old session's stored results in
+// a single message. These limits keep that message within the 4 MiB that clients accept.
 const (
-	// maxReplacedBytes limits that message: once it has this size, the session gets no more data. It leaves
-	// room for one more value or element, and for results without data.
+	// maxReplacedBytes is the response size at which a session stops receiving data. It leaves space
+	// for one more value or element, and for results without data.
 	maxReplacedBytes = 4<<20 - 64<<10 - 64<<10
 
-	// replacedOverhead is how many bytes a result takes in that message besides its data.
+	// replacedOverhead is the encoded size of one result in the response, excluding its data.
 	replacedOverhead = 32
 )
 
-// attach opens a session, moves a session to a new stream, or opens a session in place of another
-// one (rule B1).
+// attach opens a session, moves a session to a new stream, or replaces a session with a new one (rule
+// B1).
 func (m *Machine) attach(a *Attach) {
 	var refusal Refusal
 	var wait int64
@@ -49,7 +48,7 @@ func (m *Machine) attach(a *Attach) {
 	}
 }
 
-// resume moves a session to a new stream. It answers the calls that the client lists, and releases
+// resume moves a session to a new stream. It responds to the calls that the client listed, and ends
 // all others (rule B1).
 func (m *Machine) resume(a *Attach) Refusal {
 	st, live := m.sessions.Live(a.Session)
@@ -90,9 +89,8 @@ func (m *Machine) resume(a *Attach) Refusal {
 	return 0
 }
 
-// openSession opens a session. If it replaces another one, the other one ends. That is possible
-// even at the limit of sessions: a client that has lost its session must not be locked out
-// by it.
+// openSession opens a session and ends the one that it replaces, if any. Replacing a live session is
+// allowed even at the session limit, so that a client's own lost session cannot lock it out.
 func (m *Machine) openSession(a *Attach) Refusal {
 	if a.TTL < MinTTL || a.TTL > MaxTTL || len(a.Metadata) > core.MaxMetadata || a.Epoch == 0 {
 		return RefusedInvalid
@@ -124,8 +122,8 @@ func (m *Machine) openSession(a *Attach) Refusal {
 	return 0
 }
 
-// replacedOutcomes returns what became of the listed calls of a session that has ended: its stored
-// results, and Over for all other calls.
+// replacedOutcomes returns the outcome of each listed call in an ended session: the stored result if
+// there is one, and Over otherwise.
 func (m *Machine) replacedOutcomes(s core.SessionID, ranges []Range, last core.Seq) []Outcome {
 	var out []Outcome
 	for seq := range wantedSeqs(ranges, last) {
@@ -144,8 +142,8 @@ func (m *Machine) owns(s core.SessionID, secret Secret, instance uint64) bool {
 	return ok && instance != 0 && l.Instance == instance && l.Secret == secret
 }
 
-// releaseUnlisted ends all calls of a session that its client does not list. The client has ended
-// them, or never learned that they succeeded.
+// releaseUnlisted ends every call in a session that the client did not list. The client has either
+// abandoned those calls or never learned that they succeeded.
 func (m *Machine) releaseUnlisted(s core.SessionID, ranges []Range, last core.Seq) {
 	for _, id := range unlisted(m.queues.OfSession(s), ranges) {
 		m.cancelWait(id)
@@ -158,15 +156,15 @@ func (m *Machine) releaseUnlisted(s core.SessionID, ranges []Range, last core.Se
 	}
 }
 
-// listedSeqs are the calls that an Attach has listed, and the last seq of its session at that time.
+// listedSeqs records the calls listed by an Attach, and the session's last seq at that time.
 type listedSeqs struct {
 	seqs []core.Seq
 	last core.Seq
 }
 
-// holdsToResume yields the active holds of a session whose last seq is given. After an Attach, these are among the
-// calls that it has listed and the later ones. So another Attach in the same entry does not read all holds again
-// that stay for their minimum time (rule H4).
+// holdsToResume yields a session's active holds, given its last seq. If the session has already
+// attached in this entry, only the calls listed then and newer calls can be active. Checking just
+// those avoids rescanning holds that are retained for their minimum hold time (rule H4).
 func (m *Machine) holdsToResume(s core.SessionID, last core.Seq) iter.Seq2[core.ID, session.Hold] {
 	listed, ok := m.resumed[s]
 	if !ok {
@@ -221,7 +219,7 @@ func validRanges(ranges []Range) bool {
 	return true
 }
 
-// wantedSeqs yields the seqs of the ranges up to last.
+// wantedSeqs yields the seqs in ranges, up to and including last.
 func wantedSeqs(ranges []Range, last core.Seq) iter.Seq[core.Seq] {
 	return func(yield func(core.Seq) bool) {
 		for _, r := range ranges {
@@ -234,8 +232,8 @@ func wantedSeqs(ranges []Range, last core.Seq) iter.Seq[core.Seq] {
 	}
 }
 
-// checkOpensAt refuses a new session while the cluster waits after a restore. It also returns how
-// long the wait still takes, in nanoseconds.
+// checkOpensAt rejects new sessions during the waiting period after a restore. It also returns the
+// time remaining, in nanoseconds.
 func (m *Machine) checkOpensAt() (refusal Refusal, wait int64) {
 	if m.clock < m.opensAt {
 		return RefusedRestored, int64(m.opensAt - m.clock)
@@ -243,8 +241,8 @@ func (m *Machine) checkOpensAt() (refusal Refusal, wait int64) {
 	return 0, 0
 }
 
-// sessionOpened ends the time after a restore, and forgets a restore that has begun: the cluster is
-// in use now.
+// sessionOpened records that the cluster is now in use. It clears the post-restore waiting period and
+// discards any restore in progress.
 func (m *Machine) sessionOpened() {
 	m.opensAt = 0
 	if m.staged.id != "" {
@@ -252,8 +250,7 @@ func (m *Machine) sessionOpened() {
 	}
 }
 
-// overQuota reports whether a session may get no more data, because its client has not acknowledged
-// what it got before.
+// overQuota reports whether a session has too much unacknowledged data to receive any more.
 func (m *Machine) overQuota(s core.SessionID) bool {
 	if m.sessions.AtByteLimit(s) {
 		return true
@@ -262,8 +259,9 @@ func (m *Machine) overQuota(s core.SessionID) bool {
 	return m.version >= versionOfReplaced && st.Epoch != 0 && st.ResultBytes()+replacedOverhead*int64(st.OpenCalls) > maxReplacedBytes
 }
 
-// endSession ends a live session. Its waits end. Its holds are released, or stay as keptUntil
-// says. Waiters that can proceed then are marked, but not granted anything yet.
+// endSession ends a live session and cancels its waits. Each hold is either released or retained until
+// the time returned by keptUntil. Waiters that become unblocked are marked as runnable, but not served
+// yet.
 func (m *Machine) endSession(s core.SessionID, why Ending) {
 	for _, id := range unlisted(m.queues.OfSession(s), nil) {
 		m.cancelWait(id)
@@ -271,14 +269,14 @@ func (m *Machine) endSession(s core.SessionID, why Ending) {
 	m.returnBalances(s)
 	for _, id := range unlisted(m.sessions.HoldsOf(s), nil) {
 		switch h, active := m.activeHold(id); {
-		case !active && why != EndRevoked: // it stays for its minimum time
+		case !active && why != EndRevoked: // already retained for its minimum hold time
 		case m.keptUntil(&h, why) > m.clock:
 			m.startLockDelay(id, h, why)
 		default:
 			m.release(id, why)
 		}
 	}
-	if m.sessions.Key(s) != nil { // no client listens to it
+	if m.sessions.Key(s) != nil { // a key session has no client to notify
 		m.sessions.End(s, m.clock)
 		return
 	}
@@ -297,7 +295,7 @@ func (m *Machine) endSession(s core.SessionID, why Ending) {
 	}
 }
 
-// revoke takes a session away from its client, at once or by asking for its holds (rule A6).
+// revoke takes a session away from its client, either immediately or by recalling its holds (rule A6).
 func (m *Machine) revoke(r *Revoke) core.Code {
 	if _, live := m.sessions.Live(r.Session); !live {
 		return core.NotFound
@@ -308,13 +306,13 @@ func (m *Machine) revoke(r *Revoke) core.Code {
 		return core.Done
 	}
 	m.sessions.Revoke(r.Session)
-	if key == nil { // a Redis client learns of it when it tries to extend its key
+	if key == nil { // a Redis client finds out when it next tries to extend its key
 		m.recallHolds(r.Session)
 	}
 	return core.Done
 }
 
-// recallHolds asks the client of a session to give back all its holds.
+// recallHolds asks a session's client to release all of its holds.
 func (m *Machine) recallHolds(s core.SessionID) {
 	for id := range m.activeHolds(s) {
 		m.answer(id, core.Recalled, 0)

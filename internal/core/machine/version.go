@@ -5,21 +5,22 @@ import (
 	"coordd.dev/internal/core/keyop"
 )
 
-// Versions of the machine. A cluster uses a version once an Upgrade to it is in the log (rule H2).
+// State machine versions. A cluster starts using a version when the Upgrade to it is applied (rule
+// H2).
 //
-//	2  adds Checkpoint, HashReport, restores and OpRefuse; snapshots name their version
-//	3  after a restore, session ids and revisions continue from the time of the restore
-//	4  several additions: see the constants below
-//	5  delegates locks
-//	6  adds limiters, slots, groups, minimum holds, results that expire, delayed elements and retry policies
-//	7  adds the keys of Redis clients
-//	8  revokes single holds
-//	9  adds quotas, a reserve above the old limits, idle timeouts, cleanups, the times of elements and the stamps of keys;
-//	   bounds the work of an entry (rule H4); returns an element without counting the attempt, also without a retry policy;
-//	   gives an idle revoked session no further hold; stores the result of a once that expires for its waiters
-//	10 limits bulk deletions and purges to their previews; keeps the semaphore of a set of shards while a shard is held
+//	2  adds Checkpoint, HashReport, restores and OpRefuse; snapshots record their version
+//	3  derives session IDs and revisions after a restore from the time of the restore
+//	4  makes several additions; see the constants below
+//	5  adds lock delegation
+//	6  adds limiters, slots, groups, minimum holds, expiring results, delayed elements and retry policies
+//	7  adds Redis keys
+//	8  adds revocation of single holds
+//	9  adds quotas, a reserve above the old limits, idle timeouts, cleanups, element timestamps and key stamps;
+//	   bounds the work per entry (rule H4); requeues an element without counting the attempt, even without a retry policy;
+//	   denies new holds to an idle revoked session; stores expiring once results for their waiters
+//	10 limits bulk deletions and purges to their previews; protects a shard set's semaphore while a shard is held
 const (
-	// Version is the latest version that this build knows.
+	// Version is the latest version that this build supports.
 	Version = 10
 
 	firstVersion = 1 // used until the first Upgrade
@@ -27,9 +28,9 @@ const (
 	VersionOfOpRefuse        = 2  // adds OpRefuse
 	VersionOfSkipRestoreWait = 4  // adds SkipRestoreWait
 	VersionOfWallTime        = 4  // adds WallTime
-	VersionOfChannels        = 4  // resizes channels, and puts elements that return repeatedly behind the others
-	VersionOfEmptyKeys       = 4  // allows the empty string as a key of a map
-	VersionOfDelegation      = 5  // knows delegated arms
+	VersionOfChannels        = 4  // adds channel resizing, and moves repeatedly returned elements to the back
+	VersionOfEmptyKeys       = 4  // allows the empty string as a map key
+	VersionOfDelegation      = 5  // adds delegated arms
 	VersionOfKeys            = 7  // adds OpKey and EndPlaces
 	VersionOfRevokeHold      = 8  // adds RevokeHold
 	VersionOfStamps          = 9  // adds keyop.MatchStamp
@@ -42,15 +43,16 @@ const (
 	versionOfNumbers  = 3 // continues session ids and revisions from the time of a restore
 	versionOfAnyLimit = 4 // accepts any limit for a semaphore after a resize
 	versionOfSources  = 4 // remembers the clusters that the state comes from
-	versionOfReplaced = 4 // limits stored results to what fits into the answer to an Attach that replaces a session
+	versionOfReplaced = 4 // limits stored results so that they fit in the response to an Attach that replaces a session
 
-	// versionOfBounds limits the searches for deadlocks in one entry, moves a waiter up even if its search is too
-	// large, tries a select only for objects that have changed, and stops filling a dead-letter channel a little earlier.
+	// versionOfBounds limits the work per entry in four ways. Deadlock searches share a budget. A
+	// waiter moves up even if its deadlock search is inconclusive. A select is retried only on the
+	// objects that changed. A dead-letter channel counts as full slightly earlier.
 	versionOfBounds = 9
 
-	versionOfRequeue     = 9 // an unused hold is no attempt, also in a channel without a retry policy
-	versionOfIdleRevoked = 9 // refuses new waits of a revoked session without a stream that neither holds nor waits
-	versionOfOnceResults = 9 // a waiter gets the result of a once also if that expires before the client attaches again
+	versionOfRequeue     = 9 // an unused hold does not count as an attempt, even without a retry policy
+	versionOfIdleRevoked = 9 // rejects new waits in an idle, revoked session without a stream
+	versionOfOnceResults = 9 // a waiter receives a once's result even if it expires before the client reattaches
 
 	versionOfShardGuard = 10 // rule E13
 )
@@ -70,9 +72,9 @@ func (m *Machine) upgrade(c *Upgrade) core.Code {
 	return core.Done
 }
 
-// Version returns the latest version from VersionOfLimiters on of which the op uses a feature, and otherwise
-// the first version. An op must not enter the log before the cluster uses its version: older nodes would
-// stop at it, or get another result.
+// Version returns the state machine version that the op requires. Features older than version 6 are
+// reported as version 1. An op must not enter the log until the cluster uses the required version,
+// because older nodes would stop or compute a different result.
 func (op *Op) Version() uint64 {
 	if op.IdleTimeout != 0 {
 		return VersionOfQuotas

@@ -10,8 +10,8 @@ import (
 	"coordd.dev/lock"
 )
 
-// wait executes a call that acquires or receives something. If the call cannot proceed now, it
-// waits in the queues of all its arms (rule D2).
+// wait executes a call that acquires or receives something. If the call cannot proceed immediately, it
+// joins the queue for each of its arms (rule D2).
 func (m *Machine) wait(id core.ID, op *Wait) {
 	if m.tooManyCalls(id, session.MaxOpenCalls) {
 		return
@@ -48,19 +48,20 @@ func (m *Machine) wait(id core.ID, op *Wait) {
 	}
 }
 
-// isPlainLock reports whether a wait asks for one lock, without delegation and without an option that has to
-// be checked. Most waits do. They skip the steps of all other features, which would do nothing for them.
+// isPlainLock reports whether a wait requests a single lock, with no delegation and no options that
+// need validation. This is the common case, and it takes a fast path that skips all other features.
 func (w *Wait) isPlainLock() bool {
 	return isOneLock(w.Arms) && !w.Arms[0].Delegated && w.Arms[0].Value == "" && w.Commit == core.CommitAny &&
 		w.LockDelay == 0 && w.TimeLimit == 0 && w.MinHold == 0 && !w.FailFast &&
 		w.Note == "" && w.Trace == "" && w.Group == "" && w.Lineage == nil
 }
 
-// isOneLock reports whether the only arm is that of a lock, which has no rounds, slots, data or timers.
+// isOneLock reports whether arms consists of a single lock. Locks have no rounds, slots, data or
+// timers.
 func isOneLock(arms []core.Arm) bool { return len(arms) == 1 && arms[0].On.Kind == core.Lock }
 
-// checkFeatures checks everything that a plain lock does not use. It returns 0, or why the wait is refused and
-// the limit that it breaks.
+// checkFeatures validates the features that a plain lock does not use. It returns 0 on success, or an
+// error code and the limit that was exceeded.
 func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
 	switch {
 	case slices.ContainsFunc(op.Arms, receives) && m.overQuota(id.Session):
@@ -68,20 +69,20 @@ func (m *Machine) checkFeatures(id core.ID, op *Wait) (core.Code, int64) {
 	case !m.mayDelegate(id, op):
 		return core.Invalid, 0
 	case slices.ContainsFunc(op.Arms, isCond):
-		return core.Invalid, 0 // only condWait releases the lock that belongs to the wait
+		return core.Invalid, 0 // must go through condWait, which releases the associated lock
 	}
 	return checkWait(op)
 }
 
-// receives reports whether an arm receives from a channel, so that its result may have data.
+// receives reports whether an arm is a channel receive, whose result may carry data.
 func receives(a core.Arm) bool {
 	return a.On.Kind == core.Channel && a.Side == core.SideRecv
 }
 
-// isCond reports whether an arm waits on a cond. Such a wait has no other arms.
+// isCond reports whether an arm waits on a condition variable. Such a wait has no other arms.
 func isCond(a core.Arm) bool { return a.On.Kind == core.Cond }
 
-// newWaiter returns the waiter of a call, with a place at the end of all its queues.
+// newWaiter creates a waiter with a new ticket, which places it at the back of its queues.
 func (m *Machine) newWaiter(op *Wait) waitqueue.Waiter {
 	return waitqueue.Waiter{
 		Arms: op.Arms, Commit: op.Commit, Priority: op.Priority, Ticket: m.queues.NextTicket(),
@@ -92,7 +93,8 @@ func (m *Machine) newWaiter(op *Wait) waitqueue.Waiter {
 	}
 }
 
-// checkWait checks what does not depend on the state. It returns 0, or Invalid and the limit that the wait breaks.
+// checkWait performs the stateless checks on a wait. It returns 0 on success, or Invalid and the limit
+// that was exceeded.
 func checkWait(op *Wait) (core.Code, int64) {
 	switch {
 	case len(op.Arms) == 0 || len(op.Arms) > core.MaxArms:
@@ -118,8 +120,8 @@ func checkWait(op *Wait) (core.Code, int64) {
 	return checkLineage(op.Lineage)
 }
 
-// admit asks the objects and the ledger whether they accept a valid wait. It returns 0, or why the wait is
-// refused and the limit that it breaks.
+// admit checks a well-formed wait against its objects and the client's quotas. It returns 0 on
+// success, or an error code and the limit that was exceeded.
 func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	for _, a := range op.Arms {
 		if op.Commit == core.CommitAll && !AllowedInLockAll(a.On.Kind) {
@@ -135,7 +137,7 @@ func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	if code, value := m.admitWaiter(op); code != 0 {
 		return code, value
 	}
-	for _, a := range op.Arms { // once more: a later arm may have created the channel of an earlier one, with another capacity
+	for _, a := range op.Arms { // recheck: a later arm may have created an earlier arm's channel with a different capacity
 		if a.On.Kind != core.Channel {
 			continue
 		}
@@ -146,27 +148,27 @@ func (m *Machine) admit(op *Wait) (core.Code, int64) {
 	return 0, 0
 }
 
-// admitArm asks the table of the arm's object whether it accepts the arm.
+// admitArm passes an arm to the Admit method of the responsible table.
 func (m *Machine) admitArm(a core.Arm) (core.Code, int64) {
 	if a.On.Kind == core.Lock {
 		return m.locks.Admit(a)
 	}
 	if a.On.Kind != core.Channel {
 		m.markUsed(a.On)
-		m.markChanged(a.On) // a limiter needs its timer, whatever becomes of the call
+		m.markChanged(a.On) // a limiter needs its timer regardless of the call's outcome
 		return m.objects(a.On.Kind).Admit(a)
 	}
 	channels := m.channels.Len()
 	code, value := m.channels.Admit(a)
-	if m.channels.Len() > channels { // the first arm that says a capacity creates the channel
+	if m.channels.Len() > channels { // the first arm that specifies a capacity creates the channel
 		m.channelCreated(a.On)
 		m.markChanged(a.On)
 	}
 	return code, value
 }
 
-// checkWaitOptions checks the options that only some waits may have. It returns 0, or Invalid and the
-// limit that the wait breaks.
+// checkWaitOptions validates options that apply only to certain kinds of waits. It returns 0 on
+// success, or Invalid and the limit that was exceeded.
 func checkWaitOptions(op *Wait) (core.Code, int64) {
 	single := func(k core.Kind) bool { return len(op.Arms) == 1 && op.Arms[0].On.Kind == k }
 	noLock := func(a core.Arm) bool { return a.On.Kind != core.Lock }
@@ -182,8 +184,8 @@ func checkWaitOptions(op *Wait) (core.Code, int64) {
 	return 0, 0
 }
 
-// checkLineage checks the holds that a wait names. It returns 0, or why the wait is refused and the
-// limit that it breaks.
+// checkLineage validates the list of holds that a wait promises to keep. It returns 0 on success, or
+// an error code and the limit that was exceeded.
 func checkLineage(l *waitqueue.Lineage) (core.Code, int64) {
 	if l == nil {
 		return 0, 0
@@ -206,8 +208,8 @@ func checkLineage(l *waitqueue.Lineage) (core.Code, int64) {
 	return 0, 0
 }
 
-// liveLineage returns the lineage of a wait without holds that have ended, or nil if nothing
-// remains. A wait can only promise to keep holds that exist.
+// liveLineage filters out holds that have already ended, because a wait cannot promise to keep them.
+// It returns nil if the resulting lineage is empty.
 func (m *Machine) liveLineage(l *waitqueue.Lineage) *waitqueue.Lineage {
 	dead := func(n waitqueue.NamedHold) bool {
 		_, live := m.sessions.Hold(n.ID)
@@ -222,7 +224,7 @@ func (m *Machine) liveLineage(l *waitqueue.Lineage) *waitqueue.Lineage {
 	return l
 }
 
-// admitWaiter checks whether the caller may have one more call that waits.
+// admitWaiter checks whether the client's quotas allow another waiting call.
 func (m *Machine) admitWaiter(op *Wait) (code core.Code, limit int64) {
 	if op.Try {
 		return 0, 0
@@ -233,7 +235,8 @@ func (m *Machine) admitWaiter(op *Wait) (code core.Code, limit int64) {
 	return code, limit
 }
 
-// tooManyWaitingBytes refuses a call that may not wait with the values of its arms, and reports whether it did.
+// tooManyWaitingBytes rejects a call and returns true if queueing its values would exceed the client's
+// quota.
 func (m *Machine) tooManyWaitingBytes(id core.ID, arms []core.Arm) bool {
 	code, limit := m.ledger.Admit(quota.WaitingBytes, core.ValueBytes(arms))
 	if code != 0 {
@@ -252,10 +255,11 @@ func ascending(arms []core.Arm) bool {
 	return true
 }
 
-// allArms stands for the index of an arm if all arms of a waiter are granted.
+// allArms is a special arm index, meaning that all of a waiter's arms are granted.
 const allArms = -1
 
-// try returns the arm that a waiter can be granted now, or allArms.
+// try reports whether a waiter can proceed now. If so, it returns the index of the arm to grant, or
+// allArms.
 func (m *Machine) try(id core.ID, w *waitqueue.Waiter) (arm int, ok bool) {
 	m.opCount++
 	ready := 0
@@ -303,8 +307,8 @@ func mix64(z uint64) uint64 {
 	return z ^ z>>31
 }
 
-// canProceed reports whether an arm can proceed now without overtaking another waiter. At a
-// rendezvous, the waiter on the opposite side does not count as overtaken (rule D2).
+// canProceed reports whether an arm can proceed now without overtaking another waiter. Pairing with a
+// waiter in a rendezvous does not count as overtaking it (rule D2).
 func (m *Machine) canProceed(id core.ID, w *waitqueue.Waiter, arm int) bool {
 	a := &w.Arms[arm]
 	var peer core.ID
@@ -324,8 +328,8 @@ func (m *Machine) canProceed(id core.ID, w *waitqueue.Waiter, arm int) bool {
 	return !m.queues.AnyAhead(a.On, a.Side, w.Place(arm), peer)
 }
 
-// answerBusy answers a call that was not willing to wait. The answer describes the first object
-// that it cannot have.
+// answerBusy responds to a nonblocking call that cannot proceed. The response describes the first
+// unavailable object.
 func (m *Machine) answerBusy(id core.ID, w *waitqueue.Waiter) {
 	arm := 0
 	for m.canProceed(id, w, arm) {
@@ -340,15 +344,15 @@ func (m *Machine) answerBusy(id core.ID, w *waitqueue.Waiter) {
 	m.withdraw(w.Arms)
 }
 
-// park makes a call wait, unless the wait would be a deadlock (rule G2). limit is the time limit of
-// the wait in nanoseconds, or 0.
+// park queues a call, unless waiting would deadlock (rule G2). The limit is the wait's timeout in
+// nanoseconds, or 0 for none.
 func (m *Machine) park(id core.ID, w waitqueue.Waiter, limit int64) {
 	if limit > 0 {
 		w.Deadline = m.clock + core.Clock(limit)
 	}
 	m.queues.Add(id, w)
 	if cycle := m.findDeadlock(id, &w); cycle != nil {
-		m.queues.Remove(id, func(core.Object, core.Side) {}) // no other waiter moves up, as this one came last
+		m.queues.Remove(id, func(core.Object, core.Side) {}) // this waiter was just added, so removing it unblocks no others
 		m.answerDeadlock(id, cycle)
 		return
 	}
@@ -359,8 +363,8 @@ func (m *Machine) park(id core.ID, w waitqueue.Waiter, limit int64) {
 	m.withdraw(w.Arms)
 }
 
-// unpark takes a call out of its queues, and marks the waiters that become the heads of these
-// queues. It does nothing if the call does not wait.
+// unpark removes a call from its queues and marks any new queue heads as runnable. It does nothing if
+// the call is not waiting.
 func (m *Machine) unpark(id core.ID) {
 	w, ok := m.queues.Remove(id, m.markRunnable)
 	if !ok {
@@ -379,8 +383,8 @@ func (m *Machine) unpark(id core.ID) {
 	}
 }
 
-// cancelWait ends a wait that got nothing. If a single Signal of a cond had woken the waiter, the
-// Signal goes to the next waiter of the cond. It returns false if the call does not wait.
+// cancelWait ends a wait without granting anything, and reports whether the call was waiting. If the
+// waiter had consumed a Signal, the signal passes to the condition variable's next waiter.
 func (m *Machine) cancelWait(id core.ID) bool {
 	w, waits := m.queues.Get(id)
 	if !waits {

@@ -79,7 +79,7 @@ type GraphEdge struct {
 	Reason   EdgeReason
 }
 
-// An EdgeReason is the reason for an edge. Messages contain the values: never reorder them.
+// An EdgeReason is the reason for an edge. The values appear in messages and must never be reordered.
 type EdgeReason uint8
 
 const (

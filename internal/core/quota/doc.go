@@ -1,23 +1,25 @@
-// Package quota counts what each client uses of the limits of the cluster, and decides whether it may
-// have more.
+// Package quota tracks each client's use of the cluster's limited resources, and decides whether the
+// client may use more.
 //
-// Q1. Each thing counts to one [Client]. A session, with its holds, waits and tasks, counts to the
-// client that opened it. An object counts to the client that created it, and an entry, element,
-// result or reservation to the client that stored it. So a client that floods a shared channel uses
-// up its own quota, and not that of the receivers.
+// Q1. All usage is charged to exactly one [Client]. A session and its holds, waits and tasks are
+// charged to the client that opened it. An object is charged to the client that created it. A map
+// entry, channel element, result or reservation is charged to the client that stored it. A client that
+// floods a shared channel therefore exhausts its own quota, not the receivers' quotas.
 //
-// Q2. A client may use half of each limit of the cluster, unless it has another [Quota]. The last tenth
-// of a limit is only for clients that use at most a hundredth of it, so that two large clients do not
-// lock out all small ones. Administrators can open sessions even beyond the limit of the cluster.
+// Q2. A client may use half of each cluster limit, unless it has been assigned a different [Quota].
+// The last 10% of each limit is reserved for clients that use at most 1% of the limit, so that two
+// large clients cannot lock out all the small ones. Administrators can open sessions even beyond the
+// cluster limit.
 //
-// Q3. Quotas are part of the replicated state. The leader proposes those of its credentials file, so
-// all nodes decide alike, whatever their own files say.
+// Q3. Quotas are part of the replicated state. The leader proposes the quotas from its own credentials
+// file, so all nodes make the same decisions even if their files differ.
 //
-// Q4. Only a call that adds something is refused, and only before it waits. So a client can exceed a
-// quota by what its waiting calls get, and keeps what it has if a quota is lowered.
+// Q4. A call is rejected only if it increases usage, and only before it starts waiting. A client can
+// therefore exceed its quota when waiting calls are granted. Lowering a quota does not take anything
+// away from a client.
 //
-// Usage is derived from the records: it is the sum of their charges, and snapshots leave it out.
+// Usage is computed by summing the charges of all records, so it is not stored in snapshots.
 //
-// The package does not know who a client is. Package internal/server/admission does, and also
-// limits what a client may use of a single node.
+// This package does not identify clients. Package internal/server/admission does that, and also
+// enforces per-node limits.
 package quota

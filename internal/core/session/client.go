@@ -7,18 +7,19 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// This file counts sessions to their clients (rule Q1).
+// This file charges sessions to their clients' quotas (rule Q1).
 
-// SetLedger replaces the ledger that counts the sessions. A copy shares it until it gets its own.
+// SetLedger sets the ledger that tracks and enforces quotas for sessions. A copy made by Copy shares
+// the ledger until SetLedger is called on the copy.
 func (t *Table) SetLedger(l *quota.Ledger) { t.ledger = l }
 
-// charge counts a session that opens (n is 1) or ends (n is -1).
+// charge updates quota usage when a session opens (n is 1) or ends (n is -1).
 func (t *Table) charge(l *Lease, n int64) {
 	c := l.charge()
 	t.ledger.Add(c.Client, c.Resource, n)
 }
 
-// Charges passes to add what each live session counts to its client.
+// Charges calls add with the quota usage of each live session.
 func (t *Table) Charges(add func(quota.Charge)) {
 	for _, st := range t.Sessions() {
 		if !st.Ended {
@@ -27,7 +28,7 @@ func (t *Table) Charges(add func(quota.Charge)) {
 	}
 }
 
-// Client returns the client to which a session counts. The session may have ended.
+// Client returns the client that a session is charged to, even if the session has ended.
 func (t *Table) Client(s core.SessionID) quota.Client {
 	if c := t.slot(s); c.session == s && s != 0 {
 		return c.state.lease.charge().Client
@@ -36,8 +37,8 @@ func (t *Table) Client(s core.SessionID) quota.Client {
 	return l.charge().Client
 }
 
-// Clients yields the sessions from the given one on, including those that have ended, with their clients.
-// The table may change meanwhile.
+// Clients yields each session and its client, starting at from and including ended sessions. It is
+// safe to modify the table during iteration.
 func (t *Table) Clients(from core.SessionID) iter.Seq2[core.SessionID, quota.Client] {
 	return func(yield func(core.SessionID, quota.Client) bool) {
 		for s, l := range t.leases.From(sessionKey(from)) {

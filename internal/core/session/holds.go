@@ -7,9 +7,10 @@ import (
 	"coordd.dev/internal/core/cow"
 )
 
-// A holdTable has the holds of all sessions. Most holds end before their session gets the next one. So a new hold
-// stays in a slot until another one needs the slot or all holds are read, and a short hold costs neither
-// searches nor hashes. Each hold is either in its slot or in the table; no result depends on which.
+// A holdTable stores the holds of all sessions. Most holds are released before their session acquires
+// another, so a new hold starts out in a cache slot, where it needs no tree lookups or hashing. It
+// moves to the table only when another hold needs the slot or all holds are scanned. A hold is always
+// in exactly one of the two places, and its location never affects results.
 type holdTable struct {
 	table     cow.Table[core.ID, Hold]
 	recent    []recentHold // cacheSize slots, by session; nil before the first add
@@ -21,7 +22,7 @@ type recentHold struct {
 	hold Hold
 }
 
-// recentOf returns the slot that has a hold of the session, or nil.
+// recentOf returns the cache slot that contains one of the session's holds, or nil if there is none.
 func (t *holdTable) recentOf(s core.SessionID) *recentHold {
 	if t.numRecent == 0 || s == 0 || t.recent[s%cacheSize].id.Session != s {
 		return nil
@@ -63,7 +64,8 @@ func (t *holdTable) remove(id core.ID) (Hold, bool) {
 
 func (t *holdTable) len() int { return t.table.Len() + t.numRecent }
 
-// of yields the holds of a session, ordered by seq. It moves no hold, so it may run during another iteration.
+// of yields a session's holds in seq order. It does not flush the cache, so it is safe to call during
+// another iteration.
 func (t *holdTable) of(s core.SessionID) iter.Seq2[core.ID, Hold] {
 	return func(yield func(core.ID, Hold) bool) {
 		r := t.recentOf(s)
@@ -84,7 +86,8 @@ func (t *holdTable) of(s core.SessionID) iter.Seq2[core.ID, Hold] {
 	}
 }
 
-// flushed moves all holds to the table, and returns it. It must not be called during an iteration with of.
+// flushed flushes the cache and returns the table. It must not be called while iterating over
+// [holdTable.of].
 func (t *holdTable) flushed() *cow.Table[core.ID, Hold] {
 	for i := 0; t.numRecent > 0; i++ {
 		t.write(&t.recent[i])
@@ -92,7 +95,7 @@ func (t *holdTable) flushed() *cow.Table[core.ID, Hold] {
 	return &t.table
 }
 
-// write moves the hold of a slot, if there is one, to the table.
+// write moves a slot's hold, if any, to the table.
 func (t *holdTable) write(r *recentHold) {
 	if r.id.Session == 0 {
 		return

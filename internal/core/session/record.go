@@ -10,21 +10,21 @@ import (
 	"coordd.dev/internal/core/wire"
 )
 
-// A Secret proves that a client owns a session. It is the first 16 bytes of the SHA-256 hash of
-// what the client keeps, so that logs and snapshots do not contain the original.
+// A Secret proves that a client owns a session. It is the first 16 bytes of the SHA-256 hash of the
+// client's secret, so the original never appears in logs or snapshots.
 type Secret [16]byte
 
-// A Lease has the properties of a session that never change. Only a key session may get a new one.
+// A Lease contains a session's immutable properties. Only a key session's lease can be replaced.
 type Lease struct {
 	Secret   Secret
-	Instance uint64       // the client process
-	TTL      int64        // nanoseconds; 0 if a key session does not end by itself
-	Metadata string       // what the client says about itself; the cluster does not interpret it
+	Instance uint64       // the client instance (rule B1)
+	TTL      int64        // nanoseconds; 0 for a key session that never expires
+	Metadata string       // client-supplied description, opaque to the cluster
 	Key      *Key         // nil unless this is a key session
-	Client   quota.Client // to whom the session counts; a key session has it in Key
+	Client   quota.Client // the client charged for the session; key sessions store it in Key
 }
 
-// charge returns what the session counts to its client while it is live.
+// charge returns the quota usage of a live session.
 func (l *Lease) charge() quota.Charge {
 	if k := l.Key; k != nil {
 		return quota.KeyCharge(quota.Client(k.Client), k.Name)
@@ -32,7 +32,7 @@ func (l *Lease) charge() quota.Charge {
 	return quota.Charge{Client: l.Client, Resource: quota.Sessions, N: 1}
 }
 
-// A State has the properties of a session that change. It is small, because every call writes it.
+// A State contains a session's mutable properties. It is kept small because every call updates it.
 type State struct {
 	Epoch     uint64     // epoch of the session's stream; 0 if it has none
 	RenewedAt core.Clock // last renewal
@@ -45,21 +45,21 @@ type State struct {
 	// These are derived, and not encoded.
 	timerAt     core.Clock // when the session's timer fires
 	resultBytes int64      // data of the stored results
-	heldBytes   int64      // data that the session got with its holds
-	lease       *Lease     // spares a renewal the search for the lease
+	heldBytes   int64      // data delivered with the session's holds
+	lease       *Lease     // saves a lookup on each renewal
 }
 
-// Lease returns the lease of the session, which the caller must not change.
+// Lease returns the session's lease. The caller must not modify it.
 func (s State) Lease() *Lease { return s.lease }
 
-// HeldBytes returns how many bytes of data the session got with its holds.
+// HeldBytes returns the size of the data delivered with the session's holds.
 func (s State) HeldBytes() int64 { return s.heldBytes }
 
-// ResultBytes returns how many bytes of data the session's stored results have.
+// ResultBytes returns the size of the data in the session's stored results.
 func (s State) ResultBytes() int64 { return s.resultBytes }
 
-// A Hold is what a call has acquired. Copies of the table share Arms and Options, so neither may be
-// changed in place.
+// A Hold records what a call has acquired. Its Arms and Options are shared between copies of the
+// table, and must not be modified in place.
 type Hold struct {
 	Arms         []core.Arm
 	ArmIndex     uint16     // which arm of the call was granted; 0 if all were
@@ -69,16 +69,16 @@ type Hold struct {
 	Options      *waitqueue.Options
 }
 
-// A StoredResult is the result of a call that changed something and left no hold.
+// A StoredResult is the result of a call that changed something without creating a hold.
 type StoredResult struct {
 	Code     core.Code
 	Value    int64
 	ArmIndex uint16 // which arm of a wait was granted
-	Expires  bool   // it is the result of a once that expires, and may have done so
+	Expires  bool   // a once result with an expiry, which may already have passed
 	Data     string
 }
 
-// A sessionKey is a SessionID as the key of a table.
+// A sessionKey adapts a SessionID for use as a table key.
 type sessionKey core.SessionID
 
 func (a sessionKey) Compare(b sessionKey) int {
@@ -185,7 +185,7 @@ func decodeHold(d *wire.Decoder) Hold {
 // are encoded as in the first version, which had no such fields.
 const flagMore core.Code = 1 << 7
 
-// flagExpires is added to the encoded arm index of a result that has Expires.
+// flagExpires is set in a result's encoded arm index if Expires is true.
 const flagExpires = 1 << 16
 
 // Append appends the encoding of the result.
@@ -215,7 +215,7 @@ func decodeResult(d *wire.Decoder) StoredResult {
 	return k
 }
 
-// Sum returns a hash of all records, by which replicas notice that they differ.
+// Sum returns a hash of all records. Replicas compare hashes to detect divergence.
 func (t *Table) Sum() uint64 {
 	t.flush()
 	return t.leases.Sum() + 3*t.states.Sum() + 5*t.holds.flushed().Sum() + 7*t.results.Sum() + 11*uint64(t.lastID) +
@@ -234,7 +234,7 @@ func (t *Table) Copy() Table {
 	return c
 }
 
-// Save emits all records except those of SaveRequests and SaveRecalls.
+// Save emits all snapshot records except the ones emitted by SaveRequests and SaveRecalls.
 func (t *Table) Save(emit func([]byte) error) error {
 	t.flush()
 	if err := emit(wire.AppendUint(nil, t.lastID)); err != nil {
@@ -243,8 +243,8 @@ func (t *Table) Save(emit func([]byte) error) error {
 	return errors.Join(t.leases.Save(emit), t.states.Save(emit), t.holds.flushed().Save(emit), t.results.Save(emit))
 }
 
-// Restore reads what Save emitted into an empty table. It also sets all timers except those of
-// waits, which the caller must set.
+// Restore loads the records written by Save into an empty table. It also restores all timers except
+// wait timeouts, which the caller must set.
 func (t *Table) Restore(take func() (*wire.Decoder, error)) error {
 	d, err := take()
 	if err != nil {

@@ -9,26 +9,27 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// Limits of this version of the machine. They are constants, because all nodes must apply the same
-// ones (rule H1).
+// These limits are constants, because every node must enforce the same values (rule H1).
 const (
-	// GracePeriod is how long the stored results of an ended session stay, in nanoseconds.
+	// GracePeriod is how long stored results are kept after their session ends, in nanoseconds.
 	GracePeriod = int64(time.Minute)
 
-	// MaxOpenCalls limits the calls of a session that wait, hold, or have a stored result.
+	// MaxOpenCalls limits the number of calls per session that are waiting, holding, or have a stored
+	// result.
 	MaxOpenCalls = 65_536
 
-	// MaxDataBytes limits the data of a session's stored results and of its holds. A session that
-	// has reached the limit gets no more data; the last result may exceed it. The limit exists
-	// because all this data is sent again when the session attaches.
+	// MaxDataBytes limits the data in a session's stored results and holds, because all of it is
+	// resent when the session reattaches. A session receives no more data once it reaches the limit,
+	// although the last result may take it past the limit.
 	MaxDataBytes = 4 << 20
 )
 
-// cacheSize is the number of slots for states, and of those for holds. Together they take 90 KB.
+// cacheSize is the number of slots in the state cache and in the hold cache. Together, the caches use
+// 90 KB.
 const cacheSize = 512
 
-// A Table has all sessions. Create it with NewTable. Only one goroutine may use it: even methods
-// that only read may change the cache. Copies are independent.
+// A Table stores all sessions. Use NewTable to create one. It is not safe for concurrent use, even for
+// reads, because reads may update the cache. Copies are independent.
 type Table struct {
 	leases  cow.Table[sessionKey, *Lease]
 	states  cow.Table[sessionKey, State]
@@ -38,23 +39,23 @@ type Table struct {
 	lastID  core.SessionID
 	cache   []cachedState // a write-back cache of states; see load
 
-	requests requests // of the sessions without a stream
+	requests requests // for sessions without a stream
 
-	// These are derived from the records. Snapshots leave them out, and Restore builds them again.
-	numLive       int64 // sessions that have not ended, without key sessions
+	// These fields are derived from the records. Snapshots omit them, and Restore rebuilds them.
+	numLive       int64 // live sessions, excluding key sessions
 	keys          keyIndex
 	ledger        *quota.Ledger
 	timers        cow.Index[timer, struct{}]
 	recallsByTime cow.Index[recallKey, struct{}]
 }
 
-// A cachedState is a slot of a write-back cache. A call changes the state of its session several times, and the
-// session often makes the next call soon. With the cache, that costs neither writes to the table nor hashes.
-// Each method that reads the states table itself must call flush first.
+// A cachedState is one slot in a write-back cache. A call updates its session's state several times,
+// and another call often follows soon after. The cache avoids a table write and a rehash for each
+// update. Methods that read the states table directly must call flush first.
 type cachedState struct {
 	session core.SessionID // 0 if the slot is empty
 	state   State
-	dirty   bool // the table does not have this state yet
+	dirty   bool // not yet written to the table
 }
 
 // NewTable returns a table without sessions.
@@ -75,8 +76,8 @@ func NewTable() Table {
 	}
 }
 
-// Open starts a session at clock and returns its id. epoch is the epoch of its stream, or 0 for a
-// session without a stream.
+// Open starts a session at the given time and returns its ID. The epoch is 0 for a session without a
+// stream.
 func (t *Table) Open(l Lease, epoch uint64, clock core.Clock) core.SessionID {
 	t.lastID++
 	t.leases.Put(sessionKey(t.lastID), &l)
@@ -88,7 +89,7 @@ func (t *Table) Open(l Lease, epoch uint64, clock core.Clock) core.SessionID {
 	return t.lastID
 }
 
-// count counts a live session.
+// count adds a live session to the counters and to its client's quota usage.
 func (t *Table) count(s core.SessionID, l *Lease) {
 	t.charge(l, 1)
 	if l.Key != nil {
@@ -98,13 +99,13 @@ func (t *Table) count(s core.SessionID, l *Lease) {
 	}
 }
 
-// LastID returns the id of the session that was opened last.
+// LastID returns the ID of the most recently opened session.
 func (t *Table) LastID() core.SessionID { return t.lastID }
 
-// SkipTo makes the next session get an id above last.
+// SkipTo ensures that future session IDs are greater than last.
 func (t *Table) SkipTo(last core.SessionID) { t.lastID = max(t.lastID, last) }
 
-// Lease returns the lease of a session, which may have ended.
+// Lease returns a session's lease, even if the session has ended.
 func (t *Table) Lease(s core.SessionID) (Lease, bool) {
 	l, ok := t.leases.Get(sessionKey(s))
 	if !ok {
@@ -113,7 +114,7 @@ func (t *Table) Lease(s core.SessionID) (Lease, bool) {
 	return *l, true
 }
 
-// Metadata returns what the client of a session says about itself. The session may have ended.
+// Metadata returns a session's client-supplied metadata, even if the session has ended.
 func (t *Table) Metadata(s core.SessionID) string {
 	if c := t.slot(s); c.session == s && s != 0 {
 		return c.state.lease.Metadata
@@ -122,7 +123,7 @@ func (t *Table) Metadata(s core.SessionID) string {
 	return l.Metadata
 }
 
-// State returns the state of a session, which may have ended.
+// State returns a session's state, even if the session has ended.
 func (t *Table) State(s core.SessionID) (State, bool) {
 	c := t.load(s)
 	if c == nil {
@@ -131,14 +132,14 @@ func (t *Table) State(s core.SessionID) (State, bool) {
 	return c.state, true
 }
 
-// Live returns the state of a session. ok is false if the session has ended.
+// Live returns a session's state and reports whether the session is still alive.
 func (t *Table) Live(s core.SessionID) (State, bool) {
 	st, ok := t.State(s)
 	return st, ok && !st.Ended
 }
 
-// Unary reports whether the client of a session makes calls without a stream, so that they have
-// request ids. The session may have ended.
+// Unary reports whether a session uses unary calls with request IDs instead of a stream. It also works
+// for ended sessions.
 func (t *Table) Unary(s core.SessionID) bool {
 	c := t.load(s)
 	return c != nil && c.state.Epoch == 0 && c.state.lease.Key == nil
@@ -159,9 +160,9 @@ func (t *Table) Attach(s core.SessionID, epoch uint64) { t.modify(s).Epoch = epo
 // UseSeq records that id.Seq is the last seq that the session has used.
 func (t *Table) UseSeq(id core.ID) { t.modify(id.Session).LastSeq = id.Seq }
 
-// Renew renews a lease at clock. It moves the session's timer only if the timer would fire in the first
-// half of the new lease. So most renewals leave the timer alone, and yet the timer of a session that
-// keeps renewing never fires, which would cost an entry of the log.
+// Renew renews a lease at the given time. It moves the session's timer only if the timer would fire in
+// the first half of the new lease. Most renewals therefore leave the timer alone, yet the timer never
+// fires for a session that keeps renewing. This matters because firing a timer costs a log entry.
 func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	st := t.modify(s)
 	st.RenewedAt = clock
@@ -171,20 +172,22 @@ func (t *Table) Renew(s core.SessionID, clock core.Clock) {
 	}
 }
 
-// Expired reports whether a live session's lease had run out by clock.
+// Expired reports whether a live session's lease has expired as of the given time.
 func (t *Table) Expired(s core.SessionID, clock core.Clock) bool {
 	_, live := t.Live(s)
 	return live && t.dueAt(s) <= clock
 }
 
-// Revoke marks a session as revoked: its renewals are refused from now on.
+// Revoke marks a session as revoked, so that future renewals are rejected.
 func (t *Table) Revoke(s core.SessionID) { t.modify(s).Revoked = true }
 
-// End ends a session at clock. The caller has removed its waits and released its holds; the
-// remaining holds are in their lock-delay. The session is forgotten after GracePeriod and after its
-// last lock-delay, so that a description of an object can say whose hold delays it. The time is
-// stored and not derived from the remaining holds, because a node that restores a snapshot in
-// between must come to the same time. A key session is forgotten at once.
+// End ends a session at the given time. The caller must already have removed its waits and released
+// its holds, except those in a lock-delay.
+//
+// The session's records are kept until both GracePeriod and the last lock-delay are over, so that an
+// object's description can identify who is delaying it. That time is stored rather than derived from
+// the remaining holds, so that a node that restores a snapshot in the meantime arrives at the same
+// value. A key session is removed immediately.
 func (t *Table) End(s core.SessionID, clock core.Clock) {
 	t.charge(t.load(s).state.lease, -1)
 	if k := t.Key(s); k != nil {
@@ -194,7 +197,7 @@ func (t *Table) End(s core.SessionID, clock core.Clock) {
 	}
 	forget := clock + core.Clock(GracePeriod)
 	for _, h := range t.HoldsOf(s) {
-		forget = max(forget, h.DelayedUntil+1) // the timer of the hold fires first
+		forget = max(forget, h.DelayedUntil+1) // let the hold's timer fire first
 	}
 	t.forgetRequests(s)
 	st := t.modify(s)
@@ -211,7 +214,7 @@ func (t *Table) Forget(s core.SessionID) {
 	t.remove(s)
 }
 
-// remove removes the lease, the state and the timer of a session.
+// remove deletes a session's lease, state and timer.
 func (t *Table) remove(s core.SessionID) {
 	t.stopLeaseTimer(s)
 	*t.slot(s) = cachedState{}
@@ -219,19 +222,19 @@ func (t *Table) remove(s core.SessionID) {
 	t.states.Delete(sessionKey(s))
 }
 
-// AddWait counts a call that begins to wait.
+// AddWait counts a newly waiting call as one of its session's open calls.
 func (t *Table) AddWait(id core.ID) { t.addOpenCalls(id, 1) }
 
-// RemoveWait counts a call that no longer waits.
+// RemoveWait undoes AddWait when the call stops waiting.
 func (t *Table) RemoveWait(id core.ID) { t.addOpenCalls(id, -1) }
 
-// AddHold stores the hold of a call.
+// AddHold stores a call's hold.
 func (t *Table) AddHold(id core.ID, h Hold) {
 	t.holds.add(id, h)
 	t.addOpenCalls(id, 1)
 }
 
-// UpdateHold replaces the hold of a call.
+// UpdateHold replaces a call's hold.
 func (t *Table) UpdateHold(id core.ID, h Hold) {
 	t.holds.replace(id, h)
 	if h.DelayedUntil != 0 {
@@ -239,7 +242,7 @@ func (t *Table) UpdateHold(id core.ID, h Hold) {
 	}
 }
 
-// RemoveHold removes the hold of a call. ok is false if the call holds nothing.
+// RemoveHold removes and returns a call's hold, and reports whether there was one.
 func (t *Table) RemoveHold(id core.ID) (Hold, bool) {
 	h, ok := t.holds.remove(id)
 	if ok {
@@ -249,7 +252,7 @@ func (t *Table) RemoveHold(id core.ID) (Hold, bool) {
 	return h, ok
 }
 
-// StoreResult stores the result of a call until the client acknowledges it.
+// StoreResult stores a call's result until the client acknowledges it.
 func (t *Table) StoreResult(id core.ID, k StoredResult) {
 	if _, had := t.results.Put(id, k); had {
 		panic("session: the call has a result already")
@@ -258,18 +261,18 @@ func (t *Table) StoreResult(id core.ID, k StoredResult) {
 	t.modify(id.Session).resultBytes += int64(len(k.Data))
 }
 
-// AddHeldBytes counts n bytes of data that a call got with its hold. n is negative when the hold
-// ends. The data itself is stored with the object.
+// AddHeldBytes adds n to the amount of data delivered with a session's holds. Pass a negative n when a
+// hold ends. The data itself is stored with the object.
 func (t *Table) AddHeldBytes(id core.ID, n int) { t.modify(id.Session).heldBytes += int64(n) }
 
-// AtByteLimit reports whether a session has reached MaxDataBytes. A session without a stream never
-// does, because it is sent only what it asks for.
+// AtByteLimit reports whether a session has reached MaxDataBytes. The limit does not apply to sessions
+// without a stream, which receive data only on request.
 func (t *Table) AtByteLimit(s core.SessionID) bool {
 	c := t.load(s)
 	return c != nil && c.state.Epoch != 0 && c.state.resultBytes+c.state.heldBytes >= MaxDataBytes
 }
 
-// Ack removes the stored results of a session's seqs from first to last.
+// Ack removes a session's stored results with seqs from first to last, inclusive.
 func (t *Table) Ack(s core.SessionID, first, last core.Seq) {
 	for {
 		id, ok := t.results.First(core.ID{Session: s, Seq: first})
@@ -282,18 +285,19 @@ func (t *Table) Ack(s core.SessionID, first, last core.Seq) {
 	}
 }
 
-// Hold returns the hold of a call.
+// Hold returns a call's hold.
 func (t *Table) Hold(id core.ID) (Hold, bool) { return t.holds.get(id) }
 
-// Result returns the stored result of a call.
+// Result returns a call's stored result.
 func (t *Table) Result(id core.ID) (StoredResult, bool) { return t.results.Get(id) }
 
-// HoldsOf yields the holds of a session, ordered by seq. They must not change meanwhile.
+// HoldsOf yields a session's holds, ordered by seq. They must not be modified during iteration.
 func (t *Table) HoldsOf(s core.SessionID) iter.Seq2[core.ID, Hold] {
 	return t.holds.of(s)
 }
 
-// ResultsOf yields the stored results of a session, ordered by seq. They must not change meanwhile.
+// ResultsOf yields a session's stored results, ordered by seq. They must not be modified during
+// iteration.
 func (t *Table) ResultsOf(s core.SessionID) iter.Seq2[core.ID, StoredResult] {
 	return ofSession(&t.results, s)
 }
@@ -301,7 +305,8 @@ func (t *Table) ResultsOf(s core.SessionID) iter.Seq2[core.ID, StoredResult] {
 // Holds yields all holds, ordered by session and seq.
 func (t *Table) Holds() iter.Seq2[core.ID, Hold] { return t.holds.flushed().All() }
 
-// ScanHolds yields the holds from the given session on. The table must not change meanwhile.
+// ScanHolds yields holds in ID order, starting at the given session. The table must not be modified
+// during iteration.
 func (t *Table) ScanHolds(from core.SessionID) iter.Seq2[core.ID, Hold] {
 	return t.holds.flushed().Scan(core.ID{Session: from})
 }
@@ -318,13 +323,14 @@ func (t *Table) Sessions() iter.Seq2[core.SessionID, State] {
 	}
 }
 
-// Len returns the number of live sessions, without key sessions, and the number of holds.
+// Len returns the number of live sessions, excluding key sessions, and the number of holds.
 func (t *Table) Len() (sessions, holds int64) { return t.numLive, int64(t.holds.len()) }
 
-// slot returns the only slot in which the state of a session can be.
+// slot returns the cache slot that a session maps to.
 func (t *Table) slot(s core.SessionID) *cachedState { return &t.cache[s%cacheSize] }
 
-// load puts the state of a session into its slot. It returns nil if there is no such session.
+// load loads a session's state into the cache and returns its slot, or nil if the session does not
+// exist.
 func (t *Table) load(s core.SessionID) *cachedState {
 	c := t.slot(s)
 	if c.session == s && s != 0 {
@@ -339,8 +345,8 @@ func (t *Table) load(s core.SessionID) *cachedState {
 	return c
 }
 
-// modify returns the state of a session for a change. The pointer is valid until the next call of
-// any method.
+// modify returns a session's state for the caller to update. The pointer is valid until the next
+// method call on t.
 func (t *Table) modify(s core.SessionID) *State {
 	c := t.load(s)
 	if c == nil {
@@ -357,7 +363,7 @@ func (t *Table) flush() {
 	}
 }
 
-// write writes a cached state to the table, unless the table has it.
+// write writes a cached state to the table if it is dirty.
 func (t *Table) write(c *cachedState) {
 	if c.dirty {
 		t.states.Put(sessionKey(c.session), c.state)
@@ -377,8 +383,8 @@ func ofSession[V cow.Record](t *cow.Table[core.ID, V], s core.SessionID) iter.Se
 	}
 }
 
-// collectKeys returns the keys of a sequence, for loops that change the table: it must not change
-// during an iteration.
+// collectKeys collects the keys of a sequence into a slice, so that the caller can modify the table
+// while looping over them.
 func collectKeys[K, V any](seq iter.Seq2[K, V]) (keys []K) {
 	for k := range seq {
 		keys = append(keys, k)

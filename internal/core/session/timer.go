@@ -7,9 +7,9 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// A timer fires at a time of the cluster clock. The id is a session with seq 0 for the end of its
-// lease or, if the session has ended, for the time to forget it; otherwise the id is a call, whose
-// wait times out or whose lock-delay is over.
+// A timer fires at a given cluster time. If id.Seq is 0, the timer belongs to a session: it expires
+// the lease or, if the session has already ended, removes its records. Otherwise the timer belongs to
+// a call, and marks a wait timeout or the end of a lock-delay.
 type timer struct {
 	at core.Clock
 	id core.ID
@@ -22,7 +22,7 @@ func (a timer) Compare(b timer) int {
 	return a.id.Compare(b.id)
 }
 
-// SetTimer sets the timer of a call that waits or holds.
+// SetTimer sets the timer for a wait or hold.
 func (t *Table) SetTimer(at core.Clock, id core.ID) {
 	t.timers.Put(timer{at, id}, struct{}{})
 }
@@ -30,7 +30,7 @@ func (t *Table) SetTimer(at core.Clock, id core.ID) {
 // StopTimer removes the timer that SetTimer set.
 func (t *Table) StopTimer(at core.Clock, id core.ID) { t.timers.Delete(timer{at, id}) }
 
-// setLeaseTimer sets or moves the timer of a session.
+// setLeaseTimer sets or moves a session's timer.
 func (t *Table) setLeaseTimer(s core.SessionID, at core.Clock) {
 	t.stopLeaseTimer(s)
 	t.modify(s).timerAt = at
@@ -43,16 +43,19 @@ func (t *Table) stopLeaseTimer(s core.SessionID) {
 	}
 }
 
-// NextDue returns when the next timer fires. A lease may end later than its timer says.
+// NextDue returns the time at which the next timer fires. A lease timer may fire before the lease
+// actually expires.
 func (t *Table) NextDue() (core.Clock, bool) {
 	a, _, ok := t.timers.First(timer{at: -1 << 63})
 	return a.at, ok && a.at != core.Never
 }
 
-// Due returns the first session or call whose time has come by clock. The caller must deal with it,
-// or Due returns it again. If the timer of a lease is too early, Due moves it, even if the lease
-// has run out as well: the order in which sessions end must not depend on whether this node has
-// restored a snapshot, after which all timers are exact.
+// Due returns the first session or call that is due at the given time. It keeps returning the same one
+// until the caller handles it.
+//
+// Due reschedules a lease timer that fired early, even if the lease has also expired by now. Restoring
+// a snapshot makes all timers exact, and sessions must expire in the same order whether or not a node
+// has restored one.
 func (t *Table) Due(clock core.Clock) (core.ID, bool) {
 	for {
 		next, _, ok := t.timers.First(timer{at: math.MinInt64})
@@ -70,7 +73,7 @@ func (t *Table) Due(clock core.Clock) (core.ID, bool) {
 	}
 }
 
-// dueAt returns when the lease of a live session ends, or when an ended session is forgotten.
+// dueAt returns the time at which a live session expires or an ended session is removed.
 func (t *Table) dueAt(s core.SessionID) core.Clock {
 	st, ok := t.State(s)
 	if !ok {

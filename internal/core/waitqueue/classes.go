@@ -134,7 +134,7 @@ func (q *Queues) FirstCandidate(obj core.Object, of core.SessionID) (core.ID, bo
 }
 
 // Joint yields the waiters of an object that have several arms, if its kind can deadlock. The queues
-// must not change meanwhile.
+// must not be modified during iteration.
 func (q *Queues) Joint(obj core.Object) iter.Seq[core.ID] { return q.inClass(classJoint, obj, 0) }
 
 func (q *Queues) checkClasses() error {

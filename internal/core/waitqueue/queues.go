@@ -10,24 +10,24 @@ import (
 	"coordd.dev/internal/core/quota"
 )
 
-// Queues has all waiters of the cluster and the queues in which they stand. Create it with New.
+// Queues stores all the waiters in a cluster and their queues. Use New to create one.
 type Queues struct {
 	waiters    cow.Table[core.ID, Waiter]
 	lastTicket uint64
-	served     cow.Table[level, Round] // the highest round that was served, while the level has waiters
+	served     cow.Table[level, Round] // highest round served so far; kept while the level has waiters
 
-	// These are derived from waiters. Snapshots leave them out, and Restore builds them again.
+	// These indexes are derived from waiters. Snapshots omit them, and Restore rebuilds them.
 	positions cow.Index[position, core.ID]
 	armsOn    cow.Index[core.Object, int64] // number of arms that wait for each object, never 0
-	demand    cow.Index[core.Object, int64] // tokens for which arms wait at each limiter, never 0
+	demand    cow.Index[core.Object, int64] // tokens requested by each limiter's waiters, never 0
 	members   cow.Index[member, core.ID]
 	named     cow.Index[naming, struct{}]
 	classes   cow.Index[classKey, core.ID]
 	ledger    *quota.Ledger
 }
 
-// A position is the place of one arm in its queue. Positions sort by queue first, then by the
-// order of service, so that each queue is a range of the tree.
+// A position locates one arm in its queue. Positions sort by queue and then in service order, so each
+// queue is a contiguous range in the tree.
 type position struct {
 	object   core.Object
 	side     core.Side
@@ -37,8 +37,8 @@ type position struct {
 	arm      int // index in Waiter.Arms, for a waiter with several arms in one queue
 }
 
-// Compare stops at the first difference, unlike cmp.Or, because each search in the tree calls it
-// many times.
+// Compare is called many times per tree lookup, so it avoids cmp.Or, which would evaluate every
+// comparison.
 func (a position) Compare(b position) int {
 	if c := a.object.Compare(b.object); c != 0 {
 		return c
@@ -58,7 +58,7 @@ func (a position) Compare(b position) int {
 	return cmp.Compare(a.arm, b.arm)
 }
 
-// A naming is a pair of a hold and a wait that names it.
+// A naming links a hold to a wait that lists the hold in its lineage.
 type naming struct{ hold, wait core.ID }
 
 func (a naming) Compare(b naming) int {
@@ -80,19 +80,20 @@ func New() Queues {
 	}
 }
 
-// SetLedger replaces the ledger that counts the waits. A copy shares it until it gets its own.
+// SetLedger sets the ledger that tracks and enforces quotas for waits. A copy made by Copy shares the
+// ledger until SetLedger is called on the copy.
 func (q *Queues) SetLedger(l *quota.Ledger) { q.ledger = l }
 
-// NextTicket returns a new ticket, higher than all before it.
+// NextTicket returns a new ticket that is higher than all previous ones.
 func (q *Queues) NextTicket() uint64 {
 	q.lastTicket++
 	return q.lastTicket
 }
 
-// LastTicket returns the ticket that NextTicket returned last.
+// LastTicket returns the most recently issued ticket.
 func (q *Queues) LastTicket() uint64 { return q.lastTicket }
 
-// Add puts a waiter into the queues of all its arms. It panics if the call waits already.
+// Add inserts a waiter into the queue for each of its arms. It panics if the call is already waiting.
 func (q *Queues) Add(id core.ID, w Waiter) {
 	if _, waits := q.waiters.Put(id, w); waits {
 		panic("waitqueue: the call waits already")
@@ -100,7 +101,7 @@ func (q *Queues) Add(id core.ID, w Waiter) {
 	q.enqueue(id, w)
 }
 
-// enqueue adds a waiter to the fields that are derived from waiters.
+// enqueue adds a waiter to the derived indexes.
 func (q *Queues) enqueue(id core.ID, w Waiter) {
 	for i, a := range w.Arms {
 		if _, taken := q.positions.Put(w.position(i), id); taken {
@@ -120,7 +121,7 @@ func (q *Queues) enqueue(id core.ID, w Waiter) {
 	q.charge(id, &w, 1)
 }
 
-// charge counts a waiter that comes (n is 1) or leaves (n is -1) to its client.
+// charge updates a client's quota usage when a waiter is added (n is 1) or removed (n is -1).
 func (q *Queues) charge(id core.ID, w *Waiter, n int64) {
 	client := q.ledger.ClientOf(id.Session)
 	q.ledger.Add(client, quota.Waits, n*int64(len(w.Arms)))
@@ -128,7 +129,7 @@ func (q *Queues) charge(id core.ID, w *Waiter, n int64) {
 	q.ledger.Add(client, quota.NamedHolds, n*int64(len(w.names())))
 }
 
-// countArm counts an arm that enters its queue (n is 1) or leaves it (n is -1).
+// countArm updates the per-object counts when an arm is queued (n is 1) or dequeued (n is -1).
 func (q *Queues) countArm(a *core.Arm, n int64) {
 	addCount(&q.armsOn, a.On, n)
 	if a.On.Kind.HasTokens() {
@@ -144,9 +145,9 @@ func addCount(counts *cow.Index[core.Object, int64], obj core.Object, n int64) {
 	}
 }
 
-// Remove takes a waiter out of all its queues. It then calls headLeft for each arm that was the
-// head of its queue, because the next waiter there may be able to proceed now. ok is false if
-// the call does not wait.
+// Remove removes a waiter from all of its queues, and reports whether the call was waiting. It then
+// calls headLeft for each arm that was first in its queue, because the next waiter may now be able to
+// proceed.
 func (q *Queues) Remove(id core.ID, headLeft func(core.Object, core.Side)) (w Waiter, ok bool) {
 	w, ok = q.waiters.Delete(id)
 	if !ok {
@@ -176,10 +177,10 @@ func (q *Queues) Remove(id core.ID, headLeft func(core.Object, core.Side)) (w Wa
 	return w, true
 }
 
-// Get returns the waiter of a call.
+// Get returns the waiter with the given ID.
 func (q *Queues) Get(id core.ID) (Waiter, bool) { return q.waiters.Get(id) }
 
-// Head returns the first waiter of a queue.
+// Head returns the first waiter in a queue.
 func (q *Queues) Head(obj core.Object, side core.Side) (core.ID, bool) {
 	p, id, ok := q.positions.First(queueStart(obj, side))
 	if !ok || p.object != obj || p.side != side {
@@ -188,7 +189,7 @@ func (q *Queues) Head(obj core.Object, side core.Side) (core.ID, bool) {
 	return id, true
 }
 
-// HeadExcept returns the first waiter of a queue other than the given one.
+// HeadExcept is like Head, but skips the given waiter.
 func (q *Queues) HeadExcept(obj core.Object, side core.Side, except core.ID) (core.ID, bool) {
 	for p, id := range q.waitersFrom(queueStart(obj, side)) {
 		if p.object != obj || p.side != side {
@@ -201,7 +202,8 @@ func (q *Queues) HeadExcept(obj core.Object, side core.Side, except core.ID) (co
 	return core.ID{}, false
 }
 
-// AnyAhead reports whether a waiter other than except is ahead of a place in a queue.
+// AnyAhead reports whether any waiter is ahead of the given place in a queue. It ignores the waiter
+// identified by except.
 func (q *Queues) AnyAhead(obj core.Object, side core.Side, at Place, except core.ID) bool {
 	here := at.position(obj, side, 0)
 	for p, id := range q.waitersFrom(queueStart(obj, side)) {
@@ -229,8 +231,8 @@ func (q *Queues) NextBehind(obj core.Object, side core.Side, at Place) (core.ID,
 	return id, ok && p.object == obj && p.side == side
 }
 
-// OfObject yields the waiters of an object, one queue after the other, each in the order of
-// service. A waiter with arms in two of the queues is yielded for each.
+// OfObject yields an object's waiters queue by queue, in service order. A waiter that is in two of the
+// queues is yielded twice.
 func (q *Queues) OfObject(obj core.Object) iter.Seq2[core.ID, Waiter] {
 	return func(yield func(core.ID, Waiter) bool) {
 		for p, id := range q.waitersFrom(queueStart(obj, core.SideNone)) {
@@ -244,8 +246,8 @@ func (q *Queues) OfObject(obj core.Object) iter.Seq2[core.ID, Waiter] {
 	}
 }
 
-// waitersFrom yields the positions from the given one on. Of the arms that a waiter has in one queue,
-// it yields the first and skips the others in one step.
+// waitersFrom yields positions in order, starting at from. If a waiter has several arms in one queue,
+// waitersFrom yields the first and skips the rest with a single lookup.
 func (q *Queues) waitersFrom(from position) iter.Seq2[position, core.ID] {
 	return func(yield func(position, core.ID) bool) {
 		for p, id, ok := q.positions.First(from); ok && yield(p, id); p, id, ok = q.positions.First(p) {
@@ -254,8 +256,7 @@ func (q *Queues) waitersFrom(from position) iter.Seq2[position, core.ID] {
 	}
 }
 
-// OfSession yields the waiters of a session, in the order of its calls. The queues must not change
-// meanwhile.
+// OfSession yields a session's waiters in seq order. The queues must not be modified during iteration.
 func (q *Queues) OfSession(s core.SessionID) iter.Seq2[core.ID, Waiter] {
 	return func(yield func(core.ID, Waiter) bool) {
 		for id, w := range q.Scan(s) {
@@ -266,12 +267,12 @@ func (q *Queues) OfSession(s core.SessionID) iter.Seq2[core.ID, Waiter] {
 	}
 }
 
-// All yields all waiters, by session and call.
+// All yields all waiters in ID order.
 func (q *Queues) All() iter.Seq2[core.ID, Waiter] { return q.waiters.All() }
 
-// Arms yields the call and the index of each arm that waits, from the given object on: sorted by
-// object, then one queue after the other, each in the order of service. The queues must not change
-// meanwhile.
+// Arms yields the call ID and arm index of every waiting arm, starting at the given object. Arms are
+// sorted by object, then by queue, then in service order. The queues must not be modified during
+// iteration.
 func (q *Queues) Arms(from core.Object) iter.Seq2[core.ID, int] {
 	return func(yield func(core.ID, int) bool) {
 		for p, id := range q.positions.Scan(queueStart(from, core.SideNone)) {
@@ -282,19 +283,19 @@ func (q *Queues) Arms(from core.Object) iter.Seq2[core.ID, int] {
 	}
 }
 
-// Objects yields the objects that have waiters in order, with the number of their arms.
+// Objects yields each object that has waiters, in sorted order, along with its number of waiting arms.
 func (q *Queues) Objects() iter.Seq2[core.Object, int64] { return q.armsOn.All() }
 
 // NumObjects returns the number of objects that have waiters.
 func (q *Queues) NumObjects() int { return q.armsOn.Len() }
 
-// Scan yields the waiters by session and call, from the given session on. The queues must not change
-// meanwhile.
+// Scan yields waiters in ID order, starting at the given session. The queues must not be modified
+// during iteration.
 func (q *Queues) Scan(from core.SessionID) iter.Seq2[core.ID, Waiter] {
 	return q.waiters.Scan(core.ID{Session: from})
 }
 
-// WaitsNaming yields the waits that name a hold, ordered by ID.
+// WaitsNaming yields the waits whose lineage includes the given hold, in ID order.
 func (q *Queues) WaitsNaming(hold core.ID) iter.Seq[core.ID] {
 	return func(yield func(core.ID) bool) {
 		for n := range q.named.From(naming{hold: hold}) {
@@ -305,22 +306,23 @@ func (q *Queues) WaitsNaming(hold core.ID) iter.Seq[core.ID] {
 	}
 }
 
-// IsNamed reports whether any wait names a hold.
+// IsNamed reports whether any wait's lineage includes the given hold.
 func (q *Queues) IsNamed(hold core.ID) bool {
 	next, ok := q.NextNamed(hold)
 	return ok && next == hold
 }
 
-// NextNamed returns the first hold that a wait names, from the given one on.
+// NextNamed returns the first hold that appears in any wait's lineage, starting the search at from.
 func (q *Queues) NextNamed(from core.ID) (core.ID, bool) {
 	n, _, ok := q.named.First(naming{hold: from})
 	return n.hold, ok
 }
 
-// NumNamed returns how many holds all waits name. A hold counts once for each wait.
+// NumNamed returns the total number of holds in all lineages. A hold is counted once per wait that
+// lists it.
 func (q *Queues) NumNamed() int { return q.named.Len() }
 
-// NextObject returns the first object that has waiters, from the given one on.
+// NextObject returns the first object that has waiters, starting the search at from.
 func (q *Queues) NextObject(from core.Object) (core.Object, bool) {
 	obj, _, ok := q.armsOn.First(from)
 	return obj, ok
@@ -329,7 +331,7 @@ func (q *Queues) NextObject(from core.Object) (core.Object, bool) {
 // Len returns the number of waiters.
 func (q *Queues) Len() int { return q.waiters.Len() }
 
-// NumArms returns the number of arms of all waiters.
+// NumArms returns the total number of waiting arms.
 func (q *Queues) NumArms() int { return q.positions.Len() }
 
 // NumArmsOn returns the number of arms that wait for an object.
@@ -338,13 +340,13 @@ func (q *Queues) NumArmsOn(obj core.Object) int64 {
 	return n
 }
 
-// Demand returns the number of tokens for which arms wait at a limiter.
+// Demand returns the total number of tokens requested by a limiter's waiters.
 func (q *Queues) Demand(obj core.Object) int64 {
 	n, _ := q.demand.Get(obj)
 	return n
 }
 
-// Charges passes to add what each waiter counts to its client.
+// Charges calls add with the quota usage of each waiter.
 func (q *Queues) Charges(add func(quota.Charge)) {
 	for id, w := range q.waiters.All() {
 		client := q.ledger.ClientOf(id.Session)
@@ -358,10 +360,10 @@ func (q *Queues) Charges(add func(quota.Charge)) {
 	}
 }
 
-// Sum returns a hash of all waiters, by which replicas notice that they differ.
+// Sum returns a hash of all waiters. Replicas compare hashes to detect divergence.
 func (q *Queues) Sum() uint64 { return q.waiters.Sum() + 3*q.served.Sum() }
 
-// Copy returns an independent copy in O(1): the tables are copied on write.
+// Copy returns an independent copy in constant time, using copy-on-write.
 func (q *Queues) Copy() Queues {
 	return Queues{
 		waiters: q.waiters.Copy(), lastTicket: q.lastTicket, served: q.served.Copy(), demand: q.demand.Copy(), members: q.members.Copy(),
@@ -369,7 +371,8 @@ func (q *Queues) Copy() Queues {
 	}
 }
 
-// queueStart sorts before each position of a queue: tickets begin at one.
+// queueStart returns a position that sorts before every waiter in a queue. This works because tickets
+// start at 1.
 func queueStart(obj core.Object, side core.Side) position {
 	return position{object: obj, side: side, priority: math.MaxInt32}
 }

@@ -2,28 +2,28 @@ package waitqueue
 
 import "coordd.dev/internal/core"
 
-// A Waiter is a call that waits. Copies of the queues share Arms, Rounds and Options, so none may be
-// changed in place.
+// A Waiter is a blocked call. Its Arms, Rounds and Options are shared between copies of the queues,
+// and must not be modified in place.
 type Waiter struct {
 	Arms     []core.Arm
 	Commit   core.Commit
 	Priority int32
 	Rounds   []Round    // for each arm, from AssignRounds; nil if all are 0
-	Ticket   uint64     // from NextTicket; no two waiters have the same
+	Ticket   uint64     // from NextTicket; unique per waiter
 	Since    core.Clock // when the call began to wait
-	Deadline core.Clock // when the wait times out; 0 is never
+	Deadline core.Clock // when the wait times out; 0 means never
 	Options  *Options
 }
 
-// A Place is where a waiter stands in a queue. Queues are sorted by these fields, the highest priority
-// first.
+// A Place is a waiter's position in a queue. Queues are sorted by descending Priority, then by Round,
+// then by Ticket.
 type Place struct {
 	Priority int32
 	Round    Round
 	Ticket   uint64
 }
 
-// Place returns the place of an arm.
+// Place returns an arm's position in its queue.
 func (w *Waiter) Place(arm int) Place {
 	if w.Rounds == nil {
 		return Place{w.Priority, 0, w.Ticket}
@@ -31,7 +31,7 @@ func (w *Waiter) Place(arm int) Place {
 	return Place{w.Priority, w.Rounds[arm], w.Ticket}
 }
 
-// PlaceIn returns the place of the waiter in the queues of an object.
+// PlaceIn returns the waiter's position in an object's queues.
 func (w *Waiter) PlaceIn(obj core.Object) Place {
 	for i := range w.Rounds {
 		if w.Arms[i].On == obj {
@@ -41,15 +41,15 @@ func (w *Waiter) PlaceIn(obj core.Object) Place {
 	return Place{w.Priority, 0, w.Ticket}
 }
 
-// Options are what a call may add to its wait and to the hold that follows. Most calls have
-// none: their pointer is nil, so that a million holds do not pay for empty fields.
+// Options are the optional settings of a wait and the resulting hold. Most calls have none and use a
+// nil pointer, which saves memory when there are millions of holds.
 type Options struct {
 	Delay int64 // lock-delay of the hold, in nanoseconds
 	Note  string
 	Trace string // trace context of the hold's span, opaque to the cluster
 
-	Group   string // takes turns with other groups at a semaphore
-	MinHold int64  // how long the hold lasts at least, in nanoseconds
+	Group   string // round-robin group on a semaphore
+	MinHold int64  // minimum hold time, in nanoseconds
 
 	Lineage *Lineage // the holds that the caller keeps while it waits; always nil for a hold
 }
@@ -59,7 +59,7 @@ func NewOptions(o Options) *Options {
 	if o == (Options{}) {
 		return nil
 	}
-	kept := o // so that o is only on the heap if there are any
+	kept := o // copy, so that only nonempty options are heap-allocated
 	return &kept
 }
 
@@ -71,8 +71,8 @@ func (o *Options) Get() Options {
 	return *o
 }
 
-// Held returns the options that a hold keeps from its wait: all but the lineage, which only
-// matters during the wait and would cost memory in each hold.
+// Held returns the options that a hold inherits from its wait. It drops the lineage, which matters
+// only while waiting and would waste memory.
 func (o *Options) Held() *Options {
 	if o == nil || o.Lineage == nil {
 		return o
@@ -85,23 +85,23 @@ func (o *Options) Held() *Options {
 // MaxSite is the maximum length of a Site, in bytes.
 const MaxSite = 256
 
-// A Lineage says which holds a call promises to keep until its wait ends (rule G1). It is never
-// changed in place.
+// A Lineage lists the holds that a call promises to keep until its wait ends (rule G1). It is
+// immutable.
 type Lineage struct {
 	Site  string // where the program waits, as file:line
 	Holds []NamedHold
 }
 
-// A NamedHold is a hold that a Lineage names.
+// A NamedHold is a hold listed in a Lineage.
 type NamedHold struct {
 	ID   core.ID
 	Site string // where the program acquired the hold, as file:line
 }
 
-// Empty reports whether the lineage says nothing.
+// Empty reports whether the lineage has no site and no holds.
 func (l *Lineage) Empty() bool { return l == nil || l.Site == "" && len(l.Holds) == 0 }
 
-// names returns the holds that a waiter names.
+// names returns the holds in the waiter's lineage.
 func (w *Waiter) names() []NamedHold {
 	if w.Options == nil || w.Options.Lineage == nil {
 		return nil
