@@ -226,7 +226,7 @@ func (d *drill) checkJobs(dead int) {
 	log, err := os.ReadFile(filepath.Join(d.dir, "log"))
 	d.check(err)
 	_, failed := d.lines("failed")
-	inMidWork, followed := strings.Count(string(log), "to finish"), strings.Count(string(log), "other settings")
+	inMidWork, followed := strings.Count(string(log), "to finish"), strings.Count(string(log), "settings differ")
 	d.Logf("%d jobs, %d failed attempts, %d dead letters; coordctl logged %d stops in mid-work", len(done), failed, dead, inMidWork)
 	if dead != 0 || failed == 0 || inMidWork == 0 || followed == 0 {
 		d.Errorf("there must be no dead letter, but failures, stops in mid-work and a changed rate (%d):\n%s", followed, log)

@@ -203,7 +203,7 @@ func recoverFrom(ctx context.Context, t *testing.T, data string) *daemons.Cluste
 	t.Helper()
 	text, err := os.ReadFile("../../docs/recovery.md")
 	must(t, err)
-	_, section, _ := strings.Cut(string(text), "## The way back from one survivor\n")
+	_, section, _ := strings.Cut(string(text), "## Recover from quorum loss\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var commands []string
 	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {

@@ -25,7 +25,7 @@ func delegationBugs() []bug {
 			"client/delegation.go", "	if h.end.Load() == nil && h.lease.validAt(h.session.clock.now()) {\n", "	if h.end.Load() == nil {\n",
 		}}},
 		{"delegation-loss", "the loss of a lock that the program does not use is reported", tests + "TestIdleLockLost", []edit{{
-			"client/session.go", "		s.withdraw(h) // releases the hold if it is idle: nobody has lost anything then (rule F6)\n", "		_ = h\n",
+			"client/session.go", "		s.withdraw(h) // an idle hold is released, not reported as lost (rule F6)\n", "		_ = h\n",
 		}}},
 		{"delegation-early", "a lock that others want is released while the program still uses it", "test/jepsen-lite/load TestWorkloads", []edit{{
 			"client/delegation.go", "	if h.kept.want(s.clock.now()) {\n		s.endIdle(h)\n	}\n", "	h.kept.want(s.clock.now())\n	s.endIdle(h)\n",

@@ -21,10 +21,10 @@ func stopBugs() []bug {
 
 // workerBugs are in Chan.Work, and in the pauses that coordctl shares with it.
 func workerBugs() []bug {
-	const slot, backoff, tests = "client/workslot.go", "internal/core/workers.go", "client "
+	const consumer, backoff, tests = "client/consumer.go", "internal/core/workers.go", "client "
 	return []bug{
 		{"worker-ends", "a worker ends when it has lost a job", tests + "TestWorkGoesOnAfterALoss", []edit{{
-			slot, "		s.session.release(job.hold)\n", "		s.session.release(job.hold)\n		s.stop()\n",
+			consumer, "		s.session.release(job.hold)\n", "		s.session.release(job.hold)\n		s.stop()\n",
 		}}},
 		{"worker-no-pause", "a worker that only fails takes jobs at full speed", tests + "TestBrokenWorkerMakesNoDeadLetters", []edit{{
 			backoff, "max(b.pause, MinFailurePause)", "0",
@@ -36,7 +36,7 @@ func workerBugs() []bug {
 			backoff, "if attempt == 1 {", "if attempt >= 1 {",
 		}}},
 		{"worker-gap", "an empty channel is forgotten between two jobs of its worker", tests + "TestChannelStaysWhileItHasAWorker", []edit{{
-			slot, "	priority := ch.cfg.priority\n", "	priority := ch.cfg.priority\n	s.acknowledge()\n",
+			consumer, "	priority := ch.cfg.priority\n", "	priority := ch.cfg.priority\n	s.acknowledge()\n",
 		}}},
 	}
 }

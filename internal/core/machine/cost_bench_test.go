@@ -17,6 +17,16 @@ var costlyOps = flag.Int("costly-ops", 16<<10, "how many ops or commands Benchma
 
 // This reports the processor time of the costliest entry that the leader makes of each load. Run it with
 // -benchtime 1x, because each round builds its state again.
+//
+// Each load builds queues of up to 100,000 calls, then sends 16,384 calls at once. The result is the slowest of the
+// first three entries, including garbage collection. These results from an AMD EPYC vary by up to a factor of two:
+//
+//   - A session with 1,000 semaphore waits ends: 7 ms.
+//   - An entry is full of resizes, transfers, redrives, reads or large LockAll calls: up to 40 ms.
+//   - Every call involves a Select or LockAll with 1,024 arms: up to 51 ms.
+//   - A session with 60,000 holds reconnects: 61 ms.
+//   - The longest deadlock searches: up to 80 ms.
+//   - Holds with 4,096 scattered slots are acquired, or released one slot at a time: up to 82 ms.
 func BenchmarkCostliest(b *testing.B) {
 	for _, c := range append(countedCases(), behindDeadlockCase()) {
 		b.Run(c.name, func(b *testing.B) { benchmarkCase(b, c, machine.MaxWaiters) })
