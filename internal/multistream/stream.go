@@ -14,7 +14,7 @@ import (
 )
 
 // errWindow ends a stream whose other end does not heed the window. It could fill the memory otherwise.
-var errWindow = status.Error(codes.ResourceExhausted, "the stream has more unread messages than allowed; wait until they are read")
+var errWindow = status.Error(codes.ResourceExhausted, "the stream has too many unread messages; wait until they are read")
 
 // A Stream is one of the streams of a [Link]. One goroutine may send while another one receives.
 //
@@ -293,7 +293,7 @@ func errorBytes(err error) []byte {
 	}
 	b, merr := proto.Marshal(status.Convert(err).Proto())
 	if merr != nil || len(b) == 0 {
-		b, _ = proto.Marshal(status.New(codes.Internal, "the error of the stream cannot be encoded").Proto())
+		b, _ = proto.Marshal(status.New(codes.Internal, "cannot encode the stream's error").Proto())
 	}
 	return b
 }
@@ -301,7 +301,7 @@ func errorBytes(err error) []byte {
 func errorFrom(b []byte) error {
 	p := new(spb.Status)
 	if err := proto.Unmarshal(b, p); err != nil {
-		return status.Error(codes.Internal, "the error of the stream cannot be decoded")
+		return status.Error(codes.Internal, "cannot decode the stream's error")
 	}
 	return status.ErrorProto(p)
 }

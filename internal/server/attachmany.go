@@ -69,7 +69,7 @@ func (a attachStream) Context() context.Context { return a.ctx }
 func (a attachStream) SendMsg(response any) error {
 	message, err := multistream.MarshalResponse(response.(*coordv1.AttachResponse))
 	if err != nil {
-		return status.Errorf(codes.Internal, "encode an answer: %v", err)
+		return status.Errorf(codes.Internal, "encode response: %v", err)
 	}
 	return a.part.Send(a.ctx, message)
 }
@@ -81,7 +81,7 @@ func (a attachStream) RecvMsg(request any) error {
 		return err
 	}
 	if err := multistream.UnmarshalRequest(message, request.(*coordv1.AttachRequest)); err != nil {
-		return status.Errorf(codes.Internal, "decode a frame: %v", err) // as gRPC does
+		return status.Errorf(codes.Internal, "decode frame: %v", err) // as gRPC does
 	}
 	return nil
 }

@@ -128,7 +128,7 @@ func TestRetryAfterUnknownOutcome(t *testing.T) {
 		n.engine.failNext(raftstore.ErrUnknown)
 		_, err := p.lock(t.Context(), "1", "x")
 		wantMessage(t, err, coordv1.Reason_REASON_NO_LEADER,
-			"lock x: outcome unknown: the leader could not learn whether it was committed; ask again, under the same request_id if it has one")
+			"lock x: outcome unknown: the leader could not confirm that the change was committed; retry, with the same request_id if the call has one")
 		time.Sleep(time.Second) // until the log tries again in this term
 		p.mustLock("1", "x")
 		n.wantCounts(1, 0)

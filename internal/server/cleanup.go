@@ -116,7 +116,7 @@ func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.Cleanup
 }
 
 func wrongPageToken(action string) error {
-	return apierror.Invalid(action, "page_token does not belong to this request", "use the next_page_token of the last answer with the same fields, or start again")
+	return apierror.Invalid(action, "page_token does not belong to this request", "use next_page_token from the previous response and keep the other fields unchanged, or start over")
 }
 
 // takeSteps proposes one step after the other for cleanupCallTime, and adds up their results.
@@ -152,7 +152,7 @@ func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.Redri
 	}
 	c := &machine.RedriveLetter{Name: req.GetName()}
 	if _, err := fmt.Sscanf(req.GetId(), letterIDFormat+"\n", &c.ID.Channel, &c.ID.Send); err != nil {
-		return nil, apierror.Invalid(action, "id is invalid", "take it from ListDeadLetters")
+		return nil, apierror.Invalid(action, "id is invalid", "use an id from ListDeadLetters")
 	}
 	admission.SetDetail(ctx, fmt.Sprintf("id="+letterIDFormat, c.ID.Channel, c.ID.Send))
 	if err := protocol.CheckVersion(action, machine.VersionOfQuotas, s.cfg.Replica.State().Version); err != nil {
@@ -166,9 +166,9 @@ func (s *usageService) RedriveDeadLetter(ctx context.Context, req *coordv1.Redri
 	case core.Done:
 		return &coordv1.RedriveDeadLetterResponse{}, nil
 	case core.NotFound:
-		return nil, apierror.NotFound(action, "it was sent back, received or moved", "list the dead letters again")
+		return nil, apierror.NotFound(action, "the dead letter was already redriven, received or moved", "list the dead letters again")
 	case core.Busy:
-		return nil, apierror.New(coordv1.Reason_REASON_BUSY, action, "the channel is full", "receive some of its elements, then ask again", nil)
+		return nil, apierror.New(coordv1.Reason_REASON_BUSY, action, "the channel is full", "receive some of its elements, then retry", nil)
 	case core.Closed:
 		return nil, apierror.New(coordv1.Reason_REASON_CLOSED, action, "the channel is closed", "receive it from the dead-letter channel", nil)
 	case core.Mismatch:

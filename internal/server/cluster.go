@@ -107,14 +107,14 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 		return nil, err
 	}
 	if req.GetPeerAddress() == "" {
-		return nil, apierror.Invalid("member add", "peer_address is empty", "give the host and port at which the other nodes reach the new one")
+		return nil, apierror.Invalid("member add", "peer_address is empty", "specify the host and port at which the other nodes can reach the new one")
 	}
 	p, err := c.whoIs(ctx, req.GetPeerAddress())
 	if err != nil {
-		return nil, apierror.Unfit(action, fmt.Sprintf("no node answers at this address: %v", err), "start the node with --join and the peer addresses of this cluster, then add it")
+		return nil, apierror.Unfit(action, fmt.Sprintf("no node responds at this address: %v", err), "start the node with --join and the peer addresses of this cluster, then add it")
 	}
 	if id := req.GetNodeId(); id != "" && id != p.NodeID {
-		return nil, apierror.Unfit(action, fmt.Sprintf("node %s answers at this address, not %s", p.NodeID, id), "check whether the data directory was replaced")
+		return nil, apierror.Unfit(action, fmt.Sprintf("the node at this address is %s, not %s", p.NodeID, id), "check whether the data directory was replaced")
 	}
 	m, err := c.candidate(action, &p)
 	if err != nil {
@@ -124,7 +124,7 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 		return nil, c.changeFailed(ctx, action, err)
 	}
 	failpoint.Here(failpoint.MemberAdded)
-	c.cfg.Logger.InfoContext(ctx, "member set", "node", m.ID, "address", m.Address, "voter", m.Voter)
+	c.cfg.Logger.InfoContext(ctx, "member added or updated", "node", m.ID, "address", m.Address, "voter", m.Voter)
 	c.members.Hurry()
 	return &coordv1.AddMemberResponse{Member: &coordv1.Member{Id: m.ID, PeerAddress: m.Address, Voter: m.Voter}}, nil
 }
@@ -151,21 +151,21 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 	case p.ClusterID == "":
 		return m, apierror.Unfit(action, "the node does not belong to a cluster yet", "start it with --join and the peer addresses of this cluster")
 	case p.ClusterID != c.cfg.ClusterID:
-		return m, apierror.Unfit(action, fmt.Sprintf("the node belongs to cluster %s, not to this one, %s", p.ClusterID, c.cfg.ClusterID),
-			"check the address. If nobody needs that cluster, empty its data directory, and start it with --join and the peer addresses of this cluster")
+		return m, apierror.Unfit(action, fmt.Sprintf("the node belongs to cluster %s, but this is cluster %s", p.ClusterID, c.cfg.ClusterID),
+			"check the address. If that cluster is no longer needed, empty the node's data directory and start it with --join and the peer addresses of this cluster")
 	case other >= 0:
 		return m, apierror.New(coordv1.Reason_REASON_UNFIT, action, fmt.Sprintf("the address belongs to member %s", members[other].ID),
-			fmt.Sprintf("if the data of that member are lost, run: coordctl member replace %s %s", shell.Quote(members[other].ID), shell.Operand(p.Address)), map[string]string{apierror.MetaMember: members[other].ID})
+			fmt.Sprintf("if that member's data is lost, run: coordctl member replace %s %s", shell.Quote(members[other].ID), shell.Operand(p.Address)), map[string]string{apierror.MetaMember: members[other].ID})
 	case at >= 0:
 		m.Voter = members[at].Voter
 	case p.Member:
 		return m, apierror.Unfit(action, fmt.Sprintf("node %s was removed from this cluster", p.NodeID),
 			"empty its data directory, start it again and add the new node")
 	case p.Version < version:
-		return m, apierror.Unfit(action, fmt.Sprintf("the node is too old: the cluster uses version %d of the machine, the node knows only %d", version, p.Version),
-			"start a newer coordd there")
+		return m, apierror.Unfit(action, fmt.Sprintf("the node is too old: the cluster uses state machine version %d, but the node supports only %d", version, p.Version),
+			"upgrade coordd on that node")
 	case len(members) >= maxMembers:
-		return m, apierror.Limit(action, "members", fmt.Sprintf("the cluster has %d members, the most allowed", len(members)), "remove one first")
+		return m, apierror.Limit(action, "members", fmt.Sprintf("the cluster has reached its limit of %d members", len(members)), "remove one first")
 	}
 	return m, nil
 }
@@ -202,10 +202,10 @@ func (c *cluster) spare(ctx context.Context, action, id string, members []raftst
 	answer, voters := c.members.AskVoters(ctx, members, id)
 	switch {
 	case voters == 0:
-		return apierror.Unfit(action, "no other member has a vote", "add a member and wait until it has a vote")
+		return apierror.Unfit(action, "no other member is a voter", "add a member and wait until it becomes a voter")
 	case 2*answer <= voters:
-		return apierror.Unfit(action, fmt.Sprintf("the cluster would stop: %d other members have a vote, and only %d of them answer", voters, answer),
-			"start them first, or add members")
+		return apierror.Unfit(action, fmt.Sprintf("the cluster would lose its quorum: %d voters would remain, with only %d reachable", voters, answer),
+			"start the others first, or add members")
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (c *cluster) TransferLeader(ctx context.Context, req *coordv1.TransferLeade
 	}
 	isIt := func(m raftstore.Member) bool { return m.ID != c.cfg.NodeID && m.Voter && (to == "" || m.ID == to) }
 	if !slices.ContainsFunc(c.cfg.Log.Engine().Members(), isIt) {
-		return nil, apierror.NotFound(action, "there is no such member with a vote", "see coordctl member ls")
+		return nil, apierror.NotFound(action, "there is no such voting member", "see coordctl member ls")
 	}
 	next, err := c.handTo(ctx, action, to)
 	if err != nil {
@@ -253,9 +253,9 @@ func (c *cluster) handTo(ctx context.Context, action, to string) (leader string,
 	failpoint.Here(failpoint.TransferUnasked)
 	switch err := c.cfg.Log.Engine().Transfer(limited, to); {
 	case errors.Is(err, raftstore.ErrBehind) && to == "":
-		return "", apierror.Unfit(action, "no other member with a vote answers and is up to date, so the leader stays", "see coordctl member ls")
+		return "", apierror.Unfit(action, "no other voter is reachable and up to date, so the leader is unchanged", "see coordctl member ls")
 	case errors.Is(err, raftstore.ErrBehind):
-		return "", apierror.Unfit(action, "the member does not answer or is behind, so the leader stays", "see coordctl member ls")
+		return "", apierror.Unfit(action, "the member is unreachable or lagging, so the leader is unchanged", "see coordctl member ls")
 	case err != nil:
 		return "", c.changeFailed(ctx, action, err)
 	}
@@ -285,5 +285,5 @@ func (c *cluster) managed(action string) error {
 
 // changeFailed is the error of a change of members that failed.
 func (c *cluster) changeFailed(ctx context.Context, action string, err error) error {
-	return apierror.ProposalFailed(ctx, action, "ask again, which does no harm", c.leadership.LeaderAddress(), err)
+	return apierror.ProposalFailed(ctx, action, "it is safe to retry", c.leadership.LeaderAddress(), err)
 }

@@ -33,7 +33,7 @@ func (c *cluster) CollectDebug(req *coordv1.CollectDebugRequest, ss grpc.ServerS
 	case c.debugs <- struct{}{}:
 		defer func() { <-c.debugs }()
 	default:
-		return apierror.Overloaded(action, "this node is already collecting for somebody else")
+		return apierror.Overloaded(action, "this node is already collecting debug data for another caller")
 	}
 	c.cfg.Logger.InfoContext(ss.Context(), "collecting debug data", "with_names", req.GetIncludeNames())
 	d := &debugFiles{ss: ss, redact: redact.New(req.GetHashKey(), req.GetIncludeNames())}

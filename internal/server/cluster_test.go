@@ -146,7 +146,7 @@ func TestMemberChangesRefused(t *testing.T) {
 		_, err = service.RemoveMember(t.Context(), &coordv1.RemoveMemberRequest{NodeId: other})
 		wantReason(t, err, coordv1.Reason_REASON_UNFIT) // only one of the two remaining members answers
 		if _, err := service.RemoveMember(t.Context(), &coordv1.RemoveMemberRequest{NodeId: silent}); err != nil {
-			t.Errorf("remove the member that does not answer: %v", err)
+			t.Errorf("remove the member that is unreachable: %v", err)
 		}
 	})
 }

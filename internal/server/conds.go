@@ -28,7 +28,7 @@ func (s *conds) AwaitSignal(ctx context.Context, req *coordv1.AwaitSignalRequest
 		return nil, err
 	}
 	if !core.ValidName(req.GetLock()) {
-		return nil, apierror.Invalid(action, "lock is not a valid name", "give the name of the lock that the call in hold has")
+		return nil, apierror.Invalid(action, "lock is not a valid name", "specify the lock held by the call in the hold field")
 	}
 	arm := core.Arm{On: protocol.Object(core.Cond, req.GetName()), N: 1, Value: req.GetLock()}
 	if c.Op, err = protocol.ParseWait(ctx, action, req, nil, arm); err != nil {

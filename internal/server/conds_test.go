@@ -80,14 +80,14 @@ func TestAwaitSignalRefused(t *testing.T) {
 		p.mustLock("l", "x", "y")
 		_, err = p.awaitSignal("2", "l", time.Second)
 		wantMessage(t, err, coordv1.Reason_REASON_INVALID, "await signal of full: "+
-			"hold does not name a call that holds this lock exclusively; give the request_id of its Lock, under another request_id")
+			"the hold field does not refer to a call that holds this lock exclusively; use the request_id of its Lock (use a new request_id)")
 		n.wantCounts(1, 0)
 		p.mustUnlock("l")
 		p.mustLock("l2", "x")
 		for range 2 {
 			_, err = p.awaitSignal("3", "l2", time.Second)
 			wantMessage(t, err, coordv1.Reason_REASON_TIMED_OUT, "await signal of full: no signal came within the wait limit, "+
-				"or the lock was not free after it, so the lock is not held; lock it, and check the condition again, under another request_id")
+				"or the lock was not free after it, so the lock is not held; lock it, and check the condition again (use a new request_id)")
 		}
 		n.wantCounts(0, 0)
 	})

@@ -49,7 +49,7 @@ func (s *Server) Call(ctx context.Context, method string, req proto.Message) (re
 func (s *Server) Stream(ctx context.Context, method string, req proto.Message, send func(context.Context, proto.Message) error) error {
 	m := s.services.methods[method]
 	if m.stream == nil {
-		return status.Errorf(codes.Unimplemented, "%s is not a method with a stream", method)
+		return status.Errorf(codes.Unimplemented, "%s is not a streaming method", method)
 	}
 	return s.serveDirect(ctx, method, req, func(ctx context.Context) error {
 		return s.stream(m.service, &directStream{ctx, req, send}, &grpc.StreamServerInfo{FullMethod: method, IsServerStream: true}, m.stream)
@@ -83,7 +83,7 @@ func (s *Server) serveDirect(ctx context.Context, method string, req proto.Messa
 	return end.Error
 }
 
-var errCutOff = errors.New("call: the node stopped before the answer, so the outcome is unknown; ask another node")
+var errCutOff = errors.New("call: the node stopped before responding, so the outcome is unknown; try another node")
 
 // directError returns the status that a client of gRPC would get for the result of a handler.
 func directError(ctx context.Context, err error) error {
@@ -98,7 +98,7 @@ func directError(ctx context.Context, err error) error {
 
 func checkSize(what string, m proto.Message, limit int) error {
 	if size := proto.Size(m); size > limit {
-		return status.Errorf(codes.ResourceExhausted, "%s: it has %d bytes as protobuf, but at most %d are allowed", what, size, limit)
+		return status.Errorf(codes.ResourceExhausted, "%s: the protobuf encoding has %d bytes, but at most %d are allowed", what, size, limit)
 	}
 	return nil
 }

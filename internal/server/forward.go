@@ -201,8 +201,8 @@ func (c *forwardedCall) end(err error) {
 func (c *forwardedCall) fault(ctx context.Context, err error, reason coordv1.Reason) error {
 	if cause := context.Cause(ctx); apierror.HasReason(cause) {
 		if reason == coordv1.Reason_REASON_UNKNOWN_OUTCOME {
-			return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: the call was cut off and may have taken effect", c.to.node),
-				"check whether it has, and repeat it if not", nil)
+			return apierror.New(reason, "", fmt.Sprintf("forward to leader %s: the call was interrupted and may have taken effect", c.to.node),
+				"check whether it did, and retry if not", nil)
 		}
 		return cause
 	}

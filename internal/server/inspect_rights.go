@@ -19,10 +19,10 @@ func (i *inspect) CheckRight(ctx context.Context, req *coordv1.CheckRightRequest
 		return nil, apierror.Wrap(coordv1.Reason_REASON_INVALID, "CheckRight", err)
 	}
 	if len(req.GetPrincipal()) > core.MaxName {
-		return nil, apierror.Invalid("CheckRight", fmt.Sprintf("principal has more than %d bytes", core.MaxName), "give a name from the credentials file")
+		return nil, apierror.Invalid("CheckRight", fmt.Sprintf("principal has more than %d bytes", core.MaxName), "specify a name from the credentials file")
 	}
 	principal := cmp.Or(req.GetPrincipal(), admission.PrincipalOf(ctx))
-	d := rights.Decision{Allowed: true, Reason: "the cluster has no credentials file, so everybody may do everything"}
+	d := rights.Decision{Allowed: true, Reason: "the cluster has no credentials file, so access is unrestricted"}
 	if i.cfg.Rights != nil {
 		d = i.cfg.Rights.Explain(principal, verb, on)
 	}

@@ -19,7 +19,7 @@ func TestTakeTokens(t *testing.T) {
 			s.want(`TakeTokens request_id:"first" name:"l" count:3 bucket{rate:1 burst:4}`, `clock{}`)
 		}
 		s.want(`TakeTokens name:"l" try:true`, `clock{}`)
-		s.refused(`TakeTokens name:"l" try:true`, "BUSY", "it has 0 of 4 tokens and gains 1 a second")
+		s.refused(`TakeTokens name:"l" try:true`, "BUSY", "it has 0 of 4 tokens and gains 1 per second")
 		s.refused(`TakeTokens name:"l" count:5`, "INVALID", "more tokens than the burst, 4")
 		s.refused(`TakeTokens name:"l" bucket{rate:2 burst:4}`, "MISMATCH", "limiter l has rate 1 and burst 4")
 		s.refused(`TakeTokens name:"l" count:4 wait_limit{seconds:3} fail_fast:true`, "TIMED_OUT", "none were taken")
@@ -54,7 +54,7 @@ func TestReserveAndAdjustTokens(t *testing.T) {
 
 func TestSetLimiter(t *testing.T) {
 	runScript(t, func(n *node, s *script) {
-		s.refused(`SetLimiter name:"l" rate:1`, "NOT_FOUND", "give a rate and a burst")
+		s.refused(`SetLimiter name:"l" rate:1`, "NOT_FOUND", "specify a rate and a burst")
 		s.do(`SetLimiter name:"l" rate:0.5 burst:4`)
 		s.do(`TakeTokens name:"l" count:3 bucket{rate:9 burst:9}`)
 		const large = `TakeTokens request_id:"large" name:"l" count:4`

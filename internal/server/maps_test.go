@@ -79,7 +79,7 @@ func TestMap(t *testing.T) {
 			}
 		}
 		wantMessage(t, p.delete("10", coordv1.Kind_KIND_MAP, "m"), coordv1.Reason_REASON_NOT_FOUND,
-			"delete m: there is nothing with this name to delete; check the name with ListObjects, under another request_id")
+			"delete m: there is nothing with this name to delete; check the name with ListObjects (use a new request_id)")
 	})
 }
 
@@ -95,7 +95,7 @@ func TestMapRefusals(t *testing.T) {
 		for _, stale := range []bool{false, true} {
 			_, err := p.maps.Load(t.Context(), &coordv1.LoadRequest{Name: "m", Key: []byte("k"), Codec: "raw", Stale: stale})
 			got := wantMessage(t, err, coordv1.Reason_REASON_MISMATCH,
-				`load from m: map m has the codec "json"; use that codec, or leave the codec out`)
+				`load from m: map m has the codec "json"; use that codec, or omit the codec`)
 			if got["codec"] != "json" {
 				t.Errorf("the metadata are %v, want the codec json", got)
 			}
@@ -108,7 +108,7 @@ func TestMapRefusals(t *testing.T) {
 		}
 		_, err := p.update("h", coordv1.MapVerb_MAP_VERB_STORE, "h", value, "")
 		got := wantMessage(t, err, coordv1.Reason_REASON_LIMIT,
-			"update m: a map may have at most 524288 bytes; delete entries, then ask again, under another request_id")
+			"update m: a map may have at most 524288 bytes; delete entries, then retry (use a new request_id)")
 		if got["limit"] != "object" || got["value"] != "524288" {
 			t.Errorf("the metadata are %v, want the limit of the object, 524288", got)
 		}

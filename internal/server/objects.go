@@ -44,11 +44,11 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 	}
 	id := core.ID{Session: core.SessionID(req.GetSessionId()), Seq: core.Seq(req.GetSeq())}
 	if id.Session == 0 || id.Seq == 0 {
-		return nil, apierror.Invalid(action, "session_id or seq is 0", "take both from a holder in the description of the object")
+		return nil, apierror.Invalid(action, "session_id or seq is 0", "copy both from a holder in the object's description")
 	}
 	admission.SetDetail(ctx, fmt.Sprintf("session=%v seq=%d now=%t", id.Session, id.Seq, req.GetNow()))
 	if version := s.cfg.Replica.State().Version; version < machine.VersionOfRevokeHold {
-		return nil, apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, and the cluster uses %d", machine.VersionOfRevokeHold, version),
+		return nil, apierror.Unfit(action, fmt.Sprintf("the call needs version %d of the state machine, but the cluster uses %d", machine.VersionOfRevokeHold, version),
 			"upgrade and start all members, or revoke the whole session")
 	}
 	result, err := s.proposeRepeatable(ctx, action, &machine.RevokeHold{Hold: id, On: on, Now: req.GetNow()})
@@ -63,7 +63,7 @@ func (s *objects) RevokeHold(ctx context.Context, req *coordv1.RevokeHoldRequest
 	case core.NotFound:
 		return nil, apierror.NotFound(action, "the hold has ended or never existed", "describe the object to see who holds it now")
 	case core.Busy:
-		return nil, apierror.Unfit(action, "it is a Redis key without a TTL, whose client cannot be asked for it", "end it at once with now")
+		return nil, apierror.Unfit(action, "the hold is a Redis key without a TTL, and its client cannot be asked to release it", "end it at once with now")
 	default:
 		return nil, apierror.Unexpected(action, result)
 	}

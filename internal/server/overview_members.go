@@ -117,17 +117,17 @@ func (o *overview) askMember(ctx context.Context, m raftstore.Member) *coordv1.M
 		return h
 	}
 	if o.cfg.Ask == nil {
-		return &coordv1.MemberHealth{Problem: "this node cannot ask other members"}
+		return &coordv1.MemberHealth{Problem: "this node cannot query other members"}
 	}
 	p, err := o.cfg.Ask(ctx, membership.AddressOf(m))
 	var problem string
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		problem = fmt.Sprintf("no answer within %v", firstRoundLimit)
+		problem = fmt.Sprintf("no response within %v", firstRoundLimit)
 	case err != nil:
 		problem = err.Error()
 	case p.NodeID != m.ID || p.ClusterID != o.cfg.ClusterID:
-		problem = fmt.Sprintf("another node, %s, answers at its address; see coordctl member ls", p.NodeID)
+		problem = fmt.Sprintf("a different node, %s, responds at its address; see coordctl member ls", p.NodeID)
 	default:
 		return &coordv1.MemberHealth{Answers: true, AppliedIndex: p.Applied, Problem: shortProblem(p.NotReady)}
 	}

@@ -73,9 +73,9 @@ func TestSurveyMembers(t *testing.T) {
 		const want = `fast: true, lag 0, ""
 slow: true, lag 0, ""
 behind: true, lag 130, "not caught up with the log"
-silent: false, lag 0, "no answer within 400ms"
+silent: false, lag 0, "no response within 400ms"
 down: false, lag 0, "connection refused"
-wiped: false, lag 0, "another node, new, answers at its address; see coordctl member ls"`
+wiped: false, lag 0, "a different node, new, responds at its address; see coordctl member ls"`
 		if text := healthText(got); text != want || time.Since(began) > 500*time.Millisecond {
 			t.Errorf("after %v the members are\n%s\nwant\n%s", time.Since(began), text, want)
 		}
@@ -119,7 +119,7 @@ func TestSurveyIsShared(t *testing.T) {
 func TestSurveyOfFixedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := healthText(answerTo(t, startSurveyed(t, nil, "n2").SurveyMembers, ``))
-		if want := `n2: false, lag 0, "this node cannot ask other members"`; got != want {
+		if want := `n2: false, lag 0, "this node cannot query other members"`; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	})

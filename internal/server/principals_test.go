@@ -29,10 +29,10 @@ func (n *securedNode) redisAs(principal string) redisClient {
 func TestRefusalsNameTheMissingRight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, ctx := startWithTeams(t), t.Context()
-		const denied = "a rule of ann denies acquire of lock/apps/web/prod"
+		const denied = "a rule for ann denies acquire on lock/apps/web/prod"
 		c := n.newStreamClientAs("ann", 1)
 		first := c.send(lockOp("db"), waitOp(&coordv1.Wait{Arms: []*coordv1.Arm{lockArm("apps/x"), lockArm("apps/web/prod")}}))
-		for i, want := range []string{"no rule of ann allows acquire of lock/db", denied} {
+		for i, want := range []string{"no rule for ann allows acquire on lock/db", denied} {
 			if got := c.wantOutcome(first+uint64(i), coordv1.Code_CODE_FORBIDDEN).GetData(); string(got) != want {
 				t.Errorf("the stream says %q, want %q", got, want)
 			}
@@ -45,12 +45,12 @@ func TestRefusalsNameTheMissingRight(t *testing.T) {
 		}
 		inspect := coordv1.NewInspectServiceClient(n.as("ann"))
 		_, err := inspect.ListObjects(ctx, &coordv1.ListObjectsRequest{Prefix: "apps/web/"})
-		says(err, "a rule of ann denies read of */apps/web/*")
+		says(err, "a rule for ann denies read on */apps/web/*")
 		watch, err := inspect.Watch(ctx, &coordv1.WatchRequest{Kind: coordv1.Kind_KIND_LOCK, Name: "apps/web/prod"})
 		if err == nil {
 			_, err = watch.Recv()
 		}
-		says(err, "a rule of ann denies read of lock/apps/web/prod")
+		says(err, "a rule for ann denies read on lock/apps/web/prod")
 
 		redis, ignore := n.redisAs("ann"), func(keyop.Result) error { return nil }
 		says(redis.Do(ctx, "SET", takeOp("apps/web/prod", "v", 0), ignore), denied)

@@ -132,7 +132,7 @@ func TestCallQuota(t *testing.T) {
 		s.do(`CancelReservation name:"l"`)
 		s.do(`AdjustTokens name:"l" delta:-1 bucket{}`)
 		s.refused(`Nack delivery:"none"`, "NOT_FOUND", "no unacknowledged element")
-		s.refused(`AdjustTokens name:"l" delta:1`, "LIMIT", "calls under way")
+		s.refused(`AdjustTokens name:"l" delta:1`, "LIMIT", "calls in progress")
 		p.cancel("1")
 		synctest.Wait()
 		p.mustLock("3", "z")

@@ -60,7 +60,7 @@ func TestDelayedAndSetAsideElements(t *testing.T) {
 
 func TestChannelsUnfitForRetries(t *testing.T) {
 	runScript(t, func(_ *node, s *script) {
-		s.refused(`SetRetryPolicy name:"c"`, "NOT_FOUND", "give a capacity")
+		s.refused(`SetRetryPolicy name:"c"`, "NOT_FOUND", "specify a capacity")
 		s.refused(`Redrive name:"c" dead_letter:"dead"`, "NOT_FOUND", "no channel with this name")
 		s.do(`Send name:"c" capacity:2 codec:"json"`)
 		s.do(`Send name:"dead" capacity:2 codec:"raw"`)

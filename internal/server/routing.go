@@ -288,13 +288,13 @@ func (s *Server) checkCallCluster(ctx context.Context, method string) error {
 	}
 	want, err := endpoint.ParseCluster(named[0])
 	if err != nil || len(named) > 1 {
-		return apierror.Invalid(path.Base(method), fmt.Sprintf("the metadata %s is not the id of one cluster", endpoint.MetadataKey), "leave it out or correct it")
+		return apierror.Invalid(path.Base(method), fmt.Sprintf("the metadata %s is not a single valid cluster id", endpoint.MetadataKey), "omit it or correct it")
 	}
 	own := s.Cluster()
 	if want.Matches(own) {
 		return nil
 	}
 	return apierror.New(coordv1.Reason_REASON_WRONG_CLUSTER,
-		path.Base(method), "the call is for cluster "+want.String()+", and this node belongs to "+own.String(), "correct the endpoints",
+		path.Base(method), "the call is for cluster "+want.String()+", but this node belongs to "+own.String(), "correct the endpoints",
 		map[string]string{apierror.MetaCluster: own.String()})
 }

@@ -166,9 +166,9 @@ func (s *Server) bootstrapCluster() {
 	s.cfg.Log.Submit(data, 0, raftstore.Urgent, func(_ uint64, result any, err error) {
 		s.founding.Store(false)
 		if err != nil {
-			s.cfg.Logger.Warn("found cluster", "err", err)
+			s.cfg.Logger.Warn("bootstrap cluster", "err", err)
 		} else if result != core.Done {
-			s.cfg.Logger.Error("found cluster", "result", result)
+			s.cfg.Logger.Error("bootstrap cluster", "result", result)
 		}
 	})
 }
@@ -176,8 +176,8 @@ func (s *Server) bootstrapCluster() {
 // checkCluster returns an error if the log belongs to another cluster than the configured one.
 func (s *Server) checkCluster() error {
 	if id := s.cfg.Replica.ClusterID(); id != "" && id != s.cfg.ClusterID {
-		return fmt.Errorf("start server: this node belongs to cluster %s, but its log to cluster %s; "+
-			"give it the data directory of its own cluster", s.cfg.ClusterID, id)
+		return fmt.Errorf("start server: this node belongs to cluster %s, but its log belongs to cluster %s; "+
+			"use a data directory from the node's own cluster", s.cfg.ClusterID, id)
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (s *Server) checkState() error {
 		// A node that has restarted to rebuild its state also replays the verdict on its earlier state.
 		current := slices.Contains(s.cfg.Replica.Progress().StateHashes, replica.StateHash{Index: v.Index, Hash: n.Hash})
 		if n.Node == s.cfg.NodeID && n.Hash != majority && current {
-			return fmt.Errorf("compare state at entry %d: %w: its hash is %016x, that of the majority %016x", v.Index, ErrDiverged, n.Hash, majority)
+			return fmt.Errorf("compare state at entry %d: %w: its hash is %016x, but the majority's is %016x", v.Index, ErrDiverged, n.Hash, majority)
 		}
 	}
 	return nil

@@ -108,7 +108,7 @@ func TestSelectClosedChannel(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := p.selectArm(&coordv1.SelectRequest{RequestId: "3", Arms: []*coordv1.Arm{lockArm("x"), sendArm("c", "two", 1)}})
-		got := wantMessage(t, err, coordv1.Reason_REASON_CLOSED, "select x and 1 more: the channel c is closed, and nothing was sent; send to another")
+		got := wantMessage(t, err, coordv1.Reason_REASON_CLOSED, "select x and 1 more: the channel c is closed, and nothing was sent; send to another channel")
 		if got["arm"] != "1" {
 			t.Errorf("the metadata are %v, want arm 1", got)
 		}

@@ -256,9 +256,9 @@ func (s *Server) Ready() error {
 	case !state.CaughtUp:
 		return errors.New("not caught up with the log")
 	case s.cfg.Replica.ClusterID() == "":
-		return errors.New("the cluster is not founded yet")
+		return errors.New("the cluster is not bootstrapped yet")
 	case leadership.LeaderID == s.cfg.NodeID && !leadership.Leading:
-		return errors.New("about to lead: the first entry of the term is not applied")
+		return errors.New("becoming leader: the first entry of the term is not applied yet")
 	}
 	if err := s.closed(); err != nil {
 		return err
@@ -332,7 +332,7 @@ func (s *Server) drain(ctx context.Context) (err error) {
 			return nil
 		case <-changed:
 		case <-blocksCluster:
-			err = errors.New("this node leads, and must make way for another one")
+			err = errors.New("this node is the leader and must hand over leadership")
 		case <-ctx.Done():
 			err = context.Cause(ctx)
 		}

@@ -72,7 +72,7 @@ func TestOnlyThreeMethodsHaveUnknownOutcomes(t *testing.T) {
 			advice string // end of the message; "" if the call can be repeated
 			call   func() error
 		}{
-			"OpenSession": {"open another: one that was opened expires", func() error {
+			"OpenSession": {"open another session, since an unused one expires on its own", func() error {
 				_, err := n.sessions.OpenSession(ctx, &coordv1.OpenSessionRequest{})
 				return err
 			}},
@@ -80,7 +80,7 @@ func TestOnlyThreeMethodsHaveUnknownOutcomes(t *testing.T) {
 				_, err := n.sessions.Renew(ctx, &coordv1.RenewRequest{Leases: []*coordv1.Lease{p.lease}})
 				return err
 			}},
-			"RevokeSession": {"list the sessions, and revoke it again if it is there and not revoked", func() error {
+			"RevokeSession": {"list the sessions, and retry if this one is still active", func() error {
 				return n.revoke(p.lease.GetSessionId(), false)
 			}},
 			"ListSessions": {"", func() error {
@@ -167,7 +167,7 @@ func TestMaxTTL(t *testing.T) {
 		_, err := n.sessions.OpenSession(t.Context(), &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Hour + 1)})
 		wantReason(t, err, coordv1.Reason_REASON_INVALID)
 		_, err = tryStreamClient(t, n.sessions, 1, time.Hour+1)
-		wantMessage(t, err, coordv1.Reason_REASON_INVALID, "attach: ttl is 1h0m0.000000001s; choose at most 1h0m0s, which is --max-ttl of coordd")
+		wantMessage(t, err, coordv1.Reason_REASON_INVALID, "attach: ttl is 1h0m0.000000001s; choose at most 1h0m0s, the server's --max-ttl")
 		if _, err := n.sessions.OpenSession(t.Context(), &coordv1.OpenSessionRequest{Ttl: durationpb.New(time.Hour)}); err != nil {
 			t.Error(err)
 		}

@@ -57,7 +57,7 @@ func parseClient(action, principal, host string) (quota.Client, error) {
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		return "", apierror.Invalid(action, "the host is not an IP address", "take it from coordctl usage")
+		return "", apierror.Invalid(action, "the host is not an IP address", "use an address from coordctl usage")
 	}
 	return quota.Host(ip.Unmap().String()), nil
 }

@@ -46,7 +46,7 @@ func TestRefusalsNameTheLimit(t *testing.T) {
 		if got := a.wantOutcome(a.send(storeBytesOp("a/1", "9", 60_000)), coordv1.Code_CODE_LIMIT).GetData(); !strings.Contains(string(got), "524288 bytes") {
 			t.Errorf("a full map is refused with %q", got)
 		}
-		const want = "principal a has 1 of 1 maps (quota maps); see where with `coordctl usage --principal a`, and clean up with `coordctl delete map --prefix PREFIX`"
+		const want = "principal a has 1 of 1 maps (quota maps); see details with `coordctl usage --principal a`, and clean up with `coordctl delete map --prefix PREFIX`"
 		if got := a.wantMap("a/2", coordv1.Code_CODE_LIMIT); got != want {
 			t.Errorf("a second map is refused with %q", got)
 		}

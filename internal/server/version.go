@@ -46,14 +46,14 @@ func (c *cluster) FinishUpgrade(ctx context.Context, _ *coordv1.FinishUpgradeReq
 		return nil, apierror.Wrap(coordv1.Reason_REASON_UNFIT, action, err)
 	}
 	if to > from {
-		result, err := c.propose(ctx, action, "run the command again, which does no harm", &machine.Upgrade{Version: to})
+		result, err := c.propose(ctx, action, "it is safe to run the command again", &machine.Upgrade{Version: to})
 		if err != nil {
 			return nil, err
 		}
 		if result != core.Done {
 			return nil, apierror.Unexpected(action, result)
 		}
-		c.cfg.Logger.InfoContext(ctx, "an operator has switched the cluster to a newer version of the machine", "version", to, "previous", from)
+		c.cfg.Logger.InfoContext(ctx, "an operator switched the cluster to a newer state machine version", "version", to, "previous", from)
 	}
 	return &coordv1.FinishUpgradeResponse{PreviousMachineVersion: from, MachineVersion: to}, nil
 }

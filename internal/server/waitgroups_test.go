@@ -35,7 +35,7 @@ func TestWaitGroup(t *testing.T) {
 			a.wantAdd("1", 2, 2)
 		}
 		wantMessage(t, b.waitForGroup("try", true), coordv1.Reason_REASON_BUSY,
-			"wait for g: would wait: it counts 2; ask again, or without try, under another request_id")
+			"wait for g: would wait: its counter is 2; retry, or omit try to wait (use a new request_id)")
 		blocked := make(chan error, 1)
 		go func() { blocked <- b.waitForGroup("1", false) }()
 		awaitWaiters(t, n.replica, core.Object{Kind: core.WaitGroup, Name: "g"}, 1)
@@ -52,7 +52,7 @@ func TestWaitGroup(t *testing.T) {
 		}
 		_, err := a.add("5", -2)
 		if got := wantMessage(t, err, coordv1.Reason_REASON_INVALID,
-			"add to g: the counter is 1 and would become negative; subtract at most that much, under another request_id"); got["value"] != "1" {
+			"add to g: the counter is 1 and would become negative; subtract at most that much (use a new request_id)"); got["value"] != "1" {
 			t.Errorf("the metadata are %v, want the value 1", got)
 		}
 	})
@@ -67,8 +67,8 @@ func TestWaitGroupCutShort(t *testing.T) {
 		wantReason(t, a.delete("early", coordv1.Kind_KIND_WAIT_GROUP, "g"), coordv1.Reason_REASON_BUSY)
 		for range 2 { // the first call waits until the session of b ends
 			wantMessage(t, a.waitForGroup("1", false), coordv1.Reason_REASON_CUT_SHORT,
-				"wait for g: the counter is zero because a session ended before it called Done for all that it added; "+
-					"check which work is not finished, and use a wait group with another name")
+				"wait for g: the counter is zero because a session ended before calling Done for all of its tasks; "+
+					"check which tasks are unfinished, and use a wait group with a different name")
 		}
 		if err := a.delete("late", coordv1.Kind_KIND_WAIT_GROUP, "g"); err != nil {
 			t.Fatal(err)

@@ -142,14 +142,14 @@ func writeHeader(w http.ResponseWriter, httpCode int) {
 func WriteUnauthenticated(w http.ResponseWriter) {
 	w.Header().Set("Cache-Control", "no-store")
 	writeError(w, http.StatusUnauthorized, codes.Unauthenticated,
-		"request", "there is no client certificate", "send one that a CA in --trusted-ca-file has signed")
+		"request", "there is no client certificate", "send one signed by a CA in --trusted-ca-file")
 }
 
 // WriteUnavailable answers a request while the node cannot serve it, at its start and when it stops.
 func WriteUnavailable(w http.ResponseWriter, reason error) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Retry-After", "1")
-	writeError(w, http.StatusServiceUnavailable, codes.Unavailable, "", "node: not ready: "+reason.Error(), "try again, or another node")
+	writeError(w, http.StatusServiceUnavailable, codes.Unavailable, "", "node: not ready: "+reason.Error(), "try again, or use another node")
 }
 
 func writeError(w http.ResponseWriter, httpCode int, code codes.Code, op, cause, hint string) {

@@ -80,7 +80,7 @@ func parseRequest(r *http.Request, body []byte, req proto.Message) error {
 	case r.Method == http.MethodGet:
 		return parseQuery(r.URL.RawQuery, req)
 	case r.URL.RawQuery != "":
-		return operror.New("", "a POST takes no parameters in its URL", "put them into the body")
+		return operror.New("", "a POST takes no parameters in its URL", "put them in the body")
 	case protojson.Unmarshal(body, req) == nil:
 		return nil
 	}

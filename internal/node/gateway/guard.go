@@ -28,12 +28,12 @@ func (g *Gateway) guard(w http.ResponseWriter, r *http.Request) (body []byte, ok
 	}
 	if g.crossOrigin.Check(r) != nil {
 		writeError(w, http.StatusForbidden, codes.PermissionDenied,
-			"request", "it comes from a web page of another origin", "use a program instead of a browser")
+			"request", "cross-origin requests from web pages are not allowed", "use a program instead of a browser")
 		return nil, false
 	}
 	if g.hosts.isRebound(r) {
 		writeError(w, http.StatusForbidden, codes.PermissionDenied,
-			"request", "its Host "+strconv.Quote(r.Host)+" is no name of this node", "use an IP address or localhost, or add the name to coordd --api-hosts")
+			"request", "the Host header "+strconv.Quote(r.Host)+" is not a name of this node", "use an IP address or localhost, or add the name to coordd --api-hosts")
 		return nil, false
 	}
 	return readBody(w, r)
@@ -44,7 +44,7 @@ func (g *Gateway) guard(w http.ResponseWriter, r *http.Request) (body []byte, ok
 func readBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
 	if r.Method == http.MethodPost && !isJSON(r.Header.Get("Content-Type")) {
 		writeError(w, http.StatusUnsupportedMediaType, codes.InvalidArgument,
-			"request", "its Content-Type is not application/json", "set it, as curl --json '{...}' does")
+			"request", "Content-Type is not application/json", "set it, as curl --json '{...}' does")
 		return nil, false
 	}
 	if r.ContentLength == 0 {
@@ -52,11 +52,11 @@ func readBody(w http.ResponseWriter, r *http.Request) (body []byte, ok bool) {
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodySize))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		writeError(w, http.StatusRequestEntityTooLarge, codes.InvalidArgument, "request", "its body is larger than 1 MiB", "send less")
+		writeError(w, http.StatusRequestEntityTooLarge, codes.InvalidArgument, "request", "the body is larger than 1 MiB", "send a smaller request")
 		return nil, false
 	}
 	if err != nil {
-		late := newErrorBody(newStatus(codes.InvalidArgument, "", "request", "its body did not arrive within 10 s", "send it again"))
+		late := newErrorBody(newStatus(codes.InvalidArgument, "", "request", "the body did not arrive within 10 s", "send it again"))
 		late.Repeat = true
 		writeBody(w, http.StatusBadRequest, late)
 		return nil, false

@@ -148,7 +148,7 @@ func TestNoParameterIsIgnored(t *testing.T) {
 		"GET /v1/objects?kind=lock&prefix=100%": "percent-encode",
 		"GET /v1/objects?kind=lock&kind=map":    "too many values",
 		"GET /v1/objects?kind=lock&prefix=%ff":  "UTF-8",
-		"POST /v1/locks:lock?try=true":          "put them into the body",
+		"POST /v1/locks:lock?try=true":          "put them in the body",
 	} {
 		method, url, _ := strings.Cut(target, " ")
 		if e := wantError(t, request(t, g, method, url, "{}"), http.StatusBadRequest).Error; e.Reason != "INVALID" || !strings.Contains(e.Message, want) {

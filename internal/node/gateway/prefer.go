@@ -97,5 +97,5 @@ func (g *Gateway) callWithin(ctx context.Context, wait time.Duration, rpc string
 		return nil, newStatus(codes.Unavailable, "NO_LEADER", "call", "no leader is known at this node", "send the same request to another node").Err()
 	}
 	return nil, newStatus(codes.Aborted, reasonWaiting,
-		"call", "it has no result after the time in the header Prefer, and keeps its place", "send the same request again, or cancel the call").Err()
+		"call", "no result within the time set by the Prefer header, but the call keeps its place in the queue", "send the same request again, or cancel the call").Err()
 }

@@ -140,7 +140,7 @@ func (c *Controller) identifyForwarded(ctx context.Context, caller *Caller) erro
 		caller.address = from
 	}
 	if c.cfg.Rights != nil && caller.identity.Principal != "" && !c.cfg.Rights.HasPrincipal(caller.identity.Principal) {
-		return fmt.Errorf("%s, as node %s says: %w", caller.identity.Principal, caller.via, rights.ErrUnknown)
+		return fmt.Errorf("%s (forwarded by node %s): %w", caller.identity.Principal, caller.via, rights.ErrUnknown)
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func (c *Controller) identifyForwarded(ctx context.Context, caller *Caller) erro
 func (c *Controller) identifyByToken(caller *Caller, values []string) error {
 	scheme, secret, ok := strings.Cut(values[0], " ")
 	if len(values) != 1 || !ok || !strings.EqualFold(scheme, "Bearer") {
-		return errors.New("the authorization is not \"Bearer\" followed by one token")
+		return errors.New("the authorization header must be \"Bearer\" followed by one token")
 	}
 	id, err := c.cfg.Rights.AuthenticateToken(strings.TrimSpace(secret))
 	caller.identity = id

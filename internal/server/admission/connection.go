@@ -97,7 +97,7 @@ func (c *Controller) LimitWaitingCall(ctx context.Context, req any) (leave func(
 		l.waitingCalls.Add(-1)
 		c.cfg.Refusals.Add(telemetry.LimitCalls, 1)
 		return nil, apierror.Limit("call", apierror.LimitConnection,
-			fmt.Sprintf("%d calls of this connection are waiting, the most allowed", l.maxWaiting), "use another connection")
+			fmt.Sprintf("the connection has reached its limit of %d waiting calls", l.maxWaiting), "use another connection")
 	}
 	return func() { l.waitingCalls.Add(-1) }, nil
 }

@@ -53,8 +53,8 @@ func New(cfg Config) *Controller {
 func (c *Controller) Admit(ctx context.Context, method string) (context.Context, MethodRule, error) {
 	rule, ok := c.methods[method]
 	if !ok {
-		c.cfg.Logger.ErrorContext(ctx, "refused: the method has no rule for its permissions", "method", method)
-		return ctx, rule, apierror.New(coordv1.Reason_REASON_FORBIDDEN, method, "this version allows it to nobody", "use another method", nil)
+		c.cfg.Logger.ErrorContext(ctx, "rejected a call to a method that has no permission rule", "method", method)
+		return ctx, rule, apierror.New(coordv1.Reason_REASON_FORBIDDEN, method, "no caller may use this method in this version", "use another method", nil)
 	}
 	caller, known, err := c.identify(ctx)
 	ctx = context.WithValue(ctx, callerKey{}, caller)
@@ -74,7 +74,7 @@ func (c *Controller) Admit(ctx context.Context, method string) (context.Context,
 // unauthenticated records and returns the refusal of a caller without valid credentials.
 func (c *Controller) unauthenticated(caller *Caller, method, why string) error {
 	c.record(caller, method, Permission{}, audit.Unauthenticated, why, 0)
-	return apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, path.Base(method), why, "give a token or a certificate that the credentials file has", nil)
+	return apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, path.Base(method), why, "use a token or certificate listed in the credentials file", nil)
 }
 
 // permit refuses a call if the caller lacks a permission. The node that serves the call checks
@@ -102,7 +102,7 @@ func (c *Controller) permit(ctx context.Context, method string, rule MethodRule,
 // forbidden records and returns the refusal of a caller that lacks a permission.
 func (c *Controller) forbidden(caller *Caller, method string, n Permission, why string) error {
 	c.record(caller, method, n, audit.Refused, why, 0)
-	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, path.Base(method), why, "ask whoever keeps the credentials file", nil)
+	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, path.Base(method), why, "ask the administrator of the credentials file", nil)
 }
 
 // missingPermission returns the first permission that the caller lacks, and the reason. The reason

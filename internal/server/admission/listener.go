@@ -84,7 +84,7 @@ func (l *limitedListener) add(host string) bool {
 		l.refused++
 		l.limits.Refusals.Add(telemetry.LimitConnections, 1)
 		if now := time.Now(); now.Sub(l.warned) >= warnInterval {
-			l.limits.Logger.Warn("too many connections of clients: new ones are closed",
+			l.limits.Logger.Warn("too many client connections; closing new ones",
 				"open", l.open, "from", host, "of_it", l.perHost[host], "refused", l.refused)
 			l.warned, l.refused = now, 0
 		}

@@ -180,7 +180,7 @@ func (q *quotaTable) refuse(client quota.Client, limit telemetry.Limit) {
 	q.refused++
 	if now := time.Now(); now.Sub(q.warned) >= warnInterval {
 		has := q.usages[client]
-		q.logger.Warn("refused a client because of its quota", "client", string(client),
+		q.logger.Warn("rejected a client that exceeded its quota", "client", string(client),
 			"streams", has.open[usageStreams], "calls", has.open[usageCalls], "watches", has.open[usageWatches], "refused", q.refused)
 		q.warned, q.refused = now, 0
 	}
@@ -193,7 +193,7 @@ func (c *Controller) NodeWarnings(only quota.Client) (warnings []string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	limits := [...]int{usageStreams: q.quota.Streams, usageCalls: q.quota.Calls, usageWatches: q.quota.Watches, usageWide: q.quota.Wide}
-	units := [...]string{usageStreams: "streams", usageCalls: "calls under way", usageWatches: "watches", usageWide: "watches of more than one object"}
+	units := [...]string{usageStreams: "streams", usageCalls: "calls in progress", usageWatches: "watches", usageWide: "watches of more than one object"}
 	for client, has := range q.usages {
 		for kind, limit := range limits {
 			u := quota.Usage{Used: int64(has.open[kind]), Limit: int64(limit)}
@@ -215,7 +215,7 @@ func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRu
 	}
 	if rule.awaitsLeader {
 		if !c.quotas.acquire(client, usageAwaitLeader, c.quotas.quota.Streams) {
-			return nil, errQuota(method, client, c.quotas.quota.Streams, "calls that wait for the next leader")
+			return nil, errQuota(method, client, c.quotas.quota.Streams, "calls waiting for the next leader")
 		}
 		return func() { c.quotas.release(client, usageAwaitLeader) }, nil
 	}
@@ -228,7 +228,7 @@ func (c *Controller) LimitCall(ctx context.Context, method string, rule MethodRu
 // countCall counts a call of a client until leave is called, or refuses it.
 func (c *Controller) countCall(method string, client quota.Client) (leave func(), err error) {
 	if !c.quotas.acquire(client, usageCalls, c.quotas.quota.Calls) {
-		return nil, errQuota(method, client, c.quotas.quota.Calls, "calls under way")
+		return nil, errQuota(method, client, c.quotas.quota.Calls, "calls in progress")
 	}
 	return func() { c.quotas.release(client, usageCalls) }, nil
 }
@@ -236,11 +236,11 @@ func (c *Controller) countCall(method string, client quota.Client) (leave func()
 // errQuota refuses a call because the client has reached a limit.
 func errQuota(method string, client quota.Client, limit int, unit string) error {
 	return apierror.Limit(path.Base(method), apierror.LimitClient,
-		fmt.Sprintf("%s has %d %s at this node, the most that one client may have", client, limit, unit), "end some, or retry later")
+		fmt.Sprintf("%s has %d %s at this node, which is the per-client limit", client, limit, unit), "end some, or retry later")
 }
 
 // errOpensTooFast refuses to open a session for now.
 func (c *Controller) errOpensTooFast(method string, client quota.Client) error {
 	return apierror.Overloaded(path.Base(method),
-		fmt.Sprintf("%s opens more than %d sessions a second at this node", client, c.quotas.quota.Opens))
+		fmt.Sprintf("%s is opening more than %d sessions per second at this node", client, c.quotas.quota.Opens))
 }

@@ -43,7 +43,7 @@ func (c *Controller) IdentifyConnection(address string, state *tls.ConnectionSta
 func (c *Controller) Login(caller *Caller, method, user, token string) (_ *Caller, ok bool) {
 	id, err := c.cfg.Rights.AuthenticateToken(token)
 	if err == nil && user != "" && user != defaultUser && user != id.Principal {
-		err = fmt.Errorf("the token of %s was sent with the name of another user", id.Principal)
+		err = fmt.Errorf("the token for %s was sent with a different user name", id.Principal)
 	}
 	if err != nil {
 		c.record(caller, method, Permission{}, audit.Unauthenticated, err.Error(), 0)
@@ -108,7 +108,7 @@ func (c *Controller) missingKeyPermission(caller *Caller, v rights.Verb, names, 
 		}
 		whole := rights.Resource{Kind: rights.Kind(core.Lock), Name: key} // resource would clip it
 		if ok, _ := c.cfg.Rights.Authorize(caller.Principal(), v, whole); !ok {
-			return &permissions[i], fmt.Sprintf("the rules of %s do not allow %s of the whole key of %s", caller.Principal(), v, permissions[i].on)
+			return &permissions[i], fmt.Sprintf("the rules for %s do not allow %s on the full key of %s", caller.Principal(), v, permissions[i].on)
 		}
 	}
 	return c.missingPermission(caller, permissions)
@@ -121,7 +121,7 @@ func (c *Controller) RecordKeyOp(caller *Caller, method string, op *keyop.Op, r 
 		needed := keyPermissions(rights.Admin, op.Names)
 		missing, _ := c.missingPermission(caller, needed)
 		n := cmp.Or(missing, &needed[0]) // the rights may have changed since the op was admitted
-		return c.forbidden(caller, method, *n, fmt.Sprintf("the key belongs to another principal, and to change it %s needs the right admin of %s",
+		return c.forbidden(caller, method, *n, fmt.Sprintf("the key belongs to another principal, so %s needs the admin permission on %s to change it",
 			cmp.Or(op.Owner, "the caller"), n.on))
 	}
 	if c.cfg.Audit == nil {
@@ -162,5 +162,5 @@ func WithNodeCaller(ctx context.Context, principal, address, nodeID string) cont
 
 // errNodesOnly refuses a method that is not for clients.
 func errNodesOnly(method string) error {
-	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, method, "only the nodes of the cluster may call it", "use LockService or the Redis port", nil)
+	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, method, "only cluster nodes may call this method", "use LockService or the Redis port", nil)
 }

@@ -121,7 +121,7 @@ func (c *Controller) AdmitProposal(caller *Caller, action string, bytes int, urg
 	defer c.quotas.mu.Unlock()
 	pending := &c.quotas.of(client).open[usagePending]
 	if *pending+bytes > maxPendingBytes && !urgent {
-		return apierror.Overloaded(action, fmt.Sprintf("%d MiB of %s wait to be committed", maxPendingBytes>>20, client))
+		return apierror.Overloaded(action, fmt.Sprintf("%d MiB from %s are waiting to be committed", maxPendingBytes>>20, client))
 	}
 	*pending += bytes + commandOverhead
 	return nil

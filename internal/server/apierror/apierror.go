@@ -191,7 +191,7 @@ func Deposed(action, leader string, nodes []string) error {
 // leader, or "" if it is unknown.
 func NoLeader(action, leader string) error {
 	if leader == "" {
-		return New(coordv1.Reason_REASON_NO_LEADER, action, "no leader is known at this node", "try again, or another node", nil)
+		return New(coordv1.Reason_REASON_NO_LEADER, action, "no leader is known at this node", "try again, or use another node", nil)
 	}
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead", "try "+leader, map[string]string{metaLeader: leader})
 }
@@ -209,25 +209,25 @@ func SessionRefused(session core.SessionID, r machine.Refusal) error {
 func Refused(action string, r machine.Refusal) error {
 	switch r {
 	case machine.RefusedOver:
-		return New(coordv1.Reason_REASON_SESSION_OVER, action, "it has ended or never existed", "open another session", nil)
+		return New(coordv1.Reason_REASON_SESSION_OVER, action, "the session has ended or never existed", "open another session", nil)
 	case machine.RefusedRevoked:
-		return New(coordv1.Reason_REASON_SESSION_OVER, action, "an operator revoked it", "open another session", map[string]string{metaRevoked: "true"})
+		return New(coordv1.Reason_REASON_SESSION_OVER, action, "an operator revoked the session", "open another session", map[string]string{metaRevoked: "true"})
 	case machine.RefusedNotYours:
 		return New(coordv1.Reason_REASON_NOT_YOURS, action, "the secret or the instance is wrong", "open another session", nil)
 	case machine.RefusedOldEpoch:
-		return New(coordv1.Reason_REASON_OLD_EPOCH, action, "a later stream has taken over", "attach with a higher epoch", nil)
+		return New(coordv1.Reason_REASON_OLD_EPOCH, action, "a newer stream has taken over", "attach with a higher epoch", nil)
 	case machine.RefusedGap:
-		return New(coordv1.Reason_REASON_GAP, action, "a seq was skipped", "attach again and send what follows last_seq", nil)
+		return New(coordv1.Reason_REASON_GAP, action, "a seq was skipped", "attach again and resend everything after last_seq", nil)
 	case machine.RefusedInvalid:
 		return Invalid(action, "ttl, who or the ranges exceed a limit", "correct them")
 	case machine.RefusedLimit:
-		return Limit(action, LimitSessions, "the cluster has the most sessions that are allowed", "retry later")
+		return Limit(action, LimitSessions, "the cluster has reached its session limit", "retry later")
 	case machine.RefusedUnready:
 		return NoLeader(action, "")
 	case machine.RefusedRestored:
 		return Restored(action, 0) // callers that know how long use Restored
 	}
-	return status.Errorf(codes.Internal, "%s: refused for the unknown reason %d", action, r)
+	return status.Errorf(codes.Internal, "%s: rejected for unknown reason %d", action, r)
 }
 
 // ProposalFailed is the error of a unary call without a request id whose command failed. next tells
@@ -237,13 +237,13 @@ func ProposalFailed(ctx context.Context, action, next, leader string, err error)
 	case errors.Is(err, raftstore.ErrNotLeader):
 		return NoLeader(action, leader)
 	case errors.Is(err, raftstore.ErrOverloaded):
-		return Overloaded(action, "too many bytes wait to be committed")
+		return Overloaded(action, "too much data is waiting to be committed")
 	case errors.Is(err, raftstore.ErrClosed):
 		return Stopping()
 	case errors.Is(err, raftstore.ErrUnknown):
-		why := "the leader could not learn whether it was committed"
+		why := "the leader could not confirm that the change was committed"
 		if ctx.Err() != nil {
-			why = "the call ended before its answer"
+			why = "the call ended before its result was known"
 		}
 		return New(coordv1.Reason_REASON_UNKNOWN_OUTCOME, action, why, next, nil)
 	case ctx.Err() != nil:
@@ -257,7 +257,7 @@ func ProposalFailed(ctx context.Context, action, next, leader string, err error)
 func StreamFailed(leader string, nodes []string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrOverloaded):
-		return Overloaded("stream", "too many bytes wait to be committed")
+		return Overloaded("stream", "too much data is waiting to be committed")
 	case errors.Is(err, raftstore.ErrClosed):
 		return Stopping(nodes...)
 	}
@@ -269,7 +269,7 @@ func StreamFailed(leader string, nodes []string, err error) error {
 func CallRefused(session core.SessionID, r machine.Refusal) error {
 	if r == machine.RefusedNotYours {
 		return New(coordv1.Reason_REASON_NOT_YOURS, "session "+session.String(), "the secret is wrong, or the session uses a stream",
-			"give the lease that OpenSession returned", nil)
+			"use the lease that OpenSession returned", nil)
 	}
 	return SessionRefused(session, r)
 }
@@ -281,25 +281,25 @@ func CallFailed(action, leader string, err error) error {
 	case errors.Is(err, raftstore.ErrNotLeader):
 		return NoLeader(action, leader)
 	case errors.Is(err, raftstore.ErrOverloaded):
-		return Overloaded(action, "too many bytes wait to be committed")
+		return Overloaded(action, "too much data is waiting to be committed")
 	case errors.Is(err, raftstore.ErrClosed):
 		return Stopping()
 	}
-	return SafeToRetry(action, "the leader could not learn whether it was committed")
+	return SafeToRetry(action, "the leader could not confirm that the change was committed")
 }
 
 // SafeToRetry is the error of a call that may have taken effect, and that the client can repeat
 // without harm.
 func SafeToRetry(action, why string) error {
-	return New(coordv1.Reason_REASON_NO_LEADER, action, "outcome unknown: "+why, "ask again, under the same request_id if it has one", nil)
+	return New(coordv1.Reason_REASON_NO_LEADER, action, "outcome unknown: "+why, "retry, with the same request_id if the call has one", nil)
 }
 
 // RPCEnded is the error of a call whose client gave up first. If the call waits, it continues to
 // wait.
 func RPCEnded(ctx context.Context, action string) error {
 	code := status.FromContextError(ctx.Err()).Code()
-	return status.Error(code, action+": the RPC ended before its answer, the call goes on until its wait limit; "+
-		"ask again under the same request_id, or cancel it")
+	return status.Error(code, action+": the RPC ended without a result, but the call stays active until its wait limit; "+
+		"retry with the same request_id, or cancel it")
 }
 
 // Restored refuses to open a session for the rest of the wait after a restore, because clients of
@@ -321,7 +321,7 @@ func roundUp(d time.Duration) time.Duration {
 
 // Unexpected is the error for a result that the machine never returns.
 func Unexpected(action string, result any) error {
-	return status.Errorf(codes.Internal, "%s: the machine answered %T %v", action, result, result)
+	return status.Errorf(codes.Internal, "%s: unexpected state machine result %T %v", action, result, result)
 }
 
 // MetaCluster is the key of WRONG_CLUSTER's metadata for the id of the node's cluster.

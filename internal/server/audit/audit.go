@@ -239,11 +239,11 @@ func (w *writer) writeCounts(now time.Time) {
 		}
 	}
 	if w.extra > 0 {
-		w.write(line{Time: formatTime(now), Entry: Entry{Method: "audit", Decision: Refused, Reason: "too many different refusals to list each"}, Count: w.extra})
+		w.write(line{Time: formatTime(now), Entry: Entry{Method: "audit", Decision: Refused, Reason: "too many distinct refusals to list individually"}, Count: w.extra})
 		w.extra = 0
 	}
 	if n := w.log.dropped.Swap(0); n > 0 {
-		w.write(line{Time: formatTime(now), Entry: Entry{Method: "audit", Reason: "entries came faster than they could be written"}, Count: n})
+		w.write(line{Time: formatTime(now), Entry: Entry{Method: "audit", Reason: "entries arrived faster than they could be written"}, Count: n})
 	}
 }
 

@@ -204,14 +204,14 @@ func (c *Client) checkResult(method string, op *keyop.Op, o outcome) error {
 		if u, ok := quota.DecodeUsage(o.Limit); ok { // from version 9 of the machine
 			return refuse(ErrLimit, "%s", s.cfg.Admission.ExplainQuota(c.caller.Load(), u))
 		}
-		return refuse(ErrLimit, "the client has %d keys, or the cluster as many locks as it may have; free some, or give them a TTL", keyop.MaxKeysPerClient)
+		return refuse(ErrLimit, "the client has %d keys, or the cluster has reached its lock limit; delete some keys, or give them a TTL", keyop.MaxKeysPerClient)
 	default:
 		return errInvalid()
 	}
 }
 
 func errInvalid() error {
-	return refuse(ErrInvalid, "a command may have %d keys, a value of %d bytes, and a TTL of %d days",
+	return refuse(ErrInvalid, "a command is limited to %d keys, a value of %d bytes, and a TTL of %d days",
 		keyop.MaxKeys, keyop.MaxValue, keyop.MaxTTL/(24*time.Hour))
 }
 
@@ -223,8 +223,8 @@ func (s *Service) warnOfTwins(address string, op *keyop.Op, keys []keyop.Key) {
 	}
 	other := protocol.DecodeWho(keys[0].Twin).GetMetadata()[whoNode]
 	if other != s.cfg.NodeName && s.warnings.Allow() {
-		s.cfg.Logger.Warn("a Redis client asks several nodes for one lock with the same value. The nodes of a cluster are one Redis server, "+
-			"so a Redlock client never gets its quorum from them: give it one address", "lock", op.Names[0], "client", address, "other_node", other)
+		s.cfg.Logger.Warn("a Redis client is requesting the same lock with the same value from several nodes. A cluster acts as a single Redis server, "+
+			"so a Redlock client can never reach its quorum: configure it with one address", "lock", op.Names[0], "client", address, "other_node", other)
 	}
 }
 

@@ -21,7 +21,7 @@ func (s *Service) Ready() error {
 	case err != nil:
 		return refuse(ErrUnavailable, "%v", err)
 	case s.unreached.Load():
-		return refuse(ErrUnavailable, "this node does not reach the leader")
+		return refuse(ErrUnavailable, "this node cannot reach the leader")
 	case s.cfg.Replica.State().Version < machine.VersionOfKeys:
 		return errTooOld(machine.VersionOfKeys)
 	}

@@ -142,7 +142,7 @@ func (t *leaderTerm) reconcileMember(ctx context.Context, m raftstore.Member, me
 		}
 		// The member has what this node had applied at the last check, so it is not far behind.
 		m.Voter = true
-		t.cfg.Logger.Info("member has caught up and gets a vote", "node", m.ID, "applied", v.peer.Applied)
+		t.cfg.Logger.Info("member has caught up; promoting it to voter", "node", m.ID, "applied", v.peer.Applied)
 		failpoint.Here(failpoint.MemberCaughtUp)
 		return engine.SetMember(ctx, m)
 	case m.Address != AddressOf(m) && isTaken(members, AddressOf(m)):
@@ -191,12 +191,12 @@ func AddressOf(m raftstore.Member) string { return strings.TrimSuffix(m.Address,
 // The old member can never come back.
 func (t *leaderTerm) replace(ctx context.Context, m raftstore.Member, members []raftstore.Member, views map[string]reply) error {
 	if answer, voters := t.countVoters(views, members, m.ID); 2*answer <= voters {
-		t.cfg.Logger.Warn("cannot replace a member that gave up its data: too few voters answer",
+		t.cfg.Logger.Warn("cannot replace a member that discarded its data: too few voters are reachable",
 			"node", views[m.ID].peer.NodeID, "was", m.ID, "answer", answer, "voters", voters)
 		return nil
 	}
 	next := raftstore.Member{ID: views[m.ID].peer.NodeID, Address: AddressOf(m)}
-	t.cfg.Logger.Info("member gave up its data and is replaced", "node", m.ID, "by", next.ID, "at", next.Address)
+	t.cfg.Logger.Info("replacing a member that discarded its data", "node", m.ID, "by", next.ID, "at", next.Address)
 	if m.Address == next.Address {
 		m.Address += replacedMark
 		if err := t.cfg.Log.Engine().SetMember(ctx, m); err != nil {

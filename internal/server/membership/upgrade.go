@@ -44,13 +44,13 @@ func (t *leaderTerm) upgrade(ctx context.Context, members []raftstore.Member, vi
 	switch {
 	case v.manual && now > 1: // a new cluster begins with version 1, and has no release to return to
 		if possible && !t.announced {
-			t.cfg.Logger.Info("all members know a newer version of the machine; because of --manual-upgrade, "+
-				"the cluster uses it after: coordctl upgrade finish", "version", v.common, "in_use", now)
+			t.cfg.Logger.Info("all members support a newer state machine version, but --manual-upgrade is set; "+
+				"to switch, run: coordctl upgrade finish", "version", v.common, "in_use", now)
 		}
 		t.announced = possible
 		return false
 	case possible:
-		t.cfg.Logger.Info("all members know a newer version of the machine, which the cluster uses now", "version", v.common)
+		t.cfg.Logger.Info("all members support a newer state machine version; switching to it", "version", v.common)
 		if _, err := t.propose(ctx, &machine.Upgrade{Version: v.common}); err != nil {
 			t.cfg.Logger.Warn("upgrade", "err", err)
 		}
@@ -67,9 +67,9 @@ func (r *Reconciler) NextVersion(ctx context.Context, now uint64) (uint64, error
 	case v.latest <= now:
 		return now, nil
 	case v.silent != "":
-		return 0, operror.New("", fmt.Sprintf("member %s does not answer", v.silent), fmt.Sprintf("start it with the new coordd, or run: coordctl member rm %s", shell.Operand(v.silent)))
+		return 0, operror.New("", fmt.Sprintf("member %s is unreachable", v.silent), fmt.Sprintf("start it with the new coordd, or run: coordctl member rm %s", shell.Operand(v.silent)))
 	case v.common <= now:
-		return 0, operror.New("", fmt.Sprintf("member %s knows only version %d of the state machine", v.oldest, v.common), "start the new coordd there first")
+		return 0, operror.New("", fmt.Sprintf("member %s supports only version %d of the state machine", v.oldest, v.common), "upgrade coordd on that member first")
 	default:
 		return v.common, nil
 	}

@@ -20,11 +20,11 @@ type lineageRequest interface {
 // checkLineage refuses the same lineages as the machine, whose answer would not say what is wrong.
 func checkLineage(action string, holds []*coordv1.NamedHold) error {
 	if len(holds) > core.MaxLineage {
-		return apierror.Invalid(action, fmt.Sprintf("lineage has %d holds", len(holds)), fmt.Sprintf("name only the latest %d", core.MaxLineage))
+		return apierror.Invalid(action, fmt.Sprintf("lineage has %d holds", len(holds)), fmt.Sprintf("include only the latest %d", core.MaxLineage))
 	}
 	for i, h := range holds {
 		if h.GetSessionId() == 0 || h.GetSeq() == 0 {
-			return apierror.Invalid(action, fmt.Sprintf("lineage[%d] lacks session_id or seq", i), "take them from the lease and the answer of that hold")
+			return apierror.Invalid(action, fmt.Sprintf("lineage[%d] lacks session_id or seq", i), "copy them from the hold's lease and from the response that granted it")
 		}
 		same := func(o *coordv1.NamedHold) bool {
 			return o.GetSessionId() == h.GetSessionId() && o.GetSeq() == h.GetSeq()
@@ -45,7 +45,7 @@ func explainDeadlock(cycle []machine.CycleWait) explanation {
 		parts = append(parts, cycleWaitText(&cycle[i]))
 		u.details = append(u.details, EncodeCycleWait(&cycle[i]))
 	}
-	u.cause, u.hint = strings.Join(parts, "; "), "release what the others wait for, then ask again"
+	u.cause, u.hint = strings.Join(parts, "; "), "release what the others are waiting for, then retry"
 	return u
 }
 
@@ -56,7 +56,7 @@ func cycleWaitText(w *machine.CycleWait) string {
 	}
 	text += " waits for " + refText(w.Wants)
 	if w.Skipped > 0 {
-		text += fmt.Sprintf("; %d more calls wait", w.Skipped)
+		text += fmt.Sprintf("; %d more calls are waiting", w.Skipped)
 	}
 	return text
 }

@@ -52,13 +52,13 @@ func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 		return nil, apierror.Invalid("attach", "instance is 0", "use a random number")
 	}
 	if out.Epoch == 0 {
-		return nil, apierror.Invalid("attach", "epoch is 0", "begin with 1 and raise it with each Attach")
+		return nil, apierror.Invalid("attach", "epoch is 0", "start at 1 and increase it with each Attach")
 	}
 	if out.Session != 0 && out.Replaces != 0 {
 		return nil, apierror.Invalid("attach", "session_id and replaces_id are both set", "set only one of them")
 	}
 	if n := len(a.GetReplacesSecret()); out.Replaces != 0 && n != SecretSize {
-		return nil, apierror.Invalid("attach", fmt.Sprintf("replaces_secret has %d bytes, not %d", n, SecretSize), "give the secret of the session that is replaced")
+		return nil, apierror.Invalid("attach", fmt.Sprintf("replaces_secret has %d bytes, not %d", n, SecretSize), "use the secret of the session being replaced")
 	}
 	var err error
 	if out.Wanted, err = parseRanges("wanted", a.GetWanted()); err != nil {
@@ -123,7 +123,7 @@ func CheckMaxTTL(action string, ttl int64, most time.Duration) error {
 	if most == 0 || ttl <= int64(most) {
 		return nil
 	}
-	return apierror.Invalid(action, fmt.Sprintf("ttl is %v", time.Duration(ttl)), fmt.Sprintf("choose at most %v, which is --max-ttl of coordd", most))
+	return apierror.Invalid(action, fmt.Sprintf("ttl is %v", time.Duration(ttl)), fmt.Sprintf("choose at most %v, the server's --max-ttl", most))
 }
 
 // HashSecret returns the form in which the log has a secret.
@@ -137,7 +137,7 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 		return nil, nil
 	}
 	if len(in) > maxRanges {
-		return nil, apierror.Invalid(field, fmt.Sprintf("there are %d ranges, more than the allowed %d", len(in), maxRanges), "join neighboring ranges")
+		return nil, apierror.Invalid(field, fmt.Sprintf("there are %d ranges, more than the allowed %d", len(in), maxRanges), "merge adjacent ranges")
 	}
 	out := make([]machine.Range, len(in))
 	last := uint64(0)
@@ -145,7 +145,7 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 		first, end := r.GetFirst(), r.GetLast()
 		if first <= last || end < first {
 			return nil, apierror.Invalid(field, fmt.Sprintf("range %d to %d is empty, or does not begin after %d", first, end, last),
-				"sort and join the ranges")
+				"sort and merge the ranges")
 		}
 		out[i], last = machine.Range{First: core.Seq(first), Last: core.Seq(end)}, end
 	}
@@ -163,7 +163,7 @@ type FrameParser struct {
 // The frame is valid until p changes. Call RestrictFrame before it is proposed.
 func (p *FrameParser) Parse(session core.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
 	if n := len(in.GetOps()); n > maxOps {
-		return nil, apierror.Invalid("frame", fmt.Sprintf("it has %d ops, more than the allowed %d", n, maxOps), "send the rest in another frame")
+		return nil, apierror.Invalid("frame", fmt.Sprintf("the frame has %d ops, more than the allowed %d", n, maxOps), "send the rest in another frame")
 	}
 	acked, err := parseRanges("acknowledged", in.GetAcknowledged())
 	if err != nil {

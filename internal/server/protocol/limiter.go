@@ -48,7 +48,7 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 		return checkTokens(action, n, in.GetBucket())
 	case coordv1.LimiterVerb_LIMITER_VERB_CANCEL:
 		if len(in.GetReservation()) != machine.ReservationSize {
-			return apierror.Invalid(action, "reservation is malformed", "give the one that ReserveTokens returned")
+			return apierror.Invalid(action, "reservation is malformed", "use the one that ReserveTokens returned")
 		}
 		return nil
 	case coordv1.LimiterVerb_LIMITER_VERB_ADJUST:
@@ -58,7 +58,7 @@ func CheckLimiterOp(action string, in *coordv1.LimiterOp) error {
 		return checkBucket(action, in.GetBucket())
 	default:
 		if in.NewRate == nil && in.NewBurst == nil {
-			return apierror.Invalid(action, "the call changes nothing", "give a rate, a burst or both")
+			return apierror.Invalid(action, "the call changes nothing", "specify a rate, a burst or both")
 		}
 		return checkBucket(action, &coordv1.TokenBucket{Rate: in.GetNewRate(), Burst: in.GetNewBurst()})
 	}
@@ -74,7 +74,7 @@ func checkTokens(action string, count int64, b *coordv1.TokenBucket) error {
 
 func checkBucket(action string, b *coordv1.TokenBucket) error {
 	if !core.NewRate(b.GetRate()).Valid() {
-		return apierror.Invalid(action, fmt.Sprintf("rate is %v", b.GetRate()), "choose 0 or more tokens a second")
+		return apierror.Invalid(action, fmt.Sprintf("rate is %v", b.GetRate()), "choose 0 or more tokens per second")
 	}
 	return CheckCount(action, "burst", b.GetBurst())
 }
@@ -89,7 +89,7 @@ func EncodeBucket(kind core.Kind, stored bool, t *core.Properties) *coordv1.Toke
 
 // limiterState says why nobody can take tokens now.
 func limiterState(d *machine.Description) string {
-	text := fmt.Sprintf("it has %.0f of %d tokens and gains %g a second", math.Floor(d.Tokens), d.Limit, d.Rate.PerSecond())
+	text := fmt.Sprintf("it has %.0f of %d tokens and gains %g per second", math.Floor(d.Tokens), d.Limit, d.Rate.PerSecond())
 	if d.Waiting > 0 {
 		text += fmt.Sprintf(", %d ahead", d.Waiting)
 	}
@@ -106,12 +106,12 @@ func bucketMismatchText(a core.Arm, burst int64, stored func(core.Object) core.P
 	if t.Resized || t.Limit != burst || t.Limit == a.Limit && t.Rate == a.Rate {
 		return "", ""
 	}
-	return fmt.Sprintf("limiter %s has rate %g and burst %d", a.On.Name, t.Rate.PerSecond(), burst), "use that bucket, or leave the bucket out, or change it with SetLimiter"
+	return fmt.Sprintf("limiter %s has rate %g and burst %d", a.On.Name, t.Rate.PerSecond(), burst), "use that bucket, omit the bucket, or change it with SetLimiter"
 }
 
 const (
-	aboveBurst         = "the call asks for more tokens than the burst, %d"
-	aboveBurstHint     = "raise the burst, or ask for fewer"
+	aboveBurst         = "the call requests more tokens than the burst of %d"
+	aboveBurstHint     = "raise the burst, or request fewer"
 	unknownLimiter     = "there is no limiter with this name, and the call has no bucket to create one"
-	unknownLimiterHint = "give a rate and a burst"
+	unknownLimiterHint = "specify a rate and a burst"
 )

@@ -22,7 +22,7 @@ import (
 
 // UnderAnotherID ends the text of each refusal that the machine remembers for the request id: a
 // retry with the same id gets the same answer again.
-const UnderAnotherID = ", under another request_id"
+const UnderAnotherID = " (use a new request_id)"
 
 // An explanation says why the machine refused a call, for people and for programs.
 type explanation struct {
@@ -38,7 +38,7 @@ type explanation struct {
 func RefusalError(action string, c *machine.Call, o *Outcome, stored func(core.Object) core.Properties) error {
 	u := explain(&c.Op, o, stored)
 	if u.reason == coordv1.Reason_REASON_UNSPECIFIED {
-		return status.Errorf(codes.Internal, "%s: the machine answered %v", action, o.Code)
+		return status.Errorf(codes.Internal, "%s: unexpected state machine result %v", action, o.Code)
 	}
 	if u.reason != coordv1.Reason_REASON_CLOSED && u.reason != coordv1.Reason_REASON_CUT_SHORT {
 		u.hint += UnderAnotherID // no other call helps with a closed channel or a round that was cut short
@@ -59,10 +59,10 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 		return explainMismatch(op, o.Value, stored)
 	case core.Over:
 		return explanation{coordv1.Reason_REASON_CALL_OVER, "the call with this request_id has ended: its hold was released or its wait canceled",
-			"ask again", nil, nil}
+			"retry", nil, nil}
 	case core.Revoked:
-		return explanation{coordv1.Reason_REASON_CALL_OVER, "an operator has taken the hold away, and another client may have had the object since",
-			"ask again in a new session", nil, nil}
+		return explanation{coordv1.Reason_REASON_CALL_OVER, "an operator revoked the hold, and another client may have held the object since",
+			"retry in a new session", nil, nil}
 	case core.Invalid:
 		cause, hint := invalidText(op, o.Value)
 		return explanation{coordv1.Reason_REASON_INVALID, cause, hint, value, nil}
@@ -73,21 +73,21 @@ func explain(op *machine.Op, o *Outcome, stored func(core.Object) core.Propertie
 		return explainLimit(o.Value)
 	case core.Full:
 		value[apierror.MetaLimit] = apierror.LimitCalls
-		return explanation{coordv1.Reason_REASON_LIMIT, fmt.Sprintf("the session has %d calls that wait or hold, the most allowed", o.Value),
-			"end some, then ask again", value, nil}
+		return explanation{coordv1.Reason_REASON_LIMIT, fmt.Sprintf("the session has reached its limit of %d waiting or holding calls", o.Value),
+			"end some, then retry", value, nil}
 	case core.Closed:
 		cause, hint := closedText(op, o.Arm)
 		return explanation{coordv1.Reason_REASON_CLOSED, cause, hint, armMetadata(op, o), nil}
 	case core.CutShort:
-		return explanation{coordv1.Reason_REASON_CUT_SHORT, "the counter is zero because a session ended before it called Done for all that it added",
-			"check which work is not finished, and use a wait group with another name", armMetadata(op, o), nil}
+		return explanation{coordv1.Reason_REASON_CUT_SHORT, "the counter is zero because a session ended before calling Done for all of its tasks",
+			"check which tasks are unfinished, and use a wait group with a different name", armMetadata(op, o), nil}
 	case core.Deadlock:
 		return explainDeadlock(o.Cycle)
 	case core.Forbidden: // only on streams; package admission refuses other calls
-		return explanation{reason: coordv1.Reason_REASON_FORBIDDEN, cause: "the caller has no right to do this", hint: "ask for it, then ask again"}
+		return explanation{reason: coordv1.Reason_REASON_FORBIDDEN, cause: "the caller lacks permission for this operation", hint: "obtain the permission, then retry"}
 	case core.Granted, core.Done:
 		return explanation{coordv1.Reason_REASON_INVALID, "this request_id was used for another kind of call",
-			"ask again", nil, nil}
+			"retry", nil, nil}
 	default:
 		return explanation{}
 	}
@@ -103,16 +103,16 @@ func armMetadata(op *machine.Op, o *Outcome) map[string]string {
 
 // explainBusy says who holds the object. The machine does not remember that for a retry.
 func explainBusy(op *machine.Op, o *Outcome) explanation {
-	u := explanation{reason: coordv1.Reason_REASON_BUSY, cause: "it was not free", hint: "ask again, or without try"}
+	u := explanation{reason: coordv1.Reason_REASON_BUSY, cause: "the object was not available", hint: "retry, or omit try to wait"}
 	switch d := o.Description; {
 	case op.Type == machine.OpDelete:
-		u.cause, u.hint = fmt.Sprintf("it is in use: %d calls hold it, wait for it or have an element or a shard of it", o.Value), "end them, then ask again"
+		u.cause, u.hint = fmt.Sprintf("it is in use: %d calls are waiting for it or holding it, one of its elements or one of its shards", o.Value), "end them, then retry"
 	case op.Type == machine.OpResize:
-		u.cause, u.hint = fmt.Sprintf("it belongs to a set of shards, %d of which are held", o.Value), "stop all workers, then ask again"
+		u.cause, u.hint = fmt.Sprintf("it belongs to a set of shards, %d of which are held", o.Value), "stop all workers, then retry"
 	case op.Type == machine.OpRedrive:
-		u.cause, u.hint = "the channel is full", "receive some of its elements, then ask again"
+		u.cause, u.hint = "the channel is full", "receive some of its elements, then retry"
 	case d != nil:
-		u.cause, u.hint = "would wait"+obstacles(d), "ask again, or without try"
+		u.cause, u.hint = "would wait"+obstacles(d), "retry, or omit try to wait"
 		u.details = []proto.Message{EncodeDescription(d)}
 	}
 	return u
@@ -131,7 +131,7 @@ func obstacles(d *machine.Description) string {
 	case core.Limiter:
 		return ": " + limiterState(d)
 	case core.WaitGroup:
-		return fmt.Sprintf(": it counts %d", d.Held)
+		return fmt.Sprintf(": its counter is %d", d.Held)
 	default:
 	}
 	var b strings.Builder
@@ -145,7 +145,7 @@ func obstacles(d *machine.Description) string {
 			fmt.Fprintf(&b, " and %d more", len(d.Holders)-i)
 		}
 		if h.LockDelayLeft != 0 && i < maxHoldersNamed {
-			fmt.Fprintf(&b, ", who has left it: its lock-delay or minimum hold lasts %s more", ShortDuration(h.LockDelayLeft))
+			fmt.Fprintf(&b, ", who no longer uses it: its lock-delay or minimum hold expires in %s", ShortDuration(h.LockDelayLeft))
 		}
 	}
 	if d.Waiting > 0 {
@@ -160,7 +160,7 @@ func channelState(d *machine.Description) string {
 	case !d.Stored:
 		return "there is no channel with this name yet"
 	case d.Limit == 0:
-		return "no call waits at its other side"
+		return "no call is waiting on the other side"
 	case d.Delayed+d.Aside > 0:
 		return fmt.Sprintf("it has %d of %d elements, %d of them unacknowledged, %d delayed and %d set aside", d.Held, d.Limit, d.Unacked, d.Delayed, d.Aside)
 	default:
@@ -200,23 +200,23 @@ func ShortDuration(nanos int64) string {
 func timedOutText(op *machine.Op) (cause, hint string) {
 	switch {
 	case op.Type == machine.OpLimiter:
-		return "the limiter would not have the tokens within 366 days", "raise its rate, or ask for fewer"
+		return "the tokens would not be available within 366 days", "raise its rate, or request fewer"
 	case len(op.Wait.Arms) == 1 && op.Wait.Arms[0].On.Kind == core.Limiter:
-		return "the limiter does not have the tokens within the wait limit, and none were taken", "ask again"
+		return "the tokens are not available within the wait limit, and none were taken", "retry"
 	case op.Type == machine.OpCondWait:
-		return "no signal came within the wait limit, or the lock was not free after it, so the lock is not held", "lock it, and check the condition again"
+		return "the wait limit expired while waiting for a signal or reacquiring the lock, so the lock is not held", "lock it, and check the condition again"
 	}
-	return "it was not free within the wait limit", "ask again"
+	return "the object did not become available within the wait limit", "retry"
 }
 
 func closedText(op *machine.Op, arm uint32) (cause, hint string) {
 	switch arms := op.Wait.Arms; {
 	case op.Type == machine.OpClose:
-		return "it is closed already", "receive what is left, or choose another name"
+		return "the channel is already closed", "receive what is left, or choose another name"
 	case int(arm) < len(arms) && arms[arm].Side == core.SideSend:
-		return "the channel " + arms[arm].On.Name + " is closed, and nothing was sent", "send to another"
+		return "the channel " + arms[arm].On.Name + " is closed, and nothing was sent", "send to another channel"
 	case int(arm) < len(arms):
-		return "the channel " + arms[arm].On.Name + " is closed, and nothing more comes", "go on without it"
+		return "the channel " + arms[arm].On.Name + " is closed and has no more elements", "stop receiving from it"
 	default:
 		return "the channel is closed", "use another channel"
 	}
@@ -229,11 +229,11 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 	switch {
 	case value == core.DeadLetterUnfit:
 		u.metadata[apierror.MetaValue] = strconv.FormatInt(value, 10)
-		u.cause, u.hint = "the dead-letter channel is closed, has capacity 0 or has another codec", "name another one"
+		u.cause, u.hint = "the dead-letter channel is closed, has capacity 0 or has a different codec", "choose another one"
 		return u
 	case op.Type == machine.OpRedrive:
 		u.metadata[apierror.MetaCodec] = stored(channel.Named(op.Value)).Codec
-		u.cause, u.hint = "the two channels have different codecs", "check name and dead_letter, then ask again"
+		u.cause, u.hint = "the two channels have different codecs", "check name and dead_letter, then retry"
 		return u
 	case value == core.CodecDiffers:
 		which, codec := "it", ""
@@ -244,7 +244,7 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 			}
 		}
 		u.metadata[apierror.MetaCodec] = codec
-		u.cause, u.hint = fmt.Sprintf("%s has the codec %q", which, codec), "use that codec, or leave the codec out"
+		u.cause, u.hint = fmt.Sprintf("%s has the codec %q", which, codec), "use that codec, or omit the codec"
 		return u
 	}
 	u.metadata[apierror.MetaValue] = strconv.FormatInt(value, 10)
@@ -255,7 +255,7 @@ func explainMismatch(op *machine.Op, value int64, stored func(core.Object) core.
 // sizeMismatchText says which object has value as its capacity, limit or burst.
 func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core.Properties) (cause, hint string) {
 	if op.Type == machine.OpResize {
-		return "the channel was made with capacity 0, which cannot be changed", "choose another name"
+		return "the channel was created with capacity 0, which cannot be changed", "choose another name"
 	}
 	arms := armsOf(op)
 	for _, a := range arms {
@@ -265,7 +265,7 @@ func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core
 	}
 	for _, a := range arms {
 		if a.On.Kind == core.Channel && a.Limit != core.AnyCapacity && a.Limit != value {
-			cause, hint = fmt.Sprintf("channel %s has capacity %d", a.On.Name, value), "use that capacity, or leave the capacity out"
+			cause, hint = fmt.Sprintf("channel %s has capacity %d", a.On.Name, value), "use that capacity, or omit the capacity"
 			if a.Limit != 0 && value != 0 {
 				hint += ", or change it with ResizeChannel"
 			}
@@ -273,7 +273,7 @@ func sizeMismatchText(op *machine.Op, value int64, stored func(core.Object) core
 		}
 	}
 	if hasKind(arms, core.Limiter) && !hasKind(arms, core.Semaphore) {
-		return fmt.Sprintf("the limiter had another bucket, with burst %d", value), "leave the bucket out"
+		return fmt.Sprintf("the limiter had a different bucket, with burst %d", value), "omit the bucket"
 	}
 	return fmt.Sprintf("its limit is %d", value), "use that limit, or 0 for any limit"
 }
@@ -307,25 +307,25 @@ func invalidText(op *machine.Op, value int64) (cause, hint string) {
 	case machine.OpSetPolicy:
 		return policyWithoutBuffer, policyWithoutBufferHint
 	case machine.OpReleaseSlots:
-		return "hold does not name a call that holds a single semaphore and has all these slots", "correct hold or slots"
+		return "the hold field does not refer to a call that holds all these slots of a single semaphore", "correct hold or slots"
 	case machine.OpRelease:
 		return fmt.Sprintf("count is more than the %d permits that the call holds", value), "correct hold or count"
 	case machine.OpProclaim, machine.OpTransfer:
-		return "leadership does not name a call that leads", "give the request_id of a Campaign"
+		return "the leadership field does not refer to the current leader's call", "use the request_id of a Campaign"
 	case machine.OpAdd:
 		if op.N > 0 {
-			return fmt.Sprintf("the counter would be above %d", value), "add less"
+			return fmt.Sprintf("the counter would exceed %d", value), "add less"
 		}
 		return fmt.Sprintf("the counter is %d and would become negative", value), "subtract at most that much"
 	case machine.OpComplete:
-		return "run does not name a call that runs the function", "give the request_id of a Begin"
+		return "the run field does not refer to a call that is running the function", "use the request_id of a Begin"
 	case machine.OpAck, machine.OpNack:
 		if op.Permanent {
-			return "permanent needs the delivery of a channel that has a dead-letter channel", "call SetRetryPolicy first, or leave permanent out"
+			return "permanent is allowed only if the channel has a dead-letter channel", "call SetRetryPolicy first, or omit permanent"
 		}
-		return "delivery does not name a call that has an element", "give the request_id of a Receive with acknowledge"
+		return "the delivery field does not refer to a call that holds an element", "use the request_id of a Receive with acknowledge"
 	case machine.OpCondWait:
-		return "hold does not name a call that holds this lock exclusively", "give the request_id of its Lock"
+		return "the hold field does not refer to a call that holds this lock exclusively", "use the request_id of its Lock"
 	case machine.OpDelete:
 		return "objects of this kind store nothing that could be deleted", "ask the holders to release it"
 	default:
@@ -344,7 +344,7 @@ func invalidWaitText(arms []core.Arm, value int64) (cause, hint string) {
 			return delayWithoutBuffer, delayWithoutBufferHint
 		}
 	}
-	return fmt.Sprintf("the call asks for more than the limit, %d", value), "raise the limit, or ask for less"
+	return fmt.Sprintf("the call requests more than the limit of %d", value), "raise the limit, or request less"
 }
 
 func notFoundText(op *machine.Op) (cause, hint string) {
@@ -352,29 +352,29 @@ func notFoundText(op *machine.Op) (cause, hint string) {
 	case machine.OpWait:
 		switch {
 		case !hasKind(op.Wait.Arms, core.Limiter):
-			return "there is no semaphore with this name, and the call has no limit to create one", "give a limit"
+			return "there is no semaphore with this name, and the call has no limit to create one", "specify a limit"
 		case hasKind(op.Wait.Arms, core.Semaphore):
-			return "a semaphore or a limiter does not exist", "give each its limit or bucket"
+			return "a semaphore or a limiter does not exist", "specify a limit or bucket for each"
 		}
 		return unknownLimiter, unknownLimiterHint
 	case machine.OpLimiter:
 		return unknownLimiter, unknownLimiterHint
 	case machine.OpRedrive:
-		return "there is no channel with this name", "create it with SetRetryPolicy, then ask again"
+		return "there is no channel with this name", "create it with SetRetryPolicy, then retry"
 	case machine.OpClose, machine.OpSetPolicy:
-		return "there is no channel with this name, and the call has no capacity to create one", "give a capacity"
+		return "there is no channel with this name, and the call has no capacity to create one", "specify a capacity"
 	case machine.OpResize:
-		return "there is no channel with this name", "create it with a Send that has the capacity"
+		return "there is no channel with this name", "create it with a Send that specifies a capacity"
 	case machine.OpDelete:
 		return "there is nothing with this name to delete", "check the name with ListObjects"
 	case machine.OpTransfer:
-		return "the call that leadership names does not lead, or the session in to_session_id has no candidate that waits", "check both with DescribeObject, then ask again"
+		return "the call in the leadership field is not the leader, or the session in to_session_id has no waiting candidate", "check both with DescribeObject, then retry"
 	case machine.OpAck, machine.OpNack:
-		return "the call that delivery names has no unacknowledged element any more", "leave the element to its next receiver"
+		return "the delivery no longer has an unacknowledged element", "leave the element to its next receiver"
 	case machine.OpComplete:
-		return "the call that run names does not run the function any more", "call Begin again to run it or to get its result"
+		return "the call in the run field is no longer running the function", "call Begin again to run it or to get its result"
 	default:
-		return "the call that this one refers to holds nothing: it waits, has ended or never existed", "repeat that call with its own request_id to learn its result, then ask again"
+		return "the referenced call holds nothing: it is still waiting, has ended or never existed", "resend that call with its original request_id to get its result, then retry this one"
 	}
 }
 

@@ -25,17 +25,17 @@ func explainLimit(value int64) explanation {
 func LimitText(value int64) (name, cause, hint string) {
 	switch value {
 	case table.MaxEntries:
-		name, cause, hint = "object", "the map has %d entries, the most that one may have", "delete some, then ask again"
+		name, cause, hint = "object", "the map has reached its limit of %d entries", "delete some, then retry"
 	case table.MaxBytes:
-		name, cause, hint = "object", "a map may have at most %d bytes", "delete entries, then ask again"
+		name, cause, hint = "object", "a map may have at most %d bytes", "delete entries, then retry"
 	case machine.MaxWaiters:
-		name, cause, hint = apierror.LimitWaiters, "%d calls wait for this object, the most allowed", "retry later"
+		name, cause, hint = apierror.LimitWaiters, "the object has reached its limit of %d waiters", "retry later"
 	case latch.MaxShares:
-		name, cause, hint = "session", "the session has unfinished work in %d wait groups, the most allowed", "finish some, then ask again"
+		name, cause, hint = "session", "the session has reached its limit of %d wait groups with unfinished tasks", "finish some, then retry"
 	case lock.MaxSlotRanges:
-		name, cause, hint = apierror.LimitWaits, "the client holds %d ranges of slots, the most allowed", "release permits by their count"
+		name, cause, hint = apierror.LimitWaits, "the client has reached its limit of %d slot ranges", "release permits by count instead"
 	default: // a retry before version 9 of the machine, which does not remember the resource
-		name, cause, hint = "cluster", "the cluster has reached a limit of %d", "see coordctl usage, then ask again"
+		name, cause, hint = "cluster", "the cluster has reached a limit of %d", "see coordctl usage, then retry"
 	}
 	return name, fmt.Sprintf(cause, value), hint
 }

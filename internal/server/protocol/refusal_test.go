@@ -125,7 +125,7 @@ func TestReasonsOfOutcomes(t *testing.T) {
 			}
 			message := status.Convert(err).Message()
 			final := code == core.Closed || code == core.CutShort
-			if _, ok := want[code]; ok && strings.HasSuffix(message, ", under another request_id") == final {
+			if _, ok := want[code]; ok && strings.HasSuffix(message, " (use a new request_id)") == final {
 				t.Errorf("code %d of op %d has the message %q", code, op, message)
 			}
 		}

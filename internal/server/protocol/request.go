@@ -26,11 +26,11 @@ const defaultWaitLimit = 30 * time.Second
 // ParseLease returns a call for the session of a lease.
 func ParseLease(action string, l *coordv1.Lease) (*machine.Call, error) {
 	if l.GetSessionId() == 0 {
-		return nil, apierror.Invalid(action, "lease has no session_id", "give the lease that OpenSession returned")
+		return nil, apierror.Invalid(action, "lease has no session_id", "use the lease that OpenSession returned")
 	}
 	if n := len(l.GetSecret()); n != SecretSize {
 		return nil, apierror.Invalid(action, fmt.Sprintf("the lease's secret has %d bytes, not %d", n, SecretSize),
-			"give the lease that OpenSession returned")
+			"use the lease that OpenSession returned")
 	}
 	return &machine.Call{Session: core.SessionID(l.GetSessionId()), Secret: HashSecret(l.GetSecret())}, nil
 }
@@ -60,9 +60,9 @@ func ParseCallAbout(action string, l *coordv1.Lease, request, field, target stri
 func CheckRequestID(action, field, id string) error {
 	switch {
 	case id == "" && field == "request_id":
-		return apierror.Invalid(action, "request_id is empty", "choose an id for each call, and keep it for its retries")
+		return apierror.Invalid(action, "request_id is empty", "choose a unique id for each call, and reuse it for retries")
 	case id == "":
-		return apierror.Invalid(action, field+" is empty", "give the request_id of the call that this one refers to")
+		return apierror.Invalid(action, field+" is empty", "use the request_id of the call that this one refers to")
 	}
 	if len(id) > session.MaxRequestID {
 		return apierror.Invalid(action, fmt.Sprintf("%s has %d bytes, more than the allowed %d", field, len(id), session.MaxRequestID), "shorten it")
@@ -78,7 +78,7 @@ func checkNameIn(action, field, name string) error {
 	if core.ValidName(name) {
 		return nil
 	}
-	const rule = "a name has 1 to 256 bytes of UTF-8 and no control characters; correct it"
+	const rule = "a name must be 1 to 256 bytes of UTF-8 without control characters"
 	switch {
 	case name == "":
 		return apierror.Invalid(action, field+" is empty", rule)
@@ -177,11 +177,11 @@ func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err erro
 	}
 	switch {
 	case w.MinHold != 0 && slices.ContainsFunc(w.Arms, func(a core.Arm) bool { return a.On.Kind != core.Lock }):
-		return apierror.Invalid(action, "min_hold applies only if all arms are locks", "leave it out")
+		return apierror.Invalid(action, "min_hold applies only if all arms are locks", "omit it")
 	case w.Group == "":
 		return nil
 	case len(w.Arms) != 1 || w.Arms[0].On.Kind != core.Semaphore:
-		return apierror.Invalid(action, "group applies only to a single arm of a semaphore", "leave it out")
+		return apierror.Invalid(action, "group applies only to a single arm of a semaphore", "omit it")
 	}
 	return checkNameIn(action, "group", w.Group)
 }
@@ -189,7 +189,7 @@ func parseHoldOptions(action string, req WaitRequest, w *machine.Wait) (err erro
 // ParseLocks returns arms for locks, sorted by name. Each name may appear once.
 func ParseLocks(action string, names []string, shared bool) ([]core.Arm, error) {
 	if n := len(names); n == 0 || n > core.MaxArms {
-		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d names", n), fmt.Sprintf("give 1 to %d", core.MaxArms))
+		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d names", n), fmt.Sprintf("specify 1 to %d", core.MaxArms))
 	}
 	names = slices.Sorted(slices.Values(names))
 	arms := make([]core.Arm, len(names))
@@ -216,7 +216,7 @@ func CallName(verb, name string) string {
 // ParseSelectArms converts the arms of a Select and keeps their order.
 func ParseSelectArms(action string, in []*coordv1.Arm) ([]core.Arm, error) {
 	if n := len(in); n == 0 || n > core.MaxArms {
-		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d arms", n), fmt.Sprintf("give 1 to %d", core.MaxArms))
+		return nil, apierror.Invalid(action, fmt.Sprintf("the call has %d arms", n), fmt.Sprintf("specify 1 to %d", core.MaxArms))
 	}
 	arms := appendArms(make([]core.Arm, 0, len(in)), in)
 	for i := range arms {
@@ -268,7 +268,7 @@ func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 	case core.WaitGroup:
 	case core.Once:
 		if only.Side = a.Side; a.Side != core.SideNone && a.Side != core.SideRecv {
-			err = apierror.Invalid(action, fmt.Sprintf("arm %d of a once has side %v", i, in.GetSide()), "leave the side out, or use SIDE_RECEIVE to get only the result")
+			err = apierror.Invalid(action, fmt.Sprintf("arm %d of a once has side %v", i, in.GetSide()), "omit the side, or use SIDE_RECEIVE to get only the result")
 		}
 	case core.Channel:
 		only.Side, only.Ack, only.Value, only.Limit, only.Codec = a.Side, a.Ack, a.Value, a.Limit, a.Codec
@@ -283,7 +283,7 @@ func checkArm(action string, i int, in *coordv1.Arm, a *core.Arm) error {
 		err = apierror.Invalid(action, fmt.Sprintf("arm %d is of kind %v, which cannot be an arm", i, in.GetKind()), "choose another kind")
 	}
 	if err == nil && (*a != only || misplaced) {
-		err = apierror.Invalid(action, fmt.Sprintf("arm %d has a field that does not apply to a %s", i, a.On.Kind.String()), "leave it out")
+		err = apierror.Invalid(action, fmt.Sprintf("arm %d has a field that does not apply to a %s", i, a.On.Kind.String()), "omit it")
 	}
 	return err
 }
@@ -309,7 +309,7 @@ func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec
 		return a, err
 	}
 	if capacity != nil && a.Limit < 0 {
-		return a, apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose 0 to %d, or leave it out for any capacity", channel.MaxCapacity))
+		return a, apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose 0 to %d, or omit it for any capacity", channel.MaxCapacity))
 	}
 	return a, CheckChannelArm(action, nil, &a)
 }
@@ -318,13 +318,13 @@ func ParseChannelArm(action, name string, side core.Side, capacity *int64, codec
 func CheckChannelArm(action string, element []byte, a *core.Arm) error {
 	switch {
 	case a.Side != core.SideSend && a.Side != core.SideRecv:
-		return apierror.Invalid(action, "an arm of a channel has no side", "choose SIDE_SEND or SIDE_RECEIVE")
+		return apierror.Invalid(action, "a channel arm has no side", "choose SIDE_SEND or SIDE_RECEIVE")
 	case a.Limit < core.AnyCapacity || a.Limit > channel.MaxCapacity:
 		return apierror.Invalid(action, fmt.Sprintf("capacity is %d", a.Limit), fmt.Sprintf("choose 0 to %d, or %d for any capacity", channel.MaxCapacity, core.AnyCapacity))
 	case a.Side == core.SideSend && a.Ack:
-		return apierror.Invalid(action, "a send has acknowledge, which only a receive can have", "leave it out")
+		return apierror.Invalid(action, "acknowledge is not allowed on a send", "omit it")
 	case a.Side == core.SideRecv && len(element) > 0:
-		return apierror.Invalid(action, "a receive has an element, which only a send can have", "leave it out")
+		return apierror.Invalid(action, "element is not allowed on a receive", "omit it")
 	case a.Ack && a.Limit == 0:
 		return apierror.Invalid(action, "a channel with capacity 0 has no elements to acknowledge", "choose a capacity of 1 or more")
 	}
@@ -337,7 +337,7 @@ func CheckChannelArm(action string, element []byte, a *core.Arm) error {
 // CheckCodec checks the name of a codec, which may be empty.
 func CheckCodec(action, codec string, limit int) error {
 	if len(codec) > limit || codec != "" && !core.ValidName(codec) {
-		return apierror.Invalid(action, fmt.Sprintf("codec is not at most %d bytes of UTF-8 without control characters", limit), "correct it")
+		return apierror.Invalid(action, fmt.Sprintf("codec must be at most %d bytes of UTF-8 without control characters", limit), "correct it")
 	}
 	return nil
 }
@@ -368,11 +368,11 @@ func ParseObject(action string, kind coordv1.Kind, name string) (core.Object, er
 	on := core.Object{Kind: ParseKind(kind), Name: name}
 	switch {
 	case kind == coordv1.Kind_KIND_UNSPECIFIED:
-		return on, apierror.Invalid(action, "kind is missing", "give the kind of the object")
+		return on, apierror.Invalid(action, "kind is missing", "specify the kind of the object")
 	case on.Kind == UnknownKind:
 		return on, apierror.Invalid(action, fmt.Sprintf("kind %d is not known to this version", kind), "choose another")
 	case !core.ValidName(name):
-		return on, apierror.Invalid(action, fmt.Sprintf("name is not 1 to %d bytes of UTF-8 without control characters", core.MaxName), "correct it")
+		return on, apierror.Invalid(action, fmt.Sprintf("name must be 1 to %d bytes of UTF-8 without control characters", core.MaxName), "correct it")
 	}
 	return on, nil
 }
@@ -398,7 +398,7 @@ func CallNameOfArms(verb string, arms []*coordv1.Arm) string {
 func ParseIdleTimeout(action string, d *durationpb.Duration) (int64, error) {
 	n := Nanos(d)
 	if n != 0 && (n < int64(core.MinIdleTimeout) || n > int64(core.MaxKeep)) {
-		return 0, apierror.Invalid(action, fmt.Sprintf("idle_timeout is %v", d.AsDuration()), "choose 1s to 3660 days, or leave it out")
+		return 0, apierror.Invalid(action, fmt.Sprintf("idle_timeout is %v", d.AsDuration()), "choose 1s to 3660 days, or omit it")
 	}
 	return n, nil
 }

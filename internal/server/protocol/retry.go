@@ -31,7 +31,7 @@ func CheckRetryPolicy(action string, a *core.Arm, p *coordv1.RetryPolicy) error 
 	case a.Limit == 0:
 		return apierror.Invalid(action, policyWithoutBuffer, policyWithoutBufferHint)
 	case longest != 0 && longest < first:
-		return apierror.Invalid(action, "max_backoff is shorter than backoff", "raise it, or leave it out")
+		return apierror.Invalid(action, "max_backoff is shorter than backoff", "raise it, or omit it")
 	case p.GetMaxAttempts() < 0:
 		return CheckCount(action, "max_attempts", p.GetMaxAttempts())
 	case p.GetMaxAttempts() > 0 || p.GetDeadLetter() != "":
@@ -44,7 +44,7 @@ func CheckRetryPolicy(action string, a *core.Arm, p *coordv1.RetryPolicy) error 
 func CheckDeadLetter(action, name, deadLetter string) error {
 	switch deadLetter {
 	case "":
-		return apierror.Invalid(action, "dead_letter is empty", "name the channel for the elements that are given up")
+		return apierror.Invalid(action, "dead_letter is empty", "specify the channel for elements that run out of attempts")
 	case name:
 		return apierror.Invalid(action, "dead_letter is the channel itself", "name another channel")
 	}
@@ -57,7 +57,7 @@ func ParseDelay(action string, delay *durationpb.Duration, a *core.Arm) (err err
 	case a.After == 0:
 		return err
 	case a.Side != core.SideSend:
-		return apierror.Invalid(action, "a receive has a delay, which only a send can have", "leave it out")
+		return apierror.Invalid(action, "delay is not allowed on a receive", "omit it")
 	case a.Limit == 0:
 		return apierror.Invalid(action, delayWithoutBuffer, delayWithoutBufferHint)
 	}
@@ -66,7 +66,7 @@ func ParseDelay(action string, delay *durationpb.Duration, a *core.Arm) (err err
 
 // Refusals that the server gives if the call names the capacity, and otherwise the machine.
 const (
-	delayWithoutBuffer      = "a channel with capacity 0 cannot keep a delayed element"
+	delayWithoutBuffer      = "a channel with capacity 0 cannot store a delayed element"
 	delayWithoutBufferHint  = "send without delay"
 	policyWithoutBuffer     = "a channel with capacity 0 has no elements to retry"
 	policyWithoutBufferHint = "use a channel with a capacity of 1 or more"

@@ -163,12 +163,12 @@ func (s State) RestoreWait() error {
 	if wait == 0 {
 		return nil
 	}
-	return fmt.Errorf("restored from a backup: no session opens before %s, in %s; %s",
+	return fmt.Errorf("restored from a backup: no session can open before %s, in %s; %s",
 		s.OpensAt.UTC().Format(time.RFC3339), (wait + time.Second - 1).Truncate(time.Second), skipAdvice)
 }
 
 // skipAdvice tells an operator how to end the wait after a restore.
-const skipAdvice = "if no node and no client of the old cluster runs any more, run: coordctl snapshot skip-wait"
+const skipAdvice = "if all nodes and clients of the old cluster have stopped, run: coordctl snapshot skip-wait"
 
 // Unused reports whether a log entry leaves the cluster unused: its commands only found the
 // cluster, maintain its nodes, or read.

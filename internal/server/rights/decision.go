@@ -28,11 +28,11 @@ type Decision struct {
 // Explain is Authorize for people: it also names the rule that decides.
 func (r *Rights) Explain(principal string, v Verb, on Resource) Decision {
 	by, refusal := r.policy().decide(principal, v, on)
-	d := Decision{Allowed: refusal == "", Reason: cmp.Or(refusal, fmt.Sprintf("a rule of %s allows %s of %s", principal, v, on))}
+	d := Decision{Allowed: refusal == "", Reason: cmp.Or(refusal, fmt.Sprintf("a rule for %s allows %s on %s", principal, v, on))}
 	if by != nil {
 		d.Rule, d.Line = by.String(), by.line
 		if !d.Allowed && !by.deny {
-			d.Reason += ", since only the most specific rule counts"
+			d.Reason += ", since only the most specific rule applies"
 		}
 	}
 	return d
@@ -56,10 +56,10 @@ func ParseRight(verb, resource string) (v Verb, on Resource, err error) {
 	}
 	on.Name, on.Prefix = strings.CutSuffix(name, "*")
 	if fault := nameFault(on.Name); fault != "" {
-		return v, on, operror.New("", fault, "give a name, or a prefix that ends with *")
+		return v, on, operror.New("", fault, "specify a name, or a prefix that ends with *")
 	}
 	if on.Kind == AnyKind && !on.Prefix {
-		return v, on, operror.New("", "a single name needs a kind", "give one, or a prefix that ends with *")
+		return v, on, operror.New("", "a single name needs a kind", "specify one, or a prefix that ends with *")
 	}
 	return v, on, nil
 }
@@ -80,24 +80,24 @@ func (p *policy) decide(principal string, v Verb, on Resource) (by *rule, refusa
 	rules, ok := p.principals[principal]
 	switch {
 	case on.Kind > AnyKind || v > Admin:
-		return nil, "no rule is about that"
+		return nil, "no rule covers this resource"
 	case !ok:
-		return nil, cmp.Or(principal, "the caller") + " is no principal here"
+		return nil, cmp.Or(principal, "the caller") + " is not a known principal"
 	}
 	allowed, by := rules.decide(v, on)
 	switch {
 	case allowed:
 		return by, ""
 	case by.denies():
-		return by, fmt.Sprintf("a rule of %s denies %s of %s", principal, v, on)
+		return by, fmt.Sprintf("a rule for %s denies %s on %s", principal, v, on)
 	}
-	refusal = fmt.Sprintf("no rule of %s allows %s of %s", principal, v, on)
+	refusal = fmt.Sprintf("no rule for %s allows %s on %s", principal, v, on)
 	ofJob := rules.ruleForJob(v, on)
 	switch {
 	case ofJob == nil || by.isForCron():
 		return by, refusal
 	case slices.ContainsFunc(p.cronUsers, func(other *ruleSet) bool { return other != rules && other.hasOnlyJob(on) }):
-		return nil, refusal + ", which a rule for " + cronPrefix + " gives to another principal"
+		return nil, refusal + ", which a rule for " + cronPrefix + " grants to another principal"
 	}
 	return ofJob, ""
 }

@@ -211,7 +211,7 @@ func (p *parser) token(at place, principal string, in tokenJSON) {
 	p.checkKeys(at, "sha256", "expires")
 	h, ok := parseHash(in.SHA256)
 	if !ok {
-		p.errorf(at.member("sha256"), "it must have %d hexadecimal digits, as coordctl token new prints them", 2*len(h))
+		p.errorf(at.member("sha256"), "it must be %d hexadecimal digits, as printed by coordctl token new", 2*len(h))
 		return
 	}
 	if h == sha256.Sum256(nil) {
@@ -267,7 +267,7 @@ func (p *parser) rules(at place, in []ruleJSON) []rule {
 		}
 		doubt := r.doubt(name)
 		if doubt == "" && !r.hasEffect(out) {
-			doubt = fmt.Sprintf("%q denies nothing that another rule allows; check its kind, verbs, capitals and slashes", name)
+			doubt = fmt.Sprintf("%q denies nothing that another rule allows; check its kind, verbs, capitalization and slashes", name)
 		}
 		p.warn(at.item("rules", i), doubt)
 	}
@@ -287,7 +287,7 @@ func (p *parser) rule(at place, in *ruleJSON) (_ rule, ok bool) {
 		}
 	}
 	if strings.HasSuffix(out.name, "*") {
-		p.errorf(at.member("name"), "%q has more than one star at its end", in.Name)
+		p.errorf(at.member("name"), "%q ends with more than one star", in.Name)
 	}
 	if len(in.Verbs) == 0 {
 		p.errorf(at.member("verbs"), "the rule has no verbs; use read, acquire or admin")
@@ -298,7 +298,7 @@ func (p *parser) rule(at place, in *ruleJSON) (_ rule, ok bool) {
 		case !ok:
 			p.errorf(at.item("verbs", i), "%q is not a verb; use read, acquire or admin", text)
 		case out.verbs.has(v):
-			p.errorf(at.item("verbs", i), "the rule has %s twice", v)
+			p.errorf(at.item("verbs", i), "the rule lists %s twice", v)
 		default:
 			out.verbs.add(v)
 		}

@@ -82,7 +82,7 @@ func TestFaultsAreReported(t *testing.T) {
 		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lock","name":"x**","verbs":["read"]}]}]}`, "more than one star"},
 		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lock","name":"x","verbs":[]}]}]}`, "rules[0].verbs: the rule has no verbs"},
 		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lock","name":"x","verbs":["write"]}]}]}`, `verbs[0]: "write" is not a verb`},
-		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lock","name":"x","verbs":["read","read"]}]}]}`, "the rule has read twice"},
+		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lock","name":"x","verbs":["read","read"]}]}]}`, "the rule lists read twice"},
 		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lock","name":"x","verbs":["read"]},{"kind":"lock","name":"x","verbs":["acquire"]}]}]}`, "rules[0] has the same kind and name"},
 	} {
 		if _, err := parse([]byte(c.file)); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -69,7 +69,7 @@ func Open(path string, logger *slog.Logger) (*Rights, error) {
 func (r *Rights) use(p *policy) {
 	r.current.Store(p)
 	for _, warning := range p.warnings[:min(len(p.warnings), maxErrors)] {
-		r.logger.Warn("credentials file has a doubtful rule", "file", r.path, "rule", warning, "doubtful_rules", len(p.warnings))
+		r.logger.Warn("credentials file has a suspicious rule", "file", r.path, "rule", warning, "doubtful_rules", len(p.warnings))
 	}
 }
 
@@ -170,7 +170,7 @@ func (r *Rights) reload() {
 	data, err := r.readFile()
 	if err != nil {
 		if r.info != nil { // log it once
-			r.logger.Error("credentials file cannot be read; the rules that were read last stay in force", "err", err)
+			r.logger.Error("credentials file cannot be read; keeping the previous rules", "err", err)
 		}
 		r.info = nil
 		return
@@ -180,7 +180,7 @@ func (r *Rights) reload() {
 	}
 	p, err := parse(data)
 	if err != nil {
-		r.logger.Error("credentials file is faulty; the rules that were read last stay in force", "file", r.path, "err", err)
+		r.logger.Error("credentials file is invalid; keeping the previous rules", "file", r.path, "err", err)
 		return
 	}
 	r.use(p)

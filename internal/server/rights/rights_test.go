@@ -95,7 +95,7 @@ func TestAuthorize(t *testing.T) {
 			t.Errorf("%s: %s of %s: allowed is %t (%s), want %t", c.name, c.verb, c.on, got, reason, c.want)
 		}
 	}
-	if ok, reason := newRights(t, root).Authorize("q", Read, one(Lock, "a")); ok || reason != "q is no principal here" {
+	if ok, reason := newRights(t, root).Authorize("q", Read, one(Lock, "a")); ok || reason != "q is not a known principal" {
 		t.Errorf("unknown principal: allowed is %t (%s)", ok, reason)
 	}
 }

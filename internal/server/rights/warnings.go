@@ -35,11 +35,11 @@ func (r *rule) doubt(name string) string {
 	case r.kind == Session && !sessionName.MatchString(meant):
 		return fmt.Sprintf("%q matches no session; write * or an id of 16 hexadecimal digits", name)
 	case !r.deny && hasWildcards(name):
-		return fmt.Sprintf("%q is taken literally, because a rule that allows has no wildcard but a star at its end; write a rule for each name or prefix", name)
+		return fmt.Sprintf("%q is taken literally, because allow rules support only a trailing star as a wildcard; write a rule for each name or prefix", name)
 	case !r.deny:
 		return ""
 	case r.kind == Cluster && !r.verbs.has(Admin), r.kind == Session && r.verbs == 1<<Acquire:
-		return fmt.Sprintf("the rule denies no change of a %s; add the verb admin", r.kind)
+		return fmt.Sprintf("the rule does not deny changes to a %s; add the verb admin", r.kind)
 	case otherSyntax.MatchString(wildcards.ReplaceAllString(meant, "*")):
 		return fmt.Sprintf("%q is not read as a regular expression, a variable or a list; use *, ?, [a-z] or {a,b}", name)
 	case r.kind != AnyKind && strings.HasPrefix(meant, r.kind.String()+"/"):

@@ -33,7 +33,7 @@ const (
 )
 
 // errStreamEnded ends the reader of a stream that was cut. The client gets the error of the cut.
-var errStreamEnded = errors.New("stream is over")
+var errStreamEnded = errors.New("stream has ended")
 
 // Config configures a Server.
 type Config struct {
@@ -111,7 +111,7 @@ func (a *attachment) write(ctx context.Context) error {
 		case <-late:
 			late = nil
 			if !a.attachReceived() {
-				return apierror.Invalid("stream", fmt.Sprintf("no Attach frame came within %v", attachTimeout), "send one first")
+				return apierror.Invalid("stream", fmt.Sprintf("no Attach frame arrived within %v", attachTimeout), "send one first")
 			}
 			continue
 		}

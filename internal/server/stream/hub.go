@@ -215,7 +215,7 @@ func (h *Hub) push(st *stream, events []machine.Event) {
 	if !st.push(events, len(h.streams)) {
 		delete(h.bound, st.session)
 		st.drop(func() error {
-			return apierror.Overloaded("stream", "the client does not read its outcomes")
+			return apierror.Overloaded("stream", "the client is not reading its outcomes")
 		})
 		return
 	}

@@ -82,7 +82,7 @@ func (m Monitor) warn(l *quota.Ledger, warned map[limit]time.Time) {
 	for _, u := range High(l, l.Clients()) {
 		if key := (limit{u.Client, u.Resource}); warned[key].IsZero() {
 			warned[key] = time.Now()
-			m.Logger.Warn("80% of a limit are used", "client", Name(u.Client), "resource", u.Resource.String(), "detail", Explain(u, l).Error())
+			m.Logger.Warn("usage has reached 80% of a limit", "client", Name(u.Client), "resource", u.Resource.String(), "detail", Explain(u, l).Error())
 		}
 	}
 }

@@ -22,7 +22,7 @@ func Explain(u quota.Usage, all *quota.Ledger) *operror.Error {
 	if u.Client != quota.Cluster {
 		return operror.New("", fmt.Sprintf("%s (quota %s)", text, r), advice(u))
 	}
-	text += fmt.Sprintf(" (limit %s, whose last tenth is for small clients)", r)
+	text += fmt.Sprintf(" (limit %s, whose last tenth is reserved for small clients)", r)
 	if all == nil {
 		return operror.New("", text, "ask an administrator to run: coordctl usage")
 	}
@@ -62,7 +62,7 @@ func advice(u quota.Usage) string {
 	} else if address := u.Client.Host(); address != "" {
 		flag = " --host " + shell.Quote(address)
 	}
-	see := "see where with `coordctl usage" + flag + "`, and clean up with "
+	see := "see details with `coordctl usage" + flag + "`, and clean up with "
 	switch kind := u.Resource.Kind(); {
 	case u.Resource == quota.ChannelBytes:
 		return see + "`coordctl purge --prefix PREFIX`"
