@@ -1,10 +1,10 @@
-// Package multistream carries many streams over one, so that messages which different streams send at
-// about the same time share a message. For a client with hundreds of sessions, gRPC would otherwise take
-// half of the leader's time.
+// Package multistream multiplexes many streams over one, batching messages that are sent at about the
+// same time. Without it, a client with hundreds of sessions would make the leader spend half its time
+// in gRPC.
 //
-// Both ends of a connection use the same types. A [Link] stands for the stream that carries the others,
-// and a [Stream] for one of these. Each stream has a window of its own, as in HTTP/2: a stream that is not
-// read stops its sender, and no other one.
+// Both ends of a connection use the same types. A [Link] is the underlying stream, and a [Stream] is
+// one of its substreams. As in HTTP/2, each substream has its own flow-control window, so a slow
+// reader blocks only its own sender.
 package multistream
 
 import (

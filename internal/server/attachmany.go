@@ -13,14 +13,14 @@ import (
 	"coordd.dev/internal/multistream"
 )
 
-// AttachMany implements coordv1.SessionServiceServer. Each of its streams is served as one of Attach, with
-// the same quotas.
+// AttachMany implements coordv1.SessionServiceServer. Each substream is served like an Attach stream,
+// with the same quotas.
 func (s *sessions) AttachMany(ss grpc.BidiStreamingServer[coordv1.AttachManyRequest, coordv1.AttachManyResponse]) error {
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	link := multistream.New()
 	var streams sync.WaitGroup
-	s.running.Go(func() { // ends when the handler has returned, because gRPC then ends Recv
+	s.running.Go(func() { // exits after the handler returns, when gRPC unblocks Recv
 		for {
 			request, err := ss.Recv()
 			if err != nil {
@@ -55,7 +55,7 @@ func (s *sessions) serveAttach(ctx context.Context, part *multistream.Stream) er
 	})
 }
 
-// An attachStream makes a part of AttachMany look like a stream of Attach.
+// An attachStream adapts an AttachMany substream to look like an Attach stream.
 type attachStream struct {
 	withoutHeaders
 	part *multistream.Stream
@@ -86,7 +86,8 @@ func (a attachStream) RecvMsg(request any) error {
 	return nil
 }
 
-// withoutHeaders is the rest of grpc.ServerStream for streams that have no headers of their own.
+// withoutHeaders provides no-op implementations of the header and trailer methods of
+// grpc.ServerStream.
 type withoutHeaders struct{}
 
 // SetHeader implements grpc.ServerStream.

@@ -47,13 +47,14 @@ func (l *locks) Unlock(ctx context.Context, req *coordv1.UnlockRequest) (*coordv
 	return &coordv1.UnlockResponse{}, nil
 }
 
-// endCall ends the call with a request id, which the request has under the name field. If the call
-// waits it is cancelled, and if it holds something that is released.
+// endCall ends the call with the given request id, cancelling its wait or releasing its hold. The
+// field argument names the request field in error messages.
 func (s *Server) endCall(ctx context.Context, action string, lease *coordv1.Lease, field, request string) error {
 	return s.endCallAs(ctx, action, lease, field, request, false)
 }
 
-// endCallAs is endCall for a caller that may declare the hold unused. A cluster that is too old for that counts it.
+// endCallAs is like endCall, but can declare the hold unused. A cluster that predates this feature
+// treats the hold as used.
 func (s *Server) endCallAs(ctx context.Context, action string, lease *coordv1.Lease, field, request string, unused bool) error {
 	c, err := protocol.ParseLease(action, lease)
 	if err != nil {

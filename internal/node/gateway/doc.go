@@ -1,25 +1,23 @@
-// Package gateway serves the API of coord.v1 as JSON over HTTP, for programs without gRPC. It
-// translates each HTTP request into a direct call to the server of the same node, on the goroutine of
-// the request. Such a call has the same checks and limits as one over gRPC, and reaches the leader in
-// the same way:
+// Package gateway serves the coord.v1 API as JSON over HTTP, for programs that do not use gRPC. It
+// translates each HTTP request into a direct call to the local server, on the request's goroutine. The
+// call is checked, limited and forwarded to the leader just like a gRPC call:
 //
 //	HTTP request -> guard (checks, reads the body) -> route -> JSON to protobuf -> Server.Call or Server.Stream
 //
 // Invariants:
 //
-//  1. The gateway keeps no state. If a client disconnects, its RPC ends. The call that it made
-//     stays in the wait queue, as after any lost connection (rule B6), and the client can send it
-//     again.
-//  2. Web pages cannot use the API. Each change is a POST with the Content-Type application/json,
-//     which a browser does not send to another origin without asking first (CORS), and the gateway
-//     does not answer that question. It also refuses requests that a browser marks as cross-origin
-//     and, on a loopback address without TLS, requests for an unknown name, because a page can
-//     make its own domain point there.
-//  3. The server receives only these headers: Authorization, Coord-Cluster, the trace context, and
-//     Grpc-Timeout as a deadline. The address and the certificate come from the connection (caller.go).
-//     A client can therefore not pose as another client or node.
-//  4. A request body has at most 1 MiB and must arrive within 10 s, whatever the method.
-//  5. An error says whether the client should repeat the request (errors.go). The header Prefer ends a
-//     request with such an error, and never ends its call (prefer.go).
-//  6. No field of a body and no parameter of a URL is ignored (query.go).
+//  1. The gateway is stateless. If a client disconnects, its RPC is cancelled, but its call stays
+//     in the wait queue and the client can resend it (rule B6).
+//  2. Web pages cannot use the API. Every mutation is a POST with Content-Type application/json,
+//     which requires a CORS preflight that the gateway never approves. The gateway also rejects
+//     requests that the browser marks as cross-origin. On a loopback address without TLS, it rejects
+//     unknown host names to prevent DNS rebinding.
+//  3. A client cannot impersonate another client or a node. Its address and certificate are taken
+//     from the connection (caller.go). The only headers passed to the server are Authorization,
+//     Coord-Cluster, the trace context and Grpc-Timeout, which becomes the deadline.
+//  4. For every method, the request body is limited to 1 MiB and must arrive within 10 s.
+//  5. Every error indicates whether the client should retry (errors.go). When the timeout in a
+//     Prefer header expires, the request fails with a retryable error, but the call keeps waiting
+//     (prefer.go).
+//  6. Body fields and URL parameters are never silently ignored (query.go).
 package gateway

@@ -20,17 +20,17 @@ import (
 
 // Config configures a Controller.
 type Config struct {
-	Rights         *rights.Rights // nil allows everything to everybody
-	Audit          *audit.Log     // nil records nothing
-	Quota          Quota          // of each client
+	Rights         *rights.Rights // nil disables access control
+	Audit          *audit.Log     // nil disables the audit log
+	Quota          Quota          // per client
 	Logger         *slog.Logger
-	MachineVersion func() uint64                     // that the cluster uses now
-	Traits         func(core.Object) core.Properties // of an object in the state of this node
-	Ledger         func() *quota.Ledger              // a copy of that of this node
+	MachineVersion func() uint64                     // returns the current cluster version
+	Traits         func(core.Object) core.Properties // looks up an object in this node's state
+	Ledger         func() *quota.Ledger              // returns a copy of this node's ledger
 	Refusals       *telemetry.Refusals
 }
 
-// A Controller decides which calls of clients this node admits.
+// A Controller decides which client calls this node admits.
 type Controller struct {
 	cfg     Config
 	methods map[string]MethodRule // by full method name; never changed
@@ -47,9 +47,9 @@ func New(cfg Config) *Controller {
 	}
 }
 
-// Admit identifies the caller, on the node to which the client is connected. It refuses the call if
-// the method needs a principal and the client has none. The returned context has the Caller, and
-// the rule says what the method needs.
+// Admit authenticates the caller on the node that the client is connected to. It rejects the call if
+// the method requires a principal and the client has none. It returns a context that carries the
+// Caller, along with the method's rule.
 func (c *Controller) Admit(ctx context.Context, method string) (context.Context, MethodRule, error) {
 	rule, ok := c.methods[method]
 	if !ok {
@@ -71,14 +71,14 @@ func (c *Controller) Admit(ctx context.Context, method string) (context.Context,
 	return ctx, rule, nil
 }
 
-// unauthenticated records and returns the refusal of a caller without valid credentials.
+// unauthenticated audits a call without valid credentials and returns its error.
 func (c *Controller) unauthenticated(caller *Caller, method, why string) error {
 	c.record(caller, method, Permission{}, audit.Unauthenticated, why, 0)
 	return apierror.New(coordv1.Reason_REASON_UNAUTHENTICATED, path.Base(method), why, "use a token or certificate listed in the credentials file", nil)
 }
 
-// permit refuses a call if the caller lacks a permission. The node that serves the call checks
-// this.
+// permit rejects a call if the caller lacks a required permission. It runs on the node that serves the
+// call.
 func (c *Controller) permit(ctx context.Context, method string, rule MethodRule, req any) ([]Permission, error) {
 	if c.isAboutCaller(ctx, req) {
 		return nil, nil
@@ -99,14 +99,14 @@ func (c *Controller) permit(ctx context.Context, method string, rule MethodRule,
 	return permissions, nil
 }
 
-// forbidden records and returns the refusal of a caller that lacks a permission.
+// forbidden audits a call that was denied permission and returns its error.
 func (c *Controller) forbidden(caller *Caller, method string, n Permission, why string) error {
 	c.record(caller, method, n, audit.Refused, why, 0)
 	return apierror.New(coordv1.Reason_REASON_FORBIDDEN, path.Base(method), why, "ask the administrator of the credentials file", nil)
 }
 
-// missingPermission returns the first permission that the caller lacks, and the reason. The reason
-// is empty if the caller has all of them, or if the node has no rights to check.
+// missingPermission returns the first permission that the caller lacks, and the reason. The reason is
+// empty if nothing is missing or access control is disabled.
 func (c *Controller) missingPermission(caller *Caller, permissions []Permission) (*Permission, string) {
 	if c.cfg.Rights == nil {
 		return nil, ""
@@ -119,7 +119,7 @@ func (c *Controller) missingPermission(caller *Caller, permissions []Permission)
 	return nil, ""
 }
 
-// Serve calls handler if the caller has the permissions for it, and records the call in the audit
+// Serve calls handler if the caller has the required permissions, and records the call in the audit
 // log.
 func (c *Controller) Serve(ctx context.Context, req any, method string, rule MethodRule, handler grpc.UnaryHandler) (any, error) {
 	if rule.public {
@@ -134,7 +134,7 @@ func (c *Controller) Serve(ctx context.Context, req any, method string, rule Met
 	return response, err
 }
 
-// served records a call that was permitted. The handler may have refused it all the same.
+// served audits a call that passed the permission check. The handler may still have rejected it.
 func (c *Controller) served(ctx context.Context, method string, rule MethodRule, permissions []Permission, response any, err error) {
 	if c.cfg.Audit == nil {
 		return
@@ -156,7 +156,7 @@ func (c *Controller) served(ctx context.Context, method string, rule MethodRule,
 	c.RecordAllowed(caller, method, permissions, why, caller.index.Load())
 }
 
-// audited returns the permissions whose use the audit log records: those of admin, unless it records everything.
+// audited selects the permissions whose use is audited. By default, only admin permissions are.
 func (c *Controller) audited(permissions []Permission) (audited []Permission) {
 	for _, n := range permissions {
 		if n.verb == rights.Admin || c.cfg.Audit.RecordsAll() {
@@ -195,6 +195,6 @@ func (c *Controller) record(caller *Caller, method string, n Permission, d audit
 	c.cfg.Audit.Record(e)
 }
 
-// maxReasonBytes is the size of a reason in the audit log, which may quote names that a client
-// chose.
+// maxReasonBytes limits the length of a reason in the audit log, because reasons may quote
+// client-supplied names.
 const maxReasonBytes = 1024

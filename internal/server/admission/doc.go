@@ -1,21 +1,23 @@
-// Package admission decides which calls of clients a node serves.
+// Package admission decides which client calls a node serves.
 //
-// A call passes these checks, in this order:
+// A call must pass these checks, in order:
 //
-//	connection   how many connections a host may have, and how many calls may wait on one
-//	identity     who calls: a token, a certificate, or what another node says of a forwarded call
-//	quota        how many calls, streams and sessions one client may have at this node
-//	rights       what the caller may do: a rule for each method (methods.go) and each op (ops.go)
-//	proposals    how many bytes of one client may wait for their commit (shares.go)
+//	connection   limits on connections per host and on waiting calls per connection
+//	identity     authentication by token or certificate, or by the node that forwarded the call
+//	quota        per-client limits on calls, streams and sessions at this node
+//	permissions  authorization, with one rule per method (methods.go) and per op (ops.go)
+//	proposals    a per-client limit on uncommitted bytes (shares.go)
 //
 // Invariants:
 //
-//   - A method without a rule is refused, and so is an op that the package does not know.
-//   - The node to which the client is connected identifies the caller. The node that serves the call
-//     checks the rights. Only another node may say whose call it is. For a Redis client, the node to which
-//     it is connected does both (redis.go), and only nodes may send ops on keys.
-//   - Releases, renewals, cancellations and deletions are never refused because of a quota.
-//   - An op on a stream that is refused still goes into the log, as an op that only uses up its seq.
+//   - Methods without a rule and unknown ops are rejected.
+//   - The node that the client is connected to authenticates the caller, and the node that serves the
+//     call checks permissions. Only another node may assert a caller's identity.
+//   - For a Redis client, the node that it is connected to does both (redis.go). Only nodes may send
+//     ops on Redis keys.
+//   - Quotas never block releases, renewals, cancellations or deletions.
+//   - A rejected op on a stream still enters the log, as a placeholder that only consumes its sequence
+//     number.
 //
-// The package does not know sessions or the log, and does not forward calls.
+// The package does not track sessions, access the log or forward calls.
 package admission

@@ -11,10 +11,12 @@ import (
 	"coordd.dev/internal/server/rights"
 )
 
-// PermitOps replaces the ops of a frame for which the caller has no permission by ops that the
-// machine refuses. They cannot be left out, because the seqs of a session have no gaps. If the op
-// is a retry, the machine still answers with the first result. PermitOps returns the permissions to
-// record once the frame has a log index. It tells refused the reason of each refusal.
+// PermitOps checks the caller's permissions for each op in a frame. It replaces each forbidden op with
+// one that the state machine rejects, and passes the reason to the refused callback. The op cannot
+// simply be dropped, because a session's seqs must have no gaps. If the op is a retry, the state
+// machine still returns the original result.
+//
+// PermitOps returns the permissions to record in the audit log once the frame has a log index.
 func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(core.Seq, string)) (allowed []Permission) {
 	for i := range f.Ops {
 		if op := &f.Ops[i]; op.Type == machine.OpKey && (caller == nil || !caller.isNode) {
@@ -37,7 +39,7 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 		if c.cfg.Audit == nil {
 			continue
 		}
-		if op.Type != machine.OpRedrive { // as in served
+		if op.Type != machine.OpRedrive { // a redrive is always audited, as in served
 			permissions = c.audited(permissions)
 		}
 		allowed = append(allowed, permissions...)
@@ -45,8 +47,8 @@ func (c *Controller) PermitOps(caller *Caller, f *machine.Frame, refused func(co
 	return allowed
 }
 
-// refusedOp returns the op that replaces a refused one. As long as a node of the cluster does not
-// know OpRefuse, this is an invalid op, which the machine refuses too.
+// refusedOp returns the replacement for a forbidden op. Until all nodes support OpRefuse, it returns
+// an invalid op, which the state machine also rejects.
 func (c *Controller) refusedOp(seq core.Seq) machine.Op {
 	if c.cfg.MachineVersion() < machine.VersionOfOpRefuse {
 		return machine.Op{Seq: seq, Type: machine.OpResize}
@@ -54,8 +56,8 @@ func (c *Controller) refusedOp(seq core.Seq) machine.Op {
 	return machine.Op{Seq: seq, Type: machine.OpRefuse}
 }
 
-// isHidden reports whether the caller may neither read nor acquire an object, so that it must not
-// learn its name either.
+// isHidden reports whether an object's name must be hidden from the caller, which is the case if the
+// caller may neither read nor acquire the object.
 func (c *Controller) isHidden(caller *Caller, on core.Object) bool {
 	if c.cfg.Rights == nil || caller == nil || on == (core.Object{}) {
 		return false
@@ -79,8 +81,8 @@ func (c *Controller) MayRead(ctx context.Context, on core.Object) bool {
 	return ok
 }
 
-// HiddenKinds returns the kinds that an answer about all objects with a prefix must leave out: the optional
-// ones of which the caller may not read all such objects.
+// HiddenKinds returns the kinds to omit from a response that covers a prefix. An optional kind is
+// omitted unless the caller may read all of its objects under the prefix.
 func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []core.Kind) {
 	caller := CallerOf(ctx)
 	if c.cfg.Rights == nil || caller == nil {
@@ -97,9 +99,9 @@ func (c *Controller) HiddenKinds(ctx context.Context, prefix string) (hidden []c
 	return hidden
 }
 
-// Redact returns the cycle of a deadlock as the caller may see it. Objects that are hidden from the
-// caller lose their kind, name and site, and the waiter for such an object its note. All waiters
-// stay in the cycle, so that the caller knows whom to ask.
+// Redact removes from a deadlock cycle whatever the caller may not see: the kind, name and site of
+// each hidden object, and the note of the call waiting for it. All waiters remain in the cycle, so
+// that the caller knows whom to contact.
 func (c *Controller) Redact(caller *Caller, cycle []machine.CycleWait) []machine.CycleWait {
 	if c.cfg.Rights == nil || len(cycle) == 0 {
 		return cycle

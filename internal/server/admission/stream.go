@@ -11,7 +11,7 @@ import (
 	"coordd.dev/internal/telemetry"
 )
 
-// A streamUsage counts one stream of a client.
+// A streamUsage tracks what one stream counts against its client's quota.
 type streamUsage struct {
 	controller *Controller
 	client     quota.Client
@@ -19,16 +19,17 @@ type streamUsage struct {
 	counts     usageKind
 	checked    bool // the first message was checked; only the reader uses it
 
-	// Guarded by the mu of the quota table, because the reader may outlive the handler.
+	// Guarded by quotaTable.mu, because the reader may outlive the handler.
 	wide, left bool
 }
 
-// AdmitStream counts a stream until Leave is called, or refuses it.
+// AdmitStream counts a stream against its client's quota until Leave is called. It rejects the stream
+// if the quota is exhausted.
 //
-// The purpose of a session stream is known only after its first message. Until then, and if it
-// continues a session, a client may have twice its quota of streams: a session must always be able
-// to release what it holds, and after a lost connection the old streams are counted until their end
-// is noticed.
+// Streams that resume a session may use up to twice the quota. A session must always be able to
+// release its holds, and streams on a lost connection still count until the node notices the loss.
+// Only the first message shows whether a stream resumes a session, so checkFirstMessage applies the
+// regular quota later.
 func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, method string) (*Stream, error) {
 	u := &streamUsage{controller: c, client: c.countedClient(ctx), method: method, counts: usageWatches}
 	limit, unit := c.quotas.quota.Watches, "watches"
@@ -36,7 +37,7 @@ func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, meth
 	case coordv1.SessionService_Attach_FullMethodName:
 		u.counts, limit, unit = usageStreams, 2*c.quotas.quota.Streams, "streams"
 	case coordv1.SessionService_AttachMany_FullMethodName:
-		u.client = quota.Nobody // the streams in it are counted
+		u.client = quota.Nobody // its substreams are counted instead
 	}
 	if u.counted() && !c.quotas.acquire(u.client, u.counts, limit) {
 		return nil, errQuota(method, u.client, limit, unit)
@@ -46,7 +47,7 @@ func (c *Controller) AdmitStream(ctx context.Context, ss grpc.ServerStream, meth
 
 func (u *streamUsage) counted() bool { return u.client != quota.Nobody }
 
-// Leave ends the count of the stream.
+// Leave releases the quota that the stream was using.
 func (s *Stream) Leave() { s.usage.leave() }
 
 func (u *streamUsage) leave() {
@@ -64,8 +65,8 @@ func (u *streamUsage) leave() {
 	}
 }
 
-// checkFirstMessage refuses a stream that would open one session too many, or that watches too many
-// objects.
+// checkFirstMessage enforces the quotas that depend on a stream's first message: those for new
+// sessions and for multi-object watches.
 func (u *streamUsage) checkFirstMessage(m any) error {
 	if u.checked || !u.counted() {
 		return nil
@@ -78,7 +79,7 @@ func (u *streamUsage) checkFirstMessage(m any) error {
 		if attach == nil || attach.GetSessionId() != 0 {
 			return nil
 		}
-		// A session that replaces a lost one takes over the place of its stream.
+		// A session that replaces a lost one inherits its share of the stream quota.
 		if attach.GetReplacesId() == 0 && !u.withinShare() {
 			return errQuota(u.method, u.client, q.quota.Streams, "streams")
 		}
@@ -93,7 +94,7 @@ func (u *streamUsage) checkFirstMessage(m any) error {
 	return nil
 }
 
-// withinShare reports whether the client, with this stream, is within its quota of streams.
+// withinShare reports whether the client is within its stream quota, counting this stream.
 func (u *streamUsage) withinShare() bool {
 	q := u.controller.quotas
 	q.mu.Lock()
@@ -105,8 +106,8 @@ func (u *streamUsage) withinShare() bool {
 	return true
 }
 
-// countWide counts the stream as a watch of several objects, or returns false if the client has too
-// many.
+// countWide counts the stream as a multi-object watch. It returns false if the client has too many of
+// those.
 func (u *streamUsage) countWide() bool {
 	q := u.controller.quotas
 	q.mu.Lock()
@@ -124,15 +125,15 @@ func (u *streamUsage) countWide() bool {
 	return true
 }
 
-// A Stream checks the caller again with each message, because its token may expire and its rights
-// may be taken away while the stream is open.
+// A Stream is a server stream that revalidates the caller on every message, because tokens can expire
+// and permissions can be revoked while the stream is open.
 type Stream struct {
 	grpc.ServerStream
 	ctx            context.Context //nolint:containedctx // the type exists to replace the context
 	controller     *Controller
 	usage          *streamUsage
 	method         string
-	permissionsFor func(req any) []Permission // by the first message; nil if the method needs none, or another node serves it
+	permissionsFor func(req any) []Permission // applied to the first message; nil if the method needs none or is forwarded
 	permissions    []Permission
 }
 
@@ -169,7 +170,7 @@ func (s *Stream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
-// revalidate refuses a caller whose credentials are not valid any more.
+// revalidate rejects a caller whose credentials are no longer valid.
 func (s *Stream) revalidate() error {
 	if s.controller.cfg.Rights == nil {
 		return nil
@@ -181,8 +182,8 @@ func (s *Stream) revalidate() error {
 	return nil
 }
 
-// ServeSubstream serves a stream that is part of another one of the same caller, as if the caller had
-// called method.
+// ServeSubstream admits and serves one substream of a multiplexed stream, as if the caller had invoked
+// method directly.
 func (c *Controller) ServeSubstream(ctx context.Context, ss grpc.ServerStream, method string, serve func(grpc.ServerStream) error) error {
 	s, err := c.AdmitStream(ctx, ss, method)
 	if err != nil {
@@ -192,8 +193,8 @@ func (c *Controller) ServeSubstream(ctx context.Context, ss grpc.ServerStream, m
 	return c.ServeStream(s, c.methods[method], serve)
 }
 
-// ServeStream calls serve if the caller has the permissions for it. If they depend on the request,
-// the first message is checked when it arrives.
+// ServeStream calls serve if the caller has the required permissions. Permissions that depend on the
+// request are checked when the first message arrives.
 func (c *Controller) ServeStream(s *Stream, rule MethodRule, serve func(grpc.ServerStream) error) error {
 	if rule.public {
 		return serve(s)

@@ -1,13 +1,14 @@
-// Package apierror makes the errors with which a node refuses calls.
+// Package apierror builds the errors that a node returns when it rejects a call.
 //
-// Each error is a gRPC status with a detail of type ErrorInfo, which has the reason (coordv1.Reason)
-// and metadata for programs. Its message reads "action: why; what to do next". Package client has
-// the inverse, which turns reasons into Go errors.
+// Each error is a gRPC status with an ErrorInfo detail, which carries the reason (coordv1.Reason) and
+// machine-readable metadata. The message has the form "op: cause; hint". The metadata also carries
+// these three parts separately, so that clients never have to parse the message (see package operror).
+// Package client converts reasons back into Go errors.
 //
-// The package has the one table of reasons and codes, and the errors that several services
-// return: for refusals of the machine (package machine) and for failures of the log (package
-// raftstore). Why the machine refused a single op is explained in package protocol.
+// This package owns the mapping from reasons to gRPC codes. It also defines the errors that several
+// services share, for state machine rejections and log failures. Package protocol explains the
+// rejection of an individual op.
 //
-// An error travels in HTTP/2 trailers, for which some clients have room for 8 KiB only. New therefore
-// shortens the texts of large errors and leaves out some of their details.
+// Errors travel in HTTP/2 trailers, which some clients limit to 8 KiB. To stay below that limit, [New]
+// truncates long strings and drops details as needed.
 package apierror

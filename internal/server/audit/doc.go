@@ -1,20 +1,20 @@
-// Package audit writes the audit log: one line of JSON for each decision about a call, with who
-// called, what they wanted and whether they were allowed to.
+// Package audit writes the audit log. Each access decision is one line of JSON that records who
+// called, what they requested and whether it was allowed.
 //
-// Record puts an entry into a queue, and one goroutine writes the queue to the file. Close stops this
-// goroutine after it has written all earlier entries.
+// Record queues an entry, and a background goroutine writes the queue to the file. Close flushes the
+// queue and stops the goroutine.
 //
 // Invariants:
 //
-//  1. Record never blocks, even if the disk hangs. Entries that come while the queue is full are
-//     counted, and a later line has their number.
-//  2. Repeated refusals do not fill the disk. If a refusal is equal to one of the last ten seconds,
-//     except for the client's port, it is counted instead of written. The number is written at the
-//     end of the ten seconds. At most 4,096 different refusals are tracked; of the others only the
-//     number is written.
-//  3. A full disk does not stop calls. A line that cannot be written is lost, the server's log says
-//     so, and the next line is tried again.
+//  1. Record never blocks, even if the disk hangs. Entries that arrive while the queue is full are
+//     dropped, and a later line reports how many.
+//  2. Repeated rejections do not fill the disk. Identical rejections within a ten-second window are
+//     counted instead of written, and the count is written when the window ends. The comparison
+//     ignores the client's port. Up to 4,096 distinct rejections are tracked; any others are reported
+//     only as a total.
+//  3. A full disk does not cause calls to fail. If a line cannot be written, it is dropped and the
+//     server logs the loss. Writing resumes with the next line.
 //
-// The package does not decide anything; package rights does. It does not rotate the file either: a
-// program such as logrotate renames it and sends SIGHUP, which leads to Reopen.
+// Access decisions are made by package rights. Log rotation is left to a tool such as logrotate, which
+// renames the file and sends SIGHUP so that the node calls Reopen.
 package audit

@@ -1,18 +1,17 @@
-// Package membership looks after the members of the cluster. It runs on the leader only.
+// Package membership maintains the cluster's membership. It runs only on the leader.
 //
-// Every few seconds the Reconciler asks all members what they are, compares the answers with the
-// configuration of the log, and takes the next step for each difference:
+// Every few seconds, the [Reconciler] polls all members and compares their responses with the log's
+// configuration. It then takes whichever of these steps apply:
 //
-//   - A new member that has caught up gets a vote.
-//   - A member with a new address gets it in the configuration.
-//   - A node that gave up its damaged data takes the place of the member that it was.
-//   - Once all members know a newer version of the state machine, the cluster uses it, unless one of
-//     them leaves that to an operator.
-//   - The members' states are compared by their hashes, so that a node whose state differs stops.
+//   - Promote a new member to voter once it has caught up.
+//   - Update the address of a member that has moved.
+//   - Replace a member's old identity after the node has discarded its corrupt data.
+//   - Switch to a newer state machine version once all members support it, unless one of them is
+//     configured for manual upgrades.
+//   - Compare the members' state hashes, so that a node whose state has diverged stops.
 //
-// All it needs is in the configuration and in the answers of the members, so the next leader
-// continues where the last one stopped.
+// These steps depend only on the configuration and the members' responses, so a new leader picks up
+// where the previous one left off.
 //
-// The package does not add or remove members for an operator: the cluster service in package server
-// does that.
+// Operator requests to add or remove members are handled by the cluster service in package server.
 package membership

@@ -1,22 +1,25 @@
-// Package protocol translates between the messages of the API (api/coord/v1) and the commands and
-// results of the state machine (package machine).
+// Package protocol translates between API messages (api/coord/v1) and the state machine's commands and
+// results (package machine).
 //
-//	request     Parse...    command      frames of a session stream (frame.go, op.go), other calls (request.go)
-//	answer      Encode...   result       outcomes, descriptions and their parts (outcome.go)
-//	error       ...         result       why the machine refused a call, and what to do next (refusal.go)
+//   - The Parse functions convert requests to commands. See frame.go and op.go for session streams,
+//     and request.go for unary calls.
+//   - The Encode functions convert results to responses (outcome.go).
+//   - [RefusalError] explains why the state machine rejected a call and what to do next (refusal.go).
 //
-// limiter.go, retry.go and slots.go have the parts of all three that concern only their subject.
+// Code specific to rate limiters, retry policies and semaphore slots is in limiter.go, retry.go and
+// slots.go.
 //
 // Invariants:
 //
-//   - No command needs a later version of the machine than the cluster uses (version.go).
-//   - An op on a stream with a wrong argument still becomes a command. Its seq has to be used up, so
-//     the machine refuses it. Only a frame that makes no sense as a whole is an error here.
-//   - A call without a stream is checked here, before the machine knows its request id, so that the
-//     caller can correct it and use the id again.
-//   - A text that is longer than its limit is cut one byte after the limit. The machine still refuses
-//     it, and it takes little space in the log.
-//   - An answer has less than 4 MiB, the most that gRPC clients accept by default.
+//   - No command requires a newer state machine version than the cluster uses (version.go).
+//   - On a stream, an op with an invalid argument still becomes a command, because its sequence number
+//     (seq) must be consumed. The state machine then rejects the op. Parsing fails only if the frame
+//     as a whole is malformed.
+//   - A unary call is validated here, before the state machine records its request id. The caller can
+//     therefore correct the call and reuse the id.
+//   - An oversized string is truncated to one byte over its limit. It then takes little space in the
+//     log, but the state machine still rejects it.
+//   - Every response is smaller than 4 MiB, the default limit of gRPC clients.
 //
-// The package does not decide anything: it knows neither rights nor quotas, and keeps no state.
+// The package is stateless and enforces neither permissions nor quotas.
 package protocol

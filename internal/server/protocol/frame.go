@@ -20,22 +20,22 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// Limits of a call or frame as a whole. The machine enforces the limits of each op.
+// Limits on a whole call or frame. The state machine enforces the per-op limits.
 const (
-	maxOps     = 16 << 10          // of a frame
-	maxRanges  = machine.MaxWanted // enough if each has a single seq
+	maxOps     = 16 << 10          // per frame
+	maxRanges  = machine.MaxWanted // enough even if each range covers a single seq
 	SecretSize = 16
 	traceSize  = 25 // trace id, span id, flags
 )
 
-// Values for kinds, commits and sides that this version does not know. The machine refuses them.
+// Placeholders for enum values that this version does not recognize. The state machine rejects them.
 const (
 	UnknownKind   core.Kind   = 0
 	unknownCommit core.Commit = 255
 	unknownSide   core.Side   = 255
 )
 
-// ParseAttach converts an Attach frame, or returns an error that says what is wrong with it.
+// ParseAttach validates an Attach frame and converts it to a command.
 func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 	out := &machine.Attach{
 		Session:        core.SessionID(a.GetSessionId()),
@@ -70,14 +70,14 @@ func ParseAttach(a *coordv1.Attach) (*machine.Attach, error) {
 	return out, err
 }
 
-// openingOf converts what only a new session has.
+// openingOf converts the fields that apply only to a new session.
 func openingOf(a *coordv1.Attach, out *machine.Attach) error {
 	var err error
 	out.TTL, out.Metadata, err = ParseTerms("attach", a.GetTtl(), a.GetWho())
 	return err
 }
 
-// ParseTerms converts the TTL and the description of the client, which only a new session has.
+// ParseTerms validates and converts a new session's TTL and client description.
 func ParseTerms(action string, lease *durationpb.Duration, who *coordv1.Who) (ttl int64, encoded string, err error) {
 	ttl = Nanos(lease)
 	if ttl < machine.MinTTL || ttl > machine.MaxTTL {
@@ -94,14 +94,14 @@ func ParseTerms(action string, lease *durationpb.Duration, who *coordv1.Who) (tt
 	return ttl, string(b), nil
 }
 
-// WithPrincipal returns an encoded Who with this principal in place of what the client has claimed. If the result
-// would be too large, the longest other texts give way.
+// WithPrincipal sets the principal in an encoded Who, overwriting whatever the client claimed. If the
+// result is too large, the longest of the other fields are shortened or dropped.
 func WithPrincipal(encoded, principal string) string {
 	if PrincipalOf(encoded) == principal {
 		return encoded
 	}
 	given := DecodeWho(encoded)
-	// The name in a certificate has no limit of its own.
+	// A principal taken from a certificate can have any length.
 	who := &coordv1.Who{Name: given.GetName(), Metadata: given.GetMetadata(), Principal: strings.ToValidUTF8(Clip(principal, core.MaxName), "")}
 	size := func(key string) int { return len(key) + len(who.GetMetadata()[key]) }
 	keys := slices.SortedFunc(maps.Keys(who.GetMetadata()), func(a, b string) int { return cmp.Or(size(b)-size(a), cmp.Compare(a, b)) })
@@ -117,8 +117,8 @@ func WithPrincipal(encoded, principal string) string {
 	return string(b)
 }
 
-// CheckMaxTTL refuses to open a session with a longer lease than the operator allows. A most of 0
-// allows every lease.
+// CheckMaxTTL rejects a new session whose TTL exceeds the operator's limit. A limit of 0 allows any
+// TTL.
 func CheckMaxTTL(action string, ttl int64, most time.Duration) error {
 	if most == 0 || ttl <= int64(most) {
 		return nil
@@ -126,7 +126,7 @@ func CheckMaxTTL(action string, ttl int64, most time.Duration) error {
 	return apierror.Invalid(action, fmt.Sprintf("ttl is %v", time.Duration(ttl)), fmt.Sprintf("choose at most %v, the server's --max-ttl", most))
 }
 
-// HashSecret returns the form in which the log has a secret.
+// HashSecret returns the hash that the log stores in place of a secret.
 func HashSecret(secret []byte) machine.Secret {
 	sum := sha256.Sum256(secret)
 	return machine.Secret(sum[:len(machine.Secret{})])
@@ -152,15 +152,17 @@ func parseRanges(field string, in []*coordv1.SeqRange) ([]machine.Range, error) 
 	return out, nil
 }
 
-// A FrameParser has the memory for a frame with one op, as most frames are. The zero value is ready for use.
+// A FrameParser converts frames, using preallocated memory for the common case of a single op. The
+// zero value is ready to use.
 type FrameParser struct {
 	frame machine.Frame
 	op    [1]machine.Op
 	arm   [1]core.Arm
 }
 
-// Parse converts the ops of a session's stream. It returns an error only if the frame makes no sense as a whole.
-// The frame is valid until p changes. Call RestrictFrame before it is proposed.
+// Parse converts a frame of ops from a session stream. It returns an error only if the frame as a
+// whole is malformed. The result is valid until the next call to Parse. Pass it to [RestrictFrame]
+// before proposing it.
 func (p *FrameParser) Parse(session core.SessionID, epoch uint64, in *coordv1.Ops) (*machine.Frame, error) {
 	if n := len(in.GetOps()); n > maxOps {
 		return nil, apierror.Invalid("frame", fmt.Sprintf("the frame has %d ops, more than the allowed %d", n, maxOps), "send the rest in another frame")
@@ -203,8 +205,8 @@ func FrameUrgency(f *machine.Frame) raftstore.Urgency {
 	return raftstore.Urgent
 }
 
-// OpUrgency returns Urgent for ops that release something or take nothing. The log never refuses
-// them because of load (rule H1).
+// OpUrgency returns Urgent for ops that release something or acquire nothing. The log accepts these
+// even under overload (rule H1).
 func OpUrgency(op *machine.Op) raftstore.Urgency {
 	switch op.Type {
 	case machine.OpEnd, machine.OpRelease, machine.OpNoop, machine.OpLeave, machine.OpAck, machine.OpClose,
@@ -218,7 +220,7 @@ func OpUrgency(op *machine.Op) raftstore.Urgency {
 		if l := op.LimiterOp; l.Verb == machine.LimiterCancel || l.Verb == machine.LimiterAdjust && l.Tokens <= 0 {
 			return raftstore.Urgent
 		}
-	case machine.OpKey: // an extension is the renewal of a key
+	case machine.OpKey: // extending a key is equivalent to renewing a lease
 		if v := op.KeyOp.Verb; v != keyop.Take && v != keyop.Read {
 			return raftstore.Urgent
 		}
@@ -231,7 +233,7 @@ func OpUrgency(op *machine.Op) raftstore.Urgency {
 	return raftstore.Ordinary
 }
 
-// ParseKind returns UnknownKind for a kind that this version does not know.
+// ParseKind converts an object kind. It returns UnknownKind if this version does not recognize k.
 func ParseKind(k coordv1.Kind) core.Kind {
 	if k <= coordv1.Kind_KIND_UNSPECIFIED || k > coordv1.Kind(core.NumKinds) {
 		return UnknownKind
@@ -252,11 +254,11 @@ func parseCommit(c coordv1.Commit) core.Commit {
 	}
 }
 
-// Clip cuts s one byte after limit. It is still too long, so that the machine refuses it, but takes
-// little space in the log.
+// Clip truncates s to limit+1 bytes. An oversized value then takes little space in the log, but the
+// state machine still rejects it.
 func Clip(s string, limit int) string { return s[:min(len(s), limit+1)] }
 
-// clipBytes is Clip for bytes.
+// clipBytes is like Clip for a byte slice.
 func clipBytes(b []byte, limit int) string { return string(b[:min(len(b), limit+1)]) }
 
 // Nanos returns a duration in nanoseconds, or -1 if it is malformed. No field allows -1.
@@ -270,8 +272,8 @@ func Nanos(d *durationpb.Duration) int64 {
 	return int64(d.AsDuration())
 }
 
-// CommandSize estimates the encoded size of a command, so that its buffer neither grows nor wastes
-// memory while the log keeps it.
+// CommandSize estimates a command's encoded size. A buffer of that size rarely has to grow, and wastes
+// little memory while the log retains it.
 func CommandSize(c machine.Command) int {
 	const head, op, arm, rng, slot = 64, 16, 16, 8, 3
 	switch c := c.(type) {

@@ -14,9 +14,10 @@ import (
 	"coordd.dev/table"
 )
 
-// This file converts the ops of a frame. The machine checks their arguments.
+// This file converts the ops in a frame. The state machine validates their arguments.
 
-// parseOp fills out from in. It appends the arms of a wait to arms, and returns arms.
+// parseOp converts one op. If the op is a wait, parseOp appends its arms to the given slice. It
+// returns the updated slice.
 func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 	out.Seq = core.Seq(in.GetSeq())
 	switch op := in.GetOp().(type) {
@@ -41,13 +42,14 @@ func parseOp(out *machine.Op, in *coordv1.Op, arms []core.Arm) []core.Arm {
 		parseRequireVersion(out, op.RequireVersion)
 	default:
 		if !parseOpOnCall(out, in) && !parseOpOnObject(out, in) {
-			*out = invalidOp(out.Seq) // the op is missing or of a later version
+			*out = invalidOp(out.Seq) // the op is missing or comes from a newer version
 		}
 	}
 	return arms
 }
 
-// parseOpOnCall converts an op about the wait or the hold of another call. It returns false for other ops.
+// parseOpOnCall converts an op that targets another call's wait or hold. It returns false for other
+// ops.
 func parseOpOnCall(out *machine.Op, in *coordv1.Op) bool {
 	switch op := in.GetOp().(type) {
 	case *coordv1.Op_End:
@@ -124,13 +126,13 @@ func parseOpOnObject(out *machine.Op, in *coordv1.Op) bool {
 	return true
 }
 
-// Object returns the object with a kind and a name. A name that is too long is cut, and still too
-// long.
+// Object returns the object with the given kind and name. An oversized name is truncated by [Clip] and
+// remains invalid.
 func Object(kind core.Kind, name string) core.Object {
 	return core.Object{Kind: kind, Name: Clip(name, core.MaxName)}
 }
 
-// parseCondWait converts the wait for a condition. The value of its arm is the name of the lock.
+// parseCondWait converts a wait on a condition variable. The arm's Value carries the lock name.
 func parseCondWait(out *machine.Op, in *coordv1.CondWait, arms []core.Arm) []core.Arm {
 	out.Type, out.Target = machine.OpCondWait, core.Seq(in.GetTarget())
 	arms = append(arms, core.Arm{
@@ -186,13 +188,13 @@ func parseLineage(holds []*coordv1.NamedHold, site string) *waitqueue.Lineage {
 	return out
 }
 
-// clipSite returns the end of a place in a program, which says more than its beginning.
+// clipSite truncates a source location. It keeps the end, which is the more informative part.
 func clipSite(site string) string {
 	return strings.ToValidUTF8(site[len(site)-min(len(site), waitqueue.MaxSite):], "")
 }
 
-// parseTrace returns the trace context, or "" if it is malformed: a missing trace is no reason to
-// refuse an op.
+// parseTrace returns the trace context, or "" if it is malformed. A bad trace context never causes an
+// op to be rejected.
 func parseTrace(trace []byte) string {
 	if len(trace) != traceSize {
 		return ""
@@ -207,7 +209,7 @@ func appendArms(arms []core.Arm, in []*coordv1.Arm) []core.Arm {
 		if kind != core.Semaphore && kind != core.Limiter && n == 0 {
 			n = 1 // locks and elections have no count in the API
 		}
-		value := Clip(arm.GetValue(), election.MaxValue) // of a candidate
+		value := Clip(arm.GetValue(), election.MaxValue) // an election candidate's value
 		if kind == core.Channel {
 			value = clipBytes(arm.GetElement(), channel.MaxElement)
 		}

@@ -1,7 +1,7 @@
-// Package redact removes from texts what must not leave a cluster: passwords and tokens always, and the
-// names of objects and clients unless the user wants to include them. CollectDebug uses it.
+// Package redact removes sensitive data from the output of CollectDebug. Passwords and tokens are
+// always removed. Object and client names are removed unless the user chooses to include them.
 //
-// A name is replaced by a keyed hash, so that a reader can follow one object through all files without
-// learning or guessing its name. In free text, such as a line of the log, a Redactor recognizes a name if
-// it stands in quotation marks or if it was given to AddNames. It cannot recognize all others.
+// Each name is replaced with a keyed hash, so a reader can follow an object across files without being
+// able to guess its name. In free text, such as a log line, a Redactor recognizes names that are
+// quoted or were passed to AddNames. It may miss other names.
 package redact

@@ -1,30 +1,31 @@
-// Package replica has the copy of the state machine that a node keeps, and what follows from it.
+// Package replica maintains a node's copy of the state machine and the data derived from it.
 //
-// The log (package raftstore) calls [Replica.Apply] with one entry after another:
+// The log (package raftstore) calls [Replica.Apply] for each entry in order:
 //
-//	log --> Replica.Apply --> machine.Apply --> events  --> Subscriber (sessions and callers of this node)
-//	                                       \--> changes --> Journal    (watches and the history of objects)
+//	log --> Replica.Apply --> machine.Apply --> events  --> Subscriber (this node's sessions and callers)
+//	                                       \--> changes --> Journal    (watches and object history)
 //
-// Queries that may read the whole state use a copy of it (View), outside the mutex. Once the node has caught
-// up, Apply also counts the activity of the last hour and keeps the last refused deadlocks.
+// Queries that may scan the whole state run on a copy (View), without holding the mutex. Once the node
+// has caught up, Apply also tracks the last hour's activity and the most recently detected deadlocks.
 //
-// Renewals combines the renewals of many sessions into one command. Leadership says who leads, and
-// where clients reach the nodes.
+// [Renewals] batches many sessions' lease renewals into one command. [Leadership] reports the current
+// leader and the nodes' client addresses.
 //
 // Invariants:
 //
-//   - One goroutine, that of the log, applies entries. All others only read, under a mutex that is
-//     held for one entry or one read.
-//   - Apply never waits for a client.
-//   - The journal has the latest changes without a gap. A snapshot or a restored backup empties it.
+//   - Only the log's goroutine applies entries. Other goroutines only read. The mutex is held for one
+//     entry or one read at a time.
+//   - Apply never blocks on a client.
+//   - The journal contains the most recent changes, with no gaps. Restoring a snapshot or backup
+//     clears it.
 //
-// # Times of the past
+// # Timestamps
 //
-// The clock of the cluster stands still while there is no leader, so it does not tell when something
-// happened before an outage. The leader therefore commits the time of its wall clock
-// (machine.WallTime, which changes no state) when its term begins, and every few seconds in which something
-// changed. Within a term the clock of the cluster runs as fast as real time, so one such command dates all
-// changes of the term (walltime.go).
+// The cluster clock stops while there is no leader, so it cannot date events from before an outage.
+// The leader therefore commits its wall-clock time at the start of its term, and every few seconds
+// while the state is changing. This command, machine.WallTime, does not modify the state. Within a
+// term the cluster clock runs in real time, so one such command is enough to date all of the term's
+// changes (walltime.go).
 //
-// The package does not serve calls, and does not propose commands except renewals.
+// The package serves no calls, and proposes no commands other than renewals.
 package replica

@@ -1,6 +1,5 @@
-// Package rights authenticates callers and decides what they may do, according to the credentials
-// file of a node. The file lists principals, each with its tokens, the names in its certificates,
-// and rules:
+// Package rights authenticates and authorizes callers according to a node's credentials file. The file
+// lists principals, each with its tokens, certificate names and rules:
 //
 //	{"principals": [{
 //		"name": "deployer",
@@ -10,25 +9,27 @@
 //
 // Invariants:
 //
-//  1. A call is refused if no rule allows it, or if any rule denies it. A rule that denies takes
-//     precedence over all others, however general it is. Only such a rule may have wildcards inside its name,
-//     and it also denies the name that was meant if it has stray white space (pattern.go).
-//  2. Of the rules that allow, only the most specific one for the name applies: a full name takes
-//     precedence over a prefix, a longer prefix over a shorter one, and for the same name a rule
-//     for one kind over a rule for all kinds. A narrow rule can therefore also take away verbs that
-//     a wide rule gives.
+//  1. A call is rejected if no rule allows it or if any rule denies it. A deny rule overrides all
+//     allow rules, even more specific ones. Only deny rules may have wildcards inside the name. If the
+//     name in a deny rule contains stray whitespace, the rule also denies the intended name
+//     (pattern.go).
+//  2. Only the most specific allow rule applies. An exact name beats a prefix, and a longer prefix
+//     beats a shorter one. If the names are equal, a rule for one kind beats a rule for all kinds. A
+//     narrow rule can therefore withhold verbs that a broader rule grants.
 //  3. The verbs read and acquire are independent. The verb admin includes both.
-//  4. A call about all names with a prefix, such as a list, is allowed only if one rule allows it for
-//     all of them, and no other rule takes it away for any of them.
-//  5. A credentials file is accepted as a whole or not at all. While it is faulty or missing, the
-//     rules that were read last stay in force.
-//  6. The package keeps no tokens, only their SHA-256. The file has only these, too.
-//  7. A verb that rules for a prefix allow for the lock and the map NAME is also allowed for the lock and the map
-//     cron/NAME, unless a rule denies it, or a rule for cron/ withholds it or gives the job to another team.
+//  4. A call that covers a prefix, such as a list, is allowed only if a single rule grants the verb
+//     for the whole prefix and no other rule withholds it for any name under that prefix.
+//  5. A credentials file is loaded completely or not at all. While it is invalid or missing, the
+//     previous rules stay in effect.
+//  6. Neither the package nor the file stores tokens, only their SHA-256 hashes.
+//  7. Cron jobs inherit permissions from their name. If prefix rules allow a verb on both the lock
+//     and the map called NAME, they also allow it on the lock and the map called cron/NAME. This does
+//     not apply if a rule denies the verb, or if a rule for cron/ withholds it or assigns the job to
+//     another team.
 //
-// There is no background goroutine. [Rights] checks whether the file has changed when it is used, at
-// most once a second.
+// There is no background goroutine. [Rights] checks the file for changes on use, at most once per
+// second.
 //
-// The package does not know which right each call needs (package server does), does not verify
-// certificates (crypto/tls does), and writes no audit log (package audit does).
+// Package admission determines which permissions each call needs, crypto/tls verifies certificates,
+// and package audit writes the audit log.
 package rights

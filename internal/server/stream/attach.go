@@ -27,12 +27,14 @@ const (
 	// attachTimeout is how long a client may take to send its Attach frame.
 	attachTimeout = 10 * time.Second
 
-	// maxBytesInLog is how much of one stream may wait to be applied. Beyond that the server does not
-	// read the stream, so that flow control slows down the client. Sixty such streams fill the log.
+	// maxBytesInLog limits the bytes per stream that are proposed but not yet applied. Above the
+	// limit, the server stops reading the stream and flow control slows the client down. Sixty streams
+	// at this limit fill the log's queue.
 	maxBytesInLog = 1 << 20
 )
 
-// errStreamEnded ends the reader of a stream that was cut. The client gets the error of the cut.
+// errStreamEnded stops the reader of a stream that was cut. The client receives the error passed to
+// cut instead.
 var errStreamEnded = errors.New("stream has ended")
 
 // Config configures a Server.
@@ -43,10 +45,10 @@ type Config struct {
 	Renewals  *replica.Renewals
 	Admission *admission.Controller
 	NodeName  string
-	MaxTTL    time.Duration // of a new session; 0 allows every TTL
+	MaxTTL    time.Duration // longest TTL for a new session; 0 means no limit
 }
 
-// A Server serves the streams of sessions.
+// A Server serves session streams.
 type Server struct {
 	cfg     Config
 	hub     *Hub
@@ -59,16 +61,15 @@ func New(cfg Config, hub *Hub) *Server {
 	return &Server{cfg: cfg, hub: hub, parsers: sync.Pool{New: func() any { return new(protocol.FrameParser) }}}
 }
 
-// Wait returns once the goroutines of all streams have ended. Call it after the handlers have
-// returned.
+// Wait blocks until all stream goroutines have exited. Call it after the handlers have returned.
 func (s *Server) Wait() { s.readers.Wait() }
 
-// Attach serves the stream of one session. This goroutine writes, and another one reads, because
-// gRPC ends a blocked Recv only when the handler returns.
+// Attach serves one session's stream. It writes on the calling goroutine and reads on a second one,
+// because gRPC unblocks Recv only when the handler returns.
 //
-// If ss is part of a stream that many sessions share, part is that part, and otherwise nil. Once the session is
-// attached, the goroutines of the shared stream then read and write for all sessions, and those of Attach only
-// wait for the end.
+// If ss is multiplexed with other sessions' streams, part is its substream; otherwise part is nil.
+// Once a multiplexed session is attached, the shared stream's goroutines do its reading and writing,
+// and its own two goroutines just wait for the stream to end.
 func (s *Server) Attach(ss grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse], part *multistream.Stream) error {
 	a := &attachment{server: s, grpc: ss, part: part, stream: newStream(&s.hub.backlog)}
 	a.admission, a.caller = s.cfg.Admission, admission.CallerOf(ss.Context())
@@ -89,16 +90,16 @@ type attachment struct {
 	*stream
 	server  *Server
 	grpc    grpc.BidiStreamingServer[coordv1.AttachRequest, coordv1.AttachResponse]
-	part    *multistream.Stream // or nil
-	window  byteWindow          // of frames that are in the log
+	part    *multistream.Stream // nil unless the stream is multiplexed
+	window  byteWindow          // bytes proposed but not yet applied
 	reasons reasons
 
-	// Only the goroutine that writes uses these.
-	unsent contents           // of the outbox
-	taken  []protocol.Outcome // all outcomes that unsent had, whose memory the outbox gets back
+	// Owned by the writing goroutine.
+	unsent contents           // taken from the outbox but not yet sent
+	taken  []protocol.Outcome // backing array of unsent.outcomes, which the outbox reuses
 }
 
-// write sends the contents of the outbox until the stream is cut or its client has left.
+// write sends the contents of the outbox until the stream is cut or the client disconnects.
 func (a *attachment) write(ctx context.Context) error {
 	limit := time.NewTimer(attachTimeout)
 	defer limit.Stop()
@@ -127,7 +128,8 @@ func (a *attachment) write(ctx context.Context) error {
 	}
 }
 
-// writeShared does the rest of write with the goroutine that writes for all sessions of the connection.
+// writeShared hands writing over to the connection's shared writer goroutine and blocks until the
+// stream ends.
 func (a *attachment) writeShared() error {
 	var end func() error
 	err := a.part.SendWith(func() bool {
@@ -143,10 +145,11 @@ func (a *attachment) writeShared() error {
 	return err
 }
 
-// sendNext sends the next message of the outbox, if there is one. more reports whether to call it again. If the
-// stream is over, end makes the error for the client.
+// sendNext sends the next message from the outbox, if any, and reports whether it should be called
+// again. If the stream has ended, end is non-nil and builds the error for the client.
 func (a *attachment) sendNext() (more bool, end func() error) {
-	// A call that continues a batch may consume the wake-up for newer outcomes, so it always asks for another call.
+	// Continuing a batch may consume the wake-up meant for newer outcomes, so always request another
+	// call in that case.
 	continued := len(a.unsent.outcomes) > 0
 	if !continued {
 		a.takeOutbox()
@@ -157,14 +160,15 @@ func (a *attachment) sendNext() (more bool, end func() error) {
 	if len(a.unsent.outcomes) > 0 {
 		return true, nil
 	}
-	clear(a.taken) // to free their descriptions
+	clear(a.taken) // let the garbage collector free their descriptions
 	if a.unsent.outcomes = nil; cap(a.taken) > protocol.MaxFrameOutcomes {
-		a.taken = nil // it was unusually large
+		a.taken = nil // do not retain an unusually large buffer
 	}
 	return continued, a.unsent.end
 }
 
-// takeOutbox takes the contents of the outbox.
+// takeOutbox moves the contents of the outbox to a.unsent. It adds explanations to rejections and
+// redacts deadlock cycles.
 func (a *attachment) takeOutbox() {
 	a.unsent = a.drain(a.taken[:0])
 	a.taken = a.unsent.outcomes
@@ -225,8 +229,8 @@ func (a *attachment) read() {
 	a.cut(func() error { return err })
 }
 
-// readShared reads frames with the goroutine that reads for all sessions of the connection, until the next frame
-// would have to wait for the log.
+// readShared lets the connection's shared reader goroutine read this stream's frames. It returns when
+// the window is full, because the shared reader must not block on the log.
 func (a *attachment) readShared() error {
 	var invalid error
 	err := a.part.ReceiveWith(func() bool {
@@ -242,12 +246,12 @@ func (a *attachment) readShared() error {
 	return err
 }
 
-// awaitApplied waits until all proposed frames are applied. A client that sends everything at once
-// and closes its side therefore still gets its outcomes, except those of waits that are not granted
-// yet.
+// awaitApplied blocks until all proposed frames are applied, so that a client that sends its ops and
+// then half-closes the stream still receives their outcomes. It does not wait for queued calls to be
+// granted.
 func (a *attachment) awaitApplied() bool { return a.window.await(a.grpc.Context(), a.over, 0) }
 
-// attach proposes the first frame, and returns once the machine has answered it.
+// attach proposes the first frame and blocks until the state machine has accepted or rejected it.
 func (a *attachment) attach() error {
 	first, err := a.grpc.Recv()
 	if err != nil {
@@ -260,7 +264,7 @@ func (a *attachment) attach() error {
 	if err != nil {
 		return err
 	}
-	if err := protocol.CheckMaxTTL("attach", attach.TTL, a.server.cfg.MaxTTL); err != nil { // 0 if the session exists
+	if err := protocol.CheckMaxTTL("attach", attach.TTL, a.server.cfg.MaxTTL); err != nil { // the TTL is 0 for an existing session
 		return err
 	}
 	ctx := a.grpc.Context()
@@ -272,8 +276,8 @@ func (a *attachment) attach() error {
 	if err := a.register(attachKey{attach.Instance, attach.Epoch}); err != nil {
 		return err
 	}
-	// Load never prevents an existing session from attaching, because it must be able to release
-	// what it holds.
+	// An existing session may attach even under overload, because it must be able to release its
+	// holds.
 	urgency := raftstore.Ordinary
 	if attach.Session != 0 || attach.Replaces != 0 {
 		urgency = raftstore.Urgent
@@ -289,8 +293,9 @@ func (a *attachment) attach() error {
 	}
 }
 
-// register has the hub expect the answer to the Attach, in the present term. If the term ends after
-// that, the hub cuts the stream. If it ended just before, the second check finds it.
+// register subscribes the stream to the result of its Attach in the current term. If the term ends
+// after registration, the hub cuts the stream. The second check catches a term that ended just before
+// registration.
 func (a *attachment) register(key attachKey) error {
 	term := a.server.cfg.Leader.ServingTerm()
 	if term == 0 {
@@ -312,7 +317,7 @@ func (a *attachment) readFrame() error {
 	}
 	request, err := a.grpc.Recv()
 	if err != nil {
-		return err // gRPC has told the client if the frame is malformed or too large
+		return err // gRPC has already reported a malformed or oversized frame to the client
 	}
 	ops := request.GetOps()
 	if ops == nil {
@@ -332,10 +337,11 @@ func (a *attachment) readFrame() error {
 	return nil
 }
 
-// submitFrame proposes a frame, with refusals in place of the ops that its client may not make.
+// submitFrame proposes a frame, after replacing any forbidden ops with ops that the state machine
+// rejects.
 func (a *attachment) submitFrame(frame *machine.Frame) {
 	allowed := a.admission.PermitOps(a.caller, frame, a.reasons.add)
-	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // after PermitOps, which would forbid its replacements
+	protocol.RestrictFrame(frame, a.server.cfg.Replica.State().Version) // must follow PermitOps, which would forbid the substituted ops
 	a.server.cfg.Renewals.Flush()
 	applied := func(uint64) {}
 	if len(allowed) > 0 {
@@ -359,15 +365,17 @@ func (a *attachment) source(c machine.Command) raftstore.Source {
 	return raftstore.Source(attach.Instance)
 }
 
-// recordOpening records in the audit log that an Attach opened a session, once it is applied.
+// recordOpening writes an audit entry if the Attach opened a new session. Call it after the Attach is
+// applied.
 func (a *attachment) recordOpening(attach *machine.Attach, index uint64) {
 	if a.isBound() && attach.Session == 0 {
 		a.admission.RecordOpening(a.caller, coordv1.SessionService_Attach_FullMethodName, a.session, index)
 	}
 }
 
-// submit proposes a command. Then applied is called with its log index, or the stream is cut. applied must not keep
-// a reference to the command: many commands may wait for the log, which has them as bytes.
+// submit proposes a command. On success it calls applied with the log index, and on failure it cuts
+// the stream. To save memory, applied must not retain the command: many commands may be queued, and
+// the log needs only their encoded form.
 func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func(index uint64)) {
 	data := machine.AppendCommand(make([]byte, 0, protocol.CommandSize(c)), c)
 	if err := a.admission.AdmitProposal(a.caller, "stream", len(data), u == raftstore.Urgent); err != nil {
@@ -388,11 +396,11 @@ func (a *attachment) submit(c machine.Command, u raftstore.Urgency, applied func
 	}, replica.TraceContexts(c)...)
 }
 
-// A byteWindow counts the bytes of a stream that are proposed and not applied yet. Only the reader
-// adds to used and calls await, and the log calls release.
+// A byteWindow counts a stream's bytes that are proposed but not yet applied. Only the reader
+// increments used and calls await. The log calls release.
 type byteWindow struct {
 	used  atomic.Int64
-	freed chan struct{} // has a token after a release
+	freed chan struct{} // signaled by release
 }
 
 func (w *byteWindow) release(n int) {
@@ -403,7 +411,8 @@ func (w *byteWindow) release(n int) {
 	}
 }
 
-// await waits until at most n bytes are in use. It returns false if ctx or the stream ends first.
+// await blocks until at most n bytes are in use. It returns false if ctx is cancelled or the stream
+// ends first.
 func (w *byteWindow) await(ctx context.Context, over <-chan struct{}, n int64) bool {
 	for w.used.Load() > n {
 		select {

@@ -9,27 +9,26 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// A Caller waits for the outcome of a call of a session without a stream. A retry of the call adds
-// another Caller for it.
+// A Caller waits for the outcome of a unary call. Each retry of the call has its own Caller.
 type Caller struct {
 	session core.SessionID
 	request string
-	term    uint64      // in which it called
-	Answers chan Answer // has room for one answer, the first
+	term    uint64      // leadership term in which the call was made
+	Answers chan Answer // buffers the first Answer
 }
 
 // An Answer is the outcome of a call, or an error if this node cannot learn the outcome.
 type Answer struct {
 	protocol.Outcome
-	Err func() error // makes the error, in the caller's goroutine; nil if there is an outcome
+	Err func() error // builds the error on the caller's goroutine; nil if there is an outcome
 }
 
-// NewCaller returns a Caller for a call that is made in this term of the node's leadership.
+// NewCaller returns a Caller for a call made in the given leadership term.
 func NewCaller(c *machine.Call, term uint64) *Caller {
 	return &Caller{session: c.Session, request: c.Request, term: term, Answers: make(chan Answer, 1)}
 }
 
-// Deliver answers the caller. Only the first answer counts. It does not block.
+// Deliver sends a to the caller without blocking. Only the first Answer is used.
 func (c *Caller) Deliver(a Answer) {
 	select {
 	case c.Answers <- a:
@@ -37,11 +36,11 @@ func (c *Caller) Deliver(a Answer) {
 	}
 }
 
-// callers are the waiting callers, by session and request id.
+// callers indexes the waiting callers by session and request id.
 type callers map[core.SessionID]map[string][]*Caller
 
-// AddCaller has the hub answer c. Add the caller before its call is proposed, so that the answer
-// cannot come too early. AddCaller returns false if the hub is closed.
+// AddCaller registers c to receive its call's outcome. Register before proposing the call, or the
+// outcome may be missed. AddCaller returns false if the hub is closed.
 func (h *Hub) AddCaller(c *Caller) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -57,7 +56,7 @@ func (h *Hub) AddCaller(c *Caller) bool {
 	return true
 }
 
-// RemoveCaller removes a caller that does not wait any more.
+// RemoveCaller unregisters a caller that is no longer waiting.
 func (h *Hub) RemoveCaller(c *Caller) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -73,7 +72,7 @@ func (h *Hub) RemoveCaller(c *Caller) {
 	}
 }
 
-// answerCallers passes outcomes of one session to their callers. It requires mu.
+// answerCallers delivers one session's outcomes to their callers. h.mu must be held.
 func (h *Hub) answerCallers(events []machine.Event) {
 	of := h.callers[events[0].Session]
 	if of == nil {
@@ -82,7 +81,7 @@ func (h *Hub) answerCallers(events []machine.Event) {
 	for i := range events {
 		e := &events[i]
 		if e.Code == core.Recalled {
-			continue // the call still holds; the client learns the rest from its renewals
+			continue // the hold continues; the client learns of the recall when it renews
 		}
 		for _, c := range of[e.Request] {
 			c.Deliver(Answer{Outcome: protocol.NewOutcome(e)})
@@ -90,7 +89,7 @@ func (h *Hub) answerCallers(events []machine.Event) {
 	}
 }
 
-// endCallers tells the callers of a session that it has ended. It requires mu.
+// endCallers notifies a session's callers that the session has ended. h.mu must be held.
 func (h *Hub) endCallers(e *machine.Event) {
 	session, why := e.Session, e.Refusal
 	// order-free: all get the same answer
@@ -101,8 +100,8 @@ func (h *Hub) endCallers(e *machine.Event) {
 	}
 }
 
-// ReleaseCallers answers the callers that called in another term with an error. Their calls
-// continue in the cluster.
+// ReleaseCallers fails the callers from any term but the given one. Their calls remain active in the
+// cluster.
 func (h *Hub) ReleaseCallers(term uint64, why func() error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -1,23 +1,27 @@
-// Package stream connects clients to the log: the streams of attached sessions, and the callers that
-// wait for the result of a single call.
+// Package stream connects clients to the log. It serves session streams and delivers outcomes to unary
+// calls.
 //
-// A frame of a session goes to the log and its outcomes come back the same way:
+// A session sends its operations (ops) in frames and receives their outcomes on the same stream:
 //
 //	client --> attachment.read  --> admission --> log
 //	client <-- attachment.write <-- outbox    <-- Hub.Dispatch <-- replica
 //
+// Cutting a stream means closing it from the server side. The session is not affected.
+//
 // Invariants:
 //
-//  1. A stream is registered under its instance and epoch before its Attach is proposed, so the answer
-//     cannot come too early. A caller is registered under its session and request id likewise.
-//  2. A session has at most one stream on a node, the latest in log order. The stream gets every event of
-//     its session, in log order, from the answer to its Attach to its end.
-//  3. One goroutine proposes all commands of a stream, in the order in which they came. If one fails, the
-//     stream ends and the client attaches again. The seqs of its ops ensure that each is done once.
-//  4. A stream belongs to a term of this node's leadership, and ends with it. It also ends if a snapshot
-//     replaces the state of the node.
-//  5. Dispatch never waits for a client. A client that reads too slowly loses its stream, and gets its
-//     outcomes when it attaches again.
+//  1. A stream is registered under its instance and epoch before its Attach is proposed, so it
+//     cannot miss the result. Likewise, a unary caller is first registered under its session and
+//     request id.
+//  2. A session has at most one stream per node: the one that attached last in log order. From the
+//     Attach response until it closes, the stream receives all of the session's events in log order.
+//  3. A stream's commands are proposed by one goroutine, in arrival order. If a proposal fails, the
+//     stream is cut and the client reattaches. Sequence numbers ensure that each op is applied only
+//     once.
+//  4. A stream is cut when the leadership term in which it attached ends, or when a snapshot
+//     replaces the node's state.
+//  5. Dispatch never blocks on a client. A client that reads too slowly loses its stream, and
+//     receives its outcomes when it reattaches.
 //
-// The package does not decide anything about sessions: the state machine does.
+// All decisions about sessions are made by the state machine, not by this package.
 package stream

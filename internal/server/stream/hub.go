@@ -13,19 +13,19 @@ import (
 // An attachKey identifies an Attach.
 type attachKey struct{ instance, epoch uint64 }
 
-// A stream is what the hub knows of the stream of a session.
+// A stream is the hub's view of a session stream.
 type stream struct {
 	*outbox
 
 	admission *admission.Controller
 	caller    *admission.Caller
 
-	// bound is closed when the machine has answered the Attach, after session was set.
+	// bound is closed once the state machine has accepted the Attach and session is set.
 	bound chan struct{}
 
-	// Guarded by the mutex of the hub until bound is closed.
+	// Guarded by Hub.mu until bound is closed.
 	key     attachKey
-	term    uint64 // in which it was registered; 0 before
+	term    uint64 // leadership term at registration; 0 until then
 	session core.SessionID
 }
 
@@ -33,7 +33,7 @@ func newStream(all *backlog) *stream {
 	return &stream{outbox: newOutbox(all), bound: make(chan struct{})}
 }
 
-// isBound reports whether the machine has accepted the Attach.
+// isBound reports whether the state machine has accepted the Attach.
 func (st *stream) isBound() bool {
 	select {
 	case <-st.bound:
@@ -43,16 +43,16 @@ func (st *stream) isBound() bool {
 	}
 }
 
-// A Hub passes the events of applied entries to the streams and callers of this node.
+// A Hub routes events from applied log entries to this node's streams and callers.
 type Hub struct {
 	mu      sync.Mutex
-	closed  bool // accepts no streams and callers
+	closed  bool // rejects new streams and callers
 	streams map[*stream]struct{}
-	pending map[attachKey]*stream // waiting for the answer to their Attach
+	pending map[attachKey]*stream // waiting for the result of their Attach
 	bound   map[core.SessionID]*stream
 	callers callers
-	touched []*stream // that Dispatch has to wake; kept to reuse the memory
-	backlog backlog   // does not need mu
+	touched []*stream // streams that Dispatch must wake; reused between calls
+	backlog backlog   // not guarded by mu
 }
 
 // NewHub returns a hub without streams.
@@ -83,7 +83,7 @@ func (h *Hub) NumStreams() int {
 	return len(h.streams)
 }
 
-// Close cuts all streams, answers all callers with an error, and accepts no new ones.
+// Close cuts all streams and fails all callers. A closed hub rejects new ones.
 func (h *Hub) Close(why func() error) {
 	h.mu.Lock()
 	h.closed = true
@@ -92,8 +92,8 @@ func (h *Hub) Close(why func() error) {
 	h.ReleaseCallers(0, why)
 }
 
-// register has the hub pass the answer to an Attach to st. It returns false if the same Attach is
-// registered already, or st has ended.
+// register arranges for st to receive the result of an Attach. It returns false if the same Attach is
+// already registered or st has ended.
 func (h *Hub) register(st *stream, key attachKey, term uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -108,7 +108,7 @@ func (h *Hub) register(st *stream, key attachKey, term uint64) bool {
 	return true
 }
 
-// remove removes a stream whose handler returns.
+// remove unregisters a stream when its handler returns.
 func (h *Hub) remove(st *stream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -131,14 +131,14 @@ func (h *Hub) cutAll(why func() error) {
 	}
 }
 
-// Restored cuts all streams and answers all callers with an error, because a snapshot has replaced
-// the state of this node. They missed the events between the old state and the new one.
+// Restored cuts all streams and fails all callers after a snapshot has replaced this node's state,
+// because they have missed the events between the old state and the new one.
 func (h *Hub) Restored() {
 	h.cutAll(func() error { return apierror.NoLeader("stream", "") })
 	h.ReleaseCallers(0, func() error { return apierror.SafeToRetry("call", "this node fell behind") })
 }
 
-// CutOtherTerms cuts the streams that were registered in another term.
+// CutOtherTerms cuts the streams that were registered in any term but the given one.
 func (h *Hub) CutOtherTerms(term uint64, why func() error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -149,7 +149,7 @@ func (h *Hub) CutOtherTerms(term uint64, why func() error) {
 	}
 }
 
-// Dispatch passes events to their streams in order, and then wakes these streams once.
+// Dispatch delivers events to their streams in order, then wakes the affected streams.
 func (h *Hub) Dispatch(events []machine.Event) {
 	if len(events) == 0 {
 		return
@@ -157,7 +157,7 @@ func (h *Hub) Dispatch(events []machine.Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.streams) == 0 && len(h.callers) == 0 {
-		return // as on every follower
+		return // the usual case on a follower
 	}
 	for len(events) > 0 {
 		run := 1
@@ -179,7 +179,7 @@ func sameOutbox(a, b *machine.Event) bool {
 	return a.Session == b.Session && a.Type == machine.EventOutcome && b.Type == machine.EventOutcome
 }
 
-// deliver passes on one event, or several outcomes of one session.
+// deliver routes either a single event or a run of outcomes for one session.
 func (h *Hub) deliver(events []machine.Event) {
 	e := &events[0]
 	switch e.Type {
@@ -221,7 +221,7 @@ func (h *Hub) push(st *stream, events []machine.Event) {
 	}
 	if onlyLimits(events) {
 		if d := st.admission.RefusalDelay(st.caller, len(events)); d > 0 {
-			time.AfterFunc(d, st.wake) // any other outcome sends them earlier, so that it does not have to wait
+			time.AfterFunc(d, st.wake) // any other outcome flushes these early, so it is not delayed behind them
 			return
 		}
 	}
@@ -230,7 +230,7 @@ func (h *Hub) push(st *stream, events []machine.Event) {
 	}
 }
 
-// onlyLimits reports whether all events are refusals because of a limit.
+// onlyLimits reports whether every event is a rejection caused by a limit.
 func onlyLimits(events []machine.Event) bool {
 	for i := range events {
 		if events[i].Code != core.Limit {
@@ -240,8 +240,8 @@ func onlyLimits(events []machine.Event) bool {
 	return true
 }
 
-// takePending returns the stream that waits for the answer e to its Attach, or nil if the client is
-// connected to another node or has left.
+// takePending removes and returns the stream that is waiting for the Attach result e. It returns nil
+// if the client has disconnected or is connected to another node.
 func (h *Hub) takePending(e *machine.Event) *stream {
 	key := attachKey{e.Instance, e.Epoch}
 	st := h.pending[key]
@@ -249,8 +249,8 @@ func (h *Hub) takePending(e *machine.Event) *stream {
 	return st
 }
 
-// bind gives a session to st, which is nil if the stream is not on this node. An earlier stream of
-// the session has an older epoch, and is cut.
+// bind makes st the session's stream and cuts the previous stream, which has an older epoch. If the
+// new stream is on another node, st is nil.
 func (h *Hub) bind(st *stream, e *machine.Event) {
 	if old := h.bound[e.Session]; old != nil {
 		delete(h.bound, e.Session)
@@ -266,7 +266,7 @@ func (h *Hub) bind(st *stream, e *machine.Event) {
 	h.touched = append(h.touched, st)
 }
 
-// refusedAttach returns a function that makes the error for a refused Attach.
+// refusedAttach returns a function that builds the error for a rejected Attach.
 func (st *stream) refusedAttach(e machine.Event) func() error {
 	if e.Refusal == machine.RefusedLimit {
 		return func() error { return st.admission.TooManySessions(st.caller, "attach", e.Data) }
@@ -277,8 +277,8 @@ func (st *stream) refusedAttach(e machine.Event) func() error {
 	return refused(e.Session, e.Refusal)
 }
 
-// refused returns a function that makes the error for a stream whose session ended. The stream
-// calls it in its own goroutine, because thousands of sessions may end in one entry.
+// refused returns a function that builds the error for a stream whose session has ended. That work is
+// deferred to the stream's own goroutine, because a single log entry may end thousands of sessions.
 func refused(session core.SessionID, r machine.Refusal) func() error {
 	return func() error { return apierror.SessionRefused(session, r) }
 }

@@ -9,50 +9,53 @@ import (
 	"coordd.dev/internal/server/protocol"
 )
 
-// maxOutboxBytes limits the outcomes that wait for a slow client, by estimate. The handler may be
-// sending as much again. The limit is above what a session can get at once after an Attach: an
-// outcome for each seq that it wants and, if it was revoked, one for each call that holds. Slots count only
-// towards maxBacklogBytes, because the holds of one session can have hundreds of thousands of ranges.
+// maxOutboxBytes limits the estimated size of the outcomes queued for a slow client. The handler may
+// have the same amount in flight.
+//
+// The limit must exceed the largest burst that can follow an Attach: one outcome per wanted seq, plus
+// one per hold if the session was revoked. Semaphore slots count only against maxBacklogBytes, because
+// one session can hold hundreds of thousands of slot ranges.
 const maxOutboxBytes = (machine.MaxWanted+session.MaxOpenCalls)*protocol.OutcomeBytes + 1<<20
 
-// maxBacklogBytes limits all outboxes of a node together. Beyond it, streams that use more than an
-// equal share are cut. Otherwise many clients that do not read could fill the memory, each within
-// its own limit.
+// maxBacklogBytes limits the total size of a node's outboxes. Above the limit, streams that use more
+// than an equal share are cut. Without it, many stalled clients could exhaust memory while each stayed
+// within its own limit.
 const maxBacklogBytes = 256 << 20
 
-// A backlog is the size of all outboxes of a node.
+// A backlog tracks the total size of a node's outboxes.
 type backlog struct{ held atomic.Int64 }
 
-// over reports whether an outbox of this size must be given up, if the node has so many streams.
+// over reports whether an outbox of the given size must be dropped, given the number of streams on the
+// node.
 func (b *backlog) over(bytes, streams int) bool {
 	return b.held.Load() > maxBacklogBytes && bytes > maxBacklogBytes/max(1, streams)
 }
 
-// An outbox has what a stream still has to send, in log order. Apply adds to it and never blocks;
-// the handler of the stream empties it.
+// An outbox queues a stream's unsent messages in log order. Apply adds to it without blocking, and the
+// stream's handler drains it.
 type outbox struct {
-	// ready has a token if there may be something to send.
+	// ready is signaled when there may be something to send.
 	ready chan struct{}
-	// wakePart wakes the goroutine that writes for all sessions of a connection, or is nil.
+	// wakePart wakes the connection's shared writer. It is nil unless the stream is multiplexed.
 	wakePart func()
 	// over is closed when the stream is cut.
 	over chan struct{}
-	all  *backlog // of all streams of the node
+	all  *backlog // shared by all of the node's streams
 
 	mu       sync.Mutex
-	attached *machine.Event // is sent first
+	attached *machine.Event // sent before the queue
 	queue    []protocol.Outcome
-	bytes    int          // of queue and attached
-	slots    int          // the part of bytes that slots take
-	sending  int          // of what the handler is sending
-	end      func() error // makes the error for the client; nil until the stream is cut
+	bytes    int          // size of queue and attached
+	slots    int          // portion of bytes used by slot ranges
+	sending  int          // size of the batch that the handler is sending
+	end      func() error // builds the error for the client; nil until the stream is cut
 }
 
 func newOutbox(all *backlog) *outbox {
 	return &outbox{ready: make(chan struct{}, 1), over: make(chan struct{}), all: all}
 }
 
-// count updates the size of the outbox. It requires mu.
+// count updates the size of the outbox. The caller must hold mu.
 func (o *outbox) count(bytes, sending int) {
 	o.all.held.Add(int64(bytes + sending - o.bytes - o.sending))
 	o.bytes, o.sending = bytes, sending
@@ -69,8 +72,8 @@ func (o *outbox) wake() {
 	}
 }
 
-// attach stores the answer to the Attach, which is sent before everything else. It does not wake
-// the handler.
+// attach stores the result of the Attach, which is sent before anything else. It does not wake the
+// handler.
 func (o *outbox) attach(e *machine.Event) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -79,8 +82,8 @@ func (o *outbox) attach(e *machine.Event) {
 	o.count(o.bytes+len(e.Replaced)*protocol.OutcomeBytes, o.sending)
 }
 
-// push adds outcomes and reports whether they fit. streams is how many streams the node has. It
-// does not wake the handler, so that the outcomes of one entry are sent together.
+// push queues outcomes and reports whether they fit, given the number of streams on the node. It does
+// not wake the handler, so that all outcomes of one log entry are sent together.
 func (o *outbox) push(events []machine.Event, streams int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -98,11 +101,11 @@ func (o *outbox) push(events []machine.Event, streams int) bool {
 	return o.bytes-o.slots <= maxOutboxBytes && !o.all.over(o.bytes+o.sending, streams)
 }
 
-// cut ends the stream once its outbox is sent. The handler calls why for the error, which is nil if
-// the stream ended normally. Only the first cut counts.
+// cut ends the stream once its outbox has been sent. The handler then returns why(), which is nil if
+// the stream ended normally. Only the first cut has an effect.
 func (o *outbox) cut(why func() error) { o.finish(why, false) }
 
-// drop is cut for a client that does not read: it discards the outbox.
+// drop is like cut, but discards the outbox. It is for clients that have stopped reading.
 func (o *outbox) drop(why func() error) { o.finish(why, true) }
 
 func (o *outbox) finish(why func() error, forget bool) {
@@ -122,20 +125,20 @@ func (o *outbox) finish(why func() error, forget bool) {
 	o.wake()
 }
 
-// contents are what an outbox had.
+// contents is a batch drained from an outbox.
 type contents struct {
 	attached *machine.Event
 	outcomes []protocol.Outcome
 	end      func() error
 }
 
-// drain empties the outbox. The next outcomes may use the memory of spare.
+// drain empties the outbox and returns its contents. The outbox reuses spare as its next buffer.
 func (o *outbox) drain(spare []protocol.Outcome) contents {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := contents{attached: o.attached, outcomes: o.queue, end: o.end}
 	o.attached, o.queue, o.slots = nil, spare[:0], 0
-	o.count(0, o.bytes) // the handler has sent what it took before
+	o.count(0, o.bytes) // the handler has sent the previous batch
 	return out
 }
 

@@ -6,10 +6,11 @@ import (
 	"coordd.dev/internal/core"
 )
 
-// maxReasons is how many refusals of one stream can be on their way with a reason. Further ones have only their code.
+// maxReasons limits the pending explanations per stream. Further rejections are sent with only a code.
 const maxReasons = 1_024
 
-// reasons keeps why this node has refused ops, until their outcomes are sent. The log has only the refusal.
+// reasons stores why this node rejected each op until the op's outcome is sent. The log records the
+// rejection but not its reason.
 type reasons struct {
 	mu    sync.Mutex
 	bySeq map[core.Seq]string

@@ -1,6 +1,6 @@
-// Package usage tells people what the clients use of the limits of the cluster: in reports, in warnings and in
-// the texts of refusals. It also keeps the quotas of the cluster equal to those of the leader's credentials file.
+// Package usage describes how much of the cluster's limits each client is using, in reports, warnings
+// and error messages. It also keeps the cluster's quotas in sync with the leader's credentials file.
 //
-// It reads copies of the state, so it never holds up the log. It does not count or refuse anything, which package
-// internal/core/quota does, and it does not know what a caller may see.
+// The package reads copies of the state, so it never blocks the log. Accounting and enforcement belong
+// to package internal/core/quota. Callers are responsible for deciding what a user may see.
 package usage
