@@ -290,7 +290,7 @@ func TestWindowIsEnforced(t *testing.T) {
 	}
 	link.Close(nil)
 	err := link.Write(func(parts []*coordv1.StreamPart) error {
-		if len(parts) != 1 || !parts[0].GetEnd() || !bytes.Contains(parts[0].GetError(), []byte("more unread messages")) {
+		if len(parts) != 1 || !parts[0].GetEnd() || !bytes.Contains(parts[0].GetError(), []byte("too many unread messages")) {
 			t.Errorf("the other end is told %v", parts)
 		}
 		return nil

@@ -328,7 +328,7 @@ func TestInvalidArgumentsOfVersion6(t *testing.T) {
 			{`Select arms{kind:KIND_LOCK name:"x" delay{seconds:1}}`, "does not apply to a lock"},
 			{`Select arms{kind:KIND_LOCK name:"x"} group:"g"`, "group applies only"},
 			{`Select arms{kind:KIND_ONCE name:"o"} min_hold{seconds:1}`, "min_hold applies only"},
-			{`Select arms{kind:KIND_CHAN name:"c" limit:1 side:SIDE_RECEIVE delay{seconds:1}}`, "a receive has a delay"},
+			{`Select arms{kind:KIND_CHAN name:"c" limit:1 side:SIDE_RECEIVE delay{seconds:1}}`, "delay is not allowed on a receive"},
 			{`Acquire name:"s" group:"a\nb"`, `group is "a\nb"`},
 			{`Release hold:"h" count:1 slots:1`, "both set"},
 			{`Release hold:"h" slots:[1,2,1]`, "slot 1 is named twice"},

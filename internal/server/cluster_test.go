@@ -115,7 +115,7 @@ func TestMemberChangesRefused(t *testing.T) {
 		c.setPeer(membership.Peer{NodeID: "old", Address: "old:1", ClusterID: "c1", Progress: replica.Progress{Version: 1}})
 		time.Sleep(time.Minute)
 		for address, want := range map[string]string{
-			"nobody:1":     "no node answers at this address",
+			"nobody:1":     "no node responds at this address",
 			"new:1":        "does not belong to a cluster yet",
 			"foreign:1":    "belongs to cluster c2",
 			"removed:1":    "was removed from this cluster",

@@ -308,7 +308,7 @@ func TestRedlockWithSeveralAddressesIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := new(lockedBuffer)
 		c := startRedisClusterWith(t, func(cfg *server.Config, _ *raftstore.Config) { cfg.Logger = slog.New(slog.NewTextHandler(log, nil)) })
-		const warning, random = "give it one address", "3q2+7w8J9Kx1aZ0pLmN4"
+		const warning, random = "configure it with one address", "3q2+7w8J9Kx1aZ0pLmN4"
 		for i := range c.nodes {
 			c.redis(i).want(i == 0, takeOp("constant", "1", time.Minute))
 			c.redis(0).want(i == 0, takeOp("repeated", random, time.Minute))

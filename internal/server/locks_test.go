@@ -154,7 +154,7 @@ func TestMinHold(t *testing.T) {
 		for range 2 {
 			s.do(`Unlock request_id:"held"`)
 		}
-		s.refused(`Lock names:"x" try:true`, "BUSY", "minimum hold lasts 40s more")
+		s.refused(`Lock names:"x" try:true`, "BUSY", "minimum hold expires in 40s")
 		wantChanges(t, n.watch(&coordv1.WatchRequest{After: new(uint64(1))}), "2 x delayed released of 1", "3 x ended delay_over of 1")
 		past, err := n.inspect.GetHistory(t.Context(), &coordv1.GetHistoryRequest{Kind: coordv1.Kind_KIND_LOCK, Name: "x"})
 		if err != nil || len(past.GetHolds()) != 1 || past.GetHolds()[0].GetHeld().AsDuration() != time.Minute {

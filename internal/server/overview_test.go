@@ -123,7 +123,7 @@ func TestOverviewRefusesBadArguments(t *testing.T) {
 			{"SearchSessions", new(coordv1.SearchSessionsRequest), `limit:-1`, "limit is -1; choose 1 to 200"},
 			{"GetContention", new(coordv1.GetContentionRequest), `kind:-1`, "kind -1 is not known"},
 			{"GetObject", new(coordv1.GetObjectRequest), `name:"x"`, "kind is missing"},
-			{"GetObject", new(coordv1.GetObjectRequest), `kind:KIND_LOCK`, "name is not 1 to 256 bytes"},
+			{"GetObject", new(coordv1.GetObjectRequest), `kind:KIND_LOCK`, "name must be 1 to 256 bytes"},
 			{"GetObject", new(coordv1.GetObjectRequest), lock + `waiter_offset:-1`, "waiter_offset is -1"},
 			{"GetObject", new(coordv1.GetObjectRequest), lock + `waiter_limit:101`, "waiter_limit is 101; choose 1 to 100"},
 			{"GetObject", new(coordv1.GetObjectRequest), lock + `history_limit:201`, "history_limit is 201; choose 1 to 200"},

@@ -56,7 +56,7 @@ func TestRefusalsNameTheMissingRight(t *testing.T) {
 		says(redis.Do(ctx, "SET", takeOp("apps/web/prod", "v", 0), ignore), denied)
 		n.redisAs("bob").want(true, takeOp("apps/k", "v", 0))
 		says(redis.Do(ctx, "DEL", keyop.Op{Verb: keyop.Free, Names: []string{"apps/k", "apps/l"}, Match: keyop.MatchOwner}, ignore),
-			"ann needs the right admin of lock/apps/k")
+			"ann needs the admin permission on lock/apps/k")
 		for _, e := range n.auditEntries() {
 			if e.Address == "" {
 				t.Errorf("a line of the audit log has no address: %+v", e)

@@ -131,7 +131,7 @@ func TestCallQuota(t *testing.T) {
 		s := &script{t: t, conn: n.as("busy"), lease: p.lease}
 		s.do(`CancelReservation name:"l"`)
 		s.do(`AdjustTokens name:"l" delta:-1 bucket{}`)
-		s.refused(`Nack delivery:"none"`, "NOT_FOUND", "no unacknowledged element")
+		s.refused(`Nack delivery:"none"`, "NOT_FOUND", "no longer has an unacknowledged element")
 		s.refused(`AdjustTokens name:"l" delta:1`, "LIMIT", "calls in progress")
 		p.cancel("1")
 		synctest.Wait()

@@ -57,7 +57,7 @@ func TestAwaitRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		n.wantNotReady("no session opens before")
+		n.wantNotReady("no session can open before")
 		time.Sleep(out.GetOpensIn().AsDuration())
 		synctest.Wait()
 		if err := n.server.Ready(); err != nil || !n.isHealthy() {
@@ -106,7 +106,7 @@ func TestSkipRestoreWait(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		const reason = "restored from a backup: no session opens before 2000-01-02T"
+		const reason = "restored from a backup: no session can open before 2000-01-02T"
 		if s.GetReady() || !strings.HasPrefix(s.GetNotReadyReason(), reason) || s.GetSessionsOpenIn().AsDuration() != 23*time.Hour {
 			t.Errorf("an hour after the restore the status is %v, want 23 more hours", s)
 		}

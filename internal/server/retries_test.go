@@ -19,7 +19,7 @@ func TestRetryPolicy(t *testing.T) {
 		for range 2 {
 			s.want(`Nack request_id:"failed" delivery:"1"`, `result:NACK_RESULT_RETRY`)
 		}
-		s.refused(`Nack delivery:"1"`, "NOT_FOUND", "no unacknowledged element")
+		s.refused(`Nack delivery:"1"`, "NOT_FOUND", "no longer has an unacknowledged element")
 		s.refused(`Receive name:"c" try:true`, "BUSY", "1 delayed")
 		d := n.explain(coordv1.Kind_KIND_CHAN, "c").GetDescription()
 		wantText(s.t, d.GetRetryPolicy(), policy)
@@ -70,7 +70,7 @@ func TestChannelsUnfitForRetries(t *testing.T) {
 		s.do(`CloseChannel name:"c"`)
 		s.refused(`Redrive name:"c" dead_letter:"dead"`, "CLOSED", "closed")
 		s.park(`Send name:"unbuffered" capacity:0`)
-		s.refused(`Send name:"unbuffered" delay{seconds:1}`, "INVALID", "cannot keep a delayed element")
+		s.refused(`Send name:"unbuffered" delay{seconds:1}`, "INVALID", "cannot store a delayed element")
 		s.refused(`SetRetryPolicy name:"unbuffered"`, "INVALID", "no elements to retry")
 	})
 }
@@ -93,7 +93,7 @@ func TestRightsToDeadLetterChannel(t *testing.T) {
 			one.do(`Send name:"c"`)
 		}
 		one.do(`Receive name:"c"`)
-		one.refused(c.unary, "FORBIDDEN", "acquire of channel/dead")
+		one.refused(c.unary, "FORBIDDEN", "acquire on channel/dead")
 		n.newStreamClientAs("one", 1).wantOp(c.op, coordv1.Code_CODE_FORBIDDEN)
 		if !slices.ContainsFunc(n.auditEntries(), func(e audit.Entry) bool { return e.Decision == audit.Refused && e.Resource == "channel/dead" }) {
 			t.Errorf("the audit log lacks the refusal:\n%s", n.auditLines)

@@ -113,7 +113,7 @@ func TestSlots(t *testing.T) {
 		s.want(acquire, `slots:[0,1,2,3]`)
 		s.do(`Release hold:"a" slots:1`)
 		s.do(`Release hold:"a" count:1`)
-		s.refused(`Release hold:"a" slots:[0,1]`, "INVALID", "has all these slots")
+		s.refused(`Release hold:"a" slots:[0,1]`, "INVALID", "holds all these slots")
 		s.want(acquire, `slots:[0,2]`)
 		wantText(s.t, &coordv1.Party{Slots: n.firstListed(coordv1.Kind_KIND_SEMAPHORE).GetHolder().GetSlots()}, `slots{count:1} slots{first:2 count:1}`)
 		s.want(`LockAll request_id:"all" arms{kind:KIND_SEMAPHORE name:"t" limit:1} arms{kind:KIND_SEMAPHORE name:"s" count:2} arms{kind:KIND_LOCK name:"x"}`,

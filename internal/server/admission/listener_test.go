@@ -105,7 +105,7 @@ func TestLimitConnections(t *testing.T) {
 	wantRefused("127.0.0.1") // loopback addresses have a limit too
 	_ = lis.Close()
 	accepting.Wait()
-	if !strings.Contains(log.String(), "too many connections") || strings.Count(log.String(), "\n") != 1 {
+	if !strings.Contains(log.String(), "too many client connections") || strings.Count(log.String(), "\n") != 1 {
 		t.Errorf("the log has not exactly one line, about too many connections:\n%s", log.String())
 	}
 }

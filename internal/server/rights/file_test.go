@@ -74,7 +74,7 @@ func TestFaultsAreReported(t *testing.T) {
 		{`{"principals":[{"name":"a","certificates":["c"]},{"name":"a","certificates":["d"]}]}`, "principals[1] (a): another principal has the same name"},
 		{`{"principals":[{"name":"a","certificates":["c"]},{"name":"b","certificates":["c"]}]}`, `principals[1] (b).certificates[0]: "c" already belongs to a`},
 		{`{"principals":[{"name":"a","tokens":[{"sha256":"` + good + `"},{"sha256":"` + good + `"}]}]}`, "principals[0] (a).tokens[1].sha256: a already has the same token"},
-		{`{"principals":[{"name":"a","tokens":[{"sha256":"abc"}]}]}`, "must have 64 hexadecimal digits"},
+		{`{"principals":[{"name":"a","tokens":[{"sha256":"abc"}]}]}`, "must be 64 hexadecimal digits"},
 		{`{"principals":[{"name":"a","tokens":[{"sha256":"` + hashOf("") + `"}]}]}`, "empty token"},
 		{`{"principals":[{"name":"a","tokens":[{"sha256":"` + good + `","expires":"tomorrow"}]}]}`, "not a time with a time zone"},
 		{`{"principals":[{"name":"a","certificates":["c"],"rules":[{"kind":"lokc","name":"x","verbs":["read"]}]}]}`, `rules[0].kind: "lokc" is not a kind`},
