@@ -116,7 +116,8 @@ func (s *usageService) cleanUp(ctx context.Context, c cleanup) (*coordv1.Cleanup
 }
 
 func wrongPageToken(action string) error {
-	return apierror.Invalid(action, "page_token does not belong to this request", "use next_page_token from the previous response and keep the other fields unchanged, or start over")
+	return apierror.Invalid(action, "page_token does not belong to this request",
+		"use next_page_token from the previous response and keep the other fields unchanged, or start over")
 }
 
 // takeSteps proposes one step after the other for cleanupCallTime, and adds up their results.

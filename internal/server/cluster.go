@@ -111,7 +111,8 @@ func (c *cluster) AddMember(ctx context.Context, req *coordv1.AddMemberRequest) 
 	}
 	p, err := c.whoIs(ctx, req.GetPeerAddress())
 	if err != nil {
-		return nil, apierror.Unfit(action, fmt.Sprintf("no node responds at this address: %v", err), "start the node with --join and the peer addresses of this cluster, then add it")
+		return nil, apierror.Unfit(action, fmt.Sprintf("no node responds at this address: %v", err),
+			"start the node with --join and the peer addresses of this cluster, then add it")
 	}
 	if id := req.GetNodeId(); id != "" && id != p.NodeID {
 		return nil, apierror.Unfit(action, fmt.Sprintf("the node at this address is %s, not %s", p.NodeID, id), "check whether the data directory was replaced")
@@ -155,7 +156,8 @@ func (c *cluster) candidate(action string, p *membership.Peer) (raftstore.Member
 			"check the address. If that cluster is no longer needed, empty the node's data directory and start it with --join and the peer addresses of this cluster")
 	case other >= 0:
 		return m, apierror.New(coordv1.Reason_REASON_UNFIT, action, fmt.Sprintf("the address belongs to member %s", members[other].ID),
-			fmt.Sprintf("if that member's data is lost, run: coordctl member replace %s %s", shell.Quote(members[other].ID), shell.Operand(p.Address)), map[string]string{apierror.MetaMember: members[other].ID})
+			fmt.Sprintf("if that member's data is lost, run: coordctl member replace %s %s", shell.Quote(members[other].ID), shell.Operand(p.Address)),
+			map[string]string{apierror.MetaMember: members[other].ID})
 	case at >= 0:
 		m.Voter = members[at].Voter
 	case p.Member:

@@ -45,7 +45,7 @@ func TestReserveAndAdjustTokens(t *testing.T) {
 		s.do(`AdjustTokens name:"l" delta:10`)
 		s.do(`AdjustTokens name:"l" delta:-4`)
 		s.want(`TakeTokens name:"l"`, `clock{seconds:7}`)
-		s.refused(`ReserveTokens name:"l" count:5`, "INVALID", "burst, 4")
+		s.refused(`ReserveTokens name:"l" count:5`, "INVALID", "burst of 4")
 		s.refused(`AdjustTokens name:"l" delta:1 bucket{rate:1 burst:5}`, "MISMATCH", "SetLimiter")
 		s.do(`SetLimiter name:"l" rate:0`)
 		s.refused(`ReserveTokens name:"l"`, "TIMED_OUT", "366 days")
@@ -60,7 +60,7 @@ func TestSetLimiter(t *testing.T) {
 		const large = `TakeTokens request_id:"large" name:"l" count:4`
 		s.park(large)
 		s.do(`SetLimiter name:"l" burst:2`)
-		s.refused(large, "INVALID", "burst, 2")
+		s.refused(large, "INVALID", "burst of 2")
 		wantText(s.t, n.firstListed(coordv1.Kind_KIND_LIMITER), `kind:KIND_LIMITER name:"l" limit:2 stored:true bucket{rate:0.5 burst:2} tokens:1`)
 		s.do(`DeleteObject kind:KIND_LIMITER name:"l"`)
 		wantChanges(s.t, n.watch(&coordv1.WatchRequest{Kind: coordv1.Kind_KIND_LIMITER, After: new(uint64(0))}),

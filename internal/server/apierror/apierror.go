@@ -23,23 +23,23 @@ import (
 	"coordd.dev/raftstore"
 )
 
-// Keys in the metadata of an ErrorInfo.
+// ErrorInfo metadata keys, with the reasons that use them.
 const (
-	metaLeader   = "leader"   // of NO_LEADER: client address of the leader
-	metaNodes    = "nodes"    // of NO_LEADER and STOPPING that end a stream: client addresses of the members, separated by commas
-	MetaLimit    = "limit"    // of LIMIT: name of the limit
-	MetaResource = "resource" // of LIMIT by a quota: its name in the credentials file
-	metaRevoked  = "revoked"  // of SESSION_OVER: "true" if an operator revoked the session
-	MetaIndex    = "index"    // of NOT_FOUND for a read: log index of the read
-	MetaValue    = "value"    // of MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
-	MetaCodec    = "codec"    // of MISMATCH: codec of the object
-	MetaMember   = "member"   // of UNFIT for AddMember: the member that has the address
-	MetaArm      = "arm"      // of CLOSED and CUT_SHORT: index of the arm, if the call has several
+	metaLeader   = "leader"   // NO_LEADER: client address of the leader
+	metaNodes    = "nodes"    // NO_LEADER and STOPPING that end a stream: client addresses of the members, separated by commas
+	MetaLimit    = "limit"    // LIMIT: name of the limit
+	MetaResource = "resource" // LIMIT by a quota: its name in the credentials file
+	metaRevoked  = "revoked"  // SESSION_OVER: "true" if an operator revoked the session
+	MetaIndex    = "index"    // NOT_FOUND for a read: log index of the read
+	MetaValue    = "value"    // MISMATCH, INVALID and LIMIT: the limit that the call conflicts with
+	MetaCodec    = "codec"    // MISMATCH: codec of the object
+	MetaMember   = "member"   // UNFIT for AddMember: the member that has the address
+	MetaArm      = "arm"      // CLOSED and CUT_SHORT: index of the arm, if the call has several
 )
 
-// retryAfter returns after how long a refused client should try again, or 0 if waiting does not
-// help or the error has its own delay. Waiting helps with a limit if others make room in their
-// normal work, and not if somebody has to delete something.
+// retryAfter returns how long a rejected client should wait before retrying. It returns 0 if waiting
+// will not help or the error carries its own delay. Waiting helps with limits that free up in normal
+// operation, but not with those that require a deletion.
 func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 	switch reason {
 	case coordv1.Reason_REASON_OVERLOADED:
@@ -54,7 +54,7 @@ func retryAfter(reason coordv1.Reason, limit string) time.Duration {
 	return 0
 }
 
-// Names of limits for which it helps to wait.
+// Names of the limits that are worth retrying after a delay.
 const (
 	LimitSessions   = "sessions"   // in the cluster
 	LimitConnection = "connection" // calls that wait, on the connection
@@ -67,7 +67,8 @@ const (
 	LimitBalances   = "balances"   // of sessions in wait groups, in the cluster
 )
 
-// Limit refuses a call because of a limit. Its name is one of the Limit constants if waiting helps.
+// Limit rejects a call that would exceed the named limit. If the name is one of the Limit constants,
+// the error includes a retry delay.
 func Limit(action, limit, cause, hint string) error {
 	return New(coordv1.Reason_REASON_LIMIT, action, cause, hint, map[string]string{MetaLimit: limit})
 }
@@ -156,14 +157,14 @@ func NotFound(action, cause, hint string) error {
 	return New(coordv1.Reason_REASON_NOT_FOUND, action, cause, hint, nil)
 }
 
-// Stopping refuses or ends a call because the node shuts down. nodes are the client addresses of
-// the members, for a client that has to leave.
+// Stopping rejects or ends a call because the node is shutting down. The optional nodes are the
+// members' client addresses, to which the client can fail over.
 func Stopping(nodes ...string) error {
 	return New(coordv1.Reason_REASON_STOPPING, "", "node: is shutting down", "use another node", leaderAndNodes("", nodes))
 }
 
-// leaderAndNodes returns metadata that tells a client where to connect instead. The client may know
-// none of the present members, if all others were replaced since it connected.
+// leaderAndNodes returns metadata that redirects a client. The client may not know any of the other
+// members, because they may all have been replaced since it connected.
 func leaderAndNodes(leader string, nodes []string) map[string]string {
 	metadata := map[string]string{}
 	if leader != "" {
@@ -175,20 +176,20 @@ func leaderAndNodes(leader string, nodes []string) map[string]string {
 	return metadata
 }
 
-// Overloaded refuses a call because of load.
+// Overloaded rejects a call to shed load.
 func Overloaded(action, why string) error {
 	return New(coordv1.Reason_REASON_OVERLOADED, action, why, "try again later", nil)
 }
 
-// Deposed ends a stream or a call because the node does not lead any more. It names all members,
-// because the client closes its connection after the first such error and gets no other.
+// Deposed ends a stream or call because the node has lost leadership. Every such error lists all
+// members, because the client closes its connection after the first one.
 func Deposed(action, leader string, nodes []string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead any more", "try "+cmp.Or(leader, "another node"),
 		leaderAndNodes(leader, nodes))
 }
 
-// NoLeader refuses a call because this node does not lead. leader is the client address of the
-// leader, or "" if it is unknown.
+// NoLeader rejects a call because this node is not the leader. Pass the leader's client address, or ""
+// if it is unknown.
 func NoLeader(action, leader string) error {
 	if leader == "" {
 		return New(coordv1.Reason_REASON_NO_LEADER, action, "no leader is known at this node", "try again, or use another node", nil)
@@ -196,8 +197,8 @@ func NoLeader(action, leader string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "this node does not lead", "try "+leader, map[string]string{metaLeader: leader})
 }
 
-// SessionRefused is the error that answers an Attach or ends a stream if the machine refuses the
-// session.
+// SessionRefused returns the error that fails an Attach or ends a stream when the state machine
+// rejects the session.
 func SessionRefused(session core.SessionID, r machine.Refusal) error {
 	if session == 0 {
 		return Refused("attach", r)
@@ -205,7 +206,7 @@ func SessionRefused(session core.SessionID, r machine.Refusal) error {
 	return Refused("session "+session.String(), r)
 }
 
-// Refused is the error for a refusal of the machine.
+// Refused converts a state machine rejection to an error.
 func Refused(action string, r machine.Refusal) error {
 	switch r {
 	case machine.RefusedOver:
@@ -230,8 +231,8 @@ func Refused(action string, r machine.Refusal) error {
 	return status.Errorf(codes.Internal, "%s: rejected for unknown reason %d", action, r)
 }
 
-// ProposalFailed is the error of a unary call without a request id whose command failed. next tells
-// the client what to do if nobody knows whether the command took effect.
+// ProposalFailed returns the error for a failed proposal of a unary call that has no request id. If
+// the outcome is unknown, next becomes the hint.
 func ProposalFailed(ctx context.Context, action, next, leader string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrNotLeader):
@@ -252,8 +253,8 @@ func ProposalFailed(ctx context.Context, action, next, leader string, err error)
 	return status.Errorf(codes.Internal, "%s: %v", action, err)
 }
 
-// StreamFailed is the error that ends a stream whose command failed. The client attaches again, and
-// sends again what was not answered; the seqs of its ops ensure that each takes effect once.
+// StreamFailed returns the error that ends a stream after a failed proposal. The client reattaches and
+// resends its pending ops, and their seqs ensure that each takes effect only once.
 func StreamFailed(leader string, nodes []string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrOverloaded):
@@ -264,7 +265,7 @@ func StreamFailed(leader string, nodes []string, err error) error {
 	return Deposed("stream", leader, nodes)
 }
 
-// CallRefused is the error of a call without a stream that the machine refused as a whole, or whose
+// CallRefused returns the error for a unary call that the state machine rejected outright, or whose
 // session ended.
 func CallRefused(session core.SessionID, r machine.Refusal) error {
 	if r == machine.RefusedNotYours {
@@ -274,8 +275,8 @@ func CallRefused(session core.SessionID, r machine.Refusal) error {
 	return SessionRefused(session, r)
 }
 
-// CallFailed is the error of a read, or of a call with a request id, whose command failed. It does
-// not matter whether the command was committed, because the client can repeat the call.
+// CallFailed returns the error for a failed proposal of a read or of a call with a request id. These
+// are idempotent, so the client can retry whether or not the command was committed.
 func CallFailed(action, leader string, err error) error {
 	switch {
 	case errors.Is(err, raftstore.ErrNotLeader):
@@ -288,22 +289,20 @@ func CallFailed(action, leader string, err error) error {
 	return SafeToRetry(action, "the leader could not confirm that the change was committed")
 }
 
-// SafeToRetry is the error of a call that may have taken effect, and that the client can repeat
-// without harm.
+// SafeToRetry returns the error for an idempotent call whose outcome is unknown.
 func SafeToRetry(action, why string) error {
 	return New(coordv1.Reason_REASON_NO_LEADER, action, "outcome unknown: "+why, "retry, with the same request_id if the call has one", nil)
 }
 
-// RPCEnded is the error of a call whose client gave up first. If the call waits, it continues to
-// wait.
+// RPCEnded returns the error for an RPC that was cancelled or timed out. A queued call keeps waiting.
 func RPCEnded(ctx context.Context, action string) error {
 	code := status.FromContextError(ctx.Err()).Code()
 	return status.Error(code, action+": the RPC ended without a result, but the call stays active until its wait limit; "+
 		"retry with the same request_id, or cancel it")
 }
 
-// Restored refuses to open a session for the rest of the wait after a restore, because clients of
-// the old cluster may still believe in their leases.
+// Restored rejects a new session during the waiting period after a restore, when clients of the old
+// cluster may still consider their leases valid.
 func Restored(action string, wait int64) error {
 	d := time.Duration(wait)
 	return New(coordv1.Reason_REASON_RESTORED, action, fmt.Sprintf("the cluster was restored from a backup and opens sessions in %s", roundUp(d)), "", nil,

@@ -67,7 +67,8 @@ func (r *Reconciler) NextVersion(ctx context.Context, now uint64) (uint64, error
 	case v.latest <= now:
 		return now, nil
 	case v.silent != "":
-		return 0, operror.New("", fmt.Sprintf("member %s is unreachable", v.silent), fmt.Sprintf("start it with the new coordd, or run: coordctl member rm %s", shell.Operand(v.silent)))
+		return 0, operror.New("", fmt.Sprintf("member %s is unreachable", v.silent),
+			fmt.Sprintf("start it with the new coordd, or run: coordctl member rm %s", shell.Operand(v.silent)))
 	case v.common <= now:
 		return 0, operror.New("", fmt.Sprintf("member %s supports only version %d of the state machine", v.oldest, v.common), "upgrade coordd on that member first")
 	default:

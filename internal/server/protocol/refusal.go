@@ -374,7 +374,8 @@ func notFoundText(op *machine.Op) (cause, hint string) {
 	case machine.OpComplete:
 		return "the call in the run field is no longer running the function", "call Begin again to run it or to get its result"
 	default:
-		return "the referenced call holds nothing: it is still waiting, has ended or never existed", "resend that call with its original request_id to get its result, then retry this one"
+		return "the referenced call holds nothing: it is still waiting, has ended or never existed",
+			"resend that call with its original request_id to get its result, then retry this one"
 	}
 }
 
