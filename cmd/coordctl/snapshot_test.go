@@ -73,7 +73,7 @@ func TestSnapshotOfSeveralClusters(t *testing.T) {
 // shown although another endpoint refuses connections.
 func TestSaveWithoutLeader(t *testing.T) {
 	refuse := func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
-		st, err := status.New(codes.Unavailable, "SaveSnapshot: no leader is known at this node; try again, or another node").
+		st, err := status.New(codes.Unavailable, "SaveSnapshot: no leader is known at this node; try again, or use another node").
 			WithDetails(&errdetails.ErrorInfo{Domain: operror.Domain, Reason: "NO_LEADER"})
 		if err != nil {
 			return err

@@ -19,8 +19,8 @@ func TestCanI(t *testing.T) {
 		code int
 		want string
 	}{
-		{"--as ci acquire lock apps/test", 0, "yes\na rule of ci allows acquire of lock/apps/test\nline 1: "},
-		{"--as ci acquire lock/apps/prod", exitFailed, "no\na rule of ci denies acquire of lock/apps/prod\nline 2: " + deny},
+		{"--as ci acquire lock apps/test", 0, "yes\na rule for ci allows acquire on lock/apps/test\nline 1: "},
+		{"--as ci acquire lock/apps/prod", exitFailed, "no\na rule for ci denies acquire on lock/apps/prod\nline 2: " + deny},
 		{"--as ci admin cluster", exitFailed, `also denies "apps/prod"`},
 		{"--as cl admin cluster", exitUsage, `no principal "cl"`},
 		{"--as ci write map", exitUsage, `"write" is not a verb`},

@@ -167,11 +167,11 @@ func TestConsoleShowsWhatRightsAllow(t *testing.T) {
 	b.get("/console/?q=payroll").want(http.StatusOK, "Nothing that matches", "!2026")
 	b.get("/console/graph").want(http.StatusOK, "deploy/prod", "!payroll")
 	for _, path := range []string{"/console/?prefix=payroll/", "/console/object?kind=lock&name=payroll/2026", "/console/sessions?principal=root", "/console/queues", revoke} {
-		b.get(path).want(http.StatusForbidden, "no rule of deployer", "deploy/* (lock)", "!billing")
+		b.get(path).want(http.StatusForbidden, "no rule for deployer", "deploy/* (lock)", "!billing")
 	}
 	csrf := url.Values{"csrf": {list.find(`name="csrf" value="([^"]*)"`)}, "now": {"on"}}
-	b.post(revoke, csrf).want(http.StatusForbidden, "no rule of deployer allows admin")
-	b.post(release, csrf).want(http.StatusForbidden, "no rule of deployer allows admin")
+	b.post(revoke, csrf).want(http.StatusForbidden, "no rule for deployer allows admin")
+	b.post(release, csrf).want(http.StatusForbidden, "no rule for deployer allows admin")
 	if n.holds() != 4 {
 		t.Errorf("%d holds are left", n.holds())
 	}
@@ -180,7 +180,7 @@ func TestConsoleShowsWhatRightsAllow(t *testing.T) {
 	choice := b.signIn("/console/", "several").want(http.StatusOK, "Choose what to see", "deploy/* (lock)", "web/* (all kinds)", "db (lock)", "!billing")
 	b.get(choice.link("object")).want(http.StatusOK, "lock db", "billing")
 	b.get("/console/?prefix=web/").want(http.StatusOK, "web/cache", "!deploy/prod")
-	newBrowser(t, n.admin, nil).signIn("/console/", "nobody").want(http.StatusForbidden, "no rule of nobody")
+	newBrowser(t, n.admin, nil).signIn("/console/", "nobody").want(http.StatusForbidden, "no rule for nobody")
 }
 
 func TestConsoleWithCertificates(t *testing.T) {

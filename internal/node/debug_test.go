@@ -22,9 +22,9 @@ func TestLogRing(t *testing.T) {
 	}
 	r := redact.New(nil, false)
 	r.AddNames("orders/42")
-	logger.Warn("80% of a limit are used", "client", "cluster", "detail", "principal alice has 8 maps")
+	logger.Warn("usage has reached 80% of a limit", "client", "cluster", "detail", "principal alice has 8 maps")
 	logger.Info("console: revoke session", "principal", "alice")
-	logger.Warn("refused a client because of its quota", "client", "principal alice", "times", 3)
+	logger.Warn("rejected a client that exceeded its quota", "client", "principal alice", "times", 3)
 	logger.Warn("try again", "err", errors.New(`lock orders/42: Post "http://me:pass@host": refused`), "from", "127.0.0.1:1")
 	logger.Error("credentials file is faulty", "err", errors.New("principals.alice: no such verb"))
 	text := string(ring.text(r))

@@ -119,7 +119,7 @@ func TestReplaceInPlace(t *testing.T) {
 	}
 	n := c.Nodes()[0] // coordctl asks this endpoint first, even when a new node waits there
 	must(t, n.Kill())
-	expectRefusal(n, "no node answers at this address")
+	expectRefusal(n, "no node responds at this address")
 
 	must(t, os.RemoveAll(n.Data))
 	must(t, n.Start())

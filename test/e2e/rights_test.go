@@ -31,7 +31,7 @@ func TestRights(t *testing.T) {
 	})
 	const (
 		session      = "000000000000002a" // there is none with this id
-		noRule       = "no rule of deployer allows "
+		noRule       = "no rule for deployer allows "
 		askForRights = "forbidden; ask the administrator of the credentials file"
 	)
 	for _, n := range c.Nodes() {
@@ -46,14 +46,14 @@ func TestRights(t *testing.T) {
 			{"", "lock deploy/a -- true", 125, "no credentials"},
 			{"deployer", "status", 0, ""},
 			{"deployer", "lock deploy/a -- true", 0, ""},
-			{"deployer", "lock other -- true", 125, "lock other: " + askForRights + " for this right: " + noRule + "acquire of lock/other"},
-			{"deployer", "send other x", 5, "send other: " + askForRights + " for this right: " + noRule + "acquire of channel/other"},
-			{"deployer", "can-i acquire locks deploy/a", 0, "yes\na rule of deployer allows acquire of lock/deploy/a\nline "},
-			{"deployer", "can-i --as root read lock", 5, noRule + "admin of cluster"},
-			{"root", "can-i --as deployer read lock", 1, "no\n" + noRule + "read of lock/*"},
+			{"deployer", "lock other -- true", 125, "lock other: " + askForRights + " for this right: " + noRule + "acquire on lock/other"},
+			{"deployer", "send other x", 5, "send other: " + askForRights + " for this right: " + noRule + "acquire on channel/other"},
+			{"deployer", "can-i acquire locks deploy/a", 0, "yes\na rule for deployer allows acquire on lock/deploy/a\nline "},
+			{"deployer", "can-i --as root read lock", 5, noRule + "admin on cluster"},
+			{"root", "can-i --as deployer read lock", 1, "no\n" + noRule + "read on lock/*"},
 			{"root", "can-i write lock", 2, "is not a verb"},
-			{"deployer", "get locks", 5, noRule + "read of lock/*"},
-			{"deployer", "session revoke " + session, 5, noRule + "admin of session/" + session},
+			{"deployer", "get locks", 5, noRule + "read on lock/*"},
+			{"deployer", "session revoke " + session, 5, noRule + "admin on session/" + session},
 			{"reader", "get locks", 0, ""},
 			{"root", "session revoke " + session, 3, ""},
 		} {

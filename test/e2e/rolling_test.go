@@ -122,7 +122,7 @@ func checkHandover(ctx context.Context, t *testing.T, c *daemons.Cluster, handed
 }
 
 const (
-	newVersionInUse = "all members know a newer version of the machine" // logged by the leader
+	newVersionInUse = "all members support a newer state machine version" // logged by the leader
 	tooOld          = "start a newer coordd here"                       // logged by a node that ends
 )
 

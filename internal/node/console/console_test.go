@@ -63,7 +63,7 @@ func TestUnknownOutcomesAreCalledUnknown(t *testing.T) {
 		{apierror.New(coordv1.Reason_REASON_UNKNOWN_OUTCOME, "", "the leader changed", "", nil), unknown},
 		{status.FromContextError(context.DeadlineExceeded).Err(), unknown},
 		{status.Error(codes.Unavailable, "the connection broke"), unknown},
-		{apierror.SafeToRetry("revoke", "the leader could not learn whether it was committed"), unknown},
+		{apierror.SafeToRetry("revoke", "the leader could not confirm that the change was committed"), unknown},
 		{apierror.Overloaded("revoke", "too much waits"), nothing},
 		{apierror.New(coordv1.Reason_REASON_BUSY, "", "the channel is full", "", nil), nothing},
 		{status.Error(codes.Unimplemented, "unknown method"), nothing},
