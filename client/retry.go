@@ -51,7 +51,7 @@ func (ch *Chan[T]) SetRetryPolicy(ctx context.Context, p RetryPolicy) error {
 	if err := errors.Join(ch.validate(), p.validate(&ch.untypedChan)); err != nil {
 		return opError(op, err)
 	}
-	if err := ch.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
+	if err := ch.session.requireVersion(ctx, op, core.VersionOfRetries, waitTimers{}); err != nil {
 		return err
 	}
 	_, err := ch.session.invoke(ctx, op, clientsession.ClassChange, &coordv1.Op{Op: &coordv1.Op_SetRetryPolicy{
@@ -140,7 +140,7 @@ func (ch *Chan[T]) Redrive(ctx context.Context, limit int) (moved int, err error
 // findDeadLetters returns the dead-letter channel of ch, and how many dead letters ch has at most. It has
 // fewer if other channels use the same dead-letter channel.
 func (ch *untypedChan) findDeadLetters(ctx context.Context, op string) (name string, most int, err error) {
-	if err := ch.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
+	if err := ch.session.requireVersion(ctx, op, core.VersionOfRetries, waitTimers{}); err != nil {
 		return "", 0, err
 	}
 	d, err := ch.session.describe(ctx, op, KindChan, ch.ref.Name)

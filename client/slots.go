@@ -52,7 +52,7 @@ func (h *hold) releaseSlots(ctx context.Context, slots []int) error {
 	case len(slots) == 0:
 		return nil
 	case h.currentSlots() == nil: // if h has slots, the cluster is known to support them
-		if err := h.session.requireVersion(ctx, op, core.VersionOfLimiters, waitTimers{}); err != nil {
+		if err := h.session.requireVersion(ctx, op, core.VersionOfSlots, waitTimers{}); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ func TestExplainWatch(t *testing.T) {
 	cluster := newCluster(t)
 	_, out, _ := startWatch(t, cluster.Target(), "explain", "lock", "x", "-w", "-o", "wide")
 	until := lineAwaiter(t, out)
-	until("You can have it at once")
+	until("It is available now")
 	c := cluster.Dial(client.WithTTL(time.Hour), client.WithName("who"))
 	h, err := c.Mutex("x").LockContext(t.Context())
 	if err != nil {
@@ -75,12 +75,12 @@ func TestExplainShardsAndFlight(t *testing.T) {
 		calls.Go(func() {
 			_, _ = client.NewFlight[int](c, "token").Do(ctx, "u1", func(context.Context, client.Token) (int, error) { <-ctx.Done(); return 1, nil })
 		})
-		until("the shares are even")
+		until("the set is balanced")
 	}
 	explains("mail", "The set mail has 4 shards, 2 workers.", "(ann)", "(bob)")
 	explains("mail/3", "It is shard 3 of the set mail", "explain shards mail")
 	cluster.AwaitWaiters(client.KindOnce, "token/u1", 1)
-	explains("token/u1", ") runs its function", "1 client is waiting: ", "(ann)", "(bob)")
+	explains("token/u1", ") has been running the function", "1 client is waiting: ", "(ann)", "(bob)")
 
 	stop()
 	until("4 without an owner, no worker")
@@ -116,7 +116,7 @@ func TestOncesAndCondsAreExplained(t *testing.T) {
 	go func() { both <- other.Once("init").DoContext(t.Context(), f) }()
 	cluster.AwaitWaiters(client.KindOnce, "init", 1)
 	contains(output("describe", "once", "init"), "runner", "waiter")
-	contains(output("explain", "once", "init"), "(runner) runs its function", "1 client is waiting: ", "(waiter), which has waited")
+	contains(output("explain", "once", "init"), "(runner) has been running the function", "1 client is waiting: ", "(waiter), which has waited")
 	contains(output("get", "onces"), "init", "runner")
 	close(end)
 	for range cap(both) {

@@ -153,7 +153,7 @@ func TestDescribeWatchRewritesTerminal(t *testing.T) {
 	if _, err := cluster.Dial(client.WithTTL(time.Hour)).Mutex("drawn").LockContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	screen.until(t, "\x1b[H\x1b[2Jlock drawn: held, nobody waits")
+	screen.until(t, "\x1b[H\x1b[2Jlock drawn: held, no waiters")
 	if _, err := io.WriteString(screen, "\x03"); err != nil {
 		t.Fatal(err)
 	}

@@ -125,9 +125,9 @@ func TestTopInTerminal(t *testing.T) {
 	}()
 	s.press("", `> lock +deploy +1 `)
 	s.press("\r", `(?s)Holders.*Queue`)
-	s.press("\x1b[200~x!y\x1b[201~\x1a", "There is no shell") // pasted keys do nothing, and nobody could undo Ctrl-Z
-	s.press("x!", `(?s)Release lock deploy AT ONCE\?.*ann.*y yes`)
-	s.press("y", "The hold of lock deploy has ended")
+	s.press("\x1b[200~x!y\x1b[201~\x1a", "there is no shell") // pasted keys do nothing, and nobody could undo Ctrl-Z
+	s.press("x!", `(?s)Release lock deploy BY FORCE\?.*ann.*y yes`)
+	s.press("y", "The hold on lock deploy has ended")
 	if err := <-granted; err != nil {
 		t.Fatal(err)
 	}

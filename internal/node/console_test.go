@@ -101,11 +101,11 @@ func TestConsoleFormsNeedTheirCSRFToken(t *testing.T) {
 	if n.holds() != 1 {
 		t.Fatal("the hold has ended")
 	}
-	b.submit(b.get(revoke).want(http.StatusOK, "revoked already"), "now", "on").want(http.StatusOK, "has ended", "fencing tokens")
+	b.submit(b.get(revoke).want(http.StatusOK, "already been revoked"), "now", "on").want(http.StatusOK, "has ended", "fencing tokens")
 	if n.holds() != 0 {
 		t.Fatal("the hold has not ended")
 	}
-	b.post(revoke, url.Values{"csrf": {own}}).want(http.StatusNotFound, "not there any more")
+	b.post(revoke, url.Values{"csrf": {own}}).want(http.StatusNotFound, "Not found")
 }
 
 func TestConsoleSessionEndsWithItsToken(t *testing.T) {
@@ -115,7 +115,7 @@ func TestConsoleSessionEndsWithItsToken(t *testing.T) {
 	if name, _ := b.events("/console/")(); name != "end" {
 		t.Errorf("without a token, the stream has the event %q", name)
 	}
-	b.submit(b.get("/console/"), "token", "wrong\x00").want(http.StatusForbidden, "not known here", `name="token"`, "!orders/42")
+	b.submit(b.get("/console/"), "token", "wrong\x00").want(http.StatusForbidden, "not recognized", `name="token"`, "!orders/42")
 	n.awaitAudit(`"method":"/coord.v1.ClusterService/Status","decision":"unauthenticated"`)
 	before := b.http.Jar.Cookies(b.get("/console/").Request.URL)
 
@@ -159,12 +159,12 @@ func TestConsoleShowsWhatRightsAllow(t *testing.T) {
 
 	b := newBrowser(t, n.admin, nil)
 	list := b.signIn("/console/", "deployer").want(http.StatusOK, "deploy/prod", `value="deploy/"`, "!payroll", "!/console/session?")
-	b.get("/console/sessions").want(http.StatusOK, "only the sessions of your principal", "!billing")
+	b.get("/console/sessions").want(http.StatusOK, "Only your principal's sessions", "!billing")
 	root.get("/console/sessions?principal=root").want(http.StatusOK, "(billing) as root")
 	root.get("/console/sessions?principal=deployer").want(http.StatusOK, "!billing")
 	b.get(list.link("object")).want(http.StatusOK, "billing", "waiter", "!Release")
 	b.get("/console/?prefix=deploy/*").want(http.StatusOK, "deploy/prod")
-	b.get("/console/?q=payroll").want(http.StatusOK, "Nothing that matches", "!2026")
+	b.get("/console/?q=payroll").want(http.StatusOK, "No matching objects", "!2026")
 	b.get("/console/graph").want(http.StatusOK, "deploy/prod", "!payroll")
 	for _, path := range []string{"/console/?prefix=payroll/", "/console/object?kind=lock&name=payroll/2026", "/console/sessions?principal=root", "/console/queues", revoke} {
 		b.get(path).want(http.StatusForbidden, "no rule for deployer", "deploy/* (lock)", "!billing")
@@ -222,14 +222,14 @@ func TestConsoleChangesAreAudited(t *testing.T) {
 	ask := b.get(b.get("/console/queues").link("redrive")).want(http.StatusOK, "up to <strong>3</strong>", "disk &lt;full&gt;")
 	b.submit(ask, "count", "0").want(http.StatusBadRequest, "1 or more")
 	b.submit(ask, "count", "2").want(http.StatusOK, "2 dead letters sent back")
-	b.get("/console/object?kind=channel&name=jobs").want(http.StatusOK, "has given up 1.", "2 of 10 elements")
+	b.get("/console/object?kind=channel&name=jobs").want(http.StatusOK, "Dead letters from this channel: 1.", "2 of 10 elements")
 	n.awaitAudit(`"principal":"oncall","address":"127.0.0.1","verb":"acquire","resource":"channel/jobs","method":"/coord.v1.ChannelService/Redrive","decision":"allowed"`)
 
 	const object = "/console/object?kind=lock&name=orders/42"
 	b.get(b.get("/console/sessions?q=billing").link("session")).want(http.StatusOK, `"row">holds <`, `!"row">waits for <`)
 	b.get(b.get("/console/sessions?q=waiter").link("session")).want(http.StatusOK, `"row">waits for <`, `!"row">holds <`)
 	release := b.get(object).link("release")
-	ask = b.get(release).want(http.StatusOK, "lock orders/42", "billing", "paying", "The next in the queue is")
+	ask = b.get(release).want(http.StatusOK, "lock orders/42", "billing", "paying", "Next in the queue is")
 	b.submit(ask, "now", "on").want(http.StatusOK, "The hold has ended", "fencing tokens")
 	n.awaitAudit(`"principal":"oncall","address":"127.0.0.1","verb":"admin","resource":"lock/orders/42","method":"/coord.v1.ObjectService/RevokeHold"`)
 	b.submit(ask, "now", "on").want(http.StatusNotFound) // an old form does not hit the next holder
@@ -243,10 +243,10 @@ func TestConsoleChangesAreAudited(t *testing.T) {
 func TestConsoleExplainsBadAddresses(t *testing.T) {
 	n := startConsole(t, nil, nil)
 	b := newBrowser(t, n.admin, nil)
-	b.get("/console").want(http.StatusOK, "Nothing is held or waited for")
-	b.get("/console/signin?next=//example.org/").want(http.StatusOK, "Nothing is held or waited for")
-	b.get("/console/?page=9").want(http.StatusOK, "ends before this page")
-	b.get("/console/object?kind=lock&name=x").want(http.StatusOK, "Nobody holds or waits")
+	b.get("/console").want(http.StatusOK, "No objects are in use")
+	b.get("/console/signin?next=//example.org/").want(http.StatusOK, "No objects are in use")
+	b.get("/console/?page=9").want(http.StatusOK, "past the end of the list")
+	b.get("/console/object?kind=lock&name=x").want(http.StatusOK, "has no holders, waiters")
 	for _, path := range []string{"nothing", "session?id=7", "redrive?name=x", "static/x.js"} {
 		b.get("/console/" + path).want(http.StatusNotFound)
 	}

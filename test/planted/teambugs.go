@@ -35,7 +35,7 @@ func teamBugs() []bug {
 			"internal/server/protocol/frame.go", "Clip(principal, core.MaxName)", `""`,
 		}}},
 		{"team-deadlock-untold", "explain advises to wait for a deadlock", "cmd/coordctl TestDeadlockIsExplained", []edit{{
-			"internal/cli/inspect/explain.go", "dead = fetchContention(", "_ = fetchContention(",
+			"internal/cli/inspect/explain.go", "graph = fetchContention(", "_ = fetchContention(",
 		}}},
 	}
 }

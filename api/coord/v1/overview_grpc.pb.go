@@ -38,7 +38,8 @@ const (
 // As long as the node knows of a leader, durations include the time elapsed since the node last
 // applied a log entry.
 type OverviewServiceClient interface {
-	// SearchObjects lists objects, starting with those that have the longest wait. Objects without
+	// SearchObjects lists objects, starting with those that have the longest wait. Channels on
+	// which only receivers are waiting follow the other objects with waiters. Objects without
 	// waiters come last, ordered by kind and name.
 	SearchObjects(ctx context.Context, in *SearchObjectsRequest, opts ...grpc.CallOption) (*SearchObjectsResponse, error)
 	// GetObject returns an object's holders, one page of its waiters, and its recent history. An object
@@ -135,7 +136,8 @@ func (c *overviewServiceClient) SurveyMembers(ctx context.Context, in *SurveyMem
 // As long as the node knows of a leader, durations include the time elapsed since the node last
 // applied a log entry.
 type OverviewServiceServer interface {
-	// SearchObjects lists objects, starting with those that have the longest wait. Objects without
+	// SearchObjects lists objects, starting with those that have the longest wait. Channels on
+	// which only receivers are waiting follow the other objects with waiters. Objects without
 	// waiters come last, ordered by kind and name.
 	SearchObjects(context.Context, *SearchObjectsRequest) (*SearchObjectsResponse, error)
 	// GetObject returns an object's holders, one page of its waiters, and its recent history. An object

@@ -3,7 +3,6 @@ package inspect
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -74,42 +73,6 @@ func (c contention) deadlocks() (all []deadlock) {
 		}
 	}
 	return all
-}
-
-// deadlockOf returns the cycle that an object is part of, or else the nearest one for which a holder waits, or nil.
-// The graph lacks an object for which nobody waits; the search then begins with the given holders.
-func (c contention) deadlockOf(kind coordv1.Kind, name string, holders []*coordv1.Party) *deadlock {
-	objects := []int32{c.index(kind, name)}
-	follow := func(client int32) {
-		for _, e := range c.GetEdges() {
-			if !e.GetHolds() && e.GetClient() == client && !slices.Contains(objects, e.GetObject()) {
-				objects = append(objects, e.GetObject())
-			}
-		}
-	}
-	for i, client := range c.GetClients() {
-		if slices.ContainsFunc(holders, func(p *coordv1.Party) bool { return isClient(p, client) }) {
-			follow(int32(i))
-		}
-	}
-	for i := 0; i < len(objects); i++ {
-		for _, e := range c.GetEdges() {
-			switch {
-			case e.GetObject() != objects[i]:
-			case e.GetCycle() != 0:
-				return &deadlock{c, e.GetCycle()}
-			case e.GetHolds():
-				follow(e.GetClient())
-			}
-		}
-	}
-	return nil
-}
-
-// isClient reports whether a party belongs to a client. Those for Python and TypeScript have a session for each hold.
-func isClient(p *coordv1.Party, c *coordv1.ContendingClient) bool {
-	metadata := p.GetWho().GetMetadata()
-	return p.GetSessionId() == c.GetSessionId() || metadata["client"] != "" && maps.Equal(metadata, c.GetWho().GetMetadata())
 }
 
 // calls returns the holds of the cycle, or its waits.

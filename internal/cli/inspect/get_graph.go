@@ -49,8 +49,8 @@ func graphCommand(a *app.App, cmd *cobra.Command, args []string, watch bool) err
 	c := fetchContention(cmd.Context(), nodes, g.action, g.req.GetKind(), g.req.GetName())
 	if len(args) == 0 {
 		g.deadlocks = c.deadlocks()
-	} else if d := c.deadlockOf(g.req.GetKind(), g.req.GetName(), nil); d != nil {
-		g.deadlocks = []deadlock{*d}
+	} else if f := (humanize.Graphs{Contention: c.GetContentionResponse}).Deadlock(&coordv1.Description{Kind: g.req.GetKind(), Name: g.req.GetName()}); f.Cycle != 0 {
+		g.deadlocks = []deadlock{{c, f.Cycle}}
 	}
 	return g.print(r)
 }

@@ -32,23 +32,6 @@ func renewedCell(p *coordv1.Party) string {
 	return humanize.Duration(p.GetRenewed().AsDuration()) + " ago"
 }
 
-// addKey says when the hold of a Redis client ends.
-func (x *explanation) addKey(p *coordv1.Party) {
-	about := "session " + humanize.SessionID(p.GetSessionId())
-	if node := p.GetWho().GetMetadata()["node"]; node != "" {
-		about += ", through node " + humanize.Quote(node)
-	}
-	left := humanize.Duration(humanize.LeaseLeft(p))
-	switch {
-	case p.GetPolling():
-		x.addf("That client polls, and gets the lock with its next try. Without one it loses its turn in %s (%s).", left, about)
-	case !humanize.HasLease(p):
-		x.addf("Its key has no TTL: only a Redis client or an operator can end it, even if the holder is dead (%s).", about)
-	default:
-		x.addf("Its key expires in %s unless the client extends it; coordd cannot tell whether the client is alive (%s).", left, about)
-	}
-}
-
 // addKeyAdvice says what the user can do about a Redis client that holds a lock.
 func (e *explainer) addKeyAdvice(x *explanation, p *coordv1.Party) {
 	switch {

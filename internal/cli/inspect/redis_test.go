@@ -26,11 +26,11 @@ func TestPlacesOfRedisClients(t *testing.T) {
 	shown := strings.Join(x.Sentences, "\n") + "\n" + (&describer{App: a}).tables(d, nil)
 	for _, line := range []string{
 		`Lock deploy is reserved for Redis client 10.0.0.1:4711, since .*`,
-		`That client polls, and gets the lock with its next try. Without one it loses its turn in 1s \(session 0+1, through node n2\).`,
+		`The client is polling and will acquire the lock on its next attempt. It loses its turn unless it retries within 1s \(session 0+1, through node n2\).`,
 		`1 client is waiting: Redis client 10.0.0.2:4711, which has waited 0s.`,
-		`That client polls: it keeps its place while it tries at least once a second, .*`,
+		`That client is polling. It keeps its place in the queue as long as it retries at least once per second, .*`,
 		`Wait: the lock is taken or passed on within a second.`,
-		`lock deploy: reserved for the next try of a Redis client.*`,
+		`lock deploy: reserved for a polling Redis client.*`,
 		`Redis client 10.0.0.1:4711 +0s +17 +reserved +1s +0+1`,
 		`1 +Redis client 10.0.0.2:4711 +0s +polling +0+2`,
 	} {

@@ -92,7 +92,7 @@ func TestWatchOneObject(t *testing.T) {
 	_, out, _ := node.run(t, "get", "lock", "deploy", "-w")
 	want := `NAME     HOLDER                     HELD   WAITING
 deploy   host-0 pid 812 (billing)   2m     2
-#6 lock deploy: lost by session 0000000000000001 after 2m1s: its lease ran out
+#6 lock deploy: lost by session 0000000000000001 after 2m1s: its lease expired
 `
 	if d := cmp.Diff(want, out); d != "" || len(node.calls) != 1 {
 		t.Errorf("the calls are %v\n%s", node.calls, d)

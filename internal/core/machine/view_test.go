@@ -92,12 +92,21 @@ func modelSearch(m *machine.Machine, all []machine.Summary, s *query.ObjectSearc
 		}
 		found = append(found, f)
 	}
-	slices.SortStableFunc(found, compareWaits)
+	slices.SortStableFunc(found, byWaits(m))
 	return found
 }
 
-func compareWaits(a, b query.FoundObject) int {
-	return cmp.Or(cmp.Compare(min(b.Waiting, 1), min(a.Waiting, 1)), cmp.Compare(b.LongestWait, a.LongestWait))
+// byWaits orders objects with waiters first, then those with only receivers, then the rest.
+func byWaits(m *machine.Machine) func(a, b query.FoundObject) int {
+	rank := func(o query.FoundObject) int64 {
+		if slices.ContainsFunc(m.Describe(o.On).Waiters, func(p machine.Party) bool { return o.On.Kind != core.Channel || p.Side != core.SideRecv }) {
+			return 2
+		}
+		return min(o.Waiting, 1)
+	}
+	return func(a, b query.FoundObject) int {
+		return cmp.Or(cmp.Compare(rank(b), rank(a)), cmp.Compare(b.LongestWait, a.LongestWait))
+	}
 }
 
 func pageOf[T any](all []T, p machine.Page) []T {
@@ -131,6 +140,7 @@ func compareSearch(t *testing.T, h *history, all []machine.Summary, reached map[
 	if want := pageOf(got, s.Page); foundText(page.Objects) != foundText(want) {
 		t.Errorf("%+v: the page is\n%swant this part of the whole list:\n%s", s, foundText(page.Objects), foundText(want))
 	}
+	compareWaits := byWaits(h.machine)
 	if !slices.IsSortedFunc(got, compareWaits) {
 		t.Errorf("%+v: the longest wait does not come first: %+v", s, got)
 	}
